@@ -25,11 +25,14 @@ SIMTIME ?= 2m
 SEEDS   ?=
 # Which types of faults it has, by the names in internal/simtest/faults.go; empty for all.
 FAULTS  ?=
+# With this tag, virtual time goes on while a goroutine waits for a mutex of franz-go.
+SIMFLAGS := -tags synctests
 
 # What the race detector watches: all but what has a step of its own. What takes longest begins first.
 RACE = ./replication $(shell $(GO) list ./... | grep --line-buffered -v -e /internal/simtest -e /internal/tidy -e /cmd/)
 
 # The steps of `make test`, in order, and those that only `make ci` adds. The cheap ones come first.
+# `make ci` leaves out commands, whose tests are all among those of process.
 STEPS := vet tidy module lint unit commands smoke
 LONG  := cross race simulation fuzzing process
 
@@ -48,7 +51,7 @@ test: ## style, lint, all unit tests, the commands and Kafka's clients: within 1
 
 .PHONY: ci
 ci: ## what must pass before a change lands: `make test`, then the race detector, fuzzing, simulation and crashes
-	@MAKE='$(MAKE)' .ci/steps $(STEPS) $(LONG)
+	@MAKE='$(MAKE)' .ci/steps $(filter-out commands,$(STEPS)) $(LONG)
 
 .PHONY: check
 check: ## the quick part: vet, style, module, lint and unit tests
@@ -113,12 +116,12 @@ race: ## unit tests under the race detector
 
 .PHONY: simulation
 simulation:
-	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(GO) test -count=1 -timeout 20m -v -run 'TestSim$$' ./internal/simtest | grep --line-buffered -v -e '^=== RUN'
+	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(GO) test $(SIMFLAGS) -count=1 -timeout 20m -v -run 'TestSim$$' ./internal/simtest | grep --line-buffered -v -e '^=== RUN'
 	$(GO) test -timeout 15m -skip 'TestSim$$' ./internal/simtest
 
 .PHONY: sim
 sim: ## more of the simulation: make sim SEEDS=1-500, or SIMTIME=30m, or FAULTS=power,lost-log
-	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(GO) test -count=1 -timeout 0 -v -run 'TestSim$$' ./internal/simtest | grep --line-buffered -v -e '^=== RUN'
+	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(GO) test $(SIMFLAGS) -count=1 -timeout 0 -v -run 'TestSim$$' ./internal/simtest | grep --line-buffered -v -e '^=== RUN'
 ifeq ($(strip $(SEEDS)),)
 	$(GO) test -count=1 -timeout 0 -v -run TestPowerCut ./replication -cuts | grep --line-buffered -v -e '^=== RUN'
 endif

@@ -198,7 +198,7 @@ func (m *mutant) hunt(t *testing.T) string {
 		return m.runTest(t)
 	}
 	binary := filepath.Join(t.TempDir(), "mutant.test")
-	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-overlay", m.overlay(t), "-o", binary, ".")
+	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags", "synctests", "-overlay", m.overlay(t), "-o", binary, ".")
 	if output, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the mutant: %v\n%s", err, output)
 	}
