@@ -21,7 +21,8 @@ type VectorFS interface {
 	Vector(file vfs.File) VectorFile
 }
 
-// A VectorFile is a file with vectored writes and direct I/O. It must have only one writer at a time.
+// A VectorFile is a file with vectored writes and direct I/O. Concurrent writes must not overlap, and none may run
+// during SetDirect.
 type VectorFile interface {
 	vfs.File
 	// WriteVector writes the buffers consecutively from offset. It does not modify the slice or the
@@ -89,8 +90,9 @@ type segmentOutput struct {
 	alignment int  // of offsets, addresses and lengths; 1 for none
 	direct    bool // direct I/O is on
 
-	writtenTo int64 // with direct I/O: writes that end up to here change no metadata
-	unsynced  bool  // something was written since the last sync
+	writtenTo int64    // with direct I/O: writes that end up to here change no metadata
+	unsynced  bool     // something was written since the last sync
+	zeroing   *zeroing // nil if none is under way
 }
 
 // output prepares a file for writing, with direct I/O if configured and supported.
@@ -130,6 +132,9 @@ func (o *segmentOutput) write(l *Log, buffers [][]byte, offset int64) error {
 
 // disableDirect switches to the page cache for this and all later files, and logs it once.
 func (o *segmentOutput) disableDirect(l *Log, cause error) error {
+	if o.zeroing != nil {
+		<-o.zeroing.done
+	}
 	if _, err := o.SetDirect(false); err != nil {
 		return fmt.Errorf("disable direct I/O: %w", err)
 	}

@@ -2,6 +2,7 @@ package log
 
 import (
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/stela-db/stela/log/record"
@@ -24,13 +25,32 @@ func (w *writer) write(items []queuedRecord, sync bool) error {
 		sync = sync || it.header.Kind != segment.KindDurableMarker
 	}
 	w.stats.records.Add(int64(len(items)))
-	if sync && w.canWriteDurably() {
+	if !sync {
+		return w.flush()
+	}
+	end, bytes := w.groupCommit.end(), w.groupCommit.bytes
+	if err := w.finishZeroing(end); err != nil {
+		return err
+	}
+	overwrites := end <= w.file.writtenTo
+	if err := w.flushAndSync(); err != nil {
+		return err
+	}
+	if overwrites {
+		w.startZeroing(end, bytes)
+	}
+	return nil
+}
+
+// flushAndSync makes the buffered data and everything before it durable.
+func (w *writer) flushAndSync() error {
+	if w.canWriteDurably() {
 		return w.flushDurably()
 	}
-	if sync && w.file.direct {
+	if w.file.direct {
 		w.zeroAhead()
 	}
-	if err := w.flush(); err != nil || !sync {
+	if err := w.flush(); err != nil {
 		return err
 	}
 	return w.syncFile()
@@ -57,6 +77,9 @@ func (w *writer) flush() error {
 	if len(g.buffers) == 0 {
 		return nil
 	}
+	if err := w.finishZeroing(g.end()); err != nil {
+		return err
+	}
 	err := w.writeOnce(g)
 	for err != nil && isFull(err) && w.waitForDiskSpace(err) {
 		err = w.writeOnce(g)
@@ -73,7 +96,7 @@ func (w *writer) finishFlush() {
 	g := &w.groupCommit
 	w.stats.bytes.Add(g.bytes - g.zeros)
 	w.stats.zeroed.Add(g.zeros)
-	g.reset(g.offset + g.bytes)
+	g.reset(g.end())
 }
 
 // writeOnce writes the buffered data once and keeps it for a retry.
@@ -134,6 +157,9 @@ func (w *writer) openNext() (*segmentOutput, error) {
 // header states.
 func (w *writer) startSegment(header []byte) error {
 	if w.file != nil {
+		if err := w.finishZeroing(math.MaxInt64); err != nil {
+			return err
+		}
 		if err := w.flush(); err != nil {
 			return err
 		}

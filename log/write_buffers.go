@@ -47,6 +47,9 @@ func (w *writeBuffer) reset(offset int64) {
 	w.buffers, w.used, w.bytes, w.zeros, w.offset = w.buffers[:0], 0, 0, 0, offset
 }
 
+// end returns the file offset after the buffered data.
+func (w *writeBuffer) end() int64 { return w.offset + w.bytes }
+
 // add adds data, padded with zeros to size, as far as it fits. It returns the remaining data and size.
 func (w *writeBuffer) add(data []byte, size int64, alignment int) ([]byte, int64) {
 	if aligned := len(data) - len(data)%alignment; len(data) > maxCopiedRecord && dataPointer(data)%uintptr(alignment) == 0 {

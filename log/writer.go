@@ -2,6 +2,7 @@ package log
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -73,6 +74,7 @@ type writer struct {
 
 	file        *segmentOutput // the active segment; used only by the goroutine, like groupCommit
 	groupCommit writeBuffer
+	zeros       []byte // for zeroings; only read
 	// diskFullLoggedAt is the time of the last log message about a full disk.
 	diskFullLoggedAt time.Time
 	closeErr         error // error from closing the last segment; read it after done is closed
@@ -388,7 +390,7 @@ func (w *writer) finish() {
 	if w.log.failure.err() == nil {
 		w.closeErr = w.writeFinalDurableMarker()
 	}
-	w.closeErr = errors.Join(w.closeErr, w.file.Close())
+	w.closeErr = errors.Join(w.closeErr, w.finishZeroing(math.MaxInt64), w.file.Close())
 }
 
 // writeFinalDurableMarker records that the whole log is durable.

@@ -9,36 +9,47 @@ import (
 
 // With direct I/O, a write to space that was only reserved changes file metadata, so each sync must also commit the file
 // system's journal. Small groups therefore write zeros after their records now and then. The groups that follow overwrite
-// them: that changes no metadata, and one call writes and syncs.
+// them: that changes no metadata, and one call writes and syncs. While that lasts, further zeros are written in the background.
 const (
 	// zeroAheadGroup is the largest group, in bytes, that is followed by zeros. For larger ones, the bytes that are written
 	// twice cost more than the metadata.
 	zeroAheadGroup = 128 << 10
 	// zeroAheadBytes is how many zeros are written at a time, and zeroAheadFactor how many for each byte of a larger group. More
-	// would delay that group noticeably.
+	// would delay groups noticeably.
 	zeroAheadBytes  = 64 << 10
-	zeroAheadFactor = 8
+	zeroAheadFactor = 4
 )
 
 // zeroAhead adds zeros to the buffered data if the group is small and goes beyond the space that was written before.
 func (w *writer) zeroAhead() {
 	g := &w.groupCommit
-	end := g.offset + g.bytes
+	end := g.end()
 	if end <= w.file.writtenTo {
 		return
 	}
-	if size := min(max(zeroAheadBytes, zeroAheadFactor*g.bytes), w.log.config.SegmentBytes-end) &^ (maxAlignment - 1); g.bytes <= zeroAheadGroup && size > 0 {
+	if size := w.zerosAfter(end, g.bytes); size > 0 {
 		g.add(nil, size, w.file.alignment)
-		g.zeros = g.offset + g.bytes - end
+		g.zeros = g.end() - end
 	}
-	w.file.writtenTo = g.offset + g.bytes
+	w.file.writtenTo = g.end()
+}
+
+// zeroStep returns how many zeros are written at a time for groups of a size.
+func zeroStep(groupBytes int64) int64 { return max(zeroAheadBytes, zeroAheadFactor*groupBytes) }
+
+// zerosAfter returns how many zeros to write at an offset after a group. They end with a block.
+func (w *writer) zerosAfter(offset, groupBytes int64) int64 {
+	if groupBytes > zeroAheadGroup {
+		return 0
+	}
+	return max(0, min(offset+zeroStep(groupBytes), w.log.config.SegmentBytes)&^(blockBytes-1)-offset)
 }
 
 // canWriteDurably reports whether flushDurably may write the buffered data: it overwrites zeros, and nothing else waits
 // for a sync.
 func (w *writer) canWriteDurably() bool {
 	g := &w.groupCommit
-	return w.file.direct && !w.file.unsynced && len(g.buffers) > 0 && g.offset+g.bytes <= w.file.writtenTo
+	return w.file.direct && !w.file.unsynced && len(g.buffers) > 0 && g.end() <= w.file.writtenTo
 }
 
 // flushDurably writes and syncs the buffered data with one call.

@@ -2,7 +2,7 @@
 // (open(2)), direct writes must be aligned to sectors.
 //
 // It passes all writes to the underlying file system, which decides what is durable and what fails. A misaligned
-// buffer is an error and is not written. A file must have one writer at a time.
+// buffer is an error and is not written.
 package directdisk
 
 import (
