@@ -32,8 +32,9 @@ func (s *Shard) Scan(from, through record.Index, visit func(info EntryInfo, tail
 		return nil
 	}
 	var tail []byte
-	for first := from; first <= through && first >= from; first += entriesPerScanPass {
-		found, err := s.collect(first, min(through, first+entriesPerScanPass-1))
+	for next := from; next <= through && next >= from; {
+		found, err := s.collect(next, min(through, next+entriesPerScanPass-1))
+		next += entriesPerScanPass
 		if err != nil {
 			return fmt.Errorf("scan entries %d to %d of shard %d: %w", from, through, s.number, err)
 		}
@@ -43,7 +44,11 @@ func (s *Shard) Scan(from, through record.Index, visit func(info EntryInfo, tail
 				continue
 			}
 			tail, err = s.readTail(h, tail)
-			if number, _ := segment.SplitPosition(h.Position); s.log.isRemoved(number, err) || isDiscardedEverywhere(err) {
+			if number, _ := segment.SplitPosition(h.Position); s.log.isRemoved(number, err) {
+				next = h.Index // another segment may have a copy
+				break
+			}
+			if isDiscardedEverywhere(err) {
 				continue
 			}
 			if err != nil {
@@ -152,6 +157,16 @@ func (l *Log) isRemoved(number int64, err error) bool {
 func (s *Shard) RetainedFirst() record.Index {
 	low, _ := s.retained()
 	return low
+}
+
+// IndexesIn returns the lowest and the highest index of the shard's entries in a segment, or zeros.
+func (s *Shard) IndexesIn(number int64) (low, high record.Index) {
+	for _, p := range s.log.writer.shardRanges(s.number) {
+		if p.number == number {
+			return p.indexes.Low, p.indexes.High
+		}
+	}
+	return 0, 0
 }
 
 func (s *Shard) retained() (low, high record.Index) {

@@ -94,6 +94,12 @@ const (
 	// shrinkStepBytes and shrinkInterval limit how fast the space of a removed segment is freed, to 500 MB/s.
 	shrinkStepBytes = 1 << 20
 	shrinkInterval  = 2 * time.Millisecond
+	// Until shrinkQuietTime after a write, the steps are smaller, and each is followed by a pause of gentleShrinkFactor times
+	// its duration, up to maxShrinkPause.
+	shrinkQuietTime    = 100 * time.Millisecond
+	gentleShrinkBytes  = 256 << 10
+	gentleShrinkFactor = 8
+	maxShrinkPause     = 10 * time.Millisecond
 	// minFreeDivisor: if less than this fraction of the disk is free, space is freed at once, since the node may
 	// write faster than it is freed.
 	minFreeDivisor = 10
@@ -106,7 +112,8 @@ func (l *Log) isDiskLow() bool {
 }
 
 // shrinkSlowly frees the space of an unlinked file in small steps. On a file system mounted with the option
-// discard, freeing it at once delays concurrent syncs by 10 to 16 ms.
+// discard, freeing it at once delays concurrent syncs by 10 to 16 ms. Producers go first, as long as space is freed
+// twice as fast as they take it.
 func (l *Log) shrinkSlowly(file vfs.File) {
 	vectors, ok := l.config.FS.(VectorFS)
 	info, err := file.Stat()
@@ -114,14 +121,30 @@ func (l *Log) shrinkSlowly(file vfs.File) {
 		return // closing the file frees the space at once
 	}
 	vector := vectors.Vector(file)
-	ticker := time.NewTicker(shrinkInterval)
-	defer ticker.Stop()
+	timer := time.NewTimer(shrinkInterval)
+	defer timer.Stop()
+	before := l.stats.bytes.Load()
+	written, quietAt := int64(0), time.Time{}
 	for size := info.Size(); size > 0 && l.failure.err() == nil; {
-		size = max(0, size-shrinkStepBytes)
-		if vector.Shrink(size) != nil {
+		start := time.Now()
+		if now := l.stats.bytes.Load() - before; now != written {
+			written, quietAt = now, start.Add(shrinkQuietTime)
+		}
+		step := int64(shrinkStepBytes)
+		gentle := start.Before(quietAt) && info.Size()-size >= 2*written
+		if gentle {
+			step = gentleShrinkBytes
+		}
+		if size = max(0, size-step); vector.Shrink(size) != nil {
 			return
 		}
-		<-ticker.C
+		elapsed := time.Since(start)
+		pause := shrinkInterval - elapsed
+		if gentle {
+			pause = max(pause, min(gentleShrinkFactor*elapsed, maxShrinkPause))
+		}
+		timer.Reset(pause)
+		<-timer.C
 	}
 }
 

@@ -16,6 +16,8 @@ type shrinkRecorder struct {
 	FS
 	mu    sync.Mutex // guards sizes
 	sizes []int64
+
+	onShrink func() // may be nil
 }
 
 func (s *shrinkRecorder) Vector(file vfs.File) VectorFile {
@@ -37,6 +39,9 @@ func (f *shrinkRecorderFile) Shrink(bytes int64) error {
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
 	f.disk.sizes = append(f.disk.sizes, bytes)
+	if f.disk.onShrink != nil {
+		f.disk.onShrink()
+	}
 	return nil
 }
 
@@ -90,6 +95,28 @@ func TestRemovedSegmentsShrinkSlowly(t *testing.T) {
 	l.shrinkSlowly(large)
 	if sizes, want := disk.takeSizes(), []int64{2*shrinkStepBytes + 5, shrinkStepBytes + 5, 5, 0}; !slices.Equal(sizes, want) {
 		t.Errorf("shrunk to %v, want %v", sizes, want)
+	}
+}
+
+// Space is freed in small steps beside a slow producer, and at full speed beside one that would otherwise fill the disk.
+func TestShrinkBesideProducer(t *testing.T) {
+	for bytesPerStep, wantSteps := range map[int]int{100: 1 + 2*shrinkStepBytes/gentleShrinkBytes, shrinkStepBytes: 3} {
+		disk := &shrinkRecorder{FS: vfs.NewMem()}
+		config := testConfig(disk)
+		config.SegmentBytes = 8 << 20
+		l := open(t, config)
+		disk.onShrink = func() { appendAll(t, l.Shard(1), entry(l.Shard(1).Durable()+1, 1, bytesPerStep)) }
+		file, err := disk.Create("removed", vfs.WriteCategoryUnspecified)
+		if err == nil {
+			_, err = file.Write(make([]byte, 3*shrinkStepBytes))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		l.shrinkSlowly(file)
+		if sizes := disk.takeSizes(); len(sizes) != wantSteps {
+			t.Errorf("with %d bytes written in each step: shrunk to %v, want %d steps", bytesPerStep, sizes, wantSteps)
+		}
 	}
 }
 

@@ -1,0 +1,57 @@
+package log
+
+import (
+	"io"
+
+	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/log/segment"
+)
+
+const (
+	// minUncachedBytes is the size from which a read bypasses the page cache. Smaller ones share pages with their neighbours.
+	minUncachedBytes = 32 << 10
+	// uncachedStepBytes is the size of one direct read, for which a sync may have to wait.
+	uncachedStepBytes = 128 << 10
+)
+
+// ReadUncached is Read for background work that goes through much of the log once. If the log uses direct I/O, so do large reads:
+// the kernel would fill its memory with them, and read the data of other partitions ahead while producers wait for the disk.
+// The segment may be removed and shrunk during such a read, which then fails its checks.
+func (s *Shard) ReadUncached(i record.Index, pos record.Position, start, bytes uint32) ([]byte, *frame.Frame, error) {
+	if l := s.log; bytes >= minUncachedBytes && l.direct.Load() && !l.closed.Load() && pos < l.tail.startPosition() {
+		number := SegmentOf(pos)
+		path := l.config.FS.PathJoin(l.config.Dir, segment.Name(number))
+		file := &reader{File: l.readers.describe(directReader{l, path}, path, number)}
+		if b, f, err := s.readRun(file, i, pos, start, bytes); err == nil {
+			return b, f, nil
+		}
+	}
+	return s.Read(i, pos, start, bytes) // also tells damage from a removed segment, and repairs it
+}
+
+// A directReader reads any range of a segment with direct I/O.
+type directReader struct {
+	log  *Log
+	path string
+}
+
+// ReadAt implements io.ReaderAt.
+func (r directReader) ReadAt(b []byte, offset int64) (n int, err error) {
+	end := segment.AlignUp(offset + int64(len(b)))
+	at := offset &^ (segment.Align - 1)
+	f := r.log.config.Pool.Get(int(min(end-at, uncachedStepBytes)))
+	defer f.Release()
+	for ; n < len(b); at += uncachedStepBytes {
+		step := f.Bytes()[:min(end-at, uncachedStepBytes)]
+		got, err := r.log.readDirect(r.path, step, at)
+		if err != nil {
+			return n, err
+		}
+		n += copy(b[n:], step[min(int(max(offset-at, 0)), got):got])
+		if got < len(step) && n < len(b) {
+			return n, io.EOF
+		}
+	}
+	return n, nil
+}
