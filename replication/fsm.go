@@ -96,7 +96,7 @@ func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
 	}
 	f.release()
 	f.shard.SetApplied(last)
-	f.applied.Store(uint64(last))
+	f.applied.Store(uint64(max(last, done))) // a replay must not lower it: an installation keeps the entries up to here
 	f.replayed.Store(uint64(last))
 	for i, l := range logs {
 		err, _ := results[i].(error)

@@ -71,7 +71,7 @@ func (gc *gateCase) run(t *testing.T, disks map[int32]*vfs.MemFS, prepare func(*
 	if err != nil {
 		return err
 	}
-	pass(150 * time.Millisecond)
+	pass(2*trialCommitTimeout + 50*time.Millisecond) // Raft sends the commit index after a random one to two timeouts
 	var early error
 	select {
 	case <-proposal.done:

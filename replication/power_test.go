@@ -20,6 +20,9 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
+// trialCommitTimeout makes leaders send commit indexes often, so that a disabled gate has more effect.
+const trialCommitTimeout = 100 * time.Millisecond
+
 var exhaustivePowerCuts = flag.Bool("cuts", false, "TestPowerCut: every step with every share of unsynced data and every set of nodes, not one of them")
 
 var errPowerless = errors.New("this machine has no power")
@@ -245,7 +248,7 @@ func (tr *trial) start(t *testing.T) (*poweredCluster, error) {
 	}
 	c := newCluster(t, 3, func(config *Config) {
 		config.SnapshotEntries, config.TrailingEntries = entries, trailing
-		config.CommitTimeout = 100 * time.Millisecond // send commit indexes often, so that a disabled gate has more effect
+		config.CommitTimeout = trialCommitTimeout
 	})
 	p := &poweredCluster{testCluster: c, grid: newGrid(c, rand.New(rand.NewPCG(tr.seed, 6))), random: random, lock: make(chanLock, 1), ledger: &appliedLog{applied: map[record.Index]Committed{}}}
 	p.grid.fast = tr.fast

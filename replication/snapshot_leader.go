@@ -281,23 +281,32 @@ func (g *Group) serveEntries(ctx context.Context, peer transport.Peer, from, thr
 		return nil, ctx.Err()
 	}
 	defer func() { <-g.fetchLock }()
+	return g.nextEntries(peer.Node, from, through, bytes)
+}
+
+// nextEntries locates and pins a node's next batch. The caller holds fetchLock.
+func (g *Group) nextEntries(node int32, from, through record.Index, bytes int) ([]transport.Entry, error) {
+	var removed record.Position
 	for {
-		infos, err := g.locateEntries(peer.Node, from, through)
+		infos, err := g.locateEntries(node, from, through)
 		if err != nil {
 			return nil, err
 		}
 		entries, err := g.pinEntries(infos, through, bytes)
-		if err != nil {
-			return nil, fmt.Errorf("read entries for node %d: %w", peer.Node, err)
-		}
-		if len(entries) > 0 || len(infos) == 0 {
+		if err == nil {
 			return entries, nil
 		}
-		from = infos[len(infos)-1].Index + 1 // all of these have just been removed by retention
+		if !errors.Is(err, log.ErrNotFound) || infos[0].Position == removed {
+			return nil, fmt.Errorf("read entries for node %d: %w", node, err)
+		}
+		// Its segment has just been removed. The entry may be live all the same, with a copy in another segment.
+		removed = infos[0].Position
+		delete(g.fetchCursors, node)
 	}
 }
 
-// pinEntries returns the entries that still exist, up to the given size but at least one.
+// pinEntries returns entries up to the given size but at least one. They end before one that was removed; if that is the
+// first, the error is log.ErrNotFound.
 func (g *Group) pinEntries(infos []log.EntryInfo, through record.Index, bytes int) ([]transport.Entry, error) {
 	var entries []transport.Entry
 	size := 0
@@ -311,8 +320,8 @@ func (g *Group) pinEntries(infos []log.EntryInfo, through record.Index, bytes in
 		if info.Bytes > 0 {
 			e.Payload, e.Frame, err = g.log.PinWithoutRepair(info)
 		}
-		if errors.Is(err, log.ErrNotFound) { // just removed by retention
-			continue
+		if errors.Is(err, log.ErrNotFound) && len(entries) > 0 {
+			break
 		}
 		if err != nil {
 			transport.ReleaseAll(entries)

@@ -16,6 +16,7 @@ var regressions = []struct {
 	{2, "lost-log", "a node without its log refused to start, or voted without what it had acknowledged"},
 	{1, "lost-votes", "a node without its term and vote had to be emptied by hand"},
 	{1, "flipped-bit", "a node with one damaged record refused to start"},
+	{2326, "", "entries that a snapshot needs were missing on a node that had rejoined"},
 }
 
 // regressionTime is the time limit for these seeds. They finish their current episode and are then checked.
