@@ -34,7 +34,7 @@ func TestBadRequests(t *testing.T) {
 	covers(t, "any client", "errors for wrong requests, as from Kafka "+newestKafka)
 	node := oneNode(t)
 	stela := &server{name: "Stela", address: node.brokers, ids: map[string][16]byte{}}
-	kafka := &server{name: "Kafka", address: kafkaBroker(t, "group.initial.rebalance.delay.ms=0",
+	kafka := &server{name: "Kafka", address: kafkaBroker(t, "group.initial.rebalance.delay.ms=300",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"), ids: map[string][16]byte{}}
 	stela.learnVersions(t)
 	kafka.learnVersions(t)

@@ -131,10 +131,14 @@ func groupConfig(configs map[string]string) group.Config {
 		return n
 	}
 	milliseconds := func(name string) time.Duration { return time.Duration(number(name)) * time.Millisecond }
+	initialDelay := meta.DefaultGroupInitialDelayMs * time.Millisecond // zero cannot stand for this default: it means no delay
+	if _, set := configs[meta.KeyGroupInitialDelayMs]; set {
+		initialDelay = milliseconds(meta.KeyGroupInitialDelayMs)
+	}
 	return group.Config{
 		MinSessionTimeout:      milliseconds(meta.KeyGroupMinSessionMs),
 		MaxSessionTimeout:      milliseconds(meta.KeyGroupMaxSessionMs),
-		InitialRebalanceDelay:  milliseconds(meta.KeyGroupInitialDelayMs),
+		InitialRebalanceDelay:  initialDelay,
 		OffsetsRetention:       time.Duration(number(meta.KeyOffsetsRetentionMinutes)) * time.Minute,
 		RetentionCheckInterval: milliseconds(meta.KeyOffsetsRetentionCheckMs),
 		MaxOffsetMetadataBytes: int(number(meta.KeyOffsetMetadataMaxBytes)),

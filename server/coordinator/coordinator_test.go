@@ -227,3 +227,11 @@ func TestGroupConfig(t *testing.T) {
 		t.Errorf("%+v", got)
 	}
 }
+
+func TestInitialDelayDefault(t *testing.T) {
+	for want, configs := range map[time.Duration]map[string]string{300 * time.Millisecond: nil, 0: {meta.KeyGroupInitialDelayMs: "0"}} {
+		if got := groupConfig(configs).InitialRebalanceDelay; got != want {
+			t.Errorf("with %v the delay is %v, want %v", configs, got, want)
+		}
+	}
+}

@@ -10,7 +10,7 @@ import (
 type Config struct {
 	MinSessionTimeout      time.Duration // group.min.session.timeout.ms, default 6 s
 	MaxSessionTimeout      time.Duration // group.max.session.timeout.ms, default 30 min
-	InitialRebalanceDelay  time.Duration // group.initial.rebalance.delay.ms, default 0: the first member starts at once
+	InitialRebalanceDelay  time.Duration // group.initial.rebalance.delay.ms; with 0 the first member starts at once
 	NewMemberJoinTimeout   time.Duration // how long a new member may wait for its first generation, default 5 min
 	OffsetsRetention       time.Duration // offsets.retention.minutes, default 7 days
 	RetentionCheckInterval time.Duration // offsets.retention.check.interval.ms, default 10 min
