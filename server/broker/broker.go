@@ -87,7 +87,7 @@ func New(config Config) (*Broker, error) {
 		AllAnswer: func() bool { return b.FeatureLevel() > 0 },
 	})
 	b.cleaner = b.newCleaner()
-	b.compactor = b.newCompactor()
+	b.compactor = cleaner.NewCompactor(b.compactorConfig())
 	b.scrubber = cleaner.NewScrubber(config.Log, config.Limits.ScrubBytesPerSecond, b.logger)
 	b.repartitioner = newRepartitioner(b)
 	b.controller = controller.New(controller.Config{

@@ -39,8 +39,6 @@ func FuzzCommands(f *testing.F) {
 		corrupt(err)
 		_, err = parsePartitionRow(b)
 		corrupt(err)
-		_, err = parseIndex(b)
-		corrupt(err)
 		if p, err := producers.ParseState(b); err == nil {
 			if again, err := producers.ParseState(p.Append(nil)); err != nil || again != p {
 				t.Errorf("%+v came back as %+v, %v", p, again, err)

@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/meta"
 )
 
 // compacts has everything compacted within seconds.
@@ -137,6 +138,7 @@ func TestCompaction(t *testing.T) {
 				}
 				c.rebuild()
 				m.check(t, c.leader("t", 0), c.leader("t", 0).partition("t", 0), true)
+				c.caughtUp(c.leader("t", 0))
 				for id, n := range c.nodes {
 					n.stop()
 					same(t, fmt.Sprintf("index of node %d", id), n.state(), states[id])
@@ -323,6 +325,47 @@ func TestRewriteOfChangedRuns(t *testing.T) {
 		n = c.leader("t", 0)
 		if got := n.read(n.partition("t", 0), 0); !slices.Equal(got, append(want, "6=6")) {
 			t.Errorf("%q in a new index, want %q and one more", got, want)
+		}
+	})
+}
+
+// TestCompactionReadsDeadRunsOnce: runs whose keys all have newer records are dropped without a second read, and the first read keeps to
+// the configured rate. A record without a key stays, although nothing else of its run does.
+func TestCompactionReadsDeadRunsOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const updates, valueBytes, rate = 100, 10_000, 100_000
+		c := newTestCluster(t, 1, compacts)
+		c.create("t", 1, "segment.ms", "100")
+		n := c.leader("t", 0)
+		p, value := n.partition("t", 0), strings.Repeat("v", valueBytes)
+		for i := range updates {
+			b := record.NewBuilder()
+			if i == 50 {
+				b.Add(time.Now().UnixMilli(), nil, []byte("no key"), nil)
+			}
+			b.Add(time.Now().UnixMilli(), []byte("key"), []byte(value), nil)
+			if r := n.produceBuilt(t, p, b); r.Err != nil {
+				t.Fatal(r.Err)
+			}
+		}
+		time.Sleep(time.Second)
+		result, err := n.IncrementalAlterConfigs(t.Context(), &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{
+			{Resource: meta.Resource{Type: meta.ResourceBroker}, Changes: []meta.ConfigChange{{Name: meta.KeyCleanerRate, Value: new("1.0E5")}}},
+			{Resource: meta.Resource{Type: meta.ResourceTopic, Name: "t"}, Changes: []meta.ConfigChange{{Name: "cleanup.policy", Value: new("compact")}}},
+		}})
+		if err != nil || result.Resources[0].Err != nil || result.Resources[1].Err != nil {
+			t.Fatal(err, result)
+		}
+		time.Sleep(5 * time.Second)
+		if read := n.CompactionStats().ReadBytes; read < 3*rate || read > 6*rate {
+			t.Errorf("%d bytes read in 5 s at %d a second", read, rate)
+		}
+		c.compacted("t")
+		if got, want := n.read(p, 0), []string{"50=no key", "100=" + value}; !slices.Equal(got, want) {
+			t.Errorf("%.20q, want %.20q", got, want)
+		}
+		if stats := n.CompactionStats(); stats.ReadBytes > (updates+5)*valueBytes || stats.RemovedRecords != updates-1 {
+			t.Errorf("%+v for %d updates of %d bytes", stats, updates, valueBytes)
 		}
 	})
 }

@@ -232,8 +232,8 @@ func (s *shard) Rewrite(ctx context.Context, r *cleaner.Rewrite) error {
 
 // ReadRun implements cleaner.Shard.
 func (s *shard) ReadRun(run *index.Run) (batches []byte, release func(), err error) {
-	b, f, err := s.read(run)
-	if err != nil {
+	b, f, err := s.broker.config.Log.Shard(s.id).ReadUncached(run.Index, run.Position, run.Start, run.Bytes)
+	if b, f, err = s.logReadError(run, b, f, err); err != nil {
 		return nil, nil, err
 	}
 	return b, func() { f.Release() }, nil

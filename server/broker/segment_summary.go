@@ -52,16 +52,9 @@ func parseSegmentKey(key []byte) (int64, bool) {
 	return int64(binary.BigEndian.Uint64(key[1:])), true
 }
 
-// appendIndex encodes the value of a segment row: the shard's first entry in the segment.
+// appendIndex encodes the value of a segment row: the shard's first entry in the segment. Only earlier releases read it.
 func appendIndex(dst []byte, i record.Index) []byte {
 	return binary.LittleEndian.AppendUint64(dst, uint64(i))
-}
-
-func parseIndex(b []byte) (record.Index, error) {
-	if len(b) != 8 {
-		return 0, fmt.Errorf("segment row of %d bytes: %w", len(b), record.ErrCorrupt)
-	}
-	return record.Index(binary.LittleEndian.Uint64(b)), nil
 }
 
 // enterSegment writes the sums of the last segment when an entry lies in another one.
@@ -79,7 +72,19 @@ func (m *shardStateMachine) enterSegment(e *replication.Committed) {
 	m.rowBuffer = appendIndex(m.rowBuffer[:0], e.Index)
 	m.batch.Put(m.shard.id, segmentKey(number), m.rowBuffer)
 	t.number.Store(number)
-	t.complete, t.partitions = true, t.partitions[:0]
+	t.complete, t.partitions = m.isNewSegment(number), t.partitions[:0]
+	if !t.complete {
+		m.batch.PutSegment(m.shard.id, number, nil)
+	}
+}
+
+// isNewSegment reports whether the index surely knows no entry of the shard in a segment. A restore may have found
+// backfilled entries in the segments that Raft's entries go through next.
+func (m *shardStateMachine) isNewSegment(number int64) bool {
+	db := m.shard.broker.config.Index
+	sums, sumsErr := db.Segment(number)
+	_, entered, rowErr := db.Get(m.shard.id, segmentKey(number))
+	return sumsErr == nil && rowErr == nil && !entered && len(sums[m.shard.id]) == 0
 }
 
 func (s *segmentSummary) partitionSums(number int64) []index.SegmentPartition {
@@ -112,18 +117,14 @@ func (m *shardStateMachine) addToSegmentSummary(p *partitionState, run index.Run
 // SummarizeSegment implements cleaner.Shard. The index does not know what a segment holds of the shard when a start
 // interrupted the summing, of which a row is left, or when the shard had no entries there.
 func (s *shard) SummarizeSegment(number int64) ([]index.SegmentPartition, error) {
-	value, ok, err := s.broker.config.Index.Get(s.id, segmentKey(number))
+	_, ok, err := s.broker.config.Index.Get(s.id, segmentKey(number))
 	if err != nil {
 		return nil, err
 	}
 	if !ok {
 		return s.scanSegment(number)
 	}
-	since, err := parseIndex(value)
-	if err != nil {
-		return nil, err
-	}
-	sums, err := s.summarizeFrom(number, since)
+	sums, err := s.summarizeFinal(number)
 	if err != nil {
 		return nil, fmt.Errorf("shard %d: %w", s.id, err)
 	}
@@ -133,24 +134,57 @@ func (s *shard) SummarizeSegment(number int64) ([]index.SegmentPartition, error)
 	})
 }
 
-// summarizeFrom makes the sums of one segment from the shard's entries in it, the first of which is since.
-func (s *shard) summarizeFrom(number int64, since record.Index) ([]index.SegmentPartition, error) {
-	sums := segmentSums{}
-	done := errors.New("end of segment")
-	err := s.broker.config.Log.Shard(s.id).Scan(since, s.machine.Applied(), func(e log.EntryInfo, b []byte) error {
-		if at := log.SegmentOf(e.Position); at != number {
-			if at > number {
-				return done
-			}
-			return nil
-		}
-		return sums.addEntry(e, b)
+// summarizeFinal makes the sums of a sealed segment from the shard's entries in it that were not truncated. Those that are not
+// applied yet count too, since the sums are stored.
+func (s *shard) summarizeFinal(number int64) ([]index.SegmentPartition, error) {
+	entries := s.broker.config.Log.Shard(s.id)
+	type entryID struct {
+		index record.Index
+		term  record.Term
+	}
+	stored := map[entryID]bool{} // positions do not tell: Scan prefers a backfilled copy in another segment
+	err := entries.ScanSegment(number, func(e log.EntryInfo, _ []byte) error {
+		stored[entryID{e.Index, e.Term}] = true
+		return nil
 	})
-	if err != nil && !errors.Is(err, done) {
+	sums := segmentSums{}
+	if err == nil {
+		low, high := entries.IndexesIn(number)
+		err = entries.Scan(low, high, func(e log.EntryInfo, tail []byte) error {
+			if !stored[entryID{e.Index, e.Term}] {
+				return nil
+			}
+			return sums.addEntry(e, tail)
+		})
+	}
+	if err != nil {
 		return nil, fmt.Errorf("sum up segment %d: %w", number, err)
 	}
 	return sums.list(), nil
 }
+
+// HasCommandsAfter implements cleaner.Shard. Raft's other entries do not count: an idle shard never applies them.
+func (s *shard) HasCommandsAfter(number int64, entry record.Index) (bool, error) {
+	entries := s.broker.config.Log.Shard(s.id)
+	low, high := entries.IndexesIn(number)
+	if high <= entry {
+		return false, nil
+	}
+	found := errors.New("found a command")
+	err := entries.Scan(max(low, entry+1), high, func(e log.EntryInfo, tail []byte) error {
+		if isCommand(e, tail) {
+			return found
+		}
+		return nil
+	})
+	if errors.Is(err, found) {
+		return true, nil
+	}
+	return false, err
+}
+
+// isCommand reports whether an entry is of Raft's kind 0, the only one that holds batches.
+func isCommand(e log.EntryInfo, tail []byte) bool { return e.Kind == 0 && len(tail) > 0 }
 
 // scanSegment makes the sums of one segment of which the index has none. Usually the shard has no batches there, but a node
 // that catches up also has entries in its log before they are applied.
@@ -165,9 +199,9 @@ func (s *shard) scanSegment(number int64) ([]index.SegmentPartition, error) {
 // segmentSums are the sums of one segment, made from its entries.
 type segmentSums map[record.Partition]*index.SegmentPartition
 
-// addEntry adds an entry of the log. Only commands, which are Raft's kind 0, hold batches.
+// addEntry adds an entry of the log.
 func (s segmentSums) addEntry(e log.EntryInfo, b []byte) error {
-	if e.Kind != 0 || len(b) == 0 {
+	if !isCommand(e, b) {
 		return nil
 	}
 	footer, err := record.ParseFooter(b)

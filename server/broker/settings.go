@@ -33,8 +33,6 @@ type Settings struct {
 	ScrubBytesPerSecond int64
 	// CompactionInterval is how often topics to compact, and segments to free, are looked for. Default 15 s.
 	CompactionInterval time.Duration
-	// CompactionBytesPerSecond bounds how fast their data is read. Default 32 MiB.
-	CompactionBytesPerSecond int64
 	// MaxCatchUpBytes is how much of what retention and deletion would remove stays for nodes that are catching up. Beyond
 	// that it is removed, and they continue with a newer snapshot. Default 4 GiB; negative for nothing.
 	MaxCatchUpBytes int64
@@ -79,9 +77,6 @@ func (s Settings) withDefaults() Settings {
 	}
 	if s.CompactionInterval <= 0 {
 		s.CompactionInterval = 15 * time.Second
-	}
-	if s.CompactionBytesPerSecond <= 0 {
-		s.CompactionBytesPerSecond = 32 << 20
 	}
 	if s.MaxCatchUpBytes == 0 {
 		s.MaxCatchUpBytes = 4 << 30

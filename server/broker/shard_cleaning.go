@@ -3,6 +3,8 @@ package broker
 import (
 	"context"
 	"errors"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/stela-db/stela/log/index"
@@ -17,6 +19,10 @@ const (
 	removalBatch = 512
 	// removalTimeout bounds the wait for one such proposal.
 	removalTimeout = 10 * time.Second
+	// rewriteEntryBytes is about the size of the compactor's entries. Producers wait while one is replicated.
+	rewriteEntryBytes = 128 << 10
+	// minCleanerRate, in bytes a second, keeps a mistyped config from stopping compaction.
+	minCleanerRate = 64 << 10
 )
 
 // cleanerShards returns the data shards as the cleaner sees them.
@@ -31,12 +37,21 @@ func (b *Broker) cleanerShards() []cleaner.Shard {
 // CompactionStats returns what this node has compacted since its start.
 func (b *Broker) CompactionStats() cleaner.CompactionStats { return b.compactor.Stats() }
 
-func (b *Broker) newCompactor() *cleaner.Compactor {
-	return cleaner.NewCompactor(cleaner.CompactorConfig{
+func (b *Broker) compactorConfig() cleaner.CompactorConfig {
+	return cleaner.CompactorConfig{
 		Log: b.config.Log, Index: b.config.Index, Clock: b.clock, Shards: b.cleanerShards, View: b.View, Logger: b.logger,
 		Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Interval: b.config.Limits.CompactionInterval,
-		BytesPerSecond: b.config.Limits.CompactionBytesPerSecond, MaxEntryBytes: b.config.Limits.MaxEntryBytes, OnRewrite: b.cleaner.OnDrop,
-	})
+		BytesPerSecond: b.cleanerRate, MaxEntryBytes: min(b.config.Limits.MaxEntryBytes, rewriteEntryBytes), OnRewrite: b.cleaner.OnDrop,
+	}
+}
+
+// cleanerRate returns how many bytes a second the compactor may read and write.
+func (b *Broker) cleanerRate() float64 {
+	rate, err := strconv.ParseFloat(strings.TrimSpace(b.View().BrokerValue(meta.KeyCleanerRate)), 64)
+	if err != nil || rate <= 0 {
+		return meta.DefaultCleanerRate
+	}
+	return max(rate, minCleanerRate)
 }
 
 func (b *Broker) newCleaner() *cleaner.Cleaner {
@@ -149,16 +164,24 @@ func proposeRemovals[T any](ctx context.Context, s *shard, items []T, appendComm
 func (s *shard) TryLockState() (unlock func(), ok bool) {
 	select {
 	case s.machine.restoreLock <- struct{}{}:
-		return func() { <-s.machine.restoreLock }, true
 	default:
 		return nil, false
 	}
+	unlock = func() { <-s.machine.restoreLock }
+	if s.machine.incomplete { // missing runs would look like records that have moved
+		unlock()
+		return nil, false
+	}
+	return unlock, true
 }
 
 // IsApplying implements cleaner.Shard.
 func (s *shard) IsApplying(segment int64) bool {
 	return s.machine.currentSegment.number.Load() == segment
 }
+
+// Applied implements cleaner.Shard.
+func (s *shard) Applied() record.Index { return s.machine.Applied() }
 
 // ForgetSegment implements cleaner.Shard.
 func (s *shard) ForgetSegment(segment int64) error {

@@ -59,6 +59,7 @@ func (m *shardStateMachine) Restore(state io.Reader, at record.Index, entries fu
 	if format[0] != snapshotFormat {
 		return fmt.Errorf("shard %d: snapshot of format %d, this release reads %d", m.shard.id, format[0], snapshotFormat)
 	}
+	m.incomplete = true
 	if _, err := db.ImportState(m.shard.id, state); err != nil {
 		return fmt.Errorf("shard %d: import snapshot: %w", m.shard.id, err)
 	}
@@ -79,7 +80,9 @@ func (m *shardStateMachine) Restore(state io.Reader, at record.Index, entries fu
 		p.invalidate()
 	}
 	m.failed = nil
-	return m.load()
+	err := m.load()
+	m.incomplete = err != nil
+	return err
 }
 
 // updateIndex applies one batch of changes.

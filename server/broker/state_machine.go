@@ -28,6 +28,7 @@ type shardStateMachine struct {
 	// restoreLock is a channel used as a mutex, so that synctest's clock can advance while a goroutine waits. Restore holds it
 	// while the index has only a part of the state, and the cleaner while it goes by the index.
 	restoreLock chan struct{}
+	incomplete  bool // a restore failed halfway, and none has succeeded since; guarded by restoreLock
 
 	// of the present Apply
 	applyRound        uint64

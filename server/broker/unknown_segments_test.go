@@ -74,7 +74,7 @@ func (n *testNode) backfillCopies(s *shard, first record.Index) {
 			t.Fatal(err)
 		}
 	}
-	configuration := log.Entry{Index: first, Term: 1, Kind: 4, Payload: []byte("who is a member")}
+	configuration := log.Entry{Index: max(first, 1), Term: 1, Kind: 4, Payload: []byte("who is a member")}
 	if err := errors.Join(err, part.Backfill([]log.Entry{configuration}), part.WaitBackfill()); err != nil {
 		t.Fatal(err)
 	}

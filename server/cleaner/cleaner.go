@@ -57,12 +57,16 @@ type Shard interface {
 	// ExpireProducers forgets the idempotent producers that have not written since a time, in milliseconds since 1970.
 	ExpireProducers(ctx context.Context, since int64) error
 
-	// TryLockState keeps the state from being replaced by a snapshot's until unlock; false while that happens.
+	// TryLockState keeps the state from being replaced by a snapshot's until unlock; ok is false during a restore and after a failed one.
 	TryLockState() (unlock func(), ok bool)
 	// LastLogStart returns where a partition begins, dropped or not, whether it was rewritten, and the entry that said so last.
 	LastLogStart(partition record.Partition) (start record.Offset, rewritten bool, entry record.Index, err error)
 	// IsApplying reports whether the newest applied entry lies in a segment.
 	IsApplying(segment int64) bool
+	// Applied returns the newest entry that the index knows.
+	Applied() record.Index
+	// HasCommandsAfter reports whether a segment may hold commands that follow an entry.
+	HasCommandsAfter(segment int64, entry record.Index) (bool, error)
 	// SummarizeSegment returns what a segment holds of the shard when the index does not know it.
 	SummarizeSegment(segment int64) ([]index.SegmentPartition, error)
 	// ForgetSegment removes from the index what it knows of a segment.

@@ -2,7 +2,9 @@ package cleaner
 
 import (
 	"hash/maphash"
+	"maps"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/stela-db/stela/log"
@@ -12,7 +14,7 @@ import (
 )
 
 const (
-	// maxKeysPerPass bounds the memory of a pass: about 50 bytes for each key. With more keys it takes several passes.
+	// maxKeysPerPass bounds the memory of a pass: about 60 bytes for each key. With more keys it takes several passes.
 	maxKeysPerPass = 1 << 20
 	// mergedRuns is how many runs in a row are joined although no record of them goes: many small ones are slow to read.
 	mergedRuns = 16
@@ -34,8 +36,11 @@ func (c *Compactor) compactTopics() {
 			if w == nil || c.ctx.Err() != nil {
 				continue
 			}
-			c.logError("cannot compact partition", partition, w.compact(partition, &topic.Options))
-			seen[partition] = c.examined[partition]
+			err := w.compact(partition, &topic.Options)
+			c.logError("cannot compact partition", partition, err)
+			if last, ok := c.examined[partition]; ok && err == nil { // relocation does not wait for a compaction that fails
+				seen[partition] = last
+			}
 		}
 	}
 	c.examined = seen
@@ -49,6 +54,7 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 	}
 	now, known := w.config.Clock.LowerBound()
 	if !known { // one wrong clock must not remove anything
+		delete(w.examined, partition)
 		return nil
 	}
 	if before := w.examined[partition]; before.end == end && now.Before(before.until) {
@@ -81,9 +87,14 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 	if err := pass.run(start, plan.through); err != nil {
 		return err
 	}
+	if pass.through < plan.through { // there were too many keys for one pass
+		end = pass.through
+	}
+	w.examined[partition] = examined{end: end}
 	w.partitions.Add(1)
-	w.removed.Add(int64(pass.removed))
-	w.config.Logger.Info("partition compacted", "partition", partition, "through", pass.through, "removed", pass.removed, "kept", pass.kept)
+	removed := max(0, pass.records-pass.kept)
+	w.removed.Add(int64(removed))
+	w.config.Logger.Info("partition compacted", "partition", partition, "through", pass.through, "removed", removed, "kept", pass.kept)
 	return w.SetCompacted(w.ctx, partition, compacted.advance(pass.through, pass.tombstones, w.config.Clock.Now().UnixMilli(), options.DeleteRetentionMs))
 }
 
@@ -146,48 +157,63 @@ type compactionPass struct {
 	tombstones   record.Offset             // tombstones before it are removed
 	transactions endedTransactions
 
-	removed, kept int // records
+	// survivors has an offset of each dirty run of which something may stay. The other runs are read only once.
+	survivors []record.Offset
+	records   int // in all runs so far
+	kept      int // of them
 }
 
 // run compacts what lies between two offsets. It sets through to where it ended, before the second one if there are many keys.
 func (p *compactionPass) run(start, end record.Offset) error {
-	err := p.eachRun(p.partition, p.through, end, func(run *index.Run) (bool, error) {
+	dirty := p.through
+	err := p.eachRun(p.partition, dirty, end, func(run *index.Run) (bool, error) {
 		p.through = run.Last + 1
-		return len(p.newest) < maxKeysPerPass, p.addKeys(run)
+		return len(p.newest)+len(p.survivors) < maxKeysPerPass, p.addKeys(run)
 	})
 	if err != nil {
 		return err
 	}
+	p.survivors = slices.AppendSeq(slices.Grow(p.survivors, len(p.newest)), maps.Values(p.newest))
+	slices.Sort(p.survivors)
 	rewriter := newRewriter(p)
 	err = p.eachRun(p.partition, start, p.through, func(run *index.Run) (bool, error) {
+		// A rewrite that timed out may have been committed since, and have joined runs that were read with others that were not.
+		if wasRead := run.First >= dirty && run.Last < p.through; wasRead && !p.hasSurvivor(run) {
+			return true, rewriter.add(run, nil)
+		}
 		batches, release, err := p.readRun(run)
 		if err != nil {
 			return false, err
 		}
 		defer release()
+		if run.Last < dirty {
+			p.records += countRecords(batches)
+		}
 		return true, rewriter.add(run, batches)
 	})
 	if err != nil {
 		return err
 	}
 	defer p.config.OnRewrite()
-	p.removed, p.kept = rewriter.removed, rewriter.kept
 	return rewriter.flush()
 }
 
-// addKeys notes the newest record of each key in a dirty run.
+// addKeys notes the newest record of each key in a dirty run, and whether the run holds something that no later record replaces.
 func (p *compactionPass) addKeys(run *index.Run) error {
 	stored, release, err := p.readRun(run)
 	if err != nil {
 		return err
 	}
 	defer release()
+	p.records += countRecords(stored)
+	survives := false
 	for len(stored) > 0 {
 		batch, rest, err := record.NextBatch(stored)
 		if err != nil {
 			return err
 		}
 		if stored = rest; batch.IsControl() || p.transactions.isAborted(batch) {
+			survives = survives || p.transactions.needsMarker(batch.BaseOffset())
 			continue
 		}
 		for r, err := range p.config.Records(batch) {
@@ -196,10 +222,35 @@ func (p *compactionPass) addKeys(run *index.Run) error {
 			}
 			if p.last = batch.Offset(&r); r.Key != nil {
 				p.newest[hashKey(r.Key)] = p.last
+			} else {
+				survives = true
 			}
 		}
 	}
+	if survives {
+		p.survivors = append(p.survivors, run.Last)
+	}
 	return nil
+}
+
+// hasSurvivor reports whether something of a dirty run may stay.
+func (p *compactionPass) hasSurvivor(run *index.Run) bool {
+	i, _ := slices.BinarySearch(p.survivors, run.First)
+	return i < len(p.survivors) && p.survivors[i] <= run.Last
+}
+
+// countRecords returns the number of records in stored batches, without markers.
+func countRecords(stored []byte) (count int) {
+	for len(stored) > 0 {
+		batch, rest, err := record.NextBatch(stored)
+		if err != nil { // reported when the records are read
+			break
+		}
+		if stored = rest; !batch.IsControl() {
+			count += int(batch.RecordCount())
+		}
+	}
+	return count
 }
 
 // isLive reports whether a record stays. One without a key, from before the topic was compacted, does. So does the last one, so

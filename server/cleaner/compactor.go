@@ -44,10 +44,10 @@ type CompactorConfig struct {
 	Records func(record.Batch) iter.Seq2[record.Record, error]
 	Codecs  *record.Codecs
 
-	Interval       time.Duration // between two passes
-	BytesPerSecond int64         // how fast stored data is read
-	MaxEntryBytes  int           // about the size of the entries that it writes
-	OnRewrite      func()        // a segment may have lost its last live records
+	Interval       time.Duration  // between two passes
+	BytesPerSecond func() float64 // how fast stored data is read and written
+	MaxEntryBytes  int            // about the size of the entries that it writes
+	OnRewrite      func()         // a segment may have lost its last live records
 
 	Logger *slog.Logger
 }
@@ -67,7 +67,8 @@ type Compactor struct {
 	examined       map[record.Partition]examined
 	nextRelocation time.Time           // when segments are looked for next
 	nextLook       map[int64]time.Time // by segment: it is mostly live, and not looked at again before
-	debt           time.Duration       // how long to wait for what was read
+	rate           float64             // bytes a second
+	throttledUntil time.Time           // the rate allows no more work before
 }
 
 // CompactionStats count since the start.
@@ -83,13 +84,19 @@ func (c *Compactor) Stats() CompactionStats {
 	return CompactionStats{Partitions: c.partitions.Load(), RemovedRecords: c.removed.Load(), ReadBytes: c.read.Load(), WrittenBytes: c.written.Load()}
 }
 
-// minPause is the shortest pause between reads: timers are not exact.
-const minPause = 10 * time.Millisecond
+const (
+	// minPause is the shortest pause: timers are not exact.
+	minPause = 2 * time.Millisecond
+	// maxPause is how soon another rate takes effect.
+	maxPause = time.Second
+	// writeWeight is how much a written byte counts against the rate: it goes to every replica, in line with the producers'.
+	writeWeight = 2
+)
 
-// examined is what was found of a partition that needed no compaction. Nothing has changed since if it has the same end.
+// examined says up to where compaction last considered a partition.
 type examined struct {
 	end   record.Offset
-	until time.Time // it may be due by time then
+	until time.Time // with the same end, no compaction is due before
 }
 
 // NewCompactor returns a compactor that does nothing before Start.
@@ -141,24 +148,37 @@ func (c *Compactor) writers() map[record.Shard]*writer {
 	return writers
 }
 
+// throttle waits until the rate allows more work, and then counts its bytes.
+func (c *Compactor) throttle(bytes int) error {
+	if now := time.Now(); c.throttledUntil.Before(now) { // idle time earns no burst
+		c.throttledUntil = now
+	}
+	for time.Until(c.throttledUntil) >= minPause && c.rate == c.config.BytesPerSecond() {
+		if err := c.wait(min(time.Until(c.throttledUntil), maxPause)); err != nil {
+			return err
+		}
+	}
+	if rate := c.config.BytesPerSecond(); rate != c.rate {
+		c.rate, c.throttledUntil = rate, time.Now()
+	}
+	c.throttledUntil = c.throttledUntil.Add(time.Duration(float64(bytes) / c.rate * float64(time.Second)))
+	return c.ctx.Err()
+}
+
 // readRun reads a run, at the speed that is allowed.
 func (w *writer) readRun(run *index.Run) ([]byte, func(), error) {
-	w.debt += time.Duration(float64(run.Bytes) / float64(w.config.BytesPerSecond) * float64(time.Second))
-	if w.debt >= minPause {
-		if err := w.wait(w.debt); err != nil {
-			return nil, nil, err
-		}
-		w.debt = 0
-	}
-	if err := w.ctx.Err(); err != nil {
+	if err := w.throttle(int(run.Bytes)); err != nil {
 		return nil, nil, err
 	}
 	w.read.Add(int64(run.Bytes))
 	return w.ReadRun(run)
 }
 
-// rewrite writes one entry.
+// rewrite writes one entry, at the speed that is allowed.
 func (w *writer) rewrite(r *Rewrite) error {
+	if err := w.throttle(writeWeight * len(r.Batches)); err != nil {
+		return err
+	}
 	r.Generation = w.generation
 	w.written.Add(int64(len(r.Batches)))
 	return w.Rewrite(w.ctx, r)

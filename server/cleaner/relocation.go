@@ -1,6 +1,7 @@
 package cleaner
 
 import (
+	"slices"
 	"time"
 
 	"github.com/stela-db/stela/log"
@@ -47,11 +48,18 @@ func (c *Compactor) relocateSegments() {
 			seen[segment.Number] = now.Add(relocationPause)
 			continue
 		}
-		if bytes > 0 {
+		if bytes > 0 && !slices.ContainsFunc(live, c.awaitsCompaction) {
 			c.relocateSegment(segment.Number, live)
 		}
 	}
 	c.nextLook = seen
+}
+
+// awaitsCompaction reports whether records of a compacted partition arrived after its last turn. After a long round over all
+// partitions they can fill many segments, and the next turn would remove most of what was moved.
+func (c *Compactor) awaitsCompaction(p livePartition) bool {
+	last, isCompacted := c.examined[p.Partition]
+	return isCompacted && last.end < p.NextOffset
 }
 
 func (c *Compactor) relocateSegment(segment int64, live []livePartition) {

@@ -23,15 +23,13 @@ type rewriter struct {
 
 	builder *record.Builder
 	base    record.Offset // of the builder's first record
-
-	removed, kept int // records
 }
 
 func newRewriter(p *compactionPass) *rewriter {
 	return &rewriter{pass: p, writer: p.writer, builder: record.NewBuilder()}
 }
 
-// add adds a run, without the records that are not live.
+// add adds a run, without the records that are not live. stored is nil if none is.
 func (w *rewriter) add(run *index.Run, stored []byte) error {
 	if w.next.Count > 0 && w.next.Last.Last+1 != run.First {
 		if err := w.flush(); err != nil {
@@ -43,6 +41,7 @@ func (w *rewriter) add(run *index.Run, stored []byte) error {
 			return err
 		}
 	}
+	w.dropped = w.dropped || stored == nil
 	for len(stored) > 0 {
 		batch, rest, err := record.NextBatch(stored)
 		if err == nil {
@@ -70,11 +69,7 @@ func (w *rewriter) addBatch(batch record.Batch) error {
 		w.lastBatch = len(w.next.Batches)
 		w.next.Batches = append(w.next.Batches, batch...)
 		return nil
-	case batch.IsControl():
-		w.dropped = true
-		return nil
-	case w.pass.transactions.isAborted(batch):
-		w.removed += int(batch.RecordCount())
+	case batch.IsControl(), w.pass.transactions.isAborted(batch):
 		w.dropped = true
 		return nil
 	}
@@ -99,9 +94,8 @@ func (w *rewriter) addBatch(batch record.Batch) error {
 			w.base = offset
 		}
 		w.builder.AddAt(int32(offset-w.base), batch.Timestamp(&r), r.Key, r.Value, r.Headers)
-		w.kept++
+		w.pass.kept++
 	}
-	w.removed += removed
 	w.dropped = w.dropped || removed > 0
 	if !alone {
 		return nil

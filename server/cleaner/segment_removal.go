@@ -1,6 +1,7 @@
 package cleaner
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -83,29 +84,18 @@ func (c *Cleaner) removeDeadSegments() error {
 		if !segment.Sealed || segment.Unreadable { // nobody knows what is in what cannot be read
 			continue
 		}
-		dead, err := c.CheckDead(segment.Number)
-		if log.IsDamage(err) { // it stays until somebody has a copy; others can go
-			c.config.Logger.Error("cannot remove damaged segment", "segment", segment.Number, "error", err)
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if !dead {
-			continue
-		}
-		if !c.mayDiscard(discardRetained) {
+		switch err := c.removeIfDead(segment.Number, discardRetained); {
+		case errors.Is(err, errLive):
+		case errors.Is(err, errRetained):
 			retained += segment.Bytes
 			discardRetained = retained > c.config.MaxCatchUpBytes
-			continue
-		}
-		switch err := c.config.Log.Remove(segment.Number); {
+		case log.IsDamage(err): // it stays until somebody has a copy; others can go
+			c.config.Logger.Error("cannot remove damaged segment", "segment", segment.Number, "error", err)
 		case errors.Is(err, log.ErrNeeded):
 			c.neededByRaft = segment.Number
 		case err != nil:
 			return err
 		default:
-			c.forgetSegment(segment.Number)
 			c.config.Logger.Info("segment removed", "segment", segment.Number, "bytes", segment.Bytes)
 			if c.removalTimedOut = time.Since(start) > maxRemovalTime; c.removalTimedOut {
 				return nil
@@ -119,7 +109,28 @@ func (c *Cleaner) removeDeadSegments() error {
 	return nil
 }
 
-// mayDiscard reports whether the segment that CheckDead looked at last may be removed. A node catching up from an older snapshot
+// Reasons for which removeIfDead leaves a segment.
+var (
+	errLive     = errors.New("segment may be live")
+	errRetained = errors.New("segment is retained for a node that is catching up")
+)
+
+// removeIfDead removes a dead segment. No state is restored between the check and the removal: the new index could point to
+// copies of live entries in the segment.
+func (c *Cleaner) removeIfDead(segment int64, discardRetained bool) error {
+	return c.whileDead(segment, func() error {
+		if !c.mayDiscard(discardRetained) {
+			return errRetained
+		}
+		if err := c.config.Log.Remove(segment); err != nil {
+			return err
+		}
+		c.forgetSegment(segment)
+		return nil
+	})
+}
+
+// mayDiscard reports whether the segment that isDead looked at last may be removed. A node catching up from an older snapshot
 // may still need the segment. With force it is removed anyway, and that node continues with a newer snapshot.
 func (c *Cleaner) mayDiscard(force bool) bool {
 	free := true
@@ -139,21 +150,41 @@ func (c *Cleaner) forgetSegment(segment int64) {
 	}
 }
 
-// CheckDead reports whether a segment is dead, which means that no shard has live records in it, and updates deadSince,
-// needsSnapshot and liveReferences. While the state of a shard is being replaced, this is unknown, and the result is false. It
-// must not be called while the goroutine runs.
+// CheckDead reports whether a segment is dead, which means that no shard has live records in it. While the state of a shard is
+// being replaced, this is unknown, and the result is false. It must not be called while the goroutine runs.
 func (c *Cleaner) CheckDead(segment int64) (bool, error) {
-	clear(c.deadSince)
+	err := c.whileDead(segment, func() error { return nil })
+	if errors.Is(err, errLive) {
+		return false, nil
+	}
+	return err == nil, err
+}
+
+// whileDead locks the states of all shards and calls do if the segment is dead. Otherwise it returns errLive.
+func (c *Cleaner) whileDead(segment int64, do func() error) error {
 	shards := c.config.Shards()
 	for _, s := range shards {
 		unlock, ok := s.TryLockState()
 		if !ok {
-			return false, nil
+			return errLive
 		}
 		defer unlock()
 	}
+	if dead, err := c.isDead(shards, segment); !dead {
+		return cmp.Or(err, errLive)
+	}
+	return do()
+}
+
+// isDead updates deadSince, needsSnapshot and liveReferences. The caller has locked the states.
+func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
+	clear(c.deadSince)
 	if live, ok := c.liveReferences[segment]; ok && c.checkLive(live.shard, segment, live.partition, live.end) {
 		return false, nil
+	}
+	applied := make([]record.Index, len(shards)) // read first: everything below knows at least these entries
+	for i, s := range shards {
+		applied[i] = s.Applied()
 	}
 	rows, err := c.config.Index.Segment(segment)
 	if err != nil {
@@ -176,6 +207,11 @@ func (c *Cleaner) CheckDead(segment int64) (bool, error) {
 			}
 		}
 	}
+	for i, s := range shards { // the index says nothing about entries that wait to be applied, or for their snapshot
+		if waiting, err := s.HasCommandsAfter(segment, applied[i]); err != nil || waiting {
+			return false, err
+		}
+	}
 	return true, nil
 }
 
@@ -192,6 +228,9 @@ func (c *Cleaner) checkLive(s Shard, segment int64, partition record.Partition, 
 			return true
 		}
 		if moved, err := c.hasMoved(segment, partition, start, end); err != nil || !moved {
+			return true
+		}
+		if _, _, entry, err = s.LastLogStart(partition); err != nil { // they may have moved only just now
 			return true
 		}
 	}

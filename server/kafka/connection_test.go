@@ -308,22 +308,27 @@ func hostile() map[string][]byte {
 }
 
 func TestHostileFramesCloseTheirConnectionOnly(t *testing.T) {
-	dial, logged := start(t, Limits{})
-	good := dial()
-	for what, bytes := range hostile() {
-		bad := dial()
-		// The server may close the connection before everything is written.
-		_, _ = bad.Write(bytes)
-		checkClosed(t, what, bad)
-		send(t, good, keyAPIVersions, 0, 5, nil)
-		if got := binary.BigEndian.Uint32(receive(t, good)); got != 5 {
-			t.Fatalf("after %s: correlation %d", what, got)
+	synctest.Test(t, func(t *testing.T) {
+		dial, logged := start(t, Limits{})
+		good := dial()
+		ask := func(when string) {
+			send(t, good, keyAPIVersions, 0, 5, nil)
+			if got := binary.BigEndian.Uint32(receive(t, good)); got != 5 {
+				t.Fatalf("%s: correlation %d", when, got)
+			}
 		}
-	}
-	text := logged.String()
-	if got := strings.Count(text, "\n"); got == 0 || got > maxLogLines {
-		t.Errorf("%d lines were logged, wanted up to %d", got, maxLogLines)
-	}
+		ask("at first") // a frame that is cut short ends later than Limits.FirstRequest
+		for what, bytes := range hostile() {
+			bad := dial()
+			// The server may close the connection before everything is written.
+			_, _ = bad.Write(bytes)
+			checkClosed(t, what, bad)
+			ask("after " + what)
+		}
+		if got := strings.Count(logged.String(), "\n"); got == 0 || got > maxLogLines {
+			t.Errorf("%d lines were logged, wanted up to %d", got, maxLogLines)
+		}
+	})
 }
 
 func TestHintsForOtherProtocols(t *testing.T) {

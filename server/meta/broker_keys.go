@@ -8,6 +8,7 @@ const (
 	KeyAutoCreateTopics        = "auto.create.topics.enable"
 	KeyBrokerID                = "broker.id"
 	KeyBrokerRack              = "broker.rack"
+	KeyCleanerRate             = "log.cleaner.io.max.bytes.per.second"
 	KeyConnectionsMaxIdleMs    = "connections.max.idle.ms"
 	KeyConnectionsMaxReauthMs  = "connections.max.reauth.ms"
 	KeyDataShards              = "data.shards"
@@ -53,6 +54,12 @@ const (
 	brokerRetentionHours   = "log.retention.hours"
 	brokerRetentionBytes   = "log.retention.bytes"
 )
+
+// DefaultGroupInitialDelayMs is the default of KeyGroupInitialDelayMs.
+const DefaultGroupInitialDelayMs = 300
+
+// DefaultCleanerRate is the default of KeyCleanerRate, in bytes a second.
+const DefaultCleanerRate = 32 << 20
 
 // brokerKeys returns the configs of a broker that have an effect, and those from which topic configs take their default. The
 // latter need no documentation.
@@ -101,12 +108,20 @@ func brokerKeys() []ConfigKey {
 			Name: KeyConsumerSessionMs, Type: TypeInt, Default: "45000", check: atLeast(1),
 			Documentation: "After what silence a member leaves its group of the newer protocol.",
 		},
-		{Name: KeyGroupInitialDelayMs, Type: TypeInt, Default: "0", Documentation: "How long a new group waits for more members before it starts."},
+		{
+			Name: KeyGroupInitialDelayMs, Type: TypeInt, Default: strconv.Itoa(DefaultGroupInitialDelayMs),
+			Documentation: "How long an empty classic group waits for more members before it starts. With less, kafka-python 3 may assign partitions " +
+				"before it knows them, and then read nothing; over slow links, use 3000.",
+		},
 		{Name: KeyGroupMaxSessionMs, Type: TypeInt, Default: "1800000", Documentation: "The maximum session timeout of a member."},
 		{Name: KeyGroupMaxSize, Type: TypeInt, Default: "10000", Documentation: "How many members a group may have."},
 		{Name: KeyGroupMinSessionMs, Type: TypeInt, Default: "6000", Documentation: "The minimum session timeout of a member."},
 		{Name: KeyListeners, Type: TypeList, Null: true, Documentation: "The addresses that this node listens on, by listener."},
 		{Name: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000", Dynamic: true, check: atLeast(0), Documentation: "The default of the topics' delete.retention.ms."},
+		{
+			Name: KeyCleanerRate, Type: TypeDouble, Default: strconv.Itoa(DefaultCleanerRate), Dynamic: true,
+			Documentation: "How fast a node reads the records that it compacts or moves; what it writes counts twice. Never less than 64 KiB a second. 0 or less means the default.",
+		},
 		{Name: "log.cleaner.max.compaction.lag.ms", Type: TypeLong, Default: maxLong, Dynamic: true, check: atLeast(1), Documentation: "The default of the topics' max.compaction.lag.ms."},
 		{Name: "log.cleaner.min.cleanable.ratio", Type: TypeDouble, Default: "0.5", Dynamic: true, check: validateFraction, Documentation: "The default of the topics' min.cleanable.dirty.ratio."},
 		{Name: "log.cleaner.min.compaction.lag.ms", Type: TypeLong, Default: "0", Dynamic: true, check: atLeast(0), Documentation: "The default of the topics' min.compaction.lag.ms."},

@@ -184,10 +184,6 @@ func clusterKeys() []unsupportedKeys {
 					Name: "log.cleaner.io.buffer.size", Type: TypeInt, Default: "524288", Dynamic: true, check: atLeast(0),
 					Documentation: "The cleaner's memory for reads and writes.",
 				},
-				{
-					Name: "log.cleaner.io.max.bytes.per.second", Type: TypeDouble, Default: "1.7976931348623157E308", Dynamic: true,
-					Documentation: "How fast the cleaner reads and writes.",
-				},
 				{Name: "log.cleaner.threads", Type: TypeInt, Default: "1", Dynamic: true, check: atLeast(0), Documentation: "Threads that compact topics."},
 				{
 					Name: "log.flush.offset.checkpoint.interval.ms", Type: TypeInt, Default: "60000", check: atLeast(0),

@@ -11,8 +11,9 @@ import (
 func TestKafkaConfigs(t *testing.T) {
 	// What is different here on purpose: the default, or whether the config can be altered while nodes run.
 	differs := map[string]string{
-		"group.initial.rebalance.delay.ms": "a group of one member starts at once", "group.max.size": "memory", "group.consumer.max.size": "memory", "max.connections": "memory",
+		"group.initial.rebalance.delay.ms": "a group of one member starts soon", "group.max.size": "memory", "group.consumer.max.size": "memory", "max.connections": "memory",
 		"listeners": "set by --kafka", "node.id": "set by --node", "ssl.principal.mapping.rules": "the common name is the user",
+		KeyCleanerRate: "producers wait for the same disk",
 	}
 	types := map[string]ConfigType{
 		"boolean": TypeBoolean, "string": TypeString, "int": TypeInt, "short": TypeShort, "long": TypeLong, "double": TypeDouble,
