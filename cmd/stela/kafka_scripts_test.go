@@ -182,6 +182,41 @@ func TestKafkaAdminScripts(t *testing.T) {
 	})
 }
 
+// TestKafkaClusterScripts: leaders, the quorum and features.
+func TestKafkaClusterScripts(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.startAll()
+	file := filepath.Join(t.TempDir(), "partitions.json")
+	text := "\ufeff" + `{"partitions": [{"topic": "orders", "partition": 1}, {"topic": "orders", "partition": 0}]}` + "\r\n"
+	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	const (
+		elect  = "kafka-leader-election.sh --election-type preferred "
+		quorum = "kafka-metadata-quorum.sh "
+	)
+	runScripts(t, c, []scriptStep{
+		{line: "kafka-topics.sh --create --topic orders --partitions 2", out: "Created topic orders.\n"},
+		{line: "kafka-console-producer.sh --topic orders", stdin: "it has a leader\n"},
+		{line: elect + "--all-topic-partitions"},
+		{line: elect + "--path-to-json-file " + file, out: "Valid replica already elected for partitions orders-0, orders-1\n"},
+		{line: elect + "--topic orders --partition 2", out: `Error completing .* orders-2: .*\n`, fails: "elect the leader of orders-2"},
+		{line: elect + "--topic orders --partition 4294967296", fails: "give the number of a partition"},
+		{line: elect + "--topic orders", fails: "--topic and --partition together"},
+		{line: "kafka-leader-election.sh --all-topic-partitions", fails: "give --election-type"},
+		{line: "kafka-delete-records.sh --offset-json-file " + file, fails: "entry 1 needs an offset"},
+
+		{line: quorum + "describe --status", out: `ClusterId: {14}\S+\nLeaderId: +1\n(?:\w+: +\d+\n){4}CurrentVoters: +\[\{"id": 1, .*\}\]\nCurrentObservers: +\[\]\n`},
+		{line: quorum + "describe --replication --human-readable", out: `NodeId\t.*\n1 +\t[\w-]{22}\t\d+ +\t0 +\t(?:\d+ ms ago +\t){2}Leader\t\n`},
+		{line: quorum + "describe", fails: "exactly one of --status, --replication"},
+		{line: quorum + "add-controller", fails: "add-controller: every node is a controller"},
+
+		{line: "kafka-features.sh describe --node-id 1", out: `(?:Feature: \w+\.version +SupportedMinVersion: .*\n)+`},
+		{line: "kafka-features.sh describe --node-id 2", fails: "broker 2 is unknown or down"},
+		{line: "kafka-features.sh upgrade --release-version 4.4", fails: "as soon as all nodes have them"},
+	})
+}
+
 // TestInstallKafkaScripts: links make this program a Kafka script, and other files stay.
 func TestInstallKafkaScripts(t *testing.T) {
 	folder := t.TempDir()

@@ -22,6 +22,8 @@ func TestKafkaScripts(t *testing.T) {
 	for _, test := range []struct{ script, class, options string }{
 		{"kafka-topics", "org.apache.kafka.tools.TopicCommand", "--describe --topic " + topic},
 		{"kafka-get-offsets", "org.apache.kafka.tools.GetOffsetShell", "--topic " + topic},
+		{"kafka-features", "org.apache.kafka.tools.FeatureCommand", "describe"},
+		{"kafka-leader-election", "org.apache.kafka.tools.LeaderElectionCommand", "--election-type unclean --partition 0 --topic " + topic},
 		{"kafka-configs", "org.apache.kafka.tools.ConfigCommand", "--describe --all --topic " + topic},
 		{"kafka-consumer-groups", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "--describe --verbose --group " + group},
 		{"kafka-consumer-groups", "org.apache.kafka.tools.consumer.group.ConsumerGroupCommand", "--reset-offsets --all-topics --shift-by -1 --dry-run --group " + group},

@@ -18,13 +18,18 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 )
 
-// admin connects as --bootstrap-server and --command-config say. The caller closes the client.
-func (c *call) admin(ctx context.Context) (*kadm.Client, error) {
+// client connects as --bootstrap-server and --command-config say. The caller closes the client.
+func (c *call) client(ctx context.Context) (*kgo.Client, error) {
 	settings, err := readProperties(c.text("command-config"), nil)
 	if err != nil {
 		return nil, err
 	}
-	cl, err := c.connect(ctx, settings)
+	return c.connect(ctx, settings)
+}
+
+// admin is like client, but returns an admin client.
+func (c *call) admin(ctx context.Context) (*kadm.Client, error) {
+	cl, err := c.client(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -3,9 +3,7 @@ package scripts
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -59,34 +57,14 @@ func runDeleteRecords(ctx context.Context, c *call) error {
 
 // readOffsets reads the file of --offset-json-file.
 func readOffsets(file string) (kadm.Offsets, error) {
-	text, err := os.ReadFile(file)
+	entries, err := readPartitions(file)
 	if err != nil {
-		return nil, command.Usage(err)
-	}
-	var plan struct {
-		Version    *int `json:"version"`
-		Partitions []struct {
-			Topic     *string `json:"topic"`
-			Partition *int32  `json:"partition"`
-			Offset    *int64  `json:"offset"`
-		} `json:"partitions"`
-	}
-	if err := json.Unmarshal(text, &plan); err != nil {
-		return nil, command.Usagef("%s: %w; see the example in the help", file, err)
-	}
-	if plan.Version != nil && *plan.Version != 1 {
-		return nil, command.Usagef("%s has version %d; use 1", file, *plan.Version)
-	}
-	if len(plan.Partitions) == 0 {
-		return nil, command.Usagef("%s has no partitions; see the example in the help", file)
+		return nil, err
 	}
 	offsets := kadm.Offsets{}
-	for i, p := range plan.Partitions {
-		if p.Topic == nil || p.Partition == nil || p.Offset == nil {
-			return nil, command.Usagef("%s: entry %d needs topic, partition and offset", file, i+1)
-		}
-		if _, ok := offsets.Lookup(*p.Topic, *p.Partition); ok {
-			return nil, command.Usagef("%s names %s-%d twice; leave one out", file, *p.Topic, *p.Partition)
+	for i, p := range entries {
+		if p.Offset == nil {
+			return nil, command.Usagef("%s: entry %d needs an offset", file, i+1)
 		}
 		offsets.AddOffset(*p.Topic, *p.Partition, *p.Offset, -1)
 	}

@@ -68,11 +68,8 @@ func (s *script) parse(args []string) (*call, error) {
 		arg := args[0]
 		args = args[1:]
 		name, value, hasValue := strings.Cut(strings.TrimPrefix(arg, "--"), "=")
-		if slices.ContainsFunc(s.options, func(o option) bool { return o.isWord && o.name == arg }) {
-			c.given = append(c.given, givenOption{name: arg})
-			continue
-		}
-		if !strings.HasPrefix(arg, "--") || name == "" {
+		isWord := slices.ContainsFunc(s.options, func(o option) bool { return o.isWord && o.name == arg })
+		if (!isWord && !strings.HasPrefix(arg, "--")) || name == "" {
 			return nil, command.Usagef("unexpected argument %q; options begin with --", arg)
 		}
 		o, err := s.option(name)
@@ -80,7 +77,7 @@ func (s *script) parse(args []string) (*call, error) {
 			return nil, err
 		}
 		if o.refusal != "" {
-			return nil, command.Usagef("--%s: %s", o.name, o.refusal)
+			return nil, command.Usagef("%s: %s", o, o.refusal)
 		}
 		if o.alias != "" {
 			if o, err = s.option(o.alias); err != nil {

@@ -34,7 +34,7 @@ const kafkaVersion = "4.4.0"
 func scripts() []*script {
 	return []*script{
 		&topicsScript, &consoleProducerScript, &consoleConsumerScript, &groupsScript, &configsScript, &aclsScript, &getOffsetsScript, &deleteRecordsScript,
-		&producerPerfScript, &consumerPerfScript, &logDirsScript, &apiVersionsScript, &transactionsScript,
+		&producerPerfScript, &consumerPerfScript, &logDirsScript, &apiVersionsScript, &transactionsScript, &leaderElectionScript, &quorumScript, &featuresScript,
 	}
 }
 

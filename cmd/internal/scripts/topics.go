@@ -191,7 +191,7 @@ func (c *call) findTopics(ctx context.Context, adm *kadm.Client) ([]kadm.TopicDe
 	}
 	return slices.DeleteFunc(all, func(t kadm.TopicDetail) bool {
 		if id := c.text("topic-id"); id != "" {
-			return id != topicID(t.ID)
+			return id != formatUUID(t.ID)
 		}
 		return c.has("topic") && !allowed.MatchString(t.Topic)
 	}), nil
@@ -219,8 +219,8 @@ func namePattern(text string) (*regexp.Regexp, error) {
 	return pattern, nil
 }
 
-// topicID returns an id as Kafka's tools print it.
-func topicID(id kadm.TopicID) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
+// formatUUID returns an id as Kafka's tools print it.
+func formatUUID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
 func (c *call) describeTopics(ctx context.Context, adm *kadm.Client, topics []kadm.TopicDetail) error {
 	names := make([]string, len(topics))
@@ -271,7 +271,7 @@ func (c *call) describeTopic(t *kadm.TopicDetail, configs []kadm.Config) {
 	overrides := c.has("topics-with-overrides")
 	if !selected && (!overrides || len(own) > 0) {
 		fmt.Fprintf(c.out, "Topic: %s\tTopicId: %s\tPartitionCount: %d\tReplicationFactor: %d\tConfigs: %s\n",
-			t.Topic, topicID(t.ID), len(t.Partitions), t.Partitions.NumReplicas(), strings.Join(own, ","))
+			t.Topic, formatUUID(t.ID), len(t.Partitions), t.Partitions.NumReplicas(), strings.Join(own, ","))
 	}
 	if overrides {
 		return
