@@ -17,6 +17,7 @@ type Settings struct {
 	Peers     []*Peer // in the order in which they take turns
 	Pairs     int     // number of turns of each peer
 	Quick     bool    // smaller workloads and a short warm-up, only to check that everything works
+	Cold      bool    // no warm-up of clusters, which would dominate a profile
 	Out       string  // the directory for results and logs; new results are appended
 	Data      string  // the directory for the peers' data, which is removed afterwards
 	Port      int     // the first port to try
@@ -87,7 +88,7 @@ func Run(ctx context.Context, settings Settings) error {
 		if b.Quick {
 			config = config.Quick()
 		}
-		if needsOwnCluster(config.Kind) {
+		if config.NeedsOwnCluster() {
 			b.closeShared() // Their memory and threads would influence the measurement.
 		}
 		for pair := 1; pair <= config.turnsPerPeer(b.Pairs); pair++ {
@@ -176,7 +177,7 @@ func (b *bench) skipReason(r *run) string {
 		return notSupported
 	case r.peer.System != nil && r.config.Kind == KindAppend && !isStela(r.peer.System):
 		return notSupported
-	case len(r.peer.TopicConfigs) > 0 && (needsOwnCluster(r.config.Kind) || r.config.Kind == KindCatchUp):
+	case len(r.peer.TopicConfigs) > 0 && (r.config.NeedsOwnCluster() || r.config.Kind == KindCatchUp || r.config.Kind == KindCompact):
 		return sameProcesses
 	case len(r.peer.TopicConfigs) > 0 && r.config.Partitions >= manyPartitions:
 		return skippedTooSlow

@@ -92,6 +92,9 @@ const (
 
 // warmUp produces records until the cluster is warmed up.
 func (r *run) warmUp(ctx context.Context, instance *clusterInstance) error {
+	if r.Cold {
+		return nil
+	}
 	total, ofPeer, slice := int64(warmBytes), int64(warmPeerBytes), int64(warmSlice)
 	if r.Quick {
 		total, ofPeer, slice = quickWarmBytes, quickWarmBytes/2, quickWarmBytes/2

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"sync"
 	"syscall"
 	"time"
 
@@ -163,15 +164,13 @@ func (c *Cluster) Kill() {
 func (c *Cluster) Stop() {
 	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
 	defer cancel()
+	var stopping sync.WaitGroup
 	for _, n := range c.Nodes {
-		n.Resume()
-		n.signal(syscall.SIGTERM)
-	}
-	for _, n := range c.Nodes {
-		if n.process != nil {
-			_ = n.process.Stop(ctx) // The log has the reason of a failure.
+		if n.Resume(); n.process != nil { // One signal each: a second one would end the node before it has written its profiles.
+			stopping.Go(func() { _ = n.process.Stop(ctx) }) // The log has the reason of a failure.
 		}
 	}
+	stopping.Wait()
 }
 
 // Check returns an error if a node that was started has ended.

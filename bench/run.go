@@ -17,9 +17,9 @@ type run struct {
 	pair   int
 }
 
-// needsOwnCluster reports whether workloads of a kind start and stop clusters of their own.
-func needsOwnCluster(kind string) bool {
-	switch kind {
+// NeedsOwnCluster reports whether the workload starts and stops clusters of its own.
+func (c Config) NeedsOwnCluster() bool {
+	switch c.Kind {
 	case KindMemory, KindStart, KindFault, KindRecovery:
 		return true
 	}

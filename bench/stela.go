@@ -26,7 +26,8 @@ type Stela struct {
 	Extra []string // additional flags for "stela serve"
 	TLS   bool     // for clients and between nodes
 
-	Baseline bool // an earlier commit, which is installed beside the other peers
+	Profiles string // the directory to which nodes write their profiles when they stop; "" for none
+	Baseline bool   // an earlier commit, which is installed beside the other peers
 }
 
 func isStela(s System) bool {
@@ -85,6 +86,10 @@ func (s *Stela) Prepare(_ context.Context, layout Layout) (*Cluster, error) {
 		args := []string{"serve", "--node", strconv.Itoa(node), "--data", data, "--kafka", kafka, "--http", web}
 		if layout.Nodes > 1 {
 			args = append(args, "--peers", strings.Join(peers, ","))
+		}
+		if s.Profiles != "" {
+			name := filepath.Join(s.Profiles, "node-"+strconv.Itoa(node))
+			args = append(args, "--cpu-profile", name+".cpu", "--block-profile", name+".block")
 		}
 		cluster.Nodes = append(cluster.Nodes, &Node{
 			ID: int32(node), Data: data, Metrics: scheme + "://" + web + "/metrics", Web: client,

@@ -25,7 +25,7 @@ var summaryFigures = []struct{ name, format string }{
 
 // Summary describes a run in one line.
 func Summary(r Result) string {
-	text := fmt.Sprintf("%-4s %-10s %d", r.Workload, r.Peer, r.Pair)
+	text := fmt.Sprintf("%-4s %-14s %d", r.Workload, r.Peer, r.Pair)
 	if r.Part != "" {
 		text += " " + r.Part
 	}

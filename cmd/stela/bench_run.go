@@ -32,13 +32,14 @@ const (
 
 type benchRun struct {
 	*globalFlags
-	peers []string
-	pairs int
-	quick bool
-	out   string
-	data  string
-	port  int
-	size  byteCount
+	peers   []string
+	pairs   int
+	quick   bool
+	out     string
+	data    string
+	port    int
+	size    byteCount
+	profile bool
 
 	drawn   time.Time // last update of the progress line
 	columns int       // its length
@@ -58,7 +59,8 @@ times slower.
 Nothing else should run on the machine. Each row of the output is one run.`,
 		Example: `  stela bench run B1 B3 --peers stela,kafka,kafka-sync,nats,postgres
   stela bench run all --peers all --pairs 5
-  stela bench run B4 --quick`,
+  stela bench run B4 --quick
+  stela bench run B13 --profile && go tool pprof -top stela-bench/profiles/node-*.cpu`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args) },
 	}
@@ -66,6 +68,7 @@ Nothing else should run on the machine. Each row of the output is one run.`,
 	flags.StringSliceVar(&c.peers, "peers", []string{"stela"}, "`names` of 'stela bench list', or all")
 	flags.IntVar(&c.pairs, "pairs", 5, "number of runs of each peer (with --quick: 1)")
 	flags.BoolVar(&c.quick, "quick", false, "run a tenth of each workload, to check that it works; the results do not count")
+	flags.BoolVar(&c.profile, "profile", false, "skip the warm-up, and write CPU and blocking profiles and the results to <out>/profiles")
 	flags.StringVar(&c.out, "out", benchFolder, "the `directory` for results and logs")
 	flags.StringVar(&c.data, "data", "", "the `directory` for the peers' data, removed at the end (default data in --out)")
 	flags.Var(&c.size, "data-bytes", "how much data B11 has on disk; 0 for its default (20 GB, with --quick 2 GB)")
@@ -81,6 +84,9 @@ func (c *benchRun) run(ctx context.Context, ids []string) error {
 	peers, err := benchPeersNamed(c.peers)
 	if err != nil {
 		return err
+	}
+	if len(peers) == 0 {
+		return command.Usagef("--peers is empty; name some of 'stela bench list'")
 	}
 	if c.pairs < 1 {
 		return command.Usagef("--pairs is %d; use 1 or more", c.pairs)
@@ -104,11 +110,18 @@ func (c *benchRun) run(ctx context.Context, ids []string) error {
 			workloads[i] = config.WithPrefill(int64(c.size))
 		}
 	}
+	if c.profile {
+		stop, err := c.startProfiles(workloads, peers)
+		if err != nil {
+			return err
+		}
+		defer stop()
+	}
 	// Collect the client's garbage rarely, so that its cost does not distort the results of the peers.
 	debug.SetGCPercent(clientGC)
 	info := currentVersion()
 	err = bench.Run(ctx, bench.Settings{
-		Workloads: workloads, Peers: peers, Pairs: c.pairs, Quick: c.quick, Out: c.out, Data: data, Port: c.port,
+		Workloads: workloads, Peers: peers, Pairs: c.pairs, Quick: c.quick, Cold: c.profile, Out: c.out, Data: data, Port: c.port,
 		Environment: bench.Environment{Command: commandLine(), Commit: commitOf(ctx, info), Version: info.Version},
 		Progress:    c.progress, Finished: c.finished,
 	})
@@ -121,6 +134,31 @@ func (c *benchRun) run(ctx context.Context, ids []string) error {
 		fmt.Fprintf(c.Err, "results are in %s; see 'stela bench report --help'\n", filepath.Join(c.out, bench.ResultsFile))
 	}
 	return err
+}
+
+// startProfiles starts the client's profiles, and has the nodes write theirs. The results go to the same directory, so that they do
+// not replace measurements.
+func (c *benchRun) startProfiles(workloads []bench.Config, peers []*bench.Peer) (stop func(), err error) {
+	stela, ok := peers[0].System.(*bench.Stela)
+	if !ok || stela.Baseline || len(peers) > 1 {
+		return nil, command.Usagef("--profile works for one peer of this build; use --peers stela or --peers stela-tls")
+	}
+	for _, config := range workloads {
+		if config.NeedsOwnCluster() {
+			return nil, command.Usagef("--profile: %s starts nodes again, which replaces their profiles; leave it out", config.ID)
+		}
+	}
+	if len(workloads) > 1 {
+		fmt.Fprintf(c.Err, "--profile: the profiles cover %d workloads together\n", len(workloads))
+	}
+	c.out = filepath.Join(c.out, "profiles")
+	if err := os.MkdirAll(c.out, 0o755); err != nil {
+		return nil, fmt.Errorf("make a directory for profiles: %w", err)
+	}
+	if stela.Profiles, err = filepath.Abs(c.out); err != nil {
+		return nil, fmt.Errorf("find the directory for profiles: %w", err)
+	}
+	return profileFiles{cpu: filepath.Join(c.out, "client.cpu"), block: filepath.Join(c.out, "client.block")}.start()
 }
 
 // commandLine returns the command line without the path of the binary.

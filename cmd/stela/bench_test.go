@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -40,9 +41,26 @@ func TestBenchSmoke(t *testing.T) {
 	}
 }
 
+func TestBenchProfile(t *testing.T) {
+	folder := t.TempDir()
+	mustStela(t, "", "bench", "run", "B4", "--quick", "--profile", "--out", folder, "--port", strconv.Itoa(firstPort()))
+	for _, process := range []string{"client", "node-1", "node-2", "node-3"} {
+		for _, kind := range []string{".cpu", ".block"} {
+			if profile, err := os.ReadFile(filepath.Join(folder, "profiles", process+kind)); len(profile) == 0 {
+				t.Errorf("%s%s is empty: %v", process, kind, err)
+			}
+		}
+	}
+}
+
 func TestBenchRefusals(t *testing.T) {
 	for _, test := range [][]string{
-		{"bench", "run"}, {"bench", "run", "B1", "--peers", "kafak"}, {"bench", "run", "B1", "--pairs", "0"},
+		{"bench", "run"},
+		{"bench", "run", "B1", "--peers", "kafak"},
+		{"bench", "run", "B1", "--pairs", "0"},
+		{"bench", "run", "B1", "--peers", "kafka", "--profile"},
+		{"bench", "run", "B1", "--peers", "", "--profile"},
+		{"bench", "run", "B9", "--profile"},
 	} {
 		if _, problems, status := stela(t, "", test...); status != 2 {
 			t.Errorf("%v: status %d, %s", test, status, problems)

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"runtime/pprof"
 	"slices"
 	"strings"
 	"time"
@@ -51,7 +50,7 @@ type serve struct {
 // diagnostics has the flags for logging and profiling.
 type diagnostics struct {
 	level, format string // of the log
-	profile       string // a file, "" for none
+	profiles      profileFiles
 }
 
 func newServe(g *globalFlags) *cobra.Command {
@@ -115,7 +114,8 @@ keep all records. By default these are the topics of the order services (shop up
 	flags.DurationVar(&c.retainEvery, "retention-check", time.Minute, "interval between checks for data beyond its retention")
 	flags.StringVar(&c.diagnostics.level, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&c.diagnostics.format, "log-format", "text", "text or json")
-	flags.StringVar(&c.diagnostics.profile, "cpu-profile", "", "write a CPU profile of the whole run to this `file`, for 'go tool pprof'")
+	flags.StringVar(&c.diagnostics.profiles.block, "block-profile", "", "write a profile of where goroutines waited to this `file` when the node stops")
+	flags.StringVar(&c.diagnostics.profiles.cpu, "cpu-profile", "", "write a CPU profile of the whole run to this `file`, for 'go tool pprof'")
 	return cmd
 }
 
@@ -205,7 +205,7 @@ func (c *serve) run(ctx context.Context) error {
 			return err
 		}
 	}
-	stop, err := startProfile(c.diagnostics.profile)
+	stop, err := c.diagnostics.profiles.start()
 	if err != nil {
 		return err
 	}
@@ -253,24 +253,6 @@ func newNode(ctx context.Context, config server.Config) (*server.Server, error) 
 			return nil, nil //nolint:nilnil // stopped before the node has started
 		}
 	}
-}
-
-// startProfile starts a CPU profile if a file is given. The caller calls stop at the end.
-func startProfile(name string) (stop func(), err error) {
-	if name == "" {
-		return func() {}, nil
-	}
-	file, err := os.Create(name)
-	if err != nil {
-		return nil, command.WithHint(fmt.Errorf("--cpu-profile: %w", err), "use a file in an existing directory")
-	}
-	if err := pprof.StartCPUProfile(file); err != nil {
-		return nil, errors.Join(fmt.Errorf("--cpu-profile: %w", err), file.Close())
-	}
-	return func() {
-		pprof.StopCPUProfile()
-		_ = file.Close() // pprof reports an incomplete profile
-	}, nil
 }
 
 // explainServe adds the next step when a node does not start.
