@@ -171,7 +171,7 @@ func TestCommands(t *testing.T) {
 
 // TestFigures checks that the benchmark figures in the README and docs/benchmarks.md are in the generated results.
 func TestFigures(t *testing.T) {
-	results := read(t, "bench/RESULTS.md") + read(t, "bench/tls/RESULTS.md")
+	results := read(t, "bench/RESULTS.md")
 	known := map[string]bool{}
 	for _, number := range regexp.MustCompile(`\d[\d.]*( k)?`).FindAllString(results, -1) {
 		known[number] = true
@@ -186,7 +186,7 @@ func TestFigures(t *testing.T) {
 		}
 		for _, match := range found {
 			for cell := range strings.SplitSeq(match[1], "|") {
-				if cell = strings.TrimSpace(cell); cell != "" && !known[cell] {
+				if cell = strings.Trim(cell, " *"); cell != "" && !known[cell] {
 					t.Errorf("%s: bench/RESULTS.md does not have the figure %s: take the table from there", page, cell)
 				}
 			}
