@@ -215,7 +215,11 @@ func TestLargestBatchIsReplicated(t *testing.T) {
 	if err != nil || created.Topics[0].ErrorCode != 0 {
 		t.Fatalf("create: %+v, %v", created, err)
 	}
-	value := bytes.Repeat([]byte("0123456789abcdef"), (meta.MaxMessageBytes-1024)/16)
+	size := meta.MaxMessageBytes - 1024
+	if raceDetected { // it would take 3 GB and up to minutes; 9 MiB are also sent to followers alone
+		size = 9 << 20
+	}
+	value := bytes.Repeat([]byte("0123456789abcdef"), size/16)
 	if err := c.ProduceSync(ctx, &kgo.Record{Value: value}).FirstErr(); err != nil {
 		t.Fatal(err)
 	}

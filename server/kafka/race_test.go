@@ -1,0 +1,6 @@
+//go:build race
+
+package kafka_test
+
+// raceDetected reports whether the tests run under the race detector, which is slow.
+const raceDetected = true
