@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -90,10 +91,11 @@ func (c *Client) offsets(ctx context.Context, list func(*kadm.Client, context.Co
 	if err != nil {
 		return nil, err
 	}
-	listed, err := list(admin, ctx, topics...)
-	if err == nil {
-		err = listed.Error()
-	}
+	var listed kadm.ListedOffsets
+	err = retryElection(ctx, func() (err error) {
+		listed, err = list(admin, ctx, topics...)
+		return cmp.Or(err, listed.Error())
+	})
 	if err != nil {
 		return nil, fmt.Errorf("list offsets of %v: %w", topics, err)
 	}

@@ -100,7 +100,7 @@ func (c *consume) spans(ctx context.Context, adm *kadm.Client, from startPositio
 	}
 	var times kadm.ListedOffsets
 	if from.at == fromTime {
-		if times, err = listOffsetsAfter(ctx, adm, from.time, c.topic); err != nil {
+		if times, err = listOffsets(ctx, command.OffsetsAfter(adm, from.time), c.topic); err != nil {
 			return nil, err
 		}
 	}
@@ -142,24 +142,9 @@ func (p partitionRanges) checkEnds(topic string) error {
 	return nil
 }
 
-// listOffsets calls list, one of kadm's methods that list offsets, and retries while a leader is being replaced.
-func listOffsets(ctx context.Context, list func(context.Context, ...string) (kadm.ListedOffsets, error), topics ...string) (offsets kadm.ListedOffsets, err error) {
-	err = retryElection(ctx, func() error {
-		offsets, err = checkListedOffsets(list(ctx, topics...))
-		return err
-	})
-	return offsets, err
-}
-
-// listOffsetsAfter lists the first offsets at or after a time, in milliseconds since 1970.
-func listOffsetsAfter(ctx context.Context, adm *kadm.Client, milli int64, topics ...string) (kadm.ListedOffsets, error) {
-	return listOffsets(ctx, func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
-		return adm.ListOffsetsAfterMilli(ctx, milli, topics...)
-	}, topics...)
-}
-
-// checkListedOffsets returns the error of the request or, if it succeeded, the first error of a partition.
-func checkListedOffsets(offsets kadm.ListedOffsets, err error) (kadm.ListedOffsets, error) {
+// listOffsets lists offsets, and fails if that of any partition is missing.
+func listOffsets(ctx context.Context, list command.OffsetLister, topics ...string) (kadm.ListedOffsets, error) {
+	offsets, err := command.ListOffsets(ctx, list, topics...)
 	if err == nil {
 		err = offsets.Error()
 	}

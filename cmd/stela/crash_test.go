@@ -151,7 +151,7 @@ func readNumbers(t *testing.T, c *testCluster) map[int64]int {
 	cl := c.client(kgo.ConsumeTopics(loadTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	var ends kadm.ListedOffsets
 	eventually(t, "the ends of "+loadTopic, func(ctx context.Context) (err error) {
-		ends, err = checkListedOffsets(kadm.NewClient(cl).ListEndOffsets(ctx, loadTopic))
+		ends, err = listOffsets(ctx, kadm.NewClient(cl).ListEndOffsets, loadTopic)
 		return err
 	})
 	left := map[int32]int64{}

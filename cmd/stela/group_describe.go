@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -45,20 +46,33 @@ func newGroupDescribe(g *globalFlags) *cobra.Command {
 		Example: "  stela group describe audit",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			adm, done, err := g.admin(cmd.Context())
-			if err != nil {
-				return err
-			}
-			defer done()
-			return g.describeGroups(cmd.Context(), adm, args)
+			return g.describeGroups(cmd.Context(), args)
 		},
 	}
 }
 
-func (g *globalFlags) describeGroups(ctx context.Context, adm *kadm.Client, names []string) error {
-	lags, err := adm.Lag(ctx, slices.Clone(names)...) // it changes the order of its arguments
+// groupLags returns the lags of groups. Errors of single groups and partitions are in the result.
+func (g *globalFlags) groupLags(ctx context.Context, names []string) (lags kadm.DescribedGroupLags, err error) {
+	err = g.askCoordinator(ctx, func(adm *kadm.Client) (err error) {
+		if lags, err = adm.Lag(ctx, slices.Clone(names)...); err != nil { // it changes the order of its arguments
+			lags = nil
+			return fmt.Errorf("describe groups: %w", err)
+		}
+		for _, lag := range lags {
+			err = errors.Join(err, lag.Error())
+		}
+		return err
+	})
+	if len(lags) > 0 {
+		return lags, nil
+	}
+	return nil, err
+}
+
+func (g *globalFlags) describeGroups(ctx context.Context, names []string) error {
+	lags, err := g.groupLags(ctx, names)
 	if err != nil {
-		return fmt.Errorf("describe groups: %w", err)
+		return err
 	}
 	var failed command.Failures
 	var described []describedGroup

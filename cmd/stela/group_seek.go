@@ -140,5 +140,5 @@ func (c *groupSeek) targets(ctx context.Context, adm *kadm.Client, topics []stri
 	if err != nil {
 		return nil, command.Usage(fmt.Errorf("--to: %w; start, end and an offset are also possible", err))
 	}
-	return listOffsetsAfter(ctx, adm, at.UnixMilli(), topics...)
+	return listOffsets(ctx, command.OffsetsAfter(adm, at.UnixMilli()), topics...)
 }

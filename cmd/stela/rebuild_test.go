@@ -14,6 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/cmd/internal/command"
 )
 
 // TestDeleteIndex deletes the index of each node in turn. It is rebuilt from the log, and clients see the same data as before.
@@ -126,7 +128,7 @@ func hashTopics(ctx context.Context, hash io.Writer, adm *kadm.Client) error {
 		for _, setting := range config.Configs {
 			fmt.Fprintln(hash, topic, setting.Key, setting.MaybeValue(), setting.Source)
 		}
-		byTime, err := checkListedOffsets(adm.ListOffsetsAfterMilli(ctx, 0, topic))
+		byTime, err := listOffsets(ctx, command.OffsetsAfter(adm, 0), topic)
 		if err != nil {
 			return err
 		}

@@ -59,11 +59,11 @@ func (g *globalFlags) describeTopics(ctx context.Context, adm *kadm.Client, name
 	for _, detail := range details {
 		names = append(names, detail.Topic)
 	}
-	starts, err := adm.ListStartOffsets(ctx, names...)
+	starts, err := command.ListOffsets(ctx, adm.ListStartOffsets, names...)
 	if err != nil {
 		return fmt.Errorf("list start offsets: %w", err)
 	}
-	ends, err := adm.ListEndOffsets(ctx, names...)
+	ends, err := command.ListOffsets(ctx, adm.ListEndOffsets, names...)
 	if err != nil {
 		return fmt.Errorf("list end offsets: %w", err)
 	}

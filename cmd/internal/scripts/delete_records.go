@@ -33,7 +33,11 @@ func runDeleteRecords(ctx context.Context, c *call) error {
 	}
 	defer adm.Close()
 	fmt.Fprintln(c.out, "Executing records delete operation")
-	deleted, err := adm.DeleteRecords(ctx, offsets)
+	var deleted kadm.DeleteRecordsResponses
+	_ = command.RetryElection(ctx, func() error { // errors are reported by partition
+		deleted, err = adm.DeleteRecords(ctx, offsets)
+		return cmp.Or(err, deleted.Error())
+	})
 	if err != nil && len(deleted) == 0 {
 		return fmt.Errorf("delete records: %w", err)
 	}

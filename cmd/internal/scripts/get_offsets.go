@@ -84,21 +84,21 @@ func runGetOffsets(ctx context.Context, c *call) error {
 func (c *call) listOffsets(ctx context.Context, adm *kadm.Client, topics []string) (kadm.ListedOffsets, error) {
 	switch text := cmp.Or(c.text("time"), "latest"); text {
 	case "latest", "-1":
-		return adm.ListEndOffsets(ctx, topics...)
+		return command.ListOffsets(ctx, adm.ListEndOffsets, topics...)
 	case "earliest", "-2":
-		return adm.ListStartOffsets(ctx, topics...)
+		return command.ListOffsets(ctx, adm.ListStartOffsets, topics...)
 	case "max-timestamp", "-3":
-		return adm.ListMaxTimestampOffsets(ctx, topics...)
+		return command.ListOffsets(ctx, adm.ListMaxTimestampOffsets, topics...)
 	case "earliest-local", "-4":
-		return adm.ListLocalLogStartOffsets(ctx, topics...)
+		return command.ListOffsets(ctx, adm.ListLocalLogStartOffsets, topics...)
 	case "latest-tiered", "-5":
-		return adm.ListLatestRemoteOffsets(ctx, topics...)
+		return command.ListOffsets(ctx, adm.ListLatestRemoteOffsets, topics...)
 	default:
 		at, err := strconv.ParseInt(text, 10, 64)
 		if err != nil || at < 0 {
 			return nil, command.Usagef("--time is %q; give latest, earliest, max-timestamp or a time in milliseconds", text)
 		}
-		offsets, err := adm.ListOffsetsAfterMilli(ctx, at, topics...)
+		offsets, err := command.ListOffsets(ctx, command.OffsetsAfter(adm, at), topics...)
 		for _, partitions := range offsets {
 			for p, o := range partitions {
 				if o.Timestamp < 0 { // no record is that new: franz-go returns the end, Kafka's tool prints nothing

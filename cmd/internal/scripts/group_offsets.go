@@ -138,7 +138,7 @@ func (c *call) listResetOffsets(ctx context.Context, adm *kadm.Client, scenario 
 	var err error
 	switch scenario {
 	case "to-earliest":
-		return adm.ListStartOffsets(ctx, topics...)
+		return command.ListOffsets(ctx, adm.ListStartOffsets, topics...)
 	case "to-datetime":
 		at, err = parseDateTime(c.text(scenario))
 	case "by-duration":
@@ -146,12 +146,12 @@ func (c *call) listResetOffsets(ctx context.Context, adm *kadm.Client, scenario 
 		ago, err = parseDuration(c.text(scenario))
 		at = at.Add(-ago)
 	default:
-		return adm.ListEndOffsets(ctx, topics...)
+		return command.ListOffsets(ctx, adm.ListEndOffsets, topics...)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return adm.ListOffsetsAfterMilli(ctx, at.UnixMilli(), topics...)
+	return command.ListOffsets(ctx, command.OffsetsAfter(adm, at.UnixMilli()), topics...)
 }
 
 // parseDateTime parses a time as Kafka does: UTC unless it has a zone.
@@ -195,11 +195,11 @@ func withinLog(ctx context.Context, adm *kadm.Client, offsets kadm.Offsets) (kad
 	if len(topics) == 0 {
 		return offsets, nil
 	}
-	starts, err := adm.ListStartOffsets(ctx, topics...)
+	starts, err := command.ListOffsets(ctx, adm.ListStartOffsets, topics...)
 	if err != nil {
 		return nil, err
 	}
-	ends, err := adm.ListEndOffsets(ctx, topics...)
+	ends, err := command.ListOffsets(ctx, adm.ListEndOffsets, topics...)
 	if err != nil {
 		return nil, err
 	}

@@ -317,7 +317,7 @@ func (g *groupInfo) offsetTable(ctx context.Context, adm *kadm.Client) (*table, 
 	if len(partitions) == 0 {
 		return t, nil
 	}
-	ends, err := adm.ListEndOffsets(ctx, partitions.Topics()...)
+	ends, err := command.ListOffsets(ctx, adm.ListEndOffsets, partitions.Topics()...)
 	if err != nil && len(ends) == 0 {
 		return nil, fmt.Errorf("list offsets: %w", err)
 	}

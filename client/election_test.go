@@ -1,0 +1,41 @@
+package client
+
+import (
+	"errors"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+func TestRetryElection(t *testing.T) {
+	ofShard := func(err error) error { return &kadm.ShardErrors{Errs: []kadm.ShardError{{Err: err}}} }
+	for _, test := range []struct {
+		err      error
+		duration time.Duration
+		want     error
+	}{
+		{ofShard(kerr.LeaderNotAvailable), time.Second, nil},
+		{ofShard(syscall.ECONNREFUSED), time.Second, nil},
+		{kerr.NotLeaderForPartition, time.Second, nil},
+		{kerr.NotLeaderForPartition, time.Minute, kerr.NotLeaderForPartition},
+		{syscall.ECONNREFUSED, time.Second, syscall.ECONNREFUSED}, // no broker answers
+		{kerr.UnknownTopicOrPartition, time.Second, kerr.UnknownTopicOrPartition},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			end := time.Now().Add(test.duration)
+			err := retryElection(t.Context(), func() error {
+				if time.Now().Before(end) {
+					return test.err
+				}
+				return nil
+			})
+			if !errors.Is(err, test.want) {
+				t.Errorf("%v for %v: got %v, want %v", test.err, test.duration, err, test.want)
+			}
+		})
+	}
+}

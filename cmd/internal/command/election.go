@@ -1,0 +1,64 @@
+package command
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"syscall"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// leaderRetryInterval is the time between attempts while a leader is being replaced.
+const leaderRetryInterval = 100 * time.Millisecond
+
+// electionErrors are what a client meets between the end of a leader or coordinator and the start of its successor.
+var electionErrors = []error{
+	syscall.ECONNREFUSED, syscall.ECONNRESET,
+	kerr.LeaderNotAvailable, kerr.NotLeaderForPartition, kerr.FencedLeaderEpoch, kerr.UnknownLeaderEpoch, kerr.OffsetNotAvailable,
+	kerr.CoordinatorNotAvailable, kerr.CoordinatorLoadInProgress, kerr.NotCoordinator,
+}
+
+func isElection(err error) bool {
+	return errors.As(err, new(*kgo.ErrFirstReadEOF)) || slices.ContainsFunc(electionErrors, func(e error) bool { return errors.Is(err, e) })
+}
+
+// RetryElection calls do again while it fails because a leader or coordinator is being replaced, for up to ResponseTimeout.
+// franz-go leaves these errors of administrative requests to its caller.
+func RetryElection(ctx context.Context, do func() error) error {
+	deadline := time.Now().Add(ResponseTimeout)
+	for {
+		err := do()
+		if !isElection(err) || time.Now().After(deadline) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(leaderRetryInterval):
+		}
+	}
+}
+
+// An OffsetLister is one of kadm's methods that list offsets.
+type OffsetLister func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error)
+
+// OffsetsAfter lists the first offsets at or after a time, in milliseconds since 1970.
+func OffsetsAfter(adm *kadm.Client, milli int64) OffsetLister {
+	return func(ctx context.Context, topics ...string) (kadm.ListedOffsets, error) {
+		return adm.ListOffsetsAfterMilli(ctx, milli, topics...)
+	}
+}
+
+// ListOffsets calls list until no leader is being replaced, and returns its last result.
+func ListOffsets(ctx context.Context, list OffsetLister, topics ...string) (offsets kadm.ListedOffsets, err error) {
+	_ = RetryElection(ctx, func() error { // errors of partitions stay in offsets
+		offsets, err = list(ctx, topics...)
+		return cmp.Or(err, offsets.Error())
+	})
+	return offsets, err
+}
