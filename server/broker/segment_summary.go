@@ -82,8 +82,8 @@ func (m *shardStateMachine) enterSegment(e *replication.Committed) {
 // backfilled entries in the segments that Raft's entries go through next.
 func (m *shardStateMachine) isNewSegment(number int64) bool {
 	db := m.shard.broker.config.Index
+	_, entered, rowErr := db.Get(m.shard.id, segmentKey(number)) // first: the cleaner may turn the row into sums meanwhile
 	sums, sumsErr := db.Segment(number)
-	_, entered, rowErr := db.Get(m.shard.id, segmentKey(number))
 	return sumsErr == nil && rowErr == nil && !entered && len(sums[m.shard.id]) == 0
 }
 

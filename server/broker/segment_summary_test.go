@@ -159,3 +159,31 @@ func TestNoRestoreDuringRemoval(t *testing.T) {
 		}
 	})
 }
+
+// The cleaner turns a segment's row into sums while entries are applied. At no time may the segment count as new.
+func TestSegmentIsNotNewWhileItIsSummarized(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, s := filledShard(t)
+		m := s.machine
+		sums := []index.SegmentPartition{{Partition: 1, NextOffset: 1, Bytes: 1}}
+		for number := int64(1000); number < 1500; number++ {
+			if err := m.updateIndex(func(b *index.Batch) { b.Put(s.id, segmentKey(number), appendIndex(nil, 1)) }); err != nil {
+				t.Fatal(err)
+			}
+			done := make(chan error, 1)
+			go func() {
+				done <- m.updateIndex(func(b *index.Batch) {
+					b.PutSegment(s.id, number, sums)
+					b.Delete(s.id, segmentKey(number))
+				})
+			}()
+			isNew := false
+			for i := 0; i < 100 && len(done) == 0 && !isNew; i++ {
+				isNew = m.isNewSegment(number)
+			}
+			if err := <-done; err != nil || isNew {
+				t.Fatalf("segment %d counts as new: %t, %v", number, isNew, err)
+			}
+		}
+	})
+}
