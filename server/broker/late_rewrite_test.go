@@ -2,6 +2,7 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -62,6 +63,30 @@ func TestLateRewrite(t *testing.T) {
 		compactor.Close()
 		if got, want := n.read(p, 0), []string{"0=a", "3=b"}; !slices.Equal(got, want) || !late.timedOut {
 			t.Errorf("%q, want %q; timed out: %t", got, want, late.timedOut)
+		}
+	})
+}
+
+// Replicas stop when they have to apply a rewrite with batches outside its runs, so the leader must not propose one.
+func TestRewriteOutsideItsRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, s := filledShard(t)
+		builder := record.NewBuilder()
+		builder.Add(1, []byte("key"), []byte("value"), nil)
+		batch, err := builder.AppendBatch(nil, new(record.Codecs))
+		if err != nil {
+			t.Fatal(err)
+		}
+		run := index.Run{Partition: n.partition("t", 0).state.id, First: 5, Last: 9}
+		for _, offset := range []record.Offset{4, 10} {
+			record.Batch(batch).Stamp(offset, 0)
+			s.mu.Lock()
+			generation := s.generation
+			s.mu.Unlock()
+			err := s.Rewrite(t.Context(), &cleaner.Rewrite{First: run, Last: run, Count: 1, Batches: batch, Generation: generation})
+			if !errors.Is(err, errOutsideRuns) {
+				t.Errorf("batch at offset %d: got %v, want %v", offset, err, errOutsideRuns)
+			}
 		}
 	})
 }

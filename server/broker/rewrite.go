@@ -208,10 +208,32 @@ func (s *shard) SetCompacted(ctx context.Context, partition record.Partition, c 
 // CanRewrite implements cleaner.Shard.
 func (s *shard) CanRewrite() bool { return s.supports(meta.RewrittenRuns) }
 
+// errOutsideRuns refuses a rewrite that would stop every replica. The cleaner can make one when an earlier rewrite, which had timed
+// out, joins runs while it reads them; its next pass sees the new runs.
+var errOutsideRuns = errors.New("rewritten batches are out of order or outside the runs that they replace")
+
+// checkBatches makes the check of run before the entry is proposed.
+func (r *rewriteCommand) checkBatches(batches []byte) error {
+	for next := r.first; len(batches) > 0; {
+		batch, rest, err := record.NextBatch(batches)
+		if err != nil {
+			return err
+		}
+		if batch.BaseOffset() < next || batch.LastOffset() > r.last {
+			return fmt.Errorf("batch at offset %d, wanted %d to %d: %w", batch.BaseOffset(), next, r.last, errOutsideRuns)
+		}
+		next, batches = batch.LastOffset()+1, rest
+	}
+	return nil
+}
+
 // Rewrite implements cleaner.Shard.
 func (s *shard) Rewrite(ctx context.Context, r *cleaner.Rewrite) error {
 	command := rewriteCommand{
 		partition: r.First.Partition, first: r.First.First, last: r.Last.Last, term: r.Last.Term, maxTimestamp: r.Last.MaxTimestamp,
+	}
+	if err := command.checkBatches(r.Batches); err != nil {
+		return err
 	}
 	f := s.broker.config.Pool.Get(len(r.Batches))
 	copy(f.Bytes(), r.Batches)
