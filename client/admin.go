@@ -75,13 +75,14 @@ func checkEventStore(ctx context.Context, admin *kadm.Client, topic Topic) error
 	return nil
 }
 
-// EndOffsets returns the current end of each partition of the topics: the high watermark.
+// EndOffsets returns the current end of each partition of the topics: the high watermark. It waits up to 5 s
+// for a partition that has no leader.
 func (c *Client) EndOffsets(ctx context.Context, topics ...string) (Offsets, error) {
 	return c.offsets(ctx, (*kadm.Client).ListEndOffsets, topics)
 }
 
 // StartOffsets returns the first retained offset of each partition of the topics: 0 until retention has removed
-// something.
+// something. It waits like EndOffsets.
 func (c *Client) StartOffsets(ctx context.Context, topics ...string) (Offsets, error) {
 	return c.offsets(ctx, (*kadm.Client).ListStartOffsets, topics)
 }

@@ -3,7 +3,7 @@ package client
 import (
 	"context"
 	"errors"
-	"syscall"
+	"net"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -30,7 +30,7 @@ func retryElection(ctx context.Context, do func() error) error {
 
 // isElection reports whether a partition has no leader, or the one that the metadata names is gone.
 func isElection(err error) bool {
-	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && errors.Is(shards, syscall.ECONNREFUSED) {
+	if errors.As(err, new(*kadm.ShardErrors)) && errors.As(err, new(*net.OpError)) {
 		return true
 	}
 	return errors.Is(err, kerr.LeaderNotAvailable) || errors.Is(err, kerr.NotLeaderForPartition)

@@ -2,6 +2,7 @@ package client
 
 import (
 	"errors"
+	"net"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -13,16 +14,17 @@ import (
 
 func TestRetryElection(t *testing.T) {
 	ofShard := func(err error) error { return &kadm.ShardErrors{Errs: []kadm.ShardError{{Err: err}}} }
+	refused := &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}
 	for _, test := range []struct {
 		err      error
 		duration time.Duration
 		want     error
 	}{
 		{ofShard(kerr.LeaderNotAvailable), time.Second, nil},
-		{ofShard(syscall.ECONNREFUSED), time.Second, nil},
+		{ofShard(refused), time.Second, nil},
 		{kerr.NotLeaderForPartition, time.Second, nil},
 		{kerr.NotLeaderForPartition, time.Minute, kerr.NotLeaderForPartition},
-		{syscall.ECONNREFUSED, time.Second, syscall.ECONNREFUSED}, // no broker answers
+		{refused, time.Second, refused}, // no broker answers
 		{kerr.UnknownTopicOrPartition, time.Second, kerr.UnknownTopicOrPartition},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -1,11 +1,12 @@
 package main
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 )
 
-// TestConsumeAfterKill runs commands that list offsets before a new leader has replaced a killed one.
+// TestConsumeAfterKill runs commands that need a leader before a new one has replaced a killed one.
 func TestConsumeAfterKill(t *testing.T) {
 	c := newTestCluster(t, 3)
 	c.startAll()
@@ -13,11 +14,18 @@ func TestConsumeAfterKill(t *testing.T) {
 	mustStela(t, "", "topic", "create", "t", "-p", "1", "-b", brokers)
 	mustStela(t, "a\n", "produce", "t", "-b", brokers)
 	mustStela(t, "", "consume", "t", "-g", "readers", "--exit", "-b", brokers)
-	for _, line := range []string{"consume t --from-beginning --exit", "group seek readers --to start", "topic describe t", "group describe readers"} {
+	for _, step := range []struct{ line, want string }{
+		{"consume t --from-beginning --exit", `^a\n$`},
+		{"group seek readers --to start", `\bt +0 `},
+		{"topic describe t -o json", `"nextOffset": ?1\b`},
+		{"group describe readers -o json", `"totalLag": ?1\b`},
+		{"group list", `readers`},
+		{"group delete readers", `readers +deleted`},
+	} {
 		leader := c.leader(c.client(), "t", 0)
 		c.kill(leader)
-		if out := mustStela(t, "", append(strings.Fields(line), "-b", brokers)...); out == "" {
-			t.Errorf("stela %s printed nothing", line)
+		if out := mustStela(t, "", append(strings.Fields(step.line), "-b", brokers)...); !regexp.MustCompile(step.want).MatchString(out) {
+			t.Errorf("stela %s printed %q, want %s", step.line, out, step.want)
 		}
 		c.start(leader)
 		c.ready()

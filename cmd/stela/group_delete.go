@@ -16,11 +16,11 @@ func newGroupDelete(g *globalFlags) *cobra.Command {
 		Example: "  stela group delete audit",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			adm, done, err := g.admin(cmd.Context())
+			adm, err := g.groupAdmin(cmd.Context(), args...)
 			if err != nil {
 				return err
 			}
-			defer done()
+			defer adm.Close()
 			responses, err := adm.DeleteGroups(cmd.Context(), args...)
 			if err != nil {
 				return fmt.Errorf("delete groups: %w", err)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,22 +52,37 @@ func newGroupDescribe(g *globalFlags) *cobra.Command {
 	}
 }
 
-// groupLags returns the lags of groups. Errors of single groups and partitions are in the result.
-func (g *globalFlags) groupLags(ctx context.Context, names []string) (lags kadm.DescribedGroupLags, err error) {
-	err = g.askCoordinator(ctx, func(adm *kadm.Client) (err error) {
-		if lags, err = adm.Lag(ctx, slices.Clone(names)...); err != nil { // it changes the order of its arguments
-			lags = nil
-			return fmt.Errorf("describe groups: %w", err)
-		}
-		for _, lag := range lags {
-			err = errors.Join(err, lag.Error())
-		}
-		return err
-	})
-	if len(lags) > 0 {
-		return lags, nil
+// groupLags returns the lags of groups. Errors of single groups are in the result.
+func (g *globalFlags) groupLags(ctx context.Context, names []string) (kadm.DescribedGroupLags, error) {
+	adm, err := g.groupAdmin(ctx, names...)
+	if err != nil {
+		return nil, err
 	}
-	return nil, err
+	defer adm.Close()
+	lags, err := adm.Lag(ctx, slices.Clone(names)...) // it changes the order of its arguments
+	if topics := topicsWithoutOffsets(lags); len(topics) > 0 {
+		_, err = listOffsets(ctx, adm.ListEndOffsets, topics...) // this waits for leaders
+		if err == nil || errors.Is(err, kerr.UnknownTopicOrPartition) {
+			lags, err = adm.Lag(ctx, slices.Clone(names)...)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("describe groups: %w", err)
+	}
+	return lags, nil
+}
+
+// topicsWithoutOffsets returns the topics of which a leader did not answer, so that they would seem to have no lag.
+func topicsWithoutOffsets(lags kadm.DescribedGroupLags) []string {
+	topics := kadm.TopicsSet{}
+	for _, lag := range lags {
+		for _, p := range lag.Lag.Sorted() {
+			if err := cmp.Or(p.End.Err, p.Start.Err); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
+				topics.Add(p.Topic, p.Partition)
+			}
+		}
+	}
+	return topics.Topics()
 }
 
 func (g *globalFlags) describeGroups(ctx context.Context, names []string) error {

@@ -22,11 +22,11 @@ func newGroupList(g *globalFlags) *cobra.Command {
 		Example: "  stela group list",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			adm, done, err := g.admin(cmd.Context())
+			adm, err := g.groupAdmin(cmd.Context())
 			if err != nil {
 				return err
 			}
-			defer done()
+			defer adm.Close()
 			groups, err := adm.ListGroups(cmd.Context())
 			if err != nil {
 				return fmt.Errorf("list groups: %w", err)

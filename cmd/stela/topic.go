@@ -46,7 +46,12 @@ func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]ka
 	if len(names) > 0 { // internal topics are listed only by name
 		list = adm.ListTopicsWithInternal
 	}
-	details, err := list(ctx, names...)
+	var details kadm.TopicDetails
+	var err error
+	_ = command.RetryElection(ctx, func() error { // a node that has just started may not know a topic yet
+		details, err = list(ctx, names...)
+		return details.Error()
+	})
 	if err != nil {
 		return nil, fmt.Errorf("list topics: %w", err)
 	}

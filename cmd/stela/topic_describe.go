@@ -67,6 +67,9 @@ func (g *globalFlags) describeTopics(ctx context.Context, adm *kadm.Client, name
 	if err != nil {
 		return fmt.Errorf("list end offsets: %w", err)
 	}
+	if details, err = describeTopics(ctx, adm, names); err != nil { // leaders may have changed while offsets were listed
+		return err
+	}
 	configs, err := adm.DescribeTopicConfigs(ctx, names...)
 	if err != nil {
 		return fmt.Errorf("read topic configs: %w", err)

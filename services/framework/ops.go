@@ -109,8 +109,13 @@ func (s *Service) Status(ctx context.Context) Status {
 	return status
 }
 
+// lagTimeout is shorter than the time that the gateway waits for a status, so that a log without leaders hides no service.
+const lagTimeout = time.Second
+
 // lag returns how many events of the folded and the input topics are not processed yet.
 func (s *session) lag(ctx context.Context) (lag int64, err error) {
+	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
+	defer cancel()
 	folded, _ := s.folded.current()
 	processed := s.inputs.checkpoints()
 	for _, side := range []struct {

@@ -18,13 +18,22 @@ const leaderRetryInterval = 100 * time.Millisecond
 
 // electionErrors are what a client meets between the end of a leader or coordinator and the start of its successor.
 var electionErrors = []error{
-	syscall.ECONNREFUSED, syscall.ECONNRESET,
+	syscall.ECONNREFUSED, syscall.ECONNRESET, syscall.EHOSTUNREACH,
 	kerr.LeaderNotAvailable, kerr.NotLeaderForPartition, kerr.FencedLeaderEpoch, kerr.UnknownLeaderEpoch, kerr.OffsetNotAvailable,
 	kerr.CoordinatorNotAvailable, kerr.CoordinatorLoadInProgress, kerr.NotCoordinator,
 }
 
 func isElection(err error) bool {
+	if shards, ok := errors.AsType[*kadm.ShardErrors](err); ok && slices.ContainsFunc(shards.Errs, isUnknownBroker) {
+		return true
+	}
 	return errors.As(err, new(*kgo.ErrFirstReadEOF)) || slices.ContainsFunc(electionErrors, func(e error) bool { return errors.Is(err, e) })
+}
+
+// isUnknownBroker reports whether one node has named a broker that another one has dropped from the metadata. franz-go does not
+// export that error.
+func isUnknownBroker(e kadm.ShardError) bool {
+	return e.Broker.NodeID < 0 && !errors.As(e.Err, new(*kerr.Error))
 }
 
 // RetryElection calls do again while it fails because a leader or coordinator is being replaced, for up to ResponseTimeout.
@@ -42,6 +51,26 @@ func RetryElection(ctx context.Context, do func() error) error {
 		case <-time.After(leaderRetryInterval):
 		}
 	}
+}
+
+// GroupAdmin connects again until the coordinators of the groups answer, or without groups all coordinators: a client remembers
+// the address of one that is dead. Other errors are left to the requests of the caller, who closes the client.
+func GroupAdmin(ctx context.Context, connect func(context.Context) (*kadm.Client, error), groups ...string) (adm *kadm.Client, err error) {
+	_ = RetryElection(ctx, func() error {
+		if adm != nil {
+			adm.Close()
+		}
+		if adm, err = connect(ctx); err != nil {
+			return nil
+		}
+		if len(groups) == 0 {
+			_, err := adm.ListGroups(ctx)
+			return err
+		}
+		described, err := adm.DescribeGroups(ctx, groups...)
+		return cmp.Or(err, described.Error())
+	})
+	return adm, err
 }
 
 // An OffsetLister is one of kadm's methods that list offsets.

@@ -17,6 +17,7 @@ import (
 func TestListOffsetsWaitsForALeader(t *testing.T) {
 	refused := &os.SyscallError{Syscall: "connect", Err: syscall.ECONNREFUSED}
 	noLeader := &kadm.ShardErrors{Errs: []kadm.ShardError{{Err: kerr.LeaderNotAvailable}}}
+	unknownBroker := &kadm.ShardErrors{Errs: []kadm.ShardError{{Err: errors.New("unknown broker"), Broker: kadm.BrokerDetail{NodeID: -1}}}}
 	other := errors.New("other")
 	for _, test := range []struct {
 		name               string
@@ -26,6 +27,7 @@ func TestListOffsetsWaitsForALeader(t *testing.T) {
 	}{
 		{name: "the leader is dead", request: refused, election: time.Second},
 		{name: "the metadata names no leader", request: noLeader, election: time.Second},
+		{name: "the leader is no broker any more", request: unknownBroker, election: time.Second},
 		{name: "the leader has stepped down", partition: kerr.NotLeaderForPartition, election: time.Second},
 		{name: "another error follows", request: refused, election: time.Second, then: other, want: other},
 		{name: "no leader comes", request: refused, election: time.Hour, want: refused},

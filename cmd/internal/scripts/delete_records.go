@@ -33,11 +33,9 @@ func runDeleteRecords(ctx context.Context, c *call) error {
 	}
 	defer adm.Close()
 	fmt.Fprintln(c.out, "Executing records delete operation")
-	var deleted kadm.DeleteRecordsResponses
-	_ = command.RetryElection(ctx, func() error { // errors are reported by partition
-		deleted, err = adm.DeleteRecords(ctx, offsets)
-		return cmp.Or(err, deleted.Error())
-	})
+	// This waits for leaders. The deletion itself is not repeated: with offset -1 it would remove newer records each time.
+	_, _ = command.ListOffsets(ctx, adm.ListEndOffsets, offsets.TopicsSet().Topics()...)
+	deleted, err := adm.DeleteRecords(ctx, offsets)
 	if err != nil && len(deleted) == 0 {
 		return fmt.Errorf("delete records: %w", err)
 	}

@@ -63,12 +63,12 @@ func runGroups(ctx context.Context, c *call) error {
 	if action != "list" && c.has("group") == c.has("all-groups") {
 		return command.Usagef("--%s needs --group or --all-groups", action)
 	}
-	adm, err := c.admin(ctx)
+	groups := c.texts("group")
+	adm, err := command.GroupAdmin(ctx, c.admin, groups...)
 	if err != nil {
 		return err
 	}
 	defer adm.Close()
-	groups := c.texts("group")
 	if c.has("all-groups") {
 		listed, err := adm.ListGroups(ctx)
 		if err != nil {
