@@ -160,7 +160,11 @@ func mutations(structure reflect.Value, path string, k known) []mutation {
 				add(text[0], func(v reflect.Value) { setText(v, text[1]) })
 			}
 		case reflect.Int8, reflect.Int16, reflect.Int32, reflect.Int64:
-			for _, number := range []int64{-5, math.MinInt64, math.MaxInt64, 7} {
+			small := int64(7)
+			if name == "TimeoutMillis" { // within 7 ms, the answer would depend on how busy the machine is
+				small = 7000
+			}
+			for _, number := range []int64{-5, math.MinInt64, math.MaxInt64, small} {
 				what, known := map[int64]string{math.MinInt64: "lowest", math.MaxInt64: "highest"}[number]
 				if !known {
 					what = strconv.FormatInt(number, 10)
