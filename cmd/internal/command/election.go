@@ -60,17 +60,21 @@ func GroupAdmin(ctx context.Context, connect func(context.Context) (*kadm.Client
 		if adm != nil {
 			adm.Close()
 		}
-		if adm, err = connect(ctx); err != nil {
+		if adm, err = connect(ctx); adm == nil { // no broker answers, which no election mends
 			return nil
 		}
-		if len(groups) == 0 {
-			_, err := adm.ListGroups(ctx)
-			return err
-		}
-		described, err := adm.DescribeGroups(ctx, groups...)
-		return cmp.Or(err, described.Error())
+		return askCoordinators(ctx, adm, groups)
 	})
 	return adm, err
+}
+
+func askCoordinators(ctx context.Context, adm *kadm.Client, groups []string) error {
+	if len(groups) == 0 {
+		_, err := adm.ListGroups(ctx)
+		return err
+	}
+	described, err := adm.DescribeGroups(ctx, groups...)
+	return cmp.Or(err, described.Error())
 }
 
 // An OffsetLister is one of kadm's methods that list offsets.
