@@ -2,6 +2,7 @@ package log
 
 import (
 	"testing"
+	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -16,28 +17,32 @@ func TestCacheGrowsForFollowers(t *testing.T) {
 	config.SegmentBytes = 8 << 20
 	for name, follows := range map[string]bool{"alone": false, "followed": true} {
 		t.Run(name, func(t *testing.T) {
-			config.Dir = name
-			l := open(t, config)
-			l.readAhead.size = 2 << 20
-			runs := lagReaders(t, l, count, 100_000)
-			largest, loaded := int64(0), int64(0)
-			for i := range runs {
-				if i == measured {
-					loaded = l.Stats().Extents.Loaded
+			synctest.Test(t, func(t *testing.T) {
+				config.Dir = name
+				l := open(t, config)
+				l.readAhead.size = 2 << 20
+				runs := lagReaders(t, l, count, 100_000)
+				largest, loaded := int64(0), int64(0)
+				for i := range runs {
+					if i == measured {
+						loaded = l.Stats().Extents.Loaded
+					}
+					runs[i].check(t)
+					synctest.Wait() // The step at which the cache grows depends on how far prefetching has come.
+					if follows && i >= behind {
+						runs[i-behind].check(t)
+						synctest.Wait()
+					}
+					largest = max(largest, l.Stats().Extents.Memory)
+					checkBounds(t, l)
 				}
-				runs[i].check(t)
-				if follows && i >= behind {
-					runs[i-behind].check(t)
+				if keeps := largest > 32<<20; keeps != follows {
+					t.Errorf("up to %d MiB in memory", largest>>20)
 				}
-				largest = max(largest, l.Stats().Extents.Memory)
-				checkBounds(t, l)
-			}
-			if keeps := largest > 32<<20; keeps != follows {
-				t.Errorf("up to %d MiB in memory", largest>>20)
-			}
-			if loaded = l.Stats().Extents.Loaded - loaded; loaded > (count-measured)/10*3/2 { // twice as many if each reader caused its own
-				t.Errorf("%d extents were loaded for the last %d entries of 100 kB", loaded, count-measured)
-			}
+				if loaded = l.Stats().Extents.Loaded - loaded; loaded > (count-measured)/10 { // Prefetching is ahead, so the first reader alone needs fewer.
+					t.Errorf("%d extents were loaded for the last %d entries of 100 kB", loaded, count-measured)
+				}
+			})
 		})
 	}
 }
