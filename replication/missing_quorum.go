@@ -32,6 +32,9 @@ func (g *Group) MissingVoters() string {
 	return g.node.describeMissing(in.raft.GetConfiguration().Configuration().Servers)
 }
 
+// hasQuorum reports whether this node and those connected to it are a majority of the voters.
+func (n *Node) hasQuorum(servers []raft.Server) bool { return n.describeMissing(servers) == "" }
+
 // describeMissing describes which nodes are missing for a majority of the voters.
 func (n *Node) describeMissing(servers []raft.Server) string {
 	incarnations := map[int32][16]byte{n.config.Node: n.config.Incarnation}

@@ -57,9 +57,8 @@ func (in *raftInstance) transferOnShutdown(ctx context.Context) error {
 	return in.group.TransferLeadership(ctx)
 }
 
-// awaitApplied waits until the state machine has applied the given entry, or no leader is connected that
-// could confirm that it is committed. An idle leader sends its commit index only after one to two times
-// CommitTimeout.
+// awaitApplied waits until the state machine has applied the given entry, or no leader could confirm that it is
+// committed. An idle leader sends its commit index only after one to two times CommitTimeout.
 func (in *raftInstance) awaitApplied(ctx context.Context, last record.Index) {
 	ticker := time.NewTicker(appliedPollInterval)
 	defer ticker.Stop()
@@ -72,16 +71,17 @@ func (in *raftInstance) awaitApplied(ctx context.Context, last record.Index) {
 	}
 }
 
-// mayStillApply reports whether the entry is committed, or may be reported as committed by this node or a
-// connected leader.
+// mayStillApply reports whether the entry is committed, or may be reported as committed by this node, a
+// connected leader, or one that the connected voters can elect.
 func (in *raftInstance) mayStillApply(last record.Index) bool {
 	if in.raft.State() == raft.Leader || record.Index(in.raft.CommitIndex()) >= last {
 		return true
 	}
+	node := in.group.node
 	_, leader := in.raft.LeaderWithID()
-	return slices.ContainsFunc(in.group.node.endpoint.Peers(), func(p transport.PeerStatus) bool {
+	return slices.ContainsFunc(node.endpoint.Peers(), func(p transport.PeerStatus) bool {
 		return p.Connected && p.ServerID() == leader
-	})
+	}) || node.hasQuorum(in.raft.GetConfiguration().Configuration().Servers)
 }
 
 // lastUnapplied returns the last entry that Raft will still pass to the state machine, or 0. Raft only passes

@@ -18,18 +18,7 @@ func TestStoppedFollowerHasAppliedAll(t *testing.T) {
 		c.agree(1, want)
 		leader := c.leader(1)
 		follower := c.nodes[leader.number%3+1]
-		for tries := 0; len(follower.disk.machine(1).list()) == len(want); tries++ {
-			if tries == 10 {
-				t.Fatal("the follower always knows the commit index already")
-			}
-			want = c.fill(1, "last", 1, want)
-			eventually(t, "the follower holds the last entry", time.Second, func() error {
-				if held := follower.log.Shard(1).Last(); held < leader.log.Shard(1).Last() {
-					return fmt.Errorf("entry %d is its last", held)
-				}
-				return nil
-			})
-		}
+		want = fillUnapplied(c, leader, follower, want)
 		follower.stop()
 		if got := follower.disk.machine(1).list(); !slices.Equal(got, want) {
 			t.Errorf("the stopped follower has applied %s, wanted %s", abbreviate(got), abbreviate(want))
@@ -41,6 +30,45 @@ func TestStoppedFollowerHasAppliedAll(t *testing.T) {
 			t.Errorf("the last node took %v to stop", elapsed)
 		}
 	})
+}
+
+// TestStopDuringElection checks that a follower waits for the next leader's commit index if one can be elected.
+func TestStopDuringElection(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		want := c.fill(1, "before", 3, nil)
+		c.agree(1, want)
+		leader := c.leader(1)
+		follower := c.nodes[leader.number%3+1]
+		want = fillUnapplied(c, leader, follower, want)
+		leader.disconnected.Store(true) // Not crash, which returns only after the election.
+		c.pipes.Crash(fmt.Sprintf("node%d", leader.number))
+		time.Sleep(minCandidacyDelay / 2) // The follower has lost its connection, and nobody is a candidate yet.
+		follower.stop()
+		if got := follower.disk.machine(1).list(); !slices.Equal(got, want) {
+			t.Errorf("the stopped follower has applied %s, wanted %s", abbreviate(got), abbreviate(want))
+		}
+	})
+}
+
+// fillUnapplied adds entries until the follower holds one that it does not know to be committed.
+func fillUnapplied(c *testCluster, leader, follower *testNode, want []string) []string {
+	t := c.t
+	t.Helper()
+	for tries := 0; len(follower.disk.machine(1).list()) == len(want); tries++ {
+		if tries == 10 {
+			t.Fatal("the follower always knows the commit index already")
+		}
+		want = c.fill(1, "last", 1, want)
+		eventually(t, "the follower holds the last entry", time.Second, func() error {
+			if held := follower.log.Shard(1).Last(); held < leader.log.Shard(1).Last() {
+				return fmt.Errorf("entry %d is its last", held)
+			}
+			return nil
+		})
+	}
+	return want
 }
 
 // TestStopOneByOne checks that each node, including the last one, has applied all acknowledged entries after
