@@ -54,7 +54,7 @@ func (p *Pool) slabBytes(class int) int {
 // allocate returns a free frame of the class.
 func (p *Pool) allocate(class int) *Frame {
 	p.mu.Lock()
-	if len(p.open[class]) == 0 {
+	if len(p.open[class]) == 0 && !p.reuseIdleSlab(class) {
 		size := p.slabBytes(class)
 		unused := p.detachIdle(min(int64(size), p.idle-p.keepBytes)) // of other classes, so that the total does not grow
 		p.mu.Unlock()                                                // The allocation may take long.
@@ -78,6 +78,27 @@ func (p *Pool) allocate(class int) *Frame {
 		p.close(s)
 	}
 	return f
+}
+
+// reuseIdleSlab gives a large class an unused slab of another one, if there is one of the right size. The sizes of entries drift
+// between classes all the time, and new memory must first be cleared by the system. p.mu is held.
+func (p *Pool) reuseIdleSlab(class int) bool {
+	if class < largeClass || p.idle == 0 {
+		return false
+	}
+	size := p.slabBytes(class)
+	for other := largeClass; other <= maxClass && p.slabBytes(other) <= size; other++ {
+		for _, s := range p.open[other] {
+			if len(s.mem) == size && len(s.free) == len(s.frames) {
+				p.idle -= int64(size)
+				mem := p.detachMemory(s)
+				p.total.Add(int64(size))
+				p.splitSlab(class, mem)
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // splitSlab adds a slab of free frames. p.mu is held.
