@@ -18,6 +18,11 @@ func (r *Reader) Int() int64 {
 		r.Buf = r.Buf[1:]
 		return int64(x>>1) ^ -int64(x&1)
 	}
+	if len(r.Buf) > 1 && r.Buf[1] < 0x80 { // lengths up to 8 KiB, and the offsets in a large batch
+		x := int64(r.Buf[0]&0x7f) | int64(r.Buf[1])<<7
+		r.Buf = r.Buf[2:]
+		return x>>1 ^ -(x & 1)
+	}
 	x, n := binary.Varint(r.Buf)
 	if n <= 0 {
 		r.fail()

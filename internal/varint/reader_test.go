@@ -37,6 +37,15 @@ func TestReader(t *testing.T) {
 	}
 }
 
+func TestShortInts(t *testing.T) {
+	for want := int64(-10_000); want <= 10_000; want++ {
+		r := Reader{Buf: append(binary.AppendVarint(nil, want), 1)}
+		if got := r.Int(); got != want || len(r.Buf) != 1 {
+			t.Fatalf("read %d with %d bytes left, wanted %d", got, len(r.Buf), want)
+		}
+	}
+}
+
 func TestMalformed(t *testing.T) {
 	tooLong := bytes.Repeat([]byte{0xff}, 11)
 	for name, read := range map[string]func(r *Reader){
