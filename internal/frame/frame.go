@@ -164,6 +164,15 @@ func (f *Frame) Resize(n int) {
 	f.size = n
 }
 
+// TryGrow resizes a frame from GetWithPrefix(room, …) to n bytes, if they fit and the caller has the only reference.
+func (f *Frame) TryGrow(room, n int) bool {
+	if f.start != Prefix+room || n > f.Cap() || f.refs.Load() != 1 {
+		return false
+	}
+	f.size = n
+	return true
+}
+
 // Handle returns the bytes with which Pool.ByHandle finds this frame. They must not be changed.
 func (f *Frame) Handle() []byte { return f.mem[:handleBytes:handleBytes] }
 

@@ -73,6 +73,26 @@ func alignment(t *testing.T, p *frame.Pool) {
 	}
 }
 
+func TestTryGrow(t *testing.T) {
+	const room = 64
+	p := frame.NewPool(0)
+	if p.Get(10).TryGrow(room, 20) {
+		t.Error("a frame that is aligned for no header has grown")
+	}
+	f := p.GetWithPrefix(room, 10)
+	f.Retain()
+	if f.TryGrow(room, 20) {
+		t.Error("a shared frame has grown")
+	}
+	f.Release()
+	if f.TryGrow(room, f.Cap()+1) || len(f.Bytes()) != 10 {
+		t.Error("a frame has grown beyond its memory")
+	}
+	if !f.TryGrow(room, f.Cap()) || len(f.Bytes()) != f.Cap() {
+		t.Errorf("%d bytes of %d", len(f.Bytes()), f.Cap())
+	}
+}
+
 func TestByHandleRejectsForeignFrames(t *testing.T) {
 	p, other := frame.NewPool(0), frame.NewPool(0)
 	f, g := p.Get(10), other.Get(10)

@@ -354,7 +354,7 @@ func (n *testNode) batch(b testBatch) (record.Batch, *frame.Frame) {
 	if err != nil {
 		n.cluster.t.Fatal(err)
 	}
-	f := n.pool.Get(len(bytes))
+	f := n.pool.GetWithPrefix(BatchRoom, len(bytes))
 	copy(f.Bytes(), bytes)
 	return record.Batch(f.Bytes()), f
 }

@@ -4,16 +4,20 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/streams"
 )
+
+// BatchRoom is what to pass to frame.Pool.GetWithPrefix, so that a batch's frame can become its entry's frame without a copy.
+const BatchRoom = log.HeaderBytes
 
 // A ProduceBatch is a record batch to store in a partition.
 type ProduceBatch struct {
 	Partition *Partition
 	// Batch lies in Frame, has passed record.CheckBatch and will be changed (stamped) here.
 	Batch record.Batch
-	// Frame is the memory of Batch. The reference passes to the broker.
+	// Frame is the memory of Batch. The reference passes to the broker, which may write after the batch if it is the only one.
 	Frame *frame.Frame
 	// AnyMajority answers when a majority of the replicas has the batch, whatever min.insync.replicas says: Kafka's acks=1.
 	AnyMajority bool

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -350,19 +351,23 @@ func (sq *sequencer) loadPartition(p *partitionState) error {
 	return nil
 }
 
-// propose copies the accepted batches, those of one partition beside each other, into a frame and hands it to Raft.
+// propose puts the accepted batches, those of one partition beside each other, into a frame and hands it to Raft.
 func (sq *sequencer) propose(payload int) (*replication.Proposal, error) {
 	byPartition := func(a, b int) int { return int(sq.items[a].state.id) - int(sq.items[b].state.id) }
 	if !slices.IsSortedFunc(sq.accepted, byPartition) {
 		slices.SortStableFunc(sq.accepted, byPartition)
 	}
-	f := sq.shard.broker.config.Pool.GetWithPrefix(log.HeaderBytes, payload+record.FooterBytes(len(sq.accepted), len(sq.commands)))
+	f, filled := sq.entryFrame(payload + record.FooterBytes(len(sq.accepted), len(sq.commands)))
 	entry := f.Bytes()[:0]
 	sq.rows = sq.rows[:0]
 	for _, i := range sq.accepted {
 		it := &sq.items[i]
 		at := len(entry)
-		entry = append(entry, it.batch...)
+		if at < filled { // the first batch is in place
+			entry = entry[:filled]
+		} else {
+			entry = append(entry, it.batch...)
+		}
 		stored := record.Batch(entry[at:])
 		stored.Stamp(it.result.BaseOffset, sq.term.Epoch())
 		sq.rows = append(sq.rows, batchInfo(it.state.id, stored, at))
@@ -372,6 +377,19 @@ func (sq *sequencer) propose(payload int) (*replication.Proposal, error) {
 		panic(fmt.Sprintf("BUG: entry of %d bytes in a frame of %d", len(entry), len(f.Bytes())))
 	}
 	return sq.shard.group.Propose(f, sq.term)
+}
+
+// entryFrame returns a frame for an entry of size bytes, and how many of them it holds already. If the first batch has a frame of its own
+// with enough room, the entry is built there: under load that batch is most of it.
+func (sq *sequencer) entryFrame(size int) (f *frame.Frame, filled int) {
+	if len(sq.accepted) > 0 {
+		first := &sq.items[sq.accepted[0]]
+		if own := first.frame; own != nil && len(own.Bytes()) == len(first.batch) && own.TryGrow(BatchRoom, size) {
+			first.frame = nil // The reference passes to the entry.
+			return own, len(first.batch)
+		}
+	}
+	return sq.shard.broker.config.Pool.GetWithPrefix(BatchRoom, size), 0
 }
 
 // addRewrite adds the commands of a rewrite, which has an entry of its own.

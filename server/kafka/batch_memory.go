@@ -1,6 +1,9 @@
 package kafka
 
-import "github.com/stela-db/stela/internal/frame"
+import (
+	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/server/broker"
+)
 
 const (
 	// sharedFrameBytes is the size of the frames that small batches of a request share. A frame stays in memory as long as any of its
@@ -32,7 +35,7 @@ func (m *batchMemory) cost(size, left int) int64 {
 func (m *batchMemory) get(pool *frame.Pool, size, left int) ([]byte, *frame.Frame) {
 	if !m.fits(size) {
 		if !isShared(size, left) {
-			f := pool.Get(size)
+			f := pool.GetWithPrefix(broker.BatchRoom, size)
 			return f.Bytes(), f
 		}
 		m.release()

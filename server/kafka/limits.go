@@ -77,6 +77,9 @@ const (
 	// maxNames bounds the topics, groups or resources of any other request. All elements of its arrays
 	// together are at most maxPartitions.
 	maxNames = 10_000
-	// produceBatchBytes is how many bytes of batches are collected before they are submitted to the broker.
-	produceBatchBytes = 1 << 20
+	// produceBatchBytes is how many bytes of batches are collected before they are submitted to the broker, which
+	// reads their records. They should still be in the processor's cache then.
+	produceBatchBytes = 256 << 10
+	// transactionalBatchBytes is the same in a transaction, where each submission may have to ask the coordinator.
+	transactionalBatchBytes = 1 << 20
 )

@@ -263,7 +263,7 @@ func (p *produceDecoder) partition(topic *producedTopic, remaining int) error {
 		batch := &p.batches[len(p.batches)-1]
 		batch.Conditional, batch.Expected = true, broker.Expected(expected)
 	}
-	if p.reserved >= produceBatchBytes {
+	if p.reserved >= transactionalBatchBytes || p.reserved >= produceBatchBytes && !p.transactional {
 		p.submitBatches()
 	}
 	return nil
