@@ -20,6 +20,7 @@ func TestReadUncached(t *testing.T) {
 	for _, size := range []int{100, minUncachedBytes, uncachedStepBytes - 100, 3*uncachedStepBytes + 7} {
 		e := entry(s.Durable()+1, 1, size)
 		appendAll(t, s, e, entry(e.Index+1, 1, 10))
+		waitUntilIdle(t, l)
 		at, err := s.slot(e.Index)
 		if err != nil {
 			t.Fatal(err)
