@@ -38,6 +38,8 @@ type fsm struct {
 	awaitRepair func(error) bool
 	applied     atomic.Uint64 // last index passed to the state machine, initially its own applied index
 	replayed    atomic.Uint64 // last index passed on by this instance, initially that of the newest snapshot
+	applying    atomic.Bool   // ApplyBatch is running
+	stopped     atomic.Bool   // entries are no longer applied; the next instance gets them again
 
 	// Since the last snapshot. Only Raft's FSM goroutine increments them; a completed snapshot resets them.
 	entries atomic.Uint64
@@ -54,10 +56,15 @@ func (f *fsm) Apply(l *raft.Log) any { return f.ApplyBatch([]*raft.Log{l})[0] }
 // that are not durable on this node yet, but they must not appear in responses, state or snapshots before
 // they are.
 func (f *fsm) ApplyBatch(logs []*raft.Log) []any {
+	f.applying.Store(true)
+	defer f.applying.Store(false)
 	// Raft has woken others at the same time: the log's writer and the connections to other nodes. They go first, so that
 	// disks and nodes work while this goroutine applies.
 	runtime.Gosched()
 	results := make([]any, len(logs))
+	if f.stopped.Load() {
+		return f.failAll(results)
+	}
 	last := record.Index(logs[len(logs)-1].Index)
 	if err := f.waitDurable(last, record.Term(logs[len(logs)-1].Term)); err != nil {
 		f.failure.failAndBlock(fmt.Errorf("apply up to entry %d: %w", last, err))
@@ -148,7 +155,9 @@ func (f *fsm) release() {
 	f.frames, f.batch = f.frames[:0], f.batch[:0]
 }
 
+// failAll leaves a batch unapplied, and therefore all later ones.
 func (f *fsm) failAll(results []any) []any {
+	f.stopped.Store(true)
 	for i := range results {
 		results[i] = fmt.Errorf("apply: %w", ErrUnknownOutcome)
 	}
@@ -166,6 +175,9 @@ func (f *fsm) Restore(source io.ReadCloser) error {
 // A follower that installed it would never see the entries in between: Restore gets those up to the label, and
 // Apply those after the applied index. Snapshots are therefore refused until the replay is complete.
 func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
+	if f.stopped.Load() { // the state would be behind the label
+		return nil, errInstanceClosing
+	}
 	applied := f.machine.Applied()
 	if replayed := f.replayed.Load(); uint64(applied) > replayed {
 		return nil, fmt.Errorf("snapshot at entry %d, state at entry %d: %w", replayed, applied, errReplaying)

@@ -17,7 +17,7 @@ import (
 
 const (
 	maxAppendEntries = 128
-	// drainTimeout limits how long close waits for pending proposals.
+	// drainTimeout is how long close lets the state machine apply pending proposals.
 	drainTimeout = 10 * time.Second
 	// snapshotRetryInterval is the pause after a failed snapshot.
 	snapshotRetryInterval = 5 * time.Second
@@ -270,7 +270,12 @@ func (in *raftInstance) await(ctx context.Context, start func() raft.Future) err
 		if errors.Is(err, raft.ErrNotLeader) || errors.Is(err, raft.ErrLeadershipLost) {
 			err = fmt.Errorf("%w: %w", ErrNotLeader, err)
 		}
+		if err == nil && in.fsm.stopped.Load() { // a barrier has passed entries that were not applied
+			return ErrNotReady
+		}
 		return err
+	case <-in.stop:
+		return ErrNotReady
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -288,13 +293,7 @@ func (in *raftInstance) close() {
 	}
 	in.mu.Unlock()
 	in.stopTransport()
-	timer := time.NewTimer(drainTimeout)
-	select {
-	case <-in.drained: // a leader without followers steps down and fails all requests
-	case <-timer.C:
-		in.group.logger.Warn("raft stopped with unanswered proposals")
-	}
-	timer.Stop()
+	in.drain()
 	if err := in.raft.Shutdown().Error(); err != nil {
 		in.group.logger.Warn("shutdown of raft failed", "error", err)
 	}
@@ -302,6 +301,25 @@ func (in *raftInstance) close() {
 	close(in.proposals.awaitingRaft)
 	in.transport.Close()
 	in.running.Wait()
+}
+
+// drain waits until Raft has answered all proposals and futures: a leader without followers steps down and fails
+// them. Those that are queued for the state machine would never be answered after the shutdown, so one that
+// needs longer than drainTimeout leaves the rest unapplied.
+func (in *raftInstance) drain() {
+	ticker := time.NewTicker(drainTimeout)
+	defer ticker.Stop()
+	for {
+		select {
+		case <-in.drained:
+			return
+		case <-ticker.C:
+		}
+		if in.fsm.stopped.Swap(true) && !in.fsm.applying.Load() {
+			in.group.logger.Warn("raft stopped with unanswered proposals")
+			return
+		}
+	}
 }
 
 // stopTransport stops all messages, and then releases the goroutines that are blocked by a disk error.

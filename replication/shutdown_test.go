@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -97,6 +98,47 @@ func TestStopOneByOne(t *testing.T) {
 					t.Errorf("node %d, the %d. to stop, has applied %s, wanted %s", n.number, i+1, abbreviate(got), abbreviate(want))
 				}
 			}
+		})
+	}
+}
+
+// TestStopWithBacklog stops a leader whose state machine is far behind. Raft never answers what is still queued for it
+// at its shutdown, so the queue must be emptied first.
+func TestStopWithBacklog(t *testing.T) {
+	for _, perBatch := range []time.Duration{drainTimeout / 2, 3 * drainTimeout} {
+		inBubble(t, func(t *testing.T) {
+			c := newCluster(t, 3, nil)
+			c.startAll()
+			want := c.fill(1, "before", 3, nil)
+			leader := c.leader(1)
+			g, machine := leader.node.Group(1), leader.disk.machine(1)
+			machine.slow.Store(int64(perBatch))
+			var last *Proposal
+			for i := range 20 {
+				text, term := fmt.Sprint("queued-", i), g.Leader().Term
+				var err error
+				if last, err = g.Propose(entry(leader.pool, text, term), term); err != nil {
+					t.Fatal(err)
+				}
+				want = append(want, text)
+				pass(10 * time.Millisecond) // so that each is a batch
+			}
+			stopped := make(chan struct{})
+			go func() {
+				defer close(stopped)
+				leader.stop()
+			}()
+			select {
+			case <-stopped:
+			case <-time.After(5 * drainTimeout):
+				t.Fatalf("%v for each batch: the node does not stop", perBatch)
+			}
+			if _, err := last.Wait(); !errors.Is(err, ErrUnknownOutcome) {
+				t.Errorf("the last proposal: %v", err)
+			}
+			machine.slow.Store(0)
+			leader.start()
+			c.agree(1, want)
 		})
 	}
 }

@@ -17,6 +17,7 @@ var regressions = []struct {
 	{1, "lost-votes", "a node without its term and vote had to be emptied by hand"},
 	{1, "flipped-bit", "a node with one damaged record refused to start"},
 	{2326, "", "entries that a snapshot needs were missing on a node that had rejoined"},
+	{3117, "", "a leader with slow reads that was stopped soon after its start never ended"},
 }
 
 // regressionTime is the time limit for these seeds. They finish their current episode and are then checked.
