@@ -1,12 +1,14 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
 	"strings"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/group"
 )
 
@@ -36,7 +38,7 @@ func (b *Broker) groupShard(groupID string) *shard {
 
 // Group asks the coordinator of a group. If that is another node, the error is ErrNotCoordinator. The response is of the
 // type that the request's documentation names; it may be there beside an error. *group.List ignores groupID and lists all
-// groups that this node coordinates.
+// groups that this node coordinates, beside ErrCoordinatorNotAvailable while some groups have no coordinator.
 func (b *Broker) Group(ctx context.Context, groupID string, request group.Request) (group.Response, error) {
 	if list, ok := request.(*group.List); ok {
 		return b.listGroups(ctx, list)
@@ -50,9 +52,11 @@ func (b *Broker) Group(ctx context.Context, groupID string, request group.Reques
 
 func (b *Broker) listGroups(ctx context.Context, request *group.List) (group.Response, error) {
 	all := &group.ListResult{}
+	var incomplete error
 	for _, s := range b.dataShards() {
 		response, err := s.coordinator.Handle(ctx, request)
 		if errors.Is(err, ErrNotCoordinator) {
+			incomplete = cmp.Or(incomplete, s.checkRemoteCoordinator())
 			continue
 		}
 		if err != nil {
@@ -61,5 +65,15 @@ func (b *Broker) listGroups(ctx context.Context, request *group.List) (group.Res
 		all.Groups = append(all.Groups, response.(*group.ListResult).Groups...)
 	}
 	slices.SortFunc(all.Groups, func(a, b group.ListedGroup) int { return strings.Compare(a.Group, b.Group) })
-	return all, nil
+	return all, incomplete
+}
+
+// checkRemoteCoordinator returns ErrCoordinatorNotAvailable unless another node that is connected leads the shard. Clients join
+// the lists of all nodes, and could not tell that a shard is in none of them.
+func (s *shard) checkRemoteCoordinator() error {
+	leader := s.group.Leader().Node
+	if !slices.ContainsFunc(s.broker.config.Replication.Peers(), func(p replication.PeerStatus) bool { return p.Node == leader && p.Connected }) {
+		return ErrCoordinatorNotAvailable
+	}
+	return nil
 }

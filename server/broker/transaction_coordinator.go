@@ -53,16 +53,19 @@ func (b *Broker) Transactions(id string) (*transaction.Coordinator, error) {
 	return s.transactions, nil
 }
 
-// ListTransactions returns all transactional ids that this node coordinates, sorted.
-func (b *Broker) ListTransactions() []transaction.Listed {
+// ListTransactions returns all transactional ids that this node coordinates, sorted. The error is
+// ErrCoordinatorNotAvailable while some ids have no coordinator.
+func (b *Broker) ListTransactions() ([]transaction.Listed, error) {
 	var all []transaction.Listed
 	for _, s := range b.dataShards() {
 		if listed, err := s.transactions.List(); err == nil {
 			all = append(all, listed...)
+		} else if err := s.checkRemoteCoordinator(); err != nil {
+			return nil, err
 		}
 	}
 	slices.SortFunc(all, func(a, b transaction.Listed) int { return strings.Compare(a.ID, b.ID) })
-	return all
+	return all, nil
 }
 
 // askCoordinator asks the coordinator of a transactional id, on whichever node it is, once.

@@ -85,9 +85,9 @@ func (g *groupCollector) collectOmitted() {
 func (c *collector) groups(emit metrics.Emit) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
-	response, err := c.broker.Group(ctx, "", &group.List{})
+	response, _ := c.broker.Group(ctx, "", &group.List{}) // An election in another shard does not hide these groups.
 	listing, ok := response.(*group.ListResult)
-	if err != nil || !ok || listing == nil {
+	if !ok || listing == nil {
 		return
 	}
 	gc := newGroupCollector(emit, &c.desc)

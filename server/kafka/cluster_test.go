@@ -191,9 +191,13 @@ func TestMetadataInSyncReplicas(t *testing.T) {
 	}
 	describe.IncludeFencedBrokers = false
 	expect(3, []int32{1, 3}, []int32{2})
-	if groups, err := kadm.NewClient(c).ListGroups(ctx); err != nil || len(groups) != 0 {
-		t.Errorf("groups of a cluster with a dead node: %v", err)
-	}
+	waitFor(t, "groups of a cluster with a dead node", func() error { // It may have been the coordinator.
+		groups, err := kadm.NewClient(c).ListGroups(ctx)
+		if len(groups) != 0 {
+			t.Errorf("groups: %v", groups)
+		}
+		return err
+	})
 }
 
 // Batches up to the maximum of max.message.bytes are replicated in a cluster of three nodes.

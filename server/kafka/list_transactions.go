@@ -32,8 +32,13 @@ func listTransactions(r *request, in *kmsg.ListTransactionsRequest) kmsg.Respons
 			return out
 		}
 	}
+	listed, err := r.broker().ListTransactions()
+	if err != nil {
+		out.ErrorCode = r.code(err)
+		return out
+	}
 	now := r.broker().Now().UnixMilli()
-	for _, t := range r.broker().ListTransactions() {
+	for _, t := range listed {
 		if r.ctx.Err() != nil {
 			return nil
 		}

@@ -1,0 +1,39 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stela-db/stela/server/group"
+)
+
+// Clients join the lists of all nodes. While a shard has no coordinator, that list would lack its groups without saying so.
+func TestListsDuringAnElection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		dead := c.coordinator("g")
+		c.pipes.Crash(fmt.Sprintf("n%d", dead.id))
+		time.Sleep(10 * time.Millisecond) // The connections are lost, and nobody is a candidate yet.
+		check := func(want error) {
+			t.Helper()
+			for _, n := range c.nodes {
+				if n == dead {
+					continue
+				}
+				if _, err := n.Group(t.Context(), "", &group.List{}); !errors.Is(err, want) {
+					t.Errorf("groups of node %d: %v, want %v", n.id, err, want)
+				}
+				if _, err := n.ListTransactions(); !errors.Is(err, want) {
+					t.Errorf("transactions of node %d: %v, want %v", n.id, err, want)
+				}
+			}
+		}
+		check(ErrCoordinatorNotAvailable)
+		dead.stop()
+		time.Sleep(5 * time.Second)
+		check(nil)
+	})
+}
