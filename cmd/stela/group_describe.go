@@ -52,6 +52,9 @@ func newGroupDescribe(g *globalFlags) *cobra.Command {
 	}
 }
 
+// lagRetries is how often lags are requested again because a leader did not answer.
+const lagRetries = 10
+
 // groupLags returns the lags of groups. Errors of single groups are in the result.
 func (g *globalFlags) groupLags(ctx context.Context, names []string) (kadm.DescribedGroupLags, error) {
 	adm, err := g.groupAdmin(ctx, names...)
@@ -60,7 +63,12 @@ func (g *globalFlags) groupLags(ctx context.Context, names []string) (kadm.Descr
 	}
 	defer adm.Close()
 	lags, err := adm.Lag(ctx, slices.Clone(names)...) // it changes the order of its arguments
-	if topics := topicsWithoutOffsets(lags); len(topics) > 0 {
+	// Until all nodes know the new leader, a request may still get the old one from their metadata.
+	for range lagRetries {
+		topics := topicsWithoutOffsets(lags)
+		if len(topics) == 0 || err != nil {
+			break
+		}
 		_, err = listOffsets(ctx, adm.ListEndOffsets, topics...) // this waits for leaders
 		if err == nil || errors.Is(err, kerr.UnknownTopicOrPartition) {
 			lags, err = adm.Lag(ctx, slices.Clone(names)...)

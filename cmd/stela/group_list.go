@@ -1,8 +1,6 @@
 package main
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -27,9 +25,9 @@ func newGroupList(g *globalFlags) *cobra.Command {
 				return err
 			}
 			defer adm.Close()
-			groups, err := adm.ListGroups(cmd.Context())
+			groups, err := command.ListGroups(cmd.Context(), adm)
 			if err != nil {
-				return fmt.Errorf("list groups: %w", err)
+				return err
 			}
 			listed := []listedGroup{}
 			t := &command.Table{Header: []string{"GROUP", "STATE", "PROTOCOL", "COORDINATOR"}}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"syscall"
 	"time"
@@ -75,6 +76,31 @@ func askCoordinators(ctx context.Context, adm *kadm.Client, groups []string) err
 	}
 	described, err := adm.DescribeGroups(ctx, groups...)
 	return cmp.Or(err, described.Error())
+}
+
+// ListGroups lists the groups of some types, or of all. It asks every broker, and for a moment the metadata of some nodes names a
+// dead one while that of others does not.
+func ListGroups(ctx context.Context, adm *kadm.Client, types ...string) (groups kadm.ListedGroups, err error) {
+	err = RetryElection(ctx, func() error {
+		groups, err = adm.ListGroupsByType(ctx, types)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list groups: %w", err)
+	}
+	return groups, nil
+}
+
+// ListTransactions is ListGroups for the transactions of some producers, or of all.
+func ListTransactions(ctx context.Context, adm *kadm.Client, producers ...int64) (listed kadm.ListedTransactions, err error) {
+	err = RetryElection(ctx, func() error {
+		listed, err = adm.ListTransactions(ctx, producers, nil)
+		return err
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list transactions: %w", err)
+	}
+	return listed, nil
 }
 
 // An OffsetLister is one of kadm's methods that list offsets.

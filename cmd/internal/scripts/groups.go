@@ -70,9 +70,9 @@ func runGroups(ctx context.Context, c *call) error {
 	}
 	defer adm.Close()
 	if c.has("all-groups") {
-		listed, err := adm.ListGroups(ctx)
+		listed, err := command.ListGroups(ctx, adm)
 		if err != nil {
-			return fmt.Errorf("list groups: %w", err)
+			return err
 		}
 		groups = listed.Groups()
 	}
@@ -108,18 +108,18 @@ func (c *call) listGroups(ctx context.Context, adm *kadm.Client) error {
 	typeOf := map[string]string{}
 	if c.has("type") {
 		for _, name := range []string{"Classic", "Consumer"} {
-			listed, err := adm.ListGroupsByType(ctx, []string{strings.ToLower(name)})
+			listed, err := command.ListGroups(ctx, adm, strings.ToLower(name))
 			if err != nil {
-				return fmt.Errorf("list groups: %w", err)
+				return err
 			}
 			for group := range listed {
 				typeOf[group] = name
 			}
 		}
 	}
-	listed, err := adm.ListGroups(ctx)
+	listed, err := command.ListGroups(ctx, adm)
 	if err != nil {
-		return fmt.Errorf("list groups: %w", err)
+		return err
 	}
 	t := &table{}
 	if c.has("type") || c.has("state") {

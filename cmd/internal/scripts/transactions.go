@@ -72,9 +72,9 @@ func (c *call) listTransactions(ctx context.Context, adm *kadm.Client) error {
 	if err != nil {
 		return err
 	}
-	listed, err := adm.ListTransactions(ctx, nil, nil)
+	listed, err := command.ListTransactions(ctx, adm)
 	if err != nil {
-		return fmt.Errorf("list transactions: %w", err)
+		return err
 	}
 	var old kadm.DescribedTransactions
 	if least >= 0 && len(listed) > 0 {
@@ -226,9 +226,9 @@ func knownTransactions(ctx context.Context, adm *kadm.Client, producers []kadm.D
 	for i := range producers {
 		ids[i] = producers[i].ProducerID
 	}
-	listed, err := adm.ListTransactions(ctx, ids, nil)
+	listed, err := command.ListTransactions(ctx, adm, ids...)
 	if err != nil {
-		return nil, fmt.Errorf("list transactions: %w", err)
+		return nil, err
 	}
 	known := map[int64]kadm.TopicsSet{}
 	if len(listed) == 0 {
