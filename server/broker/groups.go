@@ -71,8 +71,11 @@ func (b *Broker) listGroups(ctx context.Context, request *group.List) (group.Res
 // checkRemoteCoordinator returns ErrCoordinatorNotAvailable unless another node that is connected leads the shard. Clients join
 // the lists of all nodes, and could not tell that a shard is in none of them.
 func (s *shard) checkRemoteCoordinator() error {
-	leader := s.group.Leader().Node
-	if !slices.ContainsFunc(s.broker.config.Replication.Peers(), func(p replication.PeerStatus) bool { return p.Node == leader && p.Connected }) {
+	leader := s.group.Leader()
+	if leader.Term == 0 { // This replica is not running, as during a restore, and knows nothing. The others answer.
+		return nil
+	}
+	if !slices.ContainsFunc(s.broker.config.Replication.Peers(), func(p replication.PeerStatus) bool { return p.Node == leader.Node && p.Connected }) {
 		return ErrCoordinatorNotAvailable
 	}
 	return nil

@@ -37,3 +37,19 @@ func TestListsDuringAnElection(t *testing.T) {
 		check(nil)
 	})
 }
+
+// A replica has no Raft instance while it restores a snapshot. That says nothing about the coordinator.
+func TestListsOfAStoppedReplica(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		n := c.nodes[c.coordinator("g").id%3+1]
+		if err := n.replication.Close(); err != nil {
+			t.Fatal(err)
+		}
+		_, groups := n.Group(t.Context(), "", &group.List{})
+		_, transactions := n.ListTransactions()
+		if groups != nil || transactions != nil {
+			t.Errorf("groups: %v; transactions: %v", groups, transactions)
+		}
+	})
+}
