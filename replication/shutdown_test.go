@@ -6,6 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -45,7 +46,7 @@ func TestStopDuringElection(t *testing.T) {
 		want = fillUnapplied(c, leader, follower, want)
 		leader.disconnected.Store(true) // Not crash, which returns only after the election.
 		c.pipes.Crash(fmt.Sprintf("node%d", leader.number))
-		time.Sleep(minCandidacyDelay / 2) // The follower has lost its connection, and nobody is a candidate yet.
+		synctest.Wait() // The follower has lost its connection, and nobody is a candidate yet.
 		follower.stop()
 		if got := follower.disk.machine(1).list(); !slices.Equal(got, want) {
 			t.Errorf("the stopped follower has applied %s, wanted %s", abbreviate(got), abbreviate(want))

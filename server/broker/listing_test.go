@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/stela-db/stela/server/group"
 )
@@ -16,7 +15,7 @@ func TestListsDuringAnElection(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		dead := c.coordinator("g")
 		c.pipes.Crash(fmt.Sprintf("n%d", dead.id))
-		time.Sleep(10 * time.Millisecond) // The connections are lost, and nobody is a candidate yet.
+		synctest.Wait() // The connections are lost, and nobody is a candidate yet.
 		check := func(want error) {
 			t.Helper()
 			for _, n := range c.nodes {
@@ -33,7 +32,8 @@ func TestListsDuringAnElection(t *testing.T) {
 		}
 		check(ErrCoordinatorNotAvailable)
 		dead.stop()
-		time.Sleep(5 * time.Second)
+		c.coordinator("g")
+		synctest.Wait() // The other node has heard from the new one.
 		check(nil)
 	})
 }
