@@ -54,28 +54,20 @@ func RetryElection(ctx context.Context, do func() error) error {
 	}
 }
 
-// GroupAdmin connects again until the coordinators of the groups answer, or without groups all coordinators: a client remembers
+// GroupAdmin connects again until the coordinators of the groups answer: a client remembers
 // the address of one that is dead. Other errors are left to the requests of the caller, who closes the client.
 func GroupAdmin(ctx context.Context, connect func(context.Context) (*kadm.Client, error), groups ...string) (adm *kadm.Client, err error) {
 	_ = RetryElection(ctx, func() error {
 		if adm != nil {
 			adm.Close()
 		}
-		if adm, err = connect(ctx); adm == nil { // no broker answers, which no election mends
+		if adm, err = connect(ctx); adm == nil || len(groups) == 0 { // no election mends a failed connection
 			return nil
 		}
-		return askCoordinators(ctx, adm, groups)
+		described, err := adm.DescribeGroups(ctx, groups...)
+		return cmp.Or(err, described.Error())
 	})
 	return adm, err
-}
-
-func askCoordinators(ctx context.Context, adm *kadm.Client, groups []string) error {
-	if len(groups) == 0 {
-		_, err := adm.ListGroups(ctx)
-		return err
-	}
-	described, err := adm.DescribeGroups(ctx, groups...)
-	return cmp.Or(err, described.Error())
 }
 
 // ListGroups lists the groups of some types, or of all. It asks every broker, and for a moment the metadata of some nodes names a
