@@ -17,6 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/crashdisk"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -78,7 +79,7 @@ func (p *powerSupply) wrap(node int32, fs vfs.FS) vfs.FS {
 	p.mu.Lock()
 	p.disks[node] = s
 	p.mu.Unlock()
-	return errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+	return errorfs.Wrap(crashdisk.Disk{MemFS: s.mem}, errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind.ReadOrWrite() == errorfs.OpIsRead {
 			return s.check()
 		}

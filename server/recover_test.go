@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/crashdisk"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -416,7 +417,7 @@ func TestRecoverInterrupted(t *testing.T) {
 			fs := whole(disk, 100)
 			var steps atomic.Int64
 			var image atomic.Pointer[vfs.MemFS]
-			failing := errorfs.Wrap(fs, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			failing := errorfs.Wrap(crashdisk.Disk{MemFS: fs}, errorfs.InjectorFunc(func(op errorfs.Op) error {
 				if op.Kind.ReadOrWrite() == errorfs.OpIsWrite && steps.Add(1) == int64(step) {
 					image.Store(whole(fs, step%2*100)) // all or nothing: Pebble relies on names reaching the disk in order
 				}

@@ -14,6 +14,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/stela-db/stela/internal/crashdisk"
 )
 
 var kills = flag.Int("kills", 10, "how often TestKilledAnywhere ends each kind of start, anywhere; 0: before each of its steps")
@@ -24,6 +26,8 @@ type crashInjector struct {
 	node    *testNode
 	disk    *vfs.MemFS
 	power   bool // a loss of power: data that was not synced is lost, or half of it
+
+	flushes sync.WaitGroup // of the index; they must end before it is closed
 
 	mu     sync.Mutex // guards all below
 	random *rand.Rand
@@ -39,8 +43,9 @@ func (c *crashInjector) step(op errorfs.Op) error {
 		return nil
 	}
 	if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".segment") {
-		if c.reads++; c.reads%30 == 0 && c.node.index != nil { // as the snapshot of another shard may do at any time
-			go c.node.index.Flush() // ends by itself
+		c.reads++
+		if db := c.node.opened.Load(); db != nil && c.reads%30 == 0 { // as the snapshot of another shard may do at any time
+			c.flushes.Go(func() { _ = db.Flush() }) // Close reports the same error
 		}
 	}
 	if op.Kind.ReadOrWrite() != errorfs.OpIsWrite {
@@ -60,6 +65,15 @@ func (c *crashInjector) step(op errorfs.Op) error {
 		c.cluster.pipes.Block(fmt.Sprintf("n%d", id), host)
 	}
 	return nil
+}
+
+// stop stops the node. Its disk operations are still counted, but its index is no longer flushed.
+func (c *crashInjector) stop() {
+	c.mu.Lock()
+	c.node.opened.Store(nil)
+	c.mu.Unlock()
+	c.flushes.Wait()
+	c.node.stop()
 }
 
 func (c *crashInjector) crashedFS() *vfs.MemFS {
@@ -129,8 +143,8 @@ func testCrashAtStep(t *testing.T, kind string, power bool, step int) bool {
 		t.Fatal(err)
 	}
 	k := &crashInjector{cluster: c, node: victim, disk: disk, power: power, random: rand.New(rand.NewPCG(uint64(step), 1)), left: step}
-	victim.index = nil
-	victim.fs = errorfs.Wrap(disk, errorfs.InjectorFunc(k.step))
+	victim.opened.Store(nil)
+	victim.fs = errorfs.Wrap(crashdisk.Disk{MemFS: disk}, errorfs.InjectorFunc(k.step))
 	victim.start()
 	for range 3000 {
 		if k.crashedFS() != nil {
@@ -138,7 +152,7 @@ func testCrashAtStep(t *testing.T, kind string, power bool, step int) bool {
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
-	victim.stop()
+	k.stop()
 	c.pipes.UnblockAll()
 	image := k.crashedFS()
 	if image != nil {
