@@ -1,13 +1,9 @@
 package replication
 
 import (
-	"encoding/binary"
-	"errors"
 	"fmt"
-	iofs "io/fs"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
@@ -16,15 +12,9 @@ import (
 // A node that has lost data must not vote, lead or serve: records that it helped to acknowledge could be
 // lost. Before any shard starts, the node therefore compares the parts of its data directory with each other:
 //
-//   - the log with its end as recorded in raft/log-end, a lower bound that is updated regularly;
+//   - the log with its end as recorded in raft/log-end, a lower bound (log_end.go);
 //   - the log with the state machines and the snapshots, which are never ahead of it;
 //   - the log and the identity with the marks in Raft's stable store.
-
-const (
-	logEndName = "log-end" // in the raft directory
-	// logEndInterval is the interval at which the end of the log is recorded.
-	logEndInterval = 5 * time.Second
-)
 
 // LostError reports which parts of a single node's data directory are missing.
 type LostError struct {
@@ -55,7 +45,8 @@ func (n *Node) checkDataLoss() error {
 		if err := n.checkBackfills(); err != nil {
 			return err
 		}
-		n.spawn(func() { n.runLogEndWriter(recordedEnd) })
+		n.recordedLogEnd = recordedEnd
+		n.spawn(n.runLogEndWriter)
 		return n.ensureIdentityCopy()
 	case len(n.otherNodes()) == 0:
 		return &LostError{Dir: n.config.Dir, Lost: lost}
@@ -83,7 +74,7 @@ func (n *Node) findLosses(recordedEnd record.Position) ([]string, error) {
 		lost = append(lost, fmt.Sprintf("about %d bytes at the end of the log, which now ends in segment %d", n.config.Log.Distance(end, recordedEnd), log.SegmentOf(end)))
 	}
 	for number := range record.Shard(n.Shards() + 1) {
-		loss, err := n.Group(number).findLoss(end == 0)
+		loss, err := n.Group(number).findLoss(end == 0, recordedEnd > 0)
 		if err != nil {
 			return nil, fmt.Errorf("shard %d: %w", number, err)
 		}
@@ -102,8 +93,8 @@ func (n *Node) findLosses(recordedEnd record.Position) ([]string, error) {
 const lostWholeLog = "the whole log"
 
 // findLoss describes what this shard has lost, or returns "". isEmpty says that the node's whole log is
-// empty.
-func (g *Group) findLoss(isEmpty bool) (string, error) {
+// empty, and wasWritten that an end of it was recorded.
+func (g *Group) findLoss(isEmpty, wasWritten bool) (string, error) {
 	stable := newStableStore(g.stable, newFatalState(g.node.fatal))
 	started, err := stable.isMarked(keyStarted)
 	if err != nil {
@@ -129,7 +120,7 @@ func (g *Group) findLoss(isEmpty bool) (string, error) {
 	}
 	applied := g.machine.Applied()
 	switch {
-	case appended && isEmpty:
+	case isEmpty && (appended || wasWritten && meta != nil): // a new node may have nothing but backfilled entries
 		return lostWholeLog, nil
 	case appended && last == 0 && meta == nil:
 		return "its log is empty although it was not", nil
@@ -150,55 +141,4 @@ func (n *Node) ensureIdentityCopy() error {
 		return nil
 	}
 	return n.currentIdentity().saveCopy(n.config.FS, n.config.Dir)
-}
-
-func (n *Node) logEndPath() string {
-	return n.config.FS.PathJoin(n.config.Dir, raftDir, logEndName)
-}
-
-// readLogEnd returns the recorded lower bound of the log's end, or 0 if there is none.
-func (n *Node) readLogEnd() (record.Position, error) {
-	b, err := readFile(n.config.FS, n.logEndPath(), 12)
-	if errors.Is(err, iofs.ErrNotExist) {
-		return 0, nil
-	}
-	if err != nil {
-		return 0, err
-	}
-	if len(b) != 12 || record.Castagnoli(0, b[:8]) != binary.LittleEndian.Uint32(b[8:]) {
-		n.config.Logger.Warn("cannot read the recorded log end: writing a new one", "file", n.logEndPath())
-		return 0, nil
-	}
-	return record.Position(binary.LittleEndian.Uint64(b)), nil
-}
-
-// writeLogEnd records the position up to which the log is durable.
-func (n *Node) writeLogEnd(end record.Position) error {
-	b := binary.LittleEndian.AppendUint64(nil, uint64(end))
-	return writeFile(n.config.FS, n.logEndPath(), binary.LittleEndian.AppendUint32(b, record.Castagnoli(0, b)))
-}
-
-// runLogEndWriter records the end of the log at intervals, independently of appends. If the end of the log is
-// lost, entries written after the last recording are only missed if they had been applied. It runs until the
-// node is closed.
-func (n *Node) runLogEndWriter(recordedEnd record.Position) {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
-	for ended := false; !ended; {
-		select {
-		case <-timer.C:
-			timer.Reset(logEndInterval)
-		case <-n.ctx.Done():
-			ended = true
-		}
-		end := n.config.Log.Stats().DurableEnd
-		if end <= recordedEnd || n.config.Log.CheckSpace() != nil {
-			continue
-		}
-		if err := n.writeLogEnd(end); err != nil { // not fatal: the previous bound is still valid
-			n.config.Logger.Warn("record the log end", "error", err)
-			continue
-		}
-		recordedEnd = end
-	}
 }

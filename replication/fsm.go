@@ -29,6 +29,7 @@ type fsm struct {
 	waitDurable func(record.Index, record.Term) error // logStore.waitDurable
 	failure     *fatalState
 	onApplied   func(l *raft.Log, err error) // reports the result to a waiting proposer
+	onSnapshot  func()                       // a snapshot is written, and is about to get its final name
 	snapshotDue chan struct{}                // capacity 1; signals that a snapshot is due
 	// A snapshot is due after this many applied entries or payload bytes.
 	snapshotEntries uint64
@@ -187,6 +188,7 @@ func (f *fsm) Snapshot() (raft.FSMSnapshot, error) {
 		return nil, fmt.Errorf("snapshot of the state machine: %w", err)
 	}
 	return &machineSnapshot{write, release, applied, func() {
+		f.onSnapshot()
 		f.entries.Store(0)
 		f.bytes.Store(0)
 	}}, nil

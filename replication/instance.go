@@ -112,7 +112,7 @@ func (g *Group) newInstance(bootstrap raft.Configuration) (*raftInstance, error)
 	}
 	in.fsm = &fsm{
 		machine: g.machine, shard: g.log, waitDurable: in.store.waitDurable, failure: in.failure,
-		onApplied: in.proposals.onApplied, snapshotDue: make(chan struct{}, 1),
+		onApplied: in.proposals.onApplied, onSnapshot: g.node.tryRecordLogEnd, snapshotDue: make(chan struct{}, 1),
 		snapshotEntries: g.node.config.SnapshotEntries, snapshotBytes: g.node.config.SnapshotBytes,
 	}
 	if len(g.node.otherNodes()) > 0 {

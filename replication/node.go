@@ -104,6 +104,8 @@ type Node struct {
 	cancel           context.CancelFunc
 	joinLock         chan struct{} // used as a mutex; held while the node joins a cluster
 	membershipSignal chan struct{} // capacity 1; triggers a check of the members
+	logEndLock       chan struct{} // used as a mutex; guards recordedLogEnd and its file
+	recordedLogEnd   record.Position
 	disabledGates    disabledGates // only set by tests
 	leaderWatch      *leaderWatch
 	running          sync.WaitGroup // goroutines started by spawn
@@ -133,7 +135,7 @@ func New(config Config) (*Node, error) {
 	}
 	n := &Node{
 		config: config, identity: identity, groups: map[record.Shard]*Group{}, foreignPeers: map[int32]bool{},
-		joinLock: make(chan struct{}, 1), membershipSignal: make(chan struct{}, 1),
+		joinLock: make(chan struct{}, 1), logEndLock: make(chan struct{}, 1), membershipSignal: make(chan struct{}, 1),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
 	n.endpoint = transport.New(transport.Config{

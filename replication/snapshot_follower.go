@@ -180,6 +180,9 @@ func (j *installJob) run() error {
 		err = j.fetchEntries(in)
 	}
 	if err == nil {
+		err = g.node.recordLogEnd() // the snapshot needs these entries, and the Raft log does not show their loss
+	}
+	if err == nil {
 		err = j.awaitInstallRequest()
 	}
 	if err == nil {

@@ -442,3 +442,71 @@ func TestCatchUpUnderLoad(t *testing.T) {
 		}
 	})
 }
+
+// TestLogLostAfterSnapshot cuts the power right after a snapshot, before the end of the log is recorded at its
+// interval, and takes away entries that the snapshot needs. The state machine may be flushed and not notice.
+func TestLogLostAfterSnapshot(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 1))
+	installs := func(c *testCluster, n *testNode) []string {
+		want := c.large(1, "text", 30, nil)
+		n.start()
+		return want
+	}
+	joins := func(c *testCluster, n *testNode) []string {
+		n.wipe()
+		want := c.large(1, "text", 30, nil)
+		c.large(0, "metadata", 30, nil)
+		n.start()
+		return want
+	}
+	takes := func(c *testCluster, n *testNode) []string {
+		n.start()
+		return c.fill(1, "text", 30, nil)
+	}
+	older := func(n *testNode, older *vfs.MemFS) { copyFolder(n.t, older, n.mem, "data/log") }
+	none := func(n *testNode, _ *vfs.MemFS) { remove(n.t, n.mem, "data/log") }
+	for _, test := range []struct {
+		name     string
+		snapshot func(*testCluster, *testNode) []string
+		lose     func(*testNode, *vfs.MemFS)
+	}{
+		{"installed, older log", installs, older},
+		{"installed by a new node, no log", joins, none},
+		{"own, older log", takes, older},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				c := newCluster(t, 3, smallWindow)
+				c.startAll()
+				n := c.nodes[c.leader(1).number%3+1]
+				eventually(t, "an empty Raft log", time.Second, func() error {
+					if err := n.node.Group(1).Compact(n.log.Active()); err != nil {
+						return err
+					}
+					if n.node.Group(1).SnapshotIndex() == 0 || n.log.Shard(1).Last() != 0 {
+						return errors.New("it has entries")
+					}
+					return nil
+				})
+				n.stop()
+				before := copyDisk(n.mem)
+				want := test.snapshot(c, n)
+				eventually(t, "a snapshot", logEndInterval/2, func() error {
+					if at := n.node.Group(1).Status().Snapshot; at < 10 {
+						return fmt.Errorf("the newest is at entry %d", at)
+					}
+					return nil
+				})
+				n.crash(random, 0)
+				test.lose(n, before)
+				if err := n.tryStart(); !errors.Is(err, ErrRejoin) {
+					t.Fatalf("start: %v, want %v", err, ErrRejoin)
+				}
+				n.start()
+				c.agree(1, want)
+				c.onlyVoters(1)
+				c.sameLogs(1)
+			})
+		})
+	}
+}

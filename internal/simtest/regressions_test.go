@@ -18,6 +18,7 @@ var regressions = []struct {
 	{1, "flipped-bit", "a node with one damaged record refused to start"},
 	{2326, "", "entries that a snapshot needs were missing on a node that had rejoined"},
 	{3117, "", "a leader with slow reads that was stopped soon after its start never ended"},
+	{4062, "", "a node did not notice that its log was replaced by a copy from just before it installed a snapshot"},
 }
 
 // regressionTime is the time limit for these seeds. They finish their current episode and are then checked.
