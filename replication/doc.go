@@ -27,7 +27,7 @@
 //	identity                           see identityFile
 //	rejoin, recovering, earlier        see rejoin.go, recover.go and earlier.go
 //	raft/identity                      copy of identity
-//	raft/log-end                       lower bound of the end of the log, see data_loss.go
+//	raft/log-end                       lower bound of the end of the log, see log_end.go
 //	raft/shard-NNN/vote.a, vote.b      log.StableStore with the keys in stable_store.go
 //	raft/shard-NNN/snapshots/*         see snapshotStore
 //

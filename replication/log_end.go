@@ -61,12 +61,9 @@ func (n *Node) recordLogEnd() error {
 	return nil
 }
 
-// tryRecordLogEnd is recordLogEnd for callers that must go on when the disk is full. The previous bound is still
-// valid then.
+// tryRecordLogEnd only logs an error: the previous bound is still valid, and a full disk needs snapshots to get
+// space back.
 func (n *Node) tryRecordLogEnd() {
-	if n.config.Log.CheckSpace() != nil {
-		return
-	}
 	if err := n.recordLogEnd(); err != nil {
 		n.config.Logger.Warn("keeping the previous log end", "error", err)
 	}
@@ -85,6 +82,8 @@ func (n *Node) runLogEndWriter() {
 		case <-n.ctx.Done():
 			ended = true
 		}
-		n.tryRecordLogEnd()
+		if n.config.Log.CheckSpace() == nil {
+			n.tryRecordLogEnd()
+		}
 	}
 }

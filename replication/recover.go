@@ -75,13 +75,14 @@ func (n *Node) Recover(machines func(record.Shard) StateMachine) (*Recovery, err
 	if err := n.setIdentity(&identity); err != nil {
 		return nil, err
 	}
-	for _, path := range []string{n.logEndPath(), marker} { // the marker must be removed last
-		if err := fs.Remove(path); err != nil && !errors.Is(err, iofs.ErrNotExist) {
-			return nil, fmt.Errorf("remove %s: %w", path, err)
-		}
-		if err := fsync.Dir(fs, fs.PathDir(path)); err != nil {
-			return nil, err
-		}
+	if err := n.writeLogEnd(n.config.Log.Stats().DurableEnd); err != nil { // lower than before, if data was lost
+		return nil, err
+	}
+	if err := fs.Remove(marker); err != nil {
+		return nil, fmt.Errorf("remove %s: %w", marker, err)
+	}
+	if err := fsync.Dir(fs, dir); err != nil {
+		return nil, err
 	}
 	return result, nil
 }

@@ -443,6 +443,13 @@ func TestCatchUpUnderLoad(t *testing.T) {
 	})
 }
 
+// nearlyFullFS reports that only the reserve is left, and accepts all writes.
+type nearlyFullFS struct{ vfs.FS }
+
+func (nearlyFullFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{TotalBytes: 1 << 40, AvailBytes: 2 << 20}, nil
+}
+
 // TestLogLostAfterSnapshot cuts the power right after a snapshot, before the end of the log is recorded at its
 // interval, and takes away entries that the snapshot needs. The state machine may be flushed and not notice.
 func TestLogLostAfterSnapshot(t *testing.T) {
@@ -459,9 +466,18 @@ func TestLogLostAfterSnapshot(t *testing.T) {
 		n.start()
 		return want
 	}
-	takes := func(c *testCluster, n *testNode) []string {
+	takes := func(c *testCluster, n *testNode) (want []string) {
 		n.start()
-		return c.fill(1, "text", 30, nil)
+		for i := range 15 { // one by one, so that the node needs no snapshot of the leader
+			want = c.fill(1, fmt.Sprint("text", i), 1, want)
+			c.agree(1, want)
+		}
+		return want
+	}
+	takesInReserve := func(c *testCluster, n *testNode) []string {
+		c.wrap = func(_ int32, fs vfs.FS) vfs.FS { return nearlyFullFS{fs} }
+		defer func() { c.wrap = nil }()
+		return takes(c, n)
 	}
 	older := func(n *testNode, older *vfs.MemFS) { copyFolder(n.t, older, n.mem, "data/log") }
 	none := func(n *testNode, _ *vfs.MemFS) { remove(n.t, n.mem, "data/log") }
@@ -473,6 +489,7 @@ func TestLogLostAfterSnapshot(t *testing.T) {
 		{"installed, older log", installs, older},
 		{"installed by a new node, no log", joins, none},
 		{"own, older log", takes, older},
+		{"own on a nearly full disk, older log", takesInReserve, older},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T) {

@@ -385,6 +385,35 @@ func TestLostSegment(t *testing.T) {
 	})
 }
 
+// A recovery leaves the records in snapshots and not in the Raft logs. Their loss must be noticed before the first start too.
+func TestLogLostAfterRecovery(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk, older, pipes := vfs.NewMem(), vfs.NewMem(), network.NewPipes()
+		produceAndRecover := func() {
+			s := open(t, onDisk(disk, pipes))
+			if _, err := s.broker.AutoCreate(t.Context(), "t"); err != nil {
+				t.Fatal(err)
+			}
+			produce(t, s, "t", "value")
+			closeNode(t, s)
+			if _, err := Recover(RecoverConfig{Data: DefaultData, Storage: disk, Accept: true}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		produceAndRecover()
+		clone(t, disk, older, DefaultData+"/log")
+		produceAndRecover()
+		clone(t, older, disk, DefaultData+"/log")
+		s, err := New(onDisk(disk, pipes))
+		if err == nil {
+			closeNode(t, s)
+		}
+		if _, lost := errors.AsType[*LostError](err); !lost {
+			t.Errorf("the start says %v, want that data is lost", err)
+		}
+	})
+}
+
 // TestRecoverInterrupted cuts the power of a recovery before each of its disk operations: the node does not start before
 // the recovery was run again, and then has the same as after one that was not interrupted.
 func TestRecoverInterrupted(t *testing.T) {
