@@ -66,8 +66,15 @@ func (n *Node) checkBackfills() error {
 	return nil
 }
 
-// findLosses describes the missing parts. recordedEnd is the recorded lower bound of the log's end.
+// findLosses describes the missing parts. recordedEnd is the lower bound in raft/log-end.
 func (n *Node) findLosses(recordedEnd record.Position) ([]string, error) {
+	for number := range record.Shard(n.Shards() + 1) {
+		appended, err := newStableStore(n.Group(number).stable, newFatalState(n.fatal)).appendedEnd()
+		if err != nil {
+			return nil, fmt.Errorf("shard %d: %w", number, err)
+		}
+		recordedEnd = max(recordedEnd, appended)
+	}
 	var lost []string
 	end := n.config.Log.Stats().DurableEnd
 	if 0 < end && end < recordedEnd {

@@ -96,6 +96,7 @@ type logStore struct {
 	onUnreadable         func(error)                       // called at intervals if a follower needs an entry that cannot be read
 	lastReport           atomic.Int64                      // when onUnreadable was last called, in Unix nanoseconds
 	appended             atomic.Bool                       // keyAppended is stored
+	endStored            atomic.Bool                       // this instance has stored it
 	acknowledged         atomic.Pointer[acknowledgedEntry] // last acknowledged entry if this node has lost it, else nil
 	internalEntriesAsync bool                              // only in tests, see disabledGates
 }
@@ -169,6 +170,9 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 // StoreLogs implements raft.LogStore. It only queues commands; the commit gates take care of their
 // durability. Raft's own entries, such as no-ops and configurations, are durable when it returns. They are
 // rare, and a new leader or configuration counts itself from then on.
+//
+// The first entries after a start are durable too, and their end is recorded before they are acknowledged. A copy
+// of the log from an earlier run is therefore always recognized.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	entries := make([]log.Entry, len(logs))
 	for i, l := range logs {
@@ -178,17 +182,18 @@ func (s *logStore) StoreLogs(logs []*raft.Log) error {
 		}
 	}
 	err := s.shard.Append(entries)
-	marked := s.appended.Load()
+	first := !s.endStored.Load()
 	if err == nil {
-		if marked && (s.internalEntriesAsync || onlyCommands(logs)) {
+		if !first && (s.internalEntriesAsync || onlyCommands(logs)) {
 			err = s.log.WaitUnsynced(maxUnsyncedBytes)
 		} else {
 			err = s.shard.WaitDurable(entries[len(entries)-1].Index)
 		}
 	}
-	if err == nil && !marked {
-		err = s.stable.mark(keyAppended)
+	if err == nil && first {
+		err = s.stable.setAppended(s.log.Stats().DurableEnd)
 		s.appended.Store(true)
+		s.endStored.Store(true)
 	}
 	if err != nil {
 		err = fmt.Errorf("store raft entries from %d on: %w", logs[0].Index, err)

@@ -165,6 +165,30 @@ func TestLostState(t *testing.T) {
 	}
 }
 
+// TestLogOfAnEarlierRun replaces the log by a copy from before the last start, after a run that was too short for
+// raft/log-end to be updated. What the node has acknowledged meanwhile may exist on only one other node.
+func TestLogOfAnEarlierRun(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		c.startAll()
+		want := c.fill(1, "before", 3, nil)
+		c.agree(1, want)
+		n := c.nodes[c.leader(1).number%3+1]
+		n.stop()
+		older := copyDisk(n.mem)
+		n.start()
+		want = c.fill(1, "after", 1, want)
+		c.agree(1, want)
+		n.crash(rand.New(rand.NewPCG(1, 1)), 0)
+		copyFolder(t, older, n.mem, "data/log")
+		if err := n.tryStart(); !errors.Is(err, ErrRejoin) {
+			t.Fatalf("start: %v, want %v", err, ErrRejoin)
+		}
+		n.start()
+		c.agree(1, want)
+	})
+}
+
 // TestOlderVotesOfAnIdleShard restores old votes next to a Raft log that is completely compacted. The
 // snapshot still shows in which terms the node may have voted.
 func TestOlderVotesOfAnIdleShard(t *testing.T) {

@@ -174,10 +174,8 @@ func (g *Group) snapshotAsSingleMember() (*snapshotMeta, error) {
 	if err := writer.Close(); err != nil {
 		return nil, err
 	}
-	if g.node.config.Log.Stats().DurableEnd == 0 { // later starts must not report the old log as lost
-		if err := g.stable.SetUint64([]byte(keyAppended), 0); err != nil {
-			return nil, fmt.Errorf("mark the log as empty: %w", err)
-		}
+	if err := g.lowerAppendedEnd(); err != nil {
+		return nil, fmt.Errorf("record the end of the log: %w", err)
 	}
 	if err := g.stable.Set([]byte(keyAcknowledged), nil); err != nil {
 		return nil, fmt.Errorf("clear the acknowledged entry: %w", err)
@@ -186,4 +184,14 @@ func (g *Group) snapshotAsSingleMember() (*snapshotMeta, error) {
 	meta := g.snapshots.newest()
 	s := &logStore{shard: g.log, snapshots: g.snapshots}
 	return meta, s.reconcileWithSnapshot(meta, at)
+}
+
+// lowerAppendedEnd keeps later starts from reporting the accepted loss again.
+func (g *Group) lowerAppendedEnd() error {
+	stable := newStableStore(g.stable, newFatalState(g.node.fatal))
+	recorded, err := stable.appendedEnd()
+	if end := g.node.config.Log.Stats().DurableEnd; err == nil && end < recorded {
+		err = stable.setAppended(end)
+	}
+	return err
 }

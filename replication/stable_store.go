@@ -16,7 +16,7 @@ const (
 	keyVoteFor      = "LastVoteCand"
 	keyVote         = "Vote"     // replaces Raft's two vote keys: term u64 and candidate
 	keyStarted      = "Started"  // the group has been started, see startedComplete
-	keyAppended     = "Appended" // the log has contained an entry
+	keyAppended     = "Appended" // the log has contained an entry; see setAppended
 	keyBackfill     = "Backfill" // see backfill: from, through, complete, end u64
 	keyAcknowledged = "Owed"     // term, index u64: the last acknowledged entry that this node has lost, see acknowledged.go
 	keyInstall      = "Install"  // index, term u64 of a snapshot that is being installed, and the last final entry before it, u64
@@ -143,8 +143,17 @@ func (s *stableStore) hasVoted(term uint64) bool {
 	return err == nil && voted == term
 }
 
-// mark stores a flag, if it is not set yet.
-func (s *stableStore) mark(key string) error { return s.SetUint64([]byte(key), 1) }
+// setAppended records a position up to which the log is durable, or with 0 that the shard has no entries there.
+// Earlier releases store 1, which is such a position too.
+func (s *stableStore) setAppended(end record.Position) error {
+	return s.SetUint64([]byte(keyAppended), uint64(end))
+}
+
+// appendedEnd returns the position recorded by setAppended.
+func (s *stableStore) appendedEnd() (record.Position, error) {
+	end, err := s.GetUint64([]byte(keyAppended))
+	return record.Position(end), err
+}
 
 func (s *stableStore) isMarked(key string) (bool, error) {
 	n, err := s.GetUint64([]byte(key))
