@@ -12,7 +12,7 @@ import (
 // A node that has lost data must not vote, lead or serve: records that it helped to acknowledge could be
 // lost. Before any shard starts, the node therefore compares the parts of its data directory with each other:
 //
-//   - the log with its end as recorded in raft/log-end, a lower bound (log_end.go);
+//   - the log with the lower bounds of its end in raft/log-end (log_end.go) and in the stable stores;
 //   - the log with the state machines and the snapshots, which are never ahead of it;
 //   - the log and the identity with the marks in Raft's stable store.
 

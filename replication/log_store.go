@@ -96,7 +96,7 @@ type logStore struct {
 	onUnreadable         func(error)                       // called at intervals if a follower needs an entry that cannot be read
 	lastReport           atomic.Int64                      // when onUnreadable was last called, in Unix nanoseconds
 	appended             atomic.Bool                       // keyAppended is stored
-	endStored            atomic.Bool                       // this instance has stored it
+	endStored            atomic.Bool                       // this instance has recorded the log end
 	acknowledged         atomic.Pointer[acknowledgedEntry] // last acknowledged entry if this node has lost it, else nil
 	internalEntriesAsync bool                              // only in tests, see disabledGates
 }
@@ -171,8 +171,8 @@ func (s *logStore) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{
 // durability. Raft's own entries, such as no-ops and configurations, are durable when it returns. They are
 // rare, and a new leader or configuration counts itself from then on.
 //
-// The first entries after a start are durable too, and their end is recorded before they are acknowledged. A copy
-// of the log from an earlier run is therefore always recognized.
+// The first entries after a start are durable too, and their end is recorded before it returns. A copy of the log
+// from an earlier run is then recognized as too short.
 func (s *logStore) StoreLogs(logs []*raft.Log) error {
 	entries := make([]log.Entry, len(logs))
 	for i, l := range logs {
