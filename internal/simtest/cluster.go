@@ -1,24 +1,17 @@
 package simtest
 
 import (
-	"bytes"
 	"context"
-	"crypto/sha256"
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/network"
-	"github.com/stela-db/stela/log"
-	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server"
 )
 
@@ -392,76 +385,4 @@ func (c *Cluster) NewWorkload(history *History, seed uint64) *Workload {
 	source := rand.New(rand.NewPCG(seed, 2))
 	w.random = func() *rand.Rand { return rand.New(rand.NewPCG(source.Uint64(), 3)) }
 	return w
-}
-
-// replica contains the hashes of the entries of one shard in a machine's log.
-type replica map[record.Index][sha256.Size]byte
-
-// CompareReplicas compares the logs of all machines, which must not be running, and returns the differences.
-// It compares the retained entries up to the lowest of the last indexes.
-func (c *Cluster) CompareReplicas() ([]string, error) {
-	var differences []string
-	for shard := range record.Shard(c.shards + 1) {
-		var replicas []replica
-		last := record.Index(0)
-		for i, m := range c.machines {
-			r, end, err := c.readReplica(m, shard)
-			if err != nil {
-				return nil, fmt.Errorf("read the log of node %d: %w", m.id, err)
-			}
-			replicas = append(replicas, r)
-			if i == 0 || end < last {
-				last = end
-			}
-		}
-		compared := 0
-		for index := record.Index(1); index <= last; index++ {
-			first, ok := replicas[0][index]
-			for i, r := range replicas[1:] {
-				other, otherOK := r[index]
-				if !ok || !otherOK {
-					continue
-				}
-				compared++
-				if !bytes.Equal(first[:], other[:]) && len(differences) < maxViolations {
-					differences = append(differences, fmt.Sprintf("shard %d entry %d differs between node %d and node %d", shard, index, c.machines[0].id, c.machines[i+1].id))
-				}
-			}
-		}
-		if len(c.machines) > 1 && compared == 0 {
-			return nil, fmt.Errorf("shard %d: no entry could be compared", shard)
-		}
-	}
-	return differences, nil
-}
-
-// readReplica hashes the term, kind and payload of all final entries that a log retains. The last entries may
-// not be committed; they are compared only if all nodes have them.
-func (c *Cluster) readReplica(m *machine, shard record.Shard) (r replica, last record.Index, err error) {
-	fs := m.disk.StartProcess()
-	identity, err := replication.OpenIdentity(fs, dataFolder, m.id)
-	if err != nil {
-		return nil, 0, err
-	}
-	eventLog, err := log.Open(log.Config{FS: fs, Dir: fs.PathJoin(dataFolder, "log"), Incarnation: identity.Incarnation, SegmentBytes: simSegment, TailBytes: simTail, Pool: frame.NewPool(1 << 20)})
-	if err != nil {
-		return nil, 0, err
-	}
-	defer func() { err = errors.Join(err, eventLog.Close()) }()
-	s := eventLog.Shard(shard)
-	r = replica{}
-	err = s.Scan(0, math.MaxInt64, func(info log.EntryInfo, _ []byte) error {
-		payload, f, err := s.PinInfo(info)
-		if err != nil {
-			return err
-		}
-		defer f.Release()
-		hash := sha256.New()
-		_, _ = fmt.Fprint(hash, info.Term, info.Kind)
-		_, _ = hash.Write(payload)
-		r[info.Index] = [sha256.Size]byte(hash.Sum(nil))
-		last = info.Index
-		return nil
-	})
-	return r, last, err
 }

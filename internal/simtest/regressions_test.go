@@ -20,6 +20,7 @@ var regressions = []struct {
 	{3117, "", "a leader with slow reads that was stopped soon after its start never ended"},
 	{4062, "", "a node did not notice that its log was replaced by a copy from just before it installed a snapshot"},
 	{5155, "", "a node that ran for less than five seconds voted with the log of its run before, and committed entries were replaced"},
+	{6140, "", "the last entry of a segment stayed damaged, probably because the others had removed it with their next one"},
 }
 
 // regressionTime is the time limit for these seeds. They finish their current episode and are then checked.

@@ -1,0 +1,131 @@
+package simtest
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"math"
+
+	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
+)
+
+// replica describes the entries of one shard in a machine's log.
+type replica struct {
+	node    int32
+	hashes  map[record.Index][sha256.Size]byte
+	damaged []record.Index
+	last    record.Index
+}
+
+// Batch implements log.RepairSource. The log then asks for the whole entry.
+func (r *replica) Batch(context.Context, record.Shard, *record.BatchInfo) ([]byte, error) {
+	return nil, log.ErrNotFound
+}
+
+// Entry implements log.RepairSource. It notes the damage and repairs nothing.
+func (r *replica) Entry(_ context.Context, _ record.Shard, i record.Index) (log.Entry, error) {
+	r.damaged = append(r.damaged, i)
+	return log.Entry{}, log.ErrNotFound
+}
+
+// CompareReplicas compares the logs of all machines, which must not be running, and returns the differences.
+func (c *Cluster) CompareReplicas() ([]string, error) {
+	var differences []string
+	for shard := range record.Shard(c.shards + 1) {
+		var replicas []*replica
+		for _, m := range c.machines {
+			r, err := readReplica(m, shard)
+			if err != nil {
+				return nil, fmt.Errorf("read the log of node %d: %w", m.id, err)
+			}
+			replicas = append(replicas, r)
+		}
+		different, compared := differentEntries(replicas)
+		if len(replicas) > 1 && compared == 0 {
+			return nil, fmt.Errorf("shard %d: no entry could be compared", shard)
+		}
+		for _, difference := range append(different, unrepairedEntries(replicas)...) {
+			differences = append(differences, fmt.Sprintf("shard %d %s", shard, difference))
+		}
+	}
+	return differences[:min(len(differences), maxViolations)], nil
+}
+
+// differentEntries compares the retained entries up to the lowest of the last indexes.
+func differentEntries(replicas []*replica) (differences []string, compared int) {
+	first, last := replicas[0], replicas[0].last
+	for _, r := range replicas {
+		last = min(last, r.last)
+	}
+	for index := record.Index(1); index <= last; index++ {
+		want, ok := first.hashes[index]
+		for _, r := range replicas[1:] {
+			got, retained := r.hashes[index]
+			if !ok || !retained {
+				continue
+			}
+			compared++
+			if got != want {
+				differences = append(differences, fmt.Sprintf("entry %d differs between node %d and node %d", index, first.node, r.node))
+			}
+		}
+	}
+	return differences, compared
+}
+
+// unrepairedEntries describes damage that could have been repaired. Segments end at different entries on each node,
+// so one may retain a dead entry that all others have removed. Nothing can repair that one, and nothing needs it.
+func unrepairedEntries(replicas []*replica) (unrepaired []string) {
+	for _, r := range replicas {
+		if len(replicas) == 1 && len(r.damaged) > 0 {
+			return []string{fmt.Sprintf("entry %d is damaged on the only node", r.damaged[0])}
+		}
+		for _, index := range r.damaged {
+			for _, other := range replicas {
+				if _, ok := other.hashes[index]; ok {
+					unrepaired = append(unrepaired, fmt.Sprintf("entry %d is still damaged on node %d, although node %d has it", index, r.node, other.node))
+					break
+				}
+			}
+		}
+	}
+	return unrepaired
+}
+
+// readReplica hashes the term, kind and payload of all final entries that a log retains. The last entries may
+// not be committed; they are compared only if all nodes have them.
+func readReplica(m *machine, shard record.Shard) (r *replica, err error) {
+	fs := m.disk.StartProcess()
+	identity, err := replication.OpenIdentity(fs, dataFolder, m.id)
+	if err != nil {
+		return nil, err
+	}
+	eventLog, err := log.Open(log.Config{FS: fs, Dir: fs.PathJoin(dataFolder, "log"), Incarnation: identity.Incarnation, SegmentBytes: simSegment, TailBytes: simTail, Pool: frame.NewPool(1 << 20)})
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, eventLog.Close()) }()
+	r = &replica{node: m.id, hashes: map[record.Index][sha256.Size]byte{}}
+	eventLog.SetRepairSource(r)
+	s := eventLog.Shard(shard)
+	return r, s.Scan(0, math.MaxInt64, func(info log.EntryInfo, _ []byte) error {
+		payload, f, err := s.PinInfo(info)
+		if log.IsDamage(err) && errors.Is(err, log.ErrNotFound) { // noted by Entry
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		defer f.Release()
+		hash := sha256.New()
+		_, _ = fmt.Fprint(hash, info.Term, info.Kind)
+		_, _ = hash.Write(payload)
+		r.hashes[info.Index] = [sha256.Size]byte(hash.Sum(nil))
+		r.last = info.Index
+		return nil
+	})
+}
