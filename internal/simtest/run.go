@@ -21,6 +21,8 @@ const (
 	recoverWithin = time.Minute
 	// readWithin limits the time for reading everything at the end.
 	readWithin = 10 * time.Minute
+	// caughtUpWithin is how long a node needs to reconnect and catch up after the last fault.
+	caughtUpWithin = 10 * time.Second
 	// scrubbedWithin is how long the scrubber needs to find and repair all damage: a pause and two passes.
 	scrubbedWithin = 20 * time.Minute
 )
@@ -120,6 +122,7 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 	if r.Acks == 0 || r.Reads == 0 {
 		return fmt.Errorf("the workload did nothing: %d acks, %d reads, %d appends", r.Acks, r.Reads, r.Appends)
 	}
+	time.Sleep(caughtUpWithin) // a former leader may still have entries that were never committed
 	if r.Faults["flipped-bit"] > 0 {
 		time.Sleep(scrubbedWithin) // the replicas are read separately, so other nodes cannot provide damaged entries
 	}
