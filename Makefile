@@ -111,7 +111,7 @@ commands: ## the commands and real processes, without the tests that take long
 
 .PHONY: race
 race: ## unit tests under the race detector
-	CGO_ENABLED=1 .ci/race $(GO) test -race -timeout 25m $(RACE)
+	CGO_ENABLED=1 $(GO) test -race -timeout 25m $(RACE)
 	CGO_ENABLED=1 $(GO) -C bench/peers test -race -timeout 15m ./...
 
 .PHONY: simulation
