@@ -31,25 +31,17 @@ func (r *run) compact(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := r.waitForIdleDisk(ctx); err != nil {
-		return err
-	}
-	if err := r.checkSpace(r.config); err != nil {
-		return err
-	}
 	steady := r.config
 	steady.Records, steady.Warm, steady.DataBytes = int64(r.config.Rate*readerSeconds), int64(r.config.Rate), 0
 	quiet, err := r.produceOn(ctx, instance.Cluster, steady)
 	if err != nil {
 		return err
 	}
-	topic := r.topicName(r.config.ID)
-	spec := r.spec(topic, r.config, len(instance.Nodes))
-	spec.configs["cleanup.policy"], spec.configs["segment.bytes"], spec.configs["min.cleanable.dirty.ratio"] = "compact", compactedSegmentBytes, dirtyRatio
-	if err := r.prefill(ctx, instance, spec); err != nil {
+	topic, err := r.fillCompactedTopic(ctx, instance)
+	if err != nil {
 		return err
 	}
-	f, err := r.produceUntilShrunk(ctx, instance.Cluster, topic)
+	f, err := r.produceUntilShrunk(ctx, instance.Cluster, topic, nil)
 	if err != nil {
 		return err
 	}
@@ -62,8 +54,22 @@ func (r *run) compact(ctx context.Context) error {
 	return deleteTopic(ctx, instance.Cluster, topic)
 }
 
-// produceUntilShrunk measures a producer that goes on until the topic is small, or for the workload's Limit.
-func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, topic string) (measurement, error) {
+// fillCompactedTopic creates a compacted topic, writes the workload's DataBytes to it and returns its name.
+func (r *run) fillCompactedTopic(ctx context.Context, instance *clusterInstance) (string, error) {
+	if err := r.waitForIdleDisk(ctx); err != nil {
+		return "", err
+	}
+	if err := r.checkSpace(r.config); err != nil {
+		return "", err
+	}
+	spec := r.spec(r.topicName(r.config.ID), r.config, len(instance.Nodes))
+	spec.configs["cleanup.policy"], spec.configs["segment.bytes"], spec.configs["min.cleanable.dirty.ratio"] = "compact", compactedSegmentBytes, dirtyRatio
+	return spec.name, r.prefill(ctx, instance, spec)
+}
+
+// produceUntilShrunk measures a producer that goes on until the topic is small, or for the workload's Limit. Unless it is nil, meanwhile
+// runs beside it, with a context that ends when the producer does.
+func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, topic string, meanwhile func(context.Context, *meter) error) (measurement, error) {
 	config := r.config
 	config.Records = int64(config.Limit.Seconds()) * int64(config.Rate)
 	p, err := newProducer(c, topic, config)
@@ -91,10 +97,17 @@ func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, topic string) 
 		}
 	})
 	f, err := r.measure(ctx, c, func(m *meter) error {
+		var besideFailure error
+		if meanwhile != nil {
+			watch.Go(func() { // ends with watching
+				defer p.Stop()
+				besideFailure = meanwhile(watching, m)
+			})
+		}
 		err := p.Run(ctx, m, func(sent int64) { r.reportProgress("compact", float64(sent)/float64(config.Records)) })
 		cancel()
 		watch.Wait()
-		return errors.Join(err, failure)
+		return errors.Join(err, failure, besideFailure)
 	})
 	if err != nil {
 		return f, err

@@ -37,6 +37,7 @@ type meter struct {
 	kernel  kernel
 	subject subject
 	latency *histogram
+	part    atomic.Pointer[histogram] // see alsoRecordIn
 
 	records atomic.Int64 // acknowledged, or read
 	bytes   atomic.Int64 // of their values
@@ -84,10 +85,17 @@ func (m *meter) acknowledged(due time.Time, size int, err error) {
 		m.errors.Add(1)
 		return
 	}
-	m.latency.Record(time.Since(due))
+	latency := time.Since(due)
+	m.latency.Record(latency)
+	if part := m.part.Load(); part != nil {
+		part.Record(latency)
+	}
 	m.records.Add(1)
 	m.bytes.Add(int64(size))
 }
+
+// alsoRecordIn makes the latencies from now on count in a second histogram, or in none if it is nil.
+func (m *meter) alsoRecordIn(part *histogram) { m.part.Store(part) }
 
 // sample records memory and progress until ctx ends.
 func (m *meter) sample(ctx context.Context) {

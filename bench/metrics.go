@@ -16,6 +16,10 @@ const (
 	seriesLogBytes    = "stela_log_written_bytes_total"
 	seriesAllocations = "go_memstats_mallocs_total"
 	seriesGarbage     = "go_cpu_classes_gc_total_cpu_seconds_total"
+
+	seriesCleanerRead     = "stela_compaction_read_bytes_total"
+	seriesCleanerWritten  = "stela_compaction_written_bytes_total"
+	seriesSegmentsRemoved = "stela_log_segments_removed_total"
 )
 
 // scrape reads the nodes' /metrics and returns the sum of each series over all nodes and labels.

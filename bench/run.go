@@ -43,6 +43,8 @@ func (r *run) run(ctx context.Context) error {
 		return r.transactions(ctx)
 	case KindCompact:
 		return r.compact(ctx)
+	case KindCleanerTurns:
+		return r.compactInTurns(ctx)
 	case KindMemory:
 		return r.memory(ctx)
 	case KindStart:

@@ -71,6 +71,8 @@ func targets() []target {
 		{workload: "B13", part: partReplay, figure: FigureRate, what: "events/s", peer: peerPostgres, goal: 1},
 		{workload: "B15", figure: FigureSizeRatio, what: "size of the live data", smallerIsBetter: true, limit: 1.5},
 		{workload: "B15", figure: FigureDisturbed, what: "p99 of its quiet value", smallerIsBetter: true, limit: 1.2},
+		{workload: "B15d", figure: FigureSizeRatio, what: "size of the live data", smallerIsBetter: true, limit: 1.5},
+		{workload: "B15d", figure: FigureDisturbed, what: "p99 of its quiet value", smallerIsBetter: true, limit: 1.2},
 	}
 }
 

@@ -8,17 +8,18 @@ import (
 
 // The kinds of workloads. Each has a function that runs it.
 const (
-	KindProduce     = "produce"     // one producer on a new topic
-	KindMemory      = "memory"      // resident memory of new nodes, idle and after a load
-	KindStart       = "start"       // time from start to first acknowledgement
-	KindFault       = "fault"       // a leader is killed or stopped
-	KindRecovery    = "recovery"    // restart after all nodes were killed, with data on disk
-	KindCatchUp     = "catch-up"    // an existing topic is read
-	KindAppend      = "append"      // conditional appends to streams
-	KindTail        = "tail"        // one producer, and tailing consumers
-	KindTransaction = "transaction" // one producer that commits transactions
-	KindCompact     = "compact"     // a compacted topic shrinks while a producer goes on
-	KindElsewhere   = "elsewhere"   // not run by this package; only listed
+	KindProduce      = "produce"       // one producer on a new topic
+	KindMemory       = "memory"        // resident memory of new nodes, idle and after a load
+	KindStart        = "start"         // time from start to first acknowledgement
+	KindFault        = "fault"         // a leader is killed or stopped
+	KindRecovery     = "recovery"      // restart after all nodes were killed, with data on disk
+	KindCatchUp      = "catch-up"      // an existing topic is read
+	KindAppend       = "append"        // conditional appends to streams
+	KindTail         = "tail"          // one producer, and tailing consumers
+	KindTransaction  = "transaction"   // one producer that commits transactions
+	KindCompact      = "compact"       // a compacted topic shrinks while a producer goes on
+	KindCleanerTurns = "cleaner-turns" // the same while the cleaner works and pauses in turns; Kafka's starts over when its rate changes
+	KindElsewhere    = "elsewhere"     // not run by this package; only listed
 )
 
 // A Config describes a workload. Fields that it does not use are zero.
@@ -109,6 +110,11 @@ func Workloads() []Config {
 		{
 			ID: "B15", Title: "10 M updates of 100 k keys are compacted beside a producer", Kind: KindCompact, Nodes: 3, Partitions: 12,
 			RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Rate: 1000, DataBytes: 10_240_000_000, Limit: 10 * limit,
+			Pairs: 1, // A turn takes minutes.
+		},
+		{
+			ID: "B15d", Title: "a producer while the cleaner works and pauses in turns", Kind: KindCleanerTurns, Nodes: 3, Partitions: 12,
+			RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Rate: 1000, DataBytes: 2_048_000_000, Limit: 10 * limit,
 			Pairs: 1, // A turn takes minutes.
 		},
 		{

@@ -1,0 +1,130 @@
+package bench
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+const (
+	cleanerRateConfig = "log.cleaner.io.max.bytes.per.second"
+	// pausedCleanerRate is the lowest rate that a node accepts, a five-hundredth of the default.
+	pausedCleanerRate = "65536"
+	// rateDelay is how long a cleaner may need to notice another rate (its maxPause). Latencies of that time count for neither side.
+	rateDelay = 1200 * time.Millisecond
+	// cleanerTurn is for how long one side is measured at a time.
+	cleanerTurn = 3 * time.Second
+	// minCleanerWork is more than paused cleaners read and write in a turn, in bytes.
+	minCleanerWork = 8 << 20
+)
+
+// compactInTurns measures what compaction costs a producer. The cleaner works and pauses in turns, so that both latencies come from the
+// same minutes: on a shared host, a p99 changes more from one minute to the next than the cleaner changes it.
+func (r *run) compactInTurns(ctx context.Context) error {
+	instance, err := r.cluster(ctx)
+	if err != nil {
+		return err
+	}
+	cl, err := connect(instance.Cluster)
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	admin := kadm.NewClient(cl)
+	if err := setCleanerPaused(ctx, admin, true); err != nil { // all of its work is to be measured
+		return err
+	}
+	topic, err := r.fillCompactedTopic(ctx, instance)
+	if err != nil {
+		return err
+	}
+	if err := r.waitForIdleDisk(ctx); err != nil {
+		return err
+	}
+	turns := cleanerTurns{working: newHistogram(), quiet: newHistogram()}
+	f, err := r.produceUntilShrunk(ctx, instance.Cluster, topic, func(producing context.Context, m *meter) error {
+		for paused := true; producing.Err() == nil; paused = !paused {
+			// Not with producing: a change that was given up could take effect after the last one.
+			if err := setCleanerPaused(ctx, admin, paused); err != nil {
+				return err
+			}
+			_ = pause(producing, rateDelay)
+			if err := turns.measure(ctx, m, func() { _ = pause(producing, cleanerTurn) }); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	if err := errors.Join(err, setCleanerPaused(ctx, admin, false)); err != nil {
+		return err
+	}
+	turns.describe(&f)
+	if err := r.report(f); err != nil {
+		return err
+	}
+	return deleteTopic(ctx, instance.Cluster, topic)
+}
+
+// cleanerTurns has the latencies of the turns in which the cleaner worked, and those of the others.
+type cleanerTurns struct{ working, quiet *histogram }
+
+// measure adds the latencies of one turn, which lasts as long as wait.
+func (t cleanerTurns) measure(ctx context.Context, m *meter, wait func()) error {
+	before, err := scrape(ctx, m.subject.nodes)
+	if err != nil {
+		return err
+	}
+	latencies := newHistogram()
+	m.alsoRecordIn(latencies)
+	wait()
+	m.alsoRecordIn(nil)
+	after, err := scrape(ctx, m.subject.nodes)
+	if err != nil {
+		return err
+	}
+	t.side(before, after).Merge(latencies)
+	return nil
+}
+
+// side returns where a turn counts, by the nodes' metrics before and after it. The rate does not tell: a cleaner rests between its
+// rounds, and removes segments also while it is paused.
+func (t cleanerTurns) side(before, after map[string]float64) *histogram {
+	grown := func(series string) float64 { return after[series] - before[series] }
+	if grown(seriesCleanerRead)+grown(seriesCleanerWritten) >= minCleanerWork || grown(seriesSegmentsRemoved) > 0 {
+		return t.working
+	}
+	return t.quiet
+}
+
+// describe gives a measurement the latencies beside the working cleaner, and their ratio to the others.
+func (t cleanerTurns) describe(f *measurement) {
+	delete(f.figures, FigureShrinkTime) // half of it is pauses
+	working, quiet := t.working.Distribution(), t.quiet.Distribution()
+	if working == nil || quiet == nil {
+		return
+	}
+	f.latency = working
+	latencyFigures(f.figures, working)
+	quietFigures := Figures{}
+	latencyFigures(quietFigures, quiet)
+	f.figures[FigureDisturbed] = f.figures[FigureP99] / quietFigures[FigureP99]
+}
+
+// setCleanerPaused slows the cleaners of all nodes down to almost nothing, or gives them their default rate back.
+func setCleanerPaused(ctx context.Context, admin *kadm.Client, paused bool) error {
+	change := kadm.AlterConfig{Op: kadm.DeleteConfig, Name: cleanerRateConfig}
+	if paused {
+		change.Op, change.Value = kadm.SetConfig, new(pausedCleanerRate)
+	}
+	responses, err := admin.AlterBrokerConfigs(ctx, []kadm.AlterConfig{change})
+	for _, response := range responses {
+		err = errors.Join(err, response.Err)
+	}
+	if err != nil {
+		return fmt.Errorf("change %s: %w", cleanerRateConfig, err)
+	}
+	return nil
+}
