@@ -19,7 +19,8 @@
 //   - readers and committed offsets have never moved backwards;
 //   - each version of a stream has one event, acknowledged conditional appends have kept their versions, and
 //     there are no gaps;
-//   - the replicas are identical up to the commit index, and no damage is left that another node could repair.
+//   - the replicas are identical up to the commit index, and no damage is left, except for a flipped bit in a
+//     dead entry that all other nodes have removed.
 //
 // After a power failure, a disk (disk.go, volume.go) contains the synced data and random sectors of the rest.
 // A disk can also be slow, full or broken, lose directories or get old copies of them, have flipped bits, and

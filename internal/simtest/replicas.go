@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
@@ -32,68 +33,73 @@ func (r *replica) Entry(_ context.Context, _ record.Shard, i record.Index) (log.
 	return log.Entry{}, log.ErrNotFound
 }
 
-// CompareReplicas compares the logs of all machines, which must not be running, and returns the differences.
-func (c *Cluster) CompareReplicas() ([]string, error) {
-	var differences []string
+// CompareReplicas compares the logs of all machines, which must not be running, and returns the differences. It also
+// counts the damaged entries that only one node retains: the logs do not tell whether those are dead.
+func (c *Cluster) CompareReplicas() (differences []string, lastCopies int, err error) {
 	for shard := range record.Shard(c.shards + 1) {
 		var replicas []*replica
 		for _, m := range c.machines {
 			r, err := readReplica(m, shard)
 			if err != nil {
-				return nil, fmt.Errorf("read the log of node %d: %w", m.id, err)
+				return nil, 0, fmt.Errorf("read the log of node %d: %w", m.id, err)
 			}
 			replicas = append(replicas, r)
 		}
 		different, compared := differentEntries(replicas)
 		if len(replicas) > 1 && compared == 0 {
-			return nil, fmt.Errorf("shard %d: no entry could be compared", shard)
+			return nil, 0, fmt.Errorf("shard %d: no entry could be compared", shard)
 		}
-		for _, difference := range append(different, unrepairedEntries(replicas)...) {
+		unrepaired, last := unrepairedEntries(replicas)
+		lastCopies += last
+		for _, difference := range append(different, unrepaired...) {
 			differences = append(differences, fmt.Sprintf("shard %d %s", shard, difference))
 		}
 	}
-	return differences[:min(len(differences), maxViolations)], nil
+	return differences[:min(len(differences), maxViolations)], lastCopies, nil
 }
 
-// differentEntries compares the retained entries up to the lowest of the last indexes.
+// differentEntries compares the retained entries of each two replicas, up to the lowest of the last indexes.
 func differentEntries(replicas []*replica) (differences []string, compared int) {
-	first, last := replicas[0], replicas[0].last
+	last := replicas[0].last
 	for _, r := range replicas {
 		last = min(last, r.last)
 	}
 	for index := record.Index(1); index <= last; index++ {
-		want, ok := first.hashes[index]
-		for _, r := range replicas[1:] {
-			got, retained := r.hashes[index]
-			if !ok || !retained {
-				continue
-			}
-			compared++
-			if got != want {
-				differences = append(differences, fmt.Sprintf("entry %d differs between node %d and node %d", index, first.node, r.node))
+		var first *replica // that retains the entry
+		for _, r := range replicas {
+			hash, retained := r.hashes[index]
+			switch {
+			case !retained:
+			case first == nil:
+				first = r
+			default:
+				compared++
+				if hash != first.hashes[index] {
+					differences = append(differences, fmt.Sprintf("entry %d differs between node %d and node %d", index, first.node, r.node))
+				}
 			}
 		}
 	}
 	return differences, compared
 }
 
-// unrepairedEntries describes damage that could have been repaired. Segments end at different entries on each node,
-// so one may retain a dead entry that all others have removed. Nothing can repair that one, and nothing needs it.
-func unrepairedEntries(replicas []*replica) (unrepaired []string) {
+// unrepairedEntries describes the damage that is left, except in entries that all other nodes have removed, which it counts.
+// Segments end at different entries on each node, so one may retain a dead entry that nothing can repair.
+func unrepairedEntries(replicas []*replica) (unrepaired []string, lastCopies int) {
 	for _, r := range replicas {
-		if len(replicas) == 1 && len(r.damaged) > 0 {
-			return []string{fmt.Sprintf("entry %d is damaged on the only node", r.damaged[0])}
-		}
 		for _, index := range r.damaged {
-			for _, other := range replicas {
-				if _, ok := other.hashes[index]; ok {
-					unrepaired = append(unrepaired, fmt.Sprintf("entry %d is still damaged on node %d, although node %d has it", index, r.node, other.node))
-					break
-				}
+			elsewhere := slices.ContainsFunc(replicas, func(other *replica) bool {
+				_, intact := other.hashes[index]
+				return other != r && (intact || slices.Contains(other.damaged, index))
+			})
+			if elsewhere || len(replicas) == 1 {
+				unrepaired = append(unrepaired, fmt.Sprintf("entry %d is still damaged on node %d", index, r.node))
+			} else {
+				lastCopies++
 			}
 		}
 	}
-	return unrepaired
+	return unrepaired, lastCopies
 }
 
 // readReplica hashes the term, kind and payload of all final entries that a log retains. The last entries may

@@ -17,20 +17,26 @@ func TestReplicaChecks(t *testing.T) {
 		return r
 	}
 	for _, test := range []struct {
-		name                  string
-		replicas              []*replica
-		different, unrepaired int
+		name                              string
+		replicas                          []*replica
+		different, unrepaired, lastCopies int
 	}{
-		{"equal", []*replica{with(1), with(1), with(0)}, 0, 0},
-		{"different", []*replica{with(1), with(1), with(2)}, 1, 0},
-		{"damaged, and another node has it", []*replica{with(0), with(0, 2), with(1)}, 0, 1},
-		{"damaged, and removed on the others", []*replica{with(0), with(0, 2), with(0)}, 0, 0},
-		{"damaged on the only node", []*replica{with(0, 2)}, 0, 1},
+		{"equal", []*replica{with(1), with(1), with(0)}, 0, 0, 0},
+		{"different", []*replica{with(1), with(1), with(2)}, 1, 0, 0},
+		{"different, and removed on the first node", []*replica{with(0), with(1), with(2)}, 1, 0, 0},
+		{"damaged, and another node has it", []*replica{with(0), with(0, 2), with(1)}, 0, 1, 0},
+		{"damaged on all nodes", []*replica{with(0, 2), with(0, 2), with(0, 2)}, 0, 3, 0},
+		{"damaged, and removed on the others", []*replica{with(0), with(0, 2), with(0)}, 0, 0, 1},
+		{"damaged on the only node", []*replica{with(0, 2)}, 0, 1, 0},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			different, _ := differentEntries(test.replicas)
-			if unrepaired := unrepairedEntries(test.replicas); len(different) != test.different || len(unrepaired) != test.unrepaired {
+			unrepaired, lastCopies := unrepairedEntries(test.replicas)
+			if len(different) != test.different || len(unrepaired) != test.unrepaired {
 				t.Errorf("%q and %q, want %d and %d of them", different, unrepaired, test.different, test.unrepaired)
+			}
+			if lastCopies != test.lastCopies {
+				t.Errorf("%d damaged last copies, want %d", lastCopies, test.lastCopies)
 			}
 		})
 	}

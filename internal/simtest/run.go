@@ -2,6 +2,7 @@ package simtest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -86,10 +87,8 @@ func (r *run) logEvent(format string, arguments ...any) {
 }
 
 func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
-	for _, m := range r.cluster.machines {
-		if err := r.cluster.Boot(m.id); err != nil {
-			return err
-		}
+	if err := r.bootAll(); err != nil {
+		return err
 	}
 	history := NewHistory()
 	r.work = r.cluster.NewWorkload(history, r.Seed)
@@ -111,6 +110,27 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 		}
 	}
 	r.work.Stop()
+	if err := r.checkHistory(ctx, history); err != nil {
+		return err
+	}
+	r.Acks, r.Reads, r.Appends = history.Counts()
+	if r.Acks == 0 || r.Reads == 0 {
+		return fmt.Errorf("the workload did nothing: %d acks, %d reads, %d appends", r.Acks, r.Reads, r.Appends)
+	}
+	return r.checkReplicas(ctx, history)
+}
+
+func (r *run) bootAll() error {
+	for _, m := range r.cluster.machines {
+		if err := r.cluster.Boot(m.id); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// checkHistory reads all topics and compares them with what the clients were told.
+func (r *run) checkHistory(ctx context.Context, history *History) error {
 	limited, cancel := context.WithTimeout(ctx, readWithin)
 	defer cancel()
 	final, err := r.work.ReadAll(limited)
@@ -118,10 +138,11 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 		return err
 	}
 	r.Violations = append(r.Violations, history.Check(final)...)
-	r.Acks, r.Reads, r.Appends = history.Counts()
-	if r.Acks == 0 || r.Reads == 0 {
-		return fmt.Errorf("the workload did nothing: %d acks, %d reads, %d appends", r.Acks, r.Reads, r.Appends)
-	}
+	return nil
+}
+
+// checkReplicas stops the cluster and compares its logs.
+func (r *run) checkReplicas(ctx context.Context, history *History) error {
 	time.Sleep(caughtUpWithin) // a former leader may still have entries that were never committed
 	if r.Faults["flipped-bit"] > 0 {
 		time.Sleep(scrubbedWithin) // the replicas are read separately, so other nodes cannot provide damaged entries
@@ -129,9 +150,20 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 	if err := r.cluster.StopAll(); err != nil {
 		return fmt.Errorf("stop: %w", err)
 	}
-	differences, err := r.cluster.CompareReplicas()
+	differences, lastCopies, err := r.cluster.CompareReplicas()
 	r.Violations = append(r.Violations, differences...)
-	return err
+	if err != nil || lastCopies == 0 || len(r.Violations) > 0 {
+		return err
+	}
+	if lastCopies > r.Faults["flipped-bit"] {
+		return fmt.Errorf("%d entries are damaged after %d flipped bits", lastCopies, r.Faults["flipped-bit"])
+	}
+	// Damage in the last copy of an entry does no harm only if the entry is dead.
+	r.logEvent("%d damaged entries have no other copy: reading everything again", lastCopies)
+	if err := r.bootAll(); err != nil {
+		return err
+	}
+	return errors.Join(r.checkHistory(ctx, history), r.cluster.StopAll())
 }
 
 // episode runs one to three simultaneous faults and waits until the cluster has recovered.
