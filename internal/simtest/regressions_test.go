@@ -22,6 +22,7 @@ var regressions = []struct {
 	{5155, "", "a node that ran for less than five seconds voted with the log of its run before, and committed entries were replaced"},
 	{6140, "", "the last entry of a segment stayed damaged, probably because the others had removed it with their next one"},
 	{7632, "", "the replicas were compared before a former leader had reconnected and replaced its uncommitted entries"},
+	{9032, "", "the clock stood still while a node waited for a mutex that Pebble held during a write stall"},
 }
 
 // regressionTime is the time limit for these seeds. They finish their current episode and are then checked.

@@ -75,12 +75,18 @@ func (ix *Index) writeMemtable(l *memtable) error {
 	defer func() { _ = rows.Close() }() // it only frees memory
 	err := l.write(rows)
 	if err == nil {
-		err = rows.Commit(pebble.NoSync)
+		err = ix.commitRows(rows)
 	}
 	if err != nil {
 		return fmt.Errorf("commit index batch: %w", err)
 	}
 	return nil
+}
+
+func (ix *Index) commitRows(rows *pebble.Batch) error {
+	ix.writer <- struct{}{}
+	defer func() { <-ix.writer }()
+	return rows.Commit(pebble.NoSync)
 }
 
 // flushMemtables writes everything that was committed before the call to Pebble.
@@ -169,7 +175,7 @@ func (ix *Index) commitDirect(b *Batch) error {
 	b.applyRunsTo(l)
 	err = errors.Join(err, l.write(rows))
 	if err == nil {
-		err = rows.Commit(pebble.NoSync)
+		err = ix.commitRows(rows)
 	}
 	if err != nil {
 		return fmt.Errorf("commit index batch: %w", err)

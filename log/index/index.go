@@ -66,6 +66,10 @@ type Index struct {
 	flushes   sync.WaitGroup // memtable flushes in progress
 	batches   sync.Pool      // of *Batch
 
+	// writer admits one writer to Pebble at a time. Others would wait for a mutex that Pebble holds during a write stall, and a
+	// simulation's clock stands still while a goroutine waits for a mutex.
+	writer chan struct{}
+
 	mu     sync.RWMutex // guards owners, shards and closed
 	owners map[record.Partition]record.Shard
 	shards map[record.Shard]bool // shards with rows
@@ -88,6 +92,7 @@ func Open(config Config) (*Index, error) {
 		fatal = func(err error) { config.Logger.Error("index failed", "error", err) }
 	}
 	x := &Index{logger: config.Logger, owners: map[record.Partition]record.Shard{}, shards: map[record.Shard]bool{}, memtables: newMemtables(config.MemtableBytes / 4 * 3), failed: make(chan struct{})}
+	x.writer = make(chan struct{}, 1)
 	options := &pebble.Options{
 		FS:                          config.FS,
 		FormatMajorVersion:          pebble.FormatNewest,
@@ -295,7 +300,9 @@ func (ix *Index) Flush() error {
 	if err := ix.flushMemtables(); err != nil {
 		return err
 	}
+	ix.writer <- struct{}{}
 	done, err := ix.db.AsyncFlush()
+	<-ix.writer
 	if err != nil {
 		return fmt.Errorf("flush index: %w", err)
 	}
