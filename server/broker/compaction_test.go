@@ -207,6 +207,27 @@ func TestTombstones(t *testing.T) {
 	})
 }
 
+// TestMaxCompactionLag: the lag holds also for records in the active segment, without a short segment.ms.
+func TestMaxCompactionLag(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, compacts)
+		c.create("t", 1, "cleanup.policy", "compact", "max.compaction.lag.ms", "1000")
+		n := c.leader("t", 0)
+		p := n.partition("t", 0)
+		for _, value := range []string{"1", "2"} {
+			b := record.NewBuilder()
+			b.Add(time.Now().Add(-time.Minute).UnixMilli(), []byte("a"), []byte(value), nil)
+			if r := n.produceBuilt(t, p, b); r.Err != nil {
+				t.Fatal(r.Err)
+			}
+		}
+		c.compacted("t")
+		if got, want := n.read(p, 0), []string{"1=2"}; !slices.Equal(got, want) {
+			t.Errorf("%q, want %q", got, want)
+		}
+	})
+}
+
 // TestCompactionFreesSegments: what compaction and deletion leave does not keep the segments of the log.
 func TestCompactionFreesSegments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

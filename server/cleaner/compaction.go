@@ -113,7 +113,7 @@ type compactionPlan struct {
 
 // addDirty adds a dirty run, unless that is too new.
 func (p *compactionPlan) addDirty(run *index.Run) (bool, error) {
-	isActive := log.SegmentOf(run.Position) >= p.active && run.MaxTimestamp >= p.now-p.options.SegmentMs
+	isActive := log.SegmentOf(run.Position) >= p.active && run.MaxTimestamp >= p.now-min(p.options.SegmentMs, p.options.MaxCompactionLagMs)
 	if run.Last >= p.stable || isActive || p.options.MinCompactionLagMs > 0 && run.MaxTimestamp > p.now-p.options.MinCompactionLagMs {
 		return false, nil
 	}

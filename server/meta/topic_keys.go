@@ -80,7 +80,7 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: keyDeleteRetention, Type: TypeLong, Default: "86400000", synonyms: same("log.cleaner.delete.retention.ms"), check: atLeast(0),
-			Documentation: "How long the tombstone of a deleted key stays in a compacted topic, for consumers that have not read it.",
+			Documentation: "How long the tombstone of a deleted key stays in a compacted topic, for consumers that have not read it. After that it goes with the next compaction, which needs new records.",
 		},
 		{
 			Name: "errors.deadletterqueue.group.enable", Type: TypeBoolean, Default: "false",
@@ -238,7 +238,7 @@ func topicKeys() []ConfigKey {
 		{
 			Name: keySegmentMs, Type: TypeLong, Default: "604800000", check: atLeast(1),
 			synonyms:      []synonym{{"log.roll.ms", 1}, {"log.roll.hours", hour}},
-			Documentation: "The time after which the newest records of a compacted topic can be compacted. Before that they are only when the segment of the log that holds them is full.",
+			Documentation: "The time after which the newest records of a compacted topic can be compacted, unless max.compaction.lag.ms is shorter. Before that they are only when the segment of the log that holds them is full.",
 		},
 		{
 			Name: "unclean.leader.election.enable", Type: TypeBoolean, Default: "false", synonyms: same("unclean.leader.election.enable"),
