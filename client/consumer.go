@@ -86,8 +86,19 @@ func fetchBytes(configured int32) int32 {
 	return configured
 }
 
-// poll returns the records of one poll of k. franz-go retries temporary errors and returns the others.
+// poll returns the records of one poll of k.
 func poll(ctx context.Context, k *kgo.Client, limit int) ([]Record, error) {
+	fetches, err := pollFetches(ctx, k, limit)
+	if err != nil {
+		return nil, err
+	}
+	records := make([]Record, 0, fetches.NumRecords())
+	fetches.EachRecord(func(r *kgo.Record) { records = append(records, fromKafka(r)) })
+	return records, nil
+}
+
+// pollFetches polls k once. franz-go retries temporary errors and returns the others.
+func pollFetches(ctx context.Context, k *kgo.Client, limit int) (kgo.Fetches, error) {
 	fetches := k.PollRecords(ctx, limit)
 	if fetches.IsClientClosed() {
 		return nil, ErrClosed
@@ -104,10 +115,8 @@ func poll(ctx context.Context, k *kgo.Client, limit int) ([]Record, error) {
 			first = fmt.Errorf("fetch %s partition %d: %w", topic, partition, err)
 		}
 	})
-	records := make([]Record, 0, fetches.NumRecords())
-	fetches.EachRecord(func(r *kgo.Record) { records = append(records, fromKafka(r)) })
-	if first != nil && len(records) == 0 {
+	if first != nil && fetches.NumRecords() == 0 {
 		return nil, first
 	}
-	return records, nil
+	return fetches, nil
 }

@@ -24,7 +24,9 @@ type ReaderConfig struct {
 type Reader struct{ kafka *kgo.Client }
 
 // Reader opens a reader. The caller closes it.
-func (c *Client) Reader(config ReaderConfig) (*Reader, error) {
+func (c *Client) Reader(config ReaderConfig) (*Reader, error) { return c.reader(config) }
+
+func (c *Client) reader(config ReaderConfig, options ...kgo.Opt) (*Reader, error) {
 	partitions := map[string]map[int32]kgo.Offset{}
 	for topic, offsets := range config.From {
 		partitions[topic] = map[int32]kgo.Offset{}
@@ -35,10 +37,10 @@ func (c *Client) Reader(config ReaderConfig) (*Reader, error) {
 	if len(partitions) == 0 {
 		return nil, errors.New("a reader needs at least one topic")
 	}
-	k, err := c.kafka(
+	k, err := c.kafka(append(options,
 		kgo.ConsumePartitions(partitions), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
 		kgo.FetchMaxBytes(fetchBytes(config.FetchBytes)), kgo.FetchMaxPartitionBytes(fetchBytes(config.FetchBytes)),
-	)
+	)...)
 	if err != nil {
 		return nil, err
 	}
@@ -103,21 +105,21 @@ func (c *Client) Replay(ctx context.Context, request ReplayRequest) error {
 	if !ends.Includes(request.To) {
 		return fmt.Errorf("replay: the log ends at %s, before %s", ends, request.To)
 	}
-	reader, err := c.Reader(ReaderConfig{From: from})
+	reader, err := c.reader(ReaderConfig{From: from}, kgo.KeepControlRecords()) // the last offset may be the marker of a transaction
 	if err != nil {
 		return err
 	}
 	defer reader.Close()
 	for done < total {
-		records, err := reader.Poll(ctx, 0)
+		fetches, err := pollFetches(ctx, reader.kafka, 0)
 		if err != nil {
 			return fmt.Errorf("replay: %w", err)
 		}
-		for _, r := range records {
+		for r := range fetches.RecordsAll() {
 			end := request.To.Offset(r.Topic, r.Partition)
 			next := min(r.Offset+1, end)
-			if r.Offset < end {
-				if err := request.Visit(r); err != nil {
+			if r.Offset < end && !r.Attrs.IsControl() {
+				if err := request.Visit(fromKafka(r)); err != nil {
 					return fmt.Errorf("replay %s partition %d offset %d: %w", r.Topic, r.Partition, r.Offset, err)
 				}
 			}

@@ -10,6 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/cmd/internal/command"
 )
 
 type consume struct {
@@ -39,7 +41,8 @@ func newConsume(g *globalFlags) *cobra.Command {
 		Long: `Print the records of a topic. By default these are the records that arrive from
 now on; --from-beginning, --offset, --from-time and --tail start earlier. With
 --group, reading continues at the group's committed offsets, and the offsets of
-printed records are committed.
+printed records are committed. Records of open and aborted transactions are
+printed too.
 
 Format: ` + formatHelp + `.`,
 		Example: `  stela consume orders --from-beginning --exit
@@ -79,7 +82,11 @@ func (c *consume) run(ctx context.Context) error {
 		return err
 	}
 	c.out = bufio.NewWriterSize(c.Out, 64<<10)
+	command.SurviveClosedOutput()
 	err = c.read(ctx, from)
+	if command.IsClosedOutput(err) {
+		return nil
+	}
 	if errors.Is(err, context.Canceled) {
 		err = nil // Ctrl-C is the normal end of a command that follows a topic
 	}
@@ -109,7 +116,8 @@ func (c *consume) read(ctx context.Context, from startPosition) error {
 	if err != nil {
 		return err
 	}
-	options := []kgo.Opt{kgo.FetchMaxWait(500 * time.Millisecond), kgo.AlwaysRetryEOF()}
+	// A range may end with the marker of a transaction.
+	options := []kgo.Opt{kgo.FetchMaxWait(500 * time.Millisecond), kgo.AlwaysRetryEOF(), kgo.KeepControlRecords()}
 	if c.group != "" {
 		options = append(options, kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.topic), kgo.ConsumeResetOffset(from.resetOffset()),
 			kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll())
@@ -179,6 +187,9 @@ func (c *consume) poll(ctx context.Context, cl *kgo.Client, within partitionRang
 }
 
 func (c *consume) printOne(record *kgo.Record) error {
+	if record.Attrs.IsControl() {
+		return nil
+	}
 	c.line = c.printer.append(c.line[:0], record)
 	if _, err := c.out.Write(c.line); err != nil {
 		return fmt.Errorf("write: %w", err)
@@ -213,10 +224,11 @@ func (c *consume) printTail(ctx context.Context, cl *kgo.Client, within partitio
 			return err
 		}
 		for _, record := range fetches.Records() {
-			if within.includes(record) {
-				last = append(last, record)
-			} else {
+			switch {
+			case !within.includes(record):
 				later = append(later, record)
+			case !record.Attrs.IsControl():
+				last = append(last, record)
 			}
 		}
 	}
