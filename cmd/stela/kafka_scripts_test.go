@@ -93,7 +93,7 @@ func TestKafkaGroupScript(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.startAll()
 	plan := filepath.Join(t.TempDir(), "plan.csv")
-	if err := os.WriteFile(plan, []byte("orders,0,1\n"), 0o600); err != nil {
+	if err := os.WriteFile(plan, []byte("\ufefforders,0,1\r\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	const (

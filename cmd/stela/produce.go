@@ -123,9 +123,8 @@ func (c *produce) run(ctx context.Context) error {
 	defer cl.Close()
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
-	sending, cancel := context.WithCancel(context.WithoutCancel(ctx)) // Ctrl-C stops reading; records that were read are still sent
+	sending, cancel := command.SendingContext(ctx)
 	defer cancel()
-	defer context.AfterFunc(ctx, func() { time.AfterFunc(interruptTimeout, cancel) })()
 	sent := 0
 	read := c.lines(reading, input, func(number int, text []byte) error {
 		record := c.record(text)
@@ -147,9 +146,6 @@ func (c *produce) run(ctx context.Context) error {
 	}
 	return errors.Join(firstError(c.failed, read, flushed))
 }
-
-// interruptTimeout is how long Ctrl-C waits for acknowledgements. A second one ends the process at once.
-const interruptTimeout = 5 * time.Second
 
 // interruptedError says how many records were stored before Ctrl-C.
 func interruptedError(sent, stored int) error {
@@ -312,6 +308,9 @@ func (c *produce) acknowledged(record *kgo.Record, err error) bool {
 	if err != nil {
 		if errors.Is(err, kerr.MessageTooLarge) {
 			err = command.WithHint(err, "increase the topic's max.message.bytes or send smaller records")
+		}
+		if errors.Is(err, kerr.InvalidRecord) && record.Key == nil {
+			err = command.WithHint(err, "a compacted topic needs keys; see --key-separator")
 		}
 		if c.failed == nil {
 			c.failed = fmt.Errorf("produce to %s: %w", c.topic, err)

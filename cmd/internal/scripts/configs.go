@@ -17,7 +17,7 @@ import (
 )
 
 var configsScript = script{
-	name: "kafka-configs", summary: "describe and alter the configs of topics and brokers, quotas, and the passwords of users",
+	name: "kafka-configs", summary: "describe and alter configs of topics and brokers, quotas, and passwords",
 	options: slices.Concat(connectionOptions, []option{
 		{name: "describe", help: "show configs"},
 		{name: "alter", help: "change configs"},

@@ -79,8 +79,9 @@ func runConsoleConsumer(ctx context.Context, c *call) error {
 	if err := c.checkTopic(ctx, cl); err != nil {
 		return err
 	}
+	command.SurviveClosedOutput()
 	printed, err := c.printRecords(ctx, cl, format, most, time.Duration(timeout)*time.Millisecond)
-	if commits := settings.commits(); commits && printed > 0 {
+	if settings.commits() {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), command.ResponseTimeout)
 		defer cancel()
 		err = cmp.Or(err, cl.CommitMarkedOffsets(last))
@@ -112,15 +113,11 @@ func (c *call) checkTopic(ctx context.Context, cl *kgo.Client) error {
 	return nil
 }
 
-// commits reports whether the offsets of what was read are committed.
-func (p properties) commits() bool {
-	return p["group.id"] != "" && cmp.Or(p["enable.auto.commit"], "true") == "true"
-}
-
 // consumerOptions returns the options for what to read and from where on.
 func (c *call) consumerOptions(settings properties) ([]kgo.Opt, error) {
 	var start kgo.Offset
-	switch reset := cmp.Or(settings["auto.offset.reset"], map[bool]string{true: "earliest", false: "latest"}[c.has("from-beginning")]); reset {
+	reset := cmp.Or(settings["auto.offset.reset"], map[bool]string{true: "earliest", false: "latest"}[c.has("from-beginning")])
+	switch reset {
 	case "earliest":
 		start = kgo.NewOffset().AtStart()
 	case "latest":
@@ -131,7 +128,8 @@ func (c *call) consumerOptions(settings properties) ([]kgo.Opt, error) {
 	default:
 		return nil, command.Usagef("auto.offset.reset is %q; use earliest or latest", reset)
 	}
-	options := []kgo.Opt{kgo.ConsumeResetOffset(start), kgo.FetchMaxWait(500 * time.Millisecond)}
+	// Markers of transactions are committed too, so that a group at the end has no lag.
+	options := []kgo.Opt{kgo.ConsumeResetOffset(start), kgo.FetchMaxWait(500 * time.Millisecond), kgo.KeepControlRecords()}
 	switch level := cmp.Or(settings["isolation.level"], "read_uncommitted"); level {
 	case "read_uncommitted":
 	case "read_committed":
@@ -165,13 +163,11 @@ func (c *call) consumerOptions(settings properties) ([]kgo.Opt, error) {
 	} else {
 		options = append(options, kgo.ConsumeTopics(c.text("topic")))
 	}
-	if group != "" {
-		options = append(options, kgo.ConsumerGroup(group), kgo.AutoCommitMarks(), kgo.BlockRebalanceOnPoll())
-		if !settings.commits() {
-			options = append(options, kgo.DisableAutoCommit())
-		}
+	if group == "" {
+		return options, nil
 	}
-	return options, nil
+	member, err := settings.member(reset == "latest")
+	return append(options, member...), err
 }
 
 func (c *call) startOffset(otherwise kgo.Offset) (kgo.Offset, error) {
@@ -212,17 +208,32 @@ func (c *call) printRecords(ctx context.Context, cl *kgo.Client, format *recordF
 				return printed, fmt.Errorf("read %s partition %d: %w", failed.Topic, failed.Partition, failed.Err)
 			}
 		}
-		for _, r := range fetches.Records() {
-			if err := format.write(c.out, r); err != nil {
-				return printed, err
-			}
-			cl.MarkCommitRecords(r)
-			printed++
+		n, err := c.printAndMark(cl, format, fetches.Records())
+		if printed += n; err != nil {
+			return printed, err
 		}
-		flush(c.out)
 		cl.AllowRebalance()
 	}
 	return printed, nil
+}
+
+// printAndMark prints records, and marks those to be committed that have reached the output.
+func (c *call) printAndMark(cl *kgo.Client, format *recordFormat, records []*kgo.Record) (printed int64, err error) {
+	for i, r := range records {
+		if r.Attrs.IsControl() {
+			continue
+		}
+		if err = format.write(c.out, r); err != nil {
+			records = records[:i]
+			break
+		}
+		printed++
+	}
+	if err := flush(c.out); err != nil {
+		return 0, err
+	}
+	cl.MarkCommitRecords(records...)
+	return printed, err
 }
 
 // A recordFormat prints records as Kafka's DefaultMessageFormatter does.

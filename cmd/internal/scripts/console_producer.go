@@ -51,7 +51,7 @@ func runConsoleProducer(ctx context.Context, c *call) error {
 	if err := c.require("topic"); err != nil {
 		return err
 	}
-	lines, err := newLineReader(c)
+	lines, err := newLineReader(c, interruptible(ctx, c.in))
 	if err != nil {
 		return err
 	}
@@ -75,6 +75,17 @@ func runConsoleProducer(ctx context.Context, c *call) error {
 	return c.sendLines(ctx, cl, lines)
 }
 
+// interruptible returns a reader that fails when ctx ends, also while in has nothing to read.
+func interruptible(ctx context.Context, in io.Reader) io.Reader {
+	r, w := io.Pipe()
+	go func() { // ends with the input, or with the process
+		_, err := io.Copy(w, in)
+		w.CloseWithError(err)
+	}()
+	context.AfterFunc(ctx, func() { w.CloseWithError(ctx.Err()) })
+	return r
+}
+
 // setFrom takes settings from options, which have precedence.
 func (p properties) setFrom(c *call, names map[string]string) {
 	for option, name := range names {
@@ -85,6 +96,8 @@ func (p properties) setFrom(c *call, names map[string]string) {
 }
 
 func (c *call) sendLines(ctx context.Context, cl *kgo.Client, lines *lineReader) error {
+	ctx, cancel := command.SendingContext(ctx)
+	defer cancel()
 	var mu sync.Mutex
 	var failure error
 	done := func(_ *kgo.Record, err error) {
@@ -111,7 +124,9 @@ func (c *call) sendLines(ctx context.Context, cl *kgo.Client, lines *lineReader)
 	flushed := cl.Flush(ctx)
 	mu.Lock()
 	defer mu.Unlock()
-	if err := cmp.Or(failure, flushed); err != nil {
+	if err := cmp.Or(failure, flushed); errors.Is(err, context.Canceled) {
+		return command.WithHint(errors.New("interrupted before all records were acknowledged"), "the last ones may or may not be stored")
+	} else if err != nil {
 		return fmt.Errorf("send to %s: %w", c.text("topic"), err)
 	}
 	return readError
@@ -168,13 +183,13 @@ type lineReader struct {
 	hasNullMarker          bool
 }
 
-func newLineReader(c *call) (*lineReader, error) {
+func newLineReader(c *call, in io.Reader) (*lineReader, error) {
 	p, err := readProperties(c.text("reader-config"), c.texts("reader-property"))
 	if err != nil {
 		return nil, err
 	}
 	r := &lineReader{
-		in: bufio.NewReader(c.in), parseKey: p.isTrue("parse.key"), parseHeaders: p.isTrue("parse.headers"), ignoreError: p.isTrue("ignore.error"),
+		in: bufio.NewReader(in), parseKey: p.isTrue("parse.key"), parseHeaders: p.isTrue("parse.headers"), ignoreError: p.isTrue("ignore.error"),
 		keySeparator: cmp.Or(p["key.separator"], "\t"), headersDelimiter: cmp.Or(p["headers.delimiter"], "\t"),
 		headersSeparator: cmp.Or(p["headers.separator"], ","), headerKeySeparator: cmp.Or(p["headers.key.separator"], ":"),
 	}

@@ -133,7 +133,7 @@ func runConsumerPerf(ctx context.Context, c *call) error {
 		if took := now.Sub(last); detailed && took >= time.Duration(numbers["reporting-interval"])*time.Millisecond {
 			inInterval := readSum{all.records - reported.records, all.bytes - reported.bytes}
 			fmt.Fprintf(c.out, "%s, 0, %s\n", perfTimestamp(now), all.columns(inInterval, took, 0))
-			flush(c.out)
+			_ = flush(c.out)
 			reported, last = all, now
 		}
 	}

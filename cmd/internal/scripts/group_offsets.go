@@ -6,7 +6,6 @@ import (
 	"encoding/csv"
 	"errors"
 	"fmt"
-	"os"
 	"regexp"
 	"slices"
 	"strconv"
@@ -156,7 +155,7 @@ func (c *call) listResetOffsets(ctx context.Context, adm *kadm.Client, scenario 
 
 // parseDateTime parses a time as Kafka does: UTC unless it has a zone.
 func parseDateTime(text string) (time.Time, error) {
-	for _, layout := range []string{"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05"} { // fractions are accepted
+	for _, layout := range []string{"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04:05"} { // fractions are accepted
 		if at, err := time.Parse(layout, text); err == nil {
 			return at, nil
 		}
@@ -242,13 +241,11 @@ func (c *call) partitions(ctx context.Context, adm *kadm.Client) (kadm.TopicsSet
 // readResetPlan reads the offsets of a group from the file that --export made. Lines without a group are for the only one.
 func (c *call) readResetPlan(group string) (kadm.Offsets, error) {
 	name := c.text("from-file")
-	file, err := os.Open(name)
+	text, err := readText(name)
 	if err != nil {
-		return nil, command.Usage(err)
+		return nil, err
 	}
-	defer file.Close()
-	r := csv.NewReader(file)
-	rows, err := r.ReadAll()
+	rows, err := csv.NewReader(strings.NewReader(text)).ReadAll()
 	if err != nil {
 		return nil, command.Usagef("%s: %w; it must be as --export prints it", name, err)
 	}

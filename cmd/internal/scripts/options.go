@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 )
@@ -130,13 +129,21 @@ func (s *script) option(name string) (*option, error) {
 
 func (s *script) help(w io.Writer) {
 	fmt.Fprintf(w, "%s: %s\n\nOptions:\n", s.name+suffix, s.summary)
-	t := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
+	const helpColumn = 36
 	for _, o := range s.all() {
-		if o.refusal == "" && o.alias == "" {
-			fmt.Fprintf(t, "  %s\t%s\n", strings.TrimSpace(o.String()+" "+o.value), o.help)
+		if o.refusal != "" || o.alias != "" {
+			continue
 		}
+		line := "  " + strings.TrimSpace(o.String()+" "+o.value) + " "
+		for i, word := range strings.Fields(o.help) {
+			if i == 0 && len(line) > helpColumn || len(line)+1+len(word) > command.HelpWidth {
+				fmt.Fprintln(w, strings.TrimRight(line, " "))
+				line = ""
+			}
+			line = fmt.Sprintf("%-*s %s", helpColumn, line, word)
+		}
+		fmt.Fprintln(w, strings.TrimRight(line, " "))
 	}
-	_ = t.Flush() // as for any output of a terminal
 }
 
 func (c *call) has(name string) bool {

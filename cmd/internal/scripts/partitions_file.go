@@ -1,9 +1,7 @@
 package scripts
 
 import (
-	"bytes"
 	"encoding/json"
-	"os"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -19,16 +17,15 @@ type partitionEntry struct {
 
 // readPartitions reads such a file. It returns at least one entry, each with a topic and a partition.
 func readPartitions(file string) ([]partitionEntry, error) {
-	text, err := os.ReadFile(file)
+	text, err := readText(file)
 	if err != nil {
-		return nil, command.Usage(err)
+		return nil, err
 	}
 	var plan struct {
 		Version    *int             `json:"version"`
 		Partitions []partitionEntry `json:"partitions"`
 	}
-	text = bytes.TrimPrefix(text, []byte("\ufeff")) // the byte order mark of editors on Windows
-	if err := json.Unmarshal(text, &plan); err != nil {
+	if err := json.Unmarshal([]byte(text), &plan); err != nil {
 		return nil, command.Usagef("%s: %w; see the example in the help", file, err)
 	}
 	if plan.Version != nil && *plan.Version != 1 {

@@ -291,7 +291,7 @@ func (s *latencyStats) add(latency time.Duration, bytes int, err error) {
 		records, megabytes := s.window.rates(took)
 		fmt.Fprintf(s.out, "%d records sent, %.1f records/sec (%.2f MB/sec), %.1f ms avg latency, %.1f ms max latency.\n",
 			s.window.count, records, megabytes, s.window.average(), milliseconds(s.window.most))
-		flush(s.out)
+		_ = flush(s.out)
 		s.window, s.windowStart = latencySum{}, time.Now()
 	}
 }

@@ -11,15 +11,24 @@ import (
 // properties are the settings in a file as Java reads it, or of options with name=value.
 type properties map[string]string
 
+// readText reads a file that an option names, without the byte order mark of editors on Windows.
+func readText(file string) (string, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return "", command.Usage(err)
+	}
+	return strings.TrimPrefix(string(text), "\ufeff"), nil
+}
+
 // readProperties reads a file, and adds settings that take precedence.
 func readProperties(file string, pairs []string) (properties, error) {
 	p := properties{}
 	if file != "" {
-		text, err := os.ReadFile(file)
+		text, err := readText(file)
 		if err != nil {
-			return nil, command.Usage(err)
+			return nil, err
 		}
-		if err := p.parse(string(text)); err != nil {
+		if err := p.parse(text); err != nil {
 			return nil, command.Usagef("%s: %w", file, err)
 		}
 	}

@@ -96,18 +96,19 @@ func Run(ctx context.Context, t Terminal, program string, args []string) int {
 	if flushed := out.Flush(); err == nil {
 		err = flushed
 	}
-	if err == nil || errors.Is(err, context.Canceled) && ctx.Err() != nil {
+	if err == nil || command.IsClosedOutput(err) || errors.Is(err, context.Canceled) && ctx.Err() != nil {
 		return 0
 	}
 	command.Report(t.Err, &cobra.Command{Use: s.name + suffix}, err, withHint)
 	return 1
 }
 
-// flush shows what was printed so far. An error is returned by the next write.
-func flush(w io.Writer) {
+// flush shows what was printed so far. Later writes and Run return its error too.
+func flush(w io.Writer) error {
 	if buffered, ok := w.(*bufio.Writer); ok {
-		_ = buffered.Flush()
+		return buffered.Flush()
 	}
+	return nil
 }
 
 // withHint adds the next step to errors without one.
@@ -117,6 +118,8 @@ func withHint(err error) error {
 		return command.WithHint(err, "is a node running there? check --bootstrap-server")
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return command.WithHint(err, "list topics with kafka-topics.sh --list")
+	case errors.Is(err, kerr.InvalidRecord):
+		return command.WithHint(err, "a compacted topic needs keys; see parse.key of --reader-property")
 	case errors.Is(err, kerr.TopicAlreadyExists):
 		return command.WithHint(err, "--if-not-exists accepts that")
 	case errors.Is(err, kerr.GroupIDNotFound):

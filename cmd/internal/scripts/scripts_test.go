@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/cmd/internal/command"
 )
 
 func TestParse(t *testing.T) {
@@ -148,9 +150,21 @@ func TestDurationsAndTimes(t *testing.T) {
 		}
 	}
 	want := time.Date(2026, 11, 22, 10, 0, 0, 500_000_000, time.UTC)
-	for _, text := range []string{"2026-11-22T10:00:00.500", "2026-11-22T10:00:00.500Z", "2026-11-22T11:00:00.500+01:00", "2026-11-22T11:00:00.500+0100"} {
+	for _, text := range []string{"2026-11-22T10:00:00.500", "2026-11-22T10:00:00.500Z", "2026-11-22T11:00:00.500+01:00", "2026-11-22T11:00:00.500+0100", "2026-11-22T11:00:00.500+01"} {
 		if got, err := parseDateTime(text); !got.Equal(want) {
 			t.Errorf("%s: %s, %v", text, got, err)
+		}
+	}
+}
+
+func TestHelpWidth(t *testing.T) {
+	for _, s := range scripts() {
+		var help strings.Builder
+		s.help(&help)
+		for line := range strings.Lines(help.String()) {
+			if len(strings.TrimSuffix(line, "\n")) > command.HelpWidth {
+				t.Errorf("%s: too wide: %s", s.name, line)
+			}
 		}
 	}
 }
