@@ -211,17 +211,21 @@ func TestTombstones(t *testing.T) {
 func TestMaxCompactionLag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, compacts)
-		c.create("t", 1, "cleanup.policy", "compact", "max.compaction.lag.ms", "1000")
+		c.create("t", 1, "cleanup.policy", "compact", "max.compaction.lag.ms", "5000")
 		n := c.leader("t", 0)
 		p := n.partition("t", 0)
 		for _, value := range []string{"1", "2"} {
 			b := record.NewBuilder()
-			b.Add(time.Now().Add(-time.Minute).UnixMilli(), []byte("a"), []byte(value), nil)
+			b.Add(time.Now().UnixMilli(), []byte("a"), []byte(value), nil)
 			if r := n.produceBuilt(t, p, b); r.Err != nil {
 				t.Fatal(r.Err)
 			}
 		}
+		written := time.Now()
 		c.compacted("t")
+		if waited := time.Since(written); waited > 15*time.Second {
+			t.Errorf("compacted after %s of simulated time", waited)
+		}
 		if got, want := n.read(p, 0), []string{"1=2"}; !slices.Equal(got, want) {
 			t.Errorf("%q, want %q", got, want)
 		}

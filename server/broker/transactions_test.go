@@ -292,6 +292,37 @@ func TestStreamsRefuseTransactions(t *testing.T) {
 	})
 }
 
+// TestLastMarkerStays: a reader that waits for the last offset of a compacted partition gets it, also if that is a marker.
+func TestLastMarkerStays(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, compacts)
+		c.create("t", 1, compactedTopic...)
+		producer := c.initTransactions("one")
+		for _, commit := range []bool{true, true, false, true} {
+			c.eventually("write", func() error { return producer.sendKeyed("t", 0, []byte("key"), "value").Err })
+			producer.end(commit)
+			synctest.Wait() // for the marker
+			n := c.compacted("t")
+			p := n.partition("t", 0)
+			_, end := bounds(t, p)
+			result := n.Fetch(t.Context(), &FetchRequest{
+				MaxBytes: 1 << 20, Partitions: []FetchPartition{{Partition: p, Offset: end - 1, MaxBytes: 1 << 20, LeaderEpoch: -1}},
+			})
+			var last record.Batch
+			for stored := slices.Concat(result.Partitions[0].Batches...); len(stored) > 0; {
+				var err error
+				if last, stored, err = record.NextBatch(stored); err != nil {
+					t.Fatal(err)
+				}
+			}
+			result.Release()
+			if last == nil || !last.IsControl() || last.BaseOffset() != end-1 {
+				t.Fatalf("after compaction, the last of %d offsets is not a marker", end)
+			}
+		}
+	})
+}
+
 // TestCompactedTransactions: aborted records go and never return, the others stay.
 func TestCompactedTransactions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -18,6 +18,8 @@ const (
 	maxKeysPerPass = 1 << 20
 	// mergedRuns is how many runs in a row are joined although no record of them goes: many small ones are slow to read.
 	mergedRuns = 16
+	// reexamineMs is after how long a partition without new records is considered again.
+	reexamineMs = 60_000
 )
 
 // compactTopics compacts the partitions that need it.
@@ -77,7 +79,7 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 		return err
 	}
 	if !plan.isDue() {
-		w.examined[partition] = examined{end, now.Add(time.Minute)}
+		w.examined[partition] = examined{end, now.Add(time.Duration(min(reexamineMs, options.MaxCompactionLagMs)) * time.Millisecond)}
 		return nil
 	}
 	pass := compactionPass{
@@ -174,6 +176,7 @@ func (p *compactionPass) run(start, end record.Offset) error {
 		return err
 	}
 	p.survivors = slices.AppendSeq(slices.Grow(p.survivors, len(p.newest)), maps.Values(p.newest))
+	p.survivors = append(p.survivors, p.through-1) // it may be a marker
 	slices.Sort(p.survivors)
 	rewriter := newRewriter(p)
 	err = p.eachRun(p.partition, start, p.through, func(run *index.Run) (bool, error) {
@@ -251,6 +254,11 @@ func countRecords(stored []byte) (count int) {
 		}
 	}
 	return count
+}
+
+// keepsMarker reports whether a marker stays. The last one does, because many readers know the end only by getting its offset.
+func (p *compactionPass) keepsMarker(offset record.Offset) bool {
+	return offset == p.through-1 || p.transactions.needsMarker(offset)
 }
 
 // isLive reports whether a record stays. One without a key, from before the topic was compacted, does. So does the last one, so

@@ -62,7 +62,7 @@ func (w *rewriter) add(run *index.Run, stored []byte) error {
 // addBatch adds the live records of a batch. What is left of a committed transaction needs no marker any more.
 func (w *rewriter) addBatch(batch record.Batch) error {
 	switch {
-	case batch.IsControl() && w.pass.transactions.needsMarker(batch.BaseOffset()):
+	case batch.IsControl() && w.pass.keepsMarker(batch.BaseOffset()):
 		if err := w.closeBatch(0); err != nil {
 			return err
 		}
