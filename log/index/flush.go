@@ -89,6 +89,13 @@ func (ix *Index) commitRows(rows *pebble.Batch) error {
 	return rows.Commit(pebble.NoSync)
 }
 
+// startFlush has Pebble write its own memtables to disk.
+func (ix *Index) startFlush() (done <-chan struct{}, err error) {
+	ix.writer <- struct{}{}
+	defer func() { <-ix.writer }()
+	return ix.db.AsyncFlush()
+}
+
 // flushMemtables writes everything that was committed before the call to Pebble.
 func (ix *Index) flushMemtables() error {
 	p := ix.memtables

@@ -300,9 +300,7 @@ func (ix *Index) Flush() error {
 	if err := ix.flushMemtables(); err != nil {
 		return err
 	}
-	ix.writer <- struct{}{}
-	done, err := ix.db.AsyncFlush()
-	<-ix.writer
+	done, err := ix.startFlush()
 	if err != nil {
 		return fmt.Errorf("flush index: %w", err)
 	}
