@@ -42,7 +42,8 @@ func newConsume(g *globalFlags) *cobra.Command {
 now on; --from-beginning, --offset, --from-time and --tail start earlier. With
 --group, reading continues at the group's committed offsets, and the offsets of
 printed records are committed. Records of open and aborted transactions are
-printed too.
+printed too. --tail counts offsets, so it prints fewer records where
+transactions or compaction have left gaps.
 
 Format: ` + formatHelp + `.`,
 		Example: `  stela consume orders --from-beginning --exit

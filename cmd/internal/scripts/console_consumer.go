@@ -81,6 +81,9 @@ func runConsoleConsumer(ctx context.Context, c *call) error {
 	}
 	command.SurviveClosedOutput()
 	printed, err := c.printRecords(ctx, cl, format, most, time.Duration(timeout)*time.Millisecond)
+	if command.IsClosedOutput(err) {
+		err = nil
+	}
 	if settings.commits() {
 		last, cancel := context.WithTimeout(context.WithoutCancel(ctx), command.ResponseTimeout)
 		defer cancel()

@@ -31,24 +31,21 @@ func (p properties) member(fromEnd bool) ([]kgo.Opt, error) {
 	if !p.commits() {
 		return append(options, kgo.DisableAutoCommit()), nil
 	}
-	return append(options, kgo.AutoCommitMarks(), kgo.OnOffsetsFetched(func(ctx context.Context, cl *kgo.Client, fetched *kmsg.OffsetFetchResponse) error {
-		adm := kadm.NewClient(cl)
-		list := adm.ListEndOffsets
-		if !fromEnd {
-			list = adm.ListStartOffsets
-		} else if p["isolation.level"] == "read_committed" {
-			list = adm.ListCommittedOffsets
-		}
-		commitStarts(ctx, cl, fetched, list)
-		return nil
-	})), nil
+	starts := &groupStarts{fromEnd: fromEnd, readCommitted: p["isolation.level"] == "read_committed"}
+	return append(options, kgo.AutoCommitMarks(), kgo.OnOffsetsFetched(starts.commit), kgo.AdjustFetchOffsetsFn(starts.seek)), nil
 }
 
-// commitStarts commits where partitions without a committed offset start. Otherwise a group that ends before its first record would
-// start at the end again, and skip what was written meanwhile. Like any automatic commit it may fail, as in a rebalance, without
-// ending the consumer; the next assignment tries again.
-func commitStarts(ctx context.Context, cl *kgo.Client, fetched *kmsg.OffsetFetchResponse, list command.OffsetLister) {
-	var starts []*kgo.Record // each as the record before it
+// groupStarts commits where partitions without a committed offset start. Otherwise a group that ends before its first record would
+// start at the end again, and skip what was written meanwhile.
+type groupStarts struct {
+	fromEnd, readCommitted bool
+
+	before []*kgo.Record // stand for the record before each start of the current assignment
+}
+
+// commit finds the starts and commits them. Like any automatic commit it may fail, as in a rebalance, without ending the consumer.
+func (s *groupStarts) commit(ctx context.Context, cl *kgo.Client, fetched *kmsg.OffsetFetchResponse) error {
+	s.before = nil
 	for _, topic := range fetched.Topics {
 		uncommitted := slices.DeleteFunc(slices.Clone(topic.Partitions), func(p kmsg.OffsetFetchResponseTopicPartition) bool {
 			return p.Offset >= 0 || p.ErrorCode != 0
@@ -56,14 +53,35 @@ func commitStarts(ctx context.Context, cl *kgo.Client, fetched *kmsg.OffsetFetch
 		if len(uncommitted) == 0 {
 			continue
 		}
-		listed, _ := command.ListOffsets(ctx, list, topic.Topic)
+		listed, _ := command.ListOffsets(ctx, s.lister(kadm.NewClient(cl)), topic.Topic)
 		for _, partition := range uncommitted {
 			if start, ok := listed.Lookup(topic.Topic, partition.Partition); ok && start.Err == nil {
-				starts = append(starts, &kgo.Record{Topic: topic.Topic, Partition: partition.Partition, Offset: start.Offset - 1, LeaderEpoch: -1})
+				s.before = append(s.before, &kgo.Record{Topic: topic.Topic, Partition: partition.Partition, Offset: start.Offset - 1, LeaderEpoch: -1})
 			}
 		}
 	}
-	if len(starts) > 0 {
-		_ = cl.CommitRecords(ctx, starts...)
+	if len(s.before) > 0 {
+		_ = cl.CommitRecords(ctx, s.before...)
 	}
+	return nil
+}
+
+func (s *groupStarts) lister(adm *kadm.Client) command.OffsetLister {
+	switch {
+	case !s.fromEnd:
+		return adm.ListStartOffsets
+	case s.readCommitted:
+		return adm.ListCommittedOffsets
+	}
+	return adm.ListEndOffsets
+}
+
+// seek makes reading begin at the starts, since the end may have moved on. The client calls it after commit.
+func (s *groupStarts) seek(_ context.Context, assigned map[string]map[int32]kgo.Offset) (map[string]map[int32]kgo.Offset, error) {
+	for _, r := range s.before {
+		if _, ok := assigned[r.Topic][r.Partition]; ok {
+			assigned[r.Topic][r.Partition] = kgo.NewOffset().At(r.Offset + 1)
+		}
+	}
+	return assigned, nil
 }

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -100,7 +101,10 @@ func (c *call) sendLines(ctx context.Context, cl *kgo.Client, lines *lineReader)
 	defer cancel()
 	var mu sync.Mutex
 	var failure error
-	done := func(_ *kgo.Record, err error) {
+	done := func(r *kgo.Record, err error) {
+		if errors.Is(err, kerr.InvalidRecord) && r.Key == nil {
+			err = command.WithHint(err, "a compacted topic needs keys; see parse.key of --reader-property")
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		failure = cmp.Or(failure, err)

@@ -118,8 +118,6 @@ func withHint(err error) error {
 		return command.WithHint(err, "is a node running there? check --bootstrap-server")
 	case errors.Is(err, kerr.UnknownTopicOrPartition):
 		return command.WithHint(err, "list topics with kafka-topics.sh --list")
-	case errors.Is(err, kerr.InvalidRecord):
-		return command.WithHint(err, "a compacted topic needs keys; see parse.key of --reader-property")
 	case errors.Is(err, kerr.TopicAlreadyExists):
 		return command.WithHint(err, "--if-not-exists accepts that")
 	case errors.Is(err, kerr.GroupIDNotFound):
