@@ -184,6 +184,14 @@ func FuzzDecompressSnappy(f *testing.F) { fuzzDecompress(f, CodecSnappy) }
 func FuzzDecompressLZ4(f *testing.F)    { fuzzDecompress(f, CodecLZ4) }
 func FuzzDecompressZstd(f *testing.F)   { fuzzDecompress(f, CodecZstd) }
 
+// decodeStrictSnappy is the reference for a snappy block. The library allocates whatever size a block declares, up to 4 GiB.
+func decodeStrictSnappy(block []byte, limit int) ([]byte, error) {
+	if size, err := snappy.DecodedLen(block); err == nil && size > limit {
+		return nil, ErrTooLarge
+	}
+	return snappy.DecodeStrict(nil, block)
+}
+
 func fuzzDecompress(f *testing.F, codec Codec) {
 	codecs := new(Codecs)
 	for _, text := range [][]byte{nil, []byte("order placed"), bytes.Repeat([]byte("again "), 1000)} {
@@ -201,8 +209,7 @@ func fuzzDecompress(f *testing.F, codec Codec) {
 	f.Fuzz(func(t *testing.T, in []byte) {
 		out, err := codecs.Decompress([]byte("x"), codec, in, limit)
 		if codec == CodecSnappy && !bytes.HasPrefix(in, []byte("\x82SNAPPY")) {
-			if strict, strictErr := snappy.DecodeStrict(nil, in); strictErr == nil && len(strict) <= limit && (err != nil || !bytes.Equal(strict, out[1:])) ||
-				strictErr != nil && err == nil {
+			if strict, strictErr := decodeStrictSnappy(in, limit); (strictErr == nil) != (err == nil) || err == nil && !bytes.Equal(strict, out[1:]) {
 				t.Fatalf("gave %d bytes, %v; the strict decoder says %v", len(out), err, strictErr)
 			}
 		}
