@@ -98,7 +98,7 @@ func (r *recovery) run() (*Recovery, error) {
 	}
 	pool := frame.NewPool(recoverBufferBytes)
 	l, cuts, err := r.openLog(log.Config{
-		FS: fs, Dir: fs.PathJoin(dir, "log"), Incarnation: identity.Incarnation, Pool: pool, Logger: logger, Fatal: fail,
+		FS: fs, Dir: fs.PathJoin(dir, "log"), Incarnation: identity.Incarnation, Pool: pool, Logger: logger, Fatal: fail, AcceptLoss: true,
 	})
 	if err != nil {
 		return nil, err
