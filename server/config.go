@@ -68,6 +68,8 @@ type Config struct {
 	IndexBytes   int64 // of Pebble's block cache; default 16 MiB
 
 	MemtableBytes int64 // of the index, before it is written to the disk; default 8 MiB
+	// RelocationDistance is how many of the newest log files keep their live records although they are mostly dead; default 8.
+	RelocationDistance int64
 	// CatchUpBytes is how much of what retention and deletion would remove stays for a node that is catching up. Beyond that it
 	// is removed, and the node continues with a newer snapshot. Default 4 GiB, -1 for nothing.
 	CatchUpBytes int64
@@ -225,6 +227,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("disk hang %s: a positive time, or 0 for the default", c.Timing.DiskHang)
 	case c.Timing.Heartbeat < 0:
 		return fmt.Errorf("heartbeat %s: a positive time, or 0 for the default", c.Timing.Heartbeat)
+	case c.RelocationDistance < 0:
+		return fmt.Errorf("relocation distance %d: a positive number of log files, or 0 for the default", c.RelocationDistance)
 	case c.Timing.Retention < 0:
 		return fmt.Errorf("retention check %s: a positive time, or 0 for the default", c.Timing.Retention)
 	case c.DataShards < 1 || c.DataShards > maxDataShards:

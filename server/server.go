@@ -242,6 +242,7 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 			AutoCreate:            s.config.autoCreateTopics(),
 			MaxBatchBytes:         int(s.config.SegmentBytes) - segmentReserve,
 			RetentionInterval:     s.config.Timing.Retention,
+			RelocationDistance:    s.config.RelocationDistance,
 			ProducerExpiry:        s.config.brokerMillis(meta.KeyProducerExpirationMs),
 			MaxTransactionTimeout: s.config.brokerMillis(meta.KeyTransactionMaxTimeoutMs),
 			TransactionalIDExpiry: s.config.brokerMillis(meta.KeyTransactionalIDExpiryMs),

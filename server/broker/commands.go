@@ -21,6 +21,8 @@ const (
 	commandRewrite uint8 = 8
 	// commandCompacted says how far a partition is compacted: partition u32, then as in the partition's row.
 	commandCompacted uint8 = 9
+	// commandAppendTime says when a rewrite's events were first appended, up to the next such command: first offset u64, time u64.
+	commandAppendTime uint8 = 12
 	// 4 is streams.CommandKind; 5, 6, 10 and 11 belong to package producers; 16 is coordinator.CommandKind; 17 is
 	// controller.CommandKind; 18 is transaction.CommandKind.
 )

@@ -79,12 +79,12 @@ func newTestCluster(t *testing.T, nodes int, tune func(*testConfig)) *testCluste
 	return c
 }
 
-// awaitLevel waits until all replicas are at the newest feature level, unless a node knows none.
+// awaitLevel waits until all replicas are at the newest feature level, unless a node does not know it.
 func (c *testCluster) awaitLevel() {
 	c.t.Helper()
 	c.eventually("feature level", func() error {
 		for _, n := range c.nodes {
-			if n.Broker != nil && n.config.Limits.disableFeatures {
+			if n.Broker != nil && n.config.Limits.featureLevel() < meta.NewestLevel {
 				return nil
 			}
 		}
@@ -234,12 +234,19 @@ func (n *testNode) crash() {
 // eventually waits in virtual time until check succeeds.
 func (c *testCluster) eventually(what string, done func() error) {
 	c.t.Helper()
+	c.within(30*time.Second, what, done)
+}
+
+// within is eventually with another limit.
+func (c *testCluster) within(limit time.Duration, what string, done func() error) {
+	c.t.Helper()
+	const attempts = 3000
 	var err error
-	for range 3000 {
+	for range attempts {
 		if err = done(); err == nil {
 			return
 		}
-		time.Sleep(10 * time.Millisecond)
+		time.Sleep(limit / attempts)
 	}
 	c.t.Fatalf("%s: %v", what, err)
 }

@@ -61,7 +61,7 @@ func TestRewriteDuringCheckNeedsSnapshot(t *testing.T) {
 		n.moveOutOf(segment - 1) // the partition counts as rewritten
 		moving := &movingShard{Shard: s, move: func() { n.moveOutOf(segment) }}
 		c := cleaner.New(cleaner.Config{
-			Log: n.log, Index: n.config.Index, Replication: n.config.Replication,
+			Log: n.log, Index: n.config.Index, Replication: n.config.Replication, View: n.View,
 			Shards: func() []cleaner.Shard { return []cleaner.Shard{moving} },
 		})
 		defer c.Close()

@@ -39,6 +39,14 @@ func Recover(b *Broker) (*replication.Recovery, []LostRange, error) {
 	return found, losses, nil
 }
 
+// hasGaps reports whether a partition that the sequencer has loaded lacks records before its newest ones.
+func (s *shard) hasGaps(partition record.Partition) bool {
+	p := s.broker.partitions.get(partition, s)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.row.hasGaps
+}
+
 // lostRange is a range of offsets of which the log has nothing any more.
 type lostRange struct {
 	partition record.Partition
@@ -49,7 +57,7 @@ var _ replication.Truncater = (*shardStateMachine)(nil)
 
 // TruncateLost implements replication.Truncater. A partition that has lost its newest records ends before them, and their
 // offsets are assigned again. One that has lost all begins where it ended. One that was rewritten may have lost older records, too: it has
-// a gap there, and is compacted again from its start.
+// a gap there, as have its streams, and is compacted again from its start.
 func (m *shardStateMachine) TruncateLost(entries func(visit func(replication.Committed) error) error) error {
 	retained, err := m.retainedOffsets(entries)
 	if err != nil {

@@ -242,9 +242,10 @@ func TestDeadSegmentsGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, small)
 		c.create("t", 1)
-		c.create("keep", 1, "eventstore.enable", "true") // which is never moved
+		c.create("keep", 1)
 		n := c.leader("t", 0)
-		n.mustProduce(n.partition("keep", 0), testBatch{values: []string{"kept"}})
+		kept := strings.Repeat("k", 40<<10) // too much of its segment to be moved
+		n.mustProduce(n.partition("keep", 0), testBatch{values: []string{kept}})
 		n.fill(n.partition("t", 0), 1<<20)
 		if got := len(n.log.Segments()); got < 8 {
 			t.Fatalf("%d segments", got)
@@ -268,13 +269,13 @@ func TestDeadSegmentsGo(t *testing.T) {
 				t.Errorf("node %d removed the segment that holds a live record", node.id)
 			}
 		}
-		if got := n.read(n.partition("keep", 0), 0); !slices.Equal(got, []string{"0=kept"}) {
-			t.Errorf("read %v", got)
+		if got := n.read(n.partition("keep", 0), 0); !slices.Equal(got, []string{"0=" + kept}) {
+			t.Errorf("read %.20v", got)
 		}
 		c.rebuild() // nothing needs the removed segments
 		n = c.leader("t", 0)
-		if got := n.read(n.partition("keep", 0), 0); !slices.Equal(got, []string{"0=kept"}) {
-			t.Errorf("after a rebuild read %v", got)
+		if got := n.read(n.partition("keep", 0), 0); !slices.Equal(got, []string{"0=" + kept}) {
+			t.Errorf("after a rebuild read %.20v", got)
 		}
 		if start, _ := bounds(t, n.partition("t", 0)); start != next-1 {
 			t.Errorf("after a rebuild the begin is %d, want %d", start, next-1)

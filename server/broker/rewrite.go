@@ -18,7 +18,7 @@ import (
 // else. So the replicas stay equal, a deleted key cannot return from one that cleaned later, and a crash, a new node or the
 // loss of an index needs no rules of its own: the log alone says what is stored.
 //
-// Its entry holds nothing else. Event stores are never rewritten.
+// Its entry holds nothing else, except for what belongs to the events of streams (moved_events.go). Those are only moved.
 type rewriteCommand struct {
 	partition    record.Partition
 	first, last  record.Offset // of the runs that are replaced
@@ -239,8 +239,8 @@ func (s *shard) Rewrite(ctx context.Context, r *cleaner.Rewrite) error {
 	copy(f.Bytes(), r.Batches)
 	outcome := make(chan error, 1)
 	s.enqueue([]sequencerItem{{
-		state: s.broker.partitions.get(command.partition, s), rewrite: true, generation: r.Generation, frame: f, commands: command.append(nil),
-		onCommit: func(err error) { outcome <- err }, bytes: int64(len(r.Batches)),
+		state: s.broker.partitions.get(command.partition, s), rewrite: true, generation: r.Generation, frame: f,
+		commands: append(command.append(nil), r.Commands...), onCommit: func(err error) { outcome <- err }, bytes: int64(r.Bytes()),
 	}})
 	bounded, cancel := context.WithTimeout(ctx, removalTimeout)
 	defer cancel()

@@ -61,6 +61,7 @@ func newSequencer(s *shard) *sequencer {
 	q.producers = producers.NewTable(s.broker.config.Index, s.id, func(p *producers.State) bool { return p.ChangedBy > s.completedProposal.Load() })
 	q.streams = streams.NewSequencer(streams.Config{
 		Index: s.broker.config.Index, Completed: &s.completedProposal, Records: s.broker.decompressor.records, ReadBatch: s.visitBatchAt,
+		HasGaps: s.hasGaps,
 	})
 	return q
 }

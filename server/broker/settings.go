@@ -3,6 +3,7 @@ package broker
 import (
 	"time"
 
+	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -33,13 +34,16 @@ type Settings struct {
 	ScrubBytesPerSecond int64
 	// CompactionInterval is how often topics to compact, and segments to free, are looked for. Default 15 s.
 	CompactionInterval time.Duration
+	// RelocationDistance is how many of the newest segments keep their live records although they are mostly dead. Default 8.
+	RelocationDistance int64
 	// MaxCatchUpBytes is how much of what retention and deletion would remove stays for nodes that are catching up. Beyond
 	// that it is removed, and they continue with a newer snapshot. Default 4 GiB; negative for nothing.
 	MaxCatchUpBytes int64
 	// BrokerConfigs are broker configs that this node was started with, under Kafka's names, see meta.Config.BrokerConfigs.
 	BrokerConfigs map[string]string
 
-	disableFeatures bool // in tests: this node has feature level 0
+	disableFeatures bool   // in tests: this node has feature level 0
+	missingLevels   uint32 // in tests: it lacks so many of the newest levels
 }
 
 // featureLevel returns the newest feature level that this node knows.
@@ -47,7 +51,7 @@ func (s Settings) featureLevel() uint32 {
 	if s.disableFeatures {
 		return 0
 	}
-	return meta.NewestLevel
+	return meta.NewestLevel - s.missingLevels
 }
 
 func (s Settings) withDefaults() Settings {
@@ -77,6 +81,9 @@ func (s Settings) withDefaults() Settings {
 	}
 	if s.CompactionInterval <= 0 {
 		s.CompactionInterval = 15 * time.Second
+	}
+	if s.RelocationDistance <= 0 {
+		s.RelocationDistance = cleaner.DefaultRelocationDistance
 	}
 	if s.MaxCatchUpBytes == 0 {
 		s.MaxCatchUpBytes = 4 << 30

@@ -42,6 +42,7 @@ func (b *Broker) compactorConfig() cleaner.CompactorConfig {
 		Log: b.config.Log, Index: b.config.Index, Clock: b.clock, Shards: b.cleanerShards, View: b.View, Logger: b.logger,
 		Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Interval: b.config.Limits.CompactionInterval,
 		BytesPerSecond: b.cleanerRate, MaxEntryBytes: min(b.config.Limits.MaxEntryBytes, rewriteEntryBytes), OnRewrite: b.cleaner.OnDrop,
+		RelocationDistance: b.config.Limits.RelocationDistance,
 	}
 }
 

@@ -22,6 +22,12 @@ func (s *shard) readSequential(run *index.Run) ([]byte, *frame.Frame, error) {
 	return s.logReadError(run, b, f, err)
 }
 
+// readTail returns the footer of a run's entry. The caller releases the frame, which is nil with an error.
+func (s *shard) readTail(run *index.Run) ([]byte, *frame.Frame, error) {
+	b, f, err := s.broker.config.Log.Shard(s.id).ReadTail(run.Index, run.Position)
+	return s.logReadError(run, b, f, err)
+}
+
 // errMoved says that a run was rewritten, and its segment removed, after it was looked up.
 var errMoved = errors.New("the run was rewritten meanwhile")
 

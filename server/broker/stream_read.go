@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sort"
 	"time"
 
 	"github.com/stela-db/stela/log/index"
@@ -154,36 +155,48 @@ type streamReader struct {
 	request   *ReadStreamRequest
 	events    []StreamEvent // of the stream in the last batch, without versions
 
-	entry  record.Index // whose time is known
-	stored int64
+	entry record.Index // whose times are known
+	times []appendTime
 }
 
 // appendTime returns when the leader stored an event, in milliseconds since 1970. An event's own time is whatever its
 // writer says.
 func (r *streamReader) appendTime(version *index.StreamVersion) (int64, error) {
+	err := r.loadTimes(version)
+	for errors.Is(err, errMoved) {
+		err = r.loadTimes(version)
+	}
+	if err != nil {
+		return 0, err
+	}
+	later := sort.Search(len(r.times), func(i int) bool { return r.times[i].first > version.Offset })
+	return r.times[max(0, later-1)].time, nil
+}
+
+// loadTimes reads when the events of the run that holds a version were appended.
+func (r *streamReader) loadTimes(version *index.StreamVersion) error {
 	runs, err := r.broker.config.Index.Runs(version.Partition, version.Offset, 1, nil)
 	if err != nil || len(runs) == 0 {
-		return 0, fmt.Errorf("version %d of stream %q is not at offset %d: %w", version.Version, version.Key, version.Offset, errors.Join(ErrStorage, err))
+		return fmt.Errorf("version %d of stream %q is not at offset %d: %w", version.Version, version.Key, version.Offset, errors.Join(ErrStorage, err))
 	}
 	run := &runs[0]
 	if run.Index == r.entry {
-		return r.stored, nil
+		return nil
 	}
-	b, f, err := r.broker.config.Log.Shard(r.partition.state.shard.id).ReadTail(run.Index, run.Position)
+	tail, f, err := r.partition.state.shard.readTail(run)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %w", ErrStorage, err)
+		return err
 	}
 	defer f.Release()
-	footer, err := record.ParseFooter(b)
-	if err != nil {
-		return 0, fmt.Errorf("%w: %w", ErrStorage, err)
+	footer, err := record.ParseFooter(tail)
+	if err == nil {
+		r.times, err = appendTimes(run, footer)
 	}
-	s, err := stampOf(footer)
 	if err != nil {
-		return 0, fmt.Errorf("%w: %w", ErrStorage, err)
+		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
-	r.entry, r.stored = run.Index, s.time
-	return s.time, nil
+	r.entry = run.Index
+	return nil
 }
 
 // event returns the event of one version.

@@ -84,6 +84,13 @@ type Shard interface {
 	Transactions(partition record.Partition, from, to record.Offset) (stable record.Offset, aborted []Aborted, err error)
 	// ReadRun returns the batches of a run until release.
 	ReadRun(run *index.Run) (batches []byte, release func(), err error)
+
+	// CanMoveEvents reports whether all replicas know Rewrite for topics with streams.
+	CanMoveEvents() bool
+	// ReadEventCommands returns the Commands for the Rewrite of a run of events, and how many bytes it has read for them.
+	ReadEventCommands(run *index.Run) (commands []byte, read int, err error)
+	// SummarizeEvents scans a sealed segment.
+	SummarizeEvents(segment int64) (map[record.Partition]EventSummary, error)
 }
 
 // An Aborted is an aborted transaction of a producer in a partition.
@@ -130,6 +137,7 @@ type Cleaner struct {
 	retention          map[record.Partition]*retentionState
 	nextProducerExpiry time.Time // when idle producers are looked for next
 
+	events             eventSummaries
 	liveReferences     map[int64]liveReference       // by segment: why it could not be removed the last time
 	needsSnapshot      map[record.Shard]bool         // shards that may let go of segments once they have a newer snapshot
 	deadSince          map[record.Shard]record.Index // by shard: the entry that removed the last live record of the segment that was checked last

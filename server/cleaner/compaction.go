@@ -72,10 +72,10 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 		return err
 	}
 	plan := compactionPlan{options: options, now: now.UnixMilli(), active: w.config.Log.Active(), through: dirty, stable: stable}
-	if err := w.eachRun(partition, dirty, end, plan.addDirty); err != nil {
+	if err := eachRun(w.config.Index, partition, dirty, end, plan.addDirty); err != nil {
 		return err
 	}
-	if err := w.eachRun(partition, start, dirty, plan.addClean); err != nil {
+	if err := eachRun(w.config.Index, partition, start, dirty, plan.addClean); err != nil {
 		return err
 	}
 	if !plan.isDue() {
@@ -168,7 +168,7 @@ type compactionPass struct {
 // run compacts what lies between two offsets. It sets through to where it ended, before the second one if there are many keys.
 func (p *compactionPass) run(start, end record.Offset) error {
 	dirty := p.through
-	err := p.eachRun(p.partition, dirty, end, func(run *index.Run) (bool, error) {
+	err := eachRun(p.config.Index, p.partition, dirty, end, func(run *index.Run) (bool, error) {
 		p.through = run.Last + 1
 		return len(p.newest)+len(p.survivors) < maxKeysPerPass, p.addKeys(run)
 	})
@@ -179,7 +179,7 @@ func (p *compactionPass) run(start, end record.Offset) error {
 	p.survivors = append(p.survivors, p.through-1) // it may be a marker
 	slices.Sort(p.survivors)
 	rewriter := newRewriter(p)
-	err = p.eachRun(p.partition, start, p.through, func(run *index.Run) (bool, error) {
+	err = eachRun(p.config.Index, p.partition, start, p.through, func(run *index.Run) (bool, error) {
 		// A rewrite that timed out may have been committed since, and have joined runs that were read with others that were not.
 		if wasRead := run.First >= dirty && run.Last < p.through; wasRead && !p.hasSurvivor(run) {
 			return true, rewriter.add(run, nil)

@@ -22,7 +22,11 @@ type Rewrite struct {
 	First, Last index.Run
 	Count       int // of the runs
 	Batches     []byte
+	Commands    []byte // what the entries of the runs say about events of streams
 }
+
+// Bytes returns about the size of its entry.
+func (r *Rewrite) Bytes() int { return len(r.Batches) + len(r.Commands) }
 
 // extend adds the next run to those that are replaced.
 func (r *Rewrite) extend(run *index.Run) {
@@ -49,6 +53,8 @@ type CompactorConfig struct {
 	MaxEntryBytes  int            // about the size of the entries that it writes
 	OnRewrite      func()         // a segment may have lost its last live records
 
+	RelocationDistance int64 // see DefaultRelocationDistance
+
 	Logger *slog.Logger
 }
 
@@ -65,10 +71,11 @@ type Compactor struct {
 
 	// The fields below belong to the goroutine.
 	examined       map[record.Partition]examined
-	nextRelocation time.Time           // when segments are looked for next
-	nextLook       map[int64]time.Time // by segment: it is mostly live, and not looked at again before
-	rate           float64             // bytes a second
-	throttledUntil time.Time           // the rate allows no more work before
+	nextRelocation time.Time      // when segments are looked for next
+	looks          map[int64]look // by segment
+	events         eventSummaries
+	rate           float64   // bytes a second
+	throttledUntil time.Time // the rate allows no more work before
 }
 
 // CompactionStats count since the start.
@@ -101,7 +108,7 @@ type examined struct {
 
 // NewCompactor returns a compactor that does nothing before Start.
 func NewCompactor(config CompactorConfig) *Compactor {
-	c := &Compactor{config: config, examined: map[record.Partition]examined{}}
+	c := &Compactor{config: config, examined: map[record.Partition]examined{}, looks: map[int64]look{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
@@ -176,33 +183,12 @@ func (w *writer) readRun(run *index.Run) ([]byte, func(), error) {
 
 // rewrite writes one entry, at the speed that is allowed.
 func (w *writer) rewrite(r *Rewrite) error {
-	if err := w.throttle(writeWeight * len(r.Batches)); err != nil {
+	if err := w.throttle(writeWeight * r.Bytes()); err != nil {
 		return err
 	}
 	r.Generation = w.generation
-	w.written.Add(int64(len(r.Batches)))
+	w.written.Add(int64(r.Bytes()))
 	return w.Rewrite(w.ctx, r)
-}
-
-// eachRun calls visit for the runs of a partition from one offset to another, until it returns false.
-func (w *writer) eachRun(partition record.Partition, from, to record.Offset, visit func(*index.Run) (bool, error)) error {
-	var runs []index.Run
-	for from < to {
-		var err error
-		if runs, err = w.config.Index.Runs(partition, from, runsPerLookup, runs[:0]); err != nil || len(runs) == 0 {
-			return err
-		}
-		for i := range runs {
-			if runs[i].First >= to {
-				return nil
-			}
-			if more, err := visit(&runs[i]); err != nil || !more {
-				return err
-			}
-		}
-		from = runs[len(runs)-1].Last + 1
-	}
-	return nil
 }
 
 // logError logs an error, unless the node is closing or another one leads now, which goes on.

@@ -1,6 +1,7 @@
 package cleaner
 
 import (
+	"maps"
 	"slices"
 	"time"
 
@@ -9,50 +10,122 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
+// DefaultRelocationDistance is how many of the newest segments are left alone: Raft needs them, and much of what is new dies soon.
+const DefaultRelocationDistance = 2 * MinTrailingSegments
+
 const (
-	// relocationInterval is how often segments that are mostly dead are looked for.
+	// relocationInterval is how often segments that are mostly dead are looked for, and for how long they are moved before
+	// compaction has its turn again.
 	relocationInterval = time.Minute
 	// relocationFraction is the part of a segment that may be live when its records are moved: one byte is written to free at
 	// least three.
 	relocationFraction = 4
-	// relocationDistance is how many segments before the active one are left alone: Raft needs the newest ones, and much of
-	// what is new dies soon.
-	relocationDistance = 2 * MinTrailingSegments
-	// relocationPause is how long a segment is not looked at again that has more.
-	relocationPause = time.Hour
+	// maxRelocationPause bounds the time between two looks at a segment that has more. That time doubles with each look, so what
+	// expires after minutes does not keep its space for an hour.
+	maxRelocationPause = time.Hour
+	// eventsPause is that time if its events alone are too much. It takes a scan to find that out, and events do not expire.
+	eventsPause = 24 * time.Hour
+	// movedEventsBytes bounds an entry of moved events: whoever reads one of them reads its whole run.
+	movedEventsBytes = 32 << 10
+	// footerCost is what the read of a footer counts against the rate beside its bytes: most are much smaller than a page of the disk.
+	footerCost = 4 << 10
 )
+
+// A look says when a segment that had to stay is looked at again.
+type look struct {
+	next  time.Time
+	pause time.Duration // until then
+}
 
 // relocateSegments moves the live records of this node's partitions out of segments that are mostly dead. It takes room before it
 // makes room, so a disk that is nearly full is left alone.
 func (c *Compactor) relocateSegments() {
-	active, now := c.config.Log.Active(), time.Now()
-	seen := map[int64]time.Time{}
+	active, start := c.config.Log.Active(), time.Now()
+	maps.DeleteFunc(c.looks, func(_ int64, l look) bool { return start.Sub(l.next) > maxRelocationPause }) // the segment is gone
 	for _, segment := range c.config.Log.Segments() {
-		if c.ctx.Err() != nil || segment.Number > active-relocationDistance || c.config.Log.CheckSpace() != nil {
-			break
+		if c.ctx.Err() != nil || segment.Number > active-c.config.RelocationDistance || c.config.Log.CheckSpace() != nil {
+			return
 		}
-		if !segment.Sealed || segment.Unreadable {
+		last := c.looks[segment.Number]
+		if start.Before(last.next) || !segment.Sealed || segment.Unreadable {
 			continue
 		}
-		if next := c.nextLook[segment.Number]; now.Before(next) {
-			seen[segment.Number] = next
-			continue
+		writers := c.writers()
+		if len(writers) == 0 {
+			return
 		}
-		most := segment.Bytes / relocationFraction
-		live, bytes, err := c.liveIn(segment.Number, most)
-		if err != nil {
+		r := relocation{Compactor: c, writers: writers, segment: segment.Number, most: segment.Bytes / relocationFraction}
+		pause, err := r.run(min(max(2*last.pause, relocationInterval), maxRelocationPause))
+		if err != nil && c.ctx.Err() == nil {
 			c.config.Logger.Error("cannot find what is live in a segment", "segment", segment.Number, "error", err)
-			continue
 		}
-		if bytes > most {
-			seen[segment.Number] = now.Add(relocationPause)
-			continue
+		if pause > 0 {
+			c.looks[segment.Number] = look{start.Add(pause), pause}
 		}
-		if bytes > 0 && !slices.ContainsFunc(live, c.awaitsCompaction) {
-			c.relocateSegment(segment.Number, live)
+		if r.moved && time.Since(start) > relocationInterval {
+			return
 		}
 	}
-	c.nextLook = seen
+}
+
+// A relocation looks at one segment, and moves what is live in it if that is little.
+type relocation struct {
+	*Compactor
+	writers map[record.Shard]*writer
+	segment int64
+	most    int64 // bytes that may be live
+
+	live    []livePartition
+	bytes   int64 // of live
+	scanned bool  // the segment's entries were read
+	moved   bool  // some records have left
+}
+
+// A livePartition is what a segment holds of a partition that is not dead.
+type livePartition struct {
+	index.SegmentPartition
+	shard      Shard
+	start      record.Offset // no earlier record is live in the segment
+	hasStreams bool
+}
+
+// run returns for how long the segment need not be looked at again; usually that is backoff if it has too much.
+func (r *relocation) run(backoff time.Duration) (pause time.Duration, err error) {
+	movable, err := r.findLive()
+	switch {
+	case err != nil:
+		return 0, err
+	case r.bytes > r.most:
+		return backoff, nil
+	case !movable || slices.ContainsFunc(r.live, r.awaitsCompaction):
+		return 0, nil
+	case !slices.ContainsFunc(r.live, func(p livePartition) bool { return r.writers[p.shard.ID()] != nil }):
+		if r.scanned {
+			return backoff, nil
+		}
+		return 0, nil
+	}
+	events, err := r.addFooters()
+	switch {
+	case err != nil:
+		return 0, err
+	case events > r.most:
+		return eventsPause, nil
+	case r.bytes > r.most:
+		return backoff, nil
+	}
+	for i := range r.live {
+		if p := &r.live[i]; r.writers[p.shard.ID()] != nil {
+			err := r.writers[p.shard.ID()].relocate(r.segment, p)
+			r.logError("cannot move records out of a segment", p.Partition, err)
+			r.moved = r.moved || err == nil
+		}
+	}
+	if r.moved {
+		r.config.Logger.Info("live records moved", "segment", r.segment, "bytes", r.bytes, "event_bytes", events)
+	}
+	r.config.OnRewrite()
+	return 0, nil
 }
 
 // awaitsCompaction reports whether records of a compacted partition arrived after its last turn. After a long round over all
@@ -62,73 +135,87 @@ func (c *Compactor) awaitsCompaction(p livePartition) bool {
 	return isCompacted && last.end < p.NextOffset
 }
 
-func (c *Compactor) relocateSegment(segment int64, live []livePartition) {
-	writers, moved := c.writers(), false
-	for i := range live {
-		if w := writers[live[i].shard]; w != nil {
-			moved = true
-			c.logError("cannot move records out of a segment", live[i].Partition, w.relocate(segment, &live[i]))
-		}
-	}
-	if moved {
-		c.config.OnRewrite()
-	}
-}
-
-// A livePartition is what a segment holds of a partition that is not dead.
-type livePartition struct {
-	index.SegmentPartition
-	shard record.Shard
-}
-
-// liveIn returns the partitions with live records in a segment, and their bytes. It stops when these are more than most. The events of
-// streams are never moved: their entries tell when they were appended, and who loses the newest segment must not lose old events.
-func (c *Compactor) liveIn(segment, most int64) (live []livePartition, bytes int64, err error) {
-	rows, err := c.config.Index.Segment(segment)
+// findLive finds the partitions with live records in the segment, until their bytes are too many. It reports whether all can be moved now.
+func (r *relocation) findLive() (movable bool, err error) {
+	rows, err := r.config.Index.Segment(r.segment)
 	if err != nil {
-		return nil, 0, err
+		return false, err
 	}
-	for _, s := range c.config.Shards() {
-		for _, p := range rows[s.ID()] {
-			start, rewritten, _, err := s.LastLogStart(p.Partition)
-			if err != nil || start >= p.NextOffset {
+	movable = true
+	for _, s := range r.config.Shards() {
+		for _, row := range rows[s.ID()] {
+			start, rewritten, _, err := s.LastLogStart(row.Partition)
+			if err != nil || start >= row.NextOffset {
 				continue
 			}
-			if topic, _ := c.config.View().Partition(p.Partition); topic != nil && topic.Options.EventStore {
-				return nil, most + 1, nil // it stays, and so does the segment
-			}
+			has, known := hasStreams(r.config.View(), row.Partition)
+			p := livePartition{SegmentPartition: row, shard: s, start: start, hasStreams: has}
 			if rewritten {
-				if p.Bytes, err = c.bytesIn(segment, p.Partition, start, p.NextOffset); err != nil {
-					return nil, 0, err
+				if p.Bytes, err = r.remainingBytes(&p); err != nil {
+					return false, err
 				}
 			}
 			if p.Bytes == 0 {
 				continue
 			}
-			live = append(live, livePartition{p, s.ID()})
-			if bytes += p.Bytes; bytes > most {
-				return nil, bytes, nil
+			movable = movable && known && (!has || s.CanMoveEvents())
+			r.live = append(r.live, p)
+			if r.bytes += p.Bytes; r.bytes > r.most {
+				return false, nil
 			}
 		}
 	}
-	return live, bytes, nil
+	return movable, nil
 }
 
-// bytesIn returns how many bytes of a rewritten partition are read from a segment.
-func (c *Compactor) bytesIn(segment int64, partition record.Partition, from, to record.Offset) (bytes int64, err error) {
-	var runs []index.Run
-	for from < to {
-		if runs, err = c.config.Index.Runs(partition, from, runsPerLookup, runs[:0]); err != nil || len(runs) == 0 {
-			break
+// remainingBytes returns how many bytes of a rewritten partition are read from the segment. For events it is an estimate, unless
+// the last of them has left and this node is to move the others.
+func (r *relocation) remainingBytes(p *livePartition) (bytes int64, err error) {
+	if p.hasStreams {
+		if stays, err := isIn(r.config.Index, r.segment, p.Partition, p.NextOffset-1); err != nil || stays {
+			return p.Bytes, err
 		}
-		for i := range runs {
-			if log.SegmentOf(runs[i].Position) == segment {
-				bytes += int64(runs[i].Bytes)
-			}
+		if r.writers[p.shard.ID()] == nil {
+			return 0, nil
 		}
-		from = runs[len(runs)-1].Last + 1
+		if _, err := r.summarize(p); err != nil {
+			return 0, err
+		}
 	}
+	err = eachRun(r.config.Index, p.Partition, p.start, p.NextOffset, func(run *index.Run) (bool, error) {
+		if log.SegmentOf(run.Position) == r.segment {
+			bytes += int64(run.Bytes)
+		}
+		return true, nil
+	})
 	return bytes, err
+}
+
+// addFooters counts the versions of events as live, and returns the bytes of all events. Versions may be larger than compressed
+// batches: a segment that is full of them would be moved again and again.
+func (r *relocation) addFooters() (events int64, err error) {
+	for i := range r.live {
+		if p := &r.live[i]; p.hasStreams {
+			summary, err := r.summarize(p)
+			if err != nil {
+				return 0, err
+			}
+			r.bytes += summary.FooterBytes
+			events += p.Bytes + summary.FooterBytes
+		}
+	}
+	return events, nil
+}
+
+// summarize returns the summary of a partition's events, and moves its start to the first of them.
+func (r *relocation) summarize(p *livePartition) (EventSummary, error) {
+	r.scanned = true
+	summary, err := r.events.get(p.shard, r.segment, p.Partition)
+	if err != nil {
+		return summary, err
+	}
+	p.start = max(p.start, summary.First)
+	return summary, r.throttle(footerCost + int(summary.FooterBytes))
 }
 
 // relocate writes the runs of a partition that lie in a segment again.
@@ -136,6 +223,10 @@ func (w *writer) relocate(segment int64, live *livePartition) error {
 	start, _, err := w.Offsets(live.Partition)
 	if err != nil {
 		return err
+	}
+	limit := w.config.MaxEntryBytes
+	if live.hasStreams {
+		limit = min(limit, movedEventsBytes)
 	}
 	next := Rewrite{}
 	flush := func() error {
@@ -146,19 +237,20 @@ func (w *writer) relocate(segment int64, live *livePartition) error {
 		next = Rewrite{}
 		return err
 	}
-	err = w.eachRun(live.Partition, start, live.NextOffset, func(run *index.Run) (bool, error) {
+	err = eachRun(w.config.Index, live.Partition, max(start, live.start), live.NextOffset, func(run *index.Run) (bool, error) {
 		if log.SegmentOf(run.Position) != segment {
 			return true, flush()
 		}
-		if len(next.Batches) > 0 && len(next.Batches)+int(run.Bytes) > w.config.MaxEntryBytes {
+		commands, err := w.readCommands(live, run)
+		if err != nil {
+			return false, err
+		}
+		if next.Bytes()+int(run.Bytes)+len(commands) > limit || run.First != next.Last.Last+1 {
 			if err := flush(); err != nil {
 				return false, err
 			}
 		}
-		if err := w.addCopy(&next, run); err != nil {
-			return false, err
-		}
-		return true, nil
+		return true, w.addCopy(&next, run, commands)
 	})
 	if err != nil {
 		return err
@@ -166,8 +258,21 @@ func (w *writer) relocate(segment int64, live *livePartition) error {
 	return flush()
 }
 
+// readCommands returns the commands that have to go with a run, at the speed that is allowed.
+func (w *writer) readCommands(live *livePartition, run *index.Run) ([]byte, error) {
+	if !live.hasStreams {
+		return nil, nil
+	}
+	commands, read, err := w.ReadEventCommands(run)
+	if err != nil {
+		return nil, err
+	}
+	w.read.Add(int64(read))
+	return commands, w.throttle(footerCost + read)
+}
+
 // addCopy adds a copy of a run to what is to be written.
-func (w *writer) addCopy(next *Rewrite, run *index.Run) error {
+func (w *writer) addCopy(next *Rewrite, run *index.Run, commands []byte) error {
 	stored, release, err := w.readRun(run)
 	if err != nil {
 		return err
@@ -175,5 +280,6 @@ func (w *writer) addCopy(next *Rewrite, run *index.Run) error {
 	defer release()
 	next.extend(run)
 	next.Batches = append(next.Batches, stored...)
+	next.Commands = append(next.Commands, commands...)
 	return nil
 }

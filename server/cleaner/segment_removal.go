@@ -14,7 +14,7 @@ import (
 type liveReference struct {
 	shard     Shard
 	partition record.Partition
-	end       record.Offset // after the partition's last record in the segment
+	end       record.Offset // after a record of the partition in the segment; at first, after the last one
 }
 
 const (
@@ -179,7 +179,8 @@ func (c *Cleaner) whileDead(segment int64, do func() error) error {
 // isDead updates deadSince, needsSnapshot and liveReferences. The caller has locked the states.
 func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 	clear(c.deadSince)
-	if live, ok := c.liveReferences[segment]; ok && c.checkLive(live.shard, segment, live.partition, live.end) {
+	if live, ok := c.liveReferences[segment]; ok && c.checkLive(segment, &live) {
+		c.liveReferences[segment] = live
 		return false, nil
 	}
 	applied := make([]record.Index, len(shards)) // read first: everything below knows at least these entries
@@ -201,8 +202,8 @@ func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 			}
 		}
 		for _, p := range partitions {
-			if c.checkLive(s, segment, p.Partition, p.NextOffset) {
-				c.liveReferences[segment] = liveReference{s, p.Partition, p.NextOffset}
+			if live := (liveReference{s, p.Partition, p.NextOffset}); c.checkLive(segment, &live) {
+				c.liveReferences[segment] = live
 				return false, nil
 			}
 		}
@@ -218,16 +219,17 @@ func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 // checkLive reports whether records of a partition before an offset are live in a segment, or were until recently: the newest
 // snapshot, from which an index is rebuilt, must know that they are not. It updates deadSince, or needsSnapshot if only the
 // snapshot is missing.
-func (c *Cleaner) checkLive(s Shard, segment int64, partition record.Partition, end record.Offset) bool {
+func (c *Cleaner) checkLive(segment int64, live *liveReference) bool {
+	s, partition := live.shard, live.partition
 	start, rewritten, entry, err := s.LastLogStart(partition)
 	if err != nil {
 		return true
 	}
-	if start < end {
+	if start < live.end {
 		if !rewritten {
 			return true
 		}
-		if moved, err := c.hasMoved(segment, partition, start, end); err != nil || !moved {
+		if moved, err := c.hasMoved(segment, live, start); err != nil || !moved {
 			return true
 		}
 		if _, _, entry, err = s.LastLogStart(partition); err != nil { // they may have moved only just now
@@ -242,23 +244,25 @@ func (c *Cleaner) checkLive(s Shard, segment int64, partition record.Partition, 
 	return true
 }
 
-// hasMoved reports whether no records of a rewritten partition between two offsets are read from a segment any more.
-func (c *Cleaner) hasMoved(segment int64, partition record.Partition, start, end record.Offset) (bool, error) {
-	newest, err := c.config.Index.Runs(partition, end-1, 1, nil)
-	if err != nil || len(newest) > 0 && log.SegmentOf(newest[0].Position) == segment {
+// hasMoved reports whether no records of a rewritten partition between start and the reference's end are read from a segment any more.
+// Otherwise it moves that end behind such a record, where the next check finds it at once.
+func (c *Cleaner) hasMoved(segment int64, live *liveReference, start record.Offset) (bool, error) {
+	if stays, err := isIn(c.config.Index, segment, live.partition, live.end-1); err != nil || stays {
 		return false, err
 	}
-	var runs []index.Run
-	for start < end {
-		if runs, err = c.config.Index.Runs(partition, start, runsPerLookup, runs[:0]); err != nil || len(runs) == 0 {
-			return err == nil, err
+	if has, _ := hasStreams(c.config.View(), live.partition); has {
+		summary, err := c.events.get(live.shard, segment, live.partition)
+		if err != nil {
+			return false, err
 		}
-		for i := range runs {
-			if runs[i].First < end && log.SegmentOf(runs[i].Position) == segment {
-				return false, nil
-			}
-		}
-		start = runs[len(runs)-1].Last + 1
+		start = max(start, summary.First)
 	}
-	return true, nil
+	moved := true
+	err := eachRun(c.config.Index, live.partition, start, live.end, func(run *index.Run) (bool, error) {
+		if moved = log.SegmentOf(run.Position) != segment; !moved {
+			live.end = run.Last + 1
+		}
+		return moved, nil
+	})
+	return moved && err == nil, err
 }

@@ -27,11 +27,13 @@ const (
 	MinInsyncReplicas Feature = 3
 	// ConsumerProtocol allows members that the coordinator assigns partitions to (KIP-848).
 	ConsumerProtocol Feature = 3
+	// MovedEvents allows rewritten runs in topics with streams.
+	MovedEvents Feature = 4
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments
 // mention it where code exists only for the data or the nodes of those releases.
-const NewestLevel uint32 = 3
+const NewestLevel uint32 = 4
 
 // CheckLevel returns an error if this release does not know the feature level.
 func CheckLevel(level uint64) error {

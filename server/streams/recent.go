@@ -40,6 +40,9 @@ type recentEvent struct {
 	exact    uint32     // see Batch.exact
 }
 
+// lostEvent takes the place of a version that was given up in a recovery. No event is taken for a repetition of it.
+var lostEvent = recentEvent{offset: -1, id: EventID{1}, source: 1}
+
 // event returns what is known of a version, or nil when it is not among the newest.
 func (s *streamState) event(version int64) *recentEvent {
 	i := int64(len(s.recent)) - 1 - (s.lastVersion - version)
@@ -69,7 +72,11 @@ func (sq *Sequencer) stream(p record.Partition, key []byte, expected Expected) (
 	k := streamKey{p, string(key)}
 	state := sq.streams.Get(k)
 	if state == nil {
-		head, err := readHead(sq.config.Index, p, key, int64(expected))
+		guess := expected
+		if sq.config.HasGaps(p) { // a version without a successor need not be the newest
+			guess = ExpectAny
+		}
+		head, err := readHead(sq.config.Index, p, key, int64(guess))
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
@@ -89,9 +96,12 @@ func (sq *Sequencer) loadRecentEvents(p record.Partition, key []byte, state *str
 		if err != nil {
 			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
-		recent := make([]recentEvent, 0, len(versions)+len(state.recent))
-		for _, v := range slices.Backward(versions) {
-			recent = append(recent, recentEvent{offset: v.Offset, id: v.EventID})
+		first := max(0, state.lastVersion-duplicateWindow+1)
+		recent := slices.Repeat([]recentEvent{lostEvent}, int(state.lastVersion-known-first+1))
+		for _, v := range versions {
+			if v.Version >= first {
+				recent[v.Version-first] = recentEvent{offset: v.Offset, id: v.EventID}
+			}
 		}
 		state.recent = append(recent, state.recent...)
 	}
@@ -150,6 +160,9 @@ func (sq *Sequencer) versionOf(p record.Partition, group *streamGroup, version i
 		return recentEvent{}, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	if len(versions) != 1 || versions[0].Version != version {
+		if sq.config.HasGaps(p) {
+			return lostEvent, nil
+		}
 		return recentEvent{}, fmt.Errorf("stream %q has no version %d in the index: %w", group.key, version, apierr.ErrStorage)
 	}
 	return recentEvent{offset: versions[0].Offset, id: versions[0].EventID}, nil

@@ -20,6 +20,8 @@ type Config struct {
 	Records func(record.Batch) iter.Seq2[record.Record, error]
 	// ReadBatch calls read with the stored batch that holds an offset, which is applied.
 	ReadBatch func(partition record.Partition, offset record.Offset, read func(record.Batch) error) error
+	// HasGaps reports whether a partition has lost events before its newest ones, so that a stream may lack some versions.
+	HasGaps func(partition record.Partition) bool
 }
 
 // A Sequencer decides about appends to the streams of a shard while this node leads it. It compares them with what is applied

@@ -18,7 +18,7 @@ func TestRejectedBatchesPinNoStreams(t *testing.T) {
 		t.Fatal(err)
 	}
 	var completed atomic.Uint64
-	q := NewSequencer(Config{Index: db, Completed: &completed})
+	q := NewSequencer(Config{Index: db, Completed: &completed, HasGaps: func(record.Partition) bool { return false }})
 	for key, expected := range map[string]Expected{"a": 5, "b": ExpectExists, "c": ExpectNone} {
 		builder := record.NewBuilder()
 		builder.Add(0, []byte(key), []byte("x"), nil)

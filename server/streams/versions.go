@@ -34,6 +34,14 @@ func AppendVersion(dst, key []byte, version int64, delta int32, id EventID) []by
 	return append(dst, id[:]...)
 }
 
+// PartitionOf returns the partition whose records a command gives versions to; false for a command of another kind.
+func PartitionOf(command record.Command) (record.Partition, bool) {
+	if command.Kind != CommandKind || len(command.Body) < versionsHeaderBytes {
+		return 0, false
+	}
+	return record.Partition(binary.LittleEndian.Uint32(command.Body)), true
+}
+
 // VisitVersions calls visit for each record in the body of a command; key refers to b.
 func VisitVersions(b []byte, visit func(partition record.Partition, key []byte, version int64, offset record.Offset, id EventID) error) error {
 	if len(b) < versionsHeaderBytes {

@@ -1,0 +1,179 @@
+package broker
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
+)
+
+func errorUnless(done bool) error {
+	if done {
+		return nil
+	}
+	return errors.New("not yet")
+}
+
+// createBusyAndQuiet creates topic "short", whose records go after seconds, "plain", and the event store "es".
+func (c *testCluster) createBusyAndQuiet() {
+	c.create("es", 1, "eventstore.enable", "true")
+	c.create("short", 1, "retention.ms", "5000")
+	c.create("plain", 1)
+}
+
+// appendBetweenFillers appends events from one number to another to three streams in turn, each followed by records that expire.
+func (c *testCluster) appendBetweenFillers(from, to int) {
+	c.t.Helper()
+	for i := from; i < to; i++ {
+		n := c.leader("es", 0)
+		if _, err := n.append(fmt.Sprint("s", i%3), Expected(i/3-1), fmt.Sprint(i)); err != nil {
+			c.t.Fatal(err)
+		}
+		n.fill(n.partition("short", 0), 16<<10)
+	}
+}
+
+// awaitRemoval waits until no node has any of the segments between two numbers.
+func (c *testCluster) awaitRemoval(first, last int64) {
+	c.t.Helper()
+	c.within(5*time.Minute, "removal", func() error {
+		for id, n := range c.nodes {
+			for _, segment := range n.log.Segments() {
+				if segment.Number >= first && segment.Number <= last {
+					return fmt.Errorf("node %d has segment %d", id, segment.Number)
+				}
+			}
+		}
+		return nil
+	})
+}
+
+// awaitRelocation waits until the cleaner has had its turn with all present segments: it moves a later record of a plain topic.
+func (c *testCluster) awaitRelocation() {
+	c.t.Helper()
+	n := c.leader("short", 0)
+	n.fill(n.partition("short", 0), 256<<10)
+	n.mustProduce(n.partition("plain", 0), testBatch{values: []string{"live"}})
+	segment := n.log.Active()
+	n.fill(n.partition("short", 0), 1<<20)
+	c.awaitRemoval(segment, segment)
+}
+
+// checkStream checks stream s0 after appendBetweenFillers(0, 90): its events, which of them were there at a time, and repeated appends.
+func (c *testCluster) checkStream(when string, firstThird time.Time) {
+	t, n := c.t, c.leader("es", 0)
+	t.Helper()
+	var want []string
+	for i := 0; i < 90; i += 3 {
+		want = append(want, fmt.Sprint("v-", i))
+	}
+	if got := n.history("s0"); !slices.Equal(got, want) {
+		t.Errorf("%s: %v, want %v", when, got, want)
+	}
+	slice, err := n.ReadStream(t.Context(), &ReadStreamRequest{Topic: "es", Key: []byte("s0"), Limit: 1000, MinVersion: -1, Until: firstThird})
+	if err != nil || len(slice.Events) != 10 || slice.Events[9].Version != 9 {
+		t.Errorf("%s: %d events until the time of the tenth: %v", when, len(slice.Events), err)
+	}
+	if result, err := n.append("s0", 0, "3"); err != nil || !result.Duplicate {
+		t.Errorf("%s: a repeated append gave %+v, %v", when, result, err)
+	}
+	if _, err := n.append("s0", ExpectNone, "other"); !errors.Is(err, ErrVersionConflict) {
+		t.Errorf("%s: an append to an empty stream gave %v", when, err)
+	}
+	if got := n.read(n.partition("es", 0), 0); len(got) != 90 || got[89] != "89=v-89" {
+		t.Errorf("%s: a consumer read %v", when, got)
+	}
+}
+
+// TestEventsLeaveDeadSegments: a few events do not keep the space of a busy topic. Their versions, ids and times of appending go with
+// them, also when they move again, to a node with an empty disk and into an index that is built again.
+func TestEventsLeaveDeadSegments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, func(c *testConfig) {
+			compacts(c)
+			c.segment = 128 << 10 // all events are less than a quarter of it
+		})
+		c.createBusyAndQuiet()
+		c.appendBetweenFillers(0, 30)
+		firstThird := time.Now()
+		c.eventually("a later time", func() error { return errorUnless(time.Since(firstThird) > time.Second) })
+		c.appendBetweenFillers(30, 90)
+		for _, when := range []string{"moved", "moved again"} {
+			n := c.leader("es", 0)
+			newest := n.log.Active()
+			n.fill(n.partition("short", 0), 2<<20)
+			c.awaitRemoval(1, newest)
+			c.checkStream(when, firstThird)
+		}
+		c.rebuild()
+		c.checkStream("rebuilt", firstThird)
+
+		emptied := c.nodes[c.leader("es", 0).id%3+1]
+		emptied.stop()
+		if err := emptied.fs.RemoveAll("data"); err != nil {
+			t.Fatal(err)
+		}
+		emptied.start()
+		c.awaitReady()
+		c.eventually("the new node leads", func() error {
+			return c.leader("es", 0).replication.Group(1).TransferLeadershipTo(t.Context(), emptied.id)
+		})
+		c.eventually("it knows that", func() error { return errorUnless(c.leader("es", 0) == emptied) })
+		c.checkStream("on a new node", firstThird)
+		if result, err := emptied.append("s0", 29, "next"); err != nil || result.FirstVersion != 30 {
+			t.Errorf("the next append gave %+v, %v", result, err)
+		}
+	})
+}
+
+// TestEventsWaitForAllNodes: a node of the previous release would take the time of the move for that of the append.
+func TestEventsWaitForAllNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		missing := map[int32]uint32{3: meta.NewestLevel - uint32(meta.MovedEvents) + 1}
+		c := newTestCluster(t, 3, func(c *testConfig) {
+			compacts(c)
+			c.settings.missingLevels = missing[c.node]
+		})
+		c.createBusyAndQuiet()
+		c.appendBetweenFillers(0, 30)
+		newest := c.leader("es", 0).log.Active()
+		c.awaitRelocation()
+		if oldest := c.leader("es", 0).log.Segments()[0].Number; oldest != 1 {
+			t.Errorf("before the upgrade, the oldest segment is %d", oldest)
+		}
+		clear(missing)
+		c.restart(c.nodes[3])
+		c.awaitLevel()
+		c.awaitRemoval(1, newest)
+	})
+}
+
+// TestVersionsCountAsLive: the versions of compressed events may be many times as large as their batches. Segments that are full of them
+// are not moved, which would fill as many new ones, again and again.
+func TestVersionsCountAsLive(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, compacts)
+		c.createBusyAndQuiet()
+		n := c.leader("es", 0)
+		for n.log.Active() < 20 {
+			b := record.NewBuilder()
+			b.Codec = record.CodecZstd
+			for range 50 {
+				b.Add(time.Now().UnixMilli(), []byte(strings.Repeat("k", 200)), []byte("v"), nil)
+			}
+			if r := n.produceBuilt(t, n.partition("es", 0), b); r.Err != nil {
+				t.Fatal(r.Err)
+			}
+		}
+		c.awaitRelocation()
+		if oldest := n.log.Segments()[0].Number; oldest != 1 {
+			t.Errorf("the oldest segment is %d", oldest)
+		}
+	})
+}

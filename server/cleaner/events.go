@@ -1,0 +1,39 @@
+package cleaner
+
+import (
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// An EventSummary is what only the entries of a segment tell about a partition with streams.
+type EventSummary struct {
+	First       record.Offset // no earlier one is in the segment. Events never expire, so a search from the start would take ever longer
+	FooterBytes int64         // that its events need beside their batches, mostly for versions
+}
+
+// eventSummaries keeps the summaries of the sealed segment that was asked for last, since it takes a scan to make them.
+type eventSummaries struct {
+	segment int64
+	byShard map[record.Shard]map[record.Partition]EventSummary
+}
+
+func (e *eventSummaries) get(s Shard, segment int64, partition record.Partition) (EventSummary, error) {
+	if e.byShard == nil || e.segment != segment {
+		e.segment, e.byShard = segment, map[record.Shard]map[record.Partition]EventSummary{}
+	}
+	summaries, ok := e.byShard[s.ID()]
+	if !ok {
+		var err error
+		if summaries, err = s.SummarizeEvents(segment); err != nil {
+			return EventSummary{}, err
+		}
+		e.byShard[s.ID()] = summaries
+	}
+	return summaries[partition], nil
+}
+
+// hasStreams reports whether a partition belongs to an event store. known is false while this node's metadata lack its topic.
+func hasStreams(view *meta.View, partition record.Partition) (has, known bool) {
+	topic, _ := view.Partition(partition)
+	return topic != nil && topic.Options.EventStore, topic != nil
+}
