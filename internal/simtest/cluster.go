@@ -32,11 +32,12 @@ var errStopped = errors.New("the process was ended while it started")
 
 // Cluster is a set of simulated machines, each with a disk, a clock, and a node while it is running.
 type Cluster struct {
-	Pipes    *network.Pipes
-	machines []*machine
-	shards   int
-	tight    bool
-	logger   *slog.Logger
+	Pipes              *network.Pipes
+	machines           []*machine
+	shards             int
+	tight              bool
+	relocationDistance int64
+	logger             *slog.Logger
 
 	mu       sync.Mutex // guards the fields below
 	problems []string
@@ -54,6 +55,10 @@ const (
 // SnapshotOften makes Raft take snapshots frequently and keep few entries, so that nodes install snapshots
 // within minutes. It must be called before the first Boot. (Segments always have the minimum size.)
 func (c *Cluster) SnapshotOften() { c.tight = true }
+
+// RelocateSoon makes the cleaners move live records out of all sealed segments that are mostly dead. A seed does not write
+// enough segments for the default. It must be called before the first Boot.
+func (c *Cluster) RelocateSoon() { c.relocationDistance = 1 }
 
 // Direct makes the nodes use direct I/O, on disks that require aligned writes. It must be called before the
 // first Boot.
@@ -177,7 +182,7 @@ func (c *Cluster) Boot(id int32) error {
 		Kafka:   []server.Listener{{Bind: fmt.Sprintf("%s:%d", host, kafkaPort)}},
 		HTTP:    fmt.Sprintf("%s:%d", host, httpPort),
 		Storage: storage, Network: c.Pipes.Host(host), Logger: c.logger.With("node", id),
-		SegmentBytes: simSegment, TailBytes: simTail, DirectIO: m.disk.direct,
+		SegmentBytes: simSegment, TailBytes: simTail, DirectIO: m.disk.direct, RelocationDistance: c.relocationDistance,
 		Clock: m.now,
 		Fatal: func(err error) {
 			if !m.expectFailure.Load() && !process.hasExited() {

@@ -6,7 +6,8 @@
 //
 // A seed simulates half an hour or more. Most of the time nothing happens, which takes little computing time.
 // Then there is an episode of one to three simultaneous faults (faults.go) under load, often while segments
-// are filled and removed and a topic is deleted. After each episode, all faults end. Without manual repair,
+// are filled and removed and a topic is deleted. In three seeds of four, the live records and events of such
+// segments are moved. After each episode, all faults end. Without manual repair,
 //
 //   - no process may have ended itself, unless its disk failed or hung, and none may refuse to start;
 //   - all nodes must be ready within readyTimeout, and every partition must accept writes within recoverWithin.

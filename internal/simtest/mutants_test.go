@@ -57,9 +57,15 @@ var mutants = []mutant{
 	},
 	{
 		name: "segments are removed that partitions still need", file: "server/cleaner/segment_removal.go",
-		from:   "if c.checkLive(s, segment, p.Partition, p.NextOffset) {",
-		to:     "if false && c.checkLive(s, segment, p.Partition, p.NextOffset) {",
+		from:   "; c.checkLive(segment, &live) {",
+		to:     "; false && c.checkLive(segment, &live) {",
 		faults: "lost-disk,restart", seeds: 20,
+	},
+	{
+		name: "events are moved without their versions", file: "server/broker/moved_events.go",
+		from:   "ok && partition == run.Partition {",
+		to:     "false && ok && partition == run.Partition {",
+		faults: "lost-disk,restart", seeds: 40,
 	},
 	{
 		name: "the clock of a single node decides about retention", file: "server/clock/clock.go",

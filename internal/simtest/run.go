@@ -66,6 +66,9 @@ func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, 
 	if seed%2 == 0 {
 		r.cluster.SnapshotOften()
 	}
+	if seed%4 != 3 {
+		r.cluster.RelocateSoon()
+	}
 	if seed%3 == 0 {
 		r.cluster.Direct()
 	}
