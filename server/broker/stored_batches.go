@@ -19,7 +19,31 @@ func (s *shard) read(run *index.Run) ([]byte, *frame.Frame, error) {
 // readSequential is read for a consumer, which will ask for the runs that follow.
 func (s *shard) readSequential(run *index.Run) ([]byte, *frame.Frame, error) {
 	b, f, err := s.broker.config.Log.Shard(s.id).ReadSequential(run.Index, run.Position, run.Start, run.Bytes)
-	return s.logReadError(run, b, f, err)
+	if err != nil {
+		return s.logReadError(run, b, f, err)
+	}
+	if len(b) < record.BatchHeaderBytes || record.Batch(b).LeaderEpoch() == run.Term.Epoch() {
+		return b, f, nil
+	}
+	defer f.Release()
+	return s.copyWithEpoch(b, run.Term.Epoch())
+}
+
+// copyWithEpoch returns a copy of batches with another leader epoch. A rewritten batch is stored with the epoch of the leader that
+// rewrote it, by which the log checks it. Consumers get that of the run: they order positions by epoch first, so epochs must not fall.
+func (s *shard) copyWithEpoch(batches []byte, epoch int32) ([]byte, *frame.Frame, error) {
+	f := s.broker.config.Pool.Get(len(batches))
+	copy(f.Bytes(), batches)
+	for rest := f.Bytes(); len(rest) > 0; {
+		batch, after, err := record.NextBatch(rest)
+		if err != nil {
+			f.Release()
+			return nil, nil, fmt.Errorf("%w: %w", ErrStorage, err)
+		}
+		batch.Stamp(batch.BaseOffset(), epoch)
+		rest = after
+	}
+	return f.Bytes(), f, nil
 }
 
 // readTail returns the footer of a run's entry. The caller releases the frame, which is nil with an error.
