@@ -138,13 +138,13 @@ func (s *Stream) Read(ctx context.Context, request ReadRequest) ([]Event, int64,
 // All returns all events of the stream, oldest first.
 func (s *Stream) All(ctx context.Context) ([]Event, error) {
 	var all []Event
-	for {
-		events, version, err := s.Read(ctx, ReadRequest{From: int64(len(all)), Limit: 1000})
+	for from := int64(0); ; from = all[len(all)-1].Version + 1 { // versions may be missing after a loss was accepted
+		events, version, err := s.Read(ctx, ReadRequest{From: from, Limit: 1000})
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, events...)
-		if len(events) == 0 || int64(len(all)) > version {
+		if len(events) == 0 || all[len(all)-1].Version >= version {
 			return all, nil
 		}
 	}
