@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -219,12 +220,25 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 
 // awaitVersion waits until the stream was folded up to a version that another writer appended, and returns errConflict.
 func (s *session) awaitVersion(ctx context.Context, stream string, version int64) error {
-	err := s.folded.wait(ctx, func(client.Offsets) (bool, error) {
+	var end client.Offsets // of the topic after the conflict; asked for only if the wait is long
+	isFolded := func(offsets client.Offsets) (bool, error) {
 		folded, err := s.core.Version(stream)
+		if err == nil && folded < version && end != nil && offsets.Includes(end) {
+			err = fmt.Errorf("%s: %w: the log has lost events of stream %q: it is at version %d and has %d events", s.definition.Name, errUndecidable, stream, version, folded+1)
+		}
 		return folded >= version, err
-	})
-	if err != nil {
-		return err
 	}
-	return errConflict
+	for {
+		limited, cancel := context.WithTimeout(ctx, monitorInterval)
+		err := s.folded.wait(limited, isFolded)
+		cancel()
+		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
+			return cmp.Or(err, errConflict)
+		}
+		if end == nil {
+			limited, cancel := context.WithTimeout(ctx, monitorTimeout)
+			end, _ = s.client.EndOffsets(limited, s.definition.Topic) // the monitor reports a log that does not respond
+			cancel()
+		}
+	}
 }
