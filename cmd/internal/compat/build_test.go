@@ -11,13 +11,13 @@ import (
 )
 
 // oldRelease is the commit of the previous release.
-const oldRelease = "79d7edc"
+const oldRelease = "5bc0182"
 
 // oldLevel is its newest feature level.
-const oldLevel = 2
+const oldLevel = 3
 
 // folders are the releases whose data directories are in testdata: the first, and each that changed the format.
-var folders = []string{"d7b586f", "79d7edc"}
+var folders = []string{"d7b586f", "79d7edc", "5bc0182"}
 
 var remake = flag.Bool("remake", false, "write testdata instead of comparing with it")
 
