@@ -132,6 +132,35 @@ func TestEventsLeaveDeadSegments(t *testing.T) {
 	})
 }
 
+// TestOldestEventMovesAlone: an index that is built again meets the first version of a stream after the later ones.
+func TestOldestEventMovesAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, compacts)
+		c.createBusyAndQuiet()
+		n := c.leader("es", 0)
+		c.appendBetweenFillers(0, 1)
+		n.fill(n.partition("short", 0), 128<<10)
+		if _, err := n.append("s0", 0, "1", "2"); err != nil {
+			t.Fatal(err)
+		}
+		n.mustProduce(n.partition("plain", 0), testBatch{values: []string{strings.Repeat("v", 24<<10)}}) // keeps their segment
+		n.fill(n.partition("short", 0), 1<<20)
+		c.awaitRemoval(1, 1)
+		c.rebuild()
+		n = c.leader("es", 0)
+		runs, err := n.index.Runs(n.partition("es", 0).ID(), 0, 10, nil)
+		if err != nil || len(runs) != 2 || runs[0].Index < runs[1].Index {
+			t.Fatalf("runs %+v: %v", runs, err)
+		}
+		if _, err := n.append("s0", 0, "stale"); !errors.Is(err, ErrVersionConflict) {
+			t.Errorf("an append after the first version gave %v", err)
+		}
+		if got := n.history("s0"); len(got) != 3 {
+			t.Errorf("%d events", len(got))
+		}
+	})
+}
+
 // TestEventsWaitForAllNodes: a node of the previous release would take the time of the move for that of the append.
 func TestEventsWaitForAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

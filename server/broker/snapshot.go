@@ -136,6 +136,7 @@ func (r *restorer) run(entries func(visit func(replication.Committed) error) err
 	if err := r.commit(); err != nil {
 		return err
 	}
+	// The versions of moved events came out of order, and the index finds the newest one of those only in Pebble. A scan puts them there.
 	if err := r.completeRewritten(); err != nil {
 		return err
 	}

@@ -11,7 +11,8 @@ type EventSummary struct {
 	FooterBytes int64         // that its events need beside their batches, mostly for versions
 }
 
-// eventSummaries keeps the summaries of the sealed segment that was asked for last, since it takes a scan to make them.
+// eventSummaries keeps the summaries of the sealed segment that was asked for last, since it takes a scan to make them. With an error,
+// a summary is empty.
 type eventSummaries struct {
 	segment int64
 	byShard map[record.Shard]map[record.Partition]EventSummary

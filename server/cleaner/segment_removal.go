@@ -252,8 +252,8 @@ func (c *Cleaner) hasMoved(segment int64, live *liveReference, start record.Offs
 	}
 	if has, _ := hasStreams(c.config.View(), live.partition); has {
 		summary, err := c.events.get(live.shard, segment, live.partition)
-		if err != nil {
-			return false, err
+		if err != nil { // it only shortens the search
+			c.config.Logger.Warn("cannot find the first event in a segment", "segment", segment, "error", err)
 		}
 		start = max(start, summary.First)
 	}
