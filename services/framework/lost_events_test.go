@@ -3,7 +3,10 @@ package framework
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
+	"net/http"
+	"net/http/httptest"
 	"testing"
 	"time"
 
@@ -22,7 +25,15 @@ func TestStreamWithLostEvents(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = node.Close() }()
-	log, err := client.New(client.Config{Brokers: []string{node.Addresses().Kafka["PLAINTEXT"]}, WithoutUnseen: true})
+	// An append may fall back to HTTP. The node would answer the same, but start a goroutine of fasthttp that never ends.
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusConflict)
+		fmt.Fprint(w, `{"type":"urn:stela:problem:version-conflict","actual":0}`)
+	}))
+	defer front.Close()
+	log, err := client.New(client.Config{
+		Brokers: []string{node.Addresses().Kafka["PLAINTEXT"]}, HTTP: []string{front.Listener.Addr().String()}, WithoutUnseen: true,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -33,7 +44,12 @@ func TestStreamWithLostEvents(t *testing.T) {
 	if err := log.CreateTopics(limited, client.Topic{Name: definition.Topic, Partitions: 1, Configs: map[string]string{"eventstore.enable": "true"}}); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := log.Stream(definition.Topic, "s").Append(limited, client.ExpectNone, client.Event{ID: "lost", Type: "t", Source: "s"}); err != nil {
+	producer, err := log.Producer(client.ProducerConfig{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer producer.Close()
+	if err := producer.Produce(limited, &client.Record{Topic: definition.Topic, Key: []byte("s"), Value: []byte("lost")}); err != nil {
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancelCause(limited)
@@ -42,10 +58,15 @@ func TestStreamWithLostEvents(t *testing.T) {
 		definition: &definition, client: log, core: core, logger: slog.New(slog.DiscardHandler), now: time.Now, counts: &counts{},
 		folded: newPosition(client.Offsets{definition.Topic: {1}}), cancel: cancel,
 	}
-	var got error
+	failed := 0
 	in := Input{StoredEvent: event.StoredEvent{Topic: event.OrderEvents, ID: "i"}}
-	s.decide(ctx, "s", []task{{input: in, callback: func(_ Result, err error) { got = err }}})
-	if !errors.Is(got, errUndecidable) || context.Cause(ctx) != nil {
-		t.Errorf("the input gave %v, the service ended with %v", got, context.Cause(ctx))
+	command := task{input: in, callback: func(_ Result, err error) {
+		if errors.Is(err, errLostEvents) {
+			failed++
+		}
+	}}
+	s.decide(ctx, "s", []task{command, command})
+	if failed != 2 || context.Cause(ctx) != nil {
+		t.Errorf("%d of 2 commands failed for the lost event, the service ended with %v", failed, context.Cause(ctx))
 	}
 }

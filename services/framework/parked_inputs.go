@@ -44,7 +44,11 @@ func (s *session) parkBehind(stream string, tasks []task) []task {
 func (s *session) parkUndecidable(ctx context.Context, stream string, tasks []task, cause error) {
 	if len(tasks) > 1 {
 		for i := range tasks {
-			s.decide(ctx, stream, tasks[i:i+1])
+			if errors.Is(cause, errLostEvents) { // no single input is to blame
+				s.parkUndecidable(ctx, stream, tasks[i:i+1], cause)
+			} else {
+				s.decide(ctx, stream, tasks[i:i+1])
+			}
 		}
 		return
 	}

@@ -158,6 +158,8 @@ var (
 	errConflict = errors.New("the stream has another version")
 	// errRejected says that an input was processed without a result.
 	errRejected = errors.New("input rejected")
+	// errLostEvents says that a stream has a gap, which fails every decision on it.
+	errLostEvents = fmt.Errorf("%w: the log has lost events", errUndecidable)
 )
 
 // isRetriable reports whether a rejection is temporary and not caused by the input: a node does not know a new topic
@@ -224,7 +226,7 @@ func (s *session) awaitVersion(ctx context.Context, stream string, version int64
 	isFolded := func(offsets client.Offsets) (bool, error) {
 		folded, err := s.core.Version(stream)
 		if err == nil && folded < version && end != nil && offsets.Includes(end) {
-			err = fmt.Errorf("%s: %w: the log has lost events of stream %q: it is at version %d and has %d events", s.definition.Name, errUndecidable, stream, version, folded+1)
+			err = fmt.Errorf("%s: %w: stream %q is at version %d and has %d events", s.definition.Name, errLostEvents, stream, version, folded+1)
 		}
 		return folded >= version, err
 	}
