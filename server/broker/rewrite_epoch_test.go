@@ -27,6 +27,26 @@ func (n *testNode) leaderEpochs(p *Partition) []int32 {
 	return epochs
 }
 
+// TestJoinedRunsHaveLastLeaderEpoch: with an earlier epoch, a consumer would take that epoch's end for a truncation of what it has read.
+func TestJoinedRunsHaveLastLeaderEpoch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, compacts)
+		c.createBusyAndQuiet()
+		n := c.leader("plain", 0)
+		for range 2 {
+			n.mustProduce(n.partition("plain", 0), testBatch{values: []string{"moved"}})
+			n = c.transferLeadership(n)
+		}
+		last := n.leaderEpochs(n.partition("plain", 0))[1]
+		n.fill(n.partition("short", 0), 1<<20)
+		c.awaitRemoval(1, 1)
+		n = c.leader("plain", 0)
+		if got := n.leaderEpochs(n.partition("plain", 0)); !slices.Equal(got, []int32{last, last}) {
+			t.Errorf("epochs %v, want %d for both", got, last)
+		}
+	})
+}
+
 // TestRewriteKeepsLeaderEpoch: a later leader rewrites the first of two batches. Clients order positions by their epoch first, and would
 // not commit an offset whose epoch is below that of an earlier one.
 func TestRewriteKeepsLeaderEpoch(t *testing.T) {
