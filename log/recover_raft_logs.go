@@ -45,8 +45,8 @@ func (r *recovery) rebuildWindows(newest *segmentState, rows []segment.ShardStat
 	return nil
 }
 
-// rebuildSuffix makes a Raft log of the entries after the last removed one. Only compacted entries are removed, so this is the work
-// of a marker that was lost.
+// rebuildSuffix makes a Raft log of the entries after the last removed one. Only compacted entries are removed, so a gap means
+// that the marker of a compaction was lost.
 func (r *recovery) rebuildSuffix(newest *segmentState, row segment.ShardState) error {
 	w := &r.shard(row.Shard).window
 	w.dropThrough(w.last())

@@ -278,7 +278,7 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 			f.full = true
 			return offset, nil
 		}
-		stored, held, err := p.shard.readSequential(run)
+		stored, held, err := p.shard.readForFetch(run)
 		if errors.Is(err, errMoved) { // look it up again
 			f.runs, at = f.runs[:0], -1
 			continue

@@ -136,7 +136,6 @@ func (r *restorer) run(entries func(visit func(replication.Committed) error) err
 	if err := r.commit(); err != nil {
 		return err
 	}
-	// The versions of moved events came out of order, and the index finds the newest one of those only in Pebble. A scan puts them there.
 	if err := r.completeRewritten(); err != nil {
 		return err
 	}
@@ -282,7 +281,8 @@ func (r *restorer) rewrite(e *replication.Committed, footer record.Footer, comma
 }
 
 // completeRewritten checks that nothing is missing of the partitions that were rewritten. Their runs were restored in another
-// order than that of their offsets, so their running maximum of timestamps is made now.
+// order than that of their offsets, so their running maximum of timestamps is made now. The same goes for the versions of moved
+// events, which the index's memtable cannot look up out of order: Index.Scan writes it to Pebble.
 func (r *restorer) completeRewritten() error {
 	db := r.machine.shard.broker.config.Index
 	rows, scanError := db.Scan(r.machine.shard.id, []byte{rowPartition})

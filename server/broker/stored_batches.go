@@ -16,8 +16,8 @@ func (s *shard) read(run *index.Run) ([]byte, *frame.Frame, error) {
 	return s.logReadError(run, b, f, err)
 }
 
-// readSequential is read for a consumer, which will ask for the runs that follow.
-func (s *shard) readSequential(run *index.Run) ([]byte, *frame.Frame, error) {
+// readForFetch is read for a consumer, which will ask for the runs that follow and needs the leader epoch of the run.
+func (s *shard) readForFetch(run *index.Run) ([]byte, *frame.Frame, error) {
 	b, f, err := s.broker.config.Log.Shard(s.id).ReadSequential(run.Index, run.Position, run.Start, run.Bytes)
 	if err != nil {
 		return s.logReadError(run, b, f, err)

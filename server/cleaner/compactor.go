@@ -71,8 +71,8 @@ type Compactor struct {
 
 	// The fields below belong to the goroutine.
 	examined       map[record.Partition]examined
-	nextRelocation time.Time      // when segments are looked for next
-	looks          map[int64]look // by segment
+	nextRelocation time.Time         // when segments are looked for next
+	rechecks       map[int64]recheck // by segment
 	events         eventSummaries
 	rate           float64   // bytes a second
 	throttledUntil time.Time // the rate allows no more work before
@@ -108,7 +108,7 @@ type examined struct {
 
 // NewCompactor returns a compactor that does nothing before Start.
 func NewCompactor(config CompactorConfig) *Compactor {
-	c := &Compactor{config: config, examined: map[record.Partition]examined{}, looks: map[int64]look{}}
+	c := &Compactor{config: config, examined: map[record.Partition]examined{}, rechecks: map[int64]recheck{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }

@@ -31,8 +31,8 @@ const (
 	footerCost = 4 << 10
 )
 
-// A look says when a segment that had to stay is looked at again.
-type look struct {
+// A recheck says when a segment that had to stay is looked at again.
+type recheck struct {
 	next  time.Time
 	pause time.Duration // until then
 }
@@ -41,12 +41,12 @@ type look struct {
 // makes room, so a disk that is nearly full is left alone.
 func (c *Compactor) relocateSegments() {
 	active, start := c.config.Log.Active(), time.Now()
-	maps.DeleteFunc(c.looks, func(_ int64, l look) bool { return start.Sub(l.next) > maxRelocationPause }) // the segment is gone
+	maps.DeleteFunc(c.rechecks, func(_ int64, r recheck) bool { return start.Sub(r.next) > maxRelocationPause }) // the segment is gone
 	for _, segment := range c.config.Log.Segments() {
 		if c.ctx.Err() != nil || segment.Number > active-c.config.RelocationDistance || c.config.Log.CheckSpace() != nil {
 			return
 		}
-		last := c.looks[segment.Number]
+		last := c.rechecks[segment.Number]
 		if start.Before(last.next) || !segment.Sealed || segment.Unreadable {
 			continue
 		}
@@ -60,7 +60,7 @@ func (c *Compactor) relocateSegments() {
 			c.config.Logger.Error("cannot find what is live in a segment", "segment", segment.Number, "error", err)
 		}
 		if pause > 0 {
-			c.looks[segment.Number] = look{start.Add(pause), pause}
+			c.rechecks[segment.Number] = recheck{start.Add(pause), pause}
 		}
 		if r.moved && time.Since(start) > relocationInterval {
 			return
