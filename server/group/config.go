@@ -26,6 +26,8 @@ type Config struct {
 	ConsumerMaxMembers        int           // group.consumer.max.size, default 10,000
 	ConsumerAssignmentPause   time.Duration // for each member and partition of a group before the next assignment, default 20 µs
 	Topics                    func() Topics // the topics as they are now; default: none
+	// ReplicatesSilence reports whether all replicas know records that say for how long a member has been silent. Default: true.
+	ReplicatesSilence func() bool
 	// Date returns the timestamp, in milliseconds since 1970, that offsets get at a time. Timeouts use only the time itself, whose clock
 	// is monotonic. Default: time.Time.UnixMilli.
 	Date func(now time.Time) int64
@@ -65,6 +67,9 @@ func (c Config) withDefaults() Config {
 	setCount(&c.ConsumerMaxMembers, 10_000)
 	if c.Topics == nil {
 		c.Topics = func() Topics { return noTopics{} }
+	}
+	if c.ReplicatesSilence == nil {
+		c.ReplicatesSilence = func() bool { return true }
 	}
 	if c.Date == nil {
 		c.Date = time.Time.UnixMilli

@@ -197,15 +197,6 @@ func (cr consumerRequest) store() {
 	g.headerChanged = false
 }
 
-// startSession gives a member its whole session timeout from now on.
-func (cr consumerRequest) startSession(member *consumerMember) {
-	timeout := cr.config.ConsumerSessionTimeout
-	if member.classic != nil {
-		timeout = member.classic.sessionTimeout
-	}
-	cr.timers.schedule(cr.group.timers[member.id].session, cr.now.Add(timeout))
-}
-
 // rebalance begins a new epoch if members, subscriptions or topics have changed, and computes what each member is to have in it.
 func (cr consumerRequest) rebalance() {
 	g := cr.group

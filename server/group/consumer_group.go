@@ -26,6 +26,9 @@ const (
 	mustWait                         // other members have not given up some of its partitions yet
 )
 
+// stateHasSilence is a bit of the byte with a member's reconciliation: its silence follows, in milliseconds.
+const stateHasSilence = 0x80
+
 // A consumerMember is one member of a consumerGroup. It is immutable.
 type consumerMember struct {
 	id               string
@@ -36,9 +39,10 @@ type consumerMember struct {
 	epoch            int32 // epochStaticLeft while a static member is away
 	previousEpoch    int32 // accepted once more, since the response with the new one may have been lost
 	rebalanceTimeout time.Duration
-	topics           []string // sorted
-	expression       string   // a regular expression for more topics; empty for none
-	assignor         string   // the one that the member prefers; empty for none
+	silence          time.Duration // for which coordinators have not heard of it, at least
+	topics           []string      // sorted
+	expression       string        // a regular expression for more topics; empty for none
+	assignor         string        // the one that the member prefers; empty for none
 
 	state    reconciliation
 	target   []record.Partition // what it is to have, sorted
@@ -90,7 +94,11 @@ func appendConsumerMember(dst []byte, m *consumerMember) []byte {
 	for _, topic := range m.topics {
 		dst = rows.AppendString(dst, topic)
 	}
-	dst = append(dst, byte(m.state))
+	if m.silence == 0 {
+		dst = append(dst, byte(m.state))
+	} else {
+		dst = binary.AppendUvarint(append(dst, byte(m.state)|stateHasSilence), uint64(m.silence.Milliseconds()))
+	}
 	dst = appendPartitions(dst, m.target)
 	dst = appendOwned(appendOwned(dst, m.assigned), m.revoked)
 	if m.classic == nil {
@@ -145,8 +153,12 @@ func (d *decoder) consumerMember(id string) *consumerMember {
 		}
 		m.topics = append(m.topics, d.String())
 	}
-	if m.state = reconciliation(d.Byte()); m.state > mustWait {
+	state := d.Byte()
+	if m.state = reconciliation(state &^ stateHasSilence); m.state > mustWait {
 		d.Fail("state of a member")
+	}
+	if state&stateHasSilence != 0 {
+		m.silence = d.duration()
 	}
 	m.target = d.partitions()
 	m.assigned, m.revoked = d.owned(), d.owned()

@@ -34,7 +34,7 @@ func (m *StateMachine) consumerHeartbeat(now time.Time, r *ConsumerHeartbeat) (*
 	owned := slices.Clone(r.Owned)
 	slices.Sort(owned)
 	member = cr.reconcile(cr.group.members[r.MemberID], owned, r.Owned != nil && !r.OwnsUnknown)
-	cr.startSession(member)
+	cr.renewSession(member)
 	cr.awaitRevocation(member)
 	result := &ConsumerHeartbeatResult{MemberID: member.id, Epoch: member.epoch, Interval: m.config.ConsumerHeartbeatInterval}
 	// A member that sends everything may not have got the last response.
@@ -261,7 +261,11 @@ func (cr consumerRequest) finish() {
 // at the end of the Tick, since many members may time out at once. The timer without a member ends a pause: see gatherJoins.
 func (m *StateMachine) onConsumerTimer(now time.Time, due *timer) {
 	cr := m.consumerRequest(due.consumer, now)
-	if member := cr.group.members[due.member]; member != nil {
+	switch member := cr.group.members[due.member]; {
+	case member == nil:
+	case due.kind == timerSession:
+		cr.onSilence(member)
+	default:
 		cr.remove(member)
 	}
 	m.shrunk = append(m.shrunk, cr.group)

@@ -20,7 +20,7 @@
 //     part by the records that are not committed yet, and is lost with the leadership.
 //
 // A new leader (Lead) continues with every group as it was stored. Members keep their generation and notice nothing;
-// each has a full session timeout to send its next request. In classic groups a rebalance that was in progress is lost: its members get
+// each has a full session timeout to send its next request, less the silence that consumer_session.go has replicated. In classic groups a rebalance that was in progress is lost: its members get
 // ErrIllegalGeneration or ErrUnknownMember and join again.
 //
 // Guarantees: a response that is sent after its records were committed (see Effects) holds on every later leader. A

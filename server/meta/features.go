@@ -29,6 +29,8 @@ const (
 	ConsumerProtocol Feature = 3
 	// MovedEvents allows rewritten runs in topics with streams.
 	MovedEvents Feature = 4
+	// MemberSilence allows the record of a group's member to say for how long the member has sent nothing.
+	MemberSilence Feature = 4
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments
