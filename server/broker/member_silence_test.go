@@ -9,6 +9,26 @@ import (
 	"github.com/stela-db/stela/server/meta"
 )
 
+// TestSilenceOfAllIsNotPassedOn: when no member is heard, the coordinator may be to blame. The next one gives them a whole session.
+func TestSilenceOfAllIsNotPassedOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 3, nil)
+		c.create("t", 4)
+		joined, err := c.consumerBeat(&group.ConsumerHeartbeat{MemberID: "m"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		ticker := time.NewTicker(40 * time.Second)
+		defer ticker.Stop()
+		<-ticker.C
+		c.transferLeadership(c.coordinator("g"))
+		<-ticker.C
+		if _, err := c.consumerBeat(&group.ConsumerHeartbeat{MemberID: "m", Epoch: joined.Epoch}); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // TestSilenceOutlivesCoordinators: the coordinator changes every 20 s, and a session lasts 45 s. A member that is gone is removed all the
 // same, unless a node of the previous release could not apply that. One that pauses for less than a session stays.
 func TestSilenceOutlivesCoordinators(t *testing.T) {

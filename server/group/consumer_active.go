@@ -27,14 +27,16 @@ type activeConsumerGroup struct {
 	outdated         bool      // a new epoch has to begin: see rebalance
 	notBefore        time.Time // when it may, if only members have come or gone
 	pause            *timer    // until then
+	lastHeartbeat    time.Time // that this coordinator has accepted from any member
 	bytes            memoryUsage
 	unappliedRecords int // records of this group that were proposed here and are not replayed yet
 }
 
 // consumerTimers are the timers of one member.
 type consumerTimers struct {
-	session   *timer // the member has sent nothing
-	rebalance *timer // the member has not done what it was told to: given up partitions, joined again or asked for its assignment
+	session   *timer        // the member has sent nothing
+	rebalance *timer        // the member has not done what it was told to: given up partitions, joined again or asked for its assignment
+	silence   time.Duration // of the member when session fires
 }
 
 // A consumerRequest is the context in which a request or a timer of such a group is handled.

@@ -39,7 +39,7 @@ type consumerMember struct {
 	epoch            int32 // epochStaticLeft while a static member is away
 	previousEpoch    int32 // accepted once more, since the response with the new one may have been lost
 	rebalanceTimeout time.Duration
-	silence          time.Duration // for which coordinators have not heard of it, at least
+	silence          time.Duration // for which it has sent no heartbeat while others did, at least
 	topics           []string      // sorted
 	expression       string        // a regular expression for more topics; empty for none
 	assignor         string        // the one that the member prefers; empty for none

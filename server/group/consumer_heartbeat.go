@@ -261,11 +261,10 @@ func (cr consumerRequest) finish() {
 // at the end of the Tick, since many members may time out at once. The timer without a member ends a pause: see gatherJoins.
 func (m *StateMachine) onConsumerTimer(now time.Time, due *timer) {
 	cr := m.consumerRequest(due.consumer, now)
-	switch member := cr.group.members[due.member]; {
-	case member == nil:
-	case due.kind == timerSession:
-		cr.onSilence(member)
-	default:
+	if member := cr.group.members[due.member]; member != nil {
+		if due.kind == timerSession && cr.continueSession(member) {
+			return
+		}
 		cr.remove(member)
 	}
 	m.shrunk = append(m.shrunk, cr.group)

@@ -4,45 +4,56 @@ import "time"
 
 // A new coordinator does not know when a member last sent a heartbeat. If each began the session anew, a member that is gone would keep
 // its partitions for as long as coordinators change faster than sessions end. So a member's silence is replicated in a few steps, and
-// a heartbeat ends it. Members that are alive cause no records.
+// a heartbeat ends it. Members that send heartbeats on time cause no records.
 
 // silenceSteps is in how many steps a session timeout is replicated at most.
 const silenceSteps = 4
 
-// startSession gives a member the rest of its session timeout from now on.
+// startSession gives a member the rest of its session timeout from now on, and at least the time to find a new coordinator.
 func (cr consumerRequest) startSession(member *consumerMember) {
-	cr.timers.schedule(cr.group.timers[member.id].session, cr.now.Add(cr.nextSilence(member)))
+	timers := cr.group.timers[member.id]
+	if member.classic != nil {
+		cr.timers.schedule(timers.session, cr.now.Add(member.classic.sessionTimeout))
+		return
+	}
+	timers.silence = max(0, min(member.silence, cr.config.ConsumerSessionTimeout-cr.minSilenceStep()))
+	cr.scheduleStep(timers)
 }
 
-// nextSilence returns after how long a member's session timer fires.
-func (cr consumerRequest) nextSilence(member *consumerMember) time.Duration {
-	timeout, interval := cr.config.ConsumerSessionTimeout, cr.config.ConsumerHeartbeatInterval
-	switch {
-	case member.classic != nil:
-		return member.classic.sessionTimeout
-	case !cr.config.ReplicatesSilence():
-		return timeout
-	case member.silence >= timeout: // the former coordinator had a longer one
-		return interval
-	}
-	return min(max(timeout/silenceSteps, 2*interval), timeout-member.silence)
+func (cr consumerRequest) minSilenceStep() time.Duration {
+	return 2 * cr.config.ConsumerHeartbeatInterval
+}
+
+// scheduleStep sets the session timer to the end of the next step of silence.
+func (cr consumerRequest) scheduleStep(timers *consumerTimers) {
+	timeout := cr.config.ConsumerSessionTimeout
+	step := min(max(timeout/silenceSteps, cr.minSilenceStep()), timeout-timers.silence)
+	timers.silence += step
+	cr.timers.schedule(timers.session, cr.now.Add(step))
 }
 
 // renewSession gives a member that has sent a heartbeat its whole session timeout.
 func (cr consumerRequest) renewSession(member *consumerMember) {
+	cr.group.lastHeartbeat = cr.now
 	cr.startSession(cr.withSilence(member, 0))
 }
 
-// onSilence handles the session timer of a member: it is removed, or has been silent for another step.
-func (cr consumerRequest) onSilence(member *consumerMember) {
-	silence := member.silence + cr.nextSilence(member)
-	if member.classic != nil || silence >= cr.config.ConsumerSessionTimeout {
-		cr.remove(member)
-		return
+// continueSession handles the session timer of a member. It reports whether the session goes on.
+func (cr consumerRequest) continueSession(member *consumerMember) bool {
+	timers := cr.group.timers[member.id]
+	if member.classic != nil || timers.silence >= cr.config.ConsumerSessionTimeout {
+		return false
 	}
-	cr.startSession(cr.withSilence(member, silence))
+	// If no other member is heard either, the fault may be this coordinator's, and nobody waits for the partitions.
+	if cr.config.ReplicatesSilence() && cr.now.Sub(cr.group.lastHeartbeat) < cr.minSilenceStep() {
+		cr.withSilence(member, timers.silence)
+		cr.store()
+	}
+	cr.scheduleStep(timers)
+	return true
 }
 
+// withSilence changes the silence that is replicated, and returns the member as it is then.
 func (cr consumerRequest) withSilence(member *consumerMember, silence time.Duration) *consumerMember {
 	if member.silence == silence {
 		return member

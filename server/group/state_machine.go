@@ -57,7 +57,7 @@ func New(config Config) *StateMachine {
 }
 
 // Lead starts a leadership. All records that were committed before must have been replayed. Members of all
-// groups keep their generation; each has a full session timeout from now on.
+// groups keep their generation; each has the rest of its session timeout from now on.
 func (m *StateMachine) Lead(now time.Time) Effects {
 	m.dropActive()
 	m.leading = true
