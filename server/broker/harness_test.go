@@ -237,7 +237,7 @@ func (c *testCluster) eventually(what string, done func() error) {
 	c.within(30*time.Second, what, done)
 }
 
-// within is eventually with another limit.
+// within is eventually with another limit, in the virtual time of the test's synctest bubble.
 func (c *testCluster) within(limit time.Duration, what string, done func() error) {
 	c.t.Helper()
 	const attempts = 3000

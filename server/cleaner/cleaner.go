@@ -6,7 +6,7 @@
 // the newest record of each key, and live records leave segments that are mostly dead. The Scrubber reads what is stored, so that
 // damage is found and repaired while other nodes have good copies.
 //
-// Promise. A segment goes only when every partition begins after it and the newest snapshot knows that: an index can always
+// Promise. A segment goes only when its records were deleted or moved and the newest snapshot knows that: an index can always
 // be rebuilt from what is left. Nothing expires by the clock of one node of several.
 //
 // A Cleaner, a Compactor and a Scrubber have one goroutine each, from Start to Close. An error is logged, and the next pass tries again.
