@@ -423,6 +423,9 @@ type Follower struct {
 	Voter bool
 	Match record.Index // highest index known to be replicated
 	Lag   uint64       // in entries
+
+	// When it last acknowledged an append, and last had all committed entries; zero if not in this leadership.
+	LastAppend, LastCaughtUp time.Time
 }
 
 // Status returns the current state of the group.
@@ -454,7 +457,8 @@ func (g *Group) Status() Status {
 		if err != nil || server.ID == self {
 			continue
 		}
-		f := Follower{Node: peer.Node, Voter: server.Suffrage == raft.Voter, Match: in.transport.Match(server.ID)}
+		p := in.transport.Progress(server.ID)
+		f := Follower{Node: peer.Node, Voter: server.Suffrage == raft.Voter, Match: p.Match, LastAppend: p.LastAppend, LastCaughtUp: p.LastCaughtUp}
 		f.Lag = uint64(s.Last - min(f.Match, s.Last))
 		s.Followers = append(s.Followers, f)
 	}

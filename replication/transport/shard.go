@@ -95,7 +95,7 @@ type Shard struct {
 	matchChanged chan struct{} // receives a value after a change of match
 
 	mu           sync.Mutex // guards the fields below
-	match        map[raft.ServerID]record.Index
+	progress     map[raft.ServerID]Progress
 	urgentUntil  time.Time     // heartbeats are not delayed until then
 	urgentSignal chan struct{} // closed and replaced by SendHeartbeatsNow
 }
@@ -104,7 +104,7 @@ type Shard struct {
 func (e *Endpoint) Shard(config ShardConfig) *Shard {
 	s := &Shard{
 		endpoint: e, config: config, consumer: make(chan raft.RPC, rpcQueueLength),
-		stopped: make(chan struct{}), closed: make(chan struct{}), match: map[raft.ServerID]record.Index{},
+		stopped: make(chan struct{}), closed: make(chan struct{}), progress: map[raft.ServerID]Progress{},
 		matchChanged: make(chan struct{}, 1), urgentSignal: make(chan struct{}),
 	}
 	e.mu.Lock()
@@ -236,21 +236,31 @@ func (s *Shard) StartElection() {
 	})
 }
 
-// Match returns the highest index that is known to be replicated to a follower in the current leadership.
-func (s *Shard) Match(id raft.ServerID) record.Index {
+// Progress is what a follower has acknowledged in the current leadership. A time is zero if that has not happened.
+type Progress struct {
+	Match        record.Index
+	LastAppend   time.Time    // an idle leader sends an empty one after one to two times Raft's CommitTimeout
+	LastCaughtUp time.Time    // the last append that left it with all committed entries
+}
+
+// Progress returns the progress of a follower.
+func (s *Shard) Progress(id raft.ServerID) Progress {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.match[id]
+	return s.progress[id]
 }
+
+// Match returns the highest index that is known to be replicated to a follower in the current leadership.
+func (s *Shard) Match(id raft.ServerID) record.Index { return s.Progress(id).Match }
 
 // MatchChanged returns a channel that receives a value after Match has changed for some follower.
 func (s *Shard) MatchChanged() <-chan struct{} { return s.matchChanged }
 
-// ResetMatches clears the match indexes when a new leadership begins.
+// ResetMatches clears the progress of all followers when a new leadership begins.
 func (s *Shard) ResetMatches() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	clear(s.match)
+	clear(s.progress)
 }
 
 func (s *Shard) setMatch(id raft.ServerID, r *raft.AppendEntriesRequest) {
@@ -258,8 +268,14 @@ func (s *Shard) setMatch(id raft.ServerID, r *raft.AppendEntriesRequest) {
 	if n := len(r.Entries); n > 0 {
 		last = record.Index(r.Entries[n-1].Index)
 	}
+	now := time.Now()
 	s.mu.Lock()
-	s.match[id] = max(s.match[id], last)
+	p := s.progress[id]
+	p.Match, p.LastAppend = max(p.Match, last), now
+	if p.Match >= record.Index(r.LeaderCommitIndex) {
+		p.LastCaughtUp = now
+	}
+	s.progress[id] = p
 	s.mu.Unlock()
 	select {
 	case s.matchChanged <- struct{}{}:

@@ -3,6 +3,7 @@ package kafka
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -12,8 +13,8 @@ import (
 // DescribeQuorum (key 55), versions 0 to 2.
 //
 // Behaviour: returns the Raft group of the metadata as Kafka's metadata quorum. Any broker answers, with what the leader says.
-// Offsets are numbers of Raft entries. Observers are nodes that are joining. A replica that has everything is caught up as of now;
-// since when another one lacks entries is not known, and its times are -1.
+// Offsets are numbers of Raft entries. Observers are nodes that are joining. Followers do not fetch: the time of the last fetch is
+// that of the last append that they acknowledged. As in Kafka, a follower that this leader has never heard has -1 for its offset and times.
 //
 // Versions: 1 adds the times; 2 adds messages, the ids of data directories, and the addresses of the nodes for the client.
 
@@ -44,10 +45,12 @@ func describeQuorum(r *request, in *kmsg.DescribeQuorumRequest) kmsg.Response {
 	}
 	p := kmsg.NewDescribeQuorumResponseTopicPartition()
 	p.LeaderID, p.LeaderEpoch, p.HighWatermark = quorum.Leader, quorum.Term.Epoch(), int64(quorum.Commit)+1
-	members := append(slices.Clone(quorum.Followers), broker.Follower{Node: quorum.Leader, Voter: true, Match: quorum.Last})
+	now, clusterNow := time.Now(), r.broker().Now()
+	leader := broker.Follower{Node: quorum.Leader, Voter: true, Match: quorum.Last, LastAppend: now, LastCaughtUp: now}
+	members := append(slices.Clone(quorum.Followers), leader)
 	slices.SortFunc(members, func(a, b broker.Follower) int { return int(a.Node - b.Node) })
 	for _, m := range members {
-		state := r.quorumMember(m)
+		state := r.quorumMember(m, now, clusterNow)
 		if m.Voter {
 			p.CurrentVoters = append(p.CurrentVoters, state)
 		} else {
@@ -66,13 +69,20 @@ func describeQuorum(r *request, in *kmsg.DescribeQuorumRequest) kmsg.Response {
 	return out
 }
 
-func (r *request) quorumMember(m broker.Follower) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
+// quorumMember returns the state of a replica. Its times are converted from this node's clock to the cluster's.
+func (r *request) quorumMember(m broker.Follower, now, clusterNow time.Time) kmsg.DescribeQuorumResponseTopicPartitionReplicaState {
 	state := kmsg.NewDescribeQuorumResponseTopicPartitionReplicaState()
-	state.ReplicaID, state.LogEndOffset = m.Node, int64(m.Match)+1
-	if m.Lag == 0 {
-		now := r.broker().Now().UnixMilli()
-		state.LastFetchTimestamp, state.LastCaughtUpTimestamp = now, now
+	state.ReplicaID, state.LogEndOffset = m.Node, -1
+	if m.Match > 0 {
+		state.LogEndOffset = int64(m.Match) + 1
 	}
+	timestamp := func(at time.Time) int64 {
+		if at.IsZero() {
+			return -1
+		}
+		return clusterNow.Add(at.Sub(now)).UnixMilli()
+	}
+	state.LastFetchTimestamp, state.LastCaughtUpTimestamp = timestamp(m.LastAppend), timestamp(m.LastCaughtUp)
 	if registered := r.broker().View().Broker(m.Node); registered != nil {
 		state.ReplicaDirectoryID = registered.Incarnation
 	}

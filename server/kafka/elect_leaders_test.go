@@ -79,20 +79,9 @@ func TestPreferredLeaders(t *testing.T) {
 	if codes := elect(3); codes[unavailable] == 0 || codes[unavailable]+codes[84] != partitions {
 		t.Errorf("elections of a node that is down: codes %v", codes)
 	}
-	quorum := func(node int32) *kmsg.DescribeQuorumResponseTopicPartition {
-		t.Helper()
-		in := kmsg.NewPtrDescribeQuorumRequest()
-		in.SetVersion(2)
-		in.Topics = []kmsg.DescribeQuorumRequestTopic{{Topic: "__cluster_metadata", Partitions: []kmsg.DescribeQuorumRequestTopicPartition{{}}}}
-		out := roundTrip(t, dialNode(t, addresses[node]), in).(*kmsg.DescribeQuorumResponse)
-		if out.ErrorCode != 0 {
-			t.Fatalf("quorum: %+v", out)
-		}
-		return &out.Topics[0].Partitions[0]
-	}
 	for _, node := range []int32{1, 3} {
-		if p := quorum(node); len(p.CurrentVoters) != 3 || p.LeaderID == 2 || p.LeaderID < 1 {
-			t.Errorf("node %d tells of the quorum %+v", node, p)
+		if p, err := quorumOf(t, addresses[node]); err != nil || len(p.CurrentVoters) != 3 || p.LeaderID == 2 || p.LeaderID < 1 {
+			t.Errorf("node %d tells of the quorum %+v, %v", node, p, err)
 		}
 	}
 

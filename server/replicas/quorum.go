@@ -1,10 +1,12 @@
 package replicas
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
@@ -14,6 +16,11 @@ import (
 // the last committed and the last entry, and of each follower its node, whether it votes, and its last entry, all as varints.
 // Earlier releases answer with an error.
 const callQuorum uint8 = 25
+
+// withTimes is the request for an answer that also has, after each follower's last entry, how many milliseconds ago it last acknowledged
+// an append and was last caught up, or -1. Such an answer starts with withTimes, which is no term: a leader of an earlier release ignores
+// the request.
+const withTimes = 0
 
 // errNotMetadataLeader is the answer of a node that does not lead the metadata, or no longer does.
 var errNotMetadataLeader = errors.New("this node does not lead the metadata")
@@ -29,14 +36,28 @@ func (t *Tracker) Quorum(ctx context.Context) (ShardStatus, error) {
 	if leader < 0 {
 		return ShardStatus{}, errors.New("the metadata has no leader")
 	}
-	response, err := t.config.Replication.Call(ctx, leader, callQuorum, nil)
+	response, err := t.config.Replication.Call(ctx, leader, callQuorum, []byte{withTimes})
 	if err != nil {
 		return ShardStatus{}, fmt.Errorf("ask node %d, which leads the metadata: %w", leader, err)
 	}
+	return parseQuorum(response, leader, time.Now())
+}
+
+func parseQuorum(response []byte, leader int32, now time.Time) (ShardStatus, error) {
+	response, hasTimes := bytes.CutPrefix(response, []byte{withTimes})
 	r := varint.Reader{Buf: response}
+	readTime := func() time.Time {
+		if age := r.Int(); age >= 0 {
+			return now.Add(-time.Duration(age) * time.Millisecond)
+		}
+		return time.Time{}
+	}
 	status := ShardStatus{Leader: leader, Term: record.Term(r.Int()), Commit: record.Index(r.Int()), Last: record.Index(r.Int())}
 	for len(r.Buf) > 0 && !r.Invalid {
 		f := FollowerStatus{Node: int32(r.Int()), Voter: r.Int() != 0, Match: record.Index(r.Int())}
+		if hasTimes {
+			f.LastAppend, f.LastCaughtUp = readTime(), readTime()
+		}
 		f.Lag = uint64(status.Last - min(f.Match, status.Last))
 		status.Followers = append(status.Followers, f)
 	}
@@ -46,12 +67,24 @@ func (t *Tracker) Quorum(ctx context.Context) (ShardStatus, error) {
 	return status, nil
 }
 
-func (t *Tracker) handleQuorum(context.Context, int32, []byte) ([]byte, error) {
+func (t *Tracker) handleQuorum(_ context.Context, _ int32, request []byte) ([]byte, error) {
 	status := &ReadStatus(t.config.Node, t.config.Replication).Shards[record.Metadata]
 	if status.Leader != t.config.Node {
 		return nil, errNotMetadataLeader
 	}
-	var response []byte
+	return formatQuorum(status, len(request) > 0, time.Now()), nil
+}
+
+func formatQuorum(status *ShardStatus, hasTimes bool, now time.Time) (response []byte) {
+	if hasTimes {
+		response = append(response, withTimes)
+	}
+	age := func(at time.Time) int64 {
+		if at.IsZero() {
+			return -1
+		}
+		return now.Sub(at).Milliseconds()
+	}
 	for _, number := range []uint64{uint64(status.Term), uint64(status.Commit), uint64(status.Last)} {
 		response = binary.AppendVarint(response, int64(number))
 	}
@@ -60,9 +93,13 @@ func (t *Tracker) handleQuorum(context.Context, int32, []byte) ([]byte, error) {
 		if f.Voter {
 			votes = 1
 		}
-		for _, number := range []int64{int64(f.Node), votes, int64(f.Match)} {
+		numbers := []int64{int64(f.Node), votes, int64(f.Match)}
+		if hasTimes {
+			numbers = append(numbers, age(f.LastAppend), age(f.LastCaughtUp))
+		}
+		for _, number := range numbers {
 			response = binary.AppendVarint(response, number)
 		}
 	}
-	return response, nil
+	return response
 }

@@ -9,6 +9,8 @@
 package replicas
 
 import (
+	"time"
+
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 )
@@ -37,6 +39,9 @@ type FollowerStatus struct {
 	Voter bool
 	Match record.Index // the last entry that is known to be there
 	Lag   uint64       // entries
+
+	// When it last acknowledged an append, and last had all committed entries, by this node's clock; zero if unknown.
+	LastAppend, LastCaughtUp time.Time
 }
 
 // A PeerStatus says whether another node is connected.
@@ -60,7 +65,7 @@ func ReadStatus(node int32, replication *replication.Node) Status {
 			Commit: state.Commit, Applied: state.Applied, Last: state.Last, Changes: state.LeadershipChanges,
 		}
 		for _, f := range state.Followers {
-			shard.Followers = append(shard.Followers, FollowerStatus{Node: f.Node, Voter: f.Voter, Match: f.Match, Lag: f.Lag})
+			shard.Followers = append(shard.Followers, FollowerStatus(f))
 		}
 		status.Shards = append(status.Shards, shard)
 	}

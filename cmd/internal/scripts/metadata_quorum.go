@@ -105,7 +105,10 @@ func describeQuorum(ctx context.Context, cl *kgo.Client) (*quorum, error) {
 }
 
 func (q *quorum) printStatus(w io.Writer, cluster string) {
-	slowest := slices.MinFunc(q.CurrentVoters, func(a, b replicaState) int { return cmp.Compare(a.LogEndOffset, b.LogEndOffset) })
+	// Unlike Kafka's, an idle quorum writes nothing, so a node that is down may lack no entry.
+	slowest := slices.MinFunc(q.CurrentVoters, func(a, b replicaState) int {
+		return cmp.Or(cmp.Compare(a.LogEndOffset, b.LogEndOffset), cmp.Compare(a.LastCaughtUpTimestamp, b.LastCaughtUpTimestamp))
+	})
 	lagMs := int64(-1) // unknown
 	if slowest.LastCaughtUpTimestamp >= 0 {
 		lagMs = max(0, q.leader.LastCaughtUpTimestamp-slowest.LastCaughtUpTimestamp)
