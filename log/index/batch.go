@@ -17,7 +17,7 @@ type Batch struct {
 	runs              []Run
 	versions          []versionChange
 	droppedPartitions []record.Partition
-	hasRanges         bool // changes include a range deletion
+	direct            bool // it deletes a range or replaces runs, which a memtable cannot hold
 	key               []byte
 	value             []byte
 	err               error
@@ -83,7 +83,7 @@ func (b *Batch) set(key, value []byte) { b.record(changeSet, key, value) }
 func (b *Batch) delete(key []byte) { b.record(changeDelete, key, nil) }
 
 func (b *Batch) deleteRange(start, end []byte) {
-	b.hasRanges = true
+	b.direct = true
 	b.record(changeRange, start, end)
 }
 
@@ -209,17 +209,18 @@ func (b *Batch) DropRunsBefore(_ record.Shard, partition record.Partition, offse
 // changes nothing, if a stored run lies only partly in that range.
 func (b *Batch) ReplaceRuns(runs ...Run) bool {
 	first, last := &runs[0], &runs[len(runs)-1]
-	around, start, aligned, err := b.index.runsAround(first.Partition, first.First, last.Last)
+	around, rows, aligned, err := b.index.runsAround(first.Partition, first.First, last.Last)
 	if b.err == nil {
 		b.err = err
 	}
 	if err != nil || !aligned {
 		return false
 	}
-	if start == nil {
-		start = runKey(nil, first.Partition, first.First)
+	// Not as a range: after each range deletion, the next reader has Pebble sort all those in its memtable again.
+	b.direct = true
+	for _, key := range rows {
+		b.delete(key)
 	}
-	b.deleteRange(start, runKey(nil, first.Partition, last.Last+1))
 	for _, run := range around {
 		if run.Last < first.First {
 			b.runs = append(b.runs, run)
@@ -304,7 +305,7 @@ func (b *Batch) Commit() error {
 		return fmt.Errorf("index batch: %w", b.err)
 	}
 	commit := b.index.commit
-	if b.hasRanges {
+	if b.direct {
 		commit = b.index.commitDirect
 	}
 	if err := commit(b); err != nil {

@@ -44,9 +44,9 @@ func (ix *Index) rowOfRun(partition record.Partition, offset record.Offset) (run
 	return runs, err
 }
 
-// runsAround returns the runs outside of a range of offsets that share a row with one inside, and the key of the first such
-// row; nil if there is none. aligned is false if a run lies only partly in the range.
-func (ix *Index) runsAround(partition record.Partition, first, last record.Offset) (around []Run, start []byte, aligned bool, err error) {
+// runsAround returns the runs outside of a range of offsets that share a row with one inside, and the keys of all rows with
+// one inside. aligned is false if a run lies only partly in the range.
+func (ix *Index) runsAround(partition record.Partition, first, last record.Offset) (around []Run, rows [][]byte, aligned bool, err error) {
 	if err := ix.flushMemtables(); err != nil {
 		return nil, nil, false, err
 	}
@@ -55,9 +55,7 @@ func (ix *Index) runsAround(partition record.Partition, first, last record.Offse
 	err = ix.withRuns(partition, func(it *pebble.Iterator) error {
 		ok, err := seekRun(it, partition, first)
 		for ; ok && err == nil && bytes.Compare(it.Key(), end) < 0; ok = it.Next() {
-			if start == nil {
-				start = bytes.Clone(it.Key())
-			}
+			rows = append(rows, bytes.Clone(it.Key()))
 			var block [maxRunsPerRow]Run
 			runs, parseError := parseRuns(it.Key(), it.Value(), block[:0])
 			if parseError != nil {
@@ -73,7 +71,7 @@ func (ix *Index) runsAround(partition record.Partition, first, last record.Offse
 		}
 		return err
 	})
-	return around, start, aligned, err
+	return around, rows, aligned, err
 }
 
 // seekRun moves to the row with the run that contains offset or, if there is none, the next run. It
