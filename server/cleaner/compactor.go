@@ -142,14 +142,15 @@ type writer struct {
 	Shard
 	*Compactor
 	generation uint64
+	weight     int // how many times its work counts against the rate
 }
 
 // writers returns the shards that this node leads and that can be rewritten.
-func (c *Compactor) writers() map[record.Shard]*writer {
+func (c *Compactor) writers(weight int) map[record.Shard]*writer {
 	writers := map[record.Shard]*writer{}
 	for _, s := range c.config.Shards() {
 		if generation, leading := s.Generation(); leading && s.CanRewrite() {
-			writers[s.ID()] = &writer{s, c, generation}
+			writers[s.ID()] = &writer{s, c, generation, weight}
 		}
 	}
 	return writers
@@ -171,6 +172,9 @@ func (c *Compactor) throttle(bytes int) error {
 	c.throttledUntil = c.throttledUntil.Add(time.Duration(float64(bytes) / c.rate * float64(time.Second)))
 	return c.ctx.Err()
 }
+
+// throttle is the compactor's, with the writer's weight.
+func (w *writer) throttle(bytes int) error { return w.Compactor.throttle(w.weight * bytes) }
 
 // readRun reads a run, at the speed that is allowed.
 func (w *writer) readRun(run *index.Run) ([]byte, func(), error) {

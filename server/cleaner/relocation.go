@@ -25,8 +25,13 @@ const (
 	maxRelocationPause = time.Hour
 	// eventsPause is that time if its events alone are too much. It takes a scan to find that out, and events do not expire.
 	eventsPause = 24 * time.Hour
-	// movedEventsBytes bounds an entry of moved events: whoever reads one of them reads its whole run.
-	movedEventsBytes = 32 << 10
+	// relocationWeight is how many times moving counts against the rate. Compaction mostly reads, but all that is moved is written,
+	// and producers queue behind each entry.
+	relocationWeight = 4
+	// movedBytes bounds an entry of moved records, and so that wait. Besides, whoever reads one event reads its whole run.
+	movedBytes = 32 << 10
+	// runCost is what the read of a run counts against the rate beside its bytes, which may be few.
+	runCost = 1 << 10
 	// footerCost is what the read of a footer counts against the rate beside its bytes: most are much smaller than a page of the disk.
 	footerCost = 4 << 10
 )
@@ -50,7 +55,7 @@ func (c *Compactor) relocateSegments() {
 		if start.Before(last.next) || !segment.Sealed || segment.Unreadable {
 			continue
 		}
-		writers := c.writers()
+		writers := c.writers(relocationWeight)
 		if len(writers) == 0 {
 			return
 		}
@@ -224,10 +229,7 @@ func (w *writer) relocate(segment int64, live *livePartition) error {
 	if err != nil {
 		return err
 	}
-	limit := w.config.MaxEntryBytes
-	if live.hasStreams {
-		limit = min(limit, movedEventsBytes)
-	}
+	limit := min(w.config.MaxEntryBytes, movedBytes)
 	next := Rewrite{}
 	flush := func() error {
 		if len(next.Batches) == 0 {
@@ -273,6 +275,9 @@ func (w *writer) readCommands(live *livePartition, run *index.Run) ([]byte, erro
 
 // addCopy adds a copy of a run to what is to be written.
 func (w *writer) addCopy(next *Rewrite, run *index.Run, commands []byte) error {
+	if err := w.throttle(runCost); err != nil {
+		return err
+	}
 	stored, release, err := w.readRun(run)
 	if err != nil {
 		return err
