@@ -18,17 +18,30 @@ const (
 	// cleanerTurn is for how long one side is measured at a time.
 	cleanerTurn = 3 * time.Second
 	// minCleanerWork is more than paused cleaners read and write in a turn, in bytes.
-	minCleanerWork = 8 << 20
+	minCleanerWork = 2 << 20
 )
 
-// compactInTurns measures what compaction costs a producer. The cleaner works and pauses in turns, so that both latencies come from the
-// same minutes: on a shared host, a p99 changes more from one minute to the next than the cleaner changes it.
+// compactInTurns measures what compaction costs a producer.
 func (r *run) compactInTurns(ctx context.Context) error {
 	instance, err := r.cluster(ctx)
 	if err != nil {
 		return err
 	}
-	cl, err := connect(instance.Cluster)
+	var compacted shrinking
+	err = r.inTurns(ctx, instance.Cluster, func() (_ shrinking, err error) {
+		compacted, err = r.fillCompactedTopic(ctx, instance)
+		return compacted, err
+	})
+	if err != nil {
+		return err
+	}
+	return deleteTopic(ctx, instance.Cluster, compacted.topic)
+}
+
+// inTurns measures a producer while the cleaner does the work that fill has left it. The cleaner works and pauses in turns, so that both
+// latencies come from the same minutes: on a shared host, a p99 changes more from one minute to the next than the cleaner changes it.
+func (r *run) inTurns(ctx context.Context, c *Cluster, fill func() (shrinking, error)) error {
+	cl, err := connect(c)
 	if err != nil {
 		return err
 	}
@@ -37,7 +50,7 @@ func (r *run) compactInTurns(ctx context.Context) error {
 	if err := setCleanerPaused(ctx, admin, true); err != nil { // all of its work is to be measured
 		return err
 	}
-	topic, err := r.fillCompactedTopic(ctx, instance)
+	data, err := fill()
 	if err != nil {
 		return err
 	}
@@ -45,7 +58,7 @@ func (r *run) compactInTurns(ctx context.Context) error {
 		return err
 	}
 	turns := cleanerTurns{working: newHistogram(), quiet: newHistogram()}
-	f, err := r.produceUntilShrunk(ctx, instance.Cluster, topic, func(producing context.Context, m *meter) error {
+	f, err := r.produceUntilShrunk(ctx, c, data, func(producing context.Context, m *meter) error {
 		for paused := true; producing.Err() == nil; paused = !paused {
 			// Not with producing: a change that was given up could take effect after the last one.
 			if err := setCleanerPaused(ctx, admin, paused); err != nil {
@@ -62,10 +75,7 @@ func (r *run) compactInTurns(ctx context.Context) error {
 		return err
 	}
 	turns.describe(&f)
-	if err := r.report(f); err != nil {
-		return err
-	}
-	return deleteTopic(ctx, instance.Cluster, topic)
+	return r.report(f)
 }
 
 // cleanerTurns has the latencies of the turns in which the cleaner worked, and those of the others.

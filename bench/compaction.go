@@ -11,9 +11,9 @@ import (
 )
 
 const (
-	// shrunkRatio is how large a compacted topic may be, relative to its live data, for the workload to end.
+	// shrunkRatio is how large stored data may be, relative to its live records, for the workload to end.
 	shrunkRatio = 1.5
-	// sizeInterval is how often the topic's size is read.
+	// sizeInterval is how often that size is read.
 	sizeInterval = time.Second
 	// compactedSegmentBytes is the size of Kafka's segments. Kafka never compacts the newest one of a partition, so they must be
 	// small beside the live data.
@@ -37,11 +37,11 @@ func (r *run) compact(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	topic, err := r.fillCompactedTopic(ctx, instance)
+	compacted, err := r.fillCompactedTopic(ctx, instance)
 	if err != nil {
 		return err
 	}
-	f, err := r.produceUntilShrunk(ctx, instance.Cluster, topic, nil)
+	f, err := r.produceUntilShrunk(ctx, instance.Cluster, compacted, nil)
 	if err != nil {
 		return err
 	}
@@ -51,28 +51,38 @@ func (r *run) compact(ctx context.Context) error {
 	if err := r.report(f); err != nil {
 		return err
 	}
-	return deleteTopic(ctx, instance.Cluster, topic)
+	return deleteTopic(ctx, instance.Cluster, compacted.topic)
 }
 
-// fillCompactedTopic creates a compacted topic, writes the workload's DataBytes to it and returns its name.
-func (r *run) fillCompactedTopic(ctx context.Context, instance *clusterInstance) (string, error) {
+// A shrinking is stored data that the cleaner makes smaller while a producer adds to it.
+type shrinking struct {
+	topic     string                                 // of the producer
+	sizeRatio func(context.Context) (float64, error) // returns its size divided by that of the live records
+}
+
+// fillCompactedTopic creates a compacted topic and writes the workload's DataBytes to it.
+func (r *run) fillCompactedTopic(ctx context.Context, instance *clusterInstance) (shrinking, error) {
 	if err := r.waitForIdleDisk(ctx); err != nil {
-		return "", err
+		return shrinking{}, err
 	}
 	if err := r.checkSpace(r.config); err != nil {
-		return "", err
+		return shrinking{}, err
 	}
 	spec := r.spec(r.topicName(r.config.ID), r.config, len(instance.Nodes))
 	spec.configs["cleanup.policy"], spec.configs["segment.bytes"], spec.configs["min.cleanable.dirty.ratio"] = "compact", compactedSegmentBytes, dirtyRatio
-	return spec.name, r.prefill(ctx, instance, spec)
+	sizeRatio := func(ctx context.Context) (float64, error) {
+		size, err := topicBytes(ctx, instance.Cluster, spec.name)
+		return float64(size) / float64(r.config.Keys*(r.config.RecordBytes+keyBytes)), err
+	}
+	return shrinking{spec.name, sizeRatio}, r.prefill(ctx, instance, spec)
 }
 
-// produceUntilShrunk measures a producer that goes on until the topic is small, or for the workload's Limit. Unless it is nil, meanwhile
+// produceUntilShrunk measures a producer that goes on until the data is small, or for the workload's Limit. Unless it is nil, meanwhile
 // runs beside it, with a context that ends when the producer does.
-func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, topic string, meanwhile func(context.Context, *meter) error) (measurement, error) {
+func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, data shrinking, meanwhile func(context.Context, *meter) error) (measurement, error) {
 	config := r.config
 	config.Records = int64(config.Limit.Seconds()) * int64(config.Rate)
-	p, err := newProducer(c, topic, config)
+	p, err := newProducer(c, data.topic, config)
 	if err != nil {
 		return measurement{}, err
 	}
@@ -82,18 +92,18 @@ func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, topic string, 
 	var ratio float64
 	var failure error
 	var watch sync.WaitGroup
-	watch.Go(func() { // ends with watching, or when the topic is small
+	watch.Go(func() { // ends with watching, or when the data is small
 		defer p.Stop()
 		for watching.Err() == nil && (ratio == 0 || ratio > shrunkRatio) {
 			_ = pause(watching, sizeInterval)
-			size, err := topicBytes(watching, c, topic)
+			current, err := data.sizeRatio(watching)
 			if watching.Err() != nil {
 				return
 			}
 			if failure = err; err != nil {
 				return
 			}
-			ratio = float64(size) / float64(config.Keys*(config.RecordBytes+keyBytes))
+			ratio = current
 		}
 	})
 	f, err := r.measure(ctx, c, func(m *meter) error {
@@ -104,7 +114,7 @@ func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, topic string, 
 				besideFailure = meanwhile(watching, m)
 			})
 		}
-		err := p.Run(ctx, m, func(sent int64) { r.reportProgress("compact", float64(sent)/float64(config.Records)) })
+		err := p.Run(ctx, m, func(sent int64) { r.reportProgress("shrink", float64(sent)/float64(config.Records)) })
 		cancel()
 		watch.Wait()
 		return errors.Join(err, failure, besideFailure)

@@ -56,7 +56,7 @@ const (
 	FigureEndToEndP50  = "end_to_end_p50_ms" // latency from the producer to a tailing consumer
 	FigureEndToEndP99  = "end_to_end_p99_ms" //
 	FigureShrinkTime   = "shrink_s"          // time until a compacted topic was small
-	FigureSizeRatio    = "size_ratio"        // size of a compacted topic divided by that of its live records
+	FigureSizeRatio    = "size_ratio"        // size of a compacted topic, or of all files, divided by that of the live records
 	FigureColdDisk     = "disk_mb_s"         // speed of the disk for plain sequential reads
 )
 

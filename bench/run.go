@@ -45,6 +45,8 @@ func (r *run) run(ctx context.Context) error {
 		return r.compact(ctx)
 	case KindCleanerTurns:
 		return r.compactInTurns(ctx)
+	case KindRelocation:
+		return r.relocateInTurns(ctx)
 	case KindMemory:
 		return r.memory(ctx)
 	case KindStart:

@@ -73,6 +73,8 @@ func targets() []target {
 		{workload: "B15", figure: FigureDisturbed, what: "p99 of its quiet value", smallerIsBetter: true, limit: 1.2},
 		{workload: "B15d", figure: FigureSizeRatio, what: "size of the live data", smallerIsBetter: true, limit: 1.5},
 		{workload: "B15d", figure: FigureDisturbed, what: "p99 of its quiet value", smallerIsBetter: true, limit: 1.2},
+		{workload: "B15r", figure: FigureSizeRatio, what: "size of the live data", smallerIsBetter: true, limit: 1.5},
+		{workload: "B15r", figure: FigureDisturbed, what: "p99 of its quiet value", smallerIsBetter: true, limit: 1.2},
 	}
 }
 

@@ -19,6 +19,7 @@ const (
 	KindTransaction  = "transaction"   // one producer that commits transactions
 	KindCompact      = "compact"       // a compacted topic shrinks while a producer goes on
 	KindCleanerTurns = "cleaner-turns" // the same while the cleaner works and pauses in turns; Kafka's starts over when its rate changes
+	KindRelocation   = "relocation"    // live records leave mostly dead segments while a producer goes on, also in turns
 	KindElsewhere    = "elsewhere"     // not run by this package; only listed
 )
 
@@ -115,6 +116,11 @@ func Workloads() []Config {
 		{
 			ID: "B15d", Title: "a producer while the cleaner works and pauses in turns", Kind: KindCleanerTurns, Nodes: 3, Partitions: 12,
 			RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Rate: 1000, DataBytes: 2_048_000_000, Limit: 10 * limit,
+			Pairs: 1, // A turn takes minutes.
+		},
+		{
+			ID: "B15r", Title: "a producer while records and events leave mostly dead segments", Kind: KindRelocation, Nodes: 3, Partitions: 12,
+			RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Rate: 1000, DataBytes: 1_024_000_000, Limit: 10 * limit,
 			Pairs: 1, // A turn takes minutes.
 		},
 		{
