@@ -58,6 +58,7 @@ linters:
       analyze-types: true
       forbid:
         - { pattern: '^fmt\.Print', msg: "only cmd prints" }
+        - { pattern: '^synctest\.Test$', msg: "bubble.Test does not crash the race detector" }
         - { pattern: '^time\.Sleep$', msg: "wait for a condition" }
     govet:
       enable-all: true
@@ -89,6 +90,7 @@ linters:
     generated: strict
     paths: [node_modules, testdata]
     rules:
+      - { path: '^internal/bubble/', linters: [forbidigo], text: 'synctest\.Test' }
       # Programs print.
       - { path: '^cmd/', linters: [forbidigo], text: 'fmt\.Print' }
       - { path: '^internal/clients/|example_test\.go$', linters: [forbidigo], text: 'fmt\.Print' }

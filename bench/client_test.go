@@ -5,8 +5,9 @@ import (
 	"math"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 func TestHistogram(t *testing.T) {
@@ -59,7 +60,7 @@ func TestScheduleIsFixed(t *testing.T) {
 
 // After a stall the client sends overdue records at once, and the latency of each counts from its scheduled time.
 func TestNoCoordinatedOmission(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := schedule{start: time.Now(), rate: 10}
 		h := newHistogram()
 		for i := range int64(20) {

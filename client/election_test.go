@@ -5,11 +5,12 @@ import (
 	"net"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 func TestRetryElection(t *testing.T) {
@@ -27,7 +28,7 @@ func TestRetryElection(t *testing.T) {
 		{refused, time.Second, refused}, // no broker answers
 		{kerr.UnknownTopicOrPartition, time.Second, kerr.UnknownTopicOrPartition},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			end := time.Now().Add(test.duration)
 			err := retryElection(t.Context(), func() error {
 				if time.Now().Before(end) {

@@ -17,12 +17,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 )
 
@@ -141,7 +141,7 @@ func TestTooManyConnectionsPass(t *testing.T) {
 
 // A client above its quota waits for as long as the server says, but not so long that it would miss a changed quota.
 func TestRetryAfter(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		listener, err := pipes.Host("node").Listen("node:9644")
 		if err != nil {

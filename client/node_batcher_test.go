@@ -6,10 +6,11 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // TestBatchingStartsAboveLimit checks what is sent while no response arrives.
@@ -52,7 +53,7 @@ func TestAnsweredAppendersJoinNextBatch(t *testing.T) {
 		{false, maxUnbatchedAppends + 3, 0},
 		{false, maxUnbatchedAppends + 2, timeout},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			w := &nodeBatcher{readsAfterConflict: test.readsUnseen, lingerDone: make(chan struct{}, 1), inFlight: maxUnbatchedAppends + 3, queue: []*pendingAppend{{}}}
 			places := make([]appendResult, maxUnbatchedAppends+3)
 			places[maxUnbatchedAppends+2].outcome = outcomeConflict
@@ -89,7 +90,7 @@ func TestLingerEndsWhenNoMoreAppends(t *testing.T) {
 
 // TestClosedAppenderStaysClosed closes a client while an append is in flight, which fails afterwards.
 func TestClosedAppenderStaysClosed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c, err := New(Config{Dial: func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("no such host") }})
 		if err != nil {
 			t.Fatal(err)
@@ -118,7 +119,7 @@ func TestCanceledAppendIsNotSent(t *testing.T) {
 
 // TestQueuedAppendsFailWithHangingNode has more appends than are sent at once.
 func TestQueuedAppendsFailWithHangingNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c, err := New(Config{Dial: func(ctx context.Context, _, _ string) (net.Conn, error) {
 			<-ctx.Done()
 			return nil, ctx.Err()

@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
@@ -145,7 +146,7 @@ func TestWriteBuffer(t *testing.T) {
 func TestQueuedRecordsAreOneWrite(t *testing.T) {
 	for _, direct := range []bool{false, true} {
 		t.Run(fmt.Sprint("direct=", direct), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				config, _ := directConfig(vfs.NewMem())
 				config.Direct, config.SegmentBytes = direct, 4<<20
 				l, hold, release := newHeldSyncLog(t, config)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -17,7 +18,7 @@ func TestCacheGrowsForFollowers(t *testing.T) {
 	config.SegmentBytes = 8 << 20
 	for name, follows := range map[string]bool{"alone": false, "followed": true} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				config.Dir = name
 				l := open(t, config)
 				l.readAhead.size = 2 << 20

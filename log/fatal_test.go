@@ -4,9 +4,10 @@ import (
 	"context"
 	"log/slog"
 	"testing"
-	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // blockingHandler simulates a log file on a hanging disk.
@@ -24,7 +25,7 @@ func (h *blockingHandler) Enabled(context.Context, slog.Level) bool { return tru
 
 // Fatal is called before the error is logged, since the process's log file may be on the disk that hangs.
 func TestFatalDoesNotWaitForLogging(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		h := &blockingHandler{Handler: slog.DiscardHandler, free: make(chan struct{})}
 		config := testConfig(vfs.NewMem())
 		config.Logger = slog.New(h)

@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -33,7 +34,7 @@ func faulty() (FS, *atomic.Pointer[func(errorfs.Op) error]) {
 func TestFailedWriteOrSyncEndsTheLog(t *testing.T) {
 	for _, kind := range []errorfs.OpKind{errorfs.OpFileWriteAt, errorfs.OpFileSyncData} {
 		t.Run(fmt.Sprint(kind), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				fs, fault := faulty()
 				config := testConfig(fs)
 				fatal := make(chan error, 8)
@@ -85,7 +86,7 @@ func TestFailedWriteOrSyncEndsTheLog(t *testing.T) {
 }
 
 func TestHungDiskEndsTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		fs, fault := faulty()
 		config := testConfig(fs)
 		fatal := make(chan error, 8)
@@ -129,7 +130,7 @@ func TestHungDiskEndsTheLog(t *testing.T) {
 }
 
 func TestDiskFullIsReportedAndCleared(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		fs, fault := faulty()
 		l := open(t, testConfig(fs))
 		s := l.Shard(1)
@@ -160,7 +161,7 @@ func TestDiskFullIsReportedAndCleared(t *testing.T) {
 
 // An idle log writes one durable marker and then does not touch the disk.
 func TestIdleLogWritesDurableMarker(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l := open(t, testConfig(vfs.NewMem()))
 		appendAll(t, l.Shard(1), entry(1, 1, 10))
 		before := l.Stats()
@@ -177,7 +178,7 @@ func TestIdleLogWritesDurableMarker(t *testing.T) {
 
 // Everything queued while the disk is busy is written and synced as a group.
 func TestQueuedRecordsAreOneSync(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		fs, fault := faulty()
 		l := open(t, testConfig(fs))
 		appendAll(t, l.Shard(1), entry(1, 1, 10))
@@ -272,7 +273,7 @@ func newHeldSyncLog(t *testing.T, config Config) (l *Log, hold func(), release f
 
 // A sync that was in flight when entries were truncated does not make their replacements durable.
 func TestLateSyncAfterTruncation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l, hold, release := newHeldSyncLog(t, testConfig(vfs.NewMem()))
 		s := l.Shard(1)
 		appendAll(t, s, entry(1, 1, 10))
@@ -300,7 +301,7 @@ func TestLateSyncAfterTruncation(t *testing.T) {
 
 // Entries that are not durable cannot be read from disk, so they stay in memory regardless of the limit.
 func TestUnsyncedEntriesStayInMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		config := testConfig(vfs.NewMem()) // no memory for the tail cache
 		l, hold, release := newHeldSyncLog(t, config)
 		s := l.Shard(1)
@@ -369,7 +370,7 @@ func TestTailsStayUntilApplied(t *testing.T) {
 
 // A segment is removed only after the compaction of its entries is durable.
 func TestRemoveWaitsForDeletedPartitions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		config := testConfig(vfs.NewMem())
 		l, hold, release := newHeldSyncLog(t, config)
 		s := l.Shard(1)

@@ -7,11 +7,11 @@ import (
 	"log/slog"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/fulldisk"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -22,7 +22,7 @@ import (
 func TestFullDiskWaits(t *testing.T) {
 	for _, free := range []int64{0, 1000, 70 << 10} {
 		t.Run(fmt.Sprint(free, " bytes free"), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				disk := fulldisk.New(vfs.NewMem(), 1<<20)
 				config := testConfig(disk)
 				config.Fatal = func(err error) { t.Errorf("the log ended: %v", err) }
@@ -62,7 +62,7 @@ func TestFullDiskWaits(t *testing.T) {
 
 // TestCloseOnFullDisk closes a log whose entries wait for space; they were never acknowledged.
 func TestCloseOnFullDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		disk := fulldisk.New(vfs.NewMem(), 1<<20)
 		config := testConfig(disk)
 		config.Fatal = func(err error) { t.Errorf("the log ended: %v", err) }
@@ -92,7 +92,7 @@ func TestCloseOnFullDisk(t *testing.T) {
 // TestBallast fills the disk. Writes through the ballast's file system succeed, others fail, and the ballast is
 // restored later.
 func TestBallast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		disk := fulldisk.New(vfs.NewMem(), 4<<30)
 		b := OpenBallast(disk, "ballast", slog.New(slog.DiscardHandler))
 		const size = maxBallastFiles * ballastFileBytes
@@ -150,7 +150,7 @@ func TestBallast(t *testing.T) {
 
 // TestSmallBallast checks the ballast of a small disk and that of a disk that is full from the start.
 func TestSmallBallast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		disk := fulldisk.New(vfs.NewMem(), 256<<20)
 		open := func() *Ballast {
 			b := OpenBallast(disk, "ballast", slog.New(slog.DiscardHandler))
@@ -175,7 +175,7 @@ func TestSmallBallast(t *testing.T) {
 // TestIndexOnFullDisk fills the disk, including the ballast, under an index. The index still accepts and returns
 // rows and flushes them when there is space. If it is closed on the full disk, flushed rows are not lost.
 func TestIndexOnFullDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		disk := fulldisk.New(vfs.NewMem(), 1<<30)
 		fatal := func(err error) { t.Errorf("the index failed: %v", err) }
 		start := func() (*Ballast, *index.Index) {

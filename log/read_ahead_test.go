@@ -16,6 +16,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
@@ -248,7 +249,7 @@ func slowReads(on func(op errorfs.Op)) (FS, *atomic.Int64) {
 
 // Concurrent readers of an extent share one read.
 func TestReadersShareALoad(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		fs, reads := slowReads(func(errorfs.Op) { time.Sleep(100 * time.Millisecond) })
 		config := testConfig(fs)
 		config.SegmentBytes, config.ReadBytes = 4<<20, 1<<20 // no memory to read ahead
@@ -276,7 +277,7 @@ func TestReadersShareALoad(t *testing.T) {
 
 // The following extents are read ahead, also across segments.
 func TestReadAhead(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l := open(t, testConfig(vfs.NewMem()))
 		runs := lagReaders(t, l, 300, 3000)
 		if n := l.Stats().Segments; n < 15 {
@@ -403,7 +404,7 @@ func TestThrashing(t *testing.T) {
 
 // Extents never contain unsynced records, however small the tail cache is.
 func TestExtentsAreDurable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		config := testConfig(vfs.NewMem())
 		config.SegmentBytes = 4 << 20
 		l, hold, release := newHeldSyncLog(t, config)
@@ -432,7 +433,7 @@ func TestExtentsAreDurable(t *testing.T) {
 
 // The memory is released when there are no lagging readers.
 func TestIdleExtentsAreReleased(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l := open(t, testConfig(vfs.NewMem()))
 		runs := lagReaders(t, l, 400, 3000)
 		for range 10 {
@@ -458,7 +459,7 @@ func TestIdleExtentsAreReleased(t *testing.T) {
 func TestCloseDuringALoad(t *testing.T) {
 	for _, hangs := range []bool{false, true} {
 		t.Run(fmt.Sprint("hangs=", hangs), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				var slow atomic.Bool
 				stop := make(chan struct{})
 				fs, _ := slowReads(func(errorfs.Op) {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 )
@@ -129,7 +130,7 @@ func TestDamageIsRepaired(t *testing.T) {
 		} {
 			for _, old := range []bool{false, true} {
 				t.Run(fmt.Sprintf("%s/%s/%v", name, reader, old), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) {
+					bubble.Test(t, func(t *testing.T) {
 						fs := vfs.NewMem()
 						config := testConfig(fs)
 						l := open(t, config)
@@ -200,7 +201,7 @@ func TestStartCorrectsHeaders(t *testing.T) {
 	}
 	for _, pos := range positions {
 		for _, at := range []int{3, 9, 17, 30, 45} {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				number, _ := segment.SplitPosition(pos)
 				disk := with(t, fs, segmentPath(number), readFile(t, fs, segmentPath(number)))
 				damage(t, disk, pos, func(b []byte) { b[at] ^= 0x21 })

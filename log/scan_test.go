@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -85,7 +86,7 @@ func TestScanFindsLostSegment(t *testing.T) {
 
 // A full segment that is not synced yet does not appear empty, or retention would remove it.
 func TestScanSegmentWaitsForTheDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l, hold, release := newHeldSyncLog(t, testConfig(vfs.NewMem()))
 		s := l.Shard(1)
 		hold()

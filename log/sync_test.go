@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -42,7 +43,7 @@ func TestFailedSyncOfNewSegmentEndsTheLog(t *testing.T) {
 	for name, suffix := range map[string]string{"file": ".segment", "folder": "log"} {
 		for _, cause := range []error{syscall.EIO, syscall.ENOSPC} {
 			t.Run(name+" "+cause.Error(), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					l, arm, fatal := failingLog(t, func(op errorfs.Op) error {
 						if op.Kind == errorfs.OpFileSync && strings.HasSuffix(op.Path, suffix) {
 							return cause
@@ -70,7 +71,7 @@ func TestFailedSyncOfNewSegmentEndsTheLog(t *testing.T) {
 func TestFailedSyncOfRemovalEndsTheLog(t *testing.T) {
 	for name, kind := range map[string]errorfs.OpKind{"folder": errorfs.OpFileSync, "list": errorfs.OpFileSyncData} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				l, arm, fatal := failingLog(t, func(op errorfs.Op) error {
 					if op.Kind == kind && (op.Path == "log" || strings.Contains(op.Path, removedName)) {
 						return syscall.EIO
@@ -101,7 +102,7 @@ func TestFailedSyncOfRemovalEndsTheLog(t *testing.T) {
 // A full disk is not fatal: the next segment is created when there is space.
 func TestFullDiskIsRetried(t *testing.T) {
 	for _, full := range []error{syscall.ENOSPC, syscall.EDQUOT} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			l, arm, fatal := failingLog(t, func(op errorfs.Op) error {
 				if op.Kind == errorfs.OpOpen && strings.HasSuffix(op.Path, ".segment") {
 					return full
@@ -125,7 +126,7 @@ func TestFullDiskIsRetried(t *testing.T) {
 // A nearly full disk rejects new data, still accepts required writes, and accepts new data again when there is
 // more space.
 func TestLowDiskSpaceIsReported(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		disk := vfs.NewMem()
 		const total = 1 << 30
 		l := open(t, testConfig(disk)) // with segments of 64 KiB

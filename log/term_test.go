@@ -6,11 +6,13 @@ import (
 	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // WaitDurableIn fails if the entry is replaced, before or during the wait.
 func TestWaitDurableInKnowsTheTerm(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l, hold, release := newHeldSyncLog(t, testConfig(vfs.NewMem()))
 		s := l.Shard(1)
 		appendAll(t, s, entry(1, 1, 10))

@@ -3,11 +3,11 @@ package log
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -86,7 +86,7 @@ func waitForPrepared(l *Log) {
 
 // A segment is removed only after the next segment's header, which states its end and content, is durable.
 func TestRemoveWaitsForNextSegmentHeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		disk := vfs.NewCrashableMem()
 		config := testConfig(disk)
 		l := open(t, config)

@@ -3,11 +3,11 @@ package log
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -57,7 +57,7 @@ func TestPausedProcessIsNoHungDisk(t *testing.T) {
 
 // The timeout grows with the amount of data: a disk may be slow, but not hang.
 func TestSlowDiskIsNoHungDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		fs, fault := faulty()
 		config := testConfig(fs)
 		config.SegmentBytes = 16 << 20
@@ -90,7 +90,7 @@ func TestSlowDiskIsNoHungDisk(t *testing.T) {
 
 // TestHungStable checks that a hanging StableStore ends the log, and a slow one does not.
 func TestHungStable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		fs, fault := faulty()
 		config := testConfig(fs)
 		failed := make(chan error, 1)

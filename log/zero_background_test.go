@@ -9,6 +9,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -40,7 +41,7 @@ func (f heldZerosFile) WriteVector(buffers [][]byte, offset int64) error {
 func TestLateZeros(t *testing.T) {
 	for name, outcome := range map[string]error{"written": nil, "disk full": syscall.ENOSPC, "rejected": syscall.EINVAL, "failed": syscall.EIO} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				config, strict := directConfig(vfs.NewMem())
 				disk := heldZerosDisk{strict, make(chan error)}
 				config.FS, config.SegmentBytes, config.Fatal = disk, 1<<20, func(error) {}

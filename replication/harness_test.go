@@ -16,11 +16,11 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/directdisk"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/network"
@@ -591,5 +591,5 @@ func abbreviate(texts []string) string {
 // inBubble runs f in virtual time, and fails if goroutines are left running.
 func inBubble(t *testing.T, f func(t *testing.T)) {
 	t.Helper()
-	synctest.Test(t, f)
+	bubble.Test(t, f)
 }

@@ -10,10 +10,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
@@ -21,7 +21,7 @@ import (
 
 // TestBrokerConfigsTakeEffect: configs with Kafka's names have their effect, and clients see them.
 func TestBrokerConfigsTakeEffect(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		config := onDisk(vfs.NewMem(), network.NewPipes())
 		config.Node, config.DataShards = 7, 3
 		config.BrokerConfigs = map[string]string{meta.KeyAutoCreateTopics: "false", meta.KeyNodeID: "7", meta.KeyNumPartitions: "4"}
@@ -48,7 +48,7 @@ func TestNoAutoCreateIsReported(t *testing.T) {
 	if !(Config{}).autoCreateTopics() || (Config{NoAutoCreate: true}).autoCreateTopics() {
 		t.Error("topics are created unless that is forbidden")
 	}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		config := onDisk(vfs.NewMem(), network.NewPipes())
 		config.NoAutoCreate = true
 		s := open(t, config)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/network"
 )
@@ -42,7 +43,7 @@ func TestExpiryWarnings(t *testing.T) {
 }
 
 func TestExpiringCertificate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		folder := t.TempDir()
 		if _, err := certs.Create(folder, certs.Set{Nodes: map[int32][]string{1: {"n1"}}, Validity: 3 * time.Hour}); err != nil {
 			t.Fatal(err)

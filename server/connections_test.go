@@ -5,17 +5,17 @@ import (
 	"io"
 	"net"
 	"testing"
-	"testing/synctest"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 )
 
 // TestManyClientsBehindOneAddress: thousands of clients may share an address, behind a router or in one pod. By default
 // there is no limit for an address.
 func TestManyClientsBehindOneAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		s := open(t, onDisk(vfs.NewMem(), pipes))
 		defer closeNode(t, s)

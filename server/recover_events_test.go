@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/segment"
@@ -69,7 +69,7 @@ func moveMiddleEvents(t *testing.T, s *Server) {
 // TestRecoverMovedEvents loses the segment that events were moved to. The loss is reported, and the streams go on after their newest
 // events: a version that is missing before those is not given out again.
 func TestRecoverMovedEvents(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		fs, pipes := vfs.NewMem(), network.NewPipes()
 		s := open(t, onDisk(fs, pipes))
 		moveMiddleEvents(t, s)

@@ -8,12 +8,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/crashdisk"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log/record"
@@ -152,7 +152,7 @@ func TestRecover(t *testing.T) {
 		}, false, 20, 0, 20},
 	} {
 		t.Run(strings.ReplaceAll(test.name, " ", "-"), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				fs, older, pipes := vfs.NewMem(), vfs.NewMem(), network.NewPipes()
 				s := open(t, onDisk(fs, pipes))
 				if _, err := s.broker.AutoCreate(t.Context(), "t"); err != nil {
@@ -336,7 +336,7 @@ func (tr *trio) check() {
 // TestRecoverMajority takes the disks of two nodes of three for good: the third one forms the cluster again from what it has,
 // and the others join it with empty directories.
 func TestRecoverMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTrio(t)
 		defer c.stop()
 		c.stop()
@@ -368,7 +368,7 @@ func TestRecoverMajority(t *testing.T) {
 
 // TestLostSegment takes the only segment with data from one node of three, without which its log cannot be opened.
 func TestLostSegment(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTrio(t)
 		defer c.stop()
 		closeNode(t, c.nodes[2])
@@ -387,7 +387,7 @@ func TestLostSegment(t *testing.T) {
 
 // A recovery leaves the records in snapshots and not in the Raft logs. Their loss must be noticed before the first start too.
 func TestLogLostAfterRecovery(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		disk, older, pipes := vfs.NewMem(), vfs.NewMem(), network.NewPipes()
 		produceAndRecover := func() {
 			s := open(t, onDisk(disk, pipes))
@@ -419,7 +419,7 @@ func TestLogLostAfterRecovery(t *testing.T) {
 func TestRecoverInterrupted(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	var want []string
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		older, pipes := vfs.NewMem(), network.NewPipes()
 		s := open(t, onDisk(disk, pipes))
 		if _, err := s.broker.AutoCreate(t.Context(), "t"); err != nil {
@@ -442,7 +442,7 @@ func TestRecoverInterrupted(t *testing.T) {
 	}
 	for step := 1; ; step++ {
 		finished := false
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			fs := whole(disk, 100)
 			var steps atomic.Int64
 			var image atomic.Pointer[vfs.MemFS]
@@ -493,7 +493,7 @@ func TestRecoverInterrupted(t *testing.T) {
 // again as new members, nobody could lead any more. So each keeps its vote and says which nodes it waits for. When one of
 // them has its file back, both return.
 func TestDamagedMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTrio(t)
 		defer c.stop()
 		c.stop()
@@ -533,7 +533,7 @@ func TestMountedAgain(t *testing.T) {
 		after time.Duration // that each has
 	}{{"at once", 1, 0}, {"when it has caught up", 1, 20 * time.Second}, {"after two starts", 2, 20 * time.Second}} {
 		t.Run(test.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTrio(t)
 				defer c.stop()
 				disk := c.disks[2]
@@ -572,7 +572,7 @@ func TestMountedAgain(t *testing.T) {
 func TestRecoverCompacted(t *testing.T) {
 	for _, keepIndex := range []bool{true, false} {
 		t.Run(fmt.Sprint("index=", keepIndex), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				fs, older, pipes := vfs.NewMem(), vfs.NewMem(), network.NewPipes()
 				s := open(t, onDisk(fs, pipes))
 				create := meta.CreateTopic{Name: "t", Partitions: 1, ReplicationFactor: -1}

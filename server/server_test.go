@@ -5,11 +5,11 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -44,7 +44,7 @@ func closeNode(t *testing.T, s *Server) {
 }
 
 func TestStartStopStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		fs, pipes := vfs.NewMem(), network.NewPipes()
 		start := time.Now()
 		s := open(t, onDisk(fs, pipes))
@@ -82,7 +82,7 @@ func TestStartStopStart(t *testing.T) {
 
 // TestIndexComesBack deletes the index while the node is stopped.
 func TestIndexComesBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		fs, pipes := vfs.NewMem(), network.NewPipes()
 		s := open(t, onDisk(fs, pipes))
 		if _, err := s.broker.AutoCreate(t.Context(), "t"); err != nil {
@@ -115,7 +115,7 @@ func TestRefusedStarts(t *testing.T) {
 		"directory of node one": {func(c *Config) { c.Data, c.Node, c.Peers = "one", 2, map[int32]string{1: "n1:5", 2: "n1:6"} }, "node 1"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				fs, pipes := vfs.NewMem(), network.NewPipes()
 				one := onDisk(fs, pipes)
 				one.Data = "one"
@@ -145,7 +145,7 @@ func TestRefusedStarts(t *testing.T) {
 
 // TestFatal: a part that cannot continue ends Run with its error.
 func TestFatal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		told := make(chan error, 1)
 		config := onDisk(vfs.NewMem(), network.NewPipes())
 		config.Fatal = func(err error) { told <- err }

@@ -6,11 +6,11 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/network"
 )
@@ -18,7 +18,7 @@ import (
 // TestChangeOverToTLS restarts the nodes of a cluster one after the other, first with optional TLS and then with required. The cluster
 // answers all the time, and what was acknowledged stays.
 func TestChangeOverToTLS(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTrio(t)
 		defer c.stop()
 		folder := t.TempDir()

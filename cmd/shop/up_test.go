@@ -5,14 +5,14 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 func TestUpWaitsForLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ready := time.Now().Add(logTimeout / 2)
 		ping := func(context.Context) error {
 			if time.Now().Before(ready) {

@@ -3,8 +3,9 @@ package main
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // stuck is a writer that blocks, like a file on a hung disk.
@@ -16,7 +17,7 @@ func (s stuck) Write(b []byte) (int, error) {
 }
 
 func TestEndDoesNotWaitForTheReport(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		w := stuck{free: make(chan struct{})}
 		ended := make(chan int, 2)
 		start := time.Now()

@@ -11,12 +11,13 @@ import (
 	"strconv"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/text/encoding/unicode"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 func utf16Of(t *testing.T, text string, order unicode.Endianness, mark unicode.BOMPolicy) string {
@@ -190,7 +191,7 @@ func TestGroupBelowLogStart(t *testing.T) {
 
 // TestSteadyPipe checks that lines of a steady pipe are sent while it is open, before it has a megabyte.
 func TestSteadyPipe(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		in, out := io.Pipe()
 		start := time.Now()
 		go func() {
@@ -216,7 +217,7 @@ func TestSteadyPipe(t *testing.T) {
 
 // TestInterruptedPipe checks that lines that were read before Ctrl-C are sent.
 func TestInterruptedPipe(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		ctx, interrupt := context.WithCancel(t.Context())
 		in, out := io.Pipe()
 		defer out.Close()

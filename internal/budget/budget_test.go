@@ -6,10 +6,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 func TestBudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		b := New(100)
 		ctx := context.Background()
 		if err := b.Acquire(ctx, 80, time.Second); err != nil {
@@ -54,7 +56,7 @@ func TestBudget(t *testing.T) {
 
 // A request for more than the whole budget must not block others.
 func TestMoreThanTheWholeBudget(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		b, start := New(100), time.Now()
 		if err := b.Acquire(t.Context(), 101, time.Hour); !errors.Is(err, ErrExhausted) {
 			t.Errorf("got %v", err)
@@ -67,7 +69,7 @@ func TestMoreThanTheWholeBudget(t *testing.T) {
 
 // All requests that wait for memory get it in the end.
 func TestReleaseServesEverybodyWhoFits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		b := New(10)
 		if err := b.Acquire(t.Context(), 7, time.Hour); err != nil {
 			t.Fatal(err)

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 )
 
@@ -178,7 +179,7 @@ func TestBetweenNodes(t *testing.T) {
 	}
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) { // certificates are made inside: time begins in the year 2000
+			bubble.Test(t, func(t *testing.T) { // certificates are made inside: time begins in the year 2000
 				pipes := network.NewPipes()
 				folders := map[string]string{"shop": create(t, "shop"), "other": create(t, "other")}
 				join := func(p peer, host string) network.Network {
@@ -198,7 +199,7 @@ func TestBetweenNodes(t *testing.T) {
 
 // A client's certificate comes from the same CA and does not make it a node.
 func TestClientIsNoNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		folder := create(t, "shop")
 		client, err := OpenClient(folder)
 		if err != nil {

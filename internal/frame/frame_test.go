@@ -6,11 +6,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"pgregory.net/rapid"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/frame"
 )
 
@@ -165,7 +165,7 @@ func checkReferences(rt *rapid.T) {
 
 // Memory from the system that comes and goes in waves is not given back between them.
 func TestReleaseDelay(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p := frame.NewMappedPool(1 << 20)
 		wave := func() {
 			var frames []*frame.Frame

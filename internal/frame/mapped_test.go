@@ -5,12 +5,13 @@ package frame
 import (
 	"bytes"
 	"testing"
-	"testing/synctest"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // Memory that one class no longer needs goes to the next without being cleared.
 func TestSlabChangesItsClass(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p := NewMappedPool(16 * hugePage)
 		f := p.Get(hugePage - Prefix)
 		copy(f.Bytes(), bytes.Repeat([]byte{'x'}, f.Cap()))

@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
 )
@@ -35,7 +36,7 @@ func (l *failingListener) Accept() (net.Conn, error) {
 
 // Being out of file descriptors for a while must not end the server for good.
 func TestAcceptRetries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		listener, err := pipes.Host("server").Listen("server:80")
 		if err != nil {
@@ -63,7 +64,7 @@ func TestAcceptRetries(t *testing.T) {
 }
 
 func TestServeEndsWithABrokenListener(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		listener, err := network.NewPipes().Host("server").Listen("server:80")
 		if err != nil {
 			t.Fatal(err)
@@ -99,7 +100,7 @@ type remoteConn struct {
 func (c *remoteConn) RemoteAddr() net.Addr { return &net.TCPAddr{IP: c.host, Port: 1} }
 
 func TestConnectionLimits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		raw, err := pipes.Host("server").Listen("server:80")
 		if err != nil {
@@ -157,7 +158,7 @@ func TestConnectionLimits(t *testing.T) {
 
 // Close ends idle connections at once, lets requests finish, and closes the connections of those that take too long.
 func TestClose(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s := New(config())
 		s.Handle(Route{Method: "GET", Path: "/waits", Handler: func(r *Request) error {
 			<-r.Context.Done()
@@ -207,7 +208,7 @@ func TestClose(t *testing.T) {
 }
 
 func TestCloseReportsHandlersThatDoNotReturn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		s := New(config())
 		s.Handle(Route{Method: "GET", Path: "/", Handler: func(*Request) error {
@@ -231,7 +232,7 @@ func TestCloseReportsHandlersThatDoNotReturn(t *testing.T) {
 }
 
 func TestCloseBeforeServe(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		listener, err := pipes.Host("server").Listen("server:80")
 		if err != nil {
@@ -253,7 +254,7 @@ func TestCloseBeforeServe(t *testing.T) {
 
 // TestSilentTLSConnections: who never begins the handshake is disconnected in time, and delays nobody when there are too many.
 func TestSilentTLSConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		listener, err := pipes.Host("server").Listen("server:443")
 		if err != nil {

@@ -12,12 +12,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 	"unicode/utf8"
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
 )
@@ -158,7 +158,7 @@ func TestRoutes(t *testing.T) {
 		if routes := s.Routes(); len(routes) != 8 || routes[7].Path != "/old" {
 			t.Errorf("routes %+v", routes)
 		}
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			serve(t, s, func(t *testing.T, pipes *network.Pipes) {
 				for _, r := range test.requests {
 					status, _, body := get(t, pipes, r.method, r.path)
@@ -231,7 +231,7 @@ func TestErrorsAndPanics(t *testing.T) {
 			Members: []Member{{"list", []byte("[1]")}}, Release: func() { released++ },
 		}
 	}})
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		serve(t, s, func(t *testing.T, pipes *network.Pipes) {
 			for _, test := range [][3]string{
 				{"/error", "500", `{"title":"failed","status":500,"detail":"cause"}`},
@@ -265,7 +265,7 @@ func TestMalformedRequests(t *testing.T) {
 	c.Metrics.MalformedRequests = &metrics.Counter{}
 	s := New(c)
 	s.Handle(Route{Method: "POST", Path: "/", Handler: text("read")})
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		serve(t, s, func(t *testing.T, pipes *network.Pipes) {
 			for _, test := range [][3]string{
 				{"\x00\x01\r\n\r\n", "400", "not a valid HTTP/1.1 request"},

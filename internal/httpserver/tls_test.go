@@ -3,9 +3,9 @@ package httpserver
 import (
 	"crypto/tls"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/network"
 )
@@ -13,7 +13,7 @@ import (
 // TestSilentTLSClientsAboveTheLimit: a client above the limit that never takes part in the handshake does not keep the server from
 // accepting others.
 func TestSilentTLSClientsAboveTheLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		folder := t.TempDir()
 		if _, err := certs.Create(folder, certs.Set{Nodes: map[int32][]string{1: {"server"}}, Clients: []string{"c"}}); err != nil {
 			t.Fatal(err)

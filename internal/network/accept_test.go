@@ -7,8 +7,9 @@ import (
 	"slices"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // scriptedListener returns the errors in turn, and a connection for each nil.
@@ -27,7 +28,7 @@ func TestAccept(t *testing.T) {
 	full := &net.OpError{Op: "accept", Err: syscall.EMFILE}
 	results := slices.Repeat([]error{full}, 10)
 	results = append(results, nil, syscall.ECONNABORTED, nil, net.ErrClosed)
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var pauses []time.Duration
 		accepted, start := 0, time.Now()
 		err := Accept(nil, &scriptedListener{results: results}, func(net.Conn) { accepted++ }, func(_ error, pause time.Duration) {
@@ -48,7 +49,7 @@ func TestAccept(t *testing.T) {
 }
 
 func TestAcceptEndsWhenDone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		done := make(chan struct{})
 		start := time.Now()
 		err := Accept(done, &scriptedListener{results: []error{syscall.EMFILE}}, nil, func(error, time.Duration) { close(done) })

@@ -8,9 +8,9 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 )
 
@@ -32,7 +32,7 @@ func pair(t *testing.T, pipes *network.Pipes) (near, far net.Conn) {
 }
 
 func TestPipesCarryBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		near, far := pair(t, network.NewPipes())
 		go func() {
 			_, _ = near.Write(make([]byte, 3<<20)) // more than a buffer holds
@@ -46,7 +46,7 @@ func TestPipesCarryBytes(t *testing.T) {
 }
 
 func TestPipesBlockAndUnblock(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		near, far := pair(t, pipes)
 		pipes.Block("a", "b")
@@ -66,7 +66,7 @@ func TestPipesBlockAndUnblock(t *testing.T) {
 }
 
 func TestPipesCrashRefuses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		near, _ := pair(t, pipes)
 		pipes.Crash("b")
@@ -80,7 +80,7 @@ func TestPipesCrashRefuses(t *testing.T) {
 }
 
 func TestPipesLatency(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		near, far := pair(t, pipes)
 		pipes.SetLatency(3 * time.Millisecond)

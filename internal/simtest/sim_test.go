@@ -18,8 +18,9 @@ import (
 	"sync"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // resultPrefix is the prefix of the line in which a child process prints its result.
@@ -114,7 +115,7 @@ func child(t *testing.T, seed uint64) {
 		out = os.Stderr
 	}
 	logger := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelInfo}))
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		begin, until := time.Now(), childUntil(t)
 		if !until.IsZero() {
 			go func() { // ends with the process

@@ -65,7 +65,7 @@ func checkCall(r *rules, s *source, call *ast.CallExpr, virtual bool) {
 	at := s.at(call.Pos())
 	switch {
 	case s.test && callee == "time.Sleep" && !virtual:
-		r.broken(s.path+" sleep", "%s: time.Sleep in a test; use testing/synctest or wait for the event", at)
+		r.broken(s.path+" sleep", "%s: time.Sleep in a test; use bubble.Test or wait for the event", at)
 	case !s.test && callee == "panic" && !strings.HasPrefix(first, `"BUG: `):
 		r.broken(s.path+" panic", `%s: use panic only for bugs, with a message that starts with "BUG: "`, at)
 	case callee == "fmt.Errorf" && strings.HasPrefix(strings.ToLower(first), `"failed to `),

@@ -9,12 +9,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/index"
 )
 
 // TestWriteStall: writers wait while Pebble cannot flush, in a way that lets a simulation's clock advance, and go on afterwards.
 func TestWriteStall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		resume := make(chan struct{})
 		fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") {

@@ -2,15 +2,16 @@ package index
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // No compaction runs before Open has returned, and a backlog from before is compacted afterwards without further writes.
-func TestCompactionAfterOpen(t *testing.T) { synctest.Test(t, testCompactionAfterOpen) }
+func TestCompactionAfterOpen(t *testing.T) { bubble.Test(t, testCompactionAfterOpen) }
 
 func testCompactionAfterOpen(t *testing.T) {
 	disk := vfs.NewMem()

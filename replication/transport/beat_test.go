@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log/record"
 )
@@ -16,7 +17,7 @@ import (
 // Raft may store a term while it handles a heartbeat. Close must wait for that, and later heartbeats must be
 // rejected.
 func TestCloseWaitsForHeartbeats(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one, two := newEnd(t, pipes, 1, testCluster, nil), newEnd(t, pipes, 2, testCluster, nil)
 		from, to := one.testShard(nil), two.testShard(nil)
@@ -58,7 +59,7 @@ func TestCloseWaitsForHeartbeats(t *testing.T) {
 // If Raft is a candidate or in another term, a heartbeat may change its state and must be handled by its main
 // loop.
 func TestHeartbeatsInMainLoop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one, two := newEnd(t, pipes, 1, testCluster, nil), newEnd(t, pipes, 2, testCluster, nil)
 		from := one.testShard(nil)
@@ -97,7 +98,7 @@ func TestHeartbeatsInMainLoop(t *testing.T) {
 // TestNothingIsSentAfterStop sends vote requests, appends and heartbeats after Stop. They must fail, since
 // they may depend on a vote that was not stored.
 func TestNothingIsSentAfterStop(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one, two := newEnd(t, pipes, 1, testCluster, nil), newEnd(t, pipes, 2, testCluster, nil)
 		from, to := one.testShard(nil), two.testShard(nil)

@@ -12,11 +12,11 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log/record"
@@ -120,7 +120,7 @@ func request(first, count int) *raft.AppendEntriesRequest {
 }
 
 func TestAppendsArrive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one, two := newEnd(t, pipes, 1, testCluster, nil), newEnd(t, pipes, 2, testCluster, nil)
 		payload := func(i record.Index) []byte { return command(strings.Repeat("x", int(i)*1000), 3) }
@@ -176,7 +176,7 @@ func TestAppendsArrive(t *testing.T) {
 func (e *testEndpoint) endShard(s *Shard) { s.Close() }
 
 func TestLargestEntry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one, two := newEnd(t, pipes, 1, testCluster, nil), newEnd(t, pipes, 2, testCluster, nil)
 		large := command(strings.Repeat("x", 33<<20), 3)
@@ -194,7 +194,7 @@ func TestLargestEntry(t *testing.T) {
 // TestPipelineEndsAfterRejection rejects an append while others are in flight. Raft's own transport would block
 // forever.
 func TestPipelineEndsAfterRejection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one, two := newEnd(t, pipes, 1, testCluster, nil), newEnd(t, pipes, 2, testCluster, nil)
 		from, to := one.testShard(func(record.Index) []byte { return command("x", 3) }), two.testShard(nil)
@@ -229,7 +229,7 @@ func TestPipelineEndsAfterRejection(t *testing.T) {
 
 // TestPipelineEndsWithConnection checks that Raft is notified before it sends the next request.
 func TestPipelineEndsWithConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one, two := newEnd(t, pipes, 1, testCluster, nil), newEnd(t, pipes, 2, testCluster, nil)
 		from := one.testShard(nil)
@@ -259,7 +259,7 @@ func TestPipelineEndsWithConnection(t *testing.T) {
 }
 
 func TestDeadConnectionIsReplaced(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one, two := newEnd(t, pipes, 1, testCluster, nil), newEnd(t, pipes, 2, testCluster, nil)
 		from, to := one.testShard(func(record.Index) []byte { return command("x", 3) }), two.testShard(nil)
@@ -293,7 +293,7 @@ func TestDeadConnectionIsReplaced(t *testing.T) {
 }
 
 func TestCalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one := newEnd(t, pipes, 1, testCluster, nil)
 		var working atomic.Int32
@@ -380,7 +380,7 @@ func handshakeAs(t *testing.T, pipes *network.Pipes, b []byte) (handshake, error
 }
 
 func TestHandshake(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one := newEnd(t, pipes, 1, testCluster, nil)
 		good := handshake{class: classBulk, cluster: testCluster, node: 2, target: 1, incarnation: [16]byte{7}}
@@ -434,7 +434,7 @@ func sum(b []byte) []byte {
 
 // TestSilentAndGarbage tests connections without a handshake and with invalid data after a valid one.
 func TestSilentAndGarbage(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one := newEnd(t, pipes, 1, testCluster, nil)
 		dial := func() net.Conn {

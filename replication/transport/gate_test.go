@@ -4,11 +4,11 @@ import (
 	"errors"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log/record"
 )
@@ -24,7 +24,7 @@ func (e *testEndpoint) gated(durable func(record.Index, record.Term) error) *Sha
 // TestSuccessWaitsForDisk checks that successful responses wait for the disk, while further requests are read
 // and processed.
 func TestSuccessWaitsForDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one, two := newEnd(t, pipes, 1, testCluster, nil), newEnd(t, pipes, 2, testCluster, nil)
 		synced := make(chan struct{})
@@ -86,7 +86,7 @@ func TestSuccessWaitsForDisk(t *testing.T) {
 
 // TestLongRequestFits sends a request with many parts to a slow follower.
 func TestLongRequestFits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one, two := newEnd(t, pipes, 1, testCluster, nil), newEnd(t, pipes, 2, testCluster, nil)
 		large := command(strings.Repeat("x", maxAppendBytes/2+1), 3)
@@ -110,7 +110,7 @@ func TestLongRequestFits(t *testing.T) {
 // TestSlowConnectionCompletes sends a long request over a slow connection. It must not time out while its
 // parts are being answered.
 func TestSlowConnectionCompletes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		one, two := newEnd(t, pipes, 1, testCluster, nil), newEnd(t, pipes, 2, testCluster, nil)
 		large := command(strings.Repeat("x", maxAppendBytes/2+1), 3)

@@ -6,11 +6,11 @@ import (
 	"net"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log/record"
 )
@@ -81,7 +81,7 @@ func within(t *testing.T, atMost time.Duration, try func() error) {
 }
 
 func TestHeartbeatReplacesDeadConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		h := &blackHole{}
 		one, two := newEnd(t, pipes, 1, testCluster, h.install), newEnd(t, pipes, 2, testCluster, nil)
@@ -102,7 +102,7 @@ func TestHeartbeatReplacesDeadConnection(t *testing.T) {
 }
 
 func TestCallsReplaceDeadConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		h := &blackHole{}
 		response := func(e *Endpoint) {

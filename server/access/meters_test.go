@@ -3,12 +3,13 @@ package access
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 func TestMeters(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := NewMeters()
 		limit := &Limit{Type: ProducerByteRate, Value: 100, User: "alice"}
 		for i, step := range []struct {
@@ -47,7 +48,7 @@ func TestMeters(t *testing.T) {
 
 // TestReserve: simultaneous requests of one client are within its quota together, or they wait.
 func TestReserve(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m, limit := NewMeters(), &Limit{Type: ProducerByteRate, Value: 100}
 		for i, want := range []time.Duration{0, 0, 10 * time.Second, 10 * time.Second} {
 			if got := m.Reserve(limit, 1000); got.Round(time.Millisecond) != want {
@@ -65,7 +66,7 @@ func TestReserve(t *testing.T) {
 
 // TestMetersAreBounded: clients choose their ids, and there may be any number.
 func TestMetersAreBounded(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m := NewMeters()
 		use := func(round, used int) (throttled int) {
 			for i := range maxMeters + 1000 {

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
@@ -79,7 +80,7 @@ func closeLog(t *testing.T, l *Log) {
 }
 
 func TestEqualRefusalsAreCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l, topic, _ := openLog(t)
 		for range 1000 {
 			l.Denied(alice, "produce", access.Write, access.Resource{Type: access.Topic, Name: "orders"})
@@ -106,7 +107,7 @@ func TestEqualRefusalsAreCounted(t *testing.T) {
 
 // TestFloodOfRefusals: one client tries many topics, and many clients try one. Others still get their records, and what gets none is counted.
 func TestFloodOfRefusals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l, topic, _ := openLog(t)
 		const tries = 100_000
 		for i := range tries {
@@ -140,7 +141,7 @@ func TestFloodOfRefusals(t *testing.T) {
 // TestTopicCannotBeWritten: refusals do not wait and their memory is bounded. A change waits for some seconds, is in the node's log, and
 // gets its record in the end.
 func TestTopicCannotBeWritten(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l, topic, text := openLog(t)
 		topic.setBroken(true)
 		start := time.Now()
@@ -178,7 +179,7 @@ func TestTopicCannotBeWritten(t *testing.T) {
 }
 
 func TestCloseDoesNotWaitForever(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l, topic, _ := openLog(t)
 		topic.setBroken(true)
 		l.Denied(alice, "fetch", access.Read, access.TheCluster)
@@ -191,7 +192,7 @@ func TestCloseDoesNotWaitForever(t *testing.T) {
 }
 
 func TestLongDetailsAreLeftOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l, topic, _ := openLog(t)
 		details := map[string]any{"configs": strings.Repeat("x", maxEntryBytes)}
 		l.Changed(alice, "alter_configs", access.Change{Operation: access.AlterConfigs, Resource: access.TheCluster, Details: details})

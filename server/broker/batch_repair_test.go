@@ -11,6 +11,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 	"github.com/stela-db/stela/replication"
@@ -81,7 +82,7 @@ func (n *testNode) writeLarge(p *Partition, count int) []string {
 func TestFlippedBitOnEachNode(t *testing.T) {
 	for name, at := range map[string]func(int64, int64) int64{"batch": inBatch, "tail": inTail, "header": inHeader} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, 3, smallTail)
 				c.create("t", 1)
 				n := c.leader("t", 0)
@@ -179,7 +180,7 @@ func (c *testCluster) caughtUp(n *testNode) {
 
 // TestDamagedAtStart damages entries that a start replays, on every node in another place. All start, and serve everything.
 func TestDamagedAtStart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(c *testConfig) {
 			smallTail(c)
 			c.replication = func(r *replication.Config) { r.SnapshotEntries = 1 << 20 }
@@ -215,7 +216,7 @@ func TestDamagedAtStart(t *testing.T) {
 
 // TestScrub: damage is repaired on every node before anybody reads it, also in the head of a segment.
 func TestScrub(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(c *testConfig) {
 			smallTail(c)
 			c.segment, c.settings.ScrubBytesPerSecond = 256<<10, 1<<20
@@ -244,7 +245,7 @@ func TestScrub(t *testing.T) {
 
 // TestDamageWithoutCopies: damage whose good copies are on stopped nodes is an error, and is repaired when they are back.
 func TestDamageWithoutCopies(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, smallTail)
 		c.create("t", 1)
 		n := c.lead(1)
@@ -277,7 +278,7 @@ func TestDamageWithoutCopies(t *testing.T) {
 func TestDamagedSegmentIsStillRemoved(t *testing.T) {
 	for name, nodes := range map[string]int{"single": 1, "cluster": 3, "cluster, index lost": 3} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, nodes, func(c *testConfig) {
 					small(c)
 					c.settings.RetentionInterval = time.Minute

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -113,7 +113,7 @@ func (m *entryMaker) addCommands(commands []byte) []byte {
 // TestReplicasDecideFromTheLog applies the same entries in different groups, and with restarts in between: the resulting
 // state is the same.
 func TestReplicasDecideFromTheLog(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		n := c.anyNode()
 		s := n.shard(1)

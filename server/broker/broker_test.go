@@ -3,11 +3,12 @@ package broker
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 func TestProduceAndFetch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 2)
 		n := c.leader("t", 0)

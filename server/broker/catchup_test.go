@@ -8,12 +8,12 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -118,7 +118,7 @@ func TestDeletionWhileCatchingUp(t *testing.T) {
 	for what, remove := range remove {
 		for name, limit := range map[string]int64{"kept": 0, "beyond the limit": 1 << 20, "nothing is kept": -1} {
 			t.Run(fmt.Sprintf("%s, %s", what, name), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					c, lost, disk := catchingUp(t, func(c *testConfig) { c.settings.MaxCatchUpBytes = limit })
 					n := c.leader("keep", 0)
 					want := n.read(n.partition("keep", 0), 0)
@@ -147,7 +147,7 @@ func TestDeletionWhileCatchingUp(t *testing.T) {
 
 // TestRetentionIgnoresLostNode: segments that a node needs are removed when it does not come back.
 func TestRetentionIgnoresLostNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c, lost, disk := catchingUp(t, nil)
 		n := c.leader("keep", 0)
 		before := len(n.log.Segments())
@@ -168,7 +168,7 @@ func TestRetentionIgnoresLostNode(t *testing.T) {
 // TestLeadersChangeWhileCatchingUp has the node fetch from one leader after the other, while topics are deleted.
 func TestLeadersChangeWhileCatchingUp(t *testing.T) {
 	for _, limit := range []int64{0, -1} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			c, lost, disk := catchingUp(t, func(c *testConfig) { c.settings.MaxCatchUpBytes = limit })
 			n := c.leader("keep", 0)
 			want := n.read(n.partition("keep", 0), 0)
@@ -207,7 +207,7 @@ func TestIncompleteLog(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c, lost, disk := catchingUp(t, nil)
 				disk.node.Store(nil)
 				c.awaitReady()
@@ -248,7 +248,7 @@ func TestIncompleteLog(t *testing.T) {
 
 // TestTwoNodesCatchUp has two nodes of five fetch at the same time, one of them faster, while a topic is deleted.
 func TestTwoNodesCatchUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		slow := newSlowNode(200 * time.Millisecond)
 		c := newTestCluster(t, 5, func(c *testConfig) {
 			small(c)

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
@@ -51,7 +51,7 @@ func TestOneWrongClock(t *testing.T) {
 	for _, wrong := range []time.Duration{year, -year, 10 * time.Minute, -10 * time.Minute} {
 		for _, since := range []string{"start", "later"} {
 			t.Run(fmt.Sprint(wrong, " since ", since), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { testOneWrongClock(t, wrong, since) })
+				bubble.Test(t, func(t *testing.T) { testOneWrongClock(t, wrong, since) })
 			})
 		}
 	}
@@ -119,7 +119,7 @@ func testOneWrongClock(t *testing.T, wrong time.Duration, since string) {
 // three agreed on before still counts. Nodes that start in this situation delete nothing that is young by one of the
 // clocks.
 func TestClockWithoutAMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var skew clocks
 		c := newTestCluster(t, 3, func(config *testConfig) {
 			skew.tune(config)

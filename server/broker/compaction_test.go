@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/cleaner"
@@ -100,7 +100,7 @@ func (c *testCluster) compacted(topic string) *testNode {
 func TestCompaction(t *testing.T) {
 	for name, snapshots := range map[string]uint64{"with snapshots": 50, "without snapshots": 1 << 20} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, 3, func(c *testConfig) {
 					compacts(c)
 					c.replication = func(r *replication.Config) { r.SnapshotEntries, r.TrailingEntries = snapshots, 10 }
@@ -150,7 +150,7 @@ func TestCompaction(t *testing.T) {
 
 // TestFetchFromGap: a consumer that asks for an offset whose record is gone gets the next one.
 func TestFetchFromGap(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, compacts)
 		c.create("t", 1, compactedTopic...)
 		n := c.leader("t", 0)
@@ -177,7 +177,7 @@ func TestFetchFromGap(t *testing.T) {
 
 // TestTombstones: a deleted key stays deleted, and its tombstone is gone after delete.retention.ms.
 func TestTombstones(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, compacts)
 		c.create("t", 1, compactedTopic...)
 		n := c.leader("t", 0)
@@ -209,7 +209,7 @@ func TestTombstones(t *testing.T) {
 
 // TestMaxCompactionLag: the lag holds also for records in the active segment, without a short segment.ms.
 func TestMaxCompactionLag(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, compacts)
 		c.create("t", 1, "cleanup.policy", "compact", "max.compaction.lag.ms", "5000")
 		n := c.leader("t", 0)
@@ -234,7 +234,7 @@ func TestMaxCompactionLag(t *testing.T) {
 
 // TestCompactionFreesSegments: what compaction and deletion leave does not keep the segments of the log.
 func TestCompactionFreesSegments(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, compacts)
 		c.create("t", 1, compactedTopic...)
 		c.create("short", 1, "retention.ms", "5000")
@@ -262,7 +262,7 @@ func TestCompactionFreesSegments(t *testing.T) {
 
 // TestCompactionWaitsForAllNodes: as long as one node runs a release that does not know rewritten runs, there are none.
 func TestCompactionWaitsForAllNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		old := int32(3)
 		c := newTestCluster(t, 3, func(c *testConfig) {
 			compacts(c)
@@ -290,7 +290,7 @@ func TestCompactionWaitsForAllNodes(t *testing.T) {
 
 // TestRetentionAfterCompaction: what compaction removed does not count for retention.bytes.
 func TestRetentionAfterCompaction(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, compacts)
 		c.create("t", 1, "cleanup.policy", "compact,delete", "retention.bytes", "100000", "segment.ms", "100", "min.cleanable.dirty.ratio", "0.01")
 		n := c.leader("t", 0)
@@ -312,7 +312,7 @@ func TestRetentionAfterCompaction(t *testing.T) {
 
 // TestRewriteOfChangedRuns: a rewrite that no longer fits changes nothing, and whoever proposed it is told.
 func TestRewriteOfChangedRuns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -357,7 +357,7 @@ func TestRewriteOfChangedRuns(t *testing.T) {
 // TestCompactionReadsDeadRunsOnce: runs whose keys all have newer records are dropped without a second read, and the first read keeps to
 // the configured rate. A record without a key stays, although nothing else of its run does.
 func TestCompactionReadsDeadRunsOnce(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const updates, valueBytes, rate = 100, 10_000, 100_000
 		c := newTestCluster(t, 1, compacts)
 		c.create("t", 1, "segment.ms", "100")

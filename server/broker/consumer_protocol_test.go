@@ -3,9 +3,9 @@ package broker
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
@@ -25,7 +25,7 @@ func (c *testCluster) consumerBeat(r *group.ConsumerHeartbeat) (*group.ConsumerH
 // TestConsumerProtocolInARollingUpgrade: a node of the previous release could not apply the records of groups whose partitions the
 // coordinator assigns. Members are told to use the older protocol until it has been upgraded, and then change.
 func TestConsumerProtocolInARollingUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		old := true
 		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.disableFeatures = old && c.node == 2 })
 		c.create("t", 4)
@@ -61,7 +61,7 @@ func TestConsumerProtocolInARollingUpgrade(t *testing.T) {
 // TestConsumersOutliveTheirCoordinator: the next coordinator knows what each member has, and begins no rebalance. So does a node that
 // builds its index again.
 func TestConsumersOutliveTheirCoordinator(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.awaitLevel()
 		c.create("t", 4)
@@ -103,7 +103,7 @@ func TestConsumersOutliveTheirCoordinator(t *testing.T) {
 // TestRestartedNodeOffersTheConsumerProtocol: a node that has just started does not know the feature level. Clients would remember for
 // as long as they are connected that it does not have the protocol.
 func TestRestartedNodeOffersTheConsumerProtocol(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.awaitLevel()
 		for _, n := range c.nodes {

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/group"
@@ -126,7 +127,7 @@ func fetchOffset(n *testNode, groupID, topic string) (record.Offset, error) {
 }
 
 func TestGroupOnOneNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 2)
 		m := &testMember{cluster: c, group: "g"}
@@ -179,7 +180,7 @@ func TestGroupOnOneNode(t *testing.T) {
 
 // TestMembersOutliveTheirCoordinator kills the node that coordinates a group: the members keep their generation.
 func TestMembersOutliveTheirCoordinator(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(config *testConfig) { config.shards = 2 })
 		c.create("t", 1)
 		members := []*testMember{{cluster: c, group: "g"}, {cluster: c, group: "g"}, {cluster: c, group: "g"}}
@@ -227,7 +228,7 @@ func TestMembersOutliveTheirCoordinator(t *testing.T) {
 }
 
 func TestEveryNodeKnowsTheCoordinator(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(config *testConfig) { config.shards = 3 })
 		c.create("t", 1)
 		listed := map[string]int{}
@@ -268,7 +269,7 @@ func TestEveryNodeKnowsTheCoordinator(t *testing.T) {
 
 // TestDeletedTopicsOffsets checks that a topic never sees the offsets of a deleted one of its name.
 func TestDeletedTopicsOffsets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		c.create("u", 1)
@@ -311,7 +312,7 @@ func TestDeletedTopicsOffsets(t *testing.T) {
 
 // TestIsolatedCoordinator isolates the coordinator: it must not answer with stale offsets, and no request waits for ever.
 func TestIsolatedCoordinator(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		old := c.coordinator("g")
@@ -369,7 +370,7 @@ func TestOffsetsNeverGoBack(t *testing.T) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
 	random := rand.New(rand.NewPCG(seed, 1))
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(config *testConfig) {
 			config.shards = 2
 			config.replication = func(rc *replication.Config) { rc.SnapshotEntries, rc.TrailingEntries = 40, 10 }
@@ -448,7 +449,7 @@ func TestOffsetsNeverGoBack(t *testing.T) {
 
 // TestRefusedRecord lets a proposal fail on a node that still leads: the coordinator continues with what is committed.
 func TestRefusedRecord(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		m := &testMember{cluster: c, group: "g"}

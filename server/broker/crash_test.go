@@ -9,12 +9,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/crashdisk"
 )
 
@@ -94,7 +94,7 @@ func TestKilledAnywhere(t *testing.T) {
 					if *kills > 0 {
 						step = 1 + random.IntN(120)
 					}
-					synctest.Test(t, func(t *testing.T) { ended = testCrashAtStep(t, kind, power, step) })
+					bubble.Test(t, func(t *testing.T) { ended = testCrashAtStep(t, kind, power, step) })
 					if *kills == 0 && !ended {
 						break
 					}

@@ -2,12 +2,13 @@ package broker
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 func TestProducersOfEveryReplica(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)

@@ -4,8 +4,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // TestFastProducers has producers send much more than one answer of the other nodes allows before the next one arrives:
@@ -13,7 +14,7 @@ import (
 func TestFastProducers(t *testing.T) {
 	for _, latency := range []time.Duration{0, 50 * time.Millisecond, 100 * time.Millisecond} {
 		t.Run(fmt.Sprint(latency), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, 3, limited)
 				c.create("t", 1)
 				n := c.leader("t", 0)

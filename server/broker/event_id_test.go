@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/streams"
 )
@@ -19,7 +19,7 @@ func event(source, id string) Event {
 
 // TestSourceIdentifiesEvent: two sources may use the same event ids.
 func TestSourceIdentifiesEvent(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -53,7 +53,7 @@ func TestSourceIdentifiesEvent(t *testing.T) {
 
 // TestStoredEventsAreLeftOut: a Kafka producer sends events again, together with new ones.
 func TestStoredEventsAreLeftOut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -87,7 +87,7 @@ func TestStoredEventsAreLeftOut(t *testing.T) {
 // TestMixedBatchSentAgain: a batch of stored events, new ones and records without an id is stored once, whichever node
 // leads when it is sent again.
 func TestMixedBatchSentAgain(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -134,7 +134,7 @@ func TestMixedBatchSentAgain(t *testing.T) {
 // TestProducerGoesOnAfterStoredEvents: an idempotent producer's sequence counts the events that were left out, on every
 // replica.
 func TestProducerGoesOnAfterStoredEvents(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -175,7 +175,7 @@ func TestProducerGoesOnAfterStoredEvents(t *testing.T) {
 // TestProducerGoesOnAfterStoredEventsInOneEntry: batches that are in one entry count in their order, also when the first
 // of them was left out or shortened.
 func TestProducerGoesOnAfterStoredEventsInOneEntry(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -223,7 +223,7 @@ func TestProducerGoesOnAfterStoredEventsInOneEntry(t *testing.T) {
 
 // TestStructuredEvents: in structured mode an event's id and source are in the record's value.
 func TestStructuredEvents(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -250,7 +250,7 @@ func TestStructuredEvents(t *testing.T) {
 
 // TestReadUntil: the time at which an event was stored counts, not the time that its writer gave it.
 func TestReadUntil(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -276,7 +276,7 @@ func TestReadUntil(t *testing.T) {
 
 // TestEmptyKey: Kafka clients can write to the stream of the empty key, so it can be read.
 func TestEmptyKey(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 4, "eventstore.enable", "true")
 		n := c.leader("es", 0)

@@ -5,14 +5,14 @@ import (
 	"errors"
 	"syscall"
 	"testing"
-	"testing/synctest"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/replication"
 )
 
 // A restore that meets a damaged entry is repeated after a pause. Until then runs are missing, but their records have not moved.
 func TestSegmentStaysAfterFailedRestore(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const segment = 3
 		n, s := filledShard(t)
 		n.moveOutOf(segment - 1) // the partition counts as rewritten

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
@@ -37,7 +37,7 @@ func (c *testCluster) checkLevels(when string, want uint32) {
 func TestFeatureLevelOfNewCluster(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, nodes, func(c *testConfig) { c.shards = 2 })
 				c.checkLevels("new", meta.NewestLevel)
 				for _, n := range c.nodes {
@@ -58,7 +58,7 @@ func TestFeatureLevelOfNewCluster(t *testing.T) {
 // TestFeatureLevelIsFirst: the first entry of a single node's data shard has the level, so that nothing is ever written
 // below it.
 func TestFeatureLevelIsFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -89,7 +89,7 @@ func TestFeatureLevelIsFirst(t *testing.T) {
 // TestFeatureLevelWaitsForAllNodes: as long as one node has feature level 0, or is down and may come back with one,
 // nothing is written that this release does not know.
 func TestFeatureLevelWaitsForAllNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		old := map[int32]bool{1: true, 2: true, 3: true}
 		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.disableFeatures = old[c.node] })
 		c.create("t", 1)
@@ -113,7 +113,7 @@ func TestFeatureLevelWaitsForAllNodes(t *testing.T) {
 
 // TestFeatureLevelFollowsLeadership: a shard whose leader was lost before it wrote the level gets it from the next one.
 func TestFeatureLevelFollowsLeadership(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		old := true
 		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.disableFeatures = old })
 		for _, n := range c.nodes {
@@ -135,7 +135,7 @@ func TestFeatureLevelFollowsLeadership(t *testing.T) {
 func TestFeatureLevelOfNewerRelease(t *testing.T) {
 	for _, shard := range []record.Shard{record.Metadata, 1} {
 		t.Run(fmt.Sprint("shard ", shard), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, 1, nil)
 				n := c.anyNode()
 				batch := n.index.NewBatch()

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/frame"
 )
 
@@ -27,7 +28,7 @@ func (m *testMemory) GiveBack() { m.reserved, m.returned = 0, m.returned+1 }
 
 // TestFetchTakesMemoryFirst: nothing is read without memory for it, and a fetch that waits holds none.
 func TestFetchTakesMemoryFirst(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, func(c *testConfig) { c.tail = 4 << 10 })
 		c.create("t", 1)
 		n := c.leader("t", 0)

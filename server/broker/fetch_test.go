@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -17,7 +18,7 @@ func one(p *Partition, offset record.Offset) []FetchPartition {
 }
 
 func TestFetchWaitsForRecords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -62,7 +63,7 @@ func TestFetchWaitsForRecords(t *testing.T) {
 }
 
 func TestFetchLimits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 2)
 		n := c.leader("t", 0)
@@ -104,7 +105,7 @@ func TestFetchLimits(t *testing.T) {
 }
 
 func TestFetchErrors(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -135,7 +136,7 @@ func TestFetchErrors(t *testing.T) {
 
 // TestFetchWakesOnLeaderLoss: a waiting fetch returns at once when its node ceases to lead.
 func TestFetchWakesOnLeaderLoss(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -157,7 +158,7 @@ func TestFetchWakesOnLeaderLoss(t *testing.T) {
 }
 
 func TestThousandPartitions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		const count = 1000
 		c.create("t", count)
@@ -195,7 +196,7 @@ func TestThousandPartitions(t *testing.T) {
 
 // TestFetchFromDisk reads records that are no longer in memory.
 func TestFetchFromDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, func(c *testConfig) { c.tail = 64 << 10 })
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -218,7 +219,7 @@ func TestFetchFromDisk(t *testing.T) {
 // TestFetchSpan: a fetch of several partitions does not read the whole log for the first of them, but one of a single
 // partition does, and so does one that finds next to nothing.
 func TestFetchSpan(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 4)
 		n := c.leader("t", 0)
@@ -259,7 +260,7 @@ func TestFetchSpan(t *testing.T) {
 }
 
 func TestListOffsets(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -320,7 +321,7 @@ func TestListOffsets(t *testing.T) {
 }
 
 func TestLogAppendTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1, "message.timestamp.type", "LogAppendTime")
 		n := c.leader("t", 0)
@@ -340,7 +341,7 @@ func TestLogAppendTime(t *testing.T) {
 }
 
 func TestLeaderEpochs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		type begin struct {

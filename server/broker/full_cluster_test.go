@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -72,7 +72,7 @@ func (c *testCluster) resumes(topic string) {
 // TestDisksFilledByRecords fills all disks with one topic. No node fails, accepted records are there, and deleting the
 // topic makes room.
 func TestDisksFilledByRecords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, limited)
 		c.create("big", 1)
 		c.create("small", 1)
@@ -99,7 +99,7 @@ func TestDisksFilledByOthers(t *testing.T) {
 	for _, full := range [][]int32{{1}, {2}, {3}, {1, 2}, {2, 3}, {1, 2, 3}} {
 		for _, way := range []string{"delete the topic", "make room", "restart, delete the topic"} {
 			t.Run(fmt.Sprint(full, " ", way), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					c := newTestCluster(t, 3, limited)
 					c.create("big", 1)
 					c.create("small", 1)
@@ -142,7 +142,7 @@ func TestFewSegmentsOnFullDisks(t *testing.T) {
 	for _, full := range [][]int32{{1}, {2, 3}, {1, 2, 3}} {
 		for _, records := range []int{15, 25, 40} {
 			t.Run(fmt.Sprint(full, " ", records), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					c := newTestCluster(t, 3, func(config *testConfig) { config.segment, config.diskBytes = 1<<20, 128<<20 }) // the ballast is smaller than the room that is kept for deletions
 					c.create("big", 1)
 					c.create("small", 1)

@@ -5,17 +5,18 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // TestNearlyFullDisk: before the disk is full, new records and offsets are refused, with errors after which clients try
 // again, and what makes room is not.
 func TestNearlyFullDisk(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, small)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -50,7 +51,7 @@ func TestNearlyFullDisk(t *testing.T) {
 func TestFullDiskAtManifest(t *testing.T) {
 	for _, way := range []string{"room comes", "stopped"} {
 		t.Run(way, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, 1, limited)
 				c.create("t", 1)
 				n := c.leader("t", 0)

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/replicas"
 )
@@ -28,7 +28,7 @@ func sorted(numbers ...int32) []int32 { slices.Sort(numbers); return numbers }
 
 // A stopped follower is neither in sync nor online, whichever node is asked, and is both again when it is back.
 func TestReplicasOfANodeThatIsGone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		leader := c.leader("t", 0)
@@ -51,7 +51,7 @@ func TestReplicasOfANodeThatIsGone(t *testing.T) {
 // A follower whose connection with the leader carries nothing is not in sync: a node that still
 // reaches it says so too, but does not report it as offline.
 func TestReplicasOfANodeThatHangs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		leader := c.leader("t", 0)
@@ -79,7 +79,7 @@ func TestReplicasOfANodeThatHangs(t *testing.T) {
 
 // A leader that does not answer costs a caller 0.3 s, once a second, and then the connected nodes count as in sync.
 func TestReplicasWithoutAnAnswer(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		leader := c.leader("t", 0)
@@ -107,7 +107,7 @@ func TestReplicasWithoutAnAnswer(t *testing.T) {
 
 // A leader that followers no longer hear is not asked: clients that have lost it look for its successor.
 func TestReplicasOfUnresponsiveLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		leader := c.leader("t", 0)
@@ -131,7 +131,7 @@ func TestReplicasOfUnresponsiveLeader(t *testing.T) {
 }
 
 func TestReplicasOfOneNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		r := c.nodes[1].Replicas(t.Context())
 		if !slices.Equal(r.InSync(1), []int32{1}) || r.Offline(1) != nil || len(r.InSync(record.Shard(9))) != 1 {

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"strconv"
 	"testing"
-	"testing/synctest"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -14,7 +14,7 @@ import (
 // an entry, so it is refused while they run. When all nodes know it, it is accepted at once, also by a cluster that has
 // just started.
 func TestLargeBatchesInARollingUpgrade(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		old := true
 		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.disableFeatures = old && c.node == 2 })
 		ask := func(name string) error {

@@ -5,9 +5,9 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
@@ -40,7 +40,7 @@ func (s *lateShard) ReadRun(run *index.Run) ([]byte, func(), error) {
 
 // TestLateRewrite: a rewrite that timed out joins clean and dirty runs in the middle of the next pass. The clean records stay.
 func TestLateRewrite(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const interval = 15 * time.Second
 		c := newTestCluster(t, 1, func(c *testConfig) { c.settings.CompactionInterval = time.Hour })
 		c.create("t", 1, compactedTopic...)
@@ -69,7 +69,7 @@ func TestLateRewrite(t *testing.T) {
 
 // Replicas stop when they have to apply a rewrite with batches outside its runs, so the leader must not propose one.
 func TestRewriteOutsideItsRuns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n, s := filledShard(t)
 		builder := record.NewBuilder()
 		builder.Add(1, []byte("key"), []byte("value"), nil)

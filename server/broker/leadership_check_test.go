@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // TestIsolatedLeader isolates a leader: its answer about the end of a partition would send consumers back that have read on
@@ -37,7 +38,7 @@ func TestIsolatedLeader(t *testing.T) {
 		}},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, 3, nil)
 				c.create("t", 1)
 				old := c.leader("t", 0)

@@ -6,12 +6,13 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/server/group"
 )
 
 // Clients join the lists of all nodes. While a shard has no coordinator, that list would lack its groups without saying so.
 func TestListsDuringAnElection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		dead := c.coordinator("g")
 		c.pipes.Crash(fmt.Sprintf("n%d", dead.id))
@@ -40,7 +41,7 @@ func TestListsDuringAnElection(t *testing.T) {
 
 // A replica has no Raft instance while it restores a snapshot. That says nothing about the coordinator.
 func TestListsOfAStoppedReplica(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		n := c.nodes[c.coordinator("g").id%3+1]
 		if err := n.replication.Close(); err != nil {

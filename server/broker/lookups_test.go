@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
@@ -66,7 +66,7 @@ func (n *testNode) sendBytes(p *Partition, made []byte) <-chan ProduceResult {
 
 // TestBatchOfManyStreams: a batch is all or nothing over all its keys.
 func TestBatchOfManyStreams(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -108,7 +108,7 @@ func TestBatchOfManyStreams(t *testing.T) {
 }
 
 func TestInitProducerID(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		seen := map[int64]bool{}
 		for range 50 {
@@ -124,7 +124,7 @@ func TestInitProducerID(t *testing.T) {
 }
 
 func TestPartitionLookUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 2)
 		n := c.leader("t", 1)
@@ -147,7 +147,7 @@ func TestPartitionLookUp(t *testing.T) {
 
 // TestLatestTimeOfWhatIsLeft deletes the record with the latest time.
 func TestLatestTimeOfWhatIsLeft(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -171,7 +171,7 @@ func TestLatestTimeOfWhatIsLeft(t *testing.T) {
 
 // TestUnreadableState: a node that cannot read a row of its index reports that and does not start.
 func TestUnreadableState(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)

@@ -3,16 +3,16 @@ package broker
 import (
 	"fmt"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 )
 
 // TestLostLogFolder takes the log directory from one node while the leader, which alone has everything then, is down and
 // the third node lacks the newest records: nobody may lead before the leader is back.
 func TestLostLogFolder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, small)
 		c.create("t", 1)
 		leader := c.leader("t", 0)

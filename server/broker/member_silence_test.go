@@ -2,16 +2,16 @@ package broker
 
 import (
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
 )
 
 // TestSilenceOfAllIsNotPassedOn: when no member is heard, the coordinator may be to blame. The next one gives them a whole session.
 func TestSilenceOfAllIsNotPassedOn(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 4)
 		joined, err := c.consumerBeat(&group.ConsumerHeartbeat{MemberID: "m"})
@@ -37,7 +37,7 @@ func TestSilenceOutlivesCoordinators(t *testing.T) {
 		members       int
 	}{"upgraded": {0, 2}, "beside an old node": {meta.NewestLevel - uint32(meta.MemberSilence) + 1, 3}} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, 3, func(c *testConfig) { c.settings.missingLevels = map[int32]uint32{3: test.missingLevels}[c.node] })
 				c.create("t", 4)
 				epochs := map[string]int32{}

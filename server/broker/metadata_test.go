@@ -7,11 +7,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/meta"
@@ -60,7 +60,7 @@ func plainTopic(name string, partitions int32) meta.CreateTopic {
 // TestMetadataFromAnyNode asks a node that does not lead the metadata: what it answers is what the leader decided, and it
 // has the outcome itself by then.
 func TestMetadataFromAnyNode(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		n := c.other(c.controller())
 		ctx := t.Context()
@@ -107,7 +107,7 @@ func TestMetadataFromAnyNode(t *testing.T) {
 // TestLargeMetadataRequest: what is too large is refused on the metadata's leader as on any other node, and so are
 // records that no segment has room for. The node keeps working.
 func TestLargeMetadataRequest(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, func(c *testConfig) { c.segment = 256 << 10 })
 		n := c.controller()
 		create := func(topics, bytes int) error {
@@ -129,7 +129,7 @@ func TestLargeMetadataRequest(t *testing.T) {
 }
 
 func TestManyPartitionsAreOneRecord(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		leader := c.controller()
 		c.eventually("all nodes have registered", func() error {
@@ -151,7 +151,7 @@ func TestManyPartitionsAreOneRecord(t *testing.T) {
 
 // TestAutoCreate has many clients of all nodes name the same few topics at once.
 func TestAutoCreate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(config *testConfig) {
 			config.settings.AutoCreate = true
 			config.settings.BrokerConfigs = map[string]string{meta.KeyNumPartitions: "4"}
@@ -192,7 +192,7 @@ func TestAutoCreate(t *testing.T) {
 }
 
 func TestAutoCreateForbidden(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("there", 1)
 		if _, err := c.anyNode().AutoCreate(t.Context(), "t"); !errors.Is(err, ErrUnknownTopicOrPartition) {
@@ -207,7 +207,7 @@ func TestAutoCreateForbidden(t *testing.T) {
 // TestMetadataSurvivesItsLeader creates topics and takes producer ids while leaders die: what was acknowledged is there on
 // every node, nothing was done twice.
 func TestMetadataSurvivesItsLeader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		blocks := map[int64]bool{}
 		ids := map[string]record.TopicID{}
@@ -264,7 +264,7 @@ func TestMetadataSurvivesItsLeader(t *testing.T) {
 
 // TestMetadataAfterRestart stops all nodes, moves one to another address, and starts them again.
 func TestMetadataAfterRestart(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 3, meta.KeyRetentionMs, "77")
 		want := *c.anyNode().View().TopicByName("t")
@@ -288,7 +288,7 @@ func TestMetadataAfterRestart(t *testing.T) {
 
 // TestNodesRegister checks that the metadata has the present addresses of a node.
 func TestNodesRegister(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		n := c.nodes[2]
 		stale := meta.Broker{Node: 2, Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "elsewhere", Port: 1}}}
@@ -308,7 +308,7 @@ func TestNodesRegister(t *testing.T) {
 
 // TestMetadataSnapshot stops a node until the others have removed the entries that it lacks.
 func TestMetadataSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(config *testConfig) {
 			config.replication = func(rc *replication.Config) { rc.SnapshotEntries, rc.TrailingEntries = 20, 5 }
 		})
@@ -349,7 +349,7 @@ func TestMetadataSnapshot(t *testing.T) {
 }
 
 func TestMetadataWithoutMajority(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		survivor := c.controller()
 		for _, n := range c.nodes {

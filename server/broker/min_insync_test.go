@@ -9,9 +9,9 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/replicas"
@@ -47,7 +47,7 @@ func isolate(c *testCluster, a, b *testNode) {
 // While a replica is missing that min.insync.replicas requires, writes with acks=all are refused and others work. So do topics for
 // which a majority is enough.
 func TestMinInsyncReplicasWithoutAFollower(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("three", 1, meta.KeyMinInsyncReplicas, "3")
 		c.create("two", 1, meta.KeyMinInsyncReplicas, "2")
@@ -87,7 +87,7 @@ func TestMinInsyncReplicasWithoutAFollower(t *testing.T) {
 // A write is answered when all required replicas have it. One that a replica does not get in time is refused, although it is
 // stored, and recognized when the producer sends it again.
 func TestMinInsyncReplicasOfASlowFollower(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1, meta.KeyMinInsyncReplicas, "3")
 		leader := c.leader("t", 0)
@@ -123,7 +123,7 @@ func TestMinInsyncReplicasOfASlowFollower(t *testing.T) {
 
 // What waits for a follower when the leader changes is answered with an error, and the next leader knows it.
 func TestMinInsyncReplicasWhenTheLeaderChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1, meta.KeyMinInsyncReplicas, "3")
 		leader := c.leader("t", 0)
@@ -147,7 +147,7 @@ func TestMinInsyncReplicasWhenTheLeaderChanges(t *testing.T) {
 
 // Closing a node answers what waits.
 func TestCloseWhileReplicasAreAwaited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1, meta.KeyMinInsyncReplicas, "3")
 		leader := c.leader("t", 0)
@@ -181,7 +181,7 @@ func (r *logRecorder) Handle(_ context.Context, entry slog.Record) error {
 
 // A value that was set before all nodes know what it means is not enforced. Writes continue, with a warning, until it is set again.
 func TestMinInsyncReplicasOfOlderReleases(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		old := true
 		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.disableFeatures = old && c.node == 2 })
 		c.create("t", 1, meta.KeyMinInsyncReplicas, "3")
@@ -218,7 +218,7 @@ func TestMinInsyncReplicasOfOlderReleases(t *testing.T) {
 
 // An append to a stream whose topic is also recompressed is refused on whichever node it arrives, and succeeds later.
 func TestMinInsyncReplicasOfStreams(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("es", 1, "eventstore.enable", "true", "compression.type", "zstd", meta.KeyMinInsyncReplicas, "3")
 		leader := c.leader("es", 0)

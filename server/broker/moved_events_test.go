@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -94,7 +94,7 @@ func (c *testCluster) checkStream(when string, firstThird time.Time) {
 // TestEventsLeaveDeadSegments: a few events do not keep the space of a busy topic. Their versions, ids and times of appending go with
 // them, also when they move again, to a node with an empty disk and into an index that is built again.
 func TestEventsLeaveDeadSegments(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(c *testConfig) {
 			compacts(c)
 			c.segment = 128 << 10 // all events are less than a quarter of it
@@ -134,7 +134,7 @@ func TestEventsLeaveDeadSegments(t *testing.T) {
 
 // TestOldestEventMovesAlone: an index that is built again meets the first version of a stream after the later ones.
 func TestOldestEventMovesAlone(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, compacts)
 		c.createBusyAndQuiet()
 		n := c.leader("es", 0)
@@ -163,7 +163,7 @@ func TestOldestEventMovesAlone(t *testing.T) {
 
 // TestEventsWaitForAllNodes: a node of the previous release would take the time of the move for that of the append.
 func TestEventsWaitForAllNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		missing := map[int32]uint32{3: meta.NewestLevel - uint32(meta.MovedEvents) + 1}
 		c := newTestCluster(t, 3, func(c *testConfig) {
 			compacts(c)
@@ -186,7 +186,7 @@ func TestEventsWaitForAllNodes(t *testing.T) {
 // TestVersionsCountAsLive: the versions of compressed events may be many times as large as their batches. Segments that are full of them
 // are not moved, which would fill as many new ones, again and again.
 func TestVersionsCountAsLive(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, compacts)
 		c.createBusyAndQuiet()
 		n := c.leader("es", 0)

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
@@ -55,7 +56,7 @@ func (s *movingShard) LastLogStart(partition record.Partition) (record.Offset, b
 
 // Records leave a segment while the cleaner checks it. It stays until a snapshot knows that.
 func TestRewriteDuringCheckNeedsSnapshot(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const segment = 3
 		n, s := filledShard(t)
 		n.moveOutOf(segment - 1) // the partition counts as rewritten

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -27,7 +28,7 @@ func addUpRuns(t *testing.T, n *testNode, p *Partition) (bytes int64) {
 
 // TestPartitionSize: a partition's size follows what is written, compacted and deleted, on each node.
 func TestPartitionSize(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, compacts)
 		c.create("t", 1, append([]string{"retention.ms", "-1"}, compactedTopic...)...)
 		sizes := func(when string) (size int64) {

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/producers"
 )
@@ -25,7 +25,7 @@ func checkError(t testing.TB, what string, got, want error) {
 }
 
 func TestProducerWindow(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -64,7 +64,7 @@ func TestProducerWindow(t *testing.T) {
 }
 
 func TestProducerPipelined(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -88,7 +88,7 @@ func TestProducerPipelined(t *testing.T) {
 }
 
 func TestProducerAcrossRestartAndLeaderChange(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -127,7 +127,7 @@ func same(t *testing.T, what string, got, want []string) {
 func TestRebuild(t *testing.T) {
 	for name, snapshots := range map[string]uint64{"from the log alone": 0, "from a snapshot and the log": 50} {
 		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, 3, func(c *testConfig) {
 					c.segment, c.tail, c.shards = 128<<10, 64<<10, 2
 					c.replication = func(r *replication.Config) {
@@ -211,7 +211,7 @@ func (c *testCluster) everything() []string {
 // TestWipedNodeCatchesUp: a node that lost its directory gets everything from the others, though they have snapshots only
 // of their state and have removed the entries before.
 func TestWipedNodeCatchesUp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, small)
 		c.create("t", 1)
 		c.create("es", 1, "eventstore.enable", "true")

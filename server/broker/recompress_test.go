@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -36,7 +36,7 @@ func (n *testNode) storedCodecs(p *Partition) []record.Codec {
 
 // compression.type decides how batches are stored, whatever the producer used, and can be altered at any time.
 func TestCompressionType(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		n := c.nodes[1]
 		sent := []record.Codec{record.CodecNone, record.CodecGzip, record.CodecSnappy, record.CodecLZ4, record.CodecZstd}
@@ -73,7 +73,7 @@ func TestCompressionType(t *testing.T) {
 
 // A batch must not be larger than max.message.bytes, neither as sent nor as stored.
 func TestSizeAfterCompression(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		n := c.nodes[1]
 		c.create("t", 1, meta.KeyCompressionType, "uncompressed", meta.KeyMaxMessageBytes, "5000")
@@ -87,7 +87,7 @@ func TestSizeAfterCompression(t *testing.T) {
 
 // The keys of streams stay readable when the frame that they came in is replaced.
 func TestStreamsOfRecompressedBatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1, meta.KeyEventStore, "true", meta.KeyCompressionType, "zstd")
 		leader := c.leader("t", 0)
@@ -112,7 +112,7 @@ func TestStreamsOfRecompressedBatches(t *testing.T) {
 
 // Records of compressed batches have a limit of their own, whatever the batch takes.
 func TestMaxDecompressedMessageBytes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		n := c.nodes[1]
 		c.create("t", 1, "max.decompressed.message.bytes", "1000")
@@ -135,7 +135,7 @@ func TestMaxDecompressedMessageBytes(t *testing.T) {
 
 // An altered producer.id.expiration.ms counts at once.
 func TestProducerExpiryIsAltered(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, func(c *testConfig) { c.settings.ProducerExpiry = time.Hour })
 		n := c.nodes[1]
 		if got := n.producerExpiry(); got != time.Hour {

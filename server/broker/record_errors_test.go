@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/streams"
@@ -14,7 +14,7 @@ import (
 
 // TestEveryInvalidRecordIsNamed: clients leave out the records that the answer names and send the others again.
 func TestEveryInvalidRecordIsNamed(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("compact", 1, "cleanup.policy", "compact")
 		c.create("streams", 1, "eventstore.enable", "true")

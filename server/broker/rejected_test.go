@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/streams"
@@ -26,7 +27,7 @@ func (n *testNode) produceChanged(p *Partition, b testBatch, change func(record.
 
 // TestRejectedBatches checks what is refused, and that the producer's state is as before.
 func TestRejectedBatches(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1, "max.message.bytes", "2000", "message.timestamp.before.max.ms", "3600000")
 		c.create("compact", 1, "cleanup.policy", "compact")
@@ -79,7 +80,7 @@ func withMaxTimestamp(at int64) func(record.Batch) {
 
 // TestWrongMaxTimestamp: the latest time in a batch's header is corrected, since retention and look-ups by time use it.
 func TestWrongMaxTimestamp(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -115,7 +116,7 @@ func TestWrongMaxTimestamp(t *testing.T) {
 
 // TestConflictKeepsProducerSequence: a conflicting batch of an idempotent producer does not use up its sequence numbers.
 func TestConflictKeepsProducerSequence(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -139,7 +140,7 @@ func TestConflictKeepsProducerSequence(t *testing.T) {
 
 // TestBackPressure: producers wait while too much is unanswered, until the node ceases to lead.
 func TestBackPressure(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.MaxInFlightBytes = 10_000 })
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -191,7 +192,7 @@ func TestBackPressure(t *testing.T) {
 
 // TestManyProducersKeepOrder sends from many goroutines at once and compares what all replicas hold.
 func TestManyProducersKeepOrder(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(c *testConfig) { c.shards = 2 })
 		const partitions, producers, batches = 5, 8, 40
 		c.create("t", partitions)
@@ -236,7 +237,7 @@ func TestManyProducersKeepOrder(t *testing.T) {
 
 // TestFramesComeBack: after everything is answered, only the log's tail holds batches.
 func TestFramesComeBack(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)

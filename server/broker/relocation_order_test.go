@@ -4,9 +4,9 @@ import (
 	"context"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
 )
@@ -27,7 +27,7 @@ func (s pausedShard) SetCompacted(ctx context.Context, partition record.Partitio
 
 // TestCompactionBeforeRelocation: updates that arrive during a long pass are compacted where they are, not moved first.
 func TestCompactionBeforeRelocation(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, func(c *testConfig) {
 			compacts(c)
 			c.settings.CompactionInterval = time.Hour

@@ -11,13 +11,14 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/streams"
 )
 
 // TestMisplacedKeys produces as librdkafka does by default: its partitioner puts most keys elsewhere.
 func TestMisplacedKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(c *testConfig) { c.shards = 3 })
 		c.create("es", 6, "eventstore.enable", "true")
 		const keys, rounds = 7, 20
@@ -65,7 +66,7 @@ func TestMisplacedKeys(t *testing.T) {
 
 // TestMisplacedKeysOfOnePartition: a partition whose producers send more than can be repartitioned does not delay others.
 func TestMisplacedKeysOfOnePartition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		const room = 256 << 10
 		var syncs atomic.Int64
 		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.MaxInFlightBytes, c.disk = room, slowSyncs(&syncs) })
@@ -109,7 +110,7 @@ func TestMisplacedKeysOfOnePartition(t *testing.T) {
 
 // TestMisplacedKeyErrorNamesPartitioner: producers that are refused learn which partitioner they need.
 func TestMisplacedKeyErrorNamesPartitioner(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 4, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -131,7 +132,7 @@ func TestMisplacedKeyErrorNamesPartitioner(t *testing.T) {
 
 // TestOthersUnaffectedByMisplacedKeys: producers that choose the right partition notice nothing of others that do not.
 func TestOthersUnaffectedByMisplacedKeys(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(c *testConfig) { c.shards = 3 })
 		c.create("es", 6, "eventstore.enable", "true")
 		right, number := "", streams.PartitionFor([]byte("k0"), 6)

@@ -9,12 +9,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -151,7 +151,7 @@ func TestKilledWhileRestoring(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		for _, after := range []int{0, 40, 200, -1} {
 			t.Run(fmt.Sprintf("%d nodes, after %d reads", nodes, after), func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) {
+				bubble.Test(t, func(t *testing.T) {
 					k := &crashDuringRestore{after: max(after, 0), early: after < 0}
 					c := newTestCluster(t, nodes, func(c *testConfig) {
 						small(c)
@@ -208,7 +208,7 @@ func (c *testCluster) mustLead(topic string, n *testNode) {
 
 // TestRestoreMissesRecords: a snapshot that knows of records which no entry holds is an error, not a shorter partition.
 func TestRestoreMissesRecords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, small)
 		c.create("t", 1)
 		c.create("deleted", 1)
@@ -255,7 +255,7 @@ func TestRestoreMissesRecords(t *testing.T) {
 // While the state is replaced, the rows about segments are another node's and the applied index is the old one: neither
 // tells which segments are dead.
 func TestNothingIsRemovedWhileRestoring(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, small)
 		c.create("t", 1)
 		n := c.leader("t", 0)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/cleaner"
@@ -29,7 +30,7 @@ func bounds(t testing.TB, p *Partition) (start, next record.Offset) {
 }
 
 func TestRetentionByTime(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.RetentionInterval = 5 * time.Second })
 		c.create("t", 1, "retention.ms", "60000")
 		c.create("keep", 1, "retention.ms", "-1")
@@ -70,7 +71,7 @@ func TestRetentionByTime(t *testing.T) {
 }
 
 func TestRetentionBySize(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, func(c *testConfig) { c.settings.RetentionInterval = 5 * time.Second })
 		c.create("t", 1, "retention.bytes", "5000")
 		n := c.leader("t", 0)
@@ -89,7 +90,7 @@ func TestRetentionBySize(t *testing.T) {
 }
 
 func TestDeleteRecords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		c.create("es", 1, "eventstore.enable", "true")
@@ -144,7 +145,7 @@ func (n *testNode) fill(p *Partition, bytes int) {
 
 // TestDeletionFreesSpaceSoon deletes a large topic: its space is freed before the next pass of retention.
 func TestDeletionFreesSpaceSoon(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(c *testConfig) {
 			small(c)
 			c.settings.RetentionInterval = 24 * time.Hour
@@ -168,7 +169,7 @@ func TestDeletionFreesSpaceSoon(t *testing.T) {
 
 // TestCloseDoesNotWaitForRemovals: a removal takes 0.2 s on a real disk, and a node that is being closed does not answer.
 func TestCloseDoesNotWaitForRemovals(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, func(c *testConfig) {
 			small(c)
 			c.settings.RetentionInterval = 24 * time.Hour
@@ -206,7 +207,7 @@ func (d slowDisk) Remove(name string) error {
 
 // TestRemovalAlternatesBetweenTopics deletes a topic while the segments of another are being removed.
 func TestRemovalAlternatesBetweenTopics(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, func(c *testConfig) {
 			small(c)
 			c.settings.RetentionInterval = 24 * time.Hour
@@ -239,7 +240,7 @@ func TestRemovalAlternatesBetweenTopics(t *testing.T) {
 
 // TestDeadSegmentsGo: segments whose records were deleted are removed on every node, those with live records are not.
 func TestDeadSegmentsGo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, small)
 		c.create("t", 1)
 		c.create("keep", 1)
@@ -287,7 +288,7 @@ func TestDeadSegmentsGo(t *testing.T) {
 // they have fewer entries than Raft keeps for followers.
 func TestIdleShardsReleaseSegments(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			c := newTestCluster(t, nodes, func(c *testConfig) {
 				small(c)
 				c.shards = 2
@@ -332,7 +333,7 @@ func TestIdleShardsReleaseSegments(t *testing.T) {
 
 // TestOldWindowsAreLetGo: a start reads the segments that hold a shard's window, so they are not too many, removed or not.
 func TestOldWindowsAreLetGo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, func(c *testConfig) {
 			small(c)
 			c.replication = nil
@@ -354,7 +355,7 @@ func TestOldWindowsAreLetGo(t *testing.T) {
 }
 
 func TestDeletedTopicGoes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, small)
 		c.create("t", 3)
 		n := c.leader("t", 0)
@@ -398,7 +399,7 @@ func TestDeletedTopicGoes(t *testing.T) {
 }
 
 func TestIdleProducersExpire(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(c *testConfig) {
 			c.settings.ProducerExpiry, c.settings.RetentionInterval = time.Minute, 10*time.Second
 		})

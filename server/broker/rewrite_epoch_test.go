@@ -3,8 +3,8 @@ package broker
 import (
 	"slices"
 	"testing"
-	"testing/synctest"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -29,7 +29,7 @@ func (n *testNode) leaderEpochs(p *Partition) []int32 {
 
 // TestJoinedRunsHaveLastLeaderEpoch: with an earlier epoch, a consumer would take that epoch's end for a truncation of what it has read.
 func TestJoinedRunsHaveLastLeaderEpoch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, compacts)
 		c.createBusyAndQuiet()
 		n := c.leader("plain", 0)
@@ -50,7 +50,7 @@ func TestJoinedRunsHaveLastLeaderEpoch(t *testing.T) {
 // TestRewriteKeepsLeaderEpoch: a later leader rewrites the first of two batches. Clients order positions by their epoch first, and would
 // not commit an offset whose epoch is below that of an earlier one.
 func TestRewriteKeepsLeaderEpoch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, compacts)
 		c.createBusyAndQuiet()
 		c.create("t", 1)

@@ -13,6 +13,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/replication"
@@ -57,7 +58,7 @@ func (n *testNode) wantLive(segment int64) {
 
 // The state machine has left a segment, but has not committed the entries at its end to the index yet.
 func TestSegmentInUncommittedBatchStays(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n, s := filledShard(t)
 		entries, m := n.rewind(s), s.machine
 		first := slices.IndexFunc(entries, func(e replication.Committed) bool { return int(e.Bytes) > len(e.Tail) })
@@ -76,7 +77,7 @@ func TestSegmentInUncommittedBatchStays(t *testing.T) {
 
 // No run points to what a node has fetched for a snapshot. That does not mean that those records have been rewritten.
 func TestBackfillOfRewrittenPartitionStays(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n, s := filledShard(t)
 		p := n.partition("t", 0).state
 		p.mu.Lock()
@@ -93,7 +94,7 @@ func TestBackfillOfRewrittenPartitionStays(t *testing.T) {
 
 // An abandoned installation leaves copies of entries that Raft delivered too. The index points to those of Raft.
 func TestSegmentWithBackfilledCopiesStays(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n, s := filledShard(t)
 		entries, m := n.rewind(s), s.machine
 		half := len(entries) / 2
@@ -109,7 +110,7 @@ func TestSegmentWithBackfilledCopiesStays(t *testing.T) {
 
 // With backfilled copies, the order of the entries is not that of their segments.
 func TestSumsOfSegmentThatIsEnteredTwice(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		n, s := filledShard(t)
 		const segment = 3
 		want, err := s.scanSegment(segment)
@@ -131,7 +132,7 @@ func TestSumsOfSegmentThatIsEnteredTwice(t *testing.T) {
 
 // A restore between the check of a segment and its removal could point the index to backfilled copies in it.
 func TestNoRestoreDuringRemoval(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var watched atomic.Pointer[shard]
 		var removals atomic.Int64
 		watch := errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -162,7 +163,7 @@ func TestNoRestoreDuringRemoval(t *testing.T) {
 
 // The cleaner turns a segment's row into sums while entries are applied. At no time may the segment count as new.
 func TestSegmentIsNotNewWhileItIsSummarized(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		_, s := filledShard(t)
 		m := s.machine
 		sums := []index.SegmentPartition{{Partition: 1, NextOffset: 1, Bytes: 1}}

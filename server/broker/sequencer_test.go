@@ -6,15 +6,15 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
 )
 
 // A batch is served from the memory in which it arrived, unless the rest of its entry does not fit there.
 func TestEntryIsBuiltInTheFrameOfItsBatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)

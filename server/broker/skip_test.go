@@ -4,9 +4,9 @@ import (
 	"errors"
 	"slices"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 )
@@ -36,7 +36,7 @@ func TestChain(t *testing.T) {
 // TestRefusedProposal: when Raft refuses an entry of a leader that still leads, the entries after it are skipped, and
 // the sequencer continues without a gap.
 func TestRefusedProposal(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -69,7 +69,7 @@ func entry(term record.Term, s stamp, partition record.Partition, offset record.
 
 // TestSkippedEntries: entries after a gap are skipped when they are applied and when the index is rebuilt.
 func TestSkippedEntries(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)
@@ -124,7 +124,7 @@ func TestSkippedEntries(t *testing.T) {
 
 // TestDivergenceStops: an entry that is not what this replica expects ends the node instead of being applied.
 func TestDivergenceStops(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1)
 		n := c.leader("t", 0)

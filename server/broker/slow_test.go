@@ -3,12 +3,12 @@ package broker
 import (
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/replication"
 )
 
@@ -29,7 +29,7 @@ func slowSyncs(takes *atomic.Int64) func(vfs.FS) vfs.FS {
 // TestSlowDisks has every sync of three nodes take 1.5 s: topics are created, records are stored and read, and another
 // leader is elected.
 func TestSlowDisks(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var takes atomic.Int64
 		slow := slowSyncs(&takes)
 		c := newTestCluster(t, 3, func(config *testConfig) {

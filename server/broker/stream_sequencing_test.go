@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/streams"
 )
@@ -50,7 +51,7 @@ func (n *testNode) history(key string) []string {
 }
 
 func TestAppendExpectations(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 4, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -105,7 +106,7 @@ func TestAppendExpectations(t *testing.T) {
 
 // TestAppendDuplicateBeyondMemory appends so much that the ids of the first events are in the index only.
 func TestAppendDuplicateBeyondMemory(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -124,7 +125,7 @@ func TestAppendDuplicateBeyondMemory(t *testing.T) {
 }
 
 func TestAppendsRace(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -153,7 +154,7 @@ func TestAppendsRace(t *testing.T) {
 }
 
 func TestReadStream(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -219,7 +220,7 @@ func TestReadStream(t *testing.T) {
 }
 
 func TestReadStreamWaits(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -253,7 +254,7 @@ func TestReadStreamWaits(t *testing.T) {
 
 // TestKafkaRecordsGetVersions produces to an event-store topic like any Kafka client.
 func TestKafkaRecordsGetVersions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 4, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -294,7 +295,7 @@ func TestKafkaRecordsGetVersions(t *testing.T) {
 // TestIdempotentProducerWithEventIDs: a batch is recognized by its event ids, and its producer continues with the next
 // sequence.
 func TestIdempotentProducerWithEventIDs(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
@@ -328,7 +329,7 @@ func TestIdempotentProducerWithEventIDs(t *testing.T) {
 
 // TestVersionsAcrossLeaderChanges appends through every node while the leader changes.
 func TestVersionsAcrossLeaderChanges(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		version, want := int64(-1), []string{}
@@ -363,7 +364,7 @@ func TestVersionsAcrossLeaderChanges(t *testing.T) {
 }
 
 func TestAppendIsRefused(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		c.create("plain", 1)

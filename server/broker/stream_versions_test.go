@@ -3,14 +3,14 @@ package broker
 import (
 	"errors"
 	"testing"
-	"testing/synctest"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/server/streams"
 )
 
 // TestVersionsAreDense has the state machine of a node that was stopped advance streams in one Apply after the other.
 func TestVersionsAreDense(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)

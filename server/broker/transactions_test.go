@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/transaction"
 )
@@ -164,7 +165,7 @@ func (c *testCluster) mustHave(topic string, partition int32, wanted ...string) 
 func TestTransactions(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprint(nodes, " nodes"), func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, nodes, nil)
 				c.create("t", 3)
 				p, other := c.initTransactions("one"), c.initTransactions("other")
@@ -194,7 +195,7 @@ func TestTransactions(t *testing.T) {
 
 // TestTransactionAcrossLeaders: the leaders of data and coordinator change at any time.
 func TestTransactionAcrossLeaders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 2)
 		p := c.initTransactions("one")
@@ -225,7 +226,7 @@ func TestTransactionAcrossLeaders(t *testing.T) {
 
 // TestLateBatch: what arrives after a transaction's end begins nothing.
 func TestLateBatch(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 2)
 		p := c.initTransactions("one")
@@ -244,7 +245,7 @@ func TestLateBatch(t *testing.T) {
 
 // TestTransactionTimeout: a transaction that nobody ends is aborted, and its producer fenced.
 func TestTransactionTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		p := c.initTransactions("one")
@@ -266,7 +267,7 @@ func TestTransactionTimeout(t *testing.T) {
 
 // TestTransactionTimeoutWithManyLeaders: a transaction is not given its whole time again by each leader.
 func TestTransactionTimeoutWithManyLeaders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("t", 1)
 		c.initTransactions("one").write("t", 0, "abandoned")
@@ -282,7 +283,7 @@ func TestTransactionTimeoutWithManyLeaders(t *testing.T) {
 
 // TestStreamsRefuseTransactions: their versions have no gaps.
 func TestStreamsRefuseTransactions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1, "eventstore.enable", "true")
 		err := c.initTransactions("one").send("t", 0, "x").Err
@@ -294,7 +295,7 @@ func TestStreamsRefuseTransactions(t *testing.T) {
 
 // TestLastMarkerStays: a reader that waits for the last offset of a compacted partition gets it, also if that is a marker.
 func TestLastMarkerStays(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, compacts)
 		c.create("t", 1, compactedTopic...)
 		producer := c.initTransactions("one")
@@ -325,7 +326,7 @@ func TestLastMarkerStays(t *testing.T) {
 
 // TestCompactedTransactions: aborted records go and never return, the others stay.
 func TestCompactedTransactions(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, compacts)
 		c.create("t", 1, compactedTopic...)
 		p := c.initTransactions("one")

@@ -4,16 +4,16 @@ import (
 	"runtime"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/streams"
 )
 
 // TestUnpackedRecordsAreLetGo: a queued batch must not keep in memory what it was decompressed to, which no limit counts.
 func TestUnpackedRecordsAreLetGo(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("s", 1, "eventstore.enable", "true")
 		n := c.leader("s", 0)

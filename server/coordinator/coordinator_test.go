@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -118,7 +119,7 @@ func (f *fakeShard) Call(context.Context, int32, uint8, []byte) ([]byte, error) 
 // TestRefusedRecord: when a record is refused, all waiting requests fail, also those without records of their own, and the
 // coordinator continues with what is committed.
 func TestRefusedRecord(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFakeShard(t)
 		f.coordinator.BecomeLeader(1)
 		submit := func(request group.Request) <-chan error {
@@ -156,7 +157,7 @@ func TestRefusedRecord(t *testing.T) {
 
 // TestCommitOfUnknownTopic: a node that may not know a topic yet does not answer that it is missing, since consumers would stop.
 func TestCommitOfUnknownTopic(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := newFakeShard(t)
 		f.coordinator.BecomeLeader(1)
 		response, err := f.coordinator.Handle(t.Context(), &group.OffsetCommit{Group: "g", Generation: -1, Retention: -1, Topics: []group.CommitTopic{{

@@ -11,7 +11,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -19,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
@@ -36,7 +36,7 @@ type securedNode struct {
 
 func withSecuredNode(t *testing.T, test func(*securedNode), change ...func(*server.Config)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		folder := t.TempDir()
 		if _, err := certs.Create(folder, certs.Set{Nodes: map[int32][]string{1: {"n1"}}, Clients: []string{"admin"}}); err != nil {
 			t.Fatal(err)

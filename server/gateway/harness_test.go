@@ -10,9 +10,9 @@ import (
 	"net/http"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/server/broker"
@@ -52,7 +52,7 @@ func (b *syncBuffer) String() string {
 // goroutines have ended; otherwise synctest reports a deadlock.
 func withGateway(t *testing.T, config Config, test func(*testGateway)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		g := &testGateway{t: t, pipes: network.NewPipes(), served: make(chan error, 1), logged: &syncBuffer{}}
 		g.broker = brokerAPI{
 			ready: func() error { return nil }, awaitMetadata: func(context.Context) {},

@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/gateway"
@@ -34,7 +35,7 @@ type node struct {
 // withNode runs a test with one node in virtual time.
 func withNode(t *testing.T, test func(*node)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		s, err := server.New(server.Config{
 			Storage: vfs.NewMem(), Network: pipes.Host("n1"), SegmentBytes: 16 << 20, TailBytes: 1 << 20,

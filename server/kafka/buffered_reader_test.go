@@ -8,8 +8,9 @@ import (
 	"math/rand/v2"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // chunkedConn is a connection that returns its data in chunks of random size.
@@ -91,7 +92,7 @@ func readAll(t *testing.T, random *rand.Rand, r *connReader, want []byte) {
 
 // A client that sends single bytes slowly is disconnected.
 func TestTrickle(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		dial, _ := start(t, Limits{Read: 30 * time.Second})
 		conn := dial()
 		began := time.Now()

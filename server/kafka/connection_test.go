@@ -20,6 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"go.uber.org/goleak"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
@@ -308,7 +309,7 @@ func hostile() map[string][]byte {
 }
 
 func TestHostileFramesCloseTheirConnectionOnly(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		dial, logged := start(t, Limits{})
 		good := dial()
 		ask := func(when string) {
@@ -405,7 +406,7 @@ func TestDeadlines(t *testing.T) {
 		}, 10 * time.Minute},
 	} {
 		t.Run(c.what, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
 				dial, _ := start(t, limits)
 				conn := dial()
 				began := time.Now()
@@ -421,7 +422,7 @@ func TestDeadlines(t *testing.T) {
 
 // A client that does not read its responses is disconnected, and others are served meanwhile.
 func TestSlowReader(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		dial, _ := start(t, Limits{Write: 40 * time.Second})
 		slow, good := dial(), dial()
 		began := time.Now()
@@ -458,7 +459,7 @@ func TestConnectionLimit(t *testing.T) {
 
 // A client with too many connections does not affect others, and can connect again after it has closed some.
 func TestConnectionLimitPerAddress(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		bound, err := Listen(pipes.Host("node"), []Listener{{Name: "PLAINTEXT", Bind: "node:9092"}})
 		if err != nil {

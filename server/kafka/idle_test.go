@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/metrics"
@@ -178,7 +179,7 @@ func (c *crowd) produceTo(conn net.Conn, name []byte) {
 
 // TestSilentTLSConnections: they count against the limits, and end when the first request should have come.
 func TestSilentTLSConnections(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newCrowd(t, true, Limits{Connections: 3})
 		start := time.Now()
 		var ended [5]time.Duration

@@ -4,12 +4,12 @@ import (
 	"encoding/binary"
 	"net"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/server/broker"
 )
 
@@ -64,7 +64,7 @@ func produced(t *testing.T, conn net.Conn) *kmsg.ProduceResponse {
 // Batches without a result within the timeout get an error, the others keep their results, and late results
 // have no effect.
 func TestProduceTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		conn, open := startStalledProduce(t)
 		decided, slow := partitionOf(0, batchOf(t, "x")), partitionOf(1, batchOf(t, "x", "y"))
 		for _, test := range []struct {
@@ -91,7 +91,7 @@ func TestProduceTimeout(t *testing.T) {
 
 // Responses stay in order, and each request has its own deadline: that of the first does not end the second.
 func TestProduceTimeoutsOfManyRequests(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		conn, open := startStalledProduce(t)
 		slow := partitionOf(1, batchOf(t, "x", "y"))
 		start := time.Now()

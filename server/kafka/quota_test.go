@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
@@ -70,7 +71,7 @@ func changingQuotaServer(t *testing.T, quotas func() *access.Quotas) (s *Server,
 
 // TestMutedConnection: the answer comes at once and says for how long the connection is muted; the next request waits for that time.
 func TestMutedConnection(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		anonymous := access.QuotaEntity{User: access.NamedEntity("ANONYMOUS")}
 		s, dial, stop := quotaServer(t, map[access.Quota]float64{{Entity: anonymous, Type: access.ProducerByteRate}: 2})
 		defer stop()
@@ -101,7 +102,7 @@ func TestMutedConnection(t *testing.T) {
 
 // TestProducerAboveItsQuota: nobody gets more by connecting again, and a client that does not wait loses its connection.
 func TestProducerAboveItsQuota(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		anonymous := access.QuotaEntity{User: access.NamedEntity("ANONYMOUS")}
 		var quotas atomic.Pointer[access.Quotas]
 		quotas.Store(quotasOf(t, map[access.Quota]float64{{Entity: anonymous, Type: access.ProducerByteRate}: 0.1}))
@@ -142,7 +143,7 @@ func emptyProduce() []byte { return []byte{0xff, 0xff, 0, 1, 0, 0, 0x10, 0, 0, 0
 
 // TestConnectionCreationRate: connections above the rate of their address are closed after a second, unread.
 func TestConnectionCreationRate(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		s, dial, stop := quotaServer(t, map[access.Quota]float64{{Entity: access.QuotaEntity{IP: access.DefaultEntity}, Type: access.ConnectionCreationRate}: 0.5})
 		defer stop()
 		answered := func(host string) time.Duration {

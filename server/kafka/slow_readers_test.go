@@ -12,12 +12,13 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/budget"
 )
 
 // TestSlowReaders: who waits for memory gets that of the slowest client, one after the other, but of nobody who reads.
 func TestSlowReaders(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newCrowd(t, false, Limits{Write: time.Hour, FirstRequest: time.Hour})
 		var running sync.WaitGroup
 		defer running.Wait()
@@ -88,7 +89,7 @@ func TestSlowReaders(t *testing.T) {
 // TestSlowReadersOfOtherResponses: any response that holds memory may be the slowest. Who holds none is left alone, since closing
 // that connection would help nobody.
 func TestSlowReadersOfOtherResponses(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		c := newCrowd(t, false, Limits{Write: time.Hour, FirstRequest: time.Hour})
 		defer c.stop()
 		s := c.server

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
@@ -24,7 +24,7 @@ import (
 func callAll(t *testing.T, streams, good []string, arrive map[string]time.Duration, call func(ctx context.Context, stream string) error) (waited map[string]time.Duration) {
 	t.Helper()
 	waited = map[string]time.Duration{}
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		database, err := state.Open(state.Config{FS: vfs.NewMem(), Dir: "toy"})
 		if err != nil {
 			t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/goleak"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
@@ -94,7 +95,7 @@ func TestCircuit(t *testing.T) {
 }
 
 func TestBucket(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		b := newRateLimiter(100, 10, time.Now)
 		start := time.Now()
 		for range 10 {
@@ -118,7 +119,7 @@ func TestBucket(t *testing.T) {
 }
 
 func TestStreamQueues(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		var mu sync.Mutex // guards the variables below
 		var order []int
 		now, maxActive := 0, 0
@@ -286,7 +287,7 @@ func TestDecide(t *testing.T) {
 }
 
 func TestPosition(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		p := newPosition(client.Offsets{"t": {3}})
 		done := make(chan error, 1)
 		go func() { done <- p.awaitOffsets(t.Context(), client.Offsets{"t": {3, 2}}) }()

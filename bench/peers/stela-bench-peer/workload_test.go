@@ -9,8 +9,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 // A fake is a peer that responds after a millisecond.
@@ -59,7 +60,7 @@ func measure(t *testing.T, f *fake, id, config string) (string, error) {
 }
 
 func TestEvents(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		every3rd := func(n int64) (bool, error) { return n%3 == 0, nil }
 		got, err := measure(t, &fake{answer: every3rd}, stream, `{"records":3,"warm":2,"record_bytes":10,"keys":5,"clients":1}`)
 		want := `{"event":"ready","processes":[7]}
@@ -75,7 +76,7 @@ func TestEvents(t *testing.T) {
 }
 
 func TestEveryRecordIsCounted(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		some := func(n int64) (bool, error) {
 			if n%300 == 0 {
 				return false, errors.New("refused")
@@ -97,7 +98,7 @@ func TestEveryRecordIsCounted(t *testing.T) {
 }
 
 func TestLimit(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		got, err := measure(t, &fake{}, single, `{"records":1000,"warm":0,"limit_ns":10000000}`)
 		if err != nil || !strings.Contains(got, `"seconds":0.01,"records":10,`) {
 			t.Errorf("%v, and output\n%s", err, got)
@@ -106,7 +107,7 @@ func TestLimit(t *testing.T) {
 }
 
 func TestLostEventsFail(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		f := &fake{}
 		f.answer = func(int64) (bool, error) { f.stored.Add(-1); return false, nil }
 		if _, err := measure(t, f, stream, `{"records":5,"warm":1}`); err == nil || !strings.Contains(err.Error(), "read 0 events, but 6") {

@@ -7,11 +7,12 @@ import (
 	"os"
 	"syscall"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/stela-db/stela/internal/bubble"
 )
 
 func TestListOffsetsWaitsForALeader(t *testing.T) {
@@ -33,7 +34,7 @@ func TestListOffsetsWaitsForALeader(t *testing.T) {
 		{name: "no leader comes", request: refused, election: time.Hour, want: refused},
 		{name: "no election", partition: kerr.TopicAuthorizationFailed, election: time.Second, want: kerr.TopicAuthorizationFailed},
 	} {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			start := time.Now()
 			offsets, err := ListOffsets(t.Context(), func(context.Context, ...string) (kadm.ListedOffsets, error) {
 				if time.Since(start) < test.election {
