@@ -239,8 +239,8 @@ func (s *Shard) StartElection() {
 // Progress is what a follower has acknowledged in the current leadership. A time is zero if that has not happened.
 type Progress struct {
 	Match        record.Index
-	LastAppend   time.Time    // an idle leader sends an empty one after one to two times Raft's CommitTimeout
-	LastCaughtUp time.Time    // the last append that left it with all committed entries
+	LastAppend   time.Time // an idle leader sends an empty one after one to two times Raft's CommitTimeout
+	LastCaughtUp time.Time // the last append that left it with all committed entries
 }
 
 // Progress returns the progress of a follower.
