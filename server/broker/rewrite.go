@@ -95,6 +95,7 @@ func (m *shardStateMachine) applyRewrite(e *replication.Committed, footer record
 	if err != nil {
 		return err
 	}
+	m.shard.broker.rewrittenBytes.Add(int64(run.Bytes) + int64(len(e.Tail)))
 	if p.row.dropped || r.last < p.row.logStart {
 		return nil
 	}

@@ -43,6 +43,7 @@ func (b *Broker) compactorConfig() cleaner.CompactorConfig {
 		Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Interval: b.config.Limits.CompactionInterval,
 		BytesPerSecond: b.cleanerRate, MaxEntryBytes: min(b.config.Limits.MaxEntryBytes, rewriteEntryBytes), OnRewrite: b.cleaner.OnDrop,
 		RelocationDistance: b.config.Limits.RelocationDistance,
+		IngestedBytes:      func() int64 { return b.config.Log.Stats().BytesWritten - b.rewrittenBytes.Load() },
 	}
 }
 

@@ -27,7 +27,7 @@ func (c *Compactor) compactTopics() {
 	if c.config.Log.CheckSpace() != nil { // it takes room before it makes room
 		return
 	}
-	writers := c.writers(1)
+	writers := c.writers()
 	seen := map[record.Partition]examined{}
 	for topic := range c.config.View().Topics() {
 		if !topic.Options.Compact || topic.Options.EventStore {

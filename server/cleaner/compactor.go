@@ -50,6 +50,7 @@ type CompactorConfig struct {
 
 	Interval       time.Duration  // between two passes
 	BytesPerSecond func() float64 // how fast stored data is read and written
+	IngestedBytes  func() int64   // written to the log so far, without the rewrites of all shards
 	MaxEntryBytes  int            // about the size of the entries that it writes
 	OnRewrite      func()         // a segment may have lost its last live records
 
@@ -74,6 +75,8 @@ type Compactor struct {
 	nextRelocation time.Time         // when segments are looked for next
 	rechecks       map[int64]recheck // by segment
 	events         eventSummaries
+	ingest         ingestMeter
+	charged        int64     // bytes that have counted against the rate
 	rate           float64   // bytes a second
 	throttledUntil time.Time // the rate allows no more work before
 }
@@ -142,15 +145,14 @@ type writer struct {
 	Shard
 	*Compactor
 	generation uint64
-	weight     int // how many times its work counts against the rate
 }
 
 // writers returns the shards that this node leads and that can be rewritten.
-func (c *Compactor) writers(weight int) map[record.Shard]*writer {
+func (c *Compactor) writers() map[record.Shard]*writer {
 	writers := map[record.Shard]*writer{}
 	for _, s := range c.config.Shards() {
 		if generation, leading := s.Generation(); leading && s.CanRewrite() {
-			writers[s.ID()] = &writer{s, c, generation, weight}
+			writers[s.ID()] = &writer{s, c, generation}
 		}
 	}
 	return writers
@@ -169,12 +171,10 @@ func (c *Compactor) throttle(bytes int) error {
 	if rate := c.config.BytesPerSecond(); rate != c.rate {
 		c.rate, c.throttledUntil = rate, time.Now()
 	}
+	c.charged += int64(bytes)
 	c.throttledUntil = c.throttledUntil.Add(time.Duration(float64(bytes) / c.rate * float64(time.Second)))
 	return c.ctx.Err()
 }
-
-// throttle is the compactor's, with the writer's weight.
-func (w *writer) throttle(bytes int) error { return w.Compactor.throttle(w.weight * bytes) }
 
 // readRun reads a run, at the speed that is allowed.
 func (w *writer) readRun(run *index.Run) ([]byte, func(), error) {

@@ -25,10 +25,7 @@ const (
 	maxRelocationPause = time.Hour
 	// eventsPause is that time if its events alone are too much. It takes a scan to find that out, and events do not expire.
 	eventsPause = 24 * time.Hour
-	// relocationWeight is how many times moving counts against the rate. Compaction mostly reads, but all that is moved is written,
-	// and producers queue behind each entry.
-	relocationWeight = 4
-	// movedBytes bounds an entry of moved records, and so that wait. Besides, whoever reads one event reads its whole run.
+	// movedBytes bounds an entry of moved records: producers wait behind it, and a reader of one event reads its whole run.
 	movedBytes = 32 << 10
 	// runCost is what the read of a run counts against the rate beside its bytes, which may be few.
 	runCost = 1 << 10
@@ -55,11 +52,13 @@ func (c *Compactor) relocateSegments() {
 		if start.Before(last.next) || !segment.Sealed || segment.Unreadable {
 			continue
 		}
-		writers := c.writers(relocationWeight)
+		writers := c.writers()
 		if len(writers) == 0 {
 			return
 		}
-		r := relocation{Compactor: c, writers: writers, segment: segment.Number, most: segment.Bytes / relocationFraction}
+		r := relocation{
+			Compactor: c, writers: writers, segment: segment.Number, most: segment.Bytes / relocationFraction, until: start.Add(relocationInterval),
+		}
 		pause, err := r.run(min(max(2*last.pause, relocationInterval), maxRelocationPause))
 		if err != nil && c.ctx.Err() == nil {
 			c.config.Logger.Error("cannot find what is live in a segment", "segment", segment.Number, "error", err)
@@ -67,7 +66,7 @@ func (c *Compactor) relocateSegments() {
 		if pause > 0 {
 			c.rechecks[segment.Number] = recheck{start.Add(pause), pause}
 		}
-		if r.moved && time.Since(start) > relocationInterval {
+		if r.isOver() {
 			return
 		}
 	}
@@ -78,13 +77,17 @@ type relocation struct {
 	*Compactor
 	writers map[record.Shard]*writer
 	segment int64
-	most    int64 // bytes that may be live
+	most    int64     // bytes that may be live
+	until   time.Time // compaction's turn
 
 	live    []livePartition
 	bytes   int64 // of live
 	scanned bool  // the segment's entries were read
 	moved   bool  // some records have left
 }
+
+// isOver reports whether the rest has to wait for the next round. Each round moves something, however long the search took.
+func (r *relocation) isOver() bool { return r.moved && time.Now().After(r.until) }
 
 // A livePartition is what a segment holds of a partition that is not dead.
 type livePartition struct {
@@ -120,10 +123,8 @@ func (r *relocation) run(backoff time.Duration) (pause time.Duration, err error)
 		return backoff, nil
 	}
 	for i := range r.live {
-		if p := &r.live[i]; r.writers[p.shard.ID()] != nil {
-			err := r.writers[p.shard.ID()].relocate(r.segment, p)
-			r.logError("cannot move records out of a segment", p.Partition, err)
-			r.moved = r.moved || err == nil
+		if p := &r.live[i]; r.writers[p.shard.ID()] != nil && !r.isOver() {
+			r.logError("cannot move records out of a segment", p.Partition, r.move(r.writers[p.shard.ID()], p))
 		}
 	}
 	if r.moved {
@@ -223,32 +224,35 @@ func (r *relocation) summarize(p *livePartition) (EventSummary, error) {
 	return summary, r.throttle(footerCost + int(summary.FooterBytes))
 }
 
-// relocate writes the runs of a partition that lie in a segment again.
-func (w *writer) relocate(segment int64, live *livePartition) error {
+// move writes the runs of a partition that lie in the segment again, until the round is over.
+func (r *relocation) move(w *writer, live *livePartition) error {
 	start, _, err := w.Offsets(live.Partition)
 	if err != nil {
 		return err
 	}
 	limit := min(w.config.MaxEntryBytes, movedBytes)
-	next := Rewrite{}
+	next, charged := Rewrite{}, r.charged
 	flush := func() error {
 		if len(next.Batches) == 0 {
 			return nil
 		}
-		err := w.rewrite(&next)
-		next = Rewrite{}
+		if err := w.rewrite(&next); err != nil {
+			return err
+		}
+		err := r.yield(next.Bytes(), r.charged-charged)
+		next, charged, r.moved = Rewrite{}, r.charged, true
 		return err
 	}
 	err = eachRun(w.config.Index, live.Partition, max(start, live.start), live.NextOffset, func(run *index.Run) (bool, error) {
-		if log.SegmentOf(run.Position) != segment {
-			return true, flush()
+		if log.SegmentOf(run.Position) != r.segment {
+			return !r.isOver(), flush()
 		}
 		commands, err := w.readCommands(live, run)
 		if err != nil {
 			return false, err
 		}
 		if next.Bytes()+int(run.Bytes)+len(commands) > limit || run.First != next.Last.Last+1 {
-			if err := flush(); err != nil {
+			if err := flush(); err != nil || r.isOver() {
 				return false, err
 			}
 		}
