@@ -15,6 +15,7 @@ func (s *Shard) AppendEntries(id raft.ServerID, _ raft.ServerAddress, request *r
 	if isHeartbeat(request) {
 		return s.sendHeartbeat(id, request, response)
 	}
+	sent := time.Now()
 	c, err := s.conn(id, classBulk, connectTimeout)
 	if err != nil {
 		return err
@@ -36,7 +37,7 @@ func (s *Shard) AppendEntries(id raft.ServerID, _ raft.ServerAddress, request *r
 		return err
 	}
 	if response.Success {
-		s.setMatch(id, request)
+		s.setMatch(id, request, sent)
 	}
 	return nil
 }

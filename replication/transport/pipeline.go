@@ -136,7 +136,7 @@ func (p *pipeline) onResponse(f *appendFuture, m *message, err error) {
 		return
 	}
 	if f.response.Success {
-		p.shard.setMatch(p.id, f.request)
+		p.shard.setMatch(p.id, f.request, f.start)
 	}
 	select {
 	case p.ready <- f:

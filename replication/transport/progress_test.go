@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
-// TestProgress: a follower that acknowledges appends has caught up only once it has all committed entries.
+// TestProgress: a follower that acknowledges snapshots and appends has caught up only once it has all committed entries.
 func TestProgress(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
@@ -20,6 +20,16 @@ func TestProgress(t *testing.T) {
 			return &raft.AppendEntriesResponse{Term: 3, Success: true}
 		})
 		id := testPeer(2).ServerID()
+		from.config.Install = func(_ Peer, _ *raft.InstallSnapshotRequest, response *raft.InstallSnapshotResponse, _ <-chan struct{}) error {
+			response.Success = true
+			return nil
+		}
+		if err := from.InstallSnapshot(id, "", &raft.InstallSnapshotRequest{LastLogIndex: 1}, new(raft.InstallSnapshotResponse), nil); err != nil {
+			t.Fatal(err)
+		}
+		if p := from.Progress(id); p.Match != 1 || !p.LastCaughtUp.IsZero() {
+			t.Errorf("after a snapshot: %+v", p)
+		}
 		for i, caughtUp := range []bool{false, true} {
 			r := request(1+5*i, 5)
 			r.LeaderCommitIndex = 10

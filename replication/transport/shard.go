@@ -7,6 +7,7 @@ import (
 	"io"
 	"strconv"
 	"strings"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -236,7 +237,8 @@ func (s *Shard) StartElection() {
 	})
 }
 
-// Progress is what a follower has acknowledged in the current leadership. A time is zero if that has not happened.
+// Progress is what a follower has acknowledged in the current leadership. The times say when such an append was sent, and are
+// zero if there was none.
 type Progress struct {
 	Match        record.Index
 	LastAppend   time.Time // an idle leader sends an empty one after one to two times Raft's CommitTimeout
@@ -263,17 +265,17 @@ func (s *Shard) ResetMatches() {
 	clear(s.progress)
 }
 
-func (s *Shard) setMatch(id raft.ServerID, r *raft.AppendEntriesRequest) {
+// setMatch notes that a follower has acknowledged a request. Its commit index is that of the time at which it was sent.
+func (s *Shard) setMatch(id raft.ServerID, r *raft.AppendEntriesRequest, sent time.Time) {
 	last := record.Index(r.PrevLogEntry)
 	if n := len(r.Entries); n > 0 {
 		last = record.Index(r.Entries[n-1].Index)
 	}
-	now := time.Now()
 	s.mu.Lock()
 	p := s.progress[id]
-	p.Match, p.LastAppend = max(p.Match, last), now
+	p.Match, p.LastAppend = max(p.Match, last), sent
 	if p.Match >= record.Index(r.LeaderCommitIndex) {
-		p.LastCaughtUp = now
+		p.LastCaughtUp = sent
 	}
 	s.progress[id] = p
 	s.mu.Unlock()
@@ -339,7 +341,8 @@ func (s *Shard) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, request 
 		return err
 	}
 	if response.Success {
-		s.setMatch(id, &raft.AppendEntriesRequest{PrevLogEntry: request.LastLogIndex})
+		const unknown = math.MaxUint64 // only the next append tells whether it has caught up
+		s.setMatch(id, &raft.AppendEntriesRequest{PrevLogEntry: request.LastLogIndex, LeaderCommitIndex: unknown}, time.Now())
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -20,6 +21,9 @@ import (
 
 // metadataTopic is the name of the partition that has the metadata in Kafka. There is no such topic here.
 const metadataTopic = "__cluster_metadata"
+
+// maxCaughtUpAge is longer than the time between two appends of an idle leader. A member that was not caught up since is listed first.
+const maxCaughtUpAge = 2 * time.Second
 
 var errNoQuorum = errors.New("the quorum is that of partition 0 of " + metadataTopic)
 
@@ -48,7 +52,14 @@ func describeQuorum(r *request, in *kmsg.DescribeQuorumRequest) kmsg.Response {
 	now, clusterNow := time.Now(), r.broker().Now()
 	leader := broker.Follower{Node: quorum.Leader, Voter: true, Match: quorum.Last, LastAppend: now, LastCaughtUp: now}
 	members := append(slices.Clone(quorum.Followers), leader)
-	slices.SortFunc(members, func(a, b broker.Follower) int { return int(a.Node - b.Node) })
+	// Kafka's script reports the lag of the first voter with the lowest offset, and in an idle quorum all offsets are equal.
+	rank := func(m broker.Follower) int {
+		if now.Sub(m.LastCaughtUp) > maxCaughtUpAge {
+			return 0
+		}
+		return 1
+	}
+	slices.SortFunc(members, func(a, b broker.Follower) int { return cmp.Or(rank(a)-rank(b), int(a.Node-b.Node)) })
 	for _, m := range members {
 		state := r.quorumMember(m, now, clusterNow)
 		if m.Voter {

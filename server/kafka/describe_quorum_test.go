@@ -24,8 +24,8 @@ func quorumOf(t *testing.T, address string) (*kmsg.DescribeQuorumResponseTopicPa
 	return &out.Topics[0].Partitions[0], nil
 }
 
-// TestQuorumShowsStoppedNode: the times of a node that is down stay behind, although an idle quorum gives it no lag. A leader that was
-// elected without it knows nothing about it.
+// TestQuorumShowsStoppedNode: the times of a node that is down stay behind, although an idle quorum gives it no lag. It is listed first,
+// where Kafka's script finds it. A leader that was elected without it knows nothing about it.
 func TestQuorumShowsStoppedNode(t *testing.T) {
 	for _, role := range []string{"follower", "leader"} {
 		t.Run(role, func(t *testing.T) {
@@ -42,7 +42,7 @@ func TestQuorumShowsStoppedNode(t *testing.T) {
 					}
 				}
 				if stopped = p.LeaderID; role == "follower" {
-					stopped = stopped%3 + 1
+					stopped = map[int32]int32{1: 3, 2: 3, 3: 2}[p.LeaderID] // not the first by its number
 				}
 				return nil
 			})
@@ -51,15 +51,15 @@ func TestQuorumShowsStoppedNode(t *testing.T) {
 			}
 			delete(addresses, stopped)
 			for _, address := range addresses {
-				waitFor(t, "a node that is behind both others", func() error {
+				waitFor(t, "a node that is first and behind both others", func() error {
 					p, err := quorumOf(t, address)
 					if err != nil {
 						return err
 					}
-					down := p.CurrentVoters[stopped-1]
-					for node := range addresses {
+					down := p.CurrentVoters[0]
+					for _, up := range p.CurrentVoters[1:] {
 						const second = 1000
-						if up := p.CurrentVoters[node-1].LastCaughtUpTimestamp; up < max(down.LastFetchTimestamp, down.LastCaughtUpTimestamp)+second {
+						if down.ReplicaID != stopped || up.LastCaughtUpTimestamp < max(down.LastFetchTimestamp, down.LastCaughtUpTimestamp)+second {
 							return fmt.Errorf("quorum %+v", p)
 						}
 					}

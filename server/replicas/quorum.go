@@ -17,9 +17,9 @@ import (
 // Earlier releases answer with an error.
 const callQuorum uint8 = 25
 
-// withTimes is the request for an answer that also has, after each follower's last entry, how many milliseconds ago it last acknowledged
-// an append and was last caught up, or -1. Such an answer starts with withTimes, which is no term: a leader of an earlier release ignores
-// the request.
+// withTimes, as the body of the call, asks for two more numbers after each follower's last entry: how many milliseconds ago it last
+// acknowledged an append and was last caught up, or -1. An answer that has them starts with this byte; no term is 0. Earlier releases
+// ignore the body.
 const withTimes = 0
 
 // errNotMetadataLeader is the answer of a node that does not lead the metadata, or no longer does.

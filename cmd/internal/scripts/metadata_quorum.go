@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -139,8 +138,8 @@ func (q *quorum) formatMembers(members []replicaState) string {
 
 func (q *quorum) printReplication(w io.Writer, ages bool) {
 	when := func(ms int64) string {
-		if ages && ms >= 0 {
-			return fmt.Sprintf("%d ms ago", max(0, time.Now().UnixMilli()-ms))
+		if ages && ms >= 0 { // by the cluster's clock: this machine's may differ
+			return fmt.Sprintf("%d ms ago", max(0, q.leader.LastFetchTimestamp-ms))
 		}
 		return strconv.FormatInt(ms, 10)
 	}
