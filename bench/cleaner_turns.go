@@ -57,6 +57,10 @@ func (r *run) inTurns(ctx context.Context, c *Cluster, fill func() (shrinking, e
 	if err := r.waitForIdleDisk(ctx); err != nil {
 		return err
 	}
+	before, err := scrape(ctx, c.Nodes)
+	if err != nil {
+		return err
+	}
 	turns := cleanerTurns{working: newHistogram(), quiet: newHistogram()}
 	f, err := r.produceUntilShrunk(ctx, c, data, func(producing context.Context, m *meter) error {
 		for paused := true; producing.Err() == nil; paused = !paused {
@@ -73,6 +77,13 @@ func (r *run) inTurns(ctx context.Context, c *Cluster, fill func() (shrinking, e
 	})
 	if err := errors.Join(err, setCleanerPaused(ctx, admin, false)); err != nil {
 		return err
+	}
+	after, err := scrape(ctx, c.Nodes)
+	if err != nil {
+		return err
+	}
+	if after[seriesCleanerWritten]-before[seriesCleanerWritten] < minCleanerWork {
+		return errors.New("the cleaner wrote next to nothing, so there is nothing to compare; see the nodes' logs")
 	}
 	turns.describe(&f)
 	return r.report(f)

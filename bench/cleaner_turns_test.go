@@ -31,6 +31,7 @@ func TestTurnCountsByWhatTheCleanerDid(t *testing.T) {
 		{name: "paused", read: 1 << 20},
 		{name: "reading", read: 96 << 20, working: true},
 		{name: "writing", read: 4 << 20, written: 4 << 20, working: true},
+		{name: "moving", read: 2 << 20, written: 1 << 20, working: true},
 		{name: "removing a segment", removed: 1, working: true},
 	} {
 		after := map[string]float64{seriesCleanerRead: 1e9 + test.read, seriesCleanerWritten: 1e9 + test.written, seriesSegmentsRemoved: 5 + test.removed}

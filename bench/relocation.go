@@ -11,11 +11,13 @@ import (
 )
 
 const (
-	// livePart is the divisor for the share of the fill that each of the two live topics gets. Together they stay below the quarter
-	// of a segment up to which a node moves its records.
+	// Each of the two live topics gets 1/livePart of the fill. Together they stay below the quarter of a segment up to which a node
+	// moves its records.
 	livePart = 10
 	// fillStep is how many bytes of all topics are written at a time: much less than a segment, so that all segments are alike.
 	fillStep = 2 << 20
+	// agingBytes follow the fill, since a node leaves its newest eight segments of 64 MiB alone.
+	agingBytes = 9 * 64 << 20
 )
 
 // relocateInTurns measures what it costs a producer when live records and events are moved out of segments whose other topic was deleted.
@@ -30,8 +32,8 @@ func (r *run) relocateInTurns(ctx context.Context) error {
 	})
 }
 
-// fillSegments writes the workload's DataBytes, most of them to dead. The live topics get one record a batch, as from slow producers:
-// small batches take the most work to move.
+// fillSegments writes the workload's DataBytes, most of them to dead, and then agingBytes to dead alone. The live topics get one record a
+// batch, as from slow producers: small batches take the most work to move.
 func (r *run) fillSegments(ctx context.Context, c *Cluster, dead, records, events string) error {
 	if err := r.checkSpace(r.config); err != nil {
 		return err
@@ -68,7 +70,7 @@ func (r *run) fillSegments(ctx context.Context, c *Cluster, dead, records, event
 			return err
 		}
 	}
-	return nil
+	return producers[dead].Warm(ctx, int64(agingBytes/config.RecordBytes))
 }
 
 // filesRatio returns a function that divides the size of the largest data folder by that of the live records: those of the fill, and

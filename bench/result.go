@@ -52,7 +52,7 @@ const (
 	FigureReady        = "ready_s"           // time until every partition of a new topic, or a restarted cluster, acknowledged a record
 	FigureGap          = "gap_s"             // longest time without an acknowledgement
 	FigureConflicts    = "conflicts"         // appends that were rejected because another client was faster
-	FigureDisturbed    = "disturbed_p99"     // p99 of a producer while a reader or compaction runs, divided by its p99 without one
+	FigureDisturbed    = "disturbed_p99"     // p99 of a producer while a reader or the cleaner runs, divided by its p99 without one
 	FigureEndToEndP50  = "end_to_end_p50_ms" // latency from the producer to a tailing consumer
 	FigureEndToEndP99  = "end_to_end_p99_ms" //
 	FigureShrinkTime   = "shrink_s"          // time until a compacted topic was small
