@@ -8,8 +8,8 @@ import (
 )
 
 // Test is synctest.Test, on one thread if the race detector is on; so it is not for parallel tests. The timers of a bubble share one
-// context of the detector, which crashes when two threads use it at once. Races are found by their missing order, so one thread finds
-// them too.
+// context of the detector, which crashes when two threads use it at once. The detector checks happens-before, so it finds races on
+// one thread too.
 func Test(t *testing.T, f func(*testing.T)) {
 	t.Helper()
 	if raceEnabled {

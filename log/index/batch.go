@@ -17,7 +17,7 @@ type Batch struct {
 	runs              []Run
 	versions          []versionChange
 	droppedPartitions []record.Partition
-	direct            bool // it deletes a range or replaces runs, which a memtable cannot hold
+	bypassesMemtable  bool // it deletes a range or replaces runs, which a memtable cannot hold
 	key               []byte
 	value             []byte
 	err               error
@@ -83,7 +83,7 @@ func (b *Batch) set(key, value []byte) { b.record(changeSet, key, value) }
 func (b *Batch) delete(key []byte) { b.record(changeDelete, key, nil) }
 
 func (b *Batch) deleteRange(start, end []byte) {
-	b.direct = true
+	b.bypassesMemtable = true
 	b.record(changeRange, start, end)
 }
 
@@ -216,8 +216,8 @@ func (b *Batch) ReplaceRuns(runs ...Run) bool {
 	if err != nil || !aligned {
 		return false
 	}
-	// Not as a range: after each range deletion, the next reader has Pebble sort all those in its memtable again.
-	b.direct = true
+	// Not as a range: after each range deletion, Pebble sorts all recent ones again for the next reader.
+	b.bypassesMemtable = true
 	for _, key := range rows {
 		b.delete(key)
 	}
@@ -305,7 +305,7 @@ func (b *Batch) Commit() error {
 		return fmt.Errorf("index batch: %w", b.err)
 	}
 	commit := b.index.commit
-	if b.direct {
+	if b.bypassesMemtable {
 		commit = b.index.commitDirect
 	}
 	if err := commit(b); err != nil {

@@ -28,7 +28,7 @@ func newMemtables(maxBytes int64) *memtables {
 	return p
 }
 
-// commit adds a batch that is not direct to the active memtable. A full memtable is flushed in the
+// commit adds a batch to the active memtable. A full memtable is flushed in the
 // background; commit waits only if the one before is still being flushed.
 func (ix *Index) commit(b *Batch) error {
 	p := ix.memtables
@@ -159,7 +159,7 @@ func (m *memtables) stream(prefix []byte) (first int64, both [2][]memtableVersio
 	return first, both
 }
 
-// commitDirect flushes the memtables and then writes a direct batch to Pebble.
+// commitDirect flushes the memtables and then writes a batch that bypasses them to Pebble.
 func (ix *Index) commitDirect(b *Batch) error {
 	if err := ix.flushMemtables(); err != nil {
 		return err
