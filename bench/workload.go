@@ -120,7 +120,7 @@ func Workloads() []Config {
 		},
 		{
 			ID: "B15r", Title: "a producer while records and events leave mostly dead segments", Kind: KindRelocation, Nodes: 3, Partitions: 12,
-			RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Rate: 1000, DataBytes: 1_024_000_000, Limit: 10 * limit,
+			RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Rate: 1000, DataBytes: 1_024_000_000, Limit: 15 * limit,
 			Pairs: 1, // A turn takes minutes.
 		},
 		{

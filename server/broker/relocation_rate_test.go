@@ -6,17 +6,19 @@ import (
 	"testing"
 	"time"
 
+	"github.com/cockroachdb/pebble/v2/vfs"
+
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
 )
 
 // slowCleaner returns a cluster of one node whose cleaner has that rate, with the topics of createBusyAndQuiet.
-func slowCleaner(t *testing.T, segmentBytes int64, rate int) (*testCluster, *testNode) {
+func slowCleaner(t *testing.T, rate int, configure func(*testConfig)) (*testCluster, *testNode) {
 	t.Helper()
 	c := newTestCluster(t, 1, func(c *testConfig) {
 		compacts(c)
-		c.segment = segmentBytes
+		configure(c)
 	})
 	c.createBusyAndQuiet()
 	n := c.leader("plain", 0)
@@ -30,18 +32,18 @@ func slowCleaner(t *testing.T, segmentBytes int64, rate int) (*testCluster, *tes
 }
 
 // produceBetweenFillers produces records of 10 kB to "plain", each followed by records that expire.
-func (n *testNode) produceBetweenFillers(count int) {
+func (n *testNode) produceBetweenFillers(count, filler int) {
 	for range count {
 		n.mustProduce(n.partition("plain", 0), testBatch{values: []string{strings.Repeat("v", 10_000)}})
-		n.fill(n.partition("short", 0), 48<<10)
+		n.fill(n.partition("short", 0), filler)
 	}
 }
 
 // TestRelocationRate: a moved byte is read once and written once, which counts twice, all at a quarter of the cleaner's rate.
 func TestRelocationRate(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, n := slowCleaner(t, 64<<10, 120_000)
-		n.produceBetweenFillers(50)
+		c, n := slowCleaner(t, 120_000, func(*testConfig) {})
+		n.produceBetweenFillers(50, 48<<10)
 		awaitMoved := func(bytes int64) time.Time {
 			c.within(5*time.Minute, "moved records", func() error { return errorUnless(n.CompactionStats().WrittenBytes >= bytes) })
 			return time.Now()
@@ -53,33 +55,58 @@ func TestRelocationRate(t *testing.T) {
 	})
 }
 
-// TestMovedRecordsSettle: beside a fast producer, records are moved fast enough for their new segments not to be mostly dead again.
+// A crowdedDisk has a tenth of its space free.
+type crowdedDisk struct{ vfs.FS }
+
+func (crowdedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{TotalBytes: 1e12, UsedBytes: 9e11, AvailBytes: 1e11}, nil
+}
+
+// TestMovedRecordsSettle: beside a producer that is six times as fast as moving, records move once, and only if that makes them much
+// denser. On a crowded disk moving is faster, so it does for more segments.
 func TestMovedRecordsSettle(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		const records = 200
-		c, n := slowCleaner(t, 512<<10, 120_000)
-		n.produceBetweenFillers(records)
-		ticker := time.NewTicker(time.Second / 4)
-		defer ticker.Stop()
-		for range 4 * 15 * 60 {
-			<-ticker.C
-			n.fill(n.partition("short", 0), 16<<10)
-		}
-		if moved := n.CompactionStats().WrittenBytes; moved < records*10_000 || moved > 2*records*10_000 {
-			t.Errorf("%d bytes were moved for %d records of 10 kB", moved, records)
-		}
-		if got := c.leader("plain", 0).read(n.partition("plain", 0), 0); len(got) != records {
-			t.Errorf("read %d records", len(got))
-		}
-	})
+	const records = 100
+	for _, test := range []struct {
+		name            string
+		filler          int
+		crowded, moving bool
+	}{
+		{name: "3 % live", filler: 320 << 10, moving: true},
+		{name: "13 % live", filler: 64 << 10},
+		{name: "13 % live on a crowded disk", filler: 64 << 10, crowded: true, moving: true},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c, n := slowCleaner(t, 120_000, func(c *testConfig) {
+					if c.segment = 512 << 10; test.crowded {
+						c.disk = func(fs vfs.FS) vfs.FS { return crowdedDisk{fs} }
+					}
+				})
+				n.produceBetweenFillers(records, test.filler)
+				ticker := time.NewTicker(time.Second / 4)
+				defer ticker.Stop()
+				for range 4 * 10 * 60 {
+					<-ticker.C
+					n.fill(n.partition("short", 0), 16<<10)
+				}
+				moved := n.CompactionStats().WrittenBytes / 10_000
+				if test.moving != (moved >= records*9/10) || moved > records*12/10 {
+					t.Errorf("%d copies of %d records", moved, records)
+				}
+				if got := c.leader("plain", 0).read(n.partition("plain", 0), 0); len(got) != records {
+					t.Errorf("read %d records", len(got))
+				}
+			})
+		})
+	}
 }
 
 // TestCompactionDuringRelocation: compaction has its turn while one segment takes minutes to move, and the rest is moved afterwards.
 func TestCompactionDuringRelocation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, n := slowCleaner(t, 4<<20, 64<<10)
+		c, n := slowCleaner(t, 64<<10, func(c *testConfig) { c.segment = 4 << 20 })
 		c.create("t", 1, compactedTopic...)
-		n.produceBetweenFillers(70)
+		n.produceBetweenFillers(70, 48<<10)
 		n.fill(n.partition("short", 0), 40<<20)
 		c.within(5*time.Minute, "moved records", func() error { return errorUnless(n.CompactionStats().WrittenBytes > 0) })
 		for range 2 {

@@ -128,6 +128,7 @@ func (c *Compactor) Close() {
 }
 
 func (c *Compactor) run() {
+	c.ingestRate() // the first measurement starts here
 	for c.wait(c.config.Interval) == nil {
 		c.compactTopics()
 		if now := time.Now(); !now.Before(c.nextRelocation) {

@@ -56,8 +56,10 @@ func (c *Compactor) relocateSegments() {
 		if len(writers) == 0 {
 			return
 		}
+		pace := c.currentPace()
 		r := relocation{
-			Compactor: c, writers: writers, segment: segment.Number, most: segment.Bytes / relocationFraction, until: start.Add(relocationInterval),
+			Compactor: c, writers: writers, segment: segment.Number, most: segment.Bytes / relocationFraction,
+			mostNow: int64(pace.maxShare * float64(segment.Bytes)), weight: pace.weight, until: start.Add(relocationInterval),
 		}
 		pause, err := r.run(min(max(2*last.pause, relocationInterval), maxRelocationPause))
 		if err != nil && c.ctx.Err() == nil {
@@ -78,6 +80,8 @@ type relocation struct {
 	writers map[record.Shard]*writer
 	segment int64
 	most    int64     // bytes that may be live
+	mostNow int64     // the same at the producers' present rate
+	weight  int       // see pace
 	until   time.Time // compaction's turn
 
 	live    []livePartition
@@ -105,6 +109,8 @@ func (r *relocation) run(backoff time.Duration) (pause time.Duration, err error)
 		return 0, err
 	case r.bytes > r.most:
 		return backoff, nil
+	case r.bytes > r.mostNow:
+		return relocationInterval, nil
 	case !movable || slices.ContainsFunc(r.live, r.awaitsCompaction):
 		return 0, nil
 	case !slices.ContainsFunc(r.live, func(p livePartition) bool { return r.writers[p.shard.ID()] != nil }):
@@ -119,7 +125,7 @@ func (r *relocation) run(backoff time.Duration) (pause time.Duration, err error)
 		return 0, err
 	case events > r.most:
 		return eventsPause, nil
-	case r.bytes > r.most:
+	case r.bytes > min(r.most, r.mostNow):
 		return backoff, nil
 	}
 	for i := range r.live {
@@ -239,7 +245,7 @@ func (r *relocation) move(w *writer, live *livePartition) error {
 		if err := w.rewrite(&next); err != nil {
 			return err
 		}
-		err := r.yield(next.Bytes(), r.charged-charged)
+		err := r.throttle((r.weight - 1) * int(r.charged-charged)) // it has counted once so far
 		next, charged, r.moved = Rewrite{}, r.charged, true
 		return err
 	}

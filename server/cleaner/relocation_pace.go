@@ -3,15 +3,33 @@ package cleaner
 import "time"
 
 const (
-	// relocationWeight is how many times moving counts against the rate, unless producers are fast. Compaction mostly reads, but all
-	// that is moved is written, and producers queue behind each entry.
+	// relocationWeight is how many times moving counts against the rate while there is room. Compaction mostly reads, but all that is
+	// moved is written, and producers queue behind each entry.
 	relocationWeight = 4
-	// maxDilution is how many bytes of producers may come between the copies for each of theirs. With more, the segments that they
-	// go to could be mostly dead in turn, and the same records would be moved forever.
-	maxDilution = relocationFraction - 2
+	// With less than 1/shortFraction of the disk free, space matters more than latency, and moving counts once.
+	shortFraction = 4
+	// minGain is how many times denser records must get by moving. Otherwise they could be moved forever.
+	minGain = 2
 	// ingestWindow is the shortest time over which the producers' rate is measured.
 	ingestWindow = time.Second
 )
+
+// A pace says how fast records are moved, and out of which segments that is of use.
+type pace struct {
+	weight   int     // how many times the work counts against the rate
+	maxShare float64 // of a segment that is live
+}
+
+// currentPace returns the pace for the next segment. Copies share their new segments with what producers write meanwhile, which may
+// die in turn: the faster the producers, the emptier a segment has to be.
+func (c *Compactor) currentPace() pace {
+	weight := relocationWeight
+	if total, free := c.config.Log.DiskSize(); free >= 0 && free < total/shortFraction {
+		weight = 1
+	}
+	moving := c.config.BytesPerSecond() / float64(weight*(1+writeWeight))
+	return pace{weight: weight, maxShare: moving / (moving + c.ingestRate()) / minGain}
+}
 
 // An ingestMeter measures how fast the log grows without what cleaners write.
 type ingestMeter struct {
@@ -25,16 +43,7 @@ func (c *Compactor) ingestRate() float64 {
 	m := &c.ingest
 	if elapsed := time.Since(m.at); elapsed >= ingestWindow {
 		bytes := c.config.IngestedBytes()
-		*m = ingestMeter{at: time.Now(), bytes: bytes, rate: float64(bytes-m.bytes) / elapsed.Seconds()}
+		*m = ingestMeter{at: time.Now(), bytes: bytes, rate: float64(max(0, bytes-m.bytes)) / elapsed.Seconds()}
 	}
 	return m.rate
-}
-
-// yield leaves the log to producers after an entry of moved records, which has counted cost against the rate.
-func (c *Compactor) yield(bytes int, cost int64) error {
-	total := float64(relocationWeight * cost)
-	if ingest := c.ingestRate(); ingest > 0 {
-		total = min(total, maxDilution*float64(bytes)/ingest*c.rate)
-	}
-	return c.throttle(max(0, int(total)-int(cost)))
 }
