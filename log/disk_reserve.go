@@ -102,6 +102,15 @@ func (l *Log) DiskSize() (total, free int64) {
 	return int64(min(usage.TotalBytes, math.MaxInt64)), int64(min(usage.AvailBytes, math.MaxInt64))
 }
 
+// UsedShare returns how full the file system is, from 0 to 1, or 0 if it cannot tell. Like df, it leaves out reserved blocks.
+func (l *Log) UsedShare() float64 {
+	usage, err := l.config.FS.GetDiskUsage(l.config.Dir)
+	if err != nil || usage.UsedBytes == 0 {
+		return 0
+	}
+	return float64(usage.UsedBytes) / (float64(usage.UsedBytes) + float64(usage.AvailBytes))
+}
+
 // err returns why new data should be rejected, or nil if there is space or the file system cannot tell.
 func (r *reserve) err(config *Config) error {
 	r.mu.Lock()

@@ -55,11 +55,14 @@ func TestRelocationRate(t *testing.T) {
 	})
 }
 
-// A crowdedDisk has a tenth of its space free.
-type crowdedDisk struct{ vfs.FS }
+// A usedDisk has a tenth of its terabyte available. What is not used of the rest is reserved.
+type usedDisk struct {
+	vfs.FS
+	used uint64
+}
 
-func (crowdedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	return vfs.DiskUsage{TotalBytes: 1e12, UsedBytes: 9e11, AvailBytes: 1e11}, nil
+func (d usedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{TotalBytes: 1e12, UsedBytes: d.used, AvailBytes: 1e11}, nil
 }
 
 // TestMovedRecordsSettle: beside a producer that is six times as fast as moving, records move once, and only if that makes them much
@@ -67,20 +70,19 @@ func (crowdedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 func TestMovedRecordsSettle(t *testing.T) {
 	const records = 100
 	for _, test := range []struct {
-		name            string
-		filler          int
-		crowded, moving bool
+		name   string
+		filler int
+		used   uint64
+		moving bool
 	}{
 		{name: "3 % live", filler: 320 << 10, moving: true},
-		{name: "13 % live", filler: 64 << 10},
-		{name: "13 % live on a crowded disk", filler: 64 << 10, crowded: true, moving: true},
+		{name: "13 % live", filler: 64 << 10, used: 1e11},
+		{name: "13 % live on a crowded disk", filler: 64 << 10, used: 9e11, moving: true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				c, n := slowCleaner(t, 120_000, func(c *testConfig) {
-					if c.segment = 512 << 10; test.crowded {
-						c.disk = func(fs vfs.FS) vfs.FS { return crowdedDisk{fs} }
-					}
+					c.segment, c.disk = 512<<10, func(fs vfs.FS) vfs.FS { return usedDisk{fs, test.used} }
 				})
 				n.produceBetweenFillers(records, test.filler)
 				ticker := time.NewTicker(time.Second / 4)

@@ -6,8 +6,8 @@ const (
 	// relocationWeight is how many times moving counts against the rate while there is room. Compaction mostly reads, but all that is
 	// moved is written, and producers queue behind each entry.
 	relocationWeight = 4
-	// With less than 1/shortFraction of the disk free, space matters more than latency, and moving counts once.
-	shortFraction = 4
+	// crowdedShare is how full the disk may be. Beyond it space matters more than latency, and moving counts once.
+	crowdedShare = 0.75
 	// minGain is how many times denser records must get by moving. Otherwise they could be moved forever.
 	minGain = 2
 	// ingestWindow is the shortest time over which the producers' rate is measured.
@@ -24,7 +24,7 @@ type pace struct {
 // die in turn: the faster the producers, the emptier a segment has to be.
 func (c *Compactor) currentPace() pace {
 	weight := relocationWeight
-	if total, free := c.config.Log.DiskSize(); free >= 0 && free < total/shortFraction {
+	if c.config.Log.UsedShare() > crowdedShare {
 		weight = 1
 	}
 	moving := c.config.BytesPerSecond() / float64(weight*(1+writeWeight))
