@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -14,7 +13,7 @@ import (
 )
 
 // slowCleaner returns a cluster of one node whose cleaner has that rate, with the topics of createBusyAndQuiet.
-func slowCleaner(t *testing.T, rate int, configure func(*testConfig)) (*testCluster, *testNode) {
+func slowCleaner(t *testing.T, rate string, configure func(*testConfig)) (*testCluster, *testNode) {
 	t.Helper()
 	c := newTestCluster(t, 1, func(c *testConfig) {
 		compacts(c)
@@ -23,7 +22,7 @@ func slowCleaner(t *testing.T, rate int, configure func(*testConfig)) (*testClus
 	c.createBusyAndQuiet()
 	n := c.leader("plain", 0)
 	result, err := n.IncrementalAlterConfigs(t.Context(), &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{
-		{Resource: meta.Resource{Type: meta.ResourceBroker}, Changes: []meta.ConfigChange{{Name: meta.KeyCleanerRate, Value: new(fmt.Sprint(rate))}}},
+		{Resource: meta.Resource{Type: meta.ResourceBroker}, Changes: []meta.ConfigChange{{Name: meta.KeyCleanerRate, Value: &rate}}},
 	}})
 	if err != nil || result.Resources[0].Err != nil {
 		t.Fatal(err, result)
@@ -42,7 +41,7 @@ func (n *testNode) produceBetweenFillers(count, filler int) {
 // TestRelocationRate: a moved byte is read once and written once, which counts twice, all at a quarter of the cleaner's rate.
 func TestRelocationRate(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, n := slowCleaner(t, 120_000, func(*testConfig) {})
+		c, n := slowCleaner(t, "120000", func(*testConfig) {})
 		n.produceBetweenFillers(50, 48<<10)
 		awaitMoved := func(bytes int64) time.Time {
 			c.within(5*time.Minute, "moved records", func() error { return errorUnless(n.CompactionStats().WrittenBytes >= bytes) })
@@ -52,6 +51,14 @@ func TestRelocationRate(t *testing.T) {
 		if took := awaitMoved(210_000).Sub(start); took < 20*time.Second || took > 22*time.Second {
 			t.Errorf("200 kB were moved in %v, want 10 kB a second", took)
 		}
+	})
+}
+
+func TestRelocationWithoutLimit(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, n := slowCleaner(t, "Infinity", func(*testConfig) {})
+		n.produceBetweenFillers(50, 48<<10)
+		c.awaitRemoval(1, 10)
 	})
 }
 
@@ -66,22 +73,22 @@ func (d usedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 }
 
 // TestMovedRecordsSettle: beside a producer that is six times as fast as moving, records move once, and only if that makes them much
-// denser. On a crowded disk moving is faster, so it does for more segments.
+// denser. A crowded disk frees all mostly dead segments, also those with the first and last few copies of a round.
 func TestMovedRecordsSettle(t *testing.T) {
 	const records = 100
 	for _, test := range []struct {
-		name   string
-		filler int
-		used   uint64
-		moving bool
+		name        string
+		filler      int
+		used        uint64
+		least, most int64 // copies
 	}{
-		{name: "3 % live", filler: 320 << 10, moving: true},
-		{name: "13 % live", filler: 64 << 10, used: 1e11},
-		{name: "13 % live on a crowded disk", filler: 64 << 10, used: 9e11, moving: true},
+		{name: "3 % live", filler: 320 << 10, least: 90, most: 120},
+		{name: "13 % live", filler: 64 << 10, used: 1e11, most: 20},
+		{name: "20 % live on a crowded disk", filler: 40 << 10, used: 9e11, least: 90, most: 300},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
-				c, n := slowCleaner(t, 120_000, func(c *testConfig) {
+				c, n := slowCleaner(t, "120000", func(c *testConfig) {
 					c.segment, c.disk = 512<<10, func(fs vfs.FS) vfs.FS { return usedDisk{fs, test.used} }
 				})
 				n.produceBetweenFillers(records, test.filler)
@@ -92,7 +99,7 @@ func TestMovedRecordsSettle(t *testing.T) {
 					n.fill(n.partition("short", 0), 16<<10)
 				}
 				moved := n.CompactionStats().WrittenBytes / 10_000
-				if test.moving != (moved >= records*9/10) || moved > records*12/10 {
+				if moved < test.least || moved > test.most {
 					t.Errorf("%d copies of %d records", moved, records)
 				}
 				if got := c.leader("plain", 0).read(n.partition("plain", 0), 0); len(got) != records {
@@ -106,7 +113,7 @@ func TestMovedRecordsSettle(t *testing.T) {
 // TestCompactionDuringRelocation: compaction has its turn while one segment takes minutes to move, and the rest is moved afterwards.
 func TestCompactionDuringRelocation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c, n := slowCleaner(t, 64<<10, func(c *testConfig) { c.segment = 4 << 20 })
+		c, n := slowCleaner(t, "65536", func(c *testConfig) { c.segment = 4 << 20 })
 		c.create("t", 1, compactedTopic...)
 		n.produceBetweenFillers(70, 48<<10)
 		n.fill(n.partition("short", 0), 40<<20)

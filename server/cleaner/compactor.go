@@ -74,6 +74,7 @@ type Compactor struct {
 	examined       map[record.Partition]examined
 	nextRelocation time.Time         // when segments are looked for next
 	rechecks       map[int64]recheck // by segment
+	unfinished     int64             // the segment in which the last round ended
 	events         eventSummaries
 	ingest         ingestMeter
 	charged        int64     // bytes that have counted against the rate

@@ -43,6 +43,7 @@ type recheck struct {
 // makes room, so a disk that is nearly full is left alone.
 func (c *Compactor) relocateSegments() {
 	active, start := c.config.Log.Active(), time.Now()
+	var until time.Time
 	maps.DeleteFunc(c.rechecks, func(_ int64, r recheck) bool { return start.Sub(r.next) > maxRelocationPause }) // the segment is gone
 	for _, segment := range c.config.Log.Segments() {
 		if c.ctx.Err() != nil || segment.Number > active-c.config.RelocationDistance || c.config.Log.CheckSpace() != nil {
@@ -57,9 +58,12 @@ func (c *Compactor) relocateSegments() {
 			return
 		}
 		pace := c.currentPace()
+		if segment.Number == c.unfinished { // until it is gone, the copies only take room
+			pace.maxShare = 1
+		}
 		r := relocation{
 			Compactor: c, writers: writers, segment: segment.Number, most: segment.Bytes / relocationFraction,
-			mostNow: int64(pace.maxShare * float64(segment.Bytes)), weight: pace.weight, until: start.Add(relocationInterval),
+			mostNow: int64(pace.maxShare * float64(segment.Bytes)), weight: pace.weight, until: until,
 		}
 		pause, err := r.run(min(max(2*last.pause, relocationInterval), maxRelocationPause))
 		if err != nil && c.ctx.Err() == nil {
@@ -68,7 +72,8 @@ func (c *Compactor) relocateSegments() {
 		if pause > 0 {
 			c.rechecks[segment.Number] = recheck{start.Add(pause), pause}
 		}
-		if r.isOver() {
+		if until = r.until; r.isOver() {
+			c.unfinished = segment.Number
 			return
 		}
 	}
@@ -82,7 +87,7 @@ type relocation struct {
 	most    int64     // bytes that may be live
 	mostNow int64     // the same at the producers' present rate
 	weight  int       // see pace
-	until   time.Time // compaction's turn
+	until   time.Time // compaction's turn; zero before the round's first move, since a search may take as long
 
 	live    []livePartition
 	bytes   int64 // of live
@@ -90,7 +95,7 @@ type relocation struct {
 	moved   bool  // some records have left
 }
 
-// isOver reports whether the rest has to wait for the next round. Each round moves something, however long the search took.
+// isOver reports whether the rest has to wait for the next round.
 func (r *relocation) isOver() bool { return r.moved && time.Now().After(r.until) }
 
 // A livePartition is what a segment holds of a partition that is not dead.
@@ -125,8 +130,11 @@ func (r *relocation) run(backoff time.Duration) (pause time.Duration, err error)
 		return 0, err
 	case events > r.most:
 		return eventsPause, nil
-	case r.bytes > min(r.most, r.mostNow):
+	case r.bytes > r.most:
 		return backoff, nil
+	}
+	if r.until.IsZero() {
+		r.until = time.Now().Add(relocationInterval)
 	}
 	for i := range r.live {
 		if p := &r.live[i]; r.writers[p.shard.ID()] != nil && !r.isOver() {
@@ -245,7 +253,7 @@ func (r *relocation) move(w *writer, live *livePartition) error {
 		if err := w.rewrite(&next); err != nil {
 			return err
 		}
-		err := r.throttle((r.weight - 1) * int(r.charged-charged)) // it has counted once so far
+		err := r.throttle((r.weight - 1) * int(r.charged-charged)) // reading and writing have counted once
 		next, charged, r.moved = Rewrite{}, r.charged, true
 		return err
 	}

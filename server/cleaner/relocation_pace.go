@@ -6,7 +6,8 @@ const (
 	// relocationWeight is how many times moving counts against the rate while there is room. Compaction mostly reads, but all that is
 	// moved is written, and producers queue behind each entry.
 	relocationWeight = 4
-	// crowdedShare is how full the disk may be. Beyond it space matters more than latency, and moving counts once.
+	// crowdedShare is how full the disk may be. Beyond it space matters more than latency: moving counts once, and no segment is
+	// thought to be of no use.
 	crowdedShare = 0.75
 	// minGain is how many times denser records must get by moving. Otherwise they could be moved forever.
 	minGain = 2
@@ -23,12 +24,12 @@ type pace struct {
 // currentPace returns the pace for the next segment. Copies share their new segments with what producers write meanwhile, which may
 // die in turn: the faster the producers, the emptier a segment has to be.
 func (c *Compactor) currentPace() pace {
-	weight := relocationWeight
+	ingest := c.ingestRate()
 	if c.config.Log.UsedShare() > crowdedShare {
-		weight = 1
+		return pace{weight: 1, maxShare: 1}
 	}
-	moving := c.config.BytesPerSecond() / float64(weight*(1+writeWeight))
-	return pace{weight: weight, maxShare: moving / (moving + c.ingestRate()) / minGain}
+	moving := c.config.BytesPerSecond() / (relocationWeight * (1 + writeWeight)) // may be infinite
+	return pace{weight: relocationWeight, maxShare: 1 / (1 + ingest/moving) / minGain}
 }
 
 // An ingestMeter measures how fast the log grows without what cleaners write.

@@ -53,13 +53,8 @@ func describeQuorum(r *request, in *kmsg.DescribeQuorumRequest) kmsg.Response {
 	leader := broker.Follower{Node: quorum.Leader, Voter: true, Match: quorum.Last, LastAppend: now, LastCaughtUp: now}
 	members := append(slices.Clone(quorum.Followers), leader)
 	// Kafka's script reports the lag of the first voter with the lowest offset, and in an idle quorum all offsets are equal.
-	rank := func(m broker.Follower) int {
-		if now.Sub(m.LastCaughtUp) > maxCaughtUpAge {
-			return 0
-		}
-		return 1
-	}
-	slices.SortFunc(members, func(a, b broker.Follower) int { return cmp.Or(rank(a)-rank(b), int(a.Node-b.Node)) })
+	age := func(m broker.Follower) time.Duration { return max(now.Sub(m.LastCaughtUp), maxCaughtUpAge) }
+	slices.SortFunc(members, func(a, b broker.Follower) int { return cmp.Or(cmp.Compare(age(b), age(a)), int(a.Node-b.Node)) })
 	for _, m := range members {
 		state := r.quorumMember(m, now, clusterNow)
 		if m.Voter {
