@@ -70,6 +70,7 @@ func TestSlowDisks(t *testing.T) {
 	produce("third")
 	start(killed)
 	produce("fourth")
+	c.ready() // the node catches up, which may take another election
 	c.running()
 	out := mustStela(t, "", "consume", "t", "--from-beginning", "--exit", "--brokers", strings.Join(c.brokers(), ","))
 	if out != "first\nsecond\nthird\nfourth\n" {

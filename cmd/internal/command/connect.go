@@ -21,6 +21,31 @@ const (
 
 // Connect returns a Kafka client after one of the brokers has responded. The caller closes it.
 func Connect(ctx context.Context, config client.Config, options ...kgo.Opt) (*kgo.Client, error) {
+	cl, err := connect(ctx, config, options)
+	if err != nil || knowsPeers(cl) {
+		return cl, err
+	}
+	// A node that reaches no peer names itself as the only broker, and the client would never ask another one.
+	for len(config.Brokers) > 1 {
+		config.Brokers = config.Brokers[1:]
+		probe, err := connect(ctx, config, nil) // with the options it might join a group
+		if err != nil {
+			break
+		}
+		found := knowsPeers(probe)
+		probe.Close()
+		if found {
+			cl.Close()
+			return connect(ctx, config, options)
+		}
+	}
+	return cl, nil
+}
+
+func knowsPeers(cl *kgo.Client) bool { return len(cl.DiscoveredBrokers()) > 1 }
+
+// connect asks the brokers in their order, until one responds.
+func connect(ctx context.Context, config client.Config, options []kgo.Opt) (*kgo.Client, error) {
 	config.Dial = (&net.Dialer{Timeout: DialTimeout}).DialContext
 	all, err := config.KafkaOptions()
 	if err != nil {

@@ -1,0 +1,33 @@
+package main
+
+import (
+	"context"
+	"net"
+	"strings"
+	"testing"
+)
+
+// TestFirstBrokerWithoutPeers gives a command two brokers, of which the first finds none of its peers.
+func TestFirstBrokerWithoutPeers(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long")
+	}
+	healthy := newTestCluster(t, 3)
+	healthy.startAll()
+	healthy.createTopic("t", 1, nil)
+	mustStela(t, "record\n", "produce", "t", "--brokers", healthy.kafka(1))
+
+	starting := newTestCluster(t, 3)
+	starting.start(1)
+	eventually(t, "the node listens", func(ctx context.Context) error {
+		conn, err := new(net.Dialer).DialContext(ctx, "tcp", starting.kafka(1))
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
+	brokers := strings.Join([]string{starting.kafka(1), healthy.kafka(1)}, ",")
+	if out := mustStela(t, "", "consume", "t", "--from-beginning", "--exit", "--brokers", brokers); out != "record\n" {
+		t.Errorf("consumed %q", out)
+	}
+}
