@@ -106,12 +106,14 @@ func (ix *Index) Runs(partition record.Partition, from record.Offset, limit int,
 	if from < bound {
 		err := ix.withRuns(partition, func(it *pebble.Iterator) error {
 			ok, err := seekRun(it, partition, from)
-			for ; ok && err == nil && len(dst)-had < limit; ok = it.Next() {
+			for ok && err == nil {
 				var block [maxRunsPerRow]Run
-				runs, failed := parseRuns(it.Key(), it.Value(), block[:0])
-				if err = failed; err == nil {
-					dst = appendFrom(dst, runs, from, limit-(len(dst)-had))
+				runs, err := parseRuns(it.Key(), it.Value(), block[:0])
+				if err != nil {
+					return err
 				}
+				dst = appendFrom(dst, runs, from, limit-(len(dst)-had))
+				ok = len(dst)-had < limit && it.Next() // the next row may lie behind thousands of deleted ones
 			}
 			return err
 		})
