@@ -15,7 +15,7 @@ func TestSegmentStaysAfterFailedRestore(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const segment = 3
 		n, s := filledShard(t)
-		n.moveOutOf(segment - 1) // the partition counts as rewritten
+		n.moveOutOf(segment-1, 0) // the partition counts as rewritten
 		if err := s.group.Snapshot(); err != nil {
 			t.Fatal(err)
 		}

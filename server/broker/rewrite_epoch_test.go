@@ -60,7 +60,7 @@ func TestRewriteKeepsLeaderEpoch(t *testing.T) {
 		n.mustProduce(n.partition("t", 0), testBatch{values: []string{"stays"}})
 		want := n.leaderEpochs(n.partition("t", 0))
 		n = c.transferLeadership(n)
-		n.moveOutOf(1)
+		n.moveOutOf(1, 0)
 		for _, when := range []string{"moved", "rebuilt"} {
 			n = c.leader("t", 0)
 			if got := n.leaderEpochs(n.partition("t", 0)); len(got) != 2 || !slices.Equal(got, want) {

@@ -3,6 +3,7 @@ package cleaner
 import (
 	"cmp"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/stela-db/stela/log"
@@ -179,10 +180,13 @@ func (c *Cleaner) whileDead(segment int64, do func() error) error {
 // isDead updates deadSince, needsSnapshot and liveReferences. The caller has locked the states.
 func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 	clear(c.deadSince)
-	if live, ok := c.liveReferences[segment]; ok && c.checkLive(segment, &live) {
-		c.liveReferences[segment] = live
+	last, ok := c.liveReferences[segment]
+	if ok && c.checkLive(segment, &last) {
+		c.liveReferences[segment] = last
 		return false, nil
 	}
+	// The search goes on where it ended. From the start, it would pass all partitions that have left whenever another one leaves.
+	shards = startingAt(shards, func(s Shard) bool { return s == last.shard })
 	applied := make([]record.Index, len(shards)) // read first: everything below knows at least these entries
 	for i, s := range shards {
 		applied[i] = s.Applied()
@@ -201,7 +205,7 @@ func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 				return false, err
 			}
 		}
-		for _, p := range partitions {
+		for _, p := range startingAt(partitions, func(p index.SegmentPartition) bool { return p.Partition == last.partition }) {
 			if live := (liveReference{s, p.Partition, p.NextOffset}); c.checkLive(segment, &live) {
 				c.liveReferences[segment] = live
 				return false, nil
@@ -216,6 +220,14 @@ func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 	return true, nil
 }
 
+// startingAt returns the items from the first one that matches, followed by those before it.
+func startingAt[T any](items []T, matches func(T) bool) []T {
+	if i := slices.IndexFunc(items, matches); i > 0 {
+		return slices.Concat(items[i:], items[:i])
+	}
+	return items
+}
+
 // checkLive reports whether records of a partition before an offset are live in a segment, or were until recently: the newest
 // snapshot, from which an index is rebuilt, must know that they are not. It updates deadSince, or needsSnapshot if only the
 // snapshot is missing.
@@ -223,6 +235,10 @@ func (c *Cleaner) checkLive(segment int64, live *liveReference) bool {
 	s, partition := live.shard, live.partition
 	start, rewritten, entry, err := s.LastLogStart(partition)
 	if err != nil {
+		return true
+	}
+	snapshot := c.config.Replication.Group(s.ID()).SnapshotIndex()
+	if entry > snapshot && c.needsSnapshot[s.ID()] { // whatever the index says, the segment waits for that snapshot
 		return true
 	}
 	if start < live.end {
@@ -236,7 +252,7 @@ func (c *Cleaner) checkLive(segment int64, live *liveReference) bool {
 			return true
 		}
 	}
-	if entry <= c.config.Replication.Group(s.ID()).SnapshotIndex() {
+	if entry <= snapshot {
 		c.deadSince[s.ID()] = max(c.deadSince[s.ID()], entry)
 		return false
 	}
@@ -247,8 +263,12 @@ func (c *Cleaner) checkLive(segment int64, live *liveReference) bool {
 // hasMoved reports whether no records of a rewritten partition between start and the reference's end are read from a segment any more.
 // Otherwise it moves that end behind such a record, where the next check finds it at once.
 func (c *Cleaner) hasMoved(segment int64, live *liveReference, start record.Offset) (bool, error) {
-	if stays, err := isIn(c.config.Index, segment, live.partition, live.end-1); err != nil || stays {
+	last, err := c.config.Index.Runs(live.partition, live.end-1, 1, nil)
+	if err != nil || len(last) > 0 && log.SegmentOf(last[0].Position) == segment {
 		return false, err
+	}
+	if len(last) > 0 && last[0].First <= start { // as after a compaction that left little
+		return true, nil
 	}
 	if has, _ := hasStreams(c.config.View(), live.partition); has {
 		summary, err := c.events.get(live.shard, segment, live.partition)
@@ -258,7 +278,7 @@ func (c *Cleaner) hasMoved(segment int64, live *liveReference, start record.Offs
 		start = max(start, summary.First)
 	}
 	moved := true
-	err := eachRun(c.config.Index, live.partition, start, live.end, func(run *index.Run) (bool, error) {
+	err = eachRun(c.config.Index, live.partition, start, live.end, func(run *index.Run) (bool, error) {
 		if moved = log.SegmentOf(run.Position) != segment; !moved {
 			live.end = run.Last + 1
 		}
