@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestFirstBrokerWithoutPeers gives a command two brokers, of which the first finds none of its peers.
+// TestFirstBrokerWithoutPeers gives a command three brokers: one that finds none of its peers, a dead one and a healthy one.
 func TestFirstBrokerWithoutPeers(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
@@ -26,7 +26,7 @@ func TestFirstBrokerWithoutPeers(t *testing.T) {
 		}
 		return conn.Close()
 	})
-	brokers := strings.Join([]string{starting.kafka(1), healthy.kafka(1)}, ",")
+	brokers := strings.Join([]string{starting.kafka(1), starting.kafka(2), healthy.kafka(1)}, ",")
 	if out := mustStela(t, "", "consume", "t", "--from-beginning", "--exit", "--brokers", brokers); out != "record\n" {
 		t.Errorf("consumed %q", out)
 	}

@@ -28,18 +28,25 @@ func Connect(ctx context.Context, config client.Config, options ...kgo.Opt) (*kg
 	// A node that reaches no peer names itself as the only broker, and the client would never ask another one.
 	for len(config.Brokers) > 1 {
 		config.Brokers = config.Brokers[1:]
-		probe, err := connect(ctx, config, nil) // with the options it might join a group
-		if err != nil {
-			break
-		}
-		found := knowsPeers(probe)
-		probe.Close()
-		if found {
+		if firstKnowsPeers(ctx, config) || ctx.Err() != nil {
 			cl.Close()
 			return connect(ctx, config, options)
 		}
 	}
 	return cl, nil
+}
+
+// firstKnowsPeers asks only the first broker, and not for long.
+func firstKnowsPeers(ctx context.Context, config client.Config) bool {
+	ctx, cancel := context.WithTimeout(ctx, DialTimeout)
+	defer cancel()
+	config.Brokers = config.Brokers[:1]
+	probe, err := connect(ctx, config, nil) // no options: it must not join a consumer group
+	if err != nil {
+		return false
+	}
+	defer probe.Close()
+	return knowsPeers(probe)
 }
 
 func knowsPeers(cl *kgo.Client) bool { return len(cl.DiscoveredBrokers()) > 1 }
