@@ -8,6 +8,7 @@ import (
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/cleaner"
 )
 
@@ -150,6 +151,43 @@ func TestCheckWaitsForSnapshot(t *testing.T) {
 			if dead, err := c.CheckDead(check.segment); dead || err != nil || counting.calls != check.calls {
 				t.Errorf("segment %d: dead %t after %d calls, want live after %d: %v", check.segment, dead, counting.calls, check.calls, err)
 			}
+		}
+		if err := s.group.Snapshot(); err != nil {
+			t.Fatal(err)
+		}
+		if dead, err := c.CheckDead(3); !dead || err != nil {
+			t.Errorf("dead after the snapshot: %t, %v", dead, err)
+		}
+	})
+}
+
+// A segment that waits for the snapshots of several shards goes in one pass. Retention may outdate each of them before the next.
+func TestRemovalTakesSnapshotsOfAllShards(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const shards = 3
+		cluster := newTestCluster(t, 1, func(c *testConfig) {
+			small(c)
+			c.shards = shards
+			c.replication = func(r *replication.Config) { r.SnapshotEntries, r.TrailingEntries = 1<<20, 16 }
+		})
+		cluster.create("t", shards)
+		n := cluster.leader("t", 0)
+		n.cleaner.Close()
+		for i := range int32(100 * shards) {
+			cluster.leader("t", i%shards).fill(n.partition("t", i%shards), 1)
+		}
+		for i := range int32(shards) {
+			p := n.partition("t", i)
+			_, end := bounds(t, p)
+			if err := p.state.shard.AdvanceLogStarts(t.Context(), []cleaner.LogStart{{Partition: p.ID(), Offset: end}}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		before := len(n.log.Segments())
+		c := n.newCleaner()
+		defer c.Close()
+		if c.RemoveSegments(); len(n.log.Segments()) > before-3 {
+			t.Errorf("%d of %d segments are left", len(n.log.Segments()), before)
 		}
 	})
 }

@@ -6,8 +6,8 @@ const (
 	// relocationWeight is how many times moving counts against the rate while there is room. Compaction mostly reads, but all that is
 	// moved is written, and producers queue behind each entry.
 	relocationWeight = 4
-	// crowdedShare is how full the disk may be. Beyond it space matters more than latency: moving counts once, and no segment is
-	// thought to be of no use.
+	// crowdedShare is how full the disk may be. Beyond it space matters more than latency: moving counts once, and every mostly
+	// dead segment is freed.
 	crowdedShare = 0.75
 	// minGain is how many times denser records must get by moving. Otherwise they could be moved forever.
 	minGain = 2
