@@ -30,4 +30,12 @@ func TestFirstBrokerWithoutPeers(t *testing.T) {
 	if out := mustStela(t, "", "consume", "t", "--from-beginning", "--exit", "--brokers", brokers); out != "record\n" {
 		t.Errorf("consumed %q", out)
 	}
+
+	// A cluster of one node has no peers either, but must not be exchanged for another one.
+	single := newTestCluster(t, 1)
+	single.startAll()
+	single.createTopic("own", 1, nil)
+	if out := mustStela(t, "", "topic", "list", "--brokers", single.kafka(1)+","+healthy.kafka(1)); !strings.Contains(out, "own") {
+		t.Errorf("topics of the first broker:\n%s", out)
+	}
 }

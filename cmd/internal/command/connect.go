@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
@@ -22,13 +23,13 @@ const (
 // Connect returns a Kafka client after one of the brokers has responded. The caller closes it.
 func Connect(ctx context.Context, config client.Config, options ...kgo.Opt) (*kgo.Client, error) {
 	cl, err := connect(ctx, config, options)
-	if err != nil || knowsPeers(cl) {
+	if err != nil || len(cl.DiscoveredBrokers()) > 1 {
 		return cl, err
 	}
 	// A node that reaches no peer names itself as the only broker, and the client would never ask another one.
-	for len(config.Brokers) > 1 {
+	for len(config.Brokers) > 1 && ctx.Err() == nil {
 		config.Brokers = config.Brokers[1:]
-		if firstKnowsPeers(ctx, config) || ctx.Err() != nil {
+		if cluster, ok := probeFirst(ctx, config); ok && mayBelongTo(ctx, cl, cluster) {
 			cl.Close()
 			return connect(ctx, config, options)
 		}
@@ -36,20 +37,25 @@ func Connect(ctx context.Context, config client.Config, options ...kgo.Opt) (*kg
 	return cl, nil
 }
 
-// firstKnowsPeers asks only the first broker, and not for long.
-func firstKnowsPeers(ctx context.Context, config client.Config) bool {
+// probeFirst asks only the first broker, and not for long. If that has peers, it returns the id of their cluster.
+func probeFirst(ctx context.Context, config client.Config) (cluster string, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, DialTimeout)
 	defer cancel()
 	config.Brokers = config.Brokers[:1]
 	probe, err := connect(ctx, config, nil) // no options: it must not join a consumer group
 	if err != nil {
-		return false
+		return "", false
 	}
 	defer probe.Close()
-	return knowsPeers(probe)
+	metadata, err := kadm.NewClient(probe).BrokerMetadata(ctx)
+	return metadata.Cluster, err == nil && len(metadata.Brokers) > 1
 }
 
-func knowsPeers(cl *kgo.Client) bool { return len(cl.DiscoveredBrokers()) > 1 }
+// mayBelongTo reports whether a client's broker is in that cluster, or does not know its own yet.
+func mayBelongTo(ctx context.Context, cl *kgo.Client, cluster string) bool {
+	metadata, err := kadm.NewClient(cl).BrokerMetadata(ctx)
+	return err == nil && (metadata.Cluster == "" || metadata.Cluster == cluster)
+}
 
 // connect asks the brokers in their order, until one responds.
 func connect(ctx context.Context, config client.Config, options []kgo.Opt) (*kgo.Client, error) {
