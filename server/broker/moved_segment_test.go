@@ -161,14 +161,15 @@ func TestCheckWaitsForSnapshot(t *testing.T) {
 	})
 }
 
-// A segment that waits for the snapshots of several shards goes in one pass. Retention may outdate each of them before the next.
+// A segment that waits for the snapshots of several shards, and then for Raft, goes in one pass. Retention may outdate the snapshots
+// before the next.
 func TestRemovalTakesSnapshotsOfAllShards(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const shards = 3
 		cluster := newTestCluster(t, 1, func(c *testConfig) {
 			small(c)
 			c.shards = shards
-			c.replication = func(r *replication.Config) { r.SnapshotEntries, r.TrailingEntries = 1<<20, 16 }
+			c.replication = func(r *replication.Config) { r.SnapshotEntries, r.TrailingEntries = 1<<20, 1<<20 }
 		})
 		cluster.create("t", shards)
 		n := cluster.leader("t", 0)

@@ -51,7 +51,7 @@ func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 		c.liveReferences[segment] = last
 		return false, nil
 	}
-	// The search goes on where it ended. From the start, it would pass all partitions that have left whenever another one leaves.
+	// Resume at the partition that kept the segment last time. As partitions leave one by one, restarting would be quadratic.
 	shards = startingAt(shards, func(s Shard) bool { return s == last.shard })
 	applied := make([]record.Index, len(shards)) // read first: everything below knows at least these entries
 	for i, s := range shards {
@@ -77,7 +77,7 @@ func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 		if found == isLive {
 			return false, nil
 		}
-		// All shards must take their snapshots in one pass: before the next, retention makes them old again.
+		// Go on, so that every waiting shard takes its snapshot in this pass: before the next, retention outdates it.
 		awaiting = awaiting || found == awaitsSnapshot
 	}
 	if awaiting {
@@ -128,10 +128,13 @@ func (c *Cleaner) checkLive(segment int64, reference *liveReference) liveness {
 		return isLive
 	}
 	snapshot := c.config.Replication.Group(s.ID()).SnapshotIndex()
-	if entry > snapshot && c.needsSnapshot[s.ID()] { // whatever the index says
-		return awaitsSnapshot
-	}
 	if start < reference.end {
+		if stays, err := isIn(c.config.Index, segment, partition, reference.end-1); err != nil || stays {
+			return isLive
+		}
+		if entry > snapshot && c.needsSnapshot[s.ID()] { // a snapshot is due anyway: search the index after it
+			return awaitsSnapshot
+		}
 		if moved, err := c.hasMoved(segment, reference, start); err != nil || !moved {
 			return isLive
 		}
@@ -150,13 +153,6 @@ func (c *Cleaner) checkLive(segment int64, reference *liveReference) liveness {
 // hasMoved reports whether no records of a rewritten partition between start and the reference's end are read from a segment any more.
 // Otherwise it moves that end behind such a record, where the next check finds it at once.
 func (c *Cleaner) hasMoved(segment int64, reference *liveReference, start record.Offset) (bool, error) {
-	last, err := c.config.Index.Runs(reference.partition, reference.end-1, 1, nil)
-	if err != nil || len(last) > 0 && log.SegmentOf(last[0].Position) == segment {
-		return false, err
-	}
-	if len(last) > 0 && last[0].First <= start { // as after a compaction that left little
-		return true, nil
-	}
 	if has, _ := hasStreams(c.config.View(), reference.partition); has {
 		summary, err := c.events.get(reference.shard, segment, reference.partition)
 		if err != nil { // it only shortens the search
@@ -165,7 +161,7 @@ func (c *Cleaner) hasMoved(segment int64, reference *liveReference, start record
 		start = max(start, summary.First)
 	}
 	moved := true
-	err = eachRun(c.config.Index, reference.partition, start, reference.end, func(run *index.Run) (bool, error) {
+	err := eachRun(c.config.Index, reference.partition, start, reference.end, func(run *index.Run) (bool, error) {
 		if moved = log.SegmentOf(run.Position) != segment; !moved {
 			reference.end = run.Last + 1
 		}

@@ -9,9 +9,9 @@ import (
 // eachRun calls visit for the runs of a partition from one offset to another, until it returns false.
 func eachRun(db *index.Index, partition record.Partition, from, to record.Offset, visit func(*index.Run) (bool, error)) error {
 	var runs []index.Run
-	for from < to {
+	for limit := 1; from < to; limit = runsPerLookup { // after a compaction, the first run often covers the whole range
 		var err error
-		if runs, err = db.Runs(partition, from, runsPerLookup, runs[:0]); err != nil || len(runs) == 0 {
+		if runs, err = db.Runs(partition, from, limit, runs[:0]); err != nil || len(runs) == 0 {
 			return err
 		}
 		for i := range runs {

@@ -40,9 +40,15 @@ func (c *Cleaner) removeSegments() error {
 			c.logCompactionError(id, err)
 		}
 	}
-	c.compactShards(min(c.neededByRaft, active-near))
-	clear(c.needsSnapshot)
-	return c.removeDeadSegments()
+	for range 2 { // that Raft holds a segment shows only once the snapshots cover it
+		needed := c.neededByRaft
+		c.compactShards(min(needed, active-near))
+		clear(c.needsSnapshot)
+		if err := c.removeDeadSegments(); err != nil || c.removalTimedOut || c.neededByRaft == needed {
+			return err
+		}
+	}
+	return nil
 }
 
 // compactShards has the Raft groups of all shards, the metadata's too, let go of the segments up to that number.
