@@ -115,7 +115,7 @@ func Workloads() []Config {
 		},
 		{
 			ID: "B15d", Title: "a producer while the cleaner works and pauses in turns", Kind: KindCleanerTurns, Nodes: 3, Partitions: 12,
-			RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Rate: 1000, DataBytes: 2_048_000_000, Limit: 10 * limit,
+			RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Rate: 1000, DataBytes: 10_240_000_000, Limit: 25 * limit,
 			Pairs: 1, // A turn takes minutes.
 		},
 		{
