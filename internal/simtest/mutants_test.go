@@ -56,9 +56,9 @@ var mutants = []mutant{
 		faults: "partition,power-all,kill", seeds: 20,
 	},
 	{
-		name: "segments are removed that partitions still need", file: "server/cleaner/segment_removal.go",
-		from:   "; c.checkLive(segment, &live) {",
-		to:     "; false && c.checkLive(segment, &live) {",
+		name: "segments are removed that partitions still need", file: "server/cleaner/liveness.go",
+		from:   "; found != isGone {",
+		to:     "; false && found != isGone {",
 		faults: "lost-disk,restart", seeds: 20,
 	},
 	{
