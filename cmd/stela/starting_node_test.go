@@ -9,9 +9,6 @@ import (
 
 // TestFirstBrokerWithoutPeers gives a command three brokers: one that finds none of its peers, a dead one and a healthy one.
 func TestFirstBrokerWithoutPeers(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long")
-	}
 	healthy := newTestCluster(t, 3)
 	healthy.startAll()
 	healthy.createTopic("t", 1, nil)
