@@ -27,7 +27,11 @@ func filledShard(t *testing.T) (*testNode, *shard) {
 	n.cleaner.Close()
 	n.fill(n.partition("t", 0), 1<<20)
 	synctest.Wait()
-	return n, n.partition("t", 0).state.shard
+	s := n.partition("t", 0).state.shard
+	if err := s.group.Snapshot(); err != nil { // or the next may be due after any entry that the test adds
+		t.Fatal(err)
+	}
+	return n, s
 }
 
 // rewind empties the shard's state and returns the entries that were applied.
