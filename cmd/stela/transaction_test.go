@@ -1,24 +1,52 @@
 package main
 
 import (
+	"errors"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
+
+// openTransaction creates topic t and writes a value to it, in a transaction of the id "writer".
+func openTransaction(t *testing.T, c *testCluster, value string) *kgo.Client {
+	t.Helper()
+	mustStela(t, "", "topic", "create", "t", "-p", "1", "-b", c.kafka(1))
+	producer := c.client(kgo.TransactionalID("writer"), kgo.TransactionTimeout(15*time.Minute))
+	if err := producer.BeginTransaction(); err != nil {
+		t.Fatal(err)
+	}
+	if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte(value)}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	return producer
+}
+
+// TestForceTerminateTransaction: consumers get past the transaction, and its producer cannot commit it any more.
+func TestForceTerminateTransaction(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.startAll()
+	producer := openTransaction(t, c, "aborted")
+	runScripts(t, c, []scriptStep{
+		{line: "kafka-console-producer.sh --topic t", stdin: "later\n"},
+		{line: "kafka-transactions.sh forceTerminateTransaction", fails: "--transactional-id is missing"},
+		{line: "kafka-transactions.sh forceTerminateTransaction --transactional-id nobody", fails: "TRANSACTIONAL_ID_NOT_FOUND"},
+		{line: "kafka-transactions.sh list", out: `TransactionalId\t.*\nwriter .*\tOngoing +\t\n`},
+		{line: "kafka-transactions.sh forceTerminateTransaction --transactionalId writer"},
+		{line: "kafka-console-consumer.sh --topic t --from-beginning --isolation-level read_committed --max-messages 1", out: "later\n"},
+	})
+	if err := producer.EndTransaction(t.Context(), kgo.TryCommit); !errors.Is(err, kerr.ProducerFenced) {
+		t.Errorf("commit: got %v, want %v", err, kerr.ProducerFenced)
+	}
+}
 
 // TestReadToMarker: the last offset of a topic may be a transaction's marker, which is no record to print or to wait for.
 func TestReadToMarker(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.startAll()
-	mustStela(t, "", "topic", "create", "t", "-p", "1", "-b", c.kafka(1))
-	producer := c.client(kgo.TransactionalID("writer"))
-	if err := producer.BeginTransaction(); err != nil {
-		t.Fatal(err)
-	}
-	if err := producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte("a")}).FirstErr(); err != nil {
-		t.Fatal(err)
-	}
+	producer := openTransaction(t, c, "a")
 	if err := producer.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 		t.Fatal(err)
 	}

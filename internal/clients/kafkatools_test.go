@@ -43,6 +43,8 @@ func TestKafkaTools(t *testing.T) {
 		{"transactions", "TransactionsCommand", []string{"describe", "--transactional-id", topic}, "", topic + `\s+\d+\s+\d+\s+CompleteCommit\s+60000`},
 		{"transactions", "TransactionsCommand", []string{"describe-producers", "--topic", topic, "--partition", "0"}, "", `\n\d+\s+\d+\s+-?\d+\s+-?\d+\s+\d+\s+None`},
 		{"transactions", "TransactionsCommand", []string{"find-hanging", "--broker-id", "1"}, "", `^Topic\s+Partition\s+ProducerId.*\n$`},
+		{"transactions", "TransactionsCommand", []string{"forceTerminateTransaction", "--transactionalId", topic}, "", `^$`},
+		{"transactions", "TransactionsCommand", []string{"list"}, "", topic + `\s+\d+\s+\d+\s+Empty`},
 	} {
 		args := append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", libraries, "org.apache.kafka.tools." + run.class, "--bootstrap-server", brokers}, run.args...)
 		out := command(t, nil, run.stdin, "java", args...)

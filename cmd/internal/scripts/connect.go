@@ -19,12 +19,12 @@ import (
 )
 
 // client connects as --bootstrap-server and --command-config say. The caller closes the client.
-func (c *call) client(ctx context.Context) (*kgo.Client, error) {
+func (c *call) client(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
 	settings, err := readProperties(c.text("command-config"), nil)
 	if err != nil {
 		return nil, err
 	}
-	return c.connect(ctx, settings)
+	return c.connect(ctx, settings, options...)
 }
 
 // admin is like client, but returns an admin client.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 )
@@ -22,7 +23,9 @@ var transactionsScript = script{
 		{name: "describe-producers", isWord: true, help: "show who writes to --topic and --partition"},
 		{name: "find-hanging", isWord: true, help: "find transactions in --topic, or on --broker-id, that no coordinator will end"},
 		{name: "abort", isWord: true, help: "end the transaction that begins at --start-offset of --topic and --partition"},
+		{name: "forceTerminateTransaction", isWord: true, help: "abort the transaction of --transactional-id, and fence its producer"},
 		{name: "transactional-id", value: "ID", help: "a transactional id"},
+		{name: "transactionalId", value: "ID", alias: "transactional-id"},
 		{name: "topic", value: "TOPIC", help: "a topic"},
 		{name: "partition", value: "NUMBER", help: "a partition of the topic"},
 		{name: "start-offset", value: "OFFSET", help: "as find-hanging and describe-producers print it"},
@@ -37,11 +40,14 @@ var transactionsScript = script{
 }
 
 func runTransactions(ctx context.Context, c *call) error {
-	action, err := c.action("list", "describe", "describe-producers", "find-hanging", "abort")
+	action, err := c.action("list", "describe", "describe-producers", "find-hanging", "abort", "forceTerminateTransaction")
 	if err != nil {
 		return err
 	}
-	needs := map[string][]string{"describe": {"transactional-id"}, "describe-producers": {"topic", "partition"}, "abort": {"topic", "partition", "start-offset"}}
+	needs := map[string][]string{
+		"describe": {"transactional-id"}, "describe-producers": {"topic", "partition"}, "abort": {"topic", "partition", "start-offset"},
+		"forceTerminateTransaction": {"transactional-id"},
+	}
 	if err := c.require(needs[action]...); err != nil {
 		return err
 	}
@@ -62,6 +68,8 @@ func runTransactions(ctx context.Context, c *call) error {
 		return c.describeProducers(ctx, adm)
 	case "find-hanging":
 		return c.findHanging(ctx, adm)
+	case "forceTerminateTransaction":
+		return c.fenceProducer(ctx, adm)
 	default:
 		return c.abortTransaction(ctx, adm)
 	}
@@ -94,16 +102,24 @@ func (c *call) listTransactions(ctx context.Context, adm *kadm.Client) error {
 	return nil
 }
 
-func (c *call) describeTransaction(ctx context.Context, adm *kadm.Client) error {
+// transaction returns what the coordinator knows of --transactional-id.
+func (c *call) transaction(ctx context.Context, adm *kadm.Client) (kadm.DescribedTransaction, error) {
 	id := c.text("transactional-id")
 	described, err := adm.DescribeTransactions(ctx, id)
 	if err == nil {
 		err = described[id].Err
 	}
 	if err != nil {
-		return fmt.Errorf("describe transactional id %s: %w", id, err)
+		return kadm.DescribedTransaction{}, fmt.Errorf("describe transactional id %s: %w", id, err)
 	}
-	d := described[id]
+	return described[id], nil
+}
+
+func (c *call) describeTransaction(ctx context.Context, adm *kadm.Client) error {
+	d, err := c.transaction(ctx, adm)
+	if err != nil {
+		return err
+	}
 	start, duration := "None", "None"
 	if d.StartTimestamp > 0 {
 		start, duration = fmt.Sprint(d.StartTimestamp), fmt.Sprint(time.Now().UnixMilli()-d.StartTimestamp)
@@ -120,11 +136,30 @@ func (c *call) describeTransaction(ctx context.Context, adm *kadm.Client) error 
 			"TransactionDurationMs", "TopicPartitions",
 		},
 		rows: [][]string{{
-			fmt.Sprint(d.Coordinator), id, fmt.Sprint(d.ProducerID), fmt.Sprint(d.ProducerEpoch), d.State, fmt.Sprint(d.TimeoutMillis), start, duration,
+			fmt.Sprint(d.Coordinator), d.TxnID, fmt.Sprint(d.ProducerID), fmt.Sprint(d.ProducerEpoch), d.State, fmt.Sprint(d.TimeoutMillis), start, duration,
 			strings.Join(partitions, ","),
 		}},
 	}
 	t.writeTabbed(c.out)
+	return nil
+}
+
+// fenceProducer takes over a transactional id, which makes the coordinator abort its open transaction.
+func (c *call) fenceProducer(ctx context.Context, adm *kadm.Client) error {
+	d, err := c.transaction(ctx, adm) // first, or a mistyped id would be created
+	if err != nil {
+		return err
+	}
+	producer, err := c.client(ctx, kgo.TransactionalID(d.TxnID), kgo.TransactionTimeout(time.Duration(d.TimeoutMillis)*time.Millisecond))
+	if err != nil {
+		return err
+	}
+	defer producer.Close()
+	ctx, cancel := context.WithTimeout(ctx, command.ResponseTimeout)
+	defer cancel()
+	if _, _, err := producer.ProducerID(ctx); err != nil {
+		return fmt.Errorf("fence the producer of %s: %w", d.TxnID, err)
+	}
 	return nil
 }
 
