@@ -150,7 +150,8 @@ func (c *call) fenceProducer(ctx context.Context, adm *kadm.Client) error {
 	if err != nil {
 		return err
 	}
-	producer, err := c.client(ctx, kgo.TransactionalID(d.TxnID), kgo.TransactionTimeout(time.Duration(d.TimeoutMillis)*time.Millisecond))
+	// A short timeout, because the cluster may no longer allow that of the producer. The next producer sets its own.
+	producer, err := c.client(ctx, kgo.TransactionalID(d.TxnID), kgo.TransactionTimeout(time.Second))
 	if err != nil {
 		return err
 	}
