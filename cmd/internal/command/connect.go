@@ -31,10 +31,20 @@ func Connect(ctx context.Context, config client.Config, options ...kgo.Opt) (*kg
 		config.Brokers = config.Brokers[1:]
 		if cluster, ok := probeFirst(ctx, config); ok && mayBelongTo(ctx, cl, cluster) {
 			cl.Close()
-			return connect(ctx, config, options)
+			return connectTo(ctx, cluster, config, options)
 		}
 	}
 	return cl, nil
+}
+
+// connectTo is like connect, but fails if the broker that responds is in another cluster.
+func connectTo(ctx context.Context, cluster string, config client.Config, options []kgo.Opt) (*kgo.Client, error) {
+	cl, err := connect(ctx, config, options)
+	if err != nil || mayBelongTo(ctx, cl, cluster) {
+		return cl, err
+	}
+	cl.Close()
+	return nil, WithHint(fmt.Errorf("no broker of cluster %s responds at %s", cluster, strings.Join(config.Brokers, ",")), "give the brokers of one cluster")
 }
 
 // probeFirst asks only the first broker, and not for long. If that has peers, it returns the id of their cluster.
