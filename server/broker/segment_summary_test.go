@@ -28,7 +28,7 @@ func filledShard(t *testing.T) (*testNode, *shard) {
 	n.fill(n.partition("t", 0), 1<<20)
 	synctest.Wait()
 	s := n.partition("t", 0).state.shard
-	if err := s.group.Snapshot(); err != nil { // or the next may be due after any entry that the test adds
+	if err := s.group.Snapshot(); err != nil { // now, so that no entry of the test triggers a snapshot
 		t.Fatal(err)
 	}
 	return n, s
