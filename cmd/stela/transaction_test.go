@@ -35,6 +35,7 @@ func TestForceTerminateTransaction(t *testing.T) {
 		{line: "kafka-transactions.sh forceTerminateTransaction --transactional-id nobody", fails: "TRANSACTIONAL_ID_NOT_FOUND"},
 		{line: "kafka-transactions.sh list", out: `TransactionalId\t.*\nwriter .*\tOngoing +\t\n`},
 		{line: "kafka-transactions.sh forceTerminateTransaction --transactionalId writer"},
+		{line: "kafka-transactions.sh describe --transactional-id writer", out: `CoordinatorId\t.*\n.*\tEmpty +\t\d+ +\tNone +\tNone +\t.*\n`},
 		{line: "kafka-console-consumer.sh --topic t --from-beginning --isolation-level read_committed --max-messages 1", out: "later\n"},
 	})
 	if err := producer.EndTransaction(t.Context(), kgo.TryCommit); !errors.Is(err, kerr.ProducerFenced) {

@@ -22,7 +22,7 @@ func describeTransactions(r *request, in *kmsg.DescribeTransactionsRequest) kmsg
 		state, err := transactionState(r, id)
 		if t.ErrorCode = r.transactionCode(err, true); err == nil {
 			t.State, t.TimeoutMillis, t.ProducerID, t.ProducerEpoch = state.Phase.String(), int32(state.Timeout.Milliseconds()), state.Producer.ID, state.Producer.Epoch
-			if state.Started > 0 {
+			if state.Started > 0 && state.Phase != transaction.Empty { // an empty state keeps the start of the transaction before it
 				t.StartTimestamp = state.Started
 			}
 			for _, p := range partitionsByTopic(r.broker().View(), state.Partitions) {
