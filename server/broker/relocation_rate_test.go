@@ -38,20 +38,25 @@ func (n *testNode) produceBetweenFillers(count, filler int) {
 	}
 }
 
-// TestRelocationRate: a moved byte is read once and written once, which counts twice, all at a quarter of the cleaner's rate.
+// TestRelocationRate: a moved byte is read once and written once, which counts twice, all at a quarter of the cleaner's rate. Producers
+// are spared on a crowded disk too.
 func TestRelocationRate(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c, n := slowCleaner(t, "120000", func(*testConfig) {})
-		n.produceBetweenFillers(50, 48<<10)
-		awaitMoved := func(bytes int64) time.Time {
-			c.within(5*time.Minute, "moved records", func() error { return errorUnless(n.CompactionStats().WrittenBytes >= bytes) })
-			return time.Now()
-		}
-		start := awaitMoved(10_000)
-		if took := awaitMoved(210_000).Sub(start); took < 20*time.Second || took > 22*time.Second {
-			t.Errorf("200 kB were moved in %v, want 10 kB a second", took)
-		}
-	})
+	for name, used := range map[string]uint64{"half full": 1e11, "crowded": 9e11} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c, n := slowCleaner(t, "120000", func(c *testConfig) { c.disk = func(fs vfs.FS) vfs.FS { return usedDisk{fs, used} } })
+				n.produceBetweenFillers(50, 48<<10)
+				awaitMoved := func(bytes int64) time.Time {
+					c.within(5*time.Minute, "moved records", func() error { return errorUnless(n.CompactionStats().WrittenBytes >= bytes) })
+					return time.Now()
+				}
+				start := awaitMoved(10_000)
+				if took := awaitMoved(210_000).Sub(start); took < 20*time.Second || took > 22*time.Second {
+					t.Errorf("200 kB were moved in %v, want 10 kB a second", took)
+				}
+			})
+		})
+	}
 }
 
 func TestRelocationWithoutLimit(t *testing.T) {
@@ -73,7 +78,7 @@ func (d usedDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 }
 
 // TestMovedRecordsSettle: beside a producer that is six times as fast as moving, records move once, and only if that makes them much
-// denser. A crowded disk frees all mostly dead segments, also those with the first and last few copies of a round.
+// denser. A crowded disk frees all mostly dead segments once, and again those with the first and last few copies of a round.
 func TestMovedRecordsSettle(t *testing.T) {
 	const records = 100
 	for _, test := range []struct {

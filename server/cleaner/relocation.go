@@ -45,7 +45,9 @@ func (c *Compactor) relocateSegments() {
 	active, start := c.config.Log.Active(), time.Now()
 	var until time.Time
 	maps.DeleteFunc(c.rechecks, func(_ int64, r recheck) bool { return start.Sub(r.next) > maxRelocationPause }) // the segment is gone
-	for _, segment := range c.config.Log.Segments() {
+	segments := c.config.Log.Segments()
+	c.forgetRemoved(segments)
+	for _, segment := range segments {
 		if c.ctx.Err() != nil || segment.Number > active-c.config.RelocationDistance || c.config.Log.CheckSpace() != nil {
 			return
 		}
@@ -57,13 +59,13 @@ func (c *Compactor) relocateSegments() {
 		if len(writers) == 0 {
 			return
 		}
-		pace := c.currentPace()
+		share := c.maxLiveShare(segment.Number)
 		if segment.Number == c.unfinished { // until it is gone, the copies only take room
-			pace.maxShare = 1
+			share = 1
 		}
 		r := relocation{
 			Compactor: c, writers: writers, segment: segment.Number, most: segment.Bytes / relocationFraction,
-			mostNow: int64(pace.maxShare * float64(segment.Bytes)), weight: pace.weight, until: until,
+			mostNow: int64(share * float64(segment.Bytes)), until: until,
 		}
 		pause, err := r.run(min(max(2*last.pause, relocationInterval), maxRelocationPause))
 		if err != nil && c.ctx.Err() == nil {
@@ -86,7 +88,6 @@ type relocation struct {
 	segment int64
 	most    int64     // bytes that may be live
 	mostNow int64     // the same at the producers' present rate
-	weight  int       // see pace
 	until   time.Time // compaction's turn; zero before the round's first move, since a search may take as long
 
 	live    []livePartition
@@ -253,7 +254,8 @@ func (r *relocation) move(w *writer, live *livePartition) error {
 		if err := w.rewrite(&next); err != nil {
 			return err
 		}
-		err := r.throttle((r.weight - 1) * int(r.charged-charged)) // reading and writing have counted once
+		r.hasCopies[r.config.Log.Active()] = true
+		err := r.throttle((relocationWeight - 1) * int(r.charged-charged)) // reading and writing have counted once
 		next, charged, r.moved = Rewrite{}, r.charged, true
 		return err
 	}

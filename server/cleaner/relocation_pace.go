@@ -1,13 +1,20 @@
 package cleaner
 
-import "time"
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/log"
+)
 
 const (
-	// relocationWeight is how many times moving counts against the rate while there is room. Compaction mostly reads, but all that is
-	// moved is written, and producers queue behind each entry.
+	// relocationWeight is how many times moving counts against the rate. Compaction mostly reads, but all that is moved is written,
+	// and producers queue behind each entry.
 	relocationWeight = 4
-	// crowdedShare is how full the disk may be. Beyond it space matters more than latency: moving counts once, and every mostly
-	// dead segment is freed.
+	// crowdedShare is how full the disk may be. Beyond it a mostly dead segment is freed without an estimate: the producers' records
+	// may well stay. If it has copies from an earlier move, they did not.
 	crowdedShare = 0.75
 	// minGain is how many times denser records must get by moving. Otherwise they could be moved forever.
 	minGain = 2
@@ -15,21 +22,23 @@ const (
 	ingestWindow = time.Second
 )
 
-// A pace says how fast records are moved, and out of which segments that is of use.
-type pace struct {
-	weight   int     // how many times the work counts against the rate
-	maxShare float64 // of a segment that is live
-}
-
-// currentPace returns the pace for the next segment. Copies share their new segments with what producers write meanwhile, which may
-// die in turn: the faster the producers, the emptier a segment has to be.
-func (c *Compactor) currentPace() pace {
+// maxLiveShare returns how much of a segment may be live for moving to be of use. Copies share their new segments with what
+// producers write meanwhile, which may die in turn: the faster the producers, the emptier a segment has to be.
+func (c *Compactor) maxLiveShare(segment int64) float64 {
 	ingest := c.ingestRate()
-	if c.config.Log.UsedShare() > crowdedShare {
-		return pace{weight: 1, maxShare: 1}
+	if !c.hasCopies[segment] && c.config.Log.UsedShare() > crowdedShare {
+		return 1
 	}
 	moving := c.config.BytesPerSecond() / (relocationWeight * (1 + writeWeight)) // may be infinite
-	return pace{weight: relocationWeight, maxShare: 1 / (1 + ingest/moving) / minGain}
+	return 1 / (1 + ingest/moving) / minGain
+}
+
+// forgetRemoved drops the notes about copies in segments that are not among these.
+func (c *Compactor) forgetRemoved(segments []log.SegmentInfo) {
+	maps.DeleteFunc(c.hasCopies, func(number int64, _ bool) bool {
+		_, exists := slices.BinarySearchFunc(segments, number, func(s log.SegmentInfo, number int64) int { return cmp.Compare(s.Number, number) })
+		return !exists
+	})
 }
 
 // An ingestMeter measures how fast the log grows without what cleaners write.
