@@ -59,6 +59,32 @@ func TestRelocationRate(t *testing.T) {
 	}
 }
 
+// TestRelocationYields: beside a producer that writes more than half the cleaner's rate, moving takes half as long again.
+func TestRelocationYields(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, n := slowCleaner(t, "120000", func(c *testConfig) { c.disk = func(fs vfs.FS) vfs.FS { return usedDisk{fs, 9e11} } })
+		n.produceBetweenFillers(50, 48<<10)
+		ticker := time.NewTicker(time.Second / 4)
+		defer ticker.Stop()
+		produceUntilMoved := func(bytes int64) time.Time {
+			for deadline := time.Now().Add(5 * time.Minute); n.CompactionStats().WrittenBytes < bytes; {
+				if now := <-ticker.C; now.After(deadline) {
+					t.Fatalf("%d bytes were moved, want %d", n.CompactionStats().WrittenBytes, bytes)
+				}
+				n.fill(n.partition("short", 0), 32<<10)
+			}
+			return time.Now()
+		}
+		start := produceUntilMoved(10_000)
+		if took := produceUntilMoved(210_000).Sub(start); took < 30*time.Second || took > 33*time.Second {
+			t.Errorf("200 kB were moved in %v, want 10 kB in 1.5 s", took)
+		}
+		if got := c.leader("plain", 0).read(n.partition("plain", 0), 0); len(got) != 50 {
+			t.Errorf("read %d records", len(got))
+		}
+	})
+}
+
 func TestRelocationWithoutLimit(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, n := slowCleaner(t, "Infinity", func(*testConfig) {})

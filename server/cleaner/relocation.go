@@ -255,7 +255,7 @@ func (r *relocation) move(w *writer, live *livePartition) error {
 			return err
 		}
 		r.hasCopies[r.config.Log.Active()] = true
-		err := r.throttle((relocationWeight - 1) * int(r.charged-charged)) // reading and writing have counted once
+		err := r.throttle(int((r.movingWeight() - 1) * float64(r.charged-charged))) // reading and writing have counted once
 		next, charged, r.moved = Rewrite{}, r.charged, true
 		return err
 	}

@@ -13,6 +13,9 @@ const (
 	// relocationWeight is how many times moving counts against the rate. Compaction mostly reads, but all that is moved is written,
 	// and producers queue behind each entry.
 	relocationWeight = 4
+	// maxYield is by how much fast producers slow moving down: their latency suffers more from the same work. It is reached when they
+	// write half the cleaner's rate. It must stay below minGain, which leaves it out of account.
+	maxYield = 1.5
 	// crowdedShare is how full the disk may be. Beyond it a mostly dead segment is freed without an estimate: the producers' records
 	// may well stay. If it has copies from an earlier move, they did not.
 	crowdedShare = 0.75
@@ -21,6 +24,11 @@ const (
 	// ingestWindow is the shortest time over which the producers' rate is measured.
 	ingestWindow = time.Second
 )
+
+// movingWeight returns how many times moving counts against the rate at present.
+func (c *Compactor) movingWeight() float64 {
+	return relocationWeight * min(maxYield, 1+c.ingestRate()/c.config.BytesPerSecond())
+}
 
 // maxLiveShare returns how much of a segment may be live for moving to be of use. Copies share their new segments with what
 // producers write meanwhile, which may die in turn: the faster the producers, the emptier a segment has to be.
