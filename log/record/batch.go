@@ -3,7 +3,6 @@ package record
 import (
 	"encoding/binary"
 	"fmt"
-	"hash/crc32"
 )
 
 // BatchHeaderBytes is the size of a batch without its records.
@@ -37,11 +36,6 @@ const (
 	attributeTransactional = 0x10
 	attributeControl       = 0x20
 )
-
-// Castagnoli returns the CRC-32C of b, continuing from crc (0 to begin).
-func Castagnoli(crc uint32, b []byte) uint32 { return crc32.Update(crc, castagnoli, b) }
-
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // Batch is the bytes of one record batch, header first. Its accessors require a complete header: call
 // CheckBatch or NextBatch first.

@@ -1,0 +1,7 @@
+//go:build !amd64
+
+package record
+
+const canPrefetch = false
+
+func prefetch([]byte) {}
