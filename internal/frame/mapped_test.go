@@ -21,3 +21,27 @@ func TestSlabChangesItsClass(t *testing.T) {
 		}
 	})
 }
+
+// Small frames use the memory that large ones have left, and give it back.
+func TestSmallFramesInLargeSlab(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		p := NewMappedPool(16 * hugePage)
+		p.Get(100_000).Release()
+		frames := make([]*Frame, hugePage/MinMemory)
+		for i := range frames {
+			frames[i] = p.Get(1000)
+		}
+		for i, f := range frames {
+			if p.ByHandle(f.Handle()) != f {
+				t.Fatalf("the handle of frame %d finds another one", i)
+			}
+			f.Release()
+		}
+		if p.Get(hugePage - Prefix).Release(); p.Bytes() != hugePage {
+			t.Errorf("the pool has %d bytes, want one slab", p.Bytes())
+		}
+		if p.Trim(); p.Bytes() != 0 {
+			t.Errorf("%d bytes after Trim", p.Bytes())
+		}
+	})
+}

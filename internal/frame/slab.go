@@ -9,10 +9,11 @@ import (
 const (
 	// Frames of largeClass and above are in slabs of source.largeSlab bytes or more.
 	largeClass = 16 // 64 KiB
-	// smallSlab is the size of a slab for smaller frames.
+	// smallSlab is the size of a new slab for smaller frames.
 	smallSlab = 256 << 10
-	// frameBits is how many bits of a frame's id are its index in the slab. The others are the slab's number.
-	frameBits = 6
+	// frameBits is how many bits of a frame's id are its index in the slab. The others are the slab's number. A huge page
+	// has room for 512 of the smallest frames.
+	frameBits = 9
 )
 
 // A slab is memory that is divided into frames of one size. The pool's mutex guards it.
@@ -80,19 +81,21 @@ func (p *Pool) allocate(class int) *Frame {
 	return f
 }
 
-// reuseIdleSlab gives a large class an unused slab of another one, if there is one of the right size. The sizes of entries drift
-// between classes all the time, and new memory must first be cleared by the system. p.mu is held.
+// reuseIdleSlab gives a class an unused slab of another one, if there is one of the right size. Small frames also take a slab for
+// large ones. The sizes of entries drift between classes all the time, and new memory must first be cleared by the system: for small
+// entries, with a page fault for each. p.mu is held.
 func (p *Pool) reuseIdleSlab(class int) bool {
-	if class < largeClass || p.idle == 0 {
+	if p.idle == 0 {
 		return false
 	}
 	size := p.slabBytes(class)
-	for other := largeClass; other <= maxClass && p.slabBytes(other) <= size; other++ {
-		for _, s := range p.open[other] {
-			if len(s.mem) == size && len(s.free) == len(s.frames) {
-				p.idle -= int64(size)
+	largest := max(size, p.source.largeSlab)
+	for _, open := range p.open {
+		for _, s := range open {
+			if size <= len(s.mem) && len(s.mem) <= largest && len(s.free) == len(s.frames) {
 				mem := p.detachMemory(s)
-				p.total.Add(int64(size))
+				p.idle -= int64(len(mem))
+				p.total.Add(int64(len(mem)))
 				p.splitSlab(class, mem)
 				return true
 			}
