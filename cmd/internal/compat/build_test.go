@@ -11,13 +11,13 @@ import (
 )
 
 // oldRelease is the commit of the previous release.
-const oldRelease = "5bc0182"
+const oldRelease = "927f39b"
 
 // oldLevel is its newest feature level.
-const oldLevel = 3
+const oldLevel = 4
 
 // folders are the releases whose data directories are in testdata: the first, and each that changed the format.
-var folders = []string{"d7b586f", "79d7edc", "5bc0182"}
+var folders = []string{"d7b586f", "79d7edc", "5bc0182", "927f39b"}
 
 var remake = flag.Bool("remake", false, "write testdata instead of comparing with it")
 

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/server/meta"
 )
 
 // TestRollingUpgrade upgrades a cluster node by node under load, and downgrades the second node once in between. No
@@ -47,7 +48,7 @@ func TestRollingUpgrade(t *testing.T) {
 	replace(2, built)
 	n.eventually("feature level", func() error {
 		for i := range n.count {
-			if level, err := n.level(i); level <= oldLevel || err != nil {
+			if level, err := n.level(i); level != int(meta.NewestLevel) || err != nil {
 				return errors.Join(fmt.Errorf("node %d is at level %d", i+1, level), err)
 			}
 		}
