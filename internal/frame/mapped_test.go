@@ -22,7 +22,7 @@ func TestSlabChangesItsClass(t *testing.T) {
 	})
 }
 
-// Small frames use the memory that large ones have left, and give it back.
+// Small frames use the memory that large ones have left.
 func TestSmallFramesInLargeSlab(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		p := NewMappedPool(16 * hugePage)
@@ -37,11 +37,23 @@ func TestSmallFramesInLargeSlab(t *testing.T) {
 			}
 			f.Release()
 		}
-		if p.Get(hugePage - Prefix).Release(); p.Bytes() != hugePage {
+		if p.Bytes() != hugePage {
 			t.Errorf("the pool has %d bytes, want one slab", p.Bytes())
 		}
 		if p.Trim(); p.Bytes() != 0 {
 			t.Errorf("%d bytes after Trim", p.Bytes())
 		}
 	})
+}
+
+func TestAlternatingClassesKeepTheirSlabs(t *testing.T) {
+	p := NewMappedPool(16 * hugePage)
+	allocations := testing.AllocsPerRun(100, func() {
+		for _, size := range []int{100_000, 1000, 5000} {
+			p.Get(size).Release()
+		}
+	})
+	if allocations > 0 {
+		t.Errorf("%v allocations for three frames", allocations)
+	}
 }

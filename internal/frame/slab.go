@@ -90,7 +90,10 @@ func (p *Pool) reuseIdleSlab(class int) bool {
 	}
 	size := p.slabBytes(class)
 	largest := max(size, p.source.largeSlab)
-	for _, open := range p.open {
+	for other, open := range p.open {
+		if other < largeClass && len(open) == 1 { // two classes would take it from each other, and split it each time
+			continue
+		}
 		for _, s := range open {
 			if size <= len(s.mem) && len(s.mem) <= largest && len(s.free) == len(s.frames) {
 				mem := p.detachMemory(s)
