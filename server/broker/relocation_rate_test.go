@@ -141,6 +141,33 @@ func TestMovedRecordsSettle(t *testing.T) {
 	}
 }
 
+// TestCopiesMoveOnACrowdedDisk: segments with copies that are too dense for the estimate are freed after an hour.
+func TestCopiesMoveOnACrowdedDisk(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, n := slowCleaner(t, "65536", func(c *testConfig) {
+			c.segment, c.disk = 512<<10, func(fs vfs.FS) vfs.FS { return usedDisk{fs, 9e11} }
+		})
+		n.produceBetweenFillers(50, 40<<10)
+		ticker := time.NewTicker(time.Second)
+		defer ticker.Stop()
+		copiesAfter := func(d time.Duration) int64 {
+			before := n.CompactionStats().WrittenBytes
+			for range d / time.Second {
+				<-ticker.C
+				n.fill(n.partition("short", 0), 24<<10)
+			}
+			return (n.CompactionStats().WrittenBytes - before) / 10_000
+		}
+		first, resting, again := copiesAfter(40*time.Minute), copiesAfter(15*time.Minute), copiesAfter(15*time.Minute)
+		if first < 45 || resting >= 50 || again < resting+25 { // a small remainder moves at any time
+			t.Errorf("of 50 records, %d were copied at first, %d later in the hour, and %d after it", first, resting, again)
+		}
+		if got := c.leader("plain", 0).read(n.partition("plain", 0), 0); len(got) != 50 {
+			t.Errorf("read %d records", len(got))
+		}
+	})
+}
+
 // TestCompactionDuringRelocation: compaction has its turn while one segment takes minutes to move, and the rest is moved afterwards.
 func TestCompactionDuringRelocation(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {

@@ -72,10 +72,10 @@ type Compactor struct {
 
 	// The fields below belong to the goroutine.
 	examined       map[record.Partition]examined
-	nextRelocation time.Time         // when segments are looked for next
-	rechecks       map[int64]recheck // by segment
-	unfinished     int64             // the segment in which the last round ended
-	hasCopies      map[int64]bool    // the segments to which this node has moved records since its start
+	nextRelocation time.Time           // when segments are looked for next
+	rechecks       map[int64]recheck   // by segment
+	unfinished     int64               // the segment in which the last round ended
+	lastCopy       map[int64]time.Time // by segment: when this node moved records there, within copiesPause
 	events         eventSummaries
 	ingest         ingestMeter
 	charged        int64     // bytes that have counted against the rate
@@ -113,7 +113,7 @@ type examined struct {
 
 // NewCompactor returns a compactor that does nothing before Start.
 func NewCompactor(config CompactorConfig) *Compactor {
-	c := &Compactor{config: config, examined: map[record.Partition]examined{}, rechecks: map[int64]recheck{}, hasCopies: map[int64]bool{}}
+	c := &Compactor{config: config, examined: map[record.Partition]examined{}, rechecks: map[int64]recheck{}, lastCopy: map[int64]time.Time{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }

@@ -45,9 +45,8 @@ func (c *Compactor) relocateSegments() {
 	active, start := c.config.Log.Active(), time.Now()
 	var until time.Time
 	maps.DeleteFunc(c.rechecks, func(_ int64, r recheck) bool { return start.Sub(r.next) > maxRelocationPause }) // the segment is gone
-	segments := c.config.Log.Segments()
-	c.forgetRemoved(segments)
-	for _, segment := range segments {
+	maps.DeleteFunc(c.lastCopy, func(_ int64, at time.Time) bool { return start.Sub(at) > copiesPause })
+	for _, segment := range c.config.Log.Segments() {
 		if c.ctx.Err() != nil || segment.Number > active-c.config.RelocationDistance || c.config.Log.CheckSpace() != nil {
 			return
 		}
@@ -254,7 +253,7 @@ func (r *relocation) move(w *writer, live *livePartition) error {
 		if err := w.rewrite(&next); err != nil {
 			return err
 		}
-		r.hasCopies[r.config.Log.Active()] = true
+		r.lastCopy[r.config.Log.Active()] = time.Now()
 		err := r.throttle(int((r.movingWeight() - 1) * float64(r.charged-charged))) // reading and writing have counted once
 		next, charged, r.moved = Rewrite{}, r.charged, true
 		return err

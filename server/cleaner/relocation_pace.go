@@ -1,24 +1,19 @@
 package cleaner
 
-import (
-	"cmp"
-	"maps"
-	"slices"
-	"time"
-
-	"github.com/stela-db/stela/log"
-)
+import "time"
 
 const (
 	// relocationWeight is how many times moving counts against the rate. Compaction mostly reads, but all that is moved is written,
 	// and producers queue behind each entry.
 	relocationWeight = 4
 	// maxYield is by how much fast producers slow moving down: their latency suffers more from the same work. It is reached when they
-	// write half the cleaner's rate. It must stay below minGain, which leaves it out of account.
+	// write half the cleaner's rate. maxLiveShare ignores this slowdown, so it must stay below minGain.
 	maxYield = 1.5
 	// crowdedShare is how full the disk may be. Beyond it a mostly dead segment is freed without an estimate: the producers' records
-	// may well stay. If it has copies from an earlier move, they did not.
+	// may well stay.
 	crowdedShare = 0.75
+	// copiesPause is for how long a segment with new copies still needs the estimate: they might move again and again.
+	copiesPause = time.Hour
 	// minGain is how many times denser records must get by moving. Otherwise they could be moved forever.
 	minGain = 2
 	// ingestWindow is the shortest time over which the producers' rate is measured.
@@ -34,19 +29,11 @@ func (c *Compactor) movingWeight() float64 {
 // producers write meanwhile, which may die in turn: the faster the producers, the emptier a segment has to be.
 func (c *Compactor) maxLiveShare(segment int64) float64 {
 	ingest := c.ingestRate()
-	if !c.hasCopies[segment] && c.config.Log.UsedShare() > crowdedShare {
+	if _, hasCopies := c.lastCopy[segment]; !hasCopies && c.config.Log.UsedShare() > crowdedShare {
 		return 1
 	}
 	moving := c.config.BytesPerSecond() / (relocationWeight * (1 + writeWeight)) // may be infinite
 	return 1 / (1 + ingest/moving) / minGain
-}
-
-// forgetRemoved drops the notes about copies in segments that are not among these.
-func (c *Compactor) forgetRemoved(segments []log.SegmentInfo) {
-	maps.DeleteFunc(c.hasCopies, func(number int64, _ bool) bool {
-		_, exists := slices.BinarySearchFunc(segments, number, func(s log.SegmentInfo, number int64) int { return cmp.Compare(s.Number, number) })
-		return !exists
-	})
 }
 
 // An ingestMeter measures how fast the log grows without what cleaners write.

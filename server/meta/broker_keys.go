@@ -120,7 +120,7 @@ func brokerKeys() []ConfigKey {
 		{Name: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000", Dynamic: true, check: atLeast(0), Documentation: "The default of the topics' delete.retention.ms."},
 		{
 			Name: KeyCleanerRate, Type: TypeDouble, Default: strconv.Itoa(DefaultCleanerRate), Dynamic: true,
-			Documentation: "How fast a node reads the records that it compacts; what it writes counts twice. Moving records out of mostly dead segments counts four times as much, which by default allows 2.8 MB/s, less if batches are small; with less than a quarter of the disk free, it counts once. Values below 64 KiB count as 64 KiB. 0 or less means the default.",
+			Documentation: "How fast a node reads the records that it compacts; what it writes counts twice. Moving records out of mostly dead segments counts four times as much, which by default allows 2.8 MB/s, less if batches are small or producers are fast. Values below 64 KiB count as 64 KiB. 0 or less means the default.",
 		},
 		{Name: "log.cleaner.max.compaction.lag.ms", Type: TypeLong, Default: maxLong, Dynamic: true, check: atLeast(1), Documentation: "The default of the topics' max.compaction.lag.ms."},
 		{Name: "log.cleaner.min.cleanable.ratio", Type: TypeDouble, Default: "0.5", Dynamic: true, check: validateFraction, Documentation: "The default of the topics' min.cleanable.dirty.ratio."},
