@@ -24,7 +24,8 @@ func openTransaction(t *testing.T, c *testCluster, value string) *kgo.Client {
 	return producer
 }
 
-// TestForceTerminateTransaction: consumers get past the transaction, and its producer cannot commit it any more.
+// TestForceTerminateTransaction: consumers get past the transaction, and its producer cannot commit it any more. The
+// script asks for a timeout of 1 s, since the cluster may no longer allow that of the producer.
 func TestForceTerminateTransaction(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.startAll()
@@ -35,7 +36,7 @@ func TestForceTerminateTransaction(t *testing.T) {
 		{line: "kafka-transactions.sh forceTerminateTransaction --transactional-id nobody", fails: "TRANSACTIONAL_ID_NOT_FOUND"},
 		{line: "kafka-transactions.sh list", out: `TransactionalId\t.*\nwriter .*\tOngoing +\t\n`},
 		{line: "kafka-transactions.sh forceTerminateTransaction --transactionalId writer"},
-		{line: "kafka-transactions.sh describe --transactional-id writer", out: `CoordinatorId\t.*\n.*\tEmpty +\t\d+ +\tNone +\tNone +\t.*\n`},
+		{line: "kafka-transactions.sh describe --transactional-id writer", out: `CoordinatorId\t.*\n.*\tEmpty +\t1000 +\tNone +\tNone +\t.*\n`},
 		{line: "kafka-console-consumer.sh --topic t --from-beginning --isolation-level read_committed --max-messages 1", out: "later\n"},
 	})
 	if err := producer.EndTransaction(t.Context(), kgo.TryCommit); !errors.Is(err, kerr.ProducerFenced) {
