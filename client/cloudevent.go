@@ -11,6 +11,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/tidwall/gjson"
 )
 
 const jsonContent = "application/json"
@@ -40,10 +42,19 @@ func (e *Event) check() error {
 			return fmt.Errorf("extension attribute %q: expected 1 to 20 lower-case letters and digits that CloudEvents does not use itself", a.Name)
 		}
 	}
-	if e.Data != nil && isJSON(e.contentType()) && !json.Valid(e.Data) {
+	if e.Data != nil && isJSON(e.contentType()) && !validJSON(e.Data) {
 		return errors.New("data is not valid json")
 	}
 	return nil
+}
+
+// validJSON is json.Valid, but several times as fast for the usual event. gjson does not limit nesting, so it only gets data that is
+// too short to exceed the 10,000 levels of encoding/json.
+func validJSON(data []byte) bool {
+	if len(data) <= 2*10_000 {
+		return gjson.ValidBytes(data)
+	}
+	return json.Valid(data)
 }
 
 func (e *Event) contentType() string {

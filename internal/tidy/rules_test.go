@@ -83,6 +83,7 @@ var homes = map[string][]string{
 	"github.com/google/uuid":                  {"client", "services", "cmd", "server/meta", "server/group"},
 	"github.com/bojanz/currency":              {"services/event"},
 	"golang.org/x/sys":                        {"log", "cmd", "bench", "internal/frame"},
+	"github.com/tidwall/gjson":                {"client"},
 	"golang.org/x/term":                       {"cmd"},
 	"golang.org/x/text":                       {"cmd"},
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench"},
