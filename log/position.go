@@ -32,3 +32,6 @@ func (s *Shard) BytesFrom(i record.Index) int64 {
 
 // TailLimit returns how much of the newest part of the log is kept in memory.
 func (l *Log) TailLimit() int64 { return l.config.TailBytes }
+
+// TailStart returns the position from which on the log is in memory.
+func (l *Log) TailStart() record.Position { return l.tail.startPosition() }

@@ -60,7 +60,8 @@ type Broker struct {
 	unenforced    unenforcedTopics
 	itemPool      sync.Pool // of *[]sequencerItem, for Produce
 
-	rewrittenBytes atomic.Int64 // of the rewrites that were applied since the start
+	rewrittenBytes atomic.Int64        // of the rewrites that were applied since the start
+	ingest         cleaner.IngestMeter // for pacing fetches
 
 	mu     sync.Mutex // guards the change of shards, and closed
 	shards atomic.Pointer[[]*shard]

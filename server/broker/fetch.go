@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
@@ -29,13 +30,21 @@ const (
 // wakes it once enough is applied. Meanwhile it holds no memory and nothing polls.
 func (b *Broker) Fetch(ctx context.Context, request *FetchRequest) *FetchResult {
 	if request.MaxWait <= 0 {
-		result, _ := b.readAvailable(ctx, request, nil)
+		result, _ := b.readAvailable(ctx, request, math.MaxInt, nil)
 		return result
 	}
 	deadline := time.NewTimer(request.MaxWait)
 	defer deadline.Stop()
+	diskLimit := max(request.Pacer.wait(ctx, request.MaxWait), request.MinBytes)
+	result := b.readEnough(ctx, request, diskLimit, deadline.C)
+	request.Pacer.charge(result.diskBytes, b.catchUpRate)
+	return result
+}
+
+// readEnough reads when there is enough, or at the deadline.
+func (b *Broker) readEnough(ctx context.Context, request *FetchRequest, diskLimit int, deadline <-chan time.Time) *FetchResult {
 	for {
-		result, enough := b.readAvailable(ctx, request, nil)
+		result, enough := b.readAvailable(ctx, request, diskLimit, nil)
 		if enough || ctx.Err() != nil {
 			return result
 		}
@@ -48,9 +57,9 @@ func (b *Broker) Fetch(ctx context.Context, request *FetchRequest) *FetchResult 
 		select {
 		case <-w.signal:
 			w.unregister(request)
-		case <-deadline.C:
+		case <-deadline:
 			w.unregister(request)
-			result, _ = b.readAvailable(ctx, request, result) // something, but not enough, may have arrived
+			result, _ = b.readAvailable(ctx, request, diskLimit, result) // something, but not enough, may have arrived
 			return result
 		case <-ctx.Done():
 			w.unregister(request)
@@ -106,12 +115,13 @@ func (r *FetchResult) bytes() int {
 
 // readAvailable reads what is there. enough reports that the answer need not wait: there are MinBytes, or as much as
 // fits, or an error. The slices of a result that was released are reused.
-func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, reuse *FetchResult) (result *FetchResult, enough bool) {
+func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, diskLimit int, reuse *FetchResult) (result *FetchResult, enough bool) {
 	result = reuse
 	if result == nil {
 		result = &FetchResult{Partitions: make([]FetchedPartition, len(request.Partitions))}
 	}
 	f := fetchPass{broker: b, result: result, memory: request.Memory, bytesLeft: request.MaxBytes, multiplePartitions: len(request.Partitions) > 1, committed: request.Committed}
+	f.diskLimit, result.diskBytes = diskLimit, 0
 	failed := false
 	places := f.locatePartitions(request)
 	for i := range request.Partitions {
@@ -129,6 +139,7 @@ type fetchPass struct {
 	result    *FetchResult
 	memory    FetchMemory
 	bytesLeft int  // of MaxBytes
+	diskLimit int  // the result is full once it has that many bytes from the disk
 	full      bool // there is more than the limits allow
 	committed bool // as in the request
 
@@ -136,6 +147,7 @@ type fetchPass struct {
 
 	multiplePartitions bool            // the request names several
 	furthestBehind     record.Position // of the next record of the partition that is furthest behind
+	tailStart          record.Position // of the log; 0 until there is need
 	bytes              int
 	runs               []index.Run
 }
@@ -274,7 +286,7 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 		if first == 0 {
 			first = run.Position
 		}
-		if room <= 0 && f.bytes > 0 || f.exceedsSpan(first, run.Position, got) || !f.reserveMemory(run) {
+		if room <= 0 && f.bytes > 0 || f.exceedsSpan(first, run.Position, got) || f.result.diskBytes >= f.diskLimit || !f.reserveMemory(run) {
 			f.full = true
 			return offset, nil
 		}
@@ -300,10 +312,7 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 			held.Release()
 			return offset, f.partitionError(p, requested, got, err)
 		}
-		f.result.frames = append(f.result.frames, held)
-		got.Batches = append(got.Batches, taken)
-		f.bytes += len(taken)
-		f.bytesLeft -= len(taken)
+		f.add(got, run, taken, held)
 		room -= len(taken)
 		if !whole {
 			return nextOffset(taken), nil
@@ -311,6 +320,25 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 		offset = max(offset, run.Last+1)
 	}
 	return min(offset, next), nil
+}
+
+// add adds batches of a run to a partition's answer, and their frame to the result.
+func (f *fetchPass) add(got *FetchedPartition, run *index.Run, batches []byte, held *frame.Frame) {
+	f.result.frames = append(f.result.frames, held)
+	got.Batches = append(got.Batches, batches)
+	f.bytes += len(batches)
+	f.bytesLeft -= len(batches)
+	if f.isOnDisk(run) {
+		f.result.diskBytes += len(batches)
+	}
+}
+
+// isOnDisk reports whether a run has left the log's tail in memory.
+func (f *fetchPass) isOnDisk(run *index.Run) bool {
+	if f.tailStart == 0 {
+		f.tailStart = f.broker.config.Log.TailStart()
+	}
+	return run.Position < f.tailStart
 }
 
 // batchesBefore returns the batches of a run that lie before an offset, at which one begins.

@@ -66,6 +66,7 @@ type FetchRequest struct {
 	MaxBytes   int           // of all partitions; at least one batch is given all the same
 	Partitions []FetchPartition
 	Memory     FetchMemory // nil: as much as MaxBytes needs
+	Pacer      *FetchPacer // of the consumer; nil: it reads as fast as it can
 	Committed  bool        // nothing from the last stable offset on, and say which transactions were aborted
 }
 
@@ -90,7 +91,8 @@ type FetchPartition struct {
 type FetchResult struct {
 	Partitions []FetchedPartition // of the request in its order
 
-	frames []*frame.Frame
+	frames    []*frame.Frame
+	diskBytes int // of the batches that had left the log's tail in memory
 }
 
 // A FetchedPartition is the answer for one partition.

@@ -43,8 +43,13 @@ func (b *Broker) compactorConfig() cleaner.CompactorConfig {
 		Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Interval: b.config.Limits.CompactionInterval,
 		BytesPerSecond: b.cleanerRate, MaxEntryBytes: min(b.config.Limits.MaxEntryBytes, rewriteEntryBytes), OnRewrite: b.cleaner.OnDrop,
 		RelocationDistance: b.config.Limits.RelocationDistance,
-		IngestedBytes:      func() int64 { return b.config.Log.Stats().BytesWritten - b.rewrittenBytes.Load() },
+		IngestedBytes:      b.ingestedBytes,
 	}
+}
+
+// ingestedBytes returns what was written to the log since the start, without rewrites.
+func (b *Broker) ingestedBytes() int64 {
+	return b.config.Log.Stats().BytesWritten - b.rewrittenBytes.Load()
 }
 
 // cleanerRate returns how many bytes a second the compactor may read and write.

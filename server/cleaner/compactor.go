@@ -77,7 +77,7 @@ type Compactor struct {
 	unfinished     int64               // the segment in which the last round ended
 	lastCopy       map[int64]time.Time // by segment: when this node moved records there, within copiesPause
 	events         eventSummaries
-	ingest         ingestMeter
+	ingest         IngestMeter
 	charged        int64     // bytes that have counted against the rate
 	rate           float64   // bytes a second
 	throttledUntil time.Time // the rate allows no more work before

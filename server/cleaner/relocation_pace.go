@@ -16,8 +16,6 @@ const (
 	copiesPause = time.Hour
 	// minGain is how many times denser records must get by moving. Otherwise they could be moved forever.
 	minGain = 2
-	// ingestWindow is the shortest time over which the producers' rate is measured.
-	ingestWindow = time.Second
 )
 
 // movingWeight returns how many times moving counts against the rate at present.
@@ -36,19 +34,5 @@ func (c *Compactor) maxLiveShare(segment int64) float64 {
 	return 1 / (1 + ingest/moving) / minGain
 }
 
-// An ingestMeter measures how fast the log grows without what cleaners write.
-type ingestMeter struct {
-	at    time.Time
-	bytes int64
-	rate  float64 // bytes a second
-}
-
 // ingestRate returns the bytes a second that producers have added to the log lately.
-func (c *Compactor) ingestRate() float64 {
-	m := &c.ingest
-	if elapsed := time.Since(m.at); elapsed >= ingestWindow {
-		bytes := c.config.IngestedBytes()
-		*m = ingestMeter{at: time.Now(), bytes: bytes, rate: float64(max(0, bytes-m.bytes)) / elapsed.Seconds()}
-	}
-	return m.rate
-}
+func (c *Compactor) ingestRate() float64 { return c.ingest.Rate(c.config.IngestedBytes) }

@@ -18,6 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/broker"
 )
 
 // initialBodyBytes is how much of a request's body is read before more memory is reserved.
@@ -39,11 +40,12 @@ type connection struct {
 
 	client         access.Client // with access control only
 	authentication authentication
-	quota          *quotaUse     // nil before the first request under quotas
-	fetchSession   *fetchSession // nil: there is none; used by whoever handles a request
-	writing        atomic.Int64  // since when a part of a response is being written, in Unix nanoseconds; 0: none is
-	holdsMemory    atomic.Bool   // the response holds some of Server.responseMemory
-	known          atomic.Bool   // the client has said who it is
+	quota          *quotaUse         // nil before the first request under quotas
+	fetchSession   *fetchSession     // nil: there is none; used by whoever handles a request
+	fetchPacer     broker.FetchPacer // likewise
+	writing        atomic.Int64      // since when a part of a response is being written, in Unix nanoseconds; 0: none is
+	holdsMemory    atomic.Bool       // the response holds some of Server.responseMemory
+	known          atomic.Bool       // the client has said who it is
 
 	mu           sync.Mutex // guards what follows
 	changed      *sync.Cond

@@ -97,7 +97,7 @@ func fetch(r *request, in *requestReader) error {
 		f.resolvePartitions()
 	}
 	memory := &fetchMemory{budget: r.connection.server.responseMemory, total: r.connection.server.limits.TotalResponseBytes, quota: r.quota}
-	f.brokerRequest.Memory = memory
+	f.brokerRequest.Memory, f.brokerRequest.Pacer = memory, &r.connection.fetchPacer
 	result, err := f.read(memory)
 	defer func() {
 		result.Release()

@@ -18,6 +18,7 @@ const (
 	KeyDelegationTokenMaxMs    = "delegation.token.max.lifetime.ms"
 	KeyDeleteTopicEnable       = "delete.topic.enable"
 	KeyEventStoreTopics        = "eventstore.topics"
+	KeyFetchCatchUpRate        = "fetch.catch.up.bytes.per.second"
 	KeyConsumerHeartbeatMs     = "group.consumer.heartbeat.interval.ms"
 	KeyConsumerMaxSize         = "group.consumer.max.size"
 	KeyConsumerSessionMs       = "group.consumer.session.timeout.ms"
@@ -96,6 +97,10 @@ func brokerKeys() []ConfigKey {
 		{Name: KeyDelegationTokenMaxMs, Type: TypeLong, Default: "604800000", check: atLeast(1), Documentation: "How long a delegation token can be renewed."},
 		{Name: KeyDeleteTopicEnable, Type: TypeBoolean, Default: "true", Documentation: "Whether topics may be deleted."},
 		{Name: KeyEventStoreTopics, Type: TypeList, Default: "", check: validatePatterns, Documentation: "Patterns of topic names, in which * matches any text. New topics that match one get eventstore.enable."},
+		{
+			Name: KeyFetchCatchUpRate, Type: TypeLong, Default: "0", Dynamic: true, check: atLeast(-1),
+			Documentation: "How fast one consumer may read from a node's disk while producers write 1 MiB a second or more. It may always read four times as fast as they write. 0 means 64 MiB for each processor, and -1 no limit.",
+		},
 		{
 			Name: KeyConsumerHeartbeatMs, Type: TypeInt, Default: "5000", check: atLeast(1),
 			Documentation: "How often members of groups of the newer protocol (KIP-848) send heartbeats.",

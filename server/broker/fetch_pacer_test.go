@@ -1,0 +1,89 @@
+package broker
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// produceSteadily writes so many MiB a second until the test ends.
+func (n *testNode) produceSteadily(t *testing.T, p *Partition, mebibytes float64) {
+	done := make(chan struct{})
+	t.Cleanup(func() { <-done })
+	go func() { // ends with the test
+		defer close(done)
+		ticker := time.NewTicker(time.Second / 16)
+		defer ticker.Stop()
+		batch := testBatch{values: []string{strings.Repeat("x", int(mebibytes*(1<<20)/16))}}
+		for t.Context().Err() == nil {
+			if r := n.produce(p, batch); r.Err != nil {
+				t.Error(r.Err)
+			}
+			<-ticker.C
+		}
+	}()
+}
+
+// TestFetchPacing reads 16 MiB, 4 MiB at a time, and compares the virtual time that the fetches take. The first two never wait, and
+// the last one is not paid for.
+func TestFetchPacing(t *testing.T) {
+	const ms, batches = time.Millisecond, 64
+	for _, test := range []struct {
+		name           string
+		rate           string
+		ingest         float64 // MiB a second
+		tail           int64
+		maxWait, pause time.Duration
+		least, most    time.Duration
+	}{
+		{name: "the configured rate", rate: "11534336", ingest: 2, maxWait: time.Second, least: 950 * ms, most: 1100 * ms},
+		{name: "four times the producers", rate: "1", ingest: 2, maxWait: time.Second, least: 1250 * ms, most: 1550 * ms},
+		{name: "the default", rate: "0", ingest: 2, maxWait: time.Second, least: 1, most: 200 * ms},
+		{name: "a short wait", rate: "1", ingest: 2, maxWait: ms, least: 10 * ms, most: 12 * ms},
+		{name: "no wait", rate: "1", ingest: 2},
+		{name: "no limit", rate: "-1", ingest: 2, maxWait: time.Second},
+		{name: "slow producers", rate: "1", ingest: 0.5, maxWait: time.Second},
+		{name: "records in memory", rate: "1", ingest: 2, tail: 128 << 20, maxWait: time.Second},
+		{name: "a slow consumer", rate: "1", ingest: 2, maxWait: time.Second, pause: 600 * ms},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newTestCluster(t, 1, func(c *testConfig) {
+					c.tail, c.settings.BrokerConfigs = max(c.tail, test.tail), map[string]string{meta.KeyFetchCatchUpRate: test.rate}
+				})
+				c.create("t", 2)
+				n := c.leader("t", 0)
+				old := n.partition("t", 0)
+				for range batches {
+					n.mustProduce(old, testBatch{values: []string{strings.Repeat("x", 256<<10)}})
+				}
+				n.produceSteadily(t, n.partition("t", 1), test.ingest)
+				n.catchUpRate() // the measurement of the producers starts here
+				time.Sleep(2 * time.Second)
+
+				request := &FetchRequest{MaxWait: test.maxWait, MinBytes: 1, MaxBytes: 4<<20 + 4096, Pacer: new(FetchPacer)}
+				fetches, waited := 0, time.Duration(0)
+				for offset := record.Offset(0); offset < batches; fetches++ {
+					request.Partitions = []FetchPartition{{Partition: old, Offset: offset, MaxBytes: request.MaxBytes}}
+					start := time.Now()
+					result := n.Fetch(t.Context(), request)
+					waited += time.Since(start)
+					got := result.Partitions[0]
+					if len(got.Batches) == 0 || record.Batch(got.Batches[0]).BaseOffset() != offset {
+						t.Fatalf("no batch at offset %d: %v", offset, got.Err)
+					}
+					offset = nextOffset(got.Batches[len(got.Batches)-1])
+					result.Release()
+					time.Sleep(test.pause)
+				}
+				if waited < test.least || waited > test.most || test.most == 0 && fetches != 4 {
+					t.Errorf("%d fetches waited for %v, want %v to %v", fetches, waited, test.least, test.most)
+				}
+			})
+		})
+	}
+}
