@@ -81,8 +81,8 @@ func (p *Pool) allocate(class int) *Frame {
 	return f
 }
 
-// reuseIdleSlab gives a class an unused slab of another one, if there is one of the right size. Small frames also take a slab for
-// large ones. The sizes of entries drift between classes all the time, and new memory must first be cleared by the system: for small
+// reuseIdleSlab gives a class an unused slab of another one, if there is one of the right size. A small class may also take a
+// large one's slab. The sizes of entries drift between classes all the time, and new memory must first be cleared by the system: for small
 // entries, with a page fault for each. p.mu is held.
 func (p *Pool) reuseIdleSlab(class int) bool {
 	if p.idle == 0 {

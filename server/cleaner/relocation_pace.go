@@ -7,7 +7,7 @@ const (
 	// and producers queue behind each entry.
 	relocationWeight = 4
 	// maxYield is by how much fast producers slow moving down: their latency suffers more from the same work. It is reached when they
-	// write half the cleaner's rate. maxLiveShare ignores this slowdown, so it must stay below minGain.
+	// write half the cleaner's rate. maxLiveShare ignores this slowdown, so maxYield must stay below minGain.
 	maxYield = 1.5
 	// crowdedShare is how full the disk may be. Beyond it a mostly dead segment is freed without an estimate: the producers' records
 	// may well stay.
