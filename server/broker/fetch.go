@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
+	"math/rand/v2"
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
@@ -30,7 +30,7 @@ const (
 // wakes it once enough is applied. Meanwhile it holds no memory and nothing polls.
 func (b *Broker) Fetch(ctx context.Context, request *FetchRequest) *FetchResult {
 	if request.MaxWait <= 0 {
-		result, _ := b.readAvailable(ctx, request, math.MaxInt, nil)
+		result, _ := b.readAvailable(ctx, request, notPaced, nil)
 		return result
 	}
 	deadline := time.NewTimer(request.MaxWait)
@@ -124,7 +124,12 @@ func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, diskL
 	f.diskLimit, result.diskBytes = diskLimit, 0
 	failed := false
 	places := f.locatePartitions(request)
-	for i := range request.Partitions {
+	first := 0
+	if diskLimit != notPaced && f.multiplePartitions { // clients do not know of this limit, so they may not rotate their partitions
+		first = rand.IntN(len(request.Partitions))
+	}
+	for n := range request.Partitions {
+		i := (first + n) % len(request.Partitions)
 		requested, got := &request.Partitions[i], &result.Partitions[i]
 		*got = FetchedPartition{HighWatermark: -1, LogStartOffset: -1, StableOffset: -1}
 		f.readPartition(ctx, requested, got, places != nil && f.isAhead(places[i]))
@@ -139,7 +144,7 @@ type fetchPass struct {
 	result    *FetchResult
 	memory    FetchMemory
 	bytesLeft int  // of MaxBytes
-	diskLimit int  // the result is full once it has that many bytes from the disk
+	diskLimit int  // no more is read from the disk once the result has that many bytes from it
 	full      bool // there is more than the limits allow
 	committed bool // as in the request
 
@@ -286,7 +291,7 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 		if first == 0 {
 			first = run.Position
 		}
-		if room <= 0 && f.bytes > 0 || f.exceedsSpan(first, run.Position, got) || f.result.diskBytes >= f.diskLimit || !f.reserveMemory(run) {
+		if room <= 0 && f.bytes > 0 || f.exceedsSpan(first, run.Position, got) || f.exceedsDiskLimit(run) || !f.reserveMemory(run) {
 			f.full = true
 			return offset, nil
 		}
@@ -339,6 +344,11 @@ func (f *fetchPass) isOnDisk(run *index.Run) bool {
 		f.tailStart = f.broker.config.Log.TailStart()
 	}
 	return run.Position < f.tailStart
+}
+
+// exceedsDiskLimit reports whether pacing leaves a run to a later fetch.
+func (f *fetchPass) exceedsDiskLimit(run *index.Run) bool {
+	return f.result.diskBytes >= f.diskLimit && f.isOnDisk(run)
 }
 
 // batchesBefore returns the batches of a run that lie before an offset, at which one begins.

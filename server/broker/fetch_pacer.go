@@ -20,6 +20,8 @@ const (
 	catchUpRatePerCore = 64 << 20
 	// minPacedBytes is how much a paced fetch may always read from the disk.
 	minPacedBytes = 1 << 20
+	// notPaced is the allowance of all other fetches.
+	notPaced = math.MaxInt
 )
 
 // A FetchPacer spreads out what one consumer reads from the disk while producers are writing. At full speed such a consumer takes
@@ -28,27 +30,33 @@ const (
 // A fetch may read what the rate has allowed since the previous one, so a consumer that is slower anyway gets full answers at once.
 // The zero value is ready to use, for one fetch at a time.
 type FetchPacer struct {
-	rate float64   // bytes a second; 0: the previous fetch was not paced
-	next time.Time // when the rate allows what has been read
+	rate  float64   // bytes a second; 0: the previous fetch was not paced
+	next  time.Time // when the rate allows what has been read
+	began time.Time // when the present fetch got its allowance; the time that it takes counts for the next one
 }
 
 // wait delays a fetch until it is its turn, for maxWait at most. It returns how many bytes the fetch may read from the disk.
 func (p *FetchPacer) wait(ctx context.Context, maxWait time.Duration) int {
-	if p == nil || p.rate == 0 {
-		return math.MaxInt
+	if p == nil {
+		return notPaced
 	}
-	if early := time.Until(p.next); early > 0 {
+	p.began = time.Now()
+	if p.rate == 0 {
+		return notPaced
+	}
+	if early := p.next.Sub(p.began); early > 0 {
 		timer := time.NewTimer(min(early, maxWait))
 		defer timer.Stop()
 		select {
 		case <-timer.C:
 		case <-ctx.Done():
 		}
+		p.began = time.Now()
 		if early > maxWait { // debts must not add up
-			p.next = time.Now()
+			p.next = p.began
 		}
 	}
-	return max(minPacedBytes, int(min(time.Since(p.next).Seconds()*p.rate, math.MaxInt32)))
+	return max(minPacedBytes, int(min(p.began.Sub(p.next).Seconds()*p.rate, math.MaxInt32)))
 }
 
 // charge counts what a fetch has read from the disk. An allowance that it has not used is lost.
@@ -56,15 +64,16 @@ func (p *FetchPacer) charge(diskBytes int, rate func() float64) {
 	if p == nil {
 		return
 	}
-	if p.rate = 0; diskBytes == 0 {
-		return
+	p.rate = 0
+	if diskBytes > 0 {
+		p.rate = rate()
 	}
-	if p.rate = rate(); p.rate == 0 {
+	if p.rate == 0 {
 		return
 	}
 	p.next = p.next.Add(time.Duration(float64(diskBytes) / p.rate * float64(time.Second)))
-	if now := time.Now(); p.next.Before(now) {
-		p.next = now
+	if p.next.Before(p.began) {
+		p.next = p.began
 	}
 }
 
@@ -74,7 +83,7 @@ func (b *Broker) catchUpRate() float64 {
 	if ingest < minPacingIngest {
 		return 0
 	}
-	rate, _ := strconv.ParseInt(strings.TrimSpace(b.View().BrokerValue(meta.KeyFetchCatchUpRate)), 10, 64) // checked when it was set
+	rate, _ := strconv.ParseInt(strings.TrimSpace(b.View().BrokerValue(meta.KeyFetchCatchUpRate)), 10, 64) // 0 if an earlier release has stored it unchecked
 	switch {
 	case rate < 0:
 		return 0

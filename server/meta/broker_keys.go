@@ -99,7 +99,7 @@ func brokerKeys() []ConfigKey {
 		{Name: KeyEventStoreTopics, Type: TypeList, Default: "", check: validatePatterns, Documentation: "Patterns of topic names, in which * matches any text. New topics that match one get eventstore.enable."},
 		{
 			Name: KeyFetchCatchUpRate, Type: TypeLong, Default: "0", Dynamic: true, check: atLeast(-1),
-			Documentation: "How fast one consumer may read from a node's disk while producers write 1 MiB a second or more. It may always read four times as fast as they write. 0 means 64 MiB for each processor, and -1 no limit.",
+			Documentation: "How fast each connection may fetch from a node's disk while the node's log grows by 1 MiB a second or more. The limit is at least four times that growth, and no fetch is delayed beyond its maximum wait. 0 means 64 MiB a second for each processor, and -1 no limit.",
 		},
 		{
 			Name: KeyConsumerHeartbeatMs, Type: TypeInt, Default: "5000", check: atLeast(1),
