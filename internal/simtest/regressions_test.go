@@ -23,6 +23,7 @@ var regressions = []struct {
 	{6140, "", "the last entry of a segment stayed damaged, probably because the others had removed it with their next one"},
 	{7632, "", "the replicas were compared before a former leader had reconnected and replaced its uncommitted entries"},
 	{9032, "", "the clock stood still while a node waited for a mutex that Pebble held during a write stall"},
+	{40278, "", "no replicas were compared because a snapshot had replaced all entries of one"},
 }
 
 // regressionTime is the time limit for these seeds. They finish their current episode and are then checked.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
@@ -19,7 +20,7 @@ type replica struct {
 	node    int32
 	hashes  map[record.Index][sha256.Size]byte
 	damaged []record.Index
-	last    record.Index
+	last    record.Index // of its entries or its newest snapshot, which may have replaced them all
 }
 
 // Batch implements log.RepairSource. The log then asks for the whole entry.
@@ -116,6 +117,9 @@ func readReplica(m *machine, shard record.Shard) (r *replica, err error) {
 	}
 	defer func() { err = errors.Join(err, eventLog.Close()) }()
 	r = &replica{node: m.id, hashes: map[record.Index][sha256.Size]byte{}}
+	if r.last, err = snapshotIndex(fs, shard); err != nil {
+		return nil, err
+	}
 	eventLog.SetRepairSource(r)
 	s := eventLog.Shard(shard)
 	return r, s.Scan(0, math.MaxInt64, func(info log.EntryInfo, _ []byte) error {
@@ -131,7 +135,19 @@ func readReplica(m *machine, shard record.Shard) (r *replica, err error) {
 		_, _ = fmt.Fprint(hash, info.Term, info.Kind)
 		_, _ = hash.Write(payload)
 		r.hashes[info.Index] = [sha256.Size]byte(hash.Sum(nil))
-		r.last = info.Index
+		r.last = max(r.last, info.Index)
 		return nil
 	})
+}
+
+// snapshotIndex returns the last entry that a shard's snapshots cover, 0 if there is none.
+func snapshotIndex(fs log.FS, shard record.Shard) (newest record.Index, err error) {
+	names, err := fs.List(fs.PathJoin(dataFolder, "raft", fmt.Sprintf("shard-%03d", shard), "snapshots"))
+	for _, name := range names {
+		var index, term uint64
+		if _, err := fmt.Sscanf(name, "%x-%x", &index, &term); err == nil && strings.HasSuffix(name, ".snapshot") {
+			newest = max(newest, record.Index(index))
+		}
+	}
+	return newest, err
 }
