@@ -19,6 +19,11 @@ const (
 	cleanerTurn = 3 * time.Second
 	// minCleanerWork is more than paused cleaners read and write in a turn, in bytes.
 	minCleanerWork = 2 << 20
+	// maxCalmStolen is the share of the CPU time that the hypervisor may take during a calm turn. Beyond it the host raises a p99 more
+	// than the cleaner does, and a few such turns decide the p99 of their side.
+	maxCalmStolen = 0.02
+	// minCalmLatencies is how many latencies each side needs from calm turns: a hundred then lie above its p99.
+	minCalmLatencies = 10_000
 )
 
 // compactInTurns measures what compaction costs a producer.
@@ -61,7 +66,7 @@ func (r *run) inTurns(ctx context.Context, c *Cluster, fill func() (shrinking, e
 	if err != nil {
 		return err
 	}
-	turns := cleanerTurns{working: newHistogram(), quiet: newHistogram()}
+	turns := newCleanerTurns()
 	f, err := r.produceUntilShrunk(ctx, c, data, func(producing context.Context, m *meter) error {
 		for paused := true; producing.Err() == nil; paused = !paused {
 			// Not with producing: a change that was given up could take effect after the last one.
@@ -89,8 +94,15 @@ func (r *run) inTurns(ctx context.Context, c *Cluster, fill func() (shrinking, e
 	return r.report(f)
 }
 
-// cleanerTurns has the latencies of the turns in which the cleaner worked, and those of the others.
-type cleanerTurns struct{ working, quiet *histogram }
+// cleanerTurns has the latencies of all turns, and again those of the turns in which the host was calm.
+type cleanerTurns struct{ all, calm turnLatencies }
+
+// turnLatencies has the latencies of the turns in which the cleaner worked, and those of the others.
+type turnLatencies struct{ working, quiet *histogram }
+
+func newCleanerTurns() cleanerTurns {
+	return cleanerTurns{all: turnLatencies{newHistogram(), newHistogram()}, calm: turnLatencies{newHistogram(), newHistogram()}}
+}
 
 // measure adds the latencies of one turn, which lasts as long as wait.
 func (t cleanerTurns) measure(ctx context.Context, m *meter, wait func()) error {
@@ -98,21 +110,25 @@ func (t cleanerTurns) measure(ctx context.Context, m *meter, wait func()) error 
 	if err != nil {
 		return err
 	}
-	latencies := newHistogram()
+	latencies, start := newHistogram(), m.kernel.CPU()
 	m.alsoRecordIn(latencies)
 	wait()
 	m.alsoRecordIn(nil)
+	end := m.kernel.CPU()
 	after, err := scrape(ctx, m.subject.nodes)
 	if err != nil {
 		return err
 	}
-	t.side(before, after).Merge(latencies)
+	t.all.side(before, after).Merge(latencies)
+	if end.stolen-start.stolen <= maxCalmStolen*(end.total-start.total) {
+		t.calm.side(before, after).Merge(latencies)
+	}
 	return nil
 }
 
 // side returns where a turn counts, by the nodes' metrics before and after it. The rate does not tell: a cleaner rests between its
 // rounds, and removes segments also while it is paused.
-func (t cleanerTurns) side(before, after map[string]float64) *histogram {
+func (t turnLatencies) side(before, after map[string]float64) *histogram {
 	grown := func(series string) float64 { return after[series] - before[series] }
 	if grown(seriesCleanerRead)+grown(seriesCleanerWritten) >= minCleanerWork || grown(seriesSegmentsRemoved) > 0 {
 		return t.working
@@ -120,18 +136,29 @@ func (t cleanerTurns) side(before, after map[string]float64) *histogram {
 	return t.quiet
 }
 
-// describe gives a measurement the latencies beside the working cleaner, and their ratio to the others.
+// count returns the number of latencies of the side that has fewer.
+func (t turnLatencies) count() int64 { return min(t.working.Count(), t.quiet.Count()) }
+
+// p99Ratio divides the p99 beside the working cleaner by the other one. Both sides must have latencies.
+func (t turnLatencies) p99Ratio() float64 {
+	working, quiet := Figures{}, Figures{}
+	latencyFigures(working, t.working.Distribution())
+	latencyFigures(quiet, t.quiet.Distribution())
+	return working[FigureP99] / quiet[FigureP99]
+}
+
+// describe gives a measurement the latencies beside the working cleaner, and their ratios to the others.
 func (t cleanerTurns) describe(f *measurement) {
 	delete(f.figures, FigureShrinkTime) // half of it is pauses
-	working, quiet := t.working.Distribution(), t.quiet.Distribution()
-	if working == nil || quiet == nil {
+	if t.all.count() == 0 {
 		return
 	}
-	f.latency = working
-	latencyFigures(f.figures, working)
-	quietFigures := Figures{}
-	latencyFigures(quietFigures, quiet)
-	f.figures[FigureDisturbed] = f.figures[FigureP99] / quietFigures[FigureP99]
+	f.latency = t.all.working.Distribution()
+	latencyFigures(f.figures, f.latency)
+	f.figures[FigureDisturbed] = t.all.p99Ratio()
+	if t.calm.count() >= minCalmLatencies {
+		f.figures[FigureCalmRatio] = t.calm.p99Ratio()
+	}
 }
 
 // setCleanerPaused slows the cleaners of all nodes down to almost nothing, or gives them their default rate back.

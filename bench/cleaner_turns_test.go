@@ -1,26 +1,29 @@
 package bench
 
 import (
+	"fmt"
 	"math"
+	"os"
+	"path/filepath"
 	"testing"
 	"time"
 )
 
 func TestTurnHasOnlyItsOwnLatencies(t *testing.T) {
-	m, turns := newMeter(kernel{}, subject{}), cleanerTurns{working: newHistogram(), quiet: newHistogram()}
+	m, turns := newMeter(kernel{}, subject{}), newCleanerTurns()
 	acknowledge := func() { m.acknowledged(time.Now(), 1, nil) }
 	acknowledge()
 	if err := turns.measure(t.Context(), m, acknowledge); err != nil {
 		t.Fatal(err)
 	}
 	acknowledge()
-	if all, quiet := m.latency.counted.TotalCount(), turns.quiet.counted.TotalCount(); all != 3 || quiet != 1 {
+	if all, quiet := m.latency.Count(), turns.all.quiet.Count(); all != 3 || quiet != 1 {
 		t.Errorf("counted %d latencies and %d in the turn, want 3 and 1", all, quiet)
 	}
 }
 
 func TestTurnCountsByWhatTheCleanerDid(t *testing.T) {
-	turns := cleanerTurns{working: newHistogram(), quiet: newHistogram()}
+	turns := newCleanerTurns()
 	before := map[string]float64{seriesCleanerRead: 1e9, seriesCleanerWritten: 1e9, seriesSegmentsRemoved: 5}
 	for _, test := range []struct {
 		name                   string
@@ -35,23 +38,58 @@ func TestTurnCountsByWhatTheCleanerDid(t *testing.T) {
 		{name: "removing a segment", removed: 1, working: true},
 	} {
 		after := map[string]float64{seriesCleanerRead: 1e9 + test.read, seriesCleanerWritten: 1e9 + test.written, seriesSegmentsRemoved: 5 + test.removed}
-		if working := turns.side(before, after) == turns.working; working != test.working {
+		if working := turns.all.side(before, after) == turns.all.working; working != test.working {
 			t.Errorf("%s: counts as working: %t, want %t", test.name, working, test.working)
 		}
 	}
 }
 
 func TestTurnsAreCompared(t *testing.T) {
-	turns := cleanerTurns{working: newHistogram(), quiet: newHistogram()}
+	turns := newCleanerTurns()
 	f := measurement{figures: Figures{FigureP99: 99, FigureShrinkTime: 60}}
-	turns.quiet.Record(10 * time.Millisecond)
+	turns.all.quiet.Record(10 * time.Millisecond)
 	turns.describe(&f)
 	if len(f.figures) != 1 || f.figures[FigureP99] != 99 {
 		t.Errorf("with a cleaner that never worked: figures %v, want only the p99 of the whole run", f.figures)
 	}
-	turns.working.Record(15 * time.Millisecond)
+	turns.all.working.Record(15 * time.Millisecond)
 	turns.describe(&f)
 	if math.Abs(f.figures[FigureP99]-15) > 0.1 || math.Abs(f.figures[FigureDisturbed]-1.5) > 0.01 {
 		t.Errorf("figures %v, want a p99 of 15 ms, 1.5 times the quiet one", f.figures)
+	}
+}
+
+func TestTurnWithStolenTimeIsNotCalm(t *testing.T) {
+	for stolen, calm := range map[int]int64{0: 1, 10: 1, 30: 0} {
+		m, turns := newMeter(kernel{root: t.TempDir()}, subject{}), newCleanerTurns()
+		setTicks := func(idle, stolen int) {
+			if err := os.WriteFile(filepath.Join(m.kernel.root, "stat"), fmt.Appendf(nil, "cpu 0 0 0 %d 0 0 0 %d", idle, stolen), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		setTicks(1000, 500)
+		err := turns.measure(t.Context(), m, func() {
+			m.acknowledged(time.Now(), 1, nil)
+			setTicks(2000-stolen, 500+stolen)
+		})
+		if all, got := turns.all.quiet.Count(), turns.calm.quiet.Count(); err != nil || all != 1 || got != calm {
+			t.Errorf("%d of 1,000 ticks stolen: %d latencies, %d calm ones, error %v; want 1 and %d", stolen, all, got, err, calm)
+		}
+	}
+}
+
+func TestCalmRatioNeedsEnoughLatencies(t *testing.T) {
+	for count, want := range map[int]float64{minCalmLatencies - 1: 0, minCalmLatencies: 1.1} {
+		turns, f := newCleanerTurns(), measurement{figures: Figures{}}
+		turns.all.quiet.Record(10 * time.Millisecond)
+		turns.all.working.Record(20 * time.Millisecond)
+		for range count {
+			turns.calm.quiet.Record(10 * time.Millisecond)
+			turns.calm.working.Record(11 * time.Millisecond)
+		}
+		turns.describe(&f)
+		if math.Abs(f.figures[FigureCalmRatio]-want) > 0.01 || math.Abs(f.figures[FigureDisturbed]-2) > 0.01 {
+			t.Errorf("%d calm latencies: figures %v, want a calm ratio of %v beside 2 for all turns", count, f.figures, want)
+		}
 	}
 }

@@ -44,6 +44,13 @@ func (h *histogram) Merge(other *histogram) {
 	h.counted.Merge(other.counted)
 }
 
+// Count returns the number of latencies.
+func (h *histogram) Count() int64 {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.counted.TotalCount()
+}
+
 // Distribution returns the latencies at all quantiles, or nil if nothing was counted.
 func (h *histogram) Distribution() []Quantile {
 	h.mu.Lock()

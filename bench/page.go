@@ -35,6 +35,7 @@ var columns = [][]column{
 		{head: "end-to-end p99 ms", figure: FigureEndToEndP99},
 		{head: "conflicts", figure: FigureConflicts},
 		{head: "p99 / quiet", figure: FigureDisturbed},
+		{head: "p99 / quiet, calm turns", figure: FigureCalmRatio},
 		{head: "disk MB/s", figure: FigureColdDisk},
 		{head: "size / live", figure: FigureSizeRatio},
 		{head: "compacted, s", figure: FigureShrinkTime},
