@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math/rand/v2"
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
@@ -124,12 +123,11 @@ func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, diskL
 	f.diskLimit, result.diskBytes = diskLimit, 0
 	failed := false
 	places := f.locatePartitions(request)
-	first := 0
-	if diskLimit != notPaced && f.multiplePartitions { // clients do not know of this limit, so they may not rotate their partitions
-		first = rand.IntN(len(request.Partitions))
-	}
-	for n := range request.Partitions {
-		i := (first + n) % len(request.Partitions)
+	order := f.pacedOrder(request, places)
+	for i := range request.Partitions {
+		if order != nil {
+			i = order[i]
+		}
 		requested, got := &request.Partitions[i], &result.Partitions[i]
 		*got = FetchedPartition{HighWatermark: -1, LogStartOffset: -1, StableOffset: -1}
 		f.readPartition(ctx, requested, got, places != nil && f.isAhead(places[i]))
@@ -217,52 +215,6 @@ func (f *fetchPass) readPartition(ctx context.Context, requested *FetchPartition
 	}
 }
 
-const (
-	// A partition whose next record lies minAheadBytes to maxAheadBytes of the log beyond that of the partition that is furthest
-	// behind waits for that one. With equal shares of each answer the partitions of a topic drift apart, and then the same part
-	// of the log is read once for each. One that is further away was not started together with the others.
-	minAheadBytes = 16 << 20
-	maxAheadBytes = 96 << 20
-)
-
-// locatePartitions returns where in the log the next record of each partition is, for those that are behind the newest runs: 0
-// for others, nil when there are none.
-func (f *fetchPass) locatePartitions(request *FetchRequest) []record.Position {
-	if !f.multiplePartitions {
-		return nil
-	}
-	var places []record.Position
-	for i := range request.Partitions {
-		p, offset := request.Partitions[i].Partition.state, request.Partitions[i].Offset
-		p.mu.Lock()
-		behind := p.loaded && offset >= p.row.logStart && len(p.recent) > 0 && offset < p.recent[0].First
-		p.mu.Unlock()
-		if !behind {
-			continue
-		}
-		runs, err := f.broker.config.Index.Runs(p.id, offset, 1, f.runs[:0])
-		if f.runs = runs; err != nil || len(runs) == 0 {
-			continue // read will meet the same error
-		}
-		if places == nil {
-			places = make([]record.Position, len(request.Partitions))
-		}
-		places[i] = runs[0].Position
-		if f.furthestBehind == 0 || runs[0].Position < f.furthestBehind {
-			f.furthestBehind = runs[0].Position
-		}
-	}
-	return places
-}
-
-func (f *fetchPass) isAhead(place record.Position) bool {
-	if place == 0 {
-		return false
-	}
-	apart := f.broker.config.Log.Distance(f.furthestBehind, place)
-	return apart > minAheadBytes && apart <= maxAheadBytes
-}
-
 // recentFrom appends the recent runs from the one that contains offset on; none when that one is not recent.
 func recentFrom(recent []index.Run, offset record.Offset, dst []index.Run) []index.Run {
 	for i := range recent {
@@ -333,22 +285,22 @@ func (f *fetchPass) add(got *FetchedPartition, run *index.Run, batches []byte, h
 	got.Batches = append(got.Batches, batches)
 	f.bytes += len(batches)
 	f.bytesLeft -= len(batches)
-	if f.isOnDisk(run) {
+	if f.isOnDisk(run.Position) {
 		f.result.diskBytes += len(batches)
 	}
 }
 
-// isOnDisk reports whether a run has left the log's tail in memory.
-func (f *fetchPass) isOnDisk(run *index.Run) bool {
+// isOnDisk reports whether a position has left the log's tail in memory.
+func (f *fetchPass) isOnDisk(at record.Position) bool {
 	if f.tailStart == 0 {
 		f.tailStart = f.broker.config.Log.TailStart()
 	}
-	return run.Position < f.tailStart
+	return at < f.tailStart
 }
 
 // exceedsDiskLimit reports whether pacing leaves a run to a later fetch.
 func (f *fetchPass) exceedsDiskLimit(run *index.Run) bool {
-	return f.result.diskBytes >= f.diskLimit && f.isOnDisk(run)
+	return f.result.diskBytes >= f.diskLimit && f.isOnDisk(run.Position)
 }
 
 // batchesBefore returns the batches of a run that lie before an offset, at which one begins.

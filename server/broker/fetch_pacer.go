@@ -20,7 +20,7 @@ const (
 	catchUpRatePerCore = 64 << 20
 	// minPacedBytes is how much a paced fetch may always read from the disk.
 	minPacedBytes = 1 << 20
-	// notPaced is the allowance of all other fetches.
+	// notPaced is the allowance of a fetch that is not paced.
 	notPaced = math.MaxInt
 )
 

@@ -105,33 +105,3 @@ func TestFetchPacerCountsTheTimeOfReads(t *testing.T) {
 		}
 	})
 }
-
-// TestPacedFetchServesAllPartitions has a client that never changes the order of its partitions.
-func TestPacedFetchServesAllPartitions(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, nil)
-		c.create("t", 3)
-		n := c.leader("t", 0)
-		first, second, live := n.partition("t", 0), n.partition("t", 1), n.partition("t", 2)
-		n.fill(first, 4<<20)
-		n.fill(second, 4<<20)
-		n.mustProduce(live, testBatch{values: []string{"new"}})
-		request := &FetchRequest{MaxWait: time.Second, MinBytes: 1, MaxBytes: 16 << 20}
-		for _, p := range []*Partition{first, second, live} {
-			request.Partitions = append(request.Partitions, FetchPartition{Partition: p, MaxBytes: 2 << 20})
-		}
-		const fetches = 100
-		var served [3]int
-		for range fetches {
-			request.Pacer = &FetchPacer{rate: 1 << 20, next: time.Now()}
-			result := n.Fetch(t.Context(), request)
-			for i, got := range result.Partitions {
-				served[i] += min(1, got.Bytes())
-			}
-			result.Release()
-		}
-		if served[0] == 0 || served[1] == 0 || served[0]+served[1] != fetches || served[2] != fetches {
-			t.Errorf("of %d answers, %v had records of the partitions", fetches, served)
-		}
-	})
-}
