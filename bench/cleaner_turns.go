@@ -22,8 +22,8 @@ const (
 	// maxCalmStolen is the share of the CPU time that the hypervisor may take during a calm turn. Beyond it the host raises a p99 more
 	// than the cleaner does, and a few such turns decide the p99 of their side.
 	maxCalmStolen = 0.02
-	// minCalmLatencies is how many latencies each side needs from calm turns: a hundred then lie above its p99.
-	minCalmLatencies = 10_000
+	// minCalmShare is how much of each side has to be calm for a comparison.
+	minCalmShare = 0.25
 )
 
 // compactInTurns measures what compaction costs a producer.
@@ -120,7 +120,7 @@ func (t cleanerTurns) measure(ctx context.Context, m *meter, wait func()) error 
 		return err
 	}
 	t.all.side(before, after).Merge(latencies)
-	if end.stolen-start.stolen <= maxCalmStolen*(end.total-start.total) {
+	if end.stolen-start.stolen < maxCalmStolen*(end.total-start.total) {
 		t.calm.side(before, after).Merge(latencies)
 	}
 	return nil
@@ -136,9 +136,6 @@ func (t turnLatencies) side(before, after map[string]float64) *histogram {
 	return t.quiet
 }
 
-// count returns the number of latencies of the side that has fewer.
-func (t turnLatencies) count() int64 { return min(t.working.Count(), t.quiet.Count()) }
-
 // p99Ratio divides the p99 beside the working cleaner by the other one. Both sides must have latencies.
 func (t turnLatencies) p99Ratio() float64 {
 	working, quiet := Figures{}, Figures{}
@@ -150,13 +147,15 @@ func (t turnLatencies) p99Ratio() float64 {
 // describe gives a measurement the latencies beside the working cleaner, and their ratios to the others.
 func (t cleanerTurns) describe(f *measurement) {
 	delete(f.figures, FigureShrinkTime) // half of it is pauses
-	if t.all.count() == 0 {
+	working, quiet := float64(t.all.working.Count()), float64(t.all.quiet.Count())
+	if working == 0 || quiet == 0 {
 		return
 	}
 	f.latency = t.all.working.Distribution()
 	latencyFigures(f.figures, f.latency)
 	f.figures[FigureDisturbed] = t.all.p99Ratio()
-	if t.calm.count() >= minCalmLatencies {
+	f.figures[FigureCalmShare] = min(float64(t.calm.working.Count())/working, float64(t.calm.quiet.Count())/quiet)
+	if f.figures[FigureCalmShare] >= minCalmShare {
 		f.figures[FigureCalmRatio] = t.calm.p99Ratio()
 	}
 }

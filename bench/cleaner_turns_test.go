@@ -78,18 +78,18 @@ func TestTurnWithStolenTimeIsNotCalm(t *testing.T) {
 	}
 }
 
-func TestCalmRatioNeedsEnoughLatencies(t *testing.T) {
-	for count, want := range map[int]float64{minCalmLatencies - 1: 0, minCalmLatencies: 1.1} {
+func TestCalmRatioNeedsAQuarterOfEachSide(t *testing.T) {
+	for working, want := range map[int]float64{4: 1.1, 5: 0} {
 		turns, f := newCleanerTurns(), measurement{figures: Figures{}}
 		turns.all.quiet.Record(10 * time.Millisecond)
-		turns.all.working.Record(20 * time.Millisecond)
-		for range count {
-			turns.calm.quiet.Record(10 * time.Millisecond)
-			turns.calm.working.Record(11 * time.Millisecond)
+		turns.calm.quiet.Record(10 * time.Millisecond)
+		turns.calm.working.Record(11 * time.Millisecond)
+		for range working {
+			turns.all.working.Record(20 * time.Millisecond)
 		}
 		turns.describe(&f)
-		if math.Abs(f.figures[FigureCalmRatio]-want) > 0.01 || math.Abs(f.figures[FigureDisturbed]-2) > 0.01 {
-			t.Errorf("%d calm latencies: figures %v, want a calm ratio of %v beside 2 for all turns", count, f.figures, want)
+		if math.Abs(f.figures[FigureCalmRatio]-want) > 0.01 || f.figures[FigureCalmShare] != 1/float64(working) || f.figures[FigureDisturbed] < 1.99 {
+			t.Errorf("one of %d latencies is calm: figures %v, want a calm ratio of %v beside 2 for all turns", working, f.figures, want)
 		}
 	}
 }

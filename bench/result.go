@@ -54,6 +54,7 @@ const (
 	FigureConflicts    = "conflicts"         // appends that were rejected because another client was faster
 	FigureDisturbed    = "disturbed_p99"     // p99 of a producer while a reader or the cleaner runs, divided by its p99 without one
 	FigureCalmRatio    = "calm_p99_ratio"    // FigureDisturbed of only the turns in which the hypervisor took next to no CPU time
+	FigureCalmShare    = "calm_share"        // share of those turns among the working or the quiet ones, whichever is less
 	FigureEndToEndP50  = "end_to_end_p50_ms" // latency from the producer to a tailing consumer
 	FigureEndToEndP99  = "end_to_end_p99_ms" //
 	FigureShrinkTime   = "shrink_s"          // time until a compacted topic was small

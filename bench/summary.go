@@ -17,7 +17,7 @@ var summaryFigures = []struct{ name, format string }{
 	{FigureSizeRatio, "%.2f times the live data"},
 	{FigureShrinkTime, "after %.0f s"},
 	{FigureDisturbed, "p99 %.2f times the quiet one"},
-	{FigureCalmRatio, "%.2f in calm turns"},
+	{FigureCalmRatio, "%.2f while the host was calm"},
 	{FigureReady, "ready %.2f s"},
 	{FigureGap, "gap %.2f s"},
 	{FigureIdleMemory, "idle %.0f MB"},
