@@ -122,14 +122,15 @@ func (s *snapshotInstaller) handleInstall(from transport.Peer, r *installRequest
 	s.cancelJob()
 	j := &installJob{group: s.group, leader: from.Node, source: from.Node, request: *r, sourcesUsed: map[int32]bool{}, installCh: make(chan struct{}), done: make(chan struct{})}
 	j.ctx, j.cancel = context.WithCancel(s.group.node.ctx)
-	s.job = j
 	if !s.group.node.spawn(func() {
 		defer close(j.done)
 		defer j.cancel()
 		j.err = j.run()
 	}) {
+		j.cancel()
 		return 0, 0, ErrClosed
 	}
+	s.job = j // only one that runs, since cancelJob waits for it
 	return installWorking, 0, nil
 }
 

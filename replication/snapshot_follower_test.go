@@ -527,3 +527,32 @@ func TestLogLostAfterSnapshot(t *testing.T) {
 		})
 	}
 }
+
+// A snapshot may be offered after the node has stopped starting goroutines, and before its groups are closed.
+func TestSnapshotOfferedDuringShutdown(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		n := c.leader(1).node
+		setClosed := func(closed bool) {
+			n.mu.Lock()
+			defer n.mu.Unlock()
+			n.closed = closed
+		}
+		installer := newSnapshotInstaller(n.Group(1))
+		setClosed(true)
+		_, _, err := installer.handleInstall(transport.Peer{Node: 2}, &installRequest{shard: 1, term: 9, index: 100, indexTerm: 9})
+		setClosed(false)
+		if !errors.Is(err, ErrClosed) {
+			t.Errorf("the offer was answered with %v", err)
+		}
+		closed := make(chan struct{})
+		go func() {
+			installer.close()
+			close(closed)
+		}()
+		if pause(time.Minute, closed) {
+			t.Error("the shutdown waits for an installation that never started")
+		}
+	})
+}
