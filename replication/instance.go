@@ -127,6 +127,7 @@ func (g *Group) newInstance(bootstrap raft.Configuration) (*raftInstance, error)
 		Pin:               in.store.pin,
 		Commit:            in.store.durableCommit,
 		Durable:           in.store.waitDurable,
+		SnapshotIndex:     g.SnapshotIndex,
 		DiskStalled:       in.store.isStalled,
 		RefusesVote:       in.store.refusesVote,
 		IsCandidate:       func(term uint64) bool { return state.isCandidate() && in.store.startedElectionIn(term) },

@@ -49,13 +49,16 @@ type ShardConfig struct {
 	// error soon if the disk fails or does not respond, or if the entry is replaced. If it is nil, entries
 	// are durable when Raft has stored them.
 	Durable func(index record.Index, term record.Term) error
+	// SnapshotIndex returns the index of this node's newest snapshot, or 0. If it is nil, appends reach Raft
+	// unchanged.
+	SnapshotIndex func() record.Index
 	// DiskStalled reports whether the disk has failed or does not respond. The node then sends nothing that
 	// followers would take as a sign of life, and does not become a candidate.
 	DiskStalled func() bool
 	// RefusesVote reports whether this node must not vote for a candidate whose log ends with the given
 	// entry, even if Raft would. It may be nil.
 	RefusesVote func(last record.Index, term record.Term) bool
-	// Stands reports whether this node is about to become a candidate in the given term. It then refuses
+	// IsCandidate reports whether this node is about to become a candidate in the given term. It then refuses
 	// pre-votes, which would split the vote. It may be nil.
 	IsCandidate func(term uint64) bool
 	// OnVote is called with the response time of each vote request, which includes the syncs of the voter. It
