@@ -127,7 +127,7 @@ func (g *Group) newInstance(bootstrap raft.Configuration) (*raftInstance, error)
 		Pin:               in.store.pin,
 		Commit:            in.store.durableCommit,
 		Durable:           in.store.waitDurable,
-		SnapshotIndex:     g.SnapshotIndex,
+		LastSnapshot:      g.snapshots.lastEntry,
 		DiskStalled:       in.store.isStalled,
 		RefusesVote:       in.store.refusesVote,
 		IsCandidate:       func(term uint64) bool { return state.isCandidate() && in.store.startedElectionIn(term) },

@@ -56,6 +56,8 @@ import (
 //     for an index and a term, and the log ignores syncs that began before the truncation, so a late sync does not
 //     open a gate for the entries that replaced the suffix.
 //   - An append contains no new entries. Its response waits for the entry before it.
+//   - An append ends before the follower's snapshot, which is durable. It skips gate 1, and its response commits nothing
+//     (trimToSnapshot in package transport).
 //   - A gate waits for an entry that has been compacted. Only applied entries are, and those are durable.
 //   - A sync fails or hangs. All waiters get the error, nothing is confirmed or applied, and Config.Fatal is called.
 //     Heartbeats stop when the oldest queued entry has waited too long (logStore.diskFailed), because StoreLogs does

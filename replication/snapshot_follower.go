@@ -130,7 +130,7 @@ func (s *snapshotInstaller) handleInstall(from transport.Peer, r *installRequest
 		j.cancel()
 		return 0, 0, ErrClosed
 	}
-	s.job = j // only one that runs, since cancelJob waits for it
+	s.job = j // only after its goroutine has started: cancelJob waits for j.done
 	return installWorking, 0, nil
 }
 

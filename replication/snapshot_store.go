@@ -131,6 +131,14 @@ func (s *snapshotStore) newest() *snapshotMeta {
 	return s.list[0]
 }
 
+// lastEntry returns the last entry of the newest snapshot, or zeros.
+func (s *snapshotStore) lastEntry() (index, term uint64) {
+	if meta := s.newest(); meta != nil {
+		return meta.Index, meta.Term
+	}
+	return 0, 0
+}
+
 func (s *snapshotStore) find(id string) *snapshotMeta {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -62,10 +62,8 @@ func (q *requestQueue) enqueue(m *message, command any) error {
 	}
 	r := queuedRequest{header: m.header, message: *m, responses: responses}
 	if request, ok := command.(*raft.AppendEntriesRequest); ok {
-		r.lastIndex, r.lastTerm = record.Index(request.PrevLogEntry), record.Term(request.PrevLogTerm)
-		if n := len(request.Entries); n > 0 {
-			r.lastIndex, r.lastTerm = record.Index(request.Entries[n-1].Index), record.Term(request.Entries[n-1].Term)
-		}
+		index, term := lastEntry(request)
+		r.lastIndex, r.lastTerm = record.Index(index), record.Term(term)
 	}
 	q.queue <- r
 	return nil

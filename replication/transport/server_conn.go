@@ -143,8 +143,10 @@ func (c *serverConn) dispatch(m *message, from raft.RPCHeader) error {
 	switch heartbeat := isHeartbeat(request); {
 	case !heartbeat:
 		s.observeCommit(request.LeaderCommitIndex)
-		if s.config.SnapshotIndex != nil {
-			trimAppend(request, uint64(s.config.SnapshotIndex()))
+		limitCommit(request)
+		if s.config.LastSnapshot != nil {
+			index, term := s.config.LastSnapshot()
+			trimToSnapshot(request, index, term)
 		}
 	case s.config.IsFollowing == nil || s.config.IsFollowing(request.Term):
 		return c.handleHeartbeat(s, m.header, request)

@@ -49,9 +49,8 @@ type ShardConfig struct {
 	// error soon if the disk fails or does not respond, or if the entry is replaced. If it is nil, entries
 	// are durable when Raft has stored them.
 	Durable func(index record.Index, term record.Term) error
-	// SnapshotIndex returns the index of this node's newest snapshot, or 0. If it is nil, appends reach Raft
-	// unchanged.
-	SnapshotIndex func() record.Index
+	// LastSnapshot returns the last entry of this node's newest snapshot, or zeros. It may be nil.
+	LastSnapshot func() (index, term uint64)
 	// DiskStalled reports whether the disk has failed or does not respond. The node then sends nothing that
 	// followers would take as a sign of life, and does not become a candidate.
 	DiskStalled func() bool
