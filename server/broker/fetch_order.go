@@ -53,8 +53,8 @@ func (f *fetchPass) isAhead(place record.Position) bool {
 }
 
 // pacedOrder returns the order in which a paced fetch reads its partitions, nil for other fetches. Those that compete for the disk swap
-// places at random: clients do not know of that limit, so they may not rotate them. The others stay, since a client relies on its
-// first partition to get a batch of any size (KIP-74).
+// places at random: clients do not know about the disk limit, so they might never rotate them. Only the first that is read gets a
+// batch of any size (KIP-74), so an oversized batch on the disk waits for its turn. The other partitions keep their places.
 func (f *fetchPass) pacedOrder(request *FetchRequest, places []record.Position) []int {
 	if f.diskLimit == notPaced || !f.multiplePartitions {
 		return nil
