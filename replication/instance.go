@@ -335,10 +335,10 @@ const repairRetryInterval = 200 * time.Millisecond
 
 // awaitRepair pauses after no node could provide an entry that is damaged here. Until it is repaired, this
 // node neither applies nor acknowledges entries, and it hands over leadership if possible. awaitRepair
-// returns false when the instance is closed.
+// returns false when the instance is closed, and after Node.CancelRepairs.
 func (in *raftInstance) awaitRepair(cause error) bool {
 	in.store.reportUnreadable(cause)
-	return pause(repairRetryInterval, in.failure.unblocked)
+	return pause(repairRetryInterval, in.failure.unblocked) && !in.group.node.repairsCanceled.Load()
 }
 
 // snapshotLoop takes a snapshot whenever fsm requests one.

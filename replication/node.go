@@ -110,7 +110,8 @@ type Node struct {
 	leaderWatch      *leaderWatch
 	running          sync.WaitGroup // goroutines started by spawn
 
-	rejoining atomic.Bool // this incarnation replaces one that lost data, and has not caught up
+	rejoining       atomic.Bool // this incarnation replaces one that lost data, and has not caught up
+	repairsCanceled atomic.Bool // set by CancelRepairs
 
 	mu       sync.Mutex // guards the fields below
 	identity *identityFile

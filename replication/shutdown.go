@@ -19,6 +19,10 @@ const (
 	appliedPollInterval = 5 * time.Millisecond
 )
 
+// CancelRepairs prepares for Close: a shard that waits for the repair of an entry stops applying, so that the
+// proposals and snapshots behind that entry fail instead of blocking their callers.
+func (n *Node) CancelRepairs() { n.repairsCanceled.Store(true) }
+
 // handOverLeadership transfers leadership to other nodes if possible. It then waits until the entries in the
 // log are known to be committed and are applied, because Replay only includes applied entries.
 func (n *Node) handOverLeadership() {

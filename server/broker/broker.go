@@ -202,6 +202,7 @@ func (b *Broker) Close() error {
 	if closed {
 		return nil
 	}
+	b.config.Replication.CancelRepairs()
 	b.clock.Close()
 	b.controller.Close()
 	b.cleaner.Close()
