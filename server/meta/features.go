@@ -31,11 +31,14 @@ const (
 	MovedEvents Feature = 4
 	// MemberSilence allows the record of a group's member to say for how long the member has sent nothing.
 	MemberSilence Feature = 4
+	// OffsetsInLogOrder lets the order of the log, not their timestamps, decide between offsets
+	// that transactions commit for the same partition.
+	OffsetsInLogOrder Feature = 5
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments
 // mention it where code exists only for the data or the nodes of those releases.
-const NewestLevel uint32 = 4
+const NewestLevel uint32 = 5
 
 // CheckLevel returns an error if this release does not know the feature level.
 func CheckLevel(level uint64) error {
