@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -43,7 +44,7 @@ func (n *Node) sendAcknowledged(to transport.Peer) {
 		request := append([]byte{byte(g.number)}, to.Incarnation[:]...)
 		request = binary.LittleEndian.AppendUint64(request, term)
 		ctx, cancel := context.WithTimeout(n.ctx, acknowledgedTimeout)
-		_, err := n.endpoint.Call(ctx, to.Node, callAcknowledged, binary.LittleEndian.AppendUint64(request, uint64(match)))
+		_, err := n.endpoint.Call(ctx, to.Node, kinds.CallAcknowledged, binary.LittleEndian.AppendUint64(request, uint64(match)))
 		cancel()
 		if err != nil { // nodes with feature level 0 do not know this call
 			g.logger.Debug("send a node its acknowledged entry", "node", to.Node, "error", err)

@@ -12,20 +12,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
-)
-
-// Call kinds that this package uses itself.
-const (
-	callClusterInfo = FirstReservedKind + iota
-	callInstallSnapshot
-	callFetchSnapshot
-	callLeaderContact
-	callTerm
-	callRetainEntries
-	callAcknowledged
-	callHasLeader
 )
 
 const (
@@ -82,14 +71,14 @@ func parseClusterInfo(b []byte) (*clusterInfo, error) {
 
 // registerHandlers registers the handlers of the reserved call kinds.
 func (n *Node) registerHandlers() {
-	n.endpoint.Handle(callClusterInfo, true, n.handleClusterInfo)
-	n.endpoint.Handle(callInstallSnapshot, false, n.handleInstallSnapshot)
-	n.endpoint.Handle(callFetchSnapshot, false, n.handleFetchSnapshot)
-	n.endpoint.Handle(callAcknowledged, false, n.handleAcknowledged)
-	n.endpoint.Handle(callHasLeader, false, n.handleHasLeader)
-	n.endpoint.Handle(callLeaderContact, false, n.leaderWatch.handleLeaderContact)
-	n.endpoint.Handle(callTerm, false, n.handleTerm)
-	n.endpoint.Handle(callRetainEntries, false, n.handleRetainEntries)
+	n.endpoint.Handle(kinds.CallClusterInfo, true, n.handleClusterInfo)
+	n.endpoint.Handle(kinds.CallInstallSnapshot, false, n.handleInstallSnapshot)
+	n.endpoint.Handle(kinds.CallFetchSnapshot, false, n.handleFetchSnapshot)
+	n.endpoint.Handle(kinds.CallAcknowledged, false, n.handleAcknowledged)
+	n.endpoint.Handle(kinds.CallHasLeader, false, n.handleHasLeader)
+	n.endpoint.Handle(kinds.CallLeaderContact, false, n.leaderWatch.handleLeaderContact)
+	n.endpoint.Handle(kinds.CallTerm, false, n.handleTerm)
+	n.endpoint.Handle(kinds.CallRetainEntries, false, n.handleRetainEntries)
 }
 
 // clusterInfo returns this node's information for other nodes.
@@ -119,7 +108,7 @@ func (n *Node) handleClusterInfo(ctx context.Context, from transport.Peer, reque
 func (n *Node) exchangeClusterInfo(node int32, timeout time.Duration) (*clusterInfo, error) {
 	ctx, cancel := context.WithTimeout(n.ctx, timeout)
 	defer cancel()
-	b, err := n.endpoint.Call(ctx, node, callClusterInfo, n.clusterInfo().bytes())
+	b, err := n.endpoint.Call(ctx, node, kinds.CallClusterInfo, n.clusterInfo().bytes())
 	if err != nil {
 		return nil, err
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -317,7 +318,7 @@ func (w *leaderWatch) queryVoter(ctx context.Context, peer transport.Peer, suspe
 		request = binary.LittleEndian.AppendUint32(request, uint32(suspect.in.group.number))
 		request = binary.LittleEndian.AppendUint64(request, suspect.term)
 	}
-	b, err := w.node.endpoint.CallControl(ctx, peer, callLeaderContact, request)
+	b, err := w.node.endpoint.CallControl(ctx, peer, kinds.CallLeaderContact, request)
 	if err != nil {
 		return nil, err
 	}

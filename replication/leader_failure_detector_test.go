@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -217,7 +218,7 @@ func TestLeaderContactQuery(t *testing.T) {
 		leader := c.leader(1)
 		requested := c.nodes[leader.number%3+1].node
 		ask := func(request []byte) ([]byte, error) {
-			return leader.node.endpoint.CallControl(t.Context(), requested.self(), callLeaderContact, request)
+			return leader.node.endpoint.CallControl(t.Context(), requested.self(), kinds.CallLeaderContact, request)
 		}
 		for _, garbage := range [][]byte{{1}, make([]byte, 11), make([]byte, 13), make([]byte, contactRequestBytes*(MaxDataShards+2))} {
 			if b, err := ask(garbage); err == nil {
@@ -244,10 +245,10 @@ func TestLeaderContactQuery(t *testing.T) {
 				t.Fatalf("a leader that is heard is silent for %v, %v", silences, err)
 			}
 		}
-		if _, err := leader.node.endpoint.CallControl(t.Context(), transport.Peer{Node: requested.config.Node}, callLeaderContact, nil); err == nil {
+		if _, err := leader.node.endpoint.CallControl(t.Context(), transport.Peer{Node: requested.config.Node}, kinds.CallLeaderContact, nil); err == nil {
 			t.Error("another incarnation of the node answered")
 		}
-		if _, err := leader.node.endpoint.CallControl(t.Context(), transport.Peer{Node: 17}, callLeaderContact, nil); !errors.Is(err, transport.ErrUnreachable) {
+		if _, err := leader.node.endpoint.CallControl(t.Context(), transport.Peer{Node: 17}, kinds.CallLeaderContact, nil); !errors.Is(err, transport.ErrUnreachable) {
 			t.Errorf("a question to a node that there is not: %v", err)
 		}
 	})
@@ -258,7 +259,7 @@ func TestLeaderContactResponse(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 2, nil)
 		c.prepare = func(n *testNode) {
-			n.node.endpoint.Handle(callLeaderContact, false, func(context.Context, transport.Peer, []byte) ([]byte, error) { return []byte("always"), nil })
+			n.node.endpoint.Handle(kinds.CallLeaderContact, false, func(context.Context, transport.Peer, []byte) ([]byte, error) { return []byte("always"), nil })
 		}
 		c.startAll()
 		c.leader(1)

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -88,7 +89,7 @@ func (j *installJob) requestRetention(source int32) (record.Index, error) {
 	ctx, cancel := context.WithTimeout(j.ctx, snapshotFetchTimeout)
 	defer cancel()
 	request := binary.LittleEndian.AppendUint32(nil, uint32(j.group.number))
-	b, err := j.group.node.endpoint.Call(ctx, source, callRetainEntries, binary.LittleEndian.AppendUint64(request, j.request.index))
+	b, err := j.group.node.endpoint.Call(ctx, source, kinds.CallRetainEntries, binary.LittleEndian.AppendUint64(request, j.request.index))
 	if errors.Is(err, transport.ErrNoCall) { // nodes with feature level 0 do not track this
 		return record.Index(j.request.index), nil
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -17,8 +18,8 @@ func TestCatchUpWithEarlierReleases(t *testing.T) {
 			c.prepare = func(n *testNode) {
 				for _, number := range early {
 					if n.number == number {
-						n.node.endpoint.Handle(callRetainEntries, false, nil)
-						n.node.endpoint.Handle(callTerm, false, nil)
+						n.node.endpoint.Handle(kinds.CallRetainEntries, false, nil)
+						n.node.endpoint.Handle(kinds.CallTerm, false, nil)
 					}
 				}
 			}

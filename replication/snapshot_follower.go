@@ -15,6 +15,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
@@ -288,7 +289,7 @@ func (j *installJob) fetchPart(at int64) ([]byte, error) {
 	}
 	ctx, cancel := context.WithTimeout(j.ctx, snapshotFetchTimeout)
 	defer cancel()
-	b, err := j.group.node.endpoint.Call(ctx, j.leader, callFetchSnapshot, request)
+	b, err := j.group.node.endpoint.Call(ctx, j.leader, kinds.CallFetchSnapshot, request)
 	if err == nil && len(b) == 0 {
 		err = fmt.Errorf("snapshot of node %d ends after %d of %d bytes: %w", j.leader, at, j.request.fileBytes, record.ErrCorrupt)
 	}

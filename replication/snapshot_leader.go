@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
@@ -217,7 +218,7 @@ func (in *raftInstance) lowestFollowerIndex() record.Index {
 func (g *Group) callInstallSnapshot(node int32, request *installRequest) (installState, uint64, error) {
 	ctx, cancel := context.WithTimeout(g.node.ctx, installTimeout)
 	defer cancel()
-	b, err := g.node.endpoint.Call(ctx, node, callInstallSnapshot, request.bytes())
+	b, err := g.node.endpoint.Call(ctx, node, kinds.CallInstallSnapshot, request.bytes())
 	if err == nil && len(b) != 9 {
 		err = fmt.Errorf("install response of %d bytes: %w", len(b), record.ErrCorrupt)
 	}
@@ -227,7 +228,7 @@ func (g *Group) callInstallSnapshot(node int32, request *installRequest) (instal
 	return installState(b[0]), binary.LittleEndian.Uint64(b[1:]), nil
 }
 
-// handleInstallSnapshot handles callInstallSnapshot on the follower.
+// handleInstallSnapshot handles kinds.CallInstallSnapshot on the follower.
 func (n *Node) handleInstallSnapshot(_ context.Context, from transport.Peer, request []byte) ([]byte, error) {
 	r, err := parseInstallRequest(request)
 	if err != nil {

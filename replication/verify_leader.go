@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -170,7 +171,7 @@ func (in *raftInstance) confirmTerm(ctx context.Context, term uint64) (bool, err
 
 // queryTerm returns the current term of another node.
 func (in *raftInstance) queryTerm(ctx context.Context, peer transport.Peer) (uint64, error) {
-	b, err := in.group.node.endpoint.CallControl(ctx, peer, callTerm, binary.LittleEndian.AppendUint32(nil, uint32(in.group.number)))
+	b, err := in.group.node.endpoint.CallControl(ctx, peer, kinds.CallTerm, binary.LittleEndian.AppendUint32(nil, uint32(in.group.number)))
 	if err == nil && len(b) != 8 {
 		err = fmt.Errorf("node %d: term response of %d bytes: %w", peer.Node, len(b), record.ErrCorrupt)
 	}
@@ -197,7 +198,7 @@ func (n *Node) handleTerm(_ context.Context, _ transport.Peer, request []byte) (
 }
 
 // verifyByHeartbeats uses raft.VerifyLeader. It is needed while a majority includes nodes of an earlier
-// release that do not support callTerm.
+// release that do not support kinds.CallTerm.
 func (in *raftInstance) verifyByHeartbeats(ctx context.Context) (bool, error) {
 	err := in.await(ctx, func() raft.Future {
 		in.transport.SendHeartbeatsNow()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/replication/transport"
 )
@@ -156,7 +157,7 @@ func TestVerifyWithEarlierRelease(t *testing.T) {
 			c := newCluster(t, 3, nil)
 			c.prepare = func(n *testNode) {
 				if n.number <= early {
-					n.node.endpoint.Handle(callTerm, false, nil)
+					n.node.endpoint.Handle(kinds.CallTerm, false, nil)
 				}
 			}
 			c.startAll()
@@ -183,7 +184,7 @@ func TestTermQuestion(t *testing.T) {
 		c.startAll()
 		c.leader(1)
 		ask := func(request []byte) ([]byte, error) {
-			return c.nodes[1].node.endpoint.CallControl(t.Context(), c.nodes[2].node.self(), callTerm, request)
+			return c.nodes[1].node.endpoint.CallControl(t.Context(), c.nodes[2].node.self(), kinds.CallTerm, request)
 		}
 		for _, garbage := range [][]byte{nil, {1}, make([]byte, 5)} {
 			if b, err := ask(garbage); err == nil || errors.Is(err, transport.ErrNoCall) {

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/replication/transport"
 )
 
@@ -91,7 +92,7 @@ func queryOtherLeaders(ctx context.Context, endpoint *transport.Endpoint, self i
 			continue
 		}
 		calls.Go(func() {
-			response, err := endpoint.Call(ctx, node, callHasLeader, nil)
+			response, err := endpoint.Call(ctx, node, kinds.CallHasLeader, nil)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/network"
 )
 
@@ -178,12 +179,9 @@ type callResult struct {
 	err    error
 }
 
-// callPing is a call kind without a handler. The resulting error shows that the node responds.
-const callPing = 0
-
 // ping reports whether the node responds within timeout. It also returns true if stop is closed.
 func (c *clientConn) ping(timeout time.Duration, stop <-chan struct{}) bool {
-	_, err := c.roundTrip(header{kind: kindCall, call: callPing}, nil, timeout, stop)
+	_, err := c.roundTrip(header{kind: kindCall, call: kinds.CallPing}, nil, timeout, stop)
 	_, refused := errors.AsType[*RemoteError](err)
 	return err == nil || refused || errors.Is(err, ErrClosed)
 }

@@ -6,14 +6,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 )
-
-// callBatch asks a node for a stored batch: partition, first and last offset. Nodes with feature level 0
-// answer with an error.
-const callBatch uint8 = 3
 
 // batchFetchTimeout bounds the wait for one node's copy.
 const batchFetchTimeout = 400 * time.Millisecond
@@ -36,7 +33,7 @@ func (s replicaSource) Batch(ctx context.Context, _ record.Shard, row *record.Ba
 			continue
 		}
 		asking, cancel := context.WithTimeout(ctx, batchFetchTimeout)
-		response, err := s.broker.callNode(asking, peer.Node, callBatch, w)
+		response, err := s.broker.callNode(asking, peer.Node, kinds.CallReadBatch, w)
 		cancel()
 		if err == nil {
 			err = checkCopy(response, row)

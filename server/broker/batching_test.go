@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/coordinator"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/streams"
@@ -47,7 +47,7 @@ func newEntryMaker(seed uint64) *entryMaker {
 func (m *entryMaker) add() {
 	m.time += int64(m.random.IntN(3)) // entries may share a millisecond
 	number := uint64(len(m.entries) + 1)
-	commands := record.AppendCommand(nil, commandStamp, stamp{generation: 1, number: number, time: m.time}.append(nil))
+	commands := record.AppendCommand(nil, kinds.CommandStamp, stamp{generation: 1, number: number, time: m.time}.append(nil))
 	var rows []record.BatchInfo
 	position := uint32(0)
 	for id := range record.Partition(3) {
@@ -62,7 +62,7 @@ func (m *entryMaker) add() {
 		}
 		if id == eventStore {
 			key := fmt.Sprint("k", m.random.IntN(4))
-			commands = record.AppendCommand(commands, streams.CommandKind, streams.AppendVersion(streams.AppendVersionsHeader(nil, id, row.BaseOffset), []byte(key), m.versions[key], 0, streams.EventID{1}))
+			commands = record.AppendCommand(commands, kinds.CommandVersions, streams.AppendVersion(streams.AppendVersionsHeader(nil, id, row.BaseOffset), []byte(key), m.versions[key], 0, streams.EventID{1}))
 			m.versions[key]++
 		}
 		m.next[id] += record.Offset(row.LastOffsetDelta) + 1
@@ -104,7 +104,7 @@ func (m *entryMaker) addCommands(commands []byte) []byte {
 			Group: "g", Generation: -1, Retention: -1, Topics: []group.CommitTopic{{Name: "t", Partitions: []group.CommitPartition{{Offset: record.Offset(m.time)}}}},
 		})
 		for _, entry := range effects.Records {
-			commands = record.AppendCommand(commands, coordinator.CommandKind, entry)
+			commands = record.AppendCommand(commands, kinds.CommandGroup, entry)
 		}
 	}
 	return commands

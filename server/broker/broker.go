@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -102,13 +103,13 @@ func New(config Config) (*Broker, error) {
 	b.diskSpace = diskspace.New(diskspace.Config{
 		Node: config.Node, Nodes: len(b.nodes), Log: config.Log, Replication: config.Replication, Logger: b.logger,
 	})
-	b.config.Replication.Handle(callAppend, b.handleAppendStream)
-	b.config.Replication.Handle(callRead, b.handleReadStream)
-	b.config.Replication.Handle(callBatch, replicaSource{b}.handleBatch)
-	b.config.Replication.Handle(callInternal, b.handleAppendInternal)
-	b.config.Replication.Handle(callJoin, b.handleJoinTransaction)
-	b.config.Replication.Handle(callEnd, b.handleEndTransaction)
-	b.config.Replication.Handle(callTransfer, b.handleTransfer)
+	b.config.Replication.Handle(kinds.CallAppendStream, b.handleAppendStream)
+	b.config.Replication.Handle(kinds.CallReadStream, b.handleReadStream)
+	b.config.Replication.Handle(kinds.CallReadBatch, replicaSource{b}.handleBatch)
+	b.config.Replication.Handle(kinds.CallAppendInternal, b.handleAppendInternal)
+	b.config.Replication.Handle(kinds.CallJoinTransaction, b.handleJoinTransaction)
+	b.config.Replication.Handle(kinds.CallEndTransaction, b.handleEndTransaction)
+	b.config.Replication.Handle(kinds.CallTransferLeadership, b.handleTransfer)
 	if len(b.nodes) > 1 {
 		b.config.Log.SetRepairSource(replicaSource{b})
 	}

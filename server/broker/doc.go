@@ -18,29 +18,5 @@
 // Failures: a state machine that meets an entry it did not expect, or an index that cannot be written, ends the node through
 // Config.Fatal. What is wrong with one request is an error of that request. Settings bounds the memory that requests take.
 //
-// On disk, a data shard consists of commands in entries and rows of the index, numbers little-endian in values and big-endian in
-// keys. Some belong to other packages:
-//
-//	command
-//	      1 stamp      generation u64, number u64, time ms u64; the first of every entry of a data shard
-//	      2 log start  partition u32, offset u64
-//	      3 drop       partition u32
-//	      4 versions   (streams) partition u32, base offset u64, then per record:
-//	                   key length uvarint, key, version uvarint, offset minus base uvarint, event id (16)
-//	      5 sequence   (producers) partition u32, producer u64, epoch u16, first and last sequence u32, base offset u64
-//	      6 expire     (producers) partition u32, producer u64, time of its last entry u64
-//	      7 level      feature level u32
-//	     16 group      a record of server/group
-//	     17 meta       a record of server/meta, in shard 0
-//
-//	row
-//	     'c'                          -> term u64, generation u64, number u64 of the last entry
-//	     'd' partition u32 producer u64 -> epoch u16, count u8, time u64, count times: first u32, last u32, base u64
-//	     'f'                          -> feature level u32
-//	     'g' ...                      -> a row of server/group
-//	     'p' partition u32            -> dropped u8, start u64, next u64, entry u64, term u64, timestamp floor u64
-//	     's' segment u64              -> first entry of the shard in it u64; of this node only
-//	     'x' index u64                -> nothing: an entry of a right term that was skipped
-//
-// An event id is the first half of the SHA-256 of the record's header ce_id.
+// Package internal/kinds lists the commands and rows that a data shard stores on disk.
 package broker

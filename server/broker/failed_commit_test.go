@@ -10,6 +10,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -44,7 +45,7 @@ func TestFailedCommitClosesItsBatchOnce(t *testing.T) {
 		var entries []replication.Committed
 		for i := range uint64(2) {
 			s := stamp{generation: m.lastStamp.generation, number: m.lastStamp.number + 1 + i}
-			commands := appendLogStart(record.AppendCommand(nil, commandStamp, s.append(nil)), p.ID(), end)
+			commands := appendLogStart(record.AppendCommand(nil, kinds.CommandStamp, s.append(nil)), p.ID(), end)
 			entries = append(entries, replication.Committed{
 				Index: m.pendingApplied + 1 + record.Index(i), Term: m.lastStamp.term, Position: p.state.recent[0].Position,
 				Tail: record.AppendFooter(nil, nil, commands, m.lastStamp.term),

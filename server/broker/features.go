@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -46,7 +47,7 @@ func (s *shard) raiseLevel() {
 }
 
 func appendLevel(dst []byte, level uint32) []byte {
-	return record.AppendCommand(dst, commandFeatureLevel, binary.LittleEndian.AppendUint32(nil, level))
+	return record.AppendCommand(dst, kinds.CommandFeatureLevel, binary.LittleEndian.AppendUint32(nil, level))
 }
 
 // applyLevel raises the level for the commands that follow. It never falls: leaders may have written one twice.
@@ -58,14 +59,14 @@ func (m *shardStateMachine) applyLevel(body []byte) error {
 	if err := meta.CheckLevel(uint64(level)); err != nil || level <= m.level.Load() {
 		return err
 	}
-	m.batch.Put(m.shard.id, []byte{rowLevel}, body)
+	m.batch.Put(m.shard.id, []byte{kinds.RowFeatureLevel}, body)
 	m.level.Store(level)
 	return nil
 }
 
 // loadLevel reads the shard's level from the index.
 func (m *shardStateMachine) loadLevel() error {
-	row, ok, err := m.shard.broker.config.Index.Get(m.shard.id, []byte{rowLevel})
+	row, ok, err := m.shard.broker.config.Index.Get(m.shard.id, []byte{kinds.RowFeatureLevel})
 	if err != nil {
 		return fmt.Errorf("shard %d: read feature level: %w", m.shard.id, err)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
@@ -73,7 +74,7 @@ func TestFeatureLevelIsFirst(t *testing.T) {
 				return err
 			}
 			for command := range footer.Commands() {
-				raised = raised || command.Kind == commandFeatureLevel
+				raised = raised || command.Kind == kinds.CommandFeatureLevel
 			}
 			if !raised {
 				t.Errorf("entry %d comes before the level", e.Index)
@@ -144,7 +145,7 @@ func TestFeatureLevelOfNewerRelease(t *testing.T) {
 				if shard == record.Metadata {
 					row = row[:1]
 				}
-				batch.Put(shard, []byte{rowLevel}, row)
+				batch.Put(shard, []byte{kinds.RowFeatureLevel}, row)
 				if err := batch.Commit(); err != nil {
 					t.Fatal(err)
 				}

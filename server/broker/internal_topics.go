@@ -8,14 +8,11 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
 )
-
-// callInternal appends a batch to a partition of an internal topic: partition, milliseconds, batch. Earlier releases answer with an
-// error.
-const callInternal uint8 = 4
 
 // AppendInternal appends a batch to a partition of an internal topic, on whichever node leads it, and creates the topic if it is not
 // there. Only the node itself writes to these topics: fronts refuse to. A batch may be there twice after a leader change.
@@ -43,7 +40,7 @@ func (b *Broker) AppendInternal(ctx context.Context, name string, partition int3
 		request := make(wire, 0, builder.Bytes()+2*binary.MaxVarintLen64)
 		request.int(int64(p.state.id))
 		request.int(remainingTimeout(ctx))
-		_, err := b.callNode(ctx, node, callInternal, append(request, f.Bytes()...))
+		_, err := b.callNode(ctx, node, kinds.CallAppendInternal, append(request, f.Bytes()...))
 		return err
 	})
 }

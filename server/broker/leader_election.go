@@ -5,13 +5,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/replicas"
 )
-
-// callTransfer asks the leader of a data shard to hand it over: shard, node. Earlier releases answer with an error.
-const callTransfer uint8 = 15
 
 // transferPollInterval is how often a node looks whether the new leader has taken over.
 const transferPollInterval = 5 * time.Millisecond
@@ -39,7 +37,7 @@ func (b *Broker) ElectPreferredLeader(ctx context.Context, id record.Shard) erro
 		var w wire
 		w.int(int64(id))
 		w.int(int64(preferred))
-		_, err = b.callNode(ctx, leader, callTransfer, w)
+		_, err = b.callNode(ctx, leader, kinds.CallTransferLeadership, w)
 	}
 	if err != nil {
 		return err

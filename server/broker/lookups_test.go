@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
@@ -182,7 +183,7 @@ func TestUnreadableState(t *testing.T) {
 			t.Fatal(err)
 		}
 		b := db.NewBatch()
-		b.Put(1, []byte{rowLastStamp}, []byte("bad"))
+		b.Put(1, []byte{kinds.RowLastStamp}, []byte("bad"))
 		if err := errors.Join(b.Commit(), db.Flush(), db.Close()); err != nil {
 			t.Fatal(err)
 		}

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -22,7 +23,7 @@ func appendAppendTime(dst []byte, first record.Offset, time int64) []byte {
 	var body [appendTimeBytes]byte
 	binary.LittleEndian.PutUint64(body[:], uint64(first))
 	binary.LittleEndian.PutUint64(body[8:], uint64(time))
-	return record.AppendCommand(dst, commandAppendTime, body[:])
+	return record.AppendCommand(dst, kinds.CommandAppendTime, body[:])
 }
 
 // An appendTime says when the events from an offset on were appended, in milliseconds since 1970.
@@ -35,7 +36,7 @@ type appendTime struct {
 func appendTimes(run *index.Run, footer record.Footer) ([]appendTime, error) {
 	var times []appendTime
 	for command := range footer.Commands() {
-		if command.Kind != commandAppendTime {
+		if command.Kind != kinds.CommandAppendTime {
 			continue
 		}
 		if len(command.Body) != appendTimeBytes {

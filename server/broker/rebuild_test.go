@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -87,7 +88,7 @@ func (n *testNode) rows() []string {
 	for _, s := range n.dataShards() {
 		rows, scanError := n.index.Scan(s.id, nil)
 		for key, value := range rows {
-			if key[0] != rowSegment {
+			if key[0] != kinds.RowSegment {
 				lines = append(lines, fmt.Sprintf("%d %x %x", s.id, key, value))
 			}
 		}

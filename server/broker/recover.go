@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -64,7 +65,7 @@ func (m *shardStateMachine) TruncateLost(entries func(visit func(replication.Com
 		return err
 	}
 	db := m.shard.broker.config.Index
-	rows, scanError := db.Scan(m.shard.id, []byte{rowPartition})
+	rows, scanError := db.Scan(m.shard.id, []byte{kinds.RowPartition})
 	batch := db.NewBatch()
 	defer batch.Close()
 	for key, value := range rows {
@@ -136,7 +137,7 @@ func (m *shardStateMachine) truncateTransactions(batch *index.Batch, partition r
 	if err := scanError(); err != nil {
 		return err
 	}
-	rows, scanError = db.Scan(m.shard.id, binary.BigEndian.AppendUint32([]byte{rowAborted}, uint32(partition)))
+	rows, scanError = db.Scan(m.shard.id, binary.BigEndian.AppendUint32([]byte{kinds.RowAborted}, uint32(partition)))
 	for key, value := range rows {
 		chunk, err := parseAborted(value)
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -46,7 +47,7 @@ func (r *crashDuringRestore) wrap(fs vfs.FS) vfs.FS {
 		if r.image != nil {
 			return nil
 		}
-		if _, ok, _ := db.Get(1, []byte{rowLastStamp}); !ok { // the state is not imported yet
+		if _, ok, _ := db.Get(1, []byte{kinds.RowLastStamp}); !ok { // the state is not imported yet
 			return nil
 		}
 		if r.after--; r.after >= 0 {

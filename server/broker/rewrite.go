@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -35,7 +36,7 @@ func (r *rewriteCommand) append(dst []byte) []byte {
 	binary.LittleEndian.PutUint64(body[12:], uint64(r.last))
 	binary.LittleEndian.PutUint64(body[20:], uint64(r.term))
 	binary.LittleEndian.PutUint64(body[28:], uint64(r.maxTimestamp))
-	return record.AppendCommand(dst, commandRewrite, body[:])
+	return record.AppendCommand(dst, kinds.CommandRewrite, body[:])
 }
 
 func parseRewrite(b []byte) (rewriteCommand, error) {
@@ -54,7 +55,7 @@ func parseRewrite(b []byte) (rewriteCommand, error) {
 // findRewrite returns an entry's rewrite; false if its batches are new.
 func findRewrite(footer record.Footer) (rewriteCommand, bool) {
 	for command := range footer.Commands() {
-		if command.Kind == commandRewrite {
+		if command.Kind == kinds.CommandRewrite {
 			r, err := parseRewrite(command.Body)
 			return r, err == nil
 		}
@@ -203,7 +204,7 @@ func (s *shard) SetCompacted(ctx context.Context, partition record.Partition, c 
 	bounded, cancel := context.WithTimeout(ctx, removalTimeout)
 	defer cancel()
 	body := appendCompacted(binary.LittleEndian.AppendUint32(nil, uint32(partition)), &c)
-	return s.proposeAndWait(bounded, record.AppendCommand(nil, commandCompacted, body))
+	return s.proposeAndWait(bounded, record.AppendCommand(nil, kinds.CommandCompacted, body))
 }
 
 // CanRewrite implements cleaner.Shard.

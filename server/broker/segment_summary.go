@@ -8,6 +8,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -33,7 +34,7 @@ type partitionSummary struct {
 func (m *shardStateMachine) loadSegment() error {
 	m.currentSegment.number.Store(0)
 	m.currentSegment.complete, m.currentSegment.partitions = false, nil
-	rows, scanError := m.shard.broker.config.Index.Scan(m.shard.id, []byte{rowSegment})
+	rows, scanError := m.shard.broker.config.Index.Scan(m.shard.id, []byte{kinds.RowSegment})
 	for key := range rows {
 		if number, ok := parseSegmentKey(key); ok {
 			m.currentSegment.number.Store(max(m.currentSegment.number.Load(), number))

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -195,7 +196,7 @@ func (sq *sequencer) beginEntry() {
 	sq.accepted, sq.commands = sq.accepted[:0], sq.commands[:0]
 	now := stamp{generation: sq.stampGeneration, number: sq.number + 1 - sq.generationStart, time: sq.shard.broker.clock.Now().UnixMilli()}
 	sq.scratch = now.append(sq.scratch[:0])
-	sq.commands = record.AppendCommand(sq.commands, commandStamp, sq.scratch)
+	sq.commands = record.AppendCommand(sq.commands, kinds.CommandStamp, sq.scratch)
 }
 
 // fillEntry checks items and assigns offsets until the entry is full, and returns the bytes of its batches.

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
@@ -113,7 +114,7 @@ func (s *shard) AdvanceLogStarts(ctx context.Context, starts []cleaner.LogStart)
 // DropPartitions implements cleaner.Shard.
 func (s *shard) DropPartitions(ctx context.Context, isDeleted func(record.Partition) bool) error {
 	var deleted []record.Partition
-	rows, scanError := s.broker.config.Index.Scan(s.id, []byte{rowPartition})
+	rows, scanError := s.broker.config.Index.Scan(s.id, []byte{kinds.RowPartition})
 	for key, value := range rows {
 		row, err := parsePartitionRow(value)
 		if id, ok := parsePartitionKey(key); ok && err == nil && !row.dropped && isDeleted(id) {
@@ -133,7 +134,7 @@ func (s *shard) ExpireProducers(ctx context.Context, since int64) error {
 		last int64
 	}
 	var idle []idleProducer
-	rows, scanError := s.broker.config.Index.Scan(s.id, []byte{producers.RowPrefix})
+	rows, scanError := s.broker.config.Index.Scan(s.id, []byte{kinds.RowProducer})
 	for key, value := range rows {
 		state, err := producers.ParseState(value)
 		if k, ok := producers.ParseKey(key); ok && err == nil && state.Time < since {

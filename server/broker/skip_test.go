@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 )
@@ -64,7 +65,7 @@ func TestRefusedProposal(t *testing.T) {
 // entry makes the footer of an entry with one batch of a record.
 func entry(term record.Term, s stamp, partition record.Partition, offset record.Offset) []byte {
 	rows := []record.BatchInfo{{Partition: partition, BaseOffset: offset, Bytes: 70, ProducerID: record.NoProducer, MaxTimestamp: 1}}
-	return record.AppendFooter(nil, rows, record.AppendCommand(nil, commandStamp, s.append(nil)), term)
+	return record.AppendFooter(nil, rows, record.AppendCommand(nil, kinds.CommandStamp, s.append(nil)), term)
 }
 
 // TestSkippedEntries: entries after a gap are skipped when they are applied and when the index is rebuilt.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -98,7 +99,7 @@ func (m *shardStateMachine) updateIndex(change func(*index.Batch)) error {
 
 // deleteSegmentRows removes the rows about segments, which another node's snapshot has of its own log.
 func (m *shardStateMachine) deleteSegmentRows() error {
-	rows, scanError := m.shard.broker.config.Index.Scan(m.shard.id, []byte{rowSegment})
+	rows, scanError := m.shard.broker.config.Index.Scan(m.shard.id, []byte{kinds.RowSegment})
 	err := m.updateIndex(func(b *index.Batch) {
 		for key := range rows {
 			b.Delete(m.shard.id, key)
@@ -163,7 +164,7 @@ func (r *restorer) run(entries func(visit func(replication.Committed) error) err
 func (r *restorer) checkPartitionEnds() error {
 	id, db := r.machine.shard.id, r.machine.shard.broker.config.Index
 	empty := map[record.Partition]record.Offset{} // where those begin that have no runs
-	rows, scanError := db.Scan(id, []byte{rowPartition})
+	rows, scanError := db.Scan(id, []byte{kinds.RowPartition})
 	for key, value := range rows {
 		partition, ok := parsePartitionKey(key)
 		row, err := parsePartitionRow(value)
@@ -237,7 +238,7 @@ func (r *restorer) visit(e replication.Committed) error {
 		return fmt.Errorf("entry %d: %w", e.Index, err)
 	}
 	for command := range footer.Commands() {
-		if command.Kind != streams.CommandKind {
+		if command.Kind != kinds.CommandVersions {
 			continue
 		}
 		if err := r.versions(command.Body); err != nil {
@@ -285,7 +286,7 @@ func (r *restorer) rewrite(e *replication.Committed, footer record.Footer, comma
 // events, which the index's memtable cannot look up out of order: Index.Scan writes it to Pebble.
 func (r *restorer) completeRewritten() error {
 	db := r.machine.shard.broker.config.Index
-	rows, scanError := db.Scan(r.machine.shard.id, []byte{rowPartition})
+	rows, scanError := db.Scan(r.machine.shard.id, []byte{kinds.RowPartition})
 	for key, value := range rows {
 		id, ok := parsePartitionKey(key)
 		row, err := parsePartitionRow(value)

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -101,7 +102,7 @@ func (m *shardStateMachine) load() error {
 	m.applied.Store(uint64(applied))
 	m.pendingApplied = applied
 	m.lastStamp = stampPosition{}
-	row, ok, err := db.Get(m.shard.id, []byte{rowLastStamp})
+	row, ok, err := db.Get(m.shard.id, []byte{kinds.RowLastStamp})
 	if err != nil {
 		return fmt.Errorf("shard %d: read last stamp: %w", m.shard.id, err)
 	}
@@ -240,7 +241,7 @@ func (m *shardStateMachine) applyCommands(e *replication.Committed, footer recor
 	m.lastStamp = stampPosition{e.Term, s.generation, s.number}
 	m.enterSegment(e)
 	for command := range footer.Commands() {
-		if command.Kind == commandRewrite {
+		if command.Kind == kinds.CommandRewrite {
 			return m.applyRewrite(e, footer, command.Body)
 		}
 		if isRemoval(command.Kind) {
@@ -265,7 +266,7 @@ func (m *shardStateMachine) applyCommands(e *replication.Committed, footer recor
 // stampOf returns the stamp, which is the first command of every entry.
 func stampOf(footer record.Footer) (stamp, error) {
 	for command := range footer.Commands() {
-		if command.Kind == commandStamp {
+		if command.Kind == kinds.CommandStamp {
 			return parseStamp(command.Body)
 		}
 		break
@@ -409,7 +410,7 @@ func (m *shardStateMachine) writeBatch() error {
 	m.rowBuffer = binary.LittleEndian.AppendUint64(m.rowBuffer[:0], uint64(m.lastStamp.term))
 	m.rowBuffer = binary.LittleEndian.AppendUint64(m.rowBuffer, m.lastStamp.generation)
 	m.rowBuffer = binary.LittleEndian.AppendUint64(m.rowBuffer, m.lastStamp.number)
-	m.batch.Put(m.shard.id, []byte{rowLastStamp}, m.rowBuffer)
+	m.batch.Put(m.shard.id, []byte{kinds.RowLastStamp}, m.rowBuffer)
 	m.batch.SetApplied(m.shard.id, m.pendingApplied)
 	if err := m.batch.Commit(); err != nil {
 		return fmt.Errorf("write index: %w", err)

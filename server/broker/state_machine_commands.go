@@ -5,17 +5,16 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/coordinator"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/streams"
-	"github.com/stela-db/stela/server/transaction"
 )
 
 func isRemoval(kind uint8) bool {
-	return kind == commandLogStart || kind == commandDropPartition || kind == commandRewrite
+	return kind == kinds.CommandLogStart || kind == kinds.CommandDropPartition || kind == kinds.CommandRewrite
 }
 
 // hasRemovals reports whether an entry has commands that remove rows.
@@ -30,7 +29,7 @@ func hasRemovals(footer record.Footer) bool {
 
 // applyRemoval applies a command that removes rows.
 func (m *shardStateMachine) applyRemoval(e *replication.Committed, command record.Command) error {
-	if command.Kind == commandDropPartition {
+	if command.Kind == kinds.CommandDropPartition {
 		if len(command.Body) != dropBytes {
 			return commandSizeError("drop", len(command.Body))
 		}
@@ -46,13 +45,13 @@ func (m *shardStateMachine) applyRemoval(e *replication.Committed, command recor
 // applyCommand applies a command that adds something.
 func (m *shardStateMachine) applyCommand(e *replication.Committed, command record.Command, now int64) error {
 	switch command.Kind {
-	case commandStamp:
+	case kinds.CommandStamp:
 		return nil
-	case coordinator.CommandKind:
+	case kinds.CommandGroup:
 		return m.shard.coordinator.Replay(m.batch, command.Body)
-	case streams.CommandKind:
+	case kinds.CommandVersions:
 		return m.applyVersions(command.Body)
-	case producers.CommandSequence:
+	case kinds.CommandSequence:
 		key, epoch, b, err := producers.ParseSequence(command.Body)
 		if err != nil {
 			return err
@@ -63,15 +62,15 @@ func (m *shardStateMachine) applyCommand(e *replication.Committed, command recor
 			return err
 		}
 		return m.appendProducerBatch(a, key, epoch, b, now)
-	case producers.CommandExpire:
+	case kinds.CommandExpireProducer:
 		return m.expireProducer(command.Body)
-	case producers.CommandBegin, producers.CommandEnd:
+	case kinds.CommandBeginTransaction, kinds.CommandEndTransaction:
 		return m.applyTransaction(e, command, now)
-	case transaction.CommandKind:
+	case kinds.CommandTransaction:
 		return m.shard.transactions.Replay(m.batch, command.Body)
-	case commandCompacted:
+	case kinds.CommandCompacted:
 		return m.applyCompacted(e, command.Body)
-	case commandFeatureLevel:
+	case kinds.CommandFeatureLevel:
 		return m.applyLevel(command.Body)
 	}
 	// Ignoring a command of a newer release would make this replica differ from those that know it.

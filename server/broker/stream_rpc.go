@@ -7,17 +7,11 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/apierr"
-)
-
-// The kinds of calls between nodes that this file handles. 3 is callBatch, 4 callInternal, 5 callJoin, 6 callEnd and 15 callTransfer;
-// those from 16 on belong to the packages controller, clock, replicas and diskspace.
-const (
-	callAppend uint8 = 1
-	callRead   uint8 = 2
 )
 
 // maxCallBytes bounds a message between nodes, with room for the transport's own.
@@ -125,7 +119,7 @@ func (b *Broker) appendStreamRemote(ctx context.Context, node int32, p *Partitio
 	w.int(int64(expected))
 	w.int(remainingTimeout(ctx))
 	w = append(w, batch...)
-	response, err := b.callNode(ctx, node, callAppend, w)
+	response, err := b.callNode(ctx, node, kinds.CallAppendStream, w)
 	if err != nil {
 		return AppendResult{}, err
 	}
@@ -181,7 +175,7 @@ func (b *Broker) readStreamRemote(ctx context.Context, node int32, p *Partition,
 	w.int(until)
 	w.int(request.MinVersion)
 	w.int(remainingTimeout(ctx))
-	response, err := b.callNode(ctx, node, callRead, w)
+	response, err := b.callNode(ctx, node, kinds.CallReadStream, w)
 	if err != nil {
 		return StreamSlice{}, err
 	}

@@ -10,20 +10,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/transaction"
-)
-
-// Calls between nodes about transactions.
-const (
-	// callJoin asks the coordinator whether partitions and groups belong to a transaction, or adds them, see askCoordinator.
-	callJoin uint8 = 5
-	// callEnd ends a transaction in partitions and groups that a node leads, see endRequest.
-	callEnd uint8 = 6
 )
 
 func (s *shard) newTransactionCoordinator() *transaction.Coordinator {
@@ -83,7 +76,7 @@ func (b *Broker) askCoordinator(ctx context.Context, id string, producer transac
 	w.int(int64(boolByte(joins)))
 	w.members(members)
 	w.int(remainingTimeout(ctx))
-	response, err := b.callNode(ctx, node, callJoin, w)
+	response, err := b.callNode(ctx, node, kinds.CallJoinTransaction, w)
 	if err != nil {
 		return 0, err
 	}
@@ -191,7 +184,7 @@ func (b *Broker) endOn(ctx context.Context, node int32, r *endRequest) error {
 	w.int(int64(r.coordinatorEpoch))
 	w.members(r.members)
 	w.int(remainingTimeout(ctx))
-	_, err := b.callNode(ctx, node, callEnd, w)
+	_, err := b.callNode(ctx, node, kinds.CallEndTransaction, w)
 	return err
 }
 

@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -77,7 +78,7 @@ func (m *shardStateMachine) applyTransaction(e *replication.Committed, command r
 	if before := p.applying.transactions; before != nil {
 		next = *before
 	}
-	if command.Kind == producers.CommandBegin {
+	if command.Kind == kinds.CommandBeginTransaction {
 		producer.Transaction = producers.Transaction{Number: b.Number, First: b.Offset, Started: now}
 		next.open = append(slices.Clone(next.open), openTransaction{b.ID, b.Offset}) // the newest offset is the largest
 	} else {
@@ -143,7 +144,7 @@ func (m *shardStateMachine) forgetAborted(p *partitionState, before record.Offse
 }
 
 func abortedKey(partition record.Partition, chunk uint32) []byte {
-	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32([]byte{rowAborted}, uint32(partition)), chunk)
+	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32([]byte{kinds.RowAborted}, uint32(partition)), chunk)
 }
 
 func (t *AbortedTransaction) append(dst []byte) []byte {
@@ -185,7 +186,7 @@ func readTransactions(db *index.Index, shard record.Shard, partition record.Part
 		return nil, err
 	}
 	slices.SortFunc(t.open, func(a, b openTransaction) int { return int(min(max(a.first-b.first, -1), 1)) })
-	rows, scanError = db.Scan(shard, binary.BigEndian.AppendUint32([]byte{rowAborted}, uint32(partition)))
+	rows, scanError = db.Scan(shard, binary.BigEndian.AppendUint32([]byte{kinds.RowAborted}, uint32(partition)))
 	a := &t.aborted
 	for key, value := range rows {
 		chunk, err := parseAborted(value)

@@ -17,12 +17,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 )
-
-// callClock is the kind of call by which nodes ask each other for the time of day: nanoseconds since 1970, u64.
-const callClock uint8 = 20
 
 // A Transport carries calls between nodes. *replication.Node is one.
 type Transport interface {
@@ -90,7 +88,7 @@ func New(config Config) *Clock {
 	c := &Clock{config: config, singleNode: len(config.Nodes) == 1, synced: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.last.Store(&sample{at: time.Now(), local: config.Local()})
-	config.Transport.Handle(callClock, c.handleClock)
+	config.Transport.Handle(kinds.CallClock, c.handleClock)
 	return c
 }
 
@@ -261,7 +259,7 @@ type peerClock struct {
 
 func (c *Clock) queryPeer(ctx context.Context, node int32) peerClock {
 	start, own := time.Now(), c.config.Local()
-	b, err := c.config.Transport.Call(ctx, node, callClock, nil)
+	b, err := c.config.Transport.Call(ctx, node, kinds.CallClock, nil)
 	switch {
 	case errors.Is(err, replication.ErrUnreachable), ctx.Err() != nil:
 		return peerClock{}
@@ -274,7 +272,7 @@ func (c *Clock) queryPeer(ctx context.Context, node int32) peerClock {
 	return peerClock{offset: remote.Sub(own.Add(time.Since(start) / 2)), ok: true}
 }
 
-// handleClock tells another node this one's own clock.
+// handleClock responds with this node's own clock, as a u64 of nanoseconds since 1970.
 func (c *Clock) handleClock(_ context.Context, _ int32, request []byte) ([]byte, error) {
 	if len(request) > 0 {
 		return nil, fmt.Errorf("clock request of %d bytes: %w", len(request), record.ErrCorrupt)

@@ -17,6 +17,7 @@ import (
 	"sync/atomic"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -24,9 +25,6 @@ import (
 	"github.com/stela-db/stela/server/clock"
 	"github.com/stela-db/stela/server/meta"
 )
-
-// CommandKind marks the records of server/meta among the commands of the entries of shard 0. It is on disk.
-const CommandKind uint8 = 17
 
 // Config is what a controller works with. Nothing of it is closed by the controller.
 type Config struct {
@@ -78,9 +76,9 @@ func New(config Config) *Controller {
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.state = c.newMachine()
 	c.published.Store(c.state.View())
-	config.Replication.Handle(callRequest, c.handleRequest)
-	config.Replication.Handle(callAwaitVersion, c.handleAwaitVersion)
-	config.Replication.Handle(callLevel, c.handleFeatureLevel)
+	config.Replication.Handle(kinds.CallMetadataRequest, c.handleRequest)
+	config.Replication.Handle(kinds.CallAwaitVersion, c.handleAwaitVersion)
+	config.Replication.Handle(kinds.CallFeatureLevel, c.handleFeatureLevel)
 	return c
 }
 

@@ -7,14 +7,11 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
-
-// callLevel is the kind of call by which the metadata's leader asks a node for the newest level that it knows. Releases
-// before level 1 do not know the question and answer an error.
-const callLevel uint8 = 19
 
 const (
 	// levelRetryBackoff is the pause before the nodes are asked again.
@@ -106,7 +103,7 @@ func (c *Controller) commonLevel() (level uint32, outdated []int32) {
 
 // queryFeatureLevel returns the newest level that another node knows, 0 with an error.
 func (c *Controller) queryFeatureLevel(ctx context.Context, node int32) (uint32, error) {
-	b, err := c.config.Replication.Call(ctx, node, callLevel, nil)
+	b, err := c.config.Replication.Call(ctx, node, kinds.CallFeatureLevel, nil)
 	if err != nil {
 		return 0, err
 	}
@@ -116,7 +113,8 @@ func (c *Controller) queryFeatureLevel(ctx context.Context, node int32) (uint32,
 	return binary.LittleEndian.Uint32(b), nil
 }
 
-// handleFeatureLevel tells another node which level this one knows.
+// handleFeatureLevel responds with the newest level that this node knows. Releases before level 1
+// respond with an error.
 func (c *Controller) handleFeatureLevel(context.Context, int32, []byte) ([]byte, error) {
 	if c.config.Level == 0 {
 		return nil, apierr.ErrUnsupported

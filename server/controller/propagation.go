@@ -7,11 +7,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/server/apierr"
 )
-
-// callAwaitVersion is the kind of call by which the metadata's leader waits until a node's view has a version.
-const callAwaitVersion uint8 = 17
 
 // propagationTimeout bounds the wait for the other nodes after a change: one that hangs must not hold up the rest for long.
 const propagationTimeout = 250 * time.Millisecond
@@ -28,7 +26,7 @@ func (c *Controller) awaitPropagation(version uint64) {
 	for _, peer := range node.Peers() {
 		if peer.Connected {
 			waiting.Go(func() {
-				if _, err := node.Call(ctx, peer.Node, callAwaitVersion, request); err != nil {
+				if _, err := node.Call(ctx, peer.Node, kinds.CallAwaitVersion, request); err != nil {
 					c.config.Logger.Debug("a node may not know of a change yet", "node", peer.Node, "error", err)
 				}
 			})

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/apierr"
@@ -84,7 +85,7 @@ func (c *Controller) handleRequests(calls []*pendingRequest) int {
 			if err := fork.Replay(entry, nil); err != nil {
 				panic(fmt.Sprintf("BUG: own metadata record rejected: %v", err))
 			}
-			commands = record.AppendCommand(commands, CommandKind, entry)
+			commands = record.AppendCommand(commands, kinds.CommandMetadata, entry)
 		}
 	}
 	err := c.replicate(commands, term)

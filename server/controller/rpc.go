@@ -6,14 +6,12 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
-
-// callRequest is the kind of call by which a node brings a request to the metadata's leader.
-const callRequest uint8 = 16
 
 // maxCallBytes bounds what one node tells another in a call, with room for the envelope of the transport.
 const maxCallBytes = 4<<20 - 1024
@@ -265,7 +263,7 @@ func (c *Controller) forward(ctx context.Context, node int32, request meta.Reque
 	if err != nil {
 		return outcome{err: err}
 	}
-	response, err := c.config.Replication.Call(ctx, node, callRequest, b)
+	response, err := c.config.Replication.Call(ctx, node, kinds.CallMetadataRequest, b)
 	switch {
 	case err == nil:
 		return decodeResponse(request, response)

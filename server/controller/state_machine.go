@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 )
@@ -121,7 +122,7 @@ func (m *stateMachine) apply(entries []replication.Committed, outcomes []error, 
 			continue
 		}
 		for command := range footer.Commands() {
-			if command.Kind != CommandKind {
+			if command.Kind != kinds.CommandMetadata {
 				return fmt.Errorf("metadata entry %d: unknown command kind %d, written by a newer release", e.Index, command.Kind)
 			}
 			m.controller.mu.Lock() // not over the commit below, which may wait for the disk

@@ -17,6 +17,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -35,13 +36,6 @@ const (
 	restartTimeout = 5 * time.Second
 	// restartBackoff is the pause after a failed one.
 	restartBackoff = 100 * time.Millisecond
-)
-
-const (
-	// CommandKind marks the coordinator's records among the commands of a shard's entries. It is on disk.
-	CommandKind uint8 = 16
-	// RowPrefix begins the keys of its rows among the shard's rows in the index. It is on disk.
-	RowPrefix byte = 'g'
 )
 
 // Config is what a coordinator asks of the shard that its groups live in, and of the node.
@@ -155,7 +149,7 @@ func groupConfig(configs map[string]string) group.Config {
 // machine's goroutine.
 func (c *Coordinator) Load() error {
 	machine := c.newMachine()
-	rows, scanError := c.config.Index.Scan(c.config.Shard, []byte{RowPrefix})
+	rows, scanError := c.config.Index.Scan(c.config.Shard, []byte{kinds.RowGroup})
 	for key, value := range rows {
 		if err := machine.Load(key[1:], value); err != nil {
 			return fmt.Errorf("shard %d: %w", c.config.Shard, err)
@@ -170,13 +164,13 @@ func (c *Coordinator) Load() error {
 	return nil
 }
 
-// Replay applies the body of a command of CommandKind and puts changed rows into batch. Called on the state machine's
+// Replay applies the body of a command of kinds.CommandGroup and puts changed rows into batch. Called on the state machine's
 // goroutine.
 func (c *Coordinator) Replay(batch *index.Batch, body []byte) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.machine.Replay(body, func(key, value []byte) {
-		row := append([]byte{RowPrefix}, key...)
+		row := append([]byte{kinds.RowGroup}, key...)
 		if value == nil {
 			batch.Delete(c.config.Shard, row)
 			return
@@ -311,10 +305,10 @@ func (c *Coordinator) applyEffects(effects group.Effects) {
 	var commands [][]byte
 	for _, entry := range effects.Records {
 		if last := len(commands) - 1; last >= 0 && len(commands[last])+len(entry) <= maxCommandBytes {
-			commands[last] = record.AppendCommand(commands[last], CommandKind, entry)
+			commands[last] = record.AppendCommand(commands[last], kinds.CommandGroup, entry)
 			continue
 		}
-		commands = append(commands, record.AppendCommand(nil, CommandKind, entry))
+		commands = append(commands, record.AppendCommand(nil, kinds.CommandGroup, entry))
 	}
 	current := c.leadership
 	waiting := current.addRound(effects.Responses, len(commands))

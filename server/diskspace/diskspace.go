@@ -23,13 +23,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/replication"
 )
-
-// callDiskSpace is the kind of call by which a leader asks a node how many bytes of new records its disk takes: u64. Earlier
-// releases do not know the question and answer with an error: they count as nodes that have room.
-const callDiskSpace uint8 = 24
 
 const (
 	// maxAge is how old an answer may be while records come, and minAge when half of what it allowed is used up.
@@ -81,7 +78,7 @@ func New(config Config) *Monitor {
 	m := &Monitor{config: config, nodes: map[int32]nodeSpace{}}
 	m.ctx, m.cancel = context.WithCancel(context.Background())
 	m.limit.Store(math.MaxInt64)
-	config.Replication.Handle(callDiskSpace, func(context.Context, int32, []byte) ([]byte, error) {
+	config.Replication.Handle(kinds.CallDiskSpace, func(context.Context, int32, []byte) ([]byte, error) {
 		return binary.LittleEndian.AppendUint64(nil, uint64(config.Log.AvailableBytes())), nil
 	})
 	return m
@@ -188,7 +185,7 @@ func (m *Monitor) refreshAll() {
 
 func (m *Monitor) queryNode(ctx context.Context, node int32) {
 	space := nodeSpace{bytes: math.MaxInt64}
-	response, err := m.config.Replication.Call(ctx, node, callDiskSpace, nil)
+	response, err := m.config.Replication.Call(ctx, node, kinds.CallDiskSpace, nil)
 	switch {
 	case errors.Is(err, replication.ErrUnreachable), ctx.Err() != nil:
 		m.config.Logger.Debug("cannot read free disk space of node", "node", node, "error", err)

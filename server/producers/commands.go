@@ -4,20 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
-)
-
-// Commands in entries of data shards. Kinds and bodies are on disk: never change one.
-const (
-	// CommandSequence moves a producer's sequence without records: partition u32, producer id u64, epoch u16, first sequence
-	// u32, last sequence u32, base offset u64.
-	CommandSequence uint8 = 5
-	// CommandExpire forgets an idle producer: partition u32, producer id u64, time of its last entry u64.
-	CommandExpire uint8 = 6
-	// CommandBegin opens a transaction: partition u32, producer id u64, epoch u16, transaction u64, offset of its first record u64.
-	CommandBegin uint8 = 10
-	// CommandEnd ends a transaction: partition u32, producer id u64, epoch u16, transaction u64, offset of its marker u64, committed u8.
-	CommandEnd uint8 = 11
 )
 
 const (
@@ -27,7 +15,7 @@ const (
 	endBytes      = 31
 )
 
-// AppendSequence appends a CommandSequence.
+// AppendSequence appends a kinds.CommandSequence.
 func AppendSequence(dst []byte, key Key, epoch int16, b Batch) []byte {
 	var body [sequenceBytes]byte
 	putKey(body[:], key)
@@ -35,10 +23,10 @@ func AppendSequence(dst []byte, key Key, epoch int16, b Batch) []byte {
 	binary.LittleEndian.PutUint32(body[14:], uint32(b.First))
 	binary.LittleEndian.PutUint32(body[18:], uint32(b.Last))
 	binary.LittleEndian.PutUint64(body[22:], uint64(b.Base))
-	return record.AppendCommand(dst, CommandSequence, body[:])
+	return record.AppendCommand(dst, kinds.CommandSequence, body[:])
 }
 
-// ParseSequence decodes the body of a CommandSequence.
+// ParseSequence decodes the body of a kinds.CommandSequence.
 func ParseSequence(b []byte) (Key, int16, Batch, error) {
 	if len(b) != sequenceBytes {
 		return Key{}, 0, Batch{}, fmt.Errorf("producer command of %d bytes: %w", len(b), record.ErrCorrupt)
@@ -50,15 +38,15 @@ func ParseSequence(b []byte) (Key, int16, Batch, error) {
 	}, nil
 }
 
-// AppendExpire appends a CommandExpire.
+// AppendExpire appends a kinds.CommandExpireProducer.
 func AppendExpire(dst []byte, key Key, last int64) []byte {
 	var body [expireBytes]byte
 	putKey(body[:], key)
 	binary.LittleEndian.PutUint64(body[12:], uint64(last))
-	return record.AppendCommand(dst, CommandExpire, body[:])
+	return record.AppendCommand(dst, kinds.CommandExpireProducer, body[:])
 }
 
-// ParseExpire decodes the body of a CommandExpire.
+// ParseExpire decodes the body of a kinds.CommandExpireProducer.
 func ParseExpire(b []byte) (key Key, last int64, err error) {
 	if len(b) != expireBytes {
 		return Key{}, 0, fmt.Errorf("expire command of %d bytes: %w", len(b), record.ErrCorrupt)
@@ -75,31 +63,31 @@ type Boundary struct {
 	Committed bool          // only of an end
 }
 
-// AppendBegin appends a CommandBegin.
+// AppendBegin appends a kinds.CommandBeginTransaction.
 func AppendBegin(dst []byte, b *Boundary) []byte {
 	var body [beginBytes]byte
 	putBoundary(body[:], b)
-	return record.AppendCommand(dst, CommandBegin, body[:])
+	return record.AppendCommand(dst, kinds.CommandBeginTransaction, body[:])
 }
 
-// AppendEnd appends a CommandEnd.
+// AppendEnd appends a kinds.CommandEndTransaction.
 func AppendEnd(dst []byte, b *Boundary) []byte {
 	var body [endBytes]byte
 	putBoundary(body[:], b)
 	if b.Committed {
 		body[beginBytes] = 1
 	}
-	return record.AppendCommand(dst, CommandEnd, body[:])
+	return record.AppendCommand(dst, kinds.CommandEndTransaction, body[:])
 }
 
-// ParseBoundary decodes the body of a CommandBegin or CommandEnd.
+// ParseBoundary decodes the body of a kinds.CommandBeginTransaction or kinds.CommandEndTransaction.
 func ParseBoundary(kind uint8, b []byte) (Boundary, error) {
-	if kind == CommandBegin && len(b) != beginBytes || kind == CommandEnd && len(b) != endBytes {
+	if kind == kinds.CommandBeginTransaction && len(b) != beginBytes || kind == kinds.CommandEndTransaction && len(b) != endBytes {
 		return Boundary{}, fmt.Errorf("transaction command of %d bytes: %w", len(b), record.ErrCorrupt)
 	}
 	return Boundary{
 		Key: parseKey(b), Epoch: int16(binary.LittleEndian.Uint16(b[12:])), Number: binary.LittleEndian.Uint64(b[14:]),
-		Offset: record.Offset(binary.LittleEndian.Uint64(b[22:])), Committed: kind == CommandEnd && b[beginBytes] != 0,
+		Offset: record.Offset(binary.LittleEndian.Uint64(b[22:])), Committed: kind == kinds.CommandEndTransaction && b[beginBytes] != 0,
 	}, nil
 }
 

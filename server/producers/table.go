@@ -4,14 +4,11 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/lru"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 )
-
-// RowPrefix begins the keys of producers among a shard's rows in the index: partition u32, producer id u64, both big-endian. It
-// is on disk.
-const RowPrefix byte = 'd'
 
 // KeyBytes is the size of a producer's key in the index.
 const KeyBytes = 13
@@ -32,7 +29,7 @@ func (k Key) Append(dst []byte) []byte {
 
 // AppendPartition appends what the keys of all producers of a partition begin with.
 func AppendPartition(dst []byte, partition record.Partition) []byte {
-	return binary.BigEndian.AppendUint32(append(dst, RowPrefix), uint32(partition))
+	return binary.BigEndian.AppendUint32(append(dst, kinds.RowProducer), uint32(partition))
 }
 
 // ParseKey decodes the key of a row.

@@ -9,14 +9,11 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 )
-
-// callReplicas is the kind of call by which a node asks another which replicas are in sync with the shards that it leads.
-// The answer has, for each of these shards, its number, a count, and that many nodes, all as varints.
-const callReplicas uint8 = 18
 
 const (
 	// CacheTTL is how old an answer about replicas may be.
@@ -118,8 +115,8 @@ type catchUpGoal struct {
 // NewTracker returns a tracker, which answers the other nodes' questions from now on.
 func NewTracker(config Config) *Tracker {
 	t := &Tracker{config: config, goals: map[followerKey]catchUpGoal{}}
-	config.Replication.Handle(callReplicas, t.handleInSync)
-	config.Replication.Handle(callQuorum, t.handleQuorum)
+	config.Replication.Handle(kinds.CallInSyncReplicas, t.handleInSync)
+	config.Replication.Handle(kinds.CallQuorum, t.handleQuorum)
 	return t
 }
 
@@ -197,7 +194,7 @@ func (t *Tracker) leaders(responsive bool) []int32 {
 
 // queryLeader returns the nodes in sync, by shard, as another node says: nil for the shards that it does not lead.
 func (t *Tracker) queryLeader(ctx context.Context, node int32) [][]int32 {
-	response, err := t.config.Replication.Call(ctx, node, callReplicas, nil)
+	response, err := t.config.Replication.Call(ctx, node, kinds.CallInSyncReplicas, nil)
 	if err != nil {
 		t.config.Logger.Debug("cannot read in-sync replicas from leader", "node", node, "error", err)
 		return nil
@@ -221,6 +218,7 @@ func (t *Tracker) queryLeader(ctx context.Context, node int32) [][]int32 {
 }
 
 // handleInSync tells another node which replicas are in sync with the shards that are led here.
+// For each shard, the response has its number, a count and that many nodes, all as varints.
 func (t *Tracker) handleInSync(context.Context, int32, []byte) ([]byte, error) {
 	var response []byte
 	for id, nodes := range t.inSyncOfLedShards(maxInSyncLag) {

@@ -8,14 +8,10 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
 )
-
-// callQuorum is the kind of call by which a node asks the leader of the metadata about its followers. The answer has the term,
-// the last committed and the last entry, and of each follower its node, whether it votes, and its last entry, all as varints.
-// Earlier releases answer with an error.
-const callQuorum uint8 = 25
 
 // withTimes, as the body of the call, asks for two more numbers after each follower's last entry: how many milliseconds ago it last
 // acknowledged an append and was last caught up, or -1. An answer that has them starts with this byte; no term is 0. Earlier releases
@@ -36,7 +32,7 @@ func (t *Tracker) Quorum(ctx context.Context) (ShardStatus, error) {
 	if leader < 0 {
 		return ShardStatus{}, errors.New("the metadata has no leader")
 	}
-	response, err := t.config.Replication.Call(ctx, leader, callQuorum, []byte{withTimes})
+	response, err := t.config.Replication.Call(ctx, leader, kinds.CallQuorum, []byte{withTimes})
 	if err != nil {
 		return ShardStatus{}, fmt.Errorf("ask node %d, which leads the metadata: %w", leader, err)
 	}
@@ -67,6 +63,8 @@ func parseQuorum(response []byte, leader int32, now time.Time) (ShardStatus, err
 	return status, nil
 }
 
+// handleQuorum responds with the term, the last committed entry and the last entry, and for each
+// follower its node, whether it votes, and its last entry, all as varints.
 func (t *Tracker) handleQuorum(_ context.Context, _ int32, request []byte) ([]byte, error) {
 	status := &ReadStatus(t.config.Node, t.config.Replication).Shards[record.Metadata]
 	if status.Leader != t.config.Node {

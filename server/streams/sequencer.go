@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/lru"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -223,5 +224,5 @@ func (sq *Sequencer) AppendVersions(commands []byte, p record.Partition, batch *
 		state.push(recentEvent{base + record.Offset(r.delta), r.id, r.source, proposal, batch.checksum, batch.exact}, completed)
 		sq.body = AppendVersion(sq.body, group.key, state.lastVersion, r.delta, r.id)
 	}
-	return record.AppendCommand(commands, CommandKind, sq.body)
+	return record.AppendCommand(commands, kinds.CommandVersions, sq.body)
 }

@@ -5,14 +5,10 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
 )
-
-// CommandKind is the kind of the commands that give stream versions to the records of one batch: partition u32, base offset
-// u64, then for each record that belongs to a stream: key length uvarint, key, version uvarint, offset minus base uvarint,
-// event id (16). It is on disk: never change it.
-const CommandKind uint8 = 4
 
 const versionsHeaderBytes = 12
 
@@ -36,7 +32,7 @@ func AppendVersion(dst, key []byte, version int64, delta int32, id EventID) []by
 
 // PartitionOf returns the partition whose records a command gives versions to; false for a command of another kind.
 func PartitionOf(command record.Command) (record.Partition, bool) {
-	if command.Kind != CommandKind || len(command.Body) < versionsHeaderBytes {
+	if command.Kind != kinds.CommandVersions || len(command.Body) < versionsHeaderBytes {
 		return 0, false
 	}
 	return record.Partition(binary.LittleEndian.Uint32(command.Body)), true

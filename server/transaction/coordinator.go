@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
@@ -87,7 +88,7 @@ func New(config Config) *Coordinator {
 // Load replaces the replicated state by what the index holds. Called on the state machine's goroutine while another node leads.
 func (c *Coordinator) Load() error {
 	states := map[string]*State{}
-	rows, scanError := c.config.Index.Scan(c.config.Shard, []byte{RowPrefix})
+	rows, scanError := c.config.Index.Scan(c.config.Shard, []byte{kinds.RowTransaction})
 	for key, value := range rows {
 		r, err := parseRow(value)
 		if err != nil {
@@ -104,7 +105,7 @@ func (c *Coordinator) Load() error {
 	return nil
 }
 
-// Replay applies the body of a command of CommandKind. Called on the state machine's goroutine.
+// Replay applies the body of a command of kinds.CommandTransaction. Called on the state machine's goroutine.
 func (c *Coordinator) Replay(batch *index.Batch, body []byte) error {
 	r, err := parseRecord(body)
 	if err != nil {
@@ -122,7 +123,7 @@ func (c *Coordinator) Replay(batch *index.Batch, body []byte) error {
 	if applied := c.proposals[r.token]; applied != nil {
 		*applied = true
 	}
-	key := append([]byte{RowPrefix}, r.id...)
+	key := append([]byte{kinds.RowTransaction}, r.id...)
 	if r.next == nil {
 		delete(c.states, r.id)
 		batch.Delete(c.config.Shard, key)
@@ -240,7 +241,7 @@ func (c *Coordinator) replace(ctx context.Context, id string, current, next *Sta
 	c.proposals[r.token] = &applied
 	c.mu.Unlock()
 	outcome := make(chan error, 1)
-	c.config.Propose(record.AppendCommand(nil, CommandKind, r.append(nil)), func(err error) { outcome <- err })
+	c.config.Propose(record.AppendCommand(nil, kinds.CommandTransaction, r.append(nil)), func(err error) { outcome <- err })
 	var err error
 	select {
 	case err = <-outcome:

@@ -8,13 +8,6 @@ import (
 	"github.com/stela-db/stela/server/rows"
 )
 
-const (
-	// CommandKind marks the coordinator's records among the commands of a shard's entries. It is on disk.
-	CommandKind uint8 = 18
-	// RowPrefix begins the keys of its rows among the shard's rows in the index; the transactional id follows. It is on disk.
-	RowPrefix byte = 't'
-)
-
 // A stateRecord replaces the state of a transactional id if that still has the revision from which the coordinator decided. A decision on an
 // outdated state therefore changes nothing, whichever node made it. On disk: id, token u64, revision, and the new state, which is missing when the
 // id is forgotten.

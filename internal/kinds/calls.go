@@ -1,0 +1,63 @@
+package kinds
+
+// Calls between nodes. A node responds to an unknown kind with an error, so a new call needs no
+// feature level, but its caller must cope with that error. The package named in each comment
+// defines the request and the response.
+const (
+	// CallPing has no handler: the error response shows replication/transport that a node is alive.
+	CallPing uint8 = 0
+
+	// CallAppendStream forwards an append to the leader of a stream (server/eventstore).
+	CallAppendStream uint8 = 1
+	// CallReadStream forwards a read to the leader of a stream (server/eventstore).
+	CallReadStream uint8 = 2
+	// CallReadBatch asks for another replica's copy of a damaged batch (server/broker).
+	CallReadBatch uint8 = 3
+	// CallAppendInternal forwards a batch to the leader of an internal topic (server/broker).
+	CallAppendInternal uint8 = 4
+	// CallJoinTransaction adds partitions and groups to a transaction, or verifies that they belong
+	// to it (server/broker).
+	CallJoinTransaction uint8 = 5
+	// CallEndTransaction ends a transaction in the partitions and groups that a node leads
+	// (server/broker).
+	CallEndTransaction uint8 = 6
+	// CallTransferLeadership asks the leader of a data shard to hand it over (server/broker).
+	CallTransferLeadership uint8 = 15
+
+	// CallMetadataRequest forwards a change of the metadata to its leader (server/controller).
+	CallMetadataRequest uint8 = 16
+	// CallAwaitVersion waits until a node's metadata has reached a version (server/controller).
+	CallAwaitVersion uint8 = 17
+	// CallInSyncReplicas asks which replicas are in sync with the shards that a node leads
+	// (server/replicas).
+	CallInSyncReplicas uint8 = 18
+	// CallFeatureLevel asks for the newest feature level that a node knows (server/controller).
+	CallFeatureLevel uint8 = 19
+	// CallClock asks for a node's time of day (server/clock).
+	CallClock uint8 = 20
+	// CallDiskSpace asks how many bytes of new records a node's disk can take (server/diskspace).
+	CallDiskSpace uint8 = 24
+	// CallQuorum asks the leader of the metadata about its followers (server/replicas).
+	CallQuorum uint8 = 25
+)
+
+// Calls that package replication handles itself. It reserves the numbers from
+// replication.FirstReservedKind on.
+const (
+	// CallClusterInfo exchanges what two nodes know about the cluster that they belong to.
+	CallClusterInfo uint8 = 200
+	// CallInstallSnapshot tells a follower to install the leader's snapshot.
+	CallInstallSnapshot uint8 = 201
+	// CallFetchSnapshot fetches a piece of a snapshot or of the retained entries before it.
+	CallFetchSnapshot uint8 = 202
+	// CallLeaderContact asks whether a node has heard from a shard's leader recently.
+	CallLeaderContact uint8 = 203
+	// CallTerm asks for a node's current term, to verify leadership.
+	CallTerm uint8 = 204
+	// CallRetainEntries asks a node to keep the entries that a snapshot installation still needs.
+	CallRetainEntries uint8 = 205
+	// CallAcknowledged tells a follower which entries it has acknowledged, so it can detect a loss.
+	CallAcknowledged uint8 = 206
+	// CallHasLeader asks whether every shard has a leader other than the caller.
+	CallHasLeader uint8 = 207
+)

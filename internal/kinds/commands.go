@@ -1,0 +1,47 @@
+package kinds
+
+// Commands in Raft entries. Each comment ends with the layout of the command's body, in which
+// numbers are little-endian and times are milliseconds since 1970. A node exits when it has to
+// apply an unknown kind, so a new command needs a feature level (server/meta/features.go).
+const (
+	// CommandStamp is the first command of every entry of a data shard: generation u64, number u64,
+	// time u64.
+	CommandStamp uint8 = 1
+	// CommandLogStart moves the start of a partition: partition u32, offset u64.
+	CommandLogStart uint8 = 2
+	// CommandDropPartition removes a partition of a deleted topic: partition u32.
+	CommandDropPartition uint8 = 3
+	// CommandVersions assigns stream versions to the records of one batch: partition u32, base
+	// offset u64, then for each event its key length uvarint, key, version uvarint, offset minus
+	// base uvarint and streams.EventID (16 bytes).
+	CommandVersions uint8 = 4
+	// CommandSequence advances a producer's sequence without storing records: partition u32,
+	// producer id u64, epoch u16, first sequence u32, last sequence u32, base offset u64.
+	CommandSequence uint8 = 5
+	// CommandExpireProducer forgets an idle producer: partition u32, producer id u64, time of its
+	// last entry u64.
+	CommandExpireProducer uint8 = 6
+	// CommandFeatureLevel raises the shard's feature level: level u32.
+	CommandFeatureLevel uint8 = 7
+	// CommandRewrite replaces runs of a partition with the entry's batches: partition u32, first
+	// offset u64, last offset u64, then the term u64 and maximum timestamp u64 of the last run.
+	CommandRewrite uint8 = 8
+	// CommandCompacted records how far a partition is compacted: partition u32, offset u64, then for
+	// each tombstone mark an offset u64 and a time u64.
+	CommandCompacted uint8 = 9
+	// CommandBeginTransaction opens a transaction in a partition: partition u32, producer id u64,
+	// epoch u16, transaction u64, offset of its first record u64.
+	CommandBeginTransaction uint8 = 10
+	// CommandEndTransaction ends a transaction in a partition: partition u32, producer id u64, epoch
+	// u16, transaction u64, offset of its marker u64, committed u8.
+	CommandEndTransaction uint8 = 11
+	// CommandAppendTime records when the events of a rewrite were first appended, up to the next
+	// such command: first offset u64, time u64.
+	CommandAppendTime uint8 = 12
+	// CommandGroup holds a record of server/group.
+	CommandGroup uint8 = 16
+	// CommandMetadata holds a record of server/meta. It is the only command of shard 0.
+	CommandMetadata uint8 = 17
+	// CommandTransaction holds a record of server/transaction.
+	CommandTransaction uint8 = 18
+)

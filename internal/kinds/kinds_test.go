@@ -1,0 +1,127 @@
+package kinds
+
+import (
+	"go/ast"
+	"go/constant"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+// released lists the numbers that nodes and data directories rely on. Add new kinds, but never
+// change or remove a line.
+var released = map[string]int64{
+	"CallPing":               0,
+	"CallAppendStream":       1,
+	"CallReadStream":         2,
+	"CallReadBatch":          3,
+	"CallAppendInternal":     4,
+	"CallJoinTransaction":    5,
+	"CallEndTransaction":     6,
+	"CallTransferLeadership": 15,
+	"CallMetadataRequest":    16,
+	"CallAwaitVersion":       17,
+	"CallInSyncReplicas":     18,
+	"CallFeatureLevel":       19,
+	"CallClock":              20,
+	"CallDiskSpace":          24,
+	"CallQuorum":             25,
+	"CallClusterInfo":        200,
+	"CallInstallSnapshot":    201,
+	"CallFetchSnapshot":      202,
+	"CallLeaderContact":      203,
+	"CallTerm":               204,
+	"CallRetainEntries":      205,
+	"CallAcknowledged":       206,
+	"CallHasLeader":          207,
+
+	"CommandStamp":            1,
+	"CommandLogStart":         2,
+	"CommandDropPartition":    3,
+	"CommandVersions":         4,
+	"CommandSequence":         5,
+	"CommandExpireProducer":   6,
+	"CommandFeatureLevel":     7,
+	"CommandRewrite":          8,
+	"CommandCompacted":        9,
+	"CommandBeginTransaction": 10,
+	"CommandEndTransaction":   11,
+	"CommandAppendTime":       12,
+	"CommandGroup":            16,
+	"CommandMetadata":         17,
+	"CommandTransaction":      18,
+
+	"RowAborted":      'a',
+	"RowLastStamp":    'c',
+	"RowProducer":     'd',
+	"RowFeatureLevel": 'f',
+	"RowGroup":        'g',
+	"RowPartition":    'p',
+	"RowSegment":      's',
+	"RowTransaction":  't',
+	"RowSkipped":      'x',
+}
+
+// declared returns all constants of this package. It reads the source, so that a new constant is
+// checked even if no test mentions it.
+func declared(t *testing.T) map[string]int64 {
+	t.Helper()
+	paths, err := filepath.Glob("*.go")
+	if err != nil {
+		t.Fatal(err)
+	}
+	set := token.NewFileSet()
+	var files []*ast.File
+	for _, path := range paths {
+		if strings.HasSuffix(path, "_test.go") {
+			continue
+		}
+		file, err := parser.ParseFile(set, path, nil, 0)
+		if err != nil {
+			t.Fatal(err)
+		}
+		files = append(files, file)
+	}
+	checked, err := new(types.Config).Check("kinds", set, files, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	values := map[string]int64{}
+	for _, name := range checked.Scope().Names() {
+		if c, ok := checked.Scope().Lookup(name).(*types.Const); ok {
+			values[name], _ = constant.Int64Val(c.Val())
+		}
+	}
+	return values
+}
+
+func TestNoDuplicates(t *testing.T) {
+	unchecked := declared(t)
+	for _, registry := range []string{"Call", "Command", "Row"} {
+		names := map[int64]string{}
+		for name, number := range unchecked {
+			if !strings.HasPrefix(name, registry) {
+				continue
+			}
+			if other, taken := names[number]; taken {
+				t.Errorf("%s and %s are both %d", name, other, number)
+			}
+			names[number] = name
+			delete(unchecked, name)
+		}
+	}
+	for name := range unchecked {
+		t.Errorf("%s must begin with Call, Command or Row", name)
+	}
+}
+
+func TestReleasedNumbers(t *testing.T) {
+	if diff := cmp.Diff(released, declared(t)); diff != "" {
+		t.Errorf("list new kinds in released, and never change a listed one (-released +declared):\n%s", diff)
+	}
+}

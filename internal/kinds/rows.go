@@ -1,0 +1,49 @@
+package kinds
+
+// The first byte of the keys in a data shard's state, which log/index stores and snapshots carry.
+// Each comment gives the rest of the key, which is big-endian, and the value, which is
+// little-endian. All rows of shard 0 belong to server/meta.
+const (
+	// RowAborted holds a chunk of a partition's aborted transactions.
+	//
+	//	key:   partition u32, chunk u32
+	//	value: for each: producer id u64, first offset u64, marker offset u64, stable offset u64
+	RowAborted byte = 'a'
+	// RowLastStamp identifies the last entry that was applied. The key has no other part.
+	//
+	//	value: term u64, generation u64, number u64
+	RowLastStamp byte = 'c'
+	// RowProducer holds the state of an idempotent producer in one partition.
+	//
+	//	key:   partition u32, producer id u64
+	//	value: epoch u16, batch count u8 (the top bit marks an open transaction), time u64;
+	//	       for each batch: first sequence u32, last sequence u32, base offset u64;
+	//	       with an open transaction: its number u64, first offset u64, start time u64
+	RowProducer byte = 'd'
+	// RowFeatureLevel holds the shard's feature level, and is absent at level 0. The key has no
+	// other part.
+	//
+	//	value: level u32
+	RowFeatureLevel byte = 'f'
+	// RowGroup is followed by a key of server/group, which also defines the value.
+	RowGroup byte = 'g'
+	// RowPartition holds what the index knows about a partition besides its runs.
+	//
+	//	key:   partition u32
+	//	value: flags u8 (1 dropped, 2 has gaps, 4 has transactions), log start u64, high
+	//	       watermark u64, entry u64, term u64, timestamp floor u64;
+	//	       after a rewrite: the body of CommandCompacted without the partition
+	RowPartition byte = 'p'
+	// RowSegment marks a segment whose summary is not in the index yet. It describes this node's
+	// log, so a restore discards the rows that come with another node's snapshot.
+	//
+	//	key:   segment u64
+	//	value: the shard's first entry in the segment u64
+	RowSegment byte = 's'
+	// RowTransaction is followed by a transactional id; server/transaction defines the value.
+	RowTransaction byte = 't'
+	// RowSkipped marks an entry that has the right term but was not applied. The value is empty.
+	//
+	//	key: entry u64
+	RowSkipped byte = 'x'
+)
