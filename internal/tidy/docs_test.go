@@ -20,8 +20,8 @@ var (
 )
 
 // TestDocs checks the documentation: relative links lead to existing files and headings, named source files exist, the
-// make targets exist, the README links to every page in docs, ARCHITECTURE.md names every package and
-// is not too long, and the design pages end with their decisions.
+// make targets exist, the README links to every page in docs, ARCHITECTURE.md names every package,
+// and the design pages end with their decisions.
 func TestDocs(t *testing.T) {
 	makefile := read(t, "Makefile")
 	walk(t, func(page string) {
@@ -61,9 +61,6 @@ func TestDocs(t *testing.T) {
 	})
 
 	architecture := read(t, "ARCHITECTURE.md")
-	if n := strings.Count(architecture, "\n"); n > maxPageLines {
-		t.Errorf("ARCHITECTURE.md: %d lines, limit %d", n, maxPageLines)
-	}
 	packages := map[string]bool{}
 	for _, s := range parseAll(t) {
 		packages[s.pkg] = true

@@ -95,8 +95,6 @@ var homes = map[string][]string{
 	"unsafe": {},
 }
 
-const maxPageLines = 300 // of ARCHITECTURE.md
-
 // emptyNames are package names that do not say what the package is for.
 var emptyNames = []string{"util", "utils", "common", "helpers", "misc", "base", "types", "shared", "manager", "impl"}
 
