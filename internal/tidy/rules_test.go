@@ -29,6 +29,12 @@ var layers = map[string][]string{
 	"server/cleaner": {
 		"log", "log/index", "log/record", "replication", "server/apierr", "server/clock", "server/meta",
 	},
+	"server/layout":  {"log/index", "log/record", "replication", "server/cleaner"},
+	"server/restore": {"log", "log/index", "log/record", "replication", "server/layout", "server/streams"},
+	"server/rpc":     {"log/record", "replication", "server/apierr", "server/streams", "server/transaction"},
+	"server/eventstore": {
+		"log/index", "log/record", "server/apierr", "server/layout", "server/meta", "server/rpc", "server/streams",
+	},
 	"server/controller": {
 		"log", "log/index", "log/record", "replication", "server/access", "server/apierr", "server/clock", "server/meta",
 	},
@@ -36,9 +42,10 @@ var layers = map[string][]string{
 		"log", "log/index", "log/record", "replication",
 		"server/apierr", "server/clock", "server/controller", "server/coordinator", "server/cleaner",
 		"server/diskspace", "server/producers", "server/replicas", "server/streams", "server/transaction", "server/access", "server/meta", "server/group",
+		"server/eventstore", "server/layout", "server/restore", "server/rpc",
 	},
 	"server/kafka":   {"log/record", "server/broker", "server/access", "server/meta", "server/group", "server/transaction"},
-	"server/gateway": {"log/record", "server/broker", "server/access", "server/meta", "server/group"},
+	"server/gateway": {"log/record", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group"},
 	"server": {
 		"log", "log/index", "log/record", "replication",
 		"server/access", "server/audit", "server/broker", "server/meta", "server/kafka", "server/gateway",

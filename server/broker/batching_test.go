@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/streams"
 )
@@ -47,7 +48,7 @@ func newEntryMaker(seed uint64) *entryMaker {
 func (m *entryMaker) add() {
 	m.time += int64(m.random.IntN(3)) // entries may share a millisecond
 	number := uint64(len(m.entries) + 1)
-	commands := record.AppendCommand(nil, kinds.CommandStamp, stamp{generation: 1, number: number, time: m.time}.append(nil))
+	commands := record.AppendCommand(nil, kinds.CommandStamp, layout.Stamp{Generation: 1, Number: number, Time: m.time}.Append(nil))
 	var rows []record.BatchInfo
 	position := uint32(0)
 	for id := range record.Partition(3) {
@@ -90,15 +91,15 @@ func (m *entryMaker) addCommands(commands []byte) []byte {
 	case 4:
 		if id != eventStore && m.start[id] < m.next[id] && !m.dropped[id] {
 			m.start[id]++
-			return appendLogStart(commands, id, m.start[id])
+			return layout.AppendLogStart(commands, id, m.start[id])
 		}
 	case 5:
 		if m.random.IntN(8) == 0 && len(m.dropped) == 0 {
 			m.dropped[id] = true
-			return appendDrop(commands, id)
+			return layout.AppendDrop(commands, id)
 		}
 	case 6:
-		return appendLevel(commands, 1)
+		return layout.AppendLevel(commands, 1)
 	case 7:
 		effects := m.groups.Handle(time.UnixMilli(m.time), 1, &group.OffsetCommit{
 			Group: "g", Generation: -1, Retention: -1, Topics: []group.CommitTopic{{Name: "t", Partitions: []group.CommitPartition{{Offset: record.Offset(m.time)}}}},

@@ -14,7 +14,6 @@ import (
 
 // FuzzCommands feeds everything that is parsed here: commands and rows from the log and the index, responses of other nodes.
 func FuzzCommands(f *testing.F) {
-	f.Add(stamp{1, 2, 3}.append(nil))
 	key, batch := producers.Key{Partition: 1, ID: 2}, producers.Batch{First: 4, Last: 5, Base: 6}
 	f.Add(producers.AppendSequence(nil, key, 3, batch)[record.CommandHeaderBytes:])
 	f.Add(producers.AppendExpire(nil, key, 3)[record.CommandHeaderBytes:])
@@ -22,8 +21,6 @@ func FuzzCommands(f *testing.F) {
 	p := producers.State{}
 	p.Push(1, batch)
 	f.Add(p.Append(nil))
-	row := partitionRow{logStart: 1, highWatermark: 2, lastIndex: 3, term: 4, timestampFloor: 5}
-	f.Add(row.append(nil))
 	f.Add(encodeError(&ConflictError{Expected: 1, Actual: 2, Unseen: []StreamEvent{{Version: 2, Headers: []record.Header{{Key: []byte("k")}}}}}))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		corrupt := func(err error) {
@@ -31,13 +28,9 @@ func FuzzCommands(f *testing.F) {
 				t.Errorf("error %v", err)
 			}
 		}
-		_, err := parseStamp(b)
-		corrupt(err)
-		_, _, _, err = producers.ParseSequence(b)
+		_, _, _, err := producers.ParseSequence(b)
 		corrupt(err)
 		_, _, err = producers.ParseExpire(b)
-		corrupt(err)
-		_, err = parsePartitionRow(b)
 		corrupt(err)
 		if p, err := producers.ParseState(b); err == nil {
 			if again, err := producers.ParseState(p.Append(nil)); err != nil || again != p {

@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/layout"
 )
 
 // TestFailedCommitClosesItsBatchOnce: the batches of the index are pooled, so after the first close another shard may use it.
@@ -44,8 +45,8 @@ func TestFailedCommitClosesItsBatchOnce(t *testing.T) {
 		// The first entry's removal cannot read the index. That fails the commit before the second one's.
 		var entries []replication.Committed
 		for i := range uint64(2) {
-			s := stamp{generation: m.lastStamp.generation, number: m.lastStamp.number + 1 + i}
-			commands := appendLogStart(record.AppendCommand(nil, kinds.CommandStamp, s.append(nil)), p.ID(), end)
+			s := layout.Stamp{Generation: m.lastStamp.generation, Number: m.lastStamp.number + 1 + i}
+			commands := layout.AppendLogStart(record.AppendCommand(nil, kinds.CommandStamp, s.Append(nil)), p.ID(), end)
 			entries = append(entries, replication.Committed{
 				Index: m.pendingApplied + 1 + record.Index(i), Term: m.lastStamp.term, Position: p.state.recent[0].Position,
 				Tail: record.AppendFooter(nil, nil, commands, m.lastStamp.term),

@@ -1,11 +1,10 @@
 package broker
 
 import (
-	"encoding/binary"
 	"fmt"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -36,7 +35,7 @@ func (s *shard) levelUpgradeItem() (sequencerItem, bool) {
 		return sequencerItem{}, false
 	}
 	// Its outcome does not matter: the next generation tries again.
-	return sequencerItem{commands: appendLevel(nil, level), onCommit: func(error) {}}, true
+	return sequencerItem{commands: layout.AppendLevel(nil, level), onCommit: func(error) {}}, true
 }
 
 // raiseLevel brings the shard to the agreed level when this node leads it. It does not block.
@@ -46,16 +45,12 @@ func (s *shard) raiseLevel() {
 	}
 }
 
-func appendLevel(dst []byte, level uint32) []byte {
-	return record.AppendCommand(dst, kinds.CommandFeatureLevel, binary.LittleEndian.AppendUint32(nil, level))
-}
-
 // applyLevel raises the level for the commands that follow. It never falls: leaders may have written one twice.
 func (m *shardStateMachine) applyLevel(body []byte) error {
-	if len(body) != levelBytes {
-		return commandSizeError("feature level", len(body))
+	level, err := layout.ParseLevel(body)
+	if err != nil {
+		return err
 	}
-	level := binary.LittleEndian.Uint32(body)
 	if err := meta.CheckLevel(uint64(level)); err != nil || level <= m.level.Load() {
 		return err
 	}
@@ -74,11 +69,11 @@ func (m *shardStateMachine) loadLevel() error {
 		m.level.Store(0)
 		return nil
 	}
-	if len(row) != levelBytes {
-		return fmt.Errorf("shard %d: feature level row of %d bytes: %w", m.shard.id, len(row), record.ErrCorrupt)
+	level, err := layout.ParseLevel(row)
+	if err == nil {
+		err = meta.CheckLevel(uint64(level))
 	}
-	level := binary.LittleEndian.Uint32(row)
-	if err := meta.CheckLevel(uint64(level)); err != nil {
+	if err != nil {
 		return fmt.Errorf("shard %d: %w", m.shard.id, err)
 	}
 	m.level.Store(level)

@@ -79,7 +79,7 @@ func (d *delayedFetch) register(request *FetchRequest, result *FetchResult) bool
 			}
 		}
 		p.mu.Lock()
-		same := p.loaded && p.highWatermark == result.Partitions[i].HighWatermark && !p.row.dropped &&
+		same := p.loaded && p.highWatermark == result.Partitions[i].HighWatermark && !p.row.Dropped &&
 			(!request.Committed || p.stableOffset() == result.Partitions[i].StableOffset)
 		if same {
 			d.watchPartition(p)
@@ -177,7 +177,7 @@ func (f *fetchPass) readPartition(ctx context.Context, requested *FetchPartition
 		got.Err = err
 		return
 	}
-	start, next, stable := p.row.logStart, p.highWatermark, p.stableOffset()
+	start, next, stable := p.row.LogStart, p.highWatermark, p.stableOffset()
 	end, transactions := next, (*partitionTransactions)(nil)
 	if f.committed {
 		end, transactions = stable, p.transactions

@@ -24,7 +24,7 @@ func (f *fetchPass) locatePartitions(request *FetchRequest) []record.Position {
 	for i := range request.Partitions {
 		p, offset := request.Partitions[i].Partition.state, request.Partitions[i].Offset
 		p.mu.Lock()
-		behind := p.loaded && offset >= p.row.logStart && len(p.recent) > 0 && offset < p.recent[0].First
+		behind := p.loaded && offset >= p.row.LogStart && len(p.recent) > 0 && offset < p.recent[0].First
 		p.mu.Unlock()
 		if !behind {
 			continue

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/layout"
 )
 
 // A lateShard lets the first rewrite time out, and commits it during the next read.
@@ -84,8 +85,8 @@ func TestRewriteOutsideItsRuns(t *testing.T) {
 			generation := s.generation
 			s.mu.Unlock()
 			err := s.Rewrite(t.Context(), &cleaner.Rewrite{First: run, Last: run, Count: 1, Batches: batch, Generation: generation})
-			if !errors.Is(err, errOutsideRuns) {
-				t.Errorf("batch at offset %d: got %v, want %v", offset, err, errOutsideRuns)
+			if !errors.Is(err, layout.ErrOutsideRuns) {
+				t.Errorf("batch at offset %d: got %v, want %v", offset, err, layout.ErrOutsideRuns)
 			}
 		}
 	})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/layout"
 )
 
 // ListOffsets returns the first offset whose record is not older than timestamp (ms), or what one of the constants asks
@@ -99,7 +100,7 @@ func (p *partitionState) latestTime(ctx context.Context, start record.Offset) (L
 		return found, err
 	}
 	// The record with the latest time was deleted: look at every batch that is left.
-	latest := noTimestamp
+	latest := layout.NoTimestamp
 	err = p.eachRun(ctx, start, func(_ *index.Run, batch record.Batch) (bool, error) {
 		if batch.LastOffset() >= start && !batch.IsControl() {
 			latest = max(latest, batch.MaxTimestamp())
@@ -189,7 +190,7 @@ func (b *Broker) DeleteRecords(ctx context.Context, partition *Partition, before
 	case before <= start:
 		return start, nil
 	}
-	if err := p.shard.proposeAndWait(ctx, appendLogStart(nil, p.id, before)); err != nil {
+	if err := p.shard.proposeAndWait(ctx, layout.AppendLogStart(nil, p.id, before)); err != nil {
 		return -1, err
 	}
 	start, _, err = p.offsets()

@@ -1,14 +1,13 @@
 package broker
 
 import (
-	"encoding/binary"
 	"fmt"
 	"sync"
 	"sync/atomic"
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -57,7 +56,7 @@ type partitionState struct {
 
 	mu                 sync.Mutex // guards the fields up to waiters: what is applied
 	loaded             bool
-	row                partitionRow
+	row                layout.PartitionRow
 	highWatermark      record.Offset
 	recent             []index.Run    // the newest runs, oldest first
 	size               *partitionSize // nil until somebody asks for it
@@ -70,70 +69,11 @@ type partitionState struct {
 	sequencing sequencePartition // the sequencer's alone
 }
 
-// A partitionRow is what the index keeps of a partition beside its runs. It is written with the first record and when the
-// log start moves.
-type partitionRow struct {
-	exists        bool          // the row is in the index
-	dropped       bool          // the topic was deleted; nothing is accepted any more
-	logStart      record.Offset // first offset that is there
-	highWatermark record.Offset // high watermark when the row was written
-	lastIndex     record.Index  // that wrote it
-	term          record.Term   // of the last run when the row was written
-	// timestampFloor is the running maximum of timestamps (ms) at the first run that was left, or of all when none was.
-	timestampFloor int64
-
-	hasGaps   bool // records of a rewritten partition were lost, and Recover accepted that
-	rewritten bool // some runs were replaced: their order in the log is no longer that of their offsets
-	compacted cleaner.Compacted
-
-	transactional bool // it has rows of transactions
-}
-
-const (
-	partitionRowBytes = 41
-	noTimestamp       = int64(-1)
-)
-
-func (r *partitionRow) append(dst []byte) []byte {
-	dst = append(dst, boolByte(r.dropped)|boolByte(r.hasGaps)<<1|boolByte(r.transactional)<<2)
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.logStart))
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.highWatermark))
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.lastIndex))
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.term))
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.timestampFloor))
-	if r.rewritten {
-		dst = appendCompacted(dst, &r.compacted)
-	}
-	return dst
-}
-
 func boolByte(b bool) byte {
 	if b {
 		return 1
 	}
 	return 0
-}
-
-func parsePartitionRow(b []byte) (partitionRow, error) {
-	if len(b) < partitionRowBytes {
-		return partitionRow{}, fmt.Errorf("partition row of %d bytes: %w", len(b), record.ErrCorrupt)
-	}
-	r := partitionRow{
-		exists:         true,
-		dropped:        b[0]&1 != 0,
-		hasGaps:        b[0]&2 != 0,
-		transactional:  b[0]&4 != 0,
-		logStart:       record.Offset(binary.LittleEndian.Uint64(b[1:])),
-		highWatermark:  record.Offset(binary.LittleEndian.Uint64(b[9:])),
-		lastIndex:      record.Index(binary.LittleEndian.Uint64(b[17:])),
-		term:           record.Term(binary.LittleEndian.Uint64(b[25:])),
-		timestampFloor: int64(binary.LittleEndian.Uint64(b[33:])),
-	}
-	var err error
-	if r.rewritten = len(b) > partitionRowBytes; r.rewritten {
-		r.compacted, err = parseCompacted(b[partitionRowBytes:])
-	}
-	return r, err
 }
 
 // offsets returns where the partition's log begins and ends.
@@ -143,7 +83,7 @@ func (p *partitionState) offsets() (start, next record.Offset, err error) {
 	if err := p.load(); err != nil {
 		return -1, -1, err
 	}
-	return p.row.logStart, p.highWatermark, nil
+	return p.row.LogStart, p.highWatermark, nil
 }
 
 // load fills the applied side from the index, once. The caller holds mu. A dropped partition is
@@ -155,7 +95,7 @@ func (p *partitionState) load() error {
 		}
 		p.loaded = true
 	}
-	if p.row.dropped {
+	if p.row.Dropped {
 		return fmt.Errorf("partition %d was deleted: %w", p.id, ErrUnknownTopicOrPartition)
 	}
 	return nil
@@ -163,29 +103,23 @@ func (p *partitionState) load() error {
 
 func (p *partitionState) readIndex() error {
 	db := p.shard.broker.config.Index
-	p.row = partitionRow{timestampFloor: noTimestamp}
-	row, ok, err := db.Get(p.shard.id, partitionKey(p.id))
-	if err != nil {
+	var err error
+	if p.row, err = layout.ReadPartitionRow(db, p.shard.id, p.id); err != nil {
 		return err
-	}
-	if ok {
-		if p.row, err = parsePartitionRow(row); err != nil {
-			return err
-		}
 	}
 	last, ok, err := db.LastRun(p.id)
 	if err != nil {
 		return err
 	}
-	p.dropped.Store(p.row.dropped)
-	if p.transactions = nil; p.row.transactional && !p.row.dropped {
+	p.dropped.Store(p.row.Dropped)
+	if p.transactions = nil; p.row.Transactional && !p.row.Dropped {
 		if p.transactions, err = readTransactions(db, p.shard.id, p.id); err != nil {
 			return err
 		}
 	}
-	p.highWatermark = p.row.highWatermark
+	p.highWatermark = p.row.HighWatermark
 	p.recent = p.recent[:0]
-	if ok && !p.row.dropped {
+	if ok && !p.row.Dropped {
 		p.highWatermark = max(p.highWatermark, last.Last+1)
 		p.recent = append(p.recent, last)
 	}

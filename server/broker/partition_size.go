@@ -10,7 +10,7 @@ import (
 
 // A partitionSize is the sum of a partition's runs up to an offset. It never changes.
 type partitionSize struct {
-	changed record.Index  // partitionRow.lastIndex: a later entry may have removed or replaced runs
+	changed record.Index  // layout.PartitionRow.lastIndex: a later entry may have removed or replaced runs
 	end     record.Offset // after the last run that is in the sum
 	bytes   int64
 }
@@ -28,11 +28,11 @@ func (p *partitionState) measure(ctx context.Context) (int64, error) {
 		p.mu.Unlock()
 		return 0, err
 	}
-	if p.size == nil || p.size.changed != p.row.lastIndex {
-		p.size = &partitionSize{changed: p.row.lastIndex, end: p.row.logStart}
+	if p.size == nil || p.size.changed != p.row.LastIndex {
+		p.size = &partitionSize{changed: p.row.LastIndex, end: p.row.LogStart}
 	}
 	known, next := p.size, p.highWatermark
-	isInIndex := p.row.lastIndex <= p.shard.machine.Applied() // what changed the row has also changed the runs
+	isInIndex := p.row.LastIndex <= p.shard.machine.Applied() // what changed the row has also changed the runs
 	p.mu.Unlock()
 
 	size := *known

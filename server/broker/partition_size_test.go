@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/layout"
 )
 
 // addUpRuns returns the size of a partition without what is known of it.
@@ -63,7 +64,7 @@ func TestPartitionSize(t *testing.T) {
 		}
 		n := c.leader("t", 0)
 		p := n.partition("t", 0)
-		if err := p.state.shard.proposeAndWait(t.Context(), appendLogStart(nil, p.ID(), record.Offset(m.count))); err != nil {
+		if err := p.state.shard.proposeAndWait(t.Context(), layout.AppendLogStart(nil, p.ID(), record.Offset(m.count))); err != nil {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Second) // until the followers have heard of it

@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/producers"
 )
 
@@ -45,7 +46,7 @@ func (s *shard) hasGaps(partition record.Partition) bool {
 	p := s.broker.partitions.get(partition, s)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.row.hasGaps
+	return p.row.HasGaps
 }
 
 // lostRange is a range of offsets of which the log has nothing any more.
@@ -60,7 +61,7 @@ var _ replication.Truncater = (*shardStateMachine)(nil)
 // offsets are assigned again. One that has lost all begins where it ended. One that was rewritten may have lost older records, too: it has
 // a gap there, as have its streams, and is compacted again from its start.
 func (m *shardStateMachine) TruncateLost(entries func(visit func(replication.Committed) error) error) error {
-	retained, err := m.retainedOffsets(entries)
+	retained, err := m.restorable().RetainedOffsets(entries)
 	if err != nil {
 		return err
 	}
@@ -69,8 +70,8 @@ func (m *shardStateMachine) TruncateLost(entries func(visit func(replication.Com
 	batch := db.NewBatch()
 	defer batch.Close()
 	for key, value := range rows {
-		id, ok := parsePartitionKey(key)
-		row, err := parsePartitionRow(value)
+		id, ok := layout.ParsePartitionKey(key)
+		row, err := layout.ParsePartitionRow(value)
 		if err != nil {
 			return err
 		}
@@ -78,37 +79,37 @@ func (m *shardStateMachine) TruncateLost(entries func(visit func(replication.Com
 		if err != nil {
 			return err
 		}
-		next, end := max(row.highWatermark, last.Last+1), row.logStart
+		next, end := max(row.HighWatermark, last.Last+1), row.LogStart
 		kept, isKept := retained[id]
 		if isKept {
-			end = max(end, kept.newest().last+1)
+			end = max(end, kept.Newest().Last+1)
 		}
-		if !ok || row.dropped {
+		if !ok || row.Dropped {
 			continue
 		}
-		if isKept && row.rewritten {
-			from := row.logStart
+		if isKept && row.Rewritten {
+			from := row.LogStart
 			for _, r := range kept {
-				if r.first > from {
-					m.lostRanges = append(m.lostRanges, lostRange{id, from, r.first})
-					row.hasGaps = true
+				if r.First > from {
+					m.lostRanges = append(m.lostRanges, lostRange{id, from, r.First})
+					row.HasGaps = true
 				}
-				from = max(from, r.last+1)
+				from = max(from, r.Last+1)
 			}
-			row.compacted = cleaner.Compacted{}
-			batch.Put(m.shard.id, partitionKey(id), row.append(nil))
+			row.Compacted = cleaner.Compacted{}
+			batch.Put(m.shard.id, layout.PartitionKey(id), row.Append(nil))
 		}
 		if end >= next {
 			continue
 		}
 		m.lostRanges = append(m.lostRanges, lostRange{id, end, next})
-		if row.highWatermark = end; !isKept {
-			row.logStart, row.highWatermark, row.timestampFloor = next, next, max(row.timestampFloor, last.MaxTimestamp)
+		if row.HighWatermark = end; !isKept {
+			row.LogStart, row.HighWatermark, row.TimestampFloor = next, next, max(row.TimestampFloor, last.MaxTimestamp)
 		}
-		batch.Put(m.shard.id, partitionKey(id), row.append(nil))
-		batch.DropEpochsFrom(id, row.highWatermark)
-		if row.transactional {
-			if err := m.truncateTransactions(batch, id, row.highWatermark); err != nil {
+		batch.Put(m.shard.id, layout.PartitionKey(id), row.Append(nil))
+		batch.DropEpochsFrom(id, row.HighWatermark)
+		if row.Transactional {
+			if err := m.truncateTransactions(batch, id, row.HighWatermark); err != nil {
 				return err
 			}
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/layout"
 )
 
 // A crashDuringRestore is a node whose index is rebuilt from a snapshot and the log. Meanwhile it flushes the index, as
@@ -269,7 +270,7 @@ func TestNothingIsRemovedWhileRestoring(t *testing.T) {
 		number := log.SegmentOf(middle.Position)
 		if err := m.updateIndex(func(b *index.Batch) { // as the state of a leader that was restarted in its segment of that number
 			b.PutSegment(1, number, nil)
-			b.Put(1, segmentKey(number), appendIndex(nil, middle.Index))
+			b.Put(1, layout.SegmentKey(number), layout.AppendSegmentRow(nil, middle.Index))
 			b.Put(1, []byte{'y'}, make([]byte, 2<<20)) // large enough that the import is written in between
 			b.Put(1, []byte{'z'}, make([]byte, 64<<10))
 		}); err != nil {
@@ -284,7 +285,7 @@ func TestNothingIsRemovedWhileRestoring(t *testing.T) {
 			t.Fatal(err)
 		}
 		release()
-		if err := m.updateIndex(func(b *index.Batch) { b.Delete(1, segmentKey(number)) }); err != nil {
+		if err := m.updateIndex(func(b *index.Batch) { b.Delete(1, layout.SegmentKey(number)) }); err != nil {
 			t.Fatal(err)
 		}
 		m.applied.Store(1) // this node was far behind

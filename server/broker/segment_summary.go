@@ -1,11 +1,8 @@
 package broker
 
 import (
-	"cmp"
-	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"sync/atomic"
 
 	"github.com/stela-db/stela/internal/kinds"
@@ -13,6 +10,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/layout"
 )
 
 // A segmentSummary sums up what a segment of the log holds of the shard's partitions: the segment of the newest applied entry.
@@ -36,7 +34,7 @@ func (m *shardStateMachine) loadSegment() error {
 	m.currentSegment.complete, m.currentSegment.partitions = false, nil
 	rows, scanError := m.shard.broker.config.Index.Scan(m.shard.id, []byte{kinds.RowSegment})
 	for key := range rows {
-		if number, ok := parseSegmentKey(key); ok {
+		if number, ok := layout.ParseSegmentKey(key); ok {
 			m.currentSegment.number.Store(max(m.currentSegment.number.Load(), number))
 		}
 	}
@@ -44,18 +42,6 @@ func (m *shardStateMachine) loadSegment() error {
 		return fmt.Errorf("shard %d: read segment rows: %w", m.shard.id, err)
 	}
 	return nil
-}
-
-func parseSegmentKey(key []byte) (int64, bool) {
-	if len(key) != 9 {
-		return 0, false
-	}
-	return int64(binary.BigEndian.Uint64(key[1:])), true
-}
-
-// appendIndex encodes the value of a segment row: the shard's first entry in the segment. Only earlier releases read it.
-func appendIndex(dst []byte, i record.Index) []byte {
-	return binary.LittleEndian.AppendUint64(dst, uint64(i))
 }
 
 // enterSegment writes the sums of the last segment when an entry lies in another one.
@@ -68,10 +54,10 @@ func (m *shardStateMachine) enterSegment(e *replication.Committed) {
 	}
 	if t.complete {
 		m.batch.PutSegment(m.shard.id, last, t.partitionSums(last))
-		m.batch.Delete(m.shard.id, segmentKey(last))
+		m.batch.Delete(m.shard.id, layout.SegmentKey(last))
 	}
-	m.rowBuffer = appendIndex(m.rowBuffer[:0], e.Index)
-	m.batch.Put(m.shard.id, segmentKey(number), m.rowBuffer)
+	m.rowBuffer = layout.AppendSegmentRow(m.rowBuffer[:0], e.Index)
+	m.batch.Put(m.shard.id, layout.SegmentKey(number), m.rowBuffer)
 	t.number.Store(number)
 	t.complete, t.partitions = m.isNewSegment(number), t.partitions[:0]
 	if !t.complete {
@@ -83,7 +69,7 @@ func (m *shardStateMachine) enterSegment(e *replication.Committed) {
 // backfilled entries in the segments that Raft's entries go through next.
 func (m *shardStateMachine) isNewSegment(number int64) bool {
 	db := m.shard.broker.config.Index
-	_, entered, rowErr := db.Get(m.shard.id, segmentKey(number)) // first: the cleaner may turn the row into sums meanwhile
+	_, entered, rowErr := db.Get(m.shard.id, layout.SegmentKey(number)) // first: the cleaner may turn the row into sums meanwhile
 	sums, sumsErr := db.Segment(number)
 	return sumsErr == nil && rowErr == nil && !entered && len(sums[m.shard.id]) == 0
 }
@@ -95,19 +81,15 @@ func (s *segmentSummary) partitionSums(number int64) []index.SegmentPartition {
 			sums = append(sums, tally.sum)
 		}
 	}
-	sortSums(sums)
+	layout.SortSums(sums)
 	return sums
-}
-
-func sortSums(sums []index.SegmentPartition) {
-	slices.SortFunc(sums, func(a, b index.SegmentPartition) int { return cmp.Compare(a.Partition, b.Partition) })
 }
 
 // addToSegmentSummary adds a run, the latest of whose own timestamps is given, to the sums.
 func (m *shardStateMachine) addToSegmentSummary(p *partitionState, run index.Run, latest int64) {
 	tally, number := &p.applying.summary, m.currentSegment.number.Load()
 	if tally.segment != number {
-		*tally = partitionSummary{segment: number, sum: index.SegmentPartition{Partition: p.id, MaxTimestamp: noTimestamp}}
+		*tally = partitionSummary{segment: number, sum: index.SegmentPartition{Partition: p.id, MaxTimestamp: layout.NoTimestamp}}
 		m.currentSegment.partitions = append(m.currentSegment.partitions, p)
 	}
 	tally.sum.NextOffset = max(tally.sum.NextOffset, run.Last+1) // rewritten runs have older offsets
@@ -118,7 +100,7 @@ func (m *shardStateMachine) addToSegmentSummary(p *partitionState, run index.Run
 // SummarizeSegment implements cleaner.Shard. The index does not know what a segment holds of the shard when a start
 // interrupted the summing, of which a row is left, or when the shard had no entries there.
 func (s *shard) SummarizeSegment(number int64) ([]index.SegmentPartition, error) {
-	_, ok, err := s.broker.config.Index.Get(s.id, segmentKey(number))
+	_, ok, err := s.broker.config.Index.Get(s.id, layout.SegmentKey(number))
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +113,7 @@ func (s *shard) SummarizeSegment(number int64) ([]index.SegmentPartition, error)
 	}
 	return sums, s.machine.updateIndex(func(b *index.Batch) {
 		b.PutSegment(s.id, number, sums)
-		b.Delete(s.id, segmentKey(number))
+		b.Delete(s.id, layout.SegmentKey(number))
 	})
 }
 
@@ -148,20 +130,20 @@ func (s *shard) summarizeFinal(number int64) ([]index.SegmentPartition, error) {
 		stored[entryID{e.Index, e.Term}] = true
 		return nil
 	})
-	sums := segmentSums{}
+	sums := layout.SegmentSums{}
 	if err == nil {
 		low, high := entries.IndexesIn(number)
 		err = entries.Scan(low, high, func(e log.EntryInfo, tail []byte) error {
 			if !stored[entryID{e.Index, e.Term}] {
 				return nil
 			}
-			return sums.addEntry(e, tail)
+			return addToSums(sums, e, tail)
 		})
 	}
 	if err != nil {
 		return nil, fmt.Errorf("sum up segment %d: %w", number, err)
 	}
-	return sums.list(), nil
+	return sums.List(), nil
 }
 
 // HasCommandsAfter implements cleaner.Shard. Raft's other entries do not count: an idle shard never applies them.
@@ -190,18 +172,16 @@ func isCommand(e log.EntryInfo, tail []byte) bool { return e.Kind == 0 && len(ta
 // scanSegment makes the sums of one segment of which the index has none. Usually the shard has no batches there, but a node
 // that catches up also has entries in its log before they are applied.
 func (s *shard) scanSegment(number int64) ([]index.SegmentPartition, error) {
-	sums := segmentSums{}
-	if err := s.broker.config.Log.Shard(s.id).ScanSegment(number, sums.addEntry); err != nil {
+	sums := layout.SegmentSums{}
+	add := func(e log.EntryInfo, tail []byte) error { return addToSums(sums, e, tail) }
+	if err := s.broker.config.Log.Shard(s.id).ScanSegment(number, add); err != nil {
 		return nil, fmt.Errorf("sum up segment %d: %w", number, err)
 	}
-	return sums.list(), nil
+	return sums.List(), nil
 }
 
-// segmentSums are the sums of one segment, made from its entries.
-type segmentSums map[record.Partition]*index.SegmentPartition
-
-// addEntry adds an entry of the log.
-func (s segmentSums) addEntry(e log.EntryInfo, b []byte) error {
+// addToSums adds an entry of the log.
+func addToSums(s layout.SegmentSums, e log.EntryInfo, b []byte) error {
 	if !isCommand(e, b) {
 		return nil
 	}
@@ -209,33 +189,6 @@ func (s segmentSums) addEntry(e log.EntryInfo, b []byte) error {
 	if err != nil {
 		return fmt.Errorf("entry %d: %w", e.Index, err)
 	}
-	s.add(footer)
+	s.Add(footer)
 	return nil
-}
-
-func (s segmentSums) add(footer record.Footer) {
-	rewrite, rewrites := findRewrite(footer)
-	for i := range footer.BatchCount() {
-		row := footer.Batch(i)
-		sum := s[row.Partition]
-		if sum == nil {
-			sum = &index.SegmentPartition{Partition: row.Partition, MaxTimestamp: noTimestamp}
-			s[row.Partition] = sum
-		}
-		sum.NextOffset = max(sum.NextOffset, row.NextOffset())
-		if rewrites {
-			sum.NextOffset = max(sum.NextOffset, rewrite.last+1)
-		}
-		sum.MaxTimestamp = max(sum.MaxTimestamp, row.MaxTimestamp)
-		sum.Bytes += int64(row.Bytes)
-	}
-}
-
-func (s segmentSums) list() []index.SegmentPartition {
-	list := make([]index.SegmentPartition, 0, len(s))
-	for _, sum := range s {
-		list = append(list, *sum)
-	}
-	sortSums(list)
-	return list
 }

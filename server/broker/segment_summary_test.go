@@ -17,6 +17,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/layout"
 )
 
 // filledShard returns a single node with a megabyte in topic t. Its cleaner is stopped, so that the test can ask it.
@@ -85,7 +86,7 @@ func TestBackfillOfRewrittenPartitionStays(t *testing.T) {
 		n, s := filledShard(t)
 		p := n.partition("t", 0).state
 		p.mu.Lock()
-		p.row.rewritten = true
+		p.row.Rewritten = true
 		p.mu.Unlock()
 		if err := s.group.Snapshot(); err != nil {
 			t.Fatal(err)
@@ -172,14 +173,14 @@ func TestSegmentIsNotNewWhileItIsSummarized(t *testing.T) {
 		m := s.machine
 		sums := []index.SegmentPartition{{Partition: 1, NextOffset: 1, Bytes: 1}}
 		for number := int64(1000); number < 1500; number++ {
-			if err := m.updateIndex(func(b *index.Batch) { b.Put(s.id, segmentKey(number), appendIndex(nil, 1)) }); err != nil {
+			if err := m.updateIndex(func(b *index.Batch) { b.Put(s.id, layout.SegmentKey(number), layout.AppendSegmentRow(nil, 1)) }); err != nil {
 				t.Fatal(err)
 			}
 			done := make(chan error, 1)
 			go func() {
 				done <- m.updateIndex(func(b *index.Batch) {
 					b.PutSegment(s.id, number, sums)
-					b.Delete(s.id, segmentKey(number))
+					b.Delete(s.id, layout.SegmentKey(number))
 				})
 			}()
 			isNew := false

@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/streams"
 )
@@ -164,7 +165,7 @@ func (sq *sequencer) buildEntry() *proposal {
 	} else {
 		payload = sq.fillEntry()
 	}
-	if len(sq.accepted) > 0 || len(sq.commands) > record.CommandHeaderBytes+stampBytes {
+	if len(sq.accepted) > 0 || len(sq.commands) > record.CommandHeaderBytes+layout.StampBytes {
 		sq.number++
 		p.number = sq.number
 		s.mu.Lock()
@@ -194,8 +195,8 @@ func (sq *sequencer) buildEntry() *proposal {
 // beginEntry begins an entry with its stamp.
 func (sq *sequencer) beginEntry() {
 	sq.accepted, sq.commands = sq.accepted[:0], sq.commands[:0]
-	now := stamp{generation: sq.stampGeneration, number: sq.number + 1 - sq.generationStart, time: sq.shard.broker.clock.Now().UnixMilli()}
-	sq.scratch = now.append(sq.scratch[:0])
+	now := layout.Stamp{Generation: sq.stampGeneration, Number: sq.number + 1 - sq.generationStart, Time: sq.shard.broker.clock.Now().UnixMilli()}
+	sq.scratch = now.Append(sq.scratch[:0])
 	sq.commands = record.AppendCommand(sq.commands, kinds.CommandStamp, sq.scratch)
 }
 
@@ -213,7 +214,7 @@ func (sq *sequencer) fillEntry() int {
 			more += it.streams.VersionBytes
 		}
 		size := payload + len(sq.accepted)*record.RowBytes + len(sq.commands)
-		if size+more > limit && size > record.CommandHeaderBytes+stampBytes {
+		if size+more > limit && size > record.CommandHeaderBytes+layout.StampBytes {
 			break
 		}
 		if it.onCommit != nil {
@@ -438,7 +439,7 @@ func batchInfo(partition record.Partition, batch record.Batch, at int) record.Ba
 		MaxTimestamp:    batch.MaxTimestamp(),
 	}
 	if batch.IsControl() { // it has no sequence numbers, and its time is nobody's
-		info.ProducerID, info.MaxTimestamp = record.NoProducer, noTimestamp
+		info.ProducerID, info.MaxTimestamp = record.NoProducer, layout.NoTimestamp
 	}
 	return info
 }

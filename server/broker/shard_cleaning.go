@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/producers"
 )
@@ -101,13 +102,13 @@ func (s *shard) LastLogStart(partition record.Partition) (record.Offset, bool, r
 	if err := p.load(); err != nil && !errors.Is(err, ErrUnknownTopicOrPartition) {
 		return 0, false, 0, err
 	}
-	return p.row.logStart, p.row.rewritten, p.row.lastIndex, nil
+	return p.row.LogStart, p.row.Rewritten, p.row.LastIndex, nil
 }
 
 // AdvanceLogStarts implements cleaner.Shard.
 func (s *shard) AdvanceLogStarts(ctx context.Context, starts []cleaner.LogStart) error {
 	return proposeRemovals(ctx, s, starts, func(commands []byte, start cleaner.LogStart) []byte {
-		return appendLogStart(commands, start.Partition, start.Offset)
+		return layout.AppendLogStart(commands, start.Partition, start.Offset)
 	})
 }
 
@@ -116,15 +117,15 @@ func (s *shard) DropPartitions(ctx context.Context, isDeleted func(record.Partit
 	var deleted []record.Partition
 	rows, scanError := s.broker.config.Index.Scan(s.id, []byte{kinds.RowPartition})
 	for key, value := range rows {
-		row, err := parsePartitionRow(value)
-		if id, ok := parsePartitionKey(key); ok && err == nil && !row.dropped && isDeleted(id) {
+		row, err := layout.ParsePartitionRow(value)
+		if id, ok := layout.ParsePartitionKey(key); ok && err == nil && !row.Dropped && isDeleted(id) {
 			deleted = append(deleted, id)
 		}
 	}
 	if err := scanError(); err != nil {
 		return err
 	}
-	return proposeRemovals(ctx, s, deleted, appendDrop)
+	return proposeRemovals(ctx, s, deleted, layout.AppendDrop)
 }
 
 // ExpireProducers implements cleaner.Shard.

@@ -10,23 +10,24 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/layout"
 )
 
 func TestChain(t *testing.T) {
 	c := stampPosition{term: 5, generation: 2, number: 7}
 	for _, test := range []struct {
 		term record.Term
-		s    stamp
+		s    layout.Stamp
 		want bool
 	}{
-		{5, stamp{generation: 2, number: 8}, true},
-		{5, stamp{generation: 2, number: 9}, false},
-		{5, stamp{generation: 2, number: 7}, false},
-		{5, stamp{generation: 3, number: 1}, true},
-		{5, stamp{generation: 3, number: 2}, false},
-		{6, stamp{generation: 1, number: 1}, true},
-		{6, stamp{generation: 1, number: 2}, false},
-		{5, stamp{generation: 1, number: 1}, false},
+		{5, layout.Stamp{Generation: 2, Number: 8}, true},
+		{5, layout.Stamp{Generation: 2, Number: 9}, false},
+		{5, layout.Stamp{Generation: 2, Number: 7}, false},
+		{5, layout.Stamp{Generation: 3, Number: 1}, true},
+		{5, layout.Stamp{Generation: 3, Number: 2}, false},
+		{6, layout.Stamp{Generation: 1, Number: 1}, true},
+		{6, layout.Stamp{Generation: 1, Number: 2}, false},
+		{5, layout.Stamp{Generation: 1, Number: 1}, false},
 	} {
 		if got := c.follows(test.term, test.s); got != test.want {
 			t.Errorf("term %d %+v: %v", test.term, test.s, got)
@@ -63,9 +64,9 @@ func TestRefusedProposal(t *testing.T) {
 }
 
 // entry makes the footer of an entry with one batch of a record.
-func entry(term record.Term, s stamp, partition record.Partition, offset record.Offset) []byte {
+func entry(term record.Term, s layout.Stamp, partition record.Partition, offset record.Offset) []byte {
 	rows := []record.BatchInfo{{Partition: partition, BaseOffset: offset, Bytes: 70, ProducerID: record.NoProducer, MaxTimestamp: 1}}
-	return record.AppendFooter(nil, rows, record.AppendCommand(nil, kinds.CommandStamp, s.append(nil)), term)
+	return record.AppendFooter(nil, rows, record.AppendCommand(nil, kinds.CommandStamp, s.Append(nil)), term)
 }
 
 // TestSkippedEntries: entries after a gap are skipped when they are applied and when the index is rebuilt.
@@ -87,18 +88,18 @@ func TestSkippedEntries(t *testing.T) {
 		}
 		generation, number := s.machine.lastStamp.generation, s.machine.lastStamp.number
 		var entries []replication.Committed
-		add := func(s stamp, offset record.Offset) {
+		add := func(s layout.Stamp, offset record.Offset) {
 			at++
 			entries = append(entries, replication.Committed{
 				Index: at, Term: term, Position: record.Position(1<<30 + int(at)*4096), Bytes: 200, Tail: entry(term, s, p.ID(), offset),
 			})
 		}
-		add(stamp{generation: generation, number: number + 1}, 1)
-		add(stamp{generation: generation, number: number + 3}, 3) // number+2 never came
-		add(stamp{generation: generation, number: number + 4}, 4)
-		add(stamp{generation: generation + 1, number: 2}, 3) // the generation's first never came
-		add(stamp{generation: generation + 2, number: 1}, 2)
-		add(stamp{generation: generation + 2, number: 2}, 3)
+		add(layout.Stamp{Generation: generation, Number: number + 1}, 1)
+		add(layout.Stamp{Generation: generation, Number: number + 3}, 3) // number+2 never came
+		add(layout.Stamp{Generation: generation, Number: number + 4}, 4)
+		add(layout.Stamp{Generation: generation + 1, Number: 2}, 3) // the generation's first never came
+		add(layout.Stamp{Generation: generation + 2, Number: 1}, 2)
+		add(layout.Stamp{Generation: generation + 2, Number: 2}, 3)
 		want := []bool{true, false, false, false, true, true}
 		for i, err := range s.machine.Apply(entries) {
 			if applied := err == nil; applied != want[i] || !applied && !errors.Is(err, replication.ErrSkipped) {
@@ -136,7 +137,7 @@ func TestDivergenceStops(t *testing.T) {
 		if err := errors.Join(n.Broker.Close(), n.replication.Close()); err != nil {
 			t.Fatal(err)
 		}
-		next := stamp{generation: s.machine.lastStamp.generation, number: s.machine.lastStamp.number + 1}
+		next := layout.Stamp{Generation: s.machine.lastStamp.generation, Number: s.machine.lastStamp.number + 1}
 		e := replication.Committed{Index: s.machine.Applied() + 1, Term: term, Position: 1 << 30, Tail: entry(term, next, p.ID(), 7)}
 		if err := s.machine.Apply([]replication.Committed{e})[0]; err == nil {
 			t.Error("an entry with a gap in offsets was applied")

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/streams"
 )
@@ -59,11 +60,11 @@ type stampPosition struct {
 }
 
 // follows reports whether an entry with this stamp and term is the next one.
-func (p stampPosition) follows(term record.Term, s stamp) bool {
-	if term == p.term && s.generation == p.generation {
-		return s.number == p.number+1
+func (p stampPosition) follows(term record.Term, s layout.Stamp) bool {
+	if term == p.term && s.Generation == p.generation {
+		return s.Number == p.number+1
 	}
-	return s.number == 1 && (term > p.term || s.generation > p.generation)
+	return s.Number == 1 && (term > p.term || s.Generation > p.generation)
 }
 
 // An appliedPartition is the state machine's state of a partition: what is applied
@@ -212,13 +213,13 @@ func (m *shardStateMachine) applyEntry(e *replication.Committed) error {
 	if footer.Term != e.Term {
 		return replication.ErrSkipped
 	}
-	s, err := stampOf(footer)
+	s, err := layout.StampOf(footer)
 	if err != nil {
 		m.fail(fmt.Errorf("entry %d: %w", e.Index, err))
 		return nil
 	}
 	if !m.lastStamp.follows(e.Term, s) {
-		m.batch.Put(m.shard.id, skippedKey(e.Index), nil)
+		m.batch.Put(m.shard.id, layout.SkippedKey(e.Index), nil)
 		return replication.ErrSkipped
 	}
 	if err := m.applyCommands(e, footer, s); errors.Is(err, replication.ErrSkipped) {
@@ -231,14 +232,14 @@ func (m *shardStateMachine) applyEntry(e *replication.Committed) error {
 
 // applyCommands applies an entry that is the next one. Removals are applied before the entry's rows. They read the index, so
 // the changes of earlier entries are committed first.
-func (m *shardStateMachine) applyCommands(e *replication.Committed, footer record.Footer, s stamp) error {
+func (m *shardStateMachine) applyCommands(e *replication.Committed, footer record.Footer, s layout.Stamp) error {
 	if hasRemovals(footer) {
 		if m.commitBatch(); m.failed != nil {
 			return m.failed
 		}
 		m.beginBatch()
 	}
-	m.lastStamp = stampPosition{e.Term, s.generation, s.number}
+	m.lastStamp = stampPosition{e.Term, s.Generation, s.Number}
 	m.enterSegment(e)
 	for command := range footer.Commands() {
 		if command.Kind == kinds.CommandRewrite {
@@ -250,28 +251,17 @@ func (m *shardStateMachine) applyCommands(e *replication.Committed, footer recor
 			}
 		}
 	}
-	if err := m.applyRows(e, footer, s.time); err != nil {
+	if err := m.applyRows(e, footer, s.Time); err != nil {
 		return err
 	}
 	for command := range footer.Commands() {
 		if !isRemoval(command.Kind) {
-			if err := m.applyCommand(e, command, s.time); err != nil {
+			if err := m.applyCommand(e, command, s.Time); err != nil {
 				return err
 			}
 		}
 	}
 	return nil
-}
-
-// stampOf returns the stamp, which is the first command of every entry.
-func stampOf(footer record.Footer) (stamp, error) {
-	for command := range footer.Commands() {
-		if command.Kind == kinds.CommandStamp {
-			return parseStamp(command.Body)
-		}
-		break
-	}
-	return stamp{}, fmt.Errorf("entry without a stamp: %w", record.ErrCorrupt)
 }
 
 // applyRows adds one run for each partition of the entry.
@@ -288,13 +278,13 @@ func (m *shardStateMachine) applyRows(e *replication.Committed, footer record.Fo
 		if err != nil {
 			return err
 		}
-		next, latest := a.endOffset, noTimestamp
+		next, latest := a.endOffset, layout.NoTimestamp
 		for ; i < count; i++ {
 			row := footer.Batch(i)
 			if row.Partition != first.Partition {
 				break
 			}
-			if p.row.dropped {
+			if p.row.Dropped {
 				continue
 			}
 			if row.BaseOffset != next || row.Position != run.Start+run.Bytes {
@@ -311,7 +301,7 @@ func (m *shardStateMachine) applyRows(e *replication.Committed, footer record.Fo
 				}
 			}
 		}
-		if p.row.dropped {
+		if p.row.Dropped {
 			continue
 		}
 		run.Last, run.MaxTimestamp = next-1, max(a.maxTimestamp, latest)
@@ -324,8 +314,8 @@ func (m *shardStateMachine) applyRows(e *replication.Committed, footer record.Fo
 // addRun puts a run's rows into the batch, and the run on the list for publish.
 func (m *shardStateMachine) addRun(p *partitionState, run index.Run) {
 	a := &p.applying
-	if !p.row.exists {
-		m.putRow(p, run.Index, func(*partitionRow) {})
+	if !p.row.Exists {
+		m.putRow(p, run.Index, func(*layout.PartitionRow) {})
 	}
 	if run.Term != a.term {
 		m.batch.PutEpoch(m.shard.id, p.id, run.Term, run.First)
@@ -351,7 +341,7 @@ func (m *shardStateMachine) loadPartition(p *partitionState) (*appliedPartition,
 	if err := p.load(); err != nil && !errors.Is(err, ErrUnknownTopicOrPartition) {
 		return nil, err
 	}
-	*a = appliedPartition{loaded: true, endOffset: p.highWatermark, term: p.row.term, maxTimestamp: p.row.timestampFloor}
+	*a = appliedPartition{loaded: true, endOffset: p.highWatermark, term: p.row.Term, maxTimestamp: p.row.TimestampFloor}
 	if n := len(p.recent); n > 0 {
 		a.term, a.maxTimestamp = p.recent[n-1].Term, p.recent[n-1].MaxTimestamp
 	}
@@ -360,16 +350,16 @@ func (m *shardStateMachine) loadPartition(p *partitionState) (*appliedPartition,
 }
 
 // putRow changes a partition's row as change says and puts it into the batch.
-func (m *shardStateMachine) putRow(p *partitionState, entry record.Index, change func(*partitionRow)) {
+func (m *shardStateMachine) putRow(p *partitionState, entry record.Index, change func(*layout.PartitionRow)) {
 	a := &p.applying
 	p.mu.Lock()
 	r := &p.row
-	r.exists, r.highWatermark, r.lastIndex, r.term, r.timestampFloor = true, a.endOffset, entry, a.term, a.maxTimestamp
+	r.Exists, r.HighWatermark, r.LastIndex, r.Term, r.TimestampFloor = true, a.endOffset, entry, a.term, a.maxTimestamp
 	change(r)
-	m.rowBuffer = r.append(m.rowBuffer[:0])
+	m.rowBuffer = r.Append(m.rowBuffer[:0])
 	p.mu.Unlock()
-	p.dropped.Store(r.dropped)
-	m.batch.Put(m.shard.id, partitionKey(p.id), m.rowBuffer)
+	p.dropped.Store(r.Dropped)
+	m.batch.Put(m.shard.id, layout.PartitionKey(p.id), m.rowBuffer)
 }
 
 // appendProducerBatch moves a producer's window. Its row is written once per Apply.
@@ -444,7 +434,7 @@ func (m *shardStateMachine) publish() {
 		p.mu.Lock()
 		keep := p.recent[:0]
 		for _, run := range p.recent {
-			if run.Last >= p.row.logStart && !p.row.dropped {
+			if run.Last >= p.row.LogStart && !p.row.Dropped {
 				keep = append(keep, run)
 			}
 		}

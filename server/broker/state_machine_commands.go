@@ -1,7 +1,6 @@
 package broker
 
 import (
-	"encoding/binary"
 	"fmt"
 	"math"
 
@@ -9,6 +8,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/streams"
 )
@@ -30,16 +30,17 @@ func hasRemovals(footer record.Footer) bool {
 // applyRemoval applies a command that removes rows.
 func (m *shardStateMachine) applyRemoval(e *replication.Committed, command record.Command) error {
 	if command.Kind == kinds.CommandDropPartition {
-		if len(command.Body) != dropBytes {
-			return commandSizeError("drop", len(command.Body))
+		partition, err := layout.ParseDrop(command.Body)
+		if err != nil {
+			return err
 		}
-		return m.dropPartition(e, record.Partition(binary.LittleEndian.Uint32(command.Body)))
+		return m.dropPartition(e, partition)
 	}
-	if len(command.Body) != logStartBytes {
-		return commandSizeError("log start", len(command.Body))
+	partition, start, err := layout.ParseLogStart(command.Body)
+	if err != nil {
+		return err
 	}
-	partition := record.Partition(binary.LittleEndian.Uint32(command.Body))
-	return m.advanceLogStart(e, partition, record.Offset(binary.LittleEndian.Uint64(command.Body[4:])))
+	return m.advanceLogStart(e, partition, start)
 }
 
 // applyCommand applies a command that adds something.
@@ -58,7 +59,7 @@ func (m *shardStateMachine) applyCommand(e *replication.Committed, command recor
 		}
 		p := m.shard.broker.partitions.get(key.Partition, m.shard)
 		a, err := m.loadPartition(p)
-		if err != nil || p.row.dropped {
+		if err != nil || p.row.Dropped {
 			return err
 		}
 		return m.appendProducerBatch(a, key, epoch, b, now)
@@ -84,7 +85,7 @@ func (m *shardStateMachine) applyVersions(body []byte) error {
 		if _, err := m.loadPartition(p); err != nil {
 			return err
 		}
-		if p.row.dropped {
+		if p.row.Dropped {
 			return nil
 		}
 		if err := m.streamHeads.Advance(partition, key, version); err != nil {
@@ -103,14 +104,14 @@ func (m *shardStateMachine) advanceLogStart(e *replication.Committed, partition 
 		return err
 	}
 	start = min(start, a.endOffset)
-	if p.row.dropped || start <= p.row.logStart {
+	if p.row.Dropped || start <= p.row.LogStart {
 		return nil
 	}
 	floor, err := m.timestampFloor(p, start)
 	if err != nil {
 		return err
 	}
-	m.putRow(p, e.Index, func(r *partitionRow) { r.logStart, r.timestampFloor = start, floor })
+	m.putRow(p, e.Index, func(r *layout.PartitionRow) { r.LogStart, r.TimestampFloor = start, floor })
 	m.forgetAborted(p, start)
 	m.batch.DropRunsBefore(m.shard.id, partition, start)
 	m.changedPartitions = append(m.changedPartitions, p)
@@ -135,10 +136,10 @@ func (m *shardStateMachine) timestampFloor(p *partitionState, start record.Offse
 func (m *shardStateMachine) dropPartition(e *replication.Committed, partition record.Partition) error {
 	p := m.shard.broker.partitions.get(partition, m.shard)
 	a, err := m.loadPartition(p)
-	if err != nil || p.row.dropped {
+	if err != nil || p.row.Dropped {
 		return err
 	}
-	m.putRow(p, e.Index, func(r *partitionRow) { r.logStart, r.dropped = a.endOffset, true })
+	m.putRow(p, e.Index, func(r *layout.PartitionRow) { r.LogStart, r.Dropped = a.endOffset, true })
 	m.batch.DropPartition(m.shard.id, partition)
 	m.forgetAborted(p, math.MaxInt64)
 	prefix := producers.AppendPartition(nil, partition)

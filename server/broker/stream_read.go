@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/layout"
 )
 
 const (
@@ -156,7 +157,7 @@ type streamReader struct {
 	events    []StreamEvent // of the stream in the last batch, without versions
 
 	entry record.Index // whose times are known
-	times []appendTime
+	times []layout.AppendTime
 }
 
 // appendTime returns when the leader stored an event, in milliseconds since 1970. An event's own time is whatever its
@@ -169,8 +170,8 @@ func (r *streamReader) appendTime(version *index.StreamVersion) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	later := sort.Search(len(r.times), func(i int) bool { return r.times[i].first > version.Offset })
-	return r.times[max(0, later-1)].time, nil
+	later := sort.Search(len(r.times), func(i int) bool { return r.times[i].First > version.Offset })
+	return r.times[max(0, later-1)].Time, nil
 }
 
 // loadTimes reads when the events of the run that holds a version were appended.
@@ -190,7 +191,7 @@ func (r *streamReader) loadTimes(version *index.StreamVersion) error {
 	defer f.Release()
 	footer, err := record.ParseFooter(tail)
 	if err == nil {
-		r.times, err = appendTimes(run, footer)
+		r.times, err = layout.AppendTimes(run, footer)
 	}
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrStorage, err)

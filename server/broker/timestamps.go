@@ -6,6 +6,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/layout"
 )
 
 // A timestampValidator compares the times of a batch's records with what the topic allows, and finds the latest one. The
@@ -14,14 +15,14 @@ type timestampValidator struct {
 	now           int64 // the broker's time, ms
 	before        int64 // how far a record's time may lie behind, ms
 	after         int64 // how far it may lie ahead, ms
-	latest        int64 // of the records seen; noTimestamp while none has a time
+	latest        int64 // of the records seen; layout.NoTimestamp while none has a time
 	logAppendTime bool  // the broker's time will count
 }
 
 func (p *Partition) newTimestampValidator(now time.Time) timestampValidator {
 	options := &p.topic.Options
 	return timestampValidator{
-		now: now.UnixMilli(), before: options.TimestampBeforeMs, after: options.TimestampAfterMs, latest: noTimestamp,
+		now: now.UnixMilli(), before: options.TimestampBeforeMs, after: options.TimestampAfterMs, latest: layout.NoTimestamp,
 		logAppendTime: options.LogAppendTime,
 	}
 }

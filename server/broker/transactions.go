@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/producers"
 )
 
@@ -51,7 +52,7 @@ const (
 // stableOffset returns the offset up to which consumers read that want committed records only.
 func (p *partitionState) stableOffset() record.Offset {
 	if t := p.transactions; t != nil && len(t.open) > 0 {
-		return min(max(t.open[0].first, p.row.logStart), p.highWatermark)
+		return min(max(t.open[0].first, p.row.LogStart), p.highWatermark)
 	}
 	return p.highWatermark
 }
@@ -63,16 +64,16 @@ func (m *shardStateMachine) applyTransaction(e *replication.Committed, command r
 		return err
 	}
 	p := m.shard.broker.partitions.get(b.Partition, m.shard)
-	if _, err := m.loadPartition(p); err != nil || p.row.dropped {
+	if _, err := m.loadPartition(p); err != nil || p.row.Dropped {
 		return err
 	}
 	producer, err := m.producers.Get(b.Key)
 	if err != nil {
 		return err
 	}
-	if !p.row.transactional {
-		floor := p.row.timestampFloor
-		m.putRow(p, e.Index, func(row *partitionRow) { row.timestampFloor, row.transactional = floor, true })
+	if !p.row.Transactional {
+		floor := p.row.TimestampFloor
+		m.putRow(p, e.Index, func(row *layout.PartitionRow) { row.TimestampFloor, row.Transactional = floor, true })
 	}
 	next := partitionTransactions{}
 	if before := p.applying.transactions; before != nil {
