@@ -109,6 +109,7 @@ func (c *Coordinator) newMachine() *group.StateMachine {
 	config.Date = func(now time.Time) int64 { return c.config.Clock.FromLocal(now).UnixMilli() }
 	config.Topics = func() group.Topics { return c.topics() }
 	config.ReplicatesSilence = func() bool { return c.config.Supports(meta.MemberSilence) }
+	config.OffsetsInLogOrder = func() bool { return c.config.Supports(meta.OffsetsInLogOrder) }
 	config.ExpiryDate = func(time.Time) (int64, bool) {
 		date, known := c.config.Clock.LowerBound()
 		return date.UnixMilli(), known

@@ -28,6 +28,9 @@ type Config struct {
 	Topics                    func() Topics // the topics as they are now; default: none
 	// ReplicatesSilence reports whether all replicas know records that say for how long a member has been silent. Default: true.
 	ReplicatesSilence func() bool
+	// OffsetsInLogOrder reports whether the record that is being replayed belongs to a feature level
+	// at which the log's order, not a timestamp, decides between two commits. Default: true.
+	OffsetsInLogOrder func() bool
 	// Date returns the timestamp, in milliseconds since 1970, that offsets get at a time. Timeouts use only the time itself, whose clock
 	// is monotonic. Default: time.Time.UnixMilli.
 	Date func(now time.Time) int64
@@ -70,6 +73,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.ReplicatesSilence == nil {
 		c.ReplicatesSilence = func() bool { return true }
+	}
+	if c.OffsetsInLogOrder == nil {
+		c.OffsetsInLogOrder = func() bool { return true }
 	}
 	if c.Date == nil {
 		c.Date = time.Time.UnixMilli

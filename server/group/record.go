@@ -3,6 +3,7 @@ package group
 import (
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/rows"
@@ -195,7 +196,7 @@ func (m *StateMachine) replayOffsets(d *decoder, id string, changed func(key, va
 	e := m.entry(id)
 	for _, c := range changes {
 		e.setOffset(c.topic, c.index, c.value)
-		e.forgetPending(id, c.topic, c.index, changed)
+		e.forgetPending(id, topicPartition{c.topic, c.index}, math.MaxUint64, changed)
 		changed(offsetKey(id, c.topic, c.index), appendOffset(nil, c.value))
 	}
 	return nil

@@ -63,7 +63,7 @@ func (m *StateMachine) Load(key, value []byte) error {
 	case rowPending:
 		id := k.String()
 		producerID := k.Bytes(8)
-		p := v.pending()
+		p := v.pendingRow()
 		if err := errors.Join(k.Finish(), v.Finish()); err != nil {
 			return err
 		}

@@ -38,6 +38,25 @@ type pendingOffsets struct {
 	transaction uint64
 	committedMs int64
 	topics      []CommitTopic
+	// ranks orders the offsets that several open transactions have for one partition: the higher
+	// rank came later in the log. An offset without a competitor has rank 0 and is not listed.
+	ranks map[topicPartition]uint64
+}
+
+type topicPartition struct {
+	topic string
+	index int32
+}
+
+// all yields the transaction's offsets in the order of their encoding.
+func (p *pendingOffsets) all(yield func(topicPartition, CommitPartition) bool) {
+	for _, topic := range p.topics {
+		for _, c := range topic.Partitions {
+			if !yield(topicPartition{topic.Name, c.Index}, c) {
+				return
+			}
+		}
+	}
 }
 
 // commitPending checks a commit as one without a transaction, but that a producer need not say which member consumes for it.
@@ -54,12 +73,36 @@ func (m *StateMachine) commitPending(now time.Time, r *TransactionalCommit) (*Co
 	if len(accepted) == 0 {
 		return result, nil
 	}
-	entry := appendPendingRecord(nil, r.Group, r.ProducerID, &pendingOffsets{r.Transaction, m.config.Date(now), accepted})
+	p := &pendingOffsets{transaction: r.Transaction, committedMs: m.config.Date(now), topics: accepted}
+	if e := m.groups[r.Group]; e != nil && !m.config.OffsetsInLogOrder() {
+		p.committedMs = e.dateAfterOthers(r.ProducerID, p)
+	}
+	entry := appendPendingRecord(nil, r.Group, r.ProducerID, p)
 	if len(entry) > m.config.MaxGroupBytes {
 		return nil, ErrGroupTooLarge
 	}
 	m.addRecords(entry)
 	return result, nil
+}
+
+// dateAfterOthers returns a timestamp for p that does not lose against the commits before it.
+// Replicas of releases before feature level 5 compare timestamps, and this coordinator's clock may
+// be behind the one that dated those commits.
+func (g *group) dateAfterOthers(producerID int64, p *pendingOffsets) int64 {
+	date := p.committedMs
+	for at := range p.all {
+		if o := g.offsets[at.topic][at.index]; o != nil {
+			date = max(date, o.committedMs)
+		}
+	}
+	for id, other := range g.pending {
+		if id == producerID {
+			date = max(date, other.committedMs)
+		} else {
+			date = max(date, other.committedMs+1) // With equal timestamps, the last to end would win.
+		}
+	}
+	return date
 }
 
 // endTransaction has the record written even if nothing is pending as far as this node knows: a commit may be under way.
@@ -82,7 +125,34 @@ func appendPendingRecord(dst []byte, group string, producerID int64, p *pendingO
 func appendPending(dst []byte, p *pendingOffsets) []byte {
 	dst = binary.AppendUvarint(dst, p.transaction)
 	dst = binary.AppendVarint(dst, p.committedMs)
-	return appendTopics(dst, p.topics)
+	dst = appendTopics(dst, p.topics)
+	if len(p.ranks) > 0 {
+		for at := range p.all {
+			dst = binary.AppendUvarint(dst, p.ranks[at])
+		}
+	}
+	return dst
+}
+
+// pendingRow reads the value of a row, which unlike a record may end in the offsets' ranks.
+func (d *decoder) pendingRow() *pendingOffsets {
+	p := d.pending()
+	if d.Err() == nil && len(d.Remaining()) > 0 {
+		for at := range p.all {
+			p.setRank(at, d.Uint())
+		}
+	}
+	return p
+}
+
+func (p *pendingOffsets) setRank(at topicPartition, rank uint64) {
+	if rank <= p.ranks[at] {
+		return
+	}
+	if p.ranks == nil {
+		p.ranks = map[topicPartition]uint64{}
+	}
+	p.ranks[at] = rank
 }
 
 func (d *decoder) pending() *pendingOffsets {
@@ -113,12 +183,32 @@ func (m *StateMachine) replayPending(d *decoder, id string, changed func(key, va
 		return err
 	}
 	e := m.entry(id)
+	if m.config.OffsetsInLogOrder() {
+		e.rankLast(producerID, p)
+	}
 	if before := e.pending[producerID]; before != nil && before.transaction == p.transaction {
+		for at := range before.all {
+			p.setRank(at, before.ranks[at])
+		}
 		p.topics = mergeTopics(before.topics, p.topics)
 	}
 	e.setPending(producerID, p)
 	changed(pendingKey(id, producerID), appendPending(nil, p))
 	return nil
+}
+
+// rankLast ranks the offsets of p after those that other open transactions have for the same partitions.
+func (g *group) rankLast(producerID int64, p *pendingOffsets) {
+	for id, other := range g.pending {
+		if id == producerID {
+			continue
+		}
+		for at := range p.all {
+			if other.has(at.topic, at.index) {
+				p.setRank(at, other.ranks[at]+1)
+			}
+		}
+	}
 }
 
 func (g *group) setPending(producerID int64, p *pendingOffsets) {
@@ -161,31 +251,35 @@ func (m *StateMachine) replayEnd(d *decoder, id string, changed func(key, value 
 	delete(e.pending, producerID)
 	changed(pendingKey(id, producerID), nil)
 	if commit {
-		for _, topic := range p.topics {
-			for _, c := range topic.Partitions {
-				if now := e.offsets[topic.Name][c.Index]; now != nil && (now.committedMs > p.committedMs || now.number > c.Number) {
-					continue // it was committed later, or for a newer topic of the same name
-				}
-				o := &storedOffset{number: c.Number, offset: c.Offset, leaderEpoch: c.LeaderEpoch, metadata: c.Metadata, committedMs: p.committedMs, expiresMs: -1}
-				e.setOffset(topic.Name, c.Index, o)
-				changed(offsetKey(id, topic.Name, c.Index), appendOffset(nil, o))
+		// A commit removes the pending offsets that precede it in the log, so what is left of p is
+		// newer than the group's offsets. Entries of earlier feature levels compare timestamps.
+		byDate := !m.config.OffsetsInLogOrder()
+		for at, c := range p.all {
+			if now := e.offsets[at.topic][at.index]; now != nil && (byDate && now.committedMs > p.committedMs || now.number > c.Number) {
+				continue // It was committed later, or for a newer topic of the same name.
 			}
+			o := &storedOffset{number: c.Number, offset: c.Offset, leaderEpoch: c.LeaderEpoch, metadata: c.Metadata, committedMs: p.committedMs, expiresMs: -1}
+			e.setOffset(at.topic, at.index, o)
+			e.forgetPending(id, at, p.ranks[at], changed)
+			changed(offsetKey(id, at.topic, at.index), appendOffset(nil, o))
 		}
 	}
 	m.removeIfEmpty(id, e)
 	return nil
 }
 
-// forgetPending removes offsets from transactions because newer ones were committed without one.
-func (g *group) forgetPending(id, topic string, index int32, changed func(key, value []byte)) {
+// forgetPending removes a partition's offsets below a rank from the open transactions, because a
+// later offset was committed.
+func (g *group) forgetPending(id string, at topicPartition, below uint64, changed func(key, value []byte)) {
 	for producerID, p := range g.pending {
-		if !p.has(topic, index) {
+		if p.ranks[at] >= below || !p.has(at.topic, at.index) {
 			continue
 		}
-		next := &pendingOffsets{transaction: p.transaction, committedMs: p.committedMs}
+		next := &pendingOffsets{transaction: p.transaction, committedMs: p.committedMs, ranks: maps.Clone(p.ranks)}
+		delete(next.ranks, at)
 		for _, t := range p.topics {
-			if t.Name == topic {
-				t.Partitions = slices.DeleteFunc(slices.Clone(t.Partitions), func(c CommitPartition) bool { return c.Index == index })
+			if t.Name == at.topic {
+				t.Partitions = slices.DeleteFunc(slices.Clone(t.Partitions), func(c CommitPartition) bool { return c.Index == at.index })
 			}
 			next.topics = append(next.topics, t)
 		}
