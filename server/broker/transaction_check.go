@@ -22,6 +22,10 @@ type verifiedProducer struct {
 	generation  uint64 // of the sequencer: another leader may have written the marker
 	transaction uint64 // 0 until the coordinator has answered
 	ended       uint64 // the newest transaction whose marker came since the question
+	// firstSequence is the highest sequence number that the transaction's first batch may have if
+	// the partition does not know the producer: the lowest one that has arrived. A later batch that
+	// overtook it would make its retry fail (KAFKA-14920).
+	firstSequence int32
 }
 
 // begins returns the number of the transaction that the producer may begin, 0 for none.
@@ -57,7 +61,11 @@ func (b *Broker) verifyTransactions(batches []ProduceBatch) []ProduceBatch {
 		if same := (transaction.Producer{ID: batch.Batch.ProducerID(), Epoch: batch.Batch.ProducerEpoch()}); same != producer {
 			continue // of another producer than the request's: the sequencer refuses it
 		}
-		if v := batch.Partition.state.needsVerification(producer); v != nil {
+		sequence := batch.Batch.BaseSequence()
+		if batch.JoinsTransaction {
+			sequence = 0 // Such a producer has a new epoch for each transaction.
+		}
+		if v := batch.Partition.state.needsVerification(producer, sequence); v != nil {
 			asked = append(asked, pending{batch.Partition.state, v})
 			members.Partitions = append(members.Partitions, batch.Partition.ID())
 		}
@@ -77,7 +85,7 @@ func (b *Broker) verifyTransactions(batches []ProduceBatch) []ProduceBatch {
 		return batches
 	}
 	for _, p := range asked {
-		p.state.forgetVerified(producer.ID, p.producer)
+		p.state.verificationFailed(producer.ID, p.producer, err)
 	}
 	err = fmt.Errorf("transactional id %s: %w", first.TransactionalID, err)
 	accepted := batches[:0]
@@ -97,7 +105,7 @@ func (b *Broker) verifyTransactions(batches []ProduceBatch) []ProduceBatch {
 }
 
 // needsVerification returns what to complete when the coordinator has answered, or nil if the producer's transaction is known here.
-func (p *partitionState) needsVerification(producer transaction.Producer) *verifiedProducer {
+func (p *partitionState) needsVerification(producer transaction.Producer, sequence int32) *verifiedProducer {
 	_, generation, err := p.leadership()
 	if err != nil {
 		return nil // the sequencer says so
@@ -108,6 +116,10 @@ func (p *partitionState) needsVerification(producer transaction.Producer) *verif
 		return nil // likewise
 	}
 	v := p.verified[producer.ID]
+	if v != nil && v.epoch == producer.Epoch {
+		sequence = min(sequence, v.firstSequence)
+		v.firstSequence = sequence
+	}
 	switch {
 	case v.begins(producer.Epoch, generation) != 0:
 		return nil
@@ -117,7 +129,7 @@ func (p *partitionState) needsVerification(producer transaction.Producer) *verif
 	if p.verified == nil || p.verifiedGeneration != generation { // those of an older one count for nothing
 		p.verified, p.verifiedGeneration = map[int64]*verifiedProducer{}, generation
 	}
-	v = &verifiedProducer{epoch: producer.Epoch, generation: generation}
+	v = &verifiedProducer{epoch: producer.Epoch, generation: generation, firstSequence: sequence}
 	p.verified[producer.ID] = v
 	return v
 }
@@ -136,14 +148,27 @@ func (p *partitionState) checkTransaction(batch record.Batch, producer *producer
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if number := p.verified[batch.ProducerID()].begins(batch.ProducerEpoch(), generation); number != 0 {
-		return number, nil
+	v := p.verified[batch.ProducerID()]
+	number := v.begins(batch.ProducerEpoch(), generation)
+	if number == 0 {
+		return 0, fmt.Errorf("not verified: %w", ErrConcurrentTransactions) // when it comes again, the coordinator is asked
 	}
-	return 0, fmt.Errorf("not verified: %w", ErrConcurrentTransactions) // when it comes again, the coordinator is asked
+	first := v.firstSequence
+	if number == 1 { // The producer id is new, so the partition cannot have forgotten it.
+		first = 0
+	}
+	if producer.Empty() && batch.BaseSequence() > first {
+		return 0, fmt.Errorf("sequence %d arrived before %d: %w", batch.BaseSequence(), first, ErrOutOfOrderSequence)
+	}
+	return number, nil
 }
 
-// forgetVerified makes the producer's next transaction ask the coordinator, unless somebody has asked since v was made.
-func (p *partitionState) forgetVerified(producer int64, v *verifiedProducer) {
+// verificationFailed forgets v unless it was replaced. If the producer will retry, v stays for its
+// firstSequence; it permits nothing until the coordinator has answered.
+func (p *partitionState) verificationFailed(producer int64, v *verifiedProducer, cause error) {
+	if isRetriableJoin(cause) || errors.Is(cause, ErrTimedOut) {
+		return
+	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.verified[producer] == v {
@@ -191,6 +216,11 @@ func (sq *sequencer) checkMarker(it *sequencerItem) (bool, error) {
 	return true, nil
 }
 
+func isRetriableJoin(err error) bool {
+	return errors.Is(err, ErrNotCoordinator) || errors.Is(err, ErrCoordinatorNotAvailable) || errors.Is(err, ErrConcurrentTransactions) ||
+		errors.Is(err, errConnectionLost)
+}
+
 // joinTransaction asks the coordinator of a transactional id whether partitions and groups belong to the producer's transaction, or adds them.
 // It returns the transaction's number.
 func (b *Broker) joinTransaction(ctx context.Context, id string, producer transaction.Producer, members transaction.Members, joins bool) (uint64, error) {
@@ -200,9 +230,7 @@ func (b *Broker) joinTransaction(ctx context.Context, id string, producer transa
 	backoff := leaderRetryBackoff
 	for {
 		number, err := b.askCoordinator(ctx, id, producer, members, joins)
-		retriable := errors.Is(err, ErrNotCoordinator) || errors.Is(err, ErrCoordinatorNotAvailable) || errors.Is(err, ErrConcurrentTransactions) ||
-			errors.Is(err, errConnectionLost)
-		if !retriable {
+		if !isRetriableJoin(err) {
 			return number, err
 		}
 		pause := time.NewTimer(backoff)

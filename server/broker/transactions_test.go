@@ -21,6 +21,7 @@ type testProducer struct {
 	id string
 	transaction.Producer
 	sequence map[int32]int32 // by partition
+	explicit bool            // batches do not add their partition to the transaction
 }
 
 // initTransactions retries as clients do.
@@ -77,7 +78,7 @@ func (p *testProducer) sendKeyed(topic string, partition int32, key []byte, valu
 	copy(f.Bytes(), made)
 	outcome := make(chan ProduceResult, 1)
 	n.Produce([]ProduceBatch{{
-		Partition: n.partition(topic, partition), Batch: record.Batch(f.Bytes()), Frame: f, TransactionalID: p.id, JoinsTransaction: true,
+		Partition: n.partition(topic, partition), Batch: record.Batch(f.Bytes()), Frame: f, TransactionalID: p.id, JoinsTransaction: !p.explicit,
 		Receiver: ReceiverFunc(func(r ProduceResult) { outcome <- r }),
 	}})
 	return <-outcome
