@@ -2,7 +2,6 @@ package controller
 
 import (
 	"context"
-	"slices"
 
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/meta"
@@ -13,8 +12,9 @@ func (c *Controller) CreateTopics(ctx context.Context, request *meta.CreateTopic
 	wait, cancel := context.WithTimeout(ctx, levelTimeout)
 	defer cancel()
 	for i := range request.Topics {
-		c.awaitLargeBatchSupport(wait, request.Topics[i].Configs)
+		c.awaitSettingSupport(wait, request.Topics[i].Configs)
 	}
+	before := c.View()
 	result, err := submitAs[meta.CreateTopicsResult](ctx, c, request)
 	if err != nil {
 		return nil, err
@@ -23,6 +23,7 @@ func (c *Controller) CreateTopics(ctx context.Context, request *meta.CreateTopic
 	for i := range result.Topics {
 		if t := &result.Topics[i]; t.Err == nil {
 			t.Configs = view.DescribeConfigs(t.Set)
+			c.warnNoEffect(meta.Resource{Type: meta.ResourceTopic, Name: t.Name}, before)
 		}
 	}
 	return result, nil
@@ -43,9 +44,9 @@ func (c *Controller) AlterConfigs(ctx context.Context, request *meta.AlterConfig
 	wait, cancel := context.WithTimeout(ctx, levelTimeout)
 	defer cancel()
 	for i := range request.Resources {
-		c.awaitLargeBatchSupport(wait, request.Resources[i].Configs)
+		c.awaitSettingSupport(wait, request.Resources[i].Configs)
 	}
-	return submitAs[meta.AlterConfigsResult](ctx, c, request)
+	return c.alterConfigs(ctx, request, request.ValidateOnly)
 }
 
 // IncrementalAlterConfigs asks the active controller. When it returns, this node knows the configs.
@@ -54,25 +55,56 @@ func (c *Controller) IncrementalAlterConfigs(ctx context.Context, request *meta.
 	defer cancel()
 	for i := range request.Resources {
 		for _, change := range request.Resources[i].Changes {
-			c.awaitLargeBatchSupport(wait, []meta.Setting{{Name: change.Name, Value: change.Value}})
+			c.awaitSettingSupport(wait, []meta.Setting{{Name: change.Name, Value: change.Value}})
 		}
 	}
-	return submitAs[meta.AlterConfigsResult](ctx, c, request)
+	return c.alterConfigs(ctx, request, request.ValidateOnly)
 }
 
 // AlterAccess changes users and ACLs. When it returns, this node knows them.
 func (c *Controller) AlterAccess(ctx context.Context, changed ...access.Row) error {
-	wait, cancel := context.WithTimeout(ctx, levelTimeout)
-	defer cancel()
-	c.awaitSupport(wait, meta.AccessControl)
+	c.AwaitFeature(ctx, meta.AccessControl) // Without it, the active controller rejects the request.
 	_, err := c.Submit(ctx, &meta.AlterAccess{Rows: changed})
 	return err
 }
 
-// awaitLargeBatchSupport waits when settings need that feature.
-func (c *Controller) awaitLargeBatchSupport(ctx context.Context, settings []meta.Setting) {
-	if slices.ContainsFunc(settings, func(s meta.Setting) bool { return meta.RequiresLargeBatches(s.Name, s.Value) }) {
-		c.awaitSupport(ctx, meta.LargeBatches)
+// awaitSettingSupport waits for the features that settings need.
+func (c *Controller) awaitSettingSupport(ctx context.Context, settings []meta.Setting) {
+	for _, s := range settings {
+		c.awaitSupport(ctx, meta.RequiredFeature(s.Name, s.Value))
+	}
+}
+
+// AwaitFeature gives a new cluster the moment that it needs to agree on its feature level, and
+// reports whether the cluster has the feature.
+func (c *Controller) AwaitFeature(ctx context.Context, feature meta.Feature) bool {
+	wait, cancel := context.WithTimeout(ctx, levelTimeout)
+	defer cancel()
+	c.awaitSupport(wait, feature)
+	return c.View().Supports(feature)
+}
+
+// alterConfigs submits a request that alters configs, and logs the resulting configs without effect.
+func (c *Controller) alterConfigs(ctx context.Context, request meta.Request, validateOnly bool) (*meta.AlterConfigsResult, error) {
+	before := c.View()
+	result, err := submitAs[meta.AlterConfigsResult](ctx, c, request)
+	if err != nil || validateOnly {
+		return result, err
+	}
+	for _, r := range result.Resources {
+		c.warnNoEffect(r.Resource, before)
+	}
+	return result, nil
+}
+
+// warnNoEffect logs the configs of a resource that have no effect and had no such value in an
+// earlier view. Kafka's responses have no field for a warning.
+func (c *Controller) warnNoEffect(resource meta.Resource, before *meta.View) {
+	known := before.ConfigsWithoutEffect(resource)
+	for name, reason := range c.View().ConfigsWithoutEffect(resource) {
+		if known[name] == "" {
+			c.config.Logger.Warn("a config was accepted, but has no effect", "resource", resource.Name, "config", name, "reason", reason)
+		}
 	}
 }
 

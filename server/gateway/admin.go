@@ -108,7 +108,7 @@ func (s *Server) topics(r *httpserver.Request) error {
 func (s *Server) describe(r *httpserver.Request, topic *meta.Topic, replicas *broker.Replicas) topicBody {
 	body := topicBody{
 		Name: topic.Name, ID: hex.EncodeToString(topic.ID[:]), CreatedAt: topic.Created.UTC().Format("2006-01-02T15:04:05.000Z07:00"),
-		EventStore: topic.Options.EventStore, Configs: topic.Configs, Partitions: make([]partitionBody, 0, len(topic.Partitions)),
+		EventStore: topic.Options.EventStore, Configs: topic.EffectiveConfigs(), Partitions: make([]partitionBody, 0, len(topic.Partitions)),
 	}
 	if body.Configs == nil || !s.allows(r, access.DescribeConfigs, access.Resource{Type: access.Topic, Name: topic.Name}) {
 		body.Configs = map[string]string{}

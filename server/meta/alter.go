@@ -17,32 +17,33 @@ type alterTarget struct {
 	configs  map[string]string
 	marks    ConfigMarks // of configs
 
-	setsMinInsync bool // the request gives min.insync.replicas a value
+	requested map[string]string // the values that the request sets
+	converts  bool              // the request makes the topic an event store
 }
 
-func (m *StateMachine) resolveResource(r Resource) (*alterTarget, error) {
+func (v *View) resolveResource(r Resource) (*alterTarget, error) {
 	switch r.Type {
 	case ResourceTopic:
 		if err := CheckTopicName(r.Name); err != nil {
 			return nil, err
 		}
-		topic := m.view.TopicByName(r.Name)
+		topic := v.TopicByName(r.Name)
 		if topic == nil {
 			return nil, fmt.Errorf("topic %q: %w", r.Name, ErrUnknownTopic)
 		}
 		return &alterTarget{resource: r, topic: topic, configs: topic.Configs, marks: topic.Marks}, nil
 	case ResourceBroker:
 		if r.Name == "" {
-			return &alterTarget{resource: r, node: allNodes, configs: m.view.settings[allNodes], marks: m.view.settingMarks[allNodes]}, nil
+			return &alterTarget{resource: r, node: allNodes, configs: v.settings[allNodes], marks: v.settingMarks[allNodes]}, nil
 		}
 		node, err := strconv.ParseInt(r.Name, 10, 32)
 		if err != nil {
 			return nil, fmt.Errorf("broker %q is not a number: %w", r.Name, ErrInvalidRequest)
 		}
-		if m.view.Broker(int32(node)) == nil {
+		if v.Broker(int32(node)) == nil {
 			return nil, fmt.Errorf("broker %d: %w", node, ErrUnknownBroker)
 		}
-		return &alterTarget{resource: r, node: int32(node), configs: m.view.settings[int32(node)], marks: m.view.settingMarks[int32(node)]}, nil
+		return &alterTarget{resource: r, node: int32(node), configs: v.settings[int32(node)], marks: v.settingMarks[int32(node)]}, nil
 	default:
 		return nil, fmt.Errorf("resource type %d has no configs: %w", r.Type, ErrInvalidRequest)
 	}
@@ -54,7 +55,7 @@ func (m *StateMachine) replaceConfigs(r *AlterConfigs) ([][]byte, Response, erro
 	for i := range r.Resources {
 		resources[i] = r.Resources[i].Resource
 	}
-	return m.alterResources(resources, r.ValidateOnly, func(i int, t *alterTarget) (map[string]string, error) {
+	return m.alterResources(resources, r.ValidateOnly, r.Conversions, func(i int, t *alterTarget) (map[string]string, error) {
 		configs := make(map[string]string)
 		for _, c := range r.Resources[i].Configs {
 			if _, twice := configs[c.Name]; twice {
@@ -65,7 +66,10 @@ func (m *StateMachine) replaceConfigs(r *AlterConfigs) ([][]byte, Response, erro
 			}
 			configs[c.Name] = *c.Value
 		}
-		_, t.setsMinInsync = configs[KeyMinInsyncReplicas]
+		t.requested = maps.Clone(configs)
+		if _, named := configs[KeyEventStore]; !named && t.topic != nil && isEventStore(t.configs) {
+			configs[KeyEventStore] = "true" // It is described as read-only, so tools leave it out.
+		}
 		return configs, nil
 	})
 }
@@ -75,11 +79,12 @@ func (m *StateMachine) changeConfigs(r *IncrementalAlterConfigs) ([][]byte, Resp
 	for i := range r.Resources {
 		resources[i] = r.Resources[i].Resource
 	}
-	return m.alterResources(resources, r.ValidateOnly, func(i int, t *alterTarget) (map[string]string, error) {
+	return m.alterResources(resources, r.ValidateOnly, r.Conversions, func(i int, t *alterTarget) (map[string]string, error) {
 		configs := maps.Clone(t.configs)
 		if configs == nil {
 			configs = make(map[string]string)
 		}
+		t.requested = make(map[string]string)
 		seen := make(map[string]bool)
 		for _, change := range r.Resources[i].Changes {
 			if seen[change.Name] {
@@ -105,7 +110,7 @@ func (m *StateMachine) change(configs map[string]string, t *alterTarget, change 
 	switch change.Operation {
 	case ConfigSet:
 		configs[change.Name] = *change.Value
-		t.setsMinInsync = t.setsMinInsync || change.Name == KeyMinInsyncReplicas
+		t.requested[change.Name] = *change.Value
 		return nil
 	case ConfigAppend, ConfigSubtract:
 	default:
@@ -142,7 +147,10 @@ func (m *StateMachine) listValue(key *ConfigKey, t *alterTarget) string {
 	return m.view.BrokerValue(key.Name)
 }
 
-func (m *StateMachine) alterResources(resources []Resource, validateOnly bool, next func(i int, t *alterTarget) (map[string]string, error)) ([][]byte, Response, error) {
+// An alteration returns the new configs of the i-th resource of a request.
+type alteration func(i int, t *alterTarget) (map[string]string, error)
+
+func (m *StateMachine) alterResources(resources []Resource, validateOnly bool, checks map[string]ConversionCheck, next alteration) ([][]byte, Response, error) {
 	if err := m.checkRequestSize(len(resources), "resources"); err != nil {
 		return nil, nil, err
 	}
@@ -159,7 +167,7 @@ func (m *StateMachine) alterResources(resources []Resource, validateOnly bool, n
 			response.Err = fmt.Errorf("resource %q is in the request more than once: %w", r.Name, ErrInvalidRequest)
 			continue
 		}
-		entry, err := m.alterOne(r, i, next)
+		entry, err := m.alterOne(r, i, checks[r.Name], next)
 		if err != nil {
 			response.Err = err
 			continue
@@ -172,8 +180,8 @@ func (m *StateMachine) alterResources(resources []Resource, validateOnly bool, n
 }
 
 // alterOne returns the record that alters one resource, or nil if nothing changes.
-func (m *StateMachine) alterOne(r Resource, i int, next func(i int, t *alterTarget) (map[string]string, error)) ([]byte, error) {
-	t, err := m.resolveResource(r)
+func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next alteration) ([]byte, error) {
+	t, err := m.view.resolveResource(r)
 	if err != nil {
 		return nil, err
 	}
@@ -181,17 +189,19 @@ func (m *StateMachine) alterOne(r Resource, i int, next func(i int, t *alterTarg
 	if err != nil {
 		return nil, err
 	}
+	if t.topic != nil {
+		if configs, err = m.alterEventStore(t, configs, check); err != nil {
+			return nil, err
+		}
+	}
 	if err := m.checkConfigs(r.Type, configs, t.configs); err != nil {
 		return nil, err
 	}
-	if t.topic != nil {
-		before, _ := parseBool(t.configs[KeyEventStore])
-		after, _ := parseBool(configs[KeyEventStore])
-		if before != after {
-			return nil, fmt.Errorf("config %s of topic %q is decided when the topic is created: %w", KeyEventStore, r.Name, ErrPolicyViolation)
-		}
+	_, setsMinInsync := t.requested[KeyMinInsyncReplicas]
+	marks := m.view.marksOf(configs, t.marks, setsMinInsync)
+	if t.converts {
+		marks |= markConverted
 	}
-	marks := m.view.marksOf(configs, t.marks, t.setsMinInsync)
 	if maps.Equal(configs, t.configs) && marks == t.marks {
 		return nil, nil
 	}
@@ -208,17 +218,35 @@ func unknownConfig(t ResourceType, name string) error {
 	return fmt.Errorf("unknown broker config name: %s: %w", name, ErrInvalidConfig)
 }
 
-// RequiresLargeBatches reports whether a setting needs the feature LargeBatches.
-func RequiresLargeBatches(name string, value *string) bool {
-	return (name == KeyMaxMessageBytes || name == brokerMaxMessageBytes) && value != nil && parseLong(*value, 0) > SmallBatchBytes
+// RequiredFeature returns the feature that a setting needs, or 0 if every release knows it. Older
+// nodes would silently use the default instead of a value that they do not know.
+func RequiredFeature(name string, value *string) Feature {
+	if value == nil {
+		return 0
+	}
+	switch word := strings.TrimSpace(*value); name {
+	case KeyMaxMessageBytes, brokerMaxMessageBytes:
+		if parseLong(word, 0) > SmallBatchBytes {
+			return LargeBatches
+		}
+	case KeyCleanupPolicy, "log." + KeyCleanupPolicy:
+		if word == "" {
+			return RelaxedConfigs
+		}
+	case KeyCompressionType, KeyTimestampType, "log." + KeyTimestampType:
+		if word != *value {
+			return RelaxedConfigs
+		}
+	}
+	return 0
 }
 
-// checkBatchBytes rejects batch sizes that nodes with feature level 0 do not support.
-func (m *StateMachine) checkBatchBytes(name, value string) error {
-	if !RequiresLargeBatches(name, &value) || m.view.Supports(LargeBatches) {
+// checkSupported rejects a value that some nodes of the cluster may not know.
+func (m *StateMachine) checkSupported(name, value string) error {
+	if m.view.Supports(RequiredFeature(name, &value)) {
 		return nil
 	}
-	return fmt.Errorf("%s is more than %d, which has to wait until every node runs this release: %w", name, SmallBatchBytes, ErrInvalidConfig)
+	return fmt.Errorf("%s=%q has to wait until every node runs this release: %w", name, value, ErrInvalidConfig)
 }
 
 // checkConfigs checks all configs that are set for a resource, each by itself and in combination. What a broker had before is not
@@ -229,8 +257,18 @@ func (m *StateMachine) checkConfigs(t ResourceType, configs, before map[string]s
 	for _, name := range slices.Sorted(maps.Keys(configs)) {
 		size += len(name) + len(configs[name])
 		key := findKey(keys, name)
-		if old, had := before[name]; t == ResourceBroker && (key == nil || had && old == configs[name]) {
-			continue // key is nil for a custom config
+		if t == ResourceBroker {
+			if old, had := before[name]; had && old == configs[name] {
+				continue
+			}
+			if key == nil || key.Dynamic {
+				if err := checkNotGuard(keys, name, configs[name]); err != nil {
+					return err
+				}
+			}
+			if key == nil { // a custom config
+				continue
+			}
 		}
 		if key == nil {
 			return unknownConfig(t, name)
@@ -241,7 +279,7 @@ func (m *StateMachine) checkConfigs(t ResourceType, configs, before map[string]s
 		if err := key.Check(configs[name]); err != nil {
 			return err
 		}
-		if err := m.checkBatchBytes(name, configs[name]); err != nil {
+		if err := m.checkSupported(name, configs[name]); err != nil {
 			return err
 		}
 	}
@@ -258,7 +296,7 @@ func (m *StateMachine) checkConfigs(t ResourceType, configs, before map[string]s
 	if least, most := effective(keyMinCompactionLag), effective(keyMaxCompactionLag); parseLong(least, 0) > parseLong(most, 0) {
 		return fmt.Errorf("%s is %s, which is more than %s, %s: %w", keyMinCompactionLag, least, keyMaxCompactionLag, most, ErrInvalidConfig)
 	}
-	if on, _ := parseBool(configs[KeyEventStore]); on && slices.Contains(parseList(effective(KeyCleanupPolicy)), policyCompact) {
+	if isEventStore(configs) && slices.Contains(parseList(effective(KeyCleanupPolicy)), policyCompact) {
 		return fmt.Errorf("%s of an event store cannot have compact, which would drop events: %w", KeyCleanupPolicy, ErrInvalidConfig)
 	}
 	return nil

@@ -185,7 +185,7 @@ func parseFraction(value string) float64 {
 
 func oneOf(allowed ...string) func(string) error {
 	return func(value string) error {
-		if !slices.Contains(allowed, value) {
+		if !slices.Contains(allowed, strings.TrimSpace(value)) {
 			return fmt.Errorf("must be one of %s", strings.Join(allowed, ", "))
 		}
 		return nil
@@ -204,14 +204,10 @@ func oneOfFold(allowed ...string) func(string) error {
 
 func someOf(allowed ...string) func(string) error {
 	return func(value string) error {
-		items := parseList(value)
-		for _, item := range items {
+		for _, item := range parseList(value) {
 			if !slices.Contains(allowed, item) {
 				return fmt.Errorf("each item must be one of %s", strings.Join(allowed, ", "))
 			}
-		}
-		if len(items) == 0 {
-			return fmt.Errorf("at least one of %s must be given", strings.Join(allowed, ", "))
 		}
 		return nil
 	}

@@ -10,6 +10,9 @@ type ConfigMarks uint64
 // value and ignored it, so that one without the mark must not make writes fail.
 const markMinInsync ConfigMarks = 1
 
+// markConverted says that a topic became an event store after it was created. It is never removed.
+const markConverted ConfigMarks = 2
+
 // append appends the marks, or nothing if there are none, which is what older releases read and write.
 func (m ConfigMarks) append(dst []byte) []byte {
 	if m == 0 {
@@ -23,17 +26,17 @@ func (d *decoder) marks() ConfigMarks {
 	if d.Err() != nil || len(d.Remaining()) == 0 {
 		return 0
 	}
-	return ConfigMarks(d.Number(uint64(markMinInsync)))
+	return ConfigMarks(d.Number(uint64(markMinInsync | markConverted)))
 }
 
 // marksOf returns the marks of configs that were changed. set says whether the change gave min.insync.replicas a value, be it
 // the one that it had.
 func (v *View) marksOf(configs map[string]string, before ConfigMarks, set bool) ConfigMarks {
 	if _, ok := configs[KeyMinInsyncReplicas]; !ok {
-		return 0
+		return before &^ markMinInsync
 	}
 	if set && v.Supports(MinInsyncReplicas) {
-		return markMinInsync
+		return before | markMinInsync
 	}
 	return before
 }

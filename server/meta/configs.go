@@ -3,6 +3,7 @@ package meta
 import (
 	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/stela-db/stela/log/record"
 )
@@ -34,13 +35,14 @@ type TopicOptions struct {
 }
 
 func (v *View) options(t *Topic) TopicOptions {
+	configs := t.EffectiveConfigs()
 	value := func(name string) string {
 		key := findKey(v.config.catalog.topic, name)
-		value, _ := v.topicValue(key, t.Configs)
+		value, _ := v.topicValue(key, configs)
 		if key.Check(value) != nil {
 			return key.Default // Only configs that the node was started with can be invalid here.
 		}
-		return value
+		return strings.TrimSpace(value)
 	}
 	long := func(name string) int64 { return parseLong(value(name), 0) }
 	policies := parseList(value(KeyCleanupPolicy))
@@ -121,14 +123,14 @@ func (v *View) topicValue(key *ConfigKey, configs map[string]string) (string, Co
 	return key.Default, SourceDefault
 }
 
-// convert converts a broker config's value to the unit of the topic config. Negative values mean the same in every unit.
+// convert converts a broker config's value to the unit of the topic config. Every negative value means no limit.
 func (s synonym) convert(value string) string {
 	if s.unit == 1 {
 		return value
 	}
 	n := parseLong(value, -1)
 	if n < 0 {
-		return strconv.FormatInt(n, 10)
+		return "-1"
 	}
 	return strconv.FormatInt(n*s.unit, 10)
 }
@@ -174,7 +176,7 @@ func (v *View) brokerSynonyms(names []string) []ConfigSynonym {
 
 // DescribeTopic returns the configs of a topic that have these names, or all without names, sorted by name.
 func (v *View) DescribeTopic(topic *Topic, names ...string) []ConfigEntry {
-	return v.DescribeConfigs(topic.Configs, names...)
+	return v.DescribeConfigs(topic.EffectiveConfigs(), names...)
 }
 
 // DescribeConfigs is DescribeTopic for a topic for which the given configs are set.
@@ -184,6 +186,12 @@ func (v *View) DescribeConfigs(configs map[string]string, names ...string) []Con
 	for i, key := range keys {
 		value, source := v.topicValue(key, configs)
 		entries[i] = key.describe(&value, source)
+		// MirrorMaker copies every config that is not read-only, and Kafka rejects a topic with a
+		// config that it does not know.
+		entries[i].ReadOnly = key.Name == KeyEventStore
+		if source == SourceTopic {
+			entries[i].addNoEffect(v.overridden(key.Name, configs))
+		}
 		entries[i].Synonyms = v.topicSynonyms(key, configs)
 		if first := entries[i].Synonyms[0]; key.fallback != "" && source != first.Source { // the value is that of the fallback
 			entries[i].Synonyms = slices.Insert(entries[i].Synonyms, 0, ConfigSynonym{Name: key.fallback, Value: &value, Source: source})
@@ -262,10 +270,14 @@ func (k *ConfigKey) describe(value *string, source ConfigSource) ConfigEntry {
 	if k.Sensitive() {
 		value = nil
 	}
-	return ConfigEntry{
+	entry := ConfigEntry{
 		Name: k.Name, Value: value, Source: source, Type: k.Type,
 		Sensitive: k.Sensitive(), Documentation: k.Documentation,
 	}
+	if k.Name == brokerMaxMessageBytes && value != nil {
+		entry.addNoEffect(beyondBatchLimit(*value))
+	}
+	return entry
 }
 
 // A ConfigEntry is one config in the responses to DescribeConfigs and CreateTopics.

@@ -76,13 +76,13 @@ func TestConfigCatalog(t *testing.T) {
 
 func TestConfigValues(t *testing.T) {
 	good := map[string][]string{
-		KeyCleanupPolicy: {"delete", "compact", "compact,delete", " delete , compact "}, KeyRetentionMs: {"-1", "0", " 12 "}, KeyEventStore: {"true", "False"},
+		KeyCleanupPolicy: {"", "delete", "compact", "compact,delete", " delete , compact "}, KeyRetentionMs: {"-1", "0", " 12 "}, KeyEventStore: {"true", "False"},
 		"min.cleanable.dirty.ratio": {"0", "1", "0.25"}, KeyMaxMessageBytes: {"0", "33554432", "104857600", "2147483647"}, KeyTimestampType: {"CreateTime", "LogAppendTime"},
 		KeyCompressionType: {"producer", "zstd", "uncompressed"}, "unclean.leader.election.enable": {"false", "FALSE", "true"}, KeyRetentionBytes: {"-1", "9223372036854775807"},
 		"leader.replication.throttled.replicas": {"", "0:1,1:2"}, "compression.zstd.level": {"-131072", "22"},
 	}
 	bad := map[string][]string{
-		KeyCleanupPolicy: {"", "Delete", "delete,x"}, KeyRetentionMs: {"-2", "", "1.5", "9223372036854775808"}, KeyEventStore: {"", "yes", "1"},
+		KeyCleanupPolicy: {",", "Delete", "delete,x"}, KeyRetentionMs: {"-2", "", "1.5", "9223372036854775808"}, KeyEventStore: {"", "yes", "1"},
 		"min.cleanable.dirty.ratio": {"-0.1", "1.1", "x", "NaN"}, KeyMaxMessageBytes: {"-1", "2147483648"}, KeyTimestampType: {"createtime", ""},
 		KeyCompressionType: {"none", ""}, "unclean.leader.election.enable": {"yes"}, "remote.storage.enable": {"true"}, KeyMinInsyncReplicas: {"0"},
 	}

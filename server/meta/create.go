@@ -3,10 +3,7 @@ package meta
 import (
 	"encoding/binary"
 	"fmt"
-	"maps"
-	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/stela-db/stela/log/record"
@@ -206,20 +203,14 @@ func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error
 	if _, set := configs[KeyEventStore]; !set && m.isEventStoreName(r.Name) {
 		configs[KeyEventStore] = "true"
 	}
-	if on, _ := parseBool(configs[KeyEventStore]); on {
-		history := map[string]string{KeyRetentionMs: "-1", KeyRetentionBytes: "-1", KeyCleanupPolicy: policyDelete}
-		maps.Copy(history, configs)
-		configs = history
+	if isEventStore(configs) {
+		if err := checkNoRetention(r.Name, configs); err != nil {
+			return nil, err
+		}
+		configs = withoutRetention(configs)
 	}
 	if err := m.checkConfigs(ResourceTopic, configs, nil); err != nil {
 		return nil, err
 	}
 	return configs, nil
-}
-
-func (m *StateMachine) isEventStoreName(name string) bool {
-	return slices.ContainsFunc(parseList(m.view.BrokerValue(KeyEventStoreTopics)), func(pattern string) bool {
-		matched, err := path.Match(pattern, name)
-		return err == nil && matched && !strings.HasPrefix(name, "_")
-	})
 }

@@ -34,6 +34,10 @@ const (
 	// OffsetsInLogOrder lets the order of the log, not their timestamps, decide between offsets
 	// that transactions commit for the same partition.
 	OffsetsInLogOrder Feature = 5
+	// ConvertedTopics allows a topic to become an event store after it was created.
+	ConvertedTopics Feature = 5
+	// RelaxedConfigs allows an empty cleanup.policy, and spaces around values that are words.
+	RelaxedConfigs Feature = 5
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

@@ -122,6 +122,8 @@ type Resource struct {
 type AlterConfigs struct {
 	Resources    []ReplaceConfigs
 	ValidateOnly bool
+	// Conversions has a check for each topic that the request makes an event store, by name.
+	Conversions map[string]ConversionCheck `json:",omitempty"`
 }
 
 // ReplaceConfigs is one resource of AlterConfigs.
@@ -134,6 +136,8 @@ type ReplaceConfigs struct {
 type IncrementalAlterConfigs struct {
 	Resources    []ChangeConfigs
 	ValidateOnly bool
+	// Conversions has a check for each topic that the request makes an event store, by name.
+	Conversions map[string]ConversionCheck `json:",omitempty"`
 }
 
 // ChangeConfigs is one resource of IncrementalAlterConfigs.

@@ -347,13 +347,13 @@ func TestEventStore(t *testing.T) {
 	mustCreate(t, m,
 		CreateTopic{Name: "plain", Partitions: 1, ReplicationFactor: -1}, CreateTopic{Name: "order-events", Partitions: -1, ReplicationFactor: -1},
 		CreateTopic{Name: "stock-events", Partitions: -1, ReplicationFactor: -1, Configs: []Setting{{KeyEventStore, new("false")}}},
-		CreateTopic{Name: "store", Partitions: 1, ReplicationFactor: -1, Configs: []Setting{{KeyEventStore, new("true")}, {KeyRetentionMs, new("1000")}}},
+		CreateTopic{Name: "store", Partitions: 1, ReplicationFactor: -1, Configs: []Setting{{KeyEventStore, new("true")}}},
 	)
 	want := map[string]TopicOptions{
 		"plain":        {RetentionMs: 604800000, RetentionBytes: -1, Delete: true},
 		"order-events": {RetentionMs: -1, RetentionBytes: -1, Delete: true, EventStore: true},
 		"stock-events": {RetentionMs: 604800000, RetentionBytes: -1, Delete: true},
-		"store":        {RetentionMs: 1000, RetentionBytes: -1, Delete: true, EventStore: true},
+		"store":        {RetentionMs: -1, RetentionBytes: -1, Delete: true, EventStore: true},
 	}
 	for name, options := range want {
 		options.MaxMessageBytes, options.MaxRecordBytes = 1048588, 2147483639

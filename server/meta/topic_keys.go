@@ -59,7 +59,7 @@ func topicKeys() []ConfigKey {
 	return []ConfigKey{
 		{
 			Name: KeyCleanupPolicy, Type: TypeList, Default: policyDelete, synonyms: same("log.cleanup.policy"), check: someOf(policyCompact, policyDelete),
-			Documentation: "What happens to old records: delete removes them by age and size. compact keeps the newest record of each key; each record needs one.",
+			Documentation: "What happens to old records: delete removes them by age and size. compact keeps the newest record of each key; each record needs one. If it is empty, all records stay.",
 		},
 		{
 			Name: keyGzipLevel, Type: TypeInt, Default: "-1", synonyms: same(keyGzipLevel), check: validateGzipLevel,
@@ -89,7 +89,7 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: KeyEventStore, Type: TypeBoolean, Default: "false",
-			Documentation: "Whether records with the same key form a stream with versions, to which appends can be conditional. It can be set only when the topic is created.",
+			Documentation: "Whether records with the same key form a stream with versions, to which appends can be conditional. Such a topic keeps all records. Setting it on an existing topic indexes its records, and cannot be undone. It is described as read-only, so that MirrorMaker does not copy it.",
 		},
 		{
 			Name: "file.delete.delay.ms", Type: TypeLong, Default: "60000", synonyms: same("log.segment.delete.delay.ms"), check: atLeast(0),

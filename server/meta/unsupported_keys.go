@@ -43,7 +43,7 @@ func BrokerKeys() []ConfigKey {
 func documentNoEffect(keys []ConfigKey) {
 	for i := range keys {
 		if key := &keys[i]; key.NoEffect != "" {
-			key.Documentation += " It has no effect here. " + key.NoEffect
+			key.Documentation += " " + noEffectHere + key.NoEffect
 		}
 	}
 }
