@@ -60,7 +60,7 @@ func TestAuditTopicNeedsItsOwnACL(t *testing.T) {
 			t.Errorf("%v may read it: %v", client, got)
 		}
 	}
-	if !a.Allows(&Client{"User:all", "10.0.0.1"}, Read, Resource{Topic, "t"}) {
+	if !a.Allows(&Client{Principal: "User:all", Host: "10.0.0.1"}, Read, Resource{Topic, "t"}) {
 		t.Error("other topics are not affected")
 	}
 }

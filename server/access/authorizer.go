@@ -14,6 +14,9 @@ var ErrDenied = errors.New("not authorized")
 type Client struct {
 	Principal Principal
 	Host      string // its IP address
+	// Asker is set when this client is only the subject of a question: the asker has chosen Principal
+	// and Host, so the audit log records a refusal under the asker.
+	Asker *Client
 }
 
 // IsLocal reports whether the client is on this machine.

@@ -18,7 +18,9 @@
 //
 // The first refusal of an operation on a resource to a client is recorded at once; repetitions within a minute become one record with
 // their count. The number of clients, and of different refusals of each, that are told apart in a minute is bounded. What is beyond
-// that is counted in the metric stela_audit_dropped_total, and as "dropped" in the next record.
+// that is counted in the metric stela_audit_dropped_total, and as "dropped" in the next record. One machine can
+// take only a small share of the clients. A question to /v1/access counts for the client that sent
+// it, and the record names the question's subject in "about".
 //
 // # When the topic cannot be written
 //

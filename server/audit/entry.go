@@ -15,6 +15,7 @@ type entry struct {
 	Node         int32          `json:"node"`
 	Principal    string         `json:"principal,omitempty"`
 	Host         string         `json:"host,omitempty"` // the client's IP address
+	About        subject        `json:"about,omitzero"` // whom the client asked about, if not itself
 	Via          string         `json:"via,omitempty"`  // Kafka's API key or the HTTP route
 	Operation    string         `json:"operation,omitempty"`
 	ResourceType string         `json:"resourceType,omitempty"`
@@ -25,6 +26,12 @@ type entry struct {
 	Count        int64          `json:"count,omitempty"`   // of equal refusals since Since
 	Since        time.Time      `json:"since,omitzero"`
 	Dropped      int64          `json:"dropped,omitempty"` // refusals before this record that are in no other
+}
+
+// A subject is whom a question to /v1/access is about. Nothing proves that it has sent a request.
+type subject struct {
+	Principal string `json:"principal"`
+	Host      string `json:"host"`
 }
 
 const (

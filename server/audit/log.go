@@ -63,6 +63,7 @@ func Open(config Config) *Log {
 	}
 	l := &Log{config: config, start: strconv.FormatInt(config.Now().UnixMicro(), 36), closing: make(chan struct{})}
 	l.refusals.clients = map[access.Client]map[refusal]*repetitions{}
+	l.refusals.sources = map[source]int{}
 	l.changed, l.denied = newWriter(&l.config, partitionChanges), newWriter(&l.config, partitionRefusals)
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop

@@ -202,3 +202,34 @@ func TestLongDetailsAreLeftOut(t *testing.T) {
 		closeLog(t, l)
 	})
 }
+
+// One machine can have many users, ask about many others, and with IPv6 have many addresses. It
+// must not fill the table of clients.
+func TestOneMachineLeavesRoomForOthers(t *testing.T) {
+	for name, flooder := range map[string]func(i int) access.Client{
+		"users": func(i int) access.Client {
+			return access.Client{Principal: access.UserPrincipal(fmt.Sprint(i)), Host: "2001:db8::1"}
+		},
+		"questions": func(i int) access.Client {
+			return access.Client{Principal: "User:bob", Host: fmt.Sprintf("10.1.%d.%d", i/256, i%256), Asker: &access.Client{Principal: "User:eve", Host: "2001:db8::1"}}
+		},
+		"IPv6 addresses": func(i int) access.Client {
+			return access.Client{Principal: "User:eve", Host: fmt.Sprintf("2001:db8::%x", i)}
+		},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			l, topic, _ := openLog(t)
+			for i := range 2 * maxClients {
+				l.Denied(new(flooder(i)), "fetch", access.Read, access.TheCluster)
+			}
+			l.Denied(alice, "fetch", access.Read, access.TheCluster)
+			l.LoginFailed(&access.Client{Host: "2001:db8::1"}, "PLAIN", "bob")
+			synctest.Wait()
+			got := topic.all(partitionRefusals)
+			if last := got[len(got)-2:]; last[0].Principal != "User:alice" || last[1].ResourceName != "bob" {
+				t.Errorf("after a flood of %s the last records are %+v", name, last)
+			}
+			closeLog(t, l)
+		})
+	}
+}

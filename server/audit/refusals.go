@@ -1,6 +1,7 @@
 package audit
 
 import (
+	"net/netip"
 	"sync"
 	"time"
 
@@ -13,12 +14,31 @@ const (
 	// maxClients and maxRefusals bound what is told apart in a window: clients, and different refusals of each.
 	maxClients  = 256
 	maxRefusals = 64
+	// maxClientsPerSource keeps one machine from filling the table of clients.
+	maxClientsPerSource = maxClients / 8
 )
 
 // A refusal is what makes refusals of a client equal.
 type refusal struct {
 	operation string
 	resource  access.Resource
+	about     subject
+}
+
+// A source is the machine that clients connect from. Clients that have not logged in count
+// separately, so that a machine's users cannot hide its failed logins.
+type source struct {
+	host      string
+	anonymous bool
+}
+
+func sourceOf(c *access.Client) source {
+	s := source{host: c.Host, anonymous: c.Principal == access.Anonymous}
+	if address, err := netip.ParseAddr(c.Host); err == nil && address.Is6() {
+		// A machine can choose any address of its IPv6 subnet.
+		s.host = netip.PrefixFrom(address, 64).Masked().String()
+	}
+	return s
 }
 
 // repetitions are the refusals in a window after the first, which has a record of its own.
@@ -32,8 +52,9 @@ type repetitions struct {
 type refusals struct {
 	mu      sync.Mutex // guards what follows
 	clients map[access.Client]map[refusal]*repetitions
-	dropped int64       // refusals that no record has yet
-	timer   *time.Timer // ends the window; nil when there is none
+	sources map[source]int // how many of the clients each source has
+	dropped int64          // refusals that no record has yet
+	timer   *time.Timer    // ends the window; nil when there is none
 	closed  bool
 }
 
@@ -49,19 +70,23 @@ func (l *Log) refuse(c *access.Client, via, operation string, resource access.Re
 	if r.timer == nil {
 		r.timer = time.AfterFunc(window, l.endWindow)
 	}
+	what := refusal{operation: operation, resource: access.Resource{Type: resource.Type, Name: truncate(resource.Name)}}
+	if c.Asker != nil {
+		what.about, c = subject{truncate(string(c.Principal)), c.Host}, c.Asker
+	}
 	client := truncateClient(c)
-	what := refusal{operation, access.Resource{Type: resource.Type, Name: truncate(resource.Name)}}
 	known := r.clients[client]
 	switch repeated := known[what]; {
 	case repeated != nil:
 		repeated.count++
 		return
-	case known == nil && len(r.clients) >= maxClients, len(known) >= maxRefusals:
+	case known == nil && (len(r.clients) >= maxClients || r.sources[sourceOf(c)] >= maxClientsPerSource), len(known) >= maxRefusals:
 		l.drop(1)
 		return
 	case known == nil:
 		known = map[refusal]*repetitions{}
 		r.clients[client] = known
+		r.sources[sourceOf(c)]++
 	}
 	known[what] = &repetitions{via: via, since: now}
 	l.recordRefusal(client, what, &repetitions{via: via, count: 1})
@@ -83,13 +108,14 @@ func (l *Log) endWindow() {
 		l.addRefusal("", &entry{})
 	}
 	clear(r.clients)
+	clear(r.sources)
 	r.timer = nil
 }
 
 // recordRefusal records refusals of one kind. The caller holds the mutex.
 func (l *Log) recordRefusal(client access.Client, what refusal, n *repetitions) {
 	e := &entry{
-		Principal: string(client.Principal), Host: client.Host, Via: n.via, Operation: what.operation,
+		Principal: string(client.Principal), Host: client.Host, About: what.about, Via: n.via, Operation: what.operation,
 		ResourceType: what.resource.Type.String(), ResourceName: what.resource.Name, Count: n.count, Since: n.since,
 	}
 	if !l.addRefusal(e.Principal, e) {

@@ -77,7 +77,7 @@ func (s *Server) subject(r *httpserver.Request, principal, host string) (*access
 		if err != nil {
 			return nil, badRequest("host %q is not an IP address", truncate(host))
 		}
-		about.Host = address.Unmap().WithZone("").String()
+		about.Host, about.Asker = address.Unmap().WithZone("").String(), asking
 	}
 	certificate := string(r.HTTP.Request.Header.Peek(httpserver.ClientCertHeader))
 	if principal == "" && certificate == "" {
@@ -86,7 +86,7 @@ func (s *Server) subject(r *httpserver.Request, principal, host string) (*access
 	if err := s.check(r, asking, access.Describe, access.TheCluster); err != nil {
 		return nil, errors.Join(errors.New("to ask about others"), err)
 	}
-	about.Principal = access.Principal(principal)
+	about.Principal, about.Asker = access.Principal(principal), asking
 	if certificate != "" {
 		shown, err := httpserver.ParseClientCert(certificate)
 		if err != nil {
