@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log"
 )
@@ -57,6 +58,10 @@ type Config struct {
 	TLS         TLS         // default: TLSRequired with Certs, else TLSOff
 	ClientCerts ClientCerts // default: ClientCertsRequested with TLS and Auth, else ClientCertsNone
 	Auth        Auth        // default: AuthOff
+
+	// AllowedHosts are further host names under which HTTP clients reach the node, and whose web
+	// pages may send requests. Without a required login, a loopback listener rejects other names.
+	AllowedHosts []string
 
 	// BrokerConfigs are settings under Kafka's names, such as num.partitions, message.max.bytes, log.retention.ms.
 	BrokerConfigs map[string]string
@@ -203,6 +208,9 @@ func (c Config) Validate() error {
 		names[listener.Name] = true
 	}
 	if err := checkAddress("http", c.HTTP); err != nil {
+		return err
+	}
+	if err := httpserver.CheckAllowedHosts(c.AllowedHosts); err != nil {
 		return err
 	}
 	if err := c.validatePeers(); err != nil {

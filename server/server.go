@@ -297,7 +297,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	opened := network.Network{Listen: func(string) (net.Listener, error) { return web, nil }, Dial: s.config.Network.Dial}
 	s.gateway, err = gateway.New(gateway.Config{
 		Broker: s.broker, Network: opened, Address: s.config.HTTP, Metrics: s.registry, Version: s.config.Version, Logger: s.logger,
-		Access: control, Meters: meters,
+		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts,
 	})
 	if err != nil {
 		return err

@@ -33,6 +33,7 @@ type securedShop struct {
 	t     *testing.T
 	base  string
 	tls   *tls.Config // without a certificate of the client's own
+	kafka *kgo.Client // of the administrator
 	admin *kadm.Client
 }
 
@@ -75,7 +76,7 @@ func startSecuredShop(t *testing.T) *securedShop {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &securedShop{t: t, base: net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), tls: certificates.Clone(), admin: kadm.NewClient(kafka)}
+	s := &securedShop{t: t, base: net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), tls: certificates.Clone(), kafka: kafka, admin: kadm.NewClient(kafka)}
 	s.tls.GetClientCertificate = nil
 
 	// What docs/services.md allows the user of the services.

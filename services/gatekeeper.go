@@ -58,9 +58,10 @@ type question struct {
 
 // An answer is that of a node.
 type answer struct {
-	status int // 200, 401 or 403
-	detail string
-	at     time.Time
+	status    int // 200, 401 or 403
+	detail    string
+	anonymous bool // the node admits the caller without a login
+	at        time.Time
 }
 
 // gatekeeper returns the guard of all services. Services that do not log in themselves use a log that is open to everybody, and so are
@@ -92,6 +93,7 @@ func (g *gatekeeper) guard(r *web.Request, next web.Handler) error {
 	if err := g.check(r, needed); err != nil {
 		return err
 	}
+	r.RestrictReads(func(topic string) bool { return g.check(r, onTopics("read", topic)) == nil })
 	return next(r)
 }
 
@@ -141,6 +143,9 @@ func (g *gatekeeper) checkOne(r *web.Request, operation, resource string) error 
 	}
 	switch got.status {
 	case http.StatusOK:
+		if got.anonymous {
+			return r.CheckHost()
+		}
 		return nil
 	case http.StatusUnauthorized:
 		return r.Unauthorized("%s", got.detail)
@@ -214,13 +219,13 @@ func (g *gatekeeper) askNode(ctx context.Context, node, query, authorization, ce
 		return answer{}, err
 	}
 	defer response.Body.Close()
-	var problem struct{ Title, Detail string }
-	if err := json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(&problem); err != nil {
+	var body struct{ Title, Detail, Principal string }
+	if err := json.NewDecoder(io.LimitReader(response.Body, maxAnswerBytes)).Decode(&body); err != nil {
 		return answer{}, fmt.Errorf("status %d: %w", response.StatusCode, err)
 	}
 	switch response.StatusCode {
 	case http.StatusOK, http.StatusUnauthorized, http.StatusForbidden:
-		return answer{status: response.StatusCode, detail: problem.Detail, at: time.Now()}, nil
+		return answer{status: response.StatusCode, detail: body.Detail, anonymous: body.Principal == anonymous, at: time.Now()}, nil
 	}
-	return answer{}, fmt.Errorf("status %d: %s: %s", response.StatusCode, problem.Title, problem.Detail)
+	return answer{}, fmt.Errorf("status %d: %s: %s", response.StatusCode, body.Title, body.Detail)
 }

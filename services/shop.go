@@ -29,6 +29,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/certs"
+	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
@@ -73,6 +74,9 @@ type Config struct {
 	FS state.FS
 	// Address is the gateway's address; the other roles use the following ports. Default: DefaultAddress.
 	Address string
+	// AllowedHosts are further host names under which HTTP clients reach the roles, and whose web
+	// pages may send requests. Without a required login, a loopback listener rejects other names.
+	AllowedHosts []string
 	// Roles are the roles to run. Default: all.
 	Roles []string
 	// Currency of the price list. Default: EUR.
@@ -148,6 +152,9 @@ func (c Config) withDefaults() Config {
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	if err := c.Client.Validate(); err != nil {
+		return err
+	}
+	if err := httpserver.CheckAllowedHosts(c.AllowedHosts); err != nil {
 		return err
 	}
 	for _, role := range c.Roles {
@@ -308,7 +315,10 @@ func (c Config) run(ctx context.Context, role string) error {
 	}
 	logger := c.Logger.With("role", role)
 	if role == psp.Name && !c.otherProvider {
-		return psp.New(psp.Config{State: c.StateOf(role), Address: address, Listen: c.Listen, Rules: psp.Rules{LimitMinor: c.PSPLimitMinor}, Guard: c.guard, Logger: logger}).Run(ctx)
+		return psp.New(psp.Config{
+			State: c.StateOf(role), Address: address, AllowedHosts: c.AllowedHosts, Listen: c.Listen,
+			Rules: psp.Rules{LimitMinor: c.PSPLimitMinor}, Guard: c.guard, Logger: logger,
+		}).Run(ctx)
 	}
 	clientConfig := c.Client
 	clientConfig.ClientID, clientConfig.Logger = "shop-"+role, logger
@@ -344,7 +354,8 @@ func (c Config) newService(role string, log *client.Client, address string, logg
 		definition = payment.Definition(c.provider(log))
 	}
 	run := framework.Config{
-		Client: log, Topics: Topics(), State: c.StateOf(role), Address: address, Listen: c.Listen, Guard: c.guard, Now: c.Now, Logger: logger,
+		Client: log, Topics: Topics(), State: c.StateOf(role), Address: address, AllowedHosts: c.AllowedHosts,
+		Listen: c.Listen, Guard: c.guard, Now: c.Now, Logger: logger,
 	}
 	if role == event.Inventory {
 		run.First = inventory.Opening(rules(), c.Opening)
@@ -369,7 +380,7 @@ func (c Config) newGateway(log *client.Client, address string, logger *slog.Logg
 		others = append(others, gateway.Service{Name: role, Address: roleAddress})
 	}
 	return gateway.New(gateway.Config{
-		Client: log, Topics: Topics(), Services: others, Currency: c.Currency,
+		Client: log, Topics: Topics(), Services: others, Currency: c.Currency, AllowedHosts: c.AllowedHosts,
 		Address: address, Listen: c.Listen, Dial: c.Client.Dial, Security: c.Client.Security, Guard: c.guard, Now: c.Now, Logger: logger,
 	})
 }

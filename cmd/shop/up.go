@@ -26,6 +26,7 @@ type up struct {
 	*globalFlags
 
 	roles    []string
+	hosts    []string
 	prices   map[string]string
 	stock    map[string]int64
 	currency string
@@ -59,6 +60,7 @@ running one.
 	}
 	flags := cmd.Flags()
 	flags.StringSliceVar(&u.roles, "role", nil, "`services` to run, comma separated (default all)")
+	flags.StringSliceVar(&u.hosts, "allowed-hosts", nil, "further host `names` that HTTP requests may have in Host and Origin, such as a proxy's")
 	flags.StringVar(&u.currency, "currency", event.DefaultCurrency, "`code` of the currency of the price list")
 	flags.StringToStringVar(&u.prices, "price", nil, "`SKU=AMOUNT` of the price list, such as TEA=4.50")
 	flags.StringToInt64Var(&u.stock, "stock", nil, "`SKU=PIECES` that are received at the first start")
@@ -103,7 +105,7 @@ func (u *up) servicesConfig() (services.Config, error) {
 		return config, err
 	}
 	config.Logger, config.Roles, config.Currency, config.Opening = logger, u.roles, u.currency, u.stock
-	config.NewProvider = u.provider
+	config.NewProvider, config.AllowedHosts = u.provider, u.hosts
 	config.Fatal = func(err error) {
 		os.Exit(report(u.Err, nil, command.WithHint(err, "restart the service: missing state is rebuilt from the log")))
 	}

@@ -24,6 +24,7 @@ type serve struct {
 	data        string
 	kafka       []string
 	http        string
+	hosts       []string
 	raft        string
 	peers       []string
 	tls         string
@@ -92,6 +93,7 @@ keep all records. By default these are the topics of the order services (shop up
 	flags.StringVar(&c.data, "data", server.DefaultData, "the data `directory`")
 	flags.StringArrayVar(&c.kafka, "kafka", []string{server.DefaultKafkaAddress}, "a `listener` for Kafka clients; may be repeated")
 	flags.StringVar(&c.http, "http", server.DefaultHTTPAddress, "the `address` for health, metrics and streams")
+	flags.StringSliceVar(&c.hosts, "allowed-hosts", nil, "further host `names` that HTTP requests may have in Host and Origin, such as a proxy's")
 	flags.StringVar(&c.raft, "raft", "", "the `address` to listen on for other nodes (default this node's in --peers)")
 	flags.StringArrayVar(&c.peers, "peers", nil, "all nodes as `1=host:port,2=host:port,...`, this one included; none for a single node")
 	flags.StringVar(&c.tls, "tls", "", "off, optional (both, on the same ports) or required (default required with --certs, else off)")
@@ -135,7 +137,7 @@ func (c *serve) config() (server.Config, error) {
 	}
 	config := server.Config{
 		Node: c.node, Data: c.data, HTTP: c.http, Cluster: c.raft, Certs: c.Certs, TLS: server.TLS(c.tls), ClientCerts: server.ClientCerts(c.clientCerts), Auth: server.Auth(c.auth),
-		DataShards: c.dataShards, NoAutoCreate: !c.autoCreate,
+		DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts,
 		SegmentBytes: int64(c.segment), TailBytes: int64(c.tail), ReadBytes: int64(c.readCache), IndexBytes: int64(c.indexCache), CatchUpBytes: zeroDisables(c.catchUp),
 		ScrubBytes: zeroDisables(c.scrubRate), DirectIO: c.directIO,
 		Timing: server.Timing{Heartbeat: c.heartbeat, DiskHang: c.diskHang, Retention: c.retainEvery},

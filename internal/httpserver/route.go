@@ -43,6 +43,7 @@ type Request struct {
 	HTTP    *fasthttp.RequestCtx
 	Context context.Context // ends when the server closes, or after Config.RequestTimeout
 
+	server   *Server
 	route    *Route
 	segments []string  // of the path, decoded
 	buffer   [8]string // of segments, so that few paths need an allocation

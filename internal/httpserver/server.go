@@ -3,7 +3,8 @@
 //
 // Everything from outside is bounded: the request's headers, its body, the time to send it, and the number of
 // connections. Paths are matched as they were sent: each segment is decoded once, and dots and double slashes are not
-// cleaned. A handler that panics ends its own request with status 500, not the process.
+// cleaned. A handler that panics ends its own request with status 500, not the process. Requests that
+// pages of other sites cause are rejected; see Hosts.
 //
 // Add routes before Serve. Listen and Serve are called once each; Close may be called from any goroutine and at any
 // time, even before Serve.
@@ -49,7 +50,8 @@ type Config struct {
 
 	// ToProblem returns the response to a handler's error that is not a *Problem. ErrPanic was logged already.
 	ToProblem func(*Request, error) *Problem
-	// Reject returns the response to a request that could not be read, and to a connection above a limit.
+	// Reject returns the response to a request that could not be read or comes from another site, and
+	// to a connection above a limit.
 	Reject func(status int, reason error) *Problem
 	// NoRoute returns the response when no handler serves the path (allowed is empty) or the method. hint is that of
 	// the matching route without a handler, if any.
@@ -79,6 +81,9 @@ type Server struct {
 	routes []Route
 	conns  *connections
 	http   fasthttp.Server
+
+	hosts    Hosts
+	loopback bool // the listener is on a loopback address
 
 	ctx    context.Context // ends when Close begins; the parent of every request's context
 	cancel context.CancelFunc
@@ -115,6 +120,7 @@ func (s *Server) Listen(listener net.Listener) {
 	// every goroutine has to end.
 	_, tcp := listener.Addr().(*net.TCPAddr)
 	s.http.NoDefaultDate = !tcp
+	s.loopback = isLoopback(listener.Addr())
 	s.conns.listen(listener)
 }
 
@@ -136,13 +142,16 @@ func (s *Server) serve(http *fasthttp.RequestCtx) {
 	if served, ok := http.Conn().(*conn); ok {
 		served.last = http
 	}
-	r := &Request{HTTP: http, Context: s.ctx}
+	r := &Request{HTTP: http, Context: s.ctx, server: s}
 	if s.config.RequestTimeout > 0 {
 		var cancel context.CancelFunc
 		r.Context, cancel = context.WithTimeout(s.ctx, s.config.RequestTimeout)
 		defer cancel()
 	}
 	route, err := s.find(r)
+	if foreign := s.checkSite(r); foreign != nil {
+		err = foreign
+	}
 	if err == nil {
 		err = s.call(route, r)
 	}

@@ -23,6 +23,8 @@ type Config struct {
 	Network network.Network
 	// Address is the "host:port" to listen on; port 0 picks a free one.
 	Address string
+	// AllowedHosts are further names of the server; see httpserver.Hosts.
+	AllowedHosts []string
 	// Metrics are served at /metrics. Default: a new registry.
 	Metrics *metrics.Registry
 	// Version is the build that /v1/cluster and the metrics report.
@@ -175,6 +177,9 @@ func newServer(config Config, api brokerAPI) *Server {
 			MalformedRequests:   registry.Counter("stela_http_unreadable_requests_total", "Connections closed because of a malformed HTTP request."),
 			Panics:              registry.Counter("stela_http_panics_total", "HTTP requests that ended in a bug of the server."),
 		},
+	})
+	s.http.SetHosts(httpserver.Hosts{
+		Address: config.Address, Allowed: config.AllowedHosts, LoginRequired: config.Access != nil && config.Access.Required,
 	})
 	s.addRoutes()
 	return s

@@ -64,11 +64,14 @@ func noRoute(r *httpserver.Request, allowed []string, hint string) *problem {
 	return newProblem(fasthttp.StatusMethodNotAllowed, "method-not-allowed", "method not allowed", "%s", hint)
 }
 
-// reject is the response to a request that could not be read, and to a connection above a limit.
+// reject is the response to a request that could not be read or comes from another site, and to a
+// connection above a limit.
 func (s *Server) reject(status int, reason error) *problem {
 	switch status {
 	case fasthttp.StatusRequestHeaderFieldsTooLarge:
 		return newProblem(status, "head-too-large", "request headers too large", "limit %d bytes", maxHeaderBytes)
+	case fasthttp.StatusForbidden:
+		return newProblem(status, "foreign-site", "the request comes from another site", "%v", reason)
 	case fasthttp.StatusRequestEntityTooLarge:
 		return s.bodyTooLarge()
 	case fasthttp.StatusRequestTimeout:

@@ -148,8 +148,16 @@ func (s *Service) serveRejected(r *web.Request) error {
 	if err != nil {
 		return unavailableProblem(err)
 	}
+	for i := range asides {
+		if input := &asides[i]; !r.MayRead(input.Topic) {
+			input.Preview, input.Reason = "", hiddenReason(input.Topic)
+		}
+	}
 	return r.JSON(http.StatusOK, map[string]any{"count": count, "records": asides})
 }
+
+// hiddenReason replaces the reason why a record was rejected or parked, which may quote the record.
+func hiddenReason(topic string) string { return "hidden: needs Read on topic " + topic }
 
 // DigestReport is a digest in the operations API.
 type DigestReport struct {

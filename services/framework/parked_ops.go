@@ -163,6 +163,11 @@ func (s *Service) serveParked(r *web.Request) error {
 	}); err != nil {
 		return unavailableProblem(err)
 	}
+	for i := range report.Records {
+		if p := &report.Records[i]; !r.MayRead(p.Topic) {
+			p.Key, p.Type, p.Reason = "", "", hiddenReason(p.Topic)
+		}
+	}
 	return r.JSON(http.StatusOK, report)
 }
 

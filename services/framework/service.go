@@ -31,6 +31,8 @@ type Config struct {
 	State state.Config
 	// Address is the service's HTTP address, "host:port".
 	Address string
+	// AllowedHosts are further host names of the server; see web.Server.AllowHosts.
+	AllowedHosts []string
 	// Listen opens the listener. Default: TCP.
 	Listen func(address string) (net.Listener, error)
 	// Guard stands before all routes; nil: everybody may do everything.
@@ -76,6 +78,7 @@ func New(definition Definition, config Config) *Service {
 	s := &Service{definition: definition, config: config.withDefaults()}
 	s.web = web.NewServer("stela-"+definition.Name, s.config.Logger)
 	s.web.Protect(config.Guard)
+	s.web.AllowHosts(config.Address, config.AllowedHosts)
 	s.handleOperations()
 	return s
 }

@@ -62,6 +62,8 @@ type Config struct {
 	Currency string
 	// Address is the gateway's address, "host:port".
 	Address string
+	// AllowedHosts are further host names of the server; see web.Server.AllowHosts.
+	AllowedHosts []string
 	// Listen opens the listener. Default: TCP.
 	Listen func(address string) (net.Listener, error)
 	// Dial connects to the services. Default: TCP.
@@ -111,6 +113,7 @@ func New(config Config) (*Gateway, error) {
 		}
 	}
 	g.web.Protect(config.Guard)
+	g.web.AllowHosts(config.Address, config.AllowedHosts)
 	g.routes()
 	return g, nil
 }

@@ -122,6 +122,8 @@ type Config struct {
 	Rules   Rules
 	Guard   web.Guard // stands before all routes; nil: everybody may do everything
 	Logger  *slog.Logger
+	// AllowedHosts are further host names of the server; see web.Server.AllowHosts.
+	AllowedHosts []string
 }
 
 var ledger = state.NewTable[Entry]("ledger")
@@ -144,6 +146,7 @@ func New(config Config) *Server {
 	}
 	s := &Server{config: config, mode: ModeOK, web: web.NewServer("stela-"+Name, config.Logger)}
 	s.web.Protect(config.Guard)
+	s.web.AllowHosts(config.Address, config.AllowedHosts)
 	ok := func(r *web.Request) error { return r.JSON(http.StatusOK, map[string]string{"status": "ok"}) }
 	s.web.Handle(http.MethodGet, "/healthz", ok)
 	s.web.Handle(http.MethodGet, "/readyz", ok)

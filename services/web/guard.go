@@ -11,6 +11,44 @@ type Guard func(r *Request, next Handler) error
 // Protect puts a guard before the handlers of all routes. Call it before Serve; nil means none.
 func (s *Server) Protect(guard Guard) { s.guard = guard }
 
+// AllowHosts sets the names of the server. Call it before Serve.
+//
+// Every server rejects requests from web pages of other origins. On a loopback listener and without
+// a guard, it also rejects requests for any host but localhost, an IP address and the host of
+// address, which is the host:port that it listens on. The allowed names pass both checks.
+func (s *Server) AllowHosts(address string, allowed []string) {
+	s.hosts.Address, s.hosts.Allowed = address, allowed
+}
+
+// CheckHost returns the error with which a server without a guard would reject the request's Host
+// header. A guard calls it before it admits a caller who has not logged in.
+func (r *Request) CheckHost() error { return r.request.CheckHost() }
+
+// A readCheck decides which topics the caller of one request may read.
+type readCheck struct {
+	mayRead func(topic string) bool
+	known   map[string]bool
+}
+
+// RestrictReads is for guards: it sets the function that decides MayRead, once for each topic.
+func (r *Request) RestrictReads(mayRead func(topic string) bool) {
+	r.reads = &readCheck{mayRead: mayRead, known: map[string]bool{}}
+}
+
+// MayRead reports whether the caller may see the contents of a topic's records. It is for handlers
+// that quote records although their route needs no permission on the topic.
+func (r *Request) MayRead(topic string) bool {
+	if r.reads == nil {
+		return true
+	}
+	allowed, known := r.reads.known[topic]
+	if !known {
+		allowed = r.reads.mayRead(topic)
+		r.reads.known[topic] = allowed
+	}
+	return allowed
+}
+
 func (s *Server) call(r *Request, handler Handler) error {
 	if s.guard == nil {
 		return handler(r)

@@ -32,7 +32,8 @@ type Handler func(*Request) error
 // A Server answers HTTP requests by routes. Add routes before Serve.
 type Server struct {
 	http      *httpserver.Server
-	guard     Guard           // nil: none
+	guard     Guard // nil: none
+	hosts     httpserver.Hosts
 	responses [6]atomic.Int64 // by the class of the status; the first is unused
 }
 
@@ -86,7 +87,7 @@ func NewServer(name string, logger *slog.Logger) *Server {
 func (s *Server) Handle(method, path string, handler Handler) {
 	path = "/" + strings.Trim(path, "/")
 	s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: func(r *httpserver.Request) error {
-		return s.call(&Request{r}, handler)
+		return s.call(&Request{request: r}, handler)
 	}})
 }
 
@@ -102,6 +103,8 @@ func (s *Server) Routes() []string {
 
 // Serve answers requests until Close, then returns nil. After Close it returns at once.
 func (s *Server) Serve(listener net.Listener) error {
+	s.hosts.LoginRequired = s.guard != nil
+	s.http.SetHosts(s.hosts)
 	s.http.Listen(listener)
 	if err := s.http.Serve(); err != nil {
 		return fmt.Errorf("serve http on %s: %w", listener.Addr(), err)
@@ -123,7 +126,10 @@ func (s *Server) Close(ctx context.Context) error {
 }
 
 // A Request is a request and its response. It is valid until the handler returns.
-type Request struct{ request *httpserver.Request }
+type Request struct {
+	request *httpserver.Request
+	reads   *readCheck // nil: the caller may read every topic
+}
 
 // Context returns a context that ends when the server closes.
 func (r *Request) Context() context.Context { return r.request.Context }
