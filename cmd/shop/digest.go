@@ -21,9 +21,9 @@ func newDigest(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "digest [SERVICE...]",
 		Short: "Show a digest of each service's state",
-		Long: `Show the SHA-256 over each service's rows, and the log offsets that it reflects.
-Two states that were folded from the same events have the same digest. A service
-that is not running is read from its directory below --data.`,
+		Long: `Show the SHA-256 digest of each service's rows, and the log offsets that it
+covers. Two states built from the same events have the same digest. The state of
+a stopped service is read from its directory under --data.`,
 		Example: "  shop digest\n  shop digest payment -o json",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {

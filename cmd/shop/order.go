@@ -36,9 +36,9 @@ func newSubmit(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "submit",
 		Short: "Place an order",
-		Long: `Place an order and print its id. The order is accepted when it is in the log, not
-when the services have processed it. Repeating the command with the same --key or --id
-places it once.`,
+		Long: `Place an order and print its id. The command returns once the order is in the
+log, before the services have processed it. Repeating the command with the same
+--key or --id places the order only once.`,
 		Example: `  shop submit --sku BOOK --qty 2
   shop submit --sku BOOK --sku LAMP --qty 1 --qty 3 --customer ada --wait
   shop submit --id 9827 --sku A --method declined`,
@@ -46,12 +46,12 @@ places it once.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return s.run(cmd) },
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&s.skus, "sku", nil, "`article`; repeat it for more lines")
-	flags.Int64SliceVar(&s.quantities, "qty", nil, "`pieces` of the article at the same position (default 1)")
+	flags.StringSliceVar(&s.skus, "sku", nil, "the `article` to order; repeat for more order lines")
+	flags.Int64SliceVar(&s.quantities, "qty", nil, "the `quantity` for the corresponding --sku (default 1)")
 	flags.StringVar(&s.customer, "customer", "me", "`customer` of the order")
 	flags.StringVar(&s.id, "id", "", "the order's `id` (default derived from customer and key)")
 	flags.StringVar(&s.key, "key", "", "idempotency `key` (default a new one)")
-	flags.StringVar(&s.method, "method", "card", "`payment method`; one that begins with \"declined\" is declined")
+	flags.StringVar(&s.method, "method", "card", "`payment method`; a name that begins with \"declined\" makes the payment fail")
 	flags.BoolVar(&s.wait, "wait", false, "wait up to 30 s until the order is final, and show it")
 	return cmd
 }
@@ -196,9 +196,9 @@ func newGet(g *globalFlags) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&at, "at", "", "as it was at this `time` (RFC 3339)")
-	flags.Int64Var(&version, "version", 0, "as it was after its first `n` events in order-events")
-	flags.StringVar(&until, "until", "", "wait until it has reached this `status` or a final one")
+	flags.StringVar(&at, "at", "", "show the order as of this `time` (RFC 3339)")
+	flags.Int64Var(&version, "version", 0, "show the order as it was after its first `n` events in order-events")
+	flags.StringVar(&until, "until", "", "wait until the order reaches this `status` or a final one")
 	flags.DurationVar(&wait, "wait", 2*time.Second, "how long to wait for --until, at most 30s")
 	return cmd
 }
@@ -207,8 +207,8 @@ func newHistory(g *globalFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "history ORDER",
 		Short: "Show all events of an order, read from the log by key",
-		Long: `Show all events of an order, of all services, causes before effects. They are
-read from the log, stream by stream.`,
+		Long: `Show an order's events from all services, with causes before effects. The events
+are read directly from their streams in the log.`,
 		Example: `  shop history 9827
   shop history 9827 -o json`,
 		Args: cobra.ExactArgs(1),

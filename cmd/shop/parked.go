@@ -28,11 +28,12 @@ func newParked(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "parked",
 		Short: "List, replay and drop events that a service cannot process",
-		Long: `A service parks an event that it cannot process, together with all later events of the same
-key, and continues with the others. Examples are an event type of a newer release, an event that
-cannot be decoded, or one that the service's rules reject. No decisions are taken on a parked key.
+		Long: `A service parks an event that it cannot process, along with all later events for
+the same key, and continues with other keys. This happens when the event's type
+is from a newer release, the event cannot be decoded, or it violates the
+service's rules. The service makes no decisions for a parked key.
 
-After an upgrade a service processes parked events automatically if it can.`,
+After an upgrade, a service automatically retries its parked events.`,
 		Example: `  shop parked list
   shop parked replay order
   shop parked drop order --key 9827 --offset 17`,
@@ -51,7 +52,7 @@ func newParkedList(g *globalFlags) *cobra.Command {
 		Use:   "list [SERVICE...]",
 		Short: "List parked events and why they are parked",
 		Long: `List parked events and why they are parked. The parked events of a service that is not
-running are read from its directory below --data.`,
+running are read from its directory under --data.`,
 		Example: "  shop parked list\n  shop parked list order payment -o json",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -61,7 +62,7 @@ running are read from its directory below --data.`,
 			return g.listParked(cmd.Context(), args, limit)
 		},
 	}
-	cmd.Flags().IntVar(&limit, "limit", limit, "list at most `n` events of a service")
+	cmd.Flags().IntVar(&limit, "limit", limit, "list at most `n` events per service")
 	return cmd
 }
 
@@ -106,9 +107,9 @@ func (g *globalFlags) parkedOf(ctx context.Context, role string, limit int) (rep
 func newParkedReplay(g *globalFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "replay [SERVICE...]",
-		Short: "Process parked events that can be processed now",
-		Long: `Process parked events that can be processed now, in order per key. The services
-must be running. They also do this at every start.`,
+		Short: "Retry parked events",
+		Long: `Retry parked events, in order for each key. The services must be running. They
+also retry at every start.`,
 		Example: "  shop parked replay\n  shop parked replay order -o json",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -126,9 +127,10 @@ func newParkedDrop(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "drop SERVICE",
 		Short: "Skip parked events permanently",
-		Long: `Skip parked events permanently, and process those queued behind them. An event that is only
-queued is selected by --offset. The events stay in the log. The service must be running. Other
-instances of it, and one whose directory was deleted, need the same command.`,
+		Long: `Skip parked events permanently, and process the events queued behind them. To
+drop an event that is only queued, select it with --offset. Dropped events stay
+in the log. The service must be running. Repeat the command for each other
+instance of the service, and after deleting its directory.`,
 		Example: `  shop parked drop order --key 9827
   shop parked drop order --topic order-events --partition 3 --offset 17
   shop parked drop payment --all`,
@@ -149,11 +151,11 @@ instances of it, and one whose directory was deleted, need the same command.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&choice.Key, "key", "", "events of this `key`")
-	flags.StringVar(&choice.Topic, "topic", "", "events of this `topic`")
-	flags.Int32Var(&partition, "partition", 0, "events of this partition `number`")
-	flags.Int64Var(&offset, "offset", 0, "the event at this `offset`")
-	flags.BoolVar(&choice.All, "all", false, "all parked events of the service")
+	flags.StringVar(&choice.Key, "key", "", "drop the events with this `key`")
+	flags.StringVar(&choice.Topic, "topic", "", "drop the events in this `topic`")
+	flags.Int32Var(&partition, "partition", 0, "drop the events in this partition `number`")
+	flags.Int64Var(&offset, "offset", 0, "drop the event at this `offset`")
+	flags.BoolVar(&choice.All, "all", false, "drop all parked events of the service")
 	return cmd
 }
 

@@ -36,16 +36,17 @@ func newRebuild(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "rebuild SERVICE | --all",
 		Short: "Rebuild a service's state from offset 0 of the log",
-		Long: `Rebuild a service's state from offset 0 of the log, next to the live one, up to the
-same offsets, and compare the two. The rebuild itself appends no events and makes no external calls.
+		Long: `Build a second copy of a service's state from offset 0 of the log up to the live
+state's offsets, and compare the two. The rebuild appends no events and makes no
+external calls.
 
-A running service rebuilds its state itself. For a stopped one,
-the directory below --data is used; if it has no state, the new one is installed.
---switch switches to the new state if the two are equal. --verify fails
-unless there is a live state and the two are equal.
+A running service performs the rebuild itself. For a stopped service, the
+command uses its directory under --data, and installs the new state if the
+directory has none. --switch activates the new state if the two are equal.
+--verify fails unless a live state exists and equals the new one.
 
---from-disk reads the segment files of a stopped node instead of reading
-through the protocol. It changes nothing in the node's directory.`,
+--from-disk reads the segment files of a stopped node instead of connecting to a
+cluster. It does not modify the node's directory.`,
 		Example: `  shop rebuild payment --verify
   shop rebuild --all --verify
   shop rebuild payment --switch
@@ -54,9 +55,9 @@ through the protocol. It changes nothing in the node's directory.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd.Context(), args) },
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&r.all, "all", false, "all services, one after another")
-	flags.BoolVar(&r.verify, "verify", false, "fail unless there is a live state and the new one is equal")
-	flags.BoolVar(&r.install, "switch", false, "switch to the new state if it is equal")
+	flags.BoolVar(&r.all, "all", false, "rebuild all services, one after another")
+	flags.BoolVar(&r.verify, "verify", false, "fail unless a live state exists and equals the new one")
+	flags.BoolVar(&r.install, "switch", false, "activate the new state if it equals the live one")
 	flags.StringVar(&r.fromDisk, "from-disk", "", "data `directory` of a node that is not running")
 	return cmd
 }

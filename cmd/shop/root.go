@@ -46,12 +46,13 @@ func newRoot(t terminal) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "shop",
 		Short: "Order services on a Stela event log",
-		Long: `Shop runs order, payment, inventory, shipping, query and gateway on a Stela event
-log, each with a private database that can be deleted and is rebuilt from the log.
+		Long: `Shop runs the order, payment, inventory, shipping, query and gateway services on
+a Stela event log. Each service has a private database, which it rebuilds from
+the log if you delete it.
 
-Every flag is also a key of the YAML file named by --config, and an environment
-variable: --data is SHOP_DATA. The command line wins over the environment, the
-environment over the file.`,
+Every flag can also be set in the environment (--data is SHOP_DATA) or in the
+YAML file given by --config. The command line overrides the environment, and the
+environment overrides the file.`,
 		Example: `  stela serve &                          a log on this machine
   shop up &                              all services
   shop submit --sku BOOK --qty 2 --wait  an order and its final status
@@ -70,7 +71,7 @@ environment over the file.`,
 	flags.String("config", "", "YAML `file` with flags as keys")
 	flags.StringSliceVarP(&g.Brokers, "brokers", "b", []string{client.DefaultBroker}, "Kafka `addresses` of the log, comma separated")
 	flags.StringSliceVar(&g.HTTP, "http", []string{client.DefaultHTTP}, "HTTP `addresses` of the log's nodes, comma separated")
-	flags.StringVar(&g.Gateway, "gateway", services.DefaultAddress, "`address` of the gateway; the other services have the following ports")
+	flags.StringVar(&g.Gateway, "gateway", services.DefaultAddress, "`address` of the gateway; the other services use the ports after it")
 	flags.StringVar(&g.Data, "data", services.DefaultData, "`directory` with the services' databases")
 	flags.StringVarP(&g.Output, "output", "o", "table", "table, json or yaml")
 	g.AddFlags(root)

@@ -31,7 +31,7 @@ func newStockReceive(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "receive ARTICLE PIECES",
 		Short: "Receive goods into the warehouse",
-		Long:  "Receive goods into the warehouse. Each --ref counts once.",
+		Long:  "Receive goods into the warehouse. A repeated --ref is counted only once.",
 		Example: `  shop stock receive BOOK 100
   shop stock receive BOOK 100 --ref delivery-17`,
 		Args: cobra.ExactArgs(2),

@@ -16,7 +16,7 @@ import (
 )
 
 func newACL(g *globalFlags) *cobra.Command {
-	return newParentCommand("acl", "Manage what users may do", newACLChange(g, false), newACLChange(g, true), newACLList(g), newACLDelete(g))
+	return newParentCommand("acl", "Manage user permissions", newACLChange(g, false), newACLChange(g, true), newACLList(g), newACLDelete(g))
 }
 
 // An aclRule is one ACL, or what some have in common: then empty fields match all.
@@ -47,11 +47,11 @@ type aclResource struct {
 
 func (c *aclFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
-	flags.StringVar(&c.topic, "topic", "", "a topic and its streams by `name`; shop-* means all that begin with shop-")
-	flags.StringVar(&c.group, "group", "", "a consumer group by `name`, or as for topics")
-	flags.StringVar(&c.transactionalID, "transactional-id", "", "a transactional `id`, or as for topics")
+	flags.StringVar(&c.topic, "topic", "", "the `name` of a topic, including its streams; shop-* matches a prefix")
+	flags.StringVar(&c.group, "group", "", "the `name` of a consumer group; a trailing * matches a prefix")
+	flags.StringVar(&c.transactionalID, "transactional-id", "", "a transactional `id`; a trailing * matches a prefix")
 	flags.BoolVar(&c.cluster, "cluster", false, "the cluster itself")
-	flags.StringVar(&c.host, "host", "", "only for clients at this IP `address`")
+	flags.StringVar(&c.host, "host", "", "apply only to clients at this IP `address`")
 }
 
 // resources returns what the flags name. A star at the end of a longer name makes it a prefix.
@@ -113,11 +113,11 @@ func newACLChange(g *globalFlags, deny bool) *cobra.Command {
 	c := &aclFlags{globalFlags: g}
 	cmd := &cobra.Command{
 		Use:   "allow USER OPERATION...",
-		Short: "Allow a user something",
-		Long: `Allow a user something. Operations are those of Kafka: read, write, create, delete,
-alter, describe, describe-configs, alter-configs, idempotent-write or all. Who may read,
-write, delete or alter may also describe. A consumer needs read for its topic and its
-group. * is every user.`,
+		Short: "Grant permissions to a user",
+		Long: `Grant permissions to a user. The operations are Kafka's: read, write, create,
+delete, alter, describe, describe-configs, alter-configs, idempotent-write or
+all. Read, write, delete and alter each imply describe. A consumer needs read on
+its topic and on its group. The user * matches every user.`,
 		Example: `  stela acl allow alice read --topic orders --group billing
   stela acl allow bob read write create --topic 'shop-*'`,
 		Args: cobra.MinimumNArgs(2),
@@ -126,8 +126,8 @@ group. * is every user.`,
 		},
 	}
 	if deny {
-		cmd.Use, cmd.Short = "deny USER OPERATION...", "Deny a user something that other ACLs allow"
-		cmd.Long = "Deny a user something that other ACLs allow. What is denied cannot be allowed."
+		cmd.Use, cmd.Short = "deny USER OPERATION...", "Deny permissions to a user, overriding other ACLs"
+		cmd.Long = "Deny permissions to a user. A deny takes precedence over any allow."
 		cmd.Example = "  stela acl deny alice all --topic salaries"
 	}
 	c.add(cmd)
@@ -207,7 +207,7 @@ func newACLList(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "list [USER]",
 		Short: "List ACLs",
-		Long:  "List all ACLs, or those of a user, or those that apply to a resource.",
+		Long:  "List ACLs, optionally filtered by user or by resource.",
 		Example: `  stela acl list
   stela acl list alice --topic orders`,
 		Args: cobra.MaximumNArgs(1),
@@ -266,7 +266,7 @@ func newACLDelete(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete USER [OPERATION...]",
 		Short: "Delete a user's ACLs",
-		Long:  "Delete a user's ACLs: all, or those of a resource or of some operations.",
+		Long:  "Delete a user's ACLs, optionally only for one resource or for some operations.",
 		Example: `  stela acl delete alice --topic orders
   stela acl delete alice write --topic 'shop-*'`,
 		Args: cobra.MinimumNArgs(1),

@@ -13,10 +13,10 @@ func newBenchReport(g *globalFlags) *cobra.Command {
 	var out, page string
 	cmd := &cobra.Command{
 		Use:   "report",
-		Short: "Write a page, a CSV file and plots of the results",
-		Long: `Write a Markdown page of the results in --out, with the targets that were reached
-and missed. A CSV file and SVG plots of latency, throughput and memory go to --out.
-The page has the newest results of each workload.`,
+		Short: "Generate a report, a CSV file and plots from the results",
+		Long: `Generate a Markdown report from the results in --out, showing each workload's
+newest results and which targets were met. A CSV file and SVG plots of latency,
+throughput and memory are written to --out.`,
 		Example: `  stela bench report
   stela bench report --out /tmp/results --page /tmp/results/RESULTS.md`,
 		Args: cobra.NoArgs,
@@ -33,6 +33,6 @@ The page has the newest results of each workload.`,
 		},
 	}
 	cmd.Flags().StringVar(&out, "out", benchFolder, "the `directory` with the results")
-	cmd.Flags().StringVar(&page, "page", filepath.Join("bench", "RESULTS.md"), "the `file` for the page")
+	cmd.Flags().StringVar(&page, "page", filepath.Join("bench", "RESULTS.md"), "the `file` to write the report to")
 	return cmd
 }

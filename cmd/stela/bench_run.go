@@ -51,12 +51,12 @@ func newBenchRun(g *globalFlags) *cobra.Command {
 		Use:   "run WORKLOAD... | all",
 		Short: "Run workloads against peers, in turn",
 		Long: `Run workloads against peers, in turn: A B C, A B C, and so on, --pairs times.
-Each result is appended to ` + bench.ResultsFile + ` in --out at once, so that Ctrl-C keeps what
-was measured. 'stela bench report' writes tables and plots. Before its first
-measurement every system takes 8 GB of records, since a cold JVM is two to three
-times slower.
+Each result is appended to ` + bench.ResultsFile + ` in --out immediately, so
+Ctrl-C loses nothing. 'stela bench report' writes tables and plots. Each system
+is warmed up with 8 GB of records, because a cold JVM is two to three times
+slower.
 
-Nothing else should run on the machine. Each row of the output is one run.`,
+Keep the machine otherwise idle. Each row of the output is one run.`,
 		Example: `  stela bench run B1 B3 --peers stela,kafka,kafka-sync,nats,postgres
   stela bench run all --peers all --pairs 5
   stela bench run B4 --quick
@@ -65,9 +65,9 @@ Nothing else should run on the machine. Each row of the output is one run.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args) },
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVar(&c.peers, "peers", []string{"stela"}, "`names` of 'stela bench list', or all")
-	flags.IntVar(&c.pairs, "pairs", 5, "number of runs of each peer (with --quick: 1)")
-	flags.BoolVar(&c.quick, "quick", false, "run a tenth of each workload, to check that it works; the results do not count")
+	flags.StringSliceVar(&c.peers, "peers", []string{"stela"}, "peer `names` from 'stela bench list', or all")
+	flags.IntVar(&c.pairs, "pairs", 5, "number of runs per peer (with --quick: 1)")
+	flags.BoolVar(&c.quick, "quick", false, "run a tenth of each workload as a smoke test; the results are not meaningful")
 	flags.BoolVar(&c.profile, "profile", false, "skip the warm-up, and write CPU and blocking profiles and the results to <out>/profiles")
 	flags.StringVar(&c.out, "out", benchFolder, "the `directory` for results and logs")
 	flags.StringVar(&c.data, "data", "", "the `directory` for the peers' data, removed at the end (default data in --out)")

@@ -33,11 +33,12 @@ func newCert(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "cert",
 		Short: "Create certificates for nodes, clients and the order services",
-		Long: `Create certificates for nodes, clients and the order services in the directory --certs,
-and a CA first if there is none. Without flags they are for up to three nodes on this
-machine, and for the administrator. In a folder with certificates, 'stela cert' renews
-all of them; nodes notice by themselves. Keep ca.key away from nodes and clients:
-whoever has it can pass for any of them.`,
+		Long: `Create certificates for nodes, clients and the order services in the --certs
+directory, along with a CA if there is none. Without flags, the command creates
+certificates for the administrator and for up to three nodes on this machine. If
+the directory already has certificates, it renews them all, and running nodes
+pick up the new files. Keep ca.key off nodes and clients: anyone who has it can
+impersonate them.`,
 		Example: `  stela cert                              for nodes on this machine, or to renew
   stela cert --node 1=10.0.0.1 --node 2=10.0.0.2 --node 3=10.0.0.3,broker3.example.com
   stela cert --client alice
@@ -46,11 +47,11 @@ whoever has it can pass for any of them.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run() },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&c.cluster, "cluster", "", "the cluster's `name` in the nodes' certificates (default that of the others, or stela)")
-	flags.StringArrayVar(&c.nodes, "node", nil, "a node and how it is reached, as `1=host,address`; may be repeated")
+	flags.StringVar(&c.cluster, "cluster", "", "the cluster's `name` in the nodes' certificates (default the name in the existing certificates, or stela)")
+	flags.StringArrayVar(&c.nodes, "node", nil, "a node's number and its host names or addresses, as `1=host,address`; may be repeated")
 	flags.StringArrayVar(&c.clients, "client", nil, "a client's user `name`; may be repeated (default admin, if there is none yet)")
-	flags.StringSliceVar(&c.service, "service", nil, "the `hosts`, names or addresses, at which clients reach the order services")
-	flags.IntVar(&c.days, "days", int(certs.DefaultValidity/(24*time.Hour)), "how long they are valid")
+	flags.StringSliceVar(&c.service, "service", nil, "the `hosts` (names or addresses) at which clients reach the order services")
+	flags.IntVar(&c.days, "days", int(certs.DefaultValidity/(24*time.Hour)), "how many days the certificates are valid")
 	return cmd
 }
 

@@ -38,9 +38,9 @@ func newClusterStatus(g *globalFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "status",
 		Short: "Show the nodes of a cluster and whether all partitions are served",
-		Long: `Show the nodes of a cluster, and whether all partitions have a leader and all
-copies. The exit status is 1 if a partition has no leader. If the node at --http
-is not ready, it says what it is waiting for.`,
+		Long: `Show the nodes of a cluster, and whether every partition has a leader and all of
+its replicas. The exit status is 1 if a partition has no leader. If the node at
+--http is not ready, the output says what it is waiting for.`,
 		Example: "  stela cluster status -b 127.0.0.1:9093",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -100,12 +100,12 @@ func newClusterUp(g *globalFlags) *cobra.Command {
 	l := &localCluster{}
 	cmd := &cobra.Command{
 		Use:   "up [flags] [-- SERVE-FLAGS]",
-		Short: "Run a cluster of processes on this machine until Ctrl-C",
-		Long: `Run a cluster of processes on this machine, in the foreground. Each node has its
-own directory in --data, and their ports are consecutive. Ctrl-C stops all nodes. A
-node that ends is not restarted; the others continue. Flags after -- are passed
-to 'stela serve'. With --secure, TLS and a login are required, and the certificates for
-this are created below --data.`,
+		Short: "Run a cluster on this machine until Ctrl-C",
+		Long: `Run a cluster on this machine in the foreground, with one process per node. The
+nodes use consecutive ports and separate directories under --data. Ctrl-C stops
+all of them. If a node exits, it is not restarted, and the others keep running.
+Flags after -- are passed to 'stela serve'. --secure requires TLS and
+authentication, and creates the certificates under --data.`,
 		Example: `  stela cluster up --nodes 3 --data /tmp/stela
   stela cluster up --secure
   stela cluster up --kafka-port 19092 --http-port 19644 --raft-port 13145
@@ -125,8 +125,8 @@ this are created below --data.`,
 	flags.IntVar(&l.Nodes, "nodes", 3, fmt.Sprintf("number of nodes, 1 to %d", server.MaxNodes))
 	flags.StringVar(&l.Data, "data", "stela-data", "the `directory` for all nodes' data")
 	flags.StringVar(&l.Host, "host", "127.0.0.1", "the address to listen on")
-	flags.BoolVar(&l.secure, "secure", false, "require TLS and a login, and create certificates if there are none")
-	flags.BoolVar(&l.insecure, "insecure", false, "let other machines connect without TLS or a login")
+	flags.BoolVar(&l.secure, "secure", false, "require TLS and authentication, and create certificates if there are none")
+	flags.BoolVar(&l.insecure, "insecure", false, "let other machines connect without TLS or authentication")
 	flags.IntVar(&l.KafkaPort, "kafka-port", defaultKafkaPort, "Kafka port of the first node")
 	flags.IntVar(&l.HTTPPort, "http-port", defaultHTTPPort, "HTTP port of the first node")
 	flags.IntVar(&l.RaftPort, "raft-port", defaultRaftPort, "Raft port of the first node")

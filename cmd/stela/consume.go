@@ -38,12 +38,12 @@ func newConsume(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC",
 		Short: "Print the records of a topic",
-		Long: `Print the records of a topic. By default these are the records that arrive from
-now on; --from-beginning, --offset, --from-time and --tail start earlier. With
---group, reading continues at the group's committed offsets, and the offsets of
-printed records are committed. Records of open and aborted transactions are
-printed too. --tail counts offsets, so it prints fewer records where
-transactions or compaction have left gaps.
+		Long: `Print the records of a topic. By default, only new records are printed; use
+--from-beginning, --offset, --from-time or --tail to start earlier. With
+--group, the command resumes from the group's committed offsets and commits what
+it prints. The output includes records of open and aborted transactions. --tail
+counts offsets, so it prints fewer records if transactions or compaction have
+left gaps.
 
 Format: ` + formatHelp + `.`,
 		Example: `  stela consume orders --from-beginning --exit
@@ -61,15 +61,15 @@ Format: ` + formatHelp + `.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&c.format, "format", "f", `%v\n`, "how to print a record")
+	flags.StringVarP(&c.format, "format", "f", `%v\n`, "output format for each record")
 	flags.StringVarP(&c.group, "group", "g", "", "consume as a member of this `group`")
 	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "start at the first record")
 	flags.StringVar(&c.offset, "offset", "", "start at this `offset` in every partition: start, end, a number, or -N for N before the end")
-	flags.StringVar(&c.fromTime, "from-time", "", "start at the first record at or after this `time`: RFC 3339, or how long ago, such as 1h")
+	flags.StringVar(&c.fromTime, "from-time", "", "start at the first record at or after this `time`: RFC 3339, or a duration before now, such as 1h")
 	flags.Int32SliceVarP(&c.partitions, "partition", "p", nil, "read only these `partitions`")
 	flags.Int64Var(&c.tail, "tail", 0, "start with the last `N` records of the topic")
 	flags.Int64VarP(&c.count, "count", "n", 0, "exit after this `number` of records")
-	flags.BoolVar(&c.exit, "exit", false, "exit at the end that the topic had at the start")
+	flags.BoolVar(&c.exit, "exit", false, "exit after the records that existed when the command started")
 	return cmd
 }
 

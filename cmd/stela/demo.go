@@ -36,26 +36,26 @@ func newDemo(g *globalFlags) *cobra.Command {
 	d := &demo{globalFlags: g}
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "See a cluster, order services, a crash and a rebuild",
+		Short: "Run a demo with a cluster, order services, a crash and a rebuild",
 		Long: `A demonstration with real processes on this machine:
 
 1. Three nodes form a cluster, and the order services start on it.
-2. An unmodified kafkajs places an order (franz-go if node or npm is missing).
+2. An unmodified kafkajs client places an order (franz-go without node or npm).
 3. 200 more orders arrive. Meanwhile the leader is killed with kill -9.
 4. Every order is accounted for.
 5. The payment service's database is deleted, and rebuilt from the log with the
    same digest.
 
-Then everything keeps running until Ctrl-C. If the default ports are in use, the
-demo chooses others. The data is in a temporary directory that is removed at the end,
-unless --data names a directory.`,
+Everything then keeps running until Ctrl-C. If the default ports are in use, the
+demo picks others. Unless you pass --data, the data goes into a temporary
+directory that is removed on exit.`,
 		Example: `  stela demo
   stela demo --exit --data /tmp/demo`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return d.run(cmd.Context()) },
 	}
 	flags := cmd.Flags()
-	flags.BoolVar(&d.exit, "exit", false, "exit after the last step, with status 0 if everything worked, else 1")
+	flags.BoolVar(&d.exit, "exit", false, "exit after the last step, with status 0 if every step succeeded and 1 otherwise")
 	flags.StringVar(&d.data, "data", "", "an empty or new `directory` for the data, which is kept")
 	return cmd
 }

@@ -26,8 +26,9 @@ func newDumpIndex(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "index DIRECTORY",
 		Short: "Print the rows of a stopped node's index",
-		Long: `Print the rows of a stopped node's index: DIRECTORY is the node's data directory or
-its subdirectory index. A deleted index is rebuilt from the log.`,
+		Long: `Print the rows of a stopped node's index. DIRECTORY is the node's data directory
+or its index subdirectory. If the index is deleted, the node rebuilds it from
+the log.`,
 		Example: `  stela dump index /var/lib/stela
   stela dump index stela-data --kind run --kind applied -o json`,
 		Args: cobra.ExactArgs(1),

@@ -65,9 +65,9 @@ func newDumpSegment(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "segment FILE...",
 		Short: "Print and check the records of segment files",
-		Long: `Print the records of segment files and check every checksum. A torn tail, which a
-crash leaves behind, is reported; acknowledged bytes that cannot be read are an
-error. Nothing is changed.`,
+		Long: `Print the records of segment files and verify every checksum. A torn tail left
+by a crash is reported, and unreadable acknowledged data is an error. The files
+are not modified.`,
 		Example: `  stela dump segment stela-data/log/*.segment
   stela dump segment stela-data/log/*.segment --batches -o json`,
 		Args: cobra.MinimumNArgs(1),

@@ -12,7 +12,7 @@ import (
 func newGroupDelete(g *globalFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:     "delete GROUP...",
-		Short:   "Delete groups without members and their committed offsets",
+		Short:   "Delete empty groups and their committed offsets",
 		Example: "  stela group delete audit",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -31,15 +31,15 @@ func newGroupSeek(g *globalFlags) *cobra.Command {
 	c := &groupSeek{globalFlags: g}
 	cmd := &cobra.Command{
 		Use:   "seek GROUP --to start|end|OFFSET|TIME",
-		Short: "Change the committed offsets of a group without members",
+		Short: "Change the committed offsets of an empty group",
 		Example: `  stela group seek audit --to start
   stela group seek audit --to 2h --topic orders --dry-run`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0]) },
 	}
 	flags := cmd.Flags()
-	flags.StringSliceVarP(&c.topics, "topic", "t", nil, "the `topics` (default those that the group has committed offsets of)")
-	flags.StringVar(&c.to, "to", "", "start, end, an offset, a `time` (RFC 3339), or how long ago, such as 2h")
+	flags.StringSliceVarP(&c.topics, "topic", "t", nil, "the `topics` (default all for which the group has committed offsets)")
+	flags.StringVar(&c.to, "to", "", "start, end, an offset, a `time` (RFC 3339), or a duration before now, such as 2h")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "only show what would change")
 	return cmd
 }

@@ -21,9 +21,10 @@ func newKafkaScriptsInstall(g *globalFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "install DIRECTORY",
 		Short: "Install Kafka's scripts as links to this program",
-		Long: `Install Kafka's scripts, such as kafka-topics.sh, as links to this program. They take the
-options of Kafka's own and print the same. Files with these names that are something else are kept.
-Without links, 'stela kafka-topics.sh' does the same.`,
+		Long: `Install replacements for Kafka's scripts, such as kafka-topics.sh, as links to
+this program. They take the same options as the originals and print the same
+output. Other files with these names are left in place. To run a script without
+installing it, use 'stela kafka-topics.sh'.`,
 		Example: `  stela kafka-scripts install /usr/local/bin`,
 		Args:    cobra.ExactArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {

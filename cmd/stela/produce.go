@@ -51,13 +51,13 @@ unchanged. With --key-separator, empty lines are skipped.`,
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&c.separator, "key-separator", "k", "", "each line is a key, this `text` and a value")
-	flags.StringArrayVarP(&c.headers, "header", "H", nil, "a header `name=value` for all records, or only a name for a null value; may be repeated")
+	flags.StringVarP(&c.separator, "key-separator", "k", "", "split each line into key and value at this `text`")
+	flags.StringArrayVarP(&c.headers, "header", "H", nil, "a header `name=value` for all records, or just a name for a null value; may be repeated")
 	flags.Int32VarP(&c.partition, "partition", "p", -1, "the partition to write to; -1 chooses it by key")
 	flags.StringVarP(&c.compression, "compression", "z", "none", "none, gzip, snappy, lz4 or zstd")
 	flags.BoolVar(&c.tombstones, "tombstones", false, "send empty values as null")
 	flags.BoolVar(&c.raw, "raw", false, "send the bytes of each line unchanged and unchecked")
-	flags.BoolVarP(&c.verbose, "verbose", "v", false, "print partition and offset of each record")
+	flags.BoolVarP(&c.verbose, "verbose", "v", false, "print the partition and offset of each record")
 	return cmd
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 func newQuota(g *globalFlags) *cobra.Command {
-	return newParentCommand("quota", "Limit what clients use", newQuotaSet(g), newQuotaList(g), newQuotaDelete(g))
+	return newParentCommand("quota", "Manage client quotas", newQuotaSet(g), newQuotaList(g), newQuotaDelete(g))
 }
 
 // aQuota is the quotas of one entity.
@@ -27,16 +27,18 @@ func newQuotaSet(g *globalFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "set ENTITY... QUOTA=VALUE...",
 		Short: "Set quotas of users, client ids or IP addresses",
-		Long: `Set quotas of users, client ids or IP addresses. Each node enforces them for itself.
+		Long: `Set quotas of users, client ids or IP addresses. Each node enforces them
+independently.
 
-An entity is user=NAME, client-id=NAME, both, or ip=ADDRESS. * instead of the name is
-everybody without a quota of their own. The most specific quota counts, first by user.
+An entity is user=NAME, client-id=NAME, both together, or ip=ADDRESS. The name *
+sets the default for clients without a quota of their own. The most specific
+quota applies, and a user quota takes precedence over a client id quota.
 
-  producer_byte_rate        bytes a second that are produced
-  consumer_byte_rate        bytes a second that are consumed
-  request_percentage        time in which requests keep a core busy; 100 is one core
-  controller_mutation_rate  partitions created and deleted a second
-  connection_creation_rate  connections a second, of an IP address`,
+  producer_byte_rate        bytes produced per second
+  consumer_byte_rate        bytes consumed per second
+  request_percentage        CPU time spent on requests; 100 is one core
+  controller_mutation_rate  partitions created and deleted per second
+  connection_creation_rate  new connections per second from an IP address`,
 		Example: `  stela quota set user=alice producer_byte_rate=10MiB consumer_byte_rate=20MiB
   stela quota set 'user=*' client-id=report request_percentage=50
   stela quota set 'ip=*' connection_creation_rate=20`,
@@ -193,7 +195,7 @@ func newQuotaDelete(g *globalFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:   "delete ENTITY... [QUOTA...]",
 		Short: "Delete quotas of a user, client id or IP address",
-		Long:  "Delete quotas of a user, client id or IP address: all, or those that are named.",
+		Long:  "Delete the named quotas of a user, client id or IP address, or all of them.",
 		Example: `  stela quota delete user=alice
   stela quota delete 'user=*' client-id=report request_percentage`,
 		Args: cobra.MinimumNArgs(1),

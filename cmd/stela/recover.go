@@ -33,24 +33,26 @@ func newRecover(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "recover",
 		Short: "Show what a stopped node has lost, or accept the loss",
-		Long: `Show what a stopped node has lost. With --accept-loss, the missing data is given
-up for good, and the node continues with what it has.
+		Long: `Show what a stopped node has lost. With --accept-loss, the missing data is
+permanently abandoned, and the node continues with the data that it has.
 
 Two situations need this command:
 - A single node does not start because data is missing from its directory.
-- The disks of a majority are gone. The cluster waits, because some records may
-  have been only on them. Recover the node with the newest data, start it as
-  before, then start the others with empty directories. They join and catch up.
+- A majority of the disks are lost. The cluster waits, because some records may
+  have existed only on those disks. Recover the node with the newest data and
+  start it with its usual flags. Then start the others with empty directories,
+  and they join and catch up.
 
-While a majority of the nodes has its data, a cluster repairs the other nodes by
-itself. Copy the directory first if there is room.`,
+As long as a majority of the nodes have their data, the cluster repairs the
+others automatically. Before accepting a loss, copy the directory if you have
+the space.`,
 		Example: `  stela recover --data /var/lib/stela
   stela recover --data /var/lib/stela --accept-loss`,
 		Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error { return g.recoverFolder(data, accept) },
 	}
 	cmd.Flags().StringVar(&data, "data", server.DefaultData, "the stopped node's data `directory`")
-	cmd.Flags().BoolVar(&accept, "accept-loss", false, "change the data directory: accept the missing data as lost")
+	cmd.Flags().BoolVar(&accept, "accept-loss", false, "accept the missing data as lost, and update the data directory")
 	return cmd
 }
 

@@ -31,10 +31,10 @@ func newReplay(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replay TOPIC...",
 		Short: "Print topics from their beginning to their current end",
-		Long: `Print every record of topics, from the first one to the end that the topics have
-when the command starts. Progress goes to standard error. Its last line is the
-cut: the end offset of every partition. States that were built from the log can
-be compared only at the same cut, which --to repeats.
+		Long: `Print all records that the topics contain when the command starts. Progress goes
+to standard error, and its last line is the cut: the end offset of every
+partition. States built from the log are comparable only at the same cut, so
+pass the cut to --to to replay exactly the same records.
 
 Format: ` + formatHelp + `.`,
 		Example: `  stela replay order-events -f '%k %v\n' > orders.txt
@@ -44,9 +44,9 @@ Format: ` + formatHelp + `.`,
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args) },
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&c.format, "format", "f", `%v\n`, "how to print a record")
+	flags.StringVarP(&c.format, "format", "f", `%v\n`, "output format for each record")
 	flags.StringVar(&c.key, "key", "", "only records with this `key`")
-	flags.StringVar(&c.until, "to", "", "stop at this `cut`, which an earlier replay printed, instead of the end")
+	flags.StringVar(&c.until, "to", "", "stop at this `cut` from an earlier replay instead of at the end")
 	flags.BoolVar(&c.count, "count", false, "print the number of records instead of the records")
 	flags.BoolVarP(&c.quiet, "quiet", "q", false, "do not print progress")
 	return cmd

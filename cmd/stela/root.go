@@ -38,14 +38,15 @@ func newRoot(t *terminal) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "stela",
 		Short: "An event log server and event store with the Kafka protocol",
-		Long: `Stela is an event log server. Kafka clients produce to it and consume from it.
-The same log is an event store: it returns all events of a key, and appends only
-if the stream is at the expected version. Three nodes keep every acknowledged
-event through the loss of any one.
+		Long: `Stela is an event log server that works with Kafka clients. The same log is an
+event store: you can read all events of a key, and append only if the stream is
+at the version that you expect. A cluster of three nodes survives the loss of
+any one without losing an acknowledged event.
 
-Every flag can also be set by an environment variable or in the YAML file that
---config names: --data-shards is STELA_DATA_SHARDS, and data-shards in the file.
-The command line wins over the environment, the environment over the file.`,
+Every flag can also be set in the environment or in the YAML file given by
+--config. For example, --data-shards is STELA_DATA_SHARDS in the environment and
+data-shards in the file. The command line overrides the environment, and the
+environment overrides the file.`,
 		Example: `  stela demo                      a cluster, order services, a crash, a rebuild
   stela serve                     one node on 127.0.0.1:9092
   stela topic create orders -p 6

@@ -39,13 +39,13 @@ func newStreamAppend(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "append TOPIC KEY",
 		Short: "Append events to a stream with an expected version",
-		Long: `Append events to the stream of KEY: one for each --data or, without --data, one
-for each line of standard input. If a JSON value spans several lines, every value
-is an event, and so is every element of an array; an array on one line is one
-event. Either all events are appended or none.
+		Long: `Append events atomically to the stream of KEY, one for each --data flag. Without
+--data, each line of standard input is an event, even if it is a JSON array. If
+the input has JSON that spans several lines, each value is an event instead, and
+arrays are split into their elements.
 
---expect is a condition on the stream: it has no event (none), it has events
-(exists), or its last event has this version. Repeating a command with the same
+--expect makes the append conditional: the stream must be empty (none), have
+events (exists), or be at the given version. Repeating a command with the same
 --id appends its events only once.`,
 		Example: `  stela stream append ledger acct-1 --expect none --type opened --data '{"owner":"ada"}'
   stela stream append ledger acct-1 --expect 0 --type deposited --data '{"amount":500}'`,
@@ -53,10 +53,10 @@ event. Either all events are appended or none.
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0], args[1]) },
 	}
 	flags := cmd.Flags()
-	flags.StringVarP(&c.expect, "expect", "e", "any", "any, none, exists or a version")
+	flags.StringVarP(&c.expect, "expect", "e", "any", "the expected version: any, none, exists or a number")
 	flags.StringVar(&c.kind, "type", "event", "event type, for example order.placed")
 	flags.StringVar(&c.source, "source", "/cli", "event source, a URI reference")
-	flags.StringVar(&c.id, "id", "", "event id; for several events, -1, -2 … are added to it (default random)")
+	flags.StringVar(&c.id, "id", "", "event id; for several events, -1, -2 … is appended (default random)")
 	flags.StringArrayVarP(&c.data, "data", "d", nil, "event data, normally `JSON`; may be repeated")
 	flags.StringArrayVarP(&c.extensions, "extension", "x", nil, "a CloudEvents extension `name=value`; may be repeated")
 	flags.DurationVar(&c.timeout, "timeout", responseTimeout, "how long to retry while the cluster is not responding")

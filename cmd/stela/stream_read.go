@@ -35,10 +35,10 @@ func newStreamRead(g *globalFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0], args[1]) },
 	}
 	flags := cmd.Flags()
-	flags.Int64Var(&c.from, "from", -1, "start at this `version` (default the first, with --backward the last)")
+	flags.Int64Var(&c.from, "from", -1, "start at this `version` (default the first, or the last with --backward)")
 	flags.IntVarP(&c.limit, "limit", "n", 0, "maximum number of events; 0 for all")
 	flags.BoolVar(&c.backward, "backward", false, "newest first")
-	flags.StringVar(&c.until, "until", "", "only events stored until this `time`: RFC 3339, or how long ago, such as 1h")
+	flags.StringVar(&c.until, "until", "", "only events stored up to this `time`: RFC 3339, or a duration before now, such as 1h")
 	flags.DurationVar(&c.timeout, "timeout", responseTimeout, "how long to retry while the cluster is not responding")
 	return cmd
 }

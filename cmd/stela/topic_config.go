@@ -20,7 +20,7 @@ type configFlag struct {
 func addTopicConfigs(cmd *cobra.Command, settings *[]string) {
 	flags := cmd.Flags()
 	flags.StringArrayVarP(settings, "topic-config", "c", nil, "a topic config `name=value`; may be repeated")
-	flags.Var(&configFlag{flags: flags}, "config", "also a topic config, or the YAML `file` with flags as keys")
+	flags.Var(&configFlag{flags: flags}, "config", "a topic config as for -c, or a YAML `file` with flags as keys")
 }
 
 // Set implements pflag.Value.

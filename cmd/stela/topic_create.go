@@ -41,7 +41,7 @@ func newTopicCreate(g *globalFlags) *cobra.Command {
 	flags.Int32VarP(&c.partitions, "partitions", "p", -1, "number of partitions; -1 for the cluster's default")
 	flags.Int16VarP(&c.replicas, "replicas", "r", -1, "replication factor; -1 for the cluster's default")
 	addTopicConfigs(cmd, &c.configs)
-	flags.BoolVar(&c.ifNotExists, "if-not-exists", false, "do not fail if a topic exists already")
+	flags.BoolVar(&c.ifNotExists, "if-not-exists", false, "do not fail if a topic already exists")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "only check whether the topics can be created")
 	return cmd
 }

@@ -32,10 +32,10 @@ func newUserSet(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "set USER",
 		Short: "Create a user or change its password",
-		Long: `Create a user or change its password. It is asked for on a terminal, or read from a
-file or from standard input, so that it is in no process listing. The cluster keeps
-hashes of it, for SCRAM-SHA-256 and SCRAM-SHA-512. A new user may do nothing until ACLs
-allow it.`,
+		Long: `Create a user or change its password. The command prompts for the password, or
+reads it from a file or standard input, so that it never appears in a process
+listing. The cluster stores only hashes, for SCRAM-SHA-256 and SCRAM-SHA-512. A
+new user has no permissions until you add ACLs.`,
 		Example: `  stela user set alice                          asks for the password
   stela user set alice --new-password alice.txt
   openssl rand -base64 24 | tee alice.txt | stela user set alice`,
@@ -112,7 +112,7 @@ type listedUser struct {
 func newUserList(g *globalFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
-		Short:   "List the users with a password",
+		Short:   "List the users that have a password",
 		Example: "  stela user list -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -144,7 +144,7 @@ func newUserList(g *globalFlags) *cobra.Command {
 func newUserDelete(g *globalFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:     "delete USER...",
-		Short:   "Delete users; their ACLs stay",
+		Short:   "Delete users, but not their ACLs",
 		Example: "  stela user delete alice",
 		Args:    cobra.MinimumNArgs(1),
 		RunE:    func(cmd *cobra.Command, users []string) error { return g.deleteUsers(cmd.Context(), users) },

@@ -59,11 +59,11 @@ func topicKeys() []ConfigKey {
 	return []ConfigKey{
 		{
 			Name: KeyCleanupPolicy, Type: TypeList, Default: policyDelete, synonyms: same("log.cleanup.policy"), check: someOf(policyCompact, policyDelete),
-			Documentation: "What happens to old records: delete removes them by age and size. compact keeps the newest record of each key; each record needs one. If it is empty, all records stay.",
+			Documentation: "What happens to old records: delete removes them by age and size, and compact keeps the newest record for each key. A compacted topic requires a key on every record. If it is empty, all records stay.",
 		},
 		{
 			Name: keyGzipLevel, Type: TypeInt, Default: "-1", synonyms: same(keyGzipLevel), check: validateGzipLevel,
-			Documentation: "The level for compression.type=gzip; -1 for the usual one.",
+			Documentation: "The level for compression.type=gzip; -1 for gzip's default.",
 		},
 		{
 			Name: keyLZ4Level, Type: TypeInt, Default: "9", synonyms: same(keyLZ4Level), check: validateRange(1, 17),
@@ -72,7 +72,7 @@ func topicKeys() []ConfigKey {
 		{
 			Name: KeyCompressionType, Type: TypeString, Default: "producer", synonyms: same(KeyCompressionType),
 			check:         oneOf("uncompressed", "zstd", "lz4", "snappy", "gzip", "producer"),
-			Documentation: "How batches are stored. producer keeps them as they were sent. With any other value, the leader recompresses batches that came with another codec, which takes CPU time.",
+			Documentation: "How batches are stored. producer keeps them as they were sent. With any other value, the leader recompresses batches that use a different codec, which costs CPU time.",
 		},
 		{
 			Name: keyZstdLevel, Type: TypeInt, Default: "3", synonyms: same(keyZstdLevel), check: validateRange(-131072, 22),
@@ -80,7 +80,7 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: keyDeleteRetention, Type: TypeLong, Default: "86400000", synonyms: same("log.cleaner.delete.retention.ms"), check: atLeast(0),
-			Documentation: "How long the tombstone of a deleted key stays in a compacted topic, for consumers that have not read it. After that it goes with the next compaction, which needs new records.",
+			Documentation: "How long a compacted topic keeps a tombstone, so that consumers can see the deletion. The next compaction after that removes it; compaction runs only when there are new records.",
 		},
 		{
 			Name: "errors.deadletterqueue.group.enable", Type: TypeBoolean, Default: "false",
@@ -89,55 +89,55 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: KeyEventStore, Type: TypeBoolean, Default: "false",
-			Documentation: "Whether records with the same key form a stream with versions, to which appends can be conditional. Such a topic keeps all records. Setting it on an existing topic indexes its records, and cannot be undone. It is described as read-only, so that MirrorMaker does not copy it.",
+			Documentation: "Whether records with the same key form a versioned stream that supports conditional appends. Such a topic keeps all records. Setting it on an existing topic indexes its records, and cannot be undone. It is described as read-only, so that MirrorMaker does not copy it.",
 		},
 		{
 			Name: "file.delete.delay.ms", Type: TypeLong, Default: "60000", synonyms: same("log.segment.delete.delay.ms"), check: atLeast(0),
-			Documentation: "How long the files of deleted segments stay.",
+			Documentation: "How long to wait before deleting a removed segment's files.",
 			NoEffect:      "A segment is deleted once it has no live records and no readers.",
 		},
 		{
 			Name: "flush.messages", Type: TypeLong, Default: maxLong, synonyms: same("log.flush.interval.messages"), check: atLeast(1),
-			Documentation: "After how many records a partition is synced to disk.",
-			NoEffect:      "Every batch is on disk at a majority before it is acknowledged.",
+			Documentation: "The number of records between syncs of a partition.",
+			NoEffect:      "Every batch is synced to disk on a majority before it is acknowledged.",
 		},
 		{
 			Name: "flush.ms", Type: TypeLong, Default: maxLong, synonyms: same("log.flush.interval.ms", "log.flush.scheduler.interval.ms"), check: atLeast(0),
-			Documentation: "After what time a partition is synced to disk.",
-			NoEffect:      "Every batch is on disk at a majority before it is acknowledged.",
+			Documentation: "The time between syncs of a partition.",
+			NoEffect:      "Every batch is synced to disk on a majority before it is acknowledged.",
 		},
 		{
 			Name: "follower.replication.throttled.replicas", Type: TypeList, Default: "",
-			Documentation: "The replicas that are throttled when they follow.",
+			Documentation: "The replicas that are throttled as followers.",
 			NoEffect:      "Replication is not throttled by topic.",
 		},
 		{
 			Name: "index.interval.bytes", Type: TypeInt, Default: "4096", synonyms: same("log.index.interval.bytes"), check: atLeast(0),
-			Documentation: "After how many bytes the index gets another entry.",
+			Documentation: "The number of bytes between index entries.",
 			NoEffect:      "The index has one row for each run of batches.",
 		},
 		{
 			Name: "leader.replication.throttled.replicas", Type: TypeList, Default: "",
-			Documentation: "The replicas that are throttled when they lead.",
+			Documentation: "The replicas that are throttled as leaders.",
 			NoEffect:      "Replication is not throttled by topic.",
 		},
 		{
 			Name: "local.retention.bytes", Type: TypeLong, Default: "-2", synonyms: same("log.local.retention.bytes"), check: atLeast(-2),
 			Documentation: "How much of a partition stays on local disks when older data is in remote storage.",
-			NoEffect:      "There is no remote storage: all that is retained is local.",
+			NoEffect:      "There is no remote storage, so all retained data is local.",
 		},
 		{
 			Name: "local.retention.ms", Type: TypeLong, Default: "-2", synonyms: same("log.local.retention.ms"), check: atLeast(-2),
 			Documentation: "How long records stay on local disks when older data is in remote storage.",
-			NoEffect:      "There is no remote storage: all that is retained is local.",
+			NoEffect:      "There is no remote storage, so all retained data is local.",
 		},
 		{
 			Name: keyMaxCompactionLag, Type: TypeLong, Default: maxLong, synonyms: same("log.cleaner.max.compaction.lag.ms"), check: atLeast(1),
-			Documentation: "The time after which a record of a compacted topic is compacted although little else is new.",
+			Documentation: "The maximum time until a record is compacted, even if the dirty ratio has not been reached.",
 		},
 		{
 			Name: keyMaxRecordBytes, Type: TypeInt, Default: maxRecordBytes, synonyms: same(keyMaxRecordBytes), check: validateRange(1, 2147483639),
-			Documentation: "The maximum size of a record in a compressed batch, when it is decompressed. No batch may have more than 64 MiB of them.",
+			Documentation: "The maximum decompressed size of a record in a compressed batch. A whole batch may not exceed 64 MiB when decompressed.",
 		},
 		{
 			Name: KeyMaxMessageBytes, Type: TypeInt, Default: strconv.Itoa(1<<20 + 12), synonyms: same("message.max.bytes"), check: atLeast(0),
@@ -155,15 +155,15 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: KeyTimestampAfter, Type: TypeLong, Default: "3600000", synonyms: same("log.message.timestamp.after.max.ms"), fallback: keyTimestampDifference, check: atLeast(0),
-			Documentation: "How far a record's timestamp may be after the broker's time, unless the broker sets the timestamps.",
+			Documentation: "How far a record's timestamp may be ahead of the broker's clock, unless the broker sets the timestamps.",
 		},
 		{
 			Name: KeyTimestampBefore, Type: TypeLong, Default: maxLong, synonyms: same("log.message.timestamp.before.max.ms"), fallback: keyTimestampDifference, check: atLeast(0),
-			Documentation: "How far a record's timestamp may be before the broker's time, unless the broker sets the timestamps.",
+			Documentation: "How far a record's timestamp may be behind the broker's clock, unless the broker sets the timestamps.",
 		},
 		{
 			Name: keyTimestampDifference, Type: TypeLong, Default: maxLong, synonyms: same("log.message.timestamp.difference.max.ms"), check: atLeast(0),
-			Documentation: "The older config for both message.timestamp.before.max.ms and message.timestamp.after.max.ms. It is used for each of them that is not set.",
+			Documentation: "The predecessor of message.timestamp.before.max.ms and message.timestamp.after.max.ms. It applies to whichever of the two is not set.",
 		},
 		{
 			Name: KeyTimestampType, Type: TypeString, Default: "CreateTime", synonyms: same("log.message.timestamp.type"), check: oneOf("CreateTime", logTimestampAppend),
@@ -171,29 +171,29 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: keyMinDirtyRatio, Type: TypeDouble, Default: "0.5", synonyms: same("log.cleaner.min.cleanable.ratio"), check: validateFraction,
-			Documentation: "The part of a compacted partition, in bytes, that must be new before it is compacted again.",
+			Documentation: "The fraction of a partition's bytes that must be uncompacted before compaction runs again.",
 		},
 		{
 			Name: keyMinCompactionLag, Type: TypeLong, Default: "0", synonyms: same("log.cleaner.min.compaction.lag.ms"), check: atLeast(0),
-			Documentation: "The minimum time that a record stays in a compacted topic, also when a newer one has the same key.",
+			Documentation: "The minimum time that a record stays in a compacted topic, even if a newer record has the same key.",
 		},
 		{
 			Name: KeyMinInsyncReplicas, Type: TypeInt, Default: "1", synonyms: same(KeyMinInsyncReplicas), check: atLeast(1),
-			Documentation: "How many replicas must be in sync for writes with acks=all, and have them on disk before they are acknowledged. Values up to a majority change nothing: a majority always has them.",
+			Documentation: "How many replicas must be in sync, and have a write on disk, before a write with acks=all is acknowledged. A majority is always required, so only larger values have an effect.",
 		},
 		{
 			Name: "preallocate", Type: TypeBoolean, Default: "false", synonyms: same("log.preallocate"),
-			Documentation: "Whether segments are created in their full size.",
+			Documentation: "Whether segments are created at their full size.",
 			NoEffect:      "Segments are always preallocated.",
 		},
 		{
 			Name: "remote.copy.lag.bytes", Type: TypeLong, Default: "-1", synonyms: same("log.remote.copy.lag.bytes"), check: atLeast(-1),
-			Documentation: "After how many newer bytes a segment is copied to remote storage.",
+			Documentation: "How many newer bytes must exist before a segment is copied to remote storage.",
 			NoEffect:      "There is no remote storage.",
 		},
 		{
 			Name: "remote.copy.lag.ms", Type: TypeLong, Default: "0", synonyms: same("log.remote.copy.lag.ms"), check: atLeast(-1),
-			Documentation: "After what time a segment is copied to remote storage.",
+			Documentation: "How long to wait before a segment is copied to remote storage.",
 			NoEffect:      "There is no remote storage.",
 		},
 		{
@@ -208,7 +208,7 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: "remote.storage.enable", Type: TypeBoolean, Default: "false", check: onlyFalse,
-			Documentation: "Whether old segments go to remote storage, which this server does not have: only false is accepted.",
+			Documentation: "Whether old segments are moved to remote storage. This server has none, so only false is accepted.",
 		},
 		{
 			Name: KeyRetentionBytes, Type: TypeLong, Default: "-1", synonyms: same("log.retention.bytes"),
@@ -221,29 +221,29 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: "segment.bytes", Type: TypeInt, Default: "1073741824", synonyms: same("log.segment.bytes"), check: atLeast(14),
-			Documentation: "The size at which a segment ends.",
-			NoEffect:      "All partitions of a node share one log, whose segments have a size of their own.",
+			Documentation: "The size at which a new segment is started.",
+			NoEffect:      "All partitions of a node share one log, which has its own segment size.",
 		},
 		{
 			Name: "segment.index.bytes", Type: TypeInt, Default: "10485760", synonyms: same("log.index.size.max.bytes"), check: atLeast(4),
-			Documentation: "The largest size of a segment's index.",
-			NoEffect:      "The index grows as it needs to.",
+			Documentation: "The maximum size of a segment's index.",
+			NoEffect:      "The index grows as needed.",
 		},
 		{
 			Name: "segment.jitter.ms", Type: TypeLong, Default: "0", check: atLeast(0),
 			synonyms:      []synonym{{"log.roll.jitter.ms", 1}, {"log.roll.jitter.hours", hour}},
-			Documentation: "By how much the age varies at which segments end.",
-			NoEffect:      "Segments end by size alone.",
+			Documentation: "The random variation in the age at which a new segment is started.",
+			NoEffect:      "Segments are rolled only by size.",
 		},
 		{
 			Name: keySegmentMs, Type: TypeLong, Default: "604800000", check: atLeast(1),
 			synonyms:      []synonym{{"log.roll.ms", 1}, {"log.roll.hours", hour}},
-			Documentation: "The time after which the newest records of a compacted topic can be compacted, unless max.compaction.lag.ms is shorter. Before that they are only when the segment of the log that holds them is full.",
+			Documentation: "The age at which the newest records of a compacted topic become eligible for compaction, unless max.compaction.lag.ms is shorter. Younger records are eligible only once their log segment is full.",
 		},
 		{
 			Name: "unclean.leader.election.enable", Type: TypeBoolean, Default: "false", synonyms: same("unclean.leader.election.enable"),
-			Documentation: "Whether a replica may lead that lacks acknowledged records.",
-			NoEffect:      "A replica that lacks acknowledged records never leads.",
+			Documentation: "Whether a replica that lacks acknowledged records may become leader.",
+			NoEffect:      "A replica that lacks acknowledged records never becomes leader.",
 		},
 	}
 }

@@ -83,7 +83,7 @@ func clusterKeys() []unsupportedKeys {
 			},
 		},
 		{
-			reason: "Raft chooses the leaders, and spreads them over the nodes.",
+			reason: "Raft elects the leaders, and the nodes balance them automatically.",
 			keys: []ConfigKey{
 				{Name: "auto.leader.rebalance.enable", Type: TypeBoolean, Default: "true", Documentation: "Whether partitions return to their preferred leaders."},
 				{
@@ -93,7 +93,7 @@ func clusterKeys() []unsupportedKeys {
 			},
 		},
 		{
-			reason: "Raft replicates all partitions of a shard together, with limits of its own.",
+			reason: "Raft replicates all partitions of a shard together, with its own limits.",
 			keys: []ConfigKey{
 				{
 					Name: "follower.replication.throttled.rate", Type: TypeLong, Default: "9223372036854775807", Dynamic: true, check: atLeast(0),
@@ -164,7 +164,7 @@ func clusterKeys() []unsupportedKeys {
 			},
 		},
 		{
-			reason: "All partitions of a node share one log, which does this by itself.",
+			reason: "All partitions of a node share one log, which manages this automatically.",
 			keys: []ConfigKey{
 				{Name: "background.threads", Type: TypeInt, Default: "10", Dynamic: true, check: atLeast(1), Documentation: "Threads for background tasks."},
 				{

@@ -59,7 +59,7 @@ func groupKeys() []unsupportedKeys {
 			},
 		},
 		{
-			reason: "Offsets and transactions are kept beside the records of each shard, not in topics.",
+			reason: "Offsets and transactions are stored in each shard's log, not in topics.",
 			keys: []ConfigKey{
 				{
 					Name: "add.partitions.to.txn.retry.backoff.max.ms", Type: TypeInt, Default: "100", check: atLeast(0),

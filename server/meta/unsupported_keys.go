@@ -61,7 +61,7 @@ func describeTopicDefaults(brokers []ConfigKey) {
 				continue
 			}
 			unit := map[int64]string{1: "", minute: ", in minutes", hour: ", in hours"}[s.unit]
-			key.Documentation, key.NoEffect = "The default of the topics' "+topic.Name+unit+".", topic.NoEffect
+			key.Documentation, key.NoEffect = "The default for the topic config "+topic.Name+unit+".", topic.NoEffect
 		}
 	}
 }

@@ -4,7 +4,7 @@ package meta
 func networkKeys() []unsupportedKeys {
 	return []unsupportedKeys{
 		{
-			reason: "Requests, responses and connections have fixed limits, and no threads of their own.",
+			reason: "Requests, responses and connections have fixed limits, and no dedicated threads.",
 			keys: []ConfigKey{
 				{
 					Name: "delete.records.purgatory.purge.interval.requests", Type: TypeInt, Default: "1",
@@ -92,7 +92,7 @@ func networkKeys() []unsupportedKeys {
 			},
 		},
 		{
-			reason: "Java classes cannot be loaded, and nothing would be refused or limited.", guards: true,
+			reason: "Java classes cannot be loaded, so their rules would not be enforced.", guards: true,
 			keys: []ConfigKey{
 				{Name: "alter.config.policy.class.name", Type: TypeClass, Null: true, Documentation: "The Java class that decides whether configs may be altered."},
 				{
@@ -118,7 +118,7 @@ func networkKeys() []unsupportedKeys {
 			},
 		},
 		{
-			reason: "Flags set up TLS, with certificates in PEM files.", guards: true,
+			reason: "TLS is configured with flags and PEM files.", guards: true,
 			keys: []ConfigKey{
 				{
 					Name: "listener.security.protocol.map", Type: TypeString, Default: "SASL_SSL:SASL_SSL,PLAINTEXT:PLAINTEXT,SSL:SSL,SASL_PLAINTEXT:SASL_PLAINTEXT", Dynamic: true,
@@ -159,7 +159,7 @@ func networkKeys() []unsupportedKeys {
 			},
 		},
 		{
-			reason: "Flags turn on logins. Users, tokens and certificates need none of this.", guards: true,
+			reason: "Authentication is enabled with flags, and needs none of these settings.", guards: true,
 			keys: []ConfigKey{
 				{
 					Name: "connection.failed.authentication.delay.ms", Type: TypeInt, Default: "100", check: atLeast(0),

@@ -29,8 +29,8 @@ func (l *Login) AddFlags(cmd *cobra.Command) {
 	flags := cmd.PersistentFlags()
 	flags.StringVar(&l.Certs, "certs", "", "use TLS, with the certificates in this `directory` (see 'stela cert')")
 	flags.StringVar(&l.User, "user", "", "log in as this `user`")
-	flags.StringVar(&l.PasswordFile, "password-file", "", "a `file` with the user's password in its first line")
-	flags.StringVar(&l.TokenFile, "token-file", "", "log in with an OpenID provider's token, the first line of this `file`")
+	flags.StringVar(&l.PasswordFile, "password-file", "", "read the user's password from the first line of this `file`")
+	flags.StringVar(&l.TokenFile, "token-file", "", "log in with the OpenID token in the first line of this `file`")
 	flags.StringVar(&l.Mechanism, "sasl-mechanism", client.ScramSHA256, strings.Join([]string{client.ScramSHA256, client.ScramSHA512, client.Plain}, ", "))
 }
 
