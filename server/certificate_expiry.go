@@ -13,7 +13,7 @@ const day = 24 * time.Hour
 // watchCertificate shows until when the node's certificate is valid, and warns in time.
 func (s *Server) watchCertificate(own *certs.Certificates) {
 	expiry := metrics.NewDesc(metrics.KindGauge, "stela_tls_certificate_expiry_timestamp_seconds",
-		"Until when the node's certificate is valid, in Unix time; only with TLS.")
+		"When the node's certificate expires, in Unix time; only with TLS.")
 	s.registry.Observe(func(tell metrics.Emit) { tell(expiry, float64(own.Own().NotAfter.Unix())) })
 
 	closed := make(chan struct{})

@@ -43,12 +43,12 @@ func newUp(g *globalFlags) *cobra.Command {
 		Short: "Run the services",
 		Long: `Run the services in the foreground until Ctrl-C:
 ` + strings.Join(services.Roles(), ", ") + `.
-All of them by default, or those named with --role, so that each can run in a process
-of its own. The gateway listens on --gateway, the others on the following ports in
-the order above. Each has its own directory below --data.
+By default all services run in one process; use --role to run only some of them.
+The gateway listens on --gateway, and the other services use the ports after it,
+in the order above. Each service has its own directory under --data.
 
-A log has one payment provider. Services that are started later on the same log use the
-running one.
+All services on the same log share one payment provider, so services that start
+later use the one that is already running.
 
 --price and --stock replace the price list and the opening stock of the demo shop.`,
 		Example: `  shop up
@@ -61,11 +61,11 @@ running one.
 	flags := cmd.Flags()
 	flags.StringSliceVar(&u.roles, "role", nil, "`services` to run, comma separated (default all)")
 	flags.StringSliceVar(&u.hosts, "allowed-hosts", nil, "further host `names` that HTTP requests may have in Host and Origin, such as a proxy's")
-	flags.StringVar(&u.currency, "currency", event.DefaultCurrency, "`code` of the currency of the price list")
-	flags.StringToStringVar(&u.prices, "price", nil, "`SKU=AMOUNT` of the price list, such as TEA=4.50")
-	flags.StringToInt64Var(&u.stock, "stock", nil, "`SKU=PIECES` that are received at the first start")
+	flags.StringVar(&u.currency, "currency", event.DefaultCurrency, "currency `code` of the price list")
+	flags.StringToStringVar(&u.prices, "price", nil, "a price as `SKU=AMOUNT`, such as TEA=4.50")
+	flags.StringToInt64Var(&u.stock, "stock", nil, "opening stock as `SKU=PIECES`, received at the first start")
 	flags.StringVar(&u.limit, "payment-limit", "", "`amount` above which the payment provider declines (default none)")
-	flags.BoolVar(&u.provider, "new-payment-provider", false, "start a new payment provider although the registered one is not responding; its last charges may be repeated")
+	flags.BoolVar(&u.provider, "new-payment-provider", false, "start a new payment provider even though the registered one is not responding; its last charges may be repeated")
 	flags.StringVar(&u.logLevel, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&u.logForm, "log-format", "text", "text or json")
 	return cmd

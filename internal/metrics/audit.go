@@ -11,6 +11,6 @@ func NewAudit(registry *Registry) *Audit {
 	return &Audit{
 		Records: registry.Counter("stela_audit_records_total", "Records for the audit log."),
 		Dropped: registry.Counter("stela_audit_dropped_total",
-			"Refusals and administrative actions that got no record in the audit log, because there were too many at once."),
+			"Denials and administrative actions that were dropped from the audit log because of overload."),
 	}
 }

@@ -20,7 +20,7 @@ func NewGateway(registry *Registry) *Gateway { return &Gateway{registry: registr
 func (g *Gateway) Route(name string) *GatewayRoute {
 	route := &GatewayRoute{
 		Latency: g.registry.Histogram("stela_http_request_latency_seconds",
-			"Time from a read HTTP request to its response.", "route", name),
+			"Time from receiving an HTTP request to its response.", "route", name),
 	}
 	for class, label := range map[int]string{2: "2xx", 4: "4xx", 5: "5xx"} {
 		route.classes[class] = g.registry.Counter("stela_http_responses_total",

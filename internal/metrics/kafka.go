@@ -52,20 +52,20 @@ func NewKafka(registry *Registry) *Kafka {
 		ConnectionsAccepted: registry.Counter("stela_kafka_connections_accepted_total",
 			"Kafka connections accepted."),
 		ConnectionsRefused: registry.Counter("stela_kafka_connections_refused_total",
-			"Kafka connections closed at once because of a connection limit."),
+			"Kafka connections closed immediately because of a connection limit."),
 		ReceivedBytes: registry.Counter("stela_kafka_received_bytes_total",
 			"Bytes of all Kafka requests."),
 		SentBytes: registry.Counter("stela_kafka_sent_bytes_total",
 			"Bytes of all Kafka responses."),
 		FailedAuthentications: registry.Counter("stela_kafka_authentication_failures_total",
-			"Logins of Kafka clients with wrong credentials."),
+			"Kafka logins that failed because of wrong credentials."),
 		FailedHandshakes: registry.Counter("stela_kafka_tls_handshake_failures_total",
 			"Connections of Kafka clients whose TLS handshake failed."),
 		registry: registry, throttled: map[string]*Histogram{},
 	}
 	for _, quota := range quotas {
 		k.throttled[quota] = registry.Histogram("stela_kafka_throttle_time_seconds",
-			"For how long clients were throttled after requests that exceeded a quota.", "quota", quota)
+			"How long clients were throttled after requests that exceeded a quota.", "quota", quota)
 	}
 	registry.Observe(k.emitTopics())
 	return k
@@ -119,11 +119,11 @@ func (k *Kafka) DeleteMissingTopics(exists func(topic string) bool) {
 
 func (k *Kafka) emitTopics() func(Emit) {
 	bytes := NewDesc(KindCounter, "stela_kafka_request_bytes_total",
-		"Bytes of record batches acknowledged (produce) and handed out (consume).", "topic", "request")
+		"Bytes of record batches acknowledged (produce) and sent (consume).", "topic", "request")
 	produced := NewDesc(KindCounter, "stela_kafka_records_produced_total",
 		"Records acknowledged.", "topic")
 	fetched := NewDesc(KindCounter, "stela_kafka_records_fetched_total",
-		"Records handed to consumers.", "topic")
+		"Records sent to consumers.", "topic")
 	return func(emit Emit) {
 		k.topics.Range(func(name, value any) bool {
 			topic := value.(*KafkaTopic)

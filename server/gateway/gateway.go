@@ -151,7 +151,7 @@ func newServer(config Config, api brokerAPI) *Server {
 		responseMemory: budget.New(int64(config.MaxBytesInFlight)),
 		scrape:         make(chan struct{}, 1),
 		unrouted:       registry.Counter("stela_http_unrouted_requests_total", "HTTP requests with an unknown path or method."),
-		throttled:      registry.Counter("stela_http_throttled_requests_total", "HTTP requests refused because their client had exceeded a quota."),
+		throttled:      registry.Counter("stela_http_throttled_requests_total", "HTTP requests rejected because their client had exceeded a quota."),
 	}
 	s.http = httpserver.New(httpserver.Config{
 		Name:                "stela",
@@ -171,11 +171,11 @@ func newServer(config Config, api brokerAPI) *Server {
 		NoRoute:             noRoute,
 		Observe:             s.observe,
 		Metrics: httpserver.Metrics{
-			ConnectionsOpened:   registry.Counter("stela_http_connections_opened_total", "HTTP connections that were served."),
-			ConnectionsClosed:   registry.Counter("stela_http_connections_closed_total", "HTTP connections that were served and have ended."),
-			ConnectionsRejected: registry.Counter("stela_http_connections_refused_total", "HTTP connections over a limit."),
+			ConnectionsOpened:   registry.Counter("stela_http_connections_opened_total", "HTTP connections accepted."),
+			ConnectionsClosed:   registry.Counter("stela_http_connections_closed_total", "HTTP connections that were accepted and are now closed."),
+			ConnectionsRejected: registry.Counter("stela_http_connections_refused_total", "HTTP connections rejected because of a connection limit."),
 			MalformedRequests:   registry.Counter("stela_http_unreadable_requests_total", "Connections closed because of a malformed HTTP request."),
-			Panics:              registry.Counter("stela_http_panics_total", "HTTP requests that ended in a bug of the server."),
+			Panics:              registry.Counter("stela_http_panics_total", "HTTP requests whose handler panicked."),
 		},
 	})
 	s.http.SetHosts(httpserver.Hosts{
