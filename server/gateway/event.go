@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
@@ -51,6 +52,10 @@ var serverAttributes = [...]string{"sequence", "offset"}
 // parseEvents parses a batch, or with single one event. The result refers to body. Errors say which event is
 // invalid and why.
 func parseEvents(body []byte, single bool) ([]broker.Event, error) {
+	body, err := charset.Decode(body)
+	if err != nil {
+		return nil, fmt.Errorf("the body is not valid utf-8: %w", err)
+	}
 	if err := checkJSON(body); err != nil {
 		return nil, err
 	}

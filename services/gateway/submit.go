@@ -99,8 +99,8 @@ func (g *Gateway) parseOrder(r *web.Request) (event.OrderSubmitted, string, erro
 		return none, "", web.NewProblem(http.StatusBadRequest, format, args...)
 	}
 	var body NewOrder
-	if err := json.Unmarshal(r.Body(), &body); err != nil {
-		return bad("body: %v", err)
+	if err := r.DecodeJSON(&body); err != nil {
+		return none, "", err
 	}
 	key := r.Header("Idempotency-Key")
 	switch {

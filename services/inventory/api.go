@@ -2,13 +2,13 @@ package inventory
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
 	"time"
+	"unicode/utf8"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
@@ -46,8 +46,8 @@ func Serve(service *framework.Service, rules Rules) {
 
 func receive(service *framework.Service, rules Rules, r *web.Request) error {
 	var body ReceiveRequest
-	if err := json.Unmarshal(r.Body(), &body); err != nil {
-		return web.NewProblem(http.StatusBadRequest, "body: %v", err)
+	if err := r.DecodeJSON(&body); err != nil {
+		return err
 	}
 	if body.Warehouse == "" {
 		body.Warehouse = rules.Warehouse
@@ -60,6 +60,8 @@ func receive(service *framework.Service, rules Rules, r *web.Request) error {
 		return web.NewProblem(http.StatusBadRequest, "quantity: expected 1 to %d", maxReceipt)
 	case sku == "" || len(sku) > maxSKUBytes:
 		return web.NewProblem(http.StatusBadRequest, "sku: expected 1 to %d characters", maxSKUBytes)
+	case !utf8.ValidString(sku) || !utf8.ValidString(key):
+		return web.NewProblem(http.StatusBadRequest, "sku %q or Idempotency-Key %q is not UTF-8", sku, key)
 	case key == "" || len(key) > 128:
 		return web.NewProblem(http.StatusBadRequest, "header Idempotency-Key: expected 1 to 128 characters, unique per receipt, and the same in retries")
 	}

@@ -8,6 +8,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 )
@@ -76,6 +77,12 @@ func parseForeign(value []byte) (foreignOrder, error) {
 		Status     string          `json:"status"`
 		Currency   string          `json:"currency"`
 		CustomerID string          `json:"customerId"`
+	}
+	if err := charset.CheckJSON(value); err != nil {
+		return foreignOrder{}, fmt.Errorf("parse order json: %w", err)
+	}
+	if bytes.HasPrefix(value, []byte(charset.ByteOrderMark)) {
+		return foreignOrder{}, errors.New("parse order json: the record starts with a byte-order mark; send UTF-8 without one")
 	}
 	decoder := json.NewDecoder(bytes.NewReader(value))
 	decoder.UseNumber()
