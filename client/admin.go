@@ -81,6 +81,12 @@ func (c *Client) EndOffsets(ctx context.Context, topics ...string) (Offsets, err
 	return c.offsets(ctx, (*kadm.Client).ListEndOffsets, topics)
 }
 
+// StableOffsets returns the last stable offset of each partition of the topics: the start of its
+// oldest open transaction, or its end if there is none. It waits like EndOffsets.
+func (c *Client) StableOffsets(ctx context.Context, topics ...string) (Offsets, error) {
+	return c.offsets(ctx, (*kadm.Client).ListCommittedOffsets, topics)
+}
+
 // StartOffsets returns the first retained offset of each partition of the topics: 0 until retention has removed
 // something. It waits like EndOffsets.
 func (c *Client) StartOffsets(ctx context.Context, topics ...string) (Offsets, error) {
@@ -118,8 +124,12 @@ func (c *Client) Ping(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if _, err := admin.BrokerMetadata(ctx); err != nil {
+	metadata, err := admin.BrokerMetadata(ctx)
+	if err != nil {
 		return fmt.Errorf("reach brokers %v: %w", c.config.Brokers, err)
+	}
+	if metadata.Cluster != "" {
+		c.clusterID.Store(&metadata.Cluster)
 	}
 	return nil
 }

@@ -35,11 +35,16 @@ const metadataMinAge = 250 * time.Millisecond
 
 // Config says where the cluster is. The zero value is one node on this machine.
 type Config struct {
-	// Brokers are Kafka addresses, "host:port", of some nodes; the others are discovered. Default: DefaultBroker.
+	// Brokers are Kafka addresses, "host:port", of some nodes; the others are discovered. A
+	// listener's name before an address, as in PLAINTEXT://host:port, is ignored. Default: DefaultBroker.
 	Brokers []string
 	// HTTP are the nodes' HTTP addresses, "host:port". Any node serves every stream; if one does not respond, the next
 	// one is tried. Default: DefaultHTTP.
 	HTTP []string
+	// SameCluster makes HTTP calls fail with ErrOtherCluster unless the node is in the cluster of the
+	// brokers, which must be reachable for the first call. It is implied when Brokers is set and HTTP
+	// is not.
+	SameCluster bool
 	// ClientID is the name in the server's logs and metrics. Default: DefaultID.
 	ClientID string
 	// WithoutUnseen leaves ConflictError.Unseen empty and saves reading those events, for writers that read the stream
@@ -55,6 +60,7 @@ type Config struct {
 
 // Validate reports the first setting that cannot work.
 func (c Config) Validate() error {
+	c.Brokers = plainAddresses(c.Brokers)
 	for name, addresses := range map[string][]string{"broker": c.Brokers, "http address": c.HTTP} {
 		for _, address := range addresses {
 			if _, _, err := net.SplitHostPort(address); err != nil {
@@ -65,7 +71,21 @@ func (c Config) Validate() error {
 	return c.Security.validate(c.Brokers)
 }
 
+// plainAddresses removes what Kafka's clients allow around host:port.
+func plainAddresses(brokers []string) []string {
+	plain := make([]string, len(brokers))
+	for i, address := range brokers {
+		if _, rest, named := strings.Cut(address, "://"); named {
+			address = rest
+		}
+		plain[i] = strings.TrimSuffix(strings.TrimSpace(address), "/")
+	}
+	return plain
+}
+
 func (c Config) withDefaults() Config {
+	c.SameCluster = c.SameCluster || len(c.Brokers) > 0 && len(c.HTTP) == 0
+	c.Brokers = plainAddresses(c.Brokers)
 	if len(c.Brokers) == 0 {
 		c.Brokers = []string{DefaultBroker}
 	}
@@ -92,6 +112,8 @@ type Client struct {
 	scheme        string         // of the nodes' URLs
 	kafkaAppender *kafkaAppender // nil when only HTTP addresses were given
 	httpNode      atomic.Uint32  // index into config.HTTP (modulo its length) of the node to use; advanced when a node fails
+
+	clusterID atomic.Pointer[string] // as the brokers last reported it
 
 	mu     sync.Mutex // guards admin, closed
 	admin  *kadm.Client

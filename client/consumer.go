@@ -24,6 +24,8 @@ type ConsumerConfig struct {
 	SessionTimeout time.Duration
 	// FetchBytes bounds the size of a fetch response, and so the memory for unread records. Default 4 MiB.
 	FetchBytes int32
+	// ReadCommitted leaves out the records of aborted transactions, and waits for open ones to end.
+	ReadCommitted bool
 }
 
 // A Consumer is one member of a consumer group. It commits only with Commit.
@@ -41,6 +43,7 @@ func (c *Client) Consumer(config ConsumerConfig) (*Consumer, error) {
 	options := []kgo.Opt{
 		kgo.ConsumerGroup(config.Group), kgo.ConsumeTopics(config.Topics...), kgo.ConsumeResetOffset(start),
 		kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll(), kgo.FetchMaxBytes(fetchBytes(config.FetchBytes)),
+		isolation(config.ReadCommitted),
 	}
 	if config.InstanceID != "" {
 		options = append(options, kgo.InstanceID(config.InstanceID))
@@ -78,6 +81,13 @@ func (c *Consumer) Commit(ctx context.Context, records ...Record) error {
 
 // Close leaves the group and closes the connections.
 func (c *Consumer) Close() { c.kafka.CloseAllowingRebalance() }
+
+func isolation(committed bool) kgo.Opt {
+	if committed {
+		return kgo.FetchIsolationLevel(kgo.ReadCommitted())
+	}
+	return kgo.FetchIsolationLevel(kgo.ReadUncommitted())
+}
 
 func fetchBytes(configured int32) int32 {
 	if configured <= 0 {

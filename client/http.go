@@ -13,6 +13,9 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 const (
@@ -186,12 +189,12 @@ func (s *Stream) readPage(ctx context.Context, request ReadRequest, target strin
 // doHTTP sends a request until a node gives a final response. It retries with the next node, and with backoff after
 // each round, until ctx ends: after connection errors, 503 (no leader), 504 (unknown outcome) and 429 (a quota, or too many
 // connections), and for a short time after an unknown topic.
-func (c *Client) doHTTP(ctx context.Context, build func(ctx context.Context, base string) (*http.Request, error)) (httpResponse, error) {
+func (c *Client) doHTTP(ctx context.Context, build requestBuilder) (httpResponse, error) {
 	backoff, start := minBackoff, time.Now()
 	for attempt := 1; ; attempt++ {
 		node := c.httpNode.Load()
 		address := c.config.HTTP[int(node)%len(c.config.HTTP)]
-		got, err := c.doHTTPOnce(ctx, address, build)
+		got, err := c.sendToCluster(ctx, address, build)
 		if err == nil {
 			rejection := got.statusError()
 			if !rejection.isRetriable(attempt, time.Since(start)) {
@@ -234,17 +237,24 @@ func (h httpResponse) retryAfter() time.Duration {
 // isSetupError reports whether a connection fails because of how the client was set up, and so will the next one.
 func isSetupError(err error) bool {
 	_, untrusted := errors.AsType[*tls.CertificateVerificationError](err)
-	return untrusted || errors.Is(err, errClearPassword)
+	_, hungUp := errors.AsType[*kgo.ErrFirstReadEOF](err) // A broker that requires TLS or a login does that.
+	refusal, refused := errors.AsType[*kerr.Error](err)
+	return untrusted || hungUp || refused && !refusal.Retriable || errors.Is(err, errClearPassword) || errors.Is(err, ErrOtherCluster)
 }
 
-func (c *Client) doHTTPOnce(ctx context.Context, address string, build func(ctx context.Context, base string) (*http.Request, error)) (httpResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
-	defer cancel()
+// A requestBuilder returns a request for the node whose URLs start with base.
+type requestBuilder func(ctx context.Context, base string) (*http.Request, error)
+
+// send sends a request once. If cluster is not empty, only a node of that cluster serves it.
+func (c *Client) send(ctx context.Context, address, cluster string, build requestBuilder) (httpResponse, error) {
 	request, err := build(ctx, c.scheme+"://"+address)
 	if err != nil {
 		return httpResponse{}, err
 	}
 	request.Header.Set("User-Agent", c.config.ClientID)
+	if cluster != "" {
+		request.Header.Set(clusterHeader, cluster)
+	}
 	response, err := c.httpClient.Do(request)
 	if err != nil {
 		if wrapped, ok := errors.AsType[*url.Error](err); ok {

@@ -14,6 +14,9 @@ type ProducerConfig struct {
 	BufferBytes int
 	// CreateTopics lets a record create its topic, if the server allows that.
 	CreateTopics bool
+	// BatchBytes bounds a batch before compression, and so the largest record. It should not exceed
+	// the topics' max.message.bytes. Default 1,000,012.
+	BatchBytes int32
 }
 
 // A Producer writes records. It is idempotent, waits for a majority, and picks partitions by the murmur2 hash of the
@@ -26,6 +29,9 @@ func (c *Client) Producer(config ProducerConfig) (*Producer, error) {
 		config.BufferBytes = 64 << 20
 	}
 	options := []kgo.Opt{kgo.RequiredAcks(kgo.AllISRAcks()), kgo.MaxBufferedBytes(config.BufferBytes)}
+	if config.BatchBytes > 0 {
+		options = append(options, kgo.ProducerBatchMaxBytes(config.BatchBytes))
+	}
 	if config.CreateTopics {
 		options = append(options, kgo.AllowAutoTopicCreation())
 	}

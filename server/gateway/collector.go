@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"net"
 	"runtime"
 	"strconv"
 	"time"
@@ -75,7 +76,7 @@ func (c *collector) cluster(emit metrics.Emit) {
 	for _, node := range brokers {
 		address := ""
 		if len(node.Listeners) > 0 {
-			address = node.Listeners[0].Host + ":" + number(node.Listeners[0].Port)
+			address = net.JoinHostPort(node.Listeners[0].Host, number(node.Listeners[0].Port))
 		}
 		emit(c.desc.exporterBrokerInfo, 1, number(node.Node), address)
 	}

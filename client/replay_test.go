@@ -1,0 +1,68 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/client"
+)
+
+// beginTransaction writes a value to topic t in a new transaction, and returns the function that
+// ends the transaction.
+func beginTransaction(t *testing.T, c *client.Client, value string) (end func(kgo.TransactionEndTry)) {
+	t.Helper()
+	producer := must(kgo.NewClient(kgo.SeedBrokers(c.Brokers()...), kgo.TransactionalID(value), kgo.TransactionTimeout(15*time.Minute)))
+	t.Cleanup(producer.Close)
+	if err := errors.Join(producer.BeginTransaction(), producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: []byte(value)}).FirstErr()); err != nil {
+		t.Fatal(err)
+	}
+	return func(how kgo.TransactionEndTry) {
+		if err := producer.EndTransaction(t.Context(), how); err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+func TestReplayVisitsCommittedRecords(t *testing.T) {
+	c := onNode(t)
+	if err := c.CreateTopics(t.Context(), client.Topic{Name: "t", Partitions: 1}); err != nil {
+		t.Fatal(err)
+	}
+	beginTransaction(t, c, "committed")(kgo.TryCommit)
+	endAborted := beginTransaction(t, c, "aborted")
+	beforeOpen := must(c.EndOffsets(t.Context(), "t"))
+	endOpen := beginTransaction(t, c, "open")
+	endAborted(kgo.TryAbort)
+	replay := func(to client.Offsets, onRecord func()) string {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		var values []string
+		err := c.Replay(ctx, client.ReplayRequest{To: to, Visit: func(r client.Record) error {
+			if values = append(values, string(r.Value)); len(values) == 1 {
+				onRecord()
+			}
+			return nil
+		}})
+		if err != nil {
+			t.Error(err)
+		}
+		return strings.Join(values, " ")
+	}
+	// The abort marker lies behind the open transaction, so no fetch returns it.
+	if got := replay(beforeOpen, func() {}); got != "committed" {
+		t.Errorf("up to an aborted record: got %q", got)
+	}
+	end := must(c.EndOffsets(t.Context(), "t"))
+	if got := replay(end, func() { endOpen(kgo.TryCommit) }); got != "committed open" {
+		t.Errorf("beyond a transaction that commits during the replay: got %q", got)
+	}
+	endLate := beginTransaction(t, c, "late")
+	if got := replay(must(c.EndOffsets(t.Context(), "t")), func() { endLate(kgo.TryAbort) }); got != "committed open" {
+		t.Errorf("beyond a transaction that aborts during the replay: got %q", got)
+	}
+}
