@@ -15,7 +15,7 @@ import (
 func (s *Server) addRoutes() {
 	registered := metrics.NewGateway(s.config.Metrics)
 	serve := func(method, path, name string, handler httpserver.Handler) {
-		s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: s.guard(name, handler), Metrics: registered.Route(name)})
+		s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: s.forThisCluster(s.guard(name, handler)), Metrics: registered.Route(name)})
 	}
 	hint := func(method, path, hint string) {
 		s.http.Handle(httpserver.Route{Method: method, Path: path, Hint: hint})

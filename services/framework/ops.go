@@ -2,7 +2,6 @@ package framework
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -212,8 +211,8 @@ func (s *Service) startRebuild(r *web.Request) error {
 		Switch string `json:"switch"`
 	}
 	if len(r.Body()) > 0 {
-		if err := json.Unmarshal(r.Body(), &options); err != nil {
-			return web.NewProblem(http.StatusBadRequest, "body: %v", err)
+		if err := r.DecodeJSON(&options); err != nil {
+			return err
 		}
 	}
 	if options.Switch != "" && options.Switch != "manual" && options.Switch != "when-equal" {

@@ -2,7 +2,6 @@ package framework
 
 import (
 	"context"
-	"encoding/json"
 	"net/http"
 	"slices"
 	"sync"
@@ -180,8 +179,8 @@ func (s *Service) replayParked(r *web.Request) error {
 
 func (s *Service) dropParked(r *web.Request) error {
 	var choice ParkedChoice
-	if err := json.Unmarshal(r.Body(), &choice); err != nil {
-		return web.NewProblem(http.StatusBadRequest, "body: %v", err)
+	if err := r.DecodeJSON(&choice); err != nil {
+		return err
 	}
 	if choice.isEmpty() != choice.All {
 		return web.NewProblem(http.StatusBadRequest, "name a key, a topic or an offset, or set all")

@@ -255,6 +255,8 @@ type Status struct {
 	Status   string             `json:"status"` // ok or degraded
 	Log      string             `json:"log"`    // ok, or an error
 	Services []framework.Status `json:"services"`
+
+	Cluster string `json:"cluster,omitempty"` // the ID of the log's cluster, if the log responds
 }
 
 // status responds with the status of the log and of each service.
@@ -275,6 +277,8 @@ func (g *Gateway) status(r *web.Request) error {
 	defer cancel()
 	if err := g.config.Client.Ping(ctx); err != nil {
 		status.Status, status.Log = "degraded", err.Error()
+	} else {
+		status.Cluster, _ = g.config.Client.ClusterID(ctx) // A cluster that is still forming has none.
 	}
 	wait.Wait()
 	for _, s := range status.Services {

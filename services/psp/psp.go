@@ -21,7 +21,6 @@ package psp
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -191,8 +190,8 @@ func (s *Server) Run(ctx context.Context) error {
 
 func (s *Server) serveCharge(r *web.Request) error {
 	var c Charge
-	if err := json.Unmarshal(r.Body(), &c); err != nil {
-		return web.NewProblem(http.StatusBadRequest, "body: %v", err)
+	if err := r.DecodeJSON(&c); err != nil {
+		return err
 	}
 	if c.Key == "" || c.AmountMinor < 0 || !event.IsCurrency(c.Currency) {
 		return web.NewProblem(http.StatusBadRequest, "a charge needs a key, an amount from 0 and a currency")
@@ -286,7 +285,7 @@ func (s *Server) serveVoid(r *web.Request) error {
 	var v struct {
 		Key string `json:"key"`
 	}
-	if err := json.Unmarshal(r.Body(), &v); err != nil || v.Key == "" {
+	if err := r.DecodeJSON(&v); err != nil || v.Key == "" {
 		return web.NewProblem(http.StatusBadRequest, "a void needs a key")
 	}
 	entry, err := s.updateEntry(v.Key, func(e Entry, _ bool) (Entry, error) {
@@ -357,7 +356,7 @@ func (s *Server) serveMode(r *web.Request) error {
 	var m struct {
 		Mode string `json:"mode"`
 	}
-	if err := json.Unmarshal(r.Body(), &m); err != nil || (m.Mode != ModeOK && m.Mode != ModeDecline) {
+	if err := r.DecodeJSON(&m); err != nil || (m.Mode != ModeOK && m.Mode != ModeDecline) {
 		return web.NewProblem(http.StatusBadRequest, "mode: expected %s or %s", ModeOK, ModeDecline)
 	}
 	s.mu.Lock()
