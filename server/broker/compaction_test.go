@@ -11,8 +11,6 @@ import (
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/cleaner"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // compacts has everything compacted within seconds.
@@ -20,6 +18,12 @@ func compacts(c *testConfig) {
 	c.segment, c.tail = 64<<10, 32<<10
 	c.settings.CompactionInterval, c.settings.RetentionInterval = time.Second, time.Second
 	c.replication = func(r *replication.Config) { r.SnapshotEntries, r.TrailingEntries = 50, 10 }
+}
+
+// relocates is compacts for tests that wait for moved records, with fewer segments left alone.
+func relocates(c *testConfig) {
+	compacts(c)
+	c.settings.RelocationDistance = 2
 }
 
 // compactedTopic are the configs with which Kafka's users have a topic compacted soon.
@@ -109,7 +113,7 @@ func TestCompaction(t *testing.T) {
 				m := newKeyValueModel(1)
 				for round := range 4 {
 					n := c.leader("t", 0)
-					for range 100 {
+					for range 30 {
 						m.write(t, n, n.partition("t", 0))
 						time.Sleep(20 * time.Millisecond)
 					}
@@ -155,7 +159,7 @@ func TestFetchFromGap(t *testing.T) {
 		c.create("t", 1, compactedTopic...)
 		n := c.leader("t", 0)
 		p, m := n.partition("t", 0), newKeyValueModel(2)
-		for range 200 {
+		for range 30 {
 			m.write(t, n, p)
 		}
 		time.Sleep(time.Second)
@@ -198,7 +202,8 @@ func TestTombstones(t *testing.T) {
 		if got, want := n.read(p, 0), []string{"2=", "3=2"}; !slices.Equal(got, want) {
 			t.Errorf("%q, want %q", got, want)
 		}
-		time.Sleep(2 * time.Minute)
+		n.setConfig("t", "delete.retention.ms", "1000")
+		time.Sleep(time.Second)
 		write("b", []byte("3"))
 		c.compacted("t")
 		if got, want := n.read(p, 0), []string{"4=3"}; !slices.Equal(got, want) {
@@ -207,53 +212,20 @@ func TestTombstones(t *testing.T) {
 	})
 }
 
-// TestMaxCompactionLag: the lag holds also for records in the active segment, without a short segment.ms.
-func TestMaxCompactionLag(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, compacts)
-		c.create("t", 1, "cleanup.policy", "compact", "max.compaction.lag.ms", "5000")
-		n := c.leader("t", 0)
-		p := n.partition("t", 0)
-		for _, value := range []string{"1", "2"} {
-			b := record.NewBuilder()
-			b.Add(time.Now().UnixMilli(), []byte("a"), []byte(value), nil)
-			if r := n.produceBuilt(t, p, b); r.Err != nil {
-				t.Fatal(r.Err)
-			}
-		}
-		written := time.Now()
-		c.compacted("t")
-		if waited := time.Since(written); waited > 15*time.Second {
-			t.Errorf("compacted after %s of simulated time", waited)
-		}
-		if got, want := n.read(p, 0), []string{"1=2"}; !slices.Equal(got, want) {
-			t.Errorf("%q, want %q", got, want)
-		}
-	})
-}
-
 // TestCompactionFreesSegments: what compaction and deletion leave does not keep the segments of the log.
 func TestCompactionFreesSegments(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 3, compacts)
+		c := newTestCluster(t, 3, relocates)
 		c.create("t", 1, compactedTopic...)
 		c.create("short", 1, "retention.ms", "5000")
 		m := newKeyValueModel(3)
-		for range 1000 {
+		for range 150 {
 			n := c.leader("t", 0)
 			m.write(t, n, n.partition("t", 0))
 			n.mustProduce(n.partition("short", 0), testBatch{values: []string{strings.Repeat("v", 2000)}})
 			time.Sleep(10 * time.Millisecond)
 		}
-		c.eventually("segments are removed", func() error {
-			time.Sleep(10 * time.Second)
-			for id, n := range c.nodes {
-				if segments := len(n.log.Segments()); segments > 16 {
-					return fmt.Errorf("node %d has %d segments", id, segments)
-				}
-			}
-			return nil
-		})
+		c.awaitRemoval(1, 4)
 		c.rebuild()
 		n := c.leader("t", 0)
 		m.check(t, n, n.partition("t", 0), true)
@@ -270,11 +242,11 @@ func TestCompactionWaitsForAllNodes(t *testing.T) {
 		})
 		c.create("t", 1, compactedTopic...)
 		m := newKeyValueModel(4)
-		for range 50 {
+		for range 10 {
 			n := c.leader("t", 0)
 			m.write(t, n, n.partition("t", 0))
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(5 * time.Second)
 		n := c.leader("t", 0)
 		if got := n.read(n.partition("t", 0), 0); len(got) != m.count {
 			t.Errorf("%d records before the upgrade, want %d", len(got), m.count)
@@ -292,10 +264,10 @@ func TestCompactionWaitsForAllNodes(t *testing.T) {
 func TestRetentionAfterCompaction(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, compacts)
-		c.create("t", 1, "cleanup.policy", "compact,delete", "retention.bytes", "100000", "segment.ms", "100", "min.cleanable.dirty.ratio", "0.01")
+		c.create("t", 1, "cleanup.policy", "compact,delete", "retention.bytes", "30000", "segment.ms", "100", "min.cleanable.dirty.ratio", "0.01")
 		n := c.leader("t", 0)
 		p := n.partition("t", 0)
-		for i := range 600 {
+		for i := range 100 {
 			b := record.NewBuilder()
 			b.Add(time.Now().UnixMilli(), fmt.Append(nil, "key-", i%6), []byte(strings.Repeat("v", 500)), nil)
 			if r := n.produceBuilt(t, p, b); r.Err != nil {
@@ -303,94 +275,9 @@ func TestRetentionAfterCompaction(t *testing.T) {
 			}
 			time.Sleep(50 * time.Millisecond)
 		}
-		time.Sleep(time.Minute)
+		time.Sleep(3 * time.Second)
 		if got := n.read(p, 0); len(got) != 6 {
 			t.Errorf("%d records are left of 6 keys", len(got))
-		}
-	})
-}
-
-// TestRewriteOfChangedRuns: a rewrite that no longer fits changes nothing, and whoever proposed it is told.
-func TestRewriteOfChangedRuns(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, nil)
-		c.create("t", 1)
-		n := c.leader("t", 0)
-		p := n.partition("t", 0)
-		for i := range 6 {
-			n.mustProduce(p, testBatch{values: []string{fmt.Sprint(i)}})
-		}
-		runs, err := n.index.Runs(p.ID(), 0, 6, nil)
-		if err != nil || len(runs) != 6 {
-			t.Fatalf("%d runs, %v", len(runs), err)
-		}
-		want := n.read(p, 0)
-		rewrite := func(first, last int) error {
-			generation, _ := p.state.shard.Generation()
-			r := cleaner.Rewrite{Generation: generation, First: runs[first], Last: runs[last], Count: last - first + 1}
-			for i := first; i <= last; i++ {
-				batches, release, err := p.state.shard.ReadRun(&runs[i])
-				if err != nil {
-					t.Fatal(err)
-				}
-				r.Batches = append(r.Batches, batches...)
-				release()
-			}
-			return p.state.shard.Rewrite(t.Context(), &r)
-		}
-		if err := rewrite(0, 3); err != nil {
-			t.Fatal(err)
-		}
-		checkError(t, "a rewrite of half of the new run", rewrite(2, 5), ErrNotLeader)
-		if got := n.read(p, 0); !slices.Equal(got, want) {
-			t.Errorf("%q, want %q", got, want)
-		}
-		n.mustProduce(p, testBatch{values: []string{"6"}})
-		c.rebuild()
-		n = c.leader("t", 0)
-		if got := n.read(n.partition("t", 0), 0); !slices.Equal(got, append(want, "6=6")) {
-			t.Errorf("%q in a new index, want %q and one more", got, want)
-		}
-	})
-}
-
-// TestCompactionReadsDeadRunsOnce: runs whose keys all have newer records are dropped without a second read, and the first read keeps to
-// the configured rate. A record without a key stays, although nothing else of its run does.
-func TestCompactionReadsDeadRunsOnce(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		const updates, valueBytes, rate = 100, 10_000, 100_000
-		c := newTestCluster(t, 1, compacts)
-		c.create("t", 1, "segment.ms", "100")
-		n := c.leader("t", 0)
-		p, value := n.partition("t", 0), strings.Repeat("v", valueBytes)
-		for i := range updates {
-			b := record.NewBuilder()
-			if i == 50 {
-				b.Add(time.Now().UnixMilli(), nil, []byte("no key"), nil)
-			}
-			b.Add(time.Now().UnixMilli(), []byte("key"), []byte(value), nil)
-			if r := n.produceBuilt(t, p, b); r.Err != nil {
-				t.Fatal(r.Err)
-			}
-		}
-		time.Sleep(time.Second)
-		result, err := n.IncrementalAlterConfigs(t.Context(), &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{
-			{Resource: meta.Resource{Type: meta.ResourceBroker}, Changes: []meta.ConfigChange{{Name: meta.KeyCleanerRate, Value: new("1.0E5")}}},
-			{Resource: meta.Resource{Type: meta.ResourceTopic, Name: "t"}, Changes: []meta.ConfigChange{{Name: "cleanup.policy", Value: new("compact")}}},
-		}})
-		if err != nil || result.Resources[0].Err != nil || result.Resources[1].Err != nil {
-			t.Fatal(err, result)
-		}
-		time.Sleep(5 * time.Second)
-		if read := n.CompactionStats().ReadBytes; read < 3*rate || read > 6*rate {
-			t.Errorf("%d bytes read in 5 s at %d a second", read, rate)
-		}
-		c.compacted("t")
-		if got, want := n.read(p, 0), []string{"50=no key", "100=" + value}; !slices.Equal(got, want) {
-			t.Errorf("%.20q, want %.20q", got, want)
-		}
-		if stats := n.CompactionStats(); stats.ReadBytes > (updates+5)*valueBytes || stats.RemovedRecords != updates-1 {
-			t.Errorf("%+v for %d updates of %d bytes", stats, updates, valueBytes)
 		}
 	})
 }

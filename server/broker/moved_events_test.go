@@ -35,7 +35,7 @@ func (c *testCluster) appendBetweenFillers(from, to int) {
 		if _, err := n.append(fmt.Sprint("s", i%3), Expected(i/3-1), fmt.Sprint(i)); err != nil {
 			c.t.Fatal(err)
 		}
-		n.fill(n.partition("short", 0), 16<<10)
+		n.fill(n.partition("short", 0), 4<<10)
 	}
 }
 
@@ -58,10 +58,10 @@ func (c *testCluster) awaitRemoval(first, last int64) {
 func (c *testCluster) awaitRelocation() {
 	c.t.Helper()
 	n := c.leader("short", 0)
-	n.fill(n.partition("short", 0), 256<<10)
+	n.fill(n.partition("short", 0), 64<<10)
 	n.mustProduce(n.partition("plain", 0), testBatch{values: []string{"live"}})
 	segment := n.log.Active()
-	n.fill(n.partition("short", 0), 1<<20)
+	n.fill(n.partition("short", 0), 384<<10)
 	c.awaitRemoval(segment, segment)
 }
 
@@ -96,7 +96,7 @@ func (c *testCluster) checkStream(when string, firstThird time.Time) {
 func TestEventsLeaveDeadSegments(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(c *testConfig) {
-			compacts(c)
+			relocates(c)
 			c.segment = 128 << 10 // all events are less than a quarter of it
 		})
 		c.createBusyAndQuiet()
@@ -107,7 +107,7 @@ func TestEventsLeaveDeadSegments(t *testing.T) {
 		for _, when := range []string{"moved", "moved again"} {
 			n := c.leader("es", 0)
 			newest := n.log.Active()
-			n.fill(n.partition("short", 0), 2<<20)
+			n.fill(n.partition("short", 0), 768<<10)
 			c.awaitRemoval(1, newest)
 			c.checkStream(when, firstThird)
 		}
@@ -135,16 +135,18 @@ func TestEventsLeaveDeadSegments(t *testing.T) {
 // TestOldestEventMovesAlone: an index that is built again meets the first version of a stream after the later ones.
 func TestOldestEventMovesAlone(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, compacts)
+		c := newTestCluster(t, 1, relocates)
 		c.createBusyAndQuiet()
 		n := c.leader("es", 0)
 		c.appendBetweenFillers(0, 1)
-		n.fill(n.partition("short", 0), 128<<10)
+		for n.log.Active() < 3 {
+			n.fill(n.partition("short", 0), 1)
+		}
 		if _, err := n.append("s0", 0, "1", "2"); err != nil {
 			t.Fatal(err)
 		}
 		n.mustProduce(n.partition("plain", 0), testBatch{values: []string{strings.Repeat("v", 24<<10)}}) // keeps their segment
-		n.fill(n.partition("short", 0), 1<<20)
+		n.fill(n.partition("short", 0), 384<<10)
 		c.awaitRemoval(1, 1)
 		c.rebuild()
 		n = c.leader("es", 0)
@@ -166,7 +168,7 @@ func TestEventsWaitForAllNodes(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		missing := map[int32]uint32{3: meta.NewestLevel - uint32(meta.MovedEvents) + 1}
 		c := newTestCluster(t, 3, func(c *testConfig) {
-			compacts(c)
+			relocates(c)
 			c.settings.missingLevels = missing[c.node]
 		})
 		c.createBusyAndQuiet()
@@ -183,26 +185,25 @@ func TestEventsWaitForAllNodes(t *testing.T) {
 	})
 }
 
-// TestVersionsCountAsLive: the versions of compressed events may be many times as large as their batches. Segments that are full of them
-// are not moved, which would fill as many new ones, again and again.
-func TestVersionsCountAsLive(t *testing.T) {
+// The versions of compressed events may be many times as large as their batches. The cleaner counts
+// them as live, or it would move segments that are full of them again and again.
+func TestEventSummaryCountsVersions(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, compacts)
-		c.createBusyAndQuiet()
+		const events, keyBytes = 50, 200
+		c := newTestCluster(t, 1, nil)
+		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
-		for n.log.Active() < 20 {
-			b := record.NewBuilder()
-			b.Codec = record.CodecZstd
-			for range 50 {
-				b.Add(time.Now().UnixMilli(), []byte(strings.Repeat("k", 200)), []byte("v"), nil)
-			}
-			if r := n.produceBuilt(t, n.partition("es", 0), b); r.Err != nil {
-				t.Fatal(r.Err)
-			}
+		p, b := n.partition("es", 0), record.NewBuilder()
+		b.Codec = record.CodecSnappy
+		for range events {
+			b.Add(time.Now().UnixMilli(), []byte(strings.Repeat("k", keyBytes)), []byte("v"), nil)
 		}
-		c.awaitRelocation()
-		if oldest := n.log.Segments()[0].Number; oldest != 1 {
-			t.Errorf("the oldest segment is %d", oldest)
+		if r := n.produceBuilt(t, p, b); r.Err != nil {
+			t.Fatal(r.Err)
+		}
+		summaries, err := p.state.shard.SummarizeEvents(n.log.Active())
+		if got := summaries[p.ID()]; err != nil || got.First != 0 || got.FooterBytes < events*keyBytes {
+			t.Errorf("%+v, %v", got, err)
 		}
 	})
 }

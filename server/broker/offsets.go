@@ -174,7 +174,15 @@ func (b *Broker) DeleteRecords(ctx context.Context, partition *Partition, before
 	if _, _, err := p.leadership(); err != nil {
 		return -1, err
 	}
-	if options := &partition.topic.Options; options.EventStore || !options.Delete {
+	view, err := b.controller.ConfirmedView(ctx) // this node may have missed a change of the policy
+	if err != nil {
+		return -1, err
+	}
+	topic, _ := view.Partition(p.id)
+	if topic == nil {
+		return -1, ErrUnknownTopicOrPartition
+	}
+	if options := &topic.Options; options.EventStore || !options.Delete {
 		return -1, fmt.Errorf("records of topic %s must not be deleted: %w", partition.topic.Name, ErrPolicyViolation)
 	}
 	start, next, err := p.offsets()

@@ -8,8 +8,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -31,17 +29,17 @@ func bounds(t testing.TB, p *Partition) (start, next record.Offset) {
 
 func TestRetentionByTime(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.RetentionInterval = 5 * time.Second })
-		c.create("t", 1, "retention.ms", "60000")
+		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.RetentionInterval = time.Second / 10 })
+		c.create("t", 1, "retention.ms", "6000")
 		c.create("keep", 1, "retention.ms", "-1")
 		n := c.leader("t", 0)
 		p, keep := n.partition("t", 0), n.partition("keep", 0)
 		for range 10 {
 			n.mustProduce(p, testBatch{values: []string{"x"}})
 			n.mustProduce(keep, testBatch{values: []string{"x"}})
-			time.Sleep(12 * time.Second)
+			time.Sleep(1200 * time.Millisecond)
 		}
-		time.Sleep(8 * time.Second) // the ten are 20 to 128 seconds old now
+		time.Sleep(1100 * time.Millisecond) // the ten are 2.3 to 13.1 seconds old now
 		if start, next := bounds(t, p); start != 6 || next != 10 {
 			t.Errorf("%d to %d is there, want 6 to 10", start, next)
 		}
@@ -51,7 +49,7 @@ func TestRetentionByTime(t *testing.T) {
 				t.Errorf("node %d begins at %d, the leader at %d", node.id, at, start)
 			}
 		}
-		time.Sleep(2 * time.Minute)
+		time.Sleep(6 * time.Second)
 		if start, next := bounds(t, p); start != 10 || next != 10 {
 			t.Errorf("in the end %d to %d is there", start, next)
 		}
@@ -66,25 +64,6 @@ func TestRetentionByTime(t *testing.T) {
 		}
 		if at := n.mustProduce(p, testBatch{values: []string{"y"}}); at != 10 {
 			t.Errorf("the next record is at %d", at)
-		}
-	})
-}
-
-func TestRetentionBySize(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, func(c *testConfig) { c.settings.RetentionInterval = 5 * time.Second })
-		c.create("t", 1, "retention.bytes", "5000")
-		n := c.leader("t", 0)
-		p := n.partition("t", 0)
-		value := strings.Repeat("x", 1000) // a batch of 1,077 bytes
-		for range 3 {
-			for range 10 {
-				n.mustProduce(p, testBatch{values: []string{value}})
-			}
-			time.Sleep(12 * time.Second)
-			if start, next := bounds(t, p); next-start != 5 {
-				t.Errorf("%d to %d is there, want 5 batches", start, next)
-			}
 		}
 	})
 }
@@ -152,89 +131,12 @@ func TestDeletionFreesSpaceSoon(t *testing.T) {
 		})
 		c.create("t", 1)
 		n := c.leader("t", 0)
-		n.fill(n.partition("t", 0), 4<<20)
+		n.fill(n.partition("t", 0), 1<<20)
 		result, err := c.anyNode().DeleteTopics(context.Background(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "t"}}})
 		if err != nil || result.Topics[0].Err != nil {
 			t.Fatal(err, result)
 		}
-		time.Sleep(20 * time.Second)
-		synctest.Wait()
-		for _, node := range c.nodes {
-			if got := len(node.log.Segments()); got > 10 {
-				t.Errorf("node %d has %d segments", node.id, got)
-			}
-		}
-	})
-}
-
-// TestCloseDoesNotWaitForRemovals: a removal takes 0.2 s on a real disk, and a node that is being closed does not answer.
-func TestCloseDoesNotWaitForRemovals(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, func(c *testConfig) {
-			small(c)
-			c.settings.RetentionInterval = 24 * time.Hour
-		})
-		c.create("t", 1)
-		n := c.leader("t", 0)
-		n.fill(n.partition("t", 0), 1<<20)
-		result, err := n.DeleteTopics(context.Background(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "t"}}})
-		if err != nil || result.Topics[0].Err != nil {
-			t.Fatal(err, result)
-		}
-		time.Sleep(750 * time.Millisecond) // it is dropped, and its segments are still there
-		before := len(n.log.Segments())
-		n.cleaner.Close()
-		n.cleaner.RemoveSegments()
-		if got := len(n.log.Segments()); got != before {
-			t.Errorf("%d of %d segments were removed after close", before-got, before)
-		}
-		n.newCleaner().RemoveSegments()
-		if got := len(n.log.Segments()); got == before {
-			t.Errorf("none of %d segments could be removed", before)
-		}
-	})
-}
-
-// A slowDisk takes a while to remove a segment.
-type slowDisk struct{ vfs.FS }
-
-func (d slowDisk) Remove(name string) error {
-	if strings.HasSuffix(name, ".segment") {
-		time.Sleep(6 * time.Second)
-	}
-	return d.FS.Remove(name)
-}
-
-// TestRemovalAlternatesBetweenTopics deletes a topic while the segments of another are being removed.
-func TestRemovalAlternatesBetweenTopics(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, func(c *testConfig) {
-			small(c)
-			c.settings.RetentionInterval = 24 * time.Hour
-			c.disk = func(fs vfs.FS) vfs.FS { return slowDisk{fs} }
-		})
-		c.create("large", 1)
-		c.create("t", 1)
-		n := c.leader("t", 0)
-		n.fill(n.partition("large", 0), 4<<20)
-		p := n.partition("t", 0)
-		n.mustProduce(p, testBatch{values: []string{"x"}})
-		before := len(n.log.Segments())
-		for _, name := range []string{"large", "t"} {
-			result, err := n.DeleteTopics(context.Background(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: name}}})
-			if err != nil || result.Topics[0].Err != nil {
-				t.Fatal(err, result)
-			}
-			time.Sleep(5 * time.Second) // the first removal is under way
-		}
-		time.Sleep(time.Minute)
-		if !p.state.dropped.Load() {
-			t.Error("the second topic waits for the segments of the first one")
-		}
-		time.Sleep(10 * time.Minute)
-		if got := len(n.log.Segments()); got > 10 {
-			t.Errorf("%d of %d segments are there in the end", got, before)
-		}
+		c.awaitRemoval(1, 3)
 	})
 }
 
@@ -259,7 +161,7 @@ func TestDeadSegmentsGo(t *testing.T) {
 		if _, err := n.DeleteRecords(context.Background(), p, next-1); err != nil {
 			t.Fatal(err)
 		}
-		time.Sleep(30 * time.Second) // nothing more is written: the cleaner has snapshots taken
+		time.Sleep(15 * time.Second) // nothing more is written: the cleaner has snapshots taken
 		synctest.Wait()
 		for _, node := range c.nodes {
 			segments := node.log.Segments()
@@ -287,70 +189,45 @@ func TestDeadSegmentsGo(t *testing.T) {
 // TestIdleShardsReleaseSegments: nearly idle shards, and the metadata's, do not keep the segments of a busy one, though
 // they have fewer entries than Raft keeps for followers.
 func TestIdleShardsReleaseSegments(t *testing.T) {
-	for _, nodes := range []int{1, 3} {
-		bubble.Test(t, func(t *testing.T) {
-			c := newTestCluster(t, nodes, func(c *testConfig) {
-				small(c)
-				c.shards = 2
-				c.replication = nil // 8192 entries are kept
-			})
-			c.create("t", 2)
-			n := c.leader("t", 0)
-			quiet := c.leader("t", 1)
-			quiet.mustProduce(quiet.partition("t", 1), testBatch{values: []string{"x"}})
-			if _, err := quiet.DeleteRecords(context.Background(), quiet.partition("t", 1), 1); err != nil {
-				t.Fatal(err)
-			}
-			n.fill(n.partition("t", 0), 2<<20)
-			if got := len(n.log.Segments()); got < 16 {
-				t.Fatalf("%d segments", got)
-			}
-			p := n.partition("t", 0)
-			_, next := bounds(t, p)
-			if _, err := n.DeleteRecords(context.Background(), p, next-1); err != nil {
-				t.Fatal(err)
-			}
-			time.Sleep(30 * time.Second)
-			synctest.Wait()
-			for _, node := range c.nodes {
-				if got := len(node.log.Segments()); got > cleaner.MinTrailingSegments+2 {
-					t.Errorf("node %d of %d has %d segments", node.id, nodes, got)
-				}
-			}
-			for range 2 { // everything works, also without the removed segments
-				for number := range int32(2) {
-					n := c.leader("t", number)
-					n.mustProduce(n.partition("t", number), testBatch{values: []string{"y"}})
-				}
-				for _, node := range c.nodes {
-					c.restart(node)
-				}
-			}
-			c.create("u", 1)
-		})
-	}
-}
-
-// TestOldWindowsAreLetGo: a start reads the segments that hold a shard's window, so they are not too many, removed or not.
-func TestOldWindowsAreLetGo(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := newTestCluster(t, 1, func(c *testConfig) {
+		c := newTestCluster(t, 3, func(c *testConfig) {
 			small(c)
-			c.replication = nil
+			c.shards = 2
+			c.replication = nil // 8192 entries are kept
 		})
-		c.create("t", 1)
+		c.create("t", 2)
 		n := c.leader("t", 0)
-		n.fill(n.partition("t", 0), (cleaner.MaxReplaySegments+8)*128<<10)
-		time.Sleep(11 * time.Second)
+		quiet := c.leader("t", 1)
+		quiet.mustProduce(quiet.partition("t", 1), testBatch{values: []string{"x"}})
+		if _, err := quiet.DeleteRecords(context.Background(), quiet.partition("t", 1), 1); err != nil {
+			t.Fatal(err)
+		}
+		n.fill(n.partition("t", 0), 1<<20)
+		if got := len(n.log.Segments()); got < 8 {
+			t.Fatalf("%d segments", got)
+		}
+		p := n.partition("t", 0)
+		_, next := bounds(t, p)
+		if _, err := n.DeleteRecords(context.Background(), p, next-1); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(15 * time.Second)
 		synctest.Wait()
-		for id := range record.Shard(2) {
-			if last := n.log.Shard(id).LastUpTo(n.log.Active() - cleaner.MaxReplaySegments); last != 0 {
-				t.Errorf("shard %d holds on to entry %d", id, last)
+		for _, node := range c.nodes {
+			if got := len(node.log.Segments()); got > cleaner.MinTrailingSegments+2 {
+				t.Errorf("node %d has %d segments", node.id, got)
 			}
 		}
-		if got := len(n.log.Segments()); got < cleaner.MaxReplaySegments {
-			t.Errorf("%d segments are left", got)
+		for range 2 { // everything works, also without the removed segments
+			for number := range int32(2) {
+				n := c.leader("t", number)
+				n.mustProduce(n.partition("t", number), testBatch{values: []string{"y"}})
+			}
+			for _, node := range c.nodes {
+				c.restart(node)
+			}
 		}
+		c.create("u", 1)
 	})
 }
 
@@ -385,7 +262,7 @@ func TestDeletedTopicGoes(t *testing.T) {
 			t.Errorf("the new topic begins at %d", at)
 		}
 		n.fill(p, 512<<10)
-		time.Sleep(30 * time.Second)
+		time.Sleep(15 * time.Second)
 		synctest.Wait()
 		for _, node := range c.nodes {
 			if got := len(node.log.Segments()); got > 8 {

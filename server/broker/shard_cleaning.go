@@ -3,6 +3,7 @@ package broker
 import (
 	"context"
 	"errors"
+	"math"
 	"strconv"
 	"strings"
 	"time"
@@ -21,8 +22,6 @@ const (
 	removalBatch = 512
 	// removalTimeout bounds the wait for one such proposal.
 	removalTimeout = 10 * time.Second
-	// rewriteEntryBytes is about the size of the compactor's entries. Producers wait while one is replicated.
-	rewriteEntryBytes = 128 << 10
 	// minCleanerRate, in bytes a second, keeps a mistyped config from stopping compaction.
 	minCleanerRate = 64 << 10
 )
@@ -43,7 +42,7 @@ func (b *Broker) compactorConfig() cleaner.CompactorConfig {
 	return cleaner.CompactorConfig{
 		Log: b.config.Log, Index: b.config.Index, Clock: b.clock, Shards: b.cleanerShards, View: b.View, Logger: b.logger,
 		Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Interval: b.config.Limits.CompactionInterval,
-		BytesPerSecond: b.cleanerRate, MaxEntryBytes: min(b.config.Limits.MaxEntryBytes, rewriteEntryBytes), OnRewrite: b.cleaner.OnDrop,
+		BytesPerSecond: b.cleanerRate, MaxEntryBytes: b.config.Limits.MaxEntryBytes, OnRewrite: b.cleaner.OnDrop,
 		RelocationDistance: b.config.Limits.RelocationDistance,
 		IngestedBytes:      b.ingestedBytes,
 	}
@@ -57,16 +56,16 @@ func (b *Broker) ingestedBytes() int64 {
 // cleanerRate returns how many bytes a second the compactor may read and write.
 func (b *Broker) cleanerRate() float64 {
 	rate, err := strconv.ParseFloat(strings.TrimSpace(b.View().BrokerValue(meta.KeyCleanerRate)), 64)
-	if err != nil || rate <= 0 {
-		return meta.DefaultCleanerRate
+	if err == nil && rate > 0 {
+		return max(rate, minCleanerRate)
 	}
-	return max(rate, minCleanerRate)
+	return math.MaxFloat64
 }
 
 func (b *Broker) newCleaner() *cleaner.Cleaner {
 	return cleaner.New(cleaner.Config{
 		Log: b.config.Log, Index: b.config.Index, Replication: b.config.Replication, Clock: b.clock, View: b.View, Logger: b.logger,
-		Shards:            b.cleanerShards,
+		Shards: b.cleanerShards, IsCompacting: func(p record.Partition) bool { return b.compactor.IsCompacting(p) },
 		RetentionInterval: b.config.Limits.RetentionInterval, ProducerExpiry: b.producerExpiry, MaxCatchUpBytes: b.config.Limits.MaxCatchUpBytes,
 	})
 }
@@ -87,6 +86,11 @@ func (s *shard) Generation() (uint64, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.generation, s.leading && !s.closed
+}
+
+// ConfirmedView implements cleaner.Shard.
+func (s *shard) ConfirmedView(ctx context.Context) (*meta.View, error) {
+	return s.broker.controller.ConfirmedView(ctx)
 }
 
 // Offsets implements cleaner.Shard.

@@ -7,7 +7,8 @@
 // damage is found and repaired while other nodes have good copies.
 //
 // Promise. A segment goes only when its records were deleted or moved and the newest snapshot knows that: an index can always
-// be rebuilt from what is left. Nothing expires by the clock of one node of several.
+// be rebuilt from what is left. Nothing expires by the clock of one node of several, or by a config that the
+// controller has not just confirmed. Retention does not decide on a partition that is being compacted.
 //
 // A Cleaner, a Compactor and a Scrubber have one goroutine each, from Start to Close. An error is logged, and the next pass tries again.
 package cleaner
@@ -38,6 +39,8 @@ const (
 	maxRemovalAttempts = 5
 	// maxRemovalTime is for how long segments are removed before the other work has its turn: a large topic has thousands.
 	maxRemovalTime = 10 * time.Second
+	// retryDelay is how soon retention returns to a partition that another job was changing.
+	retryDelay = time.Second
 	// Idle producers are looked for every ProducerExpiry / expiryFraction.
 	expiryFraction = 24
 )
@@ -48,6 +51,9 @@ type Shard interface {
 	ID() record.Shard
 	// Generation returns a number that no other leadership has; false while another node leads.
 	Generation() (generation uint64, leading bool)
+	// ConfirmedView returns metadata with every change that was acknowledged before the call. The
+	// node's own view may be arbitrarily old, because leading a shard does not need the controller.
+	ConfirmedView(ctx context.Context) (*meta.View, error)
 	// Offsets returns where a partition begins and ends.
 	Offsets(partition record.Partition) (start, end record.Offset, err error)
 	// AdvanceLogStarts removes the records before these offsets.
@@ -114,6 +120,9 @@ type Config struct {
 	Shards      func() []Shard // the data shards of this node
 	View        func() *meta.View
 
+	// IsCompacting is Compactor.IsCompacting, or nil without a compactor.
+	IsCompacting func(record.Partition) bool
+
 	RetentionInterval time.Duration        // between two passes
 	ProducerExpiry    func() time.Duration // how long a producer may be idle
 	MaxCatchUpBytes   int64                // how much stays for nodes that are catching up
@@ -135,7 +144,8 @@ type Cleaner struct {
 	// The fields below belong to the goroutine.
 
 	retention          map[record.Partition]*retentionState
-	nextProducerExpiry time.Time // when idle producers are looked for next
+	postponed          map[record.Partition]bool // partitions that were changing in the last pass
+	nextProducerExpiry time.Time                 // when idle producers are looked for next
 
 	events             eventSummaries
 	liveReferences     map[int64]liveReference       // by segment: why it could not be removed the last time
@@ -195,10 +205,17 @@ func (c *Cleaner) run() {
 	defer removal.Stop()
 	attempts := maxRemovalAttempts // of the removal after a drop
 	soon := false                  // it is about to begin
+	var retry <-chan time.Time     // set while partitions are postponed
 	for {
+		if retry == nil && len(c.postponed) > 0 {
+			retry = time.After(retryDelay)
+		}
 		select {
 		case <-c.ctx.Done():
 			return
+		case <-retry:
+			retry = nil
+			c.retryRetention()
 		case <-c.deletionSignal:
 			delay.Reset(deletionDelay)
 		case <-delay.C:
@@ -250,6 +267,7 @@ func isLeftToNextLeader(err error) bool {
 	return errors.Is(err, apierr.ErrNotLeader) || errors.Is(err, apierr.ErrTimedOut)
 }
 
+// dropDeletedPartitions needs no confirmation: an old view knows fewer deletions, and none is undone.
 func (c *Cleaner) dropDeletedPartitions() {
 	view := c.config.View()
 	for _, s := range c.ledShards() {
@@ -264,10 +282,12 @@ func (c *Cleaner) expireProducers() {
 	if now.Before(c.nextProducerExpiry) || !known {
 		return
 	}
-	expiry := c.config.ProducerExpiry()
-	c.nextProducerExpiry = now.Add(expiry / expiryFraction)
-	since := reached.Add(-expiry).UnixMilli()
 	for _, s := range c.ledShards() {
+		if confirmedView(c.ctx, s, c.config.Logger) == nil { // the expiry may have been altered
+			return
+		}
+		since := reached.Add(-c.config.ProducerExpiry()).UnixMilli()
 		c.logUnlessNotLeader("cannot expire idle producers", s, s.ExpireProducers(c.ctx, since))
 	}
+	c.nextProducerExpiry = now.Add(c.config.ProducerExpiry() / expiryFraction)
 }

@@ -27,6 +27,7 @@ func (c *Compactor) compactTopics() {
 	if c.config.Log.CheckSpace() != nil { // it takes room before it makes room
 		return
 	}
+	c.unconfirmed = false
 	writers := c.writers()
 	seen := map[record.Partition]examined{}
 	for topic := range c.config.View().Topics() {
@@ -35,7 +36,7 @@ func (c *Compactor) compactTopics() {
 		}
 		for i := range topic.Partitions {
 			w, partition := writers[topic.Partitions[i].Shard], topic.Partitions[i].Partition
-			if w == nil || c.ctx.Err() != nil {
+			if w == nil || c.isInterrupted() {
 				continue
 			}
 			err := w.compact(partition, &topic.Options)
@@ -82,8 +83,14 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 		w.examined[partition] = examined{end, now.Add(time.Duration(min(reexamineMs, options.MaxCompactionLagMs)) * time.Millisecond)}
 		return nil
 	}
+	if err := w.confirm(partition, options); err != nil { // each entry is confirmed too, but only after much reading
+		return err
+	}
+	w.compacting.Store(new(partition))
+	defer w.compacting.Store(nil)
 	pass := compactionPass{
-		writer: w, partition: partition, newest: map[keyHash]record.Offset{}, through: dirty, transactions: newEndedTransactions(aborted),
+		writer: w, partition: partition, options: options, newest: map[keyHash]record.Offset{}, through: dirty,
+		transactions: newEndedTransactions(aborted),
 	}
 	pass.tombstones = compacted.expired(plan.now, options.DeleteRetentionMs)
 	if err := pass.run(start, plan.through); err != nil {
@@ -153,6 +160,7 @@ func hashKey(key []byte) keyHash {
 type compactionPass struct {
 	*writer
 	partition    record.Partition
+	options      *meta.TopicOptions
 	newest       map[keyHash]record.Offset // of the keys in the dirty part
 	through      record.Offset             // where the dirty part ends
 	last         record.Offset             // of its last record
@@ -166,9 +174,15 @@ type compactionPass struct {
 }
 
 // run compacts what lies between two offsets. It sets through to where it ended, before the second one if there are many keys.
+//
+// A rewrite that timed out may be committed during the pass, and join runs. If the new run reaches
+// beyond the end, the pass is given up: it may hold an open transaction, or records that are too new.
 func (p *compactionPass) run(start, end record.Offset) error {
 	dirty := p.through
 	err := eachRun(p.config.Index, p.partition, dirty, end, func(run *index.Run) (bool, error) {
+		if run.Last >= end {
+			return false, errOutdated
+		}
 		p.through = run.Last + 1
 		return len(p.newest)+len(p.survivors) < maxKeysPerPass, p.addKeys(run)
 	})
@@ -180,8 +194,10 @@ func (p *compactionPass) run(start, end record.Offset) error {
 	slices.Sort(p.survivors)
 	rewriter := newRewriter(p)
 	err = eachRun(p.config.Index, p.partition, start, p.through, func(run *index.Run) (bool, error) {
-		// A rewrite that timed out may have been committed since, and have joined runs that were read with others that were not.
-		if wasRead := run.First >= dirty && run.Last < p.through; wasRead && !p.hasSurvivor(run) {
+		if run.Last >= p.through {
+			return false, errOutdated
+		}
+		if wasRead := run.First >= dirty; wasRead && !p.hasSurvivor(run) {
 			return true, rewriter.add(run, nil)
 		}
 		batches, release, err := p.readRun(run)

@@ -49,7 +49,7 @@ type CompactorConfig struct {
 	Codecs  *record.Codecs
 
 	Interval       time.Duration  // between two passes
-	BytesPerSecond func() float64 // how fast stored data is read and written
+	BytesPerSecond func() float64 // limits the sum of what is read and written; may be infinite
 	IngestedBytes  func() int64   // written to the log so far, without the rewrites of all shards
 	MaxEntryBytes  int            // about the size of the entries that it writes
 	OnRewrite      func()         // a segment may have lost its last live records
@@ -70,6 +70,8 @@ type Compactor struct {
 
 	partitions, removed, read, written atomic.Int64 // see CompactionStats
 
+	compacting atomic.Pointer[record.Partition] // see IsCompacting
+
 	// The fields below belong to the goroutine.
 	examined       map[record.Partition]examined
 	nextRelocation time.Time           // when segments are looked for next
@@ -78,7 +80,7 @@ type Compactor struct {
 	lastCopy       map[int64]time.Time // by segment: when this node moved records there, within copiesPause
 	events         eventSummaries
 	ingest         IngestMeter
-	charged        int64     // bytes that have counted against the rate
+	unconfirmed    bool      // the controller did not respond in this round
 	rate           float64   // bytes a second
 	throttledUntil time.Time // the rate allows no more work before
 }
@@ -96,13 +98,21 @@ func (c *Compactor) Stats() CompactionStats {
 	return CompactionStats{Partitions: c.partitions.Load(), RemovedRecords: c.removed.Load(), ReadBytes: c.read.Load(), WrittenBytes: c.written.Load()}
 }
 
+// IsCompacting reports whether a pass over a partition is under way. Any goroutine may call it.
+func (c *Compactor) IsCompacting(partition record.Partition) bool {
+	current := c.compacting.Load()
+	return current != nil && *current == partition
+}
+
 const (
-	// minPause is the shortest pause: timers are not exact.
+	// minPause is the shortest pause for a rate limit: timers are not exact.
 	minPause = 2 * time.Millisecond
 	// maxPause is how soon another rate takes effect.
 	maxPause = time.Second
-	// writeWeight is how much a written byte counts against the rate: it goes to every replica, in line with the producers'.
-	writeWeight = 2
+	// After a round of compaction that read busyBytes, more work has probably arrived, and the next
+	// round follows after busyInterval. That leaves retention time to return to the partitions.
+	busyBytes    = 64 << 20
+	busyInterval = 2 * retryDelay
 )
 
 // examined says up to where compaction last considered a partition.
@@ -131,8 +141,12 @@ func (c *Compactor) Close() {
 
 func (c *Compactor) run() {
 	c.ingestRate() // the first measurement starts here
-	for c.wait(c.config.Interval) == nil {
+	for pause := c.config.Interval; c.wait(pause) == nil; {
+		before := c.read.Load()
 		c.compactTopics()
+		if pause = c.config.Interval; c.read.Load()-before >= busyBytes {
+			pause = min(pause, busyInterval)
+		}
 		if now := time.Now(); !now.Before(c.nextRelocation) {
 			c.relocateSegments()
 			c.nextRelocation = now.Add(relocationInterval)
@@ -161,7 +175,7 @@ func (c *Compactor) writers() map[record.Shard]*writer {
 	return writers
 }
 
-// throttle waits until the rate allows more work, and then counts its bytes.
+// throttle waits until the optional rate limit allows more work, and then counts its bytes.
 func (c *Compactor) throttle(bytes int) error {
 	if now := time.Now(); c.throttledUntil.Before(now) { // idle time earns no burst
 		c.throttledUntil = now
@@ -174,7 +188,6 @@ func (c *Compactor) throttle(bytes int) error {
 	if rate := c.config.BytesPerSecond(); rate != c.rate {
 		c.rate, c.throttledUntil = rate, time.Now()
 	}
-	c.charged += int64(bytes)
 	c.throttledUntil = c.throttledUntil.Add(time.Duration(float64(bytes) / c.rate * float64(time.Second)))
 	return c.ctx.Err()
 }
@@ -188,9 +201,12 @@ func (w *writer) readRun(run *index.Run) ([]byte, func(), error) {
 	return w.ReadRun(run)
 }
 
-// rewrite writes one entry, at the speed that is allowed.
-func (w *writer) rewrite(r *Rewrite) error {
-	if err := w.throttle(writeWeight * r.Bytes()); err != nil {
+// rewrite writes one entry, provided that the topic still has the options by which it was made.
+func (w *writer) rewrite(r *Rewrite, options *meta.TopicOptions) error {
+	if err := w.throttle(r.Bytes()); err != nil {
+		return err
+	}
+	if err := w.confirm(r.First.Partition, options); err != nil {
 		return err
 	}
 	r.Generation = w.generation
@@ -198,9 +214,9 @@ func (w *writer) rewrite(r *Rewrite) error {
 	return w.Rewrite(w.ctx, r)
 }
 
-// logError logs an error, unless the node is closing or another one leads now, which goes on.
+// logError logs an error, unless the node is closing, or the next pass or leader will do the work.
 func (c *Compactor) logError(what string, partition record.Partition, err error) {
-	if err != nil && c.ctx.Err() == nil && !isLeftToNextLeader(err) && !errors.Is(err, log.ErrNotFound) {
+	if err != nil && c.ctx.Err() == nil && !isLeftToNextLeader(err) && !errors.Is(err, log.ErrNotFound) && !errors.Is(err, errOutdated) {
 		c.config.Logger.Error(what, "partition", partition, "error", err)
 	}
 }

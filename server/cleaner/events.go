@@ -1,9 +1,6 @@
 package cleaner
 
-import (
-	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/meta"
-)
+import "github.com/stela-db/stela/log/record"
 
 // An EventSummary is what only the entries of a segment tell about a partition with streams.
 type EventSummary struct {
@@ -31,10 +28,4 @@ func (e *eventSummaries) get(s Shard, segment int64, partition record.Partition)
 		e.byShard[s.ID()] = summaries
 	}
 	return summaries[partition], nil
-}
-
-// hasStreams reports whether a partition belongs to an event store. known is false while this node's metadata lack its topic.
-func hasStreams(view *meta.View, partition record.Partition) (has, known bool) {
-	topic, _ := view.Partition(partition)
-	return topic != nil && topic.Options.EventStore, topic != nil
 }

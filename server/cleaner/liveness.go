@@ -153,7 +153,7 @@ func (c *Cleaner) checkLive(segment int64, reference *liveReference) liveness {
 // hasMoved reports whether no records of a rewritten partition between start and the reference's end are read from a segment any more.
 // Otherwise it moves that end behind such a record, where the next check finds it at once.
 func (c *Cleaner) hasMoved(segment int64, reference *liveReference, start record.Offset) (bool, error) {
-	if has, _ := hasStreams(c.config.View(), reference.partition); has {
+	if topic, _ := c.config.View().Partition(reference.partition); topic != nil && topic.Options.EventStore {
 		summary, err := c.events.get(reference.shard, segment, reference.partition)
 		if err != nil { // it only shortens the search
 			c.config.Logger.Warn("cannot find the first event in a segment", "segment", segment, "error", err)

@@ -8,6 +8,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
 )
 
 // DefaultRelocationDistance is how many of the newest segments are left alone: Raft needs them, and much of what is new dies soon.
@@ -25,12 +26,9 @@ const (
 	maxRelocationPause = time.Hour
 	// eventsPause is that time if its events alone are too much. It takes a scan to find that out, and events do not expire.
 	eventsPause = 24 * time.Hour
-	// movedBytes bounds an entry of moved records: producers wait behind it, and a reader of one event reads its whole run.
+	// movedBytes bounds an entry of moved records. It becomes one run, which expires as a whole and
+	// is read as a whole for a single event.
 	movedBytes = 32 << 10
-	// runCost is what the read of a run counts against the rate beside its bytes, which may be few.
-	runCost = 1 << 10
-	// footerCost is what the read of a footer counts against the rate beside its bytes: most are much smaller than a page of the disk.
-	footerCost = 4 << 10
 )
 
 // A recheck says when a segment that had to stay is looked at again.
@@ -44,10 +42,11 @@ type recheck struct {
 func (c *Compactor) relocateSegments() {
 	active, start := c.config.Log.Active(), time.Now()
 	var until time.Time
+	c.unconfirmed = false
 	maps.DeleteFunc(c.rechecks, func(_ int64, r recheck) bool { return start.Sub(r.next) > maxRelocationPause }) // the segment is gone
 	maps.DeleteFunc(c.lastCopy, func(_ int64, at time.Time) bool { return start.Sub(at) > copiesPause })
 	for _, segment := range c.config.Log.Segments() {
-		if c.ctx.Err() != nil || segment.Number > active-c.config.RelocationDistance || c.config.Log.CheckSpace() != nil {
+		if c.isInterrupted() || segment.Number > active-c.config.RelocationDistance || c.config.Log.CheckSpace() != nil {
 			return
 		}
 		last := c.rechecks[segment.Number]
@@ -96,13 +95,14 @@ type relocation struct {
 }
 
 // isOver reports whether the rest has to wait for the next round.
-func (r *relocation) isOver() bool { return r.moved && time.Now().After(r.until) }
+func (r *relocation) isOver() bool { return r.unconfirmed || r.moved && time.Now().After(r.until) }
 
 // A livePartition is what a segment holds of a partition that is not dead.
 type livePartition struct {
 	index.SegmentPartition
 	shard      Shard
-	start      record.Offset // no earlier record is live in the segment
+	start      record.Offset      // no earlier record is live in the segment
+	options    *meta.TopicOptions // nil while this node does not know the topic
 	hasStreams bool
 }
 
@@ -168,8 +168,10 @@ func (r *relocation) findLive() (movable bool, err error) {
 			if err != nil || start >= row.NextOffset {
 				continue
 			}
-			has, known := hasStreams(r.config.View(), row.Partition)
-			p := livePartition{SegmentPartition: row, shard: s, start: start, hasStreams: has}
+			p := livePartition{SegmentPartition: row, shard: s, start: start}
+			if topic, _ := r.config.View().Partition(row.Partition); topic != nil {
+				p.options, p.hasStreams = &topic.Options, topic.Options.EventStore
+			}
 			if rewritten {
 				if p.Bytes, err = r.remainingBytes(&p); err != nil {
 					return false, err
@@ -178,7 +180,7 @@ func (r *relocation) findLive() (movable bool, err error) {
 			if p.Bytes == 0 {
 				continue
 			}
-			movable = movable && known && (!has || s.CanMoveEvents())
+			movable = movable && p.options != nil && (!p.hasStreams || s.CanMoveEvents())
 			r.live = append(r.live, p)
 			if r.bytes += p.Bytes; r.bytes > r.most {
 				return false, nil
@@ -235,7 +237,7 @@ func (r *relocation) summarize(p *livePartition) (EventSummary, error) {
 		return summary, err
 	}
 	p.start = max(p.start, summary.First)
-	return summary, r.throttle(footerCost + int(summary.FooterBytes))
+	return summary, r.throttle(int(summary.FooterBytes))
 }
 
 // move writes the runs of a partition that lie in the segment again, until the round is over.
@@ -245,18 +247,17 @@ func (r *relocation) move(w *writer, live *livePartition) error {
 		return err
 	}
 	limit := min(w.config.MaxEntryBytes, movedBytes)
-	next, charged := Rewrite{}, r.charged
+	var next Rewrite
 	flush := func() error {
 		if len(next.Batches) == 0 {
 			return nil
 		}
-		if err := w.rewrite(&next); err != nil {
+		if err := w.rewrite(&next, live.options); err != nil {
 			return err
 		}
 		r.lastCopy[r.config.Log.Active()] = time.Now()
-		err := r.throttle(int((r.movingWeight() - 1) * float64(r.charged-charged))) // reading and writing have counted once
-		next, charged, r.moved = Rewrite{}, r.charged, true
-		return err
+		next, r.moved = Rewrite{}, true
+		return nil
 	}
 	err = eachRun(w.config.Index, live.Partition, max(start, live.start), live.NextOffset, func(run *index.Run) (bool, error) {
 		if log.SegmentOf(run.Position) != r.segment {
@@ -289,14 +290,11 @@ func (w *writer) readCommands(live *livePartition, run *index.Run) ([]byte, erro
 		return nil, err
 	}
 	w.read.Add(int64(read))
-	return commands, w.throttle(footerCost + read)
+	return commands, w.throttle(read)
 }
 
 // addCopy adds a copy of a run to what is to be written.
 func (w *writer) addCopy(next *Rewrite, run *index.Run, commands []byte) error {
-	if err := w.throttle(runCost); err != nil {
-		return err
-	}
 	stored, release, err := w.readRun(run)
 	if err != nil {
 		return err

@@ -1,6 +1,10 @@
 package cleaner
 
 import (
+	"cmp"
+	"errors"
+	"maps"
+
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
@@ -9,34 +13,59 @@ import (
 // runsPerLookup is how many runs are read from the index at once.
 const runsPerLookup = 512
 
+// A layout identifies the runs that a partition had at some time. While it stays the same, runs are
+// only appended, so their sizes can be added up piece by piece.
+type layout struct {
+	generation  uint64
+	start       record.Offset
+	rewrittenBy record.Index // the last change of a partition that was rewritten; otherwise 0
+}
+
 // A retentionState is what the cleaner remembers of a partition while its node leads it, so that each pass sums up only
 // what is new.
 type retentionState struct {
-	generation      uint64
-	oldestTimestamp int64 // running maximum of timestamps at the first run, ms
-	start, end      record.Offset
-	bytes           int64 // between start and end
+	layout
+	oldestTimestamp int64         // running maximum of timestamps at the first run, ms
+	end             record.Offset // after the last run in bytes
+	bytes           int64         // between start and end
 
-	rewrittenBy        record.Index  // the last change of a partition that was rewritten
-	proposed           record.Offset // the last start that was proposed because of the bytes
-	bytesAfterProposal int64         // what is left then
+	proposed      record.Offset // the last start that was proposed because of the bytes
+	proposedBytes int64         // between start and proposed
+}
+
+// An expiry is a new start of a partition, and the options that it follows from.
+type expiry struct {
+	LogStart
+	options *meta.TopicOptions
 }
 
 // applyRetention removes the records that their topics do not retain any more.
 func (c *Cleaner) applyRetention() {
+	c.retention = c.retain(func(record.Partition) bool { return true })
+}
+
+// retryRetention is applyRetention for the partitions that the last pass postponed.
+func (c *Cleaner) retryRetention() {
+	postponed := c.postponed
+	maps.Copy(c.retention, c.retain(func(p record.Partition) bool { return postponed[p] }))
+}
+
+// retain applies retention to the chosen partitions that this node leads, and returns their states.
+func (c *Cleaner) retain(isChosen func(record.Partition) bool) map[record.Partition]*retentionState {
+	states := map[record.Partition]*retentionState{}
+	c.postponed = map[record.Partition]bool{}
 	led := map[record.Shard]Shard{}
 	for _, s := range c.ledShards() {
 		led[s.ID()] = s
 	}
 	if len(led) == 0 {
-		return
+		return states
 	}
 	var now int64 // as long as nobody knows the time, nothing is too old
 	if reached, known := c.config.Clock.LowerBound(); known {
 		now = reached.UnixMilli()
 	}
-	starts := map[record.Shard][]LogStart{}
-	states := map[record.Partition]*retentionState{} // without those of partitions that are led elsewhere or deleted
+	expiries := map[record.Shard][]expiry{}
 	for topic := range c.config.View().Topics() {
 		options := &topic.Options
 		if options.EventStore || !options.Delete || options.RetentionMs < 0 && options.RetentionBytes < 0 {
@@ -44,7 +73,7 @@ func (c *Cleaner) applyRetention() {
 		}
 		for i := range topic.Partitions {
 			s, partition := led[topic.Partitions[i].Shard], topic.Partitions[i].Partition
-			if s == nil || c.ctx.Err() != nil {
+			if s == nil || c.ctx.Err() != nil || !isChosen(partition) {
 				continue
 			}
 			state := c.retention[partition]
@@ -52,41 +81,89 @@ func (c *Cleaner) applyRetention() {
 				state = &retentionState{}
 			}
 			states[partition] = state
-			start, err := c.retentionStart(s, partition, state, options, now)
-			if err != nil {
+			switch start, err := c.retentionStart(s, partition, state, options, now); {
+			case errors.Is(err, errOutdated):
+				c.postponed[partition] = true
+			case err != nil:
 				c.logUnlessNotLeader("retention failed", s, err)
-			} else if start >= 0 {
-				starts[s.ID()] = append(starts[s.ID()], LogStart{partition, start})
+			case start >= 0:
+				expiries[s.ID()] = append(expiries[s.ID()], expiry{LogStart{partition, start}, options})
 			}
 		}
 	}
-	c.retention = states
-	for id, list := range starts {
-		c.logUnlessNotLeader("retention failed", led[id], led[id].AdvanceLogStarts(c.ctx, list))
+	for id, list := range expiries {
+		if !c.expire(led[id], list) {
+			break
+		}
 	}
+	return states
 }
 
-// retentionStart returns where a partition should begin, or -1 when it begins there already.
+// expire advances the starts of the partitions whose options the controller confirms. It reports
+// whether the controller responded.
+func (c *Cleaner) expire(s Shard, expiries []expiry) bool {
+	view := confirmedView(c.ctx, s, c.config.Logger)
+	if view == nil {
+		return false
+	}
+	var starts []LogStart
+	for _, e := range expiries {
+		if hasOptions(view, e.Partition, e.options) {
+			starts = append(starts, e.LogStart)
+		}
+	}
+	c.logUnlessNotLeader("retention failed", s, s.AdvanceLogStarts(c.ctx, starts))
+	return true
+}
+
+// settledLayout returns the layout of a partition. It returns errOutdated in the middle of a
+// compaction, and while the index does not have the last rewrite yet.
+func (c *Cleaner) settledLayout(s Shard, partition record.Partition) (layout, error) {
+	if c.config.IsCompacting != nil && c.config.IsCompacting(partition) {
+		return layout{}, errOutdated
+	}
+	generation, _ := s.Generation()
+	start, rewritten, entry, err := s.LastLogStart(partition)
+	switch {
+	case err != nil || !rewritten:
+		return layout{generation, start, 0}, err
+	case entry > s.Applied():
+		return layout{}, errOutdated
+	}
+	return layout{generation, start, entry}, nil
+}
+
+// retentionStart returns where a partition should begin, or -1 when it begins there already. It
+// returns errOutdated if runs were replaced or deleted meanwhile: subtracting their new sizes from a
+// sum of the old ones would delete too much. A lock could not prevent this, because a rewrite that
+// timed out may be committed at any time.
 func (c *Cleaner) retentionStart(s Shard, partition record.Partition, state *retentionState, options *meta.TopicOptions, now int64) (record.Offset, error) {
-	_, rewritten, entry, err := s.LastLogStart(partition)
+	before, err := c.settledLayout(s, partition)
 	if err != nil {
 		return -1, err
 	}
-	if rewritten && entry != state.rewrittenBy { // its sizes have changed
-		*state = retentionState{rewrittenBy: entry}
+	start, err := c.startIn(before, s, partition, state, options, now)
+	if after, afterErr := c.settledLayout(s, partition); afterErr != nil || after != before {
+		*state = retentionState{}
+		return -1, cmp.Or(afterErr, errOutdated)
 	}
+	return start, err
+}
+
+// startIn is retentionStart for a partition that keeps its layout.
+func (c *Cleaner) startIn(current layout, s Shard, partition record.Partition, state *retentionState, options *meta.TopicOptions, now int64) (record.Offset, error) {
 	start, end, err := s.Offsets(partition)
 	if err != nil || start == end {
 		return -1, err
 	}
-	if generation, _ := s.Generation(); state.generation != generation || state.start != start {
+	if state.layout != current {
 		runs, err := c.config.Index.Runs(partition, start, 1, nil)
 		if err != nil || len(runs) == 0 {
 			return -1, err
 		}
-		fresh := retentionState{rewrittenBy: state.rewrittenBy, generation: generation, oldestTimestamp: runs[0].MaxTimestamp, start: start, end: start}
-		if state.generation == generation && state.proposed == start {
-			fresh.end, fresh.bytes = state.end, state.bytesAfterProposal
+		fresh := retentionState{layout: current, oldestTimestamp: runs[0].MaxTimestamp, end: start}
+		if current == (layout{state.generation, state.proposed, state.rewrittenBy}) {
+			fresh.end, fresh.bytes = state.end, state.bytes-state.proposedBytes
 		}
 		*state = fresh
 	}
@@ -139,7 +216,7 @@ func (c *Cleaner) startForRetentionBytes(partition record.Partition, state *rete
 		}
 		for i := range runs {
 			if left-int64(runs[i].Bytes) < limit {
-				state.proposed, state.bytesAfterProposal = at, left
+				state.proposed, state.proposedBytes = at, state.bytes-left
 				return at, nil
 			}
 			left -= int64(runs[i].Bytes)

@@ -144,7 +144,7 @@ func (w *rewriter) flush() error {
 	}
 	if w.dropped || w.next.Count >= mergedRuns {
 		w.extendLast(w.next.Last.Last)
-		if err := w.writer.rewrite(&w.next); err != nil {
+		if err := w.writer.rewrite(&w.next, w.pass.options); err != nil {
 			return err
 		}
 	}

@@ -59,9 +59,6 @@ const (
 // DefaultGroupInitialDelayMs is the default of KeyGroupInitialDelayMs.
 const DefaultGroupInitialDelayMs = 300
 
-// DefaultCleanerRate is the default of KeyCleanerRate, in bytes a second.
-const DefaultCleanerRate = 32 << 20
-
 // brokerKeys returns the configs of a broker that have an effect, and those from which topic configs take their default. The
 // latter need no documentation.
 func brokerKeys() []ConfigKey {
@@ -124,8 +121,8 @@ func brokerKeys() []ConfigKey {
 		{Name: KeyListeners, Type: TypeList, Null: true, Documentation: "The addresses that this node listens on, by listener."},
 		{Name: "log.cleaner.delete.retention.ms", Type: TypeLong, Default: "86400000", Dynamic: true, check: atLeast(0), Documentation: "The default of the topics' delete.retention.ms."},
 		{
-			Name: KeyCleanerRate, Type: TypeDouble, Default: strconv.Itoa(DefaultCleanerRate), Dynamic: true,
-			Documentation: "How fast a node reads the records that it compacts; what it writes counts twice. Moving records out of mostly dead segments counts four times as much, which by default allows 2.8 MB/s, less if batches are small or producers are fast. Values below 64 KiB count as 64 KiB. 0 or less means the default.",
+			Name: KeyCleanerRate, Type: TypeDouble, Default: "1.7976931348623157E308", Dynamic: true,
+			Documentation: "An optional limit on the bytes that a node reads and writes each second to compact topics and to move records out of mostly dead segments. By default there is none. Values below 64 KiB count as 64 KiB; 0 or less means no limit.",
 		},
 		{Name: "log.cleaner.max.compaction.lag.ms", Type: TypeLong, Default: maxLong, Dynamic: true, check: atLeast(1), Documentation: "The default of the topics' max.compaction.lag.ms."},
 		{Name: "log.cleaner.min.cleanable.ratio", Type: TypeDouble, Default: "0.5", Dynamic: true, check: validateFraction, Documentation: "The default of the topics' min.cleanable.dirty.ratio."},

@@ -13,7 +13,6 @@ func TestKafkaConfigs(t *testing.T) {
 	differs := map[string]string{
 		"group.initial.rebalance.delay.ms": "a group of one member starts soon", "group.max.size": "memory", "group.consumer.max.size": "memory", "max.connections": "memory",
 		"listeners": "set by --kafka", "node.id": "set by --node", "ssl.principal.mapping.rules": "the common name is the user",
-		KeyCleanerRate: "producers wait for the same disk",
 	}
 	types := map[string]ConfigType{
 		"boolean": TypeBoolean, "string": TypeString, "int": TypeInt, "short": TypeShort, "long": TypeLong, "double": TypeDouble,
