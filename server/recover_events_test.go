@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/segment"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -25,10 +26,10 @@ func fillSegment(t *testing.T, s *Server, topic string) {
 	}
 }
 
-func appendEvent(t *testing.T, s *Server, key string, expected broker.Expected, id string) (broker.AppendResult, error) {
+func appendEvent(t *testing.T, s *Server, key string, expected broker.Expected, id string) (eventstore.AppendResult, error) {
 	t.Helper()
-	return s.broker.AppendStream(t.Context(), &broker.AppendRequest{
-		Topic: "events", Key: []byte(key), Expected: expected, Events: []broker.Event{{ID: id, Value: []byte(id)}},
+	return s.broker.Streams().Append(t.Context(), &eventstore.AppendRequest{
+		Topic: "events", Key: []byte(key), Expected: expected, Events: []eventstore.Event{{ID: id, Value: []byte(id)}},
 	})
 }
 
@@ -108,7 +109,7 @@ func TestRecoverMovedEvents(t *testing.T) {
 		if result, err := appendEvent(t, s, "a", broker.ExpectAny, "a0"); err != nil || !result.Duplicate || result.FirstVersion != 0 {
 			t.Errorf("an event before the gap, again: %+v, %v", result, err)
 		}
-		slice, err := s.broker.ReadStream(t.Context(), &broker.ReadStreamRequest{Topic: "events", Key: []byte("a"), Limit: 10, MinVersion: -1})
+		slice, err := s.broker.Streams().Read(t.Context(), &eventstore.ReadRequest{Topic: "events", Key: []byte("a"), Limit: 10, MinVersion: -1})
 		var got []string
 		for _, e := range slice.Events {
 			got = append(got, fmt.Sprintf("%d=%s", e.Version, e.Value))

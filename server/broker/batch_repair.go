@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/rpc"
 )
 
 // batchFetchTimeout bounds the wait for one node's copy.
@@ -23,23 +23,23 @@ var _ log.RepairSource = replicaSource{}
 
 // Batch implements log.RepairSource. Any node that has applied the batch can answer, whether it leads or not.
 func (s replicaSource) Batch(ctx context.Context, _ record.Shard, row *record.BatchInfo) ([]byte, error) {
-	var w wire
-	w.int(int64(row.Partition))
-	w.int(int64(row.BaseOffset))
-	w.int(int64(row.NextOffset() - 1))
+	var w rpc.Writer
+	w.Int(int64(row.Partition))
+	w.Int(int64(row.BaseOffset))
+	w.Int(int64(row.NextOffset() - 1))
 	failure := fmt.Errorf("no other node is connected: %w", ErrStorage)
 	for _, peer := range s.broker.config.Replication.Peers() {
 		if !peer.Connected {
 			continue
 		}
 		asking, cancel := context.WithTimeout(ctx, batchFetchTimeout)
-		response, err := s.broker.callNode(asking, peer.Node, kinds.CallReadBatch, w)
+		response, err := rpc.Call(asking, s.broker.config.Replication, peer.Node, kinds.CallReadBatch, w)
 		cancel()
 		if err == nil {
-			err = checkCopy(response, row)
+			err = checkCopy(response.Buf, row)
 		}
 		if err == nil {
-			return response, nil
+			return response.Buf, nil
 		}
 		failure = fmt.Errorf("node %d: %w", peer.Node, err)
 	}
@@ -65,52 +65,48 @@ func (s replicaSource) Entry(ctx context.Context, shard record.Shard, i record.I
 
 // handleBatch sends another node a batch that is stored here. A damaged one is not repaired first: the other node asks the
 // next one.
-func (s replicaSource) handleBatch(_ context.Context, _ int32, request []byte) ([]byte, error) {
-	r := wireReader{varint.Reader{Buf: request}}
+func (s replicaSource) handleBatch(_ context.Context, r *rpc.Reader, w *rpc.Writer) error {
 	id, first, last := record.Partition(r.Int()), record.Offset(r.Int()), record.Offset(r.Int())
 	if r.Invalid {
-		return encodeError(fmt.Errorf("malformed batch request: %w", ErrInvalidRequest)), nil
+		return fmt.Errorf("malformed batch request: %w", ErrInvalidRequest)
 	}
-	batch, err := s.readStoredBatch(id, first, last)
-	if err != nil {
-		return encodeError(err), nil
-	}
-	return batch, nil
+	return s.writeStoredBatch(w, id, first, last)
 }
 
-// readStoredBatch returns a response with the batch that has exactly these offsets.
-func (s replicaSource) readStoredBatch(id record.Partition, first, last record.Offset) ([]byte, error) {
+// writeStoredBatch appends the batch that has exactly these offsets to a response.
+func (s replicaSource) writeStoredBatch(w *rpc.Writer, id record.Partition, first, last record.Offset) error {
 	p, err := s.broker.lookupPartition(id)
 	if err != nil {
-		return nil, err
+		return err
 	}
 	runs, err := s.broker.config.Index.Runs(id, first, 1, nil)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrStorage, err)
+		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
 	if len(runs) == 0 || runs[0].First > first {
-		return nil, fmt.Errorf("offset %d of partition %d is not here: %w", first, id, ErrOffsetOutOfRange)
+		return fmt.Errorf("offset %d of partition %d is not here: %w", first, id, ErrOffsetOutOfRange)
 	}
 	run := &runs[0]
 	stored, held, err := s.broker.config.Log.Shard(p.state.shard.id).ReadWithoutRepair(run.Index, run.Position, run.Start, run.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrStorage, err)
+		return fmt.Errorf("%w: %w", ErrStorage, err)
 	}
 	defer held.Release()
 	for len(stored) > 0 {
 		batch, rest, err := record.NextBatch(stored)
 		switch {
 		case err != nil:
-			return nil, fmt.Errorf("%w: %w", ErrStorage, err)
+			return fmt.Errorf("%w: %w", ErrStorage, err)
 		case batch.BaseOffset() != first:
 			stored = rest
 		case batch.LastOffset() != last:
-			return nil, fmt.Errorf("offsets %d to %d lie in another batch here: %w", first, last, ErrStorage)
-		case len(batch) >= maxCallBytes:
-			return nil, fmt.Errorf("batch of %d bytes: %w", len(batch), ErrMessageTooLarge)
+			return fmt.Errorf("offsets %d to %d lie in another batch here: %w", first, last, ErrStorage)
+		case len(batch) >= rpc.MaxBytes:
+			return fmt.Errorf("batch of %d bytes: %w", len(batch), ErrMessageTooLarge)
 		default:
-			return append([]byte{responseOK}, batch...), nil
+			w.Rest(batch)
+			return nil
 		}
 	}
-	return nil, errors.Join(ErrOffsetOutOfRange, fmt.Errorf("offset %d of partition %d is not here", first, id))
+	return errors.Join(ErrOffsetOutOfRange, fmt.Errorf("offset %d of partition %d is not here", first, id))
 }

@@ -22,8 +22,10 @@ import (
 	"github.com/stela-db/stela/server/clock"
 	"github.com/stela-db/stela/server/controller"
 	"github.com/stela-db/stela/server/diskspace"
+	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/replicas"
+	"github.com/stela-db/stela/server/rpc"
 )
 
 // Config is what a broker works with. Nothing of it is closed by the broker.
@@ -55,6 +57,7 @@ type Broker struct {
 	compactor     *cleaner.Compactor
 	scrubber      *cleaner.Scrubber
 	clock         *clock.Clock
+	streams       *eventstore.Store
 	repartitioner *repartitioner
 	replicas      *replicas.Tracker
 	diskSpace     *diskspace.Monitor
@@ -103,13 +106,12 @@ func New(config Config) (*Broker, error) {
 	b.diskSpace = diskspace.New(diskspace.Config{
 		Node: config.Node, Nodes: len(b.nodes), Log: config.Log, Replication: config.Replication, Logger: b.logger,
 	})
-	b.config.Replication.Handle(kinds.CallAppendStream, b.handleAppendStream)
-	b.config.Replication.Handle(kinds.CallReadStream, b.handleReadStream)
-	b.config.Replication.Handle(kinds.CallReadBatch, replicaSource{b}.handleBatch)
-	b.config.Replication.Handle(kinds.CallAppendInternal, b.handleAppendInternal)
-	b.config.Replication.Handle(kinds.CallJoinTransaction, b.handleJoinTransaction)
-	b.config.Replication.Handle(kinds.CallEndTransaction, b.handleEndTransaction)
-	b.config.Replication.Handle(kinds.CallTransferLeadership, b.handleTransfer)
+	b.streams = b.newEventStore()
+	rpc.Handle(config.Replication, kinds.CallReadBatch, replicaSource{b}.handleBatch)
+	rpc.Handle(config.Replication, kinds.CallAppendInternal, b.handleAppendInternal)
+	rpc.Handle(config.Replication, kinds.CallJoinTransaction, b.handleJoinTransaction)
+	rpc.Handle(config.Replication, kinds.CallEndTransaction, b.handleEndTransaction)
+	rpc.Handle(config.Replication, kinds.CallTransferLeadership, b.handleTransfer)
 	if len(b.nodes) > 1 {
 		b.config.Log.SetRepairSource(replicaSource{b})
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 // An ackedEvent is an event whose append succeeded.
@@ -78,14 +79,14 @@ func appendOne(c *testCluster, random *rand.Rand, key, id string, acked chan<- a
 	if n.Broker == nil {
 		return ErrShuttingDown
 	}
-	slice, err := n.ReadStream(ctx, &ReadStreamRequest{Topic: "es", Key: []byte(key), From: -1, Limit: 1, Backward: true, MinVersion: -1})
+	slice, err := n.Streams().Read(ctx, &eventstore.ReadRequest{Topic: "es", Key: []byte(key), From: -1, Limit: 1, Backward: true, MinVersion: -1})
 	if err != nil {
 		return err
 	}
-	request := AppendRequest{Topic: "es", Key: []byte(key), Expected: Expected(slice.LastVersion), Events: []Event{{ID: id, Value: []byte(id)}}}
+	request := eventstore.AppendRequest{Topic: "es", Key: []byte(key), Expected: Expected(slice.LastVersion), Events: []eventstore.Event{{ID: id, Value: []byte(id)}}}
 	for range 3 {
-		var result AppendResult
-		if result, err = n.AppendStream(ctx, &request); err == nil {
+		var result eventstore.AppendResult
+		if result, err = n.Streams().Append(ctx, &request); err == nil {
 			acked <- ackedEvent{key, result.FirstVersion, result.FirstOffset, id}
 			return nil
 		}

@@ -9,12 +9,13 @@ import (
 
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/streams"
 )
 
 // event returns an event as the HTTP front makes it.
-func event(source, id string) Event {
-	return Event{ID: id, Headers: []record.Header{{Key: []byte(streams.HeaderSource), Value: []byte(source)}}, Value: []byte(source + " " + id)}
+func event(source, id string) eventstore.Event {
+	return eventstore.Event{ID: id, Headers: []record.Header{{Key: []byte(streams.HeaderSource), Value: []byte(source)}}, Value: []byte(source + " " + id)}
 }
 
 // TestSourceIdentifiesEvent: two sources may use the same event ids.
@@ -23,28 +24,28 @@ func TestSourceIdentifiesEvent(t *testing.T) {
 		c := newTestCluster(t, 3, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
-		check := func(what string, expected Expected, want any, events ...Event) {
+		check := func(what string, expected Expected, want any, events ...eventstore.Event) {
 			t.Helper()
-			got, err := n.AppendStream(context.Background(), &AppendRequest{Topic: "es", Key: []byte("k"), Expected: expected, Events: events})
+			got, err := n.Streams().Append(context.Background(), &eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: expected, Events: events})
 			switch want := want.(type) {
 			case error:
 				checkError(t, what, err, want)
-			case AppendResult:
+			case eventstore.AppendResult:
 				if err != nil || got != want {
 					t.Errorf("%s: %+v, %v, want %+v", what, got, err, want)
 				}
 			}
 		}
-		check("first", ExpectNone, AppendResult{}, event("/a", "1"))
+		check("first", ExpectNone, eventstore.AppendResult{}, event("/a", "1"))
 		check("same id, other source", ExpectNone, ErrVersionConflict, event("/b", "1"))
-		check("no source", ExpectNone, ErrVersionConflict, Event{ID: "1", Value: []byte("x")})
-		check("again", ExpectNone, AppendResult{Duplicate: true}, event("/a", "1"))
-		check("where any version will do", ExpectAny, AppendResult{FirstVersion: 1, LastVersion: 1, FirstOffset: 1}, event("/b", "1"))
+		check("no source", ExpectNone, ErrVersionConflict, eventstore.Event{ID: "1", Value: []byte("x")})
+		check("again", ExpectNone, eventstore.AppendResult{Duplicate: true}, event("/a", "1"))
+		check("where any version will do", ExpectAny, eventstore.AppendResult{FirstVersion: 1, LastVersion: 1, FirstOffset: 1}, event("/b", "1"))
 		n = c.transferLeadership(n) // the new leader reads the ids from the index, and the sources from the log
-		check("again after a change of leader", ExpectNone, AppendResult{Duplicate: true}, event("/a", "1"))
+		check("again after a change of leader", ExpectNone, eventstore.AppendResult{Duplicate: true}, event("/a", "1"))
 		check("other source after a change of leader", ExpectNone, ErrVersionConflict, event("/c", "1"))
-		check("any again", ExpectAny, AppendResult{FirstVersion: 1, LastVersion: 1, FirstOffset: 1, Duplicate: true}, event("/b", "1"))
-		check("any, other source", ExpectAny, AppendResult{FirstVersion: 2, LastVersion: 2, FirstOffset: 2}, event("/c", "1"))
+		check("any again", ExpectAny, eventstore.AppendResult{FirstVersion: 1, LastVersion: 1, FirstOffset: 1, Duplicate: true}, event("/b", "1"))
+		check("any, other source", ExpectAny, eventstore.AppendResult{FirstVersion: 2, LastVersion: 2, FirstOffset: 2}, event("/c", "1"))
 		if got, want := n.history("k"), []string{"/a 1", "/b 1", "/c 1"}; !slices.Equal(got, want) {
 			t.Errorf("history %v, want %v", got, want)
 		}
@@ -258,7 +259,7 @@ func TestReadUntil(t *testing.T) {
 		for i, written := range []time.Duration{0, -10000 * time.Hour, time.Hour, 0} {
 			e := event("/a", fmt.Sprint(i))
 			e.Time = time.Now().Add(written)
-			if _, err := n.AppendStream(context.Background(), &AppendRequest{Topic: "es", Key: []byte("k"), Expected: Expected(i - 1), Events: []Event{e}}); err != nil {
+			if _, err := n.Streams().Append(context.Background(), &eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: Expected(i - 1), Events: []eventstore.Event{e}}); err != nil {
 				t.Fatal(err)
 			}
 			time.Sleep(time.Second)
@@ -266,7 +267,7 @@ func TestReadUntil(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		for i, until := range cuts {
-			slice, err := n.ReadStream(context.Background(), &ReadStreamRequest{Topic: "es", Key: []byte("k"), Limit: 100, Until: until, MinVersion: -1})
+			slice, err := n.Streams().Read(context.Background(), &eventstore.ReadRequest{Topic: "es", Key: []byte("k"), Limit: 100, Until: until, MinVersion: -1})
 			if err != nil || len(slice.Events) != i+1 {
 				t.Errorf("until after event %d: %d events, %v", i, len(slice.Events), err)
 			}

@@ -5,13 +5,12 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"time"
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/rpc"
 )
 
 // AppendInternal appends a batch to a partition of an internal topic, on whichever node leads it, and creates the topic if it is not
@@ -33,14 +32,15 @@ func (b *Broker) AppendInternal(ctx context.Context, name string, partition int3
 	if _, err := builder.AppendBatch(f.Bytes()[:0], nil); err != nil {
 		return err
 	}
-	return b.callPartitionLeader(ctx, p, true, func(node int32) error {
+	return rpc.CallLeader(ctx, replica{p}, true, func(node int32) error {
 		if node == b.config.Node {
 			return b.appendInternalLocal(ctx, p, f)
 		}
-		request := make(wire, 0, builder.Bytes()+2*binary.MaxVarintLen64)
-		request.int(int64(p.state.id))
-		request.int(remainingTimeout(ctx))
-		_, err := b.callNode(ctx, node, kinds.CallAppendInternal, append(request, f.Bytes()...))
+		request := make(rpc.Writer, 0, builder.Bytes()+2*binary.MaxVarintLen64)
+		request.Int(int64(p.state.id))
+		request.Timeout(ctx)
+		request.Rest(f.Bytes())
+		_, err := rpc.Call(ctx, b.config.Replication, node, kinds.CallAppendInternal, request)
 		return err
 	})
 }
@@ -60,26 +60,22 @@ func (b *Broker) appendInternalLocal(ctx context.Context, p *Partition, f *frame
 	}
 }
 
-func (b *Broker) handleAppendInternal(ctx context.Context, _ int32, request []byte) ([]byte, error) {
-	r := wireReader{varint.Reader{Buf: request}}
-	id, wait := record.Partition(r.Int()), r.Int()
+func (b *Broker) handleAppendInternal(ctx context.Context, r *rpc.Reader, _ *rpc.Writer) error {
+	id, wait := record.Partition(r.Int()), r.Timeout()
 	if r.Invalid || record.CheckBatch(r.Buf) != nil {
-		return encodeError(fmt.Errorf("malformed append request: %w", ErrInvalidRequest)), nil
+		return fmt.Errorf("malformed append request: %w", ErrInvalidRequest)
 	}
 	p, err := b.lookupPartition(id)
 	if err == nil && !meta.IsInternal(p.topic.Name) {
 		err = fmt.Errorf("topic %q is not internal: %w", p.topic.Name, ErrInvalidRequest)
 	}
 	if err != nil {
-		return encodeError(err), nil
+		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(wait)*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	f := b.config.Pool.Get(len(r.Buf))
 	defer f.Release()
 	copy(f.Bytes(), r.Buf)
-	if err := b.appendInternalLocal(ctx, p, f); err != nil {
-		return encodeError(err), nil
-	}
-	return []byte{responseOK}, nil
+	return b.appendInternalLocal(ctx, p, f)
 }

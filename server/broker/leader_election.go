@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/replicas"
+	"github.com/stela-db/stela/server/rpc"
 )
 
 // transferPollInterval is how often a node looks whether the new leader has taken over.
@@ -34,10 +34,10 @@ func (b *Broker) ElectPreferredLeader(ctx context.Context, id record.Shard) erro
 	case b.Node():
 		err = b.transferLeadership(ctx, id, preferred)
 	default:
-		var w wire
-		w.int(int64(id))
-		w.int(int64(preferred))
-		_, err = b.callNode(ctx, leader, kinds.CallTransferLeadership, w)
+		var w rpc.Writer
+		w.Int(int64(id))
+		w.Int(int64(preferred))
+		_, err = rpc.Call(ctx, b.config.Replication, leader, kinds.CallTransferLeadership, w)
 	}
 	if err != nil {
 		return err
@@ -66,14 +66,10 @@ func (b *Broker) transferLeadership(ctx context.Context, id record.Shard, node i
 	return nil
 }
 
-func (b *Broker) handleTransfer(ctx context.Context, _ int32, request []byte) ([]byte, error) {
-	r := wireReader{varint.Reader{Buf: request}}
+func (b *Broker) handleTransfer(ctx context.Context, r *rpc.Reader, _ *rpc.Writer) error {
 	id, node := r.Int(), r.Int()
 	if r.Invalid || id < 1 || id > int64(b.config.Replication.Shards()) {
-		return encodeError(fmt.Errorf("malformed call to transfer leadership: %w", ErrInvalidRequest)), nil
+		return fmt.Errorf("malformed call to transfer leadership: %w", ErrInvalidRequest)
 	}
-	if err := b.transferLeadership(ctx, record.Shard(id), int32(node)); err != nil {
-		return encodeError(err), nil
-	}
-	return []byte{responseOK}, nil
+	return b.transferLeadership(ctx, record.Shard(id), int32(node))
 }

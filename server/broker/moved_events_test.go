@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -76,7 +77,7 @@ func (c *testCluster) checkStream(when string, firstThird time.Time) {
 	if got := n.history("s0"); !slices.Equal(got, want) {
 		t.Errorf("%s: %v, want %v", when, got, want)
 	}
-	slice, err := n.ReadStream(t.Context(), &ReadStreamRequest{Topic: "es", Key: []byte("s0"), Limit: 1000, MinVersion: -1, Until: firstThird})
+	slice, err := n.Streams().Read(t.Context(), &eventstore.ReadRequest{Topic: "es", Key: []byte("s0"), Limit: 1000, MinVersion: -1, Until: firstThird})
 	if err != nil || len(slice.Events) != 10 || slice.Events[9].Version != 9 {
 		t.Errorf("%s: %d events until the time of the tenth: %v", when, len(slice.Events), err)
 	}

@@ -69,13 +69,6 @@ type partitionState struct {
 	sequencing sequencePartition // the sequencer's alone
 }
 
-func boolByte(b bool) byte {
-	if b {
-		return 1
-	}
-	return 0
-}
-
 // offsets returns where the partition's log begins and ends.
 func (p *partitionState) offsets() (start, next record.Offset, err error) {
 	p.mu.Lock()
@@ -262,4 +255,18 @@ func (b *Broker) ShardLeader(id record.Shard) (node int32, epoch int32) {
 	}
 	leader := s.group.Leader()
 	return leader.Node, leader.Term.Epoch()
+}
+
+// lookupPartition returns the partition that another node names. One that this node does not know yet is
+// ErrLeaderNotAvailable.
+func (b *Broker) lookupPartition(id record.Partition) (*Partition, error) {
+	view := b.View()
+	topic, number := view.Partition(id)
+	if topic == nil {
+		if view.IsDeleted(id) {
+			return nil, ErrUnknownTopicOrPartition
+		}
+		return nil, ErrLeaderNotAvailable
+	}
+	return b.PartitionOf(topic, number)
 }

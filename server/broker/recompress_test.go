@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -93,14 +94,14 @@ func TestStreamsOfRecompressedBatches(t *testing.T) {
 		leader := c.leader("t", 0)
 		random := rand.New(rand.NewPCG(1, 1))
 		for i := range 50 {
-			result, err := leader.AppendStream(t.Context(), &AppendRequest{
-				Topic: "t", Key: []byte{'k', byte('0' + i%5)}, Expected: ExpectAny, Events: []Event{{ID: "e" + strings.Repeat("x", i), Value: make([]byte, random.IntN(500))}},
+			result, err := leader.Streams().Append(t.Context(), &eventstore.AppendRequest{
+				Topic: "t", Key: []byte{'k', byte('0' + i%5)}, Expected: ExpectAny, Events: []eventstore.Event{{ID: "e" + strings.Repeat("x", i), Value: make([]byte, random.IntN(500))}},
 			})
 			if err != nil || result.FirstVersion != int64(i/5) {
 				t.Fatalf("event %d: version %d, error %v", i, result.FirstVersion, err)
 			}
 		}
-		slice, err := leader.ReadStream(t.Context(), &ReadStreamRequest{Topic: "t", Key: []byte("k3"), Limit: 100, MinVersion: -1})
+		slice, err := leader.Streams().Read(t.Context(), &eventstore.ReadRequest{Topic: "t", Key: []byte("k3"), Limit: 100, MinVersion: -1})
 		if err != nil || len(slice.Events) != 10 || slice.LastVersion != 9 {
 			t.Errorf("%d events up to version %d, error %v", len(slice.Events), slice.LastVersion, err)
 		}

@@ -1,19 +1,11 @@
 package broker
 
 import (
-	"bytes"
 	"context"
-	"errors"
-	"fmt"
 	"sync"
 
-	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/streams"
 )
-
-// maxConcurrentAppends is how many streams of one batch are appended to at a time.
-const maxConcurrentAppends = 32
 
 // A repartitioner takes batches whose keys belong to other partitions than their producer chose, and appends their
 // records to the right streams. librdkafka's default partitioner (crc32) differs from that of other clients (murmur2),
@@ -146,150 +138,5 @@ func (rp *repartitioner) repartition(batch *ProduceBatch) error {
 	if _, _, err := batch.Partition.state.leadership(); err != nil {
 		return err
 	}
-	byKey := map[string]*repartitionedStream{}
-	var order []*repartitionedStream
-	for r, err := range rp.broker.decompressor.records(batch.Batch) {
-		if err != nil {
-			return fmt.Errorf("%w: %w", err, ErrCorruptMessage)
-		}
-		name := "-"
-		if r.Key != nil {
-			name = "+" + string(r.Key)
-		}
-		stream := byKey[name]
-		if stream == nil {
-			stream = &repartitionedStream{key: bytes.Clone(r.Key)}
-			byKey[name] = stream
-			order = append(order, stream)
-		}
-		stream.add(&r, batch.Batch.Timestamp(&r))
-	}
-	ctx, cancel := context.WithTimeout(rp.ctx, defaultRequestTimeout)
-	defer cancel()
-	errs := make([]error, len(order))
-	slots := make(chan struct{}, maxConcurrentAppends)
-	var all sync.WaitGroup
-	for i, stream := range order {
-		slots <- struct{}{}
-		all.Go(func() {
-			errs[i] = rp.append(ctx, batch.Partition, stream)
-			<-slots
-		})
-	}
-	all.Wait()
-	for _, err := range errs {
-		if errors.Is(err, ErrNotLeader) || errors.Is(err, ErrLeaderNotAvailable) { // that would say that nothing was stored
-			return fmt.Errorf("%w: %w", ErrTimedOut, err)
-		}
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// A repartitionedStream is the records of one key, in batches that fit into a message between nodes.
-type repartitionedStream struct {
-	key        []byte // nil for records that belong to no stream
-	batches    []*record.Builder
-	allHaveIDs bool // all have an event's id
-}
-
-func (s *repartitionedStream) add(r *record.Record, at int64) {
-	n := len(s.batches)
-	if n == 0 || s.batches[n-1].Bytes()+recordBytes(r) > maxAppendBytes {
-		s.batches = append(s.batches, record.NewBuilder())
-		s.allHaveIDs = s.allHaveIDs || n == 0
-		n++
-	}
-	s.batches[n-1].Add(at, r.Key, r.Value, r.Headers)
-	id, _ := streams.EventIdentity(r)
-	s.allHaveIDs = s.allHaveIDs && len(id) > 0
-}
-
-// recordBytes returns the most that a record takes in a batch.
-func recordBytes(r *record.Record) int {
-	const lengths = 32
-	n := lengths + len(r.Key) + len(r.Value)
-	for _, h := range r.Headers {
-		n += len(h.Key) + len(h.Value) + lengths
-	}
-	return n
-}
-
-func (rp *repartitioner) append(ctx context.Context, requested *Partition, stream *repartitionedStream) error {
-	to := requested
-	if stream.key != nil {
-		var err error
-		if to, err = rp.broker.PartitionOf(requested.topic, streams.PartitionFor(stream.key, len(requested.topic.Partitions))); err != nil {
-			return err
-		}
-	}
-	for _, builder := range stream.batches {
-		f := rp.broker.config.Pool.Get(builder.Bytes())
-		_, err := builder.AppendBatch(f.Bytes()[:0], nil)
-		if err == nil && stream.key == nil {
-			err = rp.produce(ctx, to, f)
-		} else if err == nil {
-			err = rp.appendStream(ctx, to, f, stream.allHaveIDs)
-		}
-		f.Release()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// produce stores records without a key in the partition that the producer chose.
-func (rp *repartitioner) produce(ctx context.Context, to *Partition, f *frame.Frame) error {
-	f.Retain()
-	outcome := make(chan ProduceResult, 1)
-	batch := ProduceBatch{Partition: to, Batch: f.Bytes(), Frame: f, Receiver: ReceiverFunc(func(r ProduceResult) { outcome <- r })}
-	it, rejected := batch.validate(rp.broker.clock.Now(), new(record.Reader))
-	if rejected != nil {
-		batch.Frame.Release()
-		return rejected.Err
-	}
-	to.state.shard.enqueue([]sequencerItem{it})
-	select {
-	case r := <-outcome:
-		return r.Err
-	case <-ctx.Done():
-		return errors.Join(ErrTimedOut, ctx.Err())
-	}
-}
-
-// appendStream appends records of one key on the node that leads their partition.
-func (rp *repartitioner) appendStream(ctx context.Context, to *Partition, f *frame.Frame, known bool) error {
-	err := rp.broker.callPartitionLeader(ctx, to, known, func(node int32) error {
-		var err error
-		if node == rp.broker.config.Node {
-			_, err = rp.broker.appendStreamLocal(ctx, to, f, ExpectAny)
-		} else {
-			_, err = rp.broker.appendStreamRemote(ctx, node, to, f.Bytes(), ExpectAny)
-		}
-		return err
-	})
-	batch := record.Batch(f.Bytes())
-	if !errors.Is(err, ErrVersionConflict) || batch.RecordCount() == 1 {
-		return err
-	}
-	// Some of the events are stored already, others are new: one by one, each is one or the other.
-	for r, err := range rp.broker.decompressor.records(batch) {
-		if err != nil {
-			return fmt.Errorf("%w: %w", err, ErrCorruptMessage)
-		}
-		builder := record.NewBuilder()
-		builder.Add(batch.Timestamp(&r), r.Key, r.Value, r.Headers)
-		one := rp.broker.config.Pool.Get(builder.Bytes())
-		if _, err = builder.AppendBatch(one.Bytes()[:0], nil); err == nil {
-			err = rp.appendStream(ctx, to, one, known)
-		}
-		one.Release()
-		if err != nil {
-			return err
-		}
-	}
-	return nil
+	return rp.broker.streams.Repartition(rp.ctx, batch.Partition.topic, replica{batch.Partition}, batch.Batch)
 }

@@ -166,62 +166,12 @@ const (
 	ExpectExists = streams.ExpectExists // the stream has at least one event
 )
 
-// An Event is one event to append.
-type Event struct {
-	// ID makes a retry recognizable; at most MaxEventIDBytes. It is stored as the header ce_id.
-	ID string
-	// Headers are stored as they are, after ce_id. They must not hold ce_id again.
-	Headers []record.Header
-	Value   []byte
-	Time    time.Time // zero: now
-}
-
 const (
 	// MaxEventIDBytes bounds Event.ID.
 	MaxEventIDBytes = streams.MaxEventIDBytes
-	// MaxAppendEvents bounds the events of one append.
-	MaxAppendEvents = 1000
 	// MaxKeyBytes bounds the key of a stream.
 	MaxKeyBytes = streams.MaxKeyBytes
-	// MaxReadEvents bounds the events of one read of a stream.
-	MaxReadEvents = 10_000
 )
-
-// An AppendRequest appends events to one stream, all or none.
-type AppendRequest struct {
-	Topic    string
-	Key      []byte
-	Expected Expected
-	Events   []Event
-}
-
-// An AppendResult says where the events are.
-type AppendResult struct {
-	FirstVersion, LastVersion int64
-	Partition                 int32
-	FirstOffset               record.Offset
-	// Duplicate: events of the same ids were there already; the numbers are theirs.
-	Duplicate bool
-}
-
-// A ReadStreamRequest reads a part of one stream.
-type ReadStreamRequest struct {
-	Topic    string
-	Key      []byte
-	From     int64 // first version; backward: -1 for the newest
-	Limit    int   // 1 to MaxReadEvents
-	Backward bool
-	// Until leaves out events that were stored after this time, to the millisecond; zero for all.
-	Until time.Time
-	// MinVersion: wait, as long as ctx lasts, until the stream has this version; -1 for no wait.
-	MinVersion int64
-}
 
 // A StreamEvent is one event of a stream as it was stored. Its slices are the caller's.
 type StreamEvent = streams.StoredEvent
-
-// A StreamSlice answers a ReadStreamRequest.
-type StreamSlice struct {
-	Events      []StreamEvent
-	LastVersion int64 // the stream's newest version, -1 for an empty stream
-}

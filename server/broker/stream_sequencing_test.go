@@ -11,17 +11,18 @@ import (
 
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/streams"
 )
 
-func (n *testNode) append(key string, expected Expected, ids ...string) (AppendResult, error) {
+func (n *testNode) append(key string, expected Expected, ids ...string) (eventstore.AppendResult, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
-	request := AppendRequest{Topic: "es", Key: []byte(key), Expected: expected}
+	request := eventstore.AppendRequest{Topic: "es", Key: []byte(key), Expected: expected}
 	for _, id := range ids {
-		request.Events = append(request.Events, Event{ID: id, Value: []byte("v-" + id)})
+		request.Events = append(request.Events, eventstore.Event{ID: id, Value: []byte("v-" + id)})
 	}
-	return n.AppendStream(ctx, &request)
+	return n.Streams().Append(ctx, &request)
 }
 
 // history reads a whole stream, as its values.
@@ -31,7 +32,7 @@ func (n *testNode) history(key string) []string {
 	defer cancel()
 	values := []string{}
 	for {
-		slice, err := n.ReadStream(ctx, &ReadStreamRequest{Topic: "es", Key: []byte(key), From: int64(len(values)), Limit: 1000, MinVersion: -1})
+		slice, err := n.Streams().Read(ctx, &eventstore.ReadRequest{Topic: "es", Key: []byte(key), From: int64(len(values)), Limit: 1000, MinVersion: -1})
 		if err != nil {
 			n.cluster.t.Fatalf("read stream %s: %v", key, err)
 		}
@@ -55,7 +56,7 @@ func TestAppendExpectations(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 4, "eventstore.enable", "true")
 		n := c.leader("es", 0)
-		ok := func(what string, want AppendResult, expected Expected, ids ...string) {
+		ok := func(what string, want eventstore.AppendResult, expected Expected, ids ...string) {
 			t.Helper()
 			got, err := n.append("k", expected, ids...)
 			if err != nil {
@@ -85,19 +86,19 @@ func TestAppendExpectations(t *testing.T) {
 		}
 		conflict("exists on an empty stream", -1, []string{}, ExpectExists, "a")
 		conflict("version 0 of an empty stream", -1, []string{}, 0, "a")
-		ok("none", AppendResult{FirstVersion: 0, LastVersion: 1}, ExpectNone, "a", "b")
-		ok("none again, same ids", AppendResult{FirstVersion: 0, LastVersion: 1, Duplicate: true}, ExpectNone, "a", "b")
-		ok("the first of them alone", AppendResult{FirstVersion: 0, LastVersion: 0, Duplicate: true}, ExpectNone, "a")
+		ok("none", eventstore.AppendResult{FirstVersion: 0, LastVersion: 1}, ExpectNone, "a", "b")
+		ok("none again, same ids", eventstore.AppendResult{FirstVersion: 0, LastVersion: 1, Duplicate: true}, ExpectNone, "a", "b")
+		ok("the first of them alone", eventstore.AppendResult{FirstVersion: 0, LastVersion: 0, Duplicate: true}, ExpectNone, "a")
 		conflict("none, other ids", 1, []string{"v-a", "v-b"}, ExpectNone, "x")
 		conflict("none, more than there is", 1, []string{"v-a", "v-b"}, ExpectNone, "a", "b", "c")
-		ok("at its version", AppendResult{FirstVersion: 2, LastVersion: 2, FirstOffset: 2}, 1, "c")
+		ok("at its version", eventstore.AppendResult{FirstVersion: 2, LastVersion: 2, FirstOffset: 2}, 1, "c")
 		conflict("at an old version", 2, []string{"v-c"}, 1, "d")
 		conflict("at a future version", 2, []string{}, 7, "d")
-		ok("any", AppendResult{FirstVersion: 3, LastVersion: 4, FirstOffset: 3}, ExpectAny, "d", "e")
-		ok("any again", AppendResult{FirstVersion: 3, LastVersion: 4, FirstOffset: 3, Duplicate: true}, ExpectAny, "d", "e")
+		ok("any", eventstore.AppendResult{FirstVersion: 3, LastVersion: 4, FirstOffset: 3}, ExpectAny, "d", "e")
+		ok("any again", eventstore.AppendResult{FirstVersion: 3, LastVersion: 4, FirstOffset: 3, Duplicate: true}, ExpectAny, "d", "e")
 		conflict("any, partly there", 4, []string{}, ExpectAny, "e", "f")
-		ok("exists", AppendResult{FirstVersion: 5, LastVersion: 5, FirstOffset: 5}, ExpectExists, "f")
-		ok("old ids at their version", AppendResult{FirstVersion: 2, LastVersion: 3, FirstOffset: 2, Duplicate: true}, 1, "c", "d")
+		ok("exists", eventstore.AppendResult{FirstVersion: 5, LastVersion: 5, FirstOffset: 5}, ExpectExists, "f")
+		ok("old ids at their version", eventstore.AppendResult{FirstVersion: 2, LastVersion: 3, FirstOffset: 2, Duplicate: true}, 1, "c", "d")
 		if got, want := n.history("k"), []string{"v-a", "v-b", "v-c", "v-d", "v-e", "v-f"}; !slices.Equal(got, want) {
 			t.Errorf("history %v, want %v", got, want)
 		}
@@ -170,10 +171,10 @@ func TestReadStream(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		read := func(r ReadStreamRequest) (first, last int64, count int) {
+		read := func(r eventstore.ReadRequest) (first, last int64, count int) {
 			t.Helper()
 			r.Topic, r.Key, r.MinVersion = "es", []byte("k"), -1
-			slice, err := n.ReadStream(context.Background(), &r)
+			slice, err := n.Streams().Read(context.Background(), &r)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -194,25 +195,25 @@ func TestReadStream(t *testing.T) {
 			}
 			return slice.Events[0].Version, slice.Events[len(slice.Events)-1].Version, len(slice.Events)
 		}
-		expect := func(what string, r ReadStreamRequest, first, last int64, count int) {
+		expect := func(what string, r eventstore.ReadRequest, first, last int64, count int) {
 			t.Helper()
 			if a, b, k := read(r); a != first || b != last || k != count {
 				t.Errorf("%s: %d to %d, %d events; want %d to %d, %d", what, a, b, k, first, last, count)
 			}
 		}
-		expect("all", ReadStreamRequest{Limit: 1000}, 0, 599, 600)
-		expect("a page", ReadStreamRequest{From: 10, Limit: 10}, 10, 19, 10)
-		expect("beyond the end", ReadStreamRequest{From: 600, Limit: 10}, -1, -1, 0)
-		expect("backward from the newest", ReadStreamRequest{From: -1, Limit: 10, Backward: true}, 599, 590, 10)
-		expect("backward to the begin", ReadStreamRequest{From: 200, Limit: 1000, Backward: true}, 200, 0, 201)
-		slice, err := n.ReadStream(context.Background(), &ReadStreamRequest{Topic: "es", Key: []byte("k"), From: 100, Limit: 1, MinVersion: -1})
+		expect("all", eventstore.ReadRequest{Limit: 1000}, 0, 599, 600)
+		expect("a page", eventstore.ReadRequest{From: 10, Limit: 10}, 10, 19, 10)
+		expect("beyond the end", eventstore.ReadRequest{From: 600, Limit: 10}, -1, -1, 0)
+		expect("backward from the newest", eventstore.ReadRequest{From: -1, Limit: 10, Backward: true}, 599, 590, 10)
+		expect("backward to the begin", eventstore.ReadRequest{From: 200, Limit: 1000, Backward: true}, 200, 0, 201)
+		slice, err := n.Streams().Read(context.Background(), &eventstore.ReadRequest{Topic: "es", Key: []byte("k"), From: 100, Limit: 1, MinVersion: -1})
 		if err != nil || len(slice.Events) != 1 {
 			t.Fatal(slice, err)
 		}
 		stored := time.UnixMilli(slice.Events[0].Timestamp) // all of that second were stored in one instant
-		expect("until", ReadStreamRequest{Limit: 1000, Until: stored}, 0, 199, 200)
-		expect("until just before", ReadStreamRequest{Limit: 1000, Until: stored.Add(-1)}, 0, 99, 100)
-		slice, err = n.ReadStream(context.Background(), &ReadStreamRequest{Topic: "es", Key: []byte("nobody"), Limit: 1, MinVersion: -1})
+		expect("until", eventstore.ReadRequest{Limit: 1000, Until: stored}, 0, 199, 200)
+		expect("until just before", eventstore.ReadRequest{Limit: 1000, Until: stored.Add(-1)}, 0, 99, 100)
+		slice, err = n.Streams().Read(context.Background(), &eventstore.ReadRequest{Topic: "es", Key: []byte("nobody"), Limit: 1, MinVersion: -1})
 		if err != nil || slice.LastVersion != -1 || len(slice.Events) != 0 {
 			t.Errorf("empty stream: %+v, %v", slice, err)
 		}
@@ -224,9 +225,9 @@ func TestReadStreamWaits(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("es", 1, "eventstore.enable", "true")
 		n := c.leader("es", 0)
-		got := make(chan StreamSlice, 1)
+		got := make(chan eventstore.Slice, 1)
 		go func() {
-			slice, err := n.ReadStream(context.Background(), &ReadStreamRequest{Topic: "es", Key: []byte("k"), Limit: 10, MinVersion: 1})
+			slice, err := n.Streams().Read(context.Background(), &eventstore.ReadRequest{Topic: "es", Key: []byte("k"), Limit: 10, MinVersion: 1})
 			if err != nil {
 				t.Error(err)
 			}
@@ -247,7 +248,7 @@ func TestReadStreamWaits(t *testing.T) {
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		_, err := n.ReadStream(ctx, &ReadStreamRequest{Topic: "es", Key: []byte("k"), Limit: 10, MinVersion: 2})
+		_, err := n.Streams().Read(ctx, &eventstore.ReadRequest{Topic: "es", Key: []byte("k"), Limit: 10, MinVersion: 2})
 		checkError(t, "a version that never comes", err, ErrTimedOut)
 	})
 }
@@ -369,20 +370,20 @@ func TestAppendIsRefused(t *testing.T) {
 		c.create("es", 1, "eventstore.enable", "true")
 		c.create("plain", 1)
 		n := c.leader("es", 0)
-		event := []Event{{ID: "a"}}
+		event := []eventstore.Event{{ID: "a"}}
 		for what, r := range map[string]struct {
-			request AppendRequest
+			request eventstore.AppendRequest
 			want    error
 		}{
-			"no topic":       {AppendRequest{Topic: "nope", Key: []byte("k"), Expected: ExpectAny, Events: event}, ErrUnknownTopicOrPartition},
-			"plain topic":    {AppendRequest{Topic: "plain", Key: []byte("k"), Expected: ExpectAny, Events: event}, ErrNotEventStore},
-			"no key":         {AppendRequest{Topic: "es", Expected: ExpectAny, Events: event}, ErrInvalidRequest},
-			"no event":       {AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny}, ErrInvalidRequest},
-			"no such expect": {AppendRequest{Topic: "es", Key: []byte("k"), Expected: -3, Events: event}, ErrInvalidRequest},
-			"long id":        {AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny, Events: []Event{{ID: string(make([]byte, MaxEventIDBytes+1))}}}, ErrInvalidRequest},
-			"large":          {AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny, Events: []Event{{Value: make([]byte, 2<<20)}}}, ErrMessageTooLarge},
+			"no topic":       {eventstore.AppendRequest{Topic: "nope", Key: []byte("k"), Expected: ExpectAny, Events: event}, ErrUnknownTopicOrPartition},
+			"plain topic":    {eventstore.AppendRequest{Topic: "plain", Key: []byte("k"), Expected: ExpectAny, Events: event}, ErrNotEventStore},
+			"no key":         {eventstore.AppendRequest{Topic: "es", Expected: ExpectAny, Events: event}, ErrInvalidRequest},
+			"no event":       {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny}, ErrInvalidRequest},
+			"no such expect": {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: -3, Events: event}, ErrInvalidRequest},
+			"long id":        {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny, Events: []eventstore.Event{{ID: string(make([]byte, MaxEventIDBytes+1))}}}, ErrInvalidRequest},
+			"large":          {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny, Events: []eventstore.Event{{Value: make([]byte, 2<<20)}}}, ErrMessageTooLarge},
 		} {
-			_, err := n.AppendStream(context.Background(), &r.request)
+			_, err := n.Streams().Append(context.Background(), &r.request)
 			checkError(t, what, err, r.want)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/producers"
+	"github.com/stela-db/stela/server/rpc"
 	"github.com/stela-db/stela/server/transaction"
 )
 
@@ -218,7 +219,7 @@ func (sq *sequencer) checkMarker(it *sequencerItem) (bool, error) {
 
 func isRetriableJoin(err error) bool {
 	return errors.Is(err, ErrNotCoordinator) || errors.Is(err, ErrCoordinatorNotAvailable) || errors.Is(err, ErrConcurrentTransactions) ||
-		errors.Is(err, errConnectionLost)
+		errors.Is(err, rpc.ErrConnectionLost)
 }
 
 // joinTransaction asks the coordinator of a transactional id whether partitions and groups belong to the producer's transaction, or adds them.
@@ -227,7 +228,7 @@ func (b *Broker) joinTransaction(ctx context.Context, id string, producer transa
 	if id == "" {
 		return 0, fmt.Errorf("batch without a transactional id: %w", ErrInvalidTransaction)
 	}
-	backoff := leaderRetryBackoff
+	backoff := rpc.RetryBackoff
 	for {
 		number, err := b.askCoordinator(ctx, id, producer, members, joins)
 		if !isRetriableJoin(err) {

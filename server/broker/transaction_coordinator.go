@@ -8,14 +8,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/varint"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/producers"
+	"github.com/stela-db/stela/server/rpc"
 	"github.com/stela-db/stela/server/transaction"
 )
 
@@ -70,17 +69,16 @@ func (b *Broker) askCoordinator(ctx context.Context, id string, producer transac
 	if node == b.config.Node {
 		return b.joinLocal(ctx, id, producer, members, joins)
 	}
-	w := wire{}
-	w.bytes([]byte(id))
-	w.producer(producer)
-	w.int(int64(boolByte(joins)))
-	w.members(members)
-	w.int(remainingTimeout(ctx))
-	response, err := b.callNode(ctx, node, kinds.CallJoinTransaction, w)
+	var w rpc.Writer
+	w.Bytes([]byte(id))
+	w.Producer(producer)
+	w.Bool(joins)
+	w.Members(members)
+	w.Timeout(ctx)
+	r, err := rpc.Call(ctx, b.config.Replication, node, kinds.CallJoinTransaction, w)
 	if err != nil {
 		return 0, err
 	}
-	r := wireReader{varint.Reader{Buf: response}}
 	if number := r.Int(); !r.Invalid {
 		return uint64(number), nil
 	}
@@ -98,22 +96,20 @@ func (b *Broker) joinLocal(ctx context.Context, id string, producer transaction.
 	return coordinator.Verify(ctx, id, producer, members)
 }
 
-func (b *Broker) handleJoinTransaction(ctx context.Context, _ int32, request []byte) ([]byte, error) {
-	r := wireReader{varint.Reader{Buf: request}}
-	id, producer, joins := string(r.Bytes()), r.producer(), r.Int() != 0
-	members, wait := r.members(), r.Int()
+func (b *Broker) handleJoinTransaction(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
+	id, producer, joins := string(r.Bytes()), r.Producer(), r.Bool()
+	members, wait := r.Members(), r.Timeout()
 	if r.Invalid {
-		return encodeError(fmt.Errorf("malformed request about a transaction: %w", ErrInvalidRequest)), nil
+		return fmt.Errorf("malformed request about a transaction: %w", ErrInvalidRequest)
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(wait)*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	number, err := b.joinLocal(ctx, id, producer, members, joins)
 	if err != nil {
-		return encodeError(err), nil
+		return err
 	}
-	w := wire{responseOK}
-	w.int(int64(number))
-	return w, nil
+	w.Int(int64(number))
+	return nil
 }
 
 // An endRequest ends a transaction in partitions and groups that one node leads. Sent twice, it changes nothing more.
@@ -177,30 +173,26 @@ func (b *Broker) endOn(ctx context.Context, node int32, r *endRequest) error {
 	if node == b.config.Node {
 		return b.endLocal(ctx, r)
 	}
-	w := wire{}
-	w.producer(r.producer)
-	w.int(int64(r.number))
-	w.int(int64(boolByte(r.commit)))
-	w.int(int64(r.coordinatorEpoch))
-	w.members(r.members)
-	w.int(remainingTimeout(ctx))
-	_, err := b.callNode(ctx, node, kinds.CallEndTransaction, w)
+	var w rpc.Writer
+	w.Producer(r.producer)
+	w.Int(int64(r.number))
+	w.Bool(r.commit)
+	w.Int(int64(r.coordinatorEpoch))
+	w.Members(r.members)
+	w.Timeout(ctx)
+	_, err := rpc.Call(ctx, b.config.Replication, node, kinds.CallEndTransaction, w)
 	return err
 }
 
-func (b *Broker) handleEndTransaction(ctx context.Context, _ int32, request []byte) ([]byte, error) {
-	r := wireReader{varint.Reader{Buf: request}}
-	end := endRequest{producer: r.producer(), number: uint64(r.Int()), commit: r.Int() != 0, coordinatorEpoch: int32(r.Int()), members: r.members()}
-	wait := r.Int()
+func (b *Broker) handleEndTransaction(ctx context.Context, r *rpc.Reader, _ *rpc.Writer) error {
+	end := endRequest{producer: r.Producer(), number: uint64(r.Int()), commit: r.Bool(), coordinatorEpoch: int32(r.Int()), members: r.Members()}
+	wait := r.Timeout()
 	if r.Invalid {
-		return encodeError(fmt.Errorf("malformed end of a transaction: %w", ErrInvalidRequest)), nil
+		return fmt.Errorf("malformed end of a transaction: %w", ErrInvalidRequest)
 	}
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(wait)*time.Millisecond)
+	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
-	if err := b.endLocal(ctx, &end); err != nil {
-		return encodeError(err), nil
-	}
-	return []byte{responseOK}, nil
+	return b.endLocal(ctx, &end)
 }
 
 // endLocal ends a transaction in partitions and groups that this node leads.
@@ -268,45 +260,6 @@ func (b *Broker) writeMarker(p *Partition, marker *producers.Boundary, coordinat
 		result: ProduceResult{LogAppendTime: -1},
 	}})
 	return nil
-}
-
-func (w *wire) producer(p transaction.Producer) {
-	w.int(p.ID)
-	w.int(int64(p.Epoch))
-}
-
-func (r *wireReader) producer() transaction.Producer {
-	return transaction.Producer{ID: r.Int(), Epoch: int16(r.Int())}
-}
-
-func (w *wire) members(m transaction.Members) {
-	w.int(int64(len(m.Partitions)))
-	for _, p := range m.Partitions {
-		w.int(int64(p))
-	}
-	w.int(int64(len(m.Groups)))
-	for _, g := range m.Groups {
-		w.bytes([]byte(g))
-	}
-}
-
-func (r *wireReader) members() (m transaction.Members) {
-	for range r.count() {
-		m.Partitions = append(m.Partitions, record.Partition(r.Int()))
-	}
-	for range r.count() {
-		m.Groups = append(m.Groups, string(r.Bytes()))
-	}
-	return m
-}
-
-// count reads the length of a list whose elements have a byte at least.
-func (r *wireReader) count() int64 {
-	n := r.Int()
-	if n < 0 || n > int64(len(r.Buf)) {
-		r.Invalid, n = true, 0
-	}
-	return n
 }
 
 // CommitInTransaction commits offsets of a group in a producer's transaction. With joins, the group becomes a part of the transaction;

@@ -9,7 +9,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 // attributePrefix is the prefix of attributes in headers (binary mode of the CloudEvents binding for HTTP),
@@ -31,7 +31,7 @@ func isBinary(header *fasthttp.RequestHeader) bool {
 }
 
 // parseBinary parses the event of a request in binary mode.
-func parseBinary(header *fasthttp.RequestHeader, body []byte) ([]broker.Event, error) {
+func parseBinary(header *fasthttp.RequestHeader, body []byte) ([]eventstore.Event, error) {
 	attributes := map[string]string{}
 	var names []string
 	for key, value := range header.All() {
@@ -77,7 +77,7 @@ func parseBinary(header *fasthttp.RequestHeader, body []byte) ([]broker.Event, e
 		}
 		e.Value = slices.Clone(body)
 	}
-	return []broker.Event{e}, nil
+	return []eventstore.Event{e}, nil
 }
 
 // unquoteHeader returns the content of a quoted string (RFC 9110, 5.6.4), which earlier versions of the

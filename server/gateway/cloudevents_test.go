@@ -9,15 +9,16 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 // TestAppendInBinaryMode appends one event in binary mode: attributes as headers, data as the body.
 func TestAppendInBinaryMode(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		var got *broker.AppendRequest
-		g.broker.append = func(_ context.Context, request *broker.AppendRequest) (broker.AppendResult, error) {
+		var got *eventstore.AppendRequest
+		g.broker.append = func(_ context.Context, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			got = request
-			return broker.AppendResult{}, nil
+			return eventstore.AppendResult{}, nil
 		}
 		attributes := []string{"ce-specversion", "1.0", "CE-ID", "e1", "ce-type", "t", "ce-source", "/gr%C3%BC%C3%9Fe", "ce-traceparent", "00"}
 		headers := func(content string) []record.Header {
@@ -40,7 +41,7 @@ func TestAppendInBinaryMode(t *testing.T) {
 				t.Errorf("%s: %d %s", test.content, response.status, response.body)
 				continue
 			}
-			want := []broker.Event{{ID: "e1", Value: test.value, Headers: headers(test.content)}}
+			want := []eventstore.Event{{ID: "e1", Value: test.value, Headers: headers(test.content)}}
 			if diff := cmp.Diff(want, got.Events); diff != "" {
 				t.Errorf("%s: %s", test.content, diff)
 			}
@@ -62,10 +63,10 @@ func TestAppendInBinaryMode(t *testing.T) {
 // binary mode.
 func TestStructuredWithAttributeHeaders(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		var got *broker.AppendRequest
-		g.broker.append = func(_ context.Context, request *broker.AppendRequest) (broker.AppendResult, error) {
+		var got *eventstore.AppendRequest
+		g.broker.append = func(_ context.Context, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			got = request
-			return broker.AppendResult{}, nil
+			return eventstore.AppendResult{}, nil
 		}
 		one := `{"specversion":"1.0","id":"1","type":"t","source":"/a","data":7}`
 		for content, body := range map[string]string{contentEvent: one, "Application/CloudEvents+JSON; charset=utf-8": one, contentBatch: "[" + one + "]"} {
@@ -85,8 +86,8 @@ func TestStructuredWithAttributeHeaders(t *testing.T) {
 // TestSameIDOfTwoSources: an append may have events of two sources with the same id.
 func TestSameIDOfTwoSources(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		g.broker.append = func(context.Context, *broker.AppendRequest) (broker.AppendResult, error) {
-			return broker.AppendResult{}, nil
+		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
+			return eventstore.AppendResult{}, nil
 		}
 		one := `{"specversion":"1.0","id":"1","type":"t","source":"/a"}`
 		if got := g.request("POST", streamPath, "["+one+","+strings.Replace(one, "/a", "/b", 1)+"]", "Content-Type", contentBatch); got.status != 201 {
@@ -155,9 +156,9 @@ func TestReadConditions(t *testing.T) {
 func TestEveryKeyHasAPath(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
 		var key string
-		g.broker.read = func(_ context.Context, r *broker.ReadStreamRequest) (broker.StreamSlice, error) {
+		g.broker.read = func(_ context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
 			key = string(r.Key)
-			return broker.StreamSlice{}, nil
+			return eventstore.Slice{}, nil
 		}
 		for path, want := range map[string]string{
 			"a%2540b": "a%40b", "50%25": "50%", "%252525": "%2525", "a%2Fb": "a/b", "%2E%2E": "..", "..": "..", "%00%FF": "\x00\xff", "": "", "a+b": "a+b",

@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 // A document is openapi.yaml, as far as these tests need it.
@@ -234,8 +235,8 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 	const path = "/v1/topics/{topic}/streams/{stream}"
 	withGateway(t, Config{}, func(g *testGateway) {
 		var failure error
-		g.broker.append = func(context.Context, *broker.AppendRequest) (broker.AppendResult, error) {
-			return broker.AppendResult{FirstVersion: 1, LastVersion: 2}, failure
+		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
+			return eventstore.AppendResult{FirstVersion: 1, LastVersion: 2}, failure
 		}
 		post := func(header ...string) reply {
 			return g.request("POST", streamPath, oneEvent, append(header, "Content-Type", contentBatch)...)
@@ -266,8 +267,8 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		}
 		d.checkReply(path, "get", g.request("GET", streamPath+"?from=x", ""))
 		d.checkReply(path, "get", g.request("GET", streamPath, "", "Accept", "text/event-stream"))
-		g.broker.read = func(context.Context, *broker.ReadStreamRequest) (broker.StreamSlice, error) {
-			return broker.StreamSlice{}, broker.ErrLeaderNotAvailable
+		g.broker.read = func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error) {
+			return eventstore.Slice{}, broker.ErrLeaderNotAvailable
 		}
 		d.checkReply(path, "get", g.request("GET", streamPath, ""))
 		for _, target := range []string{"/health/live", "/health/ready", "/metrics", "/openapi.yaml"} {

@@ -16,6 +16,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 // The media types of events.
@@ -51,7 +52,7 @@ var serverAttributes = [...]string{"sequence", "offset"}
 
 // parseEvents parses a batch, or with single one event. The result refers to body. Errors say which event is
 // invalid and why.
-func parseEvents(body []byte, single bool) ([]broker.Event, error) {
+func parseEvents(body []byte, single bool) ([]eventstore.Event, error) {
 	body, err := charset.Decode(body)
 	if err != nil {
 		return nil, fmt.Errorf("the body is not valid utf-8: %w", err)
@@ -68,16 +69,16 @@ func parseEvents(body []byte, single bool) ([]broker.Event, error) {
 		if err != nil {
 			return nil, err
 		}
-		return []broker.Event{e}, nil
+		return []eventstore.Event{e}, nil
 	}
 	if first != '[' {
 		return nil, errors.New("the body must be a json array of events")
 	}
-	var events []broker.Event
+	var events []eventstore.Event
 	seen := map[string]int{}
 	for element := range elements(body) {
-		if len(events) == broker.MaxAppendEvents {
-			return nil, fmt.Errorf("more than %d events in one append", broker.MaxAppendEvents)
+		if len(events) == eventstore.MaxAppendEvents {
+			return nil, fmt.Errorf("more than %d events in one append", eventstore.MaxAppendEvents)
 		}
 		if element[0] != '{' {
 			return nil, fmt.Errorf("event %d is not a json object", len(events))
@@ -100,7 +101,7 @@ func parseEvents(body []byte, single bool) ([]broker.Event, error) {
 }
 
 // sourceOf returns the attribute source. Every parsed event has one.
-func sourceOf(e *broker.Event) string {
+func sourceOf(e *eventstore.Event) string {
 	for _, header := range e.Headers {
 		if string(header.Key) == headerPrefix+"source" {
 			return string(header.Value)
@@ -110,38 +111,38 @@ func sourceOf(e *broker.Event) string {
 }
 
 // parseEvent parses one event. object must be valid JSON.
-func parseEvent(object []byte) (broker.Event, error) {
+func parseEvent(object []byte) (eventstore.Event, error) {
 	attributes := map[string]string{}
 	var names []string
 	var data, base64Data []byte
 	for quoted, value := range members(object) {
 		name, err := unquote(quoted)
 		if err != nil {
-			return broker.Event{}, err
+			return eventstore.Event{}, err
 		}
 		switch name {
 		case "data":
 			if data != nil {
-				return broker.Event{}, errors.New("data is given twice")
+				return eventstore.Event{}, errors.New("data is given twice")
 			}
 			data = value
 			continue
 		case "data_base64":
 			if base64Data != nil {
-				return broker.Event{}, errors.New("data_base64 is given twice")
+				return eventstore.Event{}, errors.New("data_base64 is given twice")
 			}
 			base64Data = value
 			continue
 		}
 		text, err := attributeText(name, value)
 		if err != nil {
-			return broker.Event{}, err
+			return eventstore.Event{}, err
 		}
 		if _, ok := attributes[name]; ok {
-			return broker.Event{}, fmt.Errorf("attribute %s is given twice", name)
+			return eventstore.Event{}, fmt.Errorf("attribute %s is given twice", name)
 		}
 		if len(names) == maxAttributes {
-			return broker.Event{}, fmt.Errorf("more than %d attributes", maxAttributes)
+			return eventstore.Event{}, fmt.Errorf("more than %d attributes", maxAttributes)
 		}
 		if string(value) == "null" {
 			continue // null means that the attribute is absent, according to the specification
@@ -183,23 +184,23 @@ func isAttribute(name string) bool {
 
 // buildEvent returns an event with the given attributes and data. names lists the attributes in their
 // original order.
-func buildEvent(attributes map[string]string, names []string, data, base64Data []byte) (broker.Event, error) {
+func buildEvent(attributes map[string]string, names []string, data, base64Data []byte) (eventstore.Event, error) {
 	for _, name := range requiredAttributes {
 		if attributes[name] == "" {
-			return broker.Event{}, fmt.Errorf("attribute %s is missing", name)
+			return eventstore.Event{}, fmt.Errorf("attribute %s is missing", name)
 		}
 	}
 	if n := len(attributes["id"]); n > maxIDBytes {
-		return broker.Event{}, fmt.Errorf("attribute id has %d bytes, limit %d", n, maxIDBytes)
+		return eventstore.Event{}, fmt.Errorf("attribute id has %d bytes, limit %d", n, maxIDBytes)
 	}
 	if v := attributes["specversion"]; v != "1.0" {
-		return broker.Event{}, fmt.Errorf("specversion %q, wanted 1.0", truncate(v))
+		return eventstore.Event{}, fmt.Errorf("specversion %q, wanted 1.0", truncate(v))
 	}
-	e := broker.Event{ID: attributes["id"], Headers: make([]record.Header, 0, len(names)+1)}
+	e := eventstore.Event{ID: attributes["id"], Headers: make([]record.Header, 0, len(names)+1)}
 	if text, ok := attributes["time"]; ok {
 		var err error
 		if e.Time, err = time.Parse(time.RFC3339Nano, text); err != nil {
-			return broker.Event{}, fmt.Errorf("attribute time %q is not a time of rfc 3339", truncate(text))
+			return eventstore.Event{}, fmt.Errorf("attribute time %q is not a time of rfc 3339", truncate(text))
 		}
 	}
 	content, ok := attributes["datacontenttype"]
@@ -208,7 +209,7 @@ func buildEvent(attributes map[string]string, names []string, data, base64Data [
 	}
 	var err error
 	if e.Value, err = recordValue(content, data, base64Data); err != nil {
-		return broker.Event{}, err
+		return eventstore.Event{}, err
 	}
 	for _, name := range requiredAttributes[1:] {
 		e.Headers = append(e.Headers, record.Header{Key: []byte(headerPrefix + name), Value: []byte(attributes[name])})

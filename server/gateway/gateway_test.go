@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 const (
@@ -131,8 +132,8 @@ func TestPanicEndsOneRequest(t *testing.T) {
 func TestSlowClients(t *testing.T) {
 	withGateway(t, Config{MaxResponseBytes: 3 << 20, MaxBytesInFlight: 4 << 20}, func(g *testGateway) {
 		value := []byte(`"` + strings.Repeat("x", 3<<20) + `"`)
-		g.broker.read = func(context.Context, *broker.ReadStreamRequest) (broker.StreamSlice, error) {
-			return broker.StreamSlice{Events: []broker.StreamEvent{{Value: value}}, LastVersion: 0}, nil
+		g.broker.read = func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error) {
+			return eventstore.Slice{Events: []broker.StreamEvent{{Value: value}}, LastVersion: 0}, nil
 		}
 		conn, err := g.dial(g.t.Context())
 		if err != nil {
@@ -157,9 +158,9 @@ func TestSlowClients(t *testing.T) {
 
 func TestCloseEndsWaits(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		g.broker.read = func(ctx context.Context, _ *broker.ReadStreamRequest) (broker.StreamSlice, error) {
+		g.broker.read = func(ctx context.Context, _ *eventstore.ReadRequest) (eventstore.Slice, error) {
 			<-ctx.Done()
-			return broker.StreamSlice{}, ctx.Err()
+			return eventstore.Slice{}, ctx.Err()
 		}
 		answered := make(chan reply, 1)
 		go func() { answered <- g.request("GET", streamPath+"?minVersion=7", "") }()
@@ -225,8 +226,8 @@ func TestKeepAlive(t *testing.T) {
 
 func TestMetricsCountRequests(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		g.broker.append = func(context.Context, *broker.AppendRequest) (broker.AppendResult, error) {
-			return broker.AppendResult{}, fmt.Errorf("shard 1: %w", broker.ErrNotLeader)
+		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
+			return eventstore.AppendResult{}, fmt.Errorf("shard 1: %w", broker.ErrNotLeader)
 		}
 		g.request("POST", streamPath, oneEvent, "Content-Type", contentBatch)
 		g.request("GET", "/nowhere", "")
@@ -245,11 +246,11 @@ func TestMetricsCountRequests(t *testing.T) {
 
 func TestHTTPVersionsAndHead(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		g.broker.read = func(_ context.Context, request *broker.ReadStreamRequest) (broker.StreamSlice, error) {
+		g.broker.read = func(_ context.Context, request *eventstore.ReadRequest) (eventstore.Slice, error) {
 			if string(request.Key) == "none" {
-				return broker.StreamSlice{LastVersion: -1}, nil
+				return eventstore.Slice{LastVersion: -1}, nil
 			}
-			return broker.StreamSlice{Events: []broker.StreamEvent{{Version: 0, Value: []byte("1")}}, LastVersion: 4}, nil
+			return eventstore.Slice{Events: []broker.StreamEvent{{Version: 0, Value: []byte("1")}}, LastVersion: 4}, nil
 		}
 		got := g.request(http.MethodHead, streamPath, "")
 		if got.status != 200 || got.header.Get("Stream-Version") != "4" || got.header.Get("Etag") != `"4"` || got.body != "" {

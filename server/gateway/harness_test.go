@@ -15,7 +15,7 @@ import (
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 // A testGateway is a gateway in virtual time, on a network in memory, with a fake broker.
@@ -56,21 +56,21 @@ func withGateway(t *testing.T, config Config, test func(*testGateway)) {
 		g := &testGateway{t: t, pipes: network.NewPipes(), served: make(chan error, 1), logged: &syncBuffer{}}
 		g.broker = brokerAPI{
 			ready: func() error { return nil }, awaitMetadata: func(context.Context) {},
-			append: func(context.Context, *broker.AppendRequest) (broker.AppendResult, error) {
-				return broker.AppendResult{}, errors.New("unexpected append")
+			append: func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
+				return eventstore.AppendResult{}, errors.New("unexpected append")
 			},
-			read: func(context.Context, *broker.ReadStreamRequest) (broker.StreamSlice, error) {
-				return broker.StreamSlice{}, errors.New("unexpected read")
+			read: func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error) {
+				return eventstore.Slice{}, errors.New("unexpected read")
 			},
 		}
 		config.Metrics = metrics.NewRegistry()
 		config.Logger = slog.New(slog.NewTextHandler(g.logged, nil))
 		g.server = newServer(config.withDefaults(), brokerAPI{
 			ready: func() error { return g.broker.ready() }, awaitMetadata: func(context.Context) {},
-			append: func(ctx context.Context, request *broker.AppendRequest) (broker.AppendResult, error) {
+			append: func(ctx context.Context, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 				return g.broker.append(ctx, request)
 			},
-			read: func(ctx context.Context, request *broker.ReadStreamRequest) (broker.StreamSlice, error) {
+			read: func(ctx context.Context, request *eventstore.ReadRequest) (eventstore.Slice, error) {
 				return g.broker.read(ctx, request)
 			},
 		})

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 // anonymousQuotas returns quotas of those who have not logged in.
@@ -33,13 +33,13 @@ func TestQuotas(t *testing.T) {
 	var quotas *access.Quotas
 	withGateway(t, Config{Quotas: func() *access.Quotas { return quotas }}, func(g *testGateway) {
 		appends, reads := 0, 0
-		g.broker.append = func(context.Context, *broker.AppendRequest) (broker.AppendResult, error) {
+		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			appends++
 			time.Sleep(5 * time.Second) // for a majority, which is no time of this client
-			return broker.AppendResult{}, nil
+			return eventstore.AppendResult{}, nil
 		}
 		stream := fakeStream(100, 100, 90)
-		g.broker.read = func(ctx context.Context, r *broker.ReadStreamRequest) (broker.StreamSlice, error) {
+		g.broker.read = func(ctx context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
 			reads++
 			return stream(ctx, r)
 		}
@@ -100,7 +100,7 @@ func TestQuotas(t *testing.T) {
 		}
 
 		quotas = anonymousQuotas(t, map[access.QuotaType]float64{access.RequestPercentage: 10})
-		g.broker.read = func(ctx context.Context, r *broker.ReadStreamRequest) (broker.StreamSlice, error) {
+		g.broker.read = func(ctx context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
 			time.Sleep(2 * time.Second)
 			return stream(ctx, r)
 		}

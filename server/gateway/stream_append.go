@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 const streamVersionHeader = "Stream-Version"
@@ -43,7 +44,7 @@ func (s *Server) append(r *httpserver.Request) error {
 	defer release()
 	use := quotaOf(r)
 	use.add(len(body))
-	var events []broker.Event
+	var events []eventstore.Event
 	if binary {
 		events, err = parseBinary(&r.HTTP.Request.Header, body)
 	} else {
@@ -53,7 +54,7 @@ func (s *Server) append(r *httpserver.Request) error {
 		return badRequest("%v", err)
 	}
 	resume := use.pause()
-	result, err := s.broker.append(r.Context, &broker.AppendRequest{
+	result, err := s.broker.append(r.Context, &eventstore.AppendRequest{
 		Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), Expected: expected, Events: events,
 	})
 	resume()

@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 func header(key, value string) record.Header {
@@ -23,10 +24,10 @@ func header(key, value string) record.Header {
 
 func TestAppendReachesTheBroker(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		var got *broker.AppendRequest
-		g.broker.append = func(_ context.Context, request *broker.AppendRequest) (broker.AppendResult, error) {
+		var got *eventstore.AppendRequest
+		g.broker.append = func(_ context.Context, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			got = request
-			return broker.AppendResult{FirstVersion: 4, LastVersion: 5, Partition: 3, FirstOffset: 77}, nil
+			return eventstore.AppendResult{FirstVersion: 4, LastVersion: 5, Partition: 3, FirstOffset: 77}, nil
 		}
 		body := ` [ {"specversion":"1.0","id":"e1","type":"order.placed","source":"/s","subject":"9/8",
 			"time":"2026-11-22T10:00:00.123456Z","correlationid":"c","attempt":3,"test":true,"unset":null,
@@ -39,7 +40,7 @@ func TestAppendReachesTheBroker(t *testing.T) {
 			t.Errorf("%+v", response)
 		}
 		at, _ := time.Parse(time.RFC3339Nano, "2026-11-22T10:00:00.123456Z")
-		want := &broker.AppendRequest{Topic: "order-events", Key: []byte("a/b c+d"), Expected: 3, Events: []broker.Event{
+		want := &eventstore.AppendRequest{Topic: "order-events", Key: []byte("a/b c+d"), Expected: 3, Events: []eventstore.Event{
 			{
 				ID: "e1", Time: at, Value: []byte(`{"total" : 1.50, "n":[1,2,{"x":"]}"}]}`),
 				Headers: []record.Header{
@@ -67,9 +68,9 @@ func TestAppendReachesTheBroker(t *testing.T) {
 func TestAppendConditions(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
 		var got broker.Expected
-		g.broker.append = func(_ context.Context, request *broker.AppendRequest) (broker.AppendResult, error) {
+		g.broker.append = func(_ context.Context, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			got = request.Expected
-			return broker.AppendResult{Duplicate: true}, nil
+			return eventstore.AppendResult{Duplicate: true}, nil
 		}
 		for _, test := range []struct {
 			header []string
@@ -110,8 +111,8 @@ func TestAppendConditions(t *testing.T) {
 func TestConflictsWithinTheBudget(t *testing.T) {
 	withGateway(t, Config{MaxResponseBytes: 1 << 20, MaxBytesInFlight: 3 << 20}, func(g *testGateway) {
 		unseen := []broker.StreamEvent{{Version: 4, Value: []byte(`"` + strings.Repeat("x", 1<<20) + `"`)}}
-		g.broker.append = func(context.Context, *broker.AppendRequest) (broker.AppendResult, error) {
-			return broker.AppendResult{}, &broker.ConflictError{Expected: 3, Actual: 4, Unseen: unseen}
+		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
+			return eventstore.AppendResult{}, &broker.ConflictError{Expected: 3, Actual: 4, Unseen: unseen}
 		}
 		conn, err := g.dial(g.t.Context())
 		if err != nil {
@@ -142,14 +143,14 @@ func TestConflictsWithinTheBudget(t *testing.T) {
 
 func TestAppendConflict(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		g.broker.append = func(context.Context, *broker.AppendRequest) (broker.AppendResult, error) {
+		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			unseen := []broker.StreamEvent{{
 				Version: 4, Partition: 1, Offset: 10, Timestamp: 1000, Value: []byte(`{"a":1}`),
 				Headers: []record.Header{header("ce_id", "x"), header("ce_type", "t"), header("ce_source", "/s"), header("content-type", "application/json")},
 			}, {
 				Version: 5, Partition: 1, Offset: 12, Timestamp: 2000, Value: []byte("\xff\x00"), Headers: []record.Header{header("trace", "1")},
 			}}
-			return broker.AppendResult{}, fmt.Errorf("append: %w", &broker.ConflictError{Expected: 3, Actual: 5, Unseen: unseen})
+			return eventstore.AppendResult{}, fmt.Errorf("append: %w", &broker.ConflictError{Expected: 3, Actual: 5, Unseen: unseen})
 		}
 		got := g.request("POST", streamPath, oneEvent, "Content-Type", contentBatch, "Expected-Version", "3")
 		var body map[string]any
@@ -182,15 +183,15 @@ func TestAppendConflict(t *testing.T) {
 
 func TestAppendRefusals(t *testing.T) {
 	withGateway(t, Config{MaxBodyBytes: 1 << 20}, func(g *testGateway) {
-		g.broker.append = func(context.Context, *broker.AppendRequest) (broker.AppendResult, error) {
+		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			t.Error("it reached the broker")
-			return broker.AppendResult{}, errors.New("unexpected")
+			return eventstore.AppendResult{}, errors.New("unexpected")
 		}
 		event := func(more string) string {
 			return `[{"specversion":"1.0","id":"e1","type":"t","source":"s"` + more + `}]`
 		}
-		many := strings.TrimSuffix(strings.Repeat(`{"specversion":"1.0","id":"e","type":"t","source":"s"},`, broker.MaxAppendEvents+1), ",")
-		for i := range broker.MaxAppendEvents + 1 {
+		many := strings.TrimSuffix(strings.Repeat(`{"specversion":"1.0","id":"e","type":"t","source":"s"},`, eventstore.MaxAppendEvents+1), ",")
+		for i := range eventstore.MaxAppendEvents + 1 {
 			many = strings.Replace(many, `"id":"e"`, fmt.Sprintf(`"id":"e%d"`, i), 1)
 		}
 		for name, test := range map[string]struct {
@@ -260,8 +261,8 @@ func attributes(n int) string {
 
 func TestAppendInChunks(t *testing.T) {
 	withGateway(t, Config{MaxBodyBytes: 4096}, func(g *testGateway) {
-		g.broker.append = func(context.Context, *broker.AppendRequest) (broker.AppendResult, error) {
-			return broker.AppendResult{}, nil
+		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
+			return eventstore.AppendResult{}, nil
 		}
 		head := "POST " + streamPath + " HTTP/1.1\r\nHost: n\r\nConnection: close\r\nContent-Type: " + contentBatch + "\r\nTransfer-Encoding: chunked\r\n\r\n"
 		chunk := func(text string) string { return fmt.Sprintf("%x\r\n%s\r\n", len(text), text) }
@@ -285,9 +286,9 @@ func TestAppendInChunks(t *testing.T) {
 // An append that has timed out may still be committed, so its outcome is unknown.
 func TestAppendOutOfTime(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		g.broker.append = func(ctx context.Context, _ *broker.AppendRequest) (broker.AppendResult, error) {
+		g.broker.append = func(ctx context.Context, _ *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 			<-ctx.Done()
-			return broker.AppendResult{}, ctx.Err()
+			return eventstore.AppendResult{}, ctx.Err()
 		}
 		got := g.request("POST", streamPath, oneEvent, "Content-Type", contentBatch)
 		if got.status != 504 || !strings.Contains(got.body, "outcome-unknown") || got.header.Get("Retry-After") != "1" {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 const (
@@ -63,7 +64,7 @@ func (s *Server) read(r *httpserver.Request) error {
 	return nil
 }
 
-func parseRead(r *httpserver.Request) (*broker.ReadStreamRequest, error) {
+func parseRead(r *httpserver.Request) (*eventstore.ReadRequest, error) {
 	query, err := parseQuery(r.HTTP.URI().QueryString(), "from", "direction", "limit", "until", "minVersion")
 	if err != nil {
 		return nil, err
@@ -71,7 +72,7 @@ func parseRead(r *httpserver.Request) (*broker.ReadStreamRequest, error) {
 	if n := len(r.Variable("stream")); n > broker.MaxKeyBytes {
 		return nil, fmt.Errorf("the stream's name has %d bytes, limit %d", n, broker.MaxKeyBytes)
 	}
-	request := &broker.ReadStreamRequest{Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), Limit: defaultLimit, MinVersion: -1}
+	request := &eventstore.ReadRequest{Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), Limit: defaultLimit, MinVersion: -1}
 	switch query["direction"] {
 	case "", "forward":
 	case "backward":
@@ -89,8 +90,8 @@ func parseRead(r *httpserver.Request) (*broker.ReadStreamRequest, error) {
 		}
 	}
 	if limit, ok := query["limit"]; ok {
-		if request.Limit, err = strconv.Atoi(limit); err != nil || request.Limit < 1 || request.Limit > broker.MaxReadEvents {
-			return nil, fmt.Errorf("limit %q: wanted 1 to %d", truncate(limit), broker.MaxReadEvents)
+		if request.Limit, err = strconv.Atoi(limit); err != nil || request.Limit < 1 || request.Limit > eventstore.MaxReadEvents {
+			return nil, fmt.Errorf("limit %q: wanted 1 to %d", truncate(limit), eventstore.MaxReadEvents)
 		}
 	}
 	if until, ok := query["until"]; ok {
@@ -108,7 +109,7 @@ func parseRead(r *httpserver.Request) (*broker.ReadStreamRequest, error) {
 
 // awaitVersion waits until the stream has the requested minimum version. It requests no events and holds no
 // memory, so that any number of waiting readers do not block other requests.
-func (s *Server) awaitVersion(r *httpserver.Request, request *broker.ReadStreamRequest) error {
+func (s *Server) awaitVersion(r *httpserver.Request, request *eventstore.ReadRequest) error {
 	if request.MinVersion < 0 {
 		return nil
 	}
@@ -123,7 +124,7 @@ func (s *Server) awaitVersion(r *httpserver.Request, request *broker.ReadStreamR
 
 // readPages reads pages of events until it has the requested number, the stream ends, or the response is
 // full.
-func (s *Server) readPages(r *httpserver.Request, request *broker.ReadStreamRequest) ([]byte, error) {
+func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadRequest) ([]byte, error) {
 	limit, body := request.Limit, []byte{'['}
 	lastVersion, next, count := int64(-1), request.From, 0
 	conditions, most := &r.HTTP.Request.Header, quotaOf(r).readable(s.config.MaxResponseBytes)
@@ -169,7 +170,7 @@ func step(version int64, backward bool) int64 {
 	return version + 1
 }
 
-func (s *Server) finishRead(r *httpserver.Request, request *broker.ReadStreamRequest, body []byte, lastVersion int64) ([]byte, error) {
+func (s *Server) finishRead(r *httpserver.Request, request *eventstore.ReadRequest, body []byte, lastVersion int64) ([]byte, error) {
 	setVersion(&r.HTTP.Response, lastVersion)
 	if lastVersion < 0 {
 		return nil, newProblem(fasthttp.StatusNotFound, "no-stream", "no such stream",
@@ -179,7 +180,7 @@ func (s *Server) finishRead(r *httpserver.Request, request *broker.ReadStreamReq
 }
 
 // setNextLink sets the link to the rest of a response that ended early.
-func (s *Server) setNextLink(r *httpserver.Request, request *broker.ReadStreamRequest, version int64, remaining int) {
+func (s *Server) setNextLink(r *httpserver.Request, request *eventstore.ReadRequest, version int64, remaining int) {
 	if remaining <= 0 {
 		return
 	}
@@ -194,7 +195,7 @@ func (s *Server) setNextLink(r *httpserver.Request, request *broker.ReadStreamRe
 }
 
 // readProblem returns the error of a read. A wait for a version that ended too early has an error of its own.
-func (s *Server) readProblem(request *broker.ReadStreamRequest, err error) error {
+func (s *Server) readProblem(request *eventstore.ReadRequest, err error) error {
 	ended := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, broker.ErrTimedOut)
 	switch {
 	case ended && request.MinVersion >= 0:

@@ -13,12 +13,13 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 // fakeStream returns a function that reads a stream of n events in pages, like the broker.
-func fakeStream(n int64, page int, valueBytes int) func(context.Context, *broker.ReadStreamRequest) (broker.StreamSlice, error) {
-	return func(_ context.Context, r *broker.ReadStreamRequest) (broker.StreamSlice, error) {
-		slice := broker.StreamSlice{LastVersion: n - 1}
+func fakeStream(n int64, page int, valueBytes int) func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error) {
+	return func(_ context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
+		slice := eventstore.Slice{LastVersion: n - 1}
 		version, step := r.From, int64(1)
 		if r.Backward {
 			step = -1
@@ -139,12 +140,12 @@ func TestReadLargeStream(t *testing.T) {
 
 func TestReadWaitsForVersion(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		g.broker.read = func(ctx context.Context, r *broker.ReadStreamRequest) (broker.StreamSlice, error) {
+		g.broker.read = func(ctx context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
 			if r.MinVersion != 7 {
 				t.Errorf("asked for version %d", r.MinVersion)
 			}
 			<-ctx.Done()
-			return broker.StreamSlice{}, ctx.Err()
+			return eventstore.Slice{}, ctx.Err()
 		}
 		start := time.Now()
 		got := g.request("GET", streamPath+"?minVersion=7", "")
@@ -160,8 +161,8 @@ func TestReadWaitsForVersion(t *testing.T) {
 // 504 means that an append may have been committed, so reads never return it.
 func TestReadOutOfTime(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		g.broker.read = func(context.Context, *broker.ReadStreamRequest) (broker.StreamSlice, error) {
-			return broker.StreamSlice{}, fmt.Errorf("looking: %w", broker.ErrTimedOut)
+		g.broker.read = func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error) {
+			return eventstore.Slice{}, fmt.Errorf("looking: %w", broker.ErrTimedOut)
 		}
 		if got := g.request("GET", streamPath, ""); got.status != 503 || !strings.Contains(got.body, "no-leader") {
 			t.Errorf("%d %s", got.status, got.body)
@@ -174,10 +175,10 @@ func TestReadOutOfTime(t *testing.T) {
 
 func TestReadUntil(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
-		var got broker.ReadStreamRequest
-		g.broker.read = func(_ context.Context, r *broker.ReadStreamRequest) (broker.StreamSlice, error) {
+		var got eventstore.ReadRequest
+		g.broker.read = func(_ context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
 			got = *r
-			return broker.StreamSlice{LastVersion: 3}, nil
+			return eventstore.Slice{LastVersion: 3}, nil
 		}
 		g.request("GET", "/v1/topics/t/streams/k%00%ff?until=2026-11-22T10%3A00%3A00.5%2B01%3A00", "")
 		if !got.Until.Equal(time.Date(2026, 11, 22, 9, 0, 0, 5e8, time.UTC)) || string(got.Key) != "k\x00\xff" {
@@ -190,7 +191,7 @@ func TestReadUntil(t *testing.T) {
 func TestWaitingReadersReserveNoMemory(t *testing.T) {
 	withGateway(t, Config{MaxResponseBytes: 4 << 20, MaxBytesInFlight: 64 << 20}, func(g *testGateway) {
 		reached := make(chan struct{})
-		g.broker.read = func(ctx context.Context, r *broker.ReadStreamRequest) (broker.StreamSlice, error) {
+		g.broker.read = func(ctx context.Context, r *eventstore.ReadRequest) (eventstore.Slice, error) {
 			if r.MinVersion < 0 {
 				return fakeStream(8, 10, 1)(ctx, r)
 			}
@@ -198,11 +199,11 @@ func TestWaitingReadersReserveNoMemory(t *testing.T) {
 			case <-reached:
 				return fakeStream(8, 10, 1)(ctx, r)
 			case <-ctx.Done():
-				return broker.StreamSlice{}, ctx.Err()
+				return eventstore.Slice{}, ctx.Err()
 			}
 		}
-		g.broker.append = func(context.Context, *broker.AppendRequest) (broker.AppendResult, error) {
-			return broker.AppendResult{}, nil
+		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
+			return eventstore.AppendResult{}, nil
 		}
 		responses := make(chan reply, 20)
 		for range cap(responses) {
@@ -232,8 +233,8 @@ func TestWaitingReadersReserveNoMemory(t *testing.T) {
 func TestSlowReadersDoNotStopAppends(t *testing.T) {
 	withGateway(t, Config{MaxResponseBytes: 3 << 20, MaxBytesInFlight: 4 << 20}, func(g *testGateway) {
 		g.broker.read = fakeStream(1, 1, 3<<20)
-		g.broker.append = func(context.Context, *broker.AppendRequest) (broker.AppendResult, error) {
-			return broker.AppendResult{}, nil
+		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
+			return eventstore.AppendResult{}, nil
 		}
 		conn, err := g.dial(g.t.Context())
 		if err != nil {

@@ -1,0 +1,149 @@
+package broker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/streams"
+)
+
+// Streams returns the event store, which appends to streams and reads them.
+func (b *Broker) Streams() *eventstore.Store { return b.streams }
+
+func (b *Broker) newEventStore() *eventstore.Store {
+	return eventstore.New(eventstore.Config{
+		Node: b.config.Node, Cluster: replicaFinder{b}, Transport: b.config.Replication, Index: b.config.Index,
+		Pool: b.config.Pool, Now: b.clock.Now, Records: b.decompressor.records,
+	})
+}
+
+// A replicaFinder implements eventstore.Cluster.
+type replicaFinder struct{ broker *Broker }
+
+func (f replicaFinder) Topic(name string) (*meta.Topic, error) {
+	topic := f.broker.View().TopicByName(name)
+	if topic == nil {
+		return nil, f.broker.controller.NotFoundError(ErrUnknownTopicOrPartition)
+	}
+	return topic, nil
+}
+
+func (f replicaFinder) Partition(topic *meta.Topic, number int32) (eventstore.Partition, error) {
+	p, err := f.broker.PartitionOf(topic, number)
+	return replica{p}, err
+}
+
+func (f replicaFinder) PartitionByID(id record.Partition) (eventstore.Partition, error) {
+	p, err := f.broker.lookupPartition(id)
+	return replica{p}, err
+}
+
+// A replica implements eventstore.Partition. It is a type of its own so that front ends, which hold
+// a Partition, do not see these methods.
+type replica struct{ *Partition }
+
+func (r replica) Leader() int32 { return r.state.shard.group.Leader().Node }
+
+func (r replica) Closed() bool { return r.state.shard.isClosed() }
+
+func (r replica) Append(ctx context.Context, f *frame.Frame, expected streams.Expected) (eventstore.AppendResult, error) {
+	count := int64(record.Batch(f.Bytes()).RecordCount())
+	stored := r.store(ctx, ProduceBatch{Frame: f, Conditional: true, Expected: expected})
+	if stored.Err != nil {
+		return eventstore.AppendResult{}, stored.Err
+	}
+	return eventstore.AppendResult{
+		FirstVersion: stored.FirstVersion, LastVersion: stored.FirstVersion + count - 1, Partition: r.number,
+		FirstOffset: stored.BaseOffset, Duplicate: stored.Duplicate,
+	}, nil
+}
+
+func (r replica) AppendKeyless(ctx context.Context, f *frame.Frame) error {
+	return r.store(ctx, ProduceBatch{Frame: f}).Err
+}
+
+// store hands the batch in batch.Frame to the sequencer and waits for the result. Unlike Produce, it
+// does not queue behind the repartitioner, which may be its caller. The caller keeps the frame.
+func (r replica) store(ctx context.Context, batch ProduceBatch) ProduceResult {
+	batch.Frame.Retain()
+	outcome := make(chan ProduceResult, 1)
+	batch.Partition, batch.Batch = r.Partition, batch.Frame.Bytes()
+	batch.Receiver = ReceiverFunc(func(result ProduceResult) { outcome <- result })
+	it, rejected := batch.validate(r.state.shard.broker.clock.Now(), new(record.Reader))
+	if rejected != nil {
+		batch.Frame.Release() // This is another frame if the batch was recompressed.
+		return ProduceResult{Err: rejected.Err}
+	}
+	r.state.shard.enqueue([]sequencerItem{it})
+	select {
+	case result := <-outcome:
+		return result
+	case <-ctx.Done():
+		return ProduceResult{Err: errors.Join(ErrTimedOut, ctx.Err())}
+	}
+}
+
+func (r replica) VerifyLeadership(ctx context.Context) error {
+	_, generation, err := r.state.leadership()
+	if err != nil {
+		return err
+	}
+	return r.state.shard.verifyLeadership(ctx, generation)
+}
+
+func (r replica) AwaitChange(ctx context.Context, highWatermark record.Offset) error {
+	p := r.state
+	w := newDelayedFetch(1, 1)
+	defer w.unwatchAll(p.shard)
+	if !w.watchLeadership(p.shard) {
+		return ErrNotLeader
+	}
+	p.mu.Lock()
+	changed := p.highWatermark != highWatermark
+	w.watchPartition(p)
+	p.mu.Unlock()
+	if changed {
+		return nil
+	}
+	select {
+	case <-w.signal:
+		return nil
+	case <-ctx.Done():
+		return ErrTimedOut
+	}
+}
+
+func (r replica) ReadBatch(offset record.Offset, visit func(record.Batch) error) error {
+	return r.state.shard.visitBatchAt(r.state.id, offset, visit)
+}
+
+func (r replica) AppendTimes(offset record.Offset) ([]layout.AppendTime, record.Offset, error) {
+	s := r.state.shard
+	runs, err := s.broker.config.Index.Runs(r.state.id, offset, 1, nil)
+	if err != nil || len(runs) == 0 {
+		return nil, 0, fmt.Errorf("partition %d has no batch at offset %d: %w", r.state.id, offset, errors.Join(ErrStorage, err))
+	}
+	tail, f, err := s.readTail(&runs[0])
+	if errors.Is(err, errMoved) {
+		return r.AppendTimes(offset)
+	}
+	if err != nil {
+		return nil, 0, err
+	}
+	defer f.Release()
+	footer, err := record.ParseFooter(tail)
+	if err != nil {
+		return nil, 0, fmt.Errorf("%w: %w", ErrStorage, err)
+	}
+	times, err := layout.AppendTimes(&runs[0], footer)
+	if err != nil {
+		return nil, 0, fmt.Errorf("%w: %w", ErrStorage, err)
+	}
+	return times, runs[0].Last, nil
+}

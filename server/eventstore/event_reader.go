@@ -1,0 +1,86 @@
+package eventstore
+
+import (
+	"bytes"
+	"fmt"
+	"sort"
+
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/streams"
+)
+
+// An eventReader reads the events of one stream from the log. It caches the last batch and the last
+// append times, because consecutive versions are often stored together.
+type eventReader struct {
+	store     *Store
+	partition Partition
+	key       []byte
+
+	events []streams.StoredEvent // the stream's events in the last batch, without their versions
+
+	times     []layout.AppendTime
+	timesLast record.Offset // the last offset that times covers
+}
+
+// event returns the event that has a version.
+func (r *eventReader) event(version *index.StreamVersion) (streams.StoredEvent, error) {
+	if e, ok := r.find(version); ok {
+		return e, nil
+	}
+	r.events = r.events[:0]
+	if err := r.partition.ReadBatch(version.Offset, r.load); err != nil {
+		return streams.StoredEvent{}, err
+	}
+	e, ok := r.find(version)
+	if !ok {
+		return e, fmt.Errorf("version %d of stream %q is not at offset %d: %w", version.Version, version.Key, version.Offset, apierr.ErrStorage)
+	}
+	return e, nil
+}
+
+func (r *eventReader) find(version *index.StreamVersion) (streams.StoredEvent, bool) {
+	for i := range r.events {
+		if r.events[i].Offset == version.Offset {
+			e := r.events[i]
+			e.Version = version.Version
+			return e, true
+		}
+	}
+	return streams.StoredEvent{}, false
+}
+
+// load copies the stream's events out of a batch.
+func (r *eventReader) load(batch record.Batch) error {
+	for rec, err := range r.store.config.Records(batch) {
+		if err != nil {
+			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
+		}
+		if rec.Key == nil || !bytes.Equal(rec.Key, r.key) {
+			continue
+		}
+		e := streams.StoredEvent{Partition: r.partition.Number(), Offset: batch.Offset(&rec), Timestamp: batch.Timestamp(&rec)}
+		e.Value = bytes.Clone(rec.Value) // A null value stays nil.
+		e.Headers = make([]record.Header, len(rec.Headers))
+		for i, h := range rec.Headers {
+			e.Headers[i] = record.Header{Key: bytes.Clone(h.Key), Value: bytes.Clone(h.Value)}
+		}
+		r.events = append(r.events, e)
+	}
+	return nil
+}
+
+// appendTime returns when the leader stored the event at an offset, in milliseconds since 1970. The
+// event's own timestamp cannot tell, since its writer chooses it.
+func (r *eventReader) appendTime(offset record.Offset) (int64, error) {
+	if len(r.times) == 0 || offset < r.times[0].First || offset > r.timesLast {
+		var err error
+		if r.times, r.timesLast, err = r.partition.AppendTimes(offset); err != nil {
+			return 0, err
+		}
+	}
+	later := sort.Search(len(r.times), func(i int) bool { return r.times[i].First > offset })
+	return r.times[max(0, later-1)].Time, nil
+}

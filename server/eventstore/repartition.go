@@ -1,0 +1,142 @@
+package eventstore
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/rpc"
+	"github.com/stela-db/stela/server/streams"
+)
+
+// maxConcurrentAppends is how many streams of one batch are appended to at a time.
+const maxConcurrentAppends = 32
+
+// Repartition stores a batch that a Kafka producer sent to the wrong partition of a topic. It
+// appends each record to the stream of its key, and leaves records without a key in the partition
+// that the producer chose. After an error, some of the records may be stored.
+func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Partition, batch record.Batch) error {
+	groups, err := s.groupByKey(batch)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpc.DefaultTimeout)
+	defer cancel()
+	errs := make([]error, len(groups))
+	slots := make(chan struct{}, maxConcurrentAppends)
+	var all sync.WaitGroup
+	for i, group := range groups {
+		slots <- struct{}{}
+		all.Go(func() {
+			errs[i] = s.appendGroup(ctx, topic, chosen, group)
+			<-slots
+		})
+	}
+	all.Wait()
+	err = cmp.Or(errs...)
+	if errors.Is(err, apierr.ErrNotLeader) || errors.Is(err, apierr.ErrLeaderNotAvailable) {
+		// On their own, these errors would promise that nothing was stored.
+		return fmt.Errorf("%w: %w", apierr.ErrTimedOut, err)
+	}
+	return err
+}
+
+// A keyGroup holds the records of one key, in batches that fit into a message between nodes.
+type keyGroup struct {
+	key     []byte // nil for the records that belong to no stream
+	batches []*record.Builder
+	hasIDs  bool // every record has an event id
+}
+
+// groupByKey returns the records of a batch by key, in the order in which the keys first occur.
+func (s *Store) groupByKey(batch record.Batch) ([]*keyGroup, error) {
+	byKey := map[string]*keyGroup{}
+	var groups []*keyGroup
+	for r, err := range s.config.Records(batch) {
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", err, apierr.ErrCorruptMessage)
+		}
+		name := "-" // A null key differs from an empty one.
+		if r.Key != nil {
+			name = "+" + string(r.Key)
+		}
+		group := byKey[name]
+		if group == nil {
+			group = &keyGroup{key: bytes.Clone(r.Key), hasIDs: true}
+			byKey[name] = group
+			groups = append(groups, group)
+		}
+		group.add(&r, batch.Timestamp(&r))
+	}
+	return groups, nil
+}
+
+func (g *keyGroup) add(r *record.Record, timestamp int64) {
+	if n := len(g.batches); n == 0 || g.batches[n-1].Bytes()+recordBytes(r) > maxAppendBytes {
+		g.batches = append(g.batches, record.NewBuilder())
+	}
+	g.batches[len(g.batches)-1].Add(timestamp, r.Key, r.Value, r.Headers)
+	id, _ := streams.EventIdentity(r)
+	g.hasIDs = g.hasIDs && len(id) > 0
+}
+
+// recordBytes returns an upper bound on the size of a record in a batch.
+func recordBytes(r *record.Record) int {
+	const lengths = 32
+	n := lengths + len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		n += len(h.Key) + len(h.Value) + lengths
+	}
+	return n
+}
+
+func (s *Store) appendGroup(ctx context.Context, topic *meta.Topic, chosen Partition, group *keyGroup) error {
+	to := chosen
+	if group.key != nil {
+		var err error
+		if to, err = s.config.Cluster.Partition(topic, streams.PartitionFor(group.key, len(topic.Partitions))); err != nil {
+			return err
+		}
+	}
+	for _, builder := range group.batches {
+		if err := s.appendPart(ctx, to, group, builder); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// appendPart appends one batch with records of a group.
+func (s *Store) appendPart(ctx context.Context, to Partition, group *keyGroup, builder *record.Builder) error {
+	f, err := s.encode(builder)
+	if err != nil {
+		return err
+	}
+	defer f.Release()
+	if group.key == nil {
+		return to.AppendKeyless(ctx, f)
+	}
+	_, err = s.appendOnLeader(ctx, to, f, streams.ExpectAny, group.hasIDs)
+	batch := record.Batch(f.Bytes())
+	if !errors.Is(err, apierr.ErrVersionConflict) || batch.RecordCount() == 1 {
+		return err
+	}
+	// The batch mixes events that are stored already with new ones. A single event cannot be both.
+	for r, err := range s.config.Records(batch) {
+		if err != nil {
+			return fmt.Errorf("%w: %w", err, apierr.ErrCorruptMessage)
+		}
+		single := record.NewBuilder()
+		single.Add(batch.Timestamp(&r), r.Key, r.Value, r.Headers)
+		if err := s.appendPart(ctx, to, group, single); err != nil {
+			return err
+		}
+	}
+	return nil
+}

@@ -1,0 +1,60 @@
+// Package rpc encodes the calls by which a node forwards work to another one, usually to the leader
+// of a partition. Package replication carries the bytes, and internal/kinds numbers the calls.
+//
+// A message is a sequence of varints and length-prefixed byte strings. A response starts with a
+// status byte, so that the errors of server/apierr keep their identity across nodes. Nodes of
+// different releases exchange these messages: never change a released encoding.
+package rpc
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
+)
+
+// MaxBytes bounds a message. It leaves room for the transport's own header.
+const MaxBytes = 4<<20 - 1<<10
+
+// A Transport carries calls between nodes. It is implemented by replication.Node.
+type Transport interface {
+	Call(ctx context.Context, node int32, kind uint8, request []byte) ([]byte, error)
+	Handle(kind uint8, handler func(ctx context.Context, from int32, request []byte) ([]byte, error))
+}
+
+// ErrConnectionLost means that the other node could not be reached or that its response was lost.
+// It wraps apierr.ErrTimedOut, because the call may have been carried out.
+var ErrConnectionLost = fmt.Errorf("connection lost: %w", apierr.ErrTimedOut)
+
+// Call sends a request to another node and returns a reader of the result, or the handler's error.
+// If the outcome is unknown, the error wraps apierr.ErrTimedOut.
+func Call(ctx context.Context, transport Transport, node int32, kind uint8, request Writer) (*Reader, error) {
+	response, err := transport.Call(ctx, node, kind, request)
+	switch {
+	case errors.Is(err, replication.ErrUnreachable):
+		return nil, fmt.Errorf("node %d: %w: %w", node, ErrConnectionLost, err)
+	case err != nil:
+		return nil, fmt.Errorf("node %d: %w: %w", node, apierr.ErrTimedOut, err)
+	}
+	if err := decodeError(response); err != nil {
+		return nil, err
+	}
+	return NewReader(response[1:]), nil
+}
+
+// A Handler reads a request and appends the result to response. If it returns an error, the caller
+// gets that error instead.
+type Handler func(ctx context.Context, request *Reader, response *Writer) error
+
+// Handle registers the handler of a call kind. It must be called before the transport starts.
+func Handle(transport Transport, kind uint8, handler Handler) {
+	transport.Handle(kind, func(ctx context.Context, _ int32, request []byte) ([]byte, error) {
+		response := Writer{statusOK}
+		if err := handler(ctx, NewReader(request), &response); err != nil {
+			return encodeError(err), nil
+		}
+		return response, nil
+	})
+}

@@ -1,0 +1,57 @@
+package rpc
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"github.com/stela-db/stela/server/apierr"
+)
+
+const (
+	// RetryBackoff is the pause before another attempt to reach a leader.
+	RetryBackoff = 20 * time.Millisecond
+	// DefaultTimeout bounds a call whose context has no deadline.
+	DefaultTimeout = 30 * time.Second
+)
+
+// A Shard tells CallLeader where to send a call.
+type Shard interface {
+	// Leader returns the node that leads, as far as this node knows, or -1.
+	Leader() int32
+	// Closed reports whether this node is shutting down.
+	Closed() bool
+}
+
+// CallLeader runs call with the shard's leader, which may be this node. It retries until ctx ends
+// while the error says that the node does not lead. If the call is idempotent, it also retries after
+// a lost connection; should no attempt succeed then, the error says that the outcome is unknown.
+func CallLeader(ctx context.Context, shard Shard, idempotent bool, call func(node int32) error) error {
+	if _, bounded := ctx.Deadline(); !bounded {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, DefaultTimeout)
+		defer cancel()
+	}
+	var unknownOutcome error
+	for {
+		err := apierr.ErrLeaderNotAvailable
+		if node := shard.Leader(); node >= 0 {
+			err = call(node)
+		}
+		switch {
+		case errors.Is(err, ErrConnectionLost) && idempotent:
+			unknownOutcome = err
+		case !errors.Is(err, apierr.ErrNotLeader) && !errors.Is(err, apierr.ErrLeaderNotAvailable):
+			return err
+		}
+		if shard.Closed() {
+			return apierr.ErrShuttingDown
+		}
+		select {
+		case <-time.After(RetryBackoff):
+		case <-ctx.Done():
+			return cmp.Or(unknownOutcome, err)
+		}
+	}
+}
