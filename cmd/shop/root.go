@@ -87,6 +87,7 @@ environment overrides the file.`,
 	}
 	root.AddCommand(newUp(g), newSubmit(g), newGet(g), newHistory(g), newStock(g), newStatus(g), newParked(g), newDigest(g), newRebuild(g))
 	command.CheckArguments(root)
+	command.RejectLostValues(root)
 	command.WrapHelp(root)
 	return root
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -30,65 +29,6 @@ type aclRule struct {
 	Pattern    string `json:"pattern"`
 }
 
-// aclFlags are the flags by which ACLs are described.
-type aclFlags struct {
-	*globalFlags
-	topic, group, transactionalID string
-	cluster                       bool
-	host                          string
-}
-
-// An aclResource is what an ACL is about.
-type aclResource struct {
-	kind    kmsg.ACLResourceType
-	name    string
-	pattern kmsg.ACLResourcePatternType
-}
-
-func (c *aclFlags) add(cmd *cobra.Command) {
-	flags := cmd.Flags()
-	flags.StringVar(&c.topic, "topic", "", "the `name` of a topic, including its streams; shop-* matches a prefix")
-	flags.StringVar(&c.group, "group", "", "the `name` of a consumer group; a trailing * matches a prefix")
-	flags.StringVar(&c.transactionalID, "transactional-id", "", "a transactional `id`; a trailing * matches a prefix")
-	flags.BoolVar(&c.cluster, "cluster", false, "the cluster itself")
-	flags.StringVar(&c.host, "host", "", "apply only to clients at this IP `address`")
-}
-
-// resources returns what the flags name. A star at the end of a longer name makes it a prefix.
-func (c *aclFlags) resources() []aclResource {
-	var all []aclResource
-	for _, r := range []aclResource{
-		{kind: kmsg.ACLResourceTypeTopic, name: c.topic},
-		{kind: kmsg.ACLResourceTypeGroup, name: c.group},
-		{kind: kmsg.ACLResourceTypeTransactionalId, name: c.transactionalID},
-	} {
-		if r.name == "" {
-			continue
-		}
-		r.pattern = kmsg.ACLResourcePatternTypeLiteral
-		if prefix, ok := strings.CutSuffix(r.name, "*"); ok && prefix != "" {
-			r.name, r.pattern = prefix, kmsg.ACLResourcePatternTypePrefixed
-		}
-		all = append(all, r)
-	}
-	if c.cluster {
-		all = append(all, aclResource{kmsg.ACLResourceTypeCluster, "kafka-cluster", kmsg.ACLResourcePatternTypeLiteral})
-	}
-	return all
-}
-
-// filter returns the only resource that the flags name; nil if there is none.
-func (c *aclFlags) filter() (*aclResource, error) {
-	switch all := c.resources(); len(all) {
-	case 0:
-		return nil, nil //nolint:nilnil // all resources
-	case 1:
-		return &all[0], nil
-	default:
-		return nil, command.Usagef("--topic, --group, --transactional-id and --cluster exclude each other; give one")
-	}
-}
-
 // parseOperations parses operations as Kafka names them.
 func parseOperations(texts []string) ([]kmsg.ACLOperation, error) {
 	all := make([]kmsg.ACLOperation, len(texts))
@@ -100,13 +40,6 @@ func parseOperations(texts []string) ([]kmsg.ACLOperation, error) {
 		all[i] = operation
 	}
 	return all, nil
-}
-
-func principalOf(user string) string {
-	if strings.Contains(user, ":") {
-		return user
-	}
-	return "User:" + user
 }
 
 func newACLChange(g *globalFlags, deny bool) *cobra.Command {
@@ -135,7 +68,10 @@ its topic and on its group. The user * matches every user.`,
 }
 
 func (c *aclFlags) change(ctx context.Context, user string, operations []string, deny bool) error {
-	resources := c.resources()
+	resources, hosts, err := c.rule(user)
+	if err != nil {
+		return err
+	}
 	if len(resources) == 0 {
 		return command.Usagef("say for what: --topic, --group, --transactional-id or --cluster")
 	}
@@ -151,13 +87,15 @@ func (c *aclFlags) change(ctx context.Context, user string, operations []string,
 	var rules []aclRule
 	for _, r := range resources {
 		for _, operation := range parsed {
-			acl := kmsg.NewCreateACLsRequestCreation()
-			acl.ResourceType, acl.ResourceName, acl.ResourcePatternType = r.kind, r.name, r.pattern
-			acl.Principal, acl.Host, acl.Operation, acl.PermissionType = principalOf(user), cmp.Or(c.host, "*"), operation, permission
-			request.Creations = append(request.Creations, acl)
-			rules = append(rules, aclRule{
-				permission.String(), acl.Principal, acl.Host, operation.String(), r.kind.String(), r.name, r.pattern.String(),
-			})
+			for _, host := range hosts {
+				acl := kmsg.NewCreateACLsRequestCreation()
+				acl.ResourceType, acl.ResourceName, acl.ResourcePatternType = r.kind, r.name, r.pattern
+				acl.Principal, acl.Host, acl.Operation, acl.PermissionType = principalOf(user), host, operation, permission
+				request.Creations = append(request.Creations, acl)
+				rules = append(rules, aclRule{
+					permission.String(), acl.Principal, acl.Host, operation.String(), r.kind.String(), r.name, r.pattern.String(),
+				})
+			}
 		}
 	}
 	cl, err := c.connect(ctx)
@@ -218,41 +156,46 @@ func newACLList(g *globalFlags) *cobra.Command {
 }
 
 func (c *aclFlags) list(ctx context.Context, users []string) error {
-	resource, err := c.filter()
-	if err != nil {
-		return err
-	}
-	request := kmsg.NewPtrDescribeACLsRequest()
-	request.ResourceType, request.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
-	request.Operation, request.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-	if resource != nil {
-		request.ResourceType, request.ResourceName, request.ResourcePatternType = resource.kind, &resource.name, kmsg.ACLResourcePatternTypeMatch
-	}
-	for _, user := range users {
-		request.Principal = new(principalOf(user))
-	}
-	if c.host != "" {
-		request.Host = &c.host
-	}
+	filters := c.filters()
 	cl, err := c.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	response, err := request.RequestWith(ctx, cl)
-	if err == nil {
-		err = kafkaError(response.ErrorCode, response.ErrorMessage)
+	rules, seen := []aclRule{}, map[aclRule]bool{}
+	for _, filter := range filters {
+		request := kmsg.NewPtrDescribeACLsRequest()
+		request.ResourceType, request.ResourceName, request.ResourcePatternType = filter.ResourceType, filter.ResourceName, filter.ResourcePatternType
+		request.Host, request.Operation, request.PermissionType = filter.Host, filter.Operation, filter.PermissionType
+		if request.ResourceName != nil {
+			request.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch
+		}
+		for _, user := range users {
+			request.Principal = new(principalOf(user))
+		}
+		response, err := request.RequestWith(ctx, cl)
+		if err == nil {
+			err = kafkaError(response.ErrorCode, response.ErrorMessage)
+		}
+		if err != nil {
+			return fmt.Errorf("list ACLs: %w", err)
+		}
+		for i := range response.Resources {
+			r := &response.Resources[i]
+			for _, a := range r.ACLs {
+				rule := aclRule{
+					a.PermissionType.String(), a.Principal, a.Host, a.Operation.String(), r.ResourceType.String(), r.ResourceName, r.ResourcePatternType.String(),
+				}
+				if !seen[rule] {
+					rules, seen[rule] = append(rules, rule), true
+				}
+			}
+		}
 	}
-	if err != nil {
-		return fmt.Errorf("list ACLs: %w", err)
-	}
-	rules := []aclRule{}
-	for i := range response.Resources {
-		r := &response.Resources[i]
-		for _, a := range r.ACLs {
-			rules = append(rules, aclRule{
-				a.PermissionType.String(), a.Principal, a.Host, a.Operation.String(), r.ResourceType.String(), r.ResourceName, r.ResourcePatternType.String(),
-			})
+	// Other tools may have stored ACLs for any principal, so it is checked only if none was found.
+	if len(rules) == 0 && len(users) > 0 {
+		if err := command.CheckPrincipal(principalOf(users[0])); err != nil {
+			return err
 		}
 	}
 	slices.SortFunc(rules, func(a, b aclRule) int {
@@ -266,7 +209,7 @@ func newACLDelete(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "delete USER [OPERATION...]",
 		Short: "Delete a user's ACLs",
-		Long:  "Delete a user's ACLs, optionally only for one resource or for some operations.",
+		Long:  "Delete a user's ACLs, optionally only for some resources or for some operations.",
 		Example: `  stela acl delete alice --topic orders
   stela acl delete alice write --topic 'shop-*'`,
 		Args: cobra.MinimumNArgs(1),
@@ -277,30 +220,20 @@ func newACLDelete(g *globalFlags) *cobra.Command {
 }
 
 func (c *aclFlags) remove(ctx context.Context, user string, operations []string) error {
-	resource, err := c.filter()
-	if err != nil {
-		return err
-	}
+	filters := c.filters()
 	parsed, err := parseOperations(operations)
 	if err != nil {
 		return err
 	}
 	request := kmsg.NewPtrDeleteACLsRequest()
-	filter := kmsg.NewDeleteACLsRequestFilter()
-	filter.ResourceType, filter.ResourcePatternType = kmsg.ACLResourceTypeAny, kmsg.ACLResourcePatternTypeAny
-	filter.Operation, filter.PermissionType, filter.Principal = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny, new(principalOf(user))
-	if resource != nil {
-		filter.ResourceType, filter.ResourceName, filter.ResourcePatternType = resource.kind, &resource.name, resource.pattern
+	if len(parsed) == 0 {
+		parsed = []kmsg.ACLOperation{kmsg.ACLOperationAny}
 	}
-	if c.host != "" {
-		filter.Host = &c.host
-	}
-	request.Filters = append(request.Filters, filter)
-	for i, operation := range parsed {
-		if i > 0 {
+	for _, filter := range filters {
+		for _, operation := range parsed {
+			filter.Principal, filter.Operation = new(principalOf(user)), operation
 			request.Filters = append(request.Filters, filter)
 		}
-		request.Filters[i].Operation = operation
 	}
 	cl, err := c.connect(ctx)
 	if err != nil {
@@ -327,5 +260,11 @@ func (c *aclFlags) remove(ctx context.Context, user string, operations []string)
 	if len(rules) == 0 {
 		return command.WithHint(fmt.Errorf("%s has no such ACL", principalOf(user)), "see 'stela acl list %s'", principalOf(user))
 	}
-	return c.print(rules, aclTable(rules))
+	var failed command.Failures
+	for _, filter := range filters {
+		if name := filter.ResourceName; name != nil && !slices.ContainsFunc(rules, func(r aclRule) bool { return r.Name == *name }) {
+			failed = append(failed, fmt.Errorf("%s has no such ACL for %s %s", principalOf(user), filter.ResourceType, *name))
+		}
+	}
+	return c.printSome(len(rules), failed, rules, aclTable(rules))
 }

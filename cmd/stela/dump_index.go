@@ -51,7 +51,7 @@ func (g *globalFlags) dumpIndex(folder string, kinds []string) error {
 			return nil
 		}
 		return command.PrintOne(out, g.Output, indexRow{Kind: row.Kind, Row: row.Text}, func() error {
-			_, err := fmt.Fprintf(out, "%-8s %s\n", row.Kind, row.Text)
+			_, err := fmt.Fprintf(out, "%-8s %s\n", row.Kind, command.Escape(row.Text))
 			return err
 		})
 	})

@@ -18,7 +18,8 @@ const formatHelp = `%t topic, %p partition, %o offset, %k key, %v value, %h head
 
 // A format prints one record; a nil part list means JSON lines.
 type format struct {
-	parts []formatPart
+	parts    []formatPart
+	onScreen bool // control characters in keys, values and headers are escaped
 }
 
 // A formatPart is literal text or, when verb is not 0, a field.
@@ -78,16 +79,16 @@ func (f *format) append(dst []byte, r *kgo.Record) []byte {
 		case 'o':
 			dst = strconv.AppendInt(dst, r.Offset, 10)
 		case 'k':
-			dst = append(dst, r.Key...)
+			dst = f.appendData(dst, r.Key)
 		case 'v':
-			dst = append(dst, r.Value...)
+			dst = f.appendData(dst, r.Value)
 		case 'h':
 			for i, header := range r.Headers {
 				if i > 0 {
 					dst = append(dst, ',')
 				}
-				if dst = append(dst, header.Key...); header.Value != nil {
-					dst = append(append(dst, '='), header.Value...)
+				if dst = f.appendData(dst, []byte(header.Key)); header.Value != nil {
+					dst = f.appendData(append(dst, '='), header.Value)
 				}
 			}
 		case 'T':
@@ -101,6 +102,13 @@ func (f *format) append(dst []byte, r *kgo.Record) []byte {
 		}
 	}
 	return dst
+}
+
+func (f *format) appendData(dst, data []byte) []byte {
+	if f.onScreen {
+		return command.AppendEscaped(dst, data)
+	}
+	return append(dst, data...)
 }
 
 // lengthOf returns the length of a key or value, -1 for null.
@@ -142,7 +150,7 @@ func appendJSON(dst []byte, r *kgo.Record) []byte {
 	if err != nil {
 		return fmt.Appendf(dst, "{\"error\": %q}\n", err)
 	}
-	return append(append(dst, line...), '\n')
+	return append(command.AppendEscapedJSON(dst, line), '\n')
 }
 
 func textOrBytes(b []byte) any {
@@ -163,5 +171,9 @@ func (g *globalFlags) recordFormat(text string) (*format, error) {
 	case "yaml":
 		return nil, command.Usagef("records are printed with --format or --output json, not as yaml")
 	}
-	return parseFormat(text)
+	f, err := parseFormat(text)
+	if err == nil {
+		f.onScreen = command.IsScreen(g.Out)
+	}
+	return f, err
 }

@@ -90,6 +90,7 @@ environment overrides the file.`,
 		newStream(g), newReplay(g), newDump(g), newRecover(g), newCert(g), newUser(g), newACL(g), newQuota(g), newKafkaScripts(g), newVersion(g),
 	)
 	command.CheckArguments(root)
+	command.RejectLostValues(root)
 	command.WrapHelp(root)
 	return root
 }

@@ -18,11 +18,14 @@ func newTopic(g *globalFlags) *cobra.Command {
 
 // parseAssignments parses texts of the form name=value.
 func parseAssignments(texts []string) (map[string]*string, error) {
-	pairs := map[string]*string{}
+	pairs, seen := map[string]*string{}, command.Assignments{}
 	for _, text := range texts {
 		name, value, ok := strings.Cut(text, "=")
 		if !ok || name == "" {
 			return nil, command.Usagef("%q is not name=value", text)
+		}
+		if err := seen.Add(name, value); err != nil {
+			return nil, err
 		}
 		pairs[name] = &value
 	}

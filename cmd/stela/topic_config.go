@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"strings"
 
@@ -29,6 +30,9 @@ func (c *configFlag) Set(text string) error {
 		if _, err := os.Stat(text); err != nil {
 			return c.flags.Set("topic-config", text)
 		}
+	}
+	if c.named && c.path != text {
+		return fmt.Errorf("the flag takes one file and already has %q", c.path)
 	}
 	c.path, c.named = text, true
 	return nil

@@ -132,9 +132,9 @@ func IsTimeout(err error) bool {
 	return errors.As(err, &timeout) && timeout.Timeout()
 }
 
-// OneLine returns text as a single line that begins in lower case.
+// OneLine returns text as a single printable line that begins in lower case.
 func OneLine(text string) string {
-	text = strings.Join(strings.Fields(text), " ")
+	text = Escape(strings.Join(strings.Fields(text), " "))
 	text = strings.TrimRight(text, ". ")
 	first, size := utf8.DecodeRuneInString(text)
 	second, _ := utf8.DecodeRuneInString(text[size:])

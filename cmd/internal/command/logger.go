@@ -17,7 +17,7 @@ func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
 	case "text":
 		return slog.New(slog.NewTextHandler(w, options)), nil
 	case "json":
-		return slog.New(slog.NewJSONHandler(w, options)), nil
+		return slog.New(slog.NewJSONHandler(jsonWriter(w), options)), nil
 	}
 	return nil, Usagef("--log-format is %q; use text or json", format)
 }

@@ -6,8 +6,6 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
-
-	"go.yaml.in/yaml/v3"
 )
 
 // A Table is the output of -o table: a header and rows.
@@ -25,14 +23,18 @@ func (t *Table) Add(cells ...any) {
 	t.Rows = append(t.Rows, row)
 }
 
-// Write writes the table with aligned columns.
+// Write writes the table with aligned columns. Each cell is escaped, so that it stays in its place.
 func (t *Table) Write(w io.Writer) error {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	if len(t.Header) > 0 {
 		fmt.Fprintln(tw, strings.Join(t.Header, "\t"))
 	}
 	for _, row := range t.Rows {
-		fmt.Fprintln(tw, strings.TrimRight(strings.Join(row, "\t"), "\t"))
+		cells := make([]string, len(row))
+		for i, cell := range row {
+			cells[i] = Escape(cell)
+		}
+		fmt.Fprintln(tw, strings.TrimRight(strings.Join(cells, "\t"), "\t"))
 	}
 	return tw.Flush()
 }
@@ -50,7 +52,7 @@ func CheckFormat(format string) error {
 func Print(w io.Writer, format string, value any, tables ...*Table) error {
 	switch format {
 	case "json":
-		encoder := json.NewEncoder(w)
+		encoder := json.NewEncoder(jsonWriter(w))
 		encoder.SetEscapeHTML(false)
 		encoder.SetIndent("", "  ")
 		return encoder.Encode(value)
@@ -72,7 +74,7 @@ func Print(w io.Writer, format string, value any, tables ...*Table) error {
 func PrintOne(w io.Writer, format string, value any, text func() error) error {
 	switch format {
 	case "json":
-		encoder := json.NewEncoder(w)
+		encoder := json.NewEncoder(jsonWriter(w))
 		encoder.SetEscapeHTML(false)
 		return encoder.Encode(value)
 	case "yaml":
@@ -82,31 +84,4 @@ func PrintOne(w io.Writer, format string, value any, text func() error) error {
 		return printYAML(w, value)
 	}
 	return text()
-}
-
-// printYAML writes value as YAML with the field names of its JSON.
-func printYAML(w io.Writer, value any) error {
-	text, err := json.Marshal(value)
-	if err != nil {
-		return fmt.Errorf("encode output: %w", err)
-	}
-	var document yaml.Node // JSON is YAML, and a node keeps the order of its keys
-	if err := yaml.Unmarshal(text, &document); err != nil {
-		return fmt.Errorf("encode output: %w", err)
-	}
-	toBlockStyle(&document)
-	encoder := yaml.NewEncoder(w)
-	encoder.SetIndent(2)
-	if err := encoder.Encode(&document); err != nil {
-		return fmt.Errorf("encode output: %w", err)
-	}
-	return encoder.Close()
-}
-
-// toBlockStyle removes the braces and quotes of JSON.
-func toBlockStyle(node *yaml.Node) {
-	node.Style = 0
-	for _, child := range node.Content {
-		toBlockStyle(child)
-	}
 }

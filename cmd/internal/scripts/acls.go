@@ -23,22 +23,22 @@ var aclsScript = script{
 		{name: "list", help: "list the ACLs of resources, or all"},
 		{name: "add", help: "add ACLs"},
 		{name: "remove", help: "remove ACLs"},
-		{name: "topic", value: "TOPIC", help: "a topic; * is all; may be repeated, as the following"},
-		{name: "group", value: "GROUP", help: "a consumer group"},
-		{name: "transactional-id", value: "ID", help: "a transactional id"},
-		{name: "delegation-token", value: "ID", help: "a delegation token"},
-		{name: "user-principal", value: "USER", help: "a user whose tokens others may manage"},
+		{name: "topic", value: "TOPIC", repeatable: true, help: "a topic; * is all; may be repeated, as the following"},
+		{name: "group", value: "GROUP", repeatable: true, help: "a consumer group"},
+		{name: "transactional-id", value: "ID", repeatable: true, help: "a transactional id"},
+		{name: "delegation-token", value: "ID", repeatable: true, help: "a delegation token"},
+		{name: "user-principal", value: "USER", repeatable: true, help: "a user whose tokens others may manage"},
 		{name: "cluster", help: "the cluster"},
 		{name: "resource-pattern-type", value: "TYPE", help: "literal (the default) or prefixed; to list and remove also any or match"},
-		{name: "allow-principal", value: "User:NAME", help: "whom to allow it; User:* is everybody"},
-		{name: "deny-principal", value: "User:NAME", help: "whom to deny it, whatever is allowed"},
-		{name: "allow-host", value: "ADDRESS", help: "only from there"},
-		{name: "deny-host", value: "ADDRESS", help: "only from there"},
-		{name: "operation", value: "OPERATION", help: "Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, ClusterAction, IdempotentWrite, CreateTokens, DescribeTokens or All (the default)"},
+		{name: "allow-principal", value: "User:NAME", repeatable: true, help: "whom to allow it; User:* is everybody"},
+		{name: "deny-principal", value: "User:NAME", repeatable: true, help: "whom to deny it, whatever is allowed"},
+		{name: "allow-host", value: "ADDRESS", repeatable: true, help: "only from there"},
+		{name: "deny-host", value: "ADDRESS", repeatable: true, help: "only from there"},
+		{name: "operation", value: "OPERATION", repeatable: true, help: "Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, ClusterAction, IdempotentWrite, CreateTokens, DescribeTokens or All (the default)"},
 		{name: "producer", help: "what a producer needs"},
 		{name: "idempotent", help: "with --producer: also IdempotentWrite for the cluster"},
 		{name: "consumer", help: "what a consumer needs"},
-		{name: "principal", value: "User:NAME", help: "list only the ACLs of this user"},
+		{name: "principal", value: "User:NAME", repeatable: true, help: "list only the ACLs of this user"},
 		{name: "force", help: "remove without asking"},
 	}),
 	run: runACLs,
@@ -52,7 +52,7 @@ type aclResource struct {
 }
 
 func (r aclResource) String() string {
-	return fmt.Sprintf("ResourcePattern(resourceType=%s, name=%s, patternType=%s)", r.kind, r.name, r.pattern)
+	return fmt.Sprintf("ResourcePattern(resourceType=%s, name=%s, patternType=%s)", r.kind, command.Escape(r.name), r.pattern)
 }
 
 // An aclEntry is what an ACL allows or denies.
@@ -63,7 +63,7 @@ type aclEntry struct {
 }
 
 func (e aclEntry) String() string {
-	return fmt.Sprintf("(principal=%s, host=%s, operation=%s, permissionType=%s)", e.principal, e.host, e.operation, e.permission)
+	return fmt.Sprintf("(principal=%s, host=%s, operation=%s, permissionType=%s)", command.Escape(e.principal), command.Escape(e.host), e.operation, e.permission)
 }
 
 // aclSet has the ACLs of some resources.
@@ -82,6 +82,12 @@ func runACLs(ctx context.Context, c *call) error {
 		return command.Usagef("--idempotent needs --producer")
 	case c.has("principal") && action != "list":
 		return command.Usagef("--principal is for --list; say whose ACLs with --allow-principal or --deny-principal")
+	case c.has("allow-host") && !c.has("allow-principal"):
+		return command.Usagef("--allow-host needs --allow-principal")
+	case c.has("deny-host") && !c.has("deny-principal"):
+		return command.Usagef("--deny-host needs --deny-principal")
+	case action == "remove" && (c.has("operation") || c.has("producer") || c.has("consumer")) && !c.has("allow-principal") && !c.has("deny-principal"):
+		return command.Usagef("--operation, --producer and --consumer need --allow-principal or --deny-principal; without any of these, --remove takes all ACLs of the resource")
 	}
 	resources, err := c.aclResources()
 	if err != nil {
@@ -103,6 +109,9 @@ func runACLs(ctx context.Context, c *call) error {
 		if p := resources[0].pattern; p != kmsg.ACLResourcePatternTypeLiteral && p != kmsg.ACLResourcePatternTypePrefixed {
 			return command.Usagef("--resource-pattern-type must be literal or prefixed to add ACLs")
 		}
+		if err := checkACLNames(sets); err != nil {
+			return err
+		}
 	}
 	settings, err := readProperties(c.text("command-config"), nil)
 	if err != nil {
@@ -121,6 +130,23 @@ func runACLs(ctx context.Context, c *call) error {
 	default:
 		return c.listACLs(ctx, cl, resources)
 	}
+}
+
+// checkACLNames returns an error for an ACL that could never match.
+func checkACLNames(sets []aclSet) error {
+	for _, set := range sets {
+		if r := set.resource; r.kind == kmsg.ACLResourceTypeTopic {
+			if err := command.CheckACLTopic(r.name, r.pattern == kmsg.ACLResourcePatternTypePrefixed); err != nil {
+				return err
+			}
+		}
+		for _, e := range set.entries {
+			if err := command.CheckPrincipal(e.principal); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // aclResources returns the resources that the options name.

@@ -22,8 +22,8 @@ var configsScript = script{
 		{name: "describe", help: "show configs"},
 		{name: "alter", help: "change configs"},
 		{name: "all", help: "show also defaults"},
-		{name: "entity-type", value: "TYPE", help: "topics, brokers, users, clients or ips; users and clients can be used together"},
-		{name: "entity-name", value: "NAME", help: "the name of the entity, in the order of the types"},
+		{name: "entity-type", value: "TYPE", repeatable: true, help: "topics, brokers, users, clients or ips; users and clients can be used together"},
+		{name: "entity-name", value: "NAME", repeatable: true, help: "the name of the entity, in the order of the types"},
 		{name: "entity-default", help: "the default of the type instead of a name"},
 		{name: "topic", value: "TOPIC", help: "short for --entity-type topics --entity-name TOPIC"},
 		{name: "broker", value: "ID", help: "a broker"},
@@ -119,7 +119,7 @@ func runConfigs(ctx context.Context, c *call) error {
 	if first.isDefault {
 		fmt.Fprintf(c.out, "Completed updating default config for %s in the cluster.\n", first.kind)
 	} else {
-		fmt.Fprintf(c.out, "Completed updating config for %s %s.\n", strings.TrimSuffix(first.kind, "s"), first.name)
+		fmt.Fprintf(c.out, "Completed updating config for %s %s.\n", strings.TrimSuffix(first.kind, "s"), command.Escape(first.name))
 	}
 	return nil
 }
@@ -171,6 +171,7 @@ func (c *call) configsToSet() (map[string]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	added := command.Assignments{}
 	for rest := c.text("add-config"); rest != ""; {
 		name, value, ok := strings.Cut(rest, "=")
 		if !ok {
@@ -185,8 +186,11 @@ func (c *call) configsToSet() (map[string]string, error) {
 		} else {
 			value, rest, _ = strings.Cut(value, ",")
 		}
-		set[strings.TrimSpace(name)] = strings.TrimSpace(value)
+		if err := added.Add(strings.TrimSpace(name), strings.TrimSpace(value)); err != nil {
+			return nil, err
+		}
 	}
+	maps.Copy(set, added)
 	return set, nil
 }
 
@@ -409,7 +413,7 @@ func (c *call) describeQuotas(ctx context.Context, adm *kadm.Client, entities []
 				case component.Name == nil:
 					of = append(of, "the default "+quotaTypes[kind].printed)
 				default:
-					of = append(of, fmt.Sprintf("%s '%s'", quotaTypes[kind].printed, *component.Name))
+					of = append(of, fmt.Sprintf("%s '%s'", quotaTypes[kind].printed, command.Escape(*component.Name)))
 				}
 			}
 		}
@@ -438,7 +442,7 @@ func (c *call) describeQuotas(ctx context.Context, adm *kadm.Client, entities []
 		for i, info := range user.CredInfos {
 			infos[i] = info.String()
 		}
-		fmt.Fprintf(c.out, "SCRAM credential configs for user-principal '%s' are %s\n", user.User, strings.Join(infos, ", "))
+		fmt.Fprintf(c.out, "SCRAM credential configs for user-principal '%s' are %s\n", command.Escape(user.User), strings.Join(infos, ", "))
 	}
 	return nil
 }

@@ -226,7 +226,7 @@ func (c *call) printAndMark(cl *kgo.Client, format *recordFormat, records []*kgo
 		if r.Attrs.IsControl() {
 			continue
 		}
-		if err = format.write(c.out, r); err != nil {
+		if err = format.write(c.data, r); err != nil {
 			records = records[:i]
 			break
 		}

@@ -49,7 +49,7 @@ func (c *call) resetOffsets(ctx context.Context, adm *kadm.Client, groups []stri
 		}
 	}
 	if c.has("export") {
-		w := csv.NewWriter(c.out)
+		w := csv.NewWriter(c.data)
 		for _, row := range t.rows {
 			if len(groups) == 1 {
 				row = row[1:]
@@ -299,7 +299,7 @@ func (c *call) deleteOffsets(ctx context.Context, adm *kadm.Client, groups []str
 		}
 	}
 	if failed == nil {
-		fmt.Fprintf(c.out, "Request succeeded for deleting offsets from group %s.\n", groups[0])
+		fmt.Fprintf(c.out, "Request succeeded for deleting offsets from group %s.\n", command.Escape(groups[0]))
 	}
 	fmt.Fprintln(c.out)
 	t.write(c.out)

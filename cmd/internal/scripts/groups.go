@@ -26,14 +26,14 @@ var groupsScript = script{
 		{name: "reset-offsets", help: "change the committed offsets of groups without members"},
 		{name: "delete-offsets", help: "delete committed offsets of a group"},
 		{name: "validate-regex", value: "PATTERN", help: "say whether a regular expression is valid for subscriptions"},
-		{name: "group", value: "GROUP", help: "the group; may be repeated"},
+		{name: "group", value: "GROUP", repeatable: true, help: "the group; may be repeated"},
 		{name: "all-groups", help: "all groups"},
 		{name: "members", help: "describe members"},
 		{name: "offsets", help: "describe offsets, which is the default"},
 		{name: "state", value: "[STATE,...]", help: "describe the state; with --list, show it, or list only groups in these states"},
 		{name: "type", value: "[TYPE,...]", help: "with --list, show the type, or list only groups of these types: classic, consumer"},
 		{name: "verbose", help: "show also the leader epochs of offsets, and which partitions each member has"},
-		{name: "topic", value: "TOPIC[:NUMBER,...]", help: "the topic, or only some partitions, to reset or delete offsets of; may be repeated"},
+		{name: "topic", value: "TOPIC[:NUMBER,...]", repeatable: true, help: "the topic, or only some partitions, to reset or delete offsets of; may be repeated"},
 		{name: "all-topics", help: "reset all topics that the group has offsets of"},
 		{name: "to-earliest", help: "reset to the first record"},
 		{name: "to-latest", help: "reset to the end"},
@@ -228,9 +228,9 @@ func (c *call) describeGroups(ctx context.Context, adm *kadm.Client, groups []st
 func (c *call) printGroup(ctx context.Context, adm *kadm.Client, g *groupInfo) error {
 	switch g.state {
 	case "Empty":
-		fmt.Fprintf(c.err, "Consumer group '%s' has no active members.\n", g.name)
+		fmt.Fprintf(c.err, "Consumer group '%s' has no active members.\n", command.Escape(g.name))
 	case "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling":
-		fmt.Fprintf(c.err, "Warning: Consumer group '%s' is rebalancing.\n", g.name)
+		fmt.Fprintf(c.err, "Warning: Consumer group '%s' is rebalancing.\n", command.Escape(g.name))
 	}
 	var t *table
 	switch {
@@ -371,7 +371,7 @@ func (c *call) deleteGroups(ctx context.Context, adm *kadm.Client, groups []stri
 			failed = append(failed, fmt.Errorf("group '%s' could not be deleted: %w", name, err))
 			continue
 		}
-		done = append(done, name)
+		done = append(done, command.Escape(name))
 	}
 	switch {
 	case len(failed) == 0:

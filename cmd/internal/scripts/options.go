@@ -16,6 +16,9 @@ type option struct {
 	name  string
 	value string // what it takes, for the help: "" nothing, "[NAME]" a value that may be left out, "NAME..." several
 	help  string
+	// repeatable says that the script applies each of several values. Lists and NAME=VALUE pairs may
+	// always be repeated.
+	repeatable bool
 	// isWord: it is given without --, as the first words of some scripts.
 	isWord bool
 	alias  string // the option that this is another name of
@@ -53,7 +56,8 @@ type call struct {
 	script *script
 	given  []givenOption
 	in     io.Reader
-	out    io.Writer
+	out    io.Writer // escapes control characters, except line feeds and tabs
+	data   io.Writer // the same output for records and exports, which are escaped only on a terminal
 	err    io.Writer
 }
 
@@ -93,9 +97,13 @@ func (s *script) parse(args []string) (*call, error) {
 		case !strings.HasPrefix(o.value, "["):
 			return nil, command.Usagef("--%s needs a value: %s", o.name, o.value)
 		}
-		c.given = append(c.given, givenOption{o.name, value})
+		if err := c.add(o, value); err != nil {
+			return nil, err
+		}
 		for strings.HasSuffix(o.value, " ...") && len(args) > 0 && !strings.HasPrefix(args[0], "--") {
-			c.given = append(c.given, givenOption{o.name, args[0]})
+			if err := c.add(o, args[0]); err != nil {
+				return nil, err
+			}
 			args = args[1:]
 		}
 	}
@@ -161,7 +169,7 @@ func (c *call) texts(name string) []string {
 	return all
 }
 
-// text returns the last value of an option, "" if it was not given.
+// text returns the value of an option, "" if it was not given.
 func (c *call) text(name string) string {
 	if all := c.texts(name); len(all) > 0 {
 		return all[len(all)-1]

@@ -90,7 +90,7 @@ func Run(ctx context.Context, t Terminal, program string, args []string) int {
 	case c.has("version"):
 		fmt.Fprintln(out, kafkaVersion+" (Stela)")
 	default:
-		c.in, c.out, c.err = t.In, out, t.Err
+		c.attach(t, out)
 		err = s.run(ctx, c)
 	}
 	if flushed := out.Flush(); err == nil {
@@ -103,10 +103,24 @@ func Run(ctx context.Context, t Terminal, program string, args []string) int {
 	return 1
 }
 
+// attach connects the call to a terminal, whose standard output is buffered by out.
+func (c *call) attach(t Terminal, out *bufio.Writer) {
+	c.in, c.out, c.data, c.err = t.In, textOutput{command.TextWriter(out), out}, out, command.TextWriter(t.Err)
+	if command.IsScreen(t.Out) {
+		c.data = c.out
+	}
+}
+
+// A textOutput escapes what is written to it, and then buffers it.
+type textOutput struct {
+	io.Writer
+	buffer *bufio.Writer
+}
+
 // flush shows what was printed so far. Later writes and Run return its error too.
 func flush(w io.Writer) error {
-	if buffered, ok := w.(*bufio.Writer); ok {
-		return buffered.Flush()
+	if text, ok := w.(textOutput); ok {
+		return text.buffer.Flush()
 	}
 	return nil
 }

@@ -5,6 +5,8 @@ import (
 	"io"
 	"slices"
 	"strings"
+
+	"github.com/stela-db/stela/cmd/internal/command"
 )
 
 // A table is printed with the columns of Kafka's scripts, which others split at spaces or cut at a position.
@@ -14,7 +16,17 @@ type table struct {
 	rows   [][]string
 }
 
+// escapeCells keeps each cell within its row and column.
+func (t *table) escapeCells() {
+	for _, row := range t.rows {
+		for i, text := range row {
+			row[i] = command.Escape(text)
+		}
+	}
+}
+
 func (t *table) write(w io.Writer) {
+	t.escapeCells()
 	widths := make([]int, max(len(t.widths), len(t.header)))
 	copy(widths, t.widths)
 	for _, row := range t.rows {
@@ -41,6 +53,7 @@ func (t *table) write(w io.Writer) {
 
 // writeTabbed prints the table with a tab after each column, as newer scripts do.
 func (t *table) writeTabbed(w io.Writer) {
+	t.escapeCells()
 	rows := append([][]string{t.header}, t.rows...)
 	widths := make([]int, len(t.header))
 	for _, row := range rows {

@@ -1,0 +1,120 @@
+package main
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/cmd/internal/command"
+)
+
+// aclFlags are the flags that describe ACLs. Every value of each flag applies.
+type aclFlags struct {
+	*globalFlags
+	topics, groups, transactionalIDs []string
+	cluster                          bool
+	hosts                            []string
+}
+
+// An aclResource is what an ACL is about.
+type aclResource struct {
+	kind    kmsg.ACLResourceType
+	name    string
+	pattern kmsg.ACLResourcePatternType
+}
+
+func (c *aclFlags) add(cmd *cobra.Command) {
+	flags := cmd.Flags()
+	flags.StringSliceVar(&c.topics, "topic", nil, "`names` of topics, including their streams; shop-* matches a prefix; may be repeated")
+	// Groups and transactional IDs may contain commas, so their values are not split.
+	flags.StringArrayVar(&c.groups, "group", nil, "the `name` of a consumer group; a trailing * matches a prefix; may be repeated")
+	flags.StringArrayVar(&c.transactionalIDs, "transactional-id", nil, "a transactional `id`; a trailing * matches a prefix; may be repeated")
+	flags.BoolVar(&c.cluster, "cluster", false, "the cluster itself")
+	flags.StringSliceVar(&c.hosts, "host", nil, "apply only to clients at these IP `addresses`; may be repeated")
+}
+
+// resources returns what the flags name. A star at the end of a longer name makes it a prefix.
+func (c *aclFlags) resources() []aclResource {
+	var all []aclResource
+	add := func(kind kmsg.ACLResourceType, names ...string) {
+		for _, name := range names {
+			r := aclResource{kind, name, kmsg.ACLResourcePatternTypeLiteral}
+			if prefix, ok := strings.CutSuffix(name, "*"); ok && prefix != "" {
+				r.name, r.pattern = prefix, kmsg.ACLResourcePatternTypePrefixed
+			}
+			if !slices.Contains(all, r) {
+				all = append(all, r)
+			}
+		}
+	}
+	add(kmsg.ACLResourceTypeTopic, c.topics...)
+	add(kmsg.ACLResourceTypeGroup, c.groups...)
+	add(kmsg.ACLResourceTypeTransactionalId, c.transactionalIDs...)
+	if c.cluster {
+		add(kmsg.ACLResourceTypeCluster, "kafka-cluster")
+	}
+	return all
+}
+
+func principalOf(user string) string {
+	if strings.Contains(user, ":") {
+		return user
+	}
+	return "User:" + user
+}
+
+// rule returns the resources and hosts of new ACLs for a user. It rejects names that cannot match,
+// and names that look like a list or a pattern but would be taken literally.
+func (c *aclFlags) rule(user string) (resources []aclResource, hosts []string, err error) {
+	if err := command.CheckPrincipal(principalOf(user)); err != nil {
+		return nil, nil, err
+	}
+	// A distinguished name has commas, but also equals signs.
+	if user != "*" && strings.ContainsAny(user, ",*") && !strings.ContainsAny(user, ":=") {
+		return nil, nil, command.Usagef("name one user, or * for all; for a user called %q, write User:%[1]s", user)
+	}
+	resources = c.resources()
+	for _, r := range resources {
+		isPrefix := r.pattern == kmsg.ACLResourcePatternTypePrefixed
+		if r.kind == kmsg.ACLResourceTypeTopic {
+			err = command.CheckACLTopic(r.name, isPrefix)
+		} else if strings.ContainsAny(r.name, ",*") && (r.name != "*" || isPrefix) {
+			err = command.Usagef("%q would be one literal name; repeat --group or --transactional-id and put * only at the end, or use kafka-acls.sh for such a name", r.name)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+	}
+	if len(c.hosts) == 0 {
+		return resources, []string{"*"}, nil
+	}
+	return resources, c.hosts, nil
+}
+
+// filters returns a filter for each combination of a resource and a host. A flag that is not given
+// matches everything.
+func (c *aclFlags) filters() []kmsg.DeleteACLsRequestFilter {
+	resources := c.resources()
+	if len(resources) == 0 {
+		resources = []aclResource{{kind: kmsg.ACLResourceTypeAny, pattern: kmsg.ACLResourcePatternTypeAny}}
+	}
+	var filters []kmsg.DeleteACLsRequestFilter
+	for _, r := range resources {
+		filter := kmsg.NewDeleteACLsRequestFilter()
+		filter.ResourceType, filter.ResourcePatternType = r.kind, r.pattern
+		filter.Operation, filter.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
+		if r.kind != kmsg.ACLResourceTypeAny {
+			filter.ResourceName = &r.name
+		}
+		if len(c.hosts) == 0 {
+			filters = append(filters, filter)
+		}
+		for _, host := range c.hosts {
+			filter.Host = &host
+			filters = append(filters, filter)
+		}
+	}
+	return filters
+}

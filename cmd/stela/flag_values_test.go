@@ -1,0 +1,48 @@
+package main
+
+import (
+	"strings"
+	"testing"
+)
+
+// No command may drop a value of a flag, or take an empty name to mean everything. These commands
+// must fail before they connect.
+func TestAmbiguousFlagsAreRejected(t *testing.T) {
+	for line, want := range map[string]string{
+		"consume t -g a -g b":                            "takes one value",
+		"produce t -p 0 -p 1":                            "takes one value",
+		"replay t --key a --key b":                       "takes one value",
+		"topic list --user a --user b":                   "takes one value",
+		"topic create t -c a=1 -c a=2":                   "a is given twice",
+		"topic create t --config a.yml --config b.yml":   "takes one file",
+		"group seek g --to start --topic=":               "--topic is empty",
+		"replay t --key=":                                "--key is empty",
+		"acl delete ann --topic=":                        "--topic is empty",
+		"acl delete ann --topic=,":                       "--topic is empty",
+		"acl delete ann --host=":                         "--host is empty",
+		"acl deny user:ann read --topic t":               "write User:ann",
+		"acl deny svc:billing read --topic t":            "write User:svc:billing",
+		"acl deny ann,bob read --topic t":                "one user",
+		"acl deny ann* read --topic t":                   "one user",
+		"acl deny ann read --topic *-events":             "no topic can have",
+		"acl deny ann read --group a,b":                  "repeat --group",
+		"kafka-topics.sh --delete --topic a --topic b":   "takes one value",
+		"kafka-topics.sh --config a=1 --config a=2":      "a is given twice",
+		"kafka-acls.sh --remove --allow-principal=":      "--allow-principal is empty",
+		"kafka-acls.sh --remove --topic t --deny-host h": "needs --deny-principal",
+
+		"kafka-acls.sh --remove --topic t --operation Read":         "need --allow-principal",
+		"kafka-acls.sh --add --deny-principal user:ann --topic t":   "write User:ann",
+		"kafka-acls.sh --add --deny-principal User:ann --topic a,b": "no topic can have",
+	} {
+		args := strings.Fields(line)
+		if strings.HasSuffix(args[0], ".sh") {
+			args = append(args, "--bootstrap-server", "127.0.0.1:0")
+		} else {
+			args = append(args, "-b", "127.0.0.1:0")
+		}
+		if _, problems, status := stela(t, "", args...); status == 0 || !strings.Contains(problems, want) {
+			t.Errorf("%s: status %d, %q does not say %q", line, status, problems, want)
+		}
+	}
+}
