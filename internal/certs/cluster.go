@@ -3,6 +3,7 @@ package certs
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -23,7 +24,7 @@ func (c *Certificates) CheckNode(node int32) error {
 func (c *Certificates) cluster(node int32) (string, error) {
 	own, err := NodeOf(c.Own())
 	if err == nil && own.Node != node {
-		err = fmt.Errorf("certificate %s is for node %d, and this is node %d", c.files[1], own.Node, node)
+		err = fmt.Errorf("certificate %s is for node %d, and this is node %d", c.ownFile.name, own.Node, node)
 	}
 	return own.Cluster, err
 }
@@ -31,6 +32,9 @@ func (c *Certificates) cluster(node int32) (string, error) {
 // Between returns a network for connections between the nodes of a cluster, which show each other their certificates. With optional
 // it also takes connections without TLS, and makes them to nodes that know none, as long as a cluster changes over.
 func (c *Certificates) Between(below network.Network, node int32, optional bool, logger *slog.Logger) network.Network {
+	c.mu.Lock()
+	c.inCluster = true
+	c.mu.Unlock()
 	return network.Network{
 		Listen: func(address string) (net.Listener, error) {
 			listener, err := below.Listen(address)
@@ -40,7 +44,14 @@ func (c *Certificates) Between(below network.Network, node int32, optional bool,
 			return network.ListenTLS(listener, c.Server(tls.RequireAndVerifyClientCert), optional), nil
 		},
 		Dial: func(ctx context.Context, address string) (net.Conn, error) {
-			conn, err := network.DialTLS(ctx, address, below.Dial, c.Client())
+			var chains [][]*x509.Certificate
+			config := c.Client()
+			config.VerifyConnection = func(state tls.ConnectionState) error {
+				chains = state.VerifiedChains
+				return nil
+			}
+			conn, err := network.DialTLS(ctx, address, below.Dial, config)
+			c.track(conn, chains)
 			if optional && isPlaintextPeer(err) {
 				logger.Debug("node speaks no TLS yet", "address", address)
 				return below.Dial(ctx, address)

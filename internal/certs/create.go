@@ -70,7 +70,7 @@ func Create(folder string, set Set) ([]Created, error) {
 	if set.Validity == 0 {
 		set.Validity = DefaultValidity
 	}
-	if err := os.MkdirAll(folder, 0o755); err != nil {
+	if err := os.MkdirAll(folder, 0o700); err != nil {
 		return nil, err
 	}
 	ca, created, err := openCA(folder, set.Cluster)
@@ -120,6 +120,8 @@ type authority struct {
 	key         any
 }
 
+func caName(cluster string) string { return cluster + " CA" }
+
 // openCA reads the directory's CA, or makes one, which it then returns as created.
 func openCA(folder, cluster string) (*authority, *Created, error) {
 	certificate, key := filepath.Join(folder, caFile), filepath.Join(folder, caKeyFile)
@@ -136,7 +138,7 @@ func openCA(folder, cluster string) (*authority, *Created, error) {
 		return nil, nil, fmt.Errorf("%s has no certificate beside it: put %s back, or choose another directory", key, caFile)
 	}
 	template := &x509.Certificate{
-		Subject: pkix.Name{CommonName: cluster + " CA"}, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
+		Subject: pkix.Name{CommonName: caName(cluster)}, IsCA: true, BasicConstraintsValid: true, MaxPathLenZero: true,
 		KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
 	}
 	private, err := newKey()

@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -22,28 +23,23 @@ const (
 	sharedFile = "node.pem" // of a node whose own file is not there
 )
 
-// checkInterval is how often the files are looked at, when there are handshakes.
-const checkInterval = time.Second
-
-// Certificates are what one side of a connection shows and accepts. They are read again when their files change.
+// Certificates are what one side of a connection presents and accepts. They are reloaded when their
+// files change.
 type Certificates struct {
-	files  [2]string // of the CAs, and of the certificate and key; the second may be empty
+	serves bool // the own certificate is a server's
 	logger *slog.Logger
+	peers  verifiedPeers
 
-	mu      sync.Mutex // guards what follows
-	checked time.Time
-	seen    [2]fileVersion
-	current contents
-}
-
-// A fileVersion changes when a file is written again or replaced.
-type fileVersion struct {
-	modified time.Time
-	size     int64
+	mu              sync.Mutex // guards what follows, except the names of the files
+	caFile, ownFile watchedFile
+	inCluster       bool     // the own certificate also identifies this node to other nodes
+	hosts           []string // see KeepHosts
+	checked         time.Time
+	current         contents
 }
 
 type contents struct {
-	cas         *x509.CertPool
+	cas         *authorities
 	certificate *tls.Certificate // nil: none to show
 }
 
@@ -55,7 +51,7 @@ func OpenNode(folder string, node int32, logger *slog.Logger) (*Certificates, er
 			name = shared
 		}
 	}
-	return open(folder, name, logger)
+	return open(folder, name, true, logger)
 }
 
 // OpenClient reads a client's certificates. A client need not have one of its own.
@@ -64,7 +60,7 @@ func OpenClient(folder string) (*Certificates, error) {
 	if !exists(name) {
 		name = ""
 	}
-	return open(folder, name, slog.New(slog.DiscardHandler))
+	return open(folder, name, false, nil)
 }
 
 func nodeFile(node int32) string { return "node-" + strconv.Itoa(int(node)) + ".pem" }
@@ -74,68 +70,40 @@ func exists(name string) bool {
 	return err == nil
 }
 
-func open(folder, certificate string, logger *slog.Logger) (*Certificates, error) {
-	c := &Certificates{files: [2]string{filepath.Join(folder, caFile), certificate}, logger: logger}
-	c.seen = c.versions()
-	c.checked = time.Now()
+func open(folder, own string, serves bool, logger *slog.Logger) (*Certificates, error) {
+	c := &Certificates{
+		serves: serves, logger: cmp.Or(logger, slog.New(slog.DiscardHandler)),
+		caFile: watch(filepath.Join(folder, caFile)), ownFile: watch(own), checked: time.Now(),
+	}
 	var err error
-	if c.current, err = c.read(); err != nil {
+	if c.current.cas, _, err = readCAs(c.caFile.name); err != nil {
 		return nil, fmt.Errorf("certificates: %w", err)
 	}
+	if own == "" {
+		return c, nil
+	}
+	pair, err := tls.LoadX509KeyPair(own, own)
+	if err != nil {
+		return nil, fmt.Errorf("certificates: %s: %w", own, err)
+	}
+	if err := c.checkUsable(pair.Leaf); err != nil {
+		c.logger.Warn("peers will reject this certificate: replace it, for example with 'stela cert'", "file", own, "error", err)
+	}
+	c.current.certificate = &pair
 	return c, nil
 }
 
-// versions returns what the files are now; a file that cannot be looked at is an empty one.
-func (c *Certificates) versions() (v [2]fileVersion) {
-	for i, name := range c.files {
-		if info, err := os.Stat(name); name != "" && err == nil {
-			v[i] = fileVersion{info.ModTime(), info.Size()}
+// ForeignCAs returns the subjects of the trusted CAs that Create has not made for this cluster.
+func (c *Certificates) ForeignCAs() []string {
+	now := c.get()
+	identity, _ := NodeOf(now.certificate.Leaf) // Without one, every CA is foreign.
+	var subjects []string
+	for _, ca := range now.cas.list {
+		if subject := ca.Subject.String(); subject != "CN="+caName(identity.Cluster) || !ca.MaxPathLenZero {
+			subjects = append(subjects, subject)
 		}
 	}
-	return v
-}
-
-func (c *Certificates) read() (contents, error) {
-	pem, err := os.ReadFile(c.files[0])
-	if err != nil {
-		return contents{}, err
-	}
-	read := contents{cas: x509.NewCertPool()}
-	if !read.cas.AppendCertsFromPEM(pem) {
-		return contents{}, fmt.Errorf("%s holds no certificate in PEM format", c.files[0])
-	}
-	if c.files[1] == "" {
-		return read, nil
-	}
-	pair, err := tls.LoadX509KeyPair(c.files[1], c.files[1])
-	if err != nil {
-		return contents{}, fmt.Errorf("%s: %w", c.files[1], err)
-	}
-	read.certificate = &pair
-	return read, nil
-}
-
-// get returns the certificates of now. Files that were replaced by bad ones change nothing.
-func (c *Certificates) get() contents {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if time.Since(c.checked) < checkInterval {
-		return c.current
-	}
-	c.checked = time.Now()
-	found := c.versions()
-	if found == c.seen {
-		return c.current
-	}
-	c.seen = found
-	renewed, err := c.read()
-	if err != nil {
-		c.logger.Error("certificates have changed but cannot be used: those of before stay", "error", err)
-		return c.current
-	}
-	c.current = renewed
-	c.logger.Info("certificates were read again", "files", c.files[:])
-	return c.current
+	return subjects
 }
 
 // Own returns the own certificate, nil if there is none.
@@ -147,14 +115,19 @@ func (c *Certificates) Own() *x509.Certificate {
 }
 
 // Server returns the configuration of a listener. clients says whether certificates of clients are asked for, and checked.
+// With network.ListenTLS, a connection is closed when the CA of its client is removed.
 func (c *Certificates) Server(clients tls.ClientAuthType) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS12,
 		// A configuration for each handshake has the newest files. Session tickets stay those of the outer one.
-		GetConfigForClient: func(*tls.ClientHelloInfo) (*tls.Config, error) {
+		GetConfigForClient: func(hello *tls.ClientHelloInfo) (*tls.Config, error) {
 			now := c.get()
 			return &tls.Config{
-				MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{*now.certificate}, ClientCAs: now.cas, ClientAuth: clients,
+				MinVersion: tls.VersionTLS12, Certificates: []tls.Certificate{*now.certificate}, ClientCAs: now.cas.pool, ClientAuth: clients,
+				VerifyConnection: func(state tls.ConnectionState) error {
+					c.track(hello.Conn, state.VerifiedChains)
+					return nil
+				},
 			}, nil
 		},
 	}
@@ -164,7 +137,7 @@ func (c *Certificates) Server(clients tls.ClientAuthType) *tls.Config {
 // another configuration.
 func (c *Certificates) Client() *tls.Config {
 	return &tls.Config{
-		MinVersion: tls.VersionTLS12, RootCAs: c.get().cas,
+		MinVersion: tls.VersionTLS12, RootCAs: c.get().cas.pool,
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			if own := c.get().certificate; own != nil {
 				return own, nil

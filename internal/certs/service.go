@@ -14,7 +14,7 @@ const serviceFile = "service.pem"
 // OpenService reads the certificates of such a program. Without one of its own it shows that of a node on its machine.
 func OpenService(folder string, logger *slog.Logger) (*Certificates, error) {
 	if name := filepath.Join(folder, serviceFile); exists(name) {
-		return open(folder, name, logger)
+		return open(folder, name, true, logger)
 	}
 	files, err := os.ReadDir(folder)
 	if err != nil {
@@ -27,5 +27,5 @@ func OpenService(folder string, logger *slog.Logger) (*Certificates, error) {
 	if node < 0 {
 		return nil, fmt.Errorf("certificates: %s has neither %s nor the certificate of a node", folder, serviceFile)
 	}
-	return open(folder, filepath.Join(folder, files[node].Name()), logger)
+	return open(folder, filepath.Join(folder, files[node].Name()), true, logger)
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 )
 
@@ -43,6 +44,7 @@ func (l *tlsListener) Accept() (net.Conn, error) {
 type acceptedConn struct {
 	net.Conn // as it was accepted
 	listener *tlsListener
+	closed   atomic.Bool // shared with the Carrier
 
 	once sync.Once
 	data net.Conn // that reads and writes go to: Conn, or TLS over it
@@ -65,7 +67,7 @@ func (c *acceptedConn) handshake() (net.Conn, error) {
 			return c.Conn, err
 		}
 	}
-	conn := newTLSConn(c.Conn, &c.listener.buffers, func(raw net.Conn) *tls.Conn { return tls.Server(raw, c.listener.config) })
+	conn := newTLSConn(c.Conn, &c.closed, &c.listener.buffers, func(raw net.Conn) *tls.Conn { return tls.Server(raw, c.listener.config) })
 	return conn, conn.Handshake()
 }
 

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"sync"
+	"sync/atomic"
 )
 
 // maxHeldBytes is how much of what is written is encrypted before it is sent.
@@ -20,8 +21,8 @@ type tlsConn struct {
 }
 
 // newTLSConn takes buffers, of type *[]byte, from a pool while something is written.
-func newTLSConn(raw net.Conn, buffers *sync.Pool, start func(net.Conn) *tls.Conn) *tlsConn {
-	out := &recordWriter{Conn: raw, buffers: buffers}
+func newTLSConn(raw net.Conn, closed *atomic.Bool, buffers *sync.Pool, start func(net.Conn) *tls.Conn) *tlsConn {
+	out := &recordWriter{Conn: raw, closed: closed, buffers: buffers}
 	return &tlsConn{start(out), out}
 }
 
@@ -53,6 +54,7 @@ func WriteBuffers(conn net.Conn, buffers *net.Buffers) (int64, error) {
 // recordWriter sits below a TLS connection and collects records.
 type recordWriter struct {
 	net.Conn
+	closed  *atomic.Bool
 	buffers *sync.Pool
 
 	mu      sync.Mutex // guards what follows; reading from a TLS connection may write, too
@@ -118,7 +120,7 @@ func DialTLS(ctx context.Context, address string, dial func(context.Context, str
 	if err != nil {
 		return nil, err
 	}
-	conn := newTLSConn(raw, &sync.Pool{}, func(raw net.Conn) *tls.Conn { return tls.Client(raw, config) })
+	conn := newTLSConn(raw, &atomic.Bool{}, &sync.Pool{}, func(raw net.Conn) *tls.Conn { return tls.Client(raw, config) })
 	if err := conn.HandshakeContext(ctx); err != nil {
 		_ = raw.Close()
 		return nil, fmt.Errorf("connect to %s: %w: %w", address, ErrHandshake, err)
