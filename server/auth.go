@@ -26,7 +26,7 @@ func (c Config) validateAuth() error {
 	if all := []Auth{AuthOff, AuthOptional, AuthRequired}; !slices.Contains(all, c.Auth) {
 		return fmt.Errorf("auth %q: use one of %s", c.Auth, join(all))
 	}
-	if _, err := access.ParsePrincipalMapping(c.brokerValue(meta.KeyPrincipalMappingRules)); err != nil {
+	if _, err := c.principalMapping(); err != nil {
 		return fmt.Errorf("%s: %w", meta.KeyPrincipalMappingRules, err)
 	}
 	if oauth := c.oauth(); oauth.KeysURL != "" {
@@ -36,6 +36,14 @@ func (c Config) validateAuth() error {
 	}
 	_, err := c.superUsers()
 	return err
+}
+
+// principalMapping returns the rules that turn client certificates into users.
+func (c Config) principalMapping() (access.PrincipalMapping, error) {
+	if text, set := c.BrokerConfigs[meta.KeyPrincipalMappingRules]; set {
+		return access.ParsePrincipalMapping(text)
+	}
+	return access.DefaultPrincipalMapping(), nil
 }
 
 // superUsers returns those who may do everything.
@@ -59,10 +67,28 @@ func (c Config) oauth() access.OAuthConfig {
 	return access.OAuthConfig{
 		KeysURL:      c.brokerValue(meta.KeyOAuthKeysURL),
 		Audiences:    splitList(c.brokerValue(meta.KeyOAuthAudience)),
-		Issuer:       c.brokerValue(meta.KeyOAuthIssuer),
+		Issuer:       strings.TrimSpace(c.brokerValue(meta.KeyOAuthIssuer)),
 		SubjectClaim: c.brokerValue(meta.KeyOAuthSubjectClaim),
 		ClockSkew:    time.Duration(c.brokerNumber(meta.KeyOAuthClockSkew)) * time.Second,
 	}
+}
+
+// CheckTokenScope returns an error if the node accepts tokens of an OpenID provider without
+// checking both their issuer and their audience. Providers sign for many tenants and applications
+// with the same keys. New only logs this error, so that existing nodes keep starting.
+func (c Config) CheckTokenScope() error {
+	oauth := c.oauth()
+	var missing []string
+	if oauth.Issuer == "" {
+		missing = append(missing, meta.KeyOAuthIssuer)
+	}
+	if len(oauth.Audiences) == 0 {
+		missing = append(missing, meta.KeyOAuthAudience)
+	}
+	if oauth.KeysURL == "" || len(missing) == 0 || c.withDefaults().Auth == AuthOff {
+		return nil
+	}
+	return fmt.Errorf("tokens that were issued for other systems can log in, even as a super user: set %s", strings.Join(missing, " and "))
 }
 
 // splitList returns the elements of a list that is separated by commas.
@@ -78,6 +104,7 @@ func splitList(text string) []string {
 
 // openAccess prepares who may do what; nil when everybody may do everything.
 func (s *Server) openAccess() (*access.Control, error) {
+	s.warnAboutOAuth()
 	if s.config.Auth == AuthOff {
 		return nil, nil //nolint:nilnil // there is no access control
 	}
@@ -96,17 +123,19 @@ func (s *Server) openAccess() (*access.Control, error) {
 	if err != nil {
 		return nil, err
 	}
-	mapping, err := access.ParsePrincipalMapping(s.config.brokerValue(meta.KeyPrincipalMappingRules))
+	mapping, err := s.config.principalMapping()
 	if err != nil {
 		return nil, err
 	}
-	return &access.Control{
+	control := &access.Control{
 		Authenticator: authenticator,
 		Authorizer:    &access.Authorizer{Rules: rules, SuperUsers: superUsers, AllowAnonymous: s.config.Auth == AuthOptional},
 		Required:      s.config.Auth == AuthRequired,
 		PrincipalOf:   mapping.Principal,
 		MaxSession:    time.Duration(s.config.brokerNumber(meta.KeyConnectionsMaxReauthMs)) * time.Millisecond,
-	}, nil
+	}
+	s.warnAboutCertificateUsers(control)
+	return control, nil
 }
 
 // openAudit has refusals and administrative actions recorded, if there is access control.

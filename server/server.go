@@ -14,6 +14,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/fsync"
 	"github.com/stela-db/stela/internal/metrics"
@@ -46,6 +47,8 @@ type Server struct {
 	kafka       *kafka.Server
 	gateway     *gateway.Server
 	addresses   Addresses
+
+	certificates *certs.Certificates // nil without TLS
 
 	clientNetwork, nodeNetwork network.Network // config.Network, with TLS if the configuration asks for it
 

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"crypto/tls"
 	"fmt"
 	"net"
@@ -69,6 +70,21 @@ func join[S ~string](all []S) string {
 	return strings.Join(texts, ", ")
 }
 
+// advertisedHosts returns the hosts that clients and other nodes are told to connect to.
+func (c Config) advertisedHosts() []string {
+	addresses := []string{c.Peers[c.Node]}
+	for _, listener := range c.Kafka {
+		addresses = append(addresses, cmp.Or(listener.Advertised, listener.Bind))
+	}
+	var hosts []string
+	for _, address := range addresses {
+		if host, _, err := net.SplitHostPort(address); err == nil && !isWildcard(address) {
+			hosts = append(hosts, host)
+		}
+	}
+	return hosts
+}
+
 // secure puts TLS between the node and its network, as the configuration says.
 func (s *Server) secure() error {
 	s.clientNetwork, s.nodeNetwork = s.config.Network, s.config.Network
@@ -82,6 +98,8 @@ func (s *Server) secure() error {
 	if err != nil {
 		return err
 	}
+	s.certificates = own
+	own.KeepHosts(s.config.advertisedHosts()...)
 	s.watchCertificate(own)
 	optional := s.config.TLS == TLSOptional
 	config := own.Server(s.config.ClientCerts.authType())

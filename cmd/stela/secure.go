@@ -46,6 +46,15 @@ func (c *serve) applySecure(cmd *cobra.Command) error {
 	return nil
 }
 
+// checkTokenScope refuses to start a new node that accepts tokens of any issuer or audience. A node
+// that already has data starts, and logs a warning.
+func checkTokenScope(config server.Config) error {
+	if err := config.CheckTokenScope(); err != nil && isNewDirectory(config.Data) {
+		return command.WithHint(err, "use -c NAME=VALUE with the values of the claims iss and aud in your provider's tokens")
+	}
+	return nil
+}
+
 func certsBelow(data string) string { return filepath.Join(data, defaultCerts) }
 
 // createCertificates creates what a node with --secure lacks. The nodes of a cluster need certificates of one CA, which none of

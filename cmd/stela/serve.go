@@ -202,6 +202,9 @@ func (c *serve) run(ctx context.Context) error {
 	if err := c.checkExposure(config); err != nil {
 		return err
 	}
+	if err := checkTokenScope(config); err != nil {
+		return err
+	}
 	if c.secure {
 		if err := createCertificates(config); err != nil {
 			return err

@@ -48,7 +48,7 @@ func TestToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	token := func(lifetime time.Duration) []byte {
-		claims, err := json.Marshal(map[string]any{"sub": administrator, "aud": "stela", "exp": time.Now().Add(lifetime).Unix()})
+		claims, err := json.Marshal(map[string]any{"sub": administrator, "iss": "test", "aud": "stela", "exp": time.Now().Add(lifetime).Unix()})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -64,7 +64,8 @@ func TestToken(t *testing.T) {
 	}
 	valid, expired := write("valid", token(time.Hour)), write("expired", token(-time.Hour))
 	c := newTestCluster(t, 1, "--certs", folder, "--auth", "required",
-		"-c", "sasl.oauthbearer.jwks.endpoint.url=file://"+write("keys.json", keys), "-c", "sasl.oauthbearer.expected.audience=stela")
+		"-c", "sasl.oauthbearer.jwks.endpoint.url=file://"+write("keys.json", keys), "-c", "sasl.oauthbearer.expected.audience=stela",
+		"-c", "sasl.oauthbearer.expected.issuer=test")
 	c.loginAs(folder)
 	c.startAll()
 	with := func(token string, args ...string) []string {

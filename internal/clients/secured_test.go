@@ -82,7 +82,8 @@ func startSecuredCluster(t *testing.T) *securedCluster {
 	c.token = issueToken(t, keys, "alice")
 	var err error
 	if c.localCluster, err = launchCluster(filepath.Join(dir, "data"), "--certs", c.certificates, "--auth", "required",
-		"-c", "sasl.oauthbearer.jwks.endpoint.url=file://"+keys); err != nil {
+		"-c", "sasl.oauthbearer.jwks.endpoint.url=file://"+keys,
+		"-c", "sasl.oauthbearer.expected.issuer=test", "-c", "sasl.oauthbearer.expected.audience=stela"); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(c.stop)
@@ -138,7 +139,7 @@ func issueToken(t *testing.T, keys, user string) string {
 		t.Fatal(err)
 	}
 	now := time.Now().Unix()
-	signed := encode(map[string]string{"alg": "EdDSA", "kid": "test"}) + "." + encode(map[string]any{"sub": user, "iat": now, "exp": now + 3600})
+	signed := encode(map[string]string{"alg": "EdDSA", "kid": "test"}) + "." + encode(map[string]any{"sub": user, "iss": "test", "aud": "stela", "iat": now, "exp": now + 3600})
 	return signed + "." + base64.RawURLEncoding.EncodeToString(ed25519.Sign(private, []byte(signed)))
 }
 

@@ -314,10 +314,10 @@ func TestSubjectsAsInKafka(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got, err := distinguishedName(raw); err != nil || got != `1.2.3=#130179+CN=x,OU=b\, c,OU=a,DC=example` {
-		t.Errorf("%s, %v", got, err)
+	if got, err := parseSubject(raw); err != nil || got.text != `1.2.3=#130179+CN=x,OU=b\, c,OU=a,DC=example` {
+		t.Errorf("%+v, %v", got, err)
 	}
-	if _, err := distinguishedName([]byte("?")); err == nil {
+	if _, err := parseSubject([]byte("?")); err == nil {
 		t.Error("a malformed subject has a name")
 	}
 }

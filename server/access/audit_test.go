@@ -52,9 +52,9 @@ func TestAuditTopicNeedsItsOwnACL(t *testing.T) {
 	)
 	a := &Authorizer{Rules: func() *Rules { return rules }, SuperUsers: []Principal{"User:admin"}, AllowAnonymous: true}
 	for client, want := range map[Client]bool{
-		{"User:admin", "10.0.0.1"}: true, {"User:reader", "10.0.0.1"}: true,
-		{"User:all", "10.0.0.1"}: false, {"User:prefix", "10.0.0.1"}: false, {"User:denied", "10.0.0.1"}: false,
-		{Anonymous, "10.0.0.1"}: false, {Anonymous, "127.0.0.1"}: true,
+		{Principal: "User:admin", Host: "10.0.0.1"}: true, {Principal: "User:reader", Host: "10.0.0.1"}: true,
+		{Principal: "User:all", Host: "10.0.0.1"}: false, {Principal: "User:prefix", Host: "10.0.0.1"}: false, {Principal: "User:denied", Host: "10.0.0.1"}: false,
+		{Principal: Anonymous, Host: "10.0.0.1"}: false, {Principal: Anonymous, Host: "127.0.0.1"}: true,
 	} {
 		if got := a.Allows(&client, Read, log); got != want {
 			t.Errorf("%v may read it: %v", client, got)

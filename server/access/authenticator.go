@@ -9,6 +9,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -29,7 +30,9 @@ type Authenticator struct {
 	Clock func() time.Time
 
 	rules  func() *Rules // the present ones
-	secret []byte        // of this process, see credential
+	secret []byte        // of this process
+
+	profiles atomic.Pointer[profiles]
 
 	hashing chan struct{} // has room for the passwords that may be hashed at a time
 
@@ -79,22 +82,25 @@ const (
 // An Exchange is one authentication under way.
 type Exchange struct {
 	Mechanism string
-	login     login // once it is complete or has failed
-	exchange  exchange
+
+	authenticator *Authenticator
+	login         login // once it is complete or has failed
+	exchange      exchange
 }
 
 // A login is what an authentication found out. With an error, the user is who the client says it is.
 type login struct {
 	user    string
 	expires time.Time // by this node's clock; zero: never
-	byToken bool      // a delegation token
+
+	// The session lasts as long as the delegation token or the credential that the client has used.
+	token      string // the id; empty without a token
+	mechanism  Mechanism
+	credential *Credential // nil without a password
 }
 
 // Expires returns until when a complete authentication holds, by this node's clock; zero: for ever.
 func (e *Exchange) Expires() time.Time { return e.login.expires }
-
-// ByToken reports whether a complete authentication was by a delegation token, with which nobody may get another one.
-func (e *Exchange) ByToken() bool { return e.login.byToken }
 
 type exchange interface {
 	// step answers what the client said. A login with a user says that the client is that user.
@@ -108,9 +114,9 @@ func (a *Authenticator) Start(mechanism string, encrypted, local bool) (*Exchang
 	}
 	switch mechanism {
 	case Plain:
-		return &Exchange{Mechanism: mechanism, exchange: plainExchange{a}}, nil
+		return &Exchange{Mechanism: mechanism, authenticator: a, exchange: plainExchange{a}}, nil
 	case OAuthBearer:
-		return &Exchange{Mechanism: mechanism, exchange: &oauthExchange{authenticator: a}}, nil
+		return &Exchange{Mechanism: mechanism, authenticator: a, exchange: &oauthExchange{authenticator: a}}, nil
 	}
 	m, err := ParseMechanism(mechanism)
 	if err != nil {
@@ -120,17 +126,28 @@ func (a *Authenticator) Start(mechanism string, encrypted, local bool) (*Exchang
 	if err != nil {
 		return nil, err
 	}
-	return &Exchange{Mechanism: mechanism, exchange: e}, nil
+	return &Exchange{Mechanism: mechanism, authenticator: a, exchange: e}, nil
 }
 
-// Step answers what the client said. With a principal the authentication is complete.
+// Step responds to a message of the client. With a principal the authentication is complete. With
+// an error it has failed; if there is also a response, the mechanism requires the client to receive
+// and acknowledge it, and the next step fails without one.
 func (e *Exchange) Step(ctx context.Context, client []byte) (server []byte, principal Principal, err error) {
 	if len(client) > maxPasswordTokenBytes && e.Mechanism != OAuthBearer {
 		return nil, "", fmt.Errorf("%w: %s: a message of %d bytes", ErrAuthentication, e.Mechanism, len(client))
 	}
 	server, e.login, err = e.exchange.step(ctx, client)
+	if err == nil {
+		// The credential may have been removed between two steps.
+		if err = e.Session().Check(); err != nil {
+			server = nil
+		}
+	}
+	if errors.Is(err, ErrProviderUnavailable) {
+		return nil, "", err
+	}
 	if err != nil {
-		return nil, "", fmt.Errorf("%w: %s: %w", ErrAuthentication, e.Mechanism, err)
+		return server, "", fmt.Errorf("%w: %s: %w", ErrAuthentication, e.Mechanism, err)
 	}
 	if e.login.user == "" {
 		return server, "", nil
@@ -150,15 +167,18 @@ func (e plainExchange) step(_ context.Context, client []byte) (server []byte, l 
 	if len(parts[0]) > 0 && string(parts[0]) != user {
 		return nil, login{user: user}, errors.New("nobody may act for another user")
 	}
-	if err := e.authenticator.CheckPassword(user, string(parts[2])); err != nil {
-		return nil, login{user: user}, err
-	}
-	return nil, login{user: user}, nil
+	l, err = e.authenticator.checkPassword(user, string(parts[2]))
+	return nil, l, err
 }
 
 // CheckPassword returns an error that wraps ErrAuthentication unless the password is the user's. It is slow the first time; then the
 // password's keyed hash is remembered, until the user has another one.
 func (a *Authenticator) CheckPassword(user, password string) error {
+	_, err := a.checkPassword(user, password)
+	return err
+}
+
+func (a *Authenticator) checkPassword(user, password string) (login, error) {
 	mechanism := SHA256
 	if rules := a.rules(); rules.Credential(SHA256, user) == nil && rules.Credential(SHA512, user) != nil {
 		mechanism = SHA512
@@ -168,17 +188,18 @@ func (a *Authenticator) CheckPassword(user, password string) error {
 	a.mu.Lock()
 	known := a.verified[key] == credential
 	a.mu.Unlock()
+	valid := login{user: user, mechanism: mechanism, credential: credential}
 	if known {
-		return nil
+		return valid, nil
 	}
 	a.hashing <- struct{}{} // those who guess passwords leave processors to the others
-	valid := credential.verify(mechanism, password)
+	matches := credential.verify(mechanism, password)
 	<-a.hashing
-	if !valid {
-		return fmt.Errorf("user %q: %w", user, ErrAuthentication)
+	if !matches {
+		return login{user: user}, fmt.Errorf("user %q: %w", user, ErrAuthentication)
 	}
 	a.remember(key, credential)
-	return nil
+	return valid, nil
 }
 
 func (a *Authenticator) remember(key string, c *Credential) {

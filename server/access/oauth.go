@@ -2,7 +2,9 @@ package access
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/url"
@@ -11,6 +13,7 @@ import (
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
+	"github.com/go-jose/go-jose/v4"
 )
 
 // maxBearerBytes bounds tokens, which arrive before anybody is authenticated.
@@ -71,8 +74,10 @@ func (o *OAuth) check(ctx context.Context, token string, now time.Time) (user st
 	if len(token) > maxBearerBytes {
 		return "", time.Time{}, fmt.Errorf("token of %d bytes", len(token))
 	}
-	verified, err := o.verifier.Verify(ctx, token)
+	var unavailable error
+	verified, err := o.verifier.Verify(context.WithValue(ctx, unavailableKey{}, &unavailable), token)
 	if err != nil {
+		err = cmp.Or(unavailable, err)
 		return "", time.Time{}, err
 	}
 	claims := map[string]any{}
@@ -101,17 +106,35 @@ func (o *OAuth) check(ctx context.Context, token string, now time.Time) (user st
 }
 
 // CheckToken returns whom a token of the OpenID provider is for, and until when, by this node's clock. An error wraps
-// ErrAuthentication. It waits for the provider only if the token is signed with a key that is not known yet.
+// ErrProviderUnavailable if the token could not be checked, and ErrAuthentication if it is invalid.
 func (a *Authenticator) CheckToken(ctx context.Context, token string) (Principal, time.Time, error) {
 	if a.OAuth == nil {
 		return "", time.Time{}, fmt.Errorf("%w: tokens are not accepted", ErrAuthentication)
 	}
 	now := a.now()
 	user, expires, err := a.OAuth.check(ctx, token, now)
+	if errors.Is(err, ErrProviderUnavailable) {
+		return "", time.Time{}, err
+	}
 	if err != nil {
 		return "", time.Time{}, fmt.Errorf("%w: %w", ErrAuthentication, err)
 	}
 	return UserPrincipal(user), time.Now().Add(expires.Sub(now)), nil
+}
+
+// ClaimedUser returns the user that a token names, without verifying the token. It is for the audit
+// record of a failed login, and returns "" if the token cannot be parsed.
+func (a *Authenticator) ClaimedUser(token string) string {
+	if a.OAuth == nil || len(token) > maxBearerBytes {
+		return ""
+	}
+	signed, err := jose.ParseSignedCompact(token, signatureAlgorithms)
+	var claims map[string]any
+	if err != nil || json.Unmarshal(signed.UnsafePayloadWithoutVerification(), &claims) != nil {
+		return ""
+	}
+	user, _ := claims[a.OAuth.config.SubjectClaim].(string)
+	return user
 }
 
 // oauthExchange is an authentication by OAUTHBEARER (RFC 7628).
@@ -120,7 +143,7 @@ type oauthExchange struct {
 	refusal       error // once the client has been told
 }
 
-// step implements exchange. A client whose token is refused is told why, answers, and only then fails.
+// step implements exchange. RFC 7628 requires a client to acknowledge the rejection of its token.
 func (e *oauthExchange) step(ctx context.Context, client []byte) (server []byte, l login, err error) {
 	if e.refusal != nil {
 		return nil, login{}, e.refusal
@@ -131,18 +154,13 @@ func (e *oauthExchange) step(ctx context.Context, client []byte) (server []byte,
 	}
 	principal, expires, err := e.authenticator.CheckToken(ctx, token)
 	if err != nil {
-		return e.refuse(err), login{}, nil
+		e.refusal = err
+		return []byte(`{"status":"invalid_token"}`), login{user: e.authenticator.ClaimedUser(token)}, err
 	}
 	if actFor != "" && actFor != principal.Name() {
-		return nil, login{}, errors.New("nobody may act for another user")
+		return nil, login{user: principal.Name()}, errors.New("nobody may act for another user")
 	}
 	return nil, login{user: principal.Name(), expires: expires}, nil
-}
-
-// refuse returns what the client is told, and remembers the reason until it has answered that.
-func (e *oauthExchange) refuse(reason error) []byte {
-	e.refusal = reason
-	return []byte(`{"status":"invalid_token"}`)
 }
 
 // parseBearer takes the token out of a client's message: n,a=user,^Aauth=Bearer token^Aname=value^A^A.

@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -25,6 +26,8 @@ const (
 	keysRetry = 5 * time.Second
 	// keysRefresh is how old keys become before they are read again, so that those the provider has withdrawn are forgotten.
 	keysRefresh = time.Hour
+	// keysRefreshWait bounds how long the login that starts a refresh waits before it uses a known key.
+	keysRefreshWait = time.Second
 	// keysRefreshRetry is the pause after a refresh, whether it succeeded or not: meanwhile the known keys count.
 	keysRefreshRetry = time.Minute
 )
@@ -34,21 +37,37 @@ var signatureAlgorithms = []jose.SignatureAlgorithm{
 	jose.RS256, jose.RS384, jose.RS512, jose.PS256, jose.PS384, jose.PS512, jose.ES256, jose.ES384, jose.ES512, jose.EdDSA,
 }
 
-// A keySet is the public keys of an OpenID provider, as an oidc.KeySet. Whoever needs a key that is not known reads all of them
-// again, one at a time. When the provider does not answer, the known keys stay.
+// ErrProviderUnavailable is wrapped when a token cannot be checked because the provider's keys
+// cannot be read. The token may be valid, so the client should try again.
+var ErrProviderUnavailable = errors.New("the node cannot get the identity provider's keys to check the token; try again later")
+
+// unavailableKey is the context key of an *error that receives ErrProviderUnavailable. The oidc
+// package does not wrap the errors of a key set.
+type unavailableKey struct{}
+
+// A keySet holds the public keys of an OpenID provider and implements oidc.KeySet. A token with an
+// unknown key starts a reload, which all logins share. If the reload fails, the known keys stay.
 type keySet struct {
-	url     *url.URL
-	client  *http.Client
-	refresh time.Duration
-	now     func() time.Time
+	url         *url.URL
+	client      *http.Client
+	refresh     time.Duration
+	refreshWait time.Duration
+	now         func() time.Time
 
 	ctx    context.Context // ends at Close
 	cancel context.CancelFunc
 
-	known   atomic.Pointer[knownKeys]
-	reading chan struct{} // has an element while somebody reads the keys, who may write tried and failure
-	tried   time.Time
-	failure error
+	known atomic.Pointer[knownKeys]
+
+	mu     sync.Mutex // guards latest
+	latest *reload    // nil before the first token
+}
+
+// A reload is one attempt to read the keys. Its other fields are set before done is closed.
+type reload struct {
+	done  chan struct{}
+	ended time.Time
+	err   error
 }
 
 type knownKeys struct {
@@ -57,7 +76,7 @@ type knownKeys struct {
 }
 
 func newKeySet(address *url.URL) *keySet {
-	k := &keySet{url: address, refresh: keysRefresh, now: time.Now, reading: make(chan struct{}, 1)}
+	k := &keySet{url: address, refresh: keysRefresh, refreshWait: keysRefreshWait, now: time.Now}
 	if address.Scheme == "file" {
 		k.refresh = keysRetry
 	}
@@ -78,6 +97,9 @@ func (k *keySet) VerifySignature(ctx context.Context, token string) ([]byte, err
 	}
 	header := &signed.Signatures[0].Header
 	keys, err := k.candidates(ctx, header)
+	if unavailable, ok := ctx.Value(unavailableKey{}).(*error); ok && errors.Is(err, ErrProviderUnavailable) {
+		*unavailable = err
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -96,39 +118,59 @@ func (k *keySet) candidates(ctx context.Context, header *jose.Header) ([]jose.JS
 	if len(found) > 0 && k.now().Sub(known.read) < k.refresh {
 		return found, nil
 	}
+	pause, patience := keysRetry, keysTimeout
 	if len(found) > 0 {
-		select {
-		case k.reading <- struct{}{}:
-		default:
-			return found, nil
-		}
-	} else {
-		select {
-		case k.reading <- struct{}{}:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+		pause, patience = min(k.refresh, keysRefreshRetry), k.refreshWait
 	}
-	pause := keysRetry
-	if len(found) > 0 {
-		pause = min(k.refresh, keysRefreshRetry)
+	attempt, started := k.reloadAfter(pause)
+	if len(found) > 0 && !started {
+		return found, nil
 	}
-	if now := k.now(); k.known.Load() == known && (k.tried.IsZero() || now.Sub(k.tried) >= pause) {
-		var keys []jose.JSONWebKey
-		k.tried = now
-		if keys, k.failure = k.read(); k.failure == nil {
-			k.known.Store(&knownKeys{keys, now})
-		}
+	timer := time.NewTimer(patience)
+	defer timer.Stop()
+	var failure error
+	select {
+	case <-attempt.done:
+		failure = attempt.err
+	case <-timer.C:
+		failure = fmt.Errorf("no response from %s within %s", k.url, patience)
+	case <-ctx.Done():
+		failure = ctx.Err()
 	}
-	failure := k.failure
-	<-k.reading
 	if found = k.known.Load().match(header); len(found) > 0 {
 		return found, nil
 	}
 	if failure != nil {
-		return nil, fmt.Errorf("cannot read the provider's keys: %w", failure)
+		return nil, fmt.Errorf("%w: %w", ErrProviderUnavailable, failure)
 	}
 	return nil, fmt.Errorf("unknown key %q", header.KeyID)
+}
+
+// reloadAfter returns the latest reload. It starts a new one if that ended at least pause ago.
+func (k *keySet) reloadAfter(pause time.Duration) (attempt *reload, started bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.latest != nil {
+		select {
+		case <-k.latest.done:
+		default:
+			return k.latest, false
+		}
+		if k.now().Sub(k.latest.ended) < pause {
+			return k.latest, false
+		}
+	}
+	attempt = &reload{done: make(chan struct{})}
+	k.latest = attempt
+	// The request ends after keysTimeout, or at Close.
+	go func() {
+		defer close(attempt.done)
+		keys, err := k.read()
+		if attempt.ended, attempt.err = k.now(), err; err == nil {
+			k.known.Store(&knownKeys{keys, attempt.ended})
+		}
+	}()
+	return attempt, true
 }
 
 // match returns the keys that fit what a token says of its key.

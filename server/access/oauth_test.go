@@ -190,7 +190,7 @@ func TestOAuthBearer(t *testing.T) {
 		}
 		response, principal, err := exchange.Step(t.Context(), []byte(test.message))
 		if test.after != "" {
-			if string(response) != `{"status":"invalid_token"}` || err != nil {
+			if string(response) != `{"status":"invalid_token"}` || !errors.Is(err, ErrAuthentication) {
 				t.Errorf("%q was answered %q, %v", test.message, response, err)
 			}
 			response, principal, err = exchange.Step(t.Context(), []byte{1})
@@ -230,6 +230,7 @@ func newKeyServer(t testing.TB) (s *keyServer, a *Authenticator, advance func(ti
 	keys := a.OAuth.keys
 	transport, _ := keys.client.Transport.(*http.Transport)
 	transport.TLSClientConfig = s.Client().Transport.(*http.Transport).TLSClientConfig
+	keys.refreshWait = keysTimeout // The response may be slow on a busy machine.
 	passed := atomic.Int64{}
 	start := time.Now()
 	keys.now = func() time.Time { return start.Add(time.Duration(passed.Load())) }
@@ -289,7 +290,7 @@ func TestUnusableKeys(t *testing.T) {
 	} {
 		s, a, _ := newKeyServer(t)
 		s.answer(answer)
-		if _, _, err := a.CheckToken(t.Context(), token); !errors.Is(err, ErrAuthentication) || !strings.Contains(err.Error(), want) || s.requests.Load() != 1 {
+		if _, _, err := a.CheckToken(t.Context(), token); !errors.Is(err, ErrProviderUnavailable) || !strings.Contains(err.Error(), want) || s.requests.Load() != 1 {
 			t.Errorf("%s: %v", want, err)
 		}
 	}
@@ -314,7 +315,7 @@ func TestHangingKeyServer(t *testing.T) {
 	token := unknown.issue(claims)
 	for range 3 {
 		waiting.Go(func() {
-			if _, _, err := a.CheckToken(t.Context(), token); !errors.Is(err, ErrAuthentication) {
+			if _, _, err := a.CheckToken(t.Context(), token); !errors.Is(err, ErrProviderUnavailable) {
 				t.Errorf("an unknown key: %v", err)
 			}
 		})
@@ -325,7 +326,7 @@ func TestHangingKeyServer(t *testing.T) {
 	}
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
-	if _, _, err := a.CheckToken(ended, token); !errors.Is(err, ErrAuthentication) {
+	if _, _, err := a.CheckToken(ended, token); !errors.Is(err, ErrProviderUnavailable) {
 		t.Errorf("a client that went away: %v", err)
 	}
 	a.OAuth.Close()

@@ -4,78 +4,128 @@ import (
 	"crypto/x509"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 )
 
-// A PrincipalMapping turns the subjects of clients' certificates into names, by the rules of Kafka's ssl.principal.mapping.rules:
-// RULE:pattern/replacement/ with an optional L or U for the case, or DEFAULT for the subject as it is. The first that matches counts.
-// By default, CN=alice is the user alice, whatever else the subject says.
+// Nobody is the principal of a certificate whose user name is empty or invalid. Front ends reject
+// its requests, also where they serve anonymous clients.
+const Nobody Principal = ""
+
+// A PrincipalMapping turns the subjects of client certificates into user names. The first rule that
+// matches applies.
 type PrincipalMapping []mappingRule
 
-type mappingRule struct {
-	pattern     *regexp.Regexp // nil: DEFAULT
-	replacement string
-	change      func(string) string // of the case; nil: none
+// A mappingRule returns the user name for a subject, and whether the rule applies to the subject.
+type mappingRule func(s *subject) (name string, matches bool)
+
+func wholeSubject(s *subject) (string, bool) { return s.text, true }
+
+// DefaultPrincipalMapping returns the mapping of a node without ssl.principal.mapping.rules. The
+// user is the subject's common name, or the whole subject if no common name identifies it.
+func DefaultPrincipalMapping() PrincipalMapping {
+	return PrincipalMapping{(*subject).commonName, wholeSubject}
 }
 
-// backreference is how Java's replacements refer to a group, which Go would read on to the end of the word.
-var backreference = regexp.MustCompile(`\$(\d+)`)
+var (
+	// ruleSyntax matches the first rule of a list and its separator. A backslash escapes a slash.
+	ruleSyntax = regexp.MustCompile(`^(?:DEFAULT|RULE:((?:\\.|[^\\/])*)/((?:\\.|[^\\/])*)/([LU]?))\s*(?:,|$)`)
+	// replacementSyntax matches the escapes and numbered group references of Java's replacements.
+	replacementSyntax = regexp.MustCompile(`\\.|\$\d+`)
+)
 
-// ParsePrincipalMapping reads rules separated by commas.
+// ParsePrincipalMapping parses the value of Kafka's ssl.principal.mapping.rules. The rules are
+// separated by commas. Each is RULE:pattern/replacement/, optionally followed by L or U to change
+// the case, or DEFAULT for the whole subject.
 func ParsePrincipalMapping(text string) (PrincipalMapping, error) {
 	var rules PrincipalMapping
-	for rest := strings.TrimSpace(text); rest != ""; rest = strings.TrimSpace(strings.TrimPrefix(rest, ",")) {
-		if after, ok := strings.CutPrefix(rest, "DEFAULT"); ok {
-			rules, rest = append(rules, mappingRule{}), strings.TrimSpace(after)
-			continue
+	for {
+		if text = strings.TrimLeft(text, ", \t\r\n"); text == "" {
+			return rules, nil
 		}
-		body, isRule := strings.CutPrefix(rest, "RULE:")
-		parts := strings.SplitN(body, "/", 3)
-		if !isRule || len(parts) < 3 {
-			return nil, fmt.Errorf("%q: use RULE:pattern/replacement/ or DEFAULT, separated by commas: %w", rest, ErrInvalid)
+		parts := ruleSyntax.FindStringSubmatch(text)
+		if parts == nil {
+			return nil, fmt.Errorf("%q: use DEFAULT, or RULE:pattern/replacement/ with an optional L or U, separated by commas: %w", text, ErrInvalid)
 		}
-		pattern, err := regexp.Compile("^(?:" + parts[0] + ")$")
-		if err != nil {
-			return nil, fmt.Errorf("%q: %w: %w", rest, err, ErrInvalid)
+		rule := wholeSubject
+		if strings.HasPrefix(text, "RULE:") {
+			pattern, err := regexp.Compile("^(?:" + parts[1] + ")$")
+			if err != nil {
+				return nil, fmt.Errorf("%q: %w: %w", parts[0], err, ErrInvalid)
+			}
+			rule = patternRule(pattern, goTemplate(parts[2], pattern.NumSubexp()), parts[3])
 		}
-		rule := mappingRule{pattern: pattern, replacement: backreference.ReplaceAllString(parts[1], "$${$1}")}
-		rest = parts[2]
-		switch {
-		case strings.HasPrefix(rest, "L"):
-			rule.change, rest = strings.ToLower, rest[1:]
-		case strings.HasPrefix(rest, "U"):
-			rule.change, rest = strings.ToUpper, rest[1:]
-		}
-		if rest = strings.TrimSpace(rest); rest != "" && !strings.HasPrefix(rest, ",") {
-			return nil, fmt.Errorf("%q after a rule: only L or U may follow it: %w", rest, ErrInvalid)
-		}
-		rules = append(rules, rule)
+		rules, text = append(rules, rule), text[len(parts[0]):]
 	}
-	return rules, nil
 }
 
-// Principal returns whom a certificate is for: Anonymous, when no rule matches.
+func patternRule(pattern *regexp.Regexp, template, letterCase string) mappingRule {
+	return func(s *subject) (string, bool) {
+		match := pattern.FindStringSubmatchIndex(s.text)
+		if match == nil {
+			return "", false
+		}
+		name := string(pattern.ExpandString(nil, template, s.text, match))
+		switch letterCase {
+		case "L":
+			name = strings.ToLower(name)
+		case "U":
+			name = strings.ToUpper(name)
+		}
+		return name, true
+	}
+}
+
+// goTemplate translates a replacement for Regexp.Expand. As in Kafka, a reference takes as many
+// digits as name an existing group, and a reference to no group is literal text.
+func goTemplate(replacement string, groups int) string {
+	return replacementSyntax.ReplaceAllStringFunc(replacement, func(token string) string {
+		if token[0] == '\\' {
+			return strings.ReplaceAll(token[1:], "$", "$$")
+		}
+		for end := len(token); end > 1; end-- {
+			if group, err := strconv.Atoi(token[1:end]); err == nil && group <= groups {
+				return fmt.Sprintf("${%d}%s", group, token[end:])
+			}
+		}
+		return "$" + token
+	})
+}
+
+// Principal returns the user of a certificate. It returns Anonymous if no rule matches, and Nobody
+// if the matching rule yields no valid name.
 func (m PrincipalMapping) Principal(certificate *x509.Certificate) Principal {
-	subject, err := distinguishedName(certificate.RawSubject)
+	s, err := parseSubject(certificate.RawSubject)
 	if err != nil {
-		return Anonymous
+		return Nobody
 	}
 	for _, rule := range m {
-		if rule.pattern == nil {
-			return UserPrincipal(subject)
+		name, matches := rule(s)
+		switch {
+		case !matches:
+		case strings.TrimSpace(name) == "", name != s.text && CheckUserName(name) != nil:
+			return Nobody
+		default:
+			return UserPrincipal(name)
 		}
-		match := rule.pattern.FindStringSubmatchIndex(subject)
-		if match == nil {
-			continue
-		}
-		name := string(rule.pattern.ExpandString(nil, rule.replacement, subject, match))
-		if rule.change != nil {
-			name = rule.change(name)
-		}
-		if CheckUserName(name) != nil {
-			return Anonymous
-		}
-		return UserPrincipal(name)
 	}
 	return Anonymous
+}
+
+// subjectFragment matches user names that are parts of a subject rather than a common name: with an
+// escape, or with a second attribute of the first RDN.
+var subjectFragment = regexp.MustCompile(`\\([ #,+"\\<>;]|$)|\+([A-Z]+|[0-9.]+)=`)
+
+// Unmatchable reports whether a principal looks like a certificate's subject, or a part of one, but
+// is not what the default mapping yields for that subject. If the principal is a whole subject,
+// instead is its user under the default mapping.
+func Unmatchable(p Principal) (instead Principal, unmatchable bool) {
+	s, isSubject := subjectFromText(p.Name())
+	if !isSubject {
+		return "", p.Name() == "" || subjectFragment.MatchString(p.Name())
+	}
+	if name, found := s.commonName(); found {
+		return UserPrincipal(name), true
+	}
+	return "", false
 }

@@ -90,10 +90,14 @@ type Credential struct {
 
 // NewCredential hashes a password.
 func NewCredential(m Mechanism, password string, iterations int) (*Credential, error) {
-	salt := make([]byte, 16)
+	salt := make([]byte, defaultSaltBytes)
 	if _, err := rand.Read(salt); err != nil {
 		return nil, err
 	}
+	return hashPassword(m, password, salt, iterations)
+}
+
+func hashPassword(m Mechanism, password string, salt []byte, iterations int) (*Credential, error) {
 	salted, err := pbkdf2.Key(m.hash(), password, salt, iterations, m.hash()().Size())
 	if err != nil {
 		return nil, fmt.Errorf("hash a password: %w", err)
@@ -137,9 +141,8 @@ func (c *Credential) verify(m Mechanism, password string) bool {
 type scramExchange struct {
 	conversation *scram.ServerConversation
 	started      bool
-	byToken      bool   // the user is the id of a delegation token
-	token        *Token // if there is one that is valid
-	expires      time.Time
+	byToken      bool  // the user is the id of a delegation token
+	login        login // what a valid proof establishes; without a user if the token is unknown
 }
 
 func (a *Authenticator) newSCRAM(m Mechanism) (*scramExchange, error) {
@@ -147,11 +150,13 @@ func (a *Authenticator) newSCRAM(m Mechanism) (*scramExchange, error) {
 	server, err := m.generator().NewServer(func(user string) (scram.StoredCredentials, error) {
 		var c *Credential
 		if e.byToken {
-			if c, e.token = a.tokenCredential(m, user); e.token != nil {
-				e.expires = time.Now().Add(e.token.Expires.Sub(a.now()))
+			var t *Token
+			if c, t = a.tokenCredential(m, user); t != nil {
+				e.login = login{user: t.Owner.Name(), expires: time.Now().Add(t.Expires.Sub(a.now())), token: t.ID}
 			}
 		} else {
 			c = a.credential(m, user)
+			e.login = login{user: user, mechanism: m, credential: c}
 		}
 		return scram.StoredCredentials{
 			KeyFactors: scram.KeyFactors{Salt: string(c.Salt), Iters: c.Iterations}, StoredKey: c.StoredKey, ServerKey: c.ServerKey,
@@ -177,15 +182,12 @@ func (e *scramExchange) step(_ context.Context, client []byte) (server []byte, l
 		return []byte(response), login{}, nil
 	case !e.conversation.Valid():
 		return nil, login{}, errors.New("the proof is wrong")
-	case e.byToken && e.token == nil:
+	case e.login.user == "":
 		return nil, login{}, errors.New("there is no such token")
 	case e.conversation.AuthzID() != "" && e.conversation.AuthzID() != e.conversation.Username():
 		return nil, login{}, errors.New("nobody may act for another user")
 	}
-	if e.byToken {
-		return []byte(response), login{e.token.Owner.Name(), e.expires, true}, nil
-	}
-	return []byte(response), login{user: e.conversation.Username()}, nil
+	return []byte(response), e.login, nil
 }
 
 // asksForToken reports whether a client's first message has the extension tokenauth=true, after the nonce.
@@ -197,24 +199,4 @@ func asksForToken(message string) bool {
 		}
 	}
 	return false
-}
-
-// credential returns a user's credential, or for unknown users one that no password fits. It is the same each time, so that nobody
-// learns which users there are.
-func (a *Authenticator) credential(m Mechanism, user string) *Credential {
-	if c := a.rules().Credential(m, user); c != nil {
-		return c
-	}
-	return a.fakeCredential(m, user)
-}
-
-func (a *Authenticator) fakeCredential(m Mechanism, user string) *Credential {
-	secret := a.rules().tokens.secret // of the cluster: the salt of a real user is the same on every node
-	if secret == nil {
-		secret = a.secret
-	}
-	return &Credential{
-		Iterations: DefaultIterations, Salt: keyed(SHA256, secret, "salt "+user)[:16],
-		StoredKey: keyed(m, a.secret, "stored "+user), ServerKey: keyed(m, a.secret, "server "+user),
-	}
 }

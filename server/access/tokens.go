@@ -185,6 +185,7 @@ var ErrTooManyTokens = errors.New("too many delegation tokens")
 
 // Prepare returns the rows that the active controller replicates for those of a request. It refuses to renew a token that has been
 // removed meanwhile, and adds the cluster's secret to the first token or user: requests on several nodes would not agree on one.
+// When a user is deleted, it also removes the tokens that the user owns or has created.
 func (r *Rules) Prepare(changed []Row) ([]Row, error) {
 	created, needsSecret := map[string]bool{}, false
 	for _, row := range changed {
@@ -208,6 +209,7 @@ func (r *Rules) Prepare(changed []Row) ([]Row, error) {
 			return nil, fmt.Errorf("the secret of delegation tokens cannot be set: %w", ErrInvalid)
 		}
 	}
+	changed = append(slices.Clip(changed), r.orphanedTokens(changed)...)
 	if !needsSecret || r.tokens.secret != nil {
 		return changed, nil
 	}
@@ -216,6 +218,37 @@ func (r *Rules) Prepare(changed []Row) ([]Row, error) {
 		return nil, err
 	}
 	return append([]Row{{[]byte{rowTokenSecret}, secret}}, changed...), nil
+}
+
+// orphanedTokens returns the rows that remove the tokens of the users whose last credential a
+// change removes. A token that a user created for another owner goes too, as the user knows its
+// secret.
+func (r *Rules) orphanedTokens(changed []Row) []Row {
+	kept := map[credentialKey]bool{} // whether each changed credential exists afterwards
+	for _, row := range changed {
+		if len(row.Key) > 2 && row.Key[0] == rowCredential {
+			kept[credentialKey{Mechanism(row.Key[1]), string(row.Key[2:])}] = row.Value != nil
+		}
+	}
+	if len(kept) == 0 {
+		return nil
+	}
+	isDeleted := func(p Principal) bool {
+		had, has := false, false
+		for _, m := range []Mechanism{SHA256, SHA512} {
+			before := r.Credential(m, p.Name()) != nil
+			after, changes := kept[credentialKey{m, p.Name()}]
+			had, has = had || before, has || after || before && !changes
+		}
+		return had && !has
+	}
+	var removed []Row
+	for t := range r.Tokens() {
+		if isDeleted(t.Owner) || isDeleted(t.Requester) {
+			removed = append(removed, t.RemoveRows()...)
+		}
+	}
+	return removed
 }
 
 func (r *Rules) checkRoom(requester Principal) error {
@@ -231,14 +264,13 @@ func (r *Rules) checkRoom(requester Principal) error {
 	return nil
 }
 
-// tokenCredential returns what a client must know to log in with a token, and the token; for unknown and expired ones, a credential
-// that nothing fits. scramExchange (scram.go) calls it for clients with tokenauth=true. An open connection has to log in again when the token
-// would have expired at its login (admit in server/kafka/authenticate.go).
+// tokenCredential returns the credential of a valid delegation token, and the token. For an unknown
+// or expired token it returns a decoy with the salt that the token would have, and nil.
 func (a *Authenticator) tokenCredential(m Mechanism, id string) (*Credential, *Token) {
 	rules := a.rules()
-	t := rules.Token(id)
+	t, salt := rules.Token(id), a.derive(rules, defaultSaltBytes, "token salt", m.String(), id)
 	if t == nil || !a.now().Before(t.Expires) {
-		return a.fakeCredential(m, id), nil
+		return a.decoy(m, salt, MinIterations), nil
 	}
 	secret := rules.TokenSecret(id)
 	key := string(keyed(SHA256, a.secret, fmt.Sprintf("token %d %s", m, secret)))
@@ -248,9 +280,9 @@ func (a *Authenticator) tokenCredential(m Mechanism, id string) (*Credential, *T
 	if known != nil {
 		return known, t
 	}
-	c, err := NewCredential(m, base64.StdEncoding.EncodeToString(secret), MinIterations)
+	c, err := hashPassword(m, base64.StdEncoding.EncodeToString(secret), salt, MinIterations)
 	if err != nil {
-		return a.fakeCredential(m, id), nil
+		return a.decoy(m, salt, MinIterations), nil
 	}
 	a.remember(key, c)
 	return c, t

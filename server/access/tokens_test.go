@@ -71,7 +71,7 @@ func TestLoginWithToken(t *testing.T) {
 	for _, m := range []Mechanism{SHA256, SHA512} {
 		for range 2 { // the second time, the credential is remembered
 			principal, exchange, err := login(m, good)
-			if err != nil || principal != "User:alice" || !exchange.ByToken() || time.Until(exchange.Expires()) > time.Minute || time.Until(exchange.Expires()) < 30*time.Second {
+			if err != nil || principal != "User:alice" || !exchange.Session().ByToken() || time.Until(exchange.Expires()) > time.Minute || time.Until(exchange.Expires()) < 30*time.Second {
 				t.Errorf("%s: %q, %v", m, principal, err)
 			}
 		}
@@ -185,5 +185,25 @@ func TestAsksForToken(t *testing.T) {
 	}
 	if want := []string{"n,,n=a,r=x,b=c,tokenauth=TRUE", "n,,n=a,r=x,tokenauth=true"}; !slices.Equal(slices.Sorted(maps.Keys(got)), want) {
 		t.Errorf("%v", got)
+	}
+}
+
+func TestTokensEndWithTheLastCredential(t *testing.T) {
+	token, c := newToken(t, time.Now()), &Credential{Iterations: MinIterations, Salt: []byte("salt")}
+	rules := change(t, &Rules{}, append(token.CreateRows(), CredentialRow(SHA256, "alice", c), CredentialRow(SHA512, "alice", c))...)
+	remove256, remove512 := CredentialRow(SHA256, "alice", nil), CredentialRow(SHA512, "alice", nil)
+	for name, test := range map[string]struct {
+		rules *Rules
+		kept  bool
+	}{
+		"one mechanism removed":      {change(t, rules, remove256), true},
+		"one replaced by the other":  {change(t, change(t, rules, remove256), remove512, CredentialRow(SHA256, "alice", c)), true},
+		"another user deleted":       {change(t, change(t, rules, CredentialRow(SHA256, "eve", c)), CredentialRow(SHA256, "eve", nil)), true},
+		"both removed at once":       {change(t, rules, remove256, remove512), false},
+		"both removed one at a time": {change(t, change(t, rules, remove512), remove256), false},
+	} {
+		if kept := test.rules.Token(token.ID) != nil; kept != test.kept {
+			t.Errorf("%s: the token is kept: %t", name, kept)
+		}
 	}
 }

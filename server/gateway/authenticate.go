@@ -39,6 +39,9 @@ func (s *Server) authenticate(r *httpserver.Request) (*access.Client, error) {
 
 // admit returns an error for those who have not said who they are, if that is required.
 func (s *Server) admit(client *access.Client) error {
+	if client.Principal == access.Nobody {
+		return fmt.Errorf("%w: the certificate's subject yields no valid user name; use a certificate with a common name", errNotAuthenticated)
+	}
 	if client.Principal == access.Anonymous && s.config.Access.Required {
 		return fmt.Errorf("%w: send a user's name and password or a token, or show a client certificate", errNotAuthenticated)
 	}
@@ -68,8 +71,15 @@ func (s *Server) refuseLogin(r *httpserver.Request, client *access.Client, cause
 	if last := s.loginFailureLogged.Load(); now-last >= int64(failedLoginLogInterval) && s.loginFailureLogged.CompareAndSwap(last, now) {
 		s.logger.Warn("http: authentication failed", "remote", client.Host, "error", cause)
 	}
-	user, _, _ := httpserver.ParseBasic(string(r.HTTP.Request.Header.Peek("Authorization")))
+	authorization := string(r.HTTP.Request.Header.Peek("Authorization"))
+	user, _, _ := httpserver.ParseBasic(authorization)
+	if scheme, token, _ := strings.Cut(authorization, " "); strings.EqualFold(scheme, "Bearer") {
+		user = s.config.Access.Authenticator.ClaimedUser(strings.TrimSpace(token))
+	}
 	s.config.Access.LoginFailed(client, r.Route(), user)
+	if errors.Is(cause, access.ErrProviderUnavailable) {
+		return access.ErrProviderUnavailable // The details are only for the log.
+	}
 	timer := time.NewTimer(failedLoginDelay)
 	defer timer.Stop()
 	select {

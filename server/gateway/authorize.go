@@ -58,15 +58,39 @@ func (s *Server) guard(name string, next httpserver.Handler) httpserver.Handler 
 		if err := s.awaitRules(r.Context); err != nil {
 			return err
 		}
-		client, err := s.authenticate(r)
-		if err == nil && needed.resource != nil {
-			err = s.check(r, client, needed.operation, needed.resource(r))
-		}
-		if err != nil {
+		rules := s.config.Access.Authorizer.Rules()
+		if err := s.authorize(r, needed); err != nil {
 			return err
 		}
+		err := next(r)
+		// A read may have waited for events, which a client must not get after it has lost its access.
+		if needed.operation == access.Read && s.config.Access.Authorizer.Rules() != rules {
+			if revoked := s.authorize(r, needed); revoked != nil {
+				discardEvents(&r.HTTP.Response)
+				return revoked
+			}
+		}
+		return err
+	}
+}
+
+// authorize identifies the client of a request, and returns an error unless it has a permission.
+func (s *Server) authorize(r *httpserver.Request, needed permission) error {
+	client, err := s.authenticate(r)
+	if err == nil && needed.resource != nil {
+		err = s.check(r, client, needed.operation, needed.resource(r))
+	}
+	if err == nil {
 		r.HTTP.SetUserValue(clientKey{}, client)
-		return next(r)
+	}
+	return err
+}
+
+// discardEvents removes everything that a response says about a stream.
+func discardEvents(response *fasthttp.Response) {
+	response.ResetBody()
+	for _, name := range []string{"ETag", "Stream-Version", "Link"} {
+		response.Header.Del(name)
 	}
 }
 

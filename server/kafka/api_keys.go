@@ -142,6 +142,7 @@ func (a *api) supports(version int16) bool {
 type request struct {
 	header
 	connection     *connection
+	rules          *access.Rules   // when the request arrived; nil without access control
 	autoCreated    []string        // topics that this Metadata request created
 	token          *access.Token   // that this request is to renew or expire; nil: there is none
 	ctx            context.Context // ends with the connection

@@ -27,8 +27,7 @@ const (
 // time; the connection's mutex guards raw.
 type authentication struct {
 	exchange *access.Exchange // under way
-	done     bool             // by SASL
-	byToken  bool             // with a delegation token
+	rejected bool             // the exchange has failed, and waits for the client to acknowledge that
 	expires  time.Time        // zero: never
 	raw      bool             // version 0 of SaslHandshake: what follows are the client's tokens, with nothing but their size
 }
@@ -49,7 +48,7 @@ func (c *connection) identify() error {
 	if certificate := network.PeerCertificate(c.conn); certificate != nil {
 		c.client.Principal = config.PrincipalOf(certificate)
 	}
-	c.known.Store(c.client.Principal != access.Anonymous)
+	c.known.Store(c.client.Principal != access.Anonymous && c.client.Principal != access.Nobody)
 	return nil
 }
 
@@ -70,7 +69,7 @@ func (c *connection) admit(h header, size int) error {
 		return nil
 	}
 	a := &c.authentication
-	known := c.client.Principal != access.Anonymous
+	known, revoked := c.known.Load(), c.session.Load().Check()
 	switch isSASL := slices.Contains([]int16{keySASLHandshake, keySASLAuthenticate, keyAPIVersions}, h.key); {
 	case isSASL && (known || size <= maxTokenBytes):
 		return nil
@@ -78,8 +77,13 @@ func (c *connection) admit(h header, size int) error {
 		return fmt.Errorf("%d bytes before authentication: %w", size, errMalformed)
 	case !a.expires.IsZero() && time.Now().After(a.expires):
 		return fmt.Errorf("%s did not authenticate again in time: %w", c.client.Principal, errNotAuthenticated)
+	case revoked != nil:
+		return revoked
 	case a.exchange != nil:
 		return fmt.Errorf("request of key %d instead of SaslAuthenticate: %w", h.key, errNotAuthenticated)
+	case c.client.Principal == access.Nobody:
+		config.LoginFailed(&c.client, c.server.apiByKey(h.key).name, "")
+		return fmt.Errorf("the certificate's subject yields no valid user name: %w", errNotAuthenticated)
 	case config.Required && !known:
 		config.LoginFailed(&c.client, c.server.apiByKey(h.key).name, "")
 		return fmt.Errorf("request of key %d: %w", h.key, errNotAuthenticated)
@@ -93,7 +97,7 @@ func (c *connection) startExchange(mechanism string, raw bool) error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", errMechanism, err)
 	}
-	c.authentication.exchange = exchange
+	c.authentication.exchange, c.authentication.rejected = exchange, false
 	c.mu.Lock()
 	c.authentication.raw = raw
 	c.mu.Unlock()
@@ -107,15 +111,21 @@ func (c *connection) step(token []byte) (response []byte, err error) {
 	if err == nil && principal == "" {
 		return response, nil
 	}
-	mechanism, expires, byToken := a.exchange.Mechanism, a.exchange.Expires(), a.exchange.ByToken()
-	a.exchange = nil
-	if err == nil && a.done && principal != c.client.Principal {
-		err = fmt.Errorf("%s cannot become %s: %w", c.client.Principal, principal, access.ErrAuthentication)
+	if err == nil && c.session.Load() != nil && principal != c.client.Principal {
+		response, err = nil, fmt.Errorf("%s cannot become %s: %w", c.client.Principal, principal, access.ErrAuthentication)
 	}
-	if err != nil {
+	if err != nil && !a.rejected {
+		// Many clients disconnect instead of acknowledging a rejection, so it is recorded first.
+		a.rejected = true
 		c.server.metrics.FailedAuthentications.Add(1)
-		c.server.clientLog.warn("kafka: authentication failed", "remote", c.conn.RemoteAddr(), "mechanism", mechanism, "error", truncateString(err.Error(), maxMessageBytes))
-		c.server.config.Access.LoginFailed(&c.client, mechanism, exchange.ClaimedUser())
+		c.server.clientLog.warn("kafka: authentication failed", "remote", c.conn.RemoteAddr(), "mechanism", exchange.Mechanism, "error", truncateString(err.Error(), maxMessageBytes))
+		c.server.config.Access.LoginFailed(&c.client, exchange.Mechanism, exchange.ClaimedUser())
+	}
+	if err != nil && response != nil {
+		return response, nil
+	}
+	a.exchange = nil
+	if err != nil {
 		timer := time.NewTimer(failedAuthenticationDelay)
 		defer timer.Stop()
 		select {
@@ -124,12 +134,14 @@ func (c *connection) step(token []byte) (response []byte, err error) {
 		}
 		return nil, err
 	}
-	c.client.Principal, a.done = principal, true
+	c.client.Principal = principal
+	c.session.Store(exchange.Session())
 	c.known.Store(true)
+	expires := exchange.Expires()
 	if most := c.server.config.Access.MaxSession; most > 0 && (expires.IsZero() || time.Until(expires) > most) {
 		expires = time.Now().Add(most)
 	}
-	a.expires, a.byToken = expires, byToken
+	a.expires = expires
 	c.mu.Lock()
 	a.raw = false
 	c.mu.Unlock()

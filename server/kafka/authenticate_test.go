@@ -195,13 +195,12 @@ func TestTokensWithoutRequests(t *testing.T) {
 		t.Errorf("a request after the tokens: %+v", out)
 	}
 
-	// As in Kafka, a user that is deleted keeps its connections until it has to log in again.
 	results, err = kadm.NewClient(client(t, address)).AlterUserSCRAMs(ctx, []kadm.DeleteSCRAM{{User: "alice", Mechanism: kadm.ScramSha256}}, nil)
 	if err != nil || results.Error() != nil {
 		t.Fatal(err, results.Error())
 	}
-	if out := roundTrip(t, c.Conn, create).(*kmsg.CreateTopicsResponse); out.Topics[0].ErrorCode != kerr.TopicAuthorizationFailed.Code {
-		t.Errorf("a request of a deleted user: %+v", out)
+	if err := c.ask(create); err == nil {
+		t.Error("a request of a deleted user was answered")
 	}
 	if err := (rawClient{t, dialNode(t, address)}).loginWithoutRequests(ctx, scram.Auth{User: "alice", Pass: "secret"}.AsSha256Mechanism()); !errors.Is(err, io.EOF) {
 		t.Errorf("a login of a deleted user: %v", err)

@@ -13,8 +13,8 @@ func (r *request) allowsGroup(o access.Operation, group string) bool {
 }
 
 func guardJoinGroup(r *request, in *kmsg.JoinGroupRequest, next func() *kmsg.JoinGroupResponse) *kmsg.JoinGroupResponse {
-	if r.allowsGroup(access.Read, in.Group) {
-		return next()
+	if out, allowed := awaitGroup(r, in.Group, next); allowed {
+		return out
 	}
 	out, _ := in.ResponseKind().(*kmsg.JoinGroupResponse)
 	out.ErrorCode, out.Generation, out.MemberID = r.code(errGroupAccess), -1, in.MemberID
@@ -23,8 +23,8 @@ func guardJoinGroup(r *request, in *kmsg.JoinGroupRequest, next func() *kmsg.Joi
 }
 
 func guardSyncGroup(r *request, in *kmsg.SyncGroupRequest, next func() *kmsg.SyncGroupResponse) *kmsg.SyncGroupResponse {
-	if r.allowsGroup(access.Read, in.Group) {
-		return next()
+	if out, allowed := awaitGroup(r, in.Group, next); allowed {
+		return out
 	}
 	out, _ := in.ResponseKind().(*kmsg.SyncGroupResponse)
 	out.ErrorCode, out.MemberAssignment = r.code(errGroupAccess), []byte{}

@@ -40,20 +40,22 @@ type connection struct {
 
 	client         access.Client // with access control only
 	authentication authentication
-	quota          *quotaUse         // nil before the first request under quotas
-	fetchSession   *fetchSession     // nil: there is none; used by whoever handles a request
-	fetchPacer     broker.FetchPacer // likewise
-	writing        atomic.Int64      // since when a part of a response is being written, in Unix nanoseconds; 0: none is
-	holdsMemory    atomic.Bool       // the response holds some of Server.responseMemory
-	known          atomic.Bool       // the client has said who it is
+	session        atomic.Pointer[access.Session] // nil before a SASL login
+	quota          *quotaUse                      // nil before the first request under quotas
+	fetchSession   *fetchSession                  // nil: there is none; used by whoever handles a request
+	fetchPacer     broker.FetchPacer              // likewise
+	writing        atomic.Int64                   // since when a part of a response is being written, in Unix nanoseconds; 0: none is
+	holdsMemory    atomic.Bool                    // the response holds some of Server.responseMemory
+	known          atomic.Bool                    // the client has said who it is
 
 	mu           sync.Mutex // guards what follows
 	changed      *sync.Cond
 	pending      []*produceResponse // Produce requests without a response yet, in order
 	responsePool []*produceResponse // responses that were sent, for reuse
 	produceTimer deadlineTimer
-	busy         bool        // a request other than Produce is being handled or answered, or the connection is muted
-	muted        *time.Timer // ends the muting; nil: it is not muted
+	busy         bool            // a request other than Produce is being handled or answered, or the connection is muted
+	muted        *time.Timer     // ends the muting; nil: it is not muted
+	waiting      *waitingRequest // nil unless a request waits in whileAllowed
 	closed       bool
 }
 
@@ -117,7 +119,7 @@ func (c *connection) logClose(err error) {
 	if errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || c.ctx.Err() != nil {
 		return
 	}
-	if !errors.Is(err, errMalformed) && !errors.Is(err, errNotAuthenticated) && !errors.Is(err, network.ErrHandshake) &&
+	if !errors.Is(err, errMalformed) && !errors.Is(err, errNotAuthenticated) && !errors.Is(err, network.ErrHandshake) && !errors.Is(err, access.ErrRevoked) &&
 		!errors.Is(err, errAboveQuota) && !errors.Is(err, budget.ErrExhausted) && !errors.Is(err, os.ErrDeadlineExceeded) {
 		c.server.logger.Debug("kafka: connection ended", "remote", c.conn.RemoteAddr(), "error", err)
 		return
@@ -199,7 +201,7 @@ func (c *connection) startHandler(api *api, h header) error {
 	if err := c.admit(h, c.reader.remaining); err != nil {
 		return err
 	}
-	r := &request{header: h, connection: c, ctx: c.ctx}
+	r := &request{header: h, connection: c, ctx: c.ctx, rules: c.server.accessRules()}
 	if r.reserved, r.body, err = c.readBody(); err != nil {
 		r.release()
 		return fmt.Errorf("read %s: %w", api.name, err)

@@ -28,7 +28,7 @@ const userType = "User"
 // checkTokenAccess returns an error for clients that may not ask for anything about delegation tokens, as in Kafka: else a stolen
 // one could be exchanged for another.
 func (r *request) checkTokenAccess() error {
-	if c := r.connection; c.server.config.Access == nil || c.client.Principal == access.Anonymous || c.authentication.byToken {
+	if c := r.connection; c.server.config.Access == nil || c.client.Principal == access.Anonymous || c.session.Load().ByToken() {
 		return errTokensNotAllowed
 	}
 	return nil
@@ -81,6 +81,13 @@ func createToken(r *request, in *kmsg.CreateDelegationTokenRequest) kmsg.Respons
 	if err == nil {
 		err = r.alterAccess(t.CreateRows())
 	}
+	if err == nil {
+		// Deleting a user removes only the tokens that exist by then. This node now knows whether the
+		// deletion came first. In that case the secret is withheld, even if the removal fails.
+		if err = r.connection.session.Load().Check(); err != nil {
+			_ = r.alterAccess(t.RemoveRows())
+		}
+	}
 	if out.ErrorCode = r.code(err); err != nil {
 		return out
 	}
@@ -116,8 +123,9 @@ func guardCreateToken(r *request, in *kmsg.CreateDelegationTokenRequest, next fu
 	return out
 }
 
-// changeableToken returns the token of a secret, if the client may change it.
-func (r *request) changeableToken(secret []byte) (*access.Token, error) {
+// changeableToken returns the token of a secret, if the client may change it. With anyOwner, that
+// includes the tokens of other users.
+func (r *request) changeableToken(secret []byte, anyOwner bool) (*access.Token, error) {
 	if err := r.checkTokenAccess(); err != nil {
 		return nil, err
 	}
@@ -126,7 +134,7 @@ func (r *request) changeableToken(secret []byte) (*access.Token, error) {
 	switch {
 	case t == nil:
 		return nil, errNoToken
-	case !t.IsOf(r.connection.client.Principal):
+	case !anyOwner && !t.IsOf(r.connection.client.Principal):
 		return nil, errTokenOwner
 	}
 	return t, nil
@@ -139,6 +147,9 @@ func (r *request) setTokenExpiry(t *access.Token, after time.Duration) (timestam
 		return -1, errTokenExpired
 	}
 	expires := t.Limit(now.Add(after))
+	if !t.IsOf(r.connection.client.Principal) && expires.After(t.Expires) {
+		return t.Expires.UnixMilli(), nil // An administrator may only shorten the validity.
+	}
 	err = r.alterAccess([]access.Row{t.ExpiryRow(expires)})
 	if errors.Is(err, broker.ErrInvalidRequest) || errors.Is(err, meta.ErrInvalidRequest) { // somebody has removed it meanwhile
 		err = fmt.Errorf("%w: %w", errNoToken, err)
@@ -158,7 +169,7 @@ func (r *request) setTokenExpiry(t *access.Token, after time.Duration) (timestam
 func renewToken(r *request, in *kmsg.RenewDelegationTokenRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.RenewDelegationTokenResponse)
 	out.ExpiryTimestamp = -1
-	t, err := r.changeableToken(in.HMAC)
+	t, err := r.changeableToken(in.HMAC, false)
 	if err == nil {
 		after := period(in.RenewTimeMillis)
 		if in.RenewTimeMillis < 0 {
@@ -172,15 +183,16 @@ func renewToken(r *request, in *kmsg.RenewDelegationTokenRequest) kmsg.Response 
 
 // ExpireDelegationToken (key 40), versions 1 and 2.
 //
-// Behaviour: changes until when a token is valid, or removes it when the period is negative. Connections that have logged in with it
-// stay until it would have expired.
+// Behaviour: changes until when a token is valid, or removes it when the period is negative. Connections that logged in with the
+// token end when it expires. Unlike in Kafka, a client with Alter on the cluster may expire any token.
 //
 // Versions: 2 is flexible.
 
 func expireToken(r *request, in *kmsg.ExpireDelegationTokenRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.ExpireDelegationTokenResponse)
 	out.ExpiryTimestamp = -1
-	t, err := r.changeableToken(in.HMAC)
+	isAdministrator := r.connection.server.config.Access != nil && r.wouldAllow(access.Alter, access.Cluster, access.ClusterName)
+	t, err := r.changeableToken(in.HMAC, isAdministrator)
 	switch {
 	case err != nil:
 	case in.ExpiryPeriodMillis < 0:

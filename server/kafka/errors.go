@@ -87,6 +87,8 @@ var kafkaCodes = []struct {
 	{errMechanism, kerr.UnsupportedSaslMechanism},
 	{errNotAuthenticating, kerr.IllegalSaslState},
 	{errAuthentication, kerr.SaslAuthenticationFailed},
+	{access.ErrRevoked, kerr.DelegationTokenRequestNotAllowed},
+	{access.ErrProviderUnavailable, kerr.BrokerNotAvailable},
 	{errTokensNotAllowed, kerr.DelegationTokenRequestNotAllowed},
 	{errNoToken, kerr.DelegationTokenNotFound},
 	{errTokenOwner, kerr.DelegationTokenOwnerMismatch},

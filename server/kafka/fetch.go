@@ -103,6 +103,9 @@ func fetch(r *request, in *requestReader) error {
 		result.Release()
 		memory.GiveBack()
 	}()
+	if err == nil {
+		err = f.withholdRevoked(result)
+	}
 	if err != nil {
 		return err
 	}
@@ -146,7 +149,7 @@ func (f *fetchHandler) read(memory *fetchMemory) (*broker.FetchResult, error) {
 	server := f.request.connection.server
 	for {
 		memory.missing = 0
-		result := f.request.broker().Fetch(f.request.ctx, &f.brokerRequest)
+		result := f.fetchWhileAllowed()
 		if f.request.ctx.Err() != nil {
 			return result, net.ErrClosed
 		}

@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/ecdsa"
 	"crypto/elliptic"
@@ -9,6 +10,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -21,6 +23,7 @@ import (
 
 	stela "github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -108,5 +111,38 @@ func TestRefusedToken(t *testing.T) {
 	}
 	if n, err := c.Read(make([]byte, 1)); err == nil {
 		t.Errorf("the connection is open: %d bytes", n)
+	}
+}
+
+// Most clients disconnect when their token is rejected, without the message that RFC 7628 asks for.
+func TestFailedTokenLoginsAreAudited(t *testing.T) {
+	accept, issue := acceptTokens(t)
+	for name, test := range map[string]struct {
+		keys     string // replaces the URL of the keys
+		lifetime time.Duration
+		code     int16
+		message  string
+	}{
+		"expired token": {lifetime: -time.Hour},
+		"missing keys": {
+			keys: "file://" + filepath.Join(t.TempDir(), "missing.json"), lifetime: time.Hour,
+			code: kerr.BrokerNotAvailable.Code, message: "identity provider",
+		},
+	} {
+		runRevocationTest(t, name, func(r *revocationTest) {
+			out := rawClient{r, r.dial()}.login(issue("mallory", test.lifetime))
+			if message := *cmp.Or(out.ErrorMessage, new("")); out.ErrorCode != test.code || !strings.Contains(message, test.message) {
+				r.Errorf("error %d: %s", out.ErrorCode, message)
+			}
+			time.Sleep(time.Second)
+			in := longFetch(time.Second).(*kmsg.FetchRequest)
+			in.Topics[0].Topic, in.Topics[0].Partitions[0].Partition = access.AuditTopic, 1
+			records := string(roundTrip(r, r.admin, in).(*kmsg.FetchResponse).Topics[0].Partitions[0].RecordBatches)
+			if strings.Count(records, `"resourceName":"mallory"`) != 1 {
+				r.Errorf("the audit log has %q", records)
+			}
+		}, accept, func(c *server.Config) {
+			c.BrokerConfigs[meta.KeyOAuthKeysURL] = cmp.Or(test.keys, c.BrokerConfigs[meta.KeyOAuthKeysURL])
+		})
 	}
 }

@@ -1,11 +1,13 @@
 package kafka
 
 import (
+	"errors"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/server/access"
 )
 
 const (
@@ -47,7 +49,13 @@ func saslAuthenticate(r *request, in *kmsg.SASLAuthenticateRequest) kmsg.Respons
 	}
 	response, err := r.connection.step(in.SASLAuthBytes)
 	if err != nil {
-		out.ErrorCode, out.ErrorMessage = r.code(errAuthentication), errorMessage(errAuthentication)
+		// The details are only for the log. Clients give up after SASL_AUTHENTICATION_FAILED, so an outage
+		// of the identity provider has a retriable code.
+		cause := errAuthentication
+		if errors.Is(err, access.ErrProviderUnavailable) {
+			cause = access.ErrProviderUnavailable
+		}
+		out.ErrorCode, out.ErrorMessage = r.code(cause), errorMessage(cause)
 		r.closeAfter = err
 		return out
 	}

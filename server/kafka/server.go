@@ -117,6 +117,9 @@ func (s *Server) Serve() error {
 			failures <- s.accept(&s.config.Listeners[i])
 		})
 	}
+	if s.config.Access != nil {
+		s.running.Go(s.enforceRevocations) // Ends with Close.
+	}
 	s.mu.Unlock()
 	var err error
 	for range s.config.Listeners {

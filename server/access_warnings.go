@@ -1,0 +1,86 @@
+package server
+
+import (
+	"context"
+	"maps"
+	"slices"
+
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// maxUnmatchableWarnings bounds the log lines about ACLs that no certificate matches.
+const maxUnmatchableWarnings = 20
+
+// warnAboutOAuth warns about token settings that are incomplete or have no effect.
+func (s *Server) warnAboutOAuth() {
+	oauth := s.config.oauth()
+	switch {
+	case oauth.KeysURL == "" && oauth.Issuer == "" && len(oauth.Audiences) == 0:
+	case s.config.Auth == AuthOff:
+		s.logger.Warn("the settings sasl.oauthbearer.* have no effect because authentication is off", "to_require", "--auth required")
+	case oauth.KeysURL == "":
+		s.logger.Warn("no tokens are accepted because the provider's keys are not configured", "set", meta.KeyOAuthKeysURL)
+	default:
+		if err := s.config.CheckTokenScope(); err != nil {
+			s.logger.Warn(err.Error())
+		}
+	}
+}
+
+// warnAboutCertificateUsers warns about surprises of the default mapping from certificates to users.
+func (s *Server) warnAboutCertificateUsers(control *access.Control) {
+	if _, hasRules := s.config.BrokerConfigs[meta.KeyPrincipalMappingRules]; hasRules || control == nil || s.config.ClientCerts == ClientCertsNone {
+		return
+	}
+	superUsers := control.Authorizer.SuperUsers
+	if foreign := s.certificates.ForeignCAs(); len(foreign) > 0 && len(superUsers) > 0 {
+		s.logger.Warn("every certificate of these CAs whose common name is that of a super user may do everything: "+
+			"set "+meta.KeyPrincipalMappingRules+" to accept only your own subjects", "cas", foreign, meta.KeySuperUsers, superUsers)
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	s.addCloser("check of the ACLs", func() error {
+		cancel()
+		return nil
+	})
+	// Ends when the node knows the ACLs, or with Close.
+	s.serving.Go(func() {
+		if s.broker.AwaitMetadata(ctx); ctx.Err() == nil {
+			s.warnAboutUnmatchable(control.Authorizer.Rules(), superUsers)
+		}
+	})
+}
+
+// warnAboutUnmatchable names the principals of ACLs and super users that are written as a subject,
+// although the user of a certificate is its common name.
+func (s *Server) warnAboutUnmatchable(rules *access.Rules, superUsers []access.Principal) {
+	acls := map[access.Principal]int{}
+	for _, p := range superUsers {
+		acls[p] = 0
+	}
+	for acl := range rules.ACLs() {
+		acls[acl.Principal]++
+	}
+	for user := range rules.Users() {
+		delete(acls, access.UserPrincipal(user)) // This user logs in with a password.
+	}
+	found := 0
+	for _, p := range slices.Sorted(maps.Keys(acls)) {
+		instead, unmatchable := access.Unmatchable(p)
+		if !unmatchable {
+			continue
+		}
+		if found++; found > maxUnmatchableWarnings {
+			continue
+		}
+		details := []any{"principal", p, "acls", acls[p], "super_user", slices.Contains(superUsers, p)}
+		if instead != "" {
+			details = append(details, "use", instead)
+		}
+		s.logger.Warn("no certificate matches this principal, because a certificate's user is its common name: "+
+			"grant and deny by the common name, or set "+meta.KeyPrincipalMappingRules, details...)
+	}
+	if found > maxUnmatchableWarnings {
+		s.logger.Warn("more principals match no certificate: see 'stela acl list'", "principals", found-maxUnmatchableWarnings)
+	}
+}
