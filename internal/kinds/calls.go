@@ -21,6 +21,9 @@ const (
 	// CallEndTransaction ends a transaction in the partitions and groups that a node leads
 	// (server/broker).
 	CallEndTransaction uint8 = 6
+	// CallConvert asks the leader of a partition to check or index its records for a conversion to
+	// an event store (server/conversion).
+	CallConvert uint8 = 10
 	// CallTransferLeadership asks the leader of a data shard to hand it over (server/broker).
 	CallTransferLeadership uint8 = 15
 

@@ -38,6 +38,9 @@ const (
 	// CommandAppendTime records when the events of a rewrite were first appended, up to the next
 	// such command: first offset u64, time u64.
 	CommandAppendTime uint8 = 12
+	// CommandConvert is a step of a partition's conversion to an event store: partition u32, step u8
+	// (1 begin, 2 index the runs of this rewrite, 3 finish), first offset to index u64.
+	CommandConvert uint8 = 13
 	// CommandGroup holds a record of server/group.
 	CommandGroup uint8 = 16
 	// CommandMetadata holds a record of server/meta. It is the only command of shard 0.

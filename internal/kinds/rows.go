@@ -30,8 +30,9 @@ const (
 	// RowPartition holds what the index knows about a partition besides its runs.
 	//
 	//	key:   partition u32
-	//	value: flags u8 (1 dropped, 2 has gaps, 4 has transactions), log start u64, high
-	//	       watermark u64, entry u64, term u64, timestamp floor u64;
+	//	value: flags u8 (1 dropped, 2 has gaps, 4 has transactions, 8 converted, 16 being indexed),
+	//	       log start u64, high watermark u64, entry u64, term u64, timestamp floor u64;
+	//	       while it is being indexed: the next offset to index u64;
 	//	       after a rewrite: the body of CommandCompacted without the partition
 	RowPartition byte = 'p'
 	// RowSegment marks a segment whose summary is not in the index yet. It describes this node's

@@ -35,6 +35,9 @@ var layers = map[string][]string{
 	"server/eventstore": {
 		"log/index", "log/record", "server/apierr", "server/layout", "server/meta", "server/rpc", "server/streams",
 	},
+	"server/conversion": {
+		"log/index", "log/record", "server/apierr", "server/cleaner", "server/layout", "server/meta", "server/rpc", "server/streams",
+	},
 	"server/controller": {
 		"log", "log/index", "log/record", "replication", "server/access", "server/apierr", "server/clock", "server/meta",
 	},
@@ -42,7 +45,7 @@ var layers = map[string][]string{
 		"log", "log/index", "log/record", "replication",
 		"server/apierr", "server/clock", "server/controller", "server/coordinator", "server/cleaner",
 		"server/diskspace", "server/producers", "server/replicas", "server/streams", "server/transaction", "server/access", "server/meta", "server/group",
-		"server/eventstore", "server/layout", "server/restore", "server/rpc",
+		"server/conversion", "server/eventstore", "server/layout", "server/restore", "server/rpc",
 	},
 	"server/kafka":   {"log/record", "server/broker", "server/access", "server/meta", "server/group", "server/transaction"},
 	"server/gateway": {"log/record", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group"},

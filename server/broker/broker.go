@@ -21,6 +21,7 @@ import (
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/clock"
 	"github.com/stela-db/stela/server/controller"
+	"github.com/stela-db/stela/server/conversion"
 	"github.com/stela-db/stela/server/diskspace"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
@@ -58,6 +59,7 @@ type Broker struct {
 	scrubber      *cleaner.Scrubber
 	clock         *clock.Clock
 	streams       *eventstore.Store
+	converter     *conversion.Converter
 	repartitioner *repartitioner
 	replicas      *replicas.Tracker
 	diskSpace     *diskspace.Monitor
@@ -97,9 +99,10 @@ func New(config Config) (*Broker, error) {
 	b.compactor = cleaner.NewCompactor(b.compactorConfig())
 	b.scrubber = cleaner.NewScrubber(config.Log, config.Limits.ScrubBytesPerSecond, b.logger)
 	b.repartitioner = newRepartitioner(b)
+	b.converter = conversion.New(b.converterConfig())
 	b.controller = controller.New(controller.Config{
 		Node: config.Node, Nodes: b.nodes, Replication: config.Replication, Log: config.Log, Index: config.Index, Pool: config.Pool,
-		Clock: b.clock, Listeners: config.Listeners, HTTPAddress: config.HTTPAddress, BrokerConfigs: config.Limits.BrokerConfigs,
+		Converter: b.converter, Clock: b.clock, Listeners: config.Listeners, HTTPAddress: config.HTTPAddress, BrokerConfigs: config.Limits.BrokerConfigs,
 		AutoCreate: config.Limits.AutoCreate, Level: config.Limits.featureLevel(), OnChange: b.onMetadataChange, Fatal: b.fatal, Logger: b.logger,
 	})
 	b.replicas = replicas.NewTracker(replicas.Config{Node: config.Node, Nodes: b.nodes, Replication: config.Replication, Logger: b.logger})
@@ -211,6 +214,7 @@ func (b *Broker) Close() error {
 	b.cleaner.Close()
 	b.compactor.Close()
 	b.scrubber.Close()
+	b.converter.Close()
 	b.repartitioner.close()
 	b.diskSpace.Close()
 	for _, s := range b.dataShards() {

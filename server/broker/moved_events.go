@@ -21,6 +21,13 @@ func (s *shard) CanMoveEvents() bool { return s.supports(meta.MovedEvents) }
 
 // ReadEventCommands implements cleaner.Shard.
 func (s *shard) ReadEventCommands(run *index.Run) (commands []byte, read int, err error) {
+	if err := s.checkMovable(run); err != nil {
+		return nil, 0, err
+	}
+	return s.readEventCommands(run)
+}
+
+func (s *shard) readEventCommands(run *index.Run) (commands []byte, read int, err error) {
 	tail, f, err := s.readTail(run)
 	if err != nil {
 		return nil, 0, err

@@ -182,7 +182,7 @@ func (b *Broker) DeleteRecords(ctx context.Context, partition *Partition, before
 	if topic == nil {
 		return -1, ErrUnknownTopicOrPartition
 	}
-	if options := &topic.Options; options.EventStore || !options.Delete {
+	if options := &topic.Options; options.EventStore || options.Compact && !options.Delete {
 		return -1, fmt.Errorf("records of topic %s must not be deleted: %w", partition.topic.Name, ErrPolicyViolation)
 	}
 	start, next, err := p.offsets()

@@ -51,6 +51,9 @@ type partitionState struct {
 	handle atomic.Pointer[Partition] // the last one given out
 	// dropped: as row.dropped, for those who do not hold mu.
 	dropped atomic.Bool
+	// converted makes the sequencer reject batches that were checked as those of an ordinary topic,
+	// and indexed says that the conversion to an event store is complete. See conversion.go.
+	converted, indexed atomic.Bool
 	// queuedForRepartition counts the batches of this partition's producers that wait at the repartitioner.
 	queuedForRepartition atomic.Int32
 
@@ -105,6 +108,7 @@ func (p *partitionState) readIndex() error {
 		return err
 	}
 	p.dropped.Store(p.row.Dropped)
+	p.noteConversion()
 	if p.transactions = nil; p.row.Transactional && !p.row.Dropped {
 		if p.transactions, err = readTransactions(db, p.shard.id, p.id); err != nil {
 			return err

@@ -71,6 +71,9 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (seque
 	if err := p.checkHeader(batch.Batch); err != nil {
 		return sequencerItem{}, &apierr.Rejection{Err: err}
 	}
+	if err := p.state.checkIndexed(p.topic); err != nil {
+		return sequencerItem{}, &apierr.Rejection{Err: err}
+	}
 	batchStreams, rejected := p.validateRecords(batch.Batch, now, reader)
 	if rejected != nil {
 		return sequencerItem{}, rejected
@@ -105,7 +108,7 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (seque
 	it := sequencerItem{
 		state: p.state, batch: batch.Batch, frame: batch.Frame, streams: batchStreams, receiver: batch.Receiver,
 		bytes:  int64(max(held, frame.MinMemory)), // a small batch holds a frame, too
-		result: ProduceResult{LogAppendTime: -1}, replicas: required,
+		result: ProduceResult{LogAppendTime: -1}, replicas: required, ordinary: !p.topic.Options.EventStore,
 	}
 	if p.topic.Options.LogAppendTime {
 		it.result.LogAppendTime = now.UnixMilli()

@@ -41,6 +41,9 @@ func (f replicaFinder) Partition(topic *meta.Topic, number int32) (eventstore.Pa
 
 func (f replicaFinder) PartitionByID(id record.Partition) (eventstore.Partition, error) {
 	p, err := f.broker.lookupPartition(id)
+	if err == nil && !p.topic.Options.EventStore { // The caller already knows of a conversion.
+		err = errConverting
+	}
 	return replica{p}, err
 }
 
@@ -91,6 +94,9 @@ func (r replica) store(ctx context.Context, batch ProduceBatch) ProduceResult {
 
 func (r replica) VerifyLeadership(ctx context.Context) error {
 	_, generation, err := r.state.leadership()
+	if err == nil {
+		err = r.state.checkIndexed(r.topic) // Until then, a stream would look shorter than it is.
+	}
 	if err != nil {
 		return err
 	}

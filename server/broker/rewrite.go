@@ -31,14 +31,26 @@ func (m *shardStateMachine) applyRewrite(e *replication.Committed, footer record
 	if p.row.Dropped || r.Last < p.row.LogStart {
 		return nil
 	}
-	if r.Last >= a.endOffset || !m.batch.ReplaceRuns(run) {
+	allowed, indexes, err := allowsRewrite(&p.row, footer)
+	if err != nil {
+		return err
+	}
+	if !allowed || r.Last >= a.endOffset || !m.batch.ReplaceRuns(run) {
 		m.batch.Put(m.shard.id, layout.SkippedKey(e.Index), nil)
 		return replication.ErrSkipped
 	}
 	floor := p.row.TimestampFloor
-	m.putRow(p, e.Index, func(row *layout.PartitionRow) { row.TimestampFloor, row.Rewritten = floor, true })
+	m.putRow(p, e.Index, func(row *layout.PartitionRow) {
+		row.TimestampFloor, row.Rewritten = floor, true
+		if indexes {
+			row.NextToIndex = r.Last + 1
+		}
+	})
 	m.addToSegmentSummary(p, run, r.MaxTimestamp)
 	m.rewrites = append(m.rewrites, appliedRun{p, run})
+	if indexes {
+		return m.applyNewVersions(footer)
+	}
 	return nil
 }
 
@@ -65,7 +77,7 @@ func (m *shardStateMachine) applyCompacted(e *replication.Committed, body []byte
 		return err
 	}
 	p := m.shard.broker.partitions.get(partition, m.shard)
-	if _, err := m.loadPartition(p); err != nil || p.row.Dropped {
+	if _, err := m.loadPartition(p); err != nil || p.row.Dropped || p.row.Converted {
 		return err
 	}
 	floor := p.row.TimestampFloor

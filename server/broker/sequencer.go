@@ -250,6 +250,9 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 	if it.marker != nil {
 		return sq.checkMarker(it)
 	}
+	if it.ordinary && p.converted.Load() {
+		return false, errConverting
+	}
 	batch := it.batch
 	var producer *producers.State
 	begins := uint64(0) // the transaction of which this is the first batch here

@@ -54,6 +54,7 @@ type sequencerItem struct {
 	batch    record.Batch
 	frame    *frame.Frame
 	streams  *streams.Batch // nil when no record belongs to a stream
+	ordinary bool           // it was checked as a batch of a topic that is no event store
 	receiver ProduceReceiver
 	result   ProduceResult
 

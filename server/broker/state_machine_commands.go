@@ -71,6 +71,8 @@ func (m *shardStateMachine) applyCommand(e *replication.Committed, command recor
 		return m.shard.transactions.Replay(m.batch, command.Body)
 	case kinds.CommandCompacted:
 		return m.applyCompacted(e, command.Body)
+	case kinds.CommandConvert:
+		return m.applyConversion(e, command.Body)
 	case kinds.CommandFeatureLevel:
 		return m.applyLevel(command.Body)
 	}
@@ -104,7 +106,7 @@ func (m *shardStateMachine) advanceLogStart(e *replication.Committed, partition 
 		return err
 	}
 	start = min(start, a.endOffset)
-	if p.row.Dropped || start <= p.row.LogStart {
+	if p.row.Dropped || p.row.Converted || start <= p.row.LogStart { // A conversion may overtake a deletion.
 		return nil
 	}
 	floor, err := m.timestampFloor(p, start)

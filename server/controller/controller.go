@@ -35,6 +35,7 @@ type Config struct {
 	Index         *index.Index
 	Pool          *frame.Pool
 	Clock         *clock.Clock
+	Converter     Converter
 	Listeners     []meta.Listener // as clients may reach this node
 	HTTPAddress   string
 	BrokerConfigs map[string]string // see meta.Config.BrokerConfigs

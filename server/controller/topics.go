@@ -43,9 +43,17 @@ func (c *Controller) CreatePartitions(ctx context.Context, request *meta.CreateP
 func (c *Controller) AlterConfigs(ctx context.Context, request *meta.AlterConfigs) (*meta.AlterConfigsResult, error) {
 	wait, cancel := context.WithTimeout(ctx, levelTimeout)
 	defer cancel()
+	request.Conversions = map[string]meta.ConversionCheck{}
 	for i := range request.Resources {
-		c.awaitSettingSupport(wait, request.Resources[i].Configs)
+		resource := &request.Resources[i]
+		c.awaitSettingSupport(wait, resource.Configs)
+		for _, setting := range resource.Configs {
+			if err := c.checkConversion(ctx, resource.Resource, setting, request.Conversions); err != nil {
+				return nil, err
+			}
+		}
 	}
+	defer c.startConversions(ctx, request.Conversions)
 	return c.alterConfigs(ctx, request, request.ValidateOnly)
 }
 
@@ -53,11 +61,17 @@ func (c *Controller) AlterConfigs(ctx context.Context, request *meta.AlterConfig
 func (c *Controller) IncrementalAlterConfigs(ctx context.Context, request *meta.IncrementalAlterConfigs) (*meta.AlterConfigsResult, error) {
 	wait, cancel := context.WithTimeout(ctx, levelTimeout)
 	defer cancel()
+	request.Conversions = map[string]meta.ConversionCheck{}
 	for i := range request.Resources {
 		for _, change := range request.Resources[i].Changes {
-			c.awaitSettingSupport(wait, []meta.Setting{{Name: change.Name, Value: change.Value}})
+			setting := meta.Setting{Name: change.Name, Value: change.Value}
+			c.awaitSettingSupport(wait, []meta.Setting{setting})
+			if err := c.checkConversion(ctx, request.Resources[i].Resource, setting, request.Conversions); err != nil {
+				return nil, err
+			}
 		}
 	}
+	defer c.startConversions(ctx, request.Conversions)
 	return c.alterConfigs(ctx, request, request.ValidateOnly)
 }
 

@@ -30,7 +30,17 @@ type PartitionRow struct {
 	Compacted cleaner.Compacted
 
 	Transactional bool // the partition has rows of transactions
+
+	// Converted means that the topic became an event store after it was created, and that the
+	// partition's conversion has begun. No record is deleted from then on.
+	Converted bool
+	// Indexing means that the records from NextToIndex on have no stream versions yet.
+	Indexing    bool
+	NextToIndex record.Offset
 }
+
+// Indexed reports whether the partition's conversion is complete.
+func (r *PartitionRow) Indexed() bool { return r.Converted && !r.Indexing }
 
 const partitionRowBytes = 41
 
@@ -38,6 +48,8 @@ const (
 	flagDropped = 1 << iota
 	flagHasGaps
 	flagTransactional
+	flagConverted
+	flagIndexing
 )
 
 // Append appends the value of a kinds.RowPartition.
@@ -52,12 +64,21 @@ func (r *PartitionRow) Append(dst []byte) []byte {
 	if r.Transactional {
 		flags |= flagTransactional
 	}
+	if r.Converted {
+		flags |= flagConverted
+	}
+	if r.Indexing {
+		flags |= flagIndexing
+	}
 	dst = append(dst, flags)
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.LogStart))
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.HighWatermark))
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.LastIndex))
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.Term))
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.TimestampFloor))
+	if r.Indexing {
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(r.NextToIndex))
+	}
 	if r.Rewritten {
 		dst = appendCompactedState(dst, &r.Compacted)
 	}
@@ -74,15 +95,24 @@ func ParsePartitionRow(b []byte) (PartitionRow, error) {
 		Dropped:        b[0]&flagDropped != 0,
 		HasGaps:        b[0]&flagHasGaps != 0,
 		Transactional:  b[0]&flagTransactional != 0,
+		Converted:      b[0]&flagConverted != 0,
+		Indexing:       b[0]&flagIndexing != 0,
 		LogStart:       record.Offset(binary.LittleEndian.Uint64(b[1:])),
 		HighWatermark:  record.Offset(binary.LittleEndian.Uint64(b[9:])),
 		LastIndex:      record.Index(binary.LittleEndian.Uint64(b[17:])),
 		Term:           record.Term(binary.LittleEndian.Uint64(b[25:])),
 		TimestampFloor: int64(binary.LittleEndian.Uint64(b[33:])),
 	}
+	rest := b[partitionRowBytes:]
+	if r.Indexing {
+		if len(rest) < 8 {
+			return PartitionRow{}, sizeError("partition row", len(b))
+		}
+		r.NextToIndex, rest = record.Offset(binary.LittleEndian.Uint64(rest)), rest[8:]
+	}
 	var err error
-	if r.Rewritten = len(b) > partitionRowBytes; r.Rewritten {
-		r.Compacted, err = parseCompactedState(b[partitionRowBytes:])
+	if r.Rewritten = len(rest) > 0; r.Rewritten {
+		r.Compacted, err = parseCompactedState(rest)
 	}
 	return r, err
 }
