@@ -56,6 +56,7 @@ func faults() []fault {
 		{"old-log", scopeDataLoss, false, restoreOldDirectory("log")},
 		{"old-votes", scopeDataLoss, false, restoreOldDirectory("raft")},
 		{"kill-and-power", scopeAllNodes, true, killAndPower},
+		{"stale-metadata", scopeAllNodes, true, staleMetadata},
 	}
 }
 

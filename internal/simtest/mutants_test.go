@@ -74,6 +74,12 @@ var mutants = []mutant{
 		faults: "clock", seeds: 40,
 	},
 	{
+		name: "stale metadata decides what is removed", file: "server/controller/confirm.go",
+		from:   "_, err := c.Submit(ctx, &meta.AlterConfigs{})",
+		to:     "var err error",
+		faults: "stale-metadata", seeds: 4,
+	},
+	{
 		name: "a slow disk ends the process", file: "server/config.go",
 		from:   "const DefaultDiskHang = 10 * time.Second",
 		to:     "const DefaultDiskHang = time.Second / 2",
