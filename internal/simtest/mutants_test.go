@@ -123,8 +123,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "an entry is applied though the one before it was refused", file: "server/broker/state_machine.go",
-		from: "return s.number == 1 && (",
-		to:   "return s.number >= 1 || (",
+		from: "return s.Number == 1 && (",
+		to:   "return s.Number >= 1 || (",
 		// Computing takes no virtual time, so the end of a leadership transfer never falls between two proposals.
 		test: "./server/broker TestSkippedEntries",
 	},
