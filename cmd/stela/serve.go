@@ -59,22 +59,24 @@ func newServe(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run one node",
-		Long: `Run one node in the foreground until SIGTERM or Ctrl-C. Without flags it is a
-single node that creates topics when clients first use them. For a cluster, start
+		Long: `Run one node in the foreground until SIGTERM or Ctrl-C. Without flags, this
+starts a single node that creates topics on first use. For a cluster, start
 every node with the same --peers and its own --node.
 
 A Kafka listener is [name://]host:port[,advertised-host:port]: the address to
-listen on and, if clients need a different one, the address that they are told.
+listen on and, if clients need a different one, the address to advertise.
 
-On loopback a node needs no setup. One that other machines can reach requires TLS and
-a login: --secure sets up both for a single node, 'stela cert' creates certificates for
-several. --insecure lets everybody do everything.
+A node on loopback needs no setup. A node that other machines can reach requires
+TLS and authentication: --secure sets up both for a single node, and 'stela
+cert' creates the certificates for a cluster. --insecure gives every client full
+access instead.
 
-GOMEMLIMIT limits the memory, and a small limit lowers the defaults below. Without
-it, memory is bounded by the sizes below and the requests in flight.
+GOMEMLIMIT limits memory use, and a small limit lowers the default cache sizes.
+Without it, memory is bounded by the sizes below plus the requests in flight.
 
-New topics whose names match the broker config eventstore.topics have streams, and
-keep all records. By default these are the topics of the order services (shop up).`,
+New topics whose names match the broker config eventstore.topics are event
+stores and keep all records. By default, it matches the topics of the order
+services (shop up).`,
 		Example: `  stela serve
   stela serve --secure --kafka 0.0.0.0:9092,broker1.example.com:9092
   stela serve --certs certs --auth required --node 1 --kafka 10.0.0.1:9092 \
@@ -89,34 +91,34 @@ keep all records. By default these are the topics of the order services (shop up
 		},
 	}
 	flags := cmd.Flags()
-	flags.Int32Var(&c.node, "node", server.DefaultNode, "this node's number, from 1")
+	flags.Int32Var(&c.node, "node", server.DefaultNode, "this node's number, starting at 1")
 	flags.StringVar(&c.data, "data", server.DefaultData, "the data `directory`")
 	flags.StringArrayVar(&c.kafka, "kafka", []string{server.DefaultKafkaAddress}, "a `listener` for Kafka clients; may be repeated")
 	flags.StringVar(&c.http, "http", server.DefaultHTTPAddress, "the `address` for health, metrics and streams")
 	flags.StringSliceVar(&c.hosts, "allowed-hosts", nil, "further host `names` that HTTP requests may have in Host and Origin, such as a proxy's")
-	flags.StringVar(&c.raft, "raft", "", "the `address` to listen on for other nodes (default this node's in --peers)")
-	flags.StringArrayVar(&c.peers, "peers", nil, "all nodes as `1=host:port,2=host:port,...`, this one included; none for a single node")
-	flags.StringVar(&c.tls, "tls", "", "off, optional (both, on the same ports) or required (default required with --certs, else off)")
-	flags.StringVar(&c.clientCerts, "client-certs", "", "none, requested or required of clients (default requested with --certs and --auth, else none)")
-	flags.StringVar(&c.auth, "auth", string(server.AuthOff), "off, optional (clients that do not log in keep their access) or required")
-	flags.BoolVar(&c.secure, "secure", false, "require TLS and a login; a single node without --certs creates certificates in its data directory")
-	flags.BoolVar(&c.insecure, "insecure", false, "let other machines connect without TLS or a login")
-	flags.IntVar(&c.dataShards, "data-shards", 0, "number of data shards (Raft groups for partitions) of a new cluster (default one for each machine in --peers)")
+	flags.StringVar(&c.raft, "raft", "", "the `address` to listen on for other nodes (default this node's address in --peers)")
+	flags.StringArrayVar(&c.peers, "peers", nil, "all nodes as `1=host:port,2=host:port,...`, including this one; omit for a single node")
+	flags.StringVar(&c.tls, "tls", "", "whether connections use TLS: off, optional (TLS and plaintext on the same ports) or required (default required with --certs, else off)")
+	flags.StringVar(&c.clientCerts, "client-certs", "", "whether clients must present a certificate: none, requested or required (default requested with --certs and --auth, else none)")
+	flags.StringVar(&c.auth, "auth", string(server.AuthOff), "whether clients must log in: off, optional (anonymous clients keep full access) or required")
+	flags.BoolVar(&c.secure, "secure", false, "require TLS and authentication; a single node without --certs creates certificates in its data directory")
+	flags.BoolVar(&c.insecure, "insecure", false, "let other machines connect without TLS or authentication")
+	flags.IntVar(&c.dataShards, "data-shards", 0, "number of data shards (Raft groups for partitions) in a new cluster (default one per machine in --peers)")
 	flags.BoolVar(&c.autoCreate, "auto-create", true, "create a topic when a client first uses it")
 	flags.StringArrayVarP(&c.settings, "broker-config", "c", nil, "a broker config `name=value`, such as num.partitions=6; may be repeated")
 	flags.Var(&c.segment, "segment-bytes", "size of a log segment file")
 	flags.Var(&c.tail, "tail-bytes", "memory for the newest part of the log, from which followers and consumers are served (default 32MiB, or an eighth of GOMEMLIMIT if that is less)")
-	flags.Var(&c.readCache, "read-cache-bytes", "memory for consumers that read older records, and for reading ahead; -1 for none (default 128MiB, or an eighth of GOMEMLIMIT if that is less)")
+	flags.Var(&c.readCache, "read-cache-bytes", "memory for consumers that read older records, including read-ahead; -1 disables the cache (default 128MiB, or an eighth of GOMEMLIMIT if that is less)")
 	flags.BoolVar(&c.directIO, "direct-io", true, "bypass the page cache for the log, if the file system supports it")
 	flags.Var(&c.indexCache, "index-cache-bytes", "memory for the index's block cache")
-	flags.Var(&c.scrubRate, "scrub-rate", "how much of the log to check for damage per second; damage is repaired from other nodes; -1 for none")
-	flags.Var(&c.catchUp, "catch-up-bytes", "how much data beyond its retention is kept for a node that is catching up; -1 for none")
+	flags.Var(&c.scrubRate, "scrub-rate", "how much of the log to check per second for damage, which is then repaired from other nodes; -1 disables the check")
+	flags.Var(&c.catchUp, "catch-up-bytes", "how much expired data to keep for a node that is catching up; -1 for none")
 	flags.DurationVar(&c.heartbeat, "heartbeat", 0, "heartbeat and election timeout (default 500ms, 50ms for a single node)")
-	flags.DurationVar(&c.diskHang, "disk-hang", server.DefaultDiskHang, "end the process if a write or sync takes longer")
-	flags.DurationVar(&c.retainEvery, "retention-check", time.Minute, "interval between checks for data beyond its retention")
+	flags.DurationVar(&c.diskHang, "disk-hang", server.DefaultDiskHang, "exit if a write or sync takes longer than this")
+	flags.DurationVar(&c.retainEvery, "retention-check", time.Minute, "how often to check for expired data")
 	flags.StringVar(&c.diagnostics.level, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&c.diagnostics.format, "log-format", "text", "text or json")
-	flags.StringVar(&c.diagnostics.profiles.block, "block-profile", "", "write a profile of where goroutines waited to this `file` when the node stops")
+	flags.StringVar(&c.diagnostics.profiles.block, "block-profile", "", "write a goroutine blocking profile to this `file` when the node exits")
 	flags.StringVar(&c.diagnostics.profiles.cpu, "cpu-profile", "", "write a CPU profile of the whole run to this `file`, for 'go tool pprof'")
 	return cmd
 }
