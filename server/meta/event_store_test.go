@@ -129,7 +129,7 @@ func TestConfigWithoutEffectSaysSo(t *testing.T) {
 		pairs []string // the first one is described
 		want  string   // empty if it takes effect
 	}{
-		{[]string{"flush.ms", "1"}, "on disk at a majority"},
+		{[]string{"flush.ms", "1"}, "synced to disk on a majority"},
 		{[]string{KeyRetentionMs, "5"}, ""},
 		{[]string{KeyRetentionMs, "5", KeyCleanupPolicy, "compact"}, "cleanup.policy"},
 		{[]string{KeyRetentionBytes, "5", KeyCleanupPolicy, ""}, "cleanup.policy"},
