@@ -85,7 +85,7 @@ func brokerKeys() []ConfigKey {
 		},
 		{
 			Name: KeyConnectionsMaxReauthMs, Type: TypeLong, Default: "0", check: atLeast(0),
-			Documentation: "How often SASL clients must reauthenticate; 0 for never. Deleting a user or changing a password does not affect open connections until then.",
+			Documentation: "How often SASL clients must reauthenticate; 0 for never.",
 		},
 		{Name: KeyDataShards, Type: TypeInt, Default: "1", Documentation: "How many shards hold the cluster's partitions; fixed when the cluster is formed."},
 		{Name: KeyDefaultReplication, Type: TypeInt, Default: "1", Documentation: "The replication factor of every topic: one replica on each node."},
@@ -201,17 +201,17 @@ func brokerKeys() []ConfigKey {
 		},
 		{
 			Name: KeyOAuthAudience, Type: TypeList, Default: "",
-			Documentation: "A token must name one of these audiences. If the list is empty, only tokens without an audience are accepted.",
+			Documentation: "A token must name one of these audiences. A new node that accepts tokens requires one. If the list is empty, only tokens without an audience are accepted.",
 		},
-		{Name: KeyOAuthIssuer, Type: TypeString, Null: true, Documentation: "The issuer that a token must name."},
+		{Name: KeyOAuthIssuer, Type: TypeString, Null: true, Documentation: "The issuer that a token must name. A new node that accepts tokens requires it."},
 		{
 			Name: KeyOAuthKeysURL, Type: TypeString, Null: true,
 			Documentation: "The https:// or file:// URL of the OpenID provider's keys (JWKS). Setting it enables OAUTHBEARER logins.",
 		},
 		{Name: KeyOAuthSubjectClaim, Type: TypeString, Default: "sub", Documentation: "The token claim that contains the user name."},
 		{
-			Name: KeyPrincipalMappingRules, Type: TypeString, Default: "RULE:^CN=([^,]+).*$/$1/,DEFAULT",
-			Documentation: "The rules that map a client certificate's subject to a user name: RULE:pattern/replacement/, or DEFAULT for the whole subject.",
+			Name: KeyPrincipalMappingRules, Type: TypeString, Null: true,
+			Documentation: "The rules that map a client certificate's subject to a user name: RULE:pattern/replacement/, or DEFAULT for the whole subject. Without rules, the user is the subject's common name.",
 		},
 		{
 			Name: KeySuperUsers, Type: TypeString, Default: "User:admin",
