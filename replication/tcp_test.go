@@ -1,14 +1,12 @@
 package replication
 
 import (
-	"fmt"
-	"os"
 	"testing"
 	"time"
 
 	"go.uber.org/goleak"
 
-	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testport"
 )
 
 // TestTCP runs a cluster over the operating system's network, in real time.
@@ -18,13 +16,8 @@ func TestTCP(t *testing.T) {
 		// elections.
 		c := newCluster(t, 3, func(config *Config) { config.HeartbeatTimeout = 5 * time.Second })
 		c.tcp = true
-		// Tests of other packages use other ports, and these are not used for outgoing connections.
-		first, err := process.FreePorts("127.0.0.1", 19200+os.Getpid()%1000, len(c.peers))
-		if err != nil {
-			t.Fatal(err)
-		}
 		for node := range c.peers {
-			c.peers[node] = fmt.Sprintf("127.0.0.1:%d", first+int(node)-1)
+			c.peers[node] = testport.Address(t)
 		}
 		c.startAll()
 		want := c.fill(1, "small", 50, nil)

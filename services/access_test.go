@@ -5,10 +5,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
-	"os"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +16,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/certs"
-	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
@@ -43,26 +40,15 @@ func startSecuredShop(t *testing.T) *securedShop {
 	if _, err := certs.Create(folder, certs.Set{Nodes: map[int32][]string{1: {"127.0.0.1"}}, Clients: []string{"admin"}}); err != nil {
 		t.Fatal(err)
 	}
-	node, err := server.New(server.Config{
-		Data: "data", Storage: vfs.NewMem(), Kafka: []server.Listener{{Bind: "127.0.0.1:0"}}, HTTP: "127.0.0.1:0",
-		Certs: folder, ClientCerts: server.ClientCertsRequested, Auth: server.AuthRequired,
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Close(); err != nil {
-			t.Error(err)
-		}
+	cluster := testcluster.Embedded(t, 1, func(c *server.Config) {
+		c.Certs, c.ClientCerts, c.Auth = folder, server.ClientCertsRequested, server.AuthRequired
 	})
 	certificates, err := client.ReadCertificates(folder)
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := client.Config{HTTP: []string{node.Addresses().HTTP}, Security: client.Security{TLS: certificates}}
-	for _, address := range node.Addresses().Kafka {
-		log.Brokers = append(log.Brokers, address)
-	}
+	cluster.Security = client.Security{TLS: certificates}
+	log := cluster.ClientConfig()
 	options, err := log.KafkaOptions()
 	if err != nil {
 		t.Fatal(err)
@@ -72,11 +58,7 @@ func startSecuredShop(t *testing.T) *securedShop {
 		t.Fatal(err)
 	}
 	t.Cleanup(kafka.Close)
-	port, err := process.FreePorts("127.0.0.1", 15000+os.Getpid()%3000, len(services.Roles()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &securedShop{t: t, base: net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), tls: certificates.Clone(), kafka: kafka, admin: kadm.NewClient(kafka)}
+	s := &securedShop{t: t, base: reserveRoles(t), tls: certificates.Clone(), kafka: kafka, admin: kadm.NewClient(kafka)}
 	s.tls.GetClientCertificate = nil
 
 	// What docs/services.md allows the user of the services.
@@ -147,21 +129,7 @@ func (s *securedShop) call(role string, as client.Security, call web.Call) error
 
 func (s *securedShop) until(what string, ask func() error) {
 	s.t.Helper()
-	deadline := time.NewTimer(testTimeout)
-	defer deadline.Stop()
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
-	for {
-		err := ask()
-		if err == nil {
-			return
-		}
-		select {
-		case <-deadline.C:
-			s.t.Fatalf("%s: %v", what, err)
-		case <-ticker.C:
-		}
-	}
+	testcluster.Eventually(s.t, what, func(context.Context) error { return ask() })
 }
 
 // refusal returns 401 or 403 if a call was refused with that, 0 if it reached the service.

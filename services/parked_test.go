@@ -94,12 +94,8 @@ func TestNewerEventOfAWarehouse(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	start := time.Now()
 	s.until("the order behind it is shipped", func() bool {
 		events, _, err := log.Stream(event.ShippingEvents, "1").Read(t.Context(), client.ReadRequest{})
-		return err == nil && len(events) == 2 || time.Since(start) > 20*time.Second
+		return err == nil && len(events) == 2
 	})
-	if events, _, err := log.Stream(event.ShippingEvents, "1").Read(t.Context(), client.ReadRequest{}); err != nil || len(events) != 2 {
-		t.Errorf("%d events of the order's parcel, %v", len(events), err)
-	}
 }

@@ -5,11 +5,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
-	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"testing"
@@ -18,8 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testport"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
@@ -29,7 +26,7 @@ import (
 	"github.com/stela-db/stela/services/web"
 )
 
-const testTimeout = 2 * time.Minute
+const testTimeout = testcluster.Timeout
 
 // A liveShop is a node and services in this process, in memory.
 type liveShop struct {
@@ -44,27 +41,19 @@ type liveShop struct {
 
 func startLog(t *testing.T) client.Config {
 	t.Helper()
-	node, err := server.New(server.Config{Data: "data", Storage: vfs.NewMem(), Kafka: []server.Listener{{Bind: "127.0.0.1:0"}}, HTTP: "127.0.0.1:0"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := node.Close(); err != nil {
-			t.Error(err)
-		}
-	})
-	return client.Config{Brokers: []string{node.Addresses().Kafka["PLAINTEXT"]}, HTTP: []string{node.Addresses().HTTP}}
+	return testcluster.Embedded(t, 1).ClientConfig()
 }
 
-// start starts roles, by default all, on free ports.
+// reserveRoles reserves the ports of all roles and returns the gateway's address.
+func reserveRoles(t *testing.T) string {
+	t.Helper()
+	return testport.Loopback(testport.Reserve(t, len(services.Roles())))
+}
+
+// start starts roles, by default all.
 func start(t *testing.T, log client.Config, fs *vfs.MemFS, roles ...string) *liveShop {
 	t.Helper()
-	// Tests of other packages use other ports, and these are outside the range of outgoing connections.
-	port, err := process.FreePorts("127.0.0.1", 15000+os.Getpid()%3000, len(services.Roles()))
-	if err != nil {
-		t.Fatal(err)
-	}
-	s := &liveShop{t: t, log: log, fs: fs, base: net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), done: make(chan error, 1)}
+	s := &liveShop{t: t, log: log, fs: fs, base: reserveRoles(t), done: make(chan error, 1)}
 	s.run(roles...)
 	s.calls = gateway.NewClient(s.base, nil)
 	t.Cleanup(s.stop)
@@ -120,33 +109,30 @@ func (s *liveShop) address(role string) string {
 // until calls ask until it returns true.
 func (s *liveShop) until(what string, ask func() bool) {
 	s.t.Helper()
-	deadline := time.NewTimer(testTimeout)
-	defer deadline.Stop()
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
-	for !ask() {
+	testcluster.Eventually(s.t, what, func(context.Context) error {
 		select {
 		case err := <-s.done:
 			s.t.Fatalf("%s: the services ended: %v", what, err)
-		case <-deadline.C:
-			s.t.Fatal(what)
-		case <-ticker.C:
+		default:
 		}
-	}
+		if !ask() {
+			return errors.New("timed out")
+		}
+		return nil
+	})
 }
 
-// persist retries a call as a client does, until it gets a final response: a busy machine may not respond in time. It
-// is safe for concurrent use.
-func (s *liveShop) persist(call func() error) error {
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
-	for start := time.Now(); ; <-ticker.C {
-		err := call()
-		var refused *web.Problem
-		if err == nil || errors.As(err, &refused) && refused.Status < http.StatusInternalServerError || time.Since(start) > testTimeout {
-			return err
+// persist repeats an idempotent call while the gateway asks its clients to retry. It is safe for
+// concurrent use.
+func (s *liveShop) persist(call func() error) (err error) {
+	_ = testcluster.Poll(s.t.Context(), func(context.Context) error { // The last result is in err.
+		err = call()
+		if problem, ok := errors.AsType[*web.Problem](err); ok && problem.Status < http.StatusInternalServerError {
+			return nil
 		}
-	}
+		return err
+	})
+	return err
 }
 
 // order places orders at once and waits until all are shipped.

@@ -2,12 +2,13 @@ package main
 
 import (
 	"bytes"
+	"context"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 // TestSecuredShop sets up a log that requires a login, and services on it, as docs/services.md says. An order is refused until its user
@@ -30,8 +31,8 @@ func TestSecuredShop(t *testing.T) {
 	}
 	must("stela", "cert", "--certs", certificates)
 	must("stela", "cert", "--certs", certificates, "--service", "localhost,127.0.0.1")
-	s.nodes[0] = s.start("stela", "serve", "--data", s.nodeData(0), "--kafka", s.kafka(0), "--http", s.http(0), "--disk-hang", "1m",
-		"--certs", certificates, "--auth", "required")
+	s.cluster.Flags = append(s.cluster.Flags, "--certs", certificates, "--auth", "required")
+	s.cluster.Start(1)
 	asAdmin := []string{"--certs", certificates, "--brokers", s.kafka(0), "--http", s.http(0)}
 	password := filepath.Join(s.dir, "ada.txt")
 	ca, err := os.ReadFile(filepath.Join(certificates, "ca.pem"))
@@ -61,19 +62,10 @@ func TestSecuredShop(t *testing.T) {
 // await repeats a command until it succeeds.
 func (s *shop) await(what string, run func() (string, error)) {
 	s.t.Helper()
-	deadline := time.NewTimer(testTimeout)
-	defer deadline.Stop()
-	ticker := time.NewTicker(200 * time.Millisecond)
-	defer ticker.Stop()
-	for {
-		said, err := run()
-		if err == nil {
-			return
+	s.cluster.Eventually(what, func(context.Context) error {
+		if said, err := run(); err != nil {
+			return fmt.Errorf("%w\n%s", err, said)
 		}
-		select {
-		case <-deadline.C:
-			s.t.Fatalf("%s: %v\n%s", what, err, said)
-		case <-ticker.C:
-		}
-	}
+		return nil
+	})
 }

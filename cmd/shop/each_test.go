@@ -4,15 +4,12 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"net"
-	"os"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testport"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
@@ -20,11 +17,7 @@ import (
 
 // A service that cannot be shown does not hide the others.
 func TestOneServiceHidesNoOther(t *testing.T) {
-	port, err := process.FreePorts("127.0.0.1", 18100+os.Getpid()%1000, len(services.Roles())) // no service runs at these ports
-	if err != nil {
-		t.Fatal(err)
-	}
-	data, address := t.TempDir(), net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
+	data, address := t.TempDir(), testport.Loopback(testport.Reserve(t, len(services.Roles()))) // No service runs there.
 	run := func(args ...string) (string, error) {
 		var out bytes.Buffer
 		root := newRoot(terminal{Out: &out, Err: &out, Getenv: func(string) (string, bool) { return "", false }})

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io/fs"
 	"maps"
-	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -20,6 +19,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/inventory"
@@ -312,22 +312,21 @@ func TestProcessThreeNodes(t *testing.T) {
 	s.startNodes()
 	s.up("gateway", "order", "payment", "inventory", "shipping", "query", "psp")
 	wanted := s.submitOrders("before", 21)
-	log, err := client.New(client.Config{Brokers: strings.Split(s.list(s.kafka), ","), HTTP: strings.Split(s.list(s.http), ",")})
+	log, err := client.New(s.cluster.ClientConfig())
 	s.check(err)
 	defer log.Close()
 	leader := s.leader()
-	s.nodes[leader].Kill()
+	s.cluster.Kill(leader + 1)
 	early := filepath.Join(s.dir, "early")
 	s.check(os.CopyFS(early, os.DirFS(s.nodeData(leader))))
 	maps.Copy(wanted, s.submitOrders("after", 21))
-	s.startNode(leader)
-	s.ready(s.nodes[leader], "http://"+s.http(leader)+"/health/ready")
+	s.cluster.StartAll()
 	s.waitForFinalStatus(wanted)
 	s.waitUntilIdle()
 	s.rebuild()
 	s.replicated()
 	s.stopAll()
-	for node := range s.count {
+	for node := range s.cluster.Size {
 		s.rebuild("--from-disk", s.nodeData(node))
 	}
 	_, problem, status := s.run("rebuild", "--all", "--verify", "--from-disk", early)
@@ -344,31 +343,24 @@ func (s *shop) replicated() {
 			Last uint64 `json:"last"`
 		} `json:"shards"`
 	}
-	ticker := time.NewTicker(20 * time.Millisecond)
-	defer ticker.Stop()
-	for deadline := time.Now().Add(testTimeout); ; <-ticker.C {
-		var all []shards
-		for node := range s.count {
-			response, err := http.Get("http://" + s.http(node) + "/v1/cluster")
+	s.cluster.Eventually("logs of equal length", func(ctx context.Context) error {
+		all := make([]shards, s.cluster.Size)
+		for i, address := range s.cluster.HTTPAddresses() {
+			body, err := testcluster.Get(ctx, client.Security{}, address+"/v1/cluster")
 			s.check(err)
-			var one shards
-			s.check(json.NewDecoder(response.Body).Decode(&one))
-			s.check(response.Body.Close())
-			all = append(all, one)
+			s.check(json.Unmarshal(body, &all[i]))
 		}
-		if !slices.ContainsFunc(all, func(one shards) bool { return !slices.Equal(one.Shards, all[0].Shards) }) {
-			return
+		if slices.ContainsFunc(all, func(one shards) bool { return !slices.Equal(one.Shards, all[0].Shards) }) {
+			return fmt.Errorf("the logs end at %v", all)
 		}
-		if time.Now().After(deadline) {
-			s.t.Fatalf("the nodes' logs differ in length: %v", all)
-		}
-	}
+		return nil
+	})
 }
 
 // leader returns the node that leads order-events.
 func (s *shop) leader() int {
 	s.t.Helper()
-	k, err := kgo.NewClient(kgo.SeedBrokers(strings.Split(s.list(s.kafka), ",")...), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{event.OrderEvents: {0: kgo.NewOffset().AtStart()}}))
+	k, err := kgo.NewClient(kgo.SeedBrokers(s.cluster.Brokers()...), kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{event.OrderEvents: {0: kgo.NewOffset().AtStart()}}))
 	s.check(err)
 	defer k.Close()
 	for {
@@ -422,7 +414,7 @@ func TestProcessUpFirst(t *testing.T) {
 	s := newShop(t, 1)
 	p := s.start("shop", append([]string{"up", "--role", "order"}, s.common()...)...)
 	s.startNodes()
-	s.ready(p, "http://"+s.address("order")+"/readyz")
+	s.ready(p, "order")
 }
 
 // Errors are one line in lower case with the next step, and the right exit status.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/bench"
+	"github.com/stela-db/stela/internal/testport"
 )
 
 // TestBenchSmoke runs a megabyte of B1 against one process and checks the report.
@@ -20,7 +21,7 @@ func TestBenchSmoke(t *testing.T) {
 			ID: "B1", Title: "smoke", Kind: bench.KindProduce, Nodes: 1, Partitions: 3, Records: 10_000, RecordBytes: 1024, Linger: 5 * time.Millisecond,
 		}},
 		Peers: []*bench.Peer{{Name: "stela", System: &bench.Stela{Path: binary(), Build: "test", Extra: []string{"--disk-hang", "1m"}}}},
-		Pairs: 1, Quick: true, Out: folder, Data: filepath.Join(folder, "data"), Port: firstPort(),
+		Pairs: 1, Quick: true, Out: folder, Data: filepath.Join(folder, "data"), Port: testport.Reserve(t, 3),
 		Finished: func(r bench.Result) { results = append(results, r) },
 	})
 	if err != nil || len(results) != 1 || results[0].Failed != "" {
@@ -43,7 +44,7 @@ func TestBenchSmoke(t *testing.T) {
 
 func TestBenchProfile(t *testing.T) {
 	folder := t.TempDir()
-	mustStela(t, "", "bench", "run", "B4", "--quick", "--profile", "--out", folder, "--port", strconv.Itoa(firstPort()))
+	mustStela(t, "", "bench", "run", "B4", "--quick", "--profile", "--out", folder, "--port", strconv.Itoa(testport.Reserve(t, 9)))
 	for _, process := range []string{"client", "node-1", "node-2", "node-3"} {
 		for _, kind := range []string{".cpu", ".block"} {
 			if profile, err := os.ReadFile(filepath.Join(folder, "profiles", process+kind)); len(profile) == 0 {

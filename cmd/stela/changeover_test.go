@@ -43,8 +43,8 @@ func TestFromOpenToSecured(t *testing.T) {
 	if _, err := certs.Create(folder, certs.Set{Nodes: map[int32][]string{1: local, 2: local, 3: local}, Clients: []string{administrator}}); err != nil {
 		t.Fatal(err)
 	}
-	without := c.Extra
-	c.Extra = append([]string{"--certs", folder, "--tls", "optional", "--auth", "optional"}, without...)
+	without := c.Flags
+	c.Flags = append([]string{"--certs", folder, "--tls", "optional", "--auth", "optional"}, without...)
 	c.restartInTurn(l)
 
 	admin := append(c.loginAs(folder), "-b", c.kafka(1))
@@ -61,7 +61,7 @@ func TestFromOpenToSecured(t *testing.T) {
 	securedConsumer := g.start(c, asAlice...)
 	openConsumer()
 
-	c.Extra = append([]string{"--certs", folder, "--auth", "required"}, without...)
+	c.Flags = append([]string{"--certs", folder, "--auth", "required"}, without...)
 	c.restartInTurn(l)
 	checkCommandFails(t, []string{"topic", "list", "-b", c.kafka(2)}, "requires TLS")
 

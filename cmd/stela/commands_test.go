@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -16,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testport"
 )
 
 // A commandStep is one command of a test that runs several after each other.
@@ -288,7 +290,7 @@ func TestClusterUp(t *testing.T) {
 		ready := strings.Count(said.String(), "cluster is ready")
 		eventually(t, "a cluster that is ready", func(context.Context) error {
 			if strings.Count(said.String(), "cluster is ready") == ready {
-				return fmt.Errorf("it said %q", said.tail(5))
+				return fmt.Errorf("it said %q", said.Tail(5))
 			}
 			return nil
 		})
@@ -305,8 +307,11 @@ func TestClusterUp(t *testing.T) {
 	p = up()
 	p.Kill()
 	eventually(t, "ports that are free: no child outlives its parent", func(context.Context) error {
-		if first, err := process.FreePorts("127.0.0.1", ports, 9); err != nil || first != ports {
-			return fmt.Errorf("a node still listens, %w", err)
+		for port := ports; port < ports+9; port++ {
+			if conn, err := net.Dial("tcp", testport.Loopback(port)); err == nil {
+				conn.Close()
+				return fmt.Errorf("a node still listens on port %d", port)
+			}
 		}
 		return nil
 	})

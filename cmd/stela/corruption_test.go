@@ -73,7 +73,7 @@ func TestFlippedBits(t *testing.T) {
 	flipRecord(t, c.directory(2), value(2999)[:10], func(_, record int64) int64 { return record + 25 })
 	c.start(2)
 	c.ready()
-	if said := c.said[1].String(); !strings.Contains(said, "rejoining as a non-voter") || !strings.Contains(said, path) {
+	if said := c.Output(2).String(); !strings.Contains(said, "rejoining as a non-voter") || !strings.Contains(said, path) {
 		t.Errorf("node 2 did not say why it joins the cluster again: %s", path)
 	}
 	c.stop(c.leader(cl, rotTopic, 0))

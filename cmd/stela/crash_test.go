@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"sync"
 	"testing"
@@ -21,10 +20,6 @@ const (
 	loadInterval = 2 * time.Millisecond
 	// loadInFlight bounds the records that are not acknowledged yet.
 	loadInFlight = 2000
-
-	// Limits for the time without acknowledgements after a leader is killed.
-	maxMedianOutage = 1500 * time.Millisecond
-	maxOutage       = 3 * time.Second
 )
 
 // A load writes numbered records until it is stopped, and remembers which were acknowledged.
@@ -36,15 +31,13 @@ type load struct {
 	acked   map[int64]bool
 	failed  []error
 	sent    int64
-	lastAck time.Time
-	gap     time.Duration // the longest time between two acknowledgements since the last resetLongestGap
 	changed chan struct{} // closed and replaced when a record is acknowledged
 }
 
 // startLoad starts writing with an idempotent producer and acks=all.
 func startLoad(c *testCluster, options ...kgo.Opt) *load {
 	ctx, cancel := context.WithCancel(context.Background())
-	l := &load{cancel: cancel, done: make(chan struct{}), acked: map[int64]bool{}, lastAck: time.Now(), changed: make(chan struct{})}
+	l := &load{cancel: cancel, done: make(chan struct{}), acked: map[int64]bool{}, changed: make(chan struct{})}
 	cl := c.client(append(options, kgo.DefaultProduceTopic(loadTopic), kgo.RequiredAcks(kgo.AllISRAcks()), kgo.ProducerLinger(0),
 		kgo.MaxBufferedRecords(loadInFlight), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()))...)
 	go l.write(ctx, cl)
@@ -78,9 +71,6 @@ func (l *load) acknowledged(number int64, err error) {
 		return
 	}
 	l.acked[number] = true
-	now := time.Now()
-	l.gap = max(l.gap, now.Sub(l.lastAck))
-	l.lastAck = now
 	close(l.changed)
 	l.changed = make(chan struct{})
 }
@@ -105,15 +95,6 @@ func (l *load) await(t *testing.T, more int) {
 			t.Fatalf("%d of %d records acknowledged after %v", count-wanted+more, more, testTimeout)
 		}
 	}
-}
-
-// resetLongestGap returns the longest time without an acknowledgement since the last call.
-func (l *load) resetLongestGap() time.Duration {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	gap := l.gap
-	l.gap = 0
-	return gap
 }
 
 // stop ends the load and checks that the cluster stored every acknowledged record.
@@ -185,103 +166,34 @@ func readNumbers(t *testing.T, c *testCluster) map[int64]int {
 	return seen
 }
 
-// TestKillLeader repeatedly kills the leader of a shard under load. A busy machine may exceed the limits in one trial, so
-// the test fails only if a second trial exceeds them too.
+// TestKillLeader repeatedly kills the leader of a shard under load. No acknowledged record is lost
+// or duplicated. The benchmark measures the pause in acknowledgements, and the tests of package
+// replication bound it in virtual time.
 func TestKillLeader(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long")
-	}
 	c := newTestCluster(t, 3)
-	c.startAll()
+	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)
 	l := startLoad(c)
 	l.await(t, 100)
-	for trial := 1; ; trial++ {
-		gaps := killLeaders(t, c, l)
-		median, longest := gaps[len(gaps)/2], gaps[len(gaps)-1]
-		t.Logf("%d leaders killed; time without an acknowledgement: median %v, longest %v, all %v",
-			len(gaps), median.Round(time.Millisecond), longest.Round(time.Millisecond), rounded(gaps))
-		if median <= maxMedianOutage && longest <= maxOutage {
-			break
-		}
-		if trial == 2 {
-			t.Errorf("want a median of at most %v and a maximum of %v", maxMedianOutage, maxOutage)
-			break
-		}
+	asking := c.client()
+	for range rounds(t) {
+		leader := c.leader(asking, loadTopic, 0)
+		c.Kill(leader)
+		l.await(t, loadInFlight/4)
+		c.Start(leader)
+		c.AwaitReady()
 	}
 	l.stop(t, c)
 }
 
-// killLeaders returns the times without acknowledgements, in ascending order.
-func killLeaders(t *testing.T, c *testCluster, l *load) []time.Duration {
-	t.Helper()
-	asking := c.client()
-	var gaps []time.Duration
-	for range rounds(t) {
-		leader := c.leader(asking, loadTopic, 0)
-		stalls := watchStalls()
-		l.await(t, 1) // start measuring after an acknowledgement
-		l.resetLongestGap()
-		c.kill(leader)
-		l.await(t, loadInFlight/4)
-		gap, stall := l.resetLongestGap(), stalls()
-		if stall > time.Second/4 {
-			t.Logf("the machine stood still for %v of %v without an acknowledgement", stall.Round(time.Millisecond), gap.Round(time.Millisecond))
-			gap = max(0, gap-stall)
-		}
-		gaps = append(gaps, gap)
-		c.start(leader)
-		c.ready()
-	}
-	slices.Sort(gaps)
-	return gaps
-}
-
-// watchStalls measures how long this process is not scheduled although it is always runnable. The nodes are then likely to
-// be stalled as well. The returned function ends the measurement and returns the longest stall.
-func watchStalls() func() time.Duration {
-	const every = 10 * time.Millisecond
-	longest, stop := make(chan time.Duration), make(chan struct{})
-	go func() {
-		ticker := time.NewTicker(every)
-		defer ticker.Stop()
-		late, last := time.Duration(0), time.Now()
-		for {
-			select {
-			case <-ticker.C:
-				now := time.Now()
-				late, last = max(late, now.Sub(last)-every), now
-			case <-stop:
-				longest <- max(late, time.Since(last)-every)
-				return
-			}
-		}
-	}()
-	return func() time.Duration {
-		close(stop)
-		return <-longest
-	}
-}
-
-func rounded(durations []time.Duration) []time.Duration {
-	short := make([]time.Duration, len(durations))
-	for i, d := range durations {
-		short[i] = d.Round(10 * time.Millisecond)
-	}
-	return short
-}
-
 // TestKillAll repeatedly kills all three nodes at once.
 func TestKillAll(t *testing.T) {
-	if testing.Short() {
-		t.Skip("takes long")
-	}
 	c := newTestCluster(t, 3)
 	c.startAll()
 	c.createTopic(loadTopic, loadPartitions, nil)
 	l := startLoad(c)
 	l.await(t, 100)
-	var outages []time.Duration
+	random := rand.New(rand.NewPCG(1, 1))
 	for range rounds(t) {
 		l.await(t, loadInFlight/8)
 		var all sync.WaitGroup
@@ -289,16 +201,11 @@ func TestKillAll(t *testing.T) {
 			all.Go(func() { c.kill(node) })
 		}
 		all.Wait()
-		began := time.Now()
-		for _, i := range rand.Perm(3) {
+		for _, i := range random.Perm(3) {
 			c.start(i + 1)
 		}
 		l.await(t, 1)
-		outages = append(outages, time.Since(began))
 	}
 	c.ready()
 	l.stop(t, c)
-	slices.Sort(outages)
-	t.Logf("%d times all nodes killed; from restart to the first acknowledgement: median %v, longest %v",
-		len(outages), outages[len(outages)/2].Round(time.Millisecond), outages[len(outages)-1].Round(time.Millisecond))
 }

@@ -18,31 +18,29 @@ import (
 // TestDemo runs the demo with and without Node.js.
 func TestDemo(t *testing.T) {
 	t.Run("with this machine's programs", func(t *testing.T) {
-		out := retryDemo(t, os.Getenv("PATH"))
-		for _, want := range []string{"SHIPPED", "0 lost", "kill -9", "equal.", "Everything worked."} {
-			if !strings.Contains(out, want) {
-				t.Errorf("the output does not have %q", want)
-			}
+		if testing.Short() {
+			t.Skip("the demo downloads kafkajs; runs in `make soak`")
 		}
+		checkDemo(t, os.Getenv("PATH"))
 	})
 	t.Run("without node", func(t *testing.T) {
-		if out := retryDemo(t, "/nowhere"); !strings.Contains(out, "franz-go sends the same record") {
+		if out := checkDemo(t, "/nowhere"); !strings.Contains(out, "franz-go sends the same record") {
 			t.Error("the output does not say that franz-go is used")
 		}
 	})
 }
 
-// retryDemo runs the demo and returns its output. If it fails, it runs once more, since a busy machine may exceed the
-// demo's timeout.
-func retryDemo(t *testing.T, path string) string {
+// checkDemo runs the demo, checks its layout and logs, and returns its output.
+func checkDemo(t *testing.T, path string) string {
 	t.Helper()
 	data := filepath.Join(t.TempDir(), "demo")
 	out, err := runDemo(t, path, data)
 	if err != nil {
-		t.Logf("try again: %v", err)
-		data += "-again"
-		if out, err = runDemo(t, path, data); err != nil {
-			t.Error(err)
+		t.Error(err)
+	}
+	for _, want := range []string{"SHIPPED", "0 lost", "kill -9", "equal.", "Everything worked."} {
+		if !strings.Contains(out, want) {
+			t.Errorf("the output does not have %q", want)
 		}
 	}
 	for line := range strings.Lines(out) {

@@ -48,16 +48,6 @@ func (c *testCluster) mountDisks(sizes ...int64) {
 	}
 }
 
-// running fails the test if a node has ended.
-func (c *testCluster) running() {
-	c.t.Helper()
-	for i, p := range c.nodes {
-		if !p.Running() {
-			c.t.Fatalf("node %d ended: %v", i+1, p.Err())
-		}
-	}
-}
-
 // fillDisks produces until records are refused because a disk is full, and returns how many were accepted.
 func (c *testCluster) fillDisks(topic string) int {
 	c.t.Helper()
@@ -168,7 +158,7 @@ func (c *testCluster) exhaust(node int) {
 // startAllFull starts all nodes and waits until they serve requests. Nodes with full disks do not become ready.
 func (c *testCluster) startAllFull() {
 	c.t.Helper()
-	for node := 1; node <= c.Nodes; node++ {
+	for node := 1; node <= c.Size; node++ {
 		c.start(node)
 	}
 	cl := c.client()
@@ -182,7 +172,7 @@ func TestPausedProcess(t *testing.T) {
 		t.Skip("takes long")
 	}
 	c := newTestCluster(t, 3)
-	c.Extra = nil // test the defaults
+	c.Flags = nil // test the defaults
 	c.startAll()
 	c.createTopic("t", 1, nil)
 	cl := c.client(kgo.DefaultProduceTopic("t"))
@@ -200,9 +190,9 @@ func TestPausedProcess(t *testing.T) {
 		}
 	}
 	produce(time.Now().Add(time.Second))
-	c.nodes[paused-1].Signal(syscall.SIGSTOP)
+	c.Process(paused).Signal(syscall.SIGSTOP)
 	produce(time.Now().Add(pausedFor))
-	c.nodes[paused-1].Signal(syscall.SIGCONT)
+	c.Process(paused).Signal(syscall.SIGCONT)
 	c.ready()
 	produce(time.Now().Add(server.DefaultDiskHang / 4)) // long enough for its watchdogs to check again
 	c.running()

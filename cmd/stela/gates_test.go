@@ -190,7 +190,7 @@ func (s scraped) get(t *testing.T, name string) float64 {
 // scrape reads /metrics of all nodes.
 func (c *testCluster) scrape(t *testing.T) []scraped {
 	t.Helper()
-	all := make([]scraped, c.Nodes)
+	all := make([]scraped, c.Size)
 	for i := range all {
 		response, err := http.Get("http://" + c.http(i+1) + "/metrics")
 		if err != nil {

@@ -28,18 +28,12 @@ func TestRestartInTurn(t *testing.T) {
 // restartInTurn restarts all nodes under load, each when the one before is ready.
 func (c *testCluster) restartInTurn(l *load) {
 	c.t.Helper()
-	var gaps, stops []time.Duration
-	for node := 1; node <= c.Nodes; node++ {
-		l.resetLongestGap()
-		began := time.Now()
-		c.stop(node)
-		stops = append(stops, time.Since(began))
+	for node := 1; node <= c.Size; node++ {
+		c.Stop(node)
 		l.await(c.t, 200)
-		c.start(node)
-		c.ready()
-		gaps = append(gaps, l.resetLongestGap())
+		c.Start(node)
+		c.AwaitReady()
 	}
-	c.t.Logf("stopped in %v; longest time without an acknowledgement %v", rounded(stops), rounded(gaps))
 }
 
 // TestWipedNode deletes a node's data and restarts it. It joins with a new incarnation and copies everything from its peers.
@@ -55,10 +49,8 @@ func TestWipedNode(t *testing.T) {
 		if err := os.RemoveAll(c.directory(node)); err != nil {
 			t.Fatal(err)
 		}
-		began := time.Now()
 		c.start(node)
 		c.ready()
-		t.Logf("node %d was ready %v after it had lost everything", node, time.Since(began).Round(time.Millisecond))
 	}
 	// The remaining two nodes have copied all their data from their peers.
 	c.kill(1)

@@ -25,12 +25,12 @@ func (c *testCluster) wantRecords(topic string, want int) {
 // TestAddNodes turns a single node into a cluster of three, and then loses that node.
 func TestAddNodes(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.Nodes = 1
+	c.Size = 1
 	c.startAll()
 	c.createTopic("t", 2, nil)
 	c.fill(c.client(), "t", 20)
 	c.stop(1)
-	c.Nodes = 3
+	c.Size = 3
 	c.startAll()
 	c.kill(1)
 	c.wantRecords("t", 20)

@@ -9,10 +9,8 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"strconv"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -21,45 +19,31 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testport"
 )
 
-const (
-	// testTimeout bounds every wait. It is long, because the machine may be busy.
-	testTimeout = 2 * time.Minute
-	// defaultRounds is the number of crashes in a crash test; STELA_ROUNDS overrides it.
-	defaultRounds = 20
-)
+// testTimeout bounds every wait.
+const testTimeout = testcluster.Timeout
 
 // binary returns the stela that TestMain built.
-func binary() string { return os.Getenv("STELA_TEST_BINARY") }
+func binary() string { return testcluster.Program("stela") }
 
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && os.Args[1] == serveSlowly {
+	if os.Getenv(serveSlowly) != "" {
 		os.Exit(runSlowly(os.Args[2:]))
 	}
-	os.Exit(buildAndRun(m))
+	os.Exit(testcluster.WithPrograms(m.Run))
 }
 
-func buildAndRun(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "stela-process-")
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	defer os.RemoveAll(dir)
-	path := filepath.Join(dir, "stela")
-	if out, err := exec.Command("go", "build", "-o", path, ".").CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build stela: %v\n%s", err, out)
-		return 1
-	}
-	os.Setenv("STELA_TEST_BINARY", path)
-	return m.Run()
-}
-
+// rounds returns the number of crashes in a crash test. STELA_ROUNDS overrides it.
 func rounds(t *testing.T) int {
 	text, ok := os.LookupEnv("STELA_ROUNDS")
-	if !ok {
-		return defaultRounds
+	switch {
+	case !ok && testing.Short():
+		return 3
+	case !ok:
+		return 20
 	}
 	n, err := strconv.Atoi(text)
 	if err != nil || n < 1 {
@@ -68,56 +52,15 @@ func rounds(t *testing.T) int {
 	return n
 }
 
-// A testCluster is a cluster of real processes.
+// A testCluster is a cluster of processes, with the Kafka operations that these tests share.
 type testCluster struct {
+	*testcluster.Cluster
 	t *testing.T
-	localCluster
-	nodes []*process.Process // by node number minus one; nil before the first start
-	said  []*transcript
 }
 
-// firstPort is the first port to try. Tests of other packages use other ports, and these are outside the range of outgoing
-// connections.
-func firstPort() int { return 22000 + os.Getpid()%5000 }
-
-// freePorts returns the first of several consecutive free ports.
-func freePorts(t *testing.T, count int) int {
+func newTestCluster(t *testing.T, nodes int, flags ...string) *testCluster {
 	t.Helper()
-	first, err := process.FreePorts("127.0.0.1", firstPort(), count)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return first
-}
-
-// newTestCluster chooses ports and a directory without starting nodes. --disk-hang is long, so that a busy disk ends no node.
-func newTestCluster(t *testing.T, nodes int, extra ...string) *testCluster {
-	t.Helper()
-	first := freePorts(t, 3*nodes)
-	c := &testCluster{
-		t: t,
-		localCluster: localCluster{
-			Nodes: nodes, Data: t.TempDir(), Host: "127.0.0.1",
-			KafkaPort: first, HTTPPort: first + nodes, RaftPort: first + 2*nodes,
-			Extra: append([]string{"--disk-hang", "1m"}, extra...),
-		},
-		nodes: make([]*process.Process, nodes),
-		said:  make([]*transcript, nodes),
-	}
-	for i := range c.said {
-		c.said[i] = &transcript{}
-	}
-	t.Cleanup(func() {
-		for i := range c.nodes {
-			c.kill(i + 1)
-		}
-		if t.Failed() {
-			for i, said := range c.said {
-				t.Logf("node %d's last words:\n%s", i+1, said.tail(40))
-			}
-		}
-	})
-	return c
+	return &testCluster{Cluster: testcluster.New(t, nodes, flags...), t: t}
 }
 
 // loginAs has the cluster's clients connect with the certificates in a folder, and returns the flags with which commands do so.
@@ -131,66 +74,18 @@ func (c *testCluster) loginAs(folder string) []string {
 	return []string{"--certs", folder}
 }
 
-// start starts a node without waiting for it.
-func (c *testCluster) start(node int) {
-	c.t.Helper()
-	p, err := process.Start(process.Config{Path: binary(), Args: c.arguments(node), Output: c.said[node-1]})
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.nodes[node-1] = p
-}
-
-// startAll starts all nodes and waits until they are ready.
-func (c *testCluster) startAll() {
-	c.t.Helper()
-	for node := 1; node <= c.Nodes; node++ {
-		c.start(node)
-	}
-	c.ready()
-}
-
-// ready waits until every running node is ready.
-func (c *testCluster) ready() {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
-	defer cancel()
-	for node := 1; node <= c.Nodes; node++ {
-		p := c.nodes[node-1]
-		if p == nil || !p.Running() {
-			continue
-		}
-		waiting, done := context.WithCancelCause(ctx)
-		go func() { // ends with the node or with the wait
-			select {
-			case <-p.Done():
-				done(fmt.Errorf("node %d ended", node))
-			case <-waiting.Done():
-			}
-		}()
-		err := waitReady(waiting, c.http(node), c.Security)
-		done(nil)
-		if err != nil {
-			c.t.Fatalf("node %d is not ready: %v", node, err)
-		}
-	}
-}
-
-func (c *testCluster) kill(node int) {
-	if p := c.nodes[node-1]; p != nil {
-		p.Kill()
-	}
-}
-
-// stop shuts a node down and checks its exit status.
-func (c *testCluster) stop(node int) {
-	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), testTimeout)
-	defer cancel()
-	if err := c.nodes[node-1].Stop(ctx); err != nil {
-		c.t.Fatalf("node %d did not stop well: %v", node, err)
-	}
-}
+func (c *testCluster) start(node int)              { c.Start(node) }
+func (c *testCluster) startAll()                   { c.StartAll() }
+func (c *testCluster) ready()                      { c.AwaitReady() }
+func (c *testCluster) kill(node int)               { c.Kill(node) }
+func (c *testCluster) stop(node int)               { c.Stop(node) }
+func (c *testCluster) running()                    { c.CheckRunning() }
+func (c *testCluster) kafka(node int) string       { return c.Kafka(node) }
+func (c *testCluster) http(node int) string        { return c.HTTP(node) }
+func (c *testCluster) brokers() []string           { return c.Brokers() }
+func (c *testCluster) directory(node int) string   { return c.Directory(node) }
+func (c *testCluster) arguments(node int) []string { return c.Arguments(node) }
+func freePorts(t *testing.T, count int) int        { return testport.Reserve(t, count) }
 
 // client returns a Kafka client that is closed with the test.
 func (c *testCluster) client(options ...kgo.Opt) *kgo.Client {
@@ -242,26 +137,9 @@ func (c *testCluster) leader(cl *kgo.Client, topic string, partition int32) int 
 	return int(leader)
 }
 
-// eventually calls try until it succeeds.
 func eventually(t *testing.T, what string, try func(context.Context) error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
-	defer cancel()
-	ticker := time.NewTicker(10 * time.Millisecond)
-	defer ticker.Stop()
-	for {
-		attempt, done := context.WithTimeout(ctx, testTimeout/4)
-		err := try(attempt)
-		done()
-		if err == nil {
-			return
-		}
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			t.Fatalf("%s: %v", what, err)
-		}
-	}
+	testcluster.Eventually(t, what, try)
 }
 
 // stela runs a command and returns its output and exit status.
@@ -298,27 +176,4 @@ func mustStela(t *testing.T, stdin string, args ...string) string {
 	return out
 }
 
-// A transcript records the output of a process.
-type transcript struct {
-	mu   sync.Mutex // guards text
-	text bytes.Buffer
-}
-
-var _ io.Writer = (*transcript)(nil)
-
-func (t *transcript) Write(b []byte) (int, error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.text.Write(b)
-}
-
-func (t *transcript) String() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.text.String()
-}
-
-func (t *transcript) tail(lines int) string {
-	all := strings.Split(t.String(), "\n")
-	return strings.Join(all[max(0, len(all)-lines):], "\n")
-}
+type transcript = testcluster.Output

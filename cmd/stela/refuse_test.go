@@ -271,8 +271,8 @@ func readFragile(t *testing.T, c *testCluster) {
 				return
 			}
 		}
-		if p := c.nodes[0]; !p.Running() {
-			t.Logf("after %d records the node ended: %s", read, c.said[0].tail(2))
+		if p := c.Process(1); !p.Running() {
+			t.Logf("after %d records the node ended: %s", read, c.Output(1).Tail(2))
 			return
 		}
 	}

@@ -34,7 +34,7 @@ func startSecure(t *testing.T, args ...string) (p *process.Process, commands []s
 			}
 		}
 		if len(commands) < 3 {
-			return fmt.Errorf("it said %s", said.tail(10))
+			return fmt.Errorf("it said %s", said.Tail(10))
 		}
 		return nil
 	})

@@ -24,8 +24,8 @@ import (
 const (
 	// slowSync is the duration of a sync in TestSlowDisks.
 	slowSync = 1500 * time.Millisecond
-	// serveSlowly is the first argument that makes the test binary run a node with slow disks.
-	serveSlowly = "serve-slowly"
+	// serveSlowly is the environment variable that makes the test binary run a node with slow disks.
+	serveSlowly = "STELA_TEST_SERVE_SLOWLY"
 )
 
 // TestSlowDisks runs three processes with the default flags, whose syncs take 1.5 s. Records are accepted, a killed leader is
@@ -35,21 +35,13 @@ func TestSlowDisks(t *testing.T) {
 		t.Skip("takes long")
 	}
 	c := newTestCluster(t, 3)
-	c.Extra = nil
-	start := func(node int) {
-		p, err := process.Start(process.Config{Path: os.Args[0], Args: append([]string{serveSlowly}, c.arguments(node)[1:]...), Output: c.said[node-1]})
-		if err != nil {
-			t.Fatal(err)
-		}
-		c.nodes[node-1] = p
-	}
-	for node := range c.Nodes {
-		start(node + 1)
-	}
-	c.ready()
+	c.Flags = nil
+	c.Program = os.Args[0]
+	c.Env = append(process.Environment(), serveSlowly+"=1")
+	c.StartAll()
 	c.createTopic("t", 1, nil)
-	for _, p := range c.nodes {
-		p.Signal(syscall.SIGUSR1)
+	for node := range c.Size {
+		c.Process(node + 1).Signal(syscall.SIGUSR1)
 	}
 	// New producers and topics are also entries in the log, so the client waits for several syncs.
 	cl := c.client(kgo.DefaultProduceTopic("t"), kgo.ProduceRequestTimeout(30*time.Second), kgo.RequestTimeoutOverhead(30*time.Second))
@@ -68,7 +60,7 @@ func TestSlowDisks(t *testing.T) {
 	killed := c.leader(cl, "t", 0)
 	c.kill(killed)
 	produce("third")
-	start(killed)
+	c.Start(killed)
 	produce("fourth")
 	c.ready() // the node catches up, which may take another election
 	c.running()

@@ -19,6 +19,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // answerTimeout is far above what any of these requests may take.
@@ -32,8 +34,9 @@ const mostMemory = 1 << 30
 func TestBadRequests(t *testing.T) {
 	longTest(t)
 	covers(t, "any client", "errors for wrong requests, as from Kafka "+newestKafka)
-	node := oneNode(t)
-	stela := &server{name: "Stela", address: node.brokers, ids: map[string][16]byte{}}
+	node := testcluster.New(t, 1, patient...)
+	node.StartAll()
+	stela := &server{name: "Stela", address: node.Kafka(1), ids: map[string][16]byte{}}
 	kafka := &server{name: "Kafka", address: kafkaBroker(t, "group.initial.rebalance.delay.ms=300",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"), ids: map[string][16]byte{}}
 	stela.learnVersions(t)
@@ -88,7 +91,7 @@ func TestBadRequests(t *testing.T) {
 			t.Errorf("no answer differs as the list says: %+v", d)
 		}
 	}
-	peak := peakMemory(t, node.command.Process.Pid)
+	peak := peakMemory(t, node.Process(1).ID())
 	if peak > mostMemory {
 		t.Errorf("the node took %d MiB", peak>>20)
 	}
@@ -114,11 +117,10 @@ func (s *server) surviveMillion(t *testing.T, key, version int16, m mutation) {
 	s.learnVersions(t)
 }
 
-// peakMemory returns the most memory that a process and its children have used at once, in bytes.
+// peakMemory returns the most memory that a process has used at once, in bytes.
 func peakMemory(t *testing.T, pid int) int {
 	t.Helper()
-	process := filepath.Join("/proc", strconv.Itoa(pid))
-	status, err := os.ReadFile(filepath.Join(process, "status"))
+	status, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), "status"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -127,41 +129,7 @@ func peakMemory(t *testing.T, pid int) int {
 	if err != nil {
 		t.Fatal(err)
 	}
-	threads, err := filepath.Glob(filepath.Join(process, "task", "*", "children"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	sum := kilobytes << 10
-	for _, thread := range threads {
-		children, err := os.ReadFile(thread)
-		if err != nil {
-			continue // the thread has ended
-		}
-		for child := range strings.FieldsSeq(string(children)) {
-			pid, err := strconv.Atoi(child)
-			if err != nil {
-				t.Fatal(err)
-			}
-			sum += peakMemory(t, pid)
-		}
-	}
-	return sum
-}
-
-// oneNode starts a node that is a cluster of its own, and ends with the test.
-func oneNode(t *testing.T) *localCluster {
-	t.Helper()
-	c, err := launchNodes(1, filepath.Join(t.TempDir(), "data"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.stop)
-	select {
-	case <-c.ready:
-	case <-time.After(readyTimeout):
-		t.Fatalf("the node is not ready:\n%s", c.output.tail())
-	}
-	return c
+	return kilobytes << 10
 }
 
 // A server answers requests that no client would send.

@@ -9,13 +9,14 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 const (
@@ -43,7 +44,7 @@ func TestCopying(t *testing.T) {
 }
 
 // keepVersions kills nodes and expects the first answer of each to offer all APIs again. Clients remember it.
-func keepVersions(t *testing.T, c *separateNodes) {
+func keepVersions(t *testing.T, c *testcluster.Cluster) {
 	ctx, cancel := context.WithTimeout(t.Context(), smokeTimeout)
 	defer cancel()
 	versions := func(address string) (int, error) {
@@ -55,13 +56,13 @@ func keepVersions(t *testing.T, c *separateNodes) {
 		}
 		return len(response.ApiKeys), nil
 	}
-	for node, address := range strings.Split(c.brokers, ",") {
+	for node, address := range c.Brokers() {
 		before, err := versions(address)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.end(node, syscall.SIGKILL)
-		c.start(node)
+		c.Kill(node + 1)
+		c.Start(node + 1)
 		after := 0
 		eventually(ctx, t, "the node answers", func() (bool, error) {
 			after, err = versions(address)
@@ -70,15 +71,15 @@ func keepVersions(t *testing.T, c *separateNodes) {
 		if after != before {
 			t.Errorf("node %d served %d APIs after its start, and %d before", node+1, after, before)
 		}
-		c.awaitReady(ctx, node)
+		c.AwaitReady()
 	}
 }
 
 // copyRecords is one round.
-func copyRecords(t *testing.T, c *separateNodes, records int) {
+func copyRecords(t *testing.T, c *testcluster.Cluster, records int) {
 	ctx, cancel := context.WithTimeout(t.Context(), smokeTimeout)
 	defer cancel()
-	seeds := kgo.SeedBrokers(strings.Split(c.brokers, ",")...)
+	seeds := kgo.SeedBrokers(c.Brokers()...)
 	cl := franz(t, seeds)
 	admin := kadm.NewClient(cl)
 	from, to := unique(copyFrom), unique(copyTo)
@@ -90,7 +91,7 @@ func copyRecords(t *testing.T, c *separateNodes, records int) {
 	var running [copiers]*exec.Cmd
 	start := func(i int) {
 		running[i] = exec.CommandContext(ctx, os.Args[0])
-		running[i].Env = append(os.Environ(), copierVariable+"="+fmt.Sprint(to, "-", i), "BROKERS="+c.brokers, "FROM="+from, "TO="+to)
+		running[i].Env = append(os.Environ(), copierVariable+"="+fmt.Sprint(to, "-", i), "BROKERS="+bootstrap(c), "FROM="+from, "TO="+to)
 		running[i].Stderr = os.Stderr
 		if _, err := running[i].StdinPipe(); err != nil { // its end tells the copier that this test has ended
 			t.Error(err)
@@ -106,7 +107,7 @@ func copyRecords(t *testing.T, c *separateNodes, records int) {
 	for i := range copiers {
 		start(i)
 	}
-	stop := c.disturb(5*time.Second, syscall.SIGKILL)
+	stop := restartInTurn(c, 5*time.Second, c.Kill)
 	killed := 0
 	eventually(ctx, t, "everything is copied", func() (bool, error) {
 		select {

@@ -11,9 +11,9 @@
 // TestSecured has clients log in to a second cluster, which requires TLS, in every way
 // that they know. Kafka's command line tools manage its users and ACLs.
 //
-// Missing clients are installed if Debian's package manager or that of the
-// language is enough. Otherwise the test is skipped with a message,
-// or fails if CI=true.
+// The tests install nothing. `make setup` runs the script install, which puts the clients of other
+// languages in the user's cache directory. A test whose client is missing is skipped with a
+// message, or fails if CI=true. With -short, only the Go clients run.
 //
 // `make clients` sets -suites: it adds what takes long, such as franz-go's own tests, Kafka's scripts,
 // Streams and Connect, also while nodes are killed or restarted, and writes docs/compatibility.md.

@@ -13,16 +13,16 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testport"
 )
 
 // kafkaBroker starts one broker of the newest Kafka, which ends with the test, and returns its address.
 func kafkaBroker(t *testing.T, settings ...string) string {
 	t.Helper()
-	libraries := mavenLibraries(t, "kafka-"+newestKafka, "../../bench/peers/kafka/pom.xml", newestKafka)
-	port, err := freePorts(2)
-	if err != nil {
-		t.Fatal(err)
-	}
+	libraries := kafkaTools(t)
+	port := testport.Reserve(t, 2)
 	address, controller := net.JoinHostPort("127.0.0.1", strconv.Itoa(port)), net.JoinHostPort("127.0.0.1", strconv.Itoa(port+1))
 	dir := t.TempDir()
 	file := filepath.Join(dir, "server.properties")
@@ -41,7 +41,7 @@ func kafkaBroker(t *testing.T, settings ...string) string {
 	id[0] &= 0x7f        // an id that begins with "-" looks like a flag
 	flags := []string{"-XX:+UseSerialGC", "-Dorg.apache.logging.log4j.level=ERROR", "-cp", libraries}
 	command(t, nil, "", "java", append(flags, "kafka.tools.StorageTool", "format", "-t", base64.RawURLEncoding.EncodeToString(id), "-c", file)...)
-	broker, output := exec.Command("java", append([]string{"-Xmx2g"}, append(flags, "kafka.Kafka", file)...)...), &transcript{}
+	broker, output := exec.Command("java", append([]string{"-Xmx2g"}, append(flags, "kafka.Kafka", file)...)...), &testcluster.Output{}
 	broker.Stdout, broker.Stderr = output, output
 	if err := broker.Start(); err != nil {
 		t.Fatal(err)
@@ -50,7 +50,7 @@ func kafkaBroker(t *testing.T, settings ...string) string {
 		_ = broker.Process.Kill()
 		_ = broker.Wait()
 		if t.Failed() {
-			t.Logf("the end of Kafka's output:\n%s", output.tail())
+			t.Logf("the end of Kafka's output:\n%s", output.Tail(60))
 		}
 	})
 	ctx, cancel := context.WithTimeout(t.Context(), readyTimeout)

@@ -12,7 +12,7 @@ import (
 func TestKafkaTools(t *testing.T) {
 	longTest(t)
 	covers(t, "Kafka's scripts "+newestKafka, "topics, configs, console-producer, console-consumer, consumer-groups with reset, delete-records, get-offsets, log-dirs, performance tests, transactions")
-	libraries := mavenLibraries(t, "kafka-"+newestKafka, "../../bench/peers/kafka/pom.xml", newestKafka)
+	libraries := kafkaTools(t)
 	topic := unique("tools")
 	before := filepath.Join(t.TempDir(), "delete.json")
 	if err := os.WriteFile(before, fmt.Appendf(nil, `{"version": 1, "partitions": [{"topic": %q, "partition": 0, "offset": 2}]}`, topic), 0o600); err != nil {

@@ -92,9 +92,9 @@ func TestKafkaPython(t *testing.T) {
 	for _, version := range []string{"3.0.11", "2.0.6"} {
 		t.Run(version, func(t *testing.T) {
 			covers(t, "kafka-python "+version, basics)
-			python, packages := pythonPackage(t, "kafka-python", version)
+			python := kafkaPython(t, version)
 			topic := unique("kafka-python")
-			env := []string{"BROKERS=" + brokers, "TOPIC=" + topic, "PYTHONPATH=" + packages}
+			env := []string{"BROKERS=" + brokers, "TOPIC=" + topic}
 			t.Log(command(t, env, "", python, "kafka-python/smoke.py"))
 			checkStored(t, topic, perCodec, "none", "gzip")
 		})

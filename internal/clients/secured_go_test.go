@@ -3,7 +3,6 @@ package clients
 import (
 	"context"
 	"errors"
-	"strings"
 	"testing"
 	"time"
 
@@ -47,7 +46,7 @@ func useFranz(t *testing.T, c *securedCluster, topic string) {
 func useSarama(t *testing.T, c *securedCluster, topic string) {
 	for _, login := range []string{byPlain, bySCRAM, byCertificate, byToken} {
 		config := c.sarama(t, login)
-		producer, err := sarama.NewSyncProducer(strings.Split(c.brokers, ","), config)
+		producer, err := sarama.NewSyncProducer(c.Brokers(), config)
 		if err != nil {
 			t.Fatalf("%s: %v", login, err)
 		}
@@ -69,7 +68,7 @@ func readSaramaUntil(t *testing.T, c *securedCluster, config *sarama.Config, top
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), smokeTimeout)
 	defer cancel()
-	group, err := sarama.NewConsumerGroup(strings.Split(c.brokers, ","), topic+"-"+value, config)
+	group, err := sarama.NewConsumerGroup(c.Brokers(), topic+"-"+value, config)
 	if err != nil {
 		t.Fatal(err)
 	}

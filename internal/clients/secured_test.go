@@ -11,17 +11,18 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // A securedCluster requires TLS and a login. alice may use the topics and groups whose names begin with "secured-".
 type securedCluster struct {
-	*localCluster
+	*testcluster.Cluster
 	certificates string // their folder
 	password     string // alice's
 	token        string // of alice, from the OpenID provider
@@ -80,13 +81,12 @@ func startSecuredCluster(t *testing.T) *securedCluster {
 	command(t, nil, "", binary, args...)
 	keys := filepath.Join(dir, "keys.json")
 	c.token = issueToken(t, keys, "alice")
-	var err error
-	if c.localCluster, err = launchCluster(filepath.Join(dir, "data"), "--certs", c.certificates, "--auth", "required",
+	c.Cluster = testcluster.New(t, nodes, patient...)
+	c.Flags = append(c.Flags, "--certs", c.certificates, "--auth", "required",
 		"-c", "sasl.oauthbearer.jwks.endpoint.url=file://"+keys,
-		"-c", "sasl.oauthbearer.expected.issuer=test", "-c", "sasl.oauthbearer.expected.audience=stela"); err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(c.stop)
+		"-c", "sasl.oauthbearer.expected.issuer=test", "-c", "sasl.oauthbearer.expected.audience=stela")
+	c.Security.TLS = c.tls(t, "admin")
+	c.StartAll()
 	c.admin = kadm.NewClient(c.franz(t, kgo.DialTLSConfig(c.tls(t, "admin")), kgo.RetryTimeout(readyTimeout)))
 	ctx, cancel := context.WithTimeout(t.Context(), readyTimeout)
 	defer cancel()
@@ -99,7 +99,7 @@ func startSecuredCluster(t *testing.T) *securedCluster {
 		return err == nil, err
 	})
 	if t.Failed() {
-		t.Fatal(c.output.tail())
+		t.FailNow()
 	}
 	altered, err := c.admin.AlterUserSCRAMs(ctx, nil, []kadm.UpsertSCRAM{{User: "alice", Mechanism: kadm.ScramSha512, Iterations: 4096, Password: c.password}})
 	if err = errors.Join(err, altered.Error()); err != nil {
@@ -168,7 +168,7 @@ func (c *securedCluster) tls(t *testing.T, user string) *tls.Config {
 // environment is what the programs in the other languages are given.
 func (c *securedCluster) environment(topic string) []string {
 	return []string{
-		"BROKERS=" + c.brokers, "TOPIC=" + topic, "FORBIDDEN=" + forbidden, "CA=" + c.file("ca.pem"), "CERTIFICATE=" + c.file("client-alice.pem"),
+		"BROKERS=" + bootstrap(c.Cluster), "TOPIC=" + topic, "FORBIDDEN=" + forbidden, "CA=" + c.file("ca.pem"), "CERTIFICATE=" + c.file("client-alice.pem"),
 		"PASSWORD=" + c.password, "TOKEN=" + c.token,
 	}
 }
@@ -182,8 +182,8 @@ func useLibrdkafka(t *testing.T, c *securedCluster, topic string) {
 }
 
 func useKafkaPython(t *testing.T, c *securedCluster, topic string) {
-	python, packages := pythonPackage(t, "kafka-python", "3.0.11")
-	command(t, append(c.environment(topic), "PYTHONPATH="+packages), "", python, "kafka-python/secured.py")
+	python := kafkaPython(t, "3.0.11")
+	command(t, c.environment(topic), "", python, "kafka-python/secured.py")
 }
 
 func useJava(t *testing.T, c *securedCluster, topic string) {
@@ -194,5 +194,5 @@ func useJava(t *testing.T, c *securedCluster, topic string) {
 // franz returns a client of the secured cluster.
 func (c *securedCluster) franz(t *testing.T, options ...kgo.Opt) *kgo.Client {
 	t.Helper()
-	return franz(t, append([]kgo.Opt{kgo.SeedBrokers(strings.Split(c.brokers, ",")...)}, options...)...)
+	return franz(t, append([]kgo.Opt{kgo.SeedBrokers(c.Brokers()...)}, options...)...)
 }

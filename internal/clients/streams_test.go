@@ -19,15 +19,19 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testport"
 )
 
 // newestKafka is the release whose client, tools, Streams and Connect are tested.
 const newestKafka = "4.4.0"
 
 // rollingRestart stops and starts all nodes, one after another, with a pause after each.
-func (c *separateNodes) rollingRestart(ctx context.Context, pause time.Duration) {
+func rollingRestart(ctx context.Context, c *testcluster.Cluster, pause time.Duration) {
 	for node := range nodes {
-		c.restart(ctx, node, syscall.SIGTERM)
+		c.Stop(node + 1)
+		c.StartAll()
 		select {
 		case <-time.After(pause):
 		case <-ctx.Done():
@@ -39,13 +43,13 @@ func (c *separateNodes) rollingRestart(ctx context.Context, pause time.Duration)
 // A javaProgram runs until it is stopped, by the end of the test at the latest.
 type javaProgram struct {
 	command *exec.Cmd
-	output  *transcript
+	output  *testcluster.Output
 	ended   chan error
 }
 
 func startJava(t *testing.T, classPath string, env []string, args ...string) *javaProgram {
 	t.Helper()
-	p := &javaProgram{output: &transcript{}, ended: make(chan error, 1)}
+	p := &javaProgram{output: &testcluster.Output{}, ended: make(chan error, 1)}
 	p.command = exec.Command("java", append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classPath}, args...)...)
 	p.command.Env = append(os.Environ(), env...)
 	p.command.Stdout, p.command.Stderr = p.output, p.output
@@ -56,7 +60,7 @@ func startJava(t *testing.T, classPath string, env []string, args ...string) *ja
 	t.Cleanup(func() {
 		p.stop(t)
 		if t.Failed() {
-			t.Logf("the end of the output of %s:\n%s", args[0], p.output.tail())
+			t.Logf("the end of the output of %s:\n%s", args[0], p.output.Tail(60))
 		}
 	})
 	return p
@@ -102,20 +106,20 @@ func TestStreams(t *testing.T) {
 	longTest(t)
 	covers(t, "Kafka Streams "+newestKafka, "exactly_once_v2 with a state store, during rolling restarts")
 	const in, out, keys, each = "words", "counts", 20, 1000
-	classes := compileJava(t, mavenLibraries(t, "streams-"+newestKafka, "java/streams.xml", newestKafka), "Count")
+	classes := compileJava(t, javaLibraries(t, "streams-"+newestKafka), "Count")
 	c := startNodes(t)
 	ctx, cancel := context.WithTimeout(t.Context(), smokeTimeout)
 	defer cancel()
-	cl := franz(t, kgo.SeedBrokers(strings.Split(c.brokers, ",")...))
+	cl := franz(t, kgo.SeedBrokers(c.Brokers()...))
 	if _, err := kadm.NewClient(cl).CreateTopics(ctx, 3, 3, nil, in, out); err != nil {
 		t.Fatal(err)
 	}
-	env := []string{"BROKERS=" + c.brokers, "IN=" + in, "OUT=" + out, "STATE=" + t.TempDir()}
+	env := []string{"BROKERS=" + bootstrap(c), "IN=" + in, "OUT=" + out, "STATE=" + t.TempDir()}
 	application := startJava(t, classes, env, "Count")
 	restarted := make(chan struct{})
 	go func() {
 		defer close(restarted)
-		c.rollingRestart(ctx, 5*time.Second)
+		rollingRestart(ctx, c, 5*time.Second)
 	}()
 	produceNumbered(ctx, t, cl, in, keys*each/2, keys, 20*time.Second)
 	<-restarted
@@ -123,7 +127,7 @@ func TestStreams(t *testing.T) {
 	startJava(t, classes, env, "Count")
 	produceNumbered(ctx, t, cl, in, keys*each/2, keys, 5*time.Second)
 
-	counts := franz(t, kgo.SeedBrokers(strings.Split(c.brokers, ",")...), kgo.ConsumeTopics(out), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	counts := franz(t, kgo.SeedBrokers(c.Brokers()...), kgo.ConsumeTopics(out), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
 	reached := map[string]int{}
 	for total := 0; total < keys*each; {
 		fetches := counts.PollFetches(ctx)
@@ -150,18 +154,15 @@ func TestConnect(t *testing.T) {
 	longTest(t)
 	covers(t, "Kafka Connect "+newestKafka, "distributed, a source with exactly-once support and a sink, during a rolling restart")
 	const topic, count = "sequence", 10_000
-	libraries := mavenLibraries(t, "kafka-"+newestKafka, "../../bench/peers/kafka/pom.xml", newestKafka)
+	libraries := kafkaTools(t)
 	classes := compileJava(t, libraries, "Sequence")
 	c := startNodes(t)
-	port, err := freePorts(1)
-	if err != nil {
-		t.Fatal(err)
-	}
+	port := testport.Reserve(t, 1)
 	dir := t.TempDir()
 	settings, lines := filepath.Join(dir, "worker.properties"), filepath.Join(dir, "lines")
 	address := "http://" + net.JoinHostPort("127.0.0.1", strconv.Itoa(port))
 	text := []string{
-		"bootstrap.servers=" + c.brokers, "listeners=" + address, "group.id=connect", "exactly.once.source.support=enabled",
+		"bootstrap.servers=" + bootstrap(c), "listeners=" + address, "group.id=connect", "exactly.once.source.support=enabled",
 		"offset.storage.topic=offsets", "config.storage.topic=configs", "status.storage.topic=status",
 		"key.converter=org.apache.kafka.connect.storage.StringConverter", "value.converter=org.apache.kafka.connect.storage.StringConverter",
 	}
@@ -190,7 +191,7 @@ func TestConnect(t *testing.T) {
 			return response.StatusCode < 300, errors.Join(err, refusal(response, body))
 		})
 	}
-	c.rollingRestart(ctx, 5*time.Second)
+	rollingRestart(ctx, c, 5*time.Second)
 
 	var sunk [][]byte
 	eventually(ctx, t, "the sink has all numbers", func() (bool, error) {
@@ -208,7 +209,7 @@ func TestConnect(t *testing.T) {
 	if len(seen) != count || len(sunk) != count {
 		t.Errorf("the sink got %d numbers, %d of them different, instead of %d", len(sunk), len(seen), count)
 	}
-	brokers := kgo.SeedBrokers(strings.Split(c.brokers, ",")...)
+	brokers := kgo.SeedBrokers(c.Brokers()...)
 	if stored := readTopic(ctx, t, topic, kgo.ReadCommitted(), brokers); len(stored) != count {
 		t.Errorf("the source wrote %d numbers instead of %d", len(stored), count)
 	}

@@ -5,17 +5,16 @@ import (
 	"context"
 	"errors"
 	"flag"
-	"fmt"
-	"net"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
+	"sync"
 	"testing"
 	"time"
+
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // suites is set by `make clients`.
@@ -38,126 +37,33 @@ func ownCluster(t *testing.T) {
 	}
 }
 
-// separateNodes are three processes that a test kills and restarts, one at a time.
-type separateNodes struct {
-	t         *testing.T
-	brokers   string
-	arguments [nodes][]string
-	health    [nodes]string // URLs
-	processes [nodes]*exec.Cmd
-	output    *transcript
-}
-
-// startNodes starts a cluster that ends with the test.
-func startNodes(t *testing.T, flags ...string) *separateNodes {
+// startNodes starts a cluster that the test may kill and restart.
+func startNodes(t *testing.T) *testcluster.Cluster {
 	t.Helper()
-	first, err := freePorts(3 * nodes)
-	if err != nil {
-		t.Fatal(err)
-	}
-	address := func(kind, node int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(first+kind*nodes+node)) }
-	var brokers, peers []string
-	for node := range nodes {
-		brokers = append(brokers, address(0, node))
-		peers = append(peers, fmt.Sprintf("%d=%s", node+1, address(2, node)))
-	}
-	c := &separateNodes{t: t, brokers: strings.Join(brokers, ","), output: &transcript{}}
-	data := t.TempDir()
-	for node := range nodes {
-		c.health[node] = "http://" + address(1, node) + "/health/ready"
-		c.arguments[node] = append([]string{
-			"serve", "--node", strconv.Itoa(node + 1), "--data", filepath.Join(data, strconv.Itoa(node+1)),
-			"--kafka", address(0, node), "--http", address(1, node), "--raft", address(2, node), "--peers", strings.Join(peers, ","),
-		}, flags...)
-		c.start(node)
-	}
-	t.Cleanup(func() {
-		for node := range nodes {
-			c.end(node, syscall.SIGTERM)
-		}
-		if t.Failed() {
-			t.Logf("the end of the cluster's output:\n%s", c.output.tail())
-		}
-	})
-	for node := range nodes {
-		c.awaitReady(t.Context(), node)
-	}
+	ownCluster(t)
+	c := testcluster.New(t, nodes)
+	c.StartAll()
 	return c
 }
 
-func (c *separateNodes) start(node int) {
-	c.processes[node] = exec.Command(binary, c.arguments[node]...)
-	c.processes[node].Stderr = c.output
-	if err := c.processes[node].Start(); err != nil {
-		c.t.Errorf("start node %d: %v", node+1, err)
-	}
-}
-
-// end sends a signal to a node and waits for its end.
-func (c *separateNodes) end(node int, signal os.Signal) {
-	process := c.processes[node]
-	if process.Process == nil {
-		return
-	}
-	_ = process.Process.Signal(signal)
-	timer := time.AfterFunc(time.Minute, func() {
-		c.t.Errorf("node %d did not end within a minute of %v", node+1, signal)
-		_ = process.Process.Kill()
-	})
-	defer timer.Stop()
-	_ = process.Wait() // fails for the signal
-}
-
-// awaitReady waits until a node serves, or ctx ends.
-func (c *separateNodes) awaitReady(ctx context.Context, node int) {
-	c.t.Helper()
-	limit, cancel := context.WithTimeout(ctx, readyTimeout)
-	defer cancel()
-	for {
-		request, err := http.NewRequestWithContext(limit, http.MethodGet, c.health[node], nil)
-		if err != nil {
-			c.t.Error(err)
-			return
-		}
-		if response, err := http.DefaultClient.Do(request); err == nil {
-			response.Body.Close()
-			if response.StatusCode == http.StatusOK {
-				return
-			}
-		}
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-limit.Done():
-			if ctx.Err() == nil {
-				c.t.Errorf("node %d was not ready in %s", node+1, readyTimeout)
-			}
-			return
-		}
-	}
-}
-
-// disturb ends one node after another and starts it again, until the returned function is called, which tells how often.
-func (c *separateNodes) disturb(pause time.Duration, signal os.Signal) (stop func() int) {
+// restartInTurn ends one node after another and starts it again, with a pause before each, until
+// the returned function is called. That function returns the number of restarts.
+func restartInTurn(c *testcluster.Cluster, pause time.Duration, end func(node int)) (stop func() int) {
 	ctx, cancel := context.WithCancel(context.Background())
-	times := make(chan int)
-	go func() {
-		for i := 0; ; i++ {
+	var restarts int
+	var running sync.WaitGroup
+	running.Go(func() {
+		for ; ; restarts++ {
 			select {
 			case <-time.After(pause):
 			case <-ctx.Done():
-				times <- i
 				return
 			}
-			c.restart(ctx, i%nodes, signal)
+			end(restarts%nodes + 1)
+			c.StartAll()
 		}
-	}()
-	return func() int { cancel(); return <-times }
-}
-
-func (c *separateNodes) restart(ctx context.Context, node int, signal os.Signal) {
-	c.end(node, signal)
-	c.start(node)
-	c.awaitReady(ctx, node)
+	})
+	return func() int { cancel(); running.Wait(); return restarts }
 }
 
 // TestFranzSuite runs the tests of franz-go's client package, first with an undisturbed cluster, then while a node is killed every 20 seconds.
@@ -187,8 +93,8 @@ func TestFranzSuite(t *testing.T) {
 	t.Run("nodes killed", func(t *testing.T) {
 		covers(t, "franz-go", "its own tests while nodes are killed")
 		c := startNodes(t)
-		stop := c.disturb(20*time.Second, syscall.SIGKILL)
-		run(t, c.brokers)
+		stop := restartInTurn(c, 20*time.Second, c.Kill)
+		run(t, bootstrap(c))
 		t.Logf("killed %d times", stop())
 	})
 }

@@ -14,23 +14,10 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// kafkaTools returns the class path of Kafka's command line tools: what bench/peers/install has installed, or else its own copy.
+// kafkaTools returns the class path of Kafka's broker and command line tools.
 func kafkaTools(t *testing.T) string {
 	t.Helper()
-	versions, err := os.ReadFile("../../bench/peers/versions")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, version, _ := strings.Cut(string(versions), "\nKAFKA=")
-	version, _, _ = strings.Cut(version, "\n")
-	peers := os.Getenv("STELA_BENCH_PEERS")
-	if peers == "" {
-		peers = filepath.Join(os.Getenv("HOME"), ".cache", "stela-bench")
-	}
-	if installed, err := os.ReadFile(filepath.Join(peers, "kafka", "version")); err == nil && strings.TrimSpace(string(installed)) == version {
-		return filepath.Join(peers, "kafka", "libs", "*")
-	}
-	return mavenLibraries(t, "kafka-"+version, "../../bench/peers/kafka/pom.xml", version)
+	return javaLibraries(t, "kafka-"+newestKafka)
 }
 
 // runTool runs one of Kafka's tools, which its scripts name by their classes, and returns what it prints.
@@ -94,7 +81,7 @@ func useKafkaTools(t *testing.T, c *securedCluster) {
 	}
 	run := func(class string, args ...string) string {
 		t.Helper()
-		return runTool(t, libraries, class, c.brokers, append([]string{"--command-config", settings}, args...)...)
+		return runTool(t, libraries, class, bootstrap(c.Cluster), append([]string{"--command-config", settings}, args...)...)
 	}
 	const acls, configs = "org.apache.kafka.tools.AclCommand", "org.apache.kafka.tools.ConfigCommand"
 	ctx, cancel := context.WithTimeout(t.Context(), smokeTimeout)

@@ -53,19 +53,20 @@ var layers = map[string][]string{
 		"log", "log/index", "log/record", "replication",
 		"server/access", "server/audit", "server/broker", "server/meta", "server/kafka", "server/gateway",
 	},
-	"client":              {},
-	"services":            {"client"},
-	"bench":               {"client"},
-	"bench/peers":         {},
-	"cmd":                 {"server", "client", "services", "bench", "log", "log/record", "log/segment", "log/index"},
-	"internal":            {},
-	"internal/directdisk": {"log"},
-	"internal/simtest":    {"client", "log", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta"},
-	"internal/clients":    {"client", "server"},
+	"client":               {},
+	"services":             {"client"},
+	"bench":                {"client"},
+	"bench/peers":          {},
+	"cmd":                  {"server", "client", "services", "bench", "log", "log/record", "log/segment", "log/index"},
+	"internal":             {},
+	"internal/directdisk":  {"log"},
+	"internal/simtest":     {"client", "log", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta"},
+	"internal/clients":     {"client", "server"},
+	"internal/testcluster": {"client", "server"},
 }
 
 // testOnly are the packages below internal that no other package may import.
-var testOnly = []string{"internal/simtest", "internal/tidy", "internal/clients"}
+var testOnly = []string{"internal/simtest", "internal/tidy", "internal/clients", "internal/testcluster"}
 
 // homes says which directories may import an external package; the longest key wins. Product code may not import
 // packages that are not in this table.
@@ -73,7 +74,7 @@ var homes = map[string][]string{
 	"github.com/hashicorp/raft":               {"replication"},
 	"github.com/hashicorp/go-hclog":           {"replication"},
 	"github.com/cockroachdb/pebble/v2":        {"log/index", "services/state"},
-	"github.com/cockroachdb/pebble/v2/vfs":    {"log", "services/state", "internal/crashdisk", "internal/directdisk", "internal/fsync", "internal/fulldisk", "internal/simtest"},
+	"github.com/cockroachdb/pebble/v2/vfs":    {"log", "services/state", "internal/crashdisk", "internal/directdisk", "internal/fsync", "internal/fulldisk", "internal/simtest", "internal/testcluster"},
 	"github.com/valyala/fasthttp":             {"internal/httpserver", "server/gateway", "services/web"},
 	"github.com/klauspost/compress":           {"log/record"},
 	"github.com/pierrec/lz4/v4":               {"log/record"},

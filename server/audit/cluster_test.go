@@ -6,20 +6,18 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 
-	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/access"
 )
@@ -31,86 +29,26 @@ const secret = "correct-horse-battery-staple"
 
 // A cluster is three nodes in memory. Clients that do not log in may do everything from this machine, as long as it changes over.
 type cluster struct {
-	t     *testing.T
-	peers map[int32]string
-	disks map[int32]vfs.FS
-	nodes map[int32]*server.Server // that run
-	auth  server.Auth
+	*testcluster.Cluster
+	t *testing.T
 }
 
 func newCluster(t *testing.T, auth server.Auth) *cluster {
-	c := &cluster{t: t, auth: auth, peers: map[int32]string{}, disks: map[int32]vfs.FS{}, nodes: map[int32]*server.Server{}}
-	first, err := process.FreePorts("127.0.0.1", 15000+os.Getpid()%3000, 3)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for id := range int32(3) {
-		c.peers[id+1], c.disks[id+1] = fmt.Sprintf("127.0.0.1:%d", first+int(id)), vfs.NewMem()
-	}
-	c.start()
-	t.Cleanup(c.stop)
-	return c
-}
-
-// start starts the nodes that do not run.
-func (c *cluster) start() {
-	c.t.Helper()
-	for id, address := range c.peers {
-		if c.nodes[id] != nil {
-			continue
-		}
-		node, err := server.New(server.Config{
-			Node: id, Data: "data", Storage: c.disks[id], HTTP: "127.0.0.1:0", Cluster: address, Peers: c.peers, Auth: c.auth,
-			Kafka:  []server.Listener{{Name: "PLAINTEXT", Bind: "127.0.0.1:0"}},
-			Fatal:  func(err error) { c.t.Errorf("node %d cannot go on: %v", id, err) },
-			Timing: server.Timing{DiskHang: 20 * time.Second, Heartbeat: 2 * time.Second},
-		})
-		if err != nil {
-			c.t.Fatal(err)
-		}
-		c.nodes[id] = node
-	}
-	for id, node := range c.nodes {
-		c.waitFor(fmt.Sprintf("node %d", id), node.Ready)
-	}
-}
-
-func (c *cluster) stop() {
-	for id := range c.nodes {
-		c.stopNode(id)
-	}
-}
-
-func (c *cluster) stopNode(id int32) {
-	if err := c.nodes[id].Close(); err != nil {
-		c.t.Errorf("close node %d: %v", id, err)
-	}
-	delete(c.nodes, id)
+	return &cluster{t: t, Cluster: testcluster.Embedded(t, 3, func(c *server.Config) {
+		c.Auth, c.Timing.Heartbeat = auth, 2*time.Second
+	})}
 }
 
 // waitFor calls done until it returns nil.
 func (c *cluster) waitFor(what string, done func() error) {
 	c.t.Helper()
-	deadline := time.Now().Add(longest)
-	for {
-		err := done()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			c.t.Fatalf("%s: %v", what, err)
-		}
-		<-time.After(5 * time.Millisecond)
-	}
+	c.Eventually(what, func(context.Context) error { return done() })
 }
 
 // client returns a client that has logged in, unless the user is "".
 func (c *cluster) client(user string, options ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
-	for _, node := range c.nodes {
-		options = append(options, kgo.SeedBrokers(node.Addresses().Kafka["PLAINTEXT"]))
-		break
-	}
+	options = append(options, kgo.SeedBrokers(c.Brokers()...))
 	if user != "" {
 		options = append(options, kgo.SASL(scram.Auth{User: user, Pass: secret}.AsSha256Mechanism()))
 	}
@@ -319,7 +257,7 @@ func TestAuditLog(t *testing.T) {
 		}
 		return nil
 	}
-	c.stopNode(topics[access.AuditTopic].Partitions[0].Leader)
+	c.Stop(int(topics[access.AuditTopic].Partitions[0].Leader))
 	text := c.log(ctx, has)
 	for _, hidden := range []string{secret, "Y29ycmVjdC1ob3Jz", tokenSecret} { // also in base64
 		if strings.Contains(text, hidden) {
@@ -329,8 +267,8 @@ func TestAuditLog(t *testing.T) {
 	if !strings.Contains(text, "ssl.keystore.password") || !strings.Contains(text, "1234567") {
 		t.Errorf("the log does not tell which configs were changed: %s", text)
 	}
-	c.stop()
-	c.start()
+	c.StopAll()
+	c.StartAll()
 	c.log(ctx, has)
 }
 

@@ -5,13 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"os"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testport"
 	"github.com/stela-db/stela/server"
 )
 
@@ -44,17 +43,16 @@ func TestFetchIsWokenByProduce(t *testing.T) {
 	a := &apiTest{TB: t, conn: dialNode(t, address), version: 9}
 	a.topic("woken")
 	for _, offset := range []int64{10, 11, 12} {
-		in := a.fetchVersion(11, "woken", offset, func(in *kmsg.FetchRequest) { in.MaxWaitMillis = int32(longest.Milliseconds()) })
+		in := a.fetchVersion(11, "woken", offset, func(in *kmsg.FetchRequest) { in.MaxWaitMillis = 1 << 30 })
 		fetching := dialNode(t, address)
 		if err := write(fetching, in); err != nil {
 			t.Fatal(err)
 		}
-		start := time.Now()
 		out := roundTrip(t, a.conn, produceRequest(9, "woken", batch(t, 1000, "more"))).(*kmsg.ProduceResponse)
 		a.code("produce", out.Topics[0].Partitions[0].ErrorCode, 0)
 		p := read(t, fetching, in).(*kmsg.FetchResponse).Topics[0].Partitions[0]
-		if elapsed := time.Since(start); elapsed > longest/2 || len(p.RecordBatches) == 0 || int64(binary.BigEndian.Uint64(p.RecordBatches)) != offset {
-			t.Errorf("offset %d: after %s: %+v", offset, elapsed, p)
+		if len(p.RecordBatches) == 0 || int64(binary.BigEndian.Uint64(p.RecordBatches)) != offset {
+			t.Errorf("offset %d: %+v", offset, p)
 		}
 	}
 }
@@ -170,7 +168,7 @@ func isTimeout(err error) bool {
 
 // Clients get the addresses of the listener to which they are connected.
 func TestSeveralListeners(t *testing.T) {
-	outside := freeAddresses(t, 1)[0]
+	outside := testport.Address(t)
 	listeners := []server.Listener{
 		{Name: "inside", Bind: "127.0.0.1:0"},
 		{Name: "outside", Bind: outside, Advertised: "kafka.example.com:19092"},
@@ -192,20 +190,6 @@ func TestSeveralListeners(t *testing.T) {
 			t.Errorf("through %s: %+v, wanted %s", c.dial, out.Brokers, c.want)
 		}
 	}
-}
-
-// freeAddresses returns free addresses that neither tests of other packages nor outgoing connections use.
-func freeAddresses(t testing.TB, count int) []string {
-	t.Helper()
-	first, err := process.FreePorts("127.0.0.1", 12000+os.Getpid()%3000, count)
-	if err != nil {
-		t.Fatal(err)
-	}
-	all := make([]string, count)
-	for i := range all {
-		all[i] = fmt.Sprintf("127.0.0.1:%d", first+i)
-	}
-	return all
 }
 
 // A client that disconnects while its fetch waits leaves no goroutines behind (TestMain checks that).

@@ -2,17 +2,18 @@ package kafka_test
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -27,37 +28,12 @@ func cluster(t testing.TB) map[int32]string {
 // clusterOf is cluster with changes to the nodes' configuration, but also returns the nodes.
 func clusterOf(t testing.TB, change ...func(*server.Config)) (map[int32]string, map[int32]*server.Server) {
 	t.Helper()
-	peers := map[int32]string{}
-	for i, address := range freeAddresses(t, 3) {
-		peers[int32(i)+1] = address
-	}
-	addresses := map[int32]string{}
-	servers := map[int32]*server.Server{}
-	for id := range int32(3) {
-		config := server.Config{
-			Node: id + 1, Data: "data", Storage: vfs.NewMem(), HTTP: "127.0.0.1:0", Cluster: peers[id+1], Peers: peers,
-			Kafka: []server.Listener{{Name: "PLAINTEXT", Bind: "127.0.0.1:0"}},
-			Fatal: func(err error) { t.Errorf("node %d cannot go on: %v", id+1, err) },
-			// With the race detector, copying a batch of 32 MiB takes seconds.
-			Timing: server.Timing{DiskHang: 20 * time.Second, Heartbeat: 10 * time.Second},
-		}
-		for _, c := range change {
-			c(&config)
-		}
-		s, err := server.New(config)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() {
-			if err := s.Close(); err != nil {
-				t.Errorf("close node %d: %v", id+1, err)
-			}
-		})
-		addresses[id+1] = s.Addresses().Kafka["PLAINTEXT"]
-		servers[id+1] = s
-	}
-	for id, s := range servers {
-		waitFor(t, fmt.Sprintf("node %d", id), s.Ready)
+	// Under the race detector, copying a batch of 32 MiB takes seconds and must not cause an election.
+	patient := func(c *server.Config) { c.Timing.Heartbeat = 10 * time.Second }
+	c := testcluster.Embedded(t, 3, append([]func(*server.Config){patient}, change...)...)
+	addresses, servers := map[int32]string{}, map[int32]*server.Server{}
+	for node := 1; node <= c.Size; node++ {
+		addresses[int32(node)], servers[int32(node)] = c.Kafka(node), c.Server(node)
 	}
 	return addresses, servers
 }
@@ -65,17 +41,7 @@ func clusterOf(t testing.TB, change ...func(*server.Config)) (map[int32]string, 
 // waitFor calls ready until it returns nil.
 func waitFor(t testing.TB, what string, ready func() error) {
 	t.Helper()
-	deadline := time.Now().Add(longest)
-	for {
-		err := ready()
-		if err == nil {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", what, err)
-		}
-		<-time.After(5 * time.Millisecond)
-	}
+	testcluster.Eventually(t, what, func(context.Context) error { return ready() })
 }
 
 // A node that does not lead a partition returns NOT_LEADER and, in versions that support it, the leader and

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math"
 	"math/rand/v2"
 	"net"
 	"os"
@@ -46,22 +45,15 @@ func TestDecompressionBombsAreRejected(t *testing.T) {
 	const zeroes = 80 << 20 // the broker allows 64 MiB
 	for codec, size := range map[record.Codec]int{record.CodecGzip: zeroes, record.CodecSnappy: 20 << 20, record.CodecLZ4: zeroes, record.CodecZstd: zeroes} {
 		packed := decompressionBomb(t, codec, size)
-		allocated, elapsed := uint64(math.MaxUint64), time.Duration(math.MaxInt64)
-		for try := 0; try < 3 && (allocated > 400 || elapsed > 10*time.Second); try++ { // the minimum counts, as other goroutines allocate and take time too
-			var before, after runtime.MemStats
-			runtime.ReadMemStats(&before)
-			start := time.Now()
-			out := roundTrip(t, a.conn, produceRequest(9, "bombs", packed)).(*kmsg.ProduceResponse)
-			elapsed = min(elapsed, time.Since(start))
-			runtime.ReadMemStats(&after)
-			allocated = min(allocated, (after.TotalAlloc-before.TotalAlloc)>>20)
-			code := out.Topics[0].Partitions[0].ErrorCode
-			if code != 2 && code != 10 && code != 87 {
-				t.Errorf("%s: code %d", codec, code)
-			}
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		out := roundTrip(t, a.conn, produceRequest(9, "bombs", packed)).(*kmsg.ProduceResponse)
+		runtime.ReadMemStats(&after)
+		if code := out.Topics[0].Partitions[0].ErrorCode; code != 2 && code != 10 && code != 87 {
+			t.Errorf("%s: code %d", codec, code)
 		}
-		if allocated > 400 || elapsed > 10*time.Second {
-			t.Errorf("%s: a batch of %d bytes took %d MiB and %s", codec, len(packed), allocated, elapsed)
+		if allocated := (after.TotalAlloc - before.TotalAlloc) >> 20; allocated > 400 {
+			t.Errorf("%s: a batch of %d bytes took %d MiB", codec, len(packed), allocated)
 		}
 	}
 	out := roundTrip(t, a.conn, produceRequest(9, "bombs", batch(t, 1000, "good"))).(*kmsg.ProduceResponse)

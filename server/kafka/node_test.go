@@ -2,15 +2,13 @@ package kafka_test
 
 import (
 	"context"
-	"log/slog"
 	"net"
-	"os"
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/server"
 )
 
@@ -26,27 +24,7 @@ func node(t testing.TB, change ...func(*server.Config)) string {
 // nodeAddresses starts a single node in memory and returns its Kafka addresses by listener.
 func nodeAddresses(t testing.TB, change ...func(*server.Config)) map[string]string {
 	t.Helper()
-	config := server.Config{
-		Data: "data", Storage: vfs.NewMem(), HTTP: "127.0.0.1:0",
-		Kafka:  []server.Listener{{Name: "PLAINTEXT", Bind: "127.0.0.1:0"}},
-		Logger: slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelWarn})),
-		Fatal:  func(err error) { t.Errorf("the node cannot go on: %v", err) },
-		Timing: server.Timing{DiskHang: 20 * time.Second}, // with the race detector, large writes to memory are slow
-	}
-	for _, c := range change {
-		c(&config)
-	}
-	s, err := server.New(config)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := s.Close(); err != nil {
-			t.Errorf("close: %v", err)
-		}
-	})
-	waitFor(t, "the node", s.Ready)
-	return s.Addresses().Kafka
+	return testcluster.Embedded(t, 1, change...).Server(1).Addresses().Kafka
 }
 
 func dialNode(t testing.TB, address string) net.Conn {

@@ -2,54 +2,34 @@ package compat
 
 import (
 	"flag"
-	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // oldRelease is the commit of the previous release.
-const oldRelease = "927f39b"
+const oldRelease = "30eb2e6"
 
 // oldLevel is its newest feature level.
 const oldLevel = 4
 
-// folders are the releases whose data directories are in testdata: the first, and each that changed the format.
-var folders = []string{"d7b586f", "79d7edc", "5bc0182", "927f39b"}
+// folders are the commits whose data directories are in testdata: each release, and each change of the format.
+var folders = []string{"d7b586f", "79d7edc", "5bc0182", "927f39b", "30eb2e6"}
 
 var remake = flag.Bool("remake", false, "write testdata instead of comparing with it")
 
 // built is the directory with stela and shop of this tree.
 var built string
 
-func TestMain(m *testing.M) { os.Exit(buildAndRun(m)) }
-
-func buildAndRun(m *testing.M) int {
-	flag.Parse()
-	dir, err := os.MkdirTemp("", "compat-")
-	if err == nil {
-		defer os.RemoveAll(dir)
-		built = dir
-		err = build("../../..", dir)
-	}
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		return 1
-	}
-	return m.Run()
-}
-
-// build builds the programs of a source tree into a directory.
-func build(tree, dir string) error {
-	cmd := exec.Command("go", "build", "-trimpath", "-o", dir+string(filepath.Separator), "./cmd/stela", "./cmd/shop")
-	cmd.Dir = tree
-	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		return fmt.Errorf("build %s: %w\n%s", tree, err, out)
-	}
-	return nil
+func TestMain(m *testing.M) {
+	os.Exit(testcluster.WithPrograms(func() int {
+		built = filepath.Dir(testcluster.Program("stela"))
+		return m.Run()
+	}))
 }
 
 // oldPrograms returns the directory with stela and shop of the old release. Without the repository's history the test
@@ -77,7 +57,7 @@ func oldPrograms(t *testing.T) string {
 	if out, err := unpack.CombinedOutput(); err != nil {
 		t.Fatalf("unpack release %s: %v: %s", oldRelease, err, out)
 	}
-	if err := build(tree, programs); err != nil {
+	if err := testcluster.Build(tree, programs); err != nil {
 		t.Fatal(err)
 	}
 	return programs

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -22,6 +21,8 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testport"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/services"
 )
@@ -38,7 +39,7 @@ func must(t *testing.T, what string, err error) {
 
 func (n *nodes) franz(options ...kgo.Opt) *kgo.Client {
 	n.t.Helper()
-	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(n.kafka()...), kgo.RecordPartitioner(kgo.ManualPartitioner())}, options...)...)
+	c, err := kgo.NewClient(append([]kgo.Opt{kgo.SeedBrokers(n.Brokers()...), kgo.RecordPartitioner(kgo.ManualPartitioner())}, options...)...)
 	must(n.t, "franz-go", err)
 	n.t.Cleanup(c.Close)
 	return c
@@ -263,12 +264,17 @@ func (n *nodes) describe() []string {
 type shop struct {
 	nodes    *nodes
 	programs string
+	port     int // of the gateway; the other roles use the ports after it
+}
+
+func newShop(n *nodes, programs string) *shop {
+	return &shop{nodes: n, programs: programs, port: testport.Reserve(n.t, len(services.Roles()))}
 }
 
 func (s *shop) args(more ...string) []string {
 	n := s.nodes
-	return append(more, "--brokers", strings.Join(n.kafka(), ","), "--http", strings.Join(n.http(), ","),
-		"--data", filepath.Join(n.data, "shop"), "--gateway", address(n.port+3*n.count))
+	return append(more, "--brokers", strings.Join(n.Brokers(), ","), "--http", strings.Join(n.HTTPAddresses(), ","),
+		"--data", filepath.Join(n.Dir, "shop"), "--gateway", testport.Loopback(s.port))
 }
 
 // run runs one command and returns its output.
@@ -289,33 +295,18 @@ func (s *shop) run(more ...string) string {
 func (s *shop) while(do func()) {
 	t := s.nodes.t
 	t.Helper()
-	said := &transcript{}
-	p, err := process.Start(process.Config{Path: filepath.Join(s.programs, "shop"), Args: s.args("up"), Output: said})
-	must(t, "start the services", err)
-	defer func() {
-		p.Signal(syscall.SIGTERM)
-		select {
-		case <-p.Done():
-		case <-time.After(testTimeout):
-			t.Error("the services do not stop")
-			p.Kill()
-		}
-		if t.Failed() {
-			t.Logf("the services' last words:\n%s", said)
-		}
-	}()
-	s.nodes.eventually("services", func() error {
-		if !p.Running() {
-			t.Fatalf("the services have ended: %v\n%s", p.Err(), said)
-		}
+	p, _ := testcluster.Run(t, process.Config{Path: filepath.Join(s.programs, "shop"), Args: s.args("up")})
+	s.nodes.Eventually("services", func(context.Context) error {
+		must(t, "the services", testcluster.Exited(p))
 		for i := range services.Roles() {
-			if _, err := get(address(s.nodes.port+3*s.nodes.count+i) + "/readyz"); err != nil {
+			if _, err := get(testport.Loopback(s.port+i) + "/readyz"); err != nil {
 				return err
 			}
 		}
 		return nil
 	})
 	do()
+	testcluster.Stop(t, p)
 }
 
 // orders returns the payment method of each order.

@@ -33,21 +33,20 @@ func TestOldFolder(t *testing.T) {
 func openFolder(t *testing.T, release string, count int) {
 	name := fmt.Sprintf("testdata/%s-nodes%d", release, count)
 	archive, listed := name+".tar.gz", name+".txt"
-	data := t.TempDir()
-	n := newNodes(t, count, data)
+	n := newNodes(t, count)
 	if *remake {
 		if release == oldRelease {
 			n.remake(oldPrograms(t), archive, listed)
 		}
 		return
 	}
-	unpack(t, archive, data)
+	unpack(t, archive, n.Dir)
 	want := slices.DeleteFunc(readLines(t, listed), added.MatchString)
 	for _, when := range []string{"opened", "opened again"} {
 		n.startAll(built)
 		got := n.describe()
 		if count == 1 {
-			s := &shop{n, built}
+			s := newShop(n, built)
 			s.while(func() {
 				got = append(got, s.describe()...)
 				s.run("rebuild", "--all", "--verify")
@@ -57,7 +56,7 @@ func openFolder(t *testing.T, release string, count int) {
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("%s: old release (-), this release (+):\n%s", when, diff)
 		}
-		n.stopAll()
+		n.StopAll()
 	}
 }
 
@@ -67,19 +66,19 @@ func (n *nodes) remake(programs, archive, listed string) {
 	n.startAll(programs)
 	n.fill()
 	n.describe()
-	n.stopAll()
+	n.StopAll()
 	n.startAll(programs)
 	var orders []string
-	if n.count == 1 {
-		s := &shop{n, programs}
+	if n.Size == 1 {
+		s := newShop(n, programs)
 		s.while(func() {
 			s.fill()
 			orders = s.describe()
 		})
 	}
 	writeLines(t, listed, append(n.describe(), orders...))
-	n.stopAll()
-	pack(t, n.data, archive)
+	n.StopAll()
+	pack(t, n.Dir, archive)
 }
 
 func pack(t *testing.T, dir, archive string) {

@@ -21,44 +21,40 @@ import (
 // upgraded.
 func TestRollingUpgrade(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes long")
+		t.Skip("needs git and the history; runs in `make ci`")
 	}
 	old := oldPrograms(t)
-	n := newNodes(t, 3, t.TempDir())
+	n := newNodes(t, 3)
 	n.startAll(old)
 	l := n.load()
 	l.goOn()
-	replace := func(i int, programs string) {
+	replace := func(node int, programs string) {
 		t.Helper()
-		n.stop(i)
+		n.Stop(node)
 		l.goOn()
-		n.start(i, programs)
-		n.ready()
+		n.startAll(programs)
 		l.goOn()
 	}
-	replace(0, built)
-	replace(1, built)
-	for i := range 2 {
-		if level, err := n.level(i); level != oldLevel || err != nil {
-			t.Errorf("node %d is at feature level %d with a node of the old release, %v", i+1, level, err)
-		}
-	}
-	replace(1, old)
 	replace(1, built)
 	replace(2, built)
-	n.eventually("feature level", func() error {
-		for i := range n.count {
-			if level, err := n.level(i); level != int(meta.NewestLevel) || err != nil {
-				return errors.Join(fmt.Errorf("node %d is at level %d", i+1, level), err)
+	for node := 1; node <= 2; node++ {
+		if level, err := n.level(node); level != oldLevel || err != nil {
+			t.Errorf("node %d is at feature level %d with a node of the old release, %v", node, level, err)
+		}
+	}
+	replace(2, old)
+	replace(2, built)
+	replace(3, built)
+	n.Eventually("feature level", func(context.Context) error {
+		for node := 1; node <= n.Size; node++ {
+			if level, err := n.level(node); level != int(meta.NewestLevel) || err != nil {
+				return errors.Join(fmt.Errorf("node %d is at level %d", node, level), err)
 			}
 		}
 		return nil
 	})
 	l.goOn()
-	n.stop(0) // by now all clients have used the new release
-	l.goOn()
-	n.start(0, built)
-	n.ready()
+	replace(1, built) // By now all clients have used the new release.
 	l.check()
 }
 
@@ -88,7 +84,7 @@ func (n *nodes) load() *load {
 	must(t, "create", err)
 	ctx, cancel := context.WithCancel(t.Context())
 	l := &load{nodes: n, done: cancel, seen: map[string]bool{}}
-	producer, err := kgo.NewClient(kgo.SeedBrokers(n.kafka()...), kgo.DefaultProduceTopic("load"))
+	producer, err := kgo.NewClient(kgo.SeedBrokers(n.Brokers()...), kgo.DefaultProduceTopic("load"))
 	must(t, "producer", err)
 	l.writers.Go(func() { l.produce(ctx, producer) }) // ends with ctx
 	for range 2 {
@@ -168,7 +164,7 @@ func (l *load) goOn() {
 		return [3]int64{l.written.Load(), l.booked.Load(), int64(len(l.seen))}
 	}
 	before := progress()
-	l.nodes.eventually("clients get on", func() error {
+	l.nodes.Eventually("clients get on", func(context.Context) error {
 		now := progress()
 		for i := range now {
 			if now[i] < before[i]+50 {
@@ -185,7 +181,7 @@ func (l *load) check() {
 	t.Helper()
 	l.done()
 	l.writers.Wait()
-	n.eventually("consumers have read everything", func() error {
+	n.Eventually("consumers have read everything", func(context.Context) error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if len(l.seen) < l.sent {
