@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 )
 
 // mutant is a bug that the simulation must find, or a test if the simulation cannot get there. It is a replacement in a
@@ -187,6 +186,7 @@ func TestMutants(t *testing.T) {
 	if chosen == "" {
 		t.Skip("run by make mutants")
 	}
+	needSynctests(t)
 	var table []string
 	for i := range mutants {
 		m := &mutants[i]
@@ -218,11 +218,11 @@ func (m *mutant) hunt(t *testing.T) string {
 	seed, found := uint64(0), uint64(0)
 	next := func() (uint64, bool) { seed++; return seed, seed <= m.seeds }
 	var violation string
-	simulate(t, binary, next, m.faults, time.Time{}, func(r *Result) bool {
+	simulate(t, binary, next, m.faults, func(r *Result) bool {
 		if len(r.Violations) == 0 || found > 0 {
 			return found == 0
 		}
-		if without := runSeed(t.Context(), original, r.Seed, m.faults, time.Time{}); len(without.Violations) > 0 {
+		if without := runSeed(t.Context(), original, r.Seed, m.faults, hangsAfter); len(without.Violations) > 0 {
 			t.Errorf("seed %d fails without the bug: %s\nrerun with: make sim SEEDS=%d FAULTS=%s", r.Seed, without.Violations[0], r.Seed, m.faults)
 			return true
 		}

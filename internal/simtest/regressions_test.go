@@ -1,13 +1,13 @@
 package simtest
 
 import (
+	"fmt"
 	"strings"
 	"testing"
-	"time"
 )
 
-// regressions are seeds that have found bugs in the product, with their types of faults. They always run,
-// within the limits of regressionTime. Add the seeds that `make sim` reports, with a description of the bug.
+// regressions are seeds that have found bugs in the product, with their types of faults. They run in
+// CI. Add the seeds that `make sim` reports, with a description of the bug.
 var regressions = []struct {
 	seed   uint64
 	faults string
@@ -26,20 +26,18 @@ var regressions = []struct {
 	{40278, "", "no replicas were compared because a snapshot had replaced all entries of one"},
 }
 
-// regressionTime is the time limit for these seeds. They finish their current episode and are then checked.
-const regressionTime = 30 * time.Second
-
 func TestRegressions(t *testing.T) {
-	binary, until := mustExecutable(t), time.Now().Add(regressionTime)
+	if testing.Short() {
+		t.Skip("takes a minute; runs in `make ci`")
+	}
+	needSynctests(t)
+	binary := mustExecutable(t)
 	for _, r := range regressions {
-		t.Run(r.faults, func(t *testing.T) {
+		t.Run(fmt.Sprint(r.seed, r.faults), func(t *testing.T) {
 			t.Parallel()
-			result := runSeed(t.Context(), binary, r.seed, r.faults, until)
+			result := runSeed(t.Context(), binary, r.seed, r.faults, hangsAfter)
 			if len(result.Violations) > 0 {
 				t.Errorf("%s\n  %s\nevents:\n  %s", r.found, strings.Join(result.Violations, "\n  "), strings.Join(result.Events, "\n  "))
-			}
-			if result.Unfinished {
-				t.Logf("unfinished at the time limit, and not checked: make sim SEEDS=%d FAULTS=%s", r.seed, r.faults)
 			}
 		})
 	}

@@ -38,7 +38,6 @@ type Result struct {
 	Appends    int            `json:"appends"`
 	Violations []string       `json:"violations"`
 	Events     []string       `json:"events"`
-	Unfinished bool           `json:"unfinished"` // the time limit was exceeded and the data was not checked
 }
 
 // run is the simulation of one seed.
@@ -49,18 +48,17 @@ type run struct {
 	random  *rand.Rand
 	start   time.Time
 
-	progress  io.Writer   // receives the events as they happen
-	outOfTime func() bool // reports whether the remaining episodes must be skipped
+	progress io.Writer // receives the events as they happen
 
 	mu sync.Mutex // guards Result during an episode
 }
 
 // Run simulates a cluster with the faults selected by the seed. names restricts the types of faults; if it is
-// empty, all are used. When late returns true, the current episode is the last one.
-func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, progress io.Writer, late func() bool) *Result {
+// empty, all are used.
+func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, progress io.Writer) *Result {
 	r := &run{
 		Result: &Result{Seed: seed, Faults: map[string]int{}},
-		random: rand.New(rand.NewPCG(seed, 1)), start: time.Now(), progress: progress, outOfTime: late,
+		random: rand.New(rand.NewPCG(seed, 1)), start: time.Now(), progress: progress,
 	}
 	r.cluster = NewCluster(3, 1+r.random.IntN(2), logger)
 	if seed%2 == 0 {
@@ -100,10 +98,6 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 	}
 	r.work.Start(3, 2)
 	for number := range episodes {
-		if number > 0 && r.outOfTime() {
-			r.logEvent("time limit reached: remaining episodes skipped")
-			break
-		}
 		sleepRandom(r.random, faultFreeTime)
 		if err := r.episode(ctx, number, kinds); err != nil {
 			return err

@@ -2,16 +2,19 @@ package simtest
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"runtime"
+	"runtime/debug"
 	"slices"
 	"strconv"
 	"strings"
@@ -26,52 +29,32 @@ import (
 // resultPrefix is the prefix of the line in which a child process prints its result.
 const resultPrefix = "RESULT "
 
-// hangsAfter is the wall-clock limit of a seed. Virtual time stands still while a goroutine waits for a mutex
-// whose owner is sleeping. A seed that hangs is reported with its goroutines.
+// hangsAfter is the wall-clock limit of a seed, which normally takes a fraction of a minute. Virtual
+// time stands still while a goroutine waits for a mutex whose owner is sleeping. A seed that hangs
+// fails, and its goroutines are reported.
 const hangsAfter = 10 * time.Minute
 
-// seedGracePeriod is how long a seed may take after the time limit to finish its episode and check the data.
-// Then it is stopped and reported as unfinished.
-const seedGracePeriod = 20 * time.Second
+// defaultSeeds run in `make test`. One of them takes snapshots often and the other does not.
+const defaultSeeds = "1-2"
 
-// TestSim runs seeds until the time limit is reached. It is configured by environment variables:
+// TestSim runs seeds of the simulation. It is configured by environment variables:
 //
-//	STELA_SIM_TIME=2m      time limit; default 20s
-//	STELA_SIM_SEEDS=1-500  run exactly these seeds instead; also a single number
+//	STELA_SIM_SEEDS=1-500  the seeds, or a single seed; default defaultSeeds
+//	STELA_SIM_TIME=2m      without STELA_SIM_SEEDS: start new, random seeds for this long
 //	STELA_SIM_FAULTS=a,b   types of faults; default all
 //	STELA_SIM_LOG=1        print the nodes' logs to stderr
 //
 // Each seed runs in its own process on one processor. That is more efficient, and makes the scheduling of
 // goroutines almost deterministic.
 func TestSim(t *testing.T) {
+	needSynctests(t)
 	if text := os.Getenv("STELA_SIM_CHILD"); text != "" {
-		seed, err := strconv.ParseUint(text, 10, 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		child(t, seed)
+		child(t, parseSeed(t, text))
 		return
-	}
-	first, last := chosenSeeds(t)
-	budget := 20 * time.Second
-	if text := os.Getenv("STELA_SIM_TIME"); text != "" {
-		var err error
-		if budget, err = time.ParseDuration(text); err != nil {
-			t.Fatalf("STELA_SIM_TIME=%q: %v", text, err)
-		}
 	}
 	start := time.Now()
 	total := newTotals()
-	next := func() (uint64, bool) {
-		seed := first
-		first++
-		return seed, last == 0 && time.Since(start) < budget || last != 0 && seed <= last
-	}
-	var until time.Time
-	if last == 0 {
-		until = start.Add(budget)
-	}
-	simulate(t, mustExecutable(t), next, os.Getenv("STELA_SIM_FAULTS"), until, func(r *Result) bool {
+	simulate(t, mustExecutable(t), chosenSeeds(t), os.Getenv("STELA_SIM_FAULTS"), func(r *Result) bool {
 		total.add(r)
 		if len(r.Violations) > 0 {
 			t.Errorf("seed %d:\n  %s\nevents:\n  %s\nrerun with: %s", r.Seed, strings.Join(r.Violations, "\n  "), strings.Join(r.Events, "\n  "), rerunCommand(r.Seed))
@@ -79,6 +62,22 @@ func TestSim(t *testing.T) {
 		return true
 	})
 	t.Log(total.text(time.Since(start)))
+}
+
+// needSynctests skips a simulation that was built without the tag synctests. Without the tag,
+// virtual time stops while a goroutine waits for a mutex of franz-go, and seeds hang at random.
+func needSynctests(t *testing.T) {
+	t.Helper()
+	info, _ := debug.ReadBuildInfo()
+	tagged := func(s debug.BuildSetting) bool { return s.Key == "-tags" && strings.Contains(s.Value, "synctests") }
+	if slices.ContainsFunc(info.Settings, tagged) {
+		return
+	}
+	const text = "NOT TESTED: the simulation needs -tags synctests, which `make test` and `make sim` pass"
+	if os.Getenv("CI") == "true" {
+		t.Fatal(text)
+	}
+	t.Skip(text)
 }
 
 func rerunCommand(seed uint64) string {
@@ -116,17 +115,7 @@ func child(t *testing.T, seed uint64) {
 	}
 	logger := slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelInfo}))
 	bubble.Test(t, func(t *testing.T) {
-		begin, until := time.Now(), childUntil(t)
-		if !until.IsZero() {
-			go func() { // ends with the process
-				for wallClock().Before(until.Add(seedGracePeriod)) {
-					time.Sleep(10 * time.Second)
-				}
-				reportAndExit(&Result{Seed: seed, Virtual: time.Since(begin), Unfinished: true})
-			}()
-		}
-		late := func() bool { return !until.IsZero() && wallClock().After(until) }
-		reportAndExit(Run(t.Context(), seed, names, logger, os.Stderr, late))
+		reportAndExit(Run(t.Context(), seed, names, logger, os.Stderr))
 	})
 }
 
@@ -141,33 +130,9 @@ func reportAndExit(r *Result) {
 	os.Exit(0)
 }
 
-// childUntil returns the seed's time limit, or zero if there is none.
-func childUntil(t *testing.T) time.Time {
-	t.Helper()
-	text := os.Getenv("STELA_SIM_UNTIL")
-	if text == "" {
-		return time.Time{}
-	}
-	seconds, err := strconv.ParseInt(text, 10, 64)
-	if err != nil {
-		t.Fatalf("STELA_SIM_UNTIL=%q: %v", text, err)
-	}
-	return time.Unix(seconds, 0)
-}
-
-// wallClock returns the real time, even if time.Now is virtual.
-func wallClock() time.Time {
-	var now syscall.Timeval
-	if err := syscall.Gettimeofday(&now); err != nil {
-		panic(err)
-	}
-	return time.Unix(now.Unix())
-}
-
-// simulate runs the seeds returned by next, in parallel on all processors, with the test binary at path. The
-// seeds finish soon after until, unless it is zero. onResult is called with each result, one at a time, until it
-// returns false.
-func simulate(t *testing.T, path string, next func() (uint64, bool), names string, until time.Time, onResult func(*Result) bool) {
+// simulate runs the seeds returned by next, in parallel on all processors, with the test binary at path. onResult
+// is called with each result, one at a time, until it returns false.
+func simulate(t *testing.T, path string, next func() (uint64, bool), names string, onResult func(*Result) bool) {
 	t.Helper()
 	var mu sync.Mutex // guards next and onResult
 	var group sync.WaitGroup
@@ -182,7 +147,7 @@ func simulate(t *testing.T, path string, next func() (uint64, bool), names strin
 				if !ok {
 					return
 				}
-				result := runSeed(t.Context(), path, seed, names, until)
+				result := runSeed(t.Context(), path, seed, names, hangsAfter)
 				mu.Lock()
 				done = done || !onResult(result)
 				mu.Unlock()
@@ -192,20 +157,12 @@ func simulate(t *testing.T, path string, next func() (uint64, bool), names strin
 	group.Wait()
 }
 
-// runSeed runs a seed in its own process.
-func runSeed(ctx context.Context, path string, seed uint64, names string, until time.Time) *Result {
-	end, text := time.Now().Add(hangsAfter), ""
-	if !until.IsZero() {
-		text = fmt.Sprint(until.Unix())
-		if last := until.Add(2 * seedGracePeriod); last.Before(end) {
-			end = last
-		}
-	}
-	short := time.Until(end) < hangsAfter-time.Minute
-	ctx, cancel := context.WithDeadline(ctx, end)
+// runSeed runs a seed in its own process. A seed that exceeds the limit is a violation.
+func runSeed(ctx context.Context, path string, seed uint64, names string, limit time.Duration) *Result {
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	command := exec.CommandContext(ctx, path, "-test.run=^TestSim$", "-test.timeout=0")
-	command.Env = append(os.Environ(), fmt.Sprint("STELA_SIM_CHILD=", seed), "STELA_SIM_FAULTS="+names, "STELA_SIM_UNTIL="+text, "GOMAXPROCS=1", "GOGC=200")
+	command.Env = append(os.Environ(), fmt.Sprint("STELA_SIM_CHILD=", seed), "STELA_SIM_FAULTS="+names, "GOMAXPROCS=1", "GOGC=200")
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGQUIT) }
 	command.WaitDelay = 10 * time.Second
 	var output, errors bytes.Buffer
@@ -222,10 +179,9 @@ func runSeed(ctx context.Context, path string, seed uint64, names string, until 
 			}
 		}
 	}
-	if short && ctx.Err() != nil {
-		return &Result{Seed: seed, Unfinished: true} // too slow, or it hangs
+	if ctx.Err() != nil {
+		err = fmt.Errorf("the seed hangs: no result after %v", limit)
 	}
-	// The process has panicked or hung.
 	output.Write(errors.Bytes())
 	file := filepath.Join(os.TempDir(), fmt.Sprintf("stela-sim-%d.txt", seed))
 	if failed := os.WriteFile(file, output.Bytes(), 0o644); failed != nil {
@@ -235,31 +191,50 @@ func runSeed(ctx context.Context, path string, seed uint64, names string, until 
 	return &Result{Seed: seed, Violations: []string{fmt.Sprintf("process failed: %v; output in %s: %s", err, file, beginning[:min(len(beginning), 2000)])}}
 }
 
-func chosenSeeds(t *testing.T) (first, last uint64) {
-	text := os.Getenv("STELA_SIM_SEEDS")
-	if text == "" {
-		return 1, 0
+// A seed that does not finish is a failure.
+func TestHangIsViolation(t *testing.T) {
+	t.Setenv("TMPDIR", t.TempDir())
+	hanging := filepath.Join(t.TempDir(), "hanging")
+	if err := os.WriteFile(hanging, []byte("#!/bin/sh\nulimit -c 0\nexec sleep 600\n"), 0o700); err != nil {
+		t.Fatal(err)
 	}
-	from, to, both := strings.Cut(text, "-")
-	first, err := strconv.ParseUint(from, 10, 64)
+	result := runSeed(t.Context(), hanging, 1, "", 50*time.Millisecond)
+	if len(result.Violations) != 1 || !strings.Contains(result.Violations[0], "the seed hangs") {
+		t.Errorf("violations: %q", result.Violations)
+	}
+}
+
+// chosenSeeds returns a function that yields the seeds selected by the environment.
+func chosenSeeds(t *testing.T) func() (uint64, bool) {
+	text, duration := os.Getenv("STELA_SIM_SEEDS"), os.Getenv("STELA_SIM_TIME")
+	if text == "" && duration != "" {
+		budget, err := time.ParseDuration(duration)
+		if err != nil {
+			t.Fatalf("STELA_SIM_TIME=%q: %v", duration, err)
+		}
+		seed, start := 1+rand.Uint64N(1e9), time.Now()
+		t.Logf("new seeds, from %d on", seed+1)
+		return func() (uint64, bool) { seed++; return seed, time.Since(start) < budget }
+	}
+	from, to, _ := strings.Cut(cmp.Or(text, defaultSeeds), "-")
+	seed, last := parseSeed(t, from)-1, parseSeed(t, cmp.Or(to, from))
+	return func() (uint64, bool) { seed++; return seed, seed <= last }
+}
+
+func parseSeed(t *testing.T, text string) uint64 {
+	t.Helper()
+	seed, err := strconv.ParseUint(text, 10, 64)
 	if err != nil {
-		t.Fatalf("STELA_SIM_SEEDS=%q: %v", text, err)
+		t.Fatalf("seed %q: use a number, or a range such as 1-500", text)
 	}
-	if !both {
-		return first, first
-	}
-	if last, err = strconv.ParseUint(to, 10, 64); err != nil {
-		t.Fatalf("STELA_SIM_SEEDS=%q: %v", text, err)
-	}
-	return first, last
+	return seed
 }
 
 // totals are the combined results of several seeds.
 type totals struct {
 	Result
-	seeds      int
-	failed     []uint64
-	unfinished []string
+	seeds  int
+	failed []uint64
 }
 
 func newTotals() *totals { return &totals{Result: Result{Faults: map[string]int{}}} }
@@ -276,9 +251,6 @@ func (t *totals) add(r *Result) {
 	if len(r.Violations) > 0 {
 		t.failed = append(t.failed, r.Seed)
 	}
-	if r.Unfinished {
-		t.unfinished = append(t.unfinished, fmt.Sprintf("%s (at %.0f s)", rerunCommand(r.Seed), r.Virtual.Seconds()))
-	}
 }
 
 func (t *totals) text(elapsed time.Duration) string {
@@ -290,9 +262,6 @@ func (t *totals) text(elapsed time.Duration) string {
 	fmt.Fprintf(&b, "\nseeds with violations: %d", len(t.failed))
 	for _, seed := range t.failed {
 		fmt.Fprintf(&b, "\n  %s", rerunCommand(seed))
-	}
-	if len(t.unfinished) > 0 {
-		fmt.Fprintf(&b, "\nunfinished at the time limit, and not checked:\n  %s", strings.Join(t.unfinished, "\n  "))
 	}
 	return b.String()
 }
