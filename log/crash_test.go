@@ -126,13 +126,16 @@ func crashWhileRecovering(t *testing.T, m *model, c crashed) {
 	}
 }
 
+// sampled reports whether only a part of the crashes is checked. `make soak` checks all of them.
+func sampled() bool { return raceDetected || testing.Short() }
+
 func TestCrashAtEveryOperation(t *testing.T) {
 	for name, direct := range map[string]bool{"page cache": false, "direct": true} {
 		seeds := uint64(4)
 		if direct {
 			seeds = 2 // these take longer
 		}
-		if raceDetected {
+		if sampled() {
 			seeds = 1
 		}
 		images := 0
@@ -157,8 +160,8 @@ func crashAtEveryOperation(t *testing.T, seed uint64, direct bool) int {
 		m = newModel(l, seed)
 		m.large = true
 		steps := 150
-		if raceDetected {
-			steps = 70 // each step takes ten times as long
+		if sampled() {
+			steps = 70
 		}
 		for range steps {
 			if durable := m.step(t); durable > int(acked.Load()) {
@@ -173,7 +176,7 @@ func crashAtEveryOperation(t *testing.T, seed uint64, direct bool) int {
 		}
 	})
 	for i, c := range all {
-		if raceDetected && i%4 != 0 {
+		if sampled() && i%4 != 0 {
 			continue
 		}
 		c.direct = direct

@@ -254,7 +254,7 @@ func TestPowerCutWhileRejoining(t *testing.T) {
 		remove(t, disks[2], "data/log")
 	})
 	const atMost = 1000
-	for step := 1; step < atMost; step++ {
+	for step := 1; step < atMost; step += stride() {
 		finished := false
 		inBubble(t, func(t *testing.T) {
 			random := rand.New(rand.NewPCG(uint64(step), 7))

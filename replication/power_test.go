@@ -498,7 +498,7 @@ func TestPowerCut(t *testing.T) {
 	sets := powerLossSets()
 	percents := []int{0, 50, 100}
 	trials := 0
-	for step := 1; step <= steps; step++ {
+	for step := 1; step <= steps; step += stride() {
 		for i := range len(sets) * len(percents) {
 			if *exhaustivePowerCuts || i == step%(len(sets)*len(percents)) {
 				r := trial{disks: disks, seed: uint64(step), step: step, victims: sets[i%len(sets)], percent: percents[i%len(percents)], fast: int32(step % 4)}
@@ -508,6 +508,15 @@ func TestPowerCut(t *testing.T) {
 		}
 	}
 	t.Logf("%d losses of power in %d steps", trials, steps)
+}
+
+// stride is the distance between the disk operations at which a test cuts the power. With -short
+// it is a prime, so that the sample still meets every set of nodes and every share of lost data.
+func stride() int {
+	if testing.Short() {
+		return 5
+	}
+	return 1
 }
 
 func powerLossSets() [][]int32 { return [][]int32{{1, 2, 3}, {1}, {1, 2}, {2}, {1, 3}, {3}, {2, 3}} }

@@ -12,6 +12,9 @@ import (
 // Any damage to one byte of a record header is repaired; damage to two bytes is an error.
 func TestRepairRecordHeaders(t *testing.T) {
 	data, headers := sample()
+	if testing.Short() {
+		headers = headers[:1]
+	}
 	for i := range headers {
 		_, offset := segment.SplitPosition(headers[i].Position)
 		for at := range int64(segment.HeaderBytes) {
