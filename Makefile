@@ -1,40 +1,44 @@
-# Stela. `make help` lists what there is: `make test` while you work, `make ci` before a change lands.
+# Stela. `make help` lists the targets. `make demo` and `make test` need only Go and make.
 #
-# Everything sets itself up: Go's own tools come through `go tool` from the module
-# internal/tools, so that go.mod lists only what the product needs; the clients of
-# other languages are installed by their smoke tests.
+# Go tools come through `go tool` from the module internal/tools, so that go.mod lists only what
+# the product needs.
 
 SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
 .DEFAULT_GOAL := help
 
-# Everything is compiled as it is shipped, without C, and so only once; the race detector needs it.
+# Everything is compiled as it is shipped, and therefore only once. With -trimpath, clones in
+# different directories also share the build cache.
 export CGO_ENABLED := 0
+export GOFLAGS     += -trimpath
+export GO          ?= go
 
-GO        ?= go
 PLATFORMS := linux/amd64 linux/arm64 darwin/arm64
+MODULES   := . internal/clients bench/peers
+SCRIPTS   := $(wildcard .ci/*) internal/clients/install
+LINT      := $(GO) tool -modfile='$(CURDIR)/internal/tools/go.mod' golangci-lint
+CONFIG    := --config '$(CURDIR)/.golangci.yml'
 
-LINT := $(GO) tool -modfile=internal/tools/go.mod golangci-lint
+# GOTEST NAME ARGUMENTS runs `go test` and keeps each test's result in test-results/. The tests
+# that start processes share the programs in bin/.
+GOTEST := STELA_TEST_PROGRAMS='$(CURDIR)/bin' '$(CURDIR)/.ci/gotest'
+# With this tag, virtual time advances while a goroutine waits for a mutex of franz-go.
+TAGS   := -tags synctests
+SIM    := $(GO) test $(TAGS) -count=1 -timeout 0 -v
+QUIET  := grep --line-buffered -v '^=== '
+
+# The seed of the property tests in the gate. `make soak` draws new seeds.
+SEED ?= 1
 
 # How long each fuzz target runs, and how many run at once.
-FUZZTIME ?= 20s
-FUZZJOBS ?= 3
+FUZZTIME ?= 10s
+FUZZJOBS ?= 2
 
-# The simulation: for how long it draws new seeds, or which seeds it runs ("7", "1-100").
+# The simulation runs SEEDS ("7", "1-100"), or else new seeds for SIMTIME. FAULTS restricts the
+# types of faults, by their names in internal/simtest/faults.go.
 SIMTIME ?= 2m
 SEEDS   ?=
-# Which types of faults it has, by the names in internal/simtest/faults.go; empty for all.
 FAULTS  ?=
-# With this tag, virtual time goes on while a goroutine waits for a mutex of franz-go.
-SIMFLAGS := -tags synctests
-
-# What the race detector watches: all but what has a step of its own. What takes longest begins first.
-RACE = ./replication $(shell $(GO) list ./... | grep --line-buffered -v -e /internal/simtest -e /internal/tidy -e /cmd/)
-
-# The steps of `make test`, in order, and those that only `make ci` adds. The cheap ones come first.
-# `make ci` leaves out commands, whose tests are all among those of process.
-STEPS := vet tidy module lint unit commands smoke
-LONG  := cross race simulation fuzzing process
 
 .PHONY: help
 help: ## list the targets
@@ -43,122 +47,121 @@ help: ## list the targets
 .PHONY: build
 build: ## build bin/stela and bin/shop
 	@mkdir -p bin
-	$(GO) build -trimpath -o bin/ ./cmd/...
+	$(GO) build -o bin/ ./cmd/...
 
+.PHONY: demo
+demo: build ## build, then run three nodes and the order services, kill a leader and rebuild a database
+	bin/stela demo $(DEMOFLAGS)
+
+# The gate: fixed seeds, saved fuzz inputs, and no assertions on wall-clock time.
+
+# Many tests mostly wait for processes, so more packages run at once than a small machine has cores.
+# With -short, rapid runs a fifth of its checks, so 500 gives its usual 100.
 .PHONY: test
-test: ## style, lint, all unit tests, the commands and Kafka's clients: within 10 minutes on two cores
-	@MAKE='$(MAKE)' .ci/steps $(STEPS)
+test: build ## run the tests
+	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m ./...
+	@cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...
 
 .PHONY: ci
-ci: ## what must pass before a change lands: `make test`, then the race detector, fuzzing, simulation and crashes
-	@MAKE='$(MAKE)' .ci/steps $(filter-out commands,$(STEPS)) $(LONG)
+ci: ## what must pass before a change lands; stops at the first failure
+	@MAKE='$(MAKE)' .ci/steps module vet lint cross test long smoke
 
 .PHONY: check
-check: ## the quick part: vet, style, module, lint and unit tests
-	@MAKE='$(MAKE)' .ci/steps vet tidy module lint unit
+check: ## the static checks: modules, vet, linters and house rules
+	@MAKE='$(MAKE)' .ci/steps module vet lint tidy
+
+.PHONY: module
+module: ## check that go.mod and go.sum list exactly what is used
+	for module in $(MODULES) internal/tools; do $(GO) -C $$module mod tidy -diff; done
+	$(GO) mod verify
 
 .PHONY: vet
-vet: ## go vet
-	$(GO) vet ./...
-	$(GO) -C internal/clients vet ./...
-	$(GO) -C bench/peers vet ./...
+vet: ## run go vet
+	for module in $(MODULES); do $(GO) -C $$module vet ./...; done
+
+.PHONY: lint
+lint: ## run golangci-lint and shellcheck
+	for module in $(MODULES); do (cd $$module && $(LINT) run $(CONFIG) --allow-serial-runners ./...); done
+	shellcheck $(SCRIPTS)
 
 .PHONY: tidy
-tidy: ## the house rules: layers, wording, docs
+tidy: ## check the house rules: layers, wording and docs
 	$(GO) test -count=1 ./internal/tidy
 	$(GO) test -count=1 -run TestPages ./cmd/stela
+
+.PHONY: cross
+cross: ## compile for every platform
+	for platform in $(PLATFORMS); do GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build ./...; done
+
+.PHONY: long
+long: build ## the simulation's saved seeds, a rolling upgrade (needs git) and full disks (needs root)
+	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m -run '^Test(Regressions|RollingUpgrade|FullDisks)$$' \
+		./internal/simtest ./cmd/internal/compat ./cmd/stela
+
+.PHONY: smoke
+smoke: build ## run franz-go, sarama and kafka-go against three processes
+	@cd internal/clients && $(GOTEST) smoke -short -timeout 10m ./...
+
+# Exploration: these targets search for new bugs, so their results vary from run to run.
+
+.PHONY: soak
+soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing and all clients
+	@MAKE='$(MAKE)' .ci/steps --keep-going setup full race sim cuts fuzz clients
+
+.PHONY: setup
+setup: ## install the Kafka clients of other languages
+	internal/clients/install
+
+.PHONY: full
+full: build ## run the tests at their full length, with new seeds
+	@$(GOTEST) full $(TAGS) -p 3 -timeout 40m ./...
+	@cd bench/peers && $(GOTEST) full-peers -timeout 15m ./...
+
+# The simulation and the processes that the commands' tests start would not run under the detector.
+.PHONY: race
+race: ## run the tests under the race detector (needs a C compiler)
+	@CGO_ENABLED=1 $(GOTEST) race -race -timeout 40m $$($(GO) list ./... | grep -v -e /internal/simtest -e /internal/tidy -e /cmd/)
+	@cd bench/peers && CGO_ENABLED=1 $(GOTEST) race-peers -race -timeout 15m ./...
+
+.PHONY: sim
+sim: ## simulate clusters under faults: make sim SEEDS=1-500, or SIMTIME=30m, or FAULTS=power,lost-log
+	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(SIM) -run 'TestSim$$' ./internal/simtest | $(QUIET)
+
+.PHONY: cuts
+cuts: ## cut the power of every set of nodes before every disk operation
+	@$(GOTEST) cuts -timeout 0 -run 'TestPowerCut$$' ./replication -args -cuts
+
+.PHONY: fuzz
+fuzz: ## fuzz every target: make fuzz FUZZTIME=10m
+	@FUZZTIME=$(FUZZTIME) FUZZJOBS=$(FUZZJOBS) .ci/fuzz
+
+.PHONY: clients
+clients: setup build ## run all clients, their own test suites, Kafka's tools, Streams and Connect, while nodes are killed
+	@cd internal/clients && $(GOTEST) clients -timeout 60m . -args -suites
+
+.PHONY: mutants
+mutants: ## plant bugs one at a time and check that the simulation finds them; MUTANT='lost log' for one
+	STELA_SIM_MUTANTS='$(or $(MUTANT),all)' $(SIM) -run 'TestMutants$$' ./internal/simtest | $(QUIET)
+
+# Maintenance and measurement.
 
 .PHONY: docs
 docs: ## write the tables in docs/ that are generated from the code
 	$(GO) test -count=1 -run TestPages ./cmd/stela -update
 
-.PHONY: module
-module: ## go.mod and go.sum say what is used, and no more
-	$(GO) mod tidy -diff
-	$(GO) -C internal/clients mod tidy -diff
-	$(GO) -C bench/peers mod tidy -diff
-	$(GO) -C internal/tools mod tidy -diff
-	$(GO) mod verify
-
-.PHONY: lint
-lint: ## golangci-lint, built from internal/tools
-	$(LINT) run --allow-serial-runners ./...
-	cd internal/clients && $(GO) tool -modfile=../tools/go.mod golangci-lint run --allow-serial-runners --config ../../.golangci.yml ./...
-	cd bench/peers && $(GO) tool -modfile=../../internal/tools/go.mod golangci-lint run --allow-serial-runners --config ../../.golangci.yml ./...
-
 .PHONY: fmt
-fmt: ## format all code, and write it in the newest dialect, as lint wants it
+fmt: ## format the code and modernize it as the linter asks
 	$(LINT) run --allow-serial-runners --fix --issues-exit-code 0 --enable-only modernize,misspell ./...
-	$(LINT) fmt ./...
-	cd internal/clients && $(GO) tool -modfile=../tools/go.mod golangci-lint fmt --config ../../.golangci.yml ./...
-	cd bench/peers && $(GO) tool -modfile=../../internal/tools/go.mod golangci-lint fmt --config ../../.golangci.yml ./...
-
-.PHONY: cross
-cross: ## compile for every platform
-	@for platform in $(PLATFORMS); do \
-		echo "$$platform"; \
-		GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build ./...; \
-	done
-
-.PHONY: unit
-unit: ## unit tests, and 20 seconds of the simulation
-	$(GO) test -timeout 15m $(RACE) ./internal/simtest
-	$(GO) -C bench/peers test -timeout 15m ./...
-
-.PHONY: commands
-commands: ## the commands and real processes, without the tests that take long
-	$(GO) test -short -timeout 15m -p 1 ./cmd/...
-
-.PHONY: race
-race: ## unit tests under the race detector
-	CGO_ENABLED=1 $(GO) test -race -timeout 25m $(RACE)
-	CGO_ENABLED=1 $(GO) -C bench/peers test -race -timeout 15m ./...
-
-.PHONY: simulation
-simulation:
-	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(GO) test $(SIMFLAGS) -count=1 -timeout 20m -v -run 'TestSim$$' ./internal/simtest | grep --line-buffered -v -e '^=== RUN'
-	$(GO) test -timeout 15m -skip 'TestSim$$' ./internal/simtest
-
-.PHONY: sim
-sim: ## more of the simulation: make sim SEEDS=1-500, or SIMTIME=30m, or FAULTS=power,lost-log
-	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(GO) test $(SIMFLAGS) -count=1 -timeout 0 -v -run 'TestSim$$' ./internal/simtest | grep --line-buffered -v -e '^=== RUN'
-ifeq ($(strip $(SEEDS)),)
-	$(GO) test -count=1 -timeout 0 -v -run TestPowerCut ./replication -cuts | grep --line-buffered -v -e '^=== RUN'
-endif
-
-.PHONY: mutants
-mutants: ## make mistakes in the product, one at a time, and see the simulation find them; MUTANT='lost log' for one
-	STELA_SIM_MUTANTS='$(or $(MUTANT),all)' $(GO) test -count=1 -timeout 0 -v -run 'TestMutants$$' ./internal/simtest | grep --line-buffered -v -e '^=== '
-
-.PHONY: fuzzing
-fuzzing:
-	@FUZZTIME=$(FUZZTIME) FUZZJOBS=$(FUZZJOBS) GO='$(GO)' .ci/fuzz
-
-.PHONY: fuzz
-fuzz: ## fuzz every target: make fuzz FUZZTIME=10m
-	@FUZZTIME=$(FUZZTIME) FUZZJOBS=$(FUZZJOBS) GO='$(GO)' .ci/fuzz
-
-.PHONY: process
-process: ## tests with real processes: the command line, kill -9, the services; they tell what was measured
-	$(GO) build ./cmd/...
-	$(GO) test -count=1 -timeout 25m -p 1 -v ./cmd/... | grep --line-buffered -v -e '^=== ' -e '^ *--- PASS: .*(0[.]0.s)'
-
-.PHONY: smoke
-smoke: ## the clients that people use, old releases among them, against three processes
-	$(GO) -C internal/clients test -count=1 -timeout 25m -v ./...
-
-.PHONY: clients
-clients: ## also the clients' own test suites, Kafka's tools, Streams and Connect, while nodes are killed: half an hour
-	$(GO) -C internal/clients test -count=1 -timeout 60m -v . -suites
+	for module in $(MODULES); do (cd $$module && $(LINT) fmt $(CONFIG) ./...); done
 
 .PHONY: bench
-bench: ## the benchmarks of all packages, six times each, for benchstat
-	$(GO) test -run '^$$' -bench . -benchmem -count 6 $$($(GO) list ./... | grep --line-buffered -v -e /cmd/ -e /internal/simtest)
+bench: ## run the benchmarks of all packages six times, for benchstat
+	$(GO) test -run '^$$' -bench . -benchmem -count 6 $$($(GO) list ./... | grep -v -e /cmd/ -e /internal/simtest)
 
 .PHONY: bench-peers
-bench-peers: ## install what Stela is benchmarked beside: Kafka, NATS, PostgreSQL and an earlier Stela
-	@GO='$(GO)' bench/peers/install
+bench-peers: ## install the benchmark's peers: Kafka, NATS, PostgreSQL and an earlier Stela
+	@bench/peers/install
 
 .PHONY: clean
-clean: ## remove what was built
-	rm -rf bin
+clean: ## remove the programs and the test results
+	rm -rf bin test-results
