@@ -319,10 +319,12 @@ func TestDamagedSegmentIsStillRemoved(t *testing.T) {
 					victim.start()
 					c.awaitReady()
 				}
-				time.Sleep(10 * time.Minute)
-				if got := len(victim.log.Segments()); got > before/2 {
-					t.Errorf("%d of %d segments are left", got, before)
-				}
+				c.within(10*time.Minute, "removal", func() error {
+					if got := len(victim.log.Segments()); got > before/2 {
+						return fmt.Errorf("%d of %d segments are left", got, before)
+					}
+					return nil
+				})
 			})
 		})
 	}

@@ -158,7 +158,7 @@ func TestReplicasDecideFromTheLog(t *testing.T) {
 			}
 			return rows
 		}
-		for seed := range uint64(60) {
+		for seed := range shortOr[uint64](15, 60) {
 			maker := newEntryMaker(seed)
 			for range 40 {
 				maker.add()

@@ -115,9 +115,11 @@ func TestDeletionWhileCatchingUp(t *testing.T) {
 			n.delete("gone")
 		},
 	}
+	sampled := map[string]string{"topic": "kept", "records": "beyond the limit", "topic that grows": "nothing is kept"}
 	for what, remove := range remove {
 		for name, limit := range map[string]int64{"kept": 0, "beyond the limit": 1 << 20, "nothing is kept": -1} {
 			t.Run(fmt.Sprintf("%s, %s", what, name), func(t *testing.T) {
+				sample(t, sampled[what] == name)
 				bubble.Test(t, func(t *testing.T) {
 					c, lost, disk := catchingUp(t, func(c *testConfig) { c.settings.MaxCatchUpBytes = limit })
 					n := c.leader("keep", 0)
@@ -167,7 +169,7 @@ func TestRetentionIgnoresLostNode(t *testing.T) {
 
 // TestLeadersChangeWhileCatchingUp has the node fetch from one leader after the other, while topics are deleted.
 func TestLeadersChangeWhileCatchingUp(t *testing.T) {
-	for _, limit := range []int64{0, -1} {
+	for _, limit := range shortOr([]int64{-1}, []int64{0, -1}) {
 		bubble.Test(t, func(t *testing.T) {
 			c, lost, disk := catchingUp(t, func(c *testConfig) { c.settings.MaxCatchUpBytes = limit })
 			n := c.leader("keep", 0)

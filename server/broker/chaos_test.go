@@ -26,8 +26,7 @@ type ackedEvent struct {
 // TestAppendsUnderFaults lets clients append at expected versions through any node while leaders are deposed, cut off and
 // killed. In the end every acknowledged event is at its version and offset, once, and all nodes return the same history.
 func TestAppendsUnderFaults(t *testing.T) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testSeed(t)
 	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(config *testConfig) {
 			small(config)

@@ -51,6 +51,7 @@ func TestOneWrongClock(t *testing.T) {
 	for _, wrong := range []time.Duration{year, -year, 10 * time.Minute, -10 * time.Minute} {
 		for _, since := range []string{"start", "later"} {
 			t.Run(fmt.Sprint(wrong, " since ", since), func(t *testing.T) {
+				sample(t, wrong == year && since == "later" || wrong == -10*time.Minute && since == "start")
 				bubble.Test(t, func(t *testing.T) { testOneWrongClock(t, wrong, since) })
 			})
 		}

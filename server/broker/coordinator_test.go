@@ -367,8 +367,7 @@ func TestIsolatedCoordinator(t *testing.T) {
 // returns what was acknowledged, or something newer.
 func TestOffsetsNeverGoBack(t *testing.T) {
 	const groups = 4
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
+	seed := testSeed(t)
 	random := rand.New(rand.NewPCG(seed, 1))
 	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 3, func(config *testConfig) {
@@ -387,7 +386,7 @@ func TestOffsetsNeverGoBack(t *testing.T) {
 			}
 			return list
 		}
-		end := time.Now().Add(time.Minute)
+		end := time.Now().Add(shortOr(15*time.Second, time.Minute))
 		var wait sync.WaitGroup
 		acknowledged := make([]record.Offset, groups)
 		for i := range groups {
@@ -440,7 +439,7 @@ func TestOffsetsNeverGoBack(t *testing.T) {
 				t.Errorf("%s: offset %d, error %v, but %d was acknowledged", name, got, err, acknowledged[i])
 			}
 			if acknowledged[i] < 100 {
-				t.Errorf("%s: only offset %d was acknowledged in a minute", name, acknowledged[i])
+				t.Errorf("%s: only offset %d was acknowledged", name, acknowledged[i])
 			}
 		}
 		t.Logf("%d crashes, offsets %v", crashes, acknowledged)

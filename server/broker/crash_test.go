@@ -18,7 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/crashdisk"
 )
 
-var kills = flag.Int("kills", 10, "how often TestKilledAnywhere ends each kind of start, anywhere; 0: before each of its steps")
+var kills = flag.Int("kills", 10, "how often TestKilledAnywhere ends each kind of start, anywhere; 0: before each of its steps; at most 2 with -short")
 
 // A crashInjector stops a node before one of its disk operations. From then on the node sends nothing to the others.
 type crashInjector struct {
@@ -89,7 +89,7 @@ func TestKilledAnywhere(t *testing.T) {
 		for _, power := range []bool{false, true} {
 			t.Run(fmt.Sprintf("%s, power %v", kind, power), func(t *testing.T) {
 				random := rand.New(rand.NewPCG(1, 1))
-				for turn := 1; *kills == 0 || turn <= *kills; turn++ {
+				for turn := 1; *kills == 0 || turn <= shortOr(min(2, *kills), *kills); turn++ {
 					step, ended := turn, false
 					if *kills > 0 {
 						step = 1 + random.IntN(120)

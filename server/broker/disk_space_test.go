@@ -14,6 +14,7 @@ import (
 func TestFastProducers(t *testing.T) {
 	for _, latency := range []time.Duration{0, 50 * time.Millisecond, 100 * time.Millisecond} {
 		t.Run(fmt.Sprint(latency), func(t *testing.T) {
+			sample(t, latency == 100*time.Millisecond)
 			bubble.Test(t, func(t *testing.T) {
 				c := newTestCluster(t, 3, limited)
 				c.create("t", 1)

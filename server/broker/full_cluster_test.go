@@ -76,7 +76,7 @@ func TestDisksFilledByRecords(t *testing.T) {
 		c := newTestCluster(t, 3, limited)
 		c.create("big", 1)
 		c.create("small", 1)
-		for range 3 {
+		for range shortOr(1, 3) {
 			taken := c.fillUp("big")
 			if taken < 100 {
 				t.Errorf("only %d records were taken", taken)
@@ -96,9 +96,11 @@ func TestDisksFilledByRecords(t *testing.T) {
 
 // TestDisksFilledByOthers has another program fill the disks of some nodes, to the last byte.
 func TestDisksFilledByOthers(t *testing.T) {
+	sampled := map[string]string{"delete the topic": "[1]", "make room": "[2 3]", "restart, delete the topic": "[1 2 3]"}
 	for _, full := range [][]int32{{1}, {2}, {3}, {1, 2}, {2, 3}, {1, 2, 3}} {
 		for _, way := range []string{"delete the topic", "make room", "restart, delete the topic"} {
 			t.Run(fmt.Sprint(full, " ", way), func(t *testing.T) {
+				sample(t, sampled[way] == fmt.Sprint(full))
 				bubble.Test(t, func(t *testing.T) {
 					c := newTestCluster(t, 3, limited)
 					c.create("big", 1)
@@ -113,7 +115,7 @@ func TestDisksFilledByOthers(t *testing.T) {
 					}
 					time.Sleep(time.Second)
 					c.fillUp("small")
-					time.Sleep(10 * time.Minute)
+					time.Sleep(shortOr(time.Minute, 10*time.Minute))
 					c.checkHealthy()
 					if strings.HasPrefix(way, "restart") {
 						for _, id := range full {
@@ -142,6 +144,7 @@ func TestFewSegmentsOnFullDisks(t *testing.T) {
 	for _, full := range [][]int32{{1}, {2, 3}, {1, 2, 3}} {
 		for _, records := range []int{15, 25, 40} {
 			t.Run(fmt.Sprint(full, " ", records), func(t *testing.T) {
+				sample(t, len(full) == 3 && records == 25)
 				bubble.Test(t, func(t *testing.T) {
 					c := newTestCluster(t, 3, func(config *testConfig) { config.segment, config.diskBytes = 1<<20, 128<<20 }) // the ballast is smaller than the room that is kept for deletions
 					c.create("big", 1)

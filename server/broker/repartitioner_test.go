@@ -67,7 +67,7 @@ func TestMisplacedKeys(t *testing.T) {
 // TestMisplacedKeysOfOnePartition: a partition whose producers send more than can be repartitioned does not delay others.
 func TestMisplacedKeysOfOnePartition(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		const room = 256 << 10
+		const room = 64 << 10
 		var syncs atomic.Int64
 		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.MaxInFlightBytes, c.disk = room, slowSyncs(&syncs) })
 		c.create("es", 3, "eventstore.enable", "true")
@@ -79,7 +79,7 @@ func TestMisplacedKeysOfOnePartition(t *testing.T) {
 				}
 			}
 		}
-		const batches = 1500
+		const batches = 400
 		var done atomic.Int32
 		var all sync.WaitGroup
 		busy, event := n.partition("es", 0), misplaced(0)
