@@ -83,7 +83,7 @@ func (c *Client) otherCluster() error {
 
 // sendToCluster sends a request once. With Config.SameCluster, only the brokers' cluster serves it.
 func (c *Client) sendToCluster(ctx context.Context, address string, build requestBuilder) (httpResponse, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	ctx, cancel := context.WithTimeout(ctx, c.attemptLimit(ctx))
 	defer cancel()
 	if !c.config.SameCluster {
 		return c.send(ctx, address, "", build)

@@ -23,8 +23,10 @@ const (
 
 	// attemptTimeout bounds one attempt; the caller's context bounds all of them.
 	attemptTimeout = 15 * time.Second
-	minBackoff     = 10 * time.Millisecond
-	maxBackoff     = time.Second
+	// minAttemptTimeout keeps a client from giving up on nodes that are merely busy.
+	minAttemptTimeout = time.Second
+	minBackoff        = 10 * time.Millisecond
+	maxBackoff        = time.Second
 
 	// maxResponseBytes bounds the size of a response.
 	maxResponseBytes = 256 << 20
@@ -203,7 +205,8 @@ func (c *Client) doHTTP(ctx context.Context, build requestBuilder) (httpResponse
 			err = rejection
 		}
 		c.httpNode.CompareAndSwap(node, node+1)
-		if attempt%len(c.config.HTTP) != 0 {
+		// Attempts with an expired context would fail on every node and lead back to this one.
+		if attempt%len(c.config.HTTP) != 0 && ctx.Err() == nil {
 			continue // try the next node at once
 		}
 		if isSetupError(err) {
@@ -220,6 +223,16 @@ func (c *Client) doHTTP(ctx context.Context, build requestBuilder) (httpResponse
 			backoff = min(2*backoff, maxBackoff)
 		}
 	}
+}
+
+// attemptLimit returns how long one node gets to respond. If there are other nodes, it leaves half of
+// the caller's time for them: a node that is cut off from its peers accepts requests and then waits.
+func (c *Client) attemptLimit(ctx context.Context) time.Duration {
+	deadline, limited := ctx.Deadline()
+	if !limited || len(c.config.HTTP) == 1 {
+		return attemptTimeout
+	}
+	return min(attemptTimeout, max(minAttemptTimeout, time.Until(deadline)/2))
 }
 
 // maxRetryAfter bounds how long the client waits without asking again: a quota may have been changed meanwhile.
