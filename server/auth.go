@@ -102,6 +102,13 @@ func splitList(text string) []string {
 	return all
 }
 
+// A node applies its users and ACLs for minRulesLease after the controller has confirmed them, or
+// for rulesLeaseHeartbeats if slow heartbeats make elections take longer.
+const (
+	minRulesLease        = 5 * time.Second
+	rulesLeaseHeartbeats = 10
+)
+
 // openAccess prepares who may do what; nil when everybody may do everything.
 func (s *Server) openAccess() (*access.Control, error) {
 	s.warnAboutOAuth()
@@ -133,6 +140,11 @@ func (s *Server) openAccess() (*access.Control, error) {
 		Required:      s.config.Auth == AuthRequired,
 		PrincipalOf:   mapping.Principal,
 		MaxSession:    time.Duration(s.config.brokerNumber(meta.KeyConnectionsMaxReauthMs)) * time.Millisecond,
+	}
+	if len(s.config.Peers) > 1 { // A single node is its own controller.
+		term := max(minRulesLease, rulesLeaseHeartbeats*s.config.Timing.Heartbeat)
+		control.Lease = access.StartLease(term, s.broker.ConfirmMetadata, s.logger)
+		s.addCloser("lease of the access rules", control.Lease.Close)
 	}
 	s.warnAboutCertificateUsers(control)
 	return control, nil

@@ -11,6 +11,8 @@ type Control struct {
 	Authorizer    *Authorizer
 	// Auditor records refusals and administrative actions; nil: nobody does.
 	Auditor Auditor
+	// Lease says whether the users and ACLs are recent enough to be applied; nil: they always are.
+	Lease *Lease
 	// Required keeps out those who do not say who they are.
 	Required bool
 	// PrincipalOf returns whom a client's certificate is for.

@@ -2,7 +2,9 @@ package broker
 
 import (
 	"context"
+	"fmt"
 
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -24,6 +26,21 @@ func (b *Broker) MayOffer(f meta.Feature) bool {
 
 // AwaitMetadata waits until this node's metadata is as new as the cluster's was when the node started, or ctx ends.
 func (b *Broker) AwaitMetadata(ctx context.Context) { b.controller.AwaitMetadata(ctx) }
+
+// ConfirmMetadata returns nil once View has every change that was acknowledged before the call.
+func (b *Broker) ConfirmMetadata(ctx context.Context) error {
+	_, err := b.controller.ConfirmedView(ctx)
+	return err
+}
+
+// CheckQuorum returns an error that wraps ErrLeaderNotAvailable if this node knows no controller and
+// reaches too few nodes to elect one.
+func (b *Broker) CheckQuorum() error {
+	if missing := b.config.Replication.Group(record.Metadata).MissingVoters(); missing != "" {
+		return fmt.Errorf("%s: %w", missing, ErrLeaderNotAvailable)
+	}
+	return nil
+}
 
 // AutoCreate returns a topic, and creates it if it does not exist and Settings.AutoCreate allows it.
 func (b *Broker) AutoCreate(ctx context.Context, name string) (*meta.Topic, error) {

@@ -94,5 +94,8 @@ func (s *Server) subject(r *httpserver.Request, principal, host string) (*access
 		}
 		about.Principal = s.config.Access.PrincipalOf(shown)
 	}
+	if err := s.config.Access.CheckLease(r.Context, about.Principal); err != nil {
+		return nil, err
+	}
 	return &about, s.admit(&about)
 }

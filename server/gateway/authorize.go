@@ -64,7 +64,7 @@ func (s *Server) guard(name string, next httpserver.Handler) httpserver.Handler 
 		}
 		err := next(r)
 		// A read may have waited for events, which a client must not get after it has lost its access.
-		if needed.operation == access.Read && s.config.Access.Authorizer.Rules() != rules {
+		if needed.operation == access.Read && (s.config.Access.Authorizer.Rules() != rules || s.checkLease(r) != nil) {
 			if revoked := s.authorize(r, needed); revoked != nil {
 				discardEvents(&r.HTTP.Response)
 				return revoked
@@ -76,6 +76,9 @@ func (s *Server) guard(name string, next httpserver.Handler) httpserver.Handler 
 
 // authorize identifies the client of a request, and returns an error unless it has a permission.
 func (s *Server) authorize(r *httpserver.Request, needed permission) error {
+	if err := s.checkLease(r); err != nil {
+		return err
+	}
 	client, err := s.authenticate(r)
 	if err == nil && needed.resource != nil {
 		err = s.check(r, client, needed.operation, needed.resource(r))
@@ -84,6 +87,18 @@ func (s *Server) authorize(r *httpserver.Request, needed permission) error {
 		r.HTTP.SetUserValue(clientKey{}, client)
 	}
 	return err
+}
+
+// checkLease returns an error if a request depends on users and ACLs that may be out of date. It
+// comes before the login, which stale rules could wrongly reject as well as wrongly accept.
+func (s *Server) checkLease(r *httpserver.Request) error {
+	principal := access.Anonymous
+	if len(r.HTTP.Request.Header.Peek("Authorization")) > 0 {
+		principal = ""
+	} else if certificate := r.PeerCertificate(); certificate != nil && s.config.Access.Lease != nil {
+		principal = s.config.Access.PrincipalOf(certificate)
+	}
+	return s.config.Access.CheckLease(r.Context, principal)
 }
 
 // discardEvents removes everything that a response says about a stream.

@@ -17,5 +17,18 @@ type brokerAPI struct {
 }
 
 func newBrokerAPI(b *broker.Broker) brokerAPI {
-	return brokerAPI{ready: b.Ready, awaitMetadata: b.AwaitMetadata, append: b.Streams().Append, read: b.Streams().Read}
+	return brokerAPI{
+		ready: b.Ready, awaitMetadata: b.AwaitMetadata, append: withQuorum(b, b.Streams().Append), read: withQuorum(b, b.Streams().Read),
+	}
+}
+
+// withQuorum makes a call fail at once on a node that is cut off from the majority. Waiting for a
+// leader there would only keep the client from trying another node.
+func withQuorum[In, Out any](b *broker.Broker, call func(context.Context, In) (Out, error)) func(context.Context, In) (Out, error) {
+	return func(ctx context.Context, in In) (out Out, err error) {
+		if err := b.CheckQuorum(); err != nil {
+			return out, err
+		}
+		return call(ctx, in)
+	}
 }

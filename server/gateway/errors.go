@@ -44,6 +44,7 @@ func errorMappings() []errorMapping {
 	return []errorMapping{
 		{errNotAuthenticated, fasthttp.StatusUnauthorized, "not-authenticated", "the client has to log in", false},
 		{access.ErrDenied, fasthttp.StatusForbidden, "not-authorized", "the client may not do this", false},
+		{access.ErrStale, unavailable, "stale-access-rules", "the node cannot check access; use another", true},
 		{access.ErrProviderUnavailable, unavailable, "identity-provider-unavailable", "the token cannot be checked", true},
 		{broker.ErrVersionConflict, conflict, "version-conflict", "the stream is not at the expected version", false},
 		{broker.ErrTimedOut, unknown, "outcome-unknown", "the outcome is unknown; retry with the same event ids", true},

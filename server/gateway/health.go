@@ -22,7 +22,11 @@ func (s *Server) live(r *httpserver.Request) error {
 
 // ready reports whether the node has joined the cluster, has caught up and can serve. Everybody may know that, but not the reason.
 func (s *Server) ready(r *httpserver.Request) error {
-	if err := s.broker.ready(); err != nil {
+	err := s.broker.ready()
+	if err == nil && s.config.Access != nil {
+		err = s.config.Access.Lease.Check(r.Context)
+	}
+	if err != nil {
 		p := newProblem(fasthttp.StatusServiceUnavailable, "not-ready", "the node is not ready", "%v", err)
 		if !s.maySeeReasons(r) {
 			p.Detail = ""
@@ -36,6 +40,9 @@ func (s *Server) ready(r *httpserver.Request) error {
 func (s *Server) maySeeReasons(r *httpserver.Request) bool {
 	if s.config.Access == nil {
 		return true
+	}
+	if s.checkLease(r) != nil {
+		return false
 	}
 	client, err := s.authenticate(r)
 	return err == nil && s.config.Access.Authorizer.Allows(client, access.Describe, access.TheCluster)

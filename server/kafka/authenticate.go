@@ -68,6 +68,9 @@ func (c *connection) admit(h header, size int) error {
 	if config == nil {
 		return nil
 	}
+	if err := c.checkLease(h.key); err != nil {
+		return err
+	}
 	a := &c.authentication
 	known, revoked := c.known.Load(), c.session.Load().Check()
 	switch isSASL := slices.Contains([]int16{keySASLHandshake, keySASLAuthenticate, keyAPIVersions}, h.key); {

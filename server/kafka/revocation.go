@@ -32,6 +32,17 @@ func (s *Server) accessRules() *access.Rules {
 	return s.config.Access.Authorizer.Rules()
 }
 
+// checkLease returns an error if a request depends on users and ACLs that may be out of date. The
+// connection is then closed, which makes clients try another broker. They would give up after an
+// authorization error.
+func (c *connection) checkLease(key int16) error {
+	principal := c.client.Principal
+	if key == keySASLHandshake || c.authentication.exchange != nil || c.session.Load() != nil {
+		principal = ""
+	}
+	return c.server.config.Access.CheckLease(c.ctx, principal)
+}
+
 // enforceRevocations closes connections whose login was revoked, and interrupts requests that are
 // no longer allowed. It returns when the server is closed.
 func (s *Server) enforceRevocations() {
@@ -121,9 +132,12 @@ func (f *fetchHandler) fetchWhileAllowed() *broker.FetchResult {
 }
 
 // withholdRevoked removes the partitions from a result that the client lost access to during the
-// wait. It returns an error if the client's login was revoked.
+// wait. It returns an error if the client's login was revoked, or the node's rules are stale.
 func (f *fetchHandler) withholdRevoked(result *broker.FetchResult) error {
 	c := f.request.connection
+	if err := c.checkLease(keyFetch); err != nil {
+		return err
+	}
 	if c.server.accessRules() == f.request.rules {
 		return nil
 	}
