@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/server/access"
 )
 
 func newACL(g *globalFlags) *cobra.Command {
@@ -85,12 +86,17 @@ func (c *aclFlags) change(ctx context.Context, user string, operations []string,
 	}
 	request := kmsg.NewPtrCreateACLsRequest()
 	var rules []aclRule
+	var failed command.Failures
 	for _, r := range resources {
 		for _, operation := range parsed {
 			for _, host := range hosts {
 				acl := kmsg.NewCreateACLsRequestCreation()
 				acl.ResourceType, acl.ResourceName, acl.ResourcePatternType = r.kind, r.name, r.pattern
 				acl.Principal, acl.Host, acl.Operation, acl.PermissionType = principalOf(user), host, operation, permission
+				if err := checkACL(&acl); err != nil {
+					failed = append(failed, fmt.Errorf("ACL of %s for %s %s: %w", operation, r.kind, r.name, err))
+					continue
+				}
 				request.Creations = append(request.Creations, acl)
 				rules = append(rules, aclRule{
 					permission.String(), acl.Principal, acl.Host, operation.String(), r.kind.String(), r.name, r.pattern.String(),
@@ -108,7 +114,6 @@ func (c *aclFlags) change(ctx context.Context, user string, operations []string,
 		return fmt.Errorf("create ACLs: %w", err)
 	}
 	var created []aclRule
-	var failed command.Failures
 	for i := range response.Results {
 		if err := kafkaError(response.Results[i].ErrorCode, response.Results[i].ErrorMessage); err != nil {
 			failed = append(failed, fmt.Errorf("ACL of %s for %s %s: %w", rules[i].Operation, rules[i].Resource, rules[i].Name, err))
@@ -117,6 +122,15 @@ func (c *aclFlags) change(ctx context.Context, user string, operations []string,
 		created = append(created, rules[i])
 	}
 	return c.printSome(len(created), failed, created, aclTable(created))
+}
+
+// checkACL rejects an ACL that no request could match. Like Kafka, a node would store it.
+func checkACL(c *kmsg.CreateACLsRequestCreation) error {
+	acl := access.ACL{
+		Resource: access.ResourceType(c.ResourceType), Pattern: access.PatternType(c.ResourcePatternType), Name: c.ResourceName,
+		Principal: access.Principal(c.Principal), Host: c.Host, Operation: access.Operation(c.Operation), Permission: access.Permission(c.PermissionType),
+	}
+	return acl.Check()
 }
 
 func aclTable(rules []aclRule) *command.Table {

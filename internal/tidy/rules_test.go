@@ -57,7 +57,7 @@ var layers = map[string][]string{
 	"services":             {"client"},
 	"bench":                {"client"},
 	"bench/peers":          {},
-	"cmd":                  {"server", "client", "services", "bench", "log", "log/record", "log/segment", "log/index"},
+	"cmd":                  {"server", "server/access", "client", "services", "bench", "log", "log/record", "log/segment", "log/index"},
 	"internal":             {},
 	"internal/directdisk":  {"log"},
 	"internal/simtest":     {"client", "log", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta"},

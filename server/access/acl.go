@@ -50,8 +50,10 @@ func (a *ACL) String() string {
 // maxNameBytes bounds names of resources, principals and hosts.
 const maxNameBytes = 1 << 10
 
-// Check returns an error that wraps ErrInvalid for an ACL that nothing could match.
-func (a *ACL) Check() error {
+// CheckStorable returns an error that wraps ErrInvalid for an ACL that the cluster does not store.
+// Like Kafka it accepts some that no request can match, because tools that copy ACLs rely on that.
+// A network is rejected as a host: it would look like a working rule, and deny nothing.
+func (a *ACL) CheckStorable() error {
 	kind, name, _ := strings.Cut(string(a.Principal), ":")
 	switch {
 	case operations[a.Resource] == nil:
@@ -60,20 +62,37 @@ func (a *ACL) Check() error {
 		return fmt.Errorf("pattern type %s: use literal or prefixed: %w", a.Pattern, ErrInvalid)
 	case a.Permission != Allow && a.Permission != Deny:
 		return fmt.Errorf("permission %s: use allow or deny: %w", a.Permission, ErrInvalid)
-	case a.Operation != All && !slices.Contains(operations[a.Resource], a.Operation):
-		return fmt.Errorf("operation %s does not apply to resources of type %s: %w", a.Operation, a.Resource, ErrInvalid)
+	case a.Operation < All || int(a.Operation) >= len(operationNames):
+		return fmt.Errorf("operation %s: name one operation, or All: %w", a.Operation, ErrInvalid)
 	case a.Name == "" || len(a.Name) > maxNameBytes:
 		return fmt.Errorf("resource name of %d bytes: use 1 to %d: %w", len(a.Name), maxNameBytes, ErrInvalid)
-	case a.Resource == Cluster && (a.Name != ClusterName || a.Pattern != Literal):
+	case a.Resource == Cluster && a.Name != ClusterName:
 		return fmt.Errorf("the only resource of type Cluster is %s: %w", ClusterName, ErrInvalid)
 	case kind == "" || name == "" || len(a.Principal) > maxNameBytes:
 		return fmt.Errorf("principal %q: use User:name, at most %d bytes: %w", a.Principal, maxNameBytes, ErrInvalid)
-	case a.Host != anyHost:
-		if _, err := netip.ParseAddr(a.Host); err != nil {
-			return fmt.Errorf("host %q: use an IP address or *: %w", a.Host, ErrInvalid)
-		}
+	case a.Host == "" || len(a.Host) > maxNameBytes || strings.Contains(a.Host, "/"):
+		return a.hostError()
 	}
 	return nil
+}
+
+// Check returns an error that wraps ErrInvalid for an ACL that nothing could match. It is for ACLs
+// that a person has typed.
+func (a *ACL) Check() error {
+	if err := a.CheckStorable(); err != nil {
+		return err
+	}
+	if a.Operation != All && !slices.Contains(operations[a.Resource], a.Operation) {
+		return fmt.Errorf("operation %s does not apply to resources of type %s: %w", a.Operation, a.Resource, ErrInvalid)
+	}
+	if _, err := netip.ParseAddr(a.Host); err != nil && a.Host != anyHost {
+		return a.hostError()
+	}
+	return nil
+}
+
+func (a *ACL) hostError() error {
+	return fmt.Errorf("host %q: use an IP address or *: %w", a.Host, ErrInvalid)
 }
 
 // matches reports whether the ACL is about this principal and host.

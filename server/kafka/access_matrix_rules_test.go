@@ -324,6 +324,11 @@ func accessRules() map[int16][]accessRule {
 			needs: allOf(describeCluster),
 			code:  codeOf(func(out *kmsg.DescribeQuorumResponse) int16 { return out.ErrorCode }),
 		}},
+		57: {{
+			request: func(*apiTest, string) kmsg.Request { return kmsg.NewPtrUpdateFeaturesRequest() },
+			needs:   allOf(alterCluster),
+			code:    codeOf(func(out *kmsg.UpdateFeaturesResponse) int16 { return out.ErrorCode }),
+		}},
 		60: {{
 			request: describeClusterRequest,
 			code:    codeOf(func(out *kmsg.DescribeClusterResponse) int16 { return out.ErrorCode }),

@@ -56,6 +56,7 @@ func describeACLs(r *request, in *kmsg.DescribeACLsRequest) kmsg.Response {
 // CreateAcls (key 30), versions 1 to 3.
 //
 // Behaviour: adds ACLs; those that are there already stay. One that is invalid is refused, and the others are added.
+// Like Kafka, the cluster stores ACLs that no request can match.
 //
 // Versions: 2 is flexible; 3 adds users as resources.
 
@@ -65,7 +66,7 @@ func createACLs(r *request, in *kmsg.CreateACLsRequest) kmsg.Response {
 	rejections := make([]error, len(in.Creations))
 	for i := range in.Creations {
 		a := aclOf(&in.Creations[i])
-		if rejections[i] = a.Check(); rejections[i] == nil {
+		if rejections[i] = a.CheckStorable(); rejections[i] == nil {
 			rows = append(rows, access.ACLRow(a, false))
 		}
 	}

@@ -96,6 +96,7 @@ var apiTable = []api{
 	{key: 50, name: "describe_user_scram_credentials", min: 0, max: 0, flexible: 0, schema: describeSCRAMSchema(), handle: typedHandler(describeSCRAM), guard: typedGuard(guardDescribeSCRAM)},
 	{key: 51, name: "alter_user_scram_credentials", min: 0, max: 0, flexible: 0, schema: alterSCRAMSchema(), handle: typedHandler(alterSCRAM), altersAccess: true, guard: typedGuard(guardAlterSCRAM)},
 	{key: 55, name: "describe_quorum", min: 0, max: 2, flexible: 0, schema: describeQuorumSchema(), handle: typedHandler(describeQuorum), guard: typedGuard(guardDescribeQuorum)},
+	{key: 57, name: "update_features", min: 0, max: 2, flexible: 0, schema: updateFeaturesSchema(), handle: typedHandler(updateFeatures), guard: typedGuard(guardUpdateFeatures)},
 	{key: 60, name: "describe_cluster", min: 0, max: 2, flexible: 0, schema: describeClusterSchema(), handle: typedHandler(describeCluster), guard: typedGuard(guardDescribeCluster)},
 	{key: 61, name: "describe_producers", min: 0, max: 0, flexible: 0, schema: describeProducersSchema(), handle: typedHandler(describeProducers), guard: typedGuard(guardDescribeProducers)},
 	{key: 65, name: "describe_transactions", min: 0, max: 0, flexible: 0, feature: meta.Transactions, schema: describeTransactionsSchema(), handle: typedHandler(describeTransactions), guard: typedGuard(guardDescribeTransactions)},

@@ -46,7 +46,7 @@ var auditedAPIs = map[int16]changesOf{
 	49: typedChanges(alteredQuotas),
 	50: nil,
 	51: typedChanges(alteredSCRAM),
-	55: nil, 60: nil, 61: nil, 65: nil, 66: nil, 68: nil, 69: nil, 74: nil, 75: nil,
+	55: nil, 57: nil, 60: nil, 61: nil, 65: nil, 66: nil, 68: nil, 69: nil, 74: nil, 75: nil,
 }
 
 // typedChanges makes a changesOf of a function that takes its own types of request and response. The response is empty when the

@@ -113,3 +113,12 @@ func guardListPartitionReassignments(r *request, in *kmsg.ListPartitionReassignm
 	out.ErrorCode, out.ErrorMessage = r.code(errClusterAccess), errorMessage(errClusterAccess)
 	return out
 }
+
+func guardUpdateFeatures(r *request, in *kmsg.UpdateFeaturesRequest, next func() *kmsg.UpdateFeaturesResponse) *kmsg.UpdateFeaturesResponse {
+	if r.allowsCluster(access.Alter) {
+		return next()
+	}
+	out := in.ResponseKind().(*kmsg.UpdateFeaturesResponse)
+	out.ErrorCode, out.ErrorMessage = r.code(errClusterAccess), errorMessage(errClusterAccess)
+	return out
+}

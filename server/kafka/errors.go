@@ -74,6 +74,7 @@ var kafkaCodes = []struct {
 	{errNoLogDir, kerr.LogDirNotFound},
 	{errNoReplica, kerr.ReplicaNotAvailable},
 	{errNoReassignment, kerr.NoReassignmentInProgress},
+	{errFeatureUpdate, kerr.InvalidUpdateVersion},
 	{errControllers, kerr.MismatchedEndpointType},
 	{errEndpointType, kerr.UnsupportedEndpointType},
 	{errCoordinatorType, kerr.InvalidRequest},

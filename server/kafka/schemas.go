@@ -355,6 +355,18 @@ func electLeadersSchema() []schemaField {
 	}
 }
 
+func updateFeaturesSchema() []schemaField {
+	return []schemaField{
+		fixedField(4), // timeout
+		arrayField( // updates
+			stringField(), // feature
+			fixedField(2), // level
+			fixedField(1), // type of upgrade; in version 0, whether to allow a downgrade
+		),
+		fixedField(1).sinceVersion(1), // validate only
+	}
+}
+
 func alterPartitionReassignmentsSchema() []schemaField {
 	return []schemaField{
 		fixedField(4),                 // timeout

@@ -150,7 +150,7 @@ func TestEveryKeyInEveryVersion(t *testing.T) {
 		21: walkDeleteRecords, 22: walkInitProducerID, 23: walkOffsetForLeaderEpoch, 29: walkACLs, 30: walkACLs, 31: walkACLs, 32: walkDescribeConfigs,
 		33: walkAlterConfigs, 34: walkAlterReplicaLogDirs, 35: walkDescribeLogDirs, 36: walkSASLAuthenticate, 37: walkCreatePartitions, 38: walkTokens, 39: walkTokens, 40: walkTokens, 41: walkTokens, 42: walkDeleteGroups,
 		43: walkElectLeaders, 44: walkIncrementalAlterConfigs, 45: walkAlterReassignments, 46: walkListReassignments, 47: walkOffsetDelete,
-		48: walkQuotas, 49: walkQuotas, 50: walkSCRAM, 51: walkSCRAM, 55: walkDescribeQuorum, 60: walkDescribeCluster,
+		48: walkQuotas, 49: walkQuotas, 50: walkSCRAM, 51: walkSCRAM, 55: walkDescribeQuorum, 57: walkUpdateFeatures, 60: walkDescribeCluster,
 		68: walkConsumerGroup, 69: walkConsumerGroup,
 		74: walkListConfigResources, 75: walkDescribeTopicPartitions,
 		24: walkAddPartitionsToTxn, 25: walkAddOffsetsToTxn, 26: walkEndTxn, 27: walkWriteTxnMarkers, 28: walkTxnOffsetCommit,
