@@ -23,7 +23,12 @@ func newTopicAlter(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "alter TOPIC...",
 		Short: "Change the configs of topics or add partitions",
+		Long: `Change the configs of topics or add partitions.
+
+Setting eventstore.enable=true converts a topic to an event store: its records become
+the first events of their keys' streams and no longer expire. That cannot be undone.`,
 		Example: `  stela topic alter orders -c retention.ms=86400000
+  stela topic alter ledger -c eventstore.enable=true
   stela topic alter orders --partitions 12 --delete-config retention.ms`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args) },
@@ -82,6 +87,9 @@ func (c *topicAlter) run(ctx context.Context, names []string) error {
 				fail(response.Topic, fmt.Errorf("add partitions to topic %s: %w", response.Topic, firstFailure(response.Err, response.ErrMessage)))
 			}
 		}
+	}
+	if len(changes) > 0 {
+		c.warnNoEffect(ctx, changed)
 	}
 	t := &command.Table{Header: []string{"TOPIC", "STATUS"}}
 	for _, name := range changed {

@@ -33,7 +33,7 @@ func newTopicCreate(g *globalFlags) *cobra.Command {
 		Use:   "create TOPIC...",
 		Short: "Create topics",
 		Example: `  stela topic create orders -p 6
-  stela topic create ledger -c eventstore.enable=true -c retention.ms=-1`,
+  stela topic create ledger -c eventstore.enable=true`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args) },
 	}
@@ -66,6 +66,7 @@ func (c *topicCreate) run(ctx context.Context, names []string) error {
 	}
 	var failed command.Failures
 	var created []createdTopic
+	var configured []string
 	t := &command.Table{Header: []string{"TOPIC", "PARTITIONS", "REPLICAS"}}
 	for _, name := range names {
 		response, ok := responses[name]
@@ -84,6 +85,10 @@ func (c *topicCreate) run(ctx context.Context, names []string) error {
 			continue
 		}
 		t.Add(name, response.NumPartitions, response.ReplicationFactor)
+		if len(configs) > 0 && !c.dryRun {
+			configured = append(configured, name)
+		}
 	}
+	c.warnNoEffect(ctx, configured)
 	return c.printSome(len(created), failed, created, t)
 }

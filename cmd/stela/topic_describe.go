@@ -16,6 +16,7 @@ type describedTopic struct {
 	Topic      string               `json:"topic"`
 	ID         string               `json:"id"`
 	Configs    map[string]string    `json:"configs"`
+	NoEffect   map[string]string    `json:"noEffect,omitempty"` // the reasons, by the names of configs
 	Partitions []describedPartition `json:"partitions"`
 }
 
@@ -74,10 +75,11 @@ func (g *globalFlags) describeTopics(ctx context.Context, adm *kadm.Client, name
 	if err != nil {
 		return fmt.Errorf("read topic configs: %w", err)
 	}
+	noEffect := g.configsWithoutEffect(ctx, names)
 	var described []describedTopic
 	var tables []*command.Table
 	for _, detail := range details {
-		topic := describedTopic{Topic: detail.Topic, ID: detail.ID.String(), Configs: map[string]string{}}
+		topic := describedTopic{Topic: detail.Topic, ID: detail.ID.String(), Configs: map[string]string{}, NoEffect: noEffect[detail.Topic]}
 		config, err := configs.On(detail.Topic, nil)
 		if err == nil {
 			err = config.Err
@@ -115,7 +117,11 @@ func (d describedTopic) tables() []*command.Table {
 	}
 	slices.Sort(names)
 	for _, name := range names {
-		head.Add(name, d.Configs[name])
+		value := d.Configs[name]
+		if reason := d.NoEffect[name]; reason != "" {
+			value += " (" + strings.TrimSuffix(reason, ".") + ")"
+		}
+		head.Add(name, value)
 	}
 	rows := &command.Table{Header: []string{"PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN-SYNC", "OFFLINE", "FIRST", "NEXT"}}
 	for _, p := range d.Partitions {
