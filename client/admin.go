@@ -18,11 +18,11 @@ type Topic struct {
 	Configs    map[string]string // for example "eventstore.enable": "true"
 }
 
-// keyEventStore is the topic config that makes a topic an event store. It cannot be changed later.
+// keyEventStore is the topic config that makes a topic an event store.
 const keyEventStore = "eventstore.enable"
 
 // CreateTopics creates the topics that do not exist yet and leaves existing ones as they are. If one that should be an
-// event store exists and is not, the error is a *NotEventStoreError: the topic must be deleted first.
+// event store exists and is not, the error is a *NotEventStoreError; see ConvertTopic.
 func (c *Client) CreateTopics(ctx context.Context, topics ...Topic) error {
 	admin, err := c.adminClient()
 	if err != nil {
@@ -49,6 +49,30 @@ func (c *Client) CreateTopics(ctx context.Context, topics ...Topic) error {
 		}
 	}
 	return nil
+}
+
+// ConvertTopic makes an existing topic an event store, which cannot be undone. Its records become
+// the first events of their keys' streams and no longer expire. If the cluster rejects that, for
+// example because the topic is compacted, the error is a *NotEventStoreError with the cause.
+func (c *Client) ConvertTopic(ctx context.Context, topic string) error {
+	admin, err := c.adminClient()
+	if err != nil {
+		return err
+	}
+	responses, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: keyEventStore, Value: new("true")}}, topic)
+	var response kadm.AlterConfigsResponse
+	if err == nil {
+		response, err = responses.On(topic, nil)
+	}
+	switch err = cmp.Or(err, response.Err); {
+	case err == nil:
+		return nil
+	case errors.Is(err, kerr.PolicyViolation):
+		return &NotEventStoreError{Topic: topic, Rejection: response.ErrMessage}
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		return &NotEventStoreError{Topic: topic, Rejection: fmt.Sprintf("topic %s is not an event store, and converting it needs the permission AlterConfigs", topic)}
+	}
+	return fmt.Errorf("convert topic %s: %w", topic, err)
 }
 
 // checkEventStore returns an error if an existing topic is not an event store and should be.

@@ -36,10 +36,17 @@ func (e *ConflictError) Error() string {
 }
 
 // A NotEventStoreError says that an existing topic keeps no streams and should.
-type NotEventStoreError struct{ Topic string }
+type NotEventStoreError struct {
+	Topic string
+	// Rejection is the cluster's message if it rejected the topic's conversion.
+	Rejection string
+}
 
 func (e *NotEventStoreError) Error() string {
-	return fmt.Sprintf("topic %s exists and is not an event store, which is set when a topic is created", e.Topic)
+	if e.Rejection != "" {
+		return e.Rejection
+	}
+	return fmt.Sprintf("topic %s exists and is not an event store", e.Topic)
 }
 
 // A StatusError is an error response of the HTTP API.

@@ -82,7 +82,7 @@ func explainStream(err error) error {
 	case errors.As(err, &refused) && refused.Status == 404:
 		return command.WithHint(err, "create the topic with 'stela topic create TOPIC -c eventstore.enable=true'")
 	case errors.As(err, &refused) && refused.Kind == "not-event-store":
-		return command.WithHint(err, "use another topic, created with 'stela topic create TOPIC -c eventstore.enable=true'")
+		return command.WithHint(err, "convert it with 'stela topic alter TOPIC -c eventstore.enable=true', or use another topic")
 	}
 	return err
 }

@@ -177,11 +177,17 @@ func (s *Service) replace(current *session) {
 	s.session = current
 }
 
-// EnsureTopics creates the topics that do not exist. It retries while the log is unavailable, until ctx ends. It
-// returns an error if an existing topic is not an event store and must be one.
+// EnsureTopics creates the topics that do not exist, and converts ordinary topics that have to be
+// event stores. It retries while the log is unavailable, until ctx ends. If the log rejects a
+// conversion, the error is a *client.NotEventStoreError.
 func EnsureTopics(ctx context.Context, log *client.Client, topics []client.Topic, logger *slog.Logger) error {
 	for {
 		err := log.CreateTopics(ctx, topics...)
+		if ordinary, ok := errors.AsType[*client.NotEventStoreError](err); ok {
+			if err = log.ConvertTopic(ctx, ordinary.Topic); err == nil {
+				continue // with the topics after it
+			}
+		}
 		if err == nil || ctx.Err() != nil {
 			return nil //nolint:nilerr // ctx ended, which the caller knows
 		}
