@@ -9,11 +9,11 @@ import (
 	"github.com/stela-db/stela/server/layout"
 )
 
-// checkPartitionEnds finds partitions of which the state knows more records than the entries hold: they would look
-// shorter than they are.
+// checkPartitionEnds fails if the snapshot knows about records beyond those in the entries. The
+// partition would otherwise look shorter than it is, and offsets would be assigned twice.
 func (r *restorer) checkPartitionEnds() error {
 	id, db := r.ID, r.Index
-	empty := map[record.Partition]record.Offset{} // where those begin that have no runs
+	empty := map[record.Partition]record.Offset{} // the log start of each partition without runs
 	rows, scanError := db.Scan(id, []byte{kinds.RowPartition})
 	for key, value := range rows {
 		partition, ok := layout.ParsePartitionKey(key)
@@ -59,9 +59,10 @@ func (r *restorer) checkPartitionEnds() error {
 	return nil
 }
 
-// completeRewritten checks that nothing is missing of the partitions that were rewritten. Their runs were restored in another
-// order than that of their offsets, so their running maximum of timestamps is made now. The same goes for the versions of moved
-// events, which the index's memtable cannot look up out of order: Index.Scan writes it to Pebble.
+// completeRewritten checks that the rewritten partitions lack no records. Their runs were not
+// restored in the order of offsets, so it also computes their running maximum of timestamps. The
+// versions of moved events were restored out of order too, and the index's memtable cannot look
+// those up; the call of Index.Scan flushes it to Pebble.
 func (r *restorer) completeRewritten() error {
 	db := r.Index
 	rows, scanError := db.Scan(r.ID, []byte{kinds.RowPartition})
