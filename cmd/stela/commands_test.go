@@ -80,6 +80,7 @@ func TestCommands(t *testing.T) {
 		{line: "group describe readers", fails: "stela group list"},
 		{line: "topic alter t -p 4 -c retention.ms=1000000", out: []string{"changed"}},
 		{line: "topic alter t --delete-config retention.ms", out: []string{"changed"}},
+		{line: "topic alter t -c retention.ms=5000000 --delete-config retention.bytes,retention.ms", fails: "retention.ms is given more than once"},
 		{line: "topic alter t -c retention.ms=soon", fails: "soon"},
 		{line: "topic describe t", out: []string{"PARTITION", "LEADER", "IN-SYNC", "OFFLINE", "3          1"}},
 		{line: "replay t --count", out: []string{"3\n"}},

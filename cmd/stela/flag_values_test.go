@@ -15,6 +15,7 @@ func TestAmbiguousFlagsAreRejected(t *testing.T) {
 		"topic list --user a --user b":                   "takes one value",
 		"topic create t -c a=1 -c a=2":                   "a is given twice",
 		"topic create t --config a.yml --config b.yml":   "takes one file",
+		"quota set user=a q=1 q=2":                       "q is given twice",
 		"group seek g --to start --topic=":               "--topic is empty",
 		"replay t --key=":                                "--key is empty",
 		"acl delete ann --topic=":                        "--topic is empty",

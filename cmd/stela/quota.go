@@ -52,8 +52,12 @@ quota applies, and a user quota takes precedence over a client id quota.
 				return errNoEntity()
 			}
 			var ops []kadm.AlterClientQuotaOp
+			seen := command.Assignments{}
 			for _, pair := range rest {
 				op, err := parseQuota(pair)
+				if err == nil {
+					err = seen.Add(op.Key, fmt.Sprint(op.Value))
+				}
 				if err != nil {
 					return err
 				}

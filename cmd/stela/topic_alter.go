@@ -36,7 +36,7 @@ the first events of their keys' streams and no longer expire. That cannot be und
 	flags := cmd.Flags()
 	flags.IntVarP(&c.partitions, "partitions", "p", 0, "the new number of partitions, larger than the current one")
 	addTopicConfigs(cmd, &c.set)
-	flags.StringArrayVar(&c.remove, "delete-config", nil, "reset the config with this `name` to its default; may be repeated")
+	flags.StringSliceVar(&c.remove, "delete-config", nil, "reset the configs with these `names` to their defaults; may be repeated")
 	return cmd
 }
 
