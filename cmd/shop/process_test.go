@@ -382,16 +382,16 @@ func TestProcessArticleFirst(t *testing.T) {
 	s.waitForFinalStatus(map[string][]string{"9827": {query.Shipped}})
 }
 
-// A topic that is not an event store ends the services with an explanation.
+// A topic that cannot become an event store ends the services with an explanation.
 func TestProcessPlainTopic(t *testing.T) {
 	s := newShop(t, 1)
 	s.startNodes()
 	log, err := client.New(client.Config{Brokers: []string{s.kafka(0)}, HTTP: []string{s.http(0)}})
 	s.check(err)
 	defer log.Close()
-	s.check(log.CreateTopics(t.Context(), client.Topic{Name: event.OrderEvents, Partitions: 1, Configs: map[string]string{"eventstore.enable": "false"}}))
+	s.check(log.CreateTopics(t.Context(), client.Topic{Name: event.OrderEvents, Partitions: 1, Configs: map[string]string{"cleanup.policy": "compact"}}))
 	_, problem, status := s.run("up", "--log-level", "error")
-	want := "shop: topic order-events exists and is not an event store, which is set when a topic is created; " +
+	want := `shop: topic "order-events" cannot become an event store: it is compacted, which drops events; set cleanup.policy=delete first: policy violation; ` +
 		"if you do not need its records, delete it with 'stela topic delete order-events' and start again\n"
 	if status != 1 || problem != want {
 		t.Errorf("status %d, %q", status, problem)

@@ -14,7 +14,6 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/server"
-	"github.com/stela-db/stela/services"
 )
 
 // serve holds the flags of one node.
@@ -72,11 +71,7 @@ cert' creates the certificates for a cluster. --insecure gives every client full
 access instead.
 
 GOMEMLIMIT limits memory use, and a small limit lowers the default cache sizes.
-Without it, memory is bounded by the sizes below plus the requests in flight.
-
-New topics whose names match the broker config eventstore.topics are event
-stores and keep all records. By default, it matches the topics of the order
-services (shop up).`,
+Without it, memory is bounded by the sizes below plus the requests in flight.`,
 		Example: `  stela serve
   stela serve --secure --kafka 0.0.0.0:9092,broker1.example.com:9092
   stela serve --certs certs --auth required --node 1 --kafka 10.0.0.1:9092 \
@@ -166,26 +161,10 @@ func (c *serve) config() (server.Config, error) {
 		}
 		config.BrokerConfigs[name] = *value
 	}
-	if _, set := config.BrokerConfigs[eventStoreTopics]; !set {
-		config.BrokerConfigs[eventStoreTopics] = strings.Join(shopTopics(), ",")
-	}
 	if err := config.Validate(); err != nil {
 		return config, wrongSetting("", err)
 	}
 	return config, nil
-}
-
-// eventStoreTopics is the broker config with the names of topics that are created with streams.
-const eventStoreTopics = "eventstore.topics"
-
-// shopTopics returns the topics of the order services. The services need streams, but a client may be the first to write to
-// such a topic and thereby create it.
-func shopTopics() []string {
-	var names []string
-	for _, topic := range services.Topics() {
-		names = append(names, topic.Name)
-	}
-	return names
 }
 
 // wrongSetting returns an error for a flag whose value may come from the command line, the environment or the file.

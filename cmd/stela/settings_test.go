@@ -148,22 +148,6 @@ func TestBadSettings(t *testing.T) {
 	}
 }
 
-// A topic of the order services is created with streams, even if another client uses it first.
-func TestShopTopicsKeepStreams(t *testing.T) {
-	const name = "eventstore.topics"
-	for want, settings := range map[string][]string{
-		"order-commands,order-events,payment-events,inventory-events,shipping-events": nil,
-		"ledger": {name + "=ledger"},
-		"":       {name + "="},
-	} {
-		c := &serve{globalFlags: &globalFlags{terminal: &terminal{}}, settings: settings, data: t.TempDir(), node: 1, dataShards: 1, diagnostics: diagnostics{level: "info", format: "text"}}
-		config, err := c.config()
-		if err != nil || config.BrokerConfigs[name] != want {
-			t.Errorf("%q: %q, %v", settings, config.BrokerConfigs[name], err)
-		}
-	}
-}
-
 // TestNoneIsNone checks that 0 on the command line means none and not the default.
 func TestNoneIsNone(t *testing.T) {
 	for size, want := range map[byteCount]int64{0: -1, -1: -1, 1 << 20: 1 << 20} {

@@ -13,12 +13,14 @@ type brokerAPI struct {
 	// awaitMetadata returns when the node knows the users and ACLs that there were when it started, or ctx ends.
 	awaitMetadata func(ctx context.Context)
 	append        func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error)
+	convert       func(ctx context.Context, topic string) error
 	read          func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error)
 }
 
 func newBrokerAPI(b *broker.Broker) brokerAPI {
 	return brokerAPI{
 		ready: b.Ready, awaitMetadata: b.AwaitMetadata, append: withQuorum(b, b.Streams().Append), read: withQuorum(b, b.Streams().Read),
+		convert: b.ConvertTopic,
 	}
 }
 

@@ -52,7 +52,7 @@ func errorMappings() []errorMapping {
 		{meta.ErrUnknownTopic, notFound, "unknown-topic", "no such topic", false},
 		{meta.ErrUnknownTopicID, notFound, "unknown-topic", "no such topic", false},
 		{meta.ErrInvalidTopic, badRequest, "invalid-topic", "invalid topic name", false},
-		{broker.ErrNotEventStore, conflict, "not-event-store", "the topic is not an event store; eventstore.enable=true can be set only when a topic is created", false},
+		{broker.ErrNotEventStore, conflict, "not-event-store", "the topic is not an event store", false},
 		{broker.ErrNotLeader, unavailable, "no-leader", "the partition has no reachable leader", true},
 		{broker.ErrLeaderNotAvailable, unavailable, "no-leader", "the partition has no reachable leader", true},
 		{broker.ErrNotController, unavailable, "no-leader", "the metadata has no reachable leader", true},

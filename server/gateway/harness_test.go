@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
@@ -16,6 +17,7 @@ import (
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/meta"
 )
 
 // A testGateway is a gateway in virtual time, on a network in memory, with a fake broker.
@@ -73,6 +75,7 @@ func withGateway(t *testing.T, config Config, test func(*testGateway)) {
 			read: func(ctx context.Context, request *eventstore.ReadRequest) (eventstore.Slice, error) {
 				return g.broker.read(ctx, request)
 			},
+			convert: func(context.Context, string) error { return fmt.Errorf("it is compacted: %w", meta.ErrPolicyViolation) },
 		})
 		raw, err := g.pipes.Host("node").Listen("node:9644")
 		if err != nil {

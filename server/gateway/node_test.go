@@ -158,8 +158,16 @@ func TestStreamsOnANode(t *testing.T) {
 		if status, _, text := post(stream, "exists", "["+event("e3", "3")+"]"); status != 201 {
 			t.Errorf("exists: %d %s", status, text)
 		}
-		if status, _, text := post("/v1/topics/plain/streams/x", "any", "["+event("e3", "3")+"]"); status != 409 || !strings.Contains(text, "not-event-store") {
-			t.Errorf("plain topic: %d %s", status, text)
+		n.createTopic("compacted", 1, map[string]*string{"cleanup.policy": new("compact")})
+		if status, _, text := post("/v1/topics/compacted/streams/x", "any", "["+event("e3", "3")+"]"); status != 409 ||
+			!strings.Contains(text, "not-event-store") || !strings.Contains(text, "it is compacted") {
+			t.Errorf("compacted topic: %d %s", status, text)
+		}
+		if status, _, text := n.request("GET", "/v1/topics/plain/streams/x", ""); status != 409 || !strings.Contains(text, "not-event-store") {
+			t.Errorf("read of an ordinary topic: %d %s", status, text)
+		}
+		if status, _, text := post("/v1/topics/plain/streams/x", "none", "["+event("e3", "3")+"]"); status != 201 {
+			t.Errorf("append to an ordinary topic: %d %s", status, text)
 		}
 		if status, _, text := post("/v1/topics/nothing/streams/x", "any", "["+event("e3", "3")+"]"); status != 404 || !strings.Contains(text, "unknown-topic") {
 			t.Errorf("no topic: %d %s", status, text)

@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/meta"
 )
 
 const streamVersionHeader = "Stream-Version"
@@ -54,7 +55,7 @@ func (s *Server) append(r *httpserver.Request) error {
 		return badRequest("%v", err)
 	}
 	resume := use.pause()
-	result, err := s.broker.append(r.Context, &eventstore.AppendRequest{
+	result, err := s.appendOrConvert(r, &eventstore.AppendRequest{
 		Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), Expected: expected, Events: events,
 	})
 	resume()
@@ -77,6 +78,38 @@ func (s *Server) append(r *httpserver.Request) error {
 	respondJSON(r, status, append(b, '}'))
 	return nil
 }
+
+// appendOrConvert appends events, and converts an ordinary topic to an event store first. That
+// changes the topic for all its users, so it takes the permission to alter its configs.
+func (s *Server) appendOrConvert(r *httpserver.Request, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
+	result, err := s.broker.append(r.Context, request)
+	if !errors.Is(err, broker.ErrNotEventStore) {
+		return result, err
+	}
+	if !s.allows(r, access.AlterConfigs, topicOf(r)) {
+		return result, fmt.Errorf("%w, and converting it needs the permission AlterConfigs", err)
+	}
+	err = s.broker.convert(r.Context, request.Topic)
+	if s.config.Access != nil {
+		s.config.Access.Converted(clientOf(r), r.Route(), request.Topic, err)
+	}
+	switch {
+	case errors.Is(err, meta.ErrPolicyViolation):
+		return result, rejectedConversion{err.Error()}
+	case errors.Is(err, meta.ErrUnknownTopic):
+		return result, fmt.Errorf("topic %q: %w", request.Topic, broker.ErrUnknownTopicOrPartition)
+	case err != nil: // No event was stored, so the client may simply try again.
+		return result, fmt.Errorf("%s: %w", err.Error(), broker.ErrLeaderNotAvailable)
+	}
+	return s.broker.append(r.Context, request)
+}
+
+// A rejectedConversion is a broker.ErrNotEventStore with the reason why the topic stays ordinary.
+type rejectedConversion struct{ message string }
+
+func (e rejectedConversion) Error() string { return e.message }
+
+func (rejectedConversion) Unwrap() error { return broker.ErrNotEventStore }
 
 // appendError returns the response to an append that failed. For a conflict, it has the current version and
 // the events that the client has not seen, which saves the client a read. With conditional, the status is
