@@ -70,5 +70,9 @@ func (in *raftInstance) candidacyDelay() time.Duration {
 // in the meantime, both nodes would vote for themselves. The effect is limited to the duration of an
 // election, so that a lost election does not block other candidates.
 func (s *logStore) startedElectionIn(term uint64) bool {
-	return s.stable.startingTerm.Load() >= term && time.Since(time.Unix(0, s.stable.startingSince.Load())) < syncsPerElection*s.log.TypicalSync()
+	if s.stable.startingTerm.Load() < term {
+		return false
+	}
+	since := s.stable.startingSince.Load()
+	return since != nil && time.Since(*since) < syncsPerElection*s.log.TypicalSync()
 }

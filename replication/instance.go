@@ -60,9 +60,9 @@ type raftInstance struct {
 	changed              chan struct{} // capacity 1; signals a leadership change
 	stop                 chan struct{} // closed when the instance is being closed
 	running              sync.WaitGroup
-	leaderTerm           atomic.Uint64 // the term in which this node leads and has applied all previous entries, or 0
-	slowestVote          slowestVote   // since the last leader
-	transferBlockedSince atomic.Int64  // when proposals began to fail because of a leadership transfer, in Unix nanoseconds
+	leaderTerm           atomic.Uint64             // the term in which this node leads and has applied all previous entries, or 0
+	slowestVote          slowestVote               // since the last leader
+	transferBlockedSince atomic.Pointer[time.Time] // when proposals began to fail because of a leadership transfer
 
 	mu                sync.Mutex // guards the fields below
 	leading           bool       // last value received from notify
@@ -364,15 +364,12 @@ func (in *raftInstance) snapshotLoop() {
 // never ends (hashicorp/raft issue 696).
 func (in *raftInstance) watchTransfer(err error) {
 	if !errors.Is(err, raft.ErrLeadershipTransferInProgress) {
-		in.transferBlockedSince.Store(0)
+		in.transferBlockedSince.Store(nil)
 		return
 	}
-	now := time.Now().UnixNano()
-	if in.transferBlockedSince.CompareAndSwap(0, now) {
-		return
-	}
-	if now-in.transferBlockedSince.Load() > 3*int64(in.electionTimeout()) {
-		in.transferBlockedSince.Store(0)
+	in.transferBlockedSince.CompareAndSwap(nil, new(time.Now()))
+	if since := in.transferBlockedSince.Load(); since != nil && time.Since(*since) > 3*in.electionTimeout() {
+		in.transferBlockedSince.Store(nil)
 		in.group.restartInstance(in, "leadership transfer timed out")
 	}
 }

@@ -161,7 +161,7 @@ func (s *logStore) pin(index record.Index, term record.Term, kind raft.LogType) 
 // reportUnreadable calls onUnreadable, at most once per corruptReportInterval.
 func (s *logStore) reportUnreadable(err error) {
 	now, before := time.Now().UnixNano(), s.lastReport.Load()
-	if now-before > int64(corruptReportInterval) && s.lastReport.CompareAndSwap(before, now) {
+	if time.Duration(now-before).Abs() > corruptReportInterval && s.lastReport.CompareAndSwap(before, now) {
 		s.onUnreadable(err)
 	}
 }

@@ -33,8 +33,8 @@ type stableStore struct {
 	failure *fatalState
 	lockCh  chan struct{} // used as a mutex; guards voteTerm, stopped and stable
 
-	startingTerm  atomic.Uint64 // newest term that Raft has started to store
-	startingSince atomic.Int64  // when it started, in Unix nanoseconds
+	startingTerm  atomic.Uint64             // newest term that Raft has started to store
+	startingSince atomic.Pointer[time.Time] // when it started; set before startingTerm
 
 	voteTerm    uint64 // term of a vote whose candidate has not been set yet
 	onOlderTerm func(from, to uint64)
@@ -72,7 +72,7 @@ func (s *stableStore) Set(key, value []byte) error {
 // SetUint64 implements raft.StableStore.
 func (s *stableStore) SetUint64(key []byte, value uint64) error {
 	if string(key) == keyCurrentTerm {
-		s.startingSince.Store(time.Now().UnixNano())
+		s.startingSince.Store(new(time.Now()))
 		s.startingTerm.Store(value)
 	}
 	s.lock()

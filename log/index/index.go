@@ -329,7 +329,7 @@ func isFull(err error) bool { return errors.Is(err, syscall.ENOSPC) || errors.Is
 // logDiskFull logs at most once a minute that the disk is full.
 func (ix *Index) logDiskFull(err error) {
 	now := time.Now().UnixNano()
-	if before := ix.diskFullLoggedAt.Load(); now-before > int64(time.Minute) && ix.diskFullLoggedAt.CompareAndSwap(before, now) {
+	if before := ix.diskFullLoggedAt.Load(); time.Duration(now-before).Abs() > time.Minute && ix.diskFullLoggedAt.CompareAndSwap(before, now) {
 		ix.logger.Error("disk full: index writes resume when space is free", "error", err)
 	}
 }

@@ -173,7 +173,8 @@ func (c *Clock) run() {
 
 // localClockStepped reports whether this node's clock was set since the last comparison: it moved unlike the monotonic one.
 func (c *Clock) localClockStepped(b *sample) bool {
-	return (c.config.Local().Sub(b.local) - time.Since(b.at)).Abs() > measurementError
+	// Round(0) strips the monotonic reading, which Sub would use instead of the wall clock.
+	return (c.config.Local().Round(0).Sub(b.local) - time.Since(b.at)).Abs() > measurementError
 }
 
 // synchronize asks all nodes for their clocks and goes by what a majority says.

@@ -108,7 +108,8 @@ func (m *Monitor) Reserve(now time.Time, bytes int) error {
 	if left < m.granted.Load()/2 {
 		age = minAge
 	}
-	if last := m.lastQuery.Load(); now.UnixNano()-last > int64(age) && m.lastQuery.CompareAndSwap(last, now.UnixNano()) {
+	// A clock that was set back must not postpone the next query.
+	if last := m.lastQuery.Load(); time.Duration(now.UnixNano()-last).Abs() > age && m.lastQuery.CompareAndSwap(last, now.UnixNano()) {
 		m.mu.Lock()
 		m.startRefresh()
 		m.mu.Unlock()

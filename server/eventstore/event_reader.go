@@ -72,6 +72,31 @@ func (r *eventReader) load(batch record.Batch) error {
 	return nil
 }
 
+// versionAt returns the version that the stream had at a time, or -1. Append times can decrease
+// when a clock is set back or the leader changes, so judging each event by its own time would leave
+// gaps. The search starts at version 0, which keeps its result the same while the stream grows.
+func (r *eventReader) versionAt(until int64) (int64, error) {
+	var failed error
+	isLater := func(version int) bool {
+		found, err := r.store.config.Index.Versions(r.partition.ID(), r.key, int64(version), 1, false)
+		if err != nil {
+			failed = fmt.Errorf("%w: %w", apierr.ErrStorage, err)
+		}
+		if failed != nil || len(found) == 0 {
+			return true
+		}
+		var stored int64
+		stored, failed = r.appendTime(found[0].Offset)
+		return failed != nil || stored > until
+	}
+	low, high := 0, 0
+	for !isLater(high) {
+		low, high = high+1, 2*high+1
+	}
+	count := low + sort.Search(high-low, func(i int) bool { return isLater(low + i) })
+	return int64(count) - 1, failed
+}
+
 // appendTime returns when the leader stored the event at an offset, in milliseconds since 1970. The
 // event's own timestamp cannot tell, since its writer chooses it.
 func (r *eventReader) appendTime(offset record.Offset) (int64, error) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/stela-db/stela/server/apierr"
@@ -80,8 +81,17 @@ func (s *Store) readLocal(ctx context.Context, p Partition, request *ReadRequest
 	r := eventReader{store: s, partition: p, key: request.Key}
 	slice := Slice{LastVersion: head}
 	from, size := request.From, 0
-	if request.Backward && from < 0 {
-		from = head
+	last := int64(math.MaxInt64)
+	if !request.Until.IsZero() {
+		if last, err = r.versionAt(request.Until.UnixMilli()); err != nil {
+			return Slice{}, err
+		}
+	}
+	if request.Backward {
+		if from < 0 {
+			from = head
+		}
+		from = min(from, last)
 	}
 	for from >= 0 && len(slice.Events) < request.Limit {
 		count := min(request.Limit-len(slice.Events), maxVersionsPerLookup)
@@ -93,18 +103,12 @@ func (s *Store) readLocal(ctx context.Context, p Partition, request *ReadRequest
 			break
 		}
 		for i := range versions {
+			if versions[i].Version > last {
+				return slice, nil
+			}
 			event, err := r.event(&versions[i])
 			if err != nil {
 				return Slice{}, err
-			}
-			if !request.Until.IsZero() {
-				stored, err := r.appendTime(event.Offset)
-				if err != nil {
-					return Slice{}, err
-				}
-				if stored > request.Until.UnixMilli() {
-					continue
-				}
 			}
 			if size += eventBytes(&event); size > maxReadBytes && len(slice.Events) > 0 {
 				return slice, nil

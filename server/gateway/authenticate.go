@@ -68,7 +68,7 @@ func (s *Server) login(ctx context.Context, authorization string) (access.Princi
 // refuseLogin logs why a login failed and returns the response, which does not say it.
 func (s *Server) refuseLogin(r *httpserver.Request, client *access.Client, cause error) error {
 	now := time.Now().UnixNano()
-	if last := s.loginFailureLogged.Load(); now-last >= int64(failedLoginLogInterval) && s.loginFailureLogged.CompareAndSwap(last, now) {
+	if last := s.loginFailureLogged.Load(); time.Duration(now-last).Abs() >= failedLoginLogInterval && s.loginFailureLogged.CompareAndSwap(last, now) {
 		s.logger.Warn("http: authentication failed", "remote", client.Host, "error", cause)
 	}
 	authorization := string(r.HTTP.Request.Header.Peek("Authorization"))
