@@ -13,15 +13,14 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
-// recoveringName is a file that exists while Recover is running or after it was interrupted.
+// recoveringName is a file that exists while Recover is running or after it was interrupted. It has
+// one byte once Recover has found that the node had peers, since Recover replaces the evidence.
 const recoveringName = "recovering"
 
-// Truncater is a StateMachine that can discard state about entries that the log has lost.
-type Truncater interface {
-	// TruncateLost removes all state that is not supported by the retained entries. Restore is called
-	// afterwards with a snapshot of the result.
-	TruncateLost(entries func(visit func(Committed) error) error) error
-}
+// A RepairFunc makes the state machines' stored state agree with the retained entries and with each
+// other. Recover calls it when all entries are applied. Afterwards, it restores each state machine
+// from a snapshot of the result.
+type RepairFunc func(found *Recovery, entries func(record.Shard) func(visit func(Committed) error) error) error
 
 // Recovery is the result of Recover.
 type Recovery struct {
@@ -34,14 +33,18 @@ type Recovery struct {
 // entries in the log and makes this node the only member of the cluster. If there were other members, the
 // cluster gets a new ID, so that nodes with the old one cannot join. Recover is called instead of Start, and
 // only Close may be called afterwards. If it is interrupted, it must be repeated; until then, Start fails.
-func (n *Node) Recover(machines func(record.Shard) StateMachine) (*Recovery, error) {
+func (n *Node) Recover(machines func(record.Shard) StateMachine, repair RepairFunc) (*Recovery, error) {
 	fs, dir := n.config.FS, n.config.Dir
 	identity := *n.currentIdentity()
 	if !identity.isFormed() {
 		return nil, fmt.Errorf("data directory %s belongs to a node that has not joined a cluster: nothing to recover", dir)
 	}
 	marker := fs.PathJoin(dir, recoveringName)
-	if err := writeFile(fs, marker, nil); err != nil {
+	hadPeers, err := readFile(fs, marker, 1)
+	if errors.Is(err, iofs.ErrNotExist) {
+		err = writeFile(fs, marker, nil)
+	}
+	if err != nil {
 		return nil, err
 	}
 	shards := record.Shard(identity.DataShards + 1)
@@ -54,9 +57,17 @@ func (n *Node) Recover(machines func(record.Shard) StateMachine) (*Recovery, err
 	if err != nil {
 		return nil, err
 	}
-	result := &Recovery{Cluster: !isSingleNode(&identity)}
+	result := &Recovery{Cluster: len(hadPeers) > 0}
 	if result.Lost, err = n.findLosses(recordedEnd); err != nil {
 		return nil, err
+	}
+	if !result.Cluster {
+		if result.Cluster, err = n.wasClustered(&identity, len(result.Lost) > 0); err == nil && result.Cluster {
+			err = writeFile(fs, marker, []byte{1})
+		}
+		if err != nil {
+			return nil, err
+		}
 	}
 	for number := range shards {
 		entries, err := n.Group(number).recoverEntries()
@@ -64,6 +75,18 @@ func (n *Node) Recover(machines func(record.Shard) StateMachine) (*Recovery, err
 			return nil, fmt.Errorf("recover shard %d: %w", number, err)
 		}
 		result.Entries += entries
+	}
+	err = repair(result, func(number record.Shard) func(func(Committed) error) error {
+		g := n.Group(number)
+		return g.retainedEntries(g.machine.Applied())
+	})
+	if err != nil {
+		return nil, err
+	}
+	for number := range shards {
+		if err := n.Group(number).restoreAsSingleMember(); err != nil {
+			return nil, fmt.Errorf("recover shard %d: %w", number, err)
+		}
 	}
 	if result.Cluster {
 		if identity.Cluster, err = newClusterID(); err != nil {
@@ -87,8 +110,46 @@ func (n *Node) Recover(machines func(record.Shard) StateMachine) (*Recovery, err
 	return result, nil
 }
 
-// isSingleNode reports whether the cluster was formed by this node alone.
-func isSingleNode(identity *identityFile) bool {
+// wasClustered reports whether the node may have had peers that keep its cluster ID.
+func (n *Node) wasClustered(identity *identityFile, hasLosses bool) (bool, error) {
+	if hasLosses && !isSoleFounder(identity) {
+		return true, nil // The configurations that had the peers may be lost.
+	}
+	for number := range record.Shard(identity.DataShards + 1) {
+		if alone, err := n.Group(number).isAlone(identity); err != nil || !alone {
+			return true, err
+		}
+	}
+	return false, nil
+}
+
+// isAlone reports whether this node is the only member in the group's stored configurations: that
+// of the newest snapshot and those after it. The identity only knows the cluster's founders.
+func (g *Group) isAlone(identity *identityFile) (bool, error) {
+	var stored []raft.Configuration
+	var from record.Index
+	if meta := g.snapshots.newest(); meta != nil {
+		stored, from = append(stored, raft.DecodeConfiguration(meta.Configuration)), record.Index(meta.Index)+1
+	}
+	err := g.log.Scan(from, g.log.Last(), func(info log.EntryInfo, payload []byte) error {
+		if raft.LogType(info.Kind) == raft.LogConfiguration {
+			stored = append(stored, raft.DecodeConfiguration(payload))
+		}
+		return nil
+	})
+	if err != nil {
+		return false, fmt.Errorf("read the members of shard %d: %w", g.number, err)
+	}
+	if len(stored) == 0 {
+		return isSoleFounder(identity), nil
+	}
+	return !slices.ContainsFunc(stored, func(c raft.Configuration) bool {
+		return len(c.Servers) != 1 || c.Servers[0].ID != identity.peer().ServerID()
+	}), nil
+}
+
+// isSoleFounder reports whether the cluster was formed by this node alone.
+func isSoleFounder(identity *identityFile) bool {
 	return len(identity.members) == 1 && slices.Contains(identity.members, identity.peer())
 }
 
@@ -107,8 +168,7 @@ func checkRecovered(fs log.FS, dir string) error {
 // ErrRecovering is returned for a data directory in which Recover was interrupted.
 var ErrRecovering = errors.New("a recovery was interrupted and must be run again")
 
-// recoverEntries applies all entries in the log and takes a snapshot whose only member is this node. It
-// returns the number of entries that had not been applied.
+// recoverEntries applies all entries in the log, and returns how many had not been applied.
 func (g *Group) recoverEntries() (uint64, error) {
 	g.lock()
 	defer g.unlock()
@@ -127,22 +187,24 @@ func (g *Group) recoverEntries() (uint64, error) {
 			return 0, err
 		}
 	}
-	entries := uint64(g.machine.Applied() - before)
-	if trimmer, ok := g.machine.(Truncater); ok {
-		if err := trimmer.TruncateLost(g.retainedEntries(g.machine.Applied())); err != nil {
-			return 0, err
-		}
-	}
+	return uint64(g.machine.Applied() - before), nil
+}
+
+// restoreAsSingleMember takes a snapshot whose only member is this node, and restores the state
+// machine from it.
+func (g *Group) restoreAsSingleMember() error {
+	g.lock()
+	defer g.unlock()
 	meta, err := g.snapshotAsSingleMember()
 	if err != nil {
-		return 0, err
+		return err
 	}
 	_, state, err := g.snapshots.openRepairing(g.snapshots.path(meta.id()))
 	if err != nil {
-		return 0, err
+		return err
 	}
 	err = g.machine.Restore(state, record.Index(meta.Index), g.retainedEntries(record.Index(meta.Index)))
-	return entries, errors.Join(err, state.Close())
+	return errors.Join(err, state.Close())
 }
 
 // snapshotAsSingleMember takes a snapshot with this node as the only member, and makes the log consistent

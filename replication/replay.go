@@ -30,23 +30,26 @@ func (n *Node) Replay(machines func(record.Shard) StateMachine) error {
 	if !identity.isFormed() {
 		return fmt.Errorf("data directory %s belongs to a node that has not joined a cluster", n.config.Dir)
 	}
-	singleNode := isSingleNode(identity)
 	for number := range record.Shard(identity.DataShards + 1) {
-		if err := n.Group(number).replay(machines(number), singleNode); err != nil {
+		if err := n.Group(number).replay(machines(number), identity); err != nil {
 			return fmt.Errorf("replay shard %d: %w", number, err)
 		}
 	}
 	return nil
 }
 
-func (g *Group) replay(machine StateMachine, singleNode bool) error {
+func (g *Group) replay(machine StateMachine, identity *identityFile) error {
 	if err := g.open(machine); err != nil {
 		return err
 	}
 	g.lock()
 	defer g.unlock()
 	last := max(g.log.Applied(), machine.Applied())
-	if singleNode {
+	alone, err := g.isAlone(identity)
+	if err != nil {
+		return err
+	}
+	if alone {
 		last = max(last, g.log.Last())
 	}
 	if err := g.restore(); err != nil {

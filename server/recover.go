@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/recovery"
 )
 
 const (
@@ -46,7 +47,7 @@ type RecoverConfig struct {
 type Recovery struct {
 	Node int32
 	replication.Recovery
-	Records []broker.LostRange // that are lost, as far as the directory can tell
+	recovery.Report
 }
 
 // Recover accepts that a stopped node's directory has lost something, and that the other nodes are gone for good with what only
@@ -71,19 +72,19 @@ func Recover(config RecoverConfig) (*Recovery, error) {
 	if !config.Accept {
 		config.Storage = log.ReadOnlyOverlay(fs)
 	}
-	r := &recovery{config: config}
+	r := &recoveringNode{config: config}
 	done, err := r.run()
 	return done, errors.Join(err, r.close(), lock.Close())
 }
 
-// A recovery is a node that is opened for Recover.
-type recovery struct {
+// A recoveringNode is a node that is opened for Recover.
+type recoveringNode struct {
 	config  RecoverConfig
 	closers []func() error // in the order of opening
 	fatal   chan error     // of capacity 1: the first failure that no call returned
 }
 
-func (r *recovery) run() (*Recovery, error) {
+func (r *recoveringNode) run() (*Recovery, error) {
 	r.fatal = make(chan error, 1)
 	fail := func(err error) {
 		select {
@@ -119,7 +120,7 @@ func (r *recovery) run() (*Recovery, error) {
 		return nil, err
 	}
 	r.closers = append(r.closers, b.Close)
-	found, records, err := broker.Recover(b)
+	found, report, err := broker.Recover(b)
 	select {
 	case failed := <-r.fatal:
 		return nil, errors.Join(failed, err)
@@ -129,11 +130,11 @@ func (r *recovery) run() (*Recovery, error) {
 		return nil, err
 	}
 	found.Lost = append(cuts, found.Lost...)
-	return &Recovery{Node: identity.Node, Recovery: *found, Records: records}, nil
+	return &Recovery{Node: identity.Node, Recovery: *found, Report: *report}, nil
 }
 
 // openLog opens a log. It truncates it before what is damaged or missing, and returns what that was.
-func (r *recovery) openLog(config log.Config) (*log.Log, []string, error) {
+func (r *recoveringNode) openLog(config log.Config) (*log.Log, []string, error) {
 	var cuts []string
 	for {
 		l, err := log.Open(config)
@@ -151,7 +152,7 @@ func (r *recovery) openLog(config log.Config) (*log.Log, []string, error) {
 	}
 }
 
-func (r *recovery) close() error {
+func (r *recoveringNode) close() error {
 	var errs []error
 	for _, c := range slices.Backward(r.closers) {
 		errs = append(errs, c())

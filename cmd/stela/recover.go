@@ -17,6 +17,9 @@ type recoverReport struct {
 	Missing  []string        `json:"missing"`
 	Lost     []recoverRecord `json:"lost"`
 	Accepted bool            `json:"accepted"`
+
+	Transactions      []recoverTransaction `json:"transactions"`
+	UnknownPartitions int                  `json:"unknownPartitions"`
 }
 
 type recoverRecord struct {
@@ -43,6 +46,9 @@ Two situations need this command:
   start it with its usual flags. Then start the others with empty directories,
   and they join and catch up.
 
+The command also lists the transactions that the recovery ends, and the torn
+ones: committed transactions that may have lost some of their records.
+
 As long as a majority of the nodes have their data, the cluster repairs the
 others automatically. Before accepting a loss, copy the directory if you have
 the space.`,
@@ -65,11 +71,21 @@ func (g *globalFlags) recoverFolder(data string, accept bool) error {
 	if err != nil {
 		return explainServe(err)
 	}
-	report := recoverReport{Data: data, Node: found.Node, Cluster: found.Cluster, Missing: found.Lost, Accepted: accept}
+	report := newRecoverReport(data, found, accept)
+	return g.print(report, report.tables()...)
+}
+
+func newRecoverReport(data string, found *server.Recovery, accepted bool) recoverReport {
+	report := recoverReport{
+		Data: data, Node: found.Node, Cluster: found.Cluster, Missing: found.Lost, Accepted: accepted, UnknownPartitions: found.UnknownPartitions,
+	}
+	for i := range found.Transactions {
+		report.Transactions = append(report.Transactions, newRecoverTransaction(&found.Transactions[i]))
+	}
 	for _, l := range found.Records {
 		report.Lost = append(report.Lost, recoverRecord{l.Topic, l.Partition, int64(l.From), int64(l.To), int64(l.To - l.From)})
 	}
-	return g.print(report, report.tables()...)
+	return report
 }
 
 func (r *recoverReport) tables() []*command.Table {
@@ -80,15 +96,22 @@ func (r *recoverReport) tables() []*command.Table {
 	if r.Cluster {
 		head.Add("other nodes", "records that only they had are lost as well")
 	}
+	if r.UnknownPartitions > 0 {
+		head.Add("newest topics", fmt.Sprintf("the records of %d partitions are lost, because the metadata ends before their creation", r.UnknownPartitions))
+	}
 	head.Add("next", r.next())
-	if len(r.Lost) == 0 {
-		return []*command.Table{head}
+	tables := []*command.Table{head}
+	if len(r.Lost) > 0 {
+		rows := &command.Table{Header: []string{"TOPIC", "PARTITION", "FROM", "TO", "LOST RECORDS"}}
+		for _, l := range r.Lost {
+			rows.Add(l.Topic, l.Partition, l.From, l.To-1, l.Records)
+		}
+		tables = append(tables, rows)
 	}
-	rows := &command.Table{Header: []string{"TOPIC", "PARTITION", "FROM", "TO", "LOST RECORDS"}}
-	for _, l := range r.Lost {
-		rows.Add(l.Topic, l.Partition, l.From, l.To-1, l.Records)
+	if len(r.Transactions) > 0 {
+		tables = append(tables, transactionTable(r.Transactions))
 	}
-	return []*command.Table{head, rows}
+	return tables
 }
 
 func (r *recoverReport) missing() string {
@@ -100,7 +123,7 @@ func (r *recoverReport) missing() string {
 
 func (r *recoverReport) next() string {
 	switch {
-	case !r.Accepted && !r.Cluster && len(r.Missing) == 0:
+	case !r.Accepted && !r.Cluster && len(r.Missing)+len(r.Transactions)+r.UnknownPartitions == 0:
 		return "start the node: nothing is missing"
 	case !r.Accepted:
 		return fmt.Sprintf("nothing was changed; 'stela recover --data %s --accept-loss' accepts the loss", r.Data)

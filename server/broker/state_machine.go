@@ -25,8 +25,7 @@ type shardStateMachine struct {
 	lastStamp      stampPosition
 	level          atomic.Uint32 // the feature level, see features.go
 	currentSegment segmentSummary
-	failed         error       // nothing is applied any more
-	lostRanges     []lostRange // found by TruncateLost
+	failed         error // nothing is applied any more
 	// restoreLock is a channel used as a mutex, so that synctest's clock can advance while a goroutine waits. Restore holds it
 	// while the index has only a part of the state, and the cleaner while it goes by the index.
 	restoreLock chan struct{}

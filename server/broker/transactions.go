@@ -29,11 +29,7 @@ type openTransaction struct {
 }
 
 // An AbortedTransaction is one whose records consumers leave out.
-type AbortedTransaction struct {
-	ProducerID  int64
-	First, Last record.Offset // its first record and its marker
-	stable      record.Offset // the last stable offset after it: what was aborted later begins there or after
-}
+type AbortedTransaction = layout.AbortedTransaction
 
 // abortedTransactions are those of a partition, by their last offsets. They are stored in chunks, rows of the index, of which only the newest is
 // in memory: there may be millions.
@@ -43,11 +39,8 @@ type abortedTransactions struct {
 	newest []AbortedTransaction // of the chunk after them
 }
 
-const (
-	abortedBytes = 32
-	// chunkSize is how many aborted transactions a chunk has.
-	chunkSize = 64
-)
+// chunkSize is how many aborted transactions a chunk has.
+const chunkSize = 64
 
 // stableOffset returns the offset up to which consumers read that want committed records only.
 func (p *partitionState) stableOffset() record.Offset {
@@ -108,9 +101,9 @@ func (m *shardStateMachine) setTransactions(p *partitionState, t *partitionTrans
 
 // addAborted adds an aborted transaction and writes its chunk.
 func (m *shardStateMachine) addAborted(partition record.Partition, t *partitionTransactions, aborted AbortedTransaction) {
-	aborted.stable = aborted.Last + 1
+	aborted.Stable = aborted.Last + 1
 	if len(t.open) > 0 {
-		aborted.stable = t.open[0].first
+		aborted.Stable = t.open[0].first
 	}
 	a := &t.aborted
 	if len(a.newest) == chunkSize {
@@ -118,11 +111,11 @@ func (m *shardStateMachine) addAborted(partition record.Partition, t *partitionT
 		a.newest = nil
 	}
 	a.newest = append(slices.Clip(a.newest), aborted)
-	value := make([]byte, 0, len(a.newest)*abortedBytes)
+	value := make([]byte, 0, len(a.newest)*layout.AbortedBytes)
 	for i := range a.newest {
-		value = a.newest[i].append(value)
+		value = a.newest[i].Append(value)
 	}
-	m.batch.Put(m.shard.id, abortedKey(partition, a.first+uint32(len(a.full))), value)
+	m.batch.Put(m.shard.id, layout.AbortedKey(partition, a.first+uint32(len(a.full))), value)
 }
 
 // forgetAborted removes the chunks whose transactions all lie before an offset. The newest one stays, unless everything goes.
@@ -133,40 +126,15 @@ func (m *shardStateMachine) forgetAborted(p *partitionState, before record.Offse
 	}
 	next := *t
 	for len(next.aborted.full) > 0 && next.aborted.full[0] < before {
-		m.batch.Delete(m.shard.id, abortedKey(p.id, next.aborted.first))
+		m.batch.Delete(m.shard.id, layout.AbortedKey(p.id, next.aborted.first))
 		next.aborted.first++
 		next.aborted.full = next.aborted.full[1:]
 	}
 	if before == math.MaxInt64 && len(next.aborted.newest) > 0 {
-		m.batch.Delete(m.shard.id, abortedKey(p.id, next.aborted.first))
+		m.batch.Delete(m.shard.id, layout.AbortedKey(p.id, next.aborted.first))
 		next.aborted.newest = nil
 	}
 	m.setTransactions(p, &next)
-}
-
-func abortedKey(partition record.Partition, chunk uint32) []byte {
-	return binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32([]byte{kinds.RowAborted}, uint32(partition)), chunk)
-}
-
-func (t *AbortedTransaction) append(dst []byte) []byte {
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(t.ProducerID))
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(t.First))
-	dst = binary.LittleEndian.AppendUint64(dst, uint64(t.Last))
-	return binary.LittleEndian.AppendUint64(dst, uint64(t.stable))
-}
-
-func parseAborted(b []byte) ([]AbortedTransaction, error) {
-	if len(b) == 0 || len(b)%abortedBytes != 0 {
-		return nil, fmt.Errorf("aborted transactions of %d bytes: %w", len(b), record.ErrCorrupt)
-	}
-	all := make([]AbortedTransaction, 0, len(b)/abortedBytes)
-	for ; len(b) > 0; b = b[abortedBytes:] {
-		all = append(all, AbortedTransaction{
-			ProducerID: int64(binary.LittleEndian.Uint64(b)), First: record.Offset(binary.LittleEndian.Uint64(b[8:])),
-			Last: record.Offset(binary.LittleEndian.Uint64(b[16:])), stable: record.Offset(binary.LittleEndian.Uint64(b[24:])),
-		})
-	}
-	return all, nil
 }
 
 // readTransactions reads what the index knows of a partition's transactions.
@@ -187,10 +155,10 @@ func readTransactions(db *index.Index, shard record.Shard, partition record.Part
 		return nil, err
 	}
 	slices.SortFunc(t.open, func(a, b openTransaction) int { return int(min(max(a.first-b.first, -1), 1)) })
-	rows, scanError = db.Scan(shard, binary.BigEndian.AppendUint32([]byte{kinds.RowAborted}, uint32(partition)))
+	rows, scanError = db.Scan(shard, layout.AbortedPrefix(partition))
 	a := &t.aborted
 	for key, value := range rows {
-		chunk, err := parseAborted(value)
+		chunk, err := layout.ParseAborted(value)
 		if err != nil {
 			return nil, fmt.Errorf("partition %d: %w", partition, err)
 		}
@@ -217,12 +185,12 @@ func (b *Broker) abortedBetween(p *partitionState, t *partitionTransactions, fro
 	for ; i <= len(t.aborted.full); i++ {
 		chunk := t.aborted.newest
 		if i < len(t.aborted.full) {
-			row, ok, err := b.config.Index.Get(p.shard.id, abortedKey(p.id, t.aborted.first+uint32(i)))
+			row, ok, err := b.config.Index.Get(p.shard.id, layout.AbortedKey(p.id, t.aborted.first+uint32(i)))
 			if err == nil && !ok {
 				return nil, errForgotten
 			}
 			if err == nil {
-				chunk, err = parseAborted(row)
+				chunk, err = layout.ParseAborted(row)
 			}
 			if err != nil {
 				return nil, fmt.Errorf("%w: %w", ErrStorage, err)
@@ -232,7 +200,7 @@ func (b *Broker) abortedBetween(p *partitionState, t *partitionTransactions, fro
 			if a.Last >= from && a.First < to {
 				found = append(found, a)
 			}
-			if a.stable >= to {
+			if a.Stable >= to {
 				slices.SortFunc(found, compareFirst)
 				return found, nil
 			}

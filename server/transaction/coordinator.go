@@ -90,7 +90,7 @@ func (c *Coordinator) Load() error {
 	states := map[string]*State{}
 	rows, scanError := c.config.Index.Scan(c.config.Shard, []byte{kinds.RowTransaction})
 	for key, value := range rows {
-		r, err := parseRow(value)
+		r, err := ParseRow(value)
 		if err != nil {
 			return fmt.Errorf("shard %d: transactional id %q: %w", c.config.Shard, key[1:], err)
 		}
@@ -123,7 +123,7 @@ func (c *Coordinator) Replay(batch *index.Batch, body []byte) error {
 	if applied := c.proposals[r.token]; applied != nil {
 		*applied = true
 	}
-	key := append([]byte{kinds.RowTransaction}, r.id...)
+	key := RowKey(r.id)
 	if r.next == nil {
 		delete(c.states, r.id)
 		batch.Delete(c.config.Shard, key)

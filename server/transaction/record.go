@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/rows"
 )
@@ -80,7 +81,11 @@ func decodeState(d *rows.Decoder) *State {
 	return s
 }
 
-func parseRow(b []byte) (*State, error) {
+// RowKey returns the key of a transactional id's row in the index.
+func RowKey(id string) []byte { return append([]byte{kinds.RowTransaction}, id...) }
+
+// ParseRow decodes the value of a row.
+func ParseRow(b []byte) (*State, error) {
 	d := rows.NewDecoder("transaction row", b)
 	s := decodeState(&d)
 	return s, d.Finish()

@@ -1,0 +1,31 @@
+package main
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/recovery"
+)
+
+func TestRecoverListsTransactions(t *testing.T) {
+	report := newRecoverReport("d", &server.Recovery{Report: recovery.Report{UnknownPartitions: 2, Transactions: []recovery.Transaction{
+		{ProducerID: 3, Present: []recovery.Part{{Topic: "t", First: 0}}},
+		{
+			ID: "copy", ProducerID: 4, Committed: true, Torn: true, PartsUnknown: true,
+			Present: []recovery.Part{{Topic: "t", Partition: 1, First: 7}}, Incomplete: []recovery.Part{{Topic: "t", First: -1}, {Group: "g", First: -1}},
+		},
+	}}}, false)
+	var out strings.Builder
+	for _, table := range report.tables() {
+		if err := table.Write(&out); err != nil {
+			t.Fatal(err)
+		}
+	}
+	got := strings.Join(strings.Fields(out.String()), " ")
+	for _, want := range []string{"(unknown) 3 aborted t/0@0 -", "copy 4 torn t/1@7 t/0, group g, unknown places", "2 partitions", "--accept-loss"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("%q is missing in\n%s", want, out.String())
+		}
+	}
+}

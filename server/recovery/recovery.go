@@ -1,0 +1,138 @@
+// Package recovery makes the state of a stopped node consistent after its operator has accepted a
+// loss.
+//
+// Each shard's log is a prefix of what the cluster wrote, but the prefixes can end at different
+// moments: a backup may come from a node that lagged in one shard. The index may also be ahead of a
+// log that lost its end. Repair cuts partitions back to the records that exist, keeps the metadata
+// from reusing numbers that the data shards already know, and ends the transactions that no
+// coordinator would end.
+//
+// The package only changes rows of the index, in formats that need no feature level. Its caller
+// takes a snapshot of every shard afterwards. An interrupted Repair can be repeated.
+package recovery
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/restore"
+)
+
+// skippedProducerIDs is how many producer ids a recovery leaves unused after a loss. Producers
+// that are still running may hold ids of which the directory knows nothing.
+const skippedProducerIDs = 1 << 20
+
+// Config describes a node whose log entries have all been applied to its index.
+type Config struct {
+	Index      *index.Index
+	DataShards int
+	// Entries returns the retained entries of a shard.
+	Entries func(record.Shard) restore.Entries
+	// CoordinatorShard returns the shard that coordinates a transactional id.
+	CoordinatorShard func(id string) record.Shard
+	// Intact says that the node was alone and that no file is missing.
+	Intact bool
+}
+
+// A Report lists what Repair found.
+type Report struct {
+	// Records are lost, as far as the directory can tell.
+	Records []LostRange
+	// Transactions were ended by the recovery, or are torn.
+	Transactions []Transaction
+	// UnknownPartitions counts the partitions with records whose creation the metadata has lost.
+	// The node removes them when it starts.
+	UnknownPartitions int
+}
+
+// A LostRange holds the records of a partition from offset From up to, but not including, To.
+type LostRange struct {
+	Topic     string
+	Partition int32
+	From, To  record.Offset
+}
+
+// A repair is one run of Repair.
+type repair struct {
+	Config
+	Report
+	metadata *meta.StateMachine
+	view     *meta.View // before the repair
+
+	truncated map[record.Partition]bool // partitions that lost their newest records
+	used      meta.Usage                // what the data shards know
+}
+
+// Repair changes the index so that its shards agree with the log and with each other.
+func Repair(config Config) (*Report, error) {
+	r := &repair{Config: config, metadata: meta.New(meta.Config{}), truncated: map[record.Partition]bool{}}
+	if err := r.scan(record.Metadata, nil, r.metadata.Load); err != nil {
+		return nil, err
+	}
+	r.view = r.metadata.View()
+	for shard := range r.shards {
+		if err := r.truncateLost(shard); err != nil {
+			return nil, fmt.Errorf("shard %d: drop lost entries: %w", shard, err)
+		}
+	}
+	r.Intact = r.Intact && len(r.Records) == 0
+	if err := r.reconcileTransactions(); err != nil {
+		return nil, fmt.Errorf("reconcile transactions: %w", err)
+	}
+	if !r.Intact {
+		r.used.SkipProducerIDs = skippedProducerIDs
+	}
+	err := r.update(func(batch *index.Batch) error {
+		return r.metadata.Reconcile(r.used, func(key, value []byte) {
+			if value == nil {
+				batch.Delete(record.Metadata, key)
+			} else {
+				batch.Put(record.Metadata, key, value)
+			}
+		})
+	})
+	if err != nil {
+		return nil, fmt.Errorf("reconcile metadata: %w", err)
+	}
+	return &r.Report, nil
+}
+
+// shards yields the data shards.
+func (r *repair) shards(yield func(record.Shard) bool) {
+	for i := range r.DataShards {
+		if !yield(record.Shard(i + 1)) {
+			return
+		}
+	}
+}
+
+// scan visits the rows of a shard that have a prefix, and stops at the first error.
+func (r *repair) scan(shard record.Shard, prefix []byte, visit func(key, value []byte) error) error {
+	rows, scanError := r.Index.Scan(shard, prefix)
+	var err error
+	for key, value := range rows {
+		if err = visit(key, value); err != nil {
+			break
+		}
+	}
+	return errors.Join(err, scanError())
+}
+
+// update commits the changes to the index unless change fails.
+func (r *repair) update(change func(*index.Batch) error) error {
+	batch := r.Index.NewBatch()
+	defer batch.Close()
+	if err := change(batch); err != nil {
+		return err
+	}
+	return batch.Commit()
+}
+
+// isUnknown reports whether a partition was created after the end of the metadata's log.
+func (r *repair) isUnknown(partition record.Partition) bool {
+	topic, _ := r.view.Partition(partition)
+	return topic == nil && !r.view.IsDeleted(partition)
+}
