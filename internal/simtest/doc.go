@@ -28,6 +28,9 @@
 // end the process before any operation, including during a start or the installation of a snapshot. Only one
 // copy of the data is destroyed at a time.
 //
+// Two faults bring their own clients and checks. clock_skew.go moves all clocks by less than a second while
+// transactions commit offsets. restored_backup.go recovers the copy of a lagging node in a second cluster.
+//
 // The seed determines the faults, their times and the surviving data, but not the scheduling of goroutines. A
 // failed seed may therefore need several runs to fail again. Each seed runs in its own process on one
 // processor, with as many processes in parallel as there are processors. `make sim` prints the simulated

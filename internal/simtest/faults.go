@@ -47,6 +47,8 @@ func faults() []fault {
 		{"full-disk", scopeOneNode, false, fullOne},
 		{"full-disks", scopeAllNodes, false, fullAll},
 		{"clock", scopeOneNode, false, clockOne},
+		{"clock-skew", scopeAllNodes, true, skewClocks},
+		{"restored-backup", scopeAllNodes, true, restoreBackup},
 		{"flipped-bit", scopeDataLoss, false, flipBit},
 		{"lost-index", scopeOneNode, false, deleteDirectory("index")},
 		{"lost-log", scopeDataLoss, false, deleteDirectory("log")},

@@ -5,6 +5,8 @@ import (
 	"sort"
 	"sync"
 	"time"
+
+	"github.com/stela-db/stela/log/record"
 )
 
 // maxViolations limits the number of reported violations.
@@ -132,6 +134,8 @@ type Final struct {
 	Streams    map[string][]string    // event IDs from version 0
 	Keys       map[string][]KeyUpdate // what is left of each key in the compacted topic
 	Transfers  map[string][]int       // the partitions that have each committed transfer
+
+	transferOffsets map[transferCopy]record.Offset
 }
 
 // Check compares the history with the final content and returns all violations.

@@ -134,6 +134,24 @@ var mutants = []mutant{
 		faults: "kill,restart,power", seeds: 20,
 	},
 	{
+		name: "timestamps decide between offset commits", file: "server/group/transaction.go",
+		from:   "byDate := !m.config.OffsetsInLogOrder()",
+		to:     "byDate := true",
+		faults: "clock-skew", seeds: 5,
+	},
+	{
+		name: "a recovery leaves orphaned transactions open", file: "server/recovery/transactions.go",
+		from:   "\t\tif t.orphaned {",
+		to:     "\t\tif false {",
+		faults: "restored-backup", seeds: 10,
+	},
+	{
+		name: "a recovery does not list torn transactions", file: "server/recovery/transactions.go",
+		from:   "listed.Torn = len(listed.Incomplete) > 0 || listed.PartsUnknown",
+		to:     "listed.Torn = false",
+		faults: "restored-backup", seeds: 10,
+	},
+	{
 		name: "data found at startup is not synced", file: "log/recover.go",
 		from:   "if err := file.SyncData(); err != nil {",
 		to:     "if err := error(nil); err != nil {",

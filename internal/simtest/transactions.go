@@ -111,15 +111,20 @@ func (t *transactor) transfer(ctx context.Context, value string, partitions []in
 	if t.random.IntN(20) == 0 {
 		return false, errStart // and leave the transaction open
 	}
+	err = t.end(ctx, commit)
+	return commit && err == nil, err
+}
+
+func (t *transactor) end(ctx context.Context, commit bool) error {
 	in := kmsg.NewPtrEndTxnRequest()
 	in.TransactionalID, in.ProducerID, in.ProducerEpoch, in.Commit = t.id, t.producer, t.epoch, commit
 	out, err := t.request(ctx, in, func(out kmsg.Response) int16 { return out.(*kmsg.EndTxnResponse).ErrorCode })
 	if err != nil {
-		return false, err
+		return err
 	}
 	ended := out.(*kmsg.EndTxnResponse)
 	t.producer, t.epoch, t.sequence = ended.ProducerID, ended.ProducerEpoch, map[int32]int32{}
-	return commit, nil
+	return nil
 }
 
 func (t *transactor) write(ctx context.Context, partition int32, value string) error {
@@ -191,6 +196,7 @@ func (w *Workload) readTransfers(ctx context.Context, final *Final) error {
 			return err
 		}
 	}
+	final.Transfers, final.transferOffsets = map[string][]int{}, map[transferCopy]record.Offset{}
 	left := map[int32]int64{}
 	ends.Each(func(o kadm.ListedOffset) {
 		if o.Offset > 0 {
@@ -208,6 +214,7 @@ func (w *Workload) readTransfers(ctx context.Context, final *Final) error {
 			}
 			if !r.Attrs.IsControl() {
 				final.Transfers[string(r.Value)] = append(final.Transfers[string(r.Value)], int(r.Partition))
+				final.transferOffsets[transferCopy{int(r.Partition), string(r.Value)}] = record.Offset(r.Offset)
 			}
 		})
 	}

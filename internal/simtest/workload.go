@@ -422,7 +422,7 @@ const listRetryInterval = 100 * time.Millisecond
 
 // ReadAll reads the final content of the topics.
 func (w *Workload) ReadAll(ctx context.Context) (Final, error) {
-	final := Final{Partitions: map[int32][]string{}, Streams: map[string][]string{}, Keys: map[string][]KeyUpdate{}, Transfers: map[string][]int{}}
+	final := Final{Partitions: map[int32][]string{}, Streams: map[string][]string{}, Keys: map[string][]KeyUpdate{}}
 	client, err := kgo.NewClient(w.options(kgo.ConsumePartitions(fromStart()))...)
 	if err != nil {
 		return final, err
