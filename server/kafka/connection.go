@@ -44,7 +44,7 @@ type connection struct {
 	quota          *quotaUse                      // nil before the first request under quotas
 	fetchSession   *fetchSession                  // nil: there is none; used by whoever handles a request
 	fetchPacer     broker.FetchPacer              // likewise
-	writing        atomic.Int64                   // since when a part of a response is being written, in Unix nanoseconds; 0: none is
+	writing        atomic.Int64                   // since when a part of a response is being written, as Server.uptime; 0: none is
 	holdsMemory    atomic.Bool                    // the response holds some of Server.responseMemory
 	known          atomic.Bool                    // the client has said who it is
 
@@ -387,7 +387,7 @@ func (c *connection) writeInTime(write func() error) error {
 	if err := c.conn.SetWriteDeadline(now.Add(c.server.limits.Write)); err != nil {
 		return err
 	}
-	c.writing.Store(now.UnixNano())
+	c.writing.Store(c.server.uptime(now))
 	defer c.writing.Store(0)
 	return write()
 }

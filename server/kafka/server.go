@@ -40,6 +40,7 @@ type Config struct {
 
 // A Server accepts connections of Kafka clients and answers their requests.
 type Server struct {
+	created        time.Time
 	config         Config
 	limits         Limits
 	logger         *slog.Logger
@@ -70,6 +71,7 @@ func NewServer(config Config) (*Server, error) {
 		return nil, errors.New("kafka server without a listener")
 	}
 	s := &Server{
+		created: time.Now(),
 		config:  config,
 		limits:  config.Limits.withDefaults(),
 		logger:  config.Logger,

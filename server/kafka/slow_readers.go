@@ -25,12 +25,16 @@ func (m *fetchMemory) await(ctx context.Context, s *Server) error {
 	}
 }
 
+// uptime converts a moment to nanoseconds on the monotonic clock, counted from 1 at the server's
+// start. With the wall clock, a step forward would make a healthy client look slow.
+func (s *Server) uptime(at time.Time) int64 { return int64(at.Sub(s.created)) + 1 }
+
 // closeSlowest closes the connection that has waited longest for its client to take a part of a response, if that is slow and the
 // response holds memory that others wait for.
 func (s *Server) closeSlowest() {
 	s.mu.Lock()
 	var slowest *connection
-	since := time.Now().Add(-slowWrite).UnixNano()
+	since := s.uptime(time.Now().Add(-slowWrite))
 	for c := range s.open {
 		if started := c.writing.Load(); started != 0 && started <= since && c.holdsMemory.Load() {
 			slowest, since = c, started
