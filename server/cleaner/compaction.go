@@ -179,12 +179,13 @@ type compactionPass struct {
 // beyond the end, the pass is given up: it may hold an open transaction, or records that are too new.
 func (p *compactionPass) run(start, end record.Offset) error {
 	dirty := p.through
-	err := eachRun(p.config.Index, p.partition, dirty, end, func(run *index.Run) (bool, error) {
+	all := func(*index.Run) bool { return true }
+	err := p.readRuns(p.partition, dirty, end, all, func(run *index.Run, stored []byte) (bool, error) {
 		if run.Last >= end {
 			return false, errOutdated
 		}
 		p.through = run.Last + 1
-		return len(p.newest)+len(p.survivors) < maxKeysPerPass, p.addKeys(run)
+		return len(p.newest)+len(p.survivors) < maxKeysPerPass, p.addKeys(run, stored)
 	})
 	if err != nil {
 		return err
@@ -193,18 +194,11 @@ func (p *compactionPass) run(start, end record.Offset) error {
 	p.survivors = append(p.survivors, p.through-1) // it may be a marker
 	slices.Sort(p.survivors)
 	rewriter := newRewriter(p)
-	err = eachRun(p.config.Index, p.partition, start, p.through, func(run *index.Run) (bool, error) {
+	mayStay := func(run *index.Run) bool { return run.First < dirty || p.hasSurvivor(run) }
+	err = p.readRuns(p.partition, start, p.through, mayStay, func(run *index.Run, batches []byte) (bool, error) {
 		if run.Last >= p.through {
 			return false, errOutdated
 		}
-		if wasRead := run.First >= dirty; wasRead && !p.hasSurvivor(run) {
-			return true, rewriter.add(run, nil)
-		}
-		batches, release, err := p.readRun(run)
-		if err != nil {
-			return false, err
-		}
-		defer release()
 		if run.Last < dirty {
 			p.records += countRecords(batches)
 		}
@@ -218,12 +212,7 @@ func (p *compactionPass) run(start, end record.Offset) error {
 }
 
 // addKeys notes the newest record of each key in a dirty run, and whether the run holds something that no later record replaces.
-func (p *compactionPass) addKeys(run *index.Run) error {
-	stored, release, err := p.readRun(run)
-	if err != nil {
-		return err
-	}
-	defer release()
+func (p *compactionPass) addKeys(run *index.Run, stored []byte) error {
 	p.records += countRecords(stored)
 	survives := false
 	for len(stored) > 0 {

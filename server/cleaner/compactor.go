@@ -192,15 +192,6 @@ func (c *Compactor) throttle(bytes int) error {
 	return c.ctx.Err()
 }
 
-// readRun reads a run, at the speed that is allowed.
-func (w *writer) readRun(run *index.Run) ([]byte, func(), error) {
-	if err := w.throttle(int(run.Bytes)); err != nil {
-		return nil, nil, err
-	}
-	w.read.Add(int64(run.Bytes))
-	return w.ReadRun(run)
-}
-
 // rewrite writes one entry, provided that the topic still has the options by which it was made.
 func (w *writer) rewrite(r *Rewrite, options *meta.TopicOptions) error {
 	if err := w.throttle(r.Bytes()); err != nil {

@@ -134,13 +134,12 @@ func TestLateRewrite(t *testing.T) {
 		p.wantRecords("0:a=1 3:b=3")
 	})
 	// Relocation joins runs regardless of transactions. The open one must not count as committed.
-	for name, before := range map[string]string{"while keys are read": "x=0 x=1 a=1", "after keys were read": "x=0,x=1,a=1"} {
+	for name, method := range map[string]string{"before keys are read": "ConfirmedView", "while keys are read": "ReadRun"} {
 		withNode(t, name, func(_ *testing.T, n *testNode) {
 			p := n.create("t", compacted)
-			p.write(before)
+			p.write("x=0,x=1,a=1")
 			p.writeTransactional("a=aborted,x=aborted")
-			runs := p.runs()
-			n.shard.before["ReadRun"] = then(func() { p.move(runs[len(runs)-2:]...) })
+			n.shard.before[method] = then(func() { p.move(p.runs()...) })
 			n.compact()
 			p.endTransaction(false)
 			n.compact()
@@ -152,7 +151,7 @@ func TestLateRewrite(t *testing.T) {
 		p.write("x=1 a=1")
 		n.skip(time.Hour)
 		p.write("a=2 a=3")
-		n.shard.before["ReadRun"] = then(func() { p.move(p.runs()[1:]...) })
+		n.shard.before["ConfirmedView"] = then(func() { p.move(p.runs()[1:]...) })
 		n.compact()
 		p.wantRecords("0:x=1 1:a=1 2:a=2 3:a=3")
 	})

@@ -295,7 +295,10 @@ func (w *writer) readCommands(live *livePartition, run *index.Run) ([]byte, erro
 
 // addCopy adds a copy of a run to what is to be written.
 func (w *writer) addCopy(next *Rewrite, run *index.Run, commands []byte) error {
-	stored, release, err := w.readRun(run)
+	if err := w.countRead(run); err != nil {
+		return err
+	}
+	stored, release, err := w.ReadRun(run)
 	if err != nil {
 		return err
 	}
