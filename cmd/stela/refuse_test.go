@@ -51,7 +51,7 @@ func TestPortInUse(t *testing.T) {
 	free := []string{"--kafka", "127.0.0.1:0", "--http", "127.0.0.1:0", "--log-level", "error"}
 	for name, args := range map[string][]string{
 		"kafka": append([]string{"serve", "--data", t.TempDir()}, append(free, "--kafka", address)...),
-		"http":  append([]string{"serve", "--data", t.TempDir()}, append(free, "--http", address)...),
+		"http":  {"serve", "--data", t.TempDir(), "--kafka", "127.0.0.1:0", "--http", address, "--log-level", "error"},
 		"raft":  append([]string{"serve", "--data", t.TempDir(), "--peers", "1=" + address + ",2=127.0.0.1:1,3=127.0.0.1:2"}, free...),
 	} {
 		t.Run(name, func(t *testing.T) {
