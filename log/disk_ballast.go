@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/stela-db/stela/internal/private"
 )
 
 const (
@@ -52,7 +54,7 @@ func OpenBallast(fs FS, dir string, logger *slog.Logger) *Ballast {
 	b := &Ballast{fs: fs, dir: dir, logger: logger, closing: make(chan struct{})}
 	names, err := fs.List(dir)
 	if err != nil { // it does not exist yet; on a full disk, refillFiles creates it later
-		_ = fs.MkdirAll(dir, 0o755)
+		_ = fs.MkdirAll(dir, private.DirMode)
 	}
 	for _, name := range names {
 		if strings.HasSuffix(name, ballastSuffix) {

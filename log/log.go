@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 )
@@ -139,7 +140,7 @@ func Open(config Config) (*Log, error) {
 
 func (l *Log) open() error {
 	fs, dir := l.config.FS, l.config.Dir
-	if err := fsync.Mkdir(fs, dir, 0o755); err != nil {
+	if err := fsync.Mkdir(fs, dir, private.DirMode); err != nil {
 		return err
 	}
 	lock, err := fs.Lock(fs.PathJoin(dir, lockName))

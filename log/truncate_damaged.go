@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/log/segment"
 )
 
@@ -21,7 +22,7 @@ func TruncateDamaged(fs FS, dir string, damage *CorruptError, backupDir string) 
 	if !ok {
 		return damage
 	}
-	if err := fs.MkdirAll(backupDir, 0o755); err != nil {
+	if err := fs.MkdirAll(backupDir, private.DirMode); err != nil {
 		return fmt.Errorf("create directory %s: %w", backupDir, err)
 	}
 	names, err := fs.List(dir)

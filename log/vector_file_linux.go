@@ -8,6 +8,8 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"golang.org/x/sys/unix"
+
+	"github.com/stela-db/stela/internal/privatefs"
 )
 
 const (
@@ -17,8 +19,8 @@ const (
 	sectorBytes = 512
 )
 
-// OSFS returns the operating system's file system.
-func OSFS() FS { return osFS{vfs.Default} }
+// OSFS returns the operating system's file system. New files are private to the user.
+func OSFS() FS { return osFS{privatefs.New()} }
 
 type osFS struct{ vfs.FS }
 

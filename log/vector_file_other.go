@@ -2,7 +2,7 @@
 
 package log
 
-import "github.com/cockroachdb/pebble/v2/vfs"
+import "github.com/stela-db/stela/internal/privatefs"
 
-// OSFS returns the operating system's file system.
-func OSFS() FS { return vfs.Default }
+// OSFS returns the operating system's file system. New files are private to the user.
+func OSFS() FS { return privatefs.New() }

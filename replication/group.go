@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
@@ -63,7 +64,7 @@ func (g *Group) open(machine StateMachine) error {
 	config := &g.node.config
 	dir := g.dir()
 	for _, folder := range []string{config.FS.PathDir(dir), dir} {
-		if err := fsync.Mkdir(config.FS, folder, 0o755); err != nil {
+		if err := fsync.Mkdir(config.FS, folder, private.DirMode); err != nil {
 			return err
 		}
 	}

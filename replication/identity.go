@@ -9,6 +9,7 @@ import (
 	iofs "io/fs"
 
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
@@ -110,7 +111,7 @@ func newIdentity(fs log.FS, dir string, node int32) (*identityFile, error) {
 	if _, err := fs.Stat(fs.PathJoin(dir, raftDir)); err == nil {
 		return nil, fmt.Errorf("data directory %s contains raft state but no file %q: restore the file, or empty the directory so that the node rejoins as a new member", dir, identityName)
 	}
-	if err := fsync.MkdirAll(fs, dir, 0o755); err != nil {
+	if err := fsync.MkdirAll(fs, dir, private.DirMode); err != nil {
 		return nil, err
 	}
 	f := &identityFile{Identity: Identity{Node: node}}

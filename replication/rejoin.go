@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 )
@@ -167,7 +168,7 @@ func moveInto(fs log.FS, folder, name string) error {
 		return fmt.Errorf("list %s: %w", folder, err)
 	}
 	target := fs.PathJoin(folder, name)
-	if err := fsync.Mkdir(fs, target, 0o755); err != nil {
+	if err := fsync.Mkdir(fs, target, private.DirMode); err != nil {
 		return err
 	}
 	for _, file := range names {

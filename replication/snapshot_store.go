@@ -17,6 +17,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 )
@@ -77,7 +78,7 @@ type snapshotStore struct {
 // openSnapshotStore reads the headers of all snapshots. Unreadable files are ignored but not removed.
 // Incomplete files are removed.
 func openSnapshotStore(fs log.FS, dir string, logger *slog.Logger, fatal func(error)) (*snapshotStore, error) {
-	if err := fsync.Mkdir(fs, dir, 0o755); err != nil {
+	if err := fsync.Mkdir(fs, dir, private.DirMode); err != nil {
 		return nil, err
 	}
 	names, err := fs.List(dir)

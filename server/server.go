@@ -19,6 +19,7 @@ import (
 	"github.com/stela-db/stela/internal/fsync"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/replication"
@@ -93,6 +94,7 @@ func start(config Config) (*Server, error) {
 	s.pool = frame.NewPool(pooledBufferBytes())
 	if config.Storage == nil { // a process of its own, not one of many nodes of a test
 		s.pool = frame.NewMappedPool(pooledBufferBytes())
+		private.CheckDataDirectory(s.config.Data, s.logger)
 	}
 	if err := s.open(); err != nil {
 		return nil, errors.Join(err, s.Close())
@@ -117,7 +119,7 @@ func (s *Server) addCloser(what string, c func() error) {
 
 func (s *Server) open() error {
 	fs := s.config.Storage
-	if err := fsync.MkdirAll(fs, s.config.Data, 0o755); err != nil {
+	if err := fsync.MkdirAll(fs, s.config.Data, private.DirMode); err != nil {
 		return err
 	}
 	lock, err := fs.Lock(fs.PathJoin(s.config.Data, "LOCK"))

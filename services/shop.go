@@ -31,6 +31,7 @@ import (
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/gateway"
@@ -231,9 +232,13 @@ func (c Config) Definition(role string) (framework.Definition, error) {
 // Run runs the roles until ctx ends, and then returns nil. If one of them fails, it stops the others and returns the
 // error.
 func Run(ctx context.Context, config Config) error {
+	onDisk := config.FS == nil
 	config = config.withDefaults()
 	if err := config.Validate(); err != nil {
 		return err
+	}
+	if onDisk {
+		private.CheckDataDirectory(config.Data, config.Logger)
 	}
 	config.guard = config.gatekeeper()
 	config, closeAll, err := config.listenAll()

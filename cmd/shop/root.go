@@ -79,6 +79,7 @@ environment overrides the file.`,
 		if err := command.ApplySettings(cmd, environment, t.Getenv); err != nil {
 			return err
 		}
+		command.WarnAboutSecrets(cmd, t.Err)
 		var err error
 		if g.security, err = g.Security(environment, t.Getenv); err != nil {
 			return err

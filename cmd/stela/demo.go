@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/private"
 )
 
 const (
@@ -117,9 +118,10 @@ func (d *demo) directory() (remove func(), err error) {
 	if len(entries) > 0 {
 		return nil, command.WithHint(fmt.Errorf("directory %s is not empty", d.data), "use a new or empty directory")
 	}
-	if err := os.MkdirAll(d.data, 0o755); err != nil {
+	if err := os.MkdirAll(d.data, private.DirMode); err != nil {
 		return nil, fmt.Errorf("create the data directory: %w", err)
 	}
+	private.AdoptEmpty(d.data)
 	d.cluster.Data = d.data
 	return func() {}, nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/internal/process"
 )
 
@@ -38,10 +39,10 @@ func (c *demoCluster) running() []*process.Process {
 
 // logFile opens a process's log for appending.
 func (c *demoCluster) logFile(name string) (*os.File, error) {
-	if err := os.MkdirAll(c.logs(), 0o755); err != nil {
+	if err := os.MkdirAll(c.logs(), private.DirMode); err != nil {
 		return nil, fmt.Errorf("create the directory for logs: %w", err)
 	}
-	file, err := os.OpenFile(filepath.Join(c.logs(), name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+	file, err := os.OpenFile(filepath.Join(c.logs(), name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, private.FileMode)
 	if err != nil {
 		return nil, fmt.Errorf("open a log file: %w", err)
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/private"
 )
 
 // blockProfileRate is the blocked time for each sample. Recording every wait would distort the CPU profile.
@@ -67,7 +68,7 @@ func startBlockProfile(name string) (stop func(), err error) {
 }
 
 func createProfile(flag, name string) (*os.File, error) {
-	file, err := os.Create(name)
+	file, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, private.FileMode)
 	if err != nil {
 		return nil, command.WithHint(fmt.Errorf("%s: %w", flag, err), "use a file in an existing directory")
 	}

@@ -80,6 +80,7 @@ environment overrides the file.`,
 			}
 			return err
 		}
+		command.WarnAboutSecrets(cmd, t.Err)
 		if command.IsTerminal(t.In) {
 			g.Ask = func(prompt string) (string, error) { return command.AskPassword(cmd.Context(), t.In, t.Err, prompt) }
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/certs"
+	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/server"
 )
 
@@ -61,6 +62,7 @@ func certsBelow(data string) string { return filepath.Join(data, defaultCerts) }
 // them can create alone.
 func createCertificates(config server.Config) error {
 	if len(config.Peers) == 0 {
+		private.AdoptEmpty(config.Data) // With the certificates, it is no longer empty.
 		return ensureCertificates(config.Certs, map[int32][]string{config.Node: hostsOf(config)})
 	}
 	_, err := certs.NodeCertificate(config.Certs, config.Node)
@@ -181,6 +183,7 @@ func (l *localCluster) protect(g *globalFlags) (err error) {
 	if l.secure && l.insecure {
 		return command.Usagef("--secure and --insecure cannot be used together; give one")
 	}
+	private.AdoptEmpty(l.Data)
 	login := g.Login
 	if l.secure {
 		if login.Certs == "" {

@@ -19,6 +19,8 @@ import (
 	"regexp"
 	"slices"
 	"time"
+
+	"github.com/stela-db/stela/internal/private"
 )
 
 const (
@@ -70,7 +72,7 @@ func Create(folder string, set Set) ([]Created, error) {
 	if set.Validity == 0 {
 		set.Validity = DefaultValidity
 	}
-	if err := os.MkdirAll(folder, 0o700); err != nil {
+	if err := os.MkdirAll(folder, private.DirMode); err != nil {
 		return nil, err
 	}
 	ca, created, err := openCA(folder, set.Cluster)

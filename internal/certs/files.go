@@ -13,6 +13,8 @@ import (
 	"strconv"
 	"sync"
 	"time"
+
+	"github.com/stela-db/stela/internal/private"
 )
 
 // The files of a directory.
@@ -89,8 +91,19 @@ func open(folder, own string, serves bool, logger *slog.Logger) (*Certificates, 
 	if err := c.checkUsable(pair.Leaf); err != nil {
 		c.logger.Warn("peers will reject this certificate: replace it, for example with 'stela cert'", "file", own, "error", err)
 	}
+	for _, file := range KeyFiles(folder) {
+		if private.IsExposed(file) {
+			c.logger.Warn(private.SecretWarning, "file", file)
+		}
+	}
 	c.current.certificate = &pair
 	return c, nil
+}
+
+// KeyFiles returns the names of the files in a folder that hold private keys. Some may not exist.
+func KeyFiles(folder string) []string {
+	files, _ := issuedFiles(folder) // It fails only for a folder whose name is no valid pattern.
+	return append(files, filepath.Join(folder, serviceFile), filepath.Join(folder, caKeyFile))
 }
 
 // ForeignCAs returns the subjects of the trusted CAs that Create has not made for this cluster.

@@ -13,13 +13,15 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/private"
+	"github.com/stela-db/stela/internal/privatefs"
 )
 
 // FS is the file system of a database.
 type FS = vfs.FS
 
 // OSFS returns the operating system's file system.
-func OSFS() FS { return vfs.Default }
+func OSFS() FS { return privatefs.New() }
 
 const (
 	liveName = "state"
@@ -102,7 +104,7 @@ func Exists(fs FS, dir string) bool {
 
 func open(config Config, name string) (*Database, error) {
 	path := config.FS.PathJoin(config.Dir, name)
-	if err := fsync.MkdirAll(config.FS, path, 0o750); err != nil {
+	if err := fsync.MkdirAll(config.FS, path, private.DirMode); err != nil {
 		return nil, err
 	}
 	lock, err := pebble.LockDirectory(path, config.FS)

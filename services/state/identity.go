@@ -9,6 +9,7 @@ import (
 	"github.com/google/uuid"
 
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/private"
 )
 
 // identityName is a file next to the database with the directory's identity.
@@ -28,7 +29,7 @@ func Identity(config Config) (string, error) {
 			return string(id), nil
 		}
 	}
-	if err := fsync.MkdirAll(config.FS, config.Dir, 0o750); err != nil {
+	if err := fsync.MkdirAll(config.FS, config.Dir, private.DirMode); err != nil {
 		return "", err
 	}
 	file, err := config.FS.Create(path, vfs.WriteCategoryUnspecified)

@@ -44,6 +44,10 @@ func (c *call) connect(ctx context.Context, settings properties, options ...kgo.
 	if brokers == "" {
 		return nil, command.Usagef("--bootstrap-server is missing; give the address of a node, such as 127.0.0.1:9092")
 	}
+	if settings["sasl.jaas.config"] != "" || settings["ssl.keystore.key"] != "" {
+		command.WarnAboutSecret(c.err, c.text("command-config"))
+	}
+	command.WarnAboutSecret(c.err, settings["ssl.keystore.location"])
 	security, err := settings.security()
 	if err != nil {
 		return nil, err
