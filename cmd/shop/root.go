@@ -168,6 +168,9 @@ func explainProblem(p *web.Problem) error {
 	case http.StatusUnauthorized:
 		return command.WithHint(err, "log in with --user and --password-file, or with a client certificate in --certs")
 	case http.StatusForbidden:
+		if strings.Contains(p.Detail, "--allowed-hosts") { // It has the next step, and no ACL would help.
+			return err
+		}
 		return command.WithHint(err, "an administrator can allow it with 'stela acl allow'")
 	case http.StatusNotFound:
 		return command.WithHint(err, "check the spelling")

@@ -56,7 +56,10 @@ func explainRefusal(cmd *cobra.Command, err error) error {
 	case errors.Is(err, kerr.UnsupportedSaslMechanism):
 		return command.WithHint(err, "the node accepts no tokens: start it with -c sasl.oauthbearer.jwks.endpoint.url=...")
 	case isClosed && strings.Contains(closed.Error(), "SASL"): // it says so only in its text
-		return command.WithHint(shorten(err, "the node closed the connection, because it requires a login"), needsLogin)
+		return command.WithHint(shorten(err, "the node closed the connection, because it requires a login or is cut off from its cluster"), needsLogin)
+	case !isClosed && folder != "" && errors.Is(err, io.EOF):
+		return command.WithHint(shorten(err, "the node closed the connection, as it does if it is cut off from its cluster"),
+			"name other nodes with --brokers, or run 'stela cluster status' with a super user's certificate")
 	case isClosed && folder != "":
 		return command.WithHint(shorten(err, "the node closed the connection, as it does if it has no TLS"), "leave out --certs")
 	case folder == "" && (isClosed || errors.Is(err, io.EOF)):
@@ -86,7 +89,7 @@ func explainPermission(cmd *cobra.Command, err error, user string) error {
 			return command.WithHint(err, next+"%s OPERATION %s'", user, refusal.resource)
 		}
 	}
-	if status, ok := errors.AsType[*client.StatusError](err); ok && status.Status == http.StatusForbidden {
+	if status, ok := errors.AsType[*client.StatusError](err); ok && status.Status == http.StatusForbidden && status.Kind != "foreign-site" {
 		return command.WithHint(err, next+"%s OPERATION --topic TOPIC'", user)
 	}
 	return nil

@@ -58,7 +58,7 @@ func TestOneAddressHasItsLimit(t *testing.T) {
 			t.Fatal(err)
 		}
 		// The server may close a rejected connection before the request is written.
-		_, _ = conn.Write([]byte("GET /health/live HTTP/1.1\r\nHost: n\r\n\r\n"))
+		_, _ = conn.Write([]byte("GET /health/live HTTP/1.1\r\nHost: localhost\r\n\r\n"))
 		response := make([]byte, 4096)
 		n, _ := conn.Read(response)
 		return conn, string(response[:n])

@@ -36,6 +36,9 @@ func (s *Server) accessRules() *access.Rules {
 // connection is then closed, which makes clients try another broker. They would give up after an
 // authorization error.
 func (c *connection) checkLease(key int16) error {
+	if key == keyAPIVersions {
+		return nil // Clients take a failure of their first request for a mismatch of TLS settings.
+	}
 	principal := c.client.Principal
 	if key == keySASLHandshake || c.authentication.exchange != nil || c.session.Load() != nil {
 		principal = ""
