@@ -45,7 +45,7 @@ func (s *Server) warnAboutCertificateUsers(control *access.Control) {
 	})
 	// Ends when the node knows the ACLs, or with Close.
 	s.serving.Go(func() {
-		if s.broker.AwaitMetadata(ctx); ctx.Err() == nil {
+		if s.broker.Metadata().AwaitMetadata(ctx); ctx.Err() == nil {
 			s.warnAboutUnmatchable(control.Authorizer.Rules(), superUsers)
 		}
 	})

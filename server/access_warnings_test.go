@@ -69,7 +69,7 @@ func TestAccessWarningsAtStart(t *testing.T) {
 						Resource: access.Topic, Pattern: access.Literal, Name: "orders",
 						Principal: test.principal, Host: "*", Operation: access.Read, Permission: access.Deny,
 					}
-					if err := s.broker.AlterAccess(t.Context(), access.ACLRow(acl, false)); err != nil {
+					if err := s.broker.Metadata().AlterAccess(t.Context(), access.ACLRow(acl, false)); err != nil {
 						t.Error(err)
 					}
 					closeNode(t, s)

@@ -27,7 +27,7 @@ func TestBrokerConfigsTakeEffect(t *testing.T) {
 		config.BrokerConfigs = map[string]string{meta.KeyAutoCreateTopics: "false", meta.KeyNodeID: "7", meta.KeyNumPartitions: "4"}
 		s := open(t, config)
 		defer closeNode(t, s)
-		if _, err := s.broker.AutoCreate(t.Context(), "t"); !errors.Is(err, broker.ErrUnknownTopicOrPartition) {
+		if _, err := s.broker.Metadata().AutoCreate(t.Context(), "t"); !errors.Is(err, broker.ErrUnknownTopicOrPartition) {
 			t.Errorf("a topic is created though %s is false: %v", meta.KeyAutoCreateTopics, err)
 		}
 		want := map[string]string{

@@ -36,7 +36,7 @@ func appendEvent(t *testing.T, s *Server, key string, expected broker.Expected, 
 // moveMiddleEvents writes events into three segments. Only the second one is otherwise dead, so its events move to the newest.
 func moveMiddleEvents(t *testing.T, s *Server) {
 	t.Helper()
-	_, err := s.broker.CreateTopics(t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{
+	_, err := s.broker.Metadata().CreateTopics(t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{
 		{Name: "events", Partitions: 1, ReplicationFactor: -1, Configs: []meta.Setting{{Name: meta.KeyEventStore, Value: new("true")}}},
 		{Name: "kept", Partitions: 1, ReplicationFactor: -1},
 		{Name: "short", Partitions: 1, ReplicationFactor: -1, Configs: []meta.Setting{{Name: "retention.ms", Value: new("1000")}}},

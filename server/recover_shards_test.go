@@ -91,7 +91,7 @@ func (c *backupScene) coordinator(name string) *broker.Broker {
 
 func (c *backupScene) create(topic string) {
 	c.t.Helper()
-	_, err := c.leader(0).broker.CreateTopics(c.t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{{Name: topic, Partitions: 2, ReplicationFactor: -1}}})
+	_, err := c.leader(0).broker.Metadata().CreateTopics(c.t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{{Name: topic, Partitions: 2, ReplicationFactor: -1}}})
 	c.must(err)
 	time.Sleep(100 * time.Millisecond)
 }
@@ -337,7 +337,7 @@ func TestRecoverLaggingMetadata(t *testing.T) {
 		c.write("lost", 0, "a")
 		c.run("0=a commit")
 		c.write("lost", 1, "b")
-		_, err := c.leader(0).broker.DeleteTopics(t.Context(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "deleted"}}})
+		_, err := c.leader(0).broker.Metadata().DeleteTopics(t.Context(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "deleted"}}})
 		c.must(err)
 		time.Sleep(time.Second)
 		old := c.producer
@@ -365,7 +365,7 @@ func grownTrio(t *testing.T) *trio {
 	c.change = func(config *Config) { config.Peers = nil }
 	c.start(1)
 	c.ready()
-	if _, err := c.nodes[1].broker.AutoCreate(t.Context(), "t"); err != nil {
+	if _, err := c.nodes[1].broker.Metadata().AutoCreate(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	produce(t, c.nodes[1], "t", "committed")

@@ -155,7 +155,7 @@ func TestRecover(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
 				fs, older, pipes := vfs.NewMem(), vfs.NewMem(), network.NewPipes()
 				s := open(t, onDisk(fs, pipes))
-				if _, err := s.broker.AutoCreate(t.Context(), "t"); err != nil {
+				if _, err := s.broker.Metadata().AutoCreate(t.Context(), "t"); err != nil {
 					t.Fatal(err)
 				}
 				s.broker.View()
@@ -243,7 +243,7 @@ func newTrio(t *testing.T) *trio {
 		c.start(id + 1)
 	}
 	c.ready()
-	if _, err := c.leading().broker.AutoCreate(t.Context(), "t"); err != nil {
+	if _, err := c.leading().broker.Metadata().AutoCreate(t.Context(), "t"); err != nil {
 		t.Fatal(err)
 	}
 	time.Sleep(time.Second)
@@ -391,7 +391,7 @@ func TestLogLostAfterRecovery(t *testing.T) {
 		disk, older, pipes := vfs.NewMem(), vfs.NewMem(), network.NewPipes()
 		produceAndRecover := func() {
 			s := open(t, onDisk(disk, pipes))
-			if _, err := s.broker.AutoCreate(t.Context(), "t"); err != nil {
+			if _, err := s.broker.Metadata().AutoCreate(t.Context(), "t"); err != nil {
 				t.Fatal(err)
 			}
 			produce(t, s, "t", "value")
@@ -422,7 +422,7 @@ func TestRecoverInterrupted(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		older, pipes := vfs.NewMem(), network.NewPipes()
 		s := open(t, onDisk(disk, pipes))
-		if _, err := s.broker.AutoCreate(t.Context(), "t"); err != nil {
+		if _, err := s.broker.Metadata().AutoCreate(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		for i := range 20 {
@@ -579,7 +579,7 @@ func TestRecoverCompacted(t *testing.T) {
 				for name, value := range map[string]string{"cleanup.policy": "compact", "segment.ms": "1", "min.cleanable.dirty.ratio": "0", "delete.retention.ms": "60000"} {
 					create.Configs = append(create.Configs, meta.Setting{Name: name, Value: &value})
 				}
-				if _, err := s.broker.CreateTopics(t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{create}}); err != nil {
+				if _, err := s.broker.Metadata().CreateTopics(t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{create}}); err != nil {
 					t.Fatal(err)
 				}
 				produceKeyed(t, s, "t", "deleted", "old value")

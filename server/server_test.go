@@ -56,7 +56,7 @@ func TestStartStopStart(t *testing.T) {
 				t.Errorf("address %q", address)
 			}
 		}
-		result, err := s.broker.CreateTopics(t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{{Name: "t", Partitions: 3, ReplicationFactor: -1}}})
+		result, err := s.broker.Metadata().CreateTopics(t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{{Name: "t", Partitions: 3, ReplicationFactor: -1}}})
 		if err != nil || result.Topics[0].Err != nil {
 			t.Fatal(err, result)
 		}
@@ -85,7 +85,7 @@ func TestIndexComesBack(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		fs, pipes := vfs.NewMem(), network.NewPipes()
 		s := open(t, onDisk(fs, pipes))
-		if _, err := s.broker.AutoCreate(t.Context(), "t"); err != nil {
+		if _, err := s.broker.Metadata().AutoCreate(t.Context(), "t"); err != nil {
 			t.Fatal(err)
 		}
 		closeNode(t, s)

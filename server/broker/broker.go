@@ -93,7 +93,7 @@ func New(config Config) (*Broker, error) {
 	b.shards.Store(new([]*shard))
 	b.clock = clock.New(clock.Config{
 		Node: config.Node, Nodes: b.nodes, Local: config.Clock, Transport: config.Replication, Logger: b.logger,
-		AllAnswer: func() bool { return b.FeatureLevel() > 0 },
+		AllAnswer: func() bool { return b.View().Level() > 0 },
 	})
 	b.cleaner = b.newCleaner()
 	b.compactor = cleaner.NewCompactor(b.compactorConfig())

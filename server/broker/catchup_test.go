@@ -76,7 +76,7 @@ func catchingUp(t *testing.T, tune func(*testConfig)) (c *testCluster, lost *tes
 
 func (n *testNode) delete(topic string) {
 	n.cluster.t.Helper()
-	result, err := n.DeleteTopics(context.Background(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: topic}}})
+	result, err := n.Metadata().DeleteTopics(context.Background(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: topic}}})
 	if err != nil || result.Topics[0].Err != nil {
 		n.cluster.t.Fatal(err, result)
 	}

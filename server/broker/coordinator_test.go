@@ -279,10 +279,10 @@ func TestDeletedTopicsOffsets(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if _, err := n.DeleteTopics(t.Context(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "t"}}}); err != nil {
+		if _, err := n.Metadata().DeleteTopics(t.Context(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "t"}}}); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := n.CreateTopics(t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{plainTopic("t", 1)}}); err != nil {
+		if _, err := n.Metadata().CreateTopics(t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{plainTopic("t", 1)}}); err != nil {
 			t.Fatal(err)
 		}
 		if offset, err := fetchOffset(n, "g", "t"); err != nil || offset != -1 {
@@ -297,7 +297,7 @@ func TestDeletedTopicsOffsets(t *testing.T) {
 				t.Errorf("%s: offset %d, error %v, wanted %d", topic, offset, err, want)
 			}
 		}
-		if _, err := n.DeleteTopics(t.Context(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "t"}, {Name: "u"}}}); err != nil {
+		if _, err := n.Metadata().DeleteTopics(t.Context(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "t"}, {Name: "u"}}}); err != nil {
 			t.Fatal(err)
 		}
 		if all, err := callCoordinator[group.FetchResult](n, "g", &group.OffsetFetch{Group: "g", All: true}); err != nil || len(all.Topics) != 0 {

@@ -49,7 +49,7 @@ func (c *testCluster) fillUp(topic string) int {
 func (c *testCluster) remove(topic string) {
 	c.t.Helper()
 	c.eventually("deletion of "+topic, func() error {
-		result, err := c.anyNode().DeleteTopics(context.Background(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: topic}}})
+		result, err := c.anyNode().Metadata().DeleteTopics(context.Background(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: topic}}})
 		if err == nil {
 			err = result.Topics[0].Err
 		}

@@ -104,7 +104,7 @@ func (c *testCluster) awaitLevel() {
 
 // levels returns the feature levels of a node's replicas, by shard.
 func (n *testNode) levels() []uint32 {
-	levels := []uint32{n.FeatureLevel()}
+	levels := []uint32{n.View().Level()}
 	for _, s := range n.dataShards() {
 		levels = append(levels, s.machine.level.Load())
 	}
@@ -283,7 +283,7 @@ func (c *testCluster) create(name string, partitions int32, configs ...string) {
 	for i := 0; i < len(configs); i += 2 {
 		topic.Configs = append(topic.Configs, meta.Setting{Name: configs[i], Value: &configs[i+1]})
 	}
-	result, err := c.anyNode().CreateTopics(context.Background(), &meta.CreateTopics{Topics: []meta.CreateTopic{topic}})
+	result, err := c.anyNode().Metadata().CreateTopics(context.Background(), &meta.CreateTopics{Topics: []meta.CreateTopic{topic}})
 	if err == nil {
 		err = result.Topics[0].Err
 	}

@@ -19,7 +19,7 @@ func (b *Broker) AppendInternal(ctx context.Context, name string, partition int3
 	if !meta.IsInternal(name) {
 		return fmt.Errorf("topic %q is not internal: %w", name, ErrInvalidRequest)
 	}
-	topic, err := b.AutoCreate(ctx, name)
+	topic, err := b.controller.AutoCreate(ctx, name)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ func TestLargeBatchesInARollingUpgrade(t *testing.T) {
 			topic := meta.CreateTopic{Name: name, Partitions: 1, ReplicationFactor: -1, Configs: []meta.Setting{{
 				Name: meta.KeyMaxMessageBytes, Value: new(strconv.Itoa(meta.SmallBatchBytes + 1)),
 			}}}
-			result, err := c.anyNode().CreateTopics(context.Background(), &meta.CreateTopics{Topics: []meta.CreateTopic{topic}})
+			result, err := c.anyNode().Metadata().CreateTopics(context.Background(), &meta.CreateTopics{Topics: []meta.CreateTopic{topic}})
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -114,7 +114,7 @@ func TestInitProducerID(t *testing.T) {
 		seen := map[int64]bool{}
 		for range 50 {
 			for _, n := range c.nodes {
-				id, epoch, err := n.InitProducerID(context.Background())
+				id, epoch, err := n.Metadata().InitProducerID(context.Background())
 				if err != nil || id < 0 || epoch != 0 || seen[id] {
 					t.Fatalf("id %d epoch %d, %v", id, epoch, err)
 				}

@@ -67,7 +67,7 @@ func TestMetadataFromAnyNode(t *testing.T) {
 		bad := plainTopic("bad", 1)
 		value := "x"
 		bad.Configs = []meta.Setting{{Name: meta.KeyRetentionMs, Value: &value}}
-		created, err := n.CreateTopics(ctx, &meta.CreateTopics{Topics: []meta.CreateTopic{plainTopic("t", 3), plainTopic("a/b", 1), bad}})
+		created, err := n.Metadata().CreateTopics(ctx, &meta.CreateTopics{Topics: []meta.CreateTopic{plainTopic("t", 3), plainTopic("a/b", 1), bad}})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -81,23 +81,23 @@ func TestMetadataFromAnyNode(t *testing.T) {
 		if topic == nil || topic.ID != first.ID || first.Partitions != 3 || first.ReplicationFactor != 3 || len(first.Configs) != len(meta.TopicKeys()) {
 			t.Errorf("created %+v, topic %v", first, topic)
 		}
-		grown, err := n.CreatePartitions(ctx, &meta.CreatePartitions{Topics: []meta.AddPartitions{{Name: "t", Count: 5}, {Name: "u", Count: 5}}})
+		grown, err := n.Metadata().CreatePartitions(ctx, &meta.CreatePartitions{Topics: []meta.AddPartitions{{Name: "t", Count: 5}, {Name: "u", Count: 5}}})
 		if err != nil || grown.Topics[0].Err != nil || !errors.Is(grown.Topics[1].Err, meta.ErrUnknownTopic) || len(n.View().TopicByName("t").Partitions) != 5 {
 			t.Errorf("more partitions: %v, %v", grown, err)
 		}
 		resource := meta.Resource{Type: meta.ResourceTopic, Name: "t"}
 		value = "1000"
-		altered, err := n.IncrementalAlterConfigs(ctx, &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{
+		altered, err := n.Metadata().IncrementalAlterConfigs(ctx, &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{
 			{Resource: resource, Changes: []meta.ConfigChange{{Name: meta.KeyRetentionMs, Value: &value}}},
 		}})
 		if err != nil || altered.Resources[0] != (meta.AlterConfigsResourceResult{Resource: resource}) || n.View().TopicByName("t").Options.RetentionMs != 1000 {
 			t.Errorf("alter: %v, %v", altered, err)
 		}
-		replaced, err := n.AlterConfigs(ctx, &meta.AlterConfigs{Resources: []meta.ReplaceConfigs{{Resource: resource}}})
+		replaced, err := n.Metadata().AlterConfigs(ctx, &meta.AlterConfigs{Resources: []meta.ReplaceConfigs{{Resource: resource}}})
 		if err != nil || replaced.Resources[0].Err != nil || len(n.View().TopicByName("t").Configs) != 0 {
 			t.Errorf("replace: %v, %v", replaced, err)
 		}
-		deleted, err := n.DeleteTopics(ctx, &meta.DeleteTopics{Topics: []meta.TopicRef{{ID: topic.ID}, {Name: "u"}}})
+		deleted, err := n.Metadata().DeleteTopics(ctx, &meta.DeleteTopics{Topics: []meta.TopicRef{{ID: topic.ID}, {Name: "u"}}})
 		if err != nil || deleted.Topics[0].Err != nil || deleted.Topics[0].Name != "t" || !errors.Is(deleted.Topics[1].Err, meta.ErrUnknownTopic) || n.View().TopicCount() != 0 {
 			t.Errorf("delete: %v, %v", deleted, err)
 		}
@@ -119,7 +119,7 @@ func TestLargeMetadataRequest(t *testing.T) {
 				}
 				request.Topics = append(request.Topics, topic)
 			}
-			_, err := n.CreateTopics(t.Context(), request)
+			_, err := n.Metadata().CreateTopics(t.Context(), request)
 			return err
 		}
 		checkError(t, "a request of 5 MB", create(5000, 1000), ErrInvalidRequest)
@@ -163,7 +163,7 @@ func TestAutoCreate(t *testing.T) {
 			n := c.nodes[int32(i%3+1)]
 			name := fmt.Sprint("topic", i%4)
 			wait.Go(func() {
-				topic, err := n.AutoCreate(t.Context(), name)
+				topic, err := n.Metadata().AutoCreate(t.Context(), name)
 				if err != nil {
 					t.Errorf("%s: %v", name, err)
 					return
@@ -185,7 +185,7 @@ func TestAutoCreate(t *testing.T) {
 				t.Errorf("%s has %d ids", name, len(set))
 			}
 		}
-		if _, err := c.anyNode().AutoCreate(t.Context(), "a b"); !errors.Is(err, meta.ErrInvalidTopic) {
+		if _, err := c.anyNode().Metadata().AutoCreate(t.Context(), "a b"); !errors.Is(err, meta.ErrInvalidTopic) {
 			t.Errorf("error %v, wanted %v", err, meta.ErrInvalidTopic)
 		}
 	})
@@ -195,10 +195,10 @@ func TestAutoCreateForbidden(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("there", 1)
-		if _, err := c.anyNode().AutoCreate(t.Context(), "t"); !errors.Is(err, ErrUnknownTopicOrPartition) {
+		if _, err := c.anyNode().Metadata().AutoCreate(t.Context(), "t"); !errors.Is(err, ErrUnknownTopicOrPartition) {
 			t.Errorf("error %v", err)
 		}
-		if topic, err := c.anyNode().AutoCreate(t.Context(), "there"); err != nil || topic.Name != "there" {
+		if topic, err := c.anyNode().Metadata().AutoCreate(t.Context(), "there"); err != nil || topic.Name != "there" {
 			t.Errorf("topic %v, error %v", topic, err)
 		}
 	})
@@ -219,7 +219,7 @@ func TestMetadataSurvivesItsLeader(t *testing.T) {
 				defer close(done)
 				for i := range 20 {
 					name := fmt.Sprintf("topic-%d-%d", round, i)
-					result, err := n.CreateTopics(context.Background(), &meta.CreateTopics{Topics: []meta.CreateTopic{plainTopic(name, 1)}})
+					result, err := n.Metadata().CreateTopics(context.Background(), &meta.CreateTopics{Topics: []meta.CreateTopic{plainTopic(name, 1)}})
 					switch {
 					case err == nil && result.Topics[0].Err == nil:
 						ids[name] = result.Topics[0].ID
@@ -318,7 +318,7 @@ func TestMetadataSnapshot(t *testing.T) {
 		for i := range 60 {
 			c.create(fmt.Sprint("t", i), 2)
 		}
-		if _, err := c.anyNode().DeleteTopics(t.Context(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "before"}}}); err != nil {
+		if _, err := c.anyNode().Metadata().DeleteTopics(t.Context(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "before"}}}); err != nil {
 			t.Fatal(err)
 		}
 		c.eventually("a snapshot is taken", func() error {
@@ -360,7 +360,7 @@ func TestMetadataWithoutMajority(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 		defer cancel()
 		begun := time.Now()
-		_, err := survivor.CreateTopics(ctx, &meta.CreateTopics{Topics: []meta.CreateTopic{plainTopic("t", 1)}})
+		_, err := survivor.Metadata().CreateTopics(ctx, &meta.CreateTopics{Topics: []meta.CreateTopic{plainTopic("t", 1)}})
 		if !errors.Is(err, ErrTimedOut) && !errors.Is(err, ErrNotController) {
 			t.Errorf("error %v", err)
 		}

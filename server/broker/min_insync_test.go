@@ -201,7 +201,7 @@ func TestMinInsyncReplicasOfOlderReleases(t *testing.T) {
 		if len(recorder.warnings) != 1 || !strings.Contains(recorder.warnings[0], "min.insync.replicas") {
 			t.Errorf("warnings: %q", recorder.warnings)
 		}
-		result, err := leader.IncrementalAlterConfigs(t.Context(), &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{{
+		result, err := leader.Metadata().IncrementalAlterConfigs(t.Context(), &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{{
 			Resource: meta.Resource{Type: meta.ResourceTopic, Name: "t"}, Changes: []meta.ConfigChange{{Name: meta.KeyMinInsyncReplicas, Value: new("3")}},
 		}}})
 		if err != nil || result.Resources[0].Err != nil {

@@ -208,7 +208,7 @@ func (t *partitionTable) inShard(s *shard) []*partitionState {
 func (b *Broker) Partition(topic string, partition int32) (*Partition, error) {
 	t := b.View().TopicByName(topic)
 	if t == nil {
-		return nil, b.NotFoundError(ErrUnknownTopicOrPartition)
+		return nil, b.controller.NotFoundError(ErrUnknownTopicOrPartition)
 	}
 	return b.PartitionOf(t, partition)
 }
@@ -218,7 +218,7 @@ func (b *Broker) Partition(topic string, partition int32) (*Partition, error) {
 func (b *Broker) PartitionByID(topic record.TopicID, partition int32) (*Partition, error) {
 	t := b.View().TopicByID(topic)
 	if t == nil {
-		return nil, b.NotFoundError(meta.ErrUnknownTopicID)
+		return nil, b.controller.NotFoundError(meta.ErrUnknownTopicID)
 	}
 	return b.PartitionOf(t, partition)
 }
@@ -226,7 +226,7 @@ func (b *Broker) PartitionByID(topic record.TopicID, partition int32) (*Partitio
 // PartitionOf returns a partition of a topic of a view, or ErrUnknownTopicOrPartition.
 func (b *Broker) PartitionOf(topic *meta.Topic, partition int32) (*Partition, error) {
 	if partition < 0 || int(partition) >= len(topic.Partitions) {
-		return nil, b.NotFoundError(ErrUnknownTopicOrPartition)
+		return nil, b.controller.NotFoundError(ErrUnknownTopicOrPartition)
 	}
 	info := topic.Partitions[partition]
 	s := b.shard(info.Shard)

@@ -142,7 +142,7 @@ func TestProducerExpiryIsAltered(t *testing.T) {
 		if got := n.producerExpiry(); got != time.Hour {
 			t.Errorf("%v at the start", got)
 		}
-		result, err := n.IncrementalAlterConfigs(t.Context(), &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{{
+		result, err := n.Metadata().IncrementalAlterConfigs(t.Context(), &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{{
 			Resource: meta.Resource{Type: meta.ResourceBroker}, Changes: []meta.ConfigChange{{Name: meta.KeyProducerExpirationMs, Value: new("5000")}},
 		}}})
 		if err != nil || result.Resources[0].Err != nil {

@@ -132,7 +132,7 @@ func TestDeletionFreesSpaceSoon(t *testing.T) {
 		c.create("t", 1)
 		n := c.leader("t", 0)
 		n.fill(n.partition("t", 0), 1<<20)
-		result, err := c.anyNode().DeleteTopics(context.Background(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "t"}}})
+		result, err := c.anyNode().Metadata().DeleteTopics(context.Background(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "t"}}})
 		if err != nil || result.Topics[0].Err != nil {
 			t.Fatal(err, result)
 		}
@@ -247,7 +247,7 @@ func TestDeletedTopicGoes(t *testing.T) {
 			waiting <- n.Fetch(context.Background(), &FetchRequest{MaxWait: time.Hour, MinBytes: 1, MaxBytes: 1, Partitions: one(old, next)})
 		}()
 		synctest.Wait()
-		result, err := c.anyNode().DeleteTopics(context.Background(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "t"}}})
+		result, err := c.anyNode().Metadata().DeleteTopics(context.Background(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "t"}}})
 		if err != nil || result.Topics[0].Err != nil {
 			t.Fatal(err, result)
 		}

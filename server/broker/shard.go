@@ -118,7 +118,7 @@ func newShard(b *Broker, id record.Shard) *shard {
 	s.proposalPool.New = func() any { return new(proposal) }
 	s.machine = newShardStateMachine(s)
 	s.coordinator = coordinator.New(coordinator.Config{
-		Shard: id, Index: b.config.Index, Group: s.group, Propose: s.propose, Metadata: b, Clock: b.clock, BrokerConfigs: b.config.Limits.BrokerConfigs,
+		Shard: id, Index: b.config.Index, Group: s.group, Propose: s.propose, Metadata: b.controller, Clock: b.clock, BrokerConfigs: b.config.Limits.BrokerConfigs,
 		CheckSpace: func() error { return b.diskSpace.Reserve(b.clock.Now(), 0) },
 		Supports:   s.supports,
 	})

@@ -19,7 +19,7 @@ func (n *testNode) setConfig(topic, name, value string) {
 	if topic == "" {
 		resource.Type = meta.ResourceBroker
 	}
-	result, err := n.IncrementalAlterConfigs(t.Context(), &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{
+	result, err := n.Metadata().IncrementalAlterConfigs(t.Context(), &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{
 		{Resource: resource, Changes: []meta.ConfigChange{{Name: name, Value: &value}}},
 	}})
 	if err != nil || result.Resources[0].Err != nil {

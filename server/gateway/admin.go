@@ -156,7 +156,7 @@ func (s *Server) cluster(r *httpserver.Request) error {
 	b := s.config.Broker
 	status := b.Status()
 	body := clusterBody{
-		Cluster: b.ClusterID(), Node: b.Node(), Version: s.config.Version, Controller: b.Controller(), Level: b.FeatureLevel(),
+		Cluster: b.ClusterID(), Node: b.Node(), Version: s.config.Version, Controller: b.Controller(), Level: b.View().Level(),
 		Nodes: []nodeBody{}, Shards: make([]shardBody, 0, len(status.Shards)),
 	}
 	for _, node := range b.View().Brokers() {

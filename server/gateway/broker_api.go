@@ -19,7 +19,7 @@ type brokerAPI struct {
 
 func newBrokerAPI(b *broker.Broker) brokerAPI {
 	return brokerAPI{
-		ready: b.Ready, awaitMetadata: b.AwaitMetadata, append: withQuorum(b, b.Streams().Append), read: withQuorum(b, b.Streams().Read),
+		ready: b.Ready, awaitMetadata: b.Metadata().AwaitMetadata, append: withQuorum(b, b.Streams().Append), read: withQuorum(b, b.Streams().Read),
 		convert: b.ConvertTopic,
 	}
 }

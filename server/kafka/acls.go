@@ -93,7 +93,7 @@ func (r *request) alterAccess(rows []access.Row) error {
 	if len(rows) == 0 {
 		return nil
 	}
-	return r.broker().AlterAccess(r.ctx, rows...)
+	return r.broker().Metadata().AlterAccess(r.ctx, rows...)
 }
 
 // DeleteAcls (key 31), versions 1 to 3.

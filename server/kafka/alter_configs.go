@@ -32,7 +32,7 @@ func alterConfigs(r *request, in *kmsg.AlterConfigsRequest) kmsg.Response {
 		indexes[i] = len(wanted.Resources)
 		wanted.Resources = append(wanted.Resources, replace)
 	}
-	result, err := r.broker().AlterConfigs(r.ctx, wanted)
+	result, err := r.broker().Metadata().AlterConfigs(r.ctx, wanted)
 	for i := range in.Resources {
 		response := kmsg.NewAlterConfigsResponseResource()
 		response.ResourceType, response.ResourceName = in.Resources[i].ResourceType, in.Resources[i].ResourceName

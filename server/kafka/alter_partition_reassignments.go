@@ -56,7 +56,7 @@ func (r *request) reassign(name string, p *kmsg.AlterPartitionAssignmentsRequest
 	b := r.broker()
 	topic := b.View().TopicByName(name)
 	if _, ok := partitionNumber(topic, p.Partition); !ok {
-		return b.NotFoundError(broker.ErrUnknownTopicOrPartition)
+		return b.Metadata().NotFoundError(broker.ErrUnknownTopicOrPartition)
 	}
 	if p.Replicas == nil {
 		return errNoReassignment

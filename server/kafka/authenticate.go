@@ -41,7 +41,7 @@ func (c *connection) identify() error {
 	}
 	ctx, cancel := context.WithTimeout(c.ctx, accessTimeout)
 	defer cancel()
-	if c.server.config.Broker.AwaitMetadata(ctx); ctx.Err() != nil {
+	if c.server.config.Broker.Metadata().AwaitMetadata(ctx); ctx.Err() != nil {
 		return fmt.Errorf("users and ACLs are not known yet: %w", ctx.Err())
 	}
 	c.client = access.Client{Principal: access.Anonymous, Host: access.CanonicalHost(c.remoteHost()[1:])}

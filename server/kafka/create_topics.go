@@ -45,7 +45,7 @@ func createTopics(r *request, in *kmsg.CreateTopicsRequest) kmsg.Response {
 	}
 	ctx, cancel := r.timeout(in.TimeoutMillis)
 	defer cancel()
-	result, err := r.broker().CreateTopics(ctx, wanted)
+	result, err := r.broker().Metadata().CreateTopics(ctx, wanted)
 	for i := range in.Topics {
 		created := meta.CreateTopicResult{Err: err}
 		switch {

@@ -70,7 +70,7 @@ func deleteTopics(r *request, in *kmsg.DeleteTopicsRequest) kmsg.Response {
 	}
 	ctx, cancel := r.timeout(in.TimeoutMillis)
 	defer cancel()
-	result, err := r.broker().DeleteTopics(ctx, wanted)
+	result, err := r.broker().Metadata().DeleteTopics(ctx, wanted)
 	for i, ref := range wanted.Topics {
 		deleted := meta.DeleteTopicResult{TopicRef: ref, Err: err}
 		if err == nil {

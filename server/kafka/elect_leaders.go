@@ -70,7 +70,7 @@ func electLeaders(r *request, in *kmsg.ElectLeadersRequest) kmsg.Response {
 			if !first(topicPartition{t.Topic, number}) {
 				continue
 			}
-			err := r.broker().NotFoundError(broker.ErrUnknownTopicOrPartition)
+			err := r.broker().Metadata().NotFoundError(broker.ErrUnknownTopicOrPartition)
 			if _, ok := partitionNumber(topic, number); ok {
 				err = e.elect(topic.Partitions[number].Shard)
 			}

@@ -30,7 +30,7 @@ func incrementalAlterConfigs(r *request, in *kmsg.IncrementalAlterConfigsRequest
 		indexes[i] = len(wanted.Resources)
 		wanted.Resources = append(wanted.Resources, change)
 	}
-	result, err := r.broker().IncrementalAlterConfigs(r.ctx, wanted)
+	result, err := r.broker().Metadata().IncrementalAlterConfigs(r.ctx, wanted)
 	for i := range in.Resources {
 		response := kmsg.NewIncrementalAlterConfigsResponseResource()
 		response.ResourceType, response.ResourceName = in.Resources[i].ResourceType, in.Resources[i].ResourceName

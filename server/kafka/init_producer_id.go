@@ -41,7 +41,7 @@ func (r *request) coordinatorOf(id string) (*transaction.Coordinator, error) {
 }
 
 func idempotentProducer(r *request) (transaction.Producer, error) {
-	id, epoch, err := r.broker().InitProducerID(r.ctx)
+	id, epoch, err := r.broker().Metadata().InitProducerID(r.ctx)
 	if errors.Is(err, broker.ErrNotController) || errors.Is(err, broker.ErrTimedOut) || errors.Is(err, broker.ErrShuttingDown) {
 		err = broker.ErrCoordinatorLoading // the node could not get a block of ids; Kafka returns the same code, and clients retry
 	}

@@ -92,7 +92,7 @@ func metadata(r *request, in *kmsg.MetadataRequest) kmsg.Response {
 func (r *request) awaitMetadata() {
 	ctx, cancel := context.WithTimeout(r.ctx, metadataTimeout)
 	defer cancel()
-	r.broker().AwaitMetadata(ctx)
+	r.broker().Metadata().AwaitMetadata(ctx)
 }
 
 type metadataResponse struct {
@@ -109,7 +109,7 @@ func (m *metadataResponse) requestedTopic(in *kmsg.MetadataRequestTopic) kmsg.Me
 		if topic := b.View().TopicByID(record.TopicID(in.TopicID)); topic != nil {
 			return m.existingTopic(topic)
 		}
-		return m.errorTopic(in, b.NotFoundError(meta.ErrUnknownTopicID))
+		return m.errorTopic(in, b.Metadata().NotFoundError(meta.ErrUnknownTopicID))
 	}
 	if in.Topic == nil {
 		return m.errorTopic(in, meta.ErrInvalidTopic)
@@ -132,9 +132,9 @@ func (r *request) findTopic(name string, create bool) (*meta.Topic, error) {
 		return nil, err
 	}
 	if !create && !meta.IsInternal(name) {
-		return nil, b.NotFoundError(broker.ErrUnknownTopicOrPartition)
+		return nil, b.Metadata().NotFoundError(broker.ErrUnknownTopicOrPartition)
 	}
-	topic, err := b.AutoCreate(r.ctx, name)
+	topic, err := b.Metadata().AutoCreate(r.ctx, name)
 	switch {
 	case err == nil:
 		if !meta.IsInternal(name) {

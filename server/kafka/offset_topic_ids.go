@@ -54,7 +54,7 @@ func offsetCommitByID(r *request, in *kmsg.OffsetCommitRequest, next func() *kms
 	for i := range out.Topics {
 		out.Topics[i].TopicID = ids[out.Topics[i].Topic]
 	}
-	err := r.broker().NotFoundError(meta.ErrUnknownTopicID)
+	err := r.broker().Metadata().NotFoundError(meta.ErrUnknownTopicID)
 	for i := range unknown {
 		topic := kmsg.NewOffsetCommitResponseTopic()
 		topic.TopicID = unknown[i].TopicID
@@ -84,7 +84,7 @@ func offsetFetchByID(r *request, in *kmsg.OffsetFetchRequest, next func() *kmsg.
 		}
 	}
 	out := next()
-	err := r.broker().NotFoundError(meta.ErrUnknownTopicID)
+	err := r.broker().Metadata().NotFoundError(meta.ErrUnknownTopicID)
 	for i := range out.Groups {
 		g := &out.Groups[i]
 		if g.ErrorCode == 0 && len(unknown[g.Group]) > 0 && !errors.Is(err, meta.ErrUnknownTopicID) {
