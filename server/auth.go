@@ -136,10 +136,13 @@ func (s *Server) openAccess() (*access.Control, error) {
 	}
 	control := &access.Control{
 		Authenticator: authenticator,
-		Authorizer:    &access.Authorizer{Rules: rules, SuperUsers: superUsers, AllowAnonymous: s.config.Auth == AuthOptional},
-		Required:      s.config.Auth == AuthRequired,
-		PrincipalOf:   mapping.Principal,
-		MaxSession:    time.Duration(s.config.brokerNumber(meta.KeyConnectionsMaxReauthMs)) * time.Millisecond,
+		Authorizer: &access.Authorizer{
+			Rules: rules, SuperUsers: superUsers, AllowAnonymous: s.config.Auth == AuthOptional,
+			AllowWithoutACL: isTrue(s.config.brokerValue(meta.KeyAllowEveryone)),
+		},
+		Required:    s.config.Auth == AuthRequired,
+		PrincipalOf: mapping.Principal,
+		MaxSession:  time.Duration(s.config.brokerNumber(meta.KeyConnectionsMaxReauthMs)) * time.Millisecond,
 	}
 	if len(s.config.Peers) > 1 { // A single node is its own controller.
 		term := max(minRulesLease, rulesLeaseHeartbeats*s.config.Timing.Heartbeat)

@@ -78,39 +78,29 @@ func (c Config) validateBrokerConfigs() error {
 		if key == nil {
 			return fmt.Errorf("unknown broker config %q", name)
 		}
-		if key.Guards {
+		if key.Guards && !c.providesProtection(key, c.BrokerConfigs[name]) {
 			return fmt.Errorf("broker config %s has no effect here, and the node would be less protected than it says. %s", name, key.NoEffect)
 		}
 		if err := key.Check(c.BrokerConfigs[name]); err != nil {
 			return err
 		}
 	}
-	if err := c.checkConflictingSettings(); err != nil {
-		return err
-	}
-	if text, ok := c.BrokerConfigs["message.max.bytes"]; ok {
-		n, err := strconv.ParseInt(strings.TrimSpace(text), 10, 64)
-		switch {
-		case err == nil && n > meta.MaxMessageBytes:
-			return fmt.Errorf("message.max.bytes %d: a batch is never larger than %d bytes", n, meta.MaxMessageBytes)
-		case err == nil && n > c.SegmentBytes-segmentReserve:
-			return fmt.Errorf("message.max.bytes %d: a batch has to fit into a segment of %d bytes, which takes %d; make segments larger",
-				n, c.SegmentBytes, c.SegmentBytes-segmentReserve)
-		}
-	}
-	return nil
+	return c.checkConflictingSettings()
 }
 
 // checkConflictingSettings refuses broker configs that contradict other fields of the configuration: clients would see them,
 // but they would have no effect.
 func (c Config) checkConflictingSettings() error {
-	for _, name := range []string{meta.KeyListeners, meta.KeyAdvertisedListeners, meta.KeyLogDirs, "log.dir", "metadata.log.dir"} {
+	for name, flag := range map[string]string{
+		meta.KeyListeners: "--kafka HOST:PORT", meta.KeyAdvertisedListeners: "--kafka HOST:PORT,ADVERTISED-HOST:PORT",
+		meta.KeyLogDirs: "--data", "log.dir": "--data", "metadata.log.dir": "--data",
+	} {
 		if _, ok := c.BrokerConfigs[name]; ok {
-			return fmt.Errorf("broker config %s: listeners and data directory are set by flags, not here", name)
+			return fmt.Errorf("broker config %s: use the flag %s instead", name, flag)
 		}
 	}
 	for name, real := range map[string]int{
-		meta.KeyNodeID: int(c.Node), meta.KeyBrokerID: int(c.Node), meta.KeyDataShards: c.DataShards, meta.KeyDefaultReplication: c.nodes(),
+		meta.KeyNodeID: int(c.Node), meta.KeyBrokerID: int(c.Node), meta.KeyDataShards: c.DataShards,
 	} {
 		if value, ok := c.BrokerConfigs[name]; ok && c.brokerNumber(name) != real {
 			return fmt.Errorf("broker config %s is %s, but this node has %d", name, value, real)

@@ -1,12 +1,15 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"go/ast"
 	"go/parser"
 	"go/token"
 	"io/fs"
+	"log/slog"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -15,6 +18,7 @@ import (
 
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -61,7 +65,7 @@ func TestNoAutoCreateIsReported(t *testing.T) {
 
 func TestContradictionsAreRefused(t *testing.T) {
 	for name, value := range map[string]string{
-		meta.KeyAutoCreateTopics: "true", meta.KeyNodeID: "2", meta.KeyBrokerID: "2", meta.KeyDataShards: "2", meta.KeyDefaultReplication: "3",
+		meta.KeyAutoCreateTopics: "true", meta.KeyNodeID: "2", meta.KeyBrokerID: "2", meta.KeyDataShards: "2",
 		meta.KeyListeners: "PLAINTEXT://:9092", meta.KeyAdvertisedListeners: "PLAINTEXT://a:9092", meta.KeyLogDirs: "/somewhere",
 	} {
 		config := Config{NoAutoCreate: true, BrokerConfigs: map[string]string{name: value}}
@@ -132,4 +136,94 @@ func TestEveryBrokerConfigIsRead(t *testing.T) {
 			t.Errorf("nothing is done with %s", key.Name)
 		}
 	}
+}
+
+// The settings come from Kafka's sample server.properties and from common Docker setups.
+func TestKafkaDevelopmentSettings(t *testing.T) {
+	for _, c := range []struct {
+		name, value string
+		auth        Auth
+		want        string // the value that clients see, if it is another one
+		warning     string // empty for none
+	}{
+		{name: "allow.everyone.if.no.acl.found", value: "true", auth: AuthRequired},
+		{name: "allow.everyone.if.no.acl.found", value: "false", warning: "--auth"},
+		{name: "super.users", value: "User:root", warning: "--auth"},
+		{name: "message.max.bytes", value: "200000000", want: "66060288", warning: "66060288"},
+		{name: "max.connections", value: "2147483647", want: "1000000", warning: "1000000"},
+		{name: "connections.max.idle.ms", value: "9223372036854775807", want: "31536000000", warning: "31536000000"},
+		{name: "default.replication.factor", value: "3", want: "1", warning: "every node"},
+		{name: "log.cleanup.policy", value: ""},
+		{name: "num.io.threads", value: "8", warning: "no effect"},
+		{name: "log.segment.bytes", value: "1073741824", warning: "no effect"},
+		{name: "listener.security.protocol.map", value: "CONTROLLER:PLAINTEXT,PLAINTEXT:PLAINTEXT", warning: "no effect"},
+		{name: "security.inter.broker.protocol", value: "PLAINTEXT", warning: "no effect"},
+		{name: "listener.security.protocol.map", value: "CLIENT:SASL_PLAINTEXT", auth: AuthRequired, warning: "no effect"},
+		{name: "sasl.enabled.mechanisms", value: "PLAIN", auth: AuthRequired, warning: "no effect"},
+		{name: "authorizer.class.name", value: "org.apache.kafka.metadata.authorizer.StandardAuthorizer", auth: AuthRequired, warning: "no effect"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				var log strings.Builder
+				config := onDisk(vfs.NewMem(), network.NewPipes())
+				config.SegmentBytes, config.Auth, config.BrokerConfigs = 0, c.auth, map[string]string{c.name: c.value}
+				config.Logger = slog.New(slog.NewTextHandler(&log, &slog.HandlerOptions{Level: slog.LevelWarn}))
+				s := open(t, config)
+				got := s.broker.View().BrokerValue(c.name)
+				closeNode(t, s)
+				if want := cmp.Or(c.want, c.value); got != want {
+					t.Errorf("the value is %q, want %q", got, want)
+				}
+				if strings.Contains(log.String(), c.name) != (c.warning != "") || !strings.Contains(log.String(), c.warning) {
+					t.Errorf("logged %q, want the warning %q", log.String(), c.warning)
+				}
+			})
+		})
+	}
+}
+
+func TestProtocolsThatTheFlagsDoNotProvideAreRejected(t *testing.T) {
+	for _, value := range []string{"CLIENT:SSL", "A:PLAINTEXT,B:SASL_PLAINTEXT", "CLIENT:SASL_SSL"} {
+		config := Config{Auth: AuthOptional, BrokerConfigs: map[string]string{"listener.security.protocol.map": value}}
+		if err := config.Validate(); err == nil || !strings.Contains(err.Error(), "less protected") {
+			t.Errorf("%s: %v", value, err)
+		}
+	}
+}
+
+func TestAllowEveryoneIfNoACLFound(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		config := onDisk(vfs.NewMem(), network.NewPipes())
+		config.Auth, config.BrokerConfigs = AuthRequired, map[string]string{"allow.everyone.if.no.acl.found": "true"}
+		s := open(t, config)
+		defer closeNode(t, s)
+		allow := func(kind access.ResourceType, pattern access.PatternType, name string) access.Row {
+			return access.ACLRow(&access.ACL{
+				Resource: kind, Pattern: pattern, Name: name, Principal: "User:ann", Host: "*", Operation: access.Describe, Permission: access.Allow,
+			}, false)
+		}
+		err := s.broker.Metadata().AlterAccess(t.Context(),
+			allow(access.Topic, access.Literal, "salaries"), allow(access.Topic, access.Prefixed, "hr-"), allow(access.Group, access.Literal, "*"))
+		if err != nil {
+			t.Fatal(err)
+		}
+		control, err := s.openAccess()
+		if err != nil {
+			t.Fatal(err)
+		}
+		bob := &access.Client{Principal: "User:bob", Host: "127.0.0.1"}
+		for name, want := range map[string]bool{"orders": true, "salaries": false, "hr-reviews": false, access.AuditTopic: false} {
+			if got := control.Authorizer.Allows(bob, access.Read, access.Resource{Type: access.Topic, Name: name}); got != want {
+				t.Errorf("reading %s is allowed: %t", name, got)
+			}
+		}
+		if !control.Authorizer.AllowsSome(bob, access.Write, access.Topic) || control.Authorizer.AllowsSome(bob, access.Read, access.Group) {
+			t.Error("some topic must be open, and no group")
+		}
+		for local, want := range map[bool]bool{true: true, false: false} {
+			if got := slices.Contains(control.Authenticator.Mechanisms(false, local), access.Plain); got != want {
+				t.Errorf("PLAIN without TLS from this machine (%t) is offered: %t", local, got)
+			}
+		}
+	})
 }

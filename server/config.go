@@ -153,6 +153,7 @@ func (c Config) withDefaults() Config {
 	if c.SegmentBytes == 0 {
 		c.SegmentBytes = 64 << 20
 	}
+	c.BrokerConfigs = c.limitedBrokerConfigs()
 	if c.TailBytes == 0 {
 		c.TailBytes = memoryDefault(32<<20, 8)
 	}

@@ -90,6 +90,7 @@ func New(config Config) (*Server, error) {
 func start(config Config) (*Server, error) {
 	s := &Server{config: config.withDefaults(), failed: make(chan error, 1)}
 	s.logger = s.config.Logger
+	s.warnAboutBrokerConfigs(config.BrokerConfigs)
 	s.registry = metrics.NewRegistry()
 	s.pool = frame.NewPool(pooledBufferBytes())
 	if config.Storage == nil { // a process of its own, not one of many nodes of a test

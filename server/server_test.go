@@ -188,8 +188,6 @@ func TestValidate(t *testing.T) {
 		"read cache bytes":        {ReadBytes: 10},
 		"or -1 for none":          {ReadBytes: -2},
 		"data shards":             {DataShards: -1},
-		"message.max.bytes":       {BrokerConfigs: map[string]string{"message.max.bytes": "100000000"}},
-		"fit into a segment":      {BrokerConfigs: map[string]string{"message.max.bytes": "20000000"}, SegmentBytes: 16 << 20},
 		"message.max.bytes \"x\"": {BrokerConfigs: map[string]string{"message.max.bytes": "x"}},
 	} {
 		if err := config.Validate(); err == nil || !strings.Contains(err.Error(), strings.Split(want, " \"")[0]) {

@@ -276,7 +276,7 @@ func TestUnknownUsersLookLikeOthers(t *testing.T) {
 
 func TestPlain(t *testing.T) {
 	a := authenticator(t, SHA512, "alice", "secret")
-	if _, err := a.Start(Plain, false, true); err == nil {
+	if _, err := a.Start(Plain, false, false); err == nil {
 		t.Error("a password in clear text was accepted without TLS")
 	}
 	for token, want := range map[string]Principal{

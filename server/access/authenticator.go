@@ -59,11 +59,11 @@ func (a *Authenticator) now() time.Time {
 	return a.Clock()
 }
 
-// Mechanisms returns the names of the SASL mechanisms for a connection. Passwords in clear text need TLS; tokens do unless the
-// client is on this machine.
+// Mechanisms returns the names of the SASL mechanisms for a connection. Passwords and tokens in
+// clear text need TLS, unless the client is on this machine.
 func (a *Authenticator) Mechanisms(encrypted, local bool) []string {
 	names := []string{SHA256.String(), SHA512.String()}
-	if encrypted {
+	if encrypted || local {
 		names = append(names, Plain)
 	}
 	if a.OAuth != nil && (encrypted || local) {

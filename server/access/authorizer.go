@@ -33,6 +33,9 @@ type Authorizer struct {
 	SuperUsers []Principal
 	// AllowAnonymous lets those who do not say who they are do everything, as long as a cluster changes over.
 	AllowAnonymous bool
+	// AllowWithoutACL lets every user do everything with a resource that no ACL matches, except with
+	// the audit log.
+	AllowWithoutACL bool
 }
 
 // Allows reports whether a client may do something. Those who have not logged in may read the audit log from the machine itself only.
@@ -40,7 +43,21 @@ func (a *Authorizer) Allows(c *Client, o Operation, resource Resource) bool {
 	if a == nil || a.isSuper(c.Principal) && (c.Principal != Anonymous || !resource.isAuditLog() || c.IsLocal()) {
 		return true
 	}
-	return a.Rules().allows(c.Principal, c.Host, o, resource)
+	rules := a.Rules()
+	return rules.allows(c.Principal, c.Host, o, resource) || a.isOpen(c, rules, resource)
+}
+
+// isOpen reports whether AllowWithoutACL applies.
+func (a *Authorizer) isOpen(c *Client, rules *Rules, resource Resource) bool {
+	if !a.AllowWithoutACL || c.Principal == Anonymous || resource.isAuditLog() {
+		return false
+	}
+	for acls := range rules.about(resource) {
+		if len(acls) > 0 {
+			return false
+		}
+	}
+	return true
 }
 
 // AllowsSome reports whether a client may do something with any resource of a type.
@@ -48,7 +65,9 @@ func (a *Authorizer) AllowsSome(c *Client, o Operation, t ResourceType) bool {
 	if a == nil || a.isSuper(c.Principal) {
 		return true
 	}
-	return a.Rules().allowsSome(c.Principal, c.Host, o, t)
+	// Only a wildcard matches the empty name, and without one some name matches no ACL.
+	rules := a.Rules()
+	return a.isOpen(c, rules, Resource{Type: t}) || rules.allowsSome(c.Principal, c.Host, o, t)
 }
 
 // Check returns an error that says what is not allowed, and wraps ErrDenied.

@@ -159,8 +159,8 @@ func TestOptionalAuthentication(t *testing.T) {
 	if err := alice.ProduceSync(ctx, kgo.StringRecord("x")).FirstErr(); !errors.Is(err, kerr.TopicAuthorizationFailed) {
 		t.Errorf("alice without an ACL: %v", err)
 	}
-	if err := client(t, address, kgo.SASL(plain.Auth{User: "alice", Pass: "secret"}.AsMechanism())).Ping(ctx); err == nil {
-		t.Error("a password in clear text was accepted without TLS")
+	if err := client(t, address, kgo.SASL(plain.Auth{User: "alice", Pass: "secret"}.AsMechanism())).Ping(ctx); err != nil {
+		t.Errorf("PLAIN without TLS from this machine: %v", err)
 	}
 }
 

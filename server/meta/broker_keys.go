@@ -5,6 +5,7 @@ import "strconv"
 // The broker configs that this server uses, as the keys of Config.BrokerConfigs.
 const (
 	KeyAdvertisedListeners     = "advertised.listeners"
+	KeyAllowEveryone           = "allow.everyone.if.no.acl.found"
 	KeyAutoCreateTopics        = "auto.create.topics.enable"
 	KeyBrokerID                = "broker.id"
 	KeyBrokerRack              = "broker.rack"
@@ -56,6 +57,12 @@ const (
 	brokerRetentionBytes   = "log.retention.bytes"
 )
 
+// The largest values of KeyMaxConnections and KeyConnectionsMaxIdleMs.
+const (
+	MaxConnections = 1_000_000
+	MaxIdleMs      = 365 * 24 * hour
+)
+
 // DefaultGroupInitialDelayMs is the default of KeyGroupInitialDelayMs.
 const DefaultGroupInitialDelayMs = 300
 
@@ -66,6 +73,10 @@ func brokerKeys() []ConfigKey {
 	maxMessage := strconv.Itoa(1<<20 + 12)
 	return []ConfigKey{
 		{Name: KeyAdvertisedListeners, Type: TypeList, Null: true, Documentation: "Advertised addresses, by listener."},
+		{
+			Name: KeyAllowEveryone, Type: TypeBoolean, Default: "false",
+			Documentation: "Whether every user may do everything with a resource that no ACL matches. That includes the cluster, where it allows changing users and ACLs, but not the audit log.",
+		},
 		{Name: KeyAutoCreateTopics, Type: TypeBoolean, Default: "true", Documentation: "Whether unknown topics are created on first use."},
 		{Name: KeyBrokerID, Type: TypeInt, Default: "-1", Documentation: "The older name of node.id."},
 		{Name: KeyBrokerRack, Type: TypeString, Null: true, Documentation: "The rack of this node, which clients can see."},
@@ -169,7 +180,7 @@ func brokerKeys() []ConfigKey {
 		{Name: "log.segment.bytes", Type: TypeInt, Default: "1073741824", Dynamic: true, check: atLeast(14)},
 		{Name: "log.segment.delete.delay.ms", Type: TypeLong, Default: "60000", Dynamic: true, check: atLeast(0)},
 		{
-			Name: KeyMaxConnections, Type: TypeInt, Default: "10000", Dynamic: true, check: validateRange(1, 1_000_000),
+			Name: KeyMaxConnections, Type: TypeInt, Default: "10000", Dynamic: true, check: validateRange(1, MaxConnections),
 			Documentation: "The maximum number of Kafka connections.",
 		},
 		{

@@ -164,8 +164,8 @@ func validateGzipLevel(value string) error {
 
 // validateIdleTime accepts times up to a year, and -1 for no limit.
 func validateIdleTime(value string) error {
-	if n := parseLong(value, 0); n != -1 && (n < 1 || n > 365*24*hour) {
-		return fmt.Errorf("must be from 1 to %d, or -1", 365*24*hour)
+	if n := parseLong(value, 0); n != -1 && (n < 1 || n > MaxIdleMs) {
+		return fmt.Errorf("must be from 1 to %d, or -1", MaxIdleMs)
 	}
 	return nil
 }
