@@ -58,14 +58,18 @@ func (c *crashInjector) step(op errorfs.Op) error {
 	if c.power {
 		survives = c.random.IntN(3) * 50
 	}
-	c.image = c.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: survives, RNG: c.random})
-	host := fmt.Sprintf("n%d", c.node.id)
+	// The node keeps running, so it is cut off before the image is taken. Otherwise it could
+	// acknowledge entries that the image lacks.
+	host := c.host()
 	for id := range c.cluster.nodes {
 		c.cluster.pipes.Block(host, fmt.Sprintf("n%d", id))
 		c.cluster.pipes.Block(fmt.Sprintf("n%d", id), host)
 	}
+	c.image = c.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: survives, RNG: c.random})
 	return nil
 }
+
+func (c *crashInjector) host() string { return fmt.Sprintf("n%d", c.node.id) }
 
 // stop stops the node. Its disk operations are still counted, but its index is no longer flushed.
 func (c *crashInjector) stop() {
@@ -74,6 +78,8 @@ func (c *crashInjector) stop() {
 	c.mu.Unlock()
 	c.flushes.Wait()
 	c.node.stop()
+	// A blocked pipe only delays data. What the node sent after its crash must never arrive.
+	c.cluster.pipes.Crash(c.host())
 }
 
 func (c *crashInjector) crashedFS() *vfs.MemFS {
