@@ -4,7 +4,6 @@ import (
 	"crypto/ecdsa"
 	"crypto/elliptic"
 	"crypto/rand"
-	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"encoding/pem"
@@ -129,7 +128,7 @@ func openCA(folder, cluster string) (*authority, *Created, error) {
 	certificate, key := filepath.Join(folder, caFile), filepath.Join(folder, caKeyFile)
 	switch hasCertificate, hasKey := exists(certificate), exists(key); {
 	case hasCertificate && hasKey:
-		pair, err := tls.LoadX509KeyPair(certificate, key)
+		pair, err := loadPair(certificate, key)
 		if err != nil {
 			return nil, nil, fmt.Errorf("%s and %s: %w", certificate, key, err)
 		}

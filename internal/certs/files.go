@@ -84,7 +84,7 @@ func open(folder, own string, serves bool, logger *slog.Logger) (*Certificates, 
 	if own == "" {
 		return c, nil
 	}
-	pair, err := tls.LoadX509KeyPair(own, own)
+	pair, err := loadPair(own, own)
 	if err != nil {
 		return nil, fmt.Errorf("certificates: %s: %w", own, err)
 	}

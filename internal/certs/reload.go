@@ -10,6 +10,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/stela-db/stela/internal/charset"
 )
 
 // checkInterval is the minimum time between two checks of the files.
@@ -93,7 +95,7 @@ type authorities struct {
 
 // readCAs reads a file of CAs. It skips certificates that it cannot parse, as crypto/x509 does.
 func readCAs(name string) (cas *authorities, complete bool, err error) {
-	rest, err := os.ReadFile(name)
+	rest, err := charset.ReadLatin1File(name)
 	if err != nil {
 		return nil, false, err
 	}
@@ -115,7 +117,7 @@ func readCAs(name string) (cas *authorities, complete bool, err error) {
 }
 
 func (c *Certificates) reloadOwn() error {
-	pair, err := tls.LoadX509KeyPair(c.ownFile.name, c.ownFile.name)
+	pair, err := loadPair(c.ownFile.name, c.ownFile.name)
 	if err != nil {
 		return err
 	}

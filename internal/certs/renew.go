@@ -1,7 +1,6 @@
 package certs
 
 import (
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -99,7 +98,7 @@ func issuedFiles(folder string) ([]string, error) {
 }
 
 func readLeaf(file string) (*x509.Certificate, error) {
-	pair, err := tls.LoadX509KeyPair(file, file)
+	pair, err := loadPair(file, file)
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", file, err)
 	}

@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/stela-db/stela/internal/charset"
 )
 
 const (
@@ -204,7 +206,7 @@ func (k *keySet) read() ([]jose.JSONWebKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
-	if err := json.Unmarshal(text, &set); err != nil {
+	if err := charset.UnmarshalJSON(text, &set); err != nil {
 		return nil, err
 	}
 	if len(set.Keys) > maxKeys {
