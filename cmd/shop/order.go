@@ -182,8 +182,8 @@ func newGet(g *globalFlags) *cobra.Command {
 			look := gateway.GetOptions{Until: until, Wait: wait, Version: version}
 			if at != "" {
 				var err error
-				if look.At, err = time.Parse(time.RFC3339Nano, at); err != nil {
-					return command.Usagef("--at %q is not a time such as 2026-11-22T10:00:00Z", at)
+				if look.At, err = command.ParseTime(at, time.Now()); err != nil {
+					return command.Usagef("--at: %w", err)
 				}
 			}
 			if until != "" && !slices.Contains(query.Statuses(), until) {
@@ -196,7 +196,7 @@ func newGet(g *globalFlags) *cobra.Command {
 		},
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&at, "at", "", "show the order as of this `time` (RFC 3339)")
+	flags.StringVar(&at, "at", "", "show the order as of this `time`: "+command.TimeHelp)
 	flags.Int64Var(&version, "version", 0, "show the order as it was after its first `n` events in order-events")
 	flags.StringVar(&until, "until", "", "wait until the order reaches this `status` or a final one")
 	flags.DurationVar(&wait, "wait", 2*time.Second, "how long to wait for --until, at most 30s")

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,8 +11,10 @@ import (
 	"strings"
 	"syscall"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/client"
@@ -39,6 +42,8 @@ type globalFlags struct {
 	Gateway string
 	Data    string
 	Output  string
+
+	checkGateway bool // only --brokers names a cluster, so the default gateway may serve another one
 }
 
 func newRoot(t terminal) *cobra.Command {
@@ -58,6 +63,7 @@ environment overrides the file.`,
   shop submit --sku BOOK --qty 2 --wait  an order and its final status
   shop history 9827                      its events, read from the log by key
   shop rebuild --all --verify            rebuild every state and compare it with the live one`,
+		Version:           command.Version(),
 		Args:              cobra.NoArgs,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
@@ -75,11 +81,15 @@ environment overrides the file.`,
 	flags.StringVar(&g.Data, "data", services.DefaultData, "`directory` with the services' databases")
 	flags.StringVarP(&g.Output, "output", "o", "table", "table, json or yaml")
 	g.AddFlags(root)
-	root.PersistentPreRunE = func(cmd *cobra.Command, _ []string) error {
+	root.PersistentPreRunE = func(cmd *cobra.Command, args []string) error {
 		if err := command.ApplySettings(cmd, environment, t.Getenv); err != nil {
 			return err
 		}
 		command.WarnAboutSecrets(cmd, t.Err)
+		g.checkGateway = flags.Changed("brokers") && !flags.Changed("gateway")
+		if err := cmp.Or(checkText(cmd, args), g.readAddresses()); err != nil {
+			return err
+		}
 		var err error
 		if g.security, err = g.Security(environment, t.Getenv); err != nil {
 			return err
@@ -87,10 +97,37 @@ environment overrides the file.`,
 		return command.CheckFormat(g.Output)
 	}
 	root.AddCommand(newUp(g), newSubmit(g), newGet(g), newHistory(g), newStock(g), newStatus(g), newParked(g), newDigest(g), newRebuild(g))
+	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)
 	command.WrapHelp(root)
 	return root
+}
+
+// checkText rejects arguments in a legacy encoding, which would be garbled in a request.
+func checkText(cmd *cobra.Command, args []string) error {
+	cmd.Flags().Visit(func(flag *pflag.Flag) {
+		if !command.IsPath(flag) {
+			args = append(args, flag.Value.String())
+		}
+	})
+	for _, text := range args {
+		if !utf8.ValidString(text) {
+			return command.Usagef("%q is not UTF-8; switch the terminal or the script to UTF-8", text)
+		}
+	}
+	return nil
+}
+
+// readAddresses turns URLs in --http and --gateway into addresses.
+func (g *globalFlags) readAddresses() (err error) {
+	for i, text := range g.HTTP {
+		if g.HTTP[i], err = g.HTTPAddress("http", text); err != nil {
+			return err
+		}
+	}
+	g.Gateway, err = g.HTTPAddress("gateway", g.Gateway)
+	return err
 }
 
 func (g *globalFlags) print(value any, tables ...*command.Table) error {
@@ -100,7 +137,8 @@ func (g *globalFlags) print(value any, tables ...*command.Table) error {
 // config returns the services' configuration according to the flags.
 func (g *globalFlags) config() services.Config {
 	return services.Config{
-		Client: client.Config{Brokers: g.Brokers, HTTP: g.HTTP, ClientID: "shop", Security: g.security}, Certs: g.Certs, Data: g.Data, Address: g.Gateway,
+		Client: client.Config{Brokers: g.Brokers, HTTP: g.HTTP, SameCluster: true, ClientID: "shop", Security: g.security},
+		Certs:  g.Certs, Data: g.Data, Address: g.Gateway,
 	}
 }
 
@@ -117,7 +155,31 @@ func (g *globalFlags) callGatewayWithin(cmd *cobra.Command, limit time.Duration,
 	defer cancel()
 	c := gateway.NewClient(g.Gateway, nil, g.security)
 	defer c.Close()
+	if g.checkGateway {
+		if err := g.compareClusters(ctx, c); err != nil {
+			return err
+		}
+	}
 	return call(ctx, c)
+}
+
+// compareClusters returns an error if the gateway reports another cluster than that of --brokers.
+func (g *globalFlags) compareClusters(ctx context.Context, c *gateway.Client) error {
+	status, _ := c.Status(ctx) // The call that follows reports a gateway that does not respond.
+	if status.Cluster == "" {
+		return nil
+	}
+	log, err := client.New(g.config().Client)
+	if err != nil {
+		return command.Usage(err)
+	}
+	defer log.Close()
+	id, err := log.ClusterID(ctx)
+	if err == nil && id != status.Cluster {
+		err = command.WithHint(fmt.Errorf("the gateway at %s uses another cluster than the one at %s", g.Gateway, strings.Join(g.Brokers, ",")),
+			"name that cluster's gateway with --gateway")
+	}
+	return err
 }
 
 // report writes an error as one line and returns the exit status.
@@ -136,6 +198,8 @@ func withHint(err error) error {
 		return explainProblem(problem)
 	case errors.Is(err, services.ErrOtherProvider):
 		return command.WithHint(err, "two payment providers would charge customers twice: restart 'shop up' there, or add --new-payment-provider here if the old one is lost")
+	case errors.Is(err, client.ErrOtherCluster):
+		return command.WithHint(err, "name the same cluster with both --brokers and --http")
 	case errors.Is(err, state.ErrInUse):
 		return command.WithHint(err, "a running service uses this directory; name its address with --gateway, or stop it")
 	case errors.Is(err, syscall.EADDRINUSE):

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"os"
 	"strings"
@@ -147,9 +148,16 @@ func (u *up) waitForLog(ctx context.Context, config client.Config) error {
 		return command.Usage(err)
 	}
 	defer log.Close()
-	return retryPing(ctx, log.Ping, func() {
+	err = retryPing(ctx, log.Ping, func() {
 		fmt.Fprintf(u.Err, "waiting up to %v for the log at %s\n", logTimeout, strings.Join(u.Brokers, ","))
 	})
+	if err != nil {
+		return err
+	}
+	if err := log.CheckCluster(ctx); errors.Is(err, client.ErrOtherCluster) { // The services retry after other errors.
+		return err
+	}
+	return nil
 }
 
 // retryPing calls ping until it succeeds. It calls onWait after the first failure, and returns an error after

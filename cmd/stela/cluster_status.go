@@ -50,7 +50,7 @@ its replicas. The exit status is 1 if a partition has no leader. If the node at
 			}
 			defer done()
 			// With --brokers alone, the default of --http may be a node of another cluster.
-			askNode := cmd.Flags().Changed("http") || !cmd.Flags().Changed("brokers")
+			askNode := g.httpNamed || !g.brokersNamed
 			return g.clusterStatus(cmd.Context(), adm, askNode)
 		},
 	}
@@ -71,11 +71,11 @@ func (g *globalFlags) clusterStatus(ctx context.Context, adm *kadm.Client, askNo
 	}
 	status := summarize(metadata, reachable)
 	if askNode { // the metadata may be old if the node has no leader
-		security, err := g.Security(environment, g.Getenv)
+		config, err := g.libraryConfig()
 		if err != nil {
 			return err
 		}
-		if _, reason, waits := strings.Cut(fmt.Sprint(readiness(ctx, strings.Split(g.HTTP, ",")[0], security)), notReady); waits {
+		if _, reason, waits := strings.Cut(fmt.Sprint(readiness(ctx, config.HTTP[0], config.Security)), notReady); waits {
 			status.Healthy, status.WaitsFor = false, reason
 		}
 	}
@@ -93,7 +93,7 @@ func summarize(metadata kadm.Metadata, reachable map[int32]bool) clusterStatus {
 	nodes := map[int32]*nodeStatus{}
 	for _, broker := range metadata.Brokers {
 		nodes[broker.NodeID] = &nodeStatus{
-			Node: broker.NodeID, Kafka: fmt.Sprintf("%s:%d", broker.Host, broker.Port), Reachable: reachable[broker.NodeID],
+			Node: broker.NodeID, Kafka: command.BrokerAddress(broker.Host, broker.Port), Reachable: reachable[broker.NodeID],
 		}
 	}
 	addMissing(nodes, metadata)

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,6 +24,10 @@ const (
 	defaultKafkaPort = 9092
 	defaultHTTPPort  = 9644
 	defaultRaftPort  = 33145
+
+	// defaultClusterData differs from a single node's directory, so that both commands can be tried in
+	// one place.
+	defaultClusterData = "stela-cluster"
 
 	// stopTimeout is how long a node may take to stop before it is killed.
 	stopTimeout = 20 * time.Second
@@ -96,6 +101,30 @@ func (l *localCluster) validate() error {
 	return nil
 }
 
+// holdsLocalCluster reports whether 'cluster up' has started nodes below a directory.
+func holdsLocalCluster(data string) bool {
+	return !isNewDirectory(localCluster{Data: data}.directory(1))
+}
+
+// chooseData keeps a new cluster out of the directory of a single node.
+func (l *localCluster) chooseData(named bool) error {
+	if !named && !holdsLocalCluster(l.Data) && holdsLocalCluster(server.DefaultData) { // Earlier releases put it there.
+		l.Data = server.DefaultData
+	}
+	if !isNewDirectory(l.Data) && !holdsLocalCluster(l.Data) {
+		return command.WithHint(fmt.Errorf("%s holds the data of a single node", l.Data), "start that node with 'stela serve', or choose another --data")
+	}
+	return nil
+}
+
+// checkNotLocalCluster keeps a new node out of the directory of 'cluster up'.
+func checkNotLocalCluster(data string) error {
+	if isNewDirectory(data) && holdsLocalCluster(data) {
+		return command.WithHint(fmt.Errorf("%s holds the nodes of a local cluster", data), "start them with 'stela cluster up --data %s', or choose another --data", data)
+	}
+	return nil
+}
+
 func newClusterUp(g *globalFlags) *cobra.Command {
 	l := &localCluster{}
 	cmd := &cobra.Command{
@@ -103,7 +132,8 @@ func newClusterUp(g *globalFlags) *cobra.Command {
 		Short: "Run a cluster on this machine until Ctrl-C",
 		Long: `Run a cluster on this machine in the foreground, with one process per node. The
 nodes use consecutive ports and separate directories under --data. Ctrl-C stops
-all of them. If a node exits, it is not restarted, and the others keep running.
+all of them. If a node exits before the cluster is ready, the command fails. If
+a node exits later, it is not restarted, and the others keep running.
 Flags after -- are passed to 'stela serve'. --secure requires TLS and
 authentication, and creates the certificates under --data.`,
 		Example: `  stela cluster up --nodes 3 --data /tmp/stela
@@ -115,6 +145,9 @@ authentication, and creates the certificates under --data.`,
 			if err := l.validate(); err != nil {
 				return err
 			}
+			if err := l.chooseData(cmd.Flag("data").Changed); err != nil {
+				return err
+			}
 			if err := l.protect(g); err != nil {
 				return err
 			}
@@ -123,7 +156,7 @@ authentication, and creates the certificates under --data.`,
 	}
 	flags := cmd.Flags()
 	flags.IntVar(&l.Nodes, "nodes", 3, fmt.Sprintf("number of nodes, 1 to %d", server.MaxNodes))
-	flags.StringVar(&l.Data, "data", "stela-data", "the `directory` for all nodes' data")
+	flags.StringVar(&l.Data, "data", defaultClusterData, "the `directory` for all nodes' data")
 	flags.StringVar(&l.Host, "host", "127.0.0.1", "the address to listen on")
 	flags.BoolVar(&l.secure, "secure", false, "require TLS and authentication, and create certificates if there are none")
 	flags.BoolVar(&l.insecure, "insecure", false, "let other machines connect without TLS or authentication")
@@ -153,9 +186,11 @@ func (l *localCluster) up(ctx context.Context, g *globalFlags) error {
 	watching, cancel := context.WithCancel(ctx)
 	defer cancel()
 	ready := make(chan struct{})
+	var formed atomic.Bool
 	go func() { // ends when watching is cancelled
 		defer close(ready)
 		if l.waitReady(watching) == nil {
+			formed.Store(true)
 			fmt.Fprintf(out, "cluster is ready: kafka %s, http %s\n", joinAddresses(l.brokers()), l.http(1))
 			if l.secure {
 				printFirstCommands(g.Out, l.certs, l.kafka(1))
@@ -168,6 +203,10 @@ func (l *localCluster) up(ctx context.Context, g *globalFlags) error {
 		case <-ctx.Done():
 			return nil
 		case node := <-ended:
+			if !formed.Load() && ctx.Err() == nil {
+				return command.WithHint(fmt.Errorf("node %d exited before the cluster was ready", node),
+					"its output above says why; --kafka-port, --http-port and --raft-port choose other ports")
+			}
 			fmt.Fprintf(out, "node %d ended: %v; it is not restarted\n", node, describeExit(nodes[node-1].Err()))
 		}
 	}

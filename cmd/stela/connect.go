@@ -16,7 +16,28 @@ func (g *globalFlags) connect(ctx context.Context, options ...kgo.Opt) (*kgo.Cli
 	if err != nil {
 		return nil, err
 	}
-	return command.Connect(ctx, config, options...)
+	cl, err := command.Connect(ctx, config, append(options, kgo.WithHooks(g.unreachable))...)
+	if err != nil {
+		return nil, err
+	}
+	if err := g.checkDefaultBroker(ctx); err != nil {
+		cl.Close()
+		return nil, err
+	}
+	return cl, nil
+}
+
+// connectToLeaders is like connect, for commands that cannot work without the advertised addresses.
+func (g *globalFlags) connectToLeaders(ctx context.Context, options ...kgo.Opt) (*kgo.Client, error) {
+	cl, err := g.connect(ctx, options...)
+	if err != nil {
+		return nil, err
+	}
+	if err := command.CheckAdvertised(ctx, cl); err != nil {
+		cl.Close()
+		return nil, err
+	}
+	return cl, nil
 }
 
 // admin returns an administration client, and a function that closes it.

@@ -6,9 +6,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -26,11 +28,13 @@ type consume struct {
 	tail          int64
 	count         int64
 	exit          bool
+	isolation     string
 
-	printer *format
-	out     *bufio.Writer
-	line    []byte
-	printed int64
+	committed bool // of isolation
+	printer   *format
+	out       *bufio.Writer
+	line      []byte
+	printed   int64
 }
 
 func newConsume(g *globalFlags) *cobra.Command {
@@ -41,9 +45,9 @@ func newConsume(g *globalFlags) *cobra.Command {
 		Long: `Print the records of a topic. By default, only new records are printed; use
 --from-beginning, --offset, --from-time or --tail to start earlier. With
 --group, the command resumes from the group's committed offsets and commits what
-it prints. The output includes records of open and aborted transactions. --tail
-counts offsets, so it prints fewer records if transactions or compaction have
-left gaps.
+it prints. The output includes records of open and aborted transactions, unless
+--isolation-level is read_committed. --tail counts offsets, so it prints fewer
+records if transactions or compaction have left gaps.
 
 Format: ` + formatHelp + `.`,
 		Example: `  stela consume orders --from-beginning --exit
@@ -65,11 +69,12 @@ Format: ` + formatHelp + `.`,
 	flags.StringVarP(&c.group, "group", "g", "", "consume as a member of this `group`")
 	flags.BoolVar(&c.fromBeginning, "from-beginning", false, "start at the first record")
 	flags.StringVar(&c.offset, "offset", "", "start at this `offset` in every partition: start, end, a number, or -N for N before the end")
-	flags.StringVar(&c.fromTime, "from-time", "", "start at the first record at or after this `time`: RFC 3339, or a duration before now, such as 1h")
+	flags.StringVar(&c.fromTime, "from-time", "", "start at the first record at or after this `time`: "+command.TimeHelp)
 	flags.Int32SliceVarP(&c.partitions, "partition", "p", nil, "read only these `partitions`")
 	flags.Int64Var(&c.tail, "tail", 0, "start with the last `N` records of the topic")
 	flags.Int64VarP(&c.count, "count", "n", 0, "exit after this `number` of records")
 	flags.BoolVar(&c.exit, "exit", false, "exit after the records that existed when the command started")
+	flags.StringVar(&c.isolation, "isolation-level", "read_uncommitted", "read_uncommitted, or read_committed to leave out aborted and open transactions")
 	return cmd
 }
 
@@ -77,6 +82,13 @@ func (c *consume) run(ctx context.Context) error {
 	var err error
 	if c.printer, err = c.recordFormat(c.format); err != nil {
 		return err
+	}
+	switch strings.TrimPrefix(strings.ReplaceAll(strings.ToLower(c.isolation), "-", "_"), "read_") {
+	case "committed":
+		c.committed = true
+	case "uncommitted":
+	default:
+		return command.Usagef("--isolation-level is %q; use read_committed or read_uncommitted", c.isolation)
 	}
 	from, err := c.parseStartPosition()
 	if err != nil {
@@ -94,31 +106,23 @@ func (c *consume) run(ctx context.Context) error {
 	return firstError(err, c.out.Flush())
 }
 
-// parseTime reads RFC 3339 or a duration before now.
-func parseTime(text string) (time.Time, error) {
-	if ago, err := time.ParseDuration(text); err == nil {
-		return time.Now().Add(-ago), nil
-	}
-	at, err := time.Parse(time.RFC3339, text)
-	if err != nil {
-		return time.Time{}, fmt.Errorf("%q is neither like 2026-11-22T10:00:00Z nor like 15m", text)
-	}
-	return at, nil
-}
-
 // read connects and prints records until --count or --exit ends it.
 func (c *consume) read(ctx context.Context, from startPosition) error {
-	adm, done, err := c.admin(ctx)
+	first, err := c.connectToLeaders(ctx)
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer first.Close()
+	adm := kadm.NewClient(first)
 	spans, err := c.spans(ctx, adm, from)
 	if err != nil {
 		return err
 	}
 	// A range may end with the marker of a transaction.
 	options := []kgo.Opt{kgo.FetchMaxWait(500 * time.Millisecond), kgo.AlwaysRetryEOF(), kgo.KeepControlRecords()}
+	if c.committed {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	}
 	if c.group != "" {
 		options = append(options, kgo.ConsumerGroup(c.group), kgo.ConsumeTopics(c.topic), kgo.ConsumeResetOffset(from.resetOffset()),
 			kgo.DisableAutoCommit(), kgo.BlockRebalanceOnPoll())
@@ -132,7 +136,7 @@ func (c *consume) read(ctx context.Context, from startPosition) error {
 	}
 	defer cl.CloseAllowingRebalance()
 	if c.tail > 0 {
-		if err := c.printTail(ctx, cl, spans); err != nil || c.exit || c.isDone() {
+		if err := c.printTail(ctx, cl, first, spans); err != nil || c.exit || c.isDone() {
 			return err
 		}
 	}
@@ -146,6 +150,9 @@ func (c *consume) read(ctx context.Context, from startPosition) error {
 		cancel()
 		if err != nil && (!errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil) {
 			return err
+		}
+		if c.committed {
+			spans.dropAborted(ctx, first, c.topic)
 		}
 		if c.group != "" { // other members may have read the remaining records
 			if err := spans.dropCommitted(ctx, c.globalFlags, adm, c.group, c.topic); err != nil {
@@ -216,11 +223,19 @@ func (c *consume) batchLimit() int {
 
 // printTail prints the last records of the topic, ordered by timestamp. Without --exit, it also prints the newer records
 // that were fetched with them.
-func (c *consume) printTail(ctx context.Context, cl *kgo.Client, within partitionRanges) error {
+func (c *consume) printTail(ctx context.Context, cl, idle *kgo.Client, within partitionRanges) error {
 	within.dropEmpty()
 	var last, later []*kgo.Record
 	for len(within) > 0 {
-		fetches := cl.PollFetches(ctx)
+		polling, cancel := context.WithTimeout(ctx, time.Second)
+		fetches := cl.PollFetches(polling)
+		cancel()
+		if errors.Is(fetches.Err0(), context.DeadlineExceeded) && ctx.Err() == nil {
+			if c.committed {
+				within.dropAborted(ctx, idle, c.topic)
+			}
+			continue
+		}
 		if err := firstError(fetches.Err0(), fetchError(fetches)); err != nil {
 			return err
 		}

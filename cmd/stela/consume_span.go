@@ -7,12 +7,14 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/fetchgap"
 )
 
 // A startPosition says where reading starts in each partition.
@@ -34,18 +36,18 @@ func (c *consume) parseStartPosition() (startPosition, error) {
 	case c.tail < 0 || c.count < 0:
 		return startPosition{}, command.Usagef("--tail and --count take positive numbers")
 	case c.fromTime != "":
-		at, err := parseTime(c.fromTime)
+		at, err := parsePastTime(c.fromTime, time.Now())
 		if err != nil {
 			return startPosition{}, command.Usage(fmt.Errorf("--from-time: %w", err))
 		}
-		return startPosition{at: fromTime, time: at.UnixMilli()}, nil
-	case c.fromBeginning || c.offset == "start" || c.offset == "" && c.group != "":
+		return startPosition{at: fromTime, time: at}, nil
+	case c.fromBeginning || isStart(c.offset) || c.offset == "" && c.group != "":
 		return startPosition{at: fromStart}, nil
 	case c.tail > 0:
 		return startPosition{at: fromEnd, before: c.tail}, nil
 	case c.offset == "" && c.exit:
 		return startPosition{}, command.Usagef("--exit prints nothing when reading starts at the end; add --from-beginning, --offset, --from-time or --tail")
-	case c.offset == "" || c.offset == "end":
+	case c.offset == "" || isEnd(c.offset):
 		return startPosition{at: fromEnd}, nil
 	}
 	n, err := strconv.ParseInt(c.offset, 10, 64)
@@ -94,7 +96,7 @@ func (c *consume) spans(ctx context.Context, adm *kadm.Client, from startPositio
 	if err != nil {
 		return nil, err
 	}
-	ends, err := listOffsets(ctx, adm.ListEndOffsets, c.topic)
+	ends, err := c.endOffsets(ctx, adm, from)
 	if err != nil {
 		return nil, err
 	}
@@ -129,6 +131,31 @@ func (c *consume) spans(ctx context.Context, adm *kadm.Client, from startPositio
 		return result, nil
 	}
 	return result, result.checkEnds(c.topic)
+}
+
+// endOffsets returns the ends of the partitions. For committed records, an open transaction is the end.
+func (c *consume) endOffsets(ctx context.Context, adm *kadm.Client, from startPosition) (kadm.ListedOffsets, error) {
+	ends, err := listOffsets(ctx, adm.ListEndOffsets, c.topic)
+	if err != nil || !c.committed {
+		return ends, err
+	}
+	stable, err := c.stableOffsets(ctx, adm, ends)
+	if err != nil || from.at < 0 {
+		return stable, err
+	}
+	for partition, end := range stable[c.topic] { // An offset inside an open transaction is not beyond the end.
+		end.Offset = max(end.Offset, min(from.at, ends[c.topic][partition].Offset))
+		stable[c.topic][partition] = end
+	}
+	return stable, nil
+}
+
+// dropAborted removes the ranges of which only aborted records are left.
+func (p partitionRanges) dropAborted(ctx context.Context, cl *kgo.Client, topic string) {
+	for partition, span := range p {
+		span.begin = fetchgap.End(ctx, cl, topic, partition, span.begin, span.end)
+	}
+	p.dropEmpty()
 }
 
 // checkEnds returns an error if a range begins after the end of its partition.
@@ -201,7 +228,7 @@ func (p partitionRanges) includes(record *kgo.Record) bool {
 	if !ok {
 		return false
 	}
-	if record.Offset+1 >= span.end {
+	if span.begin = record.Offset + 1; span.begin >= span.end {
 		delete(p, record.Partition)
 	}
 	return record.Offset < span.end

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"os"
 	"time"
 
@@ -11,6 +13,8 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/private"
+	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/services"
 )
 
 const (
@@ -27,6 +31,8 @@ type demo struct {
 	*globalFlags
 	exit bool
 	data string
+
+	gatewayPort int
 
 	stage   *demoOutput
 	cluster demoCluster
@@ -58,12 +64,20 @@ directory that is removed on exit.`,
 	flags := cmd.Flags()
 	flags.BoolVar(&d.exit, "exit", false, "exit after the last step, with status 0 if every step succeeded and 1 otherwise")
 	flags.StringVar(&d.data, "data", "", "an empty or new `directory` for the data, which is kept")
+	const orFree = ", or the next free ones)"
+	flags.IntVar(&d.cluster.KafkaPort, "kafka-port", 0, fmt.Sprint("the first of three Kafka ports (default ", defaultKafkaPort, orFree))
+	flags.IntVar(&d.cluster.HTTPPort, "http-port", 0, fmt.Sprint("the first of three HTTP ports (default ", defaultHTTPPort, orFree))
+	flags.IntVar(&d.cluster.RaftPort, "raft-port", 0, fmt.Sprint("the first of three Raft ports (default ", defaultRaftPort, orFree))
+	flags.IntVar(&d.gatewayPort, "gateway-port", 0, fmt.Sprint("the first of the order services' ports (default ", defaultShopPort, orFree))
 	return cmd
 }
 
 // run creates the data directory, runs all steps and stops everything.
 func (d *demo) run(ctx context.Context) error {
 	d.stage = newStage(d.Out)
+	if err := d.choosePorts(); err != nil {
+		return err
+	}
 	remove, err := d.directory()
 	if err != nil {
 		return err
@@ -82,6 +96,43 @@ func (d *demo) run(ctx context.Context) error {
 	d.printNextSteps()
 	<-ctx.Done()
 	d.stage.printLine("Stopping.")
+	return nil
+}
+
+// choosePorts checks the ports that flags name, and finds free ones for the others.
+func (d *demo) choosePorts() error {
+	c := &d.cluster
+	c.Nodes, c.Host = demoNodes, "127.0.0.1"
+	ranges := []struct {
+		flag            string
+		first           *int
+		standard, count int
+	}{
+		{"kafka-port", &c.KafkaPort, defaultKafkaPort, c.Nodes},
+		{"http-port", &c.HTTPPort, defaultHTTPPort, c.Nodes},
+		{"raft-port", &c.RaftPort, defaultRaftPort, c.Nodes},
+		{"gateway-port", &d.gatewayPort, defaultShopPort, len(services.Roles())},
+	}
+	for i, r := range ranges {
+		named := *r.first
+		if named < 0 || named+r.count-1 > math.MaxUint16 {
+			return command.Usagef("--%s is %d; the demo needs %d consecutive ports between 1 and 65535", r.flag, named, r.count)
+		}
+		free, err := process.FreePorts(c.Host, cmp.Or(named, r.standard), r.count)
+		switch *r.first = free; {
+		case err != nil:
+			return err
+		case named != 0 && free != named:
+			return command.WithHint(fmt.Errorf("one of the ports %d to %d is in use", named, named+r.count-1), "try --%s %d", r.flag, free)
+		case named == 0 && free != r.standard:
+			d.stage.printLine("The default ports are in use; continuing with --%s %d.", r.flag, free)
+		}
+		for _, other := range ranges[:i] {
+			if free < *other.first+other.count && *other.first < free+r.count {
+				return command.Usagef("the %d ports from --%s overlap the %d from --%s", r.count, r.flag, other.count, other.flag)
+			}
+		}
+	}
 	return nil
 }
 

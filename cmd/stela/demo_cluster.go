@@ -64,32 +64,10 @@ func (c *demoCluster) startNode(node int) error {
 	return nil
 }
 
-// findPorts chooses the default ports or, if they are in use, others.
-func (c *demoCluster) findPorts() (moved bool, err error) {
-	for _, ports := range []struct {
-		port     *int
-		standard int
-	}{{&c.KafkaPort, defaultKafkaPort}, {&c.HTTPPort, defaultHTTPPort}, {&c.RaftPort, defaultRaftPort}} {
-		if *ports.port, err = process.FreePorts(c.Host, ports.standard, c.Nodes); err != nil {
-			return false, err
-		}
-		moved = moved || *ports.port != ports.standard
-	}
-	return moved, nil
-}
-
 func (d *demo) showCluster(ctx context.Context) error {
 	c := &d.cluster
-	c.Nodes, c.Host = demoNodes, "127.0.0.1"
 	c.Extra = []string{"--disk-hang", "20s"} // other programs may keep the disk busy
 	c.nodes = make([]*process.Process, c.Nodes)
-	moved, err := c.findPorts()
-	if err != nil {
-		return err
-	}
-	if moved {
-		d.stage.printLine("the default ports are in use; the cluster uses ports from %d for Kafka and from %d for HTTP", c.KafkaPort, c.HTTPPort)
-	}
 	start := time.Now()
 	for node := 1; node <= c.Nodes; node++ {
 		if err := c.startNode(node); err != nil {

@@ -108,14 +108,7 @@ func (d *demo) roleReady(ctx context.Context, role string) error {
 
 func (d *demo) showShop(ctx context.Context) error {
 	roles := services.Roles()
-	port, err := process.FreePorts(d.cluster.Host, defaultShopPort, len(roles))
-	if err != nil {
-		return err
-	}
-	if port != defaultShopPort {
-		d.stage.printLine("the default ports are in use; the services use ports %d to %d", port, port+len(roles)-1)
-	}
-	d.shop.gateway = net.JoinHostPort(d.cluster.Host, strconv.Itoa(port))
+	d.shop.gateway = net.JoinHostPort(d.cluster.Host, strconv.Itoa(d.gatewayPort))
 	d.shop.data = filepath.Join(d.cluster.Data, "shop")
 	d.shop.roles = map[string]*process.Process{}
 	for _, role := range roles {
@@ -273,7 +266,7 @@ func (d *demo) printNextSteps() {
 		{"place an order", fmt.Sprintf(`curl http://%s/v1/orders -H 'Idempotency-Key: 1' \`, d.shop.gateway)},
 		{"", `  -d '{"customerId":"me","lines":[{"sku":"BOOK","quantity":1}]}'`},
 		{"read the metrics", fmt.Sprintf("curl http://%s/metrics", c.http(1))},
-		{"show the cluster", fmt.Sprintf("stela cluster status -b %s", c.kafka(1))},
+		{"show the cluster", fmt.Sprintf("%s cluster status -b %s", os.Args[0], c.kafka(1))},
 		{"kill another node", fmt.Sprintf("kill -9 %d", c.nodes[0].ID())},
 	} {
 		if try.what != "" {

@@ -8,11 +8,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"testing"
 	"unicode/utf8"
 
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/services"
 )
 
 // TestDemo runs the demo with and without Node.js.
@@ -58,7 +61,11 @@ func runDemo(t *testing.T, path, data string) (string, error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*demoTimeout)
 	defer cancel()
-	cmd := exec.CommandContext(ctx, binary(), "demo", "--exit", "--data", data)
+	args := []string{"demo", "--exit", "--data", data}
+	for flag, count := range map[string]int{"--kafka-port": demoNodes, "--http-port": demoNodes, "--raft-port": demoNodes, "--gateway-port": len(services.Roles())} {
+		args = append(args, flag, strconv.Itoa(testport.Reserve(t, count)))
+	}
+	cmd := exec.CommandContext(ctx, binary(), args...)
 	cmd.Env = append(process.Environment(), "PATH="+path)
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr

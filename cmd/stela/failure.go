@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
 )
 
@@ -38,6 +39,8 @@ func exitAfterReport(w io.Writer, err error, exit func(int)) {
 // withHint adds a next step to errors without one.
 func withHint(err error) error {
 	switch {
+	case errors.Is(err, client.ErrOtherCluster):
+		return command.WithHint(err, "name the same cluster with both --brokers and --http")
 	case errors.Is(err, syscall.EADDRINUSE):
 		return command.WithHint(err, "stop the process that uses the address or choose another one (--kafka, --http, --raft)")
 	case errors.Is(err, syscall.EADDRNOTAVAIL):

@@ -4,7 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"strconv"
+	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -15,9 +19,10 @@ import (
 
 type groupSeek struct {
 	*globalFlags
-	topics []string
-	to     string
-	dryRun bool
+	topics     []string
+	partitions []int32
+	to         string
+	dryRun     bool
 }
 
 type resetOffset struct {
@@ -32,6 +37,12 @@ func newGroupSeek(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "seek GROUP --to start|end|OFFSET|TIME",
 		Short: "Change the committed offsets of an empty group",
+		Long: `Change the committed offsets of a group without members.
+
+--to is start (or earliest), end (or latest), an offset, or a time. A number is an
+offset if every partition has it, and otherwise a Unix time; write offset:N or @N
+to say which. An offset that a partition does not have and a time in the future
+are rejected.`,
 		Example: `  stela group seek audit --to start
   stela group seek audit --to 2h --topic orders --dry-run`,
 		Args: cobra.ExactArgs(1),
@@ -39,7 +50,8 @@ func newGroupSeek(g *globalFlags) *cobra.Command {
 	}
 	flags := cmd.Flags()
 	flags.StringSliceVarP(&c.topics, "topic", "t", nil, "the `topics` (default all for which the group has committed offsets)")
-	flags.StringVar(&c.to, "to", "", "start, end, an offset, a `time` (RFC 3339), or a duration before now, such as 2h")
+	flags.StringVar(&c.to, "to", "", "the `position`: start, end, an offset, "+command.TimeHelp)
+	flags.Int32SliceVarP(&c.partitions, "partition", "p", nil, "change only these `partitions`")
 	flags.BoolVar(&c.dryRun, "dry-run", false, "only show what would change")
 	return cmd
 }
@@ -109,36 +121,81 @@ func (g *globalFlags) checkNoMembers(ctx context.Context, group string) error {
 
 // targets returns the offsets to commit.
 func (c *groupSeek) targets(ctx context.Context, adm *kadm.Client, topics []string) (kadm.ListedOffsets, error) {
-	switch c.to {
-	case "start":
-		return listOffsets(ctx, adm.ListStartOffsets, topics...)
-	case "end":
-		return listOffsets(ctx, adm.ListEndOffsets, topics...)
+	list := func(lister command.OffsetLister) (kadm.ListedOffsets, error) {
+		offsets, err := listOffsets(ctx, lister, topics...)
+		if err != nil {
+			return nil, err
+		}
+		return offsets, c.selectPartitions(offsets)
 	}
-	if n, err := strconv.ParseInt(c.to, 10, 64); err == nil {
-		if n < 0 {
-			return nil, command.Usagef("--to is %d; an offset is 0 or more", n)
-		}
-		starts, err := listOffsets(ctx, adm.ListStartOffsets, topics...)
+	switch {
+	case isStart(c.to):
+		return list(adm.ListStartOffsets)
+	case isEnd(c.to):
+		return list(adm.ListEndOffsets)
+	}
+	now := time.Now()
+	number, explicit := strings.CutPrefix(c.to, "offset:")
+	if offset, err := strconv.ParseInt(number, 10, 64); err == nil {
+		at, isTime := command.UnixTime(number)
+		isTime = isTime && !explicit && at.Before(now.Add(clockSkew))
+		starts, err := list(adm.ListStartOffsets)
 		if err != nil {
 			return nil, err
 		}
-		ends, err := listOffsets(ctx, adm.ListEndOffsets, topics...)
+		ends, err := list(adm.ListEndOffsets)
 		if err != nil {
 			return nil, err
 		}
-		for topic, partitions := range ends {
-			for partition, end := range partitions {
-				start, _ := starts.Lookup(topic, partition)
-				end.Offset = min(max(n, start.Offset), end.Offset)
-				partitions[partition] = end
+		if targets, err := seekOffset(offset, isTime, starts, ends); targets != nil || err != nil {
+			return targets, err
+		}
+	}
+	at, err := parsePastTime(c.to, now)
+	if err != nil {
+		return nil, command.Usagef("--to: %w, or use start, end or an offset", err)
+	}
+	return list(command.OffsetsAfter(adm, at))
+}
+
+// selectPartitions removes the partitions that --partition does not name.
+func (c *groupSeek) selectPartitions(offsets kadm.ListedOffsets) error {
+	for topic, partitions := range offsets {
+		for _, partition := range c.partitions {
+			if _, ok := partitions[partition]; !ok {
+				return fmt.Errorf("topic %s has no partition %d; it has %d, numbered from 0", topic, partition, len(partitions))
 			}
 		}
-		return ends, nil
+		maps.DeleteFunc(partitions, func(partition int32, _ kadm.ListedOffset) bool {
+			return len(c.partitions) > 0 && !slices.Contains(c.partitions, partition)
+		})
 	}
-	at, err := parseTime(c.to)
-	if err != nil {
-		return nil, command.Usage(fmt.Errorf("--to: %w; start, end and an offset are also possible", err))
+	return nil
+}
+
+// seekOffset returns the targets for a number, which isTime says may also be a Unix time. It returns
+// neither targets nor an error if the number can only be that time.
+func seekOffset(offset int64, isTime bool, starts, ends kadm.ListedOffsets) (targets kadm.ListedOffsets, err error) {
+	fits := false
+	for _, end := range ends.Offsets().Sorted() {
+		target, _ := starts.Lookup(end.Topic, end.Partition)
+		switch {
+		case offset == 0: // It stands for the start, also after retention has removed records.
+		case offset >= target.Offset && offset <= end.At:
+			fits, target.Offset = true, offset
+			starts[end.Topic][end.Partition] = target
+		case err == nil:
+			err = command.WithHint(fmt.Errorf("%s partition %d has offsets %d to %d, not %d", end.Topic, end.Partition, target.Offset, end.At, offset),
+				"use start or end, or select partitions with --topic and --partition; nothing was changed")
+		}
 	}
-	return listOffsets(ctx, command.OffsetsAfter(adm, at.UnixMilli()), topics...)
+	switch {
+	case isTime && fits:
+		return nil, command.Usagef("--to %d could be an offset or a Unix time; write offset:%[1]d or @%[1]d", offset)
+	case isTime:
+		return nil, nil
+	case err != nil:
+		return nil, err
+	}
+	return starts, nil
 }

@@ -38,9 +38,12 @@ func TestSplitEvents(t *testing.T) {
 		{text: "{\"n\":1}\n{\"n\":}\n", fails: "line 2, column 6"},
 		{text: "{\"n\":1}\n{\"n\":", fails: "line 2, column 6"},
 		{text: "hello\n", fails: "line 1, column 1"},
-		{text: "{\"n\":1}\n{\"n\":\"\xe4\"}\n", fails: "line 2, column 7 of standard input is not UTF-8"},
+		{text: "{\"n\":1}\n{\"n\":\"\xe4\"}\n", fails: "standard input: line 2, column 7 is not UTF-8"},
 		{text: "{\"n\":\"\ufffdä\"}\n", want: "{\"n\":\"\ufffdä\"}"},
 		{text: "\n", want: ""},
+		{text: "1\r[2]\r", want: "1|[2]"},
+		{text: "\xff\xfe\x00\x001\x00\x00\x00", want: "1"},
+		{text: "1\x002\x00", fails: "UTF-16"},
 	} {
 		got, err := splitEvents([]byte(test.text))
 		if test.fails != "" {
@@ -61,7 +64,7 @@ func TestAppendedTextIsUTF8(t *testing.T) {
 	for flag, text := range map[string]string{
 		"--data": "{\"n\":\"\xe4\"}", "--id": "\xe4", "--type": "\xff", "--source": "/\xc3", "--extension": "a=\xe4",
 	} {
-		checkCommandFails(t, []string{"stream", "append", "t", "k", "-d", "1", flag, text, "--http", nobody, "--timeout", "1s"}, flag+" is not UTF-8", "iconv")
+		checkCommandFails(t, []string{"stream", "append", "t", "k", "-d", "1", flag, text, "--http", nobody, "--timeout", "1s"}, flag, "is not UTF-8", "iconv")
 	}
 	c := streamAppend{data: []string{"\uFEFF{}", "\"ä\""}}
 	events, err := c.events(t.Context())
@@ -108,6 +111,8 @@ func TestInputs(t *testing.T) {
 		{input: utf16Of(t, text, unicode.LittleEndian, unicode.UseBOM), want: "ä=1 b=2"},
 		{input: utf16Of(t, text, unicode.BigEndian, unicode.UseBOM), want: "ä=1 b=2"},
 		{input: utf16Of(t, "a:1\n", unicode.LittleEndian, unicode.IgnoreBOM), fails: "UTF-16"},
+		{input: strings.ReplaceAll(text, "\n", "\r"), want: "ä=1 b=2"},
+		{input: "\ufeffä:1\n\ufeffb:2\n", want: "ä=1 b=2"},
 		{input: "\nä:1\n\nb:2\n\n", want: "ä=1 b=2"},
 		{input: "ä:1\nb\n", fails: `line 2 has no key separator ":"`},
 		{input: "[\n{\"a\":1},\n{\"a\":2}\n]\n", fails: "JSON array"},

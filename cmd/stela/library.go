@@ -1,6 +1,7 @@
 package main
 
 import (
+	"context"
 	"strings"
 
 	"github.com/stela-db/stela/client"
@@ -10,7 +11,18 @@ import (
 // libraryConfig returns the configuration of the Go client, for Kafka and HTTP.
 func (g *globalFlags) libraryConfig() (client.Config, error) {
 	security, err := g.Security(environment, g.Getenv)
-	return client.Config{Brokers: g.Brokers, HTTP: strings.Split(g.HTTP, ","), ClientID: "stela", Security: security}, err
+	if err != nil {
+		return client.Config{}, err
+	}
+	config := client.Config{Brokers: g.Brokers, ClientID: "stela", Security: security, SameCluster: g.brokersNamed}
+	for text := range strings.SplitSeq(g.HTTP, ",") {
+		address, err := g.HTTPAddress("http", text)
+		if err != nil {
+			return config, err
+		}
+		config.HTTP = append(config.HTTP, address)
+	}
+	return config, nil
 }
 
 // library returns the Go client. The caller closes it.
@@ -20,8 +32,34 @@ func (g *globalFlags) library() (*client.Client, error) {
 		return nil, err
 	}
 	cl, err := client.New(config)
+	return cl, command.Usage(err)
+}
+
+// streamLibrary is like library, for commands that can do all their work over HTTP.
+func (g *globalFlags) streamLibrary() (*client.Client, error) {
+	config, err := g.libraryConfig()
 	if err != nil {
-		return nil, command.Usage(err)
+		return nil, err
 	}
-	return cl, nil
+	if g.httpNamed && !g.brokersNamed { // The default broker may be in another cluster.
+		config.Brokers = nil
+	}
+	cl, err := client.New(config)
+	return cl, command.Usage(err)
+}
+
+// checkDefaultBroker returns an error if only --http names a cluster, and the default broker is in
+// another one.
+func (g *globalFlags) checkDefaultBroker(ctx context.Context) error {
+	if g.brokersNamed || !g.httpNamed {
+		return nil
+	}
+	cl, err := g.library()
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+	return cl.CheckCluster(ctx)
 }

@@ -5,25 +5,34 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 
-	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/transform"
-
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/charset"
 )
 
-// maxLineBytes is the length of the longest line that 'produce' and 'stream append' accept.
-const maxLineBytes = 32 << 20
+// maxLineBytes is the length of the longest line that 'produce' and 'stream append' accept. No topic
+// allows a larger record.
+const maxLineBytes = 64 << 20
 
-// byteOrderMark may precede a text but is not part of it.
-const byteOrderMark = "\uFEFF"
-
-// decodeText converts text that begins with a byte-order mark to UTF-8 without one. It does not change other input.
-func decodeText(r io.Reader) io.Reader {
-	return transform.NewReader(r, unicode.BOMOverride(transform.Nop))
+// textLines returns a function like bufio.ScanLines that also splits at carriage returns, if the
+// whole input has no line feed. Some spreadsheets for the Mac save such files.
+func textLines() bufio.SplitFunc {
+	sawLineFeed := false
+	return func(data []byte, atEnd bool) (int, []byte, error) {
+		if !sawLineFeed {
+			sawLineFeed = bytes.IndexByte(data, '\n') >= 0
+		}
+		if atEnd && !sawLineFeed {
+			if line, _, ok := bytes.Cut(data, []byte("\r")); ok {
+				return len(line) + 1, line, nil
+			}
+		}
+		return bufio.ScanLines(data, atEnd)
+	}
 }
 
 // rawLine is like bufio.ScanLines but keeps a carriage return at the end of a line.
@@ -43,20 +52,24 @@ func eachLine(ctx context.Context, r io.Reader, raw bool, visit func(number int,
 	lines := bufio.NewScanner(r)
 	if raw {
 		lines.Split(rawLine)
+	} else {
+		lines.Split(textLines())
 	}
 	lines.Buffer(make([]byte, 64<<10), maxLineBytes)
 	number := 0
 	for ctx.Err() == nil && lines.Scan() {
 		number++
 		text := append([]byte{}, lines.Bytes()...)
-		if n := len(text); !raw && n > 0 && text[n-1] == '\r' {
-			text = text[:n-1]
+		if !raw { // Files that were concatenated each bring their byte-order mark.
+			text = bytes.TrimPrefix(bytes.TrimSuffix(text, []byte("\r")), []byte(charset.ByteOrderMark))
 		}
 		if err := visit(number, text); err != nil {
 			return err
 		}
 	}
-	if err := lines.Err(); err != nil {
+	if err := lines.Err(); errors.Is(err, bufio.ErrTooLong) {
+		return fmt.Errorf("line %d of standard input is longer than %d MiB, which no topic allows", number+1, maxLineBytes>>20)
+	} else if err != nil {
 		return fmt.Errorf("read line %d of standard input: %w", number+1, err)
 	}
 	return ctx.Err()
@@ -67,7 +80,7 @@ func eachLine(ctx context.Context, r io.Reader, raw bool, visit func(number int,
 func checkText(number int, text []byte) error {
 	switch {
 	case number != 1:
-	case len(text) > 3 && (text[0] == 0) != (text[1] == 0) && (text[0] == 0) == (text[2] == 0) && (text[1] == 0) == (text[3] == 0):
+	case charset.IsWide(text):
 		return command.WithHint(fmt.Errorf("line 1 looks like UTF-16 without a byte-order mark"), "convert it with 'iconv -f UTF-16LE -t UTF-8', or send it unchanged with --raw")
 	case opensArray(text):
 		return command.WithHint(fmt.Errorf("line 1 starts a JSON array that spans several lines"), "put each element on a line with \"jq -c '.[]'\", or send the lines unchanged with --raw")
@@ -100,7 +113,7 @@ func checkFile(ctx context.Context, r io.Reader, check func(number int, text []b
 	if err != nil {
 		return fmt.Errorf("read standard input: %w", err)
 	}
-	if err := eachLine(ctx, decodeText(file), false, check); err != nil {
+	if err := eachLine(ctx, charset.NewReader(file), false, check); err != nil {
 		return err
 	}
 	if _, err := file.Seek(start, io.SeekStart); err != nil {

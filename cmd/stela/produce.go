@@ -9,12 +9,14 @@ import (
 	"strings"
 	"sync"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/charset"
 )
 
 type produce struct {
@@ -28,9 +30,11 @@ type produce struct {
 	raw         bool
 	verbose     bool
 
-	mu     sync.Mutex // guards failed and stored, and serializes output
+	warned bool // about a line that is not UTF-8
+
+	mu     sync.Mutex // guards failed and ledger, and serializes output
 	failed error
-	stored int // records that were acknowledged
+	ledger lineLedger
 }
 
 func newProduce(g *globalFlags) *cobra.Command {
@@ -41,7 +45,9 @@ func newProduce(g *globalFlags) *cobra.Command {
 		Long: `Write each line of standard input as a record, and exit when all records are
 acknowledged, that is, synced to disk on a majority of the nodes. Text that begins
 with a byte-order mark is converted to UTF-8 without one; --raw sends all bytes
-unchanged. With --key-separator, empty lines are skipped.`,
+unchanged. With --key-separator, empty lines are skipped. A line may be as large
+as the topic's max.message.bytes. After a failure, the error lists the lines that
+were stored.`,
 		Example: `  echo '{"total": 129}' | stela produce orders -v
   printf 'k1:v1\nk2:v2\n' | stela produce orders -k : --compression zstd`,
 		Args: cobra.ExactArgs(1),
@@ -91,7 +97,7 @@ func (c *produce) options() ([]kgo.Opt, error) {
 	}
 	options := []kgo.Opt{
 		kgo.AllowAutoTopicCreation(), kgo.ProducerBatchCompression(codec),
-		kgo.UnknownTopicRetries(2), kgo.RecordDeliveryTimeout(2 * responseTimeout), kgo.MaxBufferedBytes(64 << 20),
+		kgo.UnknownTopicRetries(2), kgo.RecordDeliveryTimeout(2 * responseTimeout), kgo.MaxBufferedBytes(2 * maxLineBytes),
 		kgo.AlwaysRetryEOF(), // a node that dies during the handshake looks like one that refuses the connection
 	}
 	if c.partition >= 0 {
@@ -110,41 +116,65 @@ func (c *produce) run(ctx context.Context) error {
 		if err := checkFile(ctx, c.In, c.validateLine); err != nil {
 			return err
 		}
-		input = decodeText(c.In)
+		input = charset.NewReader(c.In)
 	}
 	options, err := c.options()
 	if err != nil {
 		return err
 	}
-	cl, err := c.connect(ctx, options...)
+	s, err := c.newSender(ctx, options)
 	if err != nil {
 		return err
 	}
-	defer cl.Close()
+	defer s.close()
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
 	sending, cancel := command.SendingContext(ctx)
 	defer cancel()
-	sent := 0
 	read := c.lines(reading, input, func(number int, text []byte) error {
+		if sending.Err() != nil {
+			return sending.Err()
+		}
 		record := c.record(text)
 		record.Headers = headers
-		sent++
-		cl.Produce(sending, record, func(record *kgo.Record, err error) {
-			if c.acknowledged(record, err) {
+		c.begin(number, text)
+		s.send(sending, record, func(record *kgo.Record, err error) {
+			if c.acknowledged(number, record, err) {
 				stop()
 				cancel()
 			}
 		})
 		return nil
 	})
-	flushed := cl.Flush(sending)
+	flushed := s.batches.Flush(sending)
+	if flushed != nil && ctx.Err() == nil { // After a failure, requests that are under way may still store their records.
+		waiting, done := context.WithTimeout(ctx, responseTimeout)
+		defer done()
+		_ = s.batches.AbortBufferedRecords(waiting) // The ledger reports lines without a result.
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if ctx.Err() != nil && (read != nil || flushed != nil) && (c.failed == nil || errors.Is(c.failed, context.Canceled)) {
-		return interruptedError(sent, c.stored)
+		return interruptedError(c.ledger.sent, c.ledger.stored)
 	}
-	return errors.Join(firstError(c.failed, read, flushed))
+	if err := firstError(c.failed, read, flushed); err != nil {
+		if c.ledger.sent == 0 {
+			return err
+		}
+		return fmt.Errorf("%s: %w", &c.ledger, err)
+	}
+	return nil
+}
+
+// begin notes that a line is about to be sent.
+func (c *produce) begin(number int, text []byte) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.ledger.begin(number)
+	if !c.raw && !c.warned && !utf8.Valid(text) {
+		c.warned = true
+		fmt.Fprintf(c.Err, "warning: line %d is not UTF-8 and is sent unchanged; convert text with iconv, or use --raw for binary data\n", number)
+	}
 }
 
 // interruptedError says how many records were stored before Ctrl-C.
@@ -260,33 +290,24 @@ func (c *produce) lines(ctx context.Context, input io.Reader, send func(number i
 		ended <- err
 	default:
 	}
-	sent := 0
-	deliver := func(next numbered) error {
-		sent = next.number
-		return send(next.number, next.text)
-	}
 	for _, next := range ahead {
-		if err := deliver(next); err != nil {
+		if err := send(next.number, next.text); err != nil {
 			return err
 		}
 	}
-	for open := true; open; {
+	for {
 		select {
 		case next, more := <-read:
-			if open = more; more {
-				if err := deliver(next); err != nil {
-					return err
-				}
+			if !more {
+				return <-ended
+			}
+			if err := send(next.number, next.text); err != nil {
+				return err
 			}
 		case <-ctx.Done(): // do not wait for input, which may be a terminal
 			return ctx.Err()
 		}
 	}
-	err := <-ended
-	if err != nil && sent > 0 && ctx.Err() == nil {
-		return command.WithHint(err, "lines up to %d were sent; correct the remaining ones and resume there", sent)
-	}
-	return err
 }
 
 // record returns the record for a line.
@@ -302,9 +323,10 @@ func (c *produce) record(text []byte) *kgo.Record {
 }
 
 // acknowledged handles the result for a record and reports whether to stop sending.
-func (c *produce) acknowledged(record *kgo.Record, err error) bool {
+func (c *produce) acknowledged(number int, record *kgo.Record, err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.ledger.end(number, err == nil)
 	if err != nil {
 		if errors.Is(err, kerr.MessageTooLarge) {
 			err = command.WithHint(err, "increase the topic's max.message.bytes or send smaller records")
@@ -313,11 +335,10 @@ func (c *produce) acknowledged(record *kgo.Record, err error) bool {
 			err = command.WithHint(err, "a compacted topic needs keys; see --key-separator")
 		}
 		if c.failed == nil {
-			c.failed = fmt.Errorf("produce to %s: %w", c.topic, err)
+			c.failed = fmt.Errorf("produce line %d to %s: %w", number, c.topic, err)
 		}
 		return true
 	}
-	c.stored++
 	if c.verbose {
 		place := stored{Topic: c.topic, Partition: record.Partition, Offset: record.Offset}
 		err := command.PrintOne(c.Out, c.Output, place, func() error {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
@@ -31,10 +32,11 @@ func newReplay(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "replay TOPIC...",
 		Short: "Print topics from their beginning to their current end",
-		Long: `Print all records that the topics contain when the command starts. Progress goes
-to standard error, and its last line is the cut: the end offset of every
-partition. States built from the log are comparable only at the same cut, so
-pass the cut to --to to replay exactly the same records.
+		Long: `Print all committed records that the topics contain when the command starts.
+Aborted transactions are left out, and a partition ends at its oldest open one.
+Progress goes to standard error, and its last line is the cut: the end offset of
+every partition. States built from the log are comparable only at the same cut,
+so pass the cut to --to to replay exactly the same records.
 
 Format: ` + formatHelp + `.`,
 		Example: `  stela replay order-events -f '%k %v\n' > orders.txt
@@ -108,6 +110,11 @@ func (c *replay) offsetRange(ctx context.Context, cl *client.Client, topics []st
 	if of := slices.Sorted(maps.Keys(to)); c.until != "" && !slices.Equal(of, topics) {
 		return nil, nil, command.Usagef("--to is a cut of %s; replay the same topics", strings.Join(of, " "))
 	}
+	kafka, err := c.connectToLeaders(ctx)
+	if err != nil {
+		return nil, nil, err
+	}
+	defer kafka.Close()
 	if from, err = cl.StartOffsets(ctx, topics...); err != nil {
 		return nil, nil, err
 	}
@@ -119,14 +126,30 @@ func (c *replay) offsetRange(ctx context.Context, cl *client.Client, topics []st
 			}
 		}
 	}
+	if c.until == "" {
+		to, err = c.stableCut(ctx, kadm.NewClient(kafka), topics)
+		return from, to, err
+	}
 	end, err := cl.EndOffsets(ctx, topics...)
-	if err != nil || c.until == "" {
-		return from, end, err
+	if err != nil {
+		return nil, nil, err
 	}
 	if !end.Includes(to) {
 		return nil, nil, command.WithHint(fmt.Errorf("--to is beyond the end, which is %s", end), "wait until the topics have reached the cut, or omit --to")
 	}
 	return from, to, nil
+}
+
+// stableCut returns the end of the topics' committed records.
+func (c *replay) stableCut(ctx context.Context, adm *kadm.Client, topics []string) (client.Offsets, error) {
+	ends, err := listOffsets(ctx, adm.ListEndOffsets, topics...)
+	if err != nil {
+		return nil, err
+	}
+	stable, err := c.stableOffsets(ctx, adm, ends)
+	cut := client.Offsets{}
+	stable.Each(func(end kadm.ListedOffset) { cut.Set(end.Topic, end.Partition, end.Offset) })
+	return cut, err
 }
 
 func kafkaRecord(r client.Record) *kgo.Record {

@@ -18,6 +18,9 @@ type globalFlags struct {
 	Brokers []string
 	HTTP    string
 	Output  string
+
+	brokersNamed, httpNamed bool // by the command line, the environment or the file
+	unreachable             *command.AddressWarning
 }
 
 const (
@@ -34,7 +37,7 @@ const (
 )
 
 func newRoot(t *terminal) *cobra.Command {
-	g := &globalFlags{terminal: t}
+	g := &globalFlags{terminal: t, unreachable: command.NewAddressWarning(t.Err)}
 	root := &cobra.Command{
 		Use:   "stela",
 		Short: "An event log server and event store with the Kafka protocol",
@@ -52,6 +55,7 @@ environment overrides the file.`,
   stela topic create orders -p 6
   echo hello | stela produce orders
   stela consume orders --from-beginning --exit`,
+		Version:           command.Version(),
 		Args:              cobra.NoArgs,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
@@ -81,6 +85,7 @@ environment overrides the file.`,
 			return err
 		}
 		command.WarnAboutSecrets(cmd, t.Err)
+		g.brokersNamed, g.httpNamed = flags.Changed("brokers"), flags.Changed("http")
 		if command.IsTerminal(t.In) {
 			g.Ask = func(prompt string) (string, error) { return command.AskPassword(cmd.Context(), t.In, t.Err, prompt) }
 		}
@@ -90,6 +95,9 @@ environment overrides the file.`,
 		newServe(g), newCluster(g), newBench(g), newDemo(g), newDemoRole(g), newTopic(g), newProduce(g), newConsume(g), newGroup(g),
 		newStream(g), newReplay(g), newDump(g), newRecover(g), newCert(g), newUser(g), newACL(g), newQuota(g), newKafkaScripts(g), newVersion(g),
 	)
+	// These names mean something else to 'serve' and 'cluster up'. A stray host would make a deny rule match nothing.
+	command.CommandLineOnly(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host")
+	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)
 	command.WrapHelp(root)

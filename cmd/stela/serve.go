@@ -180,6 +180,9 @@ func (c *serve) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := checkNotLocalCluster(config.Data); err != nil {
+		return err
+	}
 	if err := c.checkExposure(config); err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/charset"
 )
 
 type streamAppend struct {
@@ -72,7 +73,7 @@ func (c *streamAppend) run(ctx context.Context, topic, key string) error {
 	if err != nil {
 		return err
 	}
-	cl, err := c.library()
+	cl, err := c.streamLibrary()
 	if err != nil {
 		return err
 	}
@@ -98,13 +99,13 @@ func (c *streamAppend) events(ctx context.Context) ([]client.Event, error) {
 	}
 	data := make([][]byte, 0, len(c.data))
 	for _, text := range c.data {
-		data = append(data, []byte(strings.TrimPrefix(text, byteOrderMark)))
+		data = append(data, []byte(strings.TrimPrefix(text, charset.ByteOrderMark)))
 	}
 	if len(data) == 0 {
 		if file, ok := c.In.(*os.File); ok && isTerminal(file) {
 			fmt.Fprintln(c.Err, "enter one event per line; end with Ctrl-D")
 		}
-		text, err := io.ReadAll(io.LimitReader(decodeText(c.In), maxLineBytes+1))
+		text, err := io.ReadAll(io.LimitReader(c.In, maxLineBytes+1))
 		if err != nil {
 			return nil, fmt.Errorf("read standard input: %w", err)
 		}
@@ -145,8 +146,8 @@ func (c *streamAppend) checkFlags() error {
 		{"--data", c.data}, {"--id", []string{c.id}}, {"--type", []string{c.kind}}, {"--source", []string{c.source}}, {"--extension", c.extensions},
 	} {
 		for _, text := range flag.texts {
-			if err := checkUTF8([]byte(text), flag.name); err != nil {
-				return err
+			if err := charset.Check([]byte(text)); err != nil {
+				return command.WithHint(fmt.Errorf("%s: %w", flag.name, err), "nothing was appended")
 			}
 		}
 	}

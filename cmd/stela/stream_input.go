@@ -8,18 +8,20 @@ import (
 	"fmt"
 	"io"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/charset"
 )
 
 // splitEvents returns the data of the events in text. If every line that is not empty is a JSON value, each is an event.
 // Otherwise each JSON value is one or, if the text is a single array, each of its elements.
 func splitEvents(text []byte) ([][]byte, error) {
-	if err := checkUTF8(text, "standard input"); err != nil {
-		return nil, err
+	text, err := charset.Decode(text)
+	if err != nil {
+		return nil, command.WithHint(fmt.Errorf("standard input: %w", err), "nothing was appended")
 	}
+	text = charset.UnixLines(text)
 	var lines [][]byte
 	whole := true
 	for text := range bytes.Lines(text) {
@@ -73,28 +75,8 @@ func explainJSON(text []byte, from int64, err error) error {
 		at = int64(len(bytes.TrimRight(text, " \t\r\n")))
 		err = errors.New("unterminated value")
 	}
-	line, column := placeOf(text[:min(at, int64(len(text)))])
+	line, column := charset.Position(text[:min(at, int64(len(text)))])
 	return command.WithHint(fmt.Errorf("line %d, column %d of standard input is not JSON: %w", line, column, err), "write one JSON value per line; nothing was appended")
-}
-
-// placeOf returns the line and column after the text before.
-func placeOf(before []byte) (line, column int) {
-	return bytes.Count(before, []byte("\n")) + 1, len(before) - bytes.LastIndexByte(before, '\n')
-}
-
-// checkUTF8 returns an error if text, which came from the named source, is not UTF-8. JSON must be, and an event that was
-// stored in another encoding could not be corrected.
-func checkUTF8(text []byte, from string) error {
-	for at := 0; at < len(text); {
-		r, size := utf8.DecodeRune(text[at:])
-		if r == utf8.RuneError && size == 1 {
-			line, column := placeOf(text[:at])
-			return command.WithHint(fmt.Errorf("line %d, column %d of %s is not UTF-8", line, column, from),
-				"convert it, for example with 'iconv -f WINDOWS-1252 -t UTF-8'; nothing was appended")
-		}
-		at += size
-	}
-	return nil
 }
 
 // newestEvents is how many of a stream's events explainRepeated compares.

@@ -38,7 +38,7 @@ func newStreamRead(g *globalFlags) *cobra.Command {
 	flags.Int64Var(&c.from, "from", -1, "start at this `version` (default the first, or the last with --backward)")
 	flags.IntVarP(&c.limit, "limit", "n", 0, "maximum number of events; 0 for all")
 	flags.BoolVar(&c.backward, "backward", false, "newest first")
-	flags.StringVar(&c.until, "until", "", "only events stored up to this `time`: RFC 3339, or a duration before now, such as 1h")
+	flags.StringVar(&c.until, "until", "", "only events stored up to this `time`: "+command.TimeHelp)
 	flags.DurationVar(&c.timeout, "timeout", responseTimeout, "how long to retry while the cluster is not responding")
 	return cmd
 }
@@ -52,13 +52,13 @@ func (c *streamRead) run(ctx context.Context, topic, key string) error {
 		return command.Usagef("--limit is %d; use a positive number, or 0 for all", c.limit)
 	}
 	if c.until != "" {
-		until, err := parseTime(c.until)
+		until, err := command.ParseTime(c.until, time.Now())
 		if err != nil {
-			return command.Usage(err)
+			return command.Usagef("--until: %w", err)
 		}
 		request.Until = until
 	}
-	cl, err := c.library()
+	cl, err := c.streamLibrary()
 	if err != nil {
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/charset"
 )
 
 func newUser(g *globalFlags) *cobra.Command {
@@ -82,9 +83,12 @@ func (c *userSet) readNewPassword(ctx context.Context, user string) (string, err
 		return command.ReadSecret(c.passwordFile)
 	}
 	if !command.IsTerminal(c.In) {
-		line, err := bufio.NewReader(c.In).ReadString('\n')
+		line, err := bufio.NewReader(charset.NewReader(c.In)).ReadString('\n')
 		if line = strings.TrimRight(line, "\r\n"); line == "" {
 			return "", command.Usage(errors.Join(errors.New("standard input has no password in its first line"), err))
+		}
+		if err := charset.Check([]byte(line)); err != nil {
+			return "", command.Usagef("standard input: %w", err)
 		}
 		return line, nil
 	}

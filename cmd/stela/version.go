@@ -35,13 +35,10 @@ func newVersion(g *globalFlags) *cobra.Command {
 }
 
 func currentVersion() versionInfo {
-	info := versionInfo{Version: "unknown", Commit: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
+	info := versionInfo{Version: command.Version(), Commit: "unknown", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH}
 	build, ok := debug.ReadBuildInfo()
 	if !ok {
 		return info
-	}
-	if build.Main.Version != "" {
-		info.Version = build.Main.Version
 	}
 	for _, setting := range build.Settings {
 		switch {

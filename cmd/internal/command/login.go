@@ -2,12 +2,12 @@ package command
 
 import (
 	"context"
-	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/charset"
 )
 
 // Login holds the flags that say how to connect to a cluster that is not open to everybody.
@@ -91,12 +91,12 @@ func (l *Login) readToken(s *client.Security, environment string, getenv func(st
 
 // ReadSecret returns the first line of a file.
 func ReadSecret(name string) (string, error) {
-	b, err := os.ReadFile(name)
+	b, err := charset.ReadFile(name)
 	if err != nil {
 		return "", Usage(err)
 	}
 	line, _, _ := strings.Cut(string(b), "\n")
-	if line = strings.TrimRight(line, "\r"); line == "" {
+	if line == "" {
 		return "", Usagef("%s has nothing in its first line", name)
 	}
 	return line, nil

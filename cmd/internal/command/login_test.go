@@ -56,3 +56,15 @@ func TestToken(t *testing.T) {
 		t.Error("an empty file is accepted")
 	}
 }
+
+func TestReadSecret(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "secret")
+	for text, want := range map[string]string{"\ufeffsé\r\n": "sé", "sé\rrest": "sé", "\xff\xfes\x00\xe9\x00\r\x00\n\x00": "sé", "s\xe9\n": ""} {
+		if err := os.WriteFile(name, []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := ReadSecret(name); got != want || (err != nil) != (want == "") {
+			t.Errorf("%q: got %q, %v; want %q", text, got, err, want)
+		}
+	}
+}

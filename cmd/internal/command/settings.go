@@ -1,8 +1,11 @@
 package command
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
+	"io"
+	"io/fs"
 	"os"
 	"slices"
 	"strings"
@@ -10,6 +13,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
+
+	"github.com/stela-db/stela/internal/charset"
 )
 
 // maxConfigBytes bounds the size of the configuration file.
@@ -23,28 +28,55 @@ func ApplySettings(cmd *cobra.Command, prefix string, getenv func(string) (strin
 	if named, ok := getenv(prefix + "CONFIG"); ok && !cmd.Flag("config").Changed {
 		path = named
 	}
+	path, err := expandPath(path, getenv)
+	if err != nil {
+		return Usagef("--config: %w", err)
+	}
 	file, err := readConfig(path, cmd.Root().Name(), flagNames(cmd.Root()))
 	if err != nil {
 		return err
 	}
 	var failed error
 	cmd.Flags().VisitAll(func(flag *pflag.Flag) {
-		if failed != nil || flag.Changed || isCommandLineOnly(flag.Name) {
+		if failed != nil || flag.Changed || isCommandLineOnly(flag) {
 			return
 		}
 		name := prefix + strings.ToUpper(strings.ReplaceAll(flag.Name, "-", "_"))
-		if value, ok := getenv(name); ok {
+		value, inEnvironment := getenv(name)
+		key, inFile := file[flag.Name]
+		switch {
+		case inEnvironment:
 			failed = setFlag(cmd.Flags(), flag, "environment variable "+name, splitValue(flag, value))
-			return
-		}
-		if key, ok := file[flag.Name]; ok {
+		case inFile && key.tilde && IsPath(flag):
+			failed = fmt.Errorf("config file %s line %d: key %s: ~ alone means no value in YAML; write ~/ or a full path", path, key.line, flag.Name)
+		case inFile:
 			failed = setFlag(cmd.Flags(), flag, fmt.Sprintf("config file %s line %d: key %s", path, key.line, flag.Name), key.values)
 		}
 	})
 	return failed
 }
 
-func isCommandLineOnly(flag string) bool { return flag == "config" || flag == "help" }
+const commandLineOnly = "command-line-only"
+
+// CommandLineOnly keeps the environment and the configuration file from setting a flag, because its
+// name means something else to another command. Each flag is given as "stream append --data".
+func CommandLineOnly(root *cobra.Command, flags ...string) {
+	for _, text := range flags {
+		path, name, _ := strings.Cut(text, " --")
+		cmd, _, err := root.Find(strings.Fields(path))
+		if err == nil {
+			err = cmd.Flags().SetAnnotation(name, commandLineOnly, []string{"true"})
+		}
+		if err != nil {
+			panic("BUG: " + err.Error())
+		}
+	}
+}
+
+// isCommandLineOnly includes --version, since deployments often define a variable such as STELA_VERSION.
+func isCommandLineOnly(flag *pflag.Flag) bool {
+	return flag.Name == "config" || flag.Name == "help" || flag.Name == "version" || flag.Annotations[commandLineOnly] != nil
+}
 
 // splitValue splits the value of a repeatable flag at white space.
 func splitValue(flag *pflag.Flag, text string) []string {
@@ -59,8 +91,17 @@ func isRepeatable(flag *pflag.Flag) bool {
 	return ok
 }
 
+// booleanWords are what YAML 1.1 allows besides true and false.
+var booleanWords = map[string]string{"yes": "true", "on": "true", "no": "false", "off": "false"}
+
 func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, source string, values []string) error {
+	if len(values) > 1 && !isRepeatable(flag) && !strings.HasPrefix(flag.Value.Type(), "stringTo") {
+		return fmt.Errorf("%s has %d values; give one", source, len(values))
+	}
 	for _, value := range values {
+		if word, ok := booleanWords[strings.ToLower(value)]; ok && flag.Value.Type() == "bool" {
+			value = word
+		}
 		if err := flags.Set(flag.Name, value); err != nil {
 			// pflag's error repeats the flag's name and value.
 			if inner := errors.Unwrap(err); inner != nil {
@@ -76,7 +117,7 @@ func setFlag(flags *pflag.FlagSet, flag *pflag.Flag, source string, values []str
 func flagNames(root *cobra.Command) []string {
 	var names []string
 	add := func(flag *pflag.Flag) {
-		if !isCommandLineOnly(flag.Name) && (!flag.Hidden || flag.Deprecated != "") && !slices.Contains(names, flag.Name) {
+		if !isCommandLineOnly(flag) && (!flag.Hidden || flag.Deprecated != "") && !slices.Contains(names, flag.Name) {
 			names = append(names, flag.Name)
 		}
 	}
@@ -96,6 +137,7 @@ func flagNames(root *cobra.Command) []string {
 type fileKey struct {
 	values []string
 	line   int
+	tilde  bool // the value is ~, which YAML reads as null
 }
 
 // readConfig reads the YAML file at path, if path is not "". known are the valid keys.
@@ -107,39 +149,56 @@ func readConfig(path, program string, known []string) (map[string]fileKey, error
 	if info, err := os.Stat(path); err == nil && info.Size() > maxConfigBytes {
 		return nil, WithHint(fmt.Errorf("config file %s has %d bytes, the limit is %d", path, info.Size(), maxConfigBytes), "%s", next)
 	}
-	text, err := os.ReadFile(path)
-	if err != nil {
+	text, err := charset.ReadFile(path)
+	if errors.As(err, new(*fs.PathError)) {
 		return nil, WithHint(fmt.Errorf("read config file: %w", err), "name a readable file with --config or leave it out")
 	}
-	var document yaml.Node
-	if err := yaml.Unmarshal(text, &document); err != nil {
-		return nil, WithHint(fmt.Errorf("config file %s: %w", path, err), "%s", next)
+	if err != nil {
+		return nil, fmt.Errorf("config file %w", err)
 	}
-	if len(document.Content) == 0 {
-		return nil, nil
-	}
-	top := document.Content[0]
-	if top.Kind != yaml.MappingNode {
-		return nil, WithHint(fmt.Errorf("config file %s line %d: not a list of 'key: value' lines", path, top.Line), "%s", next)
-	}
+	// All documents count: a file that is joined from parts often has --- between them.
 	keys := map[string]fileKey{}
+	for decoder := yaml.NewDecoder(bytes.NewReader(text)); ; {
+		var document yaml.Node
+		if err := decoder.Decode(&document); errors.Is(err, io.EOF) {
+			return keys, nil
+		} else if err != nil {
+			return nil, WithHint(fmt.Errorf("config file %s: %w", path, err), "%s", next)
+		}
+		if len(document.Content) == 0 || isNull(document.Content[0]) {
+			continue
+		}
+		top := document.Content[0]
+		if top.Kind != yaml.MappingNode {
+			return nil, WithHint(fmt.Errorf("config file %s line %d: not a list of 'key: value' lines", path, top.Line), "%s", next)
+		}
+		if err := addKeys(keys, top, path, known); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// addKeys adds the entries of one document of the file at path.
+func addKeys(keys map[string]fileKey, top *yaml.Node, path string, known []string) error {
 	for i := 0; i+1 < len(top.Content); i += 2 {
 		name, node := top.Content[i], top.Content[i+1]
 		where := fmt.Sprintf("config file %s line %d", path, name.Line)
 		if !slices.Contains(known, name.Value) {
-			return nil, WithHint(fmt.Errorf("%s: unknown key %q", where, name.Value), "did you mean %q?", Nearest(name.Value, known))
+			return WithHint(fmt.Errorf("%s: unknown key %q", where, name.Value), "did you mean %q?", Nearest(name.Value, known))
 		}
 		if _, twice := keys[name.Value]; twice {
-			return nil, WithHint(fmt.Errorf("%s: duplicate key %q", where, name.Value), "keep one of the two")
+			return WithHint(fmt.Errorf("%s: duplicate key %q", where, name.Value), "keep one of the two")
 		}
 		values, err := flagValues(node)
 		if err != nil {
-			return nil, fmt.Errorf("%s: key %s: %w", where, name.Value, err)
+			return fmt.Errorf("%s: key %s: %w", where, name.Value, err)
 		}
-		keys[name.Value] = fileKey{values: values, line: name.Line}
+		keys[name.Value] = fileKey{values: values, line: name.Line, tilde: isNull(node) && node.Value == "~"}
 	}
-	return keys, nil
+	return nil
 }
+
+func isNull(node *yaml.Node) bool { return node.Kind == yaml.ScalarNode && node.Tag == "!!null" }
 
 // flagValues converts a YAML value to flag values: a scalar to one, a list to one per item, and a mapping to one "k=v"
 // per entry.
@@ -149,7 +208,7 @@ func flagValues(node *yaml.Node) ([]string, error) {
 	}
 	switch node.Kind {
 	case yaml.ScalarNode:
-		if node.Tag == "!!null" {
+		if isNull(node) {
 			return nil, nil
 		}
 		return []string{node.Value}, nil
@@ -163,17 +222,28 @@ func flagValues(node *yaml.Node) ([]string, error) {
 		}
 		return values, nil
 	case yaml.MappingNode:
-		var pairs []string
-		for i := 0; i+1 < len(node.Content); i += 2 {
-			if node.Content[i+1].Kind != yaml.ScalarNode {
-				return nil, errors.New("a mapping may have only plain values")
-			}
-			pairs = append(pairs, node.Content[i].Value+"="+node.Content[i+1].Value)
-		}
-		return pairs, nil
+		return pairValues(node)
 	case yaml.DocumentNode, yaml.AliasNode: // a document or an alias of an alias
 	}
 	return nil, errors.New("not a valid flag value")
+}
+
+// pairValues converts a mapping to one "k=v" per entry.
+func pairValues(mapping *yaml.Node) ([]string, error) {
+	var names, pairs []string
+	for i := 0; i+1 < len(mapping.Content); i += 2 {
+		name, value := mapping.Content[i].Value, mapping.Content[i+1]
+		switch {
+		case value.Kind != yaml.ScalarNode:
+			return nil, errors.New("a mapping may have only plain values")
+		case isNull(value) && value.Value != "":
+			return nil, fmt.Errorf(`%s is %s, which means no value in YAML; remove it, or write "" for an empty value`, name, value.Value)
+		case slices.Contains(names, name):
+			return nil, fmt.Errorf("%s is set twice; keep one of the two", name)
+		}
+		names, pairs = append(names, name), append(pairs, name+"="+value.Value)
+	}
+	return pairs, nil
 }
 
 // Nearest returns the candidate with the smallest edit distance to word.

@@ -6,6 +6,8 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/cmd/internal/command"
 )
 
 var apiVersionsScript = script{
@@ -31,7 +33,7 @@ func runAPIVersions(ctx context.Context, c *call) error {
 		if b.Rack != nil {
 			rack = *b.Rack
 		}
-		fmt.Fprintf(c.out, "%s:%d (id: %d rack: %s isFenced: false) -> ", b.Host, b.Port, b.NodeID, rack)
+		fmt.Fprintf(c.out, "%s (id: %d rack: %s isFenced: false) -> ", command.BrokerAddress(b.Host, b.Port), b.NodeID, rack)
 		found := versions[b.NodeID]
 		if found.Err != nil {
 			fmt.Fprintf(c.out, "ERROR: %v\n", found.Err)

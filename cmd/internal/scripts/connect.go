@@ -7,7 +7,6 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
-	"os"
 	"regexp"
 	"strings"
 
@@ -16,6 +15,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/charset"
 )
 
 // client connects as --bootstrap-server and --command-config say. The caller closes the client.
@@ -53,7 +53,7 @@ func (c *call) connect(ctx context.Context, settings properties, options ...kgo.
 		return nil, err
 	}
 	config := client.Config{Brokers: strings.Split(brokers, ","), ClientID: cmp.Or(settings["client.id"], c.script.name), Security: security}
-	return command.Connect(ctx, config, options...)
+	return command.Connect(ctx, config, append(options, kgo.WithHooks(c.unreachable))...)
 }
 
 // security returns how to connect, by the same settings as Kafka's clients.
@@ -132,7 +132,7 @@ func (p properties) certificates(file, text string) ([]byte, error) {
 	if p[file] == "" {
 		return nil, nil
 	}
-	data, err := os.ReadFile(p[file])
+	data, err := charset.ReadLatin1File(p[file])
 	if err != nil {
 		return nil, command.Usage(err)
 	}

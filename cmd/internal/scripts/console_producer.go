@@ -17,6 +17,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/charset"
 )
 
 var consoleProducerScript = script{
@@ -52,7 +53,7 @@ func runConsoleProducer(ctx context.Context, c *call) error {
 	if err := c.require("topic"); err != nil {
 		return err
 	}
-	lines, err := newLineReader(c, interruptible(ctx, c.in))
+	lines, err := newLineReader(c, interruptible(ctx, charset.NewReader(c.in)))
 	if err != nil {
 		return err
 	}

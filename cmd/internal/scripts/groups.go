@@ -240,7 +240,7 @@ func (c *call) printGroup(ctx context.Context, adm *kadm.Client, g *groupInfo) e
 		t = &table{
 			header: []string{"GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "#MEMBERS"}, widths: []int{15, 25, 20, 20},
 			rows: [][]string{{
-				g.name, fmt.Sprintf("%s:%d  (%d)", g.coordinator.Host, g.coordinator.Port, g.coordinator.NodeID), cmp.Or(g.assignor, "-"), g.state, fmt.Sprint(len(g.members)),
+				g.name, fmt.Sprintf("%s  (%d)", command.BrokerAddress(g.coordinator.Host, g.coordinator.Port), g.coordinator.NodeID), cmp.Or(g.assignor, "-"), g.state, fmt.Sprint(len(g.members)),
 			}},
 		}
 	default:

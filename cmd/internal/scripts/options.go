@@ -59,6 +59,8 @@ type call struct {
 	out    io.Writer // escapes control characters, except line feeds and tabs
 	data   io.Writer // the same output for records and exports, which are escaped only on a terminal
 	err    io.Writer
+
+	unreachable *command.AddressWarning
 }
 
 type givenOption struct {

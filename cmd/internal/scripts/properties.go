@@ -1,34 +1,32 @@
 package scripts
 
 import (
-	"os"
 	"strconv"
 	"strings"
+	"unicode/utf16"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/charset"
 )
 
 // properties are the settings in a file as Java reads it, or of options with name=value.
 type properties map[string]string
 
-// readText reads a file that an option names, without the byte order mark of editors on Windows.
+// readText reads a file that an option names.
 func readText(file string) (string, error) {
-	text, err := os.ReadFile(file)
-	if err != nil {
-		return "", command.Usage(err)
-	}
-	return strings.TrimPrefix(string(text), "\ufeff"), nil
+	text, err := charset.ReadFile(file)
+	return string(text), command.Usage(err)
 }
 
 // readProperties reads a file, and adds settings that take precedence.
 func readProperties(file string, pairs []string) (properties, error) {
 	p := properties{}
 	if file != "" {
-		text, err := readText(file)
+		text, err := charset.ReadLatin1File(file)
 		if err != nil {
-			return nil, err
+			return nil, command.Usage(err)
 		}
-		if err := p.parse(text); err != nil {
+		if err := p.parse(string(text)); err != nil {
 			return nil, command.Usagef("%s: %w", file, err)
 		}
 	}
@@ -41,7 +39,7 @@ func readProperties(file string, pairs []string) (properties, error) {
 
 // parse adds the settings of a file. A line that ends in a backslash goes on in the next one.
 func (p properties) parse(text string) error {
-	lines := strings.Split(strings.ReplaceAll(text, "\r\n", "\n"), "\n")
+	lines := strings.Split(text, "\n")
 	for i := 0; i < len(lines); i++ {
 		line := strings.TrimLeft(lines[i], " \t\f")
 		if line == "" || line[0] == '#' || line[0] == '!' {
@@ -113,8 +111,13 @@ func unescape(text string) (string, error) {
 			if err != nil {
 				return "", command.Usagef(`%q is no character; \u needs four digits`, text[i-1:i+5])
 			}
-			out.WriteRune(rune(code))
 			i += 4
+			r := rune(code)
+			if rest := text[i+1:]; utf16.IsSurrogate(r) && len(rest) >= 6 && strings.HasPrefix(rest, `\u`) { // Java writes an emoji as a pair.
+				low, _ := strconv.ParseUint(rest[2:6], 16, 16)
+				r, i = utf16.DecodeRune(r, rune(low)), i+6
+			}
+			out.WriteRune(r)
 		default:
 			out.WriteByte(c)
 		}

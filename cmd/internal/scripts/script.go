@@ -91,6 +91,7 @@ func Run(ctx context.Context, t Terminal, program string, args []string) int {
 		fmt.Fprintln(out, kafkaVersion+" (Stela)")
 	default:
 		c.attach(t, out)
+		c.unreachable = command.NewAddressWarning(t.Err)
 		err = s.run(ctx, c)
 	}
 	if flushed := out.Flush(); err == nil {

@@ -1,0 +1,112 @@
+package command
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// BrokerAddress returns host:port of a broker, with brackets around an IPv6 address.
+func BrokerAddress(host string, port int32) string {
+	return net.JoinHostPort(host, strconv.Itoa(int(port)))
+}
+
+// HTTPAddress returns host:port of a flag's value, which may also be a URL without a path.
+func (l *Login) HTTPAddress(flag, text string) (string, error) {
+	scheme, address, isURL := strings.Cut(strings.TrimSpace(text), "://")
+	if !isURL {
+		return scheme, nil
+	}
+	switch address, scheme = strings.TrimSuffix(address, "/"), strings.ToLower(scheme); {
+	case scheme != "http" && scheme != "https" || strings.Contains(address, "/"):
+		return "", Usagef("--%s is %q; use host:port", flag, text)
+	case scheme == "https" && l.Certs == "":
+		return "", Usagef("--%s is %s, which needs TLS; name the certificates with --certs", flag, text)
+	case scheme == "http" && l.Certs != "":
+		return "", Usagef("--%s is %s, but --certs turns on TLS; use https:// or leave out --certs", flag, text)
+	}
+	return address, nil
+}
+
+const advertisedHint = "advertise an address that clients can reach: stela serve --kafka LISTEN-ADDRESS,ADVERTISED-ADDRESS"
+
+// CheckAdvertised returns an error if none of the addresses that the nodes advertise can be dialed.
+// A client would otherwise retry them silently until it times out.
+func CheckAdvertised(ctx context.Context, cl *kgo.Client) error {
+	ctx, cancel := context.WithTimeout(ctx, ResponseTimeout)
+	defer cancel()
+	brokers := cl.DiscoveredBrokers()
+	results := make(chan error, len(brokers))
+	for _, broker := range brokers {
+		go func() { // ends with ctx
+			_, err := broker.Request(ctx, kmsg.NewPtrApiVersionsRequest())
+			results <- err
+		}()
+	}
+	var causes []string
+	for range brokers {
+		failure := dialError(<-results)
+		if failure == nil {
+			return nil
+		}
+		causes = append(causes, failure.Error())
+	}
+	if len(causes) == 0 {
+		return nil
+	}
+	slices.Sort(causes)
+	return WithHint(fmt.Errorf("the cluster responds, but its advertised addresses cannot be reached: %s", strings.Join(causes, ", ")), advertisedHint)
+}
+
+func dialError(err error) error {
+	if failure, ok := errors.AsType[*net.OpError](err); ok && failure.Op == "dial" {
+		return failure
+	}
+	return nil
+}
+
+// unreachableAfter is longer than a cluster needs to drop a dead node from its metadata.
+const unreachableAfter = 5 * time.Second
+
+// An AddressWarning is a hook for Kafka clients. It prints one warning for each advertised address
+// that stays unreachable.
+type AddressWarning struct {
+	out io.Writer
+
+	mu     sync.Mutex // guards the maps and out
+	since  map[string]time.Time
+	warned map[string]bool
+}
+
+// NewAddressWarning returns a hook that several clients may share.
+func NewAddressWarning(out io.Writer) *AddressWarning {
+	return &AddressWarning{out: out, since: map[string]time.Time{}, warned: map[string]bool{}}
+}
+
+// OnBrokerConnect implements kgo.HookBrokerConnect.
+func (w *AddressWarning) OnBrokerConnect(broker kgo.BrokerMetadata, _ time.Duration, _ net.Conn, err error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	address := BrokerAddress(broker.Host, broker.Port)
+	since, failing := w.since[address]
+	switch err = dialError(err); {
+	case broker.NodeID < 0: // The user named this address.
+	case err == nil:
+		delete(w.since, address)
+	case !failing:
+		w.since[address] = time.Now()
+	case time.Since(since) >= unreachableAfter && !w.warned[address]:
+		w.warned[address] = true
+		fmt.Fprintf(w.out, "warning: node %d advertises %s, which cannot be reached (%v); if the node is running, %s\n", broker.NodeID, address, err, advertisedHint)
+	}
+}

@@ -1,0 +1,87 @@
+package main
+
+import (
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/testport"
+)
+
+func TestAddressesOfTwoClusters(t *testing.T) {
+	a := newTestCluster(t, 1)
+	a.startAll()
+	b := newTestCluster(t, 1)
+	b.startAll()
+	runSteps(t, a, []commandStep{{line: "topic create ledger -c eventstore.enable=true"}, {line: "stream append ledger k -d 1"}})
+	for _, line := range []string{"stream append ledger k -d 2", "stream read ledger k"} {
+		checkCommandFails(t, append(strings.Fields(line), "-b", b.kafka(1), "--http", a.http(1)), "different clusters", a.http(1), b.kafka(1))
+	}
+	// Here the broker stands for the default one.
+	g := &globalFlags{terminal: &terminal{Getenv: func(string) (string, bool) { return "", false }}, Brokers: b.brokers(), HTTP: a.http(1), httpNamed: true}
+	if err := g.checkDefaultBroker(t.Context()); !errors.Is(err, client.ErrOtherCluster) {
+		t.Errorf("with only --http: got %v, want %v", err, client.ErrOtherCluster)
+	}
+	b.kill(1)
+	checkCommandFails(t, []string{"stream", "append", "ledger", "k", "-d", "3", "--timeout", "300ms", "-b", b.kafka(1), "--http", a.http(1)}, b.kafka(1))
+	runSteps(t, a, []commandStep{{line: "replay ledger -q --count", out: []string{"1\n"}}})
+}
+
+func TestAddressSpellings(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.startAll()
+	mustStela(t, "", "kafka-topics.sh", "--bootstrap-server", "PLAINTEXT://"+c.kafka(1)+", SSL://"+c.kafka(1), "--create", "--topic", "t", "--config", "eventstore.enable=true")
+	at := []string{"-b", "PLAINTEXT://" + c.kafka(1), "--http", "http://" + c.http(1) + "/"}
+	mustStela(t, "7\n", append([]string{"stream", "append", "t", "k"}, at...)...)
+	if out := mustStela(t, "", append([]string{"stream", "read", "t", "k", "-o", "yaml"}, at...)...); !strings.Contains(out, "data: 7") {
+		t.Errorf("read %q", out)
+	}
+	status := summarize(kadm.Metadata{Brokers: kadm.BrokerDetails{{NodeID: 1, Host: "::1", Port: 9092}}}, nil)
+	if got := status.Nodes[0].Kafka; got != "[::1]:9092" {
+		t.Errorf("an IPv6 broker is shown as %s", got)
+	}
+}
+
+func TestWrongAdvertisedAddress(t *testing.T) {
+	c := newTestCluster(t, 1)
+	bootstrap, advertised := testport.Address(t), testport.Address(t)
+	c.Flags = append(c.Flags, "--kafka", "wrong://"+bootstrap+","+advertised)
+	c.startAll()
+	for _, name := range []string{"produce", "consume", "replay"} {
+		checkCommandFails(t, []string{name, "t", "-b", bootstrap}, "advertised", advertised)
+	}
+}
+
+func TestVersionFlag(t *testing.T) {
+	if out := mustStela(t, "", "--version"); !strings.HasPrefix(out, "stela version ") {
+		t.Errorf("printed %q", out)
+	}
+}
+
+func TestLocalClusterThatCannotStart(t *testing.T) {
+	first := testport.Reserve(t, 6)
+	taken, err := net.Listen("tcp", testport.Loopback(first+1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer taken.Close()
+	ports := []string{"--kafka-port", strconv.Itoa(first), "--http-port", strconv.Itoa(first + 2), "--raft-port", strconv.Itoa(first + 4)}
+	up := append([]string{"cluster", "up", "--nodes", "2"}, ports...)
+	checkCommandFails(t, append([]string{"demo", "--exit"}, ports...), "is in use", "--kafka-port")
+	checkCommandFails(t, append(up, "--data", t.TempDir()), "node 2 exited before the cluster was ready")
+
+	data := t.TempDir()
+	node := localCluster{Data: data}.directory(1)
+	if err := errors.Join(os.Mkdir(node, 0o700), os.WriteFile(filepath.Join(node, "identity"), nil, 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	checkCommandFails(t, append(up, "--data", node), "holds the data of a single node")
+	checkCommandFails(t, []string{"serve", "--data", data, "--kafka", taken.Addr().String(), "--http", testport.Loopback(first + 2)}, "holds the nodes of a local cluster")
+}

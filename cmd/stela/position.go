@@ -1,0 +1,77 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/stela-db/stela/cmd/internal/command"
+)
+
+// isStart and isEnd accept the words that other Kafka tools use.
+func isStart(word string) bool {
+	return slices.Contains([]string{"start", "earliest", "beginning", "oldest"}, strings.ToLower(word))
+}
+
+func isEnd(word string) bool {
+	return slices.Contains([]string{"end", "latest", "newest"}, strings.ToLower(word))
+}
+
+// clockSkew is how far a time from another machine may be ahead of this machine's clock.
+const clockSkew = time.Minute
+
+// parsePastTime returns a time to start reading at, in milliseconds since 1970. A future time is
+// rejected, since it would stand for the end of the topic and skip all unread records.
+func parsePastTime(text string, now time.Time) (int64, error) {
+	at, err := command.ParseTime(text, now)
+	if err != nil {
+		return 0, err
+	}
+	if at.After(now.Add(clockSkew)) {
+		return 0, fmt.Errorf("%s is in the future (%s); give a past time", text, at.Format(time.RFC3339))
+	}
+	return max(at.UnixMilli(), 0), nil // In ListOffsets, negative times have special meanings.
+}
+
+// A producer's commit returns before its markers are written, so a transaction that has just ended
+// may still look open.
+const (
+	markerTimeout = time.Second
+	markerEvery   = 50 * time.Millisecond
+)
+
+// stableOffsets returns how far committed records can be read, up to ends. It prints a warning if
+// an open transaction holds records back.
+func (g *globalFlags) stableOffsets(ctx context.Context, adm *kadm.Client, ends kadm.ListedOffsets) (kadm.ListedOffsets, error) {
+	for deadline := time.Now().Add(markerTimeout); ; {
+		stable, err := listOffsets(ctx, adm.ListCommittedOffsets, slices.Collect(maps.Keys(ends))...)
+		if err != nil {
+			return nil, err
+		}
+		var open []string
+		for _, at := range stable.Offsets().Sorted() {
+			if end, ok := ends.Lookup(at.Topic, at.Partition); ok && at.At < end.Offset {
+				open = append(open, fmt.Sprintf("%s partition %d at offset %d of %d", at.Topic, at.Partition, at.At, end.Offset))
+			} else if ok {
+				stable[at.Topic][at.Partition] = end
+			}
+		}
+		if len(open) == 0 {
+			return stable, nil
+		}
+		if time.Now().After(deadline) {
+			fmt.Fprintf(g.Err, "warning: committed records end at an open transaction in %s\n", joinNames(open))
+			return stable, nil
+		}
+		select {
+		case <-ctx.Done():
+			return nil, ctx.Err()
+		case <-time.After(markerEvery):
+		}
+	}
+}
