@@ -21,11 +21,6 @@ const conversionEntryBytes = 256 << 10
 // errConverting is retriable for every client, and says that nothing was stored.
 var errConverting = fmt.Errorf("the partition's records are being indexed, because its topic has become an event store: %w", ErrLeaderNotAvailable)
 
-// ConvertTopic makes a topic an event store. When it returns, this node knows that.
-func (b *Broker) ConvertTopic(ctx context.Context, name string) error {
-	return b.controller.ConvertTopic(ctx, name)
-}
-
 func (b *Broker) converterConfig() conversion.Config {
 	return conversion.Config{
 		Node: b.config.Node, Transport: b.config.Replication, Index: b.config.Index, View: b.View, Records: b.decompressor.records,

@@ -55,7 +55,7 @@ func (c *testCluster) checkOrders(when string, want map[string][]string) {
 
 func (c *testCluster) convert() {
 	c.t.Helper()
-	if err := c.leader("es", 0).ConvertTopic(c.t.Context(), "es"); err != nil {
+	if err := c.leader("es", 0).Metadata().ConvertTopic(c.t.Context(), "es"); err != nil {
 		c.t.Fatal(err)
 	}
 }
@@ -88,7 +88,7 @@ func TestConvertedTopicKeepsItsStreams(t *testing.T) {
 		n.mustProduce(n.partition("es", 0), testBatch{values: []string{"no key"}})
 		follower := c.nodes[n.id%3+1]
 		converted := make(chan error)
-		go func() { converted <- follower.ConvertTopic(t.Context(), "es") }()
+		go func() { converted <- follower.Metadata().ConvertTopic(t.Context(), "es") }()
 		c.writeOrders(want, 30, 60, 0)
 		if err := <-converted; err != nil {
 			t.Fatal(err)
@@ -168,7 +168,7 @@ func TestConversionIsRejectedWithItsCause(t *testing.T) {
 				c.create("es", 2)
 				n := c.leader("es", 0)
 				write(c, n)
-				if err := n.ConvertTopic(t.Context(), "es"); !errors.Is(err, meta.ErrPolicyViolation) || !strings.Contains(err.Error(), cause) {
+				if err := n.Metadata().ConvertTopic(t.Context(), "es"); !errors.Is(err, meta.ErrPolicyViolation) || !strings.Contains(err.Error(), cause) {
 					t.Errorf("got %v", err)
 				}
 				if n.View().TopicByName("es").Options.EventStore {
@@ -188,7 +188,7 @@ func TestNoConversionBesideOlderNodes(t *testing.T) {
 			}
 		})
 		c.create("es", 1)
-		if err := c.nodes[1].ConvertTopic(t.Context(), "es"); !errors.Is(err, meta.ErrPolicyViolation) || !strings.Contains(err.Error(), "older release") {
+		if err := c.nodes[1].Metadata().ConvertTopic(t.Context(), "es"); !errors.Is(err, meta.ErrPolicyViolation) || !strings.Contains(err.Error(), "older release") {
 			t.Errorf("got %v", err)
 		}
 	})

@@ -20,7 +20,7 @@ type brokerAPI struct {
 func newBrokerAPI(b *broker.Broker) brokerAPI {
 	return brokerAPI{
 		ready: b.Ready, awaitMetadata: b.Metadata().AwaitMetadata, append: withQuorum(b, b.Streams().Append), read: withQuorum(b, b.Streams().Read),
-		convert: b.ConvertTopic,
+		convert: b.Metadata().ConvertTopic,
 	}
 }
 

@@ -79,7 +79,7 @@ func (r *request) convertForOlderShop(ctx context.Context, topic *meta.CreateTop
 		r.connection.server.config.Access != nil && !r.wouldAllow(access.AlterConfigs, access.Topic, topic.Name) {
 		return nil
 	}
-	err := r.broker().ConvertTopic(ctx, topic.Name)
+	err := r.broker().Metadata().ConvertTopic(ctx, topic.Name)
 	r.connection.server.config.Access.Converted(&r.connection.client, "create_topics", topic.Name, err)
 	if errors.Is(err, meta.ErrPolicyViolation) {
 		return nil

@@ -43,6 +43,17 @@ func TestACLsThatMatchNothingAreStored(t *testing.T) {
 	}
 }
 
+// An empty cleanup.policy removes nothing by itself, but its records can be deleted on request.
+func TestTopicWithoutCleanupPolicy(t *testing.T) {
+	a := &apiTest{TB: t, conn: dialNode(t, node(t))}
+	a.code("create", a.created("kept", map[string]string{"cleanup.policy": ""}).ErrorCode, 0)
+	a.code("produce", roundTrip(t, a.conn, produceRequest(9, "kept", batch(t, 1000, "x"))).(*kmsg.ProduceResponse).Topics[0].Partitions[0].ErrorCode, 0)
+	in := kmsg.NewPtrDeleteRecordsRequest()
+	in.Topics = []kmsg.DeleteRecordsRequestTopic{{Topic: "kept", Partitions: []kmsg.DeleteRecordsRequestTopicPartition{{Offset: 1}}}}
+	deleted := a.roundTrip(in).(*kmsg.DeleteRecordsResponse).Topics[0].Partitions[0]
+	a.check("delete records", deleted.ErrorCode == 0 && deleted.LowWatermark == 1, deleted)
+}
+
 func walkUpdateFeatures(a *apiTest) {
 	for _, c := range []struct {
 		feature string
