@@ -6,7 +6,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"regexp"
-	"strings"
 	"testing"
 )
 
@@ -20,7 +19,7 @@ func TestDocumentedReadinessCheck(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	check := regexp.MustCompile(`(?m)^until (curl .*); do`).FindSubmatch(page)
+	check := regexp.MustCompile(`(?m)^until curl (-\w+) (https?)://[^/]+(/[\w/]+); do`).FindStringSubmatch(string(page))
 	if check == nil {
 		t.Fatal("the page has no loop that waits for a node")
 	}
@@ -28,6 +27,7 @@ func TestDocumentedReadinessCheck(t *testing.T) {
 	mustStela(t, "", "cert", "--certs", folder, "--node", "1=a")
 	c := newTestCluster(t, 1, "--certs", folder, "--auth", "required")
 	c.start(1)
-	args := strings.Fields(strings.Replace(string(check[1]), defaultHTTP, c.http(1), 1))
-	c.Eventually(string(check[1]), func(ctx context.Context) error { return exec.CommandContext(ctx, args[0], args[1:]...).Run() })
+	c.Eventually(check[0], func(ctx context.Context) error {
+		return exec.CommandContext(ctx, "curl", check[1], check[2]+"://"+c.http(1)+check[3]).Run()
+	})
 }
