@@ -96,7 +96,7 @@ environment overrides the file.`,
 		newStream(g), newReplay(g), newDump(g), newRecover(g), newCert(g), newUser(g), newACL(g), newQuota(g), newKafkaScripts(g), newVersion(g),
 	)
 	// These names mean something else to 'serve' and 'cluster up'. A stray host would make a deny rule match nothing.
-	command.CommandLineOnly(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host")
+	command.KeepOnCommandLine(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host")
 	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)

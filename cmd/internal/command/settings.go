@@ -58,9 +58,9 @@ func ApplySettings(cmd *cobra.Command, prefix string, getenv func(string) (strin
 
 const commandLineOnly = "command-line-only"
 
-// CommandLineOnly keeps the environment and the configuration file from setting a flag, because its
+// KeepOnCommandLine keeps the environment and the configuration file from setting a flag, because its
 // name means something else to another command. Each flag is given as "stream append --data".
-func CommandLineOnly(root *cobra.Command, flags ...string) {
+func KeepOnCommandLine(root *cobra.Command, flags ...string) {
 	for _, text := range flags {
 		path, name, _ := strings.Cut(text, " --")
 		cmd, _, err := root.Find(strings.Fields(path))
