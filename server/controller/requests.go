@@ -157,6 +157,7 @@ func (c *Controller) submitLocal(ctx context.Context, request meta.Request) outc
 func (c *Controller) Submit(ctx context.Context, request meta.Request) (meta.Response, error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
+	var unknown error
 	for {
 		changed := c.watch()
 		answer := c.tryCallLeader(ctx, request)
@@ -165,7 +166,10 @@ func (c *Controller) Submit(ctx context.Context, request meta.Request) (meta.Res
 			return answer.response, nil
 		}
 		if !c.isRetriable(request, answer.err) {
-			return nil, answer.err
+			return nil, apierr.KeepUnknown(unknown, answer.err)
+		}
+		if errors.Is(answer.err, apierr.ErrTimedOut) {
+			unknown = answer.err
 		}
 		retry := time.NewTimer(retryBackoff)
 		select {
@@ -173,10 +177,10 @@ func (c *Controller) Submit(ctx context.Context, request meta.Request) (meta.Res
 		case <-retry.C:
 		case <-ctx.Done():
 			retry.Stop()
-			return nil, answer.err
+			return nil, apierr.KeepUnknown(unknown, answer.err)
 		case <-c.ctx.Done():
 			retry.Stop()
-			return nil, apierr.ErrShuttingDown
+			return nil, apierr.KeepUnknown(unknown, apierr.ErrShuttingDown)
 		}
 		retry.Stop()
 	}

@@ -1,7 +1,6 @@
 package rpc
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"time"
@@ -26,14 +25,15 @@ type Shard interface {
 
 // CallLeader runs call with the shard's leader, which may be this node. It retries until ctx ends
 // while the error says that the node does not lead. If the call is idempotent, it also retries after
-// a lost connection; should no attempt succeed then, the error says that the outcome is unknown.
+// a lost connection. Unless a later attempt succeeds or finds a version conflict, the error then says
+// that the outcome is unknown.
 func CallLeader(ctx context.Context, shard Shard, idempotent bool, call func(node int32) error) error {
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, DefaultTimeout)
 		defer cancel()
 	}
-	var unknownOutcome error
+	var lost error
 	for {
 		err := apierr.ErrLeaderNotAvailable
 		if node := shard.Leader(); node >= 0 {
@@ -41,17 +41,19 @@ func CallLeader(ctx context.Context, shard Shard, idempotent bool, call func(nod
 		}
 		switch {
 		case errors.Is(err, ErrConnectionLost) && idempotent:
-			unknownOutcome = err
+			lost = err
+		case err == nil, errors.Is(err, apierr.ErrVersionConflict):
+			return err // The leader would have recognized a stored attempt before it compared versions.
 		case !errors.Is(err, apierr.ErrNotLeader) && !errors.Is(err, apierr.ErrLeaderNotAvailable):
-			return err
+			return apierr.KeepUnknown(lost, err)
 		}
 		if shard.Closed() {
-			return apierr.ErrShuttingDown
+			return apierr.KeepUnknown(lost, apierr.ErrShuttingDown)
 		}
 		select {
 		case <-time.After(RetryBackoff):
 		case <-ctx.Done():
-			return cmp.Or(unknownOutcome, err)
+			return apierr.KeepUnknown(lost, err)
 		}
 	}
 }

@@ -168,8 +168,11 @@ func (s *scriptedShard) Leader() int32 {
 }
 
 func TestCallLeader(t *testing.T) {
-	const none, leader, deposed, unreachable, failing = -1, 1, 2, 3, 4
-	outcomes := map[int32]error{deposed: apierr.ErrNotLeader, unreachable: ErrConnectionLost, failing: apierr.ErrStorage}
+	const none, leader, deposed, unreachable, failing, short, conflicting = -1, 1, 2, 3, 4, 5, 6
+	outcomes := map[int32]error{
+		deposed: apierr.ErrNotLeader, unreachable: ErrConnectionLost, failing: apierr.ErrStorage,
+		short: apierr.ErrNotEnoughReplicas, conflicting: &streams.ConflictError{},
+	}
 	for _, test := range []struct {
 		name               string
 		leaders            []int32
@@ -182,6 +185,10 @@ func TestCallLeader(t *testing.T) {
 		{name: "lost", leaders: []int32{unreachable, leader}, want: ErrConnectionLost},
 		{name: "lost and idempotent", leaders: []int32{unreachable, leader}, idempotent: true, took: RetryBackoff},
 		{name: "lost and then rejected", leaders: []int32{unreachable, deposed}, idempotent: true, want: ErrConnectionLost, took: DefaultTimeout},
+		{name: "lost and then failed", leaders: []int32{unreachable, failing}, idempotent: true, want: ErrConnectionLost, took: RetryBackoff},
+		{name: "lost and then too few replicas", leaders: []int32{unreachable, short}, idempotent: true, want: ErrConnectionLost, took: RetryBackoff},
+		{name: "lost during shutdown", leaders: []int32{unreachable}, idempotent: true, closed: true, want: ErrConnectionLost},
+		{name: "lost and then a conflict", leaders: []int32{unreachable, conflicting}, idempotent: true, want: apierr.ErrVersionConflict, took: RetryBackoff},
 		{name: "no leader", leaders: []int32{none}, want: apierr.ErrLeaderNotAvailable, took: DefaultTimeout},
 		{name: "shutdown", leaders: []int32{none}, closed: true, want: apierr.ErrShuttingDown},
 	} {
