@@ -1,16 +1,21 @@
-// Package cleaner removes what nobody needs any more, and checks what stays.
+// Package cleaner frees disk space and checks stored data. It has three background jobs:
 //
-// On the leader of a shard it decides which records are too old or too many, which partitions were deleted and which
-// producers have been idle for long, and has their removal replicated, so that all replicas agree. On every node it deletes
-// the segments of the log in which nothing is live any more. The Compactor rewrites what is stored: compacted topics keep only
-// the newest record of each key, and live records leave segments that are mostly dead. The Scrubber reads what is stored, so that
-// damage is found and repaired while other nodes have good copies.
+//   - The Cleaner applies retention, drops the partitions of deleted topics and expires idle
+//     producers. The leader of a shard decides and replicates the result, so all replicas agree. On
+//     every node, the Cleaner also deletes the log segments that hold no live records.
+//   - The Compactor keeps only the newest record of each key in compacted topics, and moves live
+//     records out of segments that are mostly dead.
+//   - The Scrubber reads the log to find and repair damage while other nodes have good copies.
 //
-// Promise. A segment goes only when its records were deleted or moved and the newest snapshot knows that: an index can always
-// be rebuilt from what is left. Nothing expires by the clock of one node of several, or by a config that the
-// controller has not just confirmed. Retention does not decide on a partition that is being compacted.
+// The package guarantees the following:
 //
-// A Cleaner, a Compactor and a Scrubber have one goroutine each, from Start to Close. An error is logged, and the next pass tries again.
+//   - A segment is deleted only after the newest snapshot covers the deletion or relocation of its
+//     records, so the index can always be rebuilt.
+//   - In a cluster, one node's wrong clock cannot expire records.
+//   - Records are destroyed only according to configs that the controller has just confirmed.
+//   - Retention skips a partition while it is being compacted.
+//
+// Each job runs on its own goroutine from Start to Close. It logs errors and retries in its next pass.
 package cleaner
 
 import (

@@ -157,7 +157,8 @@ func (c *Compactor) run() {
 // wait waits, or returns an error when the compactor is closed.
 func (c *Compactor) wait(d time.Duration) error { return wait(c.ctx, d) }
 
-// A writer is one shard in one leadership, for which the compactor rewrites runs.
+// A writer rewrites the runs of a shard that this node leads. Its rewrites are rejected once the
+// leadership that generation identifies has ended.
 type writer struct {
 	Shard
 	*Compactor

@@ -13,8 +13,9 @@ import (
 // planned. The next pass makes a new plan.
 var errOutdated = errors.New("the partition has changed since the work was planned")
 
-// confirmedView returns metadata on which records may be destroyed, or nil if the controller does not
-// respond. The caller then ends its pass, because each further attempt would wait for a timeout.
+// confirmedView returns metadata that the controller has confirmed to be current. Callers need it
+// before they destroy records. It returns nil if the controller does not respond; the caller then
+// ends its pass, because each further attempt would wait for a timeout.
 func confirmedView(ctx context.Context, s Shard, logger *slog.Logger) *meta.View {
 	view, err := s.ConfirmedView(ctx)
 	if err != nil {
@@ -36,7 +37,8 @@ func hasOptions(view *meta.View, partition record.Partition, options *meta.Topic
 // by which the compactor works on it.
 func (w *writer) confirm(partition record.Partition, options *meta.TopicOptions) error {
 	view := confirmedView(w.ctx, w.Shard, w.config.Logger)
-	if w.unconfirmed = view == nil; w.unconfirmed || !hasOptions(view, partition, options) {
+	w.unconfirmed = view == nil
+	if w.unconfirmed || !hasOptions(view, partition, options) {
 		return errOutdated
 	}
 	return nil

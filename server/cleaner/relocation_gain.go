@@ -6,11 +6,11 @@ const (
 	// expectedMoveRate is a cautious guess at how many bytes per second a node moves when no limit is
 	// set: one entry of movedBytes for each round of replication, which takes about 2 ms.
 	expectedMoveRate = 16 << 20
-	// crowdedShare is how full the disk may be. Beyond it a mostly dead segment is freed without an
-	// estimate, since the producers' records may well stay.
+	// crowdedShare is the disk usage above which space is urgent. Mostly dead segments are then
+	// freed even if maxLiveShare would predict too small a gain.
 	crowdedShare = 0.75
-	// copiesPause is how long a segment with new copies still needs the estimate on a crowded disk.
-	// Without it, they might move again and again.
+	// copiesPause is how long a segment that has received moved records is exempt from that rule.
+	// Otherwise the same records might be moved again and again.
 	copiesPause = time.Hour
 	// minGain is how many times denser records must get by moving. Otherwise they could be moved forever.
 	minGain = 2
