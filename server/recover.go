@@ -120,7 +120,7 @@ func (r *recoveringNode) run() (*Recovery, error) {
 		return nil, err
 	}
 	r.closers = append(r.closers, b.Close)
-	found, report, err := broker.Recover(b)
+	found, report, err := broker.Recover(b, cuts)
 	select {
 	case failed := <-r.fatal:
 		return nil, errors.Join(failed, err)
@@ -129,7 +129,6 @@ func (r *recoveringNode) run() (*Recovery, error) {
 	if err != nil {
 		return nil, err
 	}
-	found.Lost = append(cuts, found.Lost...)
 	return &Recovery{Node: identity.Node, Recovery: *found, Report: *report}, nil
 }
 

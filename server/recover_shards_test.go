@@ -1,9 +1,11 @@
 package server
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"testing"
@@ -324,6 +326,55 @@ func TestRecoverLostMarkers(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// After a crash, only the damage itself shows that the log of a single node has lost records.
+func TestRecoverDamagedTransaction(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := &backupScene{id: "id", group: "g", trio: &trio{
+			t: t, pipes: network.NewPipes(), disks: map[int32]vfs.FS{1: vfs.NewMem()}, nodes: map[int32]*Server{},
+			change: func(config *Config) { config.DataShards, config.Peers = 2, nil },
+		}}
+		c.start(1)
+		t.Cleanup(c.stop)
+		c.ready()
+		c.create("t")
+		c.run("init 0=a 1=damaged g=5")
+		crashed := vfs.NewMem()
+		clone(t, c.disks[1], crashed, DefaultData)
+		c.stop()
+		c.disks[1] = crashed
+		damageEntry(t, crashed, "damaged")
+		if found := c.recoverNode(1); describeTransactions(found) != "aborted" {
+			t.Errorf("%+v", found)
+		}
+		if _, err := c.transactions().End(t.Context(), c.id, c.producer, true, true); err == nil {
+			t.Errorf("the producer has committed a part of its transaction: %s", c.state())
+		}
+	})
+}
+
+// damageEntry overwrites the header of the log entry whose first record has a value.
+func damageEntry(t *testing.T, disk vfs.FS, value string) {
+	t.Helper()
+	const damagedBytes = 96 // They span the batch's header and the end of the entry's.
+	names, err := disk.List(DefaultData + "/log")
+	for _, name := range names {
+		f, openErr := disk.OpenReadWrite(DefaultData+"/log/"+name, vfs.WriteCategoryUnspecified)
+		if openErr != nil {
+			t.Fatal(openErr)
+		}
+		stored, readErr := io.ReadAll(f)
+		if at := bytes.Index(stored, []byte(value)); at >= 0 {
+			_, err = f.WriteAt(bytes.Repeat([]byte{0xff}, damagedBytes), int64(at-damagedBytes))
+		}
+		if err = errors.Join(err, readErr, f.Close()); err != nil {
+			break
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -13,11 +14,13 @@ import (
 type LostRange = recovery.LostRange
 
 // Recover takes the place of Start: it accepts what the data directory has lost, as
-// replication.Node.Recover describes, and reports it. Only Close may be called afterwards.
-func Recover(b *Broker) (*replication.Recovery, *recovery.Report, error) {
+// replication.Node.Recover describes, and reports it. cuts describes what the caller has removed
+// from a damaged log in order to open it. Only Close may be called afterwards.
+func Recover(b *Broker, cuts []string) (*replication.Recovery, *recovery.Report, error) {
 	b.acceptsLoss = true
 	var report *recovery.Report
 	found, err := b.config.Replication.Recover(b.newStateMachine, func(found *replication.Recovery, entries func(record.Shard) restore.Entries) (err error) {
+		found.Lost = slices.Concat(cuts, found.Lost)
 		report, err = recovery.Repair(recovery.Config{
 			Index: b.config.Index, DataShards: len(b.dataShards()), Entries: entries,
 			CoordinatorShard: func(name string) record.Shard { return b.groupShard(name).id },
