@@ -31,6 +31,14 @@ import (
 // parallelism is how many partitions a node checks, and how many it indexes, at a time.
 const parallelism = 4
 
+// An operation is what a node asks a partition's leader to do. The numbers travel between nodes.
+type operation int64
+
+const (
+	checkRecords  operation = 0
+	startIndexing operation = 1
+)
+
 // A Shard is this node's replica of a data shard. Its first methods are those of cleaner.Shard.
 type Shard interface {
 	ID() record.Shard
@@ -102,25 +110,25 @@ func (c *Converter) Close() {
 // Check asks the leaders whether the records of a topic can form streams. An error means that this
 // could not be determined.
 func (c *Converter) Check(ctx context.Context, topic *meta.Topic) (meta.ConversionCheck, error) {
-	obstacle, err := c.callLeaders(ctx, topic, false)
+	obstacle, err := c.callLeaders(ctx, topic, checkRecords)
 	return meta.ConversionCheck{Topic: topic.ID, Partitions: len(topic.Partitions), Obstacle: obstacle}, err
 }
 
 // Start asks the leaders of a converted topic to index their partitions, and does not wait for that.
 func (c *Converter) Start(ctx context.Context, topic *meta.Topic) error {
-	_, err := c.callLeaders(ctx, topic, true)
+	_, err := c.callLeaders(ctx, topic, startIndexing)
 	return err
 }
 
 // callLeaders sends the same call for each partition, and returns the obstacle of the first one.
-func (c *Converter) callLeaders(ctx context.Context, topic *meta.Topic, start bool) (string, error) {
+func (c *Converter) callLeaders(ctx context.Context, topic *meta.Topic, op operation) (string, error) {
 	obstacles, errs := make([]string, len(topic.Partitions)), make([]error, len(topic.Partitions))
 	slots := make(chan struct{}, parallelism)
 	var all sync.WaitGroup
 	for i, info := range topic.Partitions {
 		slots <- struct{}{}
 		all.Go(func() {
-			obstacles[i], errs[i] = c.callLeader(ctx, info, start)
+			obstacles[i], errs[i] = c.callLeader(ctx, info, op)
 			<-slots
 		})
 	}
@@ -131,11 +139,11 @@ func (c *Converter) callLeaders(ctx context.Context, topic *meta.Topic, start bo
 	return "", cmp.Or(errs...)
 }
 
-// callLeader checks a partition on its leader, or starts to index it there.
+// callLeader runs an operation on a partition's leader.
 //
-//	request:  partition, start, timeout
+//	request:  partition, operation, timeout
 //	response: obstacle
-func (c *Converter) callLeader(ctx context.Context, info meta.PartitionInfo, start bool) (obstacle string, err error) {
+func (c *Converter) callLeader(ctx context.Context, info meta.PartitionInfo, op operation) (obstacle string, err error) {
 	shard := c.config.Shard(info.Shard)
 	if shard == nil {
 		return "", apierr.ErrLeaderNotAvailable
@@ -144,12 +152,12 @@ func (c *Converter) callLeader(ctx context.Context, info meta.PartitionInfo, sta
 	defer cancel()
 	err = rpc.CallLeader(ctx, shard, true, func(node int32) (err error) {
 		if node == c.config.Node {
-			obstacle, err = c.serve(ctx, info.Partition, start)
+			obstacle, err = c.serve(ctx, info.Partition, op)
 			return err
 		}
 		var w rpc.Writer
 		w.Int(int64(info.Partition))
-		w.Bool(start)
+		w.Int(int64(op))
 		w.Timeout(ctx)
 		r, err := rpc.Call(ctx, c.config.Transport, node, kinds.CallConvert, w)
 		if err != nil {
@@ -164,23 +172,23 @@ func (c *Converter) callLeader(ctx context.Context, info meta.PartitionInfo, sta
 }
 
 func (c *Converter) handle(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
-	id, start, timeout := record.Partition(r.Int()), r.Bool(), r.Timeout()
-	if r.Invalid {
+	id, op, timeout := record.Partition(r.Int()), operation(r.Int()), r.Timeout()
+	if r.Invalid || op != checkRecords && op != startIndexing {
 		return fmt.Errorf("malformed conversion request: %w", apierr.ErrInvalidRequest)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	obstacle, err := c.serve(ctx, id, start)
+	obstacle, err := c.serve(ctx, id, op)
 	w.Bytes([]byte(obstacle))
 	return err
 }
 
-func (c *Converter) serve(ctx context.Context, id record.Partition, start bool) (obstacle string, err error) {
+func (c *Converter) serve(ctx context.Context, id record.Partition, op operation) (obstacle string, err error) {
 	p, err := c.find(id)
 	switch {
 	case err != nil:
 		return "", err
-	case !start:
+	case op == checkRecords:
 		return c.check(ctx, p)
 	case !p.topic.IsConverted(): // This node's metadata is behind the caller's.
 		return "", apierr.ErrLeaderNotAvailable
