@@ -35,6 +35,9 @@ func (r *repair) truncateLost(shard record.Shard) error {
 				r.used.Dropped = append(r.used.Dropped, id)
 				return nil
 			}
+			if row.Converted {
+				r.used.Converted = append(r.used.Converted, id)
+			}
 			if r.isUnknown(id) {
 				r.UnknownPartitions++
 			}
