@@ -59,8 +59,7 @@ func (c *Controller) create(name string, waiting *pendingCreation) {
 	if meta.IsInternal(name) {
 		topic = meta.NewInternalTopic(name)
 	}
-	request := &meta.CreateTopics{Topics: []meta.CreateTopic{topic}}
-	result, err := submitAs[meta.CreateTopicsResult](c.ctx, c, request)
+	result, err := c.CreateTopics(c.ctx, &meta.CreateTopics{Topics: []meta.CreateTopic{topic}})
 	if err == nil {
 		err = result.Topics[0].Err
 		if errors.Is(err, meta.ErrTopicExists) {

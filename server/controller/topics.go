@@ -13,6 +13,9 @@ func (c *Controller) CreateTopics(ctx context.Context, request *meta.CreateTopic
 	defer cancel()
 	for i := range request.Topics {
 		c.awaitSettingSupport(wait, request.Topics[i].Configs)
+		if meta.IsShopTopic(request.Topics[i].Name) { // Its defaults depend on the level.
+			c.awaitSupport(wait, meta.FeatureLevels)
+		}
 	}
 	before := c.View()
 	result, err := submitAs[meta.CreateTopicsResult](ctx, c, request)

@@ -200,7 +200,7 @@ func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error
 		}
 		configs[c.Name] = *c.Value
 	}
-	if _, set := configs[KeyEventStore]; !set && m.isEventStoreName(r.Name) {
+	if _, set := configs[KeyEventStore]; !set && (m.isEventStoreName(r.Name) || m.keepsOlderDefault(r)) {
 		configs[KeyEventStore] = "true"
 	}
 	if isEventStore(configs) {
