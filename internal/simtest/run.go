@@ -48,6 +48,8 @@ type run struct {
 	random  *rand.Rand
 	start   time.Time
 
+	converted []*convertedTopic // one for each episode with busy clients
+
 	progress io.Writer // receives the events as they happen
 
 	mu sync.Mutex // guards Result during an episode
@@ -135,6 +137,11 @@ func (r *run) checkHistory(ctx context.Context, history *History) error {
 		return err
 	}
 	r.Violations = append(r.Violations, history.Check(final)...)
+	for _, topic := range r.converted {
+		if err := topic.check(limited, r.work); err != nil {
+			r.Violations = append(r.Violations, err.Error())
+		}
+	}
 	return nil
 }
 
@@ -193,6 +200,15 @@ func (r *run) episode(ctx context.Context, number int, kinds []fault) error {
 			}
 		})
 	}
+	converted := make(chan error, 1)
+	if first.calm {
+		converted <- nil
+	} else {
+		topic := &convertedTopic{name: fmt.Sprint("converted-", number)}
+		r.converted = append(r.converted, topic)
+		random := rand.New(rand.NewPCG(r.Seed, uint64(100+number)))
+		go func() { converted <- topic.writeAndConvert(ctx, r.work, random) }() // ends by convertWithin
+	}
 	start(first)
 	if first.scope != scopeAllNodes {
 		for range r.random.IntN(3) {
@@ -212,5 +228,5 @@ func (r *run) episode(ctx context.Context, number int, kinds []fault) error {
 		return err
 	}
 	r.logEvent("recovered")
-	return nil
+	return <-converted
 }

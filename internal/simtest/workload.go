@@ -450,17 +450,18 @@ func (w *Workload) ReadAll(ctx context.Context) (Final, error) {
 	if err := w.readTransfers(ctx, &final); err != nil {
 		return final, err
 	}
-	return final, w.readStreams(ctx, &final)
+	return final, w.readStreams(ctx, streamTopic, final.Streams)
 }
 
-func (w *Workload) readStreams(ctx context.Context, final *Final) error {
+// readStreams adds the event ids of a topic's streams to ids, in the order of their versions.
+func (w *Workload) readStreams(ctx context.Context, topic string, ids map[string][]string) error {
 	transport := &http.Transport{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return w.network.Dial(ctx, address) }}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport, Timeout: 10 * time.Second}
 	for i := range streamCount {
 		stream := fmt.Sprint("s", i)
 		for {
-			url := fmt.Sprintf("http://%s/v1/topics/%s/streams/%s?from=%d&limit=1000", w.httpAddresses[0], streamTopic, stream, len(final.Streams[stream]))
+			url := fmt.Sprintf("http://%s/v1/topics/%s/streams/%s?from=%d&limit=1000", w.httpAddresses[0], topic, stream, len(ids[stream]))
 			request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 			if err != nil {
 				return err
@@ -490,7 +491,7 @@ func (w *Workload) readStreams(ctx context.Context, final *Final) error {
 				break
 			}
 			for _, event := range events {
-				final.Streams[stream] = append(final.Streams[stream], event.ID)
+				ids[stream] = append(ids[stream], event.ID)
 			}
 		}
 	}
