@@ -2,9 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
 	"strconv"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
@@ -26,6 +28,7 @@ type sender struct {
 	batchBytes int
 	batches    *kgo.Client
 	single     *kgo.Client // nil until the first large record
+	authorized bool        // The cluster has not denied this client a producer id.
 	connect    func(ctx context.Context, batchBytes int) (*kgo.Client, error)
 }
 
@@ -66,6 +69,10 @@ func batchBytesOf(ctx context.Context, cl *kgo.Client, topic string) int {
 
 // send calls done once with the result, possibly later and from another goroutine.
 func (s *sender) send(ctx context.Context, record *kgo.Record, done func(*kgo.Record, error)) {
+	if err := s.authorize(ctx); err != nil {
+		done(record, err)
+		return
+	}
 	size := batchOverhead + len(record.Key) + len(record.Value)
 	for _, header := range record.Headers {
 		size += headerOverhead + len(header.Key) + len(header.Value)
@@ -82,6 +89,22 @@ func (s *sender) send(ctx context.Context, record *kgo.Record, done func(*kgo.Re
 		err = s.single.ProduceSync(ctx, record).FirstErr()
 	}
 	done(record, err)
+}
+
+// authorize requests the producer id before the first record is buffered. If the request is denied
+// while franz-go is still loading a topic's partitions, franz-go overlooks that topic's records and
+// never reports their result. Other errors are left to its retries.
+func (s *sender) authorize(ctx context.Context) error {
+	if s.authorized {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+	if _, _, err := s.batches.ProducerID(ctx); errors.Is(err, kerr.ClusterAuthorizationFailed) {
+		return err
+	}
+	s.authorized = true
+	return nil
 }
 
 func (s *sender) close() {
