@@ -47,7 +47,12 @@ type RecoverConfig struct {
 type Recovery struct {
 	Node int32
 	replication.Recovery
-	recovery.Report
+	// Records are lost, as far as the directory can tell.
+	Records []recovery.LostRange
+	// Transactions were ended by the recovery, or are torn.
+	Transactions []recovery.Transaction
+	// UnknownPartitions counts the partitions with records whose creation the metadata has lost.
+	UnknownPartitions int
 }
 
 // Recover accepts that a stopped node's directory has lost something, and that the other nodes are gone for good with what only
@@ -129,7 +134,10 @@ func (r *recoveringNode) run() (*Recovery, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Recovery{Node: identity.Node, Recovery: *found, Report: *report}, nil
+	return &Recovery{
+		Node: identity.Node, Recovery: *found,
+		Records: report.Records, Transactions: report.Transactions, UnknownPartitions: report.UnknownPartitions,
+	}, nil
 }
 
 // openLog opens a log. It truncates it before what is damaged or missing, and returns what that was.

@@ -9,13 +9,13 @@ import (
 )
 
 func TestRecoverListsTransactions(t *testing.T) {
-	report := newRecoverReport("d", &server.Recovery{Report: recovery.Report{UnknownPartitions: 2, Transactions: []recovery.Transaction{
+	report := newRecoverReport("d", &server.Recovery{UnknownPartitions: 2, Transactions: []recovery.Transaction{
 		{ProducerID: 3, Present: []recovery.Part{{Topic: "t", First: 0}}},
 		{
 			ID: "copy", ProducerID: 4, Committed: true, Torn: true, PartsUnknown: true,
 			Present: []recovery.Part{{Topic: "t", Partition: 1, First: 7}}, Incomplete: []recovery.Part{{Topic: "t", First: -1}, {Group: "g", First: -1}},
 		},
-	}}}, false)
+	}}, false)
 	var out strings.Builder
 	for _, table := range report.tables() {
 		if err := table.Write(&out); err != nil {
