@@ -58,22 +58,17 @@ func (s *shop) submitOrders(prefix string, count int) map[string][]string {
 // waitForFinalStatus waits until every order has one of its expected statuses.
 func (s *shop) waitForFinalStatus(wanted map[string][]string) {
 	s.t.Helper()
-	deadline := time.Now().Add(testTimeout)
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
 	for id, ends := range wanted {
-		status := ""
-		for time.Now().Before(deadline) && !query.IsFinal(status) {
-			view, err := s.gateway.Order(s.t.Context(), id, gateway.GetOptions{Until: query.Shipped, Wait: 5 * time.Second})
-			if err != nil {
-				s.t.Logf("order %s: %v", id, err)
-				<-ticker.C
-				continue
+		var view query.View
+		s.cluster.Eventually("the end of order "+id, func(ctx context.Context) (err error) {
+			view, err = s.gateway.Order(ctx, id, gateway.GetOptions{Until: query.Shipped, Wait: 5 * time.Second})
+			if err == nil && !query.IsFinal(view.Status) {
+				err = fmt.Errorf("the order is %s", view.Status)
 			}
-			status = view.Status
-		}
-		if !strings.Contains(strings.Join(ends, " "), status) || status == "" {
-			s.t.Errorf("order %s is %q, want %v", id, status, ends)
+			return err
+		})
+		if !slices.Contains(ends, view.Status) {
+			s.t.Errorf("order %s is %q, want %v", id, view.Status, ends)
 		}
 	}
 }
@@ -151,29 +146,22 @@ func TestProcessOrders(t *testing.T) {
 // create work for each other, so two consecutive rounds without lag must have the same offsets.
 func (s *shop) waitUntilIdle() {
 	s.t.Helper()
-	deadline := time.NewTimer(testTimeout)
-	defer deadline.Stop()
-	ticker := time.NewTicker(50 * time.Millisecond)
-	defer ticker.Stop()
-	for before := ""; ; {
-		status, err := s.gateway.Status(s.t.Context())
+	before := ""
+	s.cluster.Eventually("idle services", func(ctx context.Context) error {
+		status, err := s.gateway.Status(ctx)
 		offsets, idle := "", err == nil && status.Status == "ok"
 		for _, service := range status.Services {
 			idle = idle && service.LagEvents == 0
 			offsets += service.Cut + "\n"
 		}
 		if idle && offsets == before {
-			return
+			return nil
 		}
 		if before = offsets; !idle {
 			before = ""
 		}
-		select {
-		case <-deadline.C:
-			s.t.Fatalf("not quiet: %+v, %v", status, err)
-		case <-ticker.C:
-		}
-	}
+		return errors.Join(fmt.Errorf("the status is %+v", status), err)
+	})
 }
 
 // checkMoney compares the provider's ledger with the orders.

@@ -28,6 +28,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -338,18 +340,17 @@ func startForPages(t *testing.T) server.Addresses {
 // awaitNewestLevel waits until a node serves all that it can, since some APIs depend on the feature level.
 func awaitNewestLevel(t *testing.T, address string) {
 	t.Helper()
-	var cluster struct{ FeatureLevel uint32 }
-	for deadline := time.Now().Add(testTimeout); cluster.FeatureLevel < meta.NewestLevel; <-time.After(10 * time.Millisecond) {
-		response, err := http.Get("http://" + address + "/v1/cluster")
-		if err != nil {
-			t.Fatal(err)
+	testcluster.Eventually(t, "the newest feature level", func(ctx context.Context) error {
+		var cluster struct{ FeatureLevel uint32 }
+		body, err := testcluster.Get(ctx, client.Security{}, address+"/v1/cluster")
+		if err == nil {
+			err = json.Unmarshal(body, &cluster)
 		}
-		err = json.NewDecoder(response.Body).Decode(&cluster)
-		_ = response.Body.Close()
-		if time.Now().After(deadline) {
-			t.Fatalf("the feature level is %d, not %d: %v", cluster.FeatureLevel, meta.NewestLevel, err)
+		if err == nil && cluster.FeatureLevel < meta.NewestLevel {
+			err = fmt.Errorf("the level is %d", cluster.FeatureLevel)
 		}
-	}
+		return err
+	})
 }
 
 func apiTable(t *testing.T, address string) string {

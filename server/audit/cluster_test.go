@@ -39,12 +39,6 @@ func newCluster(t *testing.T, auth server.Auth) *cluster {
 	})}
 }
 
-// waitFor calls done until it returns nil.
-func (c *cluster) waitFor(what string, done func() error) {
-	c.t.Helper()
-	c.Eventually(what, func(context.Context) error { return done() })
-}
-
 // client returns a client that has logged in, unless the user is "".
 func (c *cluster) client(user string, options ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
