@@ -41,20 +41,36 @@ func (c *Client) fetchClusterID(ctx context.Context) (string, error) {
 		return "", fmt.Errorf("open kafka client: %w", err)
 	}
 	defer k.Close()
-	for _, seed := range k.SeedBrokers() {
-		var response *kmsg.MetadataResponse
-		request := kmsg.NewPtrMetadataRequest()
-		request.Topics = []kmsg.MetadataRequestTopic{}
-		if response, err = request.RequestWith(ctx, seed); err != nil {
-			continue
-		}
-		if id := response.ClusterID; id != nil && *id != "" {
-			c.clusterID.Store(id)
-			return *id, nil
-		}
-		err = errors.New("the cluster has not formed yet")
+	// All brokers are asked at once, because a frozen one would use up the caller's time.
+	seeds := k.SeedBrokers()
+	ids, failures := make(chan string, len(seeds)), make([]error, len(seeds))
+	for i, seed := range seeds {
+		go func() { // ends when k is closed
+			var id string
+			id, failures[i] = askClusterID(ctx, seed)
+			ids <- id
+		}()
 	}
-	return "", fmt.Errorf("ask the brokers at %s for their cluster: %w", strings.Join(c.config.Brokers, ","), err)
+	for range seeds {
+		if id := <-ids; id != "" {
+			c.clusterID.Store(&id)
+			return id, nil
+		}
+	}
+	return "", fmt.Errorf("ask the brokers at %s for their cluster: %w", strings.Join(c.config.Brokers, ","), failures[len(seeds)-1])
+}
+
+func askClusterID(ctx context.Context, broker *kgo.Broker) (string, error) {
+	request := kmsg.NewPtrMetadataRequest()
+	request.Topics = []kmsg.MetadataRequestTopic{}
+	response, err := request.RequestWith(ctx, broker)
+	if err != nil {
+		return "", err
+	}
+	if response.ClusterID == nil || *response.ClusterID == "" {
+		return "", errors.New("the cluster has not formed yet")
+	}
+	return *response.ClusterID, nil
 }
 
 // CheckCluster returns an error that wraps ErrOtherCluster if an HTTP address belongs to another

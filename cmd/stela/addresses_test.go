@@ -85,3 +85,22 @@ func TestLocalClusterThatCannotStart(t *testing.T) {
 	checkCommandFails(t, append(up, "--data", node), "holds the data of a single node")
 	checkCommandFails(t, []string{"serve", "--data", data, "--kafka", taken.Addr().String(), "--http", testport.Loopback(first + 2)}, "holds the nodes of a local cluster")
 }
+
+// The kernel still accepts connections for a node that is frozen.
+func TestFirstBrokerIsFrozen(t *testing.T) {
+	t.Parallel()
+	c := newTestCluster(t, 1)
+	c.startAll()
+	frozen, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer frozen.Close()
+	runSteps(t, c, []commandStep{{line: "topic create t -c eventstore.enable=true"}, {line: "stream append t k -d 12345"}})
+	for line, want := range map[string]string{"stream read t k": "12345", "topic list": "PARTITIONS"} {
+		out, problems, status := stela(t, "", append(strings.Fields(line), "-b", frozen.Addr().String()+","+c.kafka(1), "--http", c.http(1))...)
+		if status != 0 || !strings.Contains(out, want) {
+			t.Errorf("%s: status %d\n%s%s", line, status, out, problems)
+		}
+	}
+}

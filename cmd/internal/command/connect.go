@@ -69,6 +69,24 @@ func mayBelongTo(ctx context.Context, cl *kgo.Client, cluster string) bool {
 
 // connect asks the brokers in their order, until one responds.
 func connect(ctx context.Context, config client.Config, options []kgo.Opt) (*kgo.Client, error) {
+	ctx, cancel := context.WithTimeout(ctx, ResponseTimeout)
+	defer cancel()
+	// A frozen node accepts the connection and would use up all the time, so the client goes on without it.
+	for rest := config; len(config.Brokers) > 1 && len(rest.Brokers) > 0; rest.Brokers = rest.Brokers[1:] {
+		attempt, cancel := context.WithTimeout(ctx, DialTimeout)
+		cl, err := ping(attempt, rest, options)
+		timedOut := attempt.Err() != nil
+		cancel()
+		if err == nil || !timedOut && len(rest.Brokers) == len(config.Brokers) {
+			return cl, err
+		}
+	}
+	// The only node that works may just be slow.
+	return ping(ctx, config, options)
+}
+
+// ping returns a client once a broker has responded to it.
+func ping(ctx context.Context, config client.Config, options []kgo.Opt) (*kgo.Client, error) {
 	config.Dial = (&net.Dialer{Timeout: DialTimeout}).DialContext
 	all, err := config.KafkaOptions()
 	if err != nil {
@@ -78,10 +96,13 @@ func connect(ctx context.Context, config client.Config, options []kgo.Opt) (*kgo
 	if err != nil {
 		return nil, Usage(fmt.Errorf("create a client for %s: %w", strings.Join(config.Brokers, ","), err))
 	}
-	ctx, cancel := context.WithTimeout(ctx, ResponseTimeout)
-	defer cancel()
-	if err := cl.Ping(ctx); err != nil {
+	keepOpen := context.AfterFunc(ctx, cl.Close) // Ping ignores ctx while it waits for a handshake.
+	if err = cl.Ping(ctx); !keepOpen() {
+		err = ctx.Err()
+	} else if err != nil {
 		cl.Close()
+	}
+	if err != nil {
 		return nil, fmt.Errorf("connect to a broker at %s: %w", strings.Join(config.Brokers, ","), err)
 	}
 	return cl, nil
