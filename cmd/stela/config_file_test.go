@@ -70,7 +70,7 @@ func TestDirectoryNamedTilde(t *testing.T) {
 
 func TestNodeSettingsStayWithTheNode(t *testing.T) {
 	env := map[string]string{"STELA_DATA": "/srv/stela", "STELA_NODE": "1", "STELA_HOST": "0.0.0.0"}
-	for line, flag := range map[string]string{"stream append": "data", "cert": "node", "acl deny": "host"} {
+	for line, flag := range map[string]string{"stream append": "data", "cert": "node", "acl deny": "host", "acl list": "host"} {
 		cmd, err := prepareCommand(t, line, "data: /var/lib/stela\n", env)
 		if err != nil || cmd.Flag(flag).Changed {
 			t.Errorf("%s: --%s is %s, %v", line, flag, cmd.Flag(flag).Value, err)

@@ -12,7 +12,7 @@ func TestAmbiguousFlagsAreRejected(t *testing.T) {
 		"consume t -g a -g b":                            "takes one value",
 		"produce t -p 0 -p 1":                            "takes one value",
 		"replay t --key a --key b":                       "takes one value",
-		"topic list --user a --user b":                   "takes one value",
+		"stream append t k --type a --type b":            "takes one value",
 		"topic create t -c a=1 -c a=2":                   "a is given twice",
 		"topic create t --config a.yml --config b.yml":   "takes one file",
 		"quota set user=a q=1 q=2":                       "q is given twice",
@@ -45,5 +45,41 @@ func TestAmbiguousFlagsAreRejected(t *testing.T) {
 		if _, problems, status := stela(t, "", args...); status == 0 || !strings.Contains(problems, want) {
 			t.Errorf("%s: status %d, %q does not say %q", line, status, problems, want)
 		}
+	}
+}
+
+// Wrapper scripts and aliases put their defaults first and the user's flags after them.
+func TestSettingsCanBeOverridden(t *testing.T) {
+	for _, test := range []struct{ line, flag, want string }{
+		{"serve --data a --data b", "data", "b"},
+		{"serve --node 1 --node 2", "node", "2"},
+		{"serve --http a:1 --http b:1", "http", "b:1"},
+		{"cluster up --nodes 3 --nodes 5", "nodes", "5"},
+		{"topic create -p 3 -p 6", "partitions", "6"},
+		{"topic list --user a --user b", "user", "b"},
+	} {
+		if cmd, err := prepareCommand(t, test.line, "", nil); err != nil || cmd.Flag(test.flag).Value.String() != test.want {
+			t.Errorf("%s: --%s is %s, %v", test.line, test.flag, cmd.Flag(test.flag).Value, err)
+		}
+	}
+}
+
+func TestBrokerConfigCanBeOverridden(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.Flags = append(c.Flags, "-c", "num.partitions=2", "-c", "num.partitions=5")
+	c.startAll()
+	if out := mustStela(t, "", "topic", "create", "t", "-o", "json", "-b", c.kafka(1)); !strings.Contains(out, `"partitions": 5`) {
+		t.Errorf("the later value was not used: %s", out)
+	}
+}
+
+func TestEmptyValuesThatMeanTheDefault(t *testing.T) {
+	cmd, err := prepareCommand(t, "consume --group=", "group: from-file", nil)
+	if err = firstError(err, cmd.ValidateArgs([]string{"t"})); err != nil || cmd.Flag("group").Value.String() != "" {
+		t.Errorf("consume --group= has the group %q, %v", cmd.Flag("group").Value, err)
+	}
+	cmd, err = prepareCommand(t, "topic list", "", map[string]string{"STELA_HTTP": ""})
+	if err != nil || cmd.Flag("http").Value.String() != defaultHTTP {
+		t.Errorf("with an empty STELA_HTTP, the address is %q, %v", cmd.Flag("http").Value, err)
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"io/fs"
 	"strings"
@@ -85,7 +86,8 @@ environment overrides the file.`,
 			return err
 		}
 		command.WarnAboutSecrets(cmd, t.Err)
-		g.brokersNamed, g.httpNamed = flags.Changed("brokers"), flags.Changed("http")
+		g.brokersNamed, g.httpNamed = flags.Changed("brokers"), flags.Changed("http") && g.HTTP != ""
+		g.HTTP = cmp.Or(g.HTTP, defaultHTTP)
 		if command.IsTerminal(t.In) {
 			g.Ask = func(prompt string) (string, error) { return command.AskPassword(cmd.Context(), t.In, t.Err, prompt) }
 		}
@@ -95,8 +97,9 @@ environment overrides the file.`,
 		newServe(g), newCluster(g), newBench(g), newDemo(g), newDemoRole(g), newTopic(g), newProduce(g), newConsume(g), newGroup(g),
 		newStream(g), newReplay(g), newDump(g), newRecover(g), newCert(g), newUser(g), newACL(g), newQuota(g), newKafkaScripts(g), newVersion(g),
 	)
-	// These names mean something else to 'serve' and 'cluster up'. A stray host would make a deny rule match nothing.
-	command.KeepOnCommandLine(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host")
+	// These names mean something else to 'serve' and 'cluster up'. A stray host would make a deny rule match nothing,
+	// and hide all rules from the list.
+	command.KeepOnCommandLine(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host", "acl list --host")
 	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)

@@ -151,15 +151,19 @@ func (c *serve) config() (server.Config, error) {
 	if config.Peers, err = parsePeers(c.peers); err != nil {
 		return config, wrongSetting("peers", err)
 	}
-	settings, err := parseAssignments(c.settings)
-	if err != nil {
-		return config, err
-	}
-	for name, value := range settings {
+	for _, text := range c.settings {
+		name, value, ok := strings.Cut(text, "=")
+		if !ok {
+			return config, command.Usagef("%q is not name=value", text)
+		}
 		if known := server.BrokerConfigNames(); !slices.Contains(known, name) {
 			return config, command.WithHint(fmt.Errorf("--broker-config: unknown name %q", name), "did you mean %q?", command.Nearest(name, known))
 		}
-		config.BrokerConfigs[name] = *value
+		// The last value wins, as with Kafka's --override, so that a wrapper script can set defaults.
+		if earlier, ok := config.BrokerConfigs[name]; ok && earlier != value {
+			logger.Warn("a broker config is given twice, and only the last value counts", "config", name)
+		}
+		config.BrokerConfigs[name] = value
 	}
 	if err := config.Validate(); err != nil {
 		return config, wrongSetting("", err)

@@ -9,23 +9,29 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// overridable are the string flags whose last value wins, as it does for switches, sizes and
-// durations. Nobody expects two values to apply, and shell aliases rely on overriding them.
-var overridable = []string{"output", "log-level", "log-format"}
+// subjects are the flags that name what a command reads or writes, so that two values look as if
+// both apply. For any other flag the last value wins, which wrapper scripts and aliases rely on.
+var subjects = []string{
+	"topic", "group", "key", "partition", "offset", "offsets", "to", "kind", "from-disk",
+	"id", "type", "source", "customer", "client", "service",
+}
 
 // selectors are the flags that narrow what a command acts on. An empty value, usually from an unset
 // shell variable, must not count as leaving the flag out.
 var selectors = []string{"topic", "group", "transactional-id", "host", "key", "role"}
 
+// optional are the flags with a selector's name for which an empty value selects nothing.
+var optional = []string{"consume --group", "submit --key"}
+
 // RejectLostValues makes cmd and its subcommands fail instead of dropping a value: the second value
-// of a flag that takes one, the second value for a key, or an empty selector.
+// of a subject that takes one, the second value for a key, or an empty selector.
 func RejectLostValues(cmd *cobra.Command) {
 	cmd.LocalFlags().VisitAll(func(flag *pflag.Flag) {
-		switch kind := flag.Value.Type(); {
-		case isRepeatable(flag) || slices.Contains(overridable, flag.Name):
-		case strings.HasPrefix(kind, "stringTo"):
+		switch {
+		case isRepeatable(flag):
+		case strings.HasPrefix(flag.Value.Type(), "stringTo"):
 			flag.Value, flag.DefValue = &uniqueKeys{Value: flag.Value, seen: Assignments{}}, strings.Trim(flag.DefValue, "[]")
-		case kind == "string" || strings.Contains(kind, "int") || strings.HasPrefix(kind, "float"):
+		case slices.Contains(subjects, flag.Name):
 			flag.Value = &singleValue{Value: flag.Value}
 		}
 	})
@@ -33,7 +39,8 @@ func RejectLostValues(cmd *cobra.Command) {
 	if checkArguments := cmd.Args; checkArguments != nil {
 		cmd.Args = func(cmd *cobra.Command, args []string) error {
 			for _, name := range selectors {
-				if flag := cmd.Flag(name); flag != nil && flag.Changed && isEmpty(flag.Value) {
+				flag := cmd.Flag(name)
+				if flag != nil && flag.Changed && isEmpty(flag.Value) && !slices.Contains(optional, cmd.Name()+" --"+name) {
 					return Usagef("--%s is empty; give a value or leave the flag out", name)
 				}
 			}
