@@ -83,3 +83,15 @@ func TestReadCommitted(t *testing.T) {
 		})
 	}
 }
+
+func TestScriptWarnsAboutResetIntoTheFuture(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.startAll()
+	runSteps(t, c, []commandStep{{line: "produce t", stdin: "1\n"}})
+	for to, warns := range map[string]bool{"--by-duration=-PT1H": true, "--to-datetime=2199-01-01T00:00:00.000": true, "--by-duration=PT1H": false} {
+		_, problems, status := stela(t, "", "kafka-consumer-groups.sh", "--bootstrap-server", c.kafka(1), "--reset-offsets", "--group", "g", "--topic", "t", "--dry-run", to)
+		if status != 0 || strings.Contains(problems, "in the future") != warns {
+			t.Errorf("%s: status %d, %q", to, status, problems)
+		}
+	}
+}

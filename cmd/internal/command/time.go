@@ -24,7 +24,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	if at, ok := UnixTime(strings.TrimPrefix(word, "@")); ok {
 		return at, nil
 	}
-	if age, ok := parseAge(word); ok {
+	if age, ok := parseAge(word); ok && !monthsOrMinutes.MatchString(text) {
 		return now.Add(-age), nil
 	}
 	if at, ok := parseDate(strings.ToUpper(word), now.Location()); ok {
@@ -60,6 +60,9 @@ var (
 		7 * 24 * time.Hour: {"w", "week", "weeks"},
 	}
 )
+
+// monthsOrMinutes matches the unit M, which means months in many tools.
+var monthsOrMinutes = regexp.MustCompile(`\d ?M(\b|\d)`)
 
 // parseAge reads "1h30m", "-7d", "now-2h" or "2 days ago".
 func parseAge(text string) (time.Duration, bool) {

@@ -22,7 +22,7 @@ func TestParseTime(t *testing.T) {
 			}
 		}
 	}
-	for _, text := range []string{"", "5", "20261227", "17984484000", "+1h", "1mo", "01/02/2026", "2026-02-30", "10:00", "99999w"} {
+	for _, text := range []string{"", "5", "20261227", "17984484000", "+1h", "1mo", "1M", "-3M", "01/02/2026", "2026-02-30", "10:00", "99999w"} {
 		if at, err := ParseTime(text, now); err == nil {
 			t.Errorf("%q was read as %v", text, at)
 		}

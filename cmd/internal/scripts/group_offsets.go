@@ -150,6 +150,9 @@ func (c *call) listResetOffsets(ctx context.Context, adm *kadm.Client, scenario 
 	if err != nil {
 		return nil, err
 	}
+	if at.After(time.Now()) { // Kafka's script accepts such a time too.
+		fmt.Fprintf(c.err, "WARN: --%s gives a time in the future (%s), which skips all unread records\n", scenario, at.Format(time.RFC3339))
+	}
 	return command.ListOffsets(ctx, command.OffsetsAfter(adm, at.UnixMilli()), topics...)
 }
 
