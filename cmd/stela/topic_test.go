@@ -43,3 +43,20 @@ func TestTopicConfigsWithoutEffectAreReported(t *testing.T) {
 		}
 	}
 }
+
+func TestScriptsReportConfigsWithoutEffect(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.startAll()
+	for _, step := range []struct{ line, warning string }{
+		{"kafka-topics.sh --create --topic t --config flush.ms=1", "flush.ms of topic t has no effect"},
+		{"kafka-configs.sh --alter --topic t --delete-config flush.ms --add-config retention.ms=5000", ""},
+		{"kafka-configs.sh --alter --topic t --add-config cleanup.policy=compact", "retention.ms of topic t has no effect"},
+		{"kafka-configs.sh --alter --broker-defaults --add-config num.io.threads=8", "num.io.threads of all brokers has no effect"},
+		{"kafka-configs.sh --alter --broker 1 --add-config num.network.threads=4", "num.network.threads of broker 1 has no effect"},
+	} {
+		_, problems, status := stela(t, "", append(strings.Fields(step.line), "--bootstrap-server", c.kafka(1))...)
+		if status != 0 || !strings.Contains(problems, step.warning) || (problems == "") != (step.warning == "") {
+			t.Errorf("%s: status %d, %q", step.line, status, problems)
+		}
+	}
+}

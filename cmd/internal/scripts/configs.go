@@ -107,7 +107,7 @@ func runConfigs(ctx context.Context, c *call) error {
 	isPassword := func(name string) bool { return strings.HasPrefix(name, "SCRAM-") }
 	switch {
 	case quotaTypes[first.kind].name == "":
-		err = alterConfigs(ctx, adm, first, set, remove)
+		err = c.alterConfigs(ctx, adm, first, set, remove)
 	case slices.ContainsFunc(slices.AppendSeq(slices.Clone(remove), maps.Keys(set)), isPassword):
 		err = alterPasswords(ctx, adm, entities, set, remove)
 	default:
@@ -273,7 +273,7 @@ func readConfigs(ctx context.Context, adm *kadm.Client, kind, name string) (conf
 	return found.Configs, own, nil
 }
 
-func alterConfigs(ctx context.Context, adm *kadm.Client, e entity, set map[string]string, remove []string) error {
+func (c *call) alterConfigs(ctx context.Context, adm *kadm.Client, e entity, set map[string]string, remove []string) error {
 	configs, own, err := readConfigs(ctx, adm, e.kind, e.name)
 	if err != nil {
 		return err
@@ -304,6 +304,11 @@ func alterConfigs(ctx context.Context, adm *kadm.Client, e entity, set map[strin
 	if err != nil {
 		return fmt.Errorf("alter configs: %w", err)
 	}
+	kind := kmsg.ConfigResourceTypeBroker
+	if e.kind == topicEntity {
+		kind = kmsg.ConfigResourceTypeTopic
+	}
+	command.WarnNoEffect(ctx, c.kafka, c.err, "WARN:", kind, e.name)
 	return nil
 }
 

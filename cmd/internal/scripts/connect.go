@@ -33,6 +33,7 @@ func (c *call) admin(ctx context.Context) (*kadm.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	c.kafka = cl
 	adm := kadm.NewClient(cl)
 	adm.SetTimeoutMillis(int32(command.ResponseTimeout.Milliseconds()))
 	return adm, nil

@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/stela-db/stela/cmd/internal/command"
 )
 
@@ -61,6 +63,7 @@ type call struct {
 	err    io.Writer
 
 	unreachable *command.AddressWarning
+	kafka       *kgo.Client // the client behind admin, for requests that kadm lacks
 }
 
 type givenOption struct {

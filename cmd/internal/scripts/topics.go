@@ -139,6 +139,9 @@ func (c *call) createTopic(ctx context.Context, adm *kadm.Client) error {
 		return fmt.Errorf("create topic %s: %w", name, withMessage(err, created.ErrMessage))
 	}
 	fmt.Fprintf(c.out, "Created topic %s.\n", name)
+	if len(configs) > 0 {
+		command.WarnNoEffect(ctx, c.kafka, c.err, "WARN:", kmsg.ConfigResourceTypeTopic, name)
+	}
 	return nil
 }
 

@@ -1,0 +1,67 @@
+package command
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// noEffectPrefix begins the sentence by which a config's documentation says that a node ignores it.
+const noEffectPrefix = "It has no effect "
+
+// ConfigsWithoutEffect returns, by resource and config, why configs that are set for topics or
+// brokers have no effect. That is only advice, so resources that cannot be described are left out.
+func ConfigsWithoutEffect(ctx context.Context, cl *kgo.Client, kind kmsg.ConfigResourceType, names ...string) map[string]map[string]string {
+	request := kmsg.NewPtrDescribeConfigsRequest() // kadm does not return the documentation of configs.
+	request.IncludeDocumentation = true
+	for _, name := range names {
+		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kind, ResourceName: name})
+	}
+	response, err := request.RequestWith(ctx, cl)
+	if err != nil {
+		return nil
+	}
+	all := map[string]map[string]string{}
+	for _, resource := range response.Resources {
+		_, own := describeResource(kind, resource.ResourceName)
+		reasons := map[string]string{}
+		for _, config := range resource.Configs {
+			if config.Source != own || config.Documentation == nil {
+				continue
+			}
+			if _, reason, found := strings.Cut(*config.Documentation, noEffectPrefix); found {
+				reasons[config.Name] = "has no effect " + reason
+			}
+		}
+		all[resource.ResourceName] = reasons
+	}
+	return all
+}
+
+// WarnNoEffect prints a line, after prefix, for each config of the resources that has no effect.
+func WarnNoEffect(ctx context.Context, cl *kgo.Client, w io.Writer, prefix string, kind kmsg.ConfigResourceType, names ...string) {
+	all := ConfigsWithoutEffect(ctx, cl, kind, names...)
+	for _, name := range names {
+		resource, _ := describeResource(kind, name)
+		for _, config := range slices.Sorted(maps.Keys(all[name])) {
+			fmt.Fprintf(w, "%s %s of %s %s\n", prefix, config, resource, all[name][config])
+		}
+	}
+}
+
+// describeResource returns what messages call a resource, and the source of its own configs.
+func describeResource(kind kmsg.ConfigResourceType, name string) (string, kmsg.ConfigSource) {
+	switch {
+	case kind == kmsg.ConfigResourceTypeTopic:
+		return "topic " + name, kmsg.ConfigSourceDynamicTopicConfig
+	case name == "":
+		return "all brokers", kmsg.ConfigSourceDynamicDefaultBrokerConfig
+	}
+	return "broker " + name, kmsg.ConfigSourceDynamicBrokerConfig
+}
