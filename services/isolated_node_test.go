@@ -44,17 +44,22 @@ func testIsolatedNode(t *testing.T, shopUser string) {
 		t.Fatal(err)
 	}
 	peers := map[int32]string{1: "n1:33145", 2: "n2:33145", 3: "n3:33145"}
-	for id := range peers {
+	disks := map[int32]vfs.FS{1: vfs.NewMem(), 2: vfs.NewMem(), 3: vfs.NewMem()}
+	start := func(id int32) *server.Server {
 		host := fmt.Sprintf("n%d", id)
 		node, err := server.New(server.Config{
-			Node: id, Peers: peers, Storage: vfs.NewMem(), Network: pipes.Host(host), SegmentBytes: 16 << 20, TailBytes: 1 << 20,
+			Node: id, Peers: peers, Storage: disks[id], Network: pipes.Host(host), SegmentBytes: 16 << 20, TailBytes: 1 << 20,
 			Kafka: []server.Listener{{Bind: host + ":9092"}}, HTTP: host + ":9644", Certs: folder, Auth: server.AuthRequired,
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer node.Close()
+		return node
 	}
+	first := start(1)
+	defer func() { _ = first.Close() }()
+	defer start(2).Close()
+	defer start(3).Close()
 	time.Sleep(5 * time.Second)
 	certificates, err := client.ReadCertificates(folder)
 	if err != nil {
@@ -194,6 +199,25 @@ func testIsolatedNode(t *testing.T, shopUser string) {
 	for i := range 3 {
 		order(fmt.Sprint("during-", i))
 	}
+
+	// A restart does not help, and must not make the node hold on to its clients.
+	if err := first.Close(); err != nil {
+		t.Fatal(err)
+	}
+	first = start(1)
+	time.Sleep(10 * time.Second)
+	asked = time.Now()
+	expect(http.StatusServiceUnavailable, "revoked", "n1:9644", "/v1/topics")
+	deleted := connect(as("deleted", "n1"))
+	defer deleted.Close()
+	if askFirstNode(deleted) == nil {
+		t.Error("the restarted node serves a deleted user")
+	}
+	// The Kafka client spends four seconds on its own retries.
+	if waited := time.Since(asked); waited > 5*time.Second {
+		t.Errorf("the restarted node kept two clients waiting for %v of virtual time", waited)
+	}
+	expect(http.StatusOK, "admin", "n1:9644", "/v1/cluster")
 
 	pipes.UnblockAll()
 	time.Sleep(15 * time.Second)

@@ -80,16 +80,23 @@ func (l *Lease) renew(ctx context.Context, confirm func(context.Context) error, 
 
 func (l *Lease) isValid() bool { return int64(time.Since(l.start)) < l.expires.Load() }
 
+// IsStarting reports whether requests should wait for the node to learn the users and ACLs. After
+// the first term they rely on Check instead, so that a node which was started while it is cut off
+// does not keep its clients from trying other nodes. It is always true for a nil lease.
+func (l *Lease) IsStarting() bool { return l == nil || time.Since(l.start) < l.term }
+
 // Check returns an error that wraps ErrStale if the lease has expired. It waits only for the first
-// renewal.
+// renewal, and only during the first term.
 func (l *Lease) Check(ctx context.Context) error {
 	if l == nil || l.isValid() {
 		return nil
 	}
-	select {
-	case <-l.granted:
-	case <-time.After(firstRenewalWait):
-	case <-ctx.Done():
+	if l.IsStarting() {
+		select {
+		case <-l.granted:
+		case <-time.After(firstRenewalWait):
+		case <-ctx.Done():
+		}
 	}
 	if l.isValid() {
 		return nil

@@ -111,6 +111,9 @@ func discardEvents(response *fasthttp.Response) {
 
 // awaitRules waits until a node that has just started knows the users and ACLs: before, it would refuse everybody.
 func (s *Server) awaitRules(ctx context.Context) error {
+	if !s.config.Access.Lease.IsStarting() {
+		return nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, rulesTimeout)
 	defer cancel()
 	if s.broker.awaitMetadata(ctx); ctx.Err() != nil {

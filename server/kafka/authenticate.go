@@ -39,10 +39,12 @@ func (c *connection) identify() error {
 	if config == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(c.ctx, accessTimeout)
-	defer cancel()
-	if c.server.config.Broker.Metadata().AwaitMetadata(ctx); ctx.Err() != nil {
-		return fmt.Errorf("users and ACLs are not known yet: %w", ctx.Err())
+	if config.Lease.IsStarting() {
+		ctx, cancel := context.WithTimeout(c.ctx, accessTimeout)
+		defer cancel()
+		if c.server.config.Broker.Metadata().AwaitMetadata(ctx); ctx.Err() != nil {
+			return fmt.Errorf("users and ACLs are not known yet: %w", ctx.Err())
+		}
 	}
 	c.client = access.Client{Principal: access.Anonymous, Host: access.CanonicalHost(c.remoteHost()[1:])}
 	if certificate := network.PeerCertificate(c.conn); certificate != nil {
