@@ -217,6 +217,12 @@ func TestAllowEveryoneIfNoACLFound(t *testing.T) {
 				t.Errorf("reading %s is allowed: %t", name, got)
 			}
 		}
+		admin, token := access.Resource{Type: access.User, Name: "User:admin"}, access.Resource{Type: access.DelegationToken, Name: "id"}
+		for o, resource := range map[access.Operation]access.Resource{access.CreateTokens: admin, access.DescribeTokens: admin, access.Describe: token} {
+			if control.Authorizer.Allows(bob, o, resource) {
+				t.Errorf("%s on %s gives bob a token of another user", o, resource.Type)
+			}
+		}
 		if !control.Authorizer.AllowsSome(bob, access.Write, access.Topic) || control.Authorizer.AllowsSome(bob, access.Read, access.Group) {
 			t.Error("some topic must be open, and no group")
 		}

@@ -34,7 +34,7 @@ type Authorizer struct {
 	// AllowAnonymous lets those who do not say who they are do everything, as long as a cluster changes over.
 	AllowAnonymous bool
 	// AllowWithoutACL lets every user do everything with a resource that no ACL matches, except with
-	// the audit log.
+	// the audit log and with the delegation tokens of others, which would make anybody a super user.
 	AllowWithoutACL bool
 }
 
@@ -49,7 +49,7 @@ func (a *Authorizer) Allows(c *Client, o Operation, resource Resource) bool {
 
 // isOpen reports whether AllowWithoutACL applies.
 func (a *Authorizer) isOpen(c *Client, rules *Rules, resource Resource) bool {
-	if !a.AllowWithoutACL || c.Principal == Anonymous || resource.isAuditLog() {
+	if !a.AllowWithoutACL || c.Principal == Anonymous || resource.isAuditLog() || resource.Type == User || resource.Type == DelegationToken {
 		return false
 	}
 	for acls := range rules.about(resource) {
