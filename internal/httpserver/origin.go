@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/netip"
 	"net/url"
+	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,7 +20,8 @@ import (
 //   - A page can also point its own host name at 127.0.0.1 (DNS rebinding), so that Origin and Host
 //     agree. It then has no credentials for this server, and Host has a foreign name.
 
-// Hosts are the names under which clients may reach a server, besides localhost and IP addresses.
+// Hosts are the names under which clients may reach a server, besides those of its machine and IP
+// addresses.
 type Hosts struct {
 	// Address is the host:port that the server was told to listen on. Its host may be a name.
 	Address string
@@ -62,6 +64,19 @@ func splitHost(address string) (name, port string) {
 	return strings.ToLower(strings.TrimSuffix(parsed.Hostname(), ".")), parsed.Port()
 }
 
+// machineName returns the canonical host name of this machine, which /etc/hosts often maps to loopback.
+func machineName() string {
+	name, _ := os.Hostname() // Without one, only the other names count.
+	name, _ = splitHost(name)
+	return name
+}
+
+// isLocalName reports whether a canonical name is one that systems give to their loopback address.
+func isLocalName(name string) bool {
+	return slices.Contains([]string{"localhost", "localhost.localdomain", "localhost4", "localhost6", "ip6-localhost", "ip6-loopback"}, name) ||
+		strings.HasSuffix(name, ".localhost") || name == machineName()
+}
+
 func isLoopback(address net.Addr) bool {
 	tcp, ok := address.(*net.TCPAddr)
 	return ok && tcp.IP.IsLoopback()
@@ -101,7 +116,7 @@ func (r *Request) CheckHost() error {
 		return nil // No DNS record was involved, so none can have been rebound.
 	}
 	own, _ := splitHost(s.hosts.Address)
-	if name == "" || name == own || name == "localhost" || strings.HasSuffix(name, ".localhost") || s.hosts.allows(host) {
+	if name == "" || name == own || s.hosts.allows(host) || isLocalName(name) {
 		return nil
 	}
 	return s.forbid("%.100q is not a name of this server; use localhost, or add the name to --allowed-hosts", name)
