@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/meta"
@@ -24,6 +25,16 @@ func (s *Server) warnAboutOAuth() {
 	default:
 		if err := s.config.CheckTokenScope(); err != nil {
 			s.logger.Warn(err.Error())
+		}
+	}
+}
+
+// warnAboutSuperUsers warns about super users that are probably misspelled, since no client would
+// have their rights.
+func (s *Server) warnAboutSuperUsers(superUsers []access.Principal) {
+	for _, p := range superUsers {
+		if name, isUser := strings.CutPrefix(string(p), "User:"); !isUser || name != strings.TrimSpace(name) || strings.Contains(name, "User:") || name == "*" {
+			s.logger.Warn("this super user matches no client: write "+meta.KeySuperUsers+" as User:admin;User:ops", "principal", p)
 		}
 	}
 }

@@ -149,6 +149,7 @@ func (s *Server) openAccess() (*access.Control, error) {
 		control.Lease = access.StartLease(term, s.broker.ConfirmMetadata, s.logger)
 		s.addCloser("lease of the access rules", control.Lease.Close)
 	}
+	s.warnAboutSuperUsers(superUsers)
 	s.warnAboutCertificateUsers(control)
 	return control, nil
 }

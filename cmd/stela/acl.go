@@ -272,12 +272,12 @@ func (c *aclFlags) remove(ctx context.Context, user string, operations []string)
 		return fmt.Errorf("delete ACLs: %w", err)
 	}
 	if len(rules) == 0 {
-		return command.WithHint(fmt.Errorf("%s has no such ACL", principalOf(user)), "see 'stela acl list %s'", principalOf(user))
+		return command.WithHint(fmt.Errorf("there is no such ACL for %s", principalOf(user)), "see 'stela acl list %s'", principalOf(user))
 	}
 	var failed command.Failures
 	for _, filter := range filters {
 		if name := filter.ResourceName; name != nil && !slices.ContainsFunc(rules, func(r aclRule) bool { return r.Name == *name }) {
-			failed = append(failed, fmt.Errorf("%s has no such ACL for %s %s", principalOf(user), filter.ResourceType, *name))
+			failed = append(failed, fmt.Errorf("there is no such ACL for %s %s", filter.ResourceType, *name))
 		}
 	}
 	return c.printSome(len(rules), failed, rules, aclTable(rules))

@@ -71,6 +71,9 @@ func (c *aclFlags) rule(user string) (resources []aclResource, hosts []string, e
 	if err := command.CheckPrincipal(principalOf(user)); err != nil {
 		return nil, nil, err
 	}
+	if principal := principalOf(user); principal != "User:*" && strings.HasSuffix(principal, "*") {
+		return nil, nil, command.Usagef("%q would be one literal name, because users have no prefixes; name one user, or use kafka-acls.sh for such a name", user)
+	}
 	// A distinguished name has commas, but also equals signs.
 	if user != "*" && strings.ContainsAny(user, ",*") && !strings.ContainsAny(user, ":=") {
 		return nil, nil, command.Usagef("name one user, or * for all; for a user called %q, write User:%[1]s", user)

@@ -25,6 +25,8 @@ func TestAmbiguousFlagsAreRejected(t *testing.T) {
 		"acl deny svc:billing read --topic t":            "write User:svc:billing",
 		"acl deny ann,bob read --topic t":                "one user",
 		"acl deny ann* read --topic t":                   "one user",
+		"acl deny User:svc-* read --topic t":             "no prefixes",
+		"acl deny User:ann;User:bob read --topic t":      "is a list",
 		"acl deny ann read --topic *-events":             "no topic can have",
 		"acl deny ann read --group a,b":                  "repeat --group",
 		"kafka-topics.sh --delete --topic a --topic b":   "takes one value",

@@ -8,6 +8,9 @@ import (
 // The server stores an ACL with any name, as Kafka does. The commands reject names that can never
 // match, because such a deny rule protects nothing.
 
+// principalList matches the start of a second principal. Semicolons separate them in super.users.
+var principalList = regexp.MustCompile(`[,; ]User:`)
+
 // CheckPrincipal returns an error for a principal that no client can have.
 func CheckPrincipal(principal string) error {
 	kind, name, typed := strings.Cut(principal, ":")
@@ -18,7 +21,7 @@ func CheckPrincipal(principal string) error {
 		return Usagef("%q matches no user, because the type is case-sensitive; write User:%s", principal, name)
 	case name == "" || name != strings.TrimSpace(name):
 		return Usagef("the user name in %q is empty or has spaces around it", principal)
-	case strings.Contains(name, ",User:"):
+	case principalList.MatchString(name):
 		return Usagef("%q is a list; name one user at a time", principal)
 	}
 	return nil
