@@ -36,7 +36,8 @@ const metadataMinAge = 250 * time.Millisecond
 // Config says where the cluster is. The zero value is one node on this machine.
 type Config struct {
 	// Brokers are Kafka addresses, "host:port", of some nodes; the others are discovered. A
-	// listener's name before an address, as in PLAINTEXT://host:port, is ignored. Default: DefaultBroker.
+	// listener's name may precede an address, as in PLAINTEXT://host:port. The names SSL and SASL_SSL
+	// require Security.TLS. Default: DefaultBroker.
 	Brokers []string
 	// HTTP are the nodes' HTTP addresses, "host:port". Any node serves every stream; if one does not respond, the next
 	// one is tried. Default: DefaultHTTP.
@@ -60,6 +61,9 @@ type Config struct {
 
 // Validate reports the first setting that cannot work.
 func (c Config) Validate() error {
+	if err := c.checkListenerNames(); err != nil {
+		return err
+	}
 	c.Brokers = plainAddresses(c.Brokers)
 	for name, addresses := range map[string][]string{"broker": c.Brokers, "http address": c.HTTP} {
 		for _, address := range addresses {
@@ -69,6 +73,17 @@ func (c Config) Validate() error {
 		}
 	}
 	return c.Security.validate(c.Brokers)
+}
+
+// checkListenerNames rejects an address that asks for TLS if the connection would be in plaintext.
+func (c Config) checkListenerNames() error {
+	for _, address := range c.Brokers {
+		name, _, named := strings.Cut(strings.ToUpper(strings.TrimSpace(address)), "://")
+		if named && (name == "SSL" || name == "SASL_SSL") && c.Security.TLS == nil {
+			return fmt.Errorf("broker %q needs TLS: provide certificates, or leave out %s://", address, name)
+		}
+	}
+	return nil
 }
 
 // plainAddresses removes what Kafka's clients allow around host:port.

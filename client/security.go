@@ -105,6 +105,9 @@ func (c *Config) dialTLS(ctx context.Context, protocol, address string) (net.Con
 
 // KafkaOptions returns the options with which franz-go connects as this configuration says.
 func (c Config) KafkaOptions() ([]kgo.Opt, error) {
+	if err := c.checkListenerNames(); err != nil {
+		return nil, err
+	}
 	c = c.withDefaults()
 	options := []kgo.Opt{kgo.SeedBrokers(c.Brokers...), kgo.ClientID(c.ClientID), kgo.Dialer(c.dial)}
 	login, err := c.Security.sasl()

@@ -37,7 +37,12 @@ func TestAddressesOfTwoClusters(t *testing.T) {
 func TestAddressSpellings(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.startAll()
-	mustStela(t, "", "kafka-topics.sh", "--bootstrap-server", "PLAINTEXT://"+c.kafka(1)+", SSL://"+c.kafka(1), "--create", "--topic", "t", "--config", "eventstore.enable=true")
+	mustStela(t, "", "kafka-topics.sh", "--bootstrap-server", "PLAINTEXT://"+c.kafka(1)+", inside://"+c.kafka(1), "--create", "--topic", "t", "--config", "eventstore.enable=true")
+	for _, line := range []string{"topic list -b SSL://", "stream read t k -b sasl_ssl://", "kafka-topics.sh --list --bootstrap-server SSL://"} {
+		if _, problems, status := stela(t, "", strings.Fields(line+c.kafka(1))...); status == 0 || !strings.Contains(problems, "needs TLS") {
+			t.Errorf("%s without certificates: status %d, %q", line, status, problems)
+		}
+	}
 	at := []string{"-b", "PLAINTEXT://" + c.kafka(1), "--http", "http://" + c.http(1) + "/"}
 	mustStela(t, "7\n", append([]string{"stream", "append", "t", "k"}, at...)...)
 	if out := mustStela(t, "", append([]string{"stream", "read", "t", "k", "-o", "yaml"}, at...)...); !strings.Contains(out, "data: 7") {

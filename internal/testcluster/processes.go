@@ -2,6 +2,7 @@ package testcluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -100,7 +101,7 @@ func Exited(p *process.Process) error {
 	if p.Running() {
 		return nil
 	}
-	return fmt.Errorf("the process exited (%v)", p.Err())
+	return errors.Join(errors.New("the process exited"), p.Err())
 }
 
 // Get returns the body of a resource, given as host:port/path. Any status but 200 is an error.

@@ -106,6 +106,9 @@ func (c *call) sendLines(ctx context.Context, cl *kgo.Client, lines *lineReader)
 		if errors.Is(err, kerr.InvalidRecord) && r.Key == nil {
 			err = command.WithHint(err, "a compacted topic needs keys; see parse.key of --reader-property")
 		}
+		if errors.Is(err, kerr.MessageTooLarge) {
+			err = command.WithHint(err, "raise max.request.size with --command-property, and check the topic's max.message.bytes")
+		}
 		mu.Lock()
 		defer mu.Unlock()
 		failure = cmp.Or(failure, err)

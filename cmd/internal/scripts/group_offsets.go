@@ -87,7 +87,7 @@ func (c *call) newOffsets(ctx context.Context, adm *kadm.Client, group, scenario
 		if err != nil {
 			return nil, err
 		}
-		return withinLog(ctx, adm, offsets)
+		return c.withinLog(ctx, adm, offsets)
 	}
 	scope := committed.TopicsSet()
 	if c.has("topic") {
@@ -128,7 +128,7 @@ func (c *call) newOffsets(ctx context.Context, adm *kadm.Client, group, scenario
 			offsets.AddOffset(topic.Topic, p, offset, -1)
 		}
 	}
-	return withinLog(ctx, adm, offsets)
+	return c.withinLog(ctx, adm, offsets)
 }
 
 // listResetOffsets lists the offsets that a scenario is about, by default the ends.
@@ -192,7 +192,7 @@ func parseDuration(text string) (time.Duration, error) {
 }
 
 // withinLog moves offsets that are before the first record or behind the last one.
-func withinLog(ctx context.Context, adm *kadm.Client, offsets kadm.Offsets) (kadm.Offsets, error) {
+func (c *call) withinLog(ctx context.Context, adm *kadm.Client, offsets kadm.Offsets) (kadm.Offsets, error) {
 	topics := offsets.TopicsSet().Topics()
 	if len(topics) == 0 {
 		return offsets, nil
@@ -212,7 +212,11 @@ func withinLog(ctx context.Context, adm *kadm.Client, offsets kadm.Offsets) (kad
 		if err := cmp.Or(start.Err, end.Err); err != nil || !ok {
 			return nil, fmt.Errorf("%s-%d: %w", o.Topic, o.Partition, cmp.Or(err, error(kerr.UnknownTopicOrPartition)))
 		}
-		moved.AddOffset(o.Topic, o.Partition, min(max(o.At, start.Offset), end.Offset), -1)
+		nearest := min(max(o.At, start.Offset), end.Offset)
+		if nearest != o.At {
+			fmt.Fprintf(c.err, "WARN: %s-%d has no offset %d, so %d is used\n", o.Topic, o.Partition, o.At, nearest)
+		}
+		moved.AddOffset(o.Topic, o.Partition, nearest, -1)
 	}
 	return moved, nil
 }
