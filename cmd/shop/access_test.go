@@ -33,7 +33,7 @@ func TestSecuredShop(t *testing.T) {
 	must("stela", "cert", "--certs", certificates, "--service", "localhost,127.0.0.1")
 	s.cluster.Flags = append(s.cluster.Flags, "--certs", certificates, "--auth", "required")
 	s.cluster.Start(1)
-	asAdmin := []string{"--certs", certificates, "--brokers", s.kafka(0), "--http", s.http(0)}
+	asAdmin := []string{"--certs", certificates, "--brokers", s.cluster.Kafka(1), "--http", s.cluster.HTTP(1)}
 	password := filepath.Join(s.dir, "ada.txt")
 	ca, err := os.ReadFile(filepath.Join(certificates, "ca.pem"))
 	s.check(err)

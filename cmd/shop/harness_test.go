@@ -49,12 +49,6 @@ func newShop(t *testing.T, nodes int) *shop {
 	return s
 }
 
-func (s *shop) kafka(node int) string    { return s.cluster.Kafka(node + 1) }
-func (s *shop) http(node int) string     { return s.cluster.HTTP(node + 1) }
-func (s *shop) nodeData(node int) string { return s.cluster.Directory(node + 1) }
-func (s *shop) startNodes()              { s.cluster.StartAll() }
-func (s *shop) stop(p *process.Process)  { testcluster.Stop(s.t, p) }
-
 // address returns a role's address.
 func (s *shop) address(role string) string {
 	address, err := services.AddressOf(s.base, role)
@@ -143,7 +137,7 @@ func (s *shop) order(id string, look gateway.GetOptions) (view query.View, err e
 func (s *shop) stopAll() {
 	s.t.Helper()
 	for name, p := range s.roles {
-		s.stop(p)
+		testcluster.Stop(s.t, p)
 		delete(s.roles, name)
 	}
 	s.cluster.StopAll()

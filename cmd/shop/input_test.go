@@ -17,7 +17,7 @@ import (
 
 func TestProcessInput(t *testing.T) {
 	s := newShop(t, 1)
-	s.startNodes()
+	s.cluster.StartAll()
 	s.up(services.Roles()...)
 	t.Run("encodings", func(t *testing.T) { checkEncodings(t, s) })
 	t.Run("another cluster", func(t *testing.T) { checkOtherCluster(t, s) })
@@ -61,7 +61,7 @@ func checkEncodings(t *testing.T, s *shop) {
 func checkOtherCluster(t *testing.T, s *shop) {
 	t.Helper()
 	other := newShop(t, 1)
-	other.startNodes()
+	other.cluster.StartAll()
 	// Here the gateway stands for the default one.
 	submit := func(broker string) error {
 		g := &globalFlags{Brokers: []string{broker}, Gateway: s.base, checkGateway: true}
@@ -69,13 +69,13 @@ func checkOtherCluster(t *testing.T, s *shop) {
 		cmd.SetContext(t.Context())
 		return g.callGateway(cmd, func(context.Context, *gateway.Client) error { return nil })
 	}
-	if err := submit(s.kafka(0)); err != nil {
+	if err := submit(s.cluster.Kafka(1)); err != nil {
 		t.Errorf("the gateway's own cluster: %v", err)
 	}
-	if err := submit(other.kafka(0)); err == nil || !strings.Contains(err.Error(), "another cluster") {
+	if err := submit(other.cluster.Kafka(1)); err == nil || !strings.Contains(err.Error(), "another cluster") {
 		t.Errorf("another cluster: got %v", err)
 	}
-	u := &up{globalFlags: &globalFlags{terminal: terminal{Err: &bytes.Buffer{}}, Brokers: []string{other.kafka(0)}, HTTP: []string{s.http(0)}}}
+	u := &up{globalFlags: &globalFlags{terminal: terminal{Err: &bytes.Buffer{}}, Brokers: []string{other.cluster.Kafka(1)}, HTTP: []string{s.cluster.HTTP(1)}}}
 	if err := u.waitForLog(t.Context(), u.config().Client); !errors.Is(err, client.ErrOtherCluster) {
 		t.Errorf("shop up: got %v, want %v", err, client.ErrOtherCluster)
 	}

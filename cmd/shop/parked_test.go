@@ -15,10 +15,10 @@ import (
 // dropped.
 func TestProcessParked(t *testing.T) {
 	s := newShop(t, 1)
-	s.startNodes()
+	s.cluster.StartAll()
 	s.up("gateway", "payment", "inventory", "shipping", "query", "psp")
 	s.up("order")
-	log, err := client.New(client.Config{Brokers: []string{s.kafka(0)}, HTTP: []string{s.http(0)}})
+	log, err := client.New(client.Config{Brokers: []string{s.cluster.Kafka(1)}, HTTP: []string{s.cluster.HTTP(1)}})
 	s.check(err)
 	defer log.Close()
 	for _, id := range []string{"future-1", "future-2"} {
@@ -60,7 +60,7 @@ func TestProcessParked(t *testing.T) {
 	s.waitUntilIdle()
 	s.rebuild()
 	s.stopAll()
-	s.rebuild("--from-disk", s.nodeData(0))
+	s.rebuild("--from-disk", s.cluster.Directory(1))
 	s.runJSON(&parked, "parked", "list", "order")
 	if len(parked) != 1 || len(parked[0].Records) != 2 || parked[0].Records[0].Key != "future-2" {
 		t.Errorf("parked in the directory: %+v", parked)

@@ -76,7 +76,7 @@ func (s *shop) waitForFinalStatus(wanted map[string][]string) {
 // produce writes a record without key and headers.
 func (s *shop) produce(value string) {
 	s.t.Helper()
-	k, err := kgo.NewClient(kgo.SeedBrokers(s.kafka(0)), kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(-1))
+	k, err := kgo.NewClient(kgo.SeedBrokers(s.cluster.Kafka(1)), kgo.AllowAutoTopicCreation(), kgo.UnknownTopicRetries(-1))
 	s.check(err)
 	defer k.Close()
 	ctx, cancel := context.WithTimeout(s.t.Context(), testTimeout)
@@ -88,7 +88,7 @@ func (s *shop) produce(value string) {
 // rebuilt, through the protocol and from the segment files of a stopped node.
 func TestProcessOrders(t *testing.T) {
 	s := newShop(t, 1)
-	s.startNodes()
+	s.cluster.StartAll()
 	s.up("gateway", "order", "inventory", "shipping", "query", "psp")
 	s.up("payment")
 
@@ -114,16 +114,16 @@ func TestProcessOrders(t *testing.T) {
 	s.rebuild()
 	s.rebuild("--switch=false")
 	s.stopAll()
-	before := s.directory(s.nodeData(0))
-	s.rebuild("--from-disk", s.nodeData(0))
-	if after := s.directory(s.nodeData(0)); after != before {
+	before := s.directory(s.cluster.Directory(1))
+	s.rebuild("--from-disk", s.cluster.Directory(1))
+	if after := s.directory(s.cluster.Directory(1)); after != before {
 		t.Error("reading the node's directory changed it")
 	}
-	s.check(os.RemoveAll(filepath.Join(s.nodeData(0), "index")))
-	s.rebuild("--from-disk", s.nodeData(0))
+	s.check(os.RemoveAll(filepath.Join(s.cluster.Directory(1), "index")))
+	s.rebuild("--from-disk", s.cluster.Directory(1))
 
 	s.check(os.RemoveAll(s.data()))
-	_, problem, status := s.run("rebuild", "--all", "--verify", "--from-disk", s.nodeData(0))
+	_, problem, status := s.run("rebuild", "--all", "--verify", "--from-disk", s.cluster.Directory(1))
 	if status != 1 || !strings.Contains(problem, "there is nothing to compare with; omit --verify") || strings.Count(problem, "\n") != 1 {
 		t.Errorf("verified against nothing: status %d, %q", status, problem)
 	}
@@ -131,7 +131,7 @@ func TestProcessOrders(t *testing.T) {
 		t.Errorf("a state was installed: %v", err)
 	}
 	var results []rebuildResult
-	s.runJSON(&results, "rebuild", "--all", "--from-disk", s.nodeData(0))
+	s.runJSON(&results, "rebuild", "--all", "--from-disk", s.cluster.Directory(1))
 	for _, r := range results {
 		if r.State != "installed" {
 			t.Errorf("after all directories were deleted: %+v", r)
@@ -297,7 +297,7 @@ func (s *shop) directory(dir string) string {
 // one that does not have all events.
 func TestProcessThreeNodes(t *testing.T) {
 	s := newShop(t, 3)
-	s.startNodes()
+	s.cluster.StartAll()
 	s.up("gateway", "order", "payment", "inventory", "shipping", "query", "psp")
 	wanted := s.submitOrders("before", 21)
 	log, err := client.New(s.cluster.ClientConfig())
@@ -306,7 +306,7 @@ func TestProcessThreeNodes(t *testing.T) {
 	leader := s.leader()
 	s.cluster.Kill(leader + 1)
 	early := filepath.Join(s.dir, "early")
-	s.check(os.CopyFS(early, os.DirFS(s.nodeData(leader))))
+	s.check(os.CopyFS(early, os.DirFS(s.cluster.Directory(leader+1))))
 	maps.Copy(wanted, s.submitOrders("after", 21))
 	s.cluster.StartAll()
 	s.waitForFinalStatus(wanted)
@@ -315,7 +315,7 @@ func TestProcessThreeNodes(t *testing.T) {
 	s.replicated()
 	s.stopAll()
 	for node := range s.cluster.Size {
-		s.rebuild("--from-disk", s.nodeData(node))
+		s.rebuild("--from-disk", s.cluster.Directory(node+1))
 	}
 	_, problem, status := s.run("rebuild", "--all", "--verify", "--from-disk", early)
 	if status != 1 || !strings.Contains(problem, "the log ends before what the state has seen") || !strings.Contains(problem, "another node's directory") {
@@ -364,7 +364,7 @@ func (s *shop) leader() int {
 // The article's snippet must work before the services have ever been started.
 func TestProcessArticleFirst(t *testing.T) {
 	s := newShop(t, 1)
-	s.startNodes()
+	s.cluster.StartAll()
 	s.produce(`{"orderId":"9827","total":129.00,"status":"CREATED"}`)
 	s.up("gateway", "order", "payment", "inventory", "shipping", "query", "psp")
 	s.waitForFinalStatus(map[string][]string{"9827": {query.Shipped}})
@@ -373,8 +373,8 @@ func TestProcessArticleFirst(t *testing.T) {
 // A topic that cannot become an event store ends the services with an explanation.
 func TestProcessPlainTopic(t *testing.T) {
 	s := newShop(t, 1)
-	s.startNodes()
-	log, err := client.New(client.Config{Brokers: []string{s.kafka(0)}, HTTP: []string{s.http(0)}})
+	s.cluster.StartAll()
+	log, err := client.New(client.Config{Brokers: []string{s.cluster.Kafka(1)}, HTTP: []string{s.cluster.HTTP(1)}})
 	s.check(err)
 	defer log.Close()
 	s.check(log.CreateTopics(t.Context(), client.Topic{Name: event.OrderEvents, Partitions: 1, Configs: map[string]string{"cleanup.policy": "compact"}}))
@@ -391,7 +391,7 @@ func TestProcessNoLog(t *testing.T) {
 	s := newShop(t, 1)
 	out, problem, status := s.run("up", "--role", "psp")
 	progress, failure, _ := strings.Cut(problem, "\n")
-	if status != 1 || out != "" || !strings.HasPrefix(progress, "waiting ") || !strings.Contains(progress, s.kafka(0)) ||
+	if status != 1 || out != "" || !strings.HasPrefix(progress, "waiting ") || !strings.Contains(progress, s.cluster.Kafka(1)) ||
 		!strings.HasPrefix(failure, "shop: ") || !strings.Contains(failure, "start the log with 'stela serve'") || strings.Count(failure, "\n") != 1 {
 		t.Errorf("status %d, %q, stdout %q", status, problem, out)
 	}
@@ -401,7 +401,7 @@ func TestProcessNoLog(t *testing.T) {
 func TestProcessUpFirst(t *testing.T) {
 	s := newShop(t, 1)
 	p := s.start("shop", append([]string{"up", "--role", "order"}, s.common()...)...)
-	s.startNodes()
+	s.cluster.StartAll()
 	s.ready(p, "order")
 }
 

@@ -17,33 +17,33 @@ import (
 
 func TestAddressesOfTwoClusters(t *testing.T) {
 	a := newTestCluster(t, 1)
-	a.startAll()
+	a.StartAll()
 	b := newTestCluster(t, 1)
-	b.startAll()
+	b.StartAll()
 	runSteps(t, a, []commandStep{{line: "topic create ledger -c eventstore.enable=true"}, {line: "stream append ledger k -d 1"}})
 	for _, line := range []string{"stream append ledger k -d 2", "stream read ledger k"} {
-		checkCommandFails(t, append(strings.Fields(line), "-b", b.kafka(1), "--http", a.http(1)), "different clusters", a.http(1), b.kafka(1))
+		checkCommandFails(t, append(strings.Fields(line), "-b", b.Kafka(1), "--http", a.HTTP(1)), "different clusters", a.HTTP(1), b.Kafka(1))
 	}
 	// Here the broker stands for the default one.
-	g := &globalFlags{terminal: &terminal{Getenv: func(string) (string, bool) { return "", false }}, Brokers: b.brokers(), HTTP: a.http(1), httpNamed: true}
+	g := &globalFlags{terminal: &terminal{Getenv: func(string) (string, bool) { return "", false }}, Brokers: b.Brokers(), HTTP: a.HTTP(1), httpNamed: true}
 	if err := g.checkDefaultBroker(t.Context()); !errors.Is(err, client.ErrOtherCluster) {
 		t.Errorf("with only --http: got %v, want %v", err, client.ErrOtherCluster)
 	}
-	b.kill(1)
-	checkCommandFails(t, []string{"stream", "append", "ledger", "k", "-d", "3", "--timeout", "300ms", "-b", b.kafka(1), "--http", a.http(1)}, b.kafka(1))
+	b.Kill(1)
+	checkCommandFails(t, []string{"stream", "append", "ledger", "k", "-d", "3", "--timeout", "300ms", "-b", b.Kafka(1), "--http", a.HTTP(1)}, b.Kafka(1))
 	runSteps(t, a, []commandStep{{line: "replay ledger -q --count", out: []string{"1\n"}}})
 }
 
 func TestAddressSpellings(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
-	mustStela(t, "", "kafka-topics.sh", "--bootstrap-server", "PLAINTEXT://"+c.kafka(1)+", inside://"+c.kafka(1), "--create", "--topic", "t", "--config", "eventstore.enable=true")
+	c.StartAll()
+	mustStela(t, "", "kafka-topics.sh", "--bootstrap-server", "PLAINTEXT://"+c.Kafka(1)+", inside://"+c.Kafka(1), "--create", "--topic", "t", "--config", "eventstore.enable=true")
 	for _, line := range []string{"topic list -b SSL://", "stream read t k -b sasl_ssl://", "kafka-topics.sh --list --bootstrap-server SSL://"} {
-		if _, problems, status := stela(t, "", strings.Fields(line+c.kafka(1))...); status == 0 || !strings.Contains(problems, "needs TLS") {
+		if _, problems, status := stela(t, "", strings.Fields(line+c.Kafka(1))...); status == 0 || !strings.Contains(problems, "needs TLS") {
 			t.Errorf("%s without certificates: status %d, %q", line, status, problems)
 		}
 	}
-	at := []string{"-b", "PLAINTEXT://" + c.kafka(1), "--http", "http://" + c.http(1) + "/"}
+	at := []string{"-b", "PLAINTEXT://" + c.Kafka(1), "--http", "http://" + c.HTTP(1) + "/"}
 	mustStela(t, "7\n", append([]string{"stream", "append", "t", "k"}, at...)...)
 	if out := mustStela(t, "", append([]string{"stream", "read", "t", "k", "-o", "yaml"}, at...)...); !strings.Contains(out, "data: 7") {
 		t.Errorf("read %q", out)
@@ -58,7 +58,7 @@ func TestWrongAdvertisedAddress(t *testing.T) {
 	c := newTestCluster(t, 1)
 	bootstrap, advertised := testport.Address(t), testport.Address(t)
 	c.Flags = append(c.Flags, "--kafka", "wrong://"+bootstrap+","+advertised)
-	c.startAll()
+	c.StartAll()
 	for _, name := range []string{"produce", "consume", "replay"} {
 		checkCommandFails(t, []string{name, "t", "-b", bootstrap}, "advertised", advertised)
 	}
@@ -95,7 +95,7 @@ func TestLocalClusterThatCannotStart(t *testing.T) {
 func TestFirstBrokerIsFrozen(t *testing.T) {
 	t.Parallel()
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	frozen, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -103,7 +103,7 @@ func TestFirstBrokerIsFrozen(t *testing.T) {
 	defer frozen.Close()
 	runSteps(t, c, []commandStep{{line: "topic create t -c eventstore.enable=true"}, {line: "stream append t k -d 12345"}})
 	for line, want := range map[string]string{"stream read t k": "12345", "topic list": "PARTITIONS"} {
-		out, problems, status := stela(t, "", append(strings.Fields(line), "-b", frozen.Addr().String()+","+c.kafka(1), "--http", c.http(1))...)
+		out, problems, status := stela(t, "", append(strings.Fields(line), "-b", frozen.Addr().String()+","+c.Kafka(1), "--http", c.HTTP(1))...)
 		if status != 0 || !strings.Contains(out, want) {
 			t.Errorf("%s: status %d\n%s%s", line, status, out, problems)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/certs"
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // A changingDialer connects without TLS until it has a configuration for it.
@@ -30,7 +31,7 @@ func (d *changingDialer) dial(ctx context.Context, network, address string) (net
 // of it and changes over in between, and a consumer with a password relieves one without. Then all certificates are renewed.
 func TestFromOpenToSecured(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.startAll()
+	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)
 	dialer := &changingDialer{}
 	l := startLoad(c, kgo.Dialer(dialer.dial))
@@ -47,13 +48,13 @@ func TestFromOpenToSecured(t *testing.T) {
 	c.Flags = append([]string{"--certs", folder, "--tls", "optional", "--auth", "optional"}, without...)
 	c.restartInTurn(l)
 
-	admin := append(c.loginAs(folder), "-b", c.kafka(1))
+	admin := append(c.loginAs(folder), "-b", c.Kafka(1))
 	mustStela(t, "secret\n", append([]string{"user", "set", "alice"}, admin...)...)
 	mustStela(t, "", append([]string{"acl", "allow", "alice", "read", "--topic", loadTopic, "--group", groupOfReaders}, admin...)...)
 	dialer.config.Store(c.Security.TLS)
 	l.await(t, 100)
 	asAlice, err := client.Config{
-		Brokers: c.brokers(), Security: client.Security{TLS: withoutCertificate(c.Security.TLS), User: "alice", Password: "secret"},
+		Brokers: c.Brokers(), Security: client.Security{TLS: withoutCertificate(c.Security.TLS), User: "alice", Password: "secret"},
 	}.KafkaOptions()
 	if err != nil {
 		t.Fatal(err)
@@ -63,11 +64,11 @@ func TestFromOpenToSecured(t *testing.T) {
 
 	c.Flags = append([]string{"--certs", folder, "--auth", "required"}, without...)
 	c.restartInTurn(l)
-	checkCommandFails(t, []string{"topic", "list", "-b", c.kafka(2)}, "requires TLS")
+	checkCommandFails(t, []string{"topic", "list", "-b", c.Kafka(2)}, "requires TLS")
 
 	before := c.shownCertificates()
 	mustStela(t, "", "cert", "--certs", folder)
-	eventually(t, "renewed certificates", func(context.Context) error {
+	testcluster.Eventually(t, "renewed certificates", func(context.Context) error {
 		for i, serial := range c.shownCertificates() {
 			if serial == before[i] {
 				return errors.New("a node shows the old one")
@@ -92,7 +93,7 @@ func withoutCertificate(config *tls.Config) *tls.Config {
 func (c *testCluster) shownCertificates() []string {
 	c.t.Helper()
 	var all []string
-	for _, address := range c.brokers() {
+	for _, address := range c.Brokers() {
 		conn, err := (&tls.Dialer{Config: c.Security.TLS}).DialContext(c.t.Context(), "tcp", address)
 		if err != nil {
 			c.t.Fatal(err)

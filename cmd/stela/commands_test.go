@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/internal/testport"
 )
 
@@ -32,7 +33,7 @@ type commandStep struct {
 func runSteps(t *testing.T, c *testCluster, steps []commandStep) {
 	t.Helper()
 	for _, step := range steps {
-		args := append(strings.Fields(step.line), "-b", c.kafka(1), "--http", c.http(1))
+		args := append(strings.Fields(step.line), "-b", c.Kafka(1), "--http", c.HTTP(1))
 		out, problems, status := stela(t, step.stdin, args...)
 		if (status != 0) != (step.fails != "") || strings.Count(problems, "\n") > 1 {
 			t.Fatalf("stela %s: status %d\n%s%s", step.line, status, out, problems)
@@ -51,7 +52,7 @@ func runSteps(t *testing.T, c *testCluster, steps []commandStep) {
 // TestCommands runs commands against a node, one after the other.
 func TestCommands(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	runSteps(t, c, []commandStep{
 		{line: "topic create t -p 3 -c retention.ms=86400000", out: []string{"t      3           1"}},
 		{line: "topic create t", fails: "stela topic describe"},
@@ -119,7 +120,7 @@ func TestCommands(t *testing.T) {
 // TestUsersAndACLs manages users and what they may do.
 func TestUsersAndACLs(t *testing.T) {
 	c := newTestCluster(t, 1, "--auth", "optional")
-	c.startAll()
+	c.StartAll()
 	runSteps(t, c, []commandStep{
 		{line: "user list -o json", out: []string{"[]"}},
 		{line: "user set alice", stdin: "secret\n", out: []string{"alice"}},
@@ -155,10 +156,10 @@ func TestUsersAndACLs(t *testing.T) {
 // one is reported on its own line.
 func TestSomeOfSeveralNames(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	for _, topic := range []string{"a", "b"} {
-		mustStela(t, "x\n", "produce", topic, "-b", c.kafka(1))
-		mustStela(t, "", "consume", topic, "-g", "of-"+topic, "--exit", "-b", c.kafka(1))
+		mustStela(t, "x\n", "produce", topic, "-b", c.Kafka(1))
+		mustStela(t, "", "consume", topic, "-g", "of-"+topic, "--exit", "-b", c.Kafka(1))
 	}
 	for _, test := range []struct {
 		line  string
@@ -175,7 +176,7 @@ func TestSomeOfSeveralNames(t *testing.T) {
 		{"topic create c a d", []string{"c ", "d "}, []string{"create topic a"}},
 		{"topic delete unknown c nobody d", []string{"c      deleted", "d      deleted"}, []string{"delete topic unknown", "delete topic nobody"}},
 	} {
-		out, problems, status := stela(t, "", append(strings.Fields(test.line), "-b", c.kafka(1))...)
+		out, problems, status := stela(t, "", append(strings.Fields(test.line), "-b", c.Kafka(1))...)
 		if status != 1 || strings.Count(problems, "\n") != len(test.fails) || (out == "") != (test.out == nil) {
 			t.Errorf("stela %s: status %d\n%s%s", test.line, status, out, problems)
 		}
@@ -195,7 +196,7 @@ func TestSomeOfSeveralNames(t *testing.T) {
 // TestTopicConfigs sets topic configs with --config, as with Kafka's tools, also when a file with such a name exists.
 func TestTopicConfigs(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	file := filepath.Join(t.TempDir(), "a=b.yaml")
 	if err := os.WriteFile(file, []byte("partitions: 3\ntopic-config: segment.ms=5000000\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -209,27 +210,27 @@ func TestTopicConfigs(t *testing.T) {
 		{"topic create u --config " + file, []string{"5000000", "\n2 "}},
 	} {
 		args := strings.Fields(step.line)
-		mustStela(t, "", append(args, "-b", c.kafka(1))...)
-		out := mustStela(t, "", "topic", "describe", args[2], "-b", c.kafka(1))
+		mustStela(t, "", append(args, "-b", c.Kafka(1))...)
+		out := mustStela(t, "", "topic", "describe", args[2], "-b", c.Kafka(1))
 		for _, want := range step.want {
 			if !strings.Contains(out, want) {
 				t.Errorf("after stela %s no %q in\n%s", step.line, want, out)
 			}
 		}
 	}
-	checkCommandFails(t, []string{"topic", "create", "v", "--config", "retention.ms", "-b", c.kafka(1)}, "no such file", "topic config is name=value")
+	checkCommandFails(t, []string{"topic", "create", "v", "--config", "retention.ms", "-b", c.Kafka(1)}, "no such file", "topic config is name=value")
 }
 
 // TestNoNodeReachable runs commands against addresses without a node.
 func TestNoNodeReachable(t *testing.T) {
-	address := "127.0.0.1:" + strconv.Itoa(freePorts(t, 1))
+	address := testport.Address(t)
 	checkCommandFails(t, []string{"topic", "list", "-b", address}, address, "connection refused", "stela serve")
 	checkCommandFails(t, []string{"stream", "read", "t", "k", "--http", address, "--timeout", "1s"}, address, "connection refused", "stela serve")
 }
 
 // TestListeners checks that clients of each of two listeners are told that listener's address.
 func TestListeners(t *testing.T) {
-	ports := freePorts(t, 3)
+	ports := testport.Reserve(t, 3)
 	inside := fmt.Sprintf("127.0.0.1:%d", ports)
 	outside := fmt.Sprintf("127.0.0.1:%d", ports+1)
 	told := fmt.Sprintf("localhost:%d", ports+1)
@@ -252,7 +253,7 @@ func TestListeners(t *testing.T) {
 		}
 		t.Cleanup(cl.Close)
 		var status clusterStatus
-		eventually(t, "an answer of "+bootstrap, func(context.Context) error {
+		testcluster.Eventually(t, "an answer of "+bootstrap, func(context.Context) error {
 			out, problems, code := stela(t, "", "cluster", "status", "-b", bootstrap, "-o", "json")
 			if code != 0 {
 				return fmt.Errorf("status %d: %s", code, problems)
@@ -277,8 +278,8 @@ func TestListeners(t *testing.T) {
 
 // TestClusterUp starts a cluster with one command, stops it, and kills it.
 func TestClusterUp(t *testing.T) {
-	ports := freePorts(t, 9)
-	said := &transcript{}
+	ports := testport.Reserve(t, 9)
+	said := &testcluster.Output{}
 	up := func() *process.Process {
 		p, err := process.Start(process.Config{Path: binary(), Output: said, Args: []string{
 			"cluster", "up", "--data", filepath.Join(t.TempDir(), "data"), "--kafka-port", strconv.Itoa(ports),
@@ -289,7 +290,7 @@ func TestClusterUp(t *testing.T) {
 		}
 		t.Cleanup(p.Kill)
 		ready := strings.Count(said.String(), "cluster is ready")
-		eventually(t, "a cluster that is ready", func(context.Context) error {
+		testcluster.Eventually(t, "a cluster that is ready", func(context.Context) error {
 			if strings.Count(said.String(), "cluster is ready") == ready {
 				return fmt.Errorf("it said %q", said.Tail(5))
 			}
@@ -307,7 +308,7 @@ func TestClusterUp(t *testing.T) {
 	}
 	p = up()
 	p.Kill()
-	eventually(t, "ports that are free: no child outlives its parent", func(context.Context) error {
+	testcluster.Eventually(t, "ports that are free: no child outlives its parent", func(context.Context) error {
 		for port := ports; port < ports+9; port++ {
 			if conn, err := net.Dial("tcp", testport.Loopback(port)); err == nil {
 				conn.Close()
@@ -321,14 +322,14 @@ func TestClusterUp(t *testing.T) {
 // TestDump prints the files of a stopped node.
 func TestDump(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
-	mustStela(t, strings.Repeat("line\n", 100), "produce", "t", "-b", c.kafka(1), "-z", "zstd")
-	c.stop(1)
-	segments, err := filepath.Glob(filepath.Join(c.directory(1), "log", "*.segment"))
+	c.StartAll()
+	mustStela(t, strings.Repeat("line\n", 100), "produce", "t", "-b", c.Kafka(1), "-z", "zstd")
+	c.Stop(1)
+	segments, err := filepath.Glob(filepath.Join(c.Directory(1), "log", "*.segment"))
 	if err != nil || len(segments) == 0 {
 		t.Fatal(segments, err)
 	}
-	before := hashFolder(t, c.directory(1))
+	before := hashFolder(t, c.Directory(1))
 	out := mustStela(t, "", append([]string{"dump", "segment", "--batches"}, segments...)...)
 	for _, want := range []string{"offsets 0-", "zstd", "a clean end"} {
 		if !strings.Contains(out, want) {
@@ -340,7 +341,7 @@ func TestDump(t *testing.T) {
 			t.Errorf("not JSON: %s", line)
 		}
 	}
-	for _, args := range [][]string{{"dump", "segment", segments[0]}, {"dump", "index", c.directory(1)}} {
+	for _, args := range [][]string{{"dump", "segment", segments[0]}, {"dump", "index", c.Directory(1)}} {
 		out := mustStela(t, "", append(args, "-o", "yaml")...)
 		for document := range strings.SplitSeq(strings.TrimPrefix(out, "---\n"), "---\n") {
 			if fields := map[string]any{}; yaml.Unmarshal([]byte(document), &fields) != nil || len(fields) < 2 {
@@ -348,13 +349,13 @@ func TestDump(t *testing.T) {
 			}
 		}
 	}
-	out = mustStela(t, "", "dump", "index", c.directory(1))
+	out = mustStela(t, "", "dump", "index", c.Directory(1))
 	for _, want := range []string{"applied  shard 0", "applied  shard 1", "run      partition"} {
 		if !strings.Contains(out, want) {
 			t.Errorf("no %q in %s", want, out)
 		}
 	}
-	if hashFolder(t, c.directory(1)) != before {
+	if hashFolder(t, c.Directory(1)) != before {
 		t.Error("dump changed a segment")
 	}
 	checkCommandFails(t, []string{"dump", "segment", "/etc/passwd"}, "/etc/passwd", "not a segment file")

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // stelaCommand returns a command that is not started yet, for tests that connect its input or output themselves.
@@ -18,14 +19,14 @@ func stelaCommand(t *testing.T, c *testCluster, line string) *exec.Cmd {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	t.Cleanup(cancel)
-	cmd := exec.CommandContext(ctx, binary(), append(strings.Fields(line), c.kafka(1))...)
+	cmd := exec.CommandContext(ctx, binary(), append(strings.Fields(line), c.Kafka(1))...)
 	cmd.Env = process.Environment()
 	return cmd
 }
 
 func TestConsoleConsumerGroups(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	const consume = "kafka-console-consumer.sh --topic t --max-messages 1 "
 	runScripts(t, c, []scriptStep{
 		{line: "kafka-console-producer.sh --topic t", stdin: "1\n"},
@@ -40,14 +41,14 @@ func TestConsoleConsumerGroups(t *testing.T) {
 // TestConsoleConsumerCommitsItsStart: a group that has printed nothing yet goes on from where it first started.
 func TestConsoleConsumerCommitsItsStart(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	runScripts(t, c, []scriptStep{{line: "kafka-console-producer.sh --topic t", stdin: "1\n"}})
 	first := stelaCommand(t, c, "kafka-console-consumer.sh --topic t --group late --bootstrap-server")
 	if err := first.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the commit of the start", func(context.Context) error {
-		if out, _, _ := stela(t, "", "kafka-consumer-groups.sh", "--describe", "--group", "late", "--bootstrap-server", c.kafka(1)); !regexp.MustCompile(`late +t +0 +1 `).MatchString(out) {
+	testcluster.Eventually(t, "the commit of the start", func(context.Context) error {
+		if out, _, _ := stela(t, "", "kafka-consumer-groups.sh", "--describe", "--group", "late", "--bootstrap-server", c.Kafka(1)); !regexp.MustCompile(`late +t +0 +1 `).MatchString(out) {
 			return errors.New(out)
 		}
 		return nil
@@ -64,7 +65,7 @@ func TestConsoleConsumerCommitsItsStart(t *testing.T) {
 // TestConsumerWithClosedOutput: as after "| head". The member leaves its group, and commits nothing that it could not print.
 func TestConsumerWithClosedOutput(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	runScripts(t, c, []scriptStep{{line: "kafka-console-producer.sh --topic t", stdin: "1\n"}})
 	for _, line := range []string{"kafka-console-consumer.sh --topic t --group g --from-beginning --bootstrap-server", "consume t --group g -b"} {
 		cmd := stelaCommand(t, c, line)
@@ -82,7 +83,7 @@ func TestConsumerWithClosedOutput(t *testing.T) {
 
 func TestConsoleProducerEndsOnInterrupt(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	runScripts(t, c, []scriptStep{{line: "kafka-topics.sh --create --topic t", out: "Created topic t.\n"}})
 	cmd := stelaCommand(t, c, "kafka-console-producer.sh --topic t --bootstrap-server")
 	in, err := cmd.StdinPipe()
@@ -101,12 +102,12 @@ func TestConsoleProducerEndsOnInterrupt(t *testing.T) {
 
 func TestRecordWithoutKeyInCompactedTopic(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	runScripts(t, c, []scriptStep{
 		{line: "kafka-topics.sh --create --topic t --config cleanup.policy=compact", out: "Created topic t.\n"},
 		{line: "kafka-console-producer.sh --topic t", stdin: "1\n", fails: "needs keys"},
 	})
-	if _, problems, _ := stela(t, "1\n", "produce", "t", "-b", c.kafka(1)); !strings.Contains(problems, "needs keys") {
+	if _, problems, _ := stela(t, "1\n", "produce", "t", "-b", c.Kafka(1)); !strings.Contains(problems, "needs keys") {
 		t.Errorf("stela produce said %q", problems)
 	}
 }

@@ -9,8 +9,8 @@ import (
 // TestConsumeAfterKill runs commands that need a leader before a new one has replaced a killed one.
 func TestConsumeAfterKill(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.startAll()
-	brokers := joinAddresses(c.brokers())
+	c.StartAll()
+	brokers := joinAddresses(c.Brokers())
 	mustStela(t, "", "topic", "create", "t", "-p", "1", "-b", brokers)
 	mustStela(t, "a\n", "produce", "t", "-b", brokers)
 	mustStela(t, "", "consume", "t", "-g", "readers", "--exit", "-b", brokers)
@@ -23,11 +23,11 @@ func TestConsumeAfterKill(t *testing.T) {
 		{"group delete readers", `readers +deleted`},
 	} {
 		leader := c.leader(c.client(), "t", 0)
-		c.kill(leader)
+		c.Kill(leader)
 		if out := mustStela(t, "", append(strings.Fields(step.line), "-b", brokers)...); !regexp.MustCompile(step.want).MatchString(out) {
 			t.Errorf("stela %s printed %q, want %s", step.line, out, step.want)
 		}
-		c.start(leader)
-		c.ready()
+		c.Start(leader)
+		c.AwaitReady()
 	}
 }

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 const (
@@ -25,7 +27,7 @@ const (
 // be read from every leader, also after a restart, and every disk is repaired.
 func TestFlippedBits(t *testing.T) {
 	c := newTestCluster(t, 3, "--tail-bytes", "1MiB", "--read-cache-bytes", "1MiB", "--segment-bytes", "16MiB", "--scrub-rate", "64MiB")
-	c.startAll()
+	c.StartAll()
 	c.createTopic(rotTopic, rotPartitions, nil)
 	value := func(i int) string { return fmt.Sprintf("rot %06d %s", i, strings.Repeat("x", 8<<10)) }
 	cl := c.client(kgo.DefaultProduceTopic(rotTopic), kgo.RecordPartitioner(kgo.RoundRobinPartitioner()), kgo.ProducerBatchCompression(kgo.NoCompression()))
@@ -42,25 +44,25 @@ func TestFlippedBits(t *testing.T) {
 		t.Fatal(err)
 	}
 	damaged := []string{
-		flipRecord(t, c.directory(1), value(500)[:10], func(at, _ int64) int64 { return at + 5000 }),
-		flipRecord(t, c.directory(2), value(1000)[:10], func(_, record int64) int64 { return record + 17 }),
-		flipRecord(t, c.directory(3), value(1500)[:10], func(_, record int64) int64 { return -record }),
+		flipRecord(t, c.Directory(1), value(500)[:10], func(at, _ int64) int64 { return at + 5000 }),
+		flipRecord(t, c.Directory(2), value(1000)[:10], func(_, record int64) int64 { return record + 17 }),
+		flipRecord(t, c.Directory(3), value(1500)[:10], func(_, record int64) int64 { return -record }),
 	}
 	readRot(t, c)
 	for range 3 {
 		leader := c.leader(cl, rotTopic, 0)
-		c.stop(leader)
+		c.Stop(leader)
 		readRot(t, c)
-		c.start(leader)
-		c.ready()
+		c.Start(leader)
+		c.AwaitReady()
 	}
 	for node := 1; node <= 3; node++ {
-		c.stop(node)
+		c.Stop(node)
 	}
-	c.startAll()
+	c.StartAll()
 	readRot(t, c)
 	for _, path := range damaged {
-		eventually(t, "a whole "+path, func(context.Context) error {
+		testcluster.Eventually(t, "a whole "+path, func(context.Context) error {
 			if _, problems, status := stela(t, "", "dump", "segment", path); status != 0 {
 				return errors.New(problems)
 			}
@@ -68,15 +70,15 @@ func TestFlippedBits(t *testing.T) {
 		})
 	}
 	// Damage that the checksum cannot correct, where the start finds it: the node joins again and copies its data.
-	c.stop(2)
-	path := flipRecord(t, c.directory(2), value(2999)[:10], func(_, record int64) int64 { return record + 17 })
-	flipRecord(t, c.directory(2), value(2999)[:10], func(_, record int64) int64 { return record + 25 })
-	c.start(2)
-	c.ready()
+	c.Stop(2)
+	path := flipRecord(t, c.Directory(2), value(2999)[:10], func(_, record int64) int64 { return record + 17 })
+	flipRecord(t, c.Directory(2), value(2999)[:10], func(_, record int64) int64 { return record + 25 })
+	c.Start(2)
+	c.AwaitReady()
 	if said := c.Output(2).String(); !strings.Contains(said, "rejoining as a non-voter") || !strings.Contains(said, path) {
 		t.Errorf("node 2 did not say why it joins the cluster again: %s", path)
 	}
-	c.stop(c.leader(cl, rotTopic, 0))
+	c.Stop(c.leader(cl, rotTopic, 0))
 	readRot(t, c)
 }
 

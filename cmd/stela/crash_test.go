@@ -11,6 +11,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 const (
@@ -131,7 +133,7 @@ func readNumbers(t *testing.T, c *testCluster) map[int64]int {
 	defer cancel()
 	cl := c.client(kgo.ConsumeTopics(loadTopic), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
 	var ends kadm.ListedOffsets
-	eventually(t, "the ends of "+loadTopic, func(ctx context.Context) (err error) {
+	testcluster.Eventually(t, "the ends of "+loadTopic, func(ctx context.Context) (err error) {
 		ends, err = listOffsets(ctx, kadm.NewClient(cl).ListEndOffsets, loadTopic)
 		return err
 	})
@@ -189,7 +191,7 @@ func TestKillLeader(t *testing.T) {
 // TestKillAll repeatedly kills all three nodes at once.
 func TestKillAll(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.startAll()
+	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)
 	l := startLoad(c)
 	l.await(t, 100)
@@ -198,14 +200,14 @@ func TestKillAll(t *testing.T) {
 		l.await(t, loadInFlight/8)
 		var all sync.WaitGroup
 		for node := 1; node <= 3; node++ {
-			all.Go(func() { c.kill(node) })
+			all.Go(func() { c.Kill(node) })
 		}
 		all.Wait()
 		for _, i := range random.Perm(3) {
-			c.start(i + 1)
+			c.Start(i + 1)
 		}
 		l.await(t, 1)
 	}
-	c.ready()
+	c.AwaitReady()
 	l.stop(t, c)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/server"
 )
 
@@ -29,7 +30,7 @@ const (
 func (c *testCluster) mountDisks(sizes ...int64) {
 	c.t.Helper()
 	for i, size := range sizes {
-		folder := c.directory(i + 1)
+		folder := c.Directory(i + 1)
 		if err := os.MkdirAll(folder, 0o755); err != nil {
 			c.t.Fatal(err)
 		}
@@ -40,7 +41,7 @@ func (c *testCluster) mountDisks(sizes ...int64) {
 			c.t.Skipf("NOT TESTED: full disks need a small file system to be mounted, as root: %v", err)
 		}
 		c.t.Cleanup(func() {
-			c.kill(i + 1)
+			c.Kill(i + 1)
 			if err := syscall.Unmount(folder, syscall.MNT_DETACH); err != nil {
 				c.t.Errorf("unmount %s: %v", folder, err)
 			}
@@ -61,7 +62,7 @@ func (c *testCluster) fillDisks(topic string) int {
 			records = append(records, &kgo.Record{Value: value})
 		}
 		err := cl.ProduceSync(ctx, records...).FirstErr()
-		c.running()
+		c.CheckRunning()
 		switch {
 		case errors.Is(err, kerr.KafkaStorageError):
 			c.t.Logf("%s: refused after %d records of 100 kB", topic, taken)
@@ -88,12 +89,12 @@ func TestFullDisks(t *testing.T) {
 		t.Run(full, func(t *testing.T) {
 			c := newTestCluster(t, 3, "--segment-bytes", "16MiB", "--retention-check", "1s")
 			c.mountDisks(sizes...)
-			c.startAll()
+			c.StartAll()
 			c.createTopic("kept", 1, nil)
 			c.createTopic("big", 1, nil)
 			cl := c.client(kgo.DefaultProduceTopic("kept"))
 			produce := func(value string) {
-				eventually(t, "a record is taken", func(ctx context.Context) error {
+				testcluster.Eventually(t, "a record is taken", func(ctx context.Context) error {
 					return cl.ProduceSync(ctx, kgo.StringRecord(value)).FirstErr()
 				})
 			}
@@ -108,11 +109,11 @@ func TestFullDisks(t *testing.T) {
 			}
 			if full == "three" {
 				for node := 1; node <= 3; node++ {
-					c.kill(node)
+					c.Kill(node)
 				}
 				c.startAllFull()
 			}
-			eventually(t, "deletion of the topic", func(ctx context.Context) error {
+			testcluster.Eventually(t, "deletion of the topic", func(ctx context.Context) error {
 				_, err := kadm.NewClient(cl).DeleteTopic(ctx, "big")
 				if errors.Is(err, kerr.UnknownTopicOrPartition) { // a previous attempt succeeded
 					err = nil
@@ -124,13 +125,13 @@ func TestFullDisks(t *testing.T) {
 			c.createTopic("again", 1, nil)
 			value := make([]byte, 100_000)
 			for range 500 { // more than fitted before
-				eventually(t, "a large record is taken", func(ctx context.Context) error {
+				testcluster.Eventually(t, "a large record is taken", func(ctx context.Context) error {
 					return cl.ProduceSync(ctx, &kgo.Record{Topic: "again", Value: value}).FirstErr()
 				})
 			}
 			t.Logf("as much as before is taken %v after the deletion", time.Since(start))
-			c.running()
-			out := mustStela(t, "", "consume", "kept", "--from-beginning", "--exit", "--brokers", strings.Join(c.brokers(), ","))
+			c.CheckRunning()
+			out := mustStela(t, "", "consume", "kept", "--from-beginning", "--exit", "--brokers", strings.Join(c.Brokers(), ","))
 			if !strings.Contains(out, "before") || !strings.Contains(out, "after") {
 				t.Errorf("consumed %q", out)
 			}
@@ -141,7 +142,7 @@ func TestFullDisks(t *testing.T) {
 // exhaust writes a file that uses all free space on a node's disk.
 func (c *testCluster) exhaust(node int) {
 	c.t.Helper()
-	file, err := os.Create(filepath.Join(c.directory(node), "of another program"))
+	file, err := os.Create(filepath.Join(c.Directory(node), "of another program"))
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -159,11 +160,11 @@ func (c *testCluster) exhaust(node int) {
 func (c *testCluster) startAllFull() {
 	c.t.Helper()
 	for node := 1; node <= c.Size; node++ {
-		c.start(node)
+		c.Start(node)
 	}
 	cl := c.client()
 	c.leader(cl, "big", 0)
-	c.running()
+	c.CheckRunning()
 }
 
 // TestPausedProcess pauses the leader's process under load and resumes it. No process ends.
@@ -173,7 +174,7 @@ func TestPausedProcess(t *testing.T) {
 	}
 	c := newTestCluster(t, 3)
 	c.Flags = nil // test the defaults
-	c.startAll()
+	c.StartAll()
 	c.createTopic("t", 1, nil)
 	cl := c.client(kgo.DefaultProduceTopic("t"))
 	paused := c.leader(cl, "t", 0)
@@ -193,10 +194,10 @@ func TestPausedProcess(t *testing.T) {
 	c.Process(paused).Signal(syscall.SIGSTOP)
 	produce(time.Now().Add(pausedFor))
 	c.Process(paused).Signal(syscall.SIGCONT)
-	c.ready()
+	c.AwaitReady()
 	produce(time.Now().Add(server.DefaultDiskHang / 4)) // long enough for its watchdogs to check again
-	c.running()
-	out := mustStela(t, "", "consume", "t", "--from-beginning", "--exit", "--brokers", strings.Join(c.brokers(), ","))
+	c.CheckRunning()
+	out := mustStela(t, "", "consume", "t", "--from-beginning", "--exit", "--brokers", strings.Join(c.Brokers(), ","))
 	if n := strings.Count(out, "\n"); n != taken {
 		t.Errorf("%d records were acknowledged, %d are there", taken, n)
 	}

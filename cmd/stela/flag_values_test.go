@@ -69,8 +69,8 @@ func TestSettingsCanBeOverridden(t *testing.T) {
 func TestBrokerConfigCanBeOverridden(t *testing.T) {
 	c := newTestCluster(t, 1)
 	c.Flags = append(c.Flags, "-c", "num.partitions=2", "-c", "num.partitions=5")
-	c.startAll()
-	if out := mustStela(t, "", "topic", "create", "t", "-o", "json", "-b", c.kafka(1)); !strings.Contains(out, `"partitions": 5`) {
+	c.StartAll()
+	if out := mustStela(t, "", "topic", "create", "t", "-o", "json", "-b", c.Kafka(1)); !strings.Contains(out, `"partitions": 5`) {
 		t.Errorf("the later value was not used: %s", out)
 	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/server"
 )
 
@@ -52,12 +53,12 @@ func gate(t *testing.T, what string, measured, limit float64) {
 // causes no election.
 func TestGatesOfRecords(t *testing.T) {
 	c := newTestCluster(t, 3, "--heartbeat", "20s")
-	c.startAll()
+	c.StartAll()
 	c.createTopic("gates", 8, nil)
 	leader := c.leader(c.client(), "gates", 0)
 
 	t.Run("bulk", func(t *testing.T) {
-		l := &rawLoad{address: c.kafka(leader), topic: "gates", partitions: 8, records: 62, recordBytes: 1024, connections: 4, inFlight: 4}
+		l := &rawLoad{address: c.Kafka(leader), topic: "gates", partitions: 8, records: 62, recordBytes: 1024, connections: 4, inFlight: 4}
 		l.run(t, 60)
 		cost := measureBulk(t, c, l)
 		for round := 1; round < 5 && (cost.mean > mostAllocationsMean || cost.most > mostAllocationsLeader || cost.written > mostBytesWritten); round++ {
@@ -74,7 +75,7 @@ func TestGatesOfRecords(t *testing.T) {
 	})
 
 	t.Run("single records", func(t *testing.T) {
-		l := &rawLoad{address: c.kafka(leader), topic: "gates", partitions: 1, records: 1, recordBytes: 1024, connections: 16, inFlight: 16}
+		l := &rawLoad{address: c.Kafka(leader), topic: "gates", partitions: 1, records: 1, recordBytes: 1024, connections: 16, inFlight: 16}
 		l.run(t, 1000)
 		before := c.scrape(t)
 		l.run(t, 20_000)
@@ -129,7 +130,7 @@ func TestGatesOfPartitions(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	eventually(t, "a node that is ready", func(context.Context) error { return s.Ready() })
+	testcluster.Eventually(t, "a node that is ready", func(context.Context) error { return s.Ready() })
 	address := s.Addresses().Kafka["PLAINTEXT"]
 	conn := dialRaw(t, address)
 	createRaw(t, conn, "first", 1)
@@ -192,7 +193,7 @@ func (c *testCluster) scrape(t *testing.T) []scraped {
 	t.Helper()
 	all := make([]scraped, c.Size)
 	for i := range all {
-		response, err := http.Get("http://" + c.http(i+1) + "/metrics")
+		response, err := http.Get("http://" + c.HTTP(i+1) + "/metrics")
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -8,7 +8,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -18,6 +17,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 
 	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testport"
 )
 
 func utf16Of(t *testing.T, text string, order unicode.Endianness, mark unicode.BOMPolicy) string {
@@ -60,7 +60,7 @@ func TestSplitEvents(t *testing.T) {
 
 // TestAppendedTextIsUTF8 checks that flags must be UTF-8, like standard input.
 func TestAppendedTextIsUTF8(t *testing.T) {
-	nobody := "127.0.0.1:" + strconv.Itoa(freePorts(t, 1))
+	nobody := testport.Address(t)
 	for flag, text := range map[string]string{
 		"--data": "{\"n\":\"\xe4\"}", "--id": "\xe4", "--type": "\xff", "--source": "/\xc3", "--extension": "a=\xe4",
 	} {
@@ -98,8 +98,8 @@ func TestHeadersInTheirForms(t *testing.T) {
 // TestInputs reads files in the encodings and formats that editors, spreadsheets and other tools write.
 func TestInputs(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
-	at := []string{"-b", c.kafka(1), "--http", c.http(1)}
+	c.StartAll()
+	at := []string{"-b", c.Kafka(1), "--http", c.HTTP(1)}
 	const text = "ä:1\nb:2\n"
 	for i, test := range []struct {
 		input, want, fails string
@@ -163,15 +163,15 @@ func deleteBefore(t *testing.T, cl *kgo.Client, topic string, offset int64) {
 // TestGroupBelowLogStart checks that 'consume --exit' does not wait for deleted records, and that they do not count as lag.
 func TestGroupBelowLogStart(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
-	at := []string{"-b", c.kafka(1), "--http", c.http(1)}
+	c.StartAll()
+	at := []string{"-b", c.Kafka(1), "--http", c.HTTP(1)}
 	run := func(input string, args ...string) string {
 		t.Helper()
 		return mustStela(t, input, append(args, at...)...)
 	}
 	run("1\n2\n3\n4\n", "produce", "t")
 	run("", "consume", "t", "-g", "g", "-n", "1")
-	cl, err := kgo.NewClient(kgo.SeedBrokers(c.kafka(1)))
+	cl, err := kgo.NewClient(kgo.SeedBrokers(c.Kafka(1)))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -23,7 +23,7 @@ type scriptStep struct {
 func runScripts(t *testing.T, c *testCluster, steps []scriptStep) {
 	t.Helper()
 	for _, step := range steps {
-		args := append(strings.Fields(step.line), "--bootstrap-server", c.kafka(1))
+		args := append(strings.Fields(step.line), "--bootstrap-server", c.Kafka(1))
 		out, problems, status := stela(t, step.stdin, args...)
 		if (status != 0) != (step.fails != "") || strings.Count(problems, "\n") > 1 {
 			t.Fatalf("%s: status %d\n%s%s", step.line, status, out, problems)
@@ -40,7 +40,7 @@ func runScripts(t *testing.T, c *testCluster, steps []scriptStep) {
 // TestKafkaScripts calls the scripts as people do who come from Kafka.
 func TestKafkaScripts(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	truncated := filepath.Join(t.TempDir(), "offsets.json")
 	if err := os.WriteFile(truncated, []byte(`{"partitions": [{"topic": "keyed", "partition": 0, "offset": 1}], "version": 1}`), 0o600); err != nil {
 		t.Fatal(err)
@@ -91,7 +91,7 @@ func TestKafkaScripts(t *testing.T) {
 // TestKafkaGroupScript: groups are described and reset as with Kafka's script, whose columns others parse.
 func TestKafkaGroupScript(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	plan := filepath.Join(t.TempDir(), "plan.csv")
 	if err := os.WriteFile(plan, []byte("\ufefforders,0,1\r\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -131,7 +131,7 @@ func TestKafkaGroupScript(t *testing.T) {
 // TestKafkaAdminScripts: configs, quotas, passwords and ACLs.
 func TestKafkaAdminScripts(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	const (
 		configs = "kafka-configs.sh "
 		acls    = "kafka-acls.sh "
@@ -185,7 +185,7 @@ func TestKafkaAdminScripts(t *testing.T) {
 // TestKafkaClusterScripts: leaders, the quorum and features.
 func TestKafkaClusterScripts(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	file := filepath.Join(t.TempDir(), "partitions.json")
 	text := "\ufeff" + `{"partitions": [{"topic": "orders", "partition": 1}, {"topic": "orders", "partition": 0}]}` + "\r\n"
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

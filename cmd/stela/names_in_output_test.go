@@ -16,13 +16,13 @@ func TestNamesStayText(t *testing.T) {
 	)
 	const data = "\"\x7f\u009b\u202e\""
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	call := func(stdin string, args ...string) (string, int) {
 		t.Helper()
 		if strings.HasSuffix(args[0], ".sh") {
-			args = append(args, "--bootstrap-server", c.kafka(1))
+			args = append(args, "--bootstrap-server", c.Kafka(1))
 		} else {
-			args = append(args, "-b", c.kafka(1), "--http", c.http(1))
+			args = append(args, "-b", c.Kafka(1), "--http", c.HTTP(1))
 		}
 		out, problems, status := stela(t, stdin, args...)
 		if all := out + problems; strings.ContainsAny(all, controls) || strings.Contains(all, "\nforged") {
@@ -58,7 +58,7 @@ func TestNamesStayText(t *testing.T) {
 	if _, status := call("", "group", "delete", name+"?"); status == 0 {
 		t.Error("a missing group was deleted")
 	}
-	if out, _, _ := stela(t, "", "consume", "t", "--from-beginning", "--exit", "-b", c.kafka(1)); out != data+"\n" {
+	if out, _, _ := stela(t, "", "consume", "t", "--from-beginning", "--exit", "-b", c.Kafka(1)); out != data+"\n" {
 		t.Errorf("a pipe gets the record as %q", out)
 	}
 }

@@ -12,12 +12,14 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // TestRestartInTurn restarts the nodes of a cluster under load one at a time, as an upgrade does.
 func TestRestartInTurn(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.startAll()
+	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)
 	l := startLoad(c)
 	l.await(t, 100)
@@ -39,21 +41,21 @@ func (c *testCluster) restartInTurn(l *load) {
 // TestWipedNode deletes a node's data and restarts it. It joins with a new incarnation and copies everything from its peers.
 func TestWipedNode(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.startAll()
+	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)
 	fillBytes(t, c, 40<<20)
 	l := startLoad(c)
 	l.await(t, 100)
 	for _, node := range []int{3, 2} {
-		c.kill(node)
-		if err := os.RemoveAll(c.directory(node)); err != nil {
+		c.Kill(node)
+		if err := os.RemoveAll(c.Directory(node)); err != nil {
 			t.Fatal(err)
 		}
-		c.start(node)
-		c.ready()
+		c.Start(node)
+		c.AwaitReady()
 	}
 	// The remaining two nodes have copied all their data from their peers.
-	c.kill(1)
+	c.Kill(1)
 	l.await(t, 100)
 	l.stop(t, c)
 }
@@ -85,7 +87,7 @@ func fillBytes(t *testing.T, c *testCluster, bytes int) {
 // committed offsets never go back.
 func TestGroupThroughCrashes(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.startAll()
+	c.StartAll()
 	c.createTopic(loadTopic, loadPartitions, nil)
 	l := startLoad(c)
 	g := &groupReaders{seen: map[int64]int{}, committed: map[int32]int64{}}
@@ -93,10 +95,10 @@ func TestGroupThroughCrashes(t *testing.T) {
 	for range 4 {
 		l.await(t, 300)
 		leader := c.leader(c.client(), loadTopic, 0)
-		c.kill(leader)
+		c.Kill(leader)
 		l.await(t, 300)
-		c.start(leader)
-		c.ready()
+		c.Start(leader)
+		c.AwaitReady()
 	}
 	l.cancel()
 	<-l.done
@@ -165,7 +167,7 @@ func (g *groupReaders) read(ctx context.Context, t *testing.T, cl *kgo.Client) {
 // awaitAll waits until the group has read every acknowledged record.
 func (g *groupReaders) awaitAll(t *testing.T, l *load) {
 	t.Helper()
-	eventually(t, "a group that has read everything", func(context.Context) error {
+	testcluster.Eventually(t, "a group that has read everything", func(context.Context) error {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		l.mu.Lock()

@@ -6,6 +6,8 @@ import (
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // Procedures from docs/operations.md that no other test covers.
@@ -13,8 +15,8 @@ import (
 // wantRecords checks the number of records that can be read from a topic.
 func (c *testCluster) wantRecords(topic string, want int) {
 	c.t.Helper()
-	eventually(c.t, "read everything", func(context.Context) error { // the client may have to find a new leader
-		out, problems, status := stela(c.t, "", "consume", topic, "--from-beginning", "--exit", "-b", strings.Join(c.brokers(), ","))
+	testcluster.Eventually(c.t, "read everything", func(context.Context) error { // the client may have to find a new leader
+		out, problems, status := stela(c.t, "", "consume", topic, "--from-beginning", "--exit", "-b", strings.Join(c.Brokers(), ","))
 		if got := strings.Count(out, "\n"); status != 0 || got != want {
 			return fmt.Errorf("%d of %d records, status %d: %s", got, want, status, problems)
 		}
@@ -26,13 +28,13 @@ func (c *testCluster) wantRecords(topic string, want int) {
 func TestAddNodes(t *testing.T) {
 	c := newTestCluster(t, 3)
 	c.Size = 1
-	c.startAll()
+	c.StartAll()
 	c.createTopic("t", 2, nil)
 	c.fill(c.client(), "t", 20)
-	c.stop(1)
+	c.Stop(1)
 	c.Size = 3
-	c.startAll()
-	c.kill(1)
+	c.StartAll()
+	c.Kill(1)
 	c.wantRecords("t", 20)
 	c.fill(c.client(), "t", 1)
 }
@@ -40,34 +42,34 @@ func TestAddNodes(t *testing.T) {
 // TestRestoreBackup copies the directory of a stopped node, and restores it as a new cluster and as a single node.
 func TestRestoreBackup(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.startAll()
+	c.StartAll()
 	c.createTopic("t", 2, nil)
 	c.fill(c.client(), "t", 20)
-	c.stop(2)
+	c.Stop(2)
 	backup := t.TempDir()
-	copyFolder(t, c.directory(2), backup)
-	c.start(2)
-	c.ready()
+	copyFolder(t, c.Directory(2), backup)
+	c.Start(2)
+	c.AwaitReady()
 	c.fill(c.client(), "t", 5)
 	for node := 1; node <= 3; node++ {
-		c.kill(node)
-		if err := os.RemoveAll(c.directory(node)); err != nil {
+		c.Kill(node)
+		if err := os.RemoveAll(c.Directory(node)); err != nil {
 			t.Fatal(err)
 		}
 	}
 
-	copyFolder(t, backup, c.directory(2))
-	mustStela(t, "", "recover", "--data", c.directory(2), "--accept-loss")
-	c.startAll()
-	c.kill(2)
+	copyFolder(t, backup, c.Directory(2))
+	mustStela(t, "", "recover", "--data", c.Directory(2), "--accept-loss")
+	c.StartAll()
+	c.Kill(2)
 	c.wantRecords("t", 20)
 	c.fill(c.client(), "t", 1)
 
 	alone := newTestCluster(t, 1, "--node", "2", "--data", backup)
 	mustStela(t, "", "recover", "--data", backup, "--accept-loss")
-	alone.startAll()
-	status := mustStela(t, "", "cluster", "status", "-b", alone.brokers()[0])
-	for _, other := range c.brokers() {
+	alone.StartAll()
+	status := mustStela(t, "", "cluster", "status", "-b", alone.Brokers()[0])
+	for _, other := range c.Brokers() {
 		if strings.Contains(status, other) {
 			t.Errorf("clients of the backup are told of %s, which is of the cluster that it came from:\n%s", other, status)
 		}

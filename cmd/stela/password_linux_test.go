@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // openTerminal returns both ends of a terminal: what a person uses, and what a program does.
@@ -46,7 +47,7 @@ func openTerminal(t *testing.T) (person, program *os.File) {
 func typeAnswers(t *testing.T, answers []string, args ...string) (shown string, err error) {
 	t.Helper()
 	person, program := openTerminal(t)
-	screen := &transcript{}
+	screen := &testcluster.Output{}
 	read := make(chan struct{})
 	go func() { // ends when the program's end is closed
 		defer close(read)
@@ -66,7 +67,7 @@ func typeAnswers(t *testing.T, answers []string, args ...string) (shown string, 
 		t.Fatal(err)
 	}
 	for i, answer := range answers {
-		eventually(t, "a question", func(context.Context) error {
+		testcluster.Eventually(t, "a question", func(context.Context) error {
 			if strings.Count(screen.String(), ": ") <= i {
 				return fmt.Errorf("it shows %q", screen.String())
 			}
@@ -94,7 +95,7 @@ func hidesInput(terminal *os.File) error {
 // TestPasswordsOnATerminal types passwords. They are asked for twice if they are new, and are never shown.
 func TestPasswordsOnATerminal(t *testing.T) {
 	c := newTestCluster(t, 1, "--auth", "optional")
-	c.startAll()
+	c.StartAll()
 	for _, test := range []struct {
 		line    string
 		answers []string
@@ -107,7 +108,7 @@ func TestPasswordsOnATerminal(t *testing.T) {
 		{"topic list --user alice", []string{"secret"}, "TOPIC", false},
 		{"topic list --user alice", []string{"sceret"}, "SASL_AUTHENTICATION_FAILED", true},
 	} {
-		shown, err := typeAnswers(t, test.answers, append(strings.Fields(test.line), "-b", c.kafka(1))...)
+		shown, err := typeAnswers(t, test.answers, append(strings.Fields(test.line), "-b", c.Kafka(1))...)
 		if (err != nil) != test.fails || !strings.Contains(shown, test.shows) || strings.Contains(shown, "cret") {
 			t.Errorf("stela %s: %v, and the terminal shows %q", test.line, err, shown)
 		}

@@ -12,7 +12,7 @@ import (
 
 func TestSeekSpellings(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	c.createTopic("t", 1, nil)
 	now, cl := time.Now(), c.client()
 	for _, age := range []time.Duration{30 * 24 * time.Hour, 72 * time.Hour, 2 * time.Hour, 0} {
@@ -27,7 +27,7 @@ func TestSeekSpellings(t *testing.T) {
 		"5": "has offsets 0 to 4, not 5", "-1": "has offsets 0 to 4", "20261227": "has offsets 0 to 4",
 		"2999-01-01T00:00:00Z": "in the future", "01/02/2026": "not a time",
 	} {
-		out, problems, status := stela(t, "", "group", "seek", "g", "-t", "t", "--dry-run", "--to="+to, "-b", c.kafka(1), "-o", "yaml")
+		out, problems, status := stela(t, "", "group", "seek", "g", "-t", "t", "--dry-run", "--to="+to, "-b", c.Kafka(1), "-o", "yaml")
 		if refused := len(want) > 1; refused != (status != 0) || !strings.Contains(problems, want) && !strings.Contains(out, "after: "+want+"\n") {
 			t.Errorf("--to %s: want %q, got status %d\n%s%s", to, want, status, out, problems)
 		}
@@ -52,9 +52,9 @@ func TestSeekToAmbiguousNumber(t *testing.T) {
 
 func TestReadCommitted(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	aborted := openTransaction(t, c, "aborted")
-	mustStela(t, "plain\n", "produce", "t", "-b", c.kafka(1))
+	mustStela(t, "plain\n", "produce", "t", "-b", c.Kafka(1))
 	open := c.client(kgo.TransactionalID("other"), kgo.TransactionTimeout(15*time.Minute))
 	// The last record before the open transaction is aborted, and its marker comes later.
 	err := firstError(
@@ -76,7 +76,7 @@ func TestReadCommitted(t *testing.T) {
 	} {
 		t.Run(line, func(t *testing.T) {
 			t.Parallel()
-			out, problems, status := stela(t, "", append(strings.Fields(line), "-b", c.kafka(1))...)
+			out, problems, status := stela(t, "", append(strings.Fields(line), "-b", c.Kafka(1))...)
 			if status != 0 || out != want || strings.Contains(problems, "open transaction in t partition 0") != (want == "plain\n") {
 				t.Errorf("status %d, printed %q and %q; want %q", status, out, problems, want)
 			}
@@ -86,10 +86,10 @@ func TestReadCommitted(t *testing.T) {
 
 func TestScriptWarnsAboutResetIntoTheFuture(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	runSteps(t, c, []commandStep{{line: "produce t", stdin: "1\n"}})
 	for to, warns := range map[string]bool{"--by-duration=-PT1H": true, "--to-datetime=2199-01-01T00:00:00.000": true, "--by-duration=PT1H": false} {
-		_, problems, status := stela(t, "", "kafka-consumer-groups.sh", "--bootstrap-server", c.kafka(1), "--reset-offsets", "--group", "g", "--topic", "t", "--dry-run", to)
+		_, problems, status := stela(t, "", "kafka-consumer-groups.sh", "--bootstrap-server", c.Kafka(1), "--reset-offsets", "--group", "g", "--topic", "t", "--dry-run", to)
 		if status != 0 || strings.Contains(problems, "in the future") != warns {
 			t.Errorf("%s: status %d, %q", to, status, problems)
 		}

@@ -20,7 +20,6 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testport"
 )
 
 // testTimeout bounds every wait.
@@ -74,24 +73,11 @@ func (c *testCluster) loginAs(folder string) []string {
 	return []string{"--certs", folder}
 }
 
-func (c *testCluster) start(node int)              { c.Start(node) }
-func (c *testCluster) startAll()                   { c.StartAll() }
-func (c *testCluster) ready()                      { c.AwaitReady() }
-func (c *testCluster) kill(node int)               { c.Kill(node) }
-func (c *testCluster) stop(node int)               { c.Stop(node) }
-func (c *testCluster) running()                    { c.CheckRunning() }
-func (c *testCluster) kafka(node int) string       { return c.Kafka(node) }
-func (c *testCluster) http(node int) string        { return c.HTTP(node) }
-func (c *testCluster) brokers() []string           { return c.Brokers() }
-func (c *testCluster) directory(node int) string   { return c.Directory(node) }
-func (c *testCluster) arguments(node int) []string { return c.Arguments(node) }
-func freePorts(t *testing.T, count int) int        { return testport.Reserve(t, count) }
-
 // client returns a Kafka client that is closed with the test.
 func (c *testCluster) client(options ...kgo.Opt) *kgo.Client {
 	c.t.Helper()
 	dialer := &net.Dialer{Timeout: time.Second}
-	security, err := client.Config{Brokers: c.brokers(), Security: c.Security, Dial: dialer.DialContext}.KafkaOptions()
+	security, err := client.Config{Brokers: c.Brokers(), Security: c.Security, Dial: dialer.DialContext}.KafkaOptions()
 	if err != nil {
 		c.t.Fatal(err)
 	}
@@ -122,7 +108,7 @@ func (c *testCluster) createTopic(name string, partitions int32, configs map[str
 func (c *testCluster) leader(cl *kgo.Client, topic string, partition int32) int {
 	c.t.Helper()
 	leader := int32(-1)
-	eventually(c.t, "a leader of "+topic, func(ctx context.Context) error {
+	testcluster.Eventually(c.t, "a leader of "+topic, func(ctx context.Context) error {
 		metadata, err := kadm.NewClient(cl).Metadata(ctx, topic)
 		if err != nil {
 			return err
@@ -135,11 +121,6 @@ func (c *testCluster) leader(cl *kgo.Client, topic string, partition int32) int 
 		return nil
 	})
 	return int(leader)
-}
-
-func eventually(t *testing.T, what string, try func(context.Context) error) {
-	t.Helper()
-	testcluster.Eventually(t, what, try)
 }
 
 // stela runs a command and returns its output and exit status.
@@ -175,5 +156,3 @@ func mustStela(t *testing.T, stdin string, args ...string) string {
 	}
 	return out
 }
-
-type transcript = testcluster.Output

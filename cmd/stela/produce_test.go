@@ -7,7 +7,7 @@ import (
 
 func TestProduceLineSizes(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	large := strings.Repeat("x", 2_000_000) + "\n"
 	runSteps(t, c, []commandStep{
 		{line: "topic create big -c max.message.bytes=8000000"},

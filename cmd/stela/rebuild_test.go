@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // TestDeleteIndex deletes the index of each node in turn. It is rebuilt from the log, and clients see the same data as before.
@@ -23,12 +24,12 @@ func TestDeleteIndex(t *testing.T) {
 	for _, nodes := range []int{1, 3} {
 		t.Run(fmt.Sprintf("nodes=%d", nodes), func(t *testing.T) {
 			c := newTestCluster(t, nodes, "--heartbeat", "5s") // no elections except after restarts
-			c.startAll()
+			c.StartAll()
 			fillCluster(t, c)
 			before := digestOf(t, c)
 			for node := 1; node <= nodes; node++ {
-				c.stop(node)
-				folder := filepath.Join(c.directory(node), "index")
+				c.Stop(node)
+				folder := filepath.Join(c.Directory(node), "index")
 				entries, err := os.ReadDir(folder)
 				if err != nil || len(entries) == 0 {
 					t.Fatalf("nothing to delete in %s: %v", folder, err)
@@ -36,8 +37,8 @@ func TestDeleteIndex(t *testing.T) {
 				if err := os.RemoveAll(folder); err != nil {
 					t.Fatal(err)
 				}
-				c.start(node)
-				c.ready()
+				c.Start(node)
+				c.AwaitReady()
 			}
 			after := digestOf(t, c)
 			t.Logf("digest before %s, after %s", before, after)
@@ -74,13 +75,13 @@ func fillCluster(t *testing.T, c *testCluster) {
 	if err := cl.Flush(ctx); err != nil {
 		t.Fatal(err)
 	}
-	mustStela(t, "", "consume", "orders", "-b", c.kafka(1), "--group", "audit", "-n", "1000")
+	mustStela(t, "", "consume", "orders", "-b", c.Kafka(1), "--group", "audit", "-n", "1000")
 	for version := range 5 {
 		expect := "none"
 		if version > 0 {
 			expect = fmt.Sprint(version - 1)
 		}
-		mustStela(t, "", "stream", "append", "ledger", "acct-1", "--http", c.http(1), "--expect", expect, "-d", fmt.Sprintf(`{"n":%d}`, version))
+		mustStela(t, "", "stream", "append", "ledger", "acct-1", "--http", c.HTTP(1), "--expect", expect, "-d", fmt.Sprintf(`{"n":%d}`, version))
 	}
 }
 
@@ -89,7 +90,7 @@ func digestOf(t *testing.T, c *testCluster) string {
 	t.Helper()
 	adm := kadm.NewClient(c.client())
 	digest := ""
-	eventually(t, "a digest", func(ctx context.Context) error {
+	testcluster.Eventually(t, "a digest", func(ctx context.Context) error {
 		hash := sha256.New()
 		err := errors.Join(hashTopics(ctx, hash, adm), hashGroup(ctx, hash, adm))
 		digest = fmt.Sprintf("%x", hash.Sum(nil)[:8])
@@ -97,11 +98,11 @@ func digestOf(t *testing.T, c *testCluster) string {
 	})
 	hash := sha256.New()
 	for _, topic := range digestedTopics() {
-		out := mustStela(t, "", "consume", topic, "-b", c.kafka(1), "--from-beginning", "--exit", "-f", `%p %o %d %k %v %h\n`)
+		out := mustStela(t, "", "consume", topic, "-b", c.Kafka(1), "--from-beginning", "--exit", "-f", `%p %o %d %k %v %h\n`)
 		lines := slices.Sorted(slices.Values(strings.Split(out, "\n")))
 		fmt.Fprintln(hash, topic, len(lines), lines)
 	}
-	fmt.Fprintln(hash, mustStela(t, "", "stream", "read", "ledger", "acct-1", "--http", c.http(1), "-o", "json"))
+	fmt.Fprintln(hash, mustStela(t, "", "stream", "read", "ledger", "acct-1", "--http", c.HTTP(1), "-o", "json"))
 	return digest + fmt.Sprintf("%x", hash.Sum(nil)[:8])
 }
 

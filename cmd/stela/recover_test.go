@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // fill writes count records to a topic, one by one.
@@ -26,27 +28,27 @@ func (c *testCluster) fill(cl *kgo.Client, topic string, count int) {
 // TestRecoverNode removes the log of a single node. The node refuses to start until the loss is accepted.
 func TestRecoverNode(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	c.createTopic("t", 1, nil)
 	c.fill(c.client(), "t", 20)
-	c.stop(1)
-	if err := os.RemoveAll(filepath.Join(c.directory(1), "log")); err != nil {
+	c.Stop(1)
+	if err := os.RemoveAll(filepath.Join(c.Directory(1), "log")); err != nil {
 		t.Fatal(err)
 	}
-	checkCommandFails(t, c.arguments(1), c.directory(1), "the whole log", "stela recover")
+	checkCommandFails(t, c.Arguments(1), c.Directory(1), "the whole log", "stela recover")
 	for _, args := range [][]string{{}, {"--accept-loss"}} {
-		out := mustStela(t, "", append([]string{"recover", "--data", c.directory(1)}, args...)...)
+		out := mustStela(t, "", append([]string{"recover", "--data", c.Directory(1)}, args...)...)
 		if !strings.Contains(out, "LOST RECORDS") || !strings.Contains(out, "20") {
 			t.Errorf("recover %v says %s", args, out)
 		}
 		t.Log(out)
 	}
-	c.startAll()
-	if out := mustStela(t, "", "topic", "describe", "t", "-b", c.brokers()[0]); !strings.Contains(out, "20") {
+	c.StartAll()
+	if out := mustStela(t, "", "topic", "describe", "t", "-b", c.Brokers()[0]); !strings.Contains(out, "20") {
 		t.Errorf("the topic is %s", out)
 	}
 	c.fill(c.client(), "t", 1)
-	checkCommandFails(t, []string{"recover", "--data", c.directory(1)}, "in use by another process", "stop the other process")
+	checkCommandFails(t, []string{"recover", "--data", c.Directory(1)}, "in use by another process", "stop the other process")
 	checkCommandFails(t, []string{"recover", "--data", t.TempDir()}, "no identity")
 }
 
@@ -54,34 +56,34 @@ func TestRecoverNode(t *testing.T) {
 // cluster waits for it, names it, and then repairs itself.
 func TestLostLogWhileOneIsDown(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.startAll()
+	c.StartAll()
 	c.createTopic("t", 1, nil)
 	cl := c.client()
 	c.fill(cl, "t", 20)
 	leader := c.leader(cl, "t", 0)
 	lost, late := leader%3+1, (leader+1)%3+1
-	c.kill(late)
+	c.Kill(late)
 	c.fill(cl, "t", 20) // on the leader and the node that will lose its log
-	c.kill(leader)
-	c.kill(lost)
-	if err := os.RemoveAll(filepath.Join(c.directory(lost), "log")); err != nil {
+	c.Kill(leader)
+	c.Kill(lost)
+	if err := os.RemoveAll(filepath.Join(c.Directory(lost), "log")); err != nil {
 		t.Fatal(err)
 	}
-	c.start(lost)
-	c.start(late)
+	c.Start(lost)
+	c.Start(late)
 	want := fmt.Sprintf("node %d is needed and does not answer", leader)
-	eventually(t, "the node that is needed", func(ctx context.Context) error {
-		if err := readiness(ctx, c.http(late), c.Security); err == nil || !strings.Contains(err.Error(), want) {
+	testcluster.Eventually(t, "the node that is needed", func(ctx context.Context) error {
+		if err := readiness(ctx, c.HTTP(late), c.Security); err == nil || !strings.Contains(err.Error(), want) {
 			return fmt.Errorf("node %d says %w, not %q", late, err, want)
 		}
 		return nil
 	})
-	out, problems, _ := stela(t, "", "cluster", "status", "-b", c.kafka(late), "--http", c.http(late))
+	out, problems, _ := stela(t, "", "cluster", "status", "-b", c.Kafka(late), "--http", c.HTTP(late))
 	if !strings.Contains(out, want) {
 		t.Errorf("the status is %s%s", out, problems)
 	}
-	c.start(leader)
-	c.ready()
+	c.Start(leader)
+	c.AwaitReady()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	consumer := c.client(kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(kgo.NewOffset().AtStart()))
@@ -92,8 +94,8 @@ func TestLostLogWhileOneIsDown(t *testing.T) {
 		}
 		read += fetches.NumRecords()
 	}
-	eventually(t, "nothing set aside", func(context.Context) error {
-		left, err := filepath.Glob(filepath.Join(c.directory(lost), "*", "former-*"))
+	testcluster.Eventually(t, "nothing set aside", func(context.Context) error {
+		left, err := filepath.Glob(filepath.Join(c.Directory(lost), "*", "former-*"))
 		if err == nil && len(left) > 0 {
 			err = fmt.Errorf("%v", left)
 		}

@@ -15,6 +15,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // checkCommandFails runs a command that must fail with status 1 and print one line with all of the given texts.
@@ -106,33 +108,33 @@ func TestBadConfiguration(t *testing.T) {
 // TestFolderInUse starts a second process on a running node's directory.
 func TestFolderInUse(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
-	checkCommandFails(t, []string{"serve", "--data", c.directory(1), "--kafka", "127.0.0.1:0", "--http", "127.0.0.1:0"}, c.directory(1), "in use by another process")
-	checkCommandFails(t, []string{"dump", "index", c.directory(1)}, "stop the node first")
+	c.StartAll()
+	checkCommandFails(t, []string{"serve", "--data", c.Directory(1), "--kafka", "127.0.0.1:0", "--http", "127.0.0.1:0"}, c.Directory(1), "in use by another process")
+	checkCommandFails(t, []string{"dump", "index", c.Directory(1)}, "stop the node first")
 }
 
 // TestForeignFolder starts nodes on the data directories of other nodes.
 func TestForeignFolder(t *testing.T) {
 	c := newTestCluster(t, 3)
-	c.startAll()
+	c.StartAll()
 	other := newTestCluster(t, 3)
-	other.startAll()
+	other.StartAll()
 	for node := 1; node <= 3; node++ {
-		other.stop(node)
+		other.Stop(node)
 	}
-	c.stop(3)
-	before := hashFolder(t, other.directory(3))
+	c.Stop(3)
+	before := hashFolder(t, other.Directory(3))
 	t.Run("another node's", func(t *testing.T) {
-		args := c.arguments(3)
-		args[4] = other.directory(2)
-		checkCommandFails(t, args, "node 2", other.directory(2))
+		args := c.Arguments(3)
+		args[4] = other.Directory(2)
+		checkCommandFails(t, args, "node 2", other.Directory(2))
 	})
 	t.Run("another cluster's", func(t *testing.T) {
-		args := c.arguments(3)
-		args[4] = other.directory(3)
-		checkCommandFails(t, args, "cluster", other.directory(3))
+		args := c.Arguments(3)
+		args[4] = other.Directory(3)
+		checkCommandFails(t, args, "cluster", other.Directory(3))
 	})
-	if hashFolder(t, other.directory(3)) != before {
+	if hashFolder(t, other.Directory(3)) != before {
 		t.Error("the other cluster's segments were changed")
 	}
 }
@@ -195,20 +197,20 @@ func TestCorruptSegment(t *testing.T) {
 			}
 			switch name {
 			case "header":
-				checkCommandFails(t, c.arguments(1), path, "nothing was changed or deleted")
+				checkCommandFails(t, c.Arguments(1), path, "nothing was changed or deleted")
 			case "payload":
-				c.start(1)
+				c.Start(1)
 				readFragile(t, c)
-				c.kill(1)
+				c.Kill(1)
 			default:
-				c.startAll()
-				eventually(t, "the repair", func(context.Context) error {
+				c.StartAll()
+				testcluster.Eventually(t, "the repair", func(context.Context) error {
 					if !bytes.HasPrefix(written(t, path), whole) {
 						return errors.New("the segment is damaged still")
 					}
 					return nil
 				})
-				c.kill(1)
+				c.Kill(1)
 				mustStela(t, "", "dump", "segment", path)
 				return
 			}
@@ -224,7 +226,7 @@ const fragileMarker = "the record that will rot"
 // fillFragile writes records, kills the node and returns the position of the marked one.
 func fillFragile(t *testing.T, c *testCluster) (path string, at int64) {
 	t.Helper()
-	c.startAll()
+	c.StartAll()
 	cl := c.client(kgo.DefaultProduceTopic("fragile"), kgo.AllowAutoTopicCreation())
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
@@ -237,8 +239,8 @@ func fillFragile(t *testing.T, c *testCluster) (path string, at int64) {
 			t.Fatal(err)
 		}
 	}
-	c.kill(1) // detection at the start must not depend on an orderly shutdown
-	path, at = findInSegments(t, c.directory(1), fragileMarker)
+	c.Kill(1) // detection at the start must not depend on an orderly shutdown
+	path, at = findInSegments(t, c.Directory(1), fragileMarker)
 	mustStela(t, "", "dump", "segment", path)
 	return path, at
 }

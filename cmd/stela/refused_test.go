@@ -29,11 +29,11 @@ func TestRefused(t *testing.T) {
 		}
 	}
 	open := newTestCluster(t, 1)
-	open.startAll()
+	open.StartAll()
 	secured := newTestCluster(t, 1, "--certs", folder, "--auth", "required")
 	login := secured.loginAs(folder)
-	secured.startAll()
-	admin := append(login, "-b", secured.kafka(1))
+	secured.StartAll()
+	admin := append(login, "-b", secured.Kafka(1))
 	mustStela(t, "", append([]string{"topic", "create", "orders", "-c", "eventstore.enable=true"}, admin...)...)
 	mustStela(t, "secret\n", append([]string{"user", "set", "alice"}, admin...)...)
 	mustStela(t, "", append([]string{"acl", "allow", "alice", "describe", "--topic", "orders", "--group", "mine"}, admin...)...)
@@ -60,7 +60,7 @@ func TestRefused(t *testing.T) {
 		{cluster: open, line: "topic list --certs " + folder, wanted: []string{"has no TLS", "leave out --certs"}},
 		{cluster: open, line: "topic list --user alice --password-file " + password, wanted: []string{"leave out --user"}},
 	} {
-		args := append(strings.Fields(test.line), "-b", test.cluster.kafka(1), "--http", test.cluster.http(1))
+		args := append(strings.Fields(test.line), "-b", test.cluster.Kafka(1), "--http", test.cluster.HTTP(1))
 		_, problems, status := stela(t, test.stdin, args...)
 		if status != 1 || strings.Count(problems, "\n") != 1 || strings.Contains(problems, "secret") {
 			t.Errorf("stela %s: status %d, %q", test.line, status, problems)
@@ -71,6 +71,6 @@ func TestRefused(t *testing.T) {
 			}
 		}
 	}
-	elsewhere := strings.Replace(secured.kafka(1), "127.0.0.1", "localhost", 1)
+	elsewhere := strings.Replace(secured.Kafka(1), "127.0.0.1", "localhost", 1)
 	checkCommandFails(t, []string{"topic", "list", "--certs", folder, "-b", elsewhere}, "localhost", "stela cert --node")
 }

@@ -15,18 +15,20 @@ import (
 
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testport"
 )
 
 // startSecure starts a command that prints how to connect, and returns the commands.
 func startSecure(t *testing.T, args ...string) (p *process.Process, commands []string) {
 	t.Helper()
-	said := &transcript{}
+	said := &testcluster.Output{}
 	p, err := process.Start(process.Config{Path: binary(), Args: args, Output: said})
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(p.Kill)
-	eventually(t, "commands to connect", func(context.Context) error {
+	testcluster.Eventually(t, "commands to connect", func(context.Context) error {
 		commands = nil
 		for line := range strings.Lines(said.String()) {
 			if rest, ok := strings.CutPrefix(line, "  stela "); ok {
@@ -43,7 +45,7 @@ func startSecure(t *testing.T, args ...string) (p *process.Process, commands []s
 
 // TestServeSecure runs the commands that 'stela serve --secure' prints, on a new folder and again after a restart.
 func TestServeSecure(t *testing.T) {
-	data, port := t.TempDir(), freePorts(t, 2)
+	data, port := t.TempDir(), testport.Reserve(t, 2)
 	args := []string{"serve", "--secure", "--data", data, "--disk-hang", "1m", "--kafka", address(port), "--http", address(port + 1)}
 	p, commands := startSecure(t, args...)
 	for _, line := range commands {
@@ -71,7 +73,7 @@ func TestServeSecure(t *testing.T) {
 func address(port int) string { return "127.0.0.1:" + strconv.Itoa(port) }
 
 func TestClusterUpSecure(t *testing.T) {
-	data, port := t.TempDir(), freePorts(t, 9)
+	data, port := t.TempDir(), testport.Reserve(t, 9)
 	_, commands := startSecure(t, "cluster", "up", "--secure", "--data", data, "--kafka-port", strconv.Itoa(port),
 		"--http-port", strconv.Itoa(port+3), "--raft-port", strconv.Itoa(port+6), "--", "--disk-hang", "1m")
 	for _, line := range commands {

@@ -56,15 +56,15 @@ func TestSlowDisks(t *testing.T) {
 	}
 	produce("first")
 	produce("second")
-	c.running()
+	c.CheckRunning()
 	killed := c.leader(cl, "t", 0)
-	c.kill(killed)
+	c.Kill(killed)
 	produce("third")
 	c.Start(killed)
 	produce("fourth")
-	c.ready() // the node catches up, which may take another election
-	c.running()
-	out := mustStela(t, "", "consume", "t", "--from-beginning", "--exit", "--brokers", strings.Join(c.brokers(), ","))
+	c.AwaitReady() // the node catches up, which may take another election
+	c.CheckRunning()
+	out := mustStela(t, "", "consume", "t", "--from-beginning", "--exit", "--brokers", strings.Join(c.Brokers(), ","))
 	if out != "first\nsecond\nthird\nfourth\n" {
 		t.Errorf("consumed %q", out)
 	}

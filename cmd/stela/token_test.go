@@ -67,9 +67,9 @@ func TestToken(t *testing.T) {
 		"-c", "sasl.oauthbearer.jwks.endpoint.url=file://"+write("keys.json", keys), "-c", "sasl.oauthbearer.expected.audience=stela",
 		"-c", "sasl.oauthbearer.expected.issuer=test")
 	c.loginAs(folder)
-	c.startAll()
+	c.StartAll()
 	with := func(token string, args ...string) []string {
-		return append(args, "--certs", public, "--token-file", token, "-b", c.kafka(1), "--http", c.http(1))
+		return append(args, "--certs", public, "--token-file", token, "-b", c.Kafka(1), "--http", c.HTTP(1))
 	}
 	mustStela(t, "", with(valid, "topic", "create", "orders", "-c", "eventstore.enable=true")...)
 	mustStela(t, "", with(valid, "stream", "append", "orders", "k", "--type", "placed", "-d", "{}")...)

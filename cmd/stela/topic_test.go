@@ -7,7 +7,7 @@ import (
 
 func TestShopTopicsAreOrdinaryUntilConverted(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	runSteps(t, c, []commandStep{
 		{line: "topic create payment-events -c cleanup.policy=compact", out: []string{"payment-events"}},
 		{line: "topic alter payment-events -p 3", out: []string{"changed"}},
@@ -30,14 +30,14 @@ func TestShopTopicsAreOrdinaryUntilConverted(t *testing.T) {
 
 func TestTopicConfigsWithoutEffectAreReported(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	for _, step := range []struct{ line, out, warning string }{
 		{line: "topic create t -c flush.ms=1", warning: "flush.ms of topic t has no effect here. Every batch"},
 		{line: "topic alter t --delete-config flush.ms -c retention.ms=5000"},
 		{line: "topic alter t -c cleanup.policy=compact", warning: "retention.ms of topic t has no effect while cleanup.policy"},
 		{line: "topic describe t", out: "5000 (has no effect while cleanup.policy does not include delete)"},
 	} {
-		out, problems, status := stela(t, "", append(strings.Fields(step.line), "-b", c.kafka(1))...)
+		out, problems, status := stela(t, "", append(strings.Fields(step.line), "-b", c.Kafka(1))...)
 		if status != 0 || !strings.Contains(out, step.out) || !strings.Contains(problems, step.warning) || (problems == "") != (step.warning == "") {
 			t.Errorf("%s: status %d\n%s%s", step.line, status, out, problems)
 		}
@@ -46,7 +46,7 @@ func TestTopicConfigsWithoutEffectAreReported(t *testing.T) {
 
 func TestScriptsReportConfigsWithoutEffect(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	for _, step := range []struct{ line, warning string }{
 		{"kafka-topics.sh --create --topic t --config flush.ms=1", "flush.ms of topic t has no effect"},
 		{"kafka-configs.sh --alter --topic t --delete-config flush.ms --add-config retention.ms=5000", ""},
@@ -54,7 +54,7 @@ func TestScriptsReportConfigsWithoutEffect(t *testing.T) {
 		{"kafka-configs.sh --alter --broker-defaults --add-config num.io.threads=8", "num.io.threads of all brokers has no effect"},
 		{"kafka-configs.sh --alter --broker 1 --add-config num.network.threads=4", "num.network.threads of broker 1 has no effect"},
 	} {
-		_, problems, status := stela(t, "", append(strings.Fields(step.line), "--bootstrap-server", c.kafka(1))...)
+		_, problems, status := stela(t, "", append(strings.Fields(step.line), "--bootstrap-server", c.Kafka(1))...)
 		if status != 0 || !strings.Contains(problems, step.warning) || (problems == "") != (step.warning == "") {
 			t.Errorf("%s: status %d, %q", step.line, status, problems)
 		}

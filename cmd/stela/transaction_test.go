@@ -13,7 +13,7 @@ import (
 // openTransaction creates topic t and writes a value to it, in a transaction of the id "writer".
 func openTransaction(t *testing.T, c *testCluster, value string) *kgo.Client {
 	t.Helper()
-	mustStela(t, "", "topic", "create", "t", "-p", "1", "-b", c.kafka(1))
+	mustStela(t, "", "topic", "create", "t", "-p", "1", "-b", c.Kafka(1))
 	producer := c.client(kgo.TransactionalID("writer"), kgo.TransactionTimeout(15*time.Minute))
 	if err := producer.BeginTransaction(); err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func openTransaction(t *testing.T, c *testCluster, value string) *kgo.Client {
 // script asks for a timeout of 1 s, since the cluster may no longer allow that of the producer.
 func TestForceTerminateTransaction(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	producer := openTransaction(t, c, "aborted")
 	runScripts(t, c, []scriptStep{
 		{line: "kafka-console-producer.sh --topic t", stdin: "later\n"},
@@ -47,7 +47,7 @@ func TestForceTerminateTransaction(t *testing.T) {
 // TestReadToMarker: the last offset of a topic may be a transaction's marker, which is no record to print or to wait for.
 func TestReadToMarker(t *testing.T) {
 	c := newTestCluster(t, 1)
-	c.startAll()
+	c.StartAll()
 	producer := openTransaction(t, c, "a")
 	if err := producer.EndTransaction(t.Context(), kgo.TryCommit); err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func TestReadToMarker(t *testing.T) {
 	// The marker has been written once the record can be read as committed.
 	runScripts(t, c, []scriptStep{{line: "kafka-console-consumer.sh --topic t --from-beginning --isolation-level read_committed --max-messages 1", out: "a\n"}})
 	for _, line := range []string{"consume t --from-beginning --exit", "consume t --tail 5 --exit", "consume t --group g --exit", "replay t"} {
-		if out := mustStela(t, "", append(strings.Fields(line), "-b", c.kafka(1))...); out != "a\n" {
+		if out := mustStela(t, "", append(strings.Fields(line), "-b", c.Kafka(1))...); out != "a\n" {
 			t.Errorf("stela %s printed %q, want only the record", line, out)
 		}
 	}

@@ -26,8 +26,8 @@ func TestDocumentedReadinessCheck(t *testing.T) {
 	folder := filepath.Join(t.TempDir(), "certs")
 	mustStela(t, "", "cert", "--certs", folder, "--node", "1=a")
 	c := newTestCluster(t, 1, "--certs", folder, "--auth", "required")
-	c.start(1)
+	c.Start(1)
 	c.Eventually(check[0], func(ctx context.Context) error {
-		return exec.CommandContext(ctx, "curl", check[1], check[2]+"://"+c.http(1)+check[3]).Run()
+		return exec.CommandContext(ctx, "curl", check[1], check[2]+"://"+c.HTTP(1)+check[3]).Run()
 	})
 }
