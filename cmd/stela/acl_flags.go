@@ -33,6 +33,13 @@ func (c *aclFlags) add(cmd *cobra.Command) {
 	flags.StringArrayVar(&c.transactionalIDs, "transactional-id", nil, "a transactional `id`; a trailing * matches a prefix; may be repeated")
 	flags.BoolVar(&c.cluster, "cluster", false, "the cluster itself")
 	flags.StringSliceVar(&c.hosts, "host", nil, "apply only to clients at these IP `addresses`; may be repeated")
+	// A command without a resource selects every resource, which is not what --cluster=false means.
+	cmd.PreRunE = func(*cobra.Command, []string) error {
+		if flags.Changed("cluster") && !c.cluster && len(c.resources()) == 0 {
+			return command.Usagef("--cluster=false names no resource; use --topic, --group or --transactional-id")
+		}
+		return nil
+	}
 }
 
 // resources returns what the flags name. A star at the end of a longer name makes it a prefix.

@@ -20,6 +20,7 @@ func TestAmbiguousFlagsAreRejected(t *testing.T) {
 		"replay t --key=":                                "--key is empty",
 		"acl delete ann --topic=":                        "--topic is empty",
 		"acl delete ann --topic=,":                       "--topic is empty",
+		"acl delete ann --cluster=false":                 "names no resource",
 		"acl delete ann --host=":                         "--host is empty",
 		"acl deny user:ann read --topic t":               "write User:ann",
 		"acl deny svc:billing read --topic t":            "write User:svc:billing",
