@@ -11,7 +11,7 @@ import (
 
 const (
 	cleanerRateConfig = "log.cleaner.io.max.bytes.per.second"
-	// pausedCleanerRate is the lowest rate that a node accepts, a five-hundredth of the default.
+	// pausedCleanerRate is the lowest rate that a node accepts.
 	pausedCleanerRate = "65536"
 	// rateDelay is how long a cleaner may need to notice another rate (its maxPause). Latencies of that time count for neither side.
 	rateDelay = 1200 * time.Millisecond
