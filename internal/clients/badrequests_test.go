@@ -17,10 +17,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // answerTimeout is far above what any of these requests may take.

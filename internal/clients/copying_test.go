@@ -12,11 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/stela-db/stela/internal/testcluster"
 )
 
 const (

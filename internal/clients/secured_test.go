@@ -14,10 +14,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // A securedCluster requires TLS and a login. alice may use the topics and groups whose names begin with "secured-".

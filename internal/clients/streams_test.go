@@ -17,11 +17,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
-
 	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/internal/testport"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 )
 
 // newestKafka is the release whose client, tools, Streams and Connect are tested.
