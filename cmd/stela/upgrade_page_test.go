@@ -13,7 +13,10 @@ import (
 // like the three machines on the same page.
 func TestDocumentedReadinessCheck(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
-		t.Skip("curl is not installed")
+		if os.Getenv("CI") == "true" {
+			t.Fatal("curl is not installed")
+		}
+		t.Skip("NOT TESTED: curl is not installed")
 	}
 	page, err := os.ReadFile("../../docs/operations.md")
 	if err != nil {
