@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -170,26 +171,41 @@ func repeated(t *testing.T, producer int64) []byte {
 	return batch
 }
 
-// repeat sends the same batch of an idempotent producer on each call and returns the offset in the response.
-func (n *nodes) repeat(ctx context.Context) int64 {
+// repeat sends the same batch of an idempotent producer on each call and returns the offset in the
+// response. Like any producer it retries, because a new leader rejects writes until it has applied
+// its log.
+func (n *nodes) repeat() (offset int64) {
 	n.t.Helper()
 	const producer = 4711
 	c := n.franz()
-	topics, err := kadm.NewClient(c).ListTopics(ctx, "repeated")
-	must(n.t, "metadata", err)
-	partition := kmsg.NewProduceRequestTopicPartition()
-	partition.Records = repeated(n.t, producer)
-	topic := kmsg.NewProduceRequestTopic()
-	topic.Topic, topic.TopicID, topic.Partitions = "repeated", topics["repeated"].ID, append(topic.Partitions, partition)
-	request := kmsg.NewPtrProduceRequest()
-	request.Acks, request.TimeoutMillis, request.Topics = -1, 10_000, append(request.Topics, topic)
-	response, err := c.Broker(int(topics["repeated"].Partitions[0].Leader)).Request(ctx, request)
-	must(n.t, "produce duplicate", err)
-	stored := response.(*kmsg.ProduceResponse).Topics[0].Partitions[0]
-	if stored.ErrorCode != 0 {
-		n.t.Fatalf("produce duplicate: error %d", stored.ErrorCode)
-	}
-	return stored.BaseOffset
+	n.Eventually("produce duplicate", func(ctx context.Context) error {
+		metadata, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, c)
+		if err != nil {
+			return err
+		}
+		i := slices.IndexFunc(metadata.Topics, func(t kmsg.MetadataResponseTopic) bool { return *t.Topic == "repeated" })
+		if i < 0 || len(metadata.Topics[i].Partitions) == 0 {
+			return kerr.UnknownTopicOrPartition
+		}
+		described := &metadata.Topics[i]
+		partition := kmsg.NewProduceRequestTopicPartition()
+		partition.Records = repeated(n.t, producer)
+		topic := kmsg.NewProduceRequestTopic()
+		topic.Topic, topic.TopicID, topic.Partitions = "repeated", described.TopicID, append(topic.Partitions, partition)
+		request := kmsg.NewPtrProduceRequest()
+		request.Acks, request.TimeoutMillis, request.Topics = -1, 10_000, append(request.Topics, topic)
+		response, err := request.RequestWith(ctx, c.Broker(int(described.Partitions[0].Leader)))
+		if err != nil {
+			return err
+		}
+		stored := response.Topics[0].Partitions[0]
+		offset = stored.BaseOffset
+		if err = kerr.ErrorForCode(stored.ErrorCode); !kerr.IsRetriable(err) {
+			must(n.t, "produce duplicate", err)
+		}
+		return err
+	})
+	return offset
 }
 
 // describe reads all data and returns one line per item.
@@ -198,7 +214,7 @@ func (n *nodes) describe() []string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	lines := []string{fmt.Sprint("a repeated batch is at offset ", n.repeat(ctx))}
+	lines := []string{fmt.Sprint("a repeated batch is at offset ", n.repeat())}
 	admin := kadm.NewClient(n.franz())
 	topics, err := admin.ListTopics(ctx)
 	must(t, "list topics", err)
