@@ -34,7 +34,6 @@ var differences = []difference{
 	{`AlterUserSCRAMCredentials Upsertions.* (illegal|null|empty|garbage)`, `NONE`, `UNACCEPTABLE_CREDENTIAL`, "nobody could log in with it"},
 	{`WriteTxnMarkers Markers.(Producer|Coordinator)Epoch .*`, `INVALID_PRODUCER_EPOCH`, `NONE`, "without an open transaction there is nothing to end"},
 	{`(Describe|Create|Delete)ACLs .*(Type|Operation) .*`, `NONE`, `INVALID_REQUEST`, "a filter or rule with unknown types would never match; users are not a resource"},
-	{`CreateACLs Creations.Host (unknown|long)`, `NONE`, `INVALID_REQUEST`, "a rule for a host that is no address would never match"},
 	{`(IncrementalAlter|Alter)Configs Resources.ResourceName empty`, `INVALID_REQUEST`, `INVALID_TOPIC_EXCEPTION`, "the name is what is wrong"},
 	{`(AlterReplicaLogDirs|DescribeProducers) .*Topics.Topic .*`, `INVALID_TOPIC_EXCEPTION`, `LOG_DIR_NOT_FOUND|UNKNOWN_TOPIC_OR_PARTITION`, "a topic that cannot exist does not exist"},
 	{`(DeleteGroups|OffsetDelete) Groups? .*`, `NONE`, `GROUP_ID_NOT_FOUND`, "a group that only has offsets of an open transaction does not exist yet"},

@@ -40,7 +40,7 @@ func (k known) values() map[string]any {
 		"Acks": -1, "NumPartitions": 1, "ReplicationFactor": 1, "Count": 2, "Timestamp": -1, "Iterations": 4096, "Upsertions.Mechanism": 1, "Deletions.Mechanism": 1, "Replicas": 1,
 		"ResourceType": 2, "ResourcePatternType": 3, "Operation": 3, "PermissionType": 3, "MaxLifetimeMillis": -1, "Offset": 0,
 		"Records": batch(), "Salt": []byte("salt"), "SaltedPassword": make([]byte, 32), "HMAC": []byte("no such token"),
-		"ResponsePartitionLimit": 100, "DurationFilterMillis": -1, "ResourceTypes": 2,
+		"ResponsePartitionLimit": 100, "DurationFilterMillis": -1, "ResourceTypes": 2, "Feature": "transaction.version", "MaxVersionLevel": 2, "UpgradeType": 1,
 	}
 }
 

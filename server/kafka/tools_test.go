@@ -75,6 +75,11 @@ func walkUpdateFeatures(a *apiTest) {
 			a.check("results", len(out.Results) == 1 && out.Results[0].Feature == c.feature && out.Results[0].ErrorCode == 0, out)
 		}
 	}
+	if a.version >= 1 {
+		in := kmsg.NewPtrUpdateFeaturesRequest()
+		in.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: "share.version", UpgradeType: 4}}
+		a.code("unknown upgrade type", a.roundTrip(in).(*kmsg.UpdateFeaturesResponse).ErrorCode, kerr.InvalidUpdateVersion.Code)
+	}
 }
 
 // The docs tell users that lag monitors must ask for offsets, since commits are not in a topic.
