@@ -49,7 +49,8 @@ func writeCompatibility() error {
 	page := &strings.Builder{}
 	page.WriteString(`# Compatibility
 
-What Kafka's clients and tools can do with Stela, found out with clusters of three processes by ` + "`make clients`" + `, which writes this page.
+This page shows which features of Kafka's clients and tools work with Stela. ` + "`make clients`" + ` tests
+them against three-node clusters and generates the page.
 
 | client | feature | result |
 |---|---|---|
@@ -60,8 +61,8 @@ What Kafka's clients and tools can do with Stela, found out with clusters of thr
 	fmt.Fprintf(page, `
 ## Wrong requests
 
-Requests in which one field is wrong get the same error codes as from Kafka %s, with these exceptions. The first column is a regular expression
-for the API, the field and what is wrong.
+Stela responds to a request with one invalid field with the same error code as Kafka %s, apart from
+these exceptions. The first column is a regular expression for the API, the field and its defect.
 
 | request | Kafka | Stela | why |
 |---|---|---|---|
@@ -70,8 +71,9 @@ for the API, the field and what is wrong.
 		fmt.Fprintf(page, "| %s | %s | %s | %s |\n", cell(d.request), cell(d.kafka), cell(d.stela), d.reason)
 	}
 	page.WriteString(`
-[Kafka clients](kafka-clients.md#served-apis) lists the API keys with their versions, [what is refused](kafka-clients.md#what-is-missing) and
-why, and the [differences in behaviour](kafka-clients.md#differences-in-behaviour).
+[Kafka clients](kafka-clients.md#served-apis) lists the APIs with their versions, the
+[missing features](kafka-clients.md#what-is-missing), and the
+[differences in behaviour](kafka-clients.md#differences-in-behaviour).
 `)
 	return os.WriteFile(compatibilityPage, []byte(page.String()), 0o644)
 }
