@@ -38,6 +38,16 @@ func (f *fatalState) failAndBlock(err error) {
 // unblock releases all goroutines that are blocked in failAndBlock.
 func (f *fatalState) unblock() { f.once.Do(func() { close(f.unblocked) }) }
 
+// isUnblocked reports whether unblock was called, which happens when the instance shuts down.
+func (f *fatalState) isUnblocked() bool {
+	select {
+	case <-f.unblocked:
+		return true
+	default:
+		return false
+	}
+}
+
 // err returns the first error, or nil.
 func (f *fatalState) err() error {
 	f.mu.Lock()

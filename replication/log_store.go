@@ -138,6 +138,11 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 			return raft.ErrLogNotFound
 		}
 	}
+	// The log is closed after Raft has shut down, but Raft does not wait for the goroutine that reads
+	// the oldest entry for its metrics.
+	if errors.Is(err, log.ErrClosed) && s.failure.isUnblocked() {
+		return err
+	}
 	// Raft panics or stops making progress on any other error.
 	s.failure.failAndBlock(fmt.Errorf("read raft entry %d: %w", index, err))
 	*l = raft.Log{Index: index, Type: raft.LogNoop}

@@ -8,6 +8,10 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/stela-db/stela/log"
 )
 
 // TestStoppedFollowerHasAppliedAll checks that a follower applies all acknowledged entries before it shuts down, even
@@ -142,4 +146,23 @@ func TestStopWithBacklog(t *testing.T) {
 			c.agree(1, want)
 		})
 	}
+}
+
+// Raft does not wait for the goroutine that reads the oldest entry for its metrics, so that
+// goroutine may read the log after the node has closed it. This is not a disk failure.
+func TestRaftReadsAfterClose(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 1, nil)
+		c.startAll()
+		defer c.stopAll()
+		n := c.leader(1)
+		store := n.node.Group(1).currentInstance().store
+		n.stop()
+		if err := store.GetLog(1, new(raft.Log)); !errors.Is(err, log.ErrClosed) {
+			t.Errorf("read: %v, want %v", err, log.ErrClosed)
+		}
+		if err := n.fatalError(); err != nil {
+			t.Errorf("the node failed: %v", err)
+		}
+	})
 }
