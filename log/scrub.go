@@ -17,13 +17,27 @@ const checkBytes = 1 << 20
 // damaged records; Stats reports what could not be repaired. pace is called with the number of bytes before each
 // read, and can end the check by returning an error. If the segment was removed, the error wraps ErrNotFound.
 func (l *Log) CheckSegment(ctx context.Context, number int64, pace func(bytes int) error) error {
+	return l.checkSegment(ctx, number, pace, nil)
+}
+
+// FindDamage is like CheckSegment, but changes nothing. It returns the places whose damage the
+// checksums cannot correct.
+func (l *Log) FindDamage(ctx context.Context, number int64, pace func(bytes int) error) (places []string, err error) {
+	err = l.checkSegment(ctx, number, pace, func(pos record.Position) {
+		_, offset := segment.SplitPosition(pos)
+		places = append(places, fmt.Sprintf("%s at byte %d", l.config.FS.PathJoin(l.config.Dir, segment.Name(number)), offset))
+	})
+	return places, err
+}
+
+func (l *Log) checkSegment(ctx context.Context, number int64, pace func(bytes int) error, onDamage func(record.Position)) error {
 	start, end, ok := l.writer.durableRange(number)
 	if !ok {
 		return fmt.Errorf("check segment %d: %w", number, ErrNotFound)
 	}
 	path := l.config.FS.PathJoin(l.config.Dir, segment.Name(number))
 	source := &pacedReader{log: l, path: path, pace: pace, buffer: newAlignedBuffer(checkBytes)}
-	c := checker{log: l, file: l.readers.describe(source, path, number)}
+	c := checker{log: l, file: l.readers.describe(source, path, number), onDamage: onDamage}
 	if _, err := c.file.ReadSegmentHeader(segment.SegmentHeaderBlock); err != nil {
 		if !IsDamage(err) {
 			return l.notFoundIfRemoved(number, err)
@@ -71,9 +85,15 @@ type checker struct {
 	log     *Log
 	file    segment.File
 	payload []byte
+	// onDamage, if set, takes the place of repairs and of their log messages.
+	onDamage func(record.Position)
 }
 
 func (c *checker) reportUnrepaired(pos record.Position, cause error) {
+	if c.onDamage != nil {
+		c.onDamage(pos)
+		return
+	}
 	c.log.repairer.countDamage(pos, cause)
 	c.log.config.Logger.Error("cannot repair damaged bytes yet, retrying", "cause", cause)
 }
@@ -107,6 +127,14 @@ func (c *checker) records(ctx context.Context, from, to int64) (int64, error) {
 
 // repair repairs a record that is still needed.
 func (c *checker) repair(shard record.Shard, info EntryInfo, cause error) {
+	if c.onDamage != nil {
+		if restored, err := c.log.repairer.rebuildRecord(c.log.Shard(shard), info); err != nil {
+			c.onDamage(info.Position)
+		} else {
+			restored.frame.Release()
+		}
+		return
+	}
 	err := c.log.repairer.repair(c.log.Shard(shard), info, cause)
 	switch {
 	case errors.Is(err, ErrNotFound):

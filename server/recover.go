@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	iofs "io/fs"
@@ -41,6 +42,8 @@ type RecoverConfig struct {
 	Logger  *slog.Logger // default: none
 	// Accept changes the directory. Without it, Recover only reports what it would do.
 	Accept bool
+	// Progress, if set, is told how many bytes of the log have been checked for damage.
+	Progress func(done, total int64)
 }
 
 // A Recovery is what Recover has found.
@@ -53,6 +56,9 @@ type Recovery struct {
 	Transactions []recovery.Transaction
 	// UnknownPartitions counts the partitions with records whose creation the metadata has lost.
 	UnknownPartitions int
+	// Damaged lists the places in the log whose records cannot be read. Recovery leaves them, because
+	// truncating the log there would discard all later records as well.
+	Damaged []string
 }
 
 // Recover accepts that a stopped node's directory has lost something, and that the other nodes are gone for good with what only
@@ -110,6 +116,10 @@ func (r *recoveringNode) run() (*Recovery, error) {
 		return nil, err
 	}
 	r.closers = append(r.closers, l.Close)
+	damaged, err := r.findDamage(l)
+	if err != nil {
+		return nil, err
+	}
 	x, err := index.Open(index.Config{FS: fs, Dir: fs.PathJoin(dir, "index"), Logger: logger, Fatal: fail})
 	if err != nil {
 		return nil, err
@@ -135,7 +145,7 @@ func (r *recoveringNode) run() (*Recovery, error) {
 		return nil, err
 	}
 	return &Recovery{
-		Node: identity.Node, Recovery: *found,
+		Node: identity.Node, Recovery: *found, Damaged: damaged,
 		Records: report.Records, Transactions: report.Transactions, UnknownPartitions: report.UnknownPartitions,
 	}, nil
 }
@@ -157,6 +167,30 @@ func (r *recoveringNode) openLog(config log.Config) (*log.Log, []string, error) 
 			return nil, nil, err
 		}
 	}
+}
+
+// findDamage reads the whole log, since opening it verifies only its end.
+func (r *recoveringNode) findDamage(l *log.Log) ([]string, error) {
+	segments := l.Segments()
+	var done, total int64
+	for _, s := range segments {
+		total += s.Bytes
+	}
+	count := func(bytes int) error {
+		if done += int64(bytes); r.config.Progress != nil {
+			r.config.Progress(min(done, total), total)
+		}
+		return nil
+	}
+	var damaged []string
+	for _, s := range segments {
+		places, err := l.FindDamage(context.Background(), s.Number, count)
+		if err != nil && !errors.Is(err, log.ErrNotFound) { // A segment without durable records is not found.
+			return nil, err
+		}
+		damaged = append(damaged, places...)
+	}
+	return damaged, nil
 }
 
 func (r *recoveringNode) close() error {

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +16,7 @@ type recoverReport struct {
 	Node     int32           `json:"node"`
 	Cluster  bool            `json:"cluster"`
 	Missing  []string        `json:"missing"`
+	Damaged  []string        `json:"damaged"`
 	Lost     []recoverRecord `json:"lost"`
 	Accepted bool            `json:"accepted"`
 
@@ -47,7 +49,8 @@ Two situations need this command:
   and they join and catch up.
 
 The command also lists the transactions that the recovery ends, and the torn
-ones: committed transactions that may have lost some of their records.
+ones: committed transactions that may have lost some of their records. It reads
+the whole log, and lists the places where records are damaged.
 
 As long as a majority of the nodes have their data, the cluster repairs the
 others automatically. Before accepting a loss, copy the directory if you have
@@ -67,7 +70,14 @@ func (g *globalFlags) recoverFolder(data string, accept bool) error {
 	if err != nil {
 		return err
 	}
-	found, err := server.Recover(server.RecoverConfig{Data: data, Logger: logger, Accept: accept})
+	const progressInterval = 2 * time.Second
+	printed := time.Now()
+	found, err := server.Recover(server.RecoverConfig{Data: data, Logger: logger, Accept: accept, Progress: func(done, total int64) {
+		if time.Since(printed) >= progressInterval {
+			printed = time.Now()
+			fmt.Fprintf(g.Err, "checking the log: %d of %d MiB\n", done>>20, total>>20)
+		}
+	}})
 	if err != nil {
 		return explainServe(err)
 	}
@@ -77,7 +87,8 @@ func (g *globalFlags) recoverFolder(data string, accept bool) error {
 
 func newRecoverReport(data string, found *server.Recovery, accepted bool) recoverReport {
 	report := recoverReport{
-		Data: data, Node: found.Node, Cluster: found.Cluster, Missing: found.Lost, Accepted: accepted, UnknownPartitions: found.UnknownPartitions,
+		Data: data, Node: found.Node, Cluster: found.Cluster, Missing: found.Lost, Damaged: found.Damaged,
+		Accepted: accepted, UnknownPartitions: found.UnknownPartitions,
 	}
 	for i := range found.Transactions {
 		report.Transactions = append(report.Transactions, newRecoverTransaction(&found.Transactions[i]))
@@ -93,6 +104,9 @@ func (r *recoverReport) tables() []*command.Table {
 	head.Add("directory", r.Data)
 	head.Add("node", r.Node)
 	head.Add("missing", r.missing())
+	for _, place := range r.Damaged {
+		head.Add("damaged", place)
+	}
 	if r.Cluster {
 		head.Add("other nodes", "records that only they had are lost as well")
 	}
@@ -122,8 +136,11 @@ func (r *recoverReport) missing() string {
 }
 
 func (r *recoverReport) next() string {
+	complete := !r.Accepted && !r.Cluster && len(r.Missing)+len(r.Transactions)+r.UnknownPartitions == 0
 	switch {
-	case !r.Accepted && !r.Cluster && len(r.Missing)+len(r.Transactions)+r.UnknownPartitions == 0:
+	case complete && len(r.Damaged) > 0:
+		return "restore the damaged files from a backup, or start the node: it serves all records but the damaged ones"
+	case complete:
 		return "start the node: nothing is missing"
 	case !r.Accepted:
 		return fmt.Sprintf("nothing was changed; 'stela recover --data %s --accept-loss' accepts the loss", r.Data)

@@ -5,12 +5,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/server"
 )
 
 // fill writes count records to a topic, one by one.
@@ -101,4 +103,12 @@ func TestLostLogWhileOneIsDown(t *testing.T) {
 		}
 		return err
 	})
+}
+
+func TestRecoverReportNamesDamage(t *testing.T) {
+	const place = "d/log/000000000001.segment at byte 512"
+	report := newRecoverReport("d", &server.Recovery{Damaged: []string{place}}, false)
+	if !slices.Equal(report.Damaged, []string{place}) || !strings.Contains(report.next(), "restore the damaged files") {
+		t.Errorf("damaged: %q, next: %q", report.Damaged, report.next())
+	}
 }
