@@ -1,0 +1,113 @@
+package index
+
+import (
+	"bytes"
+	"cmp"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/cockroachdb/pebble/v2"
+
+	"github.com/stela-db/stela/log/record"
+)
+
+// streamKeyAt is the position of a stream's key in its rows, after kind, partition and key length.
+const streamKeyAt = 1 + 4 + 4
+
+// A Stream is the key of a stream and its newest version.
+type Stream struct {
+	Key     string
+	Version int64
+}
+
+// Streams returns up to limit streams of a partition whose keys start with prefix, ordered by key
+// length and then by key. Unless after is nil, it starts behind that key, which need not exist.
+//
+// It seeks twice per result and per key length, and passes once over the memtables, whose size is
+// bounded. Its time therefore does not grow with the number of streams or versions.
+func (ix *Index) Streams(partition record.Partition, prefix string, after *string, limit int) ([]Stream, error) {
+	start := partitionPrefix(kindVersion, partition)
+	end := prefixEnd(start)
+	if after != nil {
+		start = prefixEnd(streamPrefix(partition, []byte(*after)))
+	}
+	// The memtables are read before Pebble, because they may be flushed in the meantime.
+	recent := ix.memtables.streams(string(start), string(end), prefix, limit)
+	stored, err := ix.storedStreams(start, end, []byte(prefix), limit)
+	if err != nil {
+		return nil, err
+	}
+	return firstStreams(append(stored, recent...), limit), nil
+}
+
+// firstStreams sorts streams and returns the first limit of them, each with its newest version.
+func firstStreams(streams []Stream, limit int) []Stream {
+	slices.SortFunc(streams, func(a, b Stream) int { return cmp.Or(compareKeys(a.Key, b.Key), cmp.Compare(b.Version, a.Version)) })
+	streams = slices.CompactFunc(streams, func(a, b Stream) bool { return a.Key == b.Key })
+	return streams[:min(len(streams), limit)]
+}
+
+// compareKeys orders the keys of streams like their rows.
+func compareKeys(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) }
+
+// streams returns a superset of the first limit streams in the memtables whose rows lie between
+// start and end and whose keys start with prefix.
+func (m *memtables) streams(start, end, prefix string, limit int) []Stream {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	var found []Stream
+	var last *string // Once limit streams are known, no key behind this one can be among the first.
+	for _, l := range [...]*memtable{m.flushing, m.active} {
+		if l == nil {
+			continue
+		}
+		for row, stream := range l.versions {
+			key := row[streamKeyAt:]
+			if row < start || row >= end || !strings.HasPrefix(key, prefix) || last != nil && compareKeys(key, *last) > 0 {
+				continue
+			}
+			found = append(found, Stream{Key: key, Version: stream.first + int64(len(stream.versions)) - 1})
+			if len(found) > 2*limit {
+				if found = firstStreams(found, limit); len(found) == limit && limit > 0 {
+					last = new(found[limit-1].Key)
+				}
+			}
+		}
+	}
+	return found
+}
+
+// storedStreams is Streams for the rows in Pebble between start and end.
+func (ix *Index) storedStreams(start, end, prefix []byte, limit int) (found []Stream, err error) {
+	it, err := ix.db.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end})
+	if err != nil {
+		return nil, fmt.Errorf("read index: %w", err)
+	}
+	defer func() { err = errors.Join(err, it.Close()) }()
+	for next := start; len(found) < limit && it.SeekGE(next); {
+		row, err := parseVersion(it.Key(), it.Value())
+		if err != nil {
+			return nil, err
+		}
+		if !bytes.HasPrefix(row.Key, prefix) {
+			// Keys with the prefix are adjacent only among the keys of one length.
+			length := max(len(row.Key), len(prefix))
+			if length == len(row.Key) && bytes.Compare(row.Key, prefix) > 0 {
+				length++
+			}
+			next = append(order.AppendUint32(partitionPrefix(kindVersion, row.Partition), uint32(length)), prefix...)
+			continue
+		}
+		next = prefixEnd(streamPrefix(row.Partition, row.Key))
+		if !it.SeekLT(next) {
+			break
+		}
+		if row, err = parseVersion(it.Key(), it.Value()); err != nil {
+			return nil, err
+		}
+		found = append(found, Stream{Key: string(row.Key), Version: row.Version})
+	}
+	return found, it.Error()
+}
