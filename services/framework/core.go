@@ -192,7 +192,7 @@ func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, erro
 	draft := Draft{Stream: stream, Expected: client.Expected(version)}
 	for i := range inputs {
 		in := &inputs[i]
-		decision, err := c.decideOne(tx, in)
+		decision, err := c.decideOne(tx, in, now)
 		if err != nil {
 			return Draft{}, err
 		}
@@ -225,13 +225,17 @@ func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, erro
 // errUndecidable says that a decision fails each time it is taken.
 var errUndecidable = errors.New("cannot decide on the input")
 
-func (c *Core) decideOne(tx *state.Tx, in *Input) (decision Decision, err error) {
+func (c *Core) decideOne(tx *state.Tx, in *Input, now time.Time) (decision Decision, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("%s: decide on %s: %w: panic: %v", c.definition.Name, in.Type, errUndecidable, cause)
 		}
 	}()
-	decision = c.definition.Decide(tx, in.StoredEvent)
+	if c.definition.DecideAt == nil {
+		decision = c.definition.Decide(tx, in.StoredEvent)
+	} else if decision, err = c.definition.DecideAt(tx, in.StoredEvent, now); err != nil {
+		return decision, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)
+	}
 	for _, e := range decision.Events {
 		if _, known := c.decoders[c.definition.Topic].Types[e.EventType()]; !known {
 			return decision, fmt.Errorf("%s: decide on %s: %w: Definition.Decoders has no %s", c.definition.Name, in.Type, errUndecidable, e.EventType())

@@ -36,6 +36,12 @@ type Definition struct {
 	Decide func(tx *state.Tx, in event.StoredEvent) Decision
 	// Effects are the external calls.
 	Effects []Effect
+	// DecideAt is used instead of Decide if it is set. It also gets the time of the decision. An error
+	// has the effect of a panic in Decide: a command fails, and an input of a topic is parked.
+	DecideAt func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error)
+
+	sources   sources // the topics of On and Project, which need no Decoders
+	hasTimers bool
 }
 
 func (d *Definition) foldedTopics() []string {
@@ -62,6 +68,7 @@ func (d *Definition) Validate() error {
 	for _, topic := range slices.Concat(d.foldedTopics(), d.Inputs) {
 		decoder, known := d.decoder(topic)
 		switch {
+		case d.sources[topic] != nil:
 		case topic == "":
 			return fmt.Errorf("service %q has no topic: set Topic, or Folds for a read model", d.Name)
 		case !known || len(decoder.Types) == 0:
@@ -129,6 +136,9 @@ type Effect struct {
 	Failures int
 	// Cooldown is the time between retries while the circuit breaker is open. Default 100 ms.
 	Cooldown time.Duration
+
+	// ownIDs says that each call's Cause has an id of its own, so its outcome is an ordinary input.
+	ownIDs bool
 }
 
 func (e Effect) withDefaults() Effect {

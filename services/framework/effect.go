@@ -201,7 +201,7 @@ func (w *worker) submitOutcome(intent Intent, outcome event.Event) {
 	in.Stream, in.Type, in.Data = intent.Stream, outcome.EventType(), outcome
 	finished := make(chan bool, 1)
 	w.session.queues.enqueue(intent.Stream, task{
-		input:    Input{StoredEvent: in, Outcome: true},
+		input:    Input{StoredEvent: in, Outcome: !w.effect.ownIDs},
 		callback: func(result Result, err error) { finished <- err != nil || !result.Wrote },
 	})
 	// An outcome without an event was overtaken by another event. If a call is pending now, it is made after a backoff.

@@ -18,6 +18,10 @@ const (
 // decode decodes a record. Topic, partition, offset and stream are set even if it returns an error.
 func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 	e := event.StoredEvent{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Stream: string(r.Key), Version: -1, Time: r.Time.UTC()}
+	if c.definition.sources[r.Topic] != nil {
+		err := c.definition.sources.decode(&e, r)
+		return e, err
+	}
 	err := e.DecodeBy(c.decoders[r.Topic], r.Header, r.Value)
 	return e, err
 }

@@ -153,6 +153,9 @@ func (s *session) runDecisions(ctx context.Context, inputs client.Offsets) error
 	for _, w := range s.workers {
 		wait.Go(func() { w.run(ctx) })
 	}
+	if s.definition.hasTimers {
+		wait.Go(func() { s.runTimers(ctx) })
+	}
 	err := s.readInputs(ctx, inputs)
 	s.fail(err) // ends the workers and their appends
 	wait.Wait()

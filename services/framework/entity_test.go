@@ -1,0 +1,112 @@
+package framework
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+)
+
+type (
+	lamp     struct{ Off time.Time }
+	switched struct{ Off time.Time }
+)
+
+func lamps() *Entity[lamp] {
+	c := NewEntity[lamp]("lamps")
+	Event(c, "switched", func(s *lamp, e switched) { s.Off = e.Off })
+	Command(c, "switch", func(d *Decider, _ lamp, e switched) error { return d.Append(e) })
+	Command(c, "dim", func(*Decider, lamp, struct{ Level int }) error { return Refuse("cannot-dim") })
+	return c
+}
+
+func TestNewCommandRejectsBadInput(t *testing.T) {
+	for _, test := range []struct{ name, stream, id, body, want string }{
+		{"break", "a", "1", `{}`, `no command "break"; it has: dim, switch`},
+		{"dim", "", "1", `{}`, "needs a stream id"},
+		{"dim", "a\xff", "1", `{}`, "needs a stream id"},
+		{"dim", "a", "1\n", `{}`, "the id of a command"},
+		{"dim", "a", strings.Repeat("x", maxCommandID+1), `{}`, "the id of a command"},
+		{"dim", "a", "1", `{"Levle":1}`, `unknown field "Levle"`},
+		{"dim", "a", "1", `{"Level":"high"}`, "Level must be of type int, not a JSON string"},
+		{"dim", "a", "1", `{"Level":1`, "unexpected EOF"},
+		{"dim", "a", "1", `{} {}`, "text follows"},
+		{"dim", "a", "1", `{}}`, "text follows"},
+		{"dim", "a", "1", "\"\xff\"", "UTF-8"},
+	} {
+		_, err := lamps().NewCommand(test.name, test.stream, test.id, []byte(test.body))
+		if err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "\n") {
+			t.Errorf("%+v: got %v", test, err)
+		}
+	}
+}
+
+func TestCommandIDs(t *testing.T) {
+	id := func(name, stream, id string) string {
+		in, err := lamps().NewCommand(name, stream, id, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return in.ID
+	}
+	ids := map[string]bool{}
+	for _, id := range []string{id("dim", "a", "1"), id("dim", "a", "2"), id("dim", "b", "1"), id("switch", "a", "1"), id("dim", "a", ""), id("dim", "a", "")} {
+		ids[id] = true
+	}
+	if len(ids) != 6 || !ids[id("dim", "a", "1")] {
+		t.Errorf("want 6 different ids, and the same one for a repeated command: %v", ids)
+	}
+}
+
+func TestWrongDeclarations(t *testing.T) {
+	type private struct{ Rows []struct{ count int } }
+	ignore := func(*Decider, lamp, switched) error { return nil }
+	for want, declare := range map[string]func(){
+		`entity name "a/b" is invalid`:    func() { NewEntity[lamp]("a/b") },
+		"field count of":                  func() { NewEntity[private]("a") },
+		"needs a name of its own":         func() { Event(lamps(), "switched", func(*lamp, lamp) {}) },
+		`command "dim" is declared twice`: func() { Command(lamps(), "dim", ignore) },
+		"its own topic":                   func() { On(lamps(), "lamps", "switched", nil, ignore) },
+	} {
+		func() {
+			defer func() {
+				if got := fmt.Sprint(recover()); !strings.Contains(got, want) {
+					t.Errorf("got %s, want %s", got, want)
+				}
+			}()
+			declare()
+		}()
+	}
+}
+
+func TestTimerRowsFollowTheState(t *testing.T) {
+	c := lamps()
+	Timer(c, "off", func(s lamp) (time.Time, bool) { return s.Off, true }, func(*Decider, lamp) error { return nil })
+	core := NewCore(c.Definition(), newCore(t).Database())
+	tx := core.Database().Begin()
+	defer tx.Discard()
+	noon := time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
+	for _, step := range []struct {
+		stream string
+		off    time.Time
+		want   string
+	}{
+		{"a", noon, "a 12"},
+		{"b", noon.Add(-time.Hour).In(time.FixedZone("", 5*3600)), "b 11 a 12"},
+		{"b", noon.Add(time.Hour), "a 12 b 13"},
+		{"a", time.Time{}, "b 13"},
+	} {
+		e := newInput("lamps", "test", "switched", step.stream, "")
+		e.Data = named{"switched", switched{step.off}}
+		if err := core.apply(tx, e); err != nil {
+			t.Fatal(err)
+		}
+		var got []string
+		for in := range core.Timers(tx) {
+			got = append(got, fmt.Sprint(in.Stream, " ", in.Time.Hour()))
+		}
+		if strings.Join(got, " ") != step.want {
+			t.Errorf("timers %q, want %s", got, step.want)
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package framework
+
+import (
+	"fmt"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/state"
+)
+
+// A ReadModel folds events of other topics into rows of type S, and appends nothing. Declare its
+// events with Project before it runs.
+type ReadModel[S any] struct {
+	name    string
+	rows    state.Table[S]
+	sources sources
+}
+
+// NewReadModel returns a read model. S is stored as JSON, so its fields must be exported.
+func NewReadModel[S any](name string) *ReadModel[S] {
+	checkName("read model", name, false)
+	storable[S]()
+	return &ReadModel[S]{name: name, rows: state.NewTable[S]("row"), sources: sources{}}
+}
+
+// Project declares how events of one type in a topic change a row. Topic, type and row are as
+// topic, type and stream of On. Every record counts, also one that its writer sent twice.
+//
+// Events of one key arrive in order. If a row gets events of several keys or topics, it must not
+// depend on how they interleave, or a rebuild gives another result: count, or keep lists sorted.
+func Project[S, E any](m *ReadModel[S], topic, eventType string, row func(key string, e E) string, fold func(s *S, e E)) {
+	subscribe(m.sources, topic, eventType, row, func(data []byte) any {
+		return func(s *S) error {
+			e, err := unmarshal[E](eventType, data)
+			if err == nil {
+				fold(s, e)
+			}
+			return err
+		}
+	})
+}
+
+// Definition implements Component.
+func (m *ReadModel[S]) Definition() Definition {
+	return Definition{Name: m.name, Folds: m.sources.topics(), Fold: m.fold, sources: m.sources}
+}
+
+func (m *ReadModel[S]) fold(tx *state.Tx, e event.StoredEvent) error {
+	r := e.Data.(routed)
+	if r.target == "" {
+		return nil
+	}
+	row, _ := m.rows.Get(tx, r.target)
+	if err := r.value.(func(*S) error)(&row); err != nil {
+		return err
+	}
+	m.rows.Put(tx, row, r.target)
+	return nil
+}
+
+// Get returns a row, and whether it exists.
+func (m *ReadModel[S]) Get(tx *state.Tx, key string) (S, bool) { return m.rows.Get(tx, key) }
+
+// State implements Component.
+func (m *ReadModel[S]) State(tx *state.Tx, key string) (any, bool) { return m.Get(tx, key) }
+
+// Topics implements Component. A read model owns no topic.
+func (m *ReadModel[S]) Topics() []client.Topic { return nil }
+
+// Commands implements Component. A read model has no commands.
+func (m *ReadModel[S]) Commands() []string { return nil }
+
+// NewCommand implements Component. It always fails.
+func (m *ReadModel[S]) NewCommand(name, _, _ string, _ []byte) (event.StoredEvent, error) {
+	return event.StoredEvent{}, fmt.Errorf("%s is a read model and has no command %q", m.name, name)
+}
