@@ -76,6 +76,7 @@ func (c *Core) foldSome(records []client.Record) (int, error) {
 	for {
 		tx := c.database.Begin()
 		folded, newlyParked := tx.Folded(), int64(0)
+		before := folded.Clone()
 		var cause error
 		for i := range records {
 			r := &records[i]
@@ -101,6 +102,7 @@ func (c *Core) foldSome(records []client.Record) (int, error) {
 			tx.Discard()
 			continue
 		}
+		c.advanceCauses(tx, before, folded)
 		if c.parkedEvents.Load()+newlyParked > 0 {
 			tx.SetParkedOffsets()
 		}
@@ -120,6 +122,7 @@ func (c *Core) foldOne(tx *state.Tx, r *client.Record, reason string, anyParked 
 		e.Version = c.version(tx, r.Topic, e.Stream) + 1
 		versions.Put(tx, e.Version, r.Topic, e.Stream)
 	}
+	c.rememberCause(tx, r, &e)
 	stream := streamOf(r)
 	switch {
 	case e.Foreign, c.dropped.Load() && tx.IsDropped(positionOf(r)):
@@ -173,6 +176,7 @@ type Draft struct {
 	Expected client.Expected // the version that the decisions are based on
 	Events   []client.Event
 	Rejected []state.RejectedInput // inputs that lead to no events
+	Verdicts []Verdict             // one per input, in order
 
 	// Asides is Rejected.
 	//
@@ -180,8 +184,18 @@ type Draft struct {
 	Asides []state.RejectedInput
 }
 
+// A Verdict is one input's part of a Draft.
+type Verdict struct {
+	// Events is the number of the input's events. They follow those of the inputs before it.
+	Events int
+	// Duplicate says that the input has already taken effect, in the log or earlier in the draft.
+	Duplicate bool
+	// Refusal is the reason why the input is rejected, or "".
+	Refusal string
+}
+
 // Decide decides on inputs of one stream, each on the state that results from the previous ones, so that all events can
-// be appended together.
+// be appended together. It skips an input that has already led to events in the stream.
 func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, error) {
 	tx := c.database.Begin()
 	defer tx.Discard()
@@ -189,24 +203,42 @@ func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, erro
 		return Draft{}, fmt.Errorf("%s: %s: %w", c.definition.Name, stream, ErrParked)
 	}
 	version := c.version(tx, c.definition.Topic, stream)
-	draft := Draft{Stream: stream, Expected: client.Expected(version)}
+	draft := Draft{Stream: stream, Expected: client.Expected(version), Verdicts: make([]Verdict, len(inputs))}
 	for i := range inputs {
 		in := &inputs[i]
+		cause, remembered := c.causeOf(stream, in)
+		if remembered {
+			if _, draft.Verdicts[i].Duplicate = tx.Cause(cause); draft.Verdicts[i].Duplicate {
+				continue
+			}
+		}
 		decision, err := c.decideOne(tx, in, now)
 		if err != nil {
 			return Draft{}, err
 		}
 		if decision.Aside != "" {
 			draft.Rejected = append(draft.Rejected, rejectedInput(&in.StoredEvent, decision.Aside))
+			draft.Verdicts[i].Refusal = decision.Aside
 			continue
+		}
+		draft.Verdicts[i].Events = len(decision.Events)
+		seed := in.ID // of the events' ids, which must differ from those of another input with this id
+		if remembered && len(decision.Events) > 0 {
+			if tx.HasCauseID(stream, in.ID) {
+				seed = cause.Origin + "\x00" + in.ID
+			}
+			tx.PutCause(cause, now)
 		}
 		for ordinal, data := range decision.Events {
 			version++
-			e := c.draftEvent(in, stream, ordinal, data)
+			e := c.draftEvent(in, stream, event.ID(c.definition.Name, seed, ordinal), data)
 			e.Version, e.Time = version, now.UTC()
 			wire, err := Encode(&e)
 			if err != nil {
 				return Draft{}, fmt.Errorf("%s: decide on %s: %w", c.definition.Name, in.Type, err)
+			}
+			if remembered {
+				wire.Extensions = append(wire.Extensions, client.Attribute{Name: originAttribute, Value: cause.Origin})
 			}
 			draft.Events = append(draft.Events, wire)
 			// The next input sees the result of this one. The transaction is discarded at the end.
@@ -244,10 +276,10 @@ func (c *Core) decideOne(tx *state.Tx, in *Input, now time.Time) (decision Decis
 	return decision, nil
 }
 
-func (c *Core) draftEvent(in *Input, stream string, ordinal int, data event.Event) event.StoredEvent {
+func (c *Core) draftEvent(in *Input, stream, id string, data event.Event) event.StoredEvent {
 	e := event.StoredEvent{
 		Topic: c.definition.Topic, Partition: -1, Offset: -1, Stream: stream,
-		ID: event.ID(c.definition.Name, in.ID, ordinal), Type: data.EventType(), Source: event.Source(c.definition.Name),
+		ID: id, Type: data.EventType(), Source: event.Source(c.definition.Name),
 		Correlation: in.Correlation, Causation: in.ID, TraceParent: in.TraceParent, Data: data,
 	}
 	if in.Outcome {

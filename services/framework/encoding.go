@@ -12,6 +12,7 @@ import (
 const (
 	correlationAttribute = "correlationid"
 	causationAttribute   = "causationid"
+	originAttribute      = "causationorigin" // see state.Cause
 	traceAttribute       = "traceparent"
 )
 

@@ -136,6 +136,7 @@ func (r *Rebuilt) setCheckpoints(to client.Offsets) error {
 			}
 		}
 	}
+	r.Core.advanceCauses(tx, nil, to)
 	if r.Core.parkedEvents.Load() > 0 {
 		tx.SetParkedOffsets()
 	}

@@ -218,7 +218,8 @@ func (s *Service) Read(visit func(tx *state.Tx) error) error {
 }
 
 // Command decides on an input that does not come from a topic, and returns when the resulting events are in the log and
-// in the state. A command takes effect once per in.ID.
+// in the state. A command takes effect once per in.ID and stream; without an ID it takes effect each
+// time. A rejection is not an error: see Result.Refusal.
 func (s *Service) Command(ctx context.Context, in event.StoredEvent) (Result, error) {
 	s.mu.RLock()
 	current := s.session

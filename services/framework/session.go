@@ -9,6 +9,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 )
@@ -116,6 +118,9 @@ func (s *session) work(ctx context.Context) error {
 		return err
 	}
 	s.target.Store(end.Events())
+	if err := s.recoverCauses(ctx); err != nil {
+		return err
+	}
 	reader, err := s.client.Reader(client.ReaderConfig{From: atCheckpoints(end, folded), FetchBytes: prefetchBytes})
 	if err != nil {
 		return err
@@ -132,7 +137,10 @@ func (s *session) work(ctx context.Context) error {
 		return err
 	}
 	for _, in := range s.initialCommands {
-		_, err := s.submit(ctx, s.definition.Stream(in), in)
+		result, err := s.submit(ctx, s.definition.Stream(in), in)
+		if result.Refusal != "" {
+			s.logger.Warn("start command rejected", "service", s.definition.Name, "type", in.Type, "reason", result.Refusal)
+		}
 		if errors.Is(err, ErrParked) || errors.Is(err, errUndecidable) || errors.Is(err, errRejected) { // the next start submits it again
 			s.logger.Warn("start command skipped", "service", s.definition.Name, "type", in.Type, "error", err)
 			continue
@@ -364,6 +372,11 @@ func (s *session) submit(ctx context.Context, stream string, in event.StoredEven
 	type outcome struct {
 		result Result
 		err    error
+	}
+	if in.ID == "" {
+		// Otherwise the events of all such commands would have the same id, and the log could take
+		// one for a repetition of another.
+		in.ID = uuid.NewString()
 	}
 	finished := make(chan outcome, 1)
 	s.queues.enqueue(stream, task{

@@ -19,10 +19,14 @@ const (
 
 // A Result is the result of an input.
 type Result struct {
-	// Wrote says that events were appended, together with those of other inputs of the stream. Appended is their
-	// position.
+	// Wrote says that this input's events were appended. Appended is their position.
 	Wrote    bool
 	Appended client.AppendResult
+	// Duplicate says that an input with this id had already taken effect, so nothing was appended.
+	Duplicate bool
+	// Refusal is the reason of a Decision to reject the input, or "". Like a decision to do nothing
+	// about a command, it is based on all events that the stream had when the input arrived.
+	Refusal string
 }
 
 // A task is an input and the callback for its result.
@@ -35,6 +39,8 @@ type task struct {
 	// callback is called once, with the result or the reason why no decision was taken.
 	callback func(Result, error)
 }
+
+func (t *task) isCommand() bool { return t.record == nil && !t.input.Outcome }
 
 // streamQueues process the inputs of one stream in order, and different streams concurrently. An idle stream uses no
 // memory.
@@ -109,8 +115,8 @@ func (s *session) decide(ctx context.Context, stream string, tasks []task) {
 	if tasks = s.parkBehind(stream, tasks); len(tasks) == 0 {
 		return
 	}
-	result, err := s.decideOnce(ctx, stream, tasks)
-	for ; ctx.Err() == nil; result, err = s.decideOnce(ctx, stream, tasks) {
+	results, err := s.decideOnce(ctx, stream, tasks)
+	for ; ctx.Err() == nil; results, err = s.decideOnce(ctx, stream, tasks) {
 		if errors.Is(err, errConflict) {
 			s.counts.conflicts.Add(1)
 			continue
@@ -149,8 +155,12 @@ func (s *session) decide(ctx context.Context, stream string, tasks []task) {
 	if err != nil && ctx.Err() == nil {
 		s.fail(err)
 	}
-	for _, t := range tasks {
-		t.callback(result, err)
+	for i, t := range tasks {
+		if err != nil {
+			t.callback(Result{}, err)
+			continue
+		}
+		t.callback(results[i], nil)
 	}
 }
 
@@ -179,45 +189,97 @@ func isInputError(kind string) bool {
 	return false
 }
 
-func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (Result, error) {
+// decideOnce returns one result per task. It reports and records nothing that is based on a state
+// which the log has not confirmed.
+func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) ([]Result, error) {
 	inputs := make([]Input, len(tasks))
 	for i := range tasks {
 		inputs[i] = tasks[i].input
 	}
 	draft, err := s.core.Decide(stream, inputs, s.now())
-	if err != nil {
-		return Result{}, err
-	}
-	for _, rejected := range draft.Rejected {
-		s.logger.Warn("input rejected", "topic", rejected.Topic, "partition", rejected.Partition, "offset", rejected.Offset, "reason", rejected.Reason)
-	}
-	if len(draft.Rejected) > 0 {
-		if err := s.core.SaveCheckpoint(nil, draft.Rejected); err != nil {
-			return Result{}, err
+	if err == nil && needsConfirmation(&draft, tasks) {
+		if err = s.catchUp(ctx); err == nil {
+			draft, err = s.core.Decide(stream, inputs, s.now())
 		}
 	}
-	if len(draft.Events) == 0 {
-		return Result{}, nil
+	var appended client.AppendResult
+	if err == nil && len(draft.Events) > 0 {
+		appended, err = s.appendDraft(ctx, &draft, inputs)
 	}
+	if err != nil {
+		return nil, err
+	}
+	results := make([]Result, len(tasks))
+	var rejected []state.RejectedInput
+	for i, verdict := range draft.Verdicts {
+		results[i] = Result{Wrote: verdict.Events > 0, Duplicate: verdict.Duplicate, Refusal: verdict.Refusal}
+		if n := int64(verdict.Events); n > 0 {
+			appended.LastVersion = appended.FirstVersion + n - 1
+			results[i].Appended = appended
+			appended.FirstVersion += n
+			appended.FirstOffset += n
+		}
+		if in := &inputs[i]; verdict.Refusal != "" && !tasks[i].isCommand() { // a command's caller gets the reason
+			s.logger.Warn("input rejected", "topic", in.Topic, "partition", in.Partition, "offset", in.Offset, "reason", verdict.Refusal)
+			rejected = append(rejected, rejectedInput(&in.StoredEvent, verdict.Refusal))
+		}
+	}
+	if len(rejected) > 0 {
+		err = s.core.SaveCheckpoint(nil, rejected)
+	}
+	return results, err
+}
+
+// needsConfirmation reports whether a draft has a result that a stale state could have caused, and
+// no append whose expected version would reveal that. Doing nothing about an input from a topic is
+// exempt, because that decision is based on an event that exists.
+func needsConfirmation(draft *Draft, tasks []task) bool {
+	if len(draft.Events) > 0 {
+		return false
+	}
+	for i, verdict := range draft.Verdicts {
+		if verdict.Refusal != "" || tasks[i].isCommand() && !verdict.Duplicate {
+			return true
+		}
+	}
+	return false
+}
+
+// catchUp waits until the state has every event that the service's topic has now.
+func (s *session) catchUp(ctx context.Context) error {
+	end, err := s.awaitEndOffsets(ctx, []string{s.definition.Topic}, nil)
+	if err != nil {
+		return err
+	}
+	return s.folded.awaitOffsets(ctx, end)
+}
+
+// appendDraft appends the events of a draft and waits until they are folded.
+func (s *session) appendDraft(ctx context.Context, draft *Draft, inputs []Input) (client.AppendResult, error) {
 	topic := s.definition.Topic
-	appended, err := s.client.Stream(topic, stream).Append(ctx, draft.Expected, draft.Events...)
+	appended, err := s.client.Stream(topic, draft.Stream).Append(ctx, draft.Expected, draft.Events...)
 	var conflict *client.ConflictError
 	switch {
 	case errors.As(err, &conflict):
 		if conflict.Actual <= int64(draft.Expected) {
-			return Result{}, fmt.Errorf("%s: local state is ahead of the log: %w; delete its directory to rebuild it", s.definition.Name, err)
+			return appended, fmt.Errorf("%s: local state is ahead of the log: %w; delete its directory to rebuild it", s.definition.Name, err)
 		}
-		return Result{}, s.awaitVersion(ctx, stream, conflict.Actual)
+		return appended, s.awaitVersion(ctx, draft.Stream, conflict.Actual)
 	case err != nil:
-		return Result{}, fmt.Errorf("%s: %w", s.definition.Name, err)
+		return appended, fmt.Errorf("%s: %w", s.definition.Name, err)
 	}
 	s.counts.appended.Add(int64(len(draft.Events)))
-	if appended.Duplicate {
-		s.counts.duplicates.Add(1)
-	}
 	target := client.Offsets{}
 	target.Set(topic, appended.Partition, appended.LastOffset()+1)
-	return Result{Wrote: true, Appended: appended}, s.folded.awaitOffsets(ctx, target)
+	if err := s.folded.awaitOffsets(ctx, target); err != nil || !appended.Duplicate {
+		return appended, err
+	}
+	s.counts.duplicates.Add(1)
+	own, err := s.core.isOwnAppend(draft, inputs)
+	if err == nil && !own {
+		err = errConflict
+	}
+	return appended, err
 }
 
 // awaitVersion waits until the stream was folded up to a version that another writer appended, and returns errConflict.

@@ -18,6 +18,9 @@ const (
 	spaceWaiting       = 'q'
 	spaceDropped       = 'x'
 	spaceParkedOffsets = 'c'
+
+	spaceCause          = 'e'
+	spaceCausesComplete = 'k'
 )
 
 // appendPart appends a string with escapes and a terminator, so that keys sort by their parts.

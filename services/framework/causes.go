@@ -1,0 +1,144 @@
+package framework
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/state"
+)
+
+// commandOrigin is the origin of every input that is not a record of an input topic.
+const commandOrigin = "command"
+
+// causeOf returns the cause under which an input is remembered, and false for an input that may
+// take effect repeatedly: one without an id, or an outcome, which has the id of the call's cause.
+func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
+	if in.Outcome || in.ID == "" {
+		return state.Cause{}, false
+	}
+	cause := state.Cause{Stream: stream, ID: in.ID, Origin: commandOrigin}
+	if slices.Contains(c.definition.Inputs, in.Topic) {
+		// An id is unique only within its stream. The hash keeps long and binary keys out of the
+		// event's attributes.
+		sum := sha256.Sum256([]byte(in.Topic + "/" + in.Stream))
+		cause.Origin = hex.EncodeToString(sum[:8])
+	}
+	return cause, true
+}
+
+// rememberCause stores the cause of a record of the service's topic. The cause has taken effect
+// even if the event is parked or dropped.
+func (c *Core) rememberCause(tx *state.Tx, r *client.Record, e *event.StoredEvent) {
+	if e.Topic != c.definition.Topic || e.Foreign || e.Causation == "" {
+		return
+	}
+	origin, found := r.Header("ce_" + originAttribute)
+	if !found && e.ID == event.StepID(c.definition.Name, e.Type, e.Stream) {
+		return // the event records an outcome
+	}
+	tx.PutCause(state.Cause{Stream: e.Stream, ID: e.Causation, Origin: string(origin)}, e.Time)
+}
+
+// advanceCauses records that the causes are complete up to the new checkpoints, in each partition
+// in which they were complete up to the old one. In other partitions the hole stays visible.
+func (c *Core) advanceCauses(tx *state.Tx, before, after client.Offsets) {
+	topic := c.definition.Topic
+	if len(after[topic]) == 0 {
+		return
+	}
+	complete := tx.CausesComplete()
+	for i, next := range after[topic] {
+		partition := int32(i)
+		if at := complete.Offset(topic, partition); at >= before.Offset(topic, partition) && at < next {
+			tx.SetCausesComplete(topic, partition, next)
+		}
+	}
+}
+
+// RecoverCauses reads the causes of the events that a release without causes has folded, before an
+// upgrade or during a rollback. It reads nothing if none are missing, and changes no domain row. A
+// Service calls it at every start.
+func (c *Core) RecoverCauses(ctx context.Context, source Source) error {
+	c.foldMu.Lock()
+	defer c.foldMu.Unlock()
+	tx := c.database.Begin()
+	defer func() { tx.Discard() }()
+	topic := c.definition.Topic
+	from, to := tx.CausesComplete(), client.Offsets{topic: tx.Folded()[topic]}
+	if tx.Err() != nil || from.Includes(to) {
+		return tx.Err()
+	}
+	read := 0
+	err := source.Replay(ctx, client.ReplayRequest{From: from, To: to, Visit: func(r client.Record) error {
+		e, _ := c.decode(&r) // the attributes are set even if the data cannot be decoded
+		c.rememberCause(tx, &r, &e)
+		tx.SetCausesComplete(topic, r.Partition, r.Offset+1)
+		if read++; read%maxFoldRecords != 0 {
+			return nil
+		}
+		err := tx.Commit()
+		tx = c.database.Begin()
+		return err
+	}})
+	if err == nil {
+		c.advanceCauses(tx, nil, to)
+		err = tx.Commit()
+	}
+	if err != nil {
+		return fmt.Errorf("%s: read the causes of folded events: %w", c.definition.Name, err)
+	}
+	return nil
+}
+
+// recoverCauses calls Core.RecoverCauses until it succeeds or the session ends.
+func (s *session) recoverCauses(ctx context.Context) error {
+	for {
+		err := s.core.RecoverCauses(ctx, s.client)
+		if err == nil || ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		if errors.Is(err, client.ErrOutOfRange) {
+			s.logger.Warn("the log no longer has the oldest events, so their inputs are not recognized if they are repeated", "service", s.definition.Name, "error", err)
+			if err = s.skipRemovedCauses(ctx); err == nil {
+				continue
+			}
+		}
+		s.logger.Warn("log is not responding", "service", s.definition.Name, "error", err)
+		if err := sleep(ctx, 4*retryBackoff); err != nil {
+			return err
+		}
+	}
+}
+
+// skipRemovedCauses gives up the causes below the first offsets that the log still has.
+func (s *session) skipRemovedCauses(ctx context.Context) error {
+	start, err := s.client.StartOffsets(ctx, s.definition.Topic)
+	if err != nil {
+		return err
+	}
+	tx := s.core.database.Begin()
+	s.core.advanceCauses(tx, nil, start)
+	return tx.Commit()
+}
+
+// isOwnAppend reports whether the folded events of a draft are the draft's own. The log takes an
+// append for a repetition by its ids alone, so they may also be those of another instance that
+// decided at another time, or on another input with the same id.
+func (c *Core) isOwnAppend(draft *Draft, inputs []Input) (bool, error) {
+	tx := c.database.Begin()
+	defer tx.Discard()
+	for i, verdict := range draft.Verdicts {
+		if cause, remembered := c.causeOf(draft.Stream, &inputs[i]); remembered && verdict.Events > 0 {
+			if at, found := tx.Cause(cause); !found || !at.Equal(draft.Events[0].Time) {
+				return false, tx.Err()
+			}
+		}
+	}
+	return true, tx.Err()
+}

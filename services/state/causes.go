@@ -1,0 +1,72 @@
+package state
+
+import (
+	"encoding/binary"
+	"fmt"
+	"time"
+
+	"github.com/stela-db/stela/client"
+)
+
+// A Cause is an input that has led to events in a stream of the service's topic. Causes are derived
+// from the log, but they are not part of the digest.
+type Cause struct {
+	Stream string
+	ID     string
+	// Origin tells apart inputs that have the same ID. A cause that was stored without an origin
+	// stands for all inputs with its ID.
+	Origin string
+}
+
+func (c Cause) idKey() []byte { return appendPart(appendPart([]byte{spaceCause}, c.Stream), c.ID) }
+
+// PutCause stores a cause and the time of its events. The first origin of an ID is stored in the
+// value of the ID's key, so that the usual lookup is a single read.
+func (t *Tx) PutCause(c Cause, at time.Time) {
+	key := c.idKey()
+	if _, origin, taken := t.cause(key); taken {
+		if origin == c.Origin || origin == "" {
+			return
+		}
+		key = appendPart(key, c.Origin)
+	}
+	t.set(key, append(binary.BigEndian.AppendUint64(nil, uint64(at.UnixNano())), c.Origin...))
+}
+
+// Cause returns the time of a cause's events, and whether the cause is stored.
+func (t *Tx) Cause(c Cause) (at time.Time, found bool) {
+	at, origin, found := t.cause(c.idKey())
+	if found && origin != c.Origin && origin != "" {
+		if at, _, found = t.cause(appendPart(c.idKey(), c.Origin)); !found {
+			at, _, found = t.cause(appendPart(c.idKey(), ""))
+		}
+	}
+	return at, found
+}
+
+// HasCauseID reports whether the stream has a cause of any origin with this id.
+func (t *Tx) HasCauseID(stream, id string) bool {
+	_, found := t.get(Cause{Stream: stream, ID: id}.idKey())
+	return found
+}
+
+func (t *Tx) cause(key []byte) (at time.Time, origin string, found bool) {
+	value, found := t.get(key)
+	if !found {
+		return time.Time{}, "", false
+	}
+	if len(value) < 8 {
+		t.fail(fmt.Errorf("read cause %q from state database %s: %w", key, t.database.path, errKey))
+		return time.Time{}, "", false
+	}
+	return time.Unix(0, int64(binary.BigEndian.Uint64(value))), string(value[8:]), true
+}
+
+// SetCausesComplete records that the causes of a partition's events below next are stored.
+func (t *Tx) SetCausesComplete(topic string, partition int32, next int64) {
+	t.set(checkpointKey(spaceCausesComplete, topic, partition), binary.BigEndian.AppendUint64(nil, uint64(next)))
+}
+
+// CausesComplete returns the offsets below which all causes are stored. They are behind Folded if a
+// release that stores no causes has folded events.
+func (t *Tx) CausesComplete() client.Offsets { return t.checkpoints(spaceCausesComplete) }
