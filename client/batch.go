@@ -5,7 +5,10 @@ import (
 	"fmt"
 	"hash/crc32"
 	"slices"
+	"strings"
 	"time"
+
+	"github.com/stela-db/stela/internal/cloudevents"
 )
 
 const (
@@ -78,12 +81,26 @@ func appendRecord(b []byte, timeDelta, offsetDelta int64, key string, e *Event) 
 		headers = append(headers, Attribute{"ce_subject", e.Subject})
 	}
 	if !e.Time.IsZero() {
-		headers = append(headers, Attribute{"ce_time", e.Time.UTC().Format(time.RFC3339Nano)})
+		at, _ := cloudevents.FormatTime(e.Time)
+		headers = append(headers, Attribute{"ce_time", at})
 	}
+	var typed []string
 	for _, a := range e.Extensions {
 		headers = append(headers, Attribute{"ce_" + a.Name, a.Value})
+		if e.isTyped(a.Name) {
+			typed = append(typed, a.Name)
+		}
 	}
-	headers = append(headers, Attribute{"content-type", e.contentType()})
+	content := e.contentType()
+	if content != "" {
+		headers = append(headers, Attribute{"content-type", content})
+	}
+	if typed != nil {
+		headers = append(headers, Attribute{cloudevents.HeaderTyped, strings.Join(typed, ",")})
+	}
+	if form := e.form(); e.Data != nil && form.NeedsHeader(content) {
+		headers = append(headers, Attribute{cloudevents.HeaderData, string(form)})
+	}
 	b = append(b, 0) // attributes
 	b = binary.AppendVarint(b, timeDelta)
 	b = binary.AppendVarint(b, offsetDelta)

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"bytes"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -9,13 +8,12 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
-	"time"
+	"unicode/utf8"
 
 	"github.com/tidwall/gjson"
-)
 
-const jsonContent = "application/json"
+	"github.com/stela-db/stela/internal/cloudevents"
+)
 
 // encodeEvents writes the events as a CloudEvents JSON batch.
 func encodeEvents(events []Event) ([]byte, error) {
@@ -37,15 +35,71 @@ func (e *Event) check() error {
 	if e.ID == "" || e.Type == "" || e.Source == "" {
 		return fmt.Errorf("an event needs id, type and source; got id %q type %q source %q", e.ID, e.Type, e.Source)
 	}
-	for _, a := range e.Extensions {
-		if !isExtension(a.Name) {
-			return fmt.Errorf("extension attribute %q: expected 1 to 20 lower-case letters and digits that CloudEvents does not use itself", a.Name)
+	if _, ok := cloudevents.FormatTime(e.Time); !ok {
+		return fmt.Errorf("the time is in the year %d: expected 0 to 9999", e.Time.Year())
+	}
+	for i, a := range e.Extensions {
+		if isReserved(a.Name) || !e.Unchecked && !cloudevents.IsName(a.Name) {
+			return fmt.Errorf("extension attribute %q: expected 1 to %d lower-case letters and digits that CloudEvents and the server do not use themselves",
+				a.Name, cloudevents.MaxNameBytes)
+		}
+		if slices.ContainsFunc(e.Extensions[:i], func(earlier Attribute) bool { return earlier.Name == a.Name }) {
+			return fmt.Errorf("extension attribute %s is given twice", a.Name)
+		}
+		if e.isTyped(a.Name) && !validJSON([]byte(a.Value)) {
+			return fmt.Errorf("extension attribute %s is listed in Typed, but %.100q is not an integer or a boolean", a.Name, a.Value)
 		}
 	}
-	if e.Data != nil && isJSON(e.contentType()) && !validJSON(e.Data) {
+	if err := e.checkData(); err != nil || e.Unchecked {
+		return err
+	}
+	return e.checkValues()
+}
+
+func (e *Event) checkData() error {
+	switch form := e.form(); {
+	case e.Format < FormatDefault || e.Format > FormatBinary:
+		return fmt.Errorf("unknown format %d of the data", e.Format)
+	case e.Data == nil || form == cloudevents.FormBase64:
+	case !utf8.Valid(e.Data):
+		return errors.New("data is not valid utf-8: set Format to FormatBinary")
+	case form == cloudevents.FormJSON && !validJSON(e.Data):
 		return errors.New("data is not valid json")
+	case form == cloudevents.FormText && cloudevents.IsJSON(e.contentType()):
+		return errors.New("FormatText needs a ContentType that is not json, such as text/plain")
 	}
 	return nil
+}
+
+// checkValues returns an error if CloudEvents does not allow the value of an attribute.
+func (e *Event) checkValues() error {
+	for _, a := range [...]Attribute{{"id", e.ID}, {"type", e.Type}, {"source", e.Source}, {"subject", e.Subject}, {"datacontenttype", e.ContentType}} {
+		if a.Value == "" {
+			continue
+		}
+		if err := cloudevents.CheckValue(a.Name, a.Value); err != nil {
+			return err
+		}
+	}
+	for _, a := range e.Extensions {
+		if e.isTyped(a.Name) && !cloudevents.IsLiteral(a.Value) {
+			return fmt.Errorf("extension attribute %s is listed in Typed, but %.100q is not an integer of 32 bits or a boolean", a.Name, a.Value)
+		}
+		if err := cloudevents.CheckValue(a.Name, a.Value); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// conforms reports whether the HTTP API would accept the attributes from a writer.
+func (e *Event) conforms() bool {
+	const coreAttributes = 6 // These count towards the limit besides the extensions.
+	return len(e.Extensions)+coreAttributes <= cloudevents.MaxAttributes &&
+		max(len(e.Type), len(e.Source), len(e.Subject), len(e.ContentType)) <= cloudevents.MaxValueBytes &&
+		!slices.ContainsFunc(e.Extensions, func(a Attribute) bool {
+			return !cloudevents.IsName(a.Name) || len(a.Value) > cloudevents.MaxValueBytes
+		}) && e.checkValues() == nil
 }
 
 // validJSON is json.Valid, but several times as fast for the usual event. gjson does not limit nesting, so it only gets data that is
@@ -57,11 +111,27 @@ func validJSON(data []byte) bool {
 	return json.Valid(data)
 }
 
+// contentType returns the type that is stored, "" for none.
 func (e *Event) contentType() string {
-	if e.ContentType == "" {
-		return jsonContent
+	if e.ContentType == "" && e.Data != nil && e.Format != FormatBinary {
+		return cloudevents.JSON
 	}
 	return e.ContentType
+}
+
+func (e *Event) form() cloudevents.Form {
+	switch e.Format {
+	case FormatText:
+		return cloudevents.FormText
+	case FormatBinary:
+		return cloudevents.FormBase64
+	default:
+		return cloudevents.DefaultForm(e.ContentType)
+	}
+}
+
+func (e *Event) isTyped(name string) bool {
+	return slices.Contains(e.Typed, name) && !cloudevents.IsCore(name)
 }
 
 func appendEvent(b []byte, e *Event) ([]byte, error) {
@@ -76,16 +146,28 @@ func appendEvent(b []byte, e *Event) ([]byte, error) {
 		b = appendAttribute(b, "subject", e.Subject)
 	}
 	if !e.Time.IsZero() {
-		b = appendAttribute(b, "time", e.Time.UTC().Format(time.RFC3339Nano))
+		at, _ := cloudevents.FormatTime(e.Time)
+		b = appendAttribute(b, "time", at)
 	}
-	content := e.contentType()
-	b = appendAttribute(b, "datacontenttype", content)
+	if content := e.contentType(); content != "" {
+		b = appendAttribute(b, "datacontenttype", content)
+	}
 	for _, a := range e.Extensions {
-		b = appendAttribute(b, a.Name, a.Value)
+		if e.isTyped(a.Name) {
+			b = append(appendName(b, a.Name), a.Value...)
+		} else {
+			b = appendAttribute(b, a.Name, a.Value)
+		}
 	}
-	switch {
+	if e.Unchecked { // The server recognizes a copy by these attributes, and replaces them.
+		b = append(b, `,"sequence":"0","offset":"0"`...)
+	}
+	const envelopeDepth = 2 // The batch and the event enclose the data.
+	switch form := e.form(); {
 	case e.Data == nil:
-	case isJSON(content):
+	case form == cloudevents.FormText:
+		b = appendAttribute(b, "data", string(e.Data))
+	case form == cloudevents.FormJSON && cloudevents.CheckLimits(e.Data, cloudevents.MaxDepth-envelopeDepth) == nil:
 		b = append(append(b, `,"data":`...), e.Data...)
 	default:
 		b = append(b, `,"data_base64":"`...)
@@ -95,35 +177,22 @@ func appendEvent(b []byte, e *Event) ([]byte, error) {
 }
 
 func appendAttribute(b []byte, name, value string) []byte {
-	b = append(b, ',', '"')
-	b = append(b, name...)
-	b = append(b, '"', ':')
-	quoted, _ := json.Marshal(value) // a string always marshals
+	return appendQuoted(appendName(b, name), value)
+}
+
+func appendName(b []byte, name string) []byte {
+	return append(appendQuoted(append(b, ','), name), ':')
+}
+
+func appendQuoted(b []byte, text string) []byte {
+	quoted, _ := json.Marshal(text) // a string always marshals
 	return append(b, quoted...)
 }
 
-func isJSON(contentType string) bool {
-	if contentType == jsonContent {
-		return true
-	}
-	media, _, _ := strings.Cut(contentType, ";")
-	media = strings.TrimSpace(strings.ToLower(media))
-	return media == jsonContent || strings.HasSuffix(media, "+json")
-}
-
-// isReserved reports whether CloudEvents defines the attribute or the server adds it.
+// isReserved reports whether the name belongs to a field of Event or to the JSON format.
 func isReserved(name string) bool {
-	return slices.Contains([]string{
-		"specversion", "id", "type", "source", "subject", "time",
-		"datacontenttype", "dataschema", "data", "sequence", "partition", "offset",
-	}, name)
-}
-
-func isExtension(name string) bool {
-	if name == "" || len(name) > 20 || isReserved(name) {
-		return false
-	}
-	return !strings.ContainsFunc(name, func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') })
+	return cloudevents.IsCore(name) && name != "dataschema" ||
+		name == "data" || name == "data_base64" || name == "sequence" || name == "offset"
 }
 
 // decodeEvents parses a batch and numbers the events that come without a version.
@@ -146,6 +215,8 @@ func decodeEvents(body []byte, request ReadRequest) ([]Event, error) {
 	return events, nil
 }
 
+// decodeEvent parses one event. Kafka producers can store anything, so a value that is invalid is
+// kept as well as possible: an error would make the whole stream unreadable.
 func decodeEvent(raw []byte) (Event, error) {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &fields); err != nil {
@@ -157,25 +228,44 @@ func decodeEvent(raw []byte) (Event, error) {
 			return Event{}, fmt.Errorf("attribute %s: %w", name, err)
 		}
 	}
+	e.setData(fields["data"], fields["data_base64"])
+	e.Unchecked = !e.conforms()
 	return e, nil
 }
 
-func (e *Event) setField(name string, raw json.RawMessage) error {
-	switch name {
-	case "data":
-		e.Data = bytes.Clone(raw)
-		return nil
-	case "data_base64":
-		return json.Unmarshal(raw, &e.Data)
-	case "specversion":
-		return nil
-	}
-	text := string(raw)
-	if len(raw) > 0 && raw[0] == '"' {
-		if err := json.Unmarshal(raw, &text); err != nil {
-			return err
+// setData sets the data from the members data and data_base64, which are nil if absent.
+func (e *Event) setData(data, base64Data json.RawMessage) {
+	isJSON := e.form() == cloudevents.FormJSON
+	switch {
+	case base64Data != nil && string(base64Data) != "null":
+		if json.Unmarshal(base64Data, &e.Data) != nil {
+			e.Data = []byte(textOf(base64Data))
 		}
+		if isJSON {
+			e.Format = FormatBinary
+		}
+	case isJSON:
+		e.Data = data
+	case data == nil || string(data) == "null":
+	default:
+		e.Data, e.Format = []byte(textOf(data)), FormatText
 	}
+}
+
+// textOf returns the content of a JSON string, and any other JSON as it is written.
+func textOf(raw json.RawMessage) string {
+	var text string
+	if raw[0] != '"' || json.Unmarshal(raw, &text) != nil {
+		return string(raw)
+	}
+	return text
+}
+
+func (e *Event) setField(name string, raw json.RawMessage) error {
+	if name == "data" || name == "data_base64" || name == "specversion" || string(raw) == "null" {
+		return nil
+	}
+	text := textOf(raw)
 	var err error
 	switch name {
 	case "id":
@@ -187,7 +277,11 @@ func (e *Event) setField(name string, raw json.RawMessage) error {
 	case "subject":
 		e.Subject = text
 	case "time":
-		e.Time, err = time.Parse(time.RFC3339Nano, text)
+		if at, ok := cloudevents.ParseTime(text); ok {
+			e.Time = at
+		} else if e.Extension(cloudevents.OriginalTime) == "" { // Older nodes return invalid times.
+			e.Extensions = append(e.Extensions, Attribute{Name: cloudevents.OriginalTime, Value: text})
+		}
 	case "datacontenttype":
 		e.ContentType = text
 	case "sequence":
@@ -196,6 +290,9 @@ func (e *Event) setField(name string, raw json.RawMessage) error {
 		e.Offset, err = strconv.ParseInt(text, 10, 64)
 	default:
 		e.Extensions = append(e.Extensions, Attribute{Name: name, Value: text})
+		if raw[0] != '"' {
+			e.Typed = append(e.Typed, name)
+		}
 	}
 	return err
 }

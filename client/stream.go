@@ -40,6 +40,19 @@ type Attribute struct {
 	Name, Value string
 }
 
+// A DataFormat says how an event's data appears in the JSON of the HTTP API.
+type DataFormat int
+
+// The formats of data.
+const (
+	// FormatDefault is JSON if the content type is JSON or empty, and base64 otherwise.
+	FormatDefault DataFormat = iota
+	// FormatText is a string. The data must be UTF-8, with a content type that is not JSON.
+	FormatText
+	// FormatBinary is base64. The data may be any bytes, and the content type has no default.
+	FormatBinary
+)
+
 // An Event is one event of a stream: a CloudEvent whose data is the record's value.
 type Event struct {
 	// ID is unique within the stream for its Source. A retry must have the same ID.
@@ -54,7 +67,7 @@ type Event struct {
 	Time time.Time
 	// ContentType is the media type of Data. Default: application/json.
 	ContentType string
-	// Extensions are further attributes, in any order.
+	// Extensions are further attributes, such as dataschema, in any order.
 	Extensions []Attribute
 	// Data is the record's value, nil for an event without data. JSON is stored byte for byte.
 	Data []byte
@@ -62,6 +75,17 @@ type Event struct {
 	// Version and Offset are set on events that were read.
 	Version int64
 	Offset  int64
+
+	// A read sets the remaining fields where necessary, so that the event can be appended to
+	// another stream as it is.
+
+	// Format says how Data appears to readers of the HTTP API.
+	Format DataFormat
+	// Typed names the extensions whose values are integers or booleans instead of strings.
+	Typed []string
+	// Unchecked allows attributes that CloudEvents forbids or that exceed the limits of the HTTP
+	// API, as a Kafka producer may have stored them.
+	Unchecked bool
 }
 
 // Extension returns an extension attribute, "" if there is none with that name.

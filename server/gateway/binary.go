@@ -6,9 +6,11 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/stela-db/stela/internal/cloudevents"
 	"github.com/stela-db/stela/server/eventstore"
 )
 
@@ -32,50 +34,46 @@ func isBinary(header *fasthttp.RequestHeader) bool {
 
 // parseBinary parses the event of a request in binary mode.
 func parseBinary(header *fasthttp.RequestHeader, body []byte) ([]eventstore.Event, error) {
-	attributes := map[string]string{}
-	var names []string
+	var sent sentEvent
 	for key, value := range header.All() {
 		name, ok := strings.CutPrefix(string(key), attributePrefix)
 		if !ok {
 			continue
 		}
 		name = strings.ToLower(name)
-		if !isAttribute(name) {
-			return nil, fmt.Errorf("header ce-%s: attributes have lower-case letters and digits only, at most %d", truncate(name), maxNameBytes)
+		if name == "data" {
+			return nil, errors.New("header ce-data: the data is the body")
 		}
 		if name == "datacontenttype" {
 			return nil, errors.New("header ce-datacontenttype: the type of the data is the header content-type")
 		}
-		if _, ok := attributes[name]; ok {
-			return nil, fmt.Errorf("attribute %s is given twice", name)
-		}
 		text, err := url.PathUnescape(unquoteHeader(string(value))) // the binding percent-encodes characters that headers cannot have
 		if err != nil {
-			return nil, fmt.Errorf("header ce-%s: %w", name, err)
+			return nil, fmt.Errorf("header ce-%s: %w", truncate(name), err)
 		}
-		if len(text) > maxAttributeBytes {
-			return nil, fmt.Errorf("attribute %s has %d bytes, limit %d", name, len(text), maxAttributeBytes)
+		if err := sent.add(attribute{name: name, text: text}); err != nil {
+			return nil, err
 		}
-		attributes[name] = text
-		names = append(names, name)
 	}
-	if len(names) > maxAttributes {
-		return nil, fmt.Errorf("more than %d attributes", maxAttributes)
-	}
-	if content := string(header.ContentType()); content != "" {
-		attributes["datacontenttype"] = content
-	}
-	e, err := buildEvent(attributes, names, nil, nil)
-	if err != nil {
-		return nil, err
+	content := string(header.ContentType())
+	if content != "" {
+		sent.attributes = append(sent.attributes, attribute{name: "datacontenttype", text: content})
 	}
 	if len(body) > 0 {
-		if isJSON(attributes["datacontenttype"]) {
+		sent.value, sent.form = slices.Clone(body), cloudevents.FormBase64
+		switch {
+		case cloudevents.IsJSON(content):
 			if err := checkJSON(body); err != nil {
 				return nil, err
 			}
+			sent.form = cloudevents.FormJSON
+		case cloudevents.IsText(content) && utf8.Valid(body):
+			sent.form = cloudevents.FormText
 		}
-		e.Value = slices.Clone(body)
+	}
+	e, err := sent.build()
+	if err != nil {
+		return nil, err
 	}
 	return []eventstore.Event{e}, nil
 }

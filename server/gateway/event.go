@@ -1,19 +1,15 @@
 package gateway
 
 import (
-	"bytes"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
-	"unicode/utf8"
 
 	"github.com/stela-db/stela/internal/charset"
-	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/cloudevents"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
@@ -22,18 +18,14 @@ import (
 // The media types of events.
 const (
 	contentBatch = "application/cloudevents-batch+json"
-	contentEvent = "application/cloudevents+json"
+	contentEvent = cloudevents.Structured
 )
 
 const (
-	// maxAttributes bounds the number of attributes of an event.
-	maxAttributes = 64
-	// maxAttributeBytes bounds the value of an attribute.
-	maxAttributeBytes = 4 << 10
+	// maxCopiedAttributes bounds the attributes of a copy, which may stem from a Kafka record.
+	maxCopiedAttributes = 1024
 	// maxIDBytes bounds an event's id.
 	maxIDBytes = broker.MaxEventIDBytes
-	// maxNameBytes bounds the name of an attribute.
-	maxNameBytes = 64
 )
 
 // Record headers in the CloudEvents binding for Kafka, binary mode.
@@ -46,9 +38,25 @@ const (
 // the id, which the broker writes.
 var requiredAttributes = [...]string{"id", "specversion", "type", "source"}
 
-// serverAttributes are added by the server when events are read. Appends ignore them, so that events can be
-// copied from one stream to another.
+// serverAttributes are added by the server when events are read.
 var serverAttributes = [...]string{"sequence", "offset"}
+
+// An attribute is an attribute of an event as its writer sent it.
+type attribute struct {
+	name, text string
+	// raw is the value as it was written in JSON. It is nil in binary mode.
+	raw []byte
+}
+
+// typed reports whether the value is JSON other than a string.
+func (a *attribute) typed() bool { return a.raw != nil && a.raw[0] != '"' }
+
+// A sentEvent is an event of a request that has not been checked yet.
+type sentEvent struct {
+	attributes []attribute // in their original order
+	value      []byte      // nil without data
+	form       cloudevents.Form
+}
 
 // parseEvents parses a batch, or with single one event. The result refers to body. Errors say which event is
 // invalid and why.
@@ -94,9 +102,6 @@ func parseEvents(body []byte, single bool) ([]eventstore.Event, error) {
 		seen[identity] = len(events)
 		events = append(events, e)
 	}
-	if len(events) == 0 {
-		return nil, errors.New("an append needs at least one event")
-	}
 	return events, nil
 }
 
@@ -112,259 +117,212 @@ func sourceOf(e *eventstore.Event) string {
 
 // parseEvent parses one event. object must be valid JSON.
 func parseEvent(object []byte) (eventstore.Event, error) {
-	attributes := map[string]string{}
-	var names []string
+	var sent sentEvent
 	var data, base64Data []byte
 	for quoted, value := range members(object) {
 		name, err := unquote(quoted)
 		if err != nil {
 			return eventstore.Event{}, err
 		}
-		switch name {
-		case "data":
-			if data != nil {
-				return eventstore.Event{}, errors.New("data is given twice")
-			}
+		switch {
+		case name == "data" && data != nil, name == "data_base64" && base64Data != nil:
+			err = fmt.Errorf("%s is given twice", name)
+		case name == "data":
 			data = value
-			continue
-		case "data_base64":
-			if base64Data != nil {
-				return eventstore.Event{}, errors.New("data_base64 is given twice")
-			}
+		case string(value) == "null": // The specification treats the attribute as absent.
+		case name == "data_base64":
 			base64Data = value
-			continue
+		default:
+			err = sent.add(attribute{name: name, text: textOf(value), raw: value})
 		}
-		text, err := attributeText(name, value)
 		if err != nil {
 			return eventstore.Event{}, err
 		}
-		if _, ok := attributes[name]; ok {
-			return eventstore.Event{}, fmt.Errorf("attribute %s is given twice", name)
-		}
-		if len(names) == maxAttributes {
-			return eventstore.Event{}, fmt.Errorf("more than %d attributes", maxAttributes)
-		}
-		if string(value) == "null" {
-			continue // null means that the attribute is absent, according to the specification
-		}
-		attributes[name] = text
-		names = append(names, name)
 	}
-	return buildEvent(attributes, names, data, base64Data)
-}
-
-// attributeText returns the value of an attribute: the content of a string, or a number or boolean as it is
-// written.
-func attributeText(name string, value []byte) (string, error) {
-	if !isAttribute(name) {
-		return "", fmt.Errorf("attribute name %q: lower-case letters and digits only, at most %d", truncate(name), maxNameBytes)
-	}
-	text := string(value)
-	switch value[0] {
-	case '{', '[':
-		return "", fmt.Errorf("attribute %s must be a string, a number or a boolean", name)
-	case '"':
-		var err error
-		if text, err = unquote(value); err != nil {
-			return "", fmt.Errorf("attribute %s: %w", name, err)
-		}
-	}
-	if len(text) > maxAttributeBytes {
-		return "", fmt.Errorf("attribute %s has %d bytes, limit %d", name, len(text), maxAttributeBytes)
-	}
-	return text, nil
-}
-
-// isAttribute reports whether CloudEvents allows name for an attribute.
-func isAttribute(name string) bool {
-	return name != "" && len(name) <= maxNameBytes && !strings.ContainsFunc(name, func(r rune) bool {
-		return (r < 'a' || r > 'z') && (r < '0' || r > '9')
-	})
-}
-
-// buildEvent returns an event with the given attributes and data. names lists the attributes in their
-// original order.
-func buildEvent(attributes map[string]string, names []string, data, base64Data []byte) (eventstore.Event, error) {
-	for _, name := range requiredAttributes {
-		if attributes[name] == "" {
-			return eventstore.Event{}, fmt.Errorf("attribute %s is missing", name)
-		}
-	}
-	if n := len(attributes["id"]); n > maxIDBytes {
-		return eventstore.Event{}, fmt.Errorf("attribute id has %d bytes, limit %d", n, maxIDBytes)
-	}
-	if v := attributes["specversion"]; v != "1.0" {
-		return eventstore.Event{}, fmt.Errorf("specversion %q, wanted 1.0", truncate(v))
-	}
-	e := eventstore.Event{ID: attributes["id"], Headers: make([]record.Header, 0, len(names)+1)}
-	if text, ok := attributes["time"]; ok {
-		var err error
-		if e.Time, err = time.Parse(time.RFC3339Nano, text); err != nil {
-			return eventstore.Event{}, fmt.Errorf("attribute time %q is not a time of rfc 3339", truncate(text))
-		}
-	}
-	content, ok := attributes["datacontenttype"]
-	if !ok {
-		content = contentJSON
-	}
-	var err error
-	if e.Value, err = recordValue(content, data, base64Data); err != nil {
+	if err := sent.setData(data, base64Data); err != nil {
 		return eventstore.Event{}, err
 	}
-	for _, name := range requiredAttributes[1:] {
-		e.Headers = append(e.Headers, record.Header{Key: []byte(headerPrefix + name), Value: []byte(attributes[name])})
-	}
-	for _, name := range names {
-		if name == "datacontenttype" || slices.Contains(requiredAttributes[:], name) || slices.Contains(serverAttributes[:], name) {
-			continue
-		}
-		e.Headers = append(e.Headers, record.Header{Key: []byte(headerPrefix + name), Value: []byte(attributes[name])})
-	}
-	e.Headers = append(e.Headers, record.Header{Key: []byte(headerContentType), Value: []byte(content)})
-	return e, nil
+	return sent.build()
 }
 
-// recordValue returns the value of the record. JSON data is stored unchanged.
-func recordValue(content string, data, base64Data []byte) ([]byte, error) {
+// textOf returns the content of a JSON string, and any other valid JSON as it is written.
+func textOf(value []byte) string {
+	if value[0] == '"' {
+		if text, err := unquote(value); err == nil {
+			return text
+		}
+	}
+	return string(value)
+}
+
+func (s *sentEvent) add(a attribute) error {
+	if _, ok := s.get(a.name); ok {
+		return fmt.Errorf("attribute %s is given twice", truncate(a.name))
+	}
+	if len(s.attributes) == maxCopiedAttributes {
+		return fmt.Errorf("more than %d attributes", cloudevents.MaxAttributes)
+	}
+	s.attributes = append(s.attributes, a)
+	return nil
+}
+
+func (s *sentEvent) get(name string) (text string, ok bool) {
+	for i := range s.attributes {
+		if s.attributes[i].name == name {
+			return s.attributes[i].text, true
+		}
+	}
+	return "", false
+}
+
+// isCopy reports whether the event was read from a stream: it has both of the server's attributes,
+// in the server's format. Kafka producers can store events that break the specification, and such
+// events can be copied too.
+func (s *sentEvent) isCopy() bool {
+	for _, name := range serverAttributes {
+		text, _ := s.get(name)
+		if n, err := parseVersion(text); err != nil || strconv.FormatInt(n, 10) != text {
+			return false
+		}
+	}
+	return true
+}
+
+// setData sets the record's value from the members data and data_base64, which are nil if absent.
+// JSON data is stored unchanged.
+func (s *sentEvent) setData(data, base64Data []byte) error {
+	content, declared := s.get("datacontenttype")
+	isJSON := cloudevents.DefaultForm(content) == cloudevents.FormJSON
+	if string(data) == "null" && (base64Data != nil || !isJSON) {
+		data = nil
+	}
 	switch {
 	case data != nil && base64Data != nil:
-		return nil, errors.New("data and data_base64 exclude each other")
+		return errors.New("data and data_base64 exclude each other")
 	case base64Data != nil:
-		if base64Data[0] != '"' {
-			return nil, errors.New("data_base64 must be a string")
-		}
-		text, err := unquote(base64Data)
-		if err != nil {
-			return nil, fmt.Errorf("data_base64: %w", err)
-		}
-		value, err := base64.StdEncoding.Strict().DecodeString(text)
-		if err != nil {
-			return nil, fmt.Errorf("data_base64: %w", err)
-		}
-		return value, nil
+		value, err := decodeBase64(base64Data)
+		s.value, s.form = value, cloudevents.FormBase64
+		return err
 	case data == nil:
-		return nil, nil
-	case isJSON(content):
-		return data, nil
+	case isJSON:
+		s.value, s.form = data, cloudevents.FormJSON
+		if !declared { // The JSON format implies this type, but a Kafka consumer must be told.
+			s.attributes = append(s.attributes, attribute{name: "datacontenttype", text: contentJSON})
+		}
 	case data[0] == '"':
-		text, err := unquote(data)
-		if err != nil {
-			return nil, fmt.Errorf("data: %w", err)
+		text := textOf(data)
+		if hasLoneSurrogate(data, text) && !s.isCopy() {
+			return errors.New("data has half of a surrogate pair: send it as data_base64")
 		}
-		return []byte(text), nil
+		s.value, s.form = []byte(text), cloudevents.FormText
+	case s.isCopy():
+		s.value, s.form = data, cloudevents.FormJSON
 	default:
-		return nil, fmt.Errorf("data of type %q must be a string, or be given as data_base64", truncate(content))
+		return fmt.Errorf("data of type %q must be a string, or be given as data_base64", truncate(content))
 	}
+	return nil
 }
 
-// isJSON reports whether a media type is JSON.
-func isJSON(content string) bool {
-	media, _, _ := strings.Cut(content, ";")
-	media = strings.ToLower(strings.TrimSpace(media))
-	return media == contentJSON || strings.HasSuffix(media, "+json")
+func decodeBase64(quoted []byte) ([]byte, error) {
+	if quoted[0] != '"' {
+		return nil, errors.New("data_base64 must be a string")
+	}
+	value, err := base64.StdEncoding.Strict().DecodeString(textOf(quoted))
+	if err != nil {
+		return nil, fmt.Errorf("data_base64: %w", err)
+	}
+	return value, nil
 }
 
-// appendEvent appends the event as a CloudEvent. If the record's value already is one (structured mode), that
-// is used. A record without CloudEvents headers gets its position as id, and "record" as type.
-func appendEvent(b []byte, topic string, e *broker.StreamEvent) []byte {
-	if structured, ok := appendStructured(b, e); ok {
-		return structured
-	}
-	b = append(b, `{"specversion":"1.0"`...)
-	var hasID, hasType, hasSource, hasTime bool
-	content := ""
-	for i, header := range e.Headers {
-		if string(header.Key) == headerContentType {
-			content = string(header.Value)
-			continue
+// check returns an error if the attributes break the specification or a limit.
+func (s *sentEvent) check() error {
+	count := 0
+	for i := range s.attributes {
+		a := &s.attributes[i]
+		if err := a.check(); err != nil {
+			return err
 		}
-		name, ok := strings.CutPrefix(string(header.Key), headerPrefix)
-		if !ok || !isAttribute(name) || slices.ContainsFunc(e.Headers[:i], func(earlier record.Header) bool {
-			return bytes.Equal(earlier.Key, header.Key)
-		}) {
-			continue
+		if a.name == "specversion" && a.text != "1.0" {
+			return fmt.Errorf("specversion %q, wanted 1.0", truncate(a.text))
 		}
-		switch name {
-		case "specversion", "datacontenttype", "data", "sequence", "offset":
-			continue // added below, or not an attribute
-		case "id":
-			hasID = true
-		case "type":
-			hasType = true
-		case "source":
-			hasSource = true
-		case "time":
-			hasTime = true
+		if a.name != "datacontenttype" {
+			count++
 		}
-		b = appendMember(b, name, string(header.Value))
 	}
-	offset := strconv.FormatInt(int64(e.Offset), 10)
-	if !hasID {
-		b = appendMember(b, "id", topic+"/"+strconv.Itoa(int(e.Partition))+"/"+offset)
+	if count > cloudevents.MaxAttributes {
+		return fmt.Errorf("more than %d attributes", cloudevents.MaxAttributes)
 	}
-	if !hasType {
-		b = appendMember(b, "type", "record")
-	}
-	if !hasSource {
-		b = appendMember(b, "source", "/topics/"+topic)
-	}
-	if !hasTime {
-		b = appendMember(b, "time", time.UnixMilli(e.Timestamp).UTC().Format(time.RFC3339Nano))
-	}
-	b = appendMember(b, "sequence", strconv.FormatInt(e.Version, 10))
-	b = appendMember(b, "offset", offset)
-	if content != "" {
-		b = appendMember(b, "datacontenttype", content)
-	}
+	return nil
+}
+
+func (a *attribute) check() error {
 	switch {
-	case e.Value == nil:
-	case (content == "" || isJSON(content)) && utf8.Valid(e.Value) && json.Valid(e.Value):
-		b = append(append(b, `,"data":`...), e.Value...)
-	default:
-		b = append(b, `,"data_base64":"`...)
-		b = append(base64.StdEncoding.AppendEncode(b, e.Value), '"')
+	case !cloudevents.IsName(a.name):
+		return fmt.Errorf("attribute name %q: lower-case letters and digits only, at most %d", truncate(a.name), cloudevents.MaxNameBytes)
+	case slices.Contains(serverAttributes[:], a.name):
+		return fmt.Errorf("attribute %s is set by the server: give yours another name", a.name)
+	case len(a.text) > cloudevents.MaxValueBytes:
+		return fmt.Errorf("attribute %s has %d bytes, limit %d", a.name, len(a.text), cloudevents.MaxValueBytes)
+	case !a.typed() && hasLoneSurrogate(a.raw, a.text):
+		return fmt.Errorf("attribute %s has half of a surrogate pair", a.name)
+	case !a.typed():
+		return cloudevents.CheckValue(a.name, a.text)
+	case cloudevents.IsCore(a.name):
+		return fmt.Errorf("attribute %s must be a string", a.name)
+	case !cloudevents.IsLiteral(a.text):
+		return fmt.Errorf("attribute %s must be a string, a number or a boolean, and a number must be an integer of 32 bits", a.name)
 	}
-	return append(b, '}')
+	return nil
 }
 
-// appendStructured appends an event that a Kafka client has produced in structured mode, with its sequence
-// and offset added. It returns false if the value is not such an event.
-func appendStructured(b []byte, e *broker.StreamEvent) ([]byte, bool) {
-	kind := ""
-	for _, header := range e.Headers {
-		if string(header.Key) == headerContentType {
-			kind = string(header.Value)
+// build checks the event and returns it in the form in which it is stored.
+func (s *sentEvent) build() (eventstore.Event, error) {
+	e := eventstore.Event{Value: s.value, Headers: make([]record.Header, 0, len(s.attributes)+1)}
+	add := func(key, value string) {
+		e.Headers = append(e.Headers, record.Header{Key: []byte(key), Value: []byte(value)})
+	}
+	for _, name := range requiredAttributes {
+		switch text, _ := s.get(name); {
+		case text == "":
+			return eventstore.Event{}, fmt.Errorf("attribute %s is missing", name)
+		case name == "id":
+			e.ID = text
+		default:
+			add(headerPrefix+name, text)
 		}
 	}
-	media, _, _ := strings.Cut(kind, ";")
-	if !strings.EqualFold(strings.TrimSpace(media), contentEvent) || checkJSON(e.Value) != nil || e.Value[skipSpace(e.Value, 0)] != '{' {
-		return b, false
+	if len(e.ID) > maxIDBytes {
+		return eventstore.Event{}, fmt.Errorf("attribute id has %d bytes, limit %d", len(e.ID), maxIDBytes)
 	}
-	start := len(b)
-	b = append(b, '{')
-	identified := false
-	for name, value := range members(e.Value) {
-		switch string(name) {
-		case `"sequence"`, `"offset"`:
+	if !s.isCopy() {
+		if err := s.check(); err != nil {
+			return eventstore.Event{}, err
+		}
+	}
+	var typed []string
+	for _, a := range s.attributes {
+		if a.name == "datacontenttype" || slices.Contains(requiredAttributes[:], a.name) || slices.Contains(serverAttributes[:], a.name) {
 			continue
-		case `"id"`:
-			identified = true
 		}
-		b = append(append(append(append(b, name...), ':'), value...), ',')
+		add(headerPrefix+a.name, a.text)
+		if a.name == "time" {
+			e.Time, _ = cloudevents.ParseTime(a.text)
+		}
+		if a.typed() && !cloudevents.IsCore(a.name) {
+			typed = append(typed, a.name)
+		}
 	}
-	if !identified {
-		return b[:start], false
+	content, _ := s.get("datacontenttype")
+	if content != "" {
+		add(headerContentType, content)
 	}
-	b = append(strconv.AppendInt(append(b, `"sequence":"`...), e.Version, 10), '"')
-	b = append(strconv.AppendInt(append(b, `,"offset":"`...), int64(e.Offset), 10), '"', '}')
-	return b, true
-}
-
-func appendMember(b []byte, name, text string) []byte {
-	b = append(b, ',')
-	b = httpserver.AppendString(b, name)
-	b = append(b, ':')
-	return httpserver.AppendString(b, text)
+	if typed != nil {
+		add(cloudevents.HeaderTyped, strings.Join(typed, ","))
+	}
+	if s.value != nil && s.form.NeedsHeader(content) {
+		add(cloudevents.HeaderData, string(s.form))
+	}
+	return e, nil
 }
 
 // truncate shortens text from a client for use in a response.

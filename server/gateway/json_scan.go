@@ -5,43 +5,23 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"strconv"
+	"strings"
+	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/stela-db/stela/internal/cloudevents"
 )
 
-const (
-	// maxDepth bounds the nesting of arrays and objects in a request, including the batch and the event.
-	maxDepth = 64
-	// maxNumberBytes bounds the length of a number.
-	maxNumberBytes = 64
-)
-
-// checkJSON checks that b is one valid JSON value in UTF-8 within the limits above. The memory that it
+// checkJSON checks that b is one valid JSON value in UTF-8 within the limits of a request. The memory that it
 // allocates does not depend on the size of b. The functions below require JSON that was checked and do not
 // detect errors.
 func checkJSON(b []byte) error {
 	if !utf8.Valid(b) {
 		return errors.New("the body is not valid utf-8")
 	}
-	depth, number := 0, 0
-	for i := 0; i < len(b); i++ {
-		c := b[i]
-		if c >= '0' && c <= '9' || number > 0 && (c == '.' || c == 'e' || c == 'E' || c == '+' || c == '-') {
-			if number++; number > maxNumberBytes {
-				return fmt.Errorf("a number at byte %d has more than %d characters", i-number+1, maxNumberBytes)
-			}
-			continue
-		}
-		number = 0
-		switch c {
-		case '"':
-			i = endOfString(b, i) - 1
-		case '[', '{':
-			if depth++; depth > maxDepth {
-				return fmt.Errorf("the body nests deeper than %d at byte %d", maxDepth, i)
-			}
-		case ']', '}':
-			depth--
-		}
+	if err := cloudevents.CheckLimits(b, cloudevents.MaxDepth); err != nil {
+		return err
 	}
 	if !json.Valid(b) {
 		var discard json.RawMessage
@@ -144,4 +124,31 @@ func unquote(quoted []byte) (string, error) {
 		return "", fmt.Errorf("parse string: %w", err)
 	}
 	return text, nil
+}
+
+// hasLoneSurrogate reports whether a JSON string escapes half of a surrogate pair, which unquote
+// has replaced in text.
+func hasLoneSurrogate(quoted []byte, text string) bool {
+	if !strings.Contains(text, "\ufffd") {
+		return false
+	}
+	escaped := func(i int) rune {
+		if quoted[i] != '\\' || quoted[i+1] != 'u' {
+			return 0
+		}
+		code, _ := strconv.ParseUint(string(quoted[i+2:i+6]), 16, 16) // The JSON is valid.
+		return rune(code)
+	}
+	for i := 0; i < len(quoted); i++ {
+		if first := escaped(i); utf16.IsSurrogate(first) {
+			if utf16.DecodeRune(first, escaped(i+6)) == utf8.RuneError {
+				return true
+			}
+			i += 6
+		}
+		if quoted[i] == '\\' {
+			i++
+		}
+	}
+	return false
 }

@@ -46,17 +46,18 @@ func TestAppendReachesTheBroker(t *testing.T) {
 				Headers: []record.Header{
 					header("ce_specversion", "1.0"), header("ce_type", "order.placed"), header("ce_source", "/s"), header("ce_subject", "9/8"),
 					header("ce_time", "2026-11-22T10:00:00.123456Z"), header("ce_correlationid", "c"), header("ce_attempt", "3"),
-					header("ce_test", "true"), header("content-type", "application/json"),
+					header("ce_test", "true"), header("content-type", "application/json"), header("es-typed", "attempt,test"),
 				},
 			},
 			{ID: "e2", Value: []byte("grüße"), Headers: []record.Header{
 				header("ce_specversion", "1.0"), header("ce_type", "t"), header("ce_source", "/s"), header("content-type", "text/plain"),
+				header("es-data", "text"),
 			}},
 			{ID: "e3", Value: []byte{0, 1, 2}, Headers: []record.Header{
 				header("ce_specversion", "1.0"), header("ce_type", "t"), header("ce_source", "/s"), header("content-type", "image/png"),
 			}},
 			{ID: "e4", Headers: []record.Header{
-				header("ce_specversion", "1.0"), header("ce_type", "t"), header("ce_source", "/s"), header("content-type", "application/json"),
+				header("ce_specversion", "1.0"), header("ce_type", "t"), header("ce_source", "/s"),
 			}},
 		}}
 		if diff := cmp.Diff(want, got); diff != "" {
@@ -202,7 +203,6 @@ func TestAppendRefusals(t *testing.T) {
 			"no content type":     {"", oneEvent, 415, "wanted application/cloudevents-batch+json"},
 			"form":                {"text/plain", oneEvent, 415, "text/plain"},
 			"empty":               {contentBatch, "", 400, "not json"},
-			"no events":           {contentBatch, "[]", 400, "at least one event"},
 			"not an array":        {contentBatch, "{}", 400, "must be a json array"},
 			"not an object":       {contentBatch, "[1]", 400, "event 0 is not a json object"},
 			"array as one":        {contentEvent, oneEvent, 400, "one event"},
