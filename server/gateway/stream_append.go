@@ -31,6 +31,12 @@ func (s *Server) append(r *httpserver.Request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
+	for _, encoding := range r.HTTP.Request.Header.PeekAll("Content-Encoding") {
+		if len(encoding) > 0 && !strings.EqualFold(string(encoding), "identity") {
+			return newProblem(fasthttp.StatusUnsupportedMediaType, "unsupported-media-type", "unsupported media type",
+				"content-encoding %q: send the body as it is", truncate(string(encoding)))
+		}
+	}
 	binary := isBinary(&r.HTTP.Request.Header)
 	single := false
 	if !binary {
@@ -53,6 +59,9 @@ func (s *Server) append(r *httpserver.Request) error {
 	}
 	if err != nil {
 		return badRequest("%v", err)
+	}
+	if len(events) == 0 {
+		return s.appendNothing(r, expected, conditional)
 	}
 	resume := use.pause()
 	result, err := s.appendOrConvert(r, &eventstore.AppendRequest{
@@ -204,10 +213,6 @@ func parseVersion(text string) (int64, error) {
 func isSingleEvent(header *fasthttp.RequestHeader) (single bool, err error) {
 	media, _, _ := strings.Cut(string(header.ContentType()), ";")
 	media = strings.ToLower(strings.TrimSpace(media))
-	if encoding := header.ContentEncoding(); len(encoding) > 0 {
-		return false, newProblem(fasthttp.StatusUnsupportedMediaType, "unsupported-media-type", "unsupported media type",
-			"content-encoding %q: send the body as it is", truncate(string(encoding)))
-	}
 	switch media {
 	case contentBatch, contentJSON:
 		return false, nil

@@ -55,6 +55,9 @@ func Encode(e *event.StoredEvent) (client.Event, error) {
 		ID: e.ID, Type: e.Type, Source: e.Source, Subject: e.Stream, Time: e.Time,
 		Extensions: []client.Attribute{{Name: correlationAttribute, Value: e.Correlation}, {Name: causationAttribute, Value: e.Causation}},
 		Data:       data,
+		// The subject and the causes come from inputs, which may contain any characters. Rejecting
+		// them here would stall the service.
+		Unchecked: true,
 	}
 	if e.TraceParent != "" {
 		wire.Extensions = append(wire.Extensions, client.Attribute{Name: traceAttribute, Value: e.TraceParent})

@@ -1,0 +1,31 @@
+package gateway
+
+import (
+	"fmt"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
+)
+
+// appendNothing responds to an empty batch, which CloudEvents allows. It stores nothing and converts
+// no topic, but checks the condition like any other append.
+func (s *Server) appendNothing(r *httpserver.Request, expected broker.Expected, conditional bool) error {
+	resume := quotaOf(r).pause()
+	got, err := s.broker.read(r.Context, &eventstore.ReadRequest{
+		Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), From: -1, Backward: true, Limit: 1, MinVersion: -1,
+	})
+	resume()
+	if err != nil {
+		return err
+	}
+	version := got.LastVersion
+	if met := expected == broker.ExpectAny || int64(expected) == version || expected == broker.ExpectExists && version >= 0; !met {
+		return s.appendError(r, &broker.ConflictError{Expected: expected, Actual: version}, conditional)
+	}
+	setVersion(&r.HTTP.Response, version)
+	respondJSON(r, fasthttp.StatusOK, fmt.Appendf(nil, `{"firstVersion":%d,"lastVersion":%d,"partition":-1,"firstOffset":-1}`, version+1, version))
+	return nil
+}
