@@ -14,8 +14,8 @@ import (
 )
 
 func newStream(g *globalFlags) *cobra.Command {
-	return newParentCommand("stream", "Append to and read the events of one key",
-		newStreamAppend(g), newStreamRead(g))
+	return newParentCommand("stream", "Append to, read and list streams of events",
+		newStreamAppend(g), newStreamRead(g), newStreamList(g))
 }
 
 // parseExpected reads --expect.

@@ -24,6 +24,8 @@ const (
 	// CallConvert asks the leader of a partition to check or index its records for a conversion to
 	// an event store (server/conversion).
 	CallConvert uint8 = 10
+	// CallListStreams asks the leader of a partition for the keys of its streams (server/eventstore).
+	CallListStreams uint8 = 12
 	// CallTransferLeadership asks the leader of a data shard to hand it over (server/broker).
 	CallTransferLeadership uint8 = 15
 

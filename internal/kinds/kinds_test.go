@@ -24,6 +24,7 @@ var released = map[string]int64{
 	"CallJoinTransaction":    5,
 	"CallEndTransaction":     6,
 	"CallConvert":            10,
+	"CallListStreams":        12,
 	"CallTransferLeadership": 15,
 	"CallMetadataRequest":    16,
 	"CallAwaitVersion":       17,

@@ -38,6 +38,7 @@ var layers = map[string][]string{
 	},
 	"server/eventstore": {
 		"log/index", "log/record", "server/apierr", "server/layout", "server/meta", "server/rpc", "server/streams",
+		"replication/transport",
 	},
 	"server/conversion": {
 		"log/index", "log/record", "server/apierr", "server/cleaner", "server/layout", "server/meta", "server/rpc", "server/streams",

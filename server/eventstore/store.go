@@ -82,6 +82,7 @@ func New(config Config) *Store {
 	s := &Store{config: config}
 	rpc.Handle(config.Transport, kinds.CallAppendStream, s.handleAppend)
 	rpc.Handle(config.Transport, kinds.CallReadStream, s.handleRead)
+	rpc.Handle(config.Transport, kinds.CallListStreams, s.handleList)
 	return s
 }
 

@@ -31,6 +31,7 @@ var permissions = map[string]permission{
 	"topics":        {}, // it lists those that the client may describe
 	"stream_append": {operation: access.Write, resource: topicOf},
 	"stream_read":   {operation: access.Read, resource: topicOf},
+	"stream_list":   {operation: access.Read, resource: topicOf},
 }
 
 func theCluster(*httpserver.Request) access.Resource { return access.TheCluster }

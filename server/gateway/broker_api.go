@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
 )
@@ -15,12 +16,22 @@ type brokerAPI struct {
 	append        func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error)
 	convert       func(ctx context.Context, topic string) error
 	read          func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error)
+	list          func(context.Context, *eventstore.ListRequest) (eventstore.StreamPage, error)
+	// topicID returns the ID of the topic that has this name now, or zero.
+	topicID func(name string) record.TopicID
 }
 
 func newBrokerAPI(b *broker.Broker) brokerAPI {
 	return brokerAPI{
 		ready: b.Ready, awaitMetadata: b.Metadata().AwaitMetadata, append: withQuorum(b, b.Streams().Append), read: withQuorum(b, b.Streams().Read),
 		convert: b.Metadata().ConvertTopic,
+		list:    withQuorum(b, b.Streams().List),
+		topicID: func(name string) record.TopicID {
+			if topic := b.View().TopicByName(name); topic != nil {
+				return topic.ID
+			}
+			return record.TopicID{}
+		},
 	}
 }
 

@@ -30,6 +30,7 @@ func (s *Server) addRoutes() {
 	serve("GET", "/v1/topics", "topics", s.topics)
 	serve("POST", stream, "stream_append", s.throttle(access.ProducerByteRate, s.append))
 	serve("GET", stream, "stream_read", s.throttle(access.ConsumerByteRate, s.read))
+	serve("GET", "/v1/topics/{topic+}/streams", "stream_list", s.throttle(access.ConsumerByteRate, s.listStreams))
 	hint("DELETE", stream, "events of a stream cannot be deleted; to delete all of a topic, delete the topic (stela topic delete)")
 	hint("PUT", stream, "append with POST and Expected-Version")
 	hint("PATCH", stream, "append with POST and Expected-Version")

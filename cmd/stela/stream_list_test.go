@@ -1,0 +1,43 @@
+package main
+
+import (
+	"encoding/json"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// A cursor from one node continues the list on another, which sees every acknowledged append.
+func TestStreamListOnEveryNode(t *testing.T) {
+	c := newTestCluster(t, 3)
+	c.StartAll()
+	on := func(node int, args ...string) []string {
+		return append(args, "-b", c.Kafka(node), "--http", c.HTTP(node))
+	}
+	mustStela(t, "", on(1, "topic", "create", "t", "-p", "3", "-c", "eventstore.enable=true")...)
+	want := []string{"a\x1b", "a1", "a22"}
+	for _, key := range append(want, "b") {
+		mustStela(t, "1\n2\n", on(1, "stream", "append", "t", key)...)
+	}
+	var got []string
+	var page listedStreams
+	for node := 1; node <= 3; node++ {
+		args := on(node, "stream", "list", "t", "--prefix", "a", "-n", "1", "-o", "json")
+		if page.Next != "" {
+			args = append(args, "--after", page.Next)
+		}
+		out, note, _ := stela(t, "", args...)
+		page = listedStreams{}
+		if err := json.Unmarshal([]byte(out), &page); err != nil || len(page.Streams) != 1 || page.Streams[0].Version != 1 || !strings.Contains(note, page.Next) {
+			t.Fatalf("%s %s: %v", out, note, err)
+		}
+		got = append(got, page.Streams[0].Key.(string))
+	}
+	if slices.Sort(got); !slices.Equal(got, want) || page.Next != "" {
+		t.Errorf("got %q and the cursor %q", got, page.Next)
+	}
+	if out := mustStela(t, "", on(2, "stream", "list", "t")...); strings.Count(out, "\n") != 5 || strings.Contains(out, "\x1b") {
+		t.Errorf("table %q", out)
+	}
+	checkCommandFails(t, on(1, "stream", "list", "t", "--after", "a1"), "not a cursor")
+}
