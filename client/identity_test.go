@@ -56,7 +56,7 @@ func TestEveryKeyCanBeRead(t *testing.T) {
 	create(t, c, "t", 3)
 	for _, key := range []string{"a%40b", "%2525", "100%", "a/b", "..", ".", "a b+c", "ä€😀", "\x00\xff", "?x=1#y", "-", `"`} {
 		stream := c.Stream("t", key)
-		if _, err := stream.Append(t.Context(), client.ExpectNone, client.Event{ID: key, Type: "t", Source: "/s"}); err != nil {
+		if _, err := stream.Append(t.Context(), client.ExpectNone, client.Event{ID: "1", Type: "t", Source: "/s"}); err != nil {
 			t.Errorf("append to %q: %v", key, err)
 			continue
 		}
