@@ -40,6 +40,9 @@ type connections struct {
 	open     map[*conn]bool // whether it is idle: between requests, or before the first
 	perIP    map[netip.Addr]int
 	closing  bool
+
+	streams      map[*conn]struct{} // see Request.Stream; these are not in open
+	streamsPerIP map[netip.Addr]int
 }
 
 // conn is one accepted connection.
@@ -47,6 +50,8 @@ type conn struct {
 	net.Conn
 	ip   netip.Addr           // invalid for loopback, and on networks without addresses
 	last *fasthttp.RequestCtx // its latest request; belongs to the goroutine that serves the connection
+	// stream, if set, takes over when fasthttp is done with the connection.
+	stream func()
 }
 
 // keptBodyBytes is how large a buffer for bodies a connection keeps between requests.
@@ -62,7 +67,10 @@ func (c *conn) releaseBodies() {
 }
 
 func newConnections(config *Config, serve func(net.Conn) error) *connections {
-	return &connections{config: config, serve: serve, done: make(chan struct{}), open: map[*conn]bool{}, perIP: map[netip.Addr]int{}}
+	return &connections{
+		config: config, serve: serve, done: make(chan struct{}), open: map[*conn]bool{}, perIP: map[netip.Addr]int{},
+		streams: map[*conn]struct{}{}, streamsPerIP: map[netip.Addr]int{},
+	}
 }
 
 func (c *connections) listen(listener net.Listener) {
@@ -112,12 +120,25 @@ func (c *connections) run(served *conn) {
 	if err := c.serve(served); err != nil {
 		c.config.Logger.Debug("http connection ended", "peer", served.RemoteAddr().String(), "error", err)
 	}
+	if served.stream != nil {
+		served.stream()
+	}
 	c.config.Metrics.ConnectionsClosed.Add(1)
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	c.forget(served)
+}
+
+// forget removes a connection from the counts. The caller holds mu.
+func (c *connections) forget(served *conn) {
+	perIP := c.perIP
+	if _, ok := c.streams[served]; ok {
+		perIP = c.streamsPerIP
+	}
 	delete(c.open, served)
-	if c.perIP[served.ip]--; c.perIP[served.ip] <= 0 {
-		delete(c.perIP, served.ip)
+	delete(c.streams, served)
+	if perIP[served.ip]--; perIP[served.ip] <= 0 {
+		delete(perIP, served.ip)
 	}
 }
 
@@ -187,6 +208,12 @@ func (c *connections) closeConns(idleOnly bool) (closed int) {
 	defer c.mu.Unlock()
 	for served, idle := range c.open {
 		if idle || !idleOnly {
+			served.Conn.Close()
+			closed++
+		}
+	}
+	if !idleOnly {
+		for served := range c.streams {
 			served.Conn.Close()
 			closed++
 		}

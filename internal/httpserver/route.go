@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -47,6 +48,8 @@ type Request struct {
 	route    *Route
 	segments []string  // of the path, decoded
 	buffer   [8]string // of segments, so that few paths need an allocation
+
+	stream func(context.Context, io.Writer) // set by Stream
 }
 
 // Route returns the method and the path of the route that serves the request, as in "GET /v1/orders/{id}".

@@ -39,6 +39,8 @@ type Config struct {
 
 	MaxConnections      int
 	MaxConnectionsPerIP int // loopback excepted; 0: no limit
+	// MaxStreams and MaxStreamsPerIP are the same limits for Request.Stream; 0: no streams.
+	MaxStreams, MaxStreamsPerIP int
 
 	ReadTimeout    time.Duration // to receive one request
 	WriteTimeout   time.Duration // to send one response
@@ -139,7 +141,8 @@ func (s *Server) Close(ctx context.Context) (cut int, err error) {
 
 func (s *Server) serve(http *fasthttp.RequestCtx) {
 	start := time.Now()
-	if served, ok := http.Conn().(*conn); ok {
+	served, ok := http.Conn().(*conn)
+	if ok {
 		served.last = http
 	}
 	r := &Request{HTTP: http, Context: s.ctx, server: s}
@@ -162,6 +165,8 @@ func (s *Server) serve(http *fasthttp.RequestCtx) {
 			p = s.config.ToProblem(r, err)
 		}
 		p.write(&http.Response)
+	} else if r.stream != nil {
+		s.detach(r, served)
 	}
 	if s.ctx.Err() != nil {
 		http.Response.SetConnectionClose()

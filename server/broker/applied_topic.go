@@ -1,0 +1,131 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+// AppliedTopic returns this node's replica of an event-store topic, for reads that need no leader.
+func (b *Broker) AppliedTopic(name string) (subscription.Topic, error) {
+	topic, err := replicaFinder{b}.Topic(name)
+	if err == nil && !topic.Options.EventStore {
+		err = ErrNotEventStore
+	}
+	if err != nil {
+		return nil, fmt.Errorf("topic %q: %w", name, err)
+	}
+	return appliedTopic{b, topic}, nil
+}
+
+// An appliedTopic implements subscription.Topic.
+type appliedTopic struct {
+	broker *Broker
+	topic  *meta.Topic
+}
+
+func (t appliedTopic) ID() record.TopicID { return t.topic.ID }
+
+func (t appliedTopic) Partitions() int { return len(t.topic.Partitions) }
+
+func (t appliedTopic) state(partition int32) (*partitionState, error) {
+	p, err := t.broker.lookupPartition(t.topic.Partitions[partition].Partition)
+	if err != nil {
+		return nil, fmt.Errorf("topic %q: %w", t.topic.Name, err)
+	}
+	return p.state, nil
+}
+
+func (t appliedTopic) Offsets(partition int32) (start, end record.Offset, err error) {
+	p, err := t.state(partition)
+	switch {
+	case err != nil:
+	case p.shard.isClosed():
+		err = ErrShuttingDown
+	case p.shard.group.Leader().Node < 0:
+		err = fmt.Errorf("partition %d of topic %q: %w", partition, t.topic.Name, ErrLeaderNotAvailable)
+	default:
+		err = p.checkIndexed(t.topic)
+	}
+	if err != nil {
+		return 0, 0, err
+	}
+	return p.offsets()
+}
+
+func (t appliedTopic) Versions(partition int32, key []byte, from int64, limit int, backward bool) ([]index.StreamVersion, error) {
+	versions, err := t.broker.config.Index.Versions(t.topic.Partitions[partition].Partition, key, from, limit, backward)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrStorage, err)
+	}
+	return versions, nil
+}
+
+func (t appliedTopic) Scan(partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
+	p, err := t.state(partition)
+	if err != nil {
+		return err
+	}
+	var e subscription.Event
+	visitBatch := func(_ *index.Run, batch record.Batch) (bool, error) {
+		if batch.LastOffset() < from || batch.IsControl() {
+			return true, nil
+		}
+		for rec, err := range t.broker.decompressor.records(batch) {
+			if err != nil {
+				return false, fmt.Errorf("%w: %w", ErrStorage, err)
+			}
+			e.Partition, e.Offset, e.Timestamp = partition, batch.Offset(&rec), batch.Timestamp(&rec)
+			e.Key, e.Value, e.Headers = rec.Key, rec.Value, rec.Headers
+			if e.Offset >= to || e.Offset >= from && !visit(&e) {
+				return false, nil
+			}
+		}
+		return true, nil
+	}
+	const runsPerLookup = 32
+	for from < to {
+		runs, err := t.broker.config.Index.Runs(p.id, from, int(min(to-from, runsPerLookup)), nil)
+		if err != nil {
+			return fmt.Errorf("%w: %w", ErrStorage, err)
+		}
+		if len(runs) == 0 {
+			// The index is being replaced by a snapshot, or the topic deleted. Returning no error would
+			// make the reader skip these offsets.
+			return fmt.Errorf("partition %d has no batch at offset %d: %w", p.id, from, ErrStorage)
+		}
+		for i := 0; i < len(runs) && from < to; i++ {
+			if more, err := p.visitRun(&runs[i], visitBatch); err != nil || !more {
+				return err
+			}
+			from = runs[i].Last + 1
+		}
+	}
+	return nil
+}
+
+func (t appliedTopic) Await(ctx context.Context, ends []subscription.End) {
+	w := newDelayedFetch(len(ends), 1)
+	defer w.unwatchPartitions()
+	for _, end := range ends {
+		p, err := t.state(end.Partition)
+		if err != nil {
+			return // The next read reports it.
+		}
+		p.mu.Lock()
+		changed := !p.loaded || p.row.Dropped || p.highWatermark != end.Offset
+		w.watchPartition(p)
+		p.mu.Unlock()
+		if changed {
+			return
+		}
+	}
+	select {
+	case <-w.signal:
+	case <-ctx.Done():
+	}
+}

@@ -1,0 +1,70 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/access"
+)
+
+// A grant is a subscriber's permission to read a topic. A subscription outlives its request, so the
+// permission is checked again before everything that is sent.
+type grant struct {
+	client        *access.Client
+	authorization string // the request's header
+	route         string
+	topic         access.Resource
+
+	verified bool          // whether rules and expires are set
+	rules    *access.Rules // under which the credentials were last verified
+	expires  time.Time     // of a token; zero for other credentials
+}
+
+// grantOf returns the grant of a request that went through guard, or nil without access control.
+func (s *Server) grantOf(r *httpserver.Request) *grant {
+	if s.config.Access == nil {
+		return nil
+	}
+	return &grant{client: clientOf(r), authorization: string(r.HTTP.Request.Header.Peek("Authorization")), route: r.Route(), topic: topicOf(r)}
+}
+
+// renew returns an error if a grant no longer holds.
+func (s *Server) renew(ctx context.Context, g *grant) error {
+	if g == nil {
+		return nil
+	}
+	control, leaseFor := s.config.Access, g.client.Principal
+	if g.authorization != "" {
+		leaseFor = "" // as in checkLease
+	}
+	if err := control.CheckLease(ctx, leaseFor); err != nil {
+		return err
+	}
+	if rules := control.Authorizer.Rules(); g.authorization != "" && (!g.verified || rules != g.rules) {
+		var err error
+		if scheme, token, _ := strings.Cut(g.authorization, " "); strings.EqualFold(scheme, "Bearer") {
+			_, g.expires, err = control.Authenticator.CheckToken(ctx, strings.TrimSpace(token))
+		} else {
+			_, err = s.login(ctx, g.authorization)
+		}
+		if errors.Is(err, access.ErrProviderUnavailable) {
+			return access.ErrProviderUnavailable
+		}
+		if err != nil {
+			return fmt.Errorf("%w: the credentials are no longer valid", errNotAuthenticated)
+		}
+		g.verified, g.rules = true, rules
+	}
+	if !g.expires.IsZero() && !time.Now().Before(g.expires) {
+		return fmt.Errorf("%w: the token has expired; subscribe again with a new one", errNotAuthenticated)
+	}
+	err := control.Authorizer.Check(g.client, access.Read, g.topic)
+	if err != nil {
+		control.Denied(g.client, g.route, access.Read, g.topic)
+	}
+	return err
+}

@@ -1,0 +1,293 @@
+package gateway
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"math"
+	"runtime"
+	"strings"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/stela-db/stela/internal/budget"
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/metrics"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+const (
+	contentEventStream = "text/event-stream"
+	lastEventID        = "Last-Event-ID"
+
+	// flushBytes is the usual size of a flush while a subscriber catches up.
+	flushBytes = 256 << 10
+	// freeFlushBytes is the size up to which a flush takes nothing from the shared memory. When slow
+	// subscribers hold that memory, the others continue with flushes of this size.
+	freeFlushBytes = 16 << 10
+)
+
+// subscriptions is what the subscribers of a server share.
+type subscriptions struct {
+	scheduler *subscription.Scheduler
+	memory    *budget.Budget // for flushes above freeFlushBytes
+	open      *metrics.Gauge
+	events    *metrics.Counter
+	rejected  *metrics.Counter
+}
+
+func newSubscriptions(config *Config) subscriptions {
+	registry := config.Metrics
+	return subscriptions{
+		scheduler: subscription.NewScheduler(max(2, runtime.GOMAXPROCS(0)/2)),
+		memory:    budget.New(int64(config.MaxBytesInFlight)),
+		open:      registry.Gauge("stela_http_subscriptions", "Open subscriptions to topics and streams."),
+		events:    registry.Counter("stela_http_subscription_events_total", "Events sent to subscribers."),
+		rejected:  registry.Counter("stela_http_subscriptions_rejected_total", "Subscriptions rejected because too many were open."),
+	}
+}
+
+// wantsEventStream reports whether a request asks for server-sent events.
+func wantsEventStream(r *httpserver.Request) bool {
+	for accepted := range strings.SplitSeq(string(r.HTTP.Request.Header.Peek("Accept")), ",") {
+		if media, _, _ := strings.Cut(accepted, ";"); strings.EqualFold(strings.TrimSpace(media), contentEventStream) {
+			return r.HTTP.IsGet()
+		}
+	}
+	return false
+}
+
+// checkSubscribable rejects the parameters that only a single read can honor.
+func checkSubscribable(r *httpserver.Request) error {
+	for _, name := range []string{"direction", "limit", "until", "minVersion"} {
+		if r.HTTP.QueryArgs().Has(name) {
+			return newProblem(fasthttp.StatusNotAcceptable, "not-acceptable", "not acceptable",
+				"a subscription runs forward and has no end; remove the parameter %s, or do not ask for %s", name, contentEventStream)
+		}
+	}
+	return nil
+}
+
+// subscribeToStream sends the events of one stream as server-sent events.
+func (s *Server) subscribeToStream(r *httpserver.Request) error {
+	if err := checkSubscribable(r); err != nil {
+		return err
+	}
+	query, err := parseFilterQuery(r, "from", "type")
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	key, from := []byte(r.Variable("stream")), int64(0)
+	switch id := string(r.HTTP.Request.Header.Peek(lastEventID)); {
+	case len(key) > broker.MaxKeyBytes:
+		return badRequest("the stream's name has %d bytes, limit %d", len(key), broker.MaxKeyBytes)
+	case id != "":
+		if from, err = parseVersion(id); err != nil {
+			return badRequest("%s %v", lastEventID, err)
+		}
+		from = min(from, math.MaxInt64-1) + 1
+	case query.Get("from") == "end":
+		from = -1
+	case query.Has("from"):
+		if from, err = parseVersion(query.Get("from")); err != nil {
+			return badRequest("from %v, and not end", err)
+		}
+	}
+	topic, err := s.broker.appliedTopic(r.Variable("topic"))
+	if err != nil {
+		return err
+	}
+	reader, err := subscription.NewStreamReader(topic, key, from, filterOf(query))
+	if err != nil {
+		return err
+	}
+	return s.subscribe(r, reader)
+}
+
+// subscribe turns the response into server-sent events from a reader.
+func (s *Server) subscribe(r *httpserver.Request, reader subscription.Reader) error {
+	to := &subscriber{server: s, topic: r.Variable("topic"), user: access.Anonymous.Name(), grant: s.grantOf(r)}
+	_, to.oneStream = reader.(*subscription.StreamReader)
+	if to.grant != nil {
+		to.user = to.grant.client.Principal.Name()
+	}
+	err := r.Stream(func(ctx context.Context, w io.Writer) {
+		s.subscriptions.open.Add(1)
+		defer s.subscriptions.open.Add(-1)
+		defer to.release()
+		to.out = w
+		if err := s.subscriptions.scheduler.Follow(ctx, reader, to); !errors.Is(err, errSubscriberGone) {
+			_, _ = w.Write(s.problemMessage(s.asProblem(err))) // The connection is closed in any case.
+		}
+	})
+	if err != nil {
+		s.subscriptions.rejected.Add(1)
+		return outOfMemory("too many subscriptions: a node allows %d, and %d from one address; use another node",
+			s.config.MaxSubscriptions, s.config.MaxSubscriptionsPerIP)
+	}
+	header := &r.HTTP.Response.Header
+	header.SetContentType(contentEventStream)
+	header.Set("Cache-Control", "no-store")
+	header.Set("X-Accel-Buffering", "no") // Otherwise nginx holds events back.
+	return nil
+}
+
+func (s *Server) asProblem(err error) *problem {
+	if p := (*problem)(nil); errors.As(err, &p) {
+		return p
+	}
+	return s.toProblem(err)
+}
+
+// problemMessage returns the last message of a subscription.
+func (s *Server) problemMessage(p *problem) []byte {
+	return fmt.Appendf(nil, "event: problem\nretry: %d\ndata: %s\n", 1000*max(p.RetryAfter, 1), p.Document())
+}
+
+// keepBrowsersTrying sends a browser the temporary failure of a subscription as a message with status
+// 200. An EventSource reconnects after that, but gives up for good after any other status.
+func (s *Server) keepBrowsersTrying(next httpserver.Handler) httpserver.Handler {
+	return func(r *httpserver.Request) error {
+		err := next(r)
+		if err == nil || !bytes.HasPrefix(r.HTTP.UserAgent(), []byte("Mozilla/")) || !wantsEventStream(r) || r.IsStream() {
+			return err
+		}
+		p := s.asProblem(err)
+		if p.RetryAfter == 0 {
+			return err
+		}
+		r.HTTP.Response.Header.Set("Cache-Control", "no-store")
+		r.HTTP.Success(contentEventStream, s.problemMessage(p))
+		r.HTTP.SetStatusCode(fasthttp.StatusOK)
+		return nil
+	}
+}
+
+var errSubscriberGone = errors.New("the subscriber has disconnected or stopped reading")
+
+// A subscriber writes the pages of a subscription as server-sent events.
+type subscriber struct {
+	server    *Server
+	out       io.Writer
+	topic     string
+	oneStream bool
+	user      string // whose quotas apply
+	grant     *grant
+
+	unmetered int   // bytes that were sent and not yet counted towards the quota
+	squeezed  bool  // the last page found no memory, so the next has one event
+	wanted    int64 // memory to wait for, because even one event found none
+	held      int64 // memory that is acquired
+}
+
+// Ready implements subscription.Subscriber. It holds the subscriber to its quotas and to the memory
+// that is free.
+func (u *subscriber) Ready(ctx context.Context, busy time.Duration) (subscription.Limits, error) {
+	config, memory := &u.server.config, u.server.subscriptions.memory
+	limits := subscription.Limits{Events: math.MaxInt, Bytes: flushBytes}
+	if memory.Available() < int64(config.MaxBytesInFlight/2) {
+		limits.Bytes = freeFlushBytes / 2
+	}
+	sent := u.unmetered
+	u.unmetered = 0
+	if quotas := config.Quotas(); quotas != nil {
+		byteRate, share := quotas.ForClient(access.ConsumerByteRate, u.user, ""), quotas.ForClient(access.RequestPercentage, u.user, "")
+		wait := max(config.Meters.Add(&byteRate, float64(sent)), config.Meters.Add(&share, 100*busy.Seconds()))
+		if wait > 0 {
+			subscription.Sleep(ctx, min(wait, subscription.Heartbeat))
+			return subscription.Limits{}, nil
+		}
+		limits.Bytes = byteRate.AtOnce(limits.Bytes)
+	}
+	if u.squeezed {
+		limits.Events = 1
+	}
+	if u.wanted > u.held {
+		if memory.Acquire(ctx, u.wanted, subscription.Heartbeat) != nil {
+			return subscription.Limits{}, nil
+		}
+		u.held, u.wanted = u.wanted, 0
+	}
+	return limits, nil
+}
+
+// Send implements subscription.Subscriber.
+func (u *subscriber) Send(ctx context.Context, page *subscription.Page) (bool, error) {
+	defer u.release()
+	if err := u.server.renew(ctx, u.grant); err != nil {
+		return false, err
+	}
+	flush, count := u.encode(page), len(page.Events)
+	page.Events = nil // Only the flush stays in memory while a slow client reads it.
+	needed := int64(min(len(flush), u.server.config.MaxBytesInFlight))
+	if count > 0 && needed > max(freeFlushBytes, u.held) {
+		if u.release(); !u.server.subscriptions.memory.TryAcquire(needed) {
+			if u.squeezed = true; count == 1 {
+				u.wanted = needed
+			}
+			return false, nil
+		}
+		u.held = needed
+	}
+	if _, err := u.out.Write(flush); err != nil {
+		return false, errSubscriberGone
+	}
+	if count > 0 {
+		u.squeezed = false
+		u.unmetered += len(flush)
+		u.server.subscriptions.events.Add(int64(count))
+	}
+	return true, nil
+}
+
+func (u *subscriber) release() {
+	if u.held > 0 {
+		u.server.subscriptions.memory.Release(u.held)
+		u.held = 0
+	}
+}
+
+// encode returns the messages for a page.
+func (u *subscriber) encode(page *subscription.Page) []byte {
+	switch {
+	case len(page.Events) > 0:
+	case page.Position == "":
+		return []byte(":\n\n")
+	default:
+		return []byte("id: " + page.Position + "\n\n")
+	}
+	var flush, event []byte
+	for i := range page.Events {
+		e := &page.Events[i]
+		if u.oneStream {
+			event = appendEvent(event[:0], u.topic, &e.StoredEvent)
+			flush = fmt.Appendf(flush, "id: %d\n", e.Version)
+		} else if event = appendTopicEvent(event[:0], u.topic, e); i == len(page.Events)-1 {
+			flush = fmt.Appendf(flush, "id: %s\n", page.Position)
+		}
+		flush = appendDataLines(flush, event)
+	}
+	return flush
+}
+
+// appendDataLines appends JSON as the data lines of a message, and ends the message. JSON has line breaks
+// only as white space, so it means the same after a client has joined the lines with line feeds.
+func appendDataLines(b, text []byte) []byte {
+	for {
+		b = append(b, "data: "...)
+		end := bytes.IndexAny(text, "\r\n")
+		if end < 0 {
+			return append(append(b, text...), '\n', '\n')
+		}
+		b = append(append(b, text[:end]...), '\n')
+		if bytes.HasPrefix(text[end:], []byte("\r\n")) {
+			end++
+		}
+		text = text[end+1:]
+	}
+}

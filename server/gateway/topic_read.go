@@ -1,0 +1,214 @@
+package gateway
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+// cursorHeader has the position after a page of a topic's events.
+const cursorHeader = "Cursor"
+
+// A topicRead is a request for the events of a topic.
+type topicRead struct {
+	query    url.Values
+	after    string
+	backward bool
+	limit    int
+	filter   subscription.Filter
+}
+
+// readTopic returns events of all streams of a topic, or subscribes to them.
+func (s *Server) readTopic(r *httpserver.Request) error {
+	live := wantsEventStream(r)
+	if live {
+		if err := checkSubscribable(r); err != nil {
+			return err
+		}
+	}
+	request, err := parseTopicRead(r, live)
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	topic, err := s.broker.appliedTopic(r.Variable("topic"))
+	if err != nil {
+		return err
+	}
+	reader, err := subscription.NewTopicReader(topic, request.after, request.filter)
+	if err != nil {
+		return cursorProblem(err)
+	}
+	if live {
+		return s.subscribe(r, reader)
+	}
+	use := quotaOf(r)
+	resume := use.pause()
+	if err := reader.AwaitCursor(r.Context); err != nil {
+		return cursorProblem(err)
+	}
+	held := int64(s.config.MaxResponseBytes)
+	if err := s.responseMemory.Acquire(r.Context, held, s.config.RequestTimeout); err != nil {
+		return outOfMemory("no memory for a response")
+	}
+	defer func() { s.responseMemory.Release(held) }()
+	resume()
+	read := reader.Read
+	if request.backward {
+		read = reader.ReadBackward
+	}
+	page, err := read(subscription.Limits{Events: request.limit, Bytes: use.readable(s.config.MaxResponseBytes)})
+	if err != nil {
+		return err
+	}
+	body := []byte{'['}
+	for i := range page.Events {
+		if i > 0 {
+			body = append(body, ',')
+		}
+		body = appendTopicEvent(body, r.Variable("topic"), &page.Events[i])
+	}
+	body = append(body, ']', '\n')
+	if !r.HTTP.IsHead() {
+		use.add(len(body))
+	}
+	header := &r.HTTP.Response.Header
+	header.SetContentType(contentBatch)
+	header.Set(cursorHeader, page.Position)
+	if page.More {
+		request.query.Set("after", page.Position)
+		header.Set("Link", "<"+string(r.HTTP.URI().PathOriginal())+"?"+request.query.Encode()+`>; rel="next"`)
+	}
+	needed := min(held, int64(len(body)))
+	held -= needed
+	httpserver.SetBody(&r.HTTP.Response, body, func() { s.responseMemory.Release(needed) })
+	return nil
+}
+
+func parseTopicRead(r *httpserver.Request, live bool) (*topicRead, error) {
+	query, err := parseFilterQuery(r, "type", "prefix", "after", "direction", "limit")
+	if err != nil {
+		return nil, err
+	}
+	request := &topicRead{query: query, after: query.Get("after"), limit: defaultLimit, filter: filterOf(query)}
+	if id := r.HTTP.Request.Header.Peek(lastEventID); live && len(id) > 0 {
+		request.after = string(id)
+	}
+	switch direction := query.Get("direction"); direction {
+	case "", "forward":
+	case "backward":
+		if request.backward = true; request.after == "" {
+			request.after = subscription.AtEnd
+		}
+	default:
+		return nil, fmt.Errorf("direction %q: wanted forward or backward", truncate(direction))
+	}
+	if limit := query.Get("limit"); query.Has("limit") {
+		if request.limit, err = strconv.Atoi(limit); err != nil || request.limit < 1 || request.limit > eventstore.MaxReadEvents {
+			return nil, fmt.Errorf("limit %q: wanted 1 to %d", truncate(limit), eventstore.MaxReadEvents)
+		}
+	}
+	return request, nil
+}
+
+// parseFilterQuery is like parseQuery, but allows the parameter type more than once.
+func parseFilterQuery(r *httpserver.Request, allowed ...string) (url.Values, error) {
+	query, err := url.ParseQuery(string(r.HTTP.URI().QueryString()))
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("query: %w", err)
+	case query.Has("tag"):
+		return nil, errors.New("tags are not supported; filter by type, or by a prefix of the key")
+	case slices.Contains(query["type"], ""):
+		return nil, errors.New("type is empty; name an event type, or leave the parameter out")
+	}
+	types := query["type"]
+	query.Del("type")
+	if _, err := parseQuery([]byte(query.Encode()), allowed...); err != nil {
+		return nil, err
+	}
+	query["type"] = types
+	return query, nil
+}
+
+// filterOf returns the filter that the parameters type and prefix describe.
+func filterOf(query url.Values) subscription.Filter {
+	prefix, types := []byte(query.Get("prefix")), query["type"]
+	return func(e *subscription.Event) bool {
+		return bytes.HasPrefix(e.Key, prefix) && (len(types) == 0 || slices.Contains(types, storedType(&e.StoredEvent)))
+	}
+}
+
+// storedType returns the type that appendEvent gives an event, usually without encoding it.
+func storedType(e *broker.StreamEvent) string {
+	var name []byte
+	structured := false
+	for _, h := range e.Headers {
+		switch {
+		case string(h.Key) == headerPrefix+"type" && name == nil:
+			name = h.Value
+		case string(h.Key) == headerContentType:
+			structured = strings.Contains(strings.ToLower(string(h.Value)), contentEvent)
+		}
+	}
+	if !structured && len(name) > 0 {
+		return string(name)
+	}
+	if !structured {
+		e = &broker.StreamEvent{Headers: e.Headers} // The data is not needed.
+	}
+	for member, value := range members(appendEvent(nil, "", e)) {
+		if string(member) == `"type"` && value[0] == '"' {
+			text, _ := unquote(value) // A malformed type matches no filter.
+			return text
+		}
+	}
+	return ""
+}
+
+// cursorProblem returns the response to an error that may concern a cursor.
+func cursorProblem(err error) error {
+	switch {
+	case errors.Is(err, subscription.ErrInvalidCursor):
+		return newProblem(fasthttp.StatusBadRequest, "invalid-cursor", "invalid cursor", "%v", err)
+	case errors.Is(err, subscription.ErrCursorAhead):
+		p := newProblem(fasthttp.StatusServiceUnavailable, "cursor-not-reached", "the node is behind the cursor; use another", "%v", err)
+		p.RetryAfter = 1
+		return p
+	}
+	return err
+}
+
+// appendTopicEvent is appendEvent with the attributes that name the event's stream and partition.
+// They replace attributes of the same names that the writer has set.
+func appendTopicEvent(b []byte, topic string, e *subscription.Event) []byte {
+	start := len(b)
+	b = appendEvent(b, topic, &e.StoredEvent)
+	if bytes.Contains(b[start:], []byte(`"partition`)) {
+		object := bytes.Clone(b[start:])
+		b = append(b[:start], '{')
+		for name, value := range members(object) {
+			if !slices.Contains([]string{`"partition"`, `"partitionkey"`, `"partitionkeybase64"`}, string(name)) {
+				b = append(append(append(append(b, name...), ':'), value...), ',')
+			}
+		}
+	}
+	b = appendMember(b[:len(b)-1], "partition", strconv.Itoa(int(e.Partition)))
+	b = appendMember(b, "partitionkey", string(e.Key))
+	if !utf8.Valid(e.Key) {
+		b = appendMember(b, "partitionkeybase64", base64.StdEncoding.EncodeToString(e.Key))
+	}
+	return append(b, '}')
+}

@@ -1,0 +1,54 @@
+package subscription
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"math"
+)
+
+// ErrInvalidCursor is wrapped by the error for a cursor that is damaged or belongs to another topic.
+var ErrInvalidCursor = errors.New("invalid cursor")
+
+// A cursor lies between two records in each partition, so it serves both directions. It consists
+// of a format byte, the topic's id, one offset per partition and a checksum. Without the checksum,
+// a mistyped cursor could skip events silently.
+const cursorFormat = 1
+
+func formatCursor(topic Topic, offsets []int64) string {
+	id := topic.ID()
+	b := append([]byte{cursorFormat}, id[:]...)
+	for _, offset := range offsets {
+		b = binary.AppendUvarint(b, uint64(offset))
+	}
+	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
+}
+
+func parseCursor(topic Topic, text string) ([]int64, error) {
+	damaged := fmt.Errorf("%w: pass a cursor exactly as the server sent it, or end", ErrInvalidCursor)
+	id := topic.ID()
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	body := len(b) - crc32.Size
+	if err != nil || body < 1+len(id) || b[0] != cursorFormat || crc32.ChecksumIEEE(b[:body]) != binary.BigEndian.Uint32(b[body:]) {
+		return nil, damaged
+	}
+	b, ok := bytes.CutPrefix(b[1:body], id[:])
+	if !ok {
+		return nil, fmt.Errorf("%w: it belongs to another topic, or to a deleted one of this name; start again without it", ErrInvalidCursor)
+	}
+	offsets := make([]int64, topic.Partitions())
+	for i := range offsets {
+		offset, n := binary.Uvarint(b)
+		if n <= 0 || offset > math.MaxInt64 {
+			return nil, damaged
+		}
+		offsets[i], b = int64(offset), b[n:]
+	}
+	if len(b) > 0 {
+		return nil, damaged
+	}
+	return offsets, nil
+}

@@ -1,0 +1,115 @@
+package subscription
+
+import (
+	"context"
+	"time"
+)
+
+const (
+	// Heartbeat is how long a subscriber goes without a page at most. An idle subscription notices
+	// within this time that its leader, its access or its client is gone.
+	Heartbeat = 3 * time.Second
+	// restAfterMiss is how long a subscription rests after an append had nothing for it. Without the
+	// rest, every append to a busy partition would cost a read for each of its subscribers.
+	restAfterMiss = 50 * time.Millisecond
+)
+
+// A Reader is a *TopicReader or a *StreamReader.
+type Reader interface {
+	Read(Limits) (Page, error)
+
+	position() string
+	advance(*Page)
+	source() Topic
+}
+
+// A Subscriber receives the pages of a subscription. An error from it ends the subscription.
+type Subscriber interface {
+	// Ready returns the limits of the next page, and may wait first. busy is the time spent reading
+	// since the last call. With zero limits the subscriber only gets its position and is asked again.
+	Ready(ctx context.Context, busy time.Duration) (Limits, error)
+	// Send delivers a page, which has no events if it is a heartbeat. If the subscriber has no room
+	// for the events it returns false, and they are read again after the next call of Ready.
+	Send(ctx context.Context, page *Page) (bool, error)
+}
+
+// A Scheduler runs subscriptions. It limits how many of them read at a time, which leaves processor
+// time for appends when one event wakes thousands. Waiting and sending take no turn.
+type Scheduler struct{ turns chan struct{} }
+
+// NewScheduler returns a scheduler that allows the given number of concurrent reads.
+func NewScheduler(reads int) *Scheduler { return &Scheduler{turns: make(chan struct{}, reads)} }
+
+// Follow sends a subscriber its starting position and then every event from there on, once and in
+// order. It returns the error that ended the subscription, which is ctx's error if ctx ended.
+func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
+	if _, err := to.Send(ctx, &Page{Position: r.position()}); err != nil {
+		return err
+	}
+	due := time.Now().Add(Heartbeat)
+	var busy time.Duration
+	for woken := false; ctx.Err() == nil; {
+		limits, err := to.Ready(ctx, busy)
+		if err != nil {
+			return err
+		}
+		if limits == (Limits{}) {
+			if _, err := to.Send(ctx, &Page{Position: r.position()}); err != nil {
+				return err
+			}
+			busy = 0
+			continue
+		}
+		var page Page
+		if page, busy, err = s.read(ctx, r, limits); err != nil {
+			return err
+		}
+		missed := len(page.Events) == 0
+		if !missed || !time.Now().Before(due) {
+			sent, err := to.Send(ctx, &page)
+			if err != nil {
+				return err
+			}
+			if !sent {
+				continue
+			}
+			due, page.Events = time.Now().Add(Heartbeat), nil
+		}
+		r.advance(&page)
+		if page.More {
+			woken = false
+			continue
+		}
+		if woken && missed {
+			Sleep(ctx, restAfterMiss)
+		}
+		wait, cancel := context.WithDeadline(ctx, due)
+		r.source().Await(wait, page.ends)
+		woken = wait.Err() == nil
+		cancel()
+	}
+	return ctx.Err()
+}
+
+// read reads one page in its turn, and returns how long that took.
+func (s *Scheduler) read(ctx context.Context, r Reader, limits Limits) (Page, time.Duration, error) {
+	select {
+	case s.turns <- struct{}{}:
+	case <-ctx.Done():
+		return Page{}, 0, ctx.Err()
+	}
+	defer func() { <-s.turns }()
+	start := time.Now()
+	page, err := r.Read(limits)
+	return page, time.Since(start), err
+}
+
+// Sleep waits for a duration, or until ctx ends.
+func Sleep(ctx context.Context, d time.Duration) {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+}

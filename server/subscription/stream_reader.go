@@ -1,0 +1,99 @@
+package subscription
+
+import (
+	"fmt"
+	"strconv"
+
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/streams"
+)
+
+// streamPageVersions is how many versions one read of a stream examines at most.
+const streamPageVersions = 256
+
+// A StreamReader reads one stream forward. It finds the events through the index, so its cost does
+// not depend on the other streams of the partition.
+type StreamReader struct {
+	topic     Topic
+	partition int32
+	key       []byte
+	filter    Filter
+	next      int64
+}
+
+// NewStreamReader returns a reader whose first version is from. With -1 it starts after the newest
+// version that this node has applied. The stream need not exist yet.
+func NewStreamReader(topic Topic, key []byte, from int64, filter Filter) (*StreamReader, error) {
+	r := &StreamReader{topic: topic, partition: streams.PartitionFor(key, topic.Partitions()), key: key, filter: filter, next: max(from, 0)}
+	if _, _, err := topic.Offsets(r.partition); err != nil {
+		return nil, err
+	}
+	if from < 0 {
+		newest, err := topic.Versions(r.partition, key, -1, 1, true)
+		if err != nil {
+			return nil, err
+		}
+		if len(newest) > 0 {
+			r.next = newest[0].Version + 1
+		}
+	}
+	return r, nil
+}
+
+// Read returns the next events of the stream. It does not move the reader.
+func (r *StreamReader) Read(limits Limits) (Page, error) {
+	// The end comes first, so that an append after the lookup ends the wait that follows.
+	_, end, err := r.topic.Offsets(r.partition)
+	if err != nil {
+		return Page{}, err
+	}
+	versions, err := r.topic.Versions(r.partition, r.key, r.next, streamPageVersions, false)
+	if err != nil {
+		return Page{}, err
+	}
+	applied, _ := findOffset(versions, end) // The index is written before the end moves.
+	versions = versions[:applied]
+	page := Page{More: applied == streamPageVersions, ends: []End{{r.partition, end}}}
+	left, next := newAllowance(limits), r.next
+	for len(versions) > 0 && !left.spent() {
+		from, adjacent, before := versions[0].Offset, 1, len(versions)
+		for adjacent < len(versions) && versions[adjacent].Offset == from+record.Offset(adjacent) {
+			adjacent++
+		}
+		err := r.topic.Scan(r.partition, from, from+record.Offset(adjacent), func(e *Event) bool {
+			if e.Offset != versions[0].Offset {
+				return false
+			}
+			if left.selects(r.filter, e) {
+				left.take(e)
+				e.Version = versions[0].Version
+				page.Events = append(page.Events, e.clone())
+			}
+			next, versions = versions[0].Version+1, versions[1:]
+			return !left.spent()
+		})
+		if err != nil {
+			return Page{}, err
+		}
+		if len(versions) == before {
+			return Page{}, fmt.Errorf("version %d of stream %q is not at offset %d: %w", next, r.key, from, apierr.ErrStorage)
+		}
+	}
+	page.More = page.More || len(versions) > 0
+	page.next, page.Position = []int64{next}, versionBefore(next)
+	return page, nil
+}
+
+func versionBefore(next int64) string {
+	if next == 0 {
+		return ""
+	}
+	return strconv.FormatInt(next-1, 10)
+}
+
+func (r *StreamReader) position() string { return versionBefore(r.next) }
+
+func (r *StreamReader) advance(page *Page) { r.next = page.next[0] }
+
+func (r *StreamReader) source() Topic { return r.topic }

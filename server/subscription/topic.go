@@ -1,0 +1,119 @@
+// Package subscription reads the events of a whole topic, and follows a topic or one stream as it
+// grows. It knows nothing about HTTP.
+//
+// Any node serves a reader from what it has applied. Applied records are committed and have the
+// same offsets and versions on all nodes, so a position from one node is valid on every other.
+// Events are ordered within a partition only.
+//
+// A subscription is one loop that reads from its position and waits at the end. It never switches
+// from history to live events, so it cannot miss an event in between, and nothing is queued for a
+// slow subscriber. Appends do no work for subscribers except to wake those that are waiting.
+package subscription
+
+import (
+	"bytes"
+	"context"
+
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/streams"
+)
+
+// A Topic is this node's replica of an event-store topic. server/broker implements it.
+type Topic interface {
+	ID() record.TopicID
+	Partitions() int
+	// Offsets returns the range of a partition that this node has applied. It fails if the topic was
+	// deleted or the partition has no leader, because the node may then be arbitrarily far behind.
+	Offsets(partition int32) (start, end record.Offset, err error)
+	// Scan calls visit for the records with from <= offset < to, in order, until it returns false.
+	// The event has no version and is valid only during the call.
+	Scan(partition int32, from, to record.Offset, visit func(*Event) bool) error
+	// Versions is index.Index.Versions for a partition of the topic.
+	Versions(partition int32, key []byte, from int64, limit int, backward bool) ([]index.StreamVersion, error)
+	// Await returns when a partition no longer has the given end, or ctx ends. It may return earlier.
+	Await(ctx context.Context, ends []End)
+}
+
+// An End is the offset after the last record that a reader has seen in a partition.
+type End struct {
+	Partition int32
+	Offset    record.Offset
+}
+
+// An Event is a stored event with the key of its stream.
+type Event struct {
+	streams.StoredEvent
+	Key []byte // nil for a record that belongs to no stream
+}
+
+func (e *Event) clone() Event {
+	c := *e
+	c.Key, c.Value, c.Headers = bytes.Clone(e.Key), bytes.Clone(e.Value), make([]record.Header, len(e.Headers))
+	for i, h := range e.Headers {
+		c.Headers[i] = record.Header{Key: bytes.Clone(h.Key), Value: bytes.Clone(h.Value)}
+	}
+	return c
+}
+
+// size estimates the bytes of the event in a response.
+func (e *Event) size() int {
+	const fixed = 256
+	n := fixed + len(e.Key) + len(e.Value)
+	for _, h := range e.Headers {
+		n += len(h.Key) + len(h.Value)
+	}
+	return n
+}
+
+// A Filter selects events. It sees them without their versions.
+type Filter func(*Event) bool
+
+// Limits bound a page. Both are positive, and a page may exceed Bytes by one event.
+type Limits struct{ Events, Bytes int }
+
+// A Page is the result of one read.
+type Page struct {
+	Events []Event
+	// Position is where the next read continues: a cursor for a topic, the last version that was
+	// examined for a stream. It is empty before the first version of a stream.
+	Position string
+	// More says that the read stopped at a limit. A filtered page may be empty and still have more.
+	More bool
+
+	next []int64 // Position as offsets, or as the next version of a stream
+	ends []End   // what the read saw; complete only without More
+}
+
+// One read examines at most this much, so that a filter that rarely matches cannot occupy a node.
+const (
+	maxScanRecords = 20_000
+	maxScanBytes   = 16 << 20
+)
+
+// An allowance is what remains of the limits of one read.
+type allowance struct {
+	Limits
+	scanRecords, scanBytes int
+}
+
+func newAllowance(limits Limits) *allowance {
+	return &allowance{Limits: limits, scanRecords: maxScanRecords, scanBytes: maxScanBytes}
+}
+
+func (a *allowance) spent() bool {
+	return a.Events <= 0 || a.Bytes <= 0 || a.scanRecords <= 0 || a.scanBytes <= 0
+}
+
+// selects counts a record as examined, and reports whether it is an event that passes the filter.
+func (a *allowance) selects(filter Filter, e *Event) bool {
+	a.scanRecords--
+	a.scanBytes -= e.size()
+	return e.Key != nil && filter(e)
+}
+
+// take counts an event as returned.
+func (a *allowance) take(e *Event) {
+	a.Events--
+	a.Bytes -= e.size()
+}
