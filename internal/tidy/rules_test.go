@@ -40,6 +40,7 @@ var layers = map[string][]string{
 		"log/index", "log/record", "server/apierr", "server/layout", "server/meta", "server/rpc", "server/streams",
 		"replication/transport",
 	},
+	"server/subscription": {"log/index", "log/record", "server/apierr", "server/streams"},
 	"server/conversion": {
 		"log/index", "log/record", "server/apierr", "server/cleaner", "server/layout", "server/meta", "server/rpc", "server/streams",
 	},
@@ -50,10 +51,10 @@ var layers = map[string][]string{
 		"log", "log/index", "log/record", "replication",
 		"server/apierr", "server/clock", "server/controller", "server/coordinator", "server/cleaner",
 		"server/diskspace", "server/producers", "server/replicas", "server/streams", "server/transaction", "server/access", "server/meta", "server/group",
-		"server/conversion", "server/eventstore", "server/layout", "server/recovery", "server/restore", "server/rpc",
+		"server/conversion", "server/eventstore", "server/layout", "server/recovery", "server/restore", "server/rpc", "server/subscription",
 	},
 	"server/kafka":   {"log/record", "server/broker", "server/access", "server/meta", "server/group", "server/transaction"},
-	"server/gateway": {"log/record", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group"},
+	"server/gateway": {"log/record", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group", "server/subscription"},
 	"server": {
 		"log", "log/index", "log/record", "replication",
 		"server/access", "server/audit", "server/broker", "server/meta", "server/kafka", "server/gateway", "server/recovery",

@@ -30,6 +30,7 @@ var permissions = map[string]permission{
 	"cluster":       {operation: access.Describe, resource: theCluster},
 	"topics":        {}, // it lists those that the client may describe
 	"stream_append": {operation: access.Write, resource: topicOf},
+	"topic_read":    {operation: access.Read, resource: topicOf},
 	"stream_read":   {operation: access.Read, resource: topicOf},
 	"stream_list":   {operation: access.Read, resource: topicOf},
 }
@@ -105,7 +106,7 @@ func (s *Server) checkLease(r *httpserver.Request) error {
 // discardEvents removes everything that a response says about a stream.
 func discardEvents(response *fasthttp.Response) {
 	response.ResetBody()
-	for _, name := range []string{"ETag", "Stream-Version", "Link"} {
+	for _, name := range []string{"ETag", "Stream-Version", "Link", cursorHeader} {
 		response.Header.Del(name)
 	}
 }

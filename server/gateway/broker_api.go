@@ -6,6 +6,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/subscription"
 )
 
 // brokerAPI has the broker's functions for streams and health. Tests replace them to produce any result.
@@ -16,6 +17,7 @@ type brokerAPI struct {
 	append        func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error)
 	convert       func(ctx context.Context, topic string) error
 	read          func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error)
+	appliedTopic  func(name string) (subscription.Topic, error)
 	list          func(context.Context, *eventstore.ListRequest) (eventstore.StreamPage, error)
 	// topicID returns the ID of the topic that has this name now, or zero.
 	topicID func(name string) record.TopicID
@@ -24,8 +26,8 @@ type brokerAPI struct {
 func newBrokerAPI(b *broker.Broker) brokerAPI {
 	return brokerAPI{
 		ready: b.Ready, awaitMetadata: b.Metadata().AwaitMetadata, append: withQuorum(b, b.Streams().Append), read: withQuorum(b, b.Streams().Read),
-		convert: b.Metadata().ConvertTopic,
-		list:    withQuorum(b, b.Streams().List),
+		convert: b.Metadata().ConvertTopic, appliedTopic: b.AppliedTopic,
+		list: withQuorum(b, b.Streams().List),
 		topicID: func(name string) record.TopicID {
 			if topic := b.View().TopicByName(name); topic != nil {
 				return topic.ID

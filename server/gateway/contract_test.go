@@ -266,7 +266,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 			d.checkReply(path, "get", g.request("GET", streamPath, ""))
 		}
 		d.checkReply(path, "get", g.request("GET", streamPath+"?from=x", ""))
-		d.checkReply(path, "get", g.request("GET", streamPath, "", "Accept", "text/event-stream"))
+		d.checkReply(path, "get", g.request("GET", streamPath+"?limit=1", "", "Accept", "text/event-stream"))
 		g.broker.read = func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error) {
 			return eventstore.Slice{}, broker.ErrLeaderNotAvailable
 		}

@@ -48,6 +48,10 @@ type Config struct {
 	// Default 1024 and 256.
 	MaxConnections      int
 	MaxConnectionsPerIP int
+	// MaxSubscriptions and MaxSubscriptionsPerIP are the same limits for the connections of
+	// subscribers, which do not count towards the others. Default 10,000 and 2,500.
+	MaxSubscriptions      int
+	MaxSubscriptionsPerIP int
 
 	// ReadTimeout bounds the time to receive a request, WriteTimeout the time to send a response. Default 30
 	// s each.
@@ -74,6 +78,8 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.MaxBytesInFlight, 64<<20)
 	setDefault(&c.MaxConnections, 1024)
 	setDefault(&c.MaxConnectionsPerIP, 256)
+	setDefault(&c.MaxSubscriptions, 10_000)
+	setDefault(&c.MaxSubscriptionsPerIP, 2_500)
 	setDefault(&c.ReadTimeout, 30*time.Second)
 	setDefault(&c.WriteTimeout, 30*time.Second)
 	setDefault(&c.IdleTimeout, 2*time.Minute)
@@ -116,6 +122,7 @@ type Server struct {
 	responseMemory *budget.Budget // for the responses to reads
 	scrape         chan struct{}  // a semaphore: one scrape runs at a time
 	http           *httpserver.Server
+	subscriptions  subscriptions
 	unrouted       *metrics.Counter
 	throttled      *metrics.Counter
 
@@ -150,6 +157,7 @@ func newServer(config Config, api brokerAPI) *Server {
 		requestMemory:  budget.New(int64(config.MaxBytesInFlight)),
 		responseMemory: budget.New(int64(config.MaxBytesInFlight)),
 		scrape:         make(chan struct{}, 1),
+		subscriptions:  newSubscriptions(&config),
 		unrouted:       registry.Counter("stela_http_unrouted_requests_total", "HTTP requests with an unknown path or method."),
 		throttled:      registry.Counter("stela_http_throttled_requests_total", "HTTP requests rejected because their client had exceeded a quota."),
 	}
@@ -161,6 +169,8 @@ func newServer(config Config, api brokerAPI) *Server {
 		StreamBodies:        true,
 		MaxConnections:      config.MaxConnections,
 		MaxConnectionsPerIP: config.MaxConnectionsPerIP,
+		MaxStreams:          config.MaxSubscriptions,
+		MaxStreamsPerIP:     config.MaxSubscriptionsPerIP,
 		ReadTimeout:         config.ReadTimeout,
 		WriteTimeout:        config.WriteTimeout,
 		IdleTimeout:         config.IdleTimeout,

@@ -48,7 +48,6 @@ func TestRoutes(t *testing.T) {
 			{"PUT", streamPath, 405, "append with POST"},
 			{"OPTIONS", streamPath, 405, "allowed here: GET, HEAD, POST"},
 			{"POST", "/v1/topics/order-events/append", 404, "POST /v1/topics/{topic}/streams/{stream}"},
-			{"GET", "/v1/topics/order-events/events", 404, "Kafka client"},
 			{"GET", streamPath + "?form=3", 400, "there are only from, direction"},
 			{"GET", streamPath + "?from=3&from=4", 400, "2 times"},
 			{"GET", streamPath + "?from=-1", 400, "not a number from 0"},

@@ -15,7 +15,8 @@ import (
 func (s *Server) addRoutes() {
 	registered := metrics.NewGateway(s.config.Metrics)
 	serve := func(method, path, name string, handler httpserver.Handler) {
-		s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: s.forThisCluster(s.guard(name, handler)), Metrics: registered.Route(name)})
+		handler = s.keepBrowsersTrying(s.forThisCluster(s.guard(name, handler)))
+		s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: registered.Route(name)})
 	}
 	hint := func(method, path, hint string) {
 		s.http.Handle(httpserver.Route{Method: method, Path: path, Hint: hint})
@@ -31,12 +32,11 @@ func (s *Server) addRoutes() {
 	serve("POST", stream, "stream_append", s.throttle(access.ProducerByteRate, s.append))
 	serve("GET", stream, "stream_read", s.throttle(access.ConsumerByteRate, s.read))
 	serve("GET", "/v1/topics/{topic+}/streams", "stream_list", s.throttle(access.ConsumerByteRate, s.listStreams))
+	serve("GET", "/v1/topics/{topic+}/events", "topic_read", s.throttle(access.ConsumerByteRate, s.readTopic))
 	hint("DELETE", stream, "events of a stream cannot be deleted; to delete all of a topic, delete the topic (stela topic delete)")
 	hint("PUT", stream, "append with POST and Expected-Version")
 	hint("PATCH", stream, "append with POST and Expected-Version")
 	hint("POST", "/v1/topics/{topic+}/append", "an append goes to one stream: POST /v1/topics/{topic}/streams/{stream}")
-	hint("GET", "/v1/topics/{topic+}/events",
-		"read a topic with a Kafka client (stela consume), or one stream with GET /v1/topics/{topic}/streams/{stream}")
 }
 
 // observe updates the metrics after a request.

@@ -7,7 +7,6 @@ import (
 	"math"
 	"net/url"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -25,9 +24,8 @@ const (
 
 // read returns events of one stream.
 func (s *Server) read(r *httpserver.Request) error {
-	if accept := string(r.HTTP.Request.Header.Peek("Accept")); strings.HasPrefix(accept, "text/event-stream") {
-		return newProblem(fasthttp.StatusNotAcceptable, "not-acceptable", "not acceptable",
-			"server-sent events are not supported; wait for the next event with minVersion, or consume the topic with a Kafka client")
+	if wantsEventStream(r) {
+		return s.subscribeToStream(r)
 	}
 	request, err := parseRead(r)
 	if err != nil {

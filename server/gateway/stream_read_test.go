@@ -94,7 +94,7 @@ func TestRead(t *testing.T) {
 		if got := g.request("GET", streamPath, ""); got.status != 404 || !strings.Contains(got.body, "no-stream") {
 			t.Errorf("empty stream: %d %s", got.status, got.body)
 		}
-		if got := g.request("GET", streamPath, "", "Accept", "text/event-stream"); got.status != 406 || !strings.Contains(got.body, "minVersion") {
+		if got := g.request("GET", streamPath+"?minVersion=0", "", "Accept", "text/event-stream"); got.status != 406 || !strings.Contains(got.body, "minVersion") {
 			t.Errorf("event stream: %d %s", got.status, got.body)
 		}
 	})
