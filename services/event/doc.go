@@ -16,6 +16,9 @@
 //	ce_time           RFC 3339 in UTC, set once by the writer; the only clock that a fold may use
 //	ce_correlationid  id of the command that started everything about an order
 //	ce_causationid    id of the event that caused this one
+//	ce_causationorigin
+//	                  "command", or a hash of the cause's topic and key: tells apart causes with
+//	                  the same id; missing in outcomes of calls and in events of older releases
 //	ce_traceparent    W3C trace context, passed on
 //	content-type      application/json
 //

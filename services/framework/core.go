@@ -125,7 +125,10 @@ func (c *Core) foldOne(tx *state.Tx, r *client.Record, reason string, anyParked 
 	c.rememberCause(tx, r, &e)
 	stream := streamOf(r)
 	switch {
-	case e.Foreign, c.dropped.Load() && tx.IsDropped(positionOf(r)):
+	case e.Foreign:
+		c.countForeignEvent(tx, r)
+		return false, nil
+	case c.dropped.Load() && tx.IsDropped(positionOf(r)):
 		return false, nil
 	case reason != "":
 	case anyParked && tx.IsParked(state.ParkedEvents, stream):
@@ -205,7 +208,7 @@ func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, erro
 	version := c.version(tx, c.definition.Topic, stream)
 	draft := Draft{Stream: stream, Expected: client.Expected(version), Verdicts: make([]Verdict, len(inputs))}
 	for i := range inputs {
-		in := &inputs[i]
+		in := inputs[i].withRecorded()
 		cause, remembered := c.causeOf(stream, in)
 		if remembered {
 			if _, draft.Verdicts[i].Duplicate = tx.Cause(cause); draft.Verdicts[i].Duplicate {

@@ -104,6 +104,12 @@ type Input struct {
 	// Outcome says that the input is the outcome of a call. The ids of the resulting events are then derived from their
 	// type and stream instead of the cause.
 	Outcome bool
+
+	// Recorded is the former name of the embedded field. Core.Decide takes from it each field that is
+	// not set in StoredEvent.
+	//
+	// Deprecated: use StoredEvent.
+	Recorded event.StoredEvent
 }
 
 // An Intent is an external call that the log says is to be made.

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"reflect"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -13,6 +14,23 @@ import (
 // Deprecated: use SaveCheckpoint.
 func (c *Core) Settle(inputs client.Offsets, rejected []state.RejectedInput) error {
 	return c.SaveCheckpoint(inputs, rejected)
+}
+
+// withRecorded returns the input with the fields of Recorded in StoredEvent. It merges them because
+// an old program may fill Recorded and then set in.ID, which now belongs to StoredEvent.
+func (in *Input) withRecorded() *Input {
+	recorded := reflect.ValueOf(&in.Recorded).Elem()
+	if recorded.IsZero() {
+		return in
+	}
+	merged := *in
+	stored := reflect.ValueOf(&merged.StoredEvent).Elem()
+	for i := range stored.NumField() {
+		if stored.Field(i).IsZero() {
+			stored.Field(i).Set(recorded.Field(i))
+		}
+	}
+	return &merged
 }
 
 // Nothing is the former name of NoEvents.

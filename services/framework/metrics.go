@@ -18,6 +18,7 @@ func (s *Service) serveMetrics(r *web.Request) error {
 	m.Add("gauge", "shop_lag_seconds", "Age of the oldest input in progress, or time since the state last matched the log.", status.LagSeconds)
 	m.Add("gauge", "shop_aside_records", "Rejected records.", status.Aside)
 	m.Add("gauge", "shop_parked_events", "Parked events and the events queued behind them.", status.Parked)
+	m.Add("gauge", "shop_foreign_events", "Records skipped because their source is not the writer of their topic.", status.Foreign)
 	for _, counter := range []struct {
 		name, help string
 		value      int64

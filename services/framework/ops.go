@@ -55,6 +55,10 @@ type Status struct {
 	Aside      int     `json:"aside"`  // rejected inputs; the name is that of the first release
 	Parked     int64   `json:"parked"` // events that cannot be processed yet, and those queued behind them
 	Cut        string  `json:"cut"`
+	// Foreign is the number of records that were skipped because their source is not the writer of
+	// their topic. ForeignDetail says where they are.
+	Foreign       int64  `json:"foreign"`
+	ForeignDetail string `json:"foreignDetail,omitempty"`
 }
 
 func (s *Service) serveStatus(r *web.Request) error {
@@ -81,6 +85,7 @@ func (s *Service) Status(ctx context.Context) Status {
 	}
 	if err := s.Read(func(tx *state.Tx) error {
 		_, status.Aside = tx.Rejected(0)
+		status.Foreign, status.ForeignDetail = s.definition.describeForeign(tx)
 		status.Cut = tx.Folded().String()
 		return nil
 	}); err != nil {

@@ -329,6 +329,9 @@ func (s *session) enqueueInput(ctx context.Context, r *client.Record) error {
 	in, err := s.core.decode(r)
 	s.inputs.start(r.Topic, r.Partition, r.Offset, r.Time)
 	reason := parkReason(&in, err)
+	if err := s.core.countForeignInput(r, in); err != nil {
+		return err
+	}
 	parked, err := s.core.parkInput(s.definition.inputStream(r), r, reason)
 	if err != nil {
 		return err

@@ -149,7 +149,7 @@ func (d *Database) Sync() error {
 func (d *Database) Reset() error {
 	batch := d.pebble.NewBatch()
 	defer batch.Close() //nolint:errcheck // the batch was committed or is dropped
-	for _, space := range []byte{spaceDomain, spaceFolded, spaceParked, spaceParkedOffsets, spaceCause, spaceCausesComplete} {
+	for _, space := range []byte{spaceDomain, spaceFolded, spaceParked, spaceParkedOffsets, spaceCause, spaceCausesComplete, spaceForeignEvents} {
 		if err := batch.DeleteRange([]byte{space}, []byte{space + 1}, nil); err != nil {
 			return fmt.Errorf("reset state database %s: %w", d.path, err)
 		}

@@ -21,6 +21,8 @@ const (
 
 	spaceCause          = 'e'
 	spaceCausesComplete = 'k'
+	spaceForeignEvents  = 'o'
+	spaceForeignInputs  = 'n'
 )
 
 // appendPart appends a string with escapes and a terminator, so that keys sort by their parts.

@@ -32,14 +32,24 @@ func TestMain(m *testing.M) {
 	}))
 }
 
-// oldPrograms returns the directory with stela and shop of the old release. Without the repository's history the test
-// is skipped, or fails on a build server.
+// oldPrograms returns the directory with stela and shop of the old release.
 func oldPrograms(t *testing.T) string {
 	t.Helper()
 	if dir := os.Getenv("STELA_OLD_RELEASE"); dir != "" {
 		return dir
 	}
-	archive := exec.Command("git", "archive", "--format=tar", oldRelease)
+	programs := t.TempDir()
+	if err := testcluster.Build(oldTree(t, oldRelease), programs); err != nil {
+		t.Fatal(err)
+	}
+	return programs
+}
+
+// oldTree returns a directory with the sources of a release. Without the repository's history the
+// test is skipped, or fails on a build server.
+func oldTree(t *testing.T, release string) string {
+	t.Helper()
+	archive := exec.Command("git", "archive", "--format=tar", release)
 	archive.Dir = "../../.."
 	var said strings.Builder
 	archive.Stderr = &said
@@ -49,16 +59,13 @@ func oldPrograms(t *testing.T) string {
 		if os.Getenv("CI") != "" {
 			complain = t.Fatalf
 		}
-		complain("NOT TESTED: the sources of release %s are not in this repository's history (a shallow clone?): %v: %s", oldRelease, err, said.String())
+		complain("NOT TESTED: the sources of release %s are not in this repository's history (a shallow clone?): %v: %s", release, err, said.String())
 	}
-	tree, programs := t.TempDir(), t.TempDir()
+	tree := t.TempDir()
 	unpack := exec.Command("tar", "-x", "-C", tree)
 	unpack.Stdin = strings.NewReader(string(sources))
 	if out, err := unpack.CombinedOutput(); err != nil {
-		t.Fatalf("unpack release %s: %v: %s", oldRelease, err, out)
+		t.Fatalf("unpack release %s: %v: %s", release, err, out)
 	}
-	if err := testcluster.Build(tree, programs); err != nil {
-		t.Fatal(err)
-	}
-	return programs
+	return tree
 }

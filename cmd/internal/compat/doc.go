@@ -11,4 +11,9 @@
 // testdata/names.txt lists the names. A release adds its own and removes none:
 //
 //	go test ./cmd/internal/compat -run TestNames -remake
+//
+// testdata/api.txt is a Go program that uses the whole API of the releases in apiReleases. After a
+// release, add it there and write the program again:
+//
+//	go test ./cmd/internal/compat -run TestAPI -remake
 package compat
