@@ -42,8 +42,9 @@ type RecoverConfig struct {
 	Logger  *slog.Logger // default: none
 	// Accept changes the directory. Without it, Recover only reports what it would do.
 	Accept bool
-	// Progress, if set, is told how many bytes of the log have been checked for damage.
-	Progress func(done, total int64)
+	// Progress, if set, is told how many bytes of the log have been checked for damage. It is a
+	// pointer so that programs can compare configs.
+	Progress *func(done, total int64)
 }
 
 // A Recovery is what Recover has found.
@@ -178,7 +179,7 @@ func (r *recoveringNode) findDamage(l *log.Log) ([]string, error) {
 	}
 	count := func(bytes int) error {
 		if done += int64(bytes); r.config.Progress != nil {
-			r.config.Progress(min(done, total), total)
+			(*r.config.Progress)(min(done, total), total)
 		}
 		return nil
 	}

@@ -41,7 +41,7 @@ func TestRecoverReportsDamagedBatches(t *testing.T) {
 				for _, accept := range []bool{false, true} {
 					var checked, total int64
 					found, err := Recover(RecoverConfig{
-						Data: DefaultData, Storage: fs, Accept: accept, Progress: func(done, of int64) { checked, total = done, of },
+						Data: DefaultData, Storage: fs, Accept: accept, Progress: new(func(done, of int64) { checked, total = done, of }),
 					})
 					if err != nil || len(found.Damaged) != test.damaged || len(found.Records) > 0 {
 						t.Fatalf("accept %t: found %+v, %v; want %d damaged places and no lost records", accept, found, err, test.damaged)

@@ -72,12 +72,13 @@ func (g *globalFlags) recoverFolder(data string, accept bool) error {
 	}
 	const progressInterval = 2 * time.Second
 	printed := time.Now()
-	found, err := server.Recover(server.RecoverConfig{Data: data, Logger: logger, Accept: accept, Progress: func(done, total int64) {
+	progress := func(done, total int64) {
 		if time.Since(printed) >= progressInterval {
 			printed = time.Now()
 			fmt.Fprintf(g.Err, "checking the log: %d of %d MiB\n", done>>20, total>>20)
 		}
-	}})
+	}
+	found, err := server.Recover(server.RecoverConfig{Data: data, Logger: logger, Accept: accept, Progress: &progress})
 	if err != nil {
 		return explainServe(err)
 	}

@@ -27,7 +27,7 @@ const defaultTimeout = 30 * time.Second
 type Client struct {
 	address  string
 	http     *fasthttp.Client
-	security client.Security // to log in
+	security *client.Security // to log in; a pointer, so that a Client can be compared
 }
 
 // A Dial connects to an address, "host:port". nil means TCP.
@@ -48,7 +48,7 @@ func NewClient(address string, dial Dial, security ...client.Security) *Client {
 	if login.TLS != nil {
 		dial = encrypted(dial, login.TLS)
 	}
-	return &Client{address: address, security: login, http: &fasthttp.Client{
+	return &Client{address: address, security: &login, http: &fasthttp.Client{
 		MaxResponseBodySize:    64 << 20,
 		DisablePathNormalizing: true, // an encoded slash belongs to a segment
 		MaxIdleConnDuration:    time.Minute,
