@@ -35,6 +35,7 @@ import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/inventory"
 	"github.com/stela-db/stela/services/order"
 	"github.com/stela-db/stela/services/payment"
@@ -240,7 +241,7 @@ func Run(ctx context.Context, config Config) error {
 	if onDisk {
 		private.CheckDataDirectory(config.Data, config.Logger)
 	}
-	config.guard = config.gatekeeper()
+	config.guard = gatekeeper.New(config.Client, permissions, config.Logger)
 	config, closeAll, err := config.listenAll()
 	if err != nil {
 		return err

@@ -1,4 +1,5 @@
-package services
+// Package gatekeeper guards the HTTP routes of a service with the ACLs of the log.
+package gatekeeper
 
 import (
 	"context"
@@ -9,6 +10,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -37,6 +39,8 @@ const (
 // A gatekeeper lets callers of the services do what the log's ACLs allow them. It has no users and rules of its own: a node says who
 // the caller is, and whether it may do this.
 type gatekeeper struct {
+	permissions map[string]Permission // by route
+
 	nodes  []string
 	scheme string       // of the nodes' URLs
 	own    *http.Client // asks as the services themselves
@@ -64,18 +68,20 @@ type answer struct {
 	at        time.Time
 }
 
-// gatekeeper returns the guard of all services. Services that do not log in themselves use a log that is open to everybody, and so are
-// they: then it is nil.
-func (c Config) gatekeeper() web.Guard {
-	if login := c.Client.Security; login.TLS == nil && login.User == "" && login.Token == nil {
+// New returns a guard for the operations API and the given routes, and rejects requests for any other
+// route. A service that does not log in itself uses a log that is open to everybody, so it is open
+// too, and its guard is nil.
+func New(log client.Config, routes map[string]Permission, logger *slog.Logger) web.Guard {
+	if login := log.Security; login.TLS == nil && login.User == "" && login.Token == nil {
 		return nil
 	}
-	g := &gatekeeper{nodes: c.Client.HTTP, logger: c.Logger, secret: rand.Text(), answers: map[question]answer{}}
+	g := &gatekeeper{permissions: maps.Clone(operations), nodes: log.HTTP, logger: logger, secret: rand.Text(), answers: map[question]answer{}}
+	maps.Copy(g.permissions, routes)
 	if len(g.nodes) == 0 {
 		g.nodes = []string{client.DefaultHTTP}
 	}
-	g.own, g.scheme = c.Client.HTTPClient()
-	withoutLogin := c.Client
+	g.own, g.scheme = log.HTTPClient()
+	withoutLogin := log
 	withoutLogin.Security.User, withoutLogin.Security.Token = "", nil
 	g.caller, _ = withoutLogin.HTTPClient()
 	return g.guard
@@ -83,7 +89,7 @@ func (c Config) gatekeeper() web.Guard {
 
 // guard implements web.Guard.
 func (g *gatekeeper) guard(r *web.Request, next web.Handler) error {
-	needed, known := permissions[r.Route()]
+	needed, known := g.permissions[r.Route()]
 	switch {
 	case !known:
 		return web.NewProblem(http.StatusForbidden, "nobody may use %s", r.Route())
@@ -93,14 +99,14 @@ func (g *gatekeeper) guard(r *web.Request, next web.Handler) error {
 	if err := g.check(r, needed); err != nil {
 		return err
 	}
-	r.RestrictReads(func(topic string) bool { return g.check(r, onTopics("read", topic)) == nil })
+	r.RestrictReads(func(topic string) bool { return g.check(r, OnTopics("read", topic)) == nil })
 	return next(r)
 }
 
 // hideReason removes the detail of a failure unless the caller may know how the cluster is.
 func (g *gatekeeper) hideReason(r *web.Request, err error) error {
 	problem, ok := errors.AsType[*web.Problem](err)
-	if !ok || g.check(r, onCluster("describe")) == nil {
+	if !ok || g.check(r, OnCluster("describe")) == nil {
 		return err
 	}
 	hidden := *problem
@@ -109,7 +115,7 @@ func (g *gatekeeper) hideReason(r *web.Request, err error) error {
 }
 
 // check returns an error unless the caller has a permission.
-func (g *gatekeeper) check(r *web.Request, needed permission) error {
+func (g *gatekeeper) check(r *web.Request, needed Permission) error {
 	if len(needed.resources) == 0 {
 		return g.checkOne(r, "", "")
 	}

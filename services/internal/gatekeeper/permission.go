@@ -1,0 +1,39 @@
+package gatekeeper
+
+// A Permission is what a caller needs for a route. The zero value requires only a login.
+type Permission struct {
+	everybody bool     // may have it, without a login
+	operation string   // of Kafka's ACLs; "": a login is enough
+	resources []string // all that the operation must be allowed for
+}
+
+const theCluster = "cluster"
+
+// OnCluster requires an operation on the cluster.
+func OnCluster(operation string) Permission {
+	return Permission{operation: operation, resources: []string{theCluster}}
+}
+
+// OnTopics requires an operation on each of the topics.
+func OnTopics(operation string, topics ...string) Permission {
+	p := Permission{operation: operation}
+	for _, topic := range topics {
+		p.resources = append(p.resources, "topic:"+topic)
+	}
+	return p
+}
+
+// operations are the permissions for the routes that every service has.
+var operations = map[string]Permission{
+	"GET /healthz":            {everybody: true},
+	"GET /readyz":             {everybody: true}, // the reasons are for those who may describe the cluster
+	"GET /metrics":            OnCluster("describe"),
+	"GET /ops/status":         OnCluster("describe"),
+	"GET /ops/aside":          OnCluster("describe"),
+	"GET /ops/parked":         OnCluster("describe"),
+	"POST /ops/parked/replay": OnCluster("alter"),
+	"POST /ops/parked/drop":   OnCluster("alter"),
+	"GET /ops/state/digest":   OnCluster("describe"),
+	"GET /ops/rebuild":        OnCluster("describe"),
+	"POST /ops/rebuild":       OnCluster("alter"),
+}
