@@ -1,0 +1,246 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"unicode"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/private"
+)
+
+const defaultAddress = "127.0.0.1:8080"
+
+// options are the values of the flags.
+type options struct {
+	address                           string // of the service: --listen or --service
+	brokers, http, data, allowedHosts string
+	logLevel                          slog.Level
+
+	certs, user, passwordFile, tokenFile, mechanism string
+
+	install bool
+	choice  ParkedChoice
+}
+
+// A subcommand is one thing that a program can do.
+type subcommand struct {
+	name, summary, example string
+	flags                  func(*flag.FlagSet) // besides those of the login; may be nil
+	run                    func(context.Context) error
+}
+
+// subcommands returns all subcommands. The first one is the default.
+func (c *commandLine) subcommands() []subcommand {
+	return []subcommand{
+		{"serve", "Run the service until Ctrl-C (the default)", "--listen 127.0.0.1:8081 --data ./second", c.serveFlags, c.serve},
+		{"status", "Show the status and the lag of a running instance", "--service 127.0.0.1:8081", nil, c.calling(c.status)},
+		{"parked", "List the events that an instance cannot process", "", nil, c.calling(c.listParked)},
+		{"parked replay", "Retry the parked events", "", nil, c.calling(c.replayParked)},
+		{"parked drop", "Skip parked events permanently", "--key 42", c.dropFlags, c.dropParked},
+		{"rebuild", "Rebuild an instance's state from the log and compare it with the live one", "--switch", c.rebuildFlags, c.calling(c.rebuild)},
+	}
+}
+
+// run parses a command line and runs its subcommand.
+func (c *commandLine) run(ctx context.Context, args []string) error {
+	if err := c.definition.Validate(); err != nil {
+		return err
+	}
+	words := 0
+	for words < len(args) && !strings.HasPrefix(args[words], "-") {
+		words++
+	}
+	all, index := c.subcommands(), 0
+	switch name := strings.Join(args[:words], " "); name {
+	case "":
+	case "help":
+		args = append(args[:words:words], "--help")
+	default:
+		if index = slices.IndexFunc(all, func(s subcommand) bool { return s.name == name }); index < 0 {
+			return usagef("there is no command %q", name)
+		}
+	}
+	chosen := all[index]
+	flags := flag.NewFlagSet(chosen.name, flag.ContinueOnError)
+	flags.SetOutput(io.Discard)
+	c.loginFlags(flags)
+	if index > 0 {
+		flags.StringVar(&c.address, "service", defaultAddress, "`address` of the running instance")
+	}
+	if chosen.flags != nil {
+		chosen.flags(flags)
+	}
+	switch err := flags.Parse(args[words:]); {
+	case errors.Is(err, flag.ErrHelp):
+		if index > 0 {
+			all = all[index : index+1]
+		}
+		return c.help(all, flags)
+	case err != nil:
+		return usageError{err}
+	}
+	if err := c.checkFlags(flags); err != nil {
+		return err
+	}
+	return chosen.run(ctx)
+}
+
+func (c *commandLine) checkFlags(flags *flag.FlagSet) (err error) {
+	if flags.NArg() > 0 {
+		return usagef("unexpected argument %q: a command comes before its flags", flags.Arg(0))
+	}
+	flags.Visit(func(f *flag.Flag) {
+		// An empty value is usually an unset shell variable, and must not select a default.
+		if _, isText := f.Value.(flag.Getter); isText && strings.Trim(f.Value.String(), ", ") == "" {
+			err = usagef("--%s is empty", f.Name)
+		}
+	})
+	_, port, _ := net.SplitHostPort(c.address)
+	if _, invalid := strconv.ParseUint(port, 10, 16); invalid != nil && err == nil {
+		return usagef("address %q is not host:port", c.address)
+	}
+	return err
+}
+
+func (c *commandLine) serveFlags(flags *flag.FlagSet) {
+	flags.StringVar(&c.address, "listen", defaultAddress, "`address` of the service's HTTP API")
+	flags.StringVar(&c.brokers, "brokers", client.DefaultBroker, "Kafka `addresses` of the log, comma separated")
+	flags.StringVar(&c.http, "http", client.DefaultHTTP, "HTTP `addresses` of the log's nodes, comma separated")
+	flags.StringVar(&c.data, "data", "./"+c.definition.Name+"-data", "`directory` with this instance's database")
+	flags.StringVar(&c.allowedHosts, "allowed-hosts", "", "further host `names` that requests may have in Host and Origin, comma separated")
+	flags.TextVar(&c.logLevel, "log-level", slog.LevelInfo, "`level` of the log: debug, info, warn or error")
+}
+
+func (c *commandLine) loginFlags(flags *flag.FlagSet) {
+	flags.StringVar(&c.certs, "certs", "", "use TLS, with the certificates in this `directory` (see 'stela cert')")
+	flags.StringVar(&c.user, "user", "", "log in as this `user`")
+	flags.StringVar(&c.passwordFile, "password-file", "", "read the password from this `file` instead of $"+c.variable("PASSWORD"))
+	flags.StringVar(&c.tokenFile, "token-file", "", "read an OpenID token from this `file` instead of $"+c.variable("TOKEN"))
+	flags.StringVar(&c.mechanism, "sasl-mechanism", "", "`mechanism` for the password: "+client.ScramSHA256+" (default), "+client.ScramSHA512+" or "+client.Plain)
+}
+
+func (c *commandLine) rebuildFlags(flags *flag.FlagSet) {
+	flags.BoolVar(&c.install, "switch", false, "activate the new state if it equals the live one")
+}
+
+func (c *commandLine) dropFlags(flags *flag.FlagSet) {
+	flags.StringVar(&c.choice.Key, "key", "", "drop the events with this `key`")
+	flags.StringVar(&c.choice.Topic, "topic", "", "drop the events in this `topic`")
+	flags.BoolVar(&c.choice.All, "all", false, "drop all parked events")
+	flags.Func("partition", "drop the events in this partition `number`", func(text string) error {
+		number, err := strconv.ParseUint(text, 10, 31)
+		c.choice.Partition = new(int32(number))
+		return errors.Unwrap(err)
+	})
+	flags.Func("offset", "drop the event at this `offset`, even if it only waits behind another", func(text string) error {
+		number, err := strconv.ParseUint(text, 10, 63)
+		c.choice.Offset = new(int64(number))
+		return errors.Unwrap(err)
+	})
+}
+
+// help describes subcommands, and the flags of the first one.
+func (c *commandLine) help(subcommands []subcommand, flags *flag.FlagSet) error {
+	w := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
+	fmt.Fprintf(w, "Usage: %s [COMMAND] [FLAGS]\n\nCommands:\n", c.Name)
+	for _, s := range subcommands {
+		fmt.Fprintf(w, "  %s\t%s\n", s.name, s.summary)
+	}
+	if len(subcommands) > 1 {
+		fmt.Fprintf(w, "\nRoutes (a POST takes JSON and needs the header Idempotency-Key):\n")
+		for _, r := range newRoutes(c.component, c.definition).all() {
+			fmt.Fprintf(w, "  %s %s\n", r.method, r.path)
+		}
+	}
+	fmt.Fprintf(w, "\nExamples:\n")
+	for _, s := range subcommands {
+		fmt.Fprintf(w, "  %s\n", strings.TrimSpace(c.Name+" "+s.name+" "+s.example))
+	}
+	fmt.Fprintf(w, "\nFlags of %s:\n", flags.Name())
+	flags.VisitAll(func(f *flag.Flag) {
+		value, usage := flag.UnquoteUsage(f)
+		if f.DefValue != "" && f.DefValue != "false" {
+			usage += " (default " + f.DefValue + ")"
+		}
+		fmt.Fprintf(w, "  --%s %s\t%s\n", f.Name, value, usage)
+	})
+	return w.Flush()
+}
+
+// variable returns the name of one of the service's environment variables, such as COURSES_TOKEN.
+func (c *commandLine) variable(suffix string) string {
+	return strings.Map(func(r rune) rune {
+		if unicode.IsLetter(r) || unicode.IsDigit(r) {
+			return unicode.ToUpper(r)
+		}
+		return '_'
+	}, c.definition.Name) + "_" + suffix
+}
+
+// security reads what the login flags name. No flag takes a secret, because process listings show
+// flags.
+func (c *commandLine) security() (s client.Security, err error) {
+	switch {
+	case c.user != "" && c.tokenFile != "":
+		return s, usagef("--user and --token-file cannot be used together")
+	case c.user == "" && (c.passwordFile != "" || c.mechanism != ""):
+		return s, usagef("--password-file and --sasl-mechanism need --user")
+	}
+	if c.certs != "" {
+		if s.TLS, err = client.ReadCertificates(c.certs); err != nil {
+			return s, fmt.Errorf("%w; create certificates with 'stela cert'", err)
+		}
+	}
+	file, variable := c.tokenFile, c.variable("TOKEN")
+	if c.user != "" {
+		file, variable = c.passwordFile, c.variable("PASSWORD")
+	}
+	if private.IsExposed(file) {
+		fmt.Fprintf(c.Err, "warning: %s %q\n", private.SecretWarning, file)
+	}
+	read := func(context.Context) (string, error) {
+		if file == "" {
+			return c.Getenv(variable), nil
+		}
+		return firstLine(file)
+	}
+	secret, err := read(context.Background())
+	switch {
+	case err != nil:
+		return s, usageError{err}
+	case c.user != "" && secret == "":
+		return s, usagef("--user needs a password: name its file with --password-file, or set %s", variable)
+	case c.user != "":
+		s.User, s.Password, s.Mechanism = c.user, secret, c.mechanism
+	case secret != "":
+		s.Token = read // The file is read for each connection, since tokens are replaced before they expire.
+	}
+	return s, nil
+}
+
+func firstLine(file string) (string, error) {
+	text, err := charset.ReadFile(file)
+	if err != nil {
+		return "", err
+	}
+	line, _, _ := strings.Cut(string(text), "\n")
+	if line == "" {
+		return "", fmt.Errorf("%s has nothing in its first line", file)
+	}
+	return line, nil
+}
+
+func splitList(text string) []string {
+	return strings.FieldsFunc(text, func(r rune) bool { return r == ',' || r == ' ' })
+}

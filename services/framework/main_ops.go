@@ -1,0 +1,126 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"text/tabwriter"
+	"time"
+
+	"github.com/stela-db/stela/services/web"
+)
+
+const (
+	statusTimeout = 15 * time.Second
+	rebuildPoll   = 50 * time.Millisecond
+)
+
+// An operation is a subcommand that calls a running instance, whose status it is given.
+type operation func(ctx context.Context, service *Client, status Status) error
+
+// calling returns a function that connects to the instance at --service and runs an operation. It
+// first checks the instance's name, so that a wrong port does not change another service.
+func (c *commandLine) calling(run operation) func(context.Context) error {
+	return func(ctx context.Context) error {
+		security, err := c.security()
+		if err != nil {
+			return err
+		}
+		service := NewClient(c.address, nil, security)
+		defer service.web.Close()
+		limited, cancel := context.WithTimeout(ctx, statusTimeout)
+		defer cancel()
+		status, err := service.Status(limited)
+		problem, responded := errors.AsType[*web.Problem](err)
+		switch {
+		case responded && problem.Status == http.StatusUnauthorized:
+			return fmt.Errorf("%w; log in with --user, --token-file or --certs", err)
+		case responded && problem.Status == http.StatusForbidden:
+			return err
+		case err != nil:
+			return fmt.Errorf("%w; start the service, or name its address with --service", err)
+		case status.Service != c.definition.Name:
+			return fmt.Errorf("%s is the service %q, not %q; name the right address with --service", c.address, status.Service, c.definition.Name)
+		}
+		return run(ctx, service, status)
+	}
+}
+
+func (c *commandLine) status(_ context.Context, _ *Client, s Status) error {
+	lag := fmt.Sprint(s.LagEvents)
+	if s.LagEvents < 0 {
+		lag = "?"
+	}
+	w := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "SERVICE\tSTATE\tLAG\tSECONDS\tREJECTED\tPARKED\tDETAIL")
+	fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\t%d\t%d\t%s\n", s.Service, s.State, lag, s.LagSeconds, s.Aside, s.Parked, s.Detail)
+	return w.Flush()
+}
+
+func (c *commandLine) listParked(ctx context.Context, service *Client, _ Status) error {
+	report, err := service.Parked(ctx, MaxParkedShown)
+	if err != nil {
+		return err
+	}
+	w := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
+	if len(report.Records) > 0 {
+		fmt.Fprintln(w, "TOPIC\tPARTITION\tOFFSET\tKEY\tTYPE\tREASON")
+	}
+	for _, r := range report.Records {
+		// Any producer can choose these texts, so quoting keeps control characters off the terminal.
+		fmt.Fprintf(w, "%s\t%d\t%d\t%q\t%q\t%q\n", r.Topic, r.Partition, r.Offset, r.Key, r.Type, r.Reason)
+	}
+	fmt.Fprintf(w, "%d parked\n", report.Count)
+	return w.Flush()
+}
+
+func (c *commandLine) replayParked(ctx context.Context, service *Client, _ Status) error {
+	change, err := service.ReplayParked(ctx)
+	if err == nil {
+		fmt.Fprintf(c.Out, "%d replayed, %d left\n", change.Changed, change.Left)
+	}
+	return err
+}
+
+func (c *commandLine) dropParked(ctx context.Context) error {
+	if c.choice.isEmpty() != c.choice.All {
+		return usagef("select the events with --key, --topic or --offset, or else give --all")
+	}
+	return c.calling(func(ctx context.Context, service *Client, _ Status) error {
+		change, err := service.DropParked(ctx, c.choice)
+		if err == nil {
+			fmt.Fprintf(c.Out, "%d dropped, %d left\n", change.Changed, change.Left)
+		}
+		return err
+	})(ctx)
+}
+
+func (c *commandLine) rebuild(ctx context.Context, service *Client, _ Status) error {
+	err := service.StartRebuild(ctx, c.install)
+	report := RebuildReport{State: RebuildRunning}
+	for err == nil && report.State == RebuildRunning {
+		if err = sleep(ctx, rebuildPoll); err == nil {
+			report, err = service.Rebuild(ctx)
+		}
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("rebuild: %w", err)
+	case report.State == RebuildMismatch:
+		where := ""
+		if report.FirstDifference != nil {
+			where = fmt.Sprintf(" at %q", report.FirstDifference.Key)
+		}
+		return fmt.Errorf("the rebuilt state differs from the live one%s; if the service's code has changed, stop the instance, delete its --data directory and start it again", where)
+	case report.State == RebuildSwitched:
+		fmt.Fprintf(c.Out, "rebuilt from %d events: equal to the live state, and now in use\n", report.Events)
+	case report.State == RebuildVerified:
+		fmt.Fprintf(c.Out, "rebuilt from %d events: equal to the live state\n", report.Events)
+	case report.State == RebuildFailed:
+		return fmt.Errorf("rebuild: %s", report.Error)
+	default:
+		return errors.New("the instance restarted during the rebuild; run the command again")
+	}
+	return nil
+}

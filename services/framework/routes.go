@@ -1,0 +1,157 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/internal/gatekeeper"
+	"github.com/stela-db/stela/services/state"
+	"github.com/stela-db/stela/services/web"
+)
+
+const (
+	commandTimeout = 8 * time.Second
+	// tokenTimeout is how long a read waits for the state to reach its Consistency-Token.
+	tokenTimeout = 2 * time.Second
+	// maxStreamBytes is the log's limit for the key of a stream.
+	maxStreamBytes = 4096
+
+	refusedProblem = "urn:stela:problem:refused"
+	parkedProblem  = "urn:stela:problem:parked"
+)
+
+// routes are the HTTP API of a component.
+type routes struct {
+	component  Component
+	definition Definition
+	service    *Service // set by addTo
+}
+
+type route struct {
+	method, path string
+	permission   gatekeeper.Permission
+	handler      web.Handler
+}
+
+func newRoutes(component Component, definition Definition) *routes {
+	return &routes{component: component, definition: definition}
+}
+
+func (a *routes) all() []route {
+	path := "/" + a.definition.Name + "/{id}"
+	all := []route{{http.MethodGet, path, gatekeeper.OnTopics("read", a.definition.foldedTopics()...), a.get}}
+	for _, name := range a.component.Commands() {
+		all = append(all, route{
+			http.MethodPost, path + "/" + name, gatekeeper.OnTopics("write", a.definition.Topic),
+			func(r *web.Request) error { return a.post(r, name) },
+		})
+	}
+	return all
+}
+
+func (a *routes) permissions() map[string]gatekeeper.Permission {
+	permissions := map[string]gatekeeper.Permission{}
+	for _, r := range a.all() {
+		permissions[r.method+" "+r.path] = r.permission
+	}
+	return permissions
+}
+
+func (a *routes) addTo(service *Service) {
+	a.service = service
+	for _, r := range a.all() {
+		service.Handle(r.method, r.path, r.handler)
+	}
+}
+
+// post runs a command. The response's Consistency-Token covers the state that the command has
+// written, or on which it was refused.
+func (a *routes) post(r *web.Request, name string) error {
+	stream, key := r.Name("id"), r.Header("Idempotency-Key")
+	if key == "" {
+		return web.NewProblem(http.StatusBadRequest, "header Idempotency-Key is missing: send a unique one per command, and the same one in retries")
+	}
+	if len(stream) > maxStreamBytes {
+		return web.NewProblem(http.StatusBadRequest, "the id has %d bytes; use at most %d", len(stream), maxStreamBytes)
+	}
+	command, err := a.component.NewCommand(name, stream, key, r.Body())
+	if err != nil {
+		return web.NewProblem(http.StatusBadRequest, "%v", err)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
+	defer cancel()
+	result, err := a.service.Command(ctx, command)
+	if err == nil {
+		err = a.service.Read(func(tx *state.Tx) error {
+			topic := a.definition.Topic
+			if offsets := tx.Folded()[topic]; len(offsets) > 0 {
+				r.SetHeader("Consistency-Token", client.Offsets{topic: offsets}.String())
+			}
+			return nil
+		})
+	}
+	switch {
+	case err != nil:
+		return commandProblem(err)
+	case result.Refusal != "":
+		return &web.Problem{Type: refusedProblem, Status: http.StatusConflict, Title: "the command was refused", Detail: result.Refusal}
+	}
+	return r.JSON(http.StatusOK, map[string]bool{"duplicate": result.Duplicate})
+}
+
+func commandProblem(err error) error {
+	switch {
+	case errors.Is(err, ErrParked):
+		return &web.Problem{Type: parkedProblem, Status: http.StatusServiceUnavailable, Title: "the stream is parked", Detail: ErrParked.Error()}
+	case errors.Is(err, errRejected):
+		return web.NewProblem(http.StatusUnprocessableEntity, "%v", err)
+	case errors.Is(err, ErrNotReady), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+		return web.NewProblem(http.StatusServiceUnavailable, "the command may or may not take effect (%v); retry with the same Idempotency-Key", err).WithRetryAfter(1)
+	}
+	return err
+}
+
+// get responds with a stream's state, which is at least as new as the request's Consistency-Token.
+func (a *routes) get(r *web.Request) error {
+	stream := r.Name("id")
+	target, err := client.ParseOffsets(r.Header("Consistency-Token"))
+	valid := err == nil
+	for topic := range target {
+		valid = valid && slices.Contains(a.definition.foldedTopics(), topic)
+	}
+	if !valid {
+		return web.NewProblem(http.StatusBadRequest, "header Consistency-Token is invalid: send the one from a command's response, unchanged")
+	}
+	if !a.service.hasCaughtUp() {
+		return unavailableProblem(ErrNotReady) // A partial state would hide streams that exist.
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), tokenTimeout)
+	defer cancel()
+	var value any
+	var found bool
+	err = a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
+		value, found = a.component.State(tx, stream)
+		return tx.Folded().Includes(target), nil
+	})
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return web.NewProblem(http.StatusServiceUnavailable, "this instance has not reached the Consistency-Token yet").WithRetryAfter(1)
+	case err != nil:
+		return unavailableProblem(err)
+	case !found:
+		return web.NewProblem(http.StatusNotFound, "%s has no stream %q", a.definition.Name, stream)
+	}
+	return r.JSON(http.StatusOK, value)
+}
+
+// hasCaughtUp reports whether the state has reached the end that the log had at the start. Unlike
+// Ready, it stays true while the log does not respond.
+func (s *Service) hasCaughtUp() bool {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	return s.session != nil && s.session.ready.Load()
+}
