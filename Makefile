@@ -14,7 +14,7 @@ export GOFLAGS     += -trimpath
 export GO          ?= go
 
 PLATFORMS := linux/amd64 linux/arm64 darwin/arm64
-MODULES   := . internal/clients bench/peers
+MODULES   := . examples internal/clients bench/peers
 SCRIPTS   := $(wildcard .ci/*) internal/clients/install
 LINT      := $(GO) tool -modfile='$(CURDIR)/internal/tools/go.mod' golangci-lint
 CONFIG    := --config '$(CURDIR)/.golangci.yml'
@@ -61,6 +61,7 @@ demo: build ## build, then run three nodes and the order services, kill a leader
 test: build ## run the tests
 	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m ./...
 	@cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...
+	@cd examples && $(GOTEST) examples -short -timeout 10m ./...
 
 .PHONY: ci
 ci: ## what must pass before a change lands; stops at the first failure

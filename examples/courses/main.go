@@ -1,0 +1,50 @@
+// Command courses books seats in courses. It is the service that docs/event-sourcing.md builds.
+package main
+
+import (
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/services/framework"
+)
+
+type Defined struct {
+	Seats int       `json:"seats"`
+	Until time.Time `json:"until"`
+}
+type Subscribed struct {
+	Student string `json:"student"`
+}
+type Closed struct{}
+type Course struct {
+	Defined
+	Students []string `json:"students"`
+	Closed   bool     `json:"closed"`
+}
+
+func courses() *framework.Entity[Course] {
+	c := framework.NewEntity[Course]("courses")
+	framework.Event(c, "course.defined", func(s *Course, e Defined) { s.Defined = e })
+	framework.Event(c, "course.subscribed", func(s *Course, e Subscribed) { s.Students = append(s.Students, e.Student) })
+	framework.Event(c, "course.closed", func(s *Course, _ Closed) { s.Closed = true })
+	framework.Command(c, "define", func(d *framework.Decider, _ Course, e Defined) error {
+		if d.Exists() {
+			return framework.Refuse("exists")
+		}
+		return d.Append(e)
+	})
+	framework.Command(c, "subscribe", func(d *framework.Decider, s Course, e Subscribed) error {
+		switch {
+		case s.Closed || !d.Now().Before(s.Until):
+			return framework.Refuse("not-open")
+		case len(s.Students) >= s.Seats || slices.Contains(s.Students, e.Student):
+			return framework.Refuse("no-seat")
+		}
+		return d.Append(e)
+	})
+	framework.Timer(c, "deadline", func(s Course) (time.Time, bool) { return s.Until, !s.Closed },
+		func(d *framework.Decider, _ Course) error { return d.Append(Closed{}) })
+	return c
+}
+
+func main() { framework.Main(courses()) }

@@ -1,0 +1,64 @@
+package examples_test
+
+import (
+	"os"
+	"os/exec"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+func read(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}
+
+// codeLines returns the lines that are not blank, without their indentation.
+func codeLines(text string) (lines []string) {
+	for line := range strings.Lines(text) {
+		if line = strings.TrimSpace(line); line != "" {
+			lines = append(lines, line)
+		}
+	}
+	return lines
+}
+
+// TestTutorial checks that the tutorial's Go blocks, in their order, are the whole service and then
+// its tests, so that a reader who copies them gets the files of the example.
+func TestTutorial(t *testing.T) {
+	var shown []string
+	for _, block := range regexp.MustCompile("(?ms)^```go\n(.*?)^```").FindAllStringSubmatch(read(t, "../docs/event-sourcing.md"), -1) {
+		shown = append(shown, codeLines(block[1])...)
+	}
+	_, service, _ := strings.Cut(read(t, "courses/main.go"), "\n") // The first line is the package comment.
+	want := codeLines(service + read(t, "courses/main_test.go"))
+	for n := range min(len(shown), len(want)) {
+		if shown[n] != want[n] {
+			t.Fatalf("the tutorial has\n\t%s\nwhere the example has\n\t%s", shown[n], want[n])
+		}
+	}
+	if len(shown) != len(want) {
+		t.Errorf("the tutorial has %d lines of Go, and the example has %d", len(shown), len(want))
+	}
+}
+
+func TestServiceIsShort(t *testing.T) {
+	_, code, found := strings.Cut(read(t, "courses/main.go"), "\n)\n")
+	if lines := len(codeLines(code)); !found || lines > 40 {
+		t.Errorf("the service has %d lines after its imports, want at most 40", lines)
+	}
+}
+
+func TestServiceDoesNotImportTheServer(t *testing.T) {
+	out, err := exec.CommandContext(t.Context(), "go", "list", "-deps", "./courses").Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if found := regexp.MustCompile(`(?m)^github.com/stela-db/stela/(server|replication|log|cmd)(/.*)?$`).FindAllString(string(out), -1); len(found) > 0 {
+		t.Errorf("the service imports %v", found)
+	}
+}
