@@ -61,6 +61,7 @@ var layers = map[string][]string{
 	},
 	"client":               {},
 	"services":             {"client"},
+	"examples":             {"client", "services"},
 	"bench":                {"client"},
 	"bench/peers":          {},
 	"cmd":                  {"server", "server/access", "client", "services", "bench", "log", "log/record", "log/segment", "log/index", "server/recovery"},

@@ -92,7 +92,7 @@ func (s *Service) Status(ctx context.Context) Status {
 		status.State, status.Detail = "stopped", err.Error()
 	}
 	if status.Parked = current.core.countParked(); status.Parked > 0 && status.Detail == "" {
-		status.Detail = fmt.Sprintf("%d events are parked; 'shop parked' lists them", status.Parked)
+		status.Detail = fmt.Sprintf("%d events are parked; the service's 'parked' command lists them", status.Parked)
 	}
 	for _, w := range current.workers {
 		if w.breaker.isOpen() {

@@ -14,7 +14,7 @@ import (
 
 // ErrParked says that no decision is taken on a stream because some of its events are parked, and its state is
 // therefore incomplete.
-var ErrParked = errors.New("events of this stream are parked; 'shop parked' lists them")
+var ErrParked = errors.New("events of this stream are parked; the service's 'parked' command lists them")
 
 // parkedPage bounds the parked records handled in one transaction.
 const parkedPage = 100
