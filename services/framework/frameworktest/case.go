@@ -1,0 +1,227 @@
+package frameworktest
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework"
+)
+
+// Start is the time at which a case starts.
+var Start = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
+
+// A Case is one test of a component. Its methods end the test at the first unmet expectation.
+type Case struct {
+	t         testing.TB
+	component framework.Component
+	runs      []*run
+	now       time.Time
+	steps     int
+	// unchecked is the error of the last step, until ThenFails expects it.
+	unchecked error
+}
+
+// For starts a case with an empty log, at the time Start.
+func For(t testing.TB, component framework.Component) *Case {
+	t.Helper()
+	c := &Case{t: t, component: component, now: Start}
+	definition := component.Definition()
+	c.must(definition.Validate())
+	for _, mode := range []mode{plain, twice, lost} {
+		r := &run{mode: mode, definition: definition, next: map[string]int64{}}
+		c.must(r.rebuild())
+		t.Cleanup(func() {
+			if err := r.core.Database().Close(); err != nil {
+				t.Error(err)
+			}
+		})
+		c.runs = append(c.runs, r)
+	}
+	t.Cleanup(func() {
+		if c.unchecked != nil && !t.Failed() {
+			t.Errorf("the last step failed: %v", c.unchecked)
+		}
+	})
+	return c
+}
+
+// At sets the clock without firing timers, as after an outage.
+func (c *Case) At(now time.Time) *Case {
+	c.now = now
+	return c
+}
+
+// Given puts events into a stream of the entity, without a decision. Give a read model its events
+// with WhenEvent.
+func (c *Case) Given(stream string, events ...any) *Case {
+	c.t.Helper()
+	var drafts []client.Event
+	for i, value := range events {
+		data, name := c.eventOf(value), c.component.Definition().Name
+		draft, err := framework.Encode(&event.StoredEvent{
+			ID: fmt.Sprintf("given-%d-%d", c.steps, i), Type: data.EventType(), Source: event.Source(name),
+			Stream: stream, Time: c.now, Data: data,
+		})
+		c.must(err)
+		drafts = append(drafts, draft)
+	}
+	c.step(func(r *run) error { return r.append(stream, drafts) })
+	c.must(c.unchecked)
+	return c
+}
+
+// When sends a command with a new id. The body is encoded as JSON, unless it is a []byte.
+func (c *Case) When(stream, command string, body any) *Case {
+	c.t.Helper()
+	in, err := c.component.NewCommand(command, stream, "command-"+strconv.Itoa(c.steps), c.encode(body))
+	return c.step(func(r *run) error {
+		if err != nil {
+			return err
+		}
+		return r.submit(framework.Input{StoredEvent: in}, c.now)
+	})
+}
+
+// WhenEvent delivers an event of another topic. The type "" is a record without headers. The data
+// is encoded as JSON, unless it is a []byte.
+func (c *Case) WhenEvent(topic, key, eventType string, data any) *Case {
+	c.t.Helper()
+	record := client.Record{Topic: topic, Key: []byte(key), Value: c.encode(data), Time: c.now}
+	if eventType != "" {
+		record.Headers = []client.Header{{Name: event.HeaderType, Value: []byte(eventType)}}
+	}
+	return c.step(func(r *run) error { return r.deliver(record, c.now) })
+}
+
+// WhenTimePasses advances the clock, and fires each timer on the way once, at its due time.
+func (c *Case) WhenTimePasses(d time.Duration) *Case {
+	c.t.Helper()
+	from := c.now
+	c.now = c.now.Add(d)
+	return c.step(func(r *run) error { return r.fireTimers(from, c.now) })
+}
+
+// WhenCalled makes the pending external calls and decides on their responses. The function that
+// sends a call runs several times with the same key, as it may in production.
+func (c *Case) WhenCalled() *Case {
+	c.t.Helper()
+	return c.step(func(r *run) error { return r.call(c.t.Context(), c.now) })
+}
+
+// Then expects that the last step appended exactly these events, and refused nothing.
+func (c *Case) Then(events ...any) *Case {
+	c.t.Helper()
+	c.must(c.unchecked)
+	var want []string
+	for _, value := range events {
+		e := c.eventOf(value)
+		want = append(want, e.EventType()+" "+string(c.encode(e)))
+	}
+	for _, r := range c.runs {
+		if len(r.refusals) > 0 || !slices.Equal(r.appended, want) {
+			c.t.Fatalf("%s: got %s, want events %v", r.mode, r.outcome(), want)
+		}
+	}
+	return c
+}
+
+// ThenRefused expects that the last step was refused for this reason.
+func (c *Case) ThenRefused(reason string) *Case {
+	c.t.Helper()
+	c.must(c.unchecked)
+	for _, r := range c.runs {
+		if len(r.appended) > 0 || !slices.Equal(r.refusals, []string{reason}) {
+			c.t.Fatalf("%s: got %s, want the refusal %q", r.mode, r.outcome(), reason)
+		}
+	}
+	return c
+}
+
+// ThenFails expects that the last step failed with an error that contains text. A service fails
+// such a command, parks such an event, and retries such a timer or call.
+func (c *Case) ThenFails(text string) *Case {
+	c.t.Helper()
+	c.unchecked = nil
+	for _, r := range c.runs {
+		if r.err == nil || !strings.Contains(r.err.Error(), text) {
+			c.t.Fatalf("%s: got %s, want an error with %q", r.mode, r.outcome(), text)
+		}
+	}
+	return c
+}
+
+// ThenState expects the state of a stream, or a row of a read model, compared as JSON. A want of
+// nil expects that there is none.
+func (c *Case) ThenState(stream string, want any) *Case {
+	c.t.Helper()
+	c.must(c.unchecked)
+	tx := c.runs[0].core.Database().Begin()
+	defer tx.Discard()
+	got, found := c.component.State(tx, stream)
+	c.must(tx.Err())
+	if !found {
+		got = nil
+	}
+	if got, want := string(c.encode(got)), string(c.encode(want)); got != want {
+		c.t.Fatalf("state of %s is %s, want %s", stream, got, want)
+	}
+	return c
+}
+
+// step takes one step in all runs, and compares their states.
+func (c *Case) step(do func(*run) error) *Case {
+	c.t.Helper()
+	c.must(c.unchecked)
+	c.steps++
+	for _, r := range c.runs {
+		r.appended, r.refusals = nil, nil
+		if r.err = do(r); r.err != nil && c.unchecked == nil {
+			c.unchecked = fmt.Errorf("%s: %w", r.mode, r.err)
+		}
+		err := r.disturb(c.now)
+		if err == nil {
+			err = r.compare(c.runs[0])
+		}
+		if err != nil {
+			c.t.Fatalf("%s: %v", r.mode, err)
+		}
+	}
+	return c
+}
+
+func (c *Case) eventOf(value any) event.Event {
+	c.t.Helper()
+	entity, ok := c.component.(interface {
+		EventOf(value any) (event.Event, error)
+	})
+	if !ok {
+		c.t.Fatal("a read model has no events of its own: use WhenEvent and ThenState")
+	}
+	e, err := entity.EventOf(value)
+	c.must(err)
+	return e
+}
+
+func (c *Case) encode(value any) []byte {
+	c.t.Helper()
+	if data, ok := value.([]byte); ok {
+		return data
+	}
+	data, err := json.Marshal(value)
+	c.must(err)
+	return data
+}
+
+func (c *Case) must(err error) {
+	c.t.Helper()
+	if err != nil {
+		c.t.Fatalf("%v", err)
+	}
+}

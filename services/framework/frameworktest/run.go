@@ -1,0 +1,234 @@
+package frameworktest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/state"
+)
+
+// maxFirings ends a step in which timers keep setting each other.
+const maxFirings = 10000
+
+// A mode says what goes wrong in a run.
+type mode string
+
+const (
+	plain mode = "as written"
+	twice mode = "with every input twice"
+	lost  mode = "with the state lost"
+)
+
+// A run is a service with a log in memory, with one partition per topic.
+type run struct {
+	mode       mode
+	definition framework.Definition
+	core       *framework.Core
+	log        []client.Record   // the records of the folded topics
+	next       map[string]int64  // the next offset of each topic
+	effective  []framework.Input // the inputs that led to events
+
+	// The outcome of the last step.
+	appended, refusals []string
+	err                error
+}
+
+func (r *run) outcome() string {
+	switch {
+	case r.err != nil:
+		return fmt.Sprintf("the error %q", r.err)
+	case len(r.refusals) > 0:
+		return fmt.Sprintf("refusals %q and events %v", r.refusals, r.appended)
+	}
+	return fmt.Sprintf("events %v", r.appended)
+}
+
+// rebuild replaces the state by one that is folded from the log.
+func (r *run) rebuild() error {
+	database, err := state.Open(state.Config{FS: vfs.NewMem(), Dir: "state"})
+	if err != nil {
+		return err
+	}
+	if r.core != nil {
+		err = r.core.Database().Close()
+	}
+	r.core = framework.NewCore(r.definition, database)
+	return errors.Join(err, r.core.Fold(r.log))
+}
+
+// disturb applies the run's mode after a step.
+func (r *run) disturb(now time.Time) error {
+	switch r.mode {
+	case lost:
+		return r.rebuild()
+	case twice:
+		for _, in := range r.effective {
+			draft, err := r.core.Decide(r.definition.Stream(in.StoredEvent), []framework.Input{in}, now)
+			if err != nil {
+				return err
+			}
+			if len(draft.Events) > 0 {
+				return fmt.Errorf("%s appended %s again", in.Type, draft.Events[0].Type)
+			}
+		}
+		return r.core.Fold(r.log)
+	default:
+		return nil
+	}
+}
+
+// compare reports the first difference from the state of another run.
+func (r *run) compare(other *run) error {
+	left, right := r.core.Database().Begin(), other.core.Database().Begin()
+	defer left.Discard()
+	defer right.Discard()
+	difference, err := state.Compare(left, right)
+	if difference != nil {
+		return fmt.Errorf("row %s is %s, but %s it is %s: folds and handlers must depend only on their arguments",
+			difference.Key, difference.Left, other.mode, difference.Right)
+	}
+	return err
+}
+
+// place gives a record the next offset of its topic.
+func (r *run) place(record *client.Record) {
+	record.Offset = r.next[record.Topic]
+	r.next[record.Topic]++
+}
+
+// fold adds a record to the log and folds it. It is an error if the record is parked.
+func (r *run) fold(record client.Record) error {
+	r.place(&record)
+	r.log = append(r.log, record)
+	if err := r.core.Fold([]client.Record{record}); err != nil {
+		return err
+	}
+	tx := r.core.Database().Begin()
+	defer tx.Discard()
+	for stream := range tx.ParkedStreams(state.ParkedEvents) {
+		for p := range tx.Parked(state.ParkedEvents, stream) {
+			if p.Topic == record.Topic && p.Offset == record.Offset {
+				return fmt.Errorf("the event is parked: %s", p.Reason)
+			}
+		}
+	}
+	return tx.Err()
+}
+
+// append stores events in the form that the server gives them.
+func (r *run) append(stream string, events []client.Event) error {
+	for _, e := range events {
+		record := client.Record{Topic: r.definition.Topic, Key: []byte(stream), Value: e.Data, Time: e.Time}
+		attributes := []client.Attribute{
+			{Name: "id", Value: e.ID}, {Name: "type", Value: e.Type}, {Name: "source", Value: e.Source},
+			{Name: "time", Value: e.Time.Format(time.RFC3339Nano)},
+		}
+		for _, a := range slices.Concat(attributes, e.Extensions) {
+			record.Headers = append(record.Headers, client.Header{Name: "ce_" + a.Name, Value: []byte(a.Value)})
+		}
+		if err := r.fold(record); err != nil {
+			return err
+		}
+		r.appended = append(r.appended, e.Type+" "+string(e.Data))
+	}
+	return nil
+}
+
+// submit decides on an input and appends the events.
+func (r *run) submit(in framework.Input, now time.Time) error {
+	stream := r.definition.Stream(in.StoredEvent)
+	if stream == "" {
+		return nil
+	}
+	inputs := []framework.Input{in}
+	if r.mode == twice {
+		inputs = append(inputs, in)
+	}
+	draft, err := r.core.Decide(stream, inputs, now)
+	if err != nil {
+		return err
+	}
+	if len(draft.Rejected) > 0 {
+		r.refusals = append(r.refusals, draft.Rejected[0].Reason)
+	}
+	if len(draft.Events) > 0 {
+		r.effective = append(r.effective, in)
+	}
+	return r.append(stream, draft.Events)
+}
+
+// deliver passes a record of another topic to the fold or to a decision.
+func (r *run) deliver(record client.Record, now time.Time) error {
+	if slices.Contains(r.definition.Folds, record.Topic) {
+		return r.fold(record)
+	}
+	if !slices.Contains(r.definition.Inputs, record.Topic) {
+		return fmt.Errorf("%s does not read topic %q: declare it with On or Project", r.definition.Name, record.Topic)
+	}
+	r.place(&record)
+	in, err := r.core.Input(&record)
+	if err != nil {
+		return err
+	}
+	return r.submit(in, now)
+}
+
+// fireTimers fires the timers that are due up to until, also those that other timers set.
+func (r *run) fireTimers(now, until time.Time) error {
+	for fired := map[string]bool{}; len(fired) < maxFirings; {
+		in, found, err := r.nextTimer(fired)
+		if err != nil || !found || in.Time.After(until) {
+			return err
+		}
+		if in.Time.After(now) {
+			now = in.Time
+		}
+		fired[in.ID] = true
+		if err := r.submit(in, now); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("%d timers fired in one step: let less time pass, or check that they end", maxFirings)
+}
+
+func (r *run) nextTimer(fired map[string]bool) (framework.Input, bool, error) {
+	tx := r.core.Database().Begin()
+	defer tx.Discard()
+	for in := range r.core.Timers(tx) {
+		if !fired[in.ID] {
+			return in, true, nil
+		}
+	}
+	return framework.Input{}, false, tx.Err()
+}
+
+// call makes the calls that are pending at the start of the step.
+func (r *run) call(ctx context.Context, now time.Time) error {
+	tx := r.core.Database().Begin()
+	defer tx.Discard()
+	for _, effect := range r.definition.Effects {
+		for _, intent := range effect.Pending(tx, "", math.MaxInt) {
+			outcome, err := effect.Call(ctx, intent)
+			if err != nil {
+				return err
+			}
+			in := event.StoredEvent{
+				Partition: -1, Offset: -1, Version: -1, Stream: intent.Stream, Type: outcome.EventType(), Data: outcome,
+				ID: intent.Cause.ID, Correlation: intent.Cause.Correlation,
+			}
+			if err := r.submit(framework.Input{StoredEvent: in}, now); err != nil {
+				return err
+			}
+		}
+	}
+	return tx.Err()
+}
