@@ -15,6 +15,9 @@ type ReaderConfig struct {
 	FetchBytes int32
 	// ReadCommitted leaves out the records of aborted transactions, and waits for open ones to end.
 	ReadCommitted bool
+	// Markers also returns the markers that end transactions, with Record.Marker set. A marker has
+	// an offset, so a reader needs it to see that it has reached the end of a partition.
+	Markers bool
 }
 
 // A Reader reads the given partitions from the given offsets on, and waits for new records at the end. It has no
@@ -34,7 +37,11 @@ func (c *Client) Reader(config ReaderConfig) (*Reader, error) {
 	if len(partitions) == 0 {
 		return nil, errors.New("a reader needs at least one topic")
 	}
-	return c.reader(partitions, config.FetchBytes, isolation(config.ReadCommitted))
+	options := []kgo.Opt{isolation(config.ReadCommitted)}
+	if config.Markers {
+		options = append(options, kgo.KeepControlRecords())
+	}
+	return c.reader(partitions, config.FetchBytes, options...)
 }
 
 func (c *Client) reader(partitions map[string]map[int32]kgo.Offset, maxBytes int32, options ...kgo.Opt) (*Reader, error) {

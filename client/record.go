@@ -22,6 +22,8 @@ type Record struct {
 	Value       []byte // nil for none
 	Headers     []Header
 	Time        time.Time // the producer's timestamp in milliseconds, or the server's if the topic is configured so; zero: now
+	// Marker says that this is no record but the end of a transaction; see ReaderConfig.Markers.
+	Marker bool
 }
 
 // Header returns the value of the first header with that name.
@@ -45,7 +47,7 @@ func (r *Record) toKafka() *kgo.Record {
 func fromKafka(k *kgo.Record) Record {
 	r := Record{
 		Topic: k.Topic, Partition: k.Partition, Offset: k.Offset, LeaderEpoch: k.LeaderEpoch,
-		Key: k.Key, Value: k.Value, Time: k.Timestamp,
+		Key: k.Key, Value: k.Value, Time: k.Timestamp, Marker: k.Attrs.IsControl(),
 	}
 	if len(k.Headers) > 0 {
 		r.Headers = make([]Header, len(k.Headers))

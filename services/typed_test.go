@@ -98,9 +98,10 @@ func TestTypedServiceAfterAnOutage(t *testing.T) {
 	must(err)
 	t.Cleanup(func() { log.Close() })
 	must(log.CreateTopics(ctx, client.Topic{Name: "transfers", Partitions: 1}))
-	var ahead atomic.Int64
-	now := func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
-	c, until := bills(), time.Now().Add(time.Hour).UTC().Truncate(time.Second)
+	var offset atomic.Int64 // of the services' clock; the log rejects events from the future
+	offset.Store(int64(-2 * time.Hour))
+	now := func() time.Time { return time.Now().Add(time.Duration(offset.Load())) }
+	c, until := bills(), now().Add(time.Hour).UTC().Truncate(time.Second)
 	service, stop := runComponent(t, log, c, now)
 	send := func(name, stream, body string) (framework.Result, error) {
 		in, err := c.NewCommand(name, stream, "", []byte(body))
@@ -128,7 +129,7 @@ func TestTypedServiceAfterAnOutage(t *testing.T) {
 		must(bank.ProduceSync(ctx, kgo.KeyStringRecord(key, "{}")).FirstErr())
 		must(bank.EndTransaction(ctx, key == "paid"))
 	}
-	ahead.Store(int64(2 * time.Hour))
+	offset.Store(0)
 	service, stop = runComponent(t, log, c, now)
 	awaitComponentState(t, service, c, "aborted", bill{Until: until, Expired: true, Mailed: true})
 	awaitComponentState(t, service, c, "paid", bill{Until: until, Paid: true})

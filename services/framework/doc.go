@@ -25,4 +25,19 @@
 // topics are parked individually. Parked events are retried at every start. A lost private state is rebuilt from the log.
 //
 // Core is the same without goroutines, network and clock, for tests and simulations.
+//
+// # Entities and read models
+//
+// Most services need not write a Definition. [NewEntity] makes one from declarations on plain Go
+// types:
+//
+//   - [Event] says how an event changes the state of its stream, also under an old type name.
+//   - [Command] decides on a request, and appends events or returns [Refuse].
+//   - [On] decides on an event of another topic, from any writer.
+//   - [Timer] decides at a time that is a function of the state.
+//   - [Call] makes an external call that the state asks for, and decides on the response.
+//
+// [NewReadModel] and [Project] fold other topics into rows. Package frameworktest tests both kinds
+// without a server. An entity's state is one row per stream, read and written with each event, so
+// keep it small.
 package framework

@@ -13,7 +13,8 @@ import (
 
 // On declares the reaction to events of one type in another topic, from any writer. The type "" is
 // that of records without a ce_type header, as plain Kafka producers write them. Other types are
-// skipped. The topic's owner creates it; reactions and timers wait until it exists.
+// skipped. The topic's owner creates it; reactions and timers wait until it exists. A new state
+// starts at the oldest retained record, and records of aborted transactions are left out.
 //
 // stream returns the stream to decide on, given the record's key, or "" to skip the event. If
 // stream is nil, it is the key. A refusal is recorded as a rejected input. An event that is not
@@ -106,7 +107,7 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 	}
 	e.Data = routed{named: named{name: e.Type}}
 	read, wanted := s[r.Topic][e.Type]
-	if !wanted {
+	if !wanted || r.Marker {
 		return nil
 	}
 	data, err := read(e.Stream, r.Value)

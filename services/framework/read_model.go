@@ -24,7 +24,8 @@ func NewReadModel[S any](name string) *ReadModel[S] {
 }
 
 // Project declares how events of one type in a topic change a row. Topic, type and row are as
-// topic, type and stream of On. Every record counts, also one that its writer sent twice.
+// topic, type and stream of On. Every record counts, also one that its writer sent twice. The
+// topic must keep all its records, because a new state is folded from offset 0.
 //
 // Events of one key arrive in order. If a row gets events of several keys or topics, it must not
 // depend on how they interleave, or a rebuild gives another result: count, or keep lists sorted.

@@ -121,7 +121,7 @@ func (s *session) work(ctx context.Context) error {
 	if err := s.recoverCauses(ctx); err != nil {
 		return err
 	}
-	reader, err := s.client.Reader(client.ReaderConfig{From: atCheckpoints(end, folded), FetchBytes: prefetchBytes})
+	reader, err := s.reader(atCheckpoints(end, folded))
 	if err != nil {
 		return err
 	}
@@ -179,7 +179,11 @@ func (s *session) readInputs(ctx context.Context, inputs client.Offsets) error {
 	if err != nil {
 		return err
 	}
-	reader, err := s.client.Reader(client.ReaderConfig{From: atCheckpoints(end, inputs), FetchBytes: prefetchBytes})
+	from := atCheckpoints(end, inputs)
+	if err := s.skipExpired(ctx, from); err != nil {
+		return err
+	}
+	reader, err := s.reader(from)
 	if err != nil {
 		return err
 	}

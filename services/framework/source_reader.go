@@ -1,0 +1,49 @@
+package framework
+
+import (
+	"context"
+
+	"github.com/stela-db/stela/client"
+)
+
+// reader opens a reader of folded topics or inputs. Any Kafka producer may write the topics of On
+// and Project, so their transactions count only when committed, and their markers are read so that
+// the checkpoints reach the end.
+func (s *session) reader(from client.Offsets) (*client.Reader, error) {
+	config := client.ReaderConfig{From: from, FetchBytes: prefetchBytes}
+	for topic := range from {
+		if s.definition.sources[topic] != nil {
+			config.ReadCommitted, config.Markers = true, true
+		}
+	}
+	return s.client.Reader(config)
+}
+
+// skipExpired moves the partitions of On's topics that were never read to their oldest retained
+// record. A checkpoint that retention has overtaken stays an error, because inputs were missed.
+func (s *session) skipExpired(ctx context.Context, from client.Offsets) error {
+	if len(s.definition.sources) == 0 {
+		return nil
+	}
+	start, err := s.client.StartOffsets(ctx, s.definition.sources.topics()...)
+	for err != nil {
+		if ctx.Err() != nil {
+			return context.Cause(ctx)
+		}
+		s.logger.Warn("log is not responding", "service", s.definition.Name, "error", err)
+		if err := sleep(ctx, 4*retryBackoff); err != nil {
+			return err
+		}
+		start, err = s.client.StartOffsets(ctx, s.definition.sources.topics()...)
+	}
+	for topic, offsets := range start {
+		for i, first := range offsets {
+			if partition := int32(i); first > 0 && from.Offset(topic, partition) == 0 {
+				from.Set(topic, partition, first)
+				s.inputs.start(topic, partition, first-1, s.now())
+				s.inputs.end(topic, partition, first-1)
+			}
+		}
+	}
+	return nil
+}
