@@ -28,6 +28,9 @@ const (
 	minBackoff        = 10 * time.Millisecond
 	maxBackoff        = time.Second
 
+	// defaultReadLimit is how many events the server returns for a read without a limit.
+	defaultReadLimit = 100
+
 	// maxResponseBytes bounds the size of a response.
 	maxResponseBytes = 256 << 20
 
@@ -114,6 +117,10 @@ func (s *Stream) parseConflict(expected Expected, got httpResponse) error {
 
 // read follows the server's links to the next page until it has all requested events.
 func (s *Stream) read(ctx context.Context, request ReadRequest) ([]Event, int64, error) {
+	limit := request.Limit
+	if limit <= 0 {
+		limit = defaultReadLimit
+	}
 	var all []Event
 	for target := s.path() + "?" + request.encode(); ; {
 		events, got, err := s.readPage(ctx, request, target)
@@ -125,7 +132,7 @@ func (s *Stream) read(ctx context.Context, request ReadRequest) ([]Event, int64,
 		}
 		all = append(all, events...)
 		target = nextLink(got.header.Get("Link"))
-		if target == "" || len(events) == 0 {
+		if target == "" || len(events) == 0 || len(all) >= limit {
 			version, err := strconv.ParseInt(got.header.Get("Stream-Version"), 10, 64)
 			if err != nil {
 				return nil, 0, fmt.Errorf("read %s stream %q: header Stream-Version %q is not a version", s.topic, s.key, got.header.Get("Stream-Version"))

@@ -300,7 +300,7 @@ func TestRead(t *testing.T) {
 	}
 }
 
-// A read follows the links to the next page.
+// A read follows the links to the next page, up to its limit.
 func TestReadFollowsLinks(t *testing.T) {
 	part := func(target, link string, version int) func(http.ResponseWriter, *http.Request) {
 		return func(w http.ResponseWriter, r *http.Request) {
@@ -316,7 +316,7 @@ func TestReadFollowsLinks(t *testing.T) {
 	}
 	const path = "/v1/topics/t/streams/a%2Fb"
 	first, second := path+"?direction=backward&from=end&limit=2", path+"?direction=backward&from=6&limit=1"
-	d := newFakeServer(t, part(first, second, 7), part(second, "", 6))
+	d := newFakeServer(t, part(first, second, 7), part(second, path+"?beyond=limit", 6))
 	events, version, err := open(t, d).Stream("t", "a/b").Read(t.Context(), client.ReadRequest{Backward: true, FromEnd: true, Limit: 2})
 	if err != nil || version != 7 || len(events) != 2 || events[0].Version != 7 || events[1].Version != 6 {
 		t.Errorf("got %+v, version %d, %v", events, version, err)

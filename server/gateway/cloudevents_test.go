@@ -138,13 +138,13 @@ func TestReadConditions(t *testing.T) {
 			{8, []string{"If-Match", `"6"`}, 412},
 			{8, []string{"If-Match", `W/"7"`}, 412},
 			{8, []string{"If-Match", `"7"`, "If-None-Match", `"7"`}, 304},
-			{0, []string{"If-Match", `*`}, 412},
+			{0, []string{"If-Match", `*`}, 404},
 			{0, []string{"If-None-Match", `*`}, 404},
 		} {
 			g.broker.read = fakeStream(test.events, 10, 1)
 			for _, method := range []string{"GET", "HEAD"} {
 				got := g.request(method, streamPath, "", test.header...)
-				if got.status != test.status || got.header.Get("Stream-Version") == "" || test.status == 304 && (got.body != "" || got.header.Get("Etag") != `"7"`) {
+				if got.status != test.status || got.header.Get("Stream-Version") == "" || test.status == 304 && (got.body != "" || got.header.Get("Etag") != `"7`+etagSuffix) {
 					t.Errorf("%s %v: %d %v %s, want %d", method, test.header, got.status, got.header, got.body, test.status)
 				}
 			}

@@ -12,7 +12,7 @@ import (
 
 // appendNothing responds to an empty batch, which CloudEvents allows. It stores nothing and converts
 // no topic, but checks the condition like any other append.
-func (s *Server) appendNothing(r *httpserver.Request, expected broker.Expected, conditional bool) error {
+func (s *Server) appendNothing(r *httpserver.Request, conditions *appendConditions) error {
 	resume := quotaOf(r).pause()
 	got, err := s.broker.read(r.Context, &eventstore.ReadRequest{
 		Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), From: -1, Backward: true, Limit: 1, MinVersion: -1,
@@ -22,10 +22,10 @@ func (s *Server) appendNothing(r *httpserver.Request, expected broker.Expected, 
 		return err
 	}
 	version := got.LastVersion
-	if met := expected == broker.ExpectAny || int64(expected) == version || expected == broker.ExpectExists && version >= 0; !met {
-		return s.appendError(r, &broker.ConflictError{Expected: expected, Actual: version}, conditional)
+	if !conditions.allow(version) {
+		return s.appendError(r, &broker.ConflictError{Expected: conditions.first(), Actual: version}, conditions)
 	}
-	setVersion(&r.HTTP.Response, version)
+	setVersion(&r.HTTP.Response, conditions.topic, version)
 	respondJSON(r, fasthttp.StatusOK, fmt.Appendf(nil, `{"firstVersion":%d,"lastVersion":%d,"partition":-1,"firstOffset":-1}`, version+1, version))
 	return nil
 }

@@ -252,7 +252,7 @@ func TestHTTPVersionsAndHead(t *testing.T) {
 			return eventstore.Slice{Events: []broker.StreamEvent{{Version: 0, Value: []byte("1")}}, LastVersion: 4}, nil
 		}
 		got := g.request(http.MethodHead, streamPath, "")
-		if got.status != 200 || got.header.Get("Stream-Version") != "4" || got.header.Get("Etag") != `"4"` || got.body != "" {
+		if got.status != 200 || got.header.Get("Stream-Version") != "4" || got.header.Get("Etag") != `"4`+etagSuffix || got.body != "" {
 			t.Errorf("head: %+v", got)
 		}
 		if got := g.request(http.MethodHead, "/v1/topics/order-events/streams/none", ""); got.status != 404 || got.body != "" {

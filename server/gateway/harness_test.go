@@ -16,9 +16,13 @@ import (
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
 )
+
+// etagSuffix ends the entity tags of a testGateway.
+const etagSuffix = `-ab000000000000000000000000000000"`
 
 // A testGateway is a gateway in virtual time, on a network in memory, with a fake broker.
 type testGateway struct {
@@ -76,6 +80,7 @@ func withGateway(t *testing.T, config Config, test func(*testGateway)) {
 				return g.broker.read(ctx, request)
 			},
 			convert: func(context.Context, string) error { return fmt.Errorf("it is compacted: %w", meta.ErrPolicyViolation) },
+			topicID: func(string) record.TopicID { return record.TopicID{0xab} },
 		})
 		raw, err := g.pipes.Host("node").Listen("node:9644")
 		if err != nil {

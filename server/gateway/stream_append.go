@@ -27,10 +27,6 @@ func (s *Server) append(r *httpserver.Request) error {
 	if n := len(r.Variable("stream")); n > broker.MaxKeyBytes {
 		return badRequest("the stream's name has %d bytes, limit %d", n, broker.MaxKeyBytes)
 	}
-	expected, conditional, err := parseExpectedVersion(&r.HTTP.Request.Header)
-	if err != nil {
-		return badRequest("%v", err)
-	}
 	for _, encoding := range r.HTTP.Request.Header.PeekAll("Content-Encoding") {
 		if len(encoding) > 0 && !strings.EqualFold(string(encoding), "identity") {
 			return newProblem(fasthttp.StatusUnsupportedMediaType, "unsupported-media-type", "unsupported media type",
@@ -38,7 +34,8 @@ func (s *Server) append(r *httpserver.Request) error {
 		}
 	}
 	binary := isBinary(&r.HTTP.Request.Header)
-	single := false
+	var single bool
+	var err error
 	if !binary {
 		if single, err = isSingleEvent(&r.HTTP.Request.Header); err != nil {
 			return err
@@ -60,22 +57,27 @@ func (s *Server) append(r *httpserver.Request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
+	// The topic's ID is looked up after the body has arrived, which may have taken long.
+	conditions, err := parseAppendConditions(&r.HTTP.Request.Header, s.broker.topicID(r.Variable("topic")))
+	if err != nil {
+		return badRequest("%v", err)
+	}
 	if len(events) == 0 {
-		return s.appendNothing(r, expected, conditional)
+		return s.appendNothing(r, &conditions)
 	}
 	resume := use.pause()
-	result, err := s.appendOrConvert(r, &eventstore.AppendRequest{
-		Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), Expected: expected, Events: events,
+	result, err := s.appendIf(r, &conditions, &eventstore.AppendRequest{
+		Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), Events: events,
 	})
 	resume()
 	if err != nil {
-		return s.appendError(r, err, conditional)
+		return s.appendError(r, err, &conditions)
 	}
 	status := fasthttp.StatusCreated
 	if result.Duplicate {
 		status = fasthttp.StatusOK
 	}
-	setVersion(&r.HTTP.Response, result.LastVersion)
+	setVersion(&r.HTTP.Response, conditions.topic, result.LastVersion)
 	b := []byte(`{"firstVersion":`)
 	b = strconv.AppendInt(b, result.FirstVersion, 10)
 	b = append(b, `,"lastVersion":`...)
@@ -86,6 +88,21 @@ func (s *Server) append(r *httpserver.Request) error {
 	b = strconv.AppendInt(b, int64(result.FirstOffset), 10)
 	respondJSON(r, status, append(b, '}'))
 	return nil
+}
+
+// appendIf appends events if the stream meets the conditions.
+func (s *Server) appendIf(r *httpserver.Request, conditions *appendConditions, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
+	request.Expected = conditions.first()
+	for {
+		result, err := s.appendOrConvert(r, request)
+		conflict, again := errors.AsType[*broker.ConflictError](err)
+		if again {
+			request.Expected, again = conditions.next(request.Expected, conflict.Actual)
+		}
+		if !again {
+			return result, err
+		}
+	}
 }
 
 // appendOrConvert appends events, and converts an ordinary topic to an event store first. That
@@ -121,9 +138,9 @@ func (e rejectedConversion) Error() string { return e.message }
 func (rejectedConversion) Unwrap() error { return broker.ErrNotEventStore }
 
 // appendError returns the response to an append that failed. For a conflict, it has the current version and
-// the events that the client has not seen, which saves the client a read. With conditional, the status is
-// 412. Who may not read the topic does not get the events.
-func (s *Server) appendError(r *httpserver.Request, err error, conditional bool) error {
+// the events that the client has not seen, which saves the client a read. After If-Match or
+// If-None-Match, the status is 412. Who may not read the topic does not get the events.
+func (s *Server) appendError(r *httpserver.Request, err error, conditions *appendConditions) error {
 	var conflict *broker.ConflictError
 	if !errors.As(err, &conflict) {
 		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
@@ -136,66 +153,22 @@ func (s *Server) appendError(r *httpserver.Request, err error, conditional bool)
 		unseen = nil
 	}
 	p := s.toProblem(err)
-	if conditional {
+	if conditions.hasTags() {
 		p.Status = fasthttp.StatusPreconditionFailed
+	}
+	expected := conflict.Expected.String()
+	if conditions.hasTags() && conflict.Expected == expectNever {
+		expected = "another entity tag"
+		p.Detail = fmt.Sprintf("the stream is at version %d, and its entity tag does not meet If-Match or If-None-Match", conflict.Actual)
 	}
 	p.Members = []httpserver.Member{
 		{Name: "stream", Value: httpserver.AppendString(nil, r.Variable("stream"))},
-		{Name: "expected", Value: httpserver.AppendString(nil, conflict.Expected.String())},
+		{Name: "expected", Value: httpserver.AppendString(nil, expected)},
 		{Name: "actual", Value: strconv.AppendInt(nil, conflict.Actual, 10)},
 		{Name: "events", Value: s.appendUnseenEvents(p, r.Variable("topic"), unseen)},
 	}
-	setVersion(&r.HTTP.Response, conflict.Actual)
+	setVersion(&r.HTTP.Response, conditions.topic, conflict.Actual)
 	return p
-}
-
-// parseExpectedVersion parses Expected-Version, or instead If-Match or If-None-Match. conditional is true for
-// the latter two, after which HTTP requires status 412 for a conflict.
-func parseExpectedVersion(header *fasthttp.RequestHeader) (expected broker.Expected, conditional bool, err error) {
-	given := 0
-	expected = broker.ExpectAny
-	for _, name := range [...]string{"Expected-Version", "If-Match", "If-None-Match"} {
-		values := header.PeekAll(name)
-		given += len(values)
-		if given > 1 {
-			return 0, false, errors.New("only one of Expected-Version, If-Match and If-None-Match may be given, and once")
-		}
-		if len(values) == 0 {
-			continue
-		}
-		conditional = name != "Expected-Version"
-		if expected, err = parseExpected(name, string(values[0])); err != nil {
-			return 0, false, err
-		}
-	}
-	return expected, conditional, nil
-}
-
-func parseExpected(name, value string) (broker.Expected, error) {
-	value = strings.TrimSpace(value)
-	switch {
-	case name == "If-None-Match" && value == "*":
-		return broker.ExpectNone, nil
-	case name == "If-None-Match":
-		return 0, errors.New("if-none-match must be *: the stream has no event yet")
-	case name == "If-Match" && value == "*":
-		return broker.ExpectExists, nil
-	case name == "If-Match" && len(value) > 2 && value[0] == '"' && value[len(value)-1] == '"':
-		value = value[1 : len(value)-1]
-	case name == "If-Match":
-		return 0, errors.New(`if-match must be * or a version in quotes, such as "3"`)
-	case value == "any":
-		return broker.ExpectAny, nil
-	case value == "none":
-		return broker.ExpectNone, nil
-	case value == "exists":
-		return broker.ExpectExists, nil
-	}
-	version, err := parseVersion(value)
-	if err != nil {
-		return 0, fmt.Errorf("%s %q: wanted any, none, exists or a version from 0", name, truncate(value))
-	}
-	return broker.Expected(version), nil
 }
 
 // parseVersion parses a version, which consists of digits only.
@@ -262,13 +235,4 @@ func readBody(stream io.Reader, size int) ([]byte, error) {
 		return nil, nil
 	}
 	return io.ReadAll(io.LimitReader(stream, int64(size)+1))
-}
-
-// setVersion sets the headers with the stream's current version, which is also the entity tag for If-Match.
-func setVersion(response *fasthttp.Response, version int64) {
-	text := strconv.FormatInt(version, 10)
-	response.Header.Set(streamVersionHeader, text)
-	if version >= 0 {
-		response.Header.Set("Etag", `"`+text+`"`)
-	}
 }

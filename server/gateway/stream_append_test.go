@@ -93,8 +93,8 @@ func TestAppendConditions(t *testing.T) {
 			{[]string{"Expected-Version", "None"}, 0, 400},
 			{[]string{"Expected-Version", ""}, 0, 400},
 			{[]string{"If-Match", "7"}, 0, 400},
-			{[]string{"If-Match", `W/"7"`}, 0, 400},
-			{[]string{"If-None-Match", `"7"`}, 0, 400},
+			{[]string{"If-Match", `"7" "8"`}, 0, 400},
+			{[]string{"If-None-Match", ""}, 0, 400},
 			{[]string{"If-Match", `"7"`, "Expected-Version", "7"}, 0, 400},
 			{[]string{"Expected-Version", "7", "Expected-Version", "8"}, 0, 400},
 		} {

@@ -12,6 +12,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
 )
@@ -125,28 +126,33 @@ func (s *Server) awaitVersion(r *httpserver.Request, request *eventstore.ReadReq
 func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadRequest) ([]byte, error) {
 	limit, body := request.Limit, []byte{'['}
 	lastVersion, next, count := int64(-1), request.From, 0
-	conditions, most := &r.HTTP.Request.Header, quotaOf(r).readable(s.config.MaxResponseBytes)
-	if next < 0 && !request.Backward {
-		limit, next = 0, 0 // forward from the end there are no events yet: the client only wants the version
+	topic, most := s.broker.topicID(request.Topic), quotaOf(r).readable(s.config.MaxResponseBytes)
+	versionOnly := next < 0 && !request.Backward // forward from the end there are no events yet
+	if versionOnly {
+		limit, next = 0, 0
 	}
-	for first := true; first || count < limit; first = false {
+	for first := true; ; first = false {
 		page := *request
-		page.From, page.Limit = next, max(1, min(limit-count, readPageSize))
+		// One event beyond the limit shows whether any remain, which the version does not with until.
+		page.From, page.Limit = next, min(limit-count+1, readPageSize)
 		got, err := s.broker.read(r.Context, &page)
 		if err != nil {
 			return nil, s.readProblem(request, err)
 		}
 		if first {
 			lastVersion = got.LastVersion
-			if err := checkConditions(conditions, lastVersion); err != nil {
-				setVersion(&r.HTTP.Response, lastVersion)
+			if err := checkConditions(&r.HTTP.Request.Header, topic, lastVersion); err != nil {
+				setVersion(&r.HTTP.Response, topic, lastVersion)
 				return nil, err
 			}
 		}
+		if versionOnly {
+			break
+		}
 		for i := range got.Events {
 			if count == limit || count > 0 && len(body) >= most {
-				s.setNextLink(r, request, got.Events[i].Version, limit-count)
-				return s.finishRead(r, request, body, lastVersion)
+				setNextLink(r, request, got.Events[i].Version, limit-count)
+				return finishRead(r, body, topic, lastVersion)
 			}
 			if count++; count > 1 {
 				body = append(body, ',')
@@ -158,7 +164,7 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 			break
 		}
 	}
-	return s.finishRead(r, request, body, lastVersion)
+	return finishRead(r, body, topic, lastVersion)
 }
 
 func step(version int64, backward bool) int64 {
@@ -168,19 +174,23 @@ func step(version int64, backward bool) int64 {
 	return version + 1
 }
 
-func (s *Server) finishRead(r *httpserver.Request, request *eventstore.ReadRequest, body []byte, lastVersion int64) ([]byte, error) {
-	setVersion(&r.HTTP.Response, lastVersion)
+func finishRead(r *httpserver.Request, body []byte, topic record.TopicID, lastVersion int64) ([]byte, error) {
+	setVersion(&r.HTTP.Response, topic, lastVersion)
 	if lastVersion < 0 {
 		return nil, newProblem(fasthttp.StatusNotFound, "no-stream", "no such stream",
-			"topic %s has no event with the key %q", request.Topic, truncate(r.Variable("stream")))
+			"topic %s has no event with the key %q", r.Variable("topic"), truncate(r.Variable("stream")))
 	}
 	return append(body, ']', '\n'), nil
 }
 
-// setNextLink sets the link to the rest of a response that ended early.
-func (s *Server) setNextLink(r *httpserver.Request, request *eventstore.ReadRequest, version int64, remaining int) {
-	if remaining <= 0 {
-		return
+// setNextLink sets the link to the events from a version on. remaining is how many events the response
+// lacks to reach its limit.
+func setNextLink(r *httpserver.Request, request *eventstore.ReadRequest, version int64, remaining int) {
+	relation := `"next"`
+	if remaining == 0 {
+		// Released Go clients follow every link with the exact text rel="next", and would exceed their
+		// limit. They ignore the relation without quotes, which means the same (RFC 8288, 3).
+		relation, remaining = "next", request.Limit
 	}
 	query := url.Values{"from": {strconv.FormatInt(version, 10)}, "limit": {strconv.Itoa(remaining)}}
 	if request.Backward {
@@ -189,7 +199,7 @@ func (s *Server) setNextLink(r *httpserver.Request, request *eventstore.ReadRequ
 	if !request.Until.IsZero() {
 		query.Set("until", request.Until.Format(time.RFC3339Nano))
 	}
-	r.HTTP.Response.Header.Set("Link", "<"+string(r.HTTP.URI().PathOriginal())+"?"+query.Encode()+`>; rel="next"`)
+	r.HTTP.Response.Header.Set("Link", "<"+string(r.HTTP.URI().PathOriginal())+"?"+query.Encode()+">; rel="+relation)
 }
 
 // readProblem returns the error of a read. A wait for a version that ended too early has an error of its own.

@@ -85,7 +85,8 @@ func TestRead(t *testing.T) {
 				} else if test.count > 0 && (list[0] != test.first || list[len(list)-1] != test.last) {
 					t.Errorf("%s by %d: from %d to %d", test.query, page, list[0], list[len(list)-1])
 				}
-				if link := got.header.Get("Link"); link != "" {
+				remain := test.count > 0 && test.last != 999 && (test.last > 0 || !strings.Contains(test.query, "backward"))
+				if link := got.header.Get("Link"); strings.HasSuffix(link, ">; rel=next") != remain || !remain && link != "" {
 					t.Errorf("%s by %d: link %s", test.query, page, link)
 				}
 			}
@@ -115,7 +116,7 @@ func TestReadLargeStream(t *testing.T) {
 				all = append(all, versions(t, got.body)...)
 				link := got.header.Get("Link")
 				target = ""
-				if link != "" {
+				if strings.Contains(link, `rel="next"`) { // as released Go clients do, which have to stop at the limit
 					target = link[1:strings.Index(link, ">")]
 					if _, err := url.Parse(target); err != nil {
 						t.Fatal(err)

@@ -71,6 +71,7 @@ func NewServer(name string, logger *slog.Logger) *Server {
 		},
 		NoRoute: func(r *httpserver.Request, allowed []string, _ string) *httpserver.Problem {
 			if len(allowed) > 0 {
+				r.HTTP.Response.Header.Set("Allow", strings.Join(allowed, ", "))
 				return NewProblem(http.StatusMethodNotAllowed, "%s is not among the methods of %s", r.HTTP.Method(), r.HTTP.Path()).toResponse()
 			}
 			return NewProblem(http.StatusNotFound, "nothing is served at %s", r.HTTP.Path()).toResponse()
