@@ -105,11 +105,11 @@ func (s *session) recoverCauses(ctx context.Context) error {
 		}
 		if errors.Is(err, client.ErrOutOfRange) {
 			s.logger.Warn("the log no longer has the oldest events, so their inputs are not recognized if they are repeated", "service", s.definition.Name, "error", err)
-			if err = s.skipRemovedCauses(ctx); err == nil {
-				continue
-			}
+			err = s.skipRemovedCauses(ctx)
 		}
-		s.logger.Warn("log is not responding", "service", s.definition.Name, "error", err)
+		if err != nil {
+			s.logger.Warn("log is not responding", "service", s.definition.Name, "error", err)
+		}
 		if err := sleep(ctx, 4*retryBackoff); err != nil {
 			return err
 		}

@@ -10,7 +10,8 @@
 //
 //  1. Decide uses only the state of the stream that it appends to, and the append expects the version of that state. After a conflict
 //     the service catches up and decides again.
-//  2. An event's id is derived from its cause. A decision that is taken twice is appended once, because the server recognizes the ids.
+//  2. An event's id is derived from its cause. A decision that is taken twice is appended once: the server recognizes the ids at the
+//     expected version, and after that the service finds the cause in its state and skips the input.
 //  3. A decision to do nothing is based on an event that exists (the order is paid), never on one that is missing. Where the absence
 //     of something matters, an event records it.
 //
@@ -18,6 +19,14 @@
 // An external call is made at least once, after its intent is in the log, with the stream as its idempotency key. Folds cannot make
 // calls. The inputs in memory are bounded in number and bytes. A service starts to decide when it has folded its topic up to the end
 // that the topic had at the start.
+//
+// A command is recognized by its stream and id, and an input of a topic also by that topic and its
+// key. Only inputs that led to events are remembered. The outcomes of an Effect are not, so Decide
+// must check the state for them. Each command gets its own [Result]. Before a service rejects an
+// input or does nothing about a command, it confirms at the log that its state is current.
+//
+// A record whose source is not the Writer of its topic is foreign. Fold never gets it, and Decide
+// only if Stream returns a stream for it. [Status] counts the foreign records that were skipped.
 //
 // While the log is unavailable, a service waits. An input that Decide rejects is logged and recorded, and blocks nothing. An event that
 // cannot be processed, because its type is unknown, it cannot be decoded, or Fold or Decide fails, is parked: it and all later events of
