@@ -1,0 +1,138 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+)
+
+// A Cursor is a position among the events of one topic. It is opaque text that may be stored, and
+// every node of the cluster accepts it. The zero value is the start of the topic.
+type Cursor string
+
+// CursorEnd stands for the position after the events that the topic has at the time of the call.
+const CursorEnd Cursor = "end"
+
+// ErrInvalidCursor is wrapped by the error of a read or subscription whose position is not in the
+// topic, usually because the topic was deleted and created again.
+var ErrInvalidCursor = errors.New("the position does not belong to this topic, which may have been recreated")
+
+// A TopicEvent is an event with the stream and the partition that it belongs to.
+type TopicEvent struct {
+	Event
+	Key       string
+	Partition int32
+}
+
+// An EventFilter selects events of a topic. The zero value selects all.
+type EventFilter struct {
+	// Types are the exact names of the wanted event types; empty: all types.
+	Types []string
+	// Prefix is what the keys of the wanted streams start with.
+	Prefix string
+}
+
+func (f EventFilter) query() url.Values {
+	query := url.Values{"type": f.Types}
+	if f.Prefix != "" {
+		query.Set("prefix", f.Prefix)
+	}
+	return query
+}
+
+// EventsRequest says which events of a topic to read. The zero value reads the first page.
+type EventsRequest struct {
+	Filter EventFilter
+	// After is the Cursor of the previous page. Without it, the read begins at the start of the
+	// topic, or at its end with Backward.
+	After Cursor
+	// Backward returns the newest events of each partition first.
+	Backward bool
+	// Limit bounds the events of the page, 1 to 10000. Default 100.
+	Limit int
+}
+
+// An EventPage is a part of a topic's events. The events of one partition, and so those of one
+// stream, are in order; there is no order between partitions.
+type EventPage struct {
+	Events []TopicEvent
+	// Cursor is the position after these events.
+	Cursor Cursor
+}
+
+// ReadEvents returns one page of the events of all streams of a topic, and whether more remain.
+// With a filter, a page may be empty although more remain.
+func (c *Client) ReadEvents(ctx context.Context, topic string, request EventsRequest) (page EventPage, more bool, err error) {
+	err = c.onCapableNode(ctx, 0, func(address string, _ func()) (err error) {
+		page, more, err = c.readEventsAt(ctx, address, topic, request)
+		return err
+	})
+	if err != nil {
+		return EventPage{}, false, fmt.Errorf("read the events of %s: %w", topic, err)
+	}
+	return page, more, nil
+}
+
+func eventsPath(topic string) string { return "/v1/topics/" + url.PathEscape(topic) + "/events" }
+
+// readEventsAt asks one node, once.
+func (c *Client) readEventsAt(ctx context.Context, address, topic string, request EventsRequest) (EventPage, bool, error) {
+	query := request.Filter.query()
+	if request.After != "" {
+		query.Set("after", string(request.After))
+	}
+	if request.Backward {
+		query.Set("direction", "backward")
+	}
+	if request.Limit != 0 {
+		query.Set("limit", strconv.Itoa(request.Limit))
+	}
+	got, err := c.sendToCluster(ctx, address, func(ctx context.Context, base string) (*http.Request, error) {
+		return http.NewRequestWithContext(ctx, http.MethodGet, base+eventsPath(topic)+"?"+query.Encode(), nil)
+	})
+	if err != nil {
+		return EventPage{}, false, err
+	}
+	if got.status != http.StatusOK {
+		return EventPage{}, false, got.eventsError()
+	}
+	page := EventPage{Cursor: Cursor(got.header.Get("Cursor"))}
+	if page.Cursor == "" {
+		return EventPage{}, false, finalError{errors.New("the response has no Cursor header; is this the HTTP address of a Stela node?")}
+	}
+	var batch []json.RawMessage
+	if err := json.Unmarshal(got.body, &batch); err != nil {
+		return EventPage{}, false, finalError{fmt.Errorf("parse events: %w", err)}
+	}
+	if page.Events, err = decodeTopicEvents(batch); err != nil {
+		return EventPage{}, false, err
+	}
+	return page, nextLink(got.header.Get("Link")) != "", nil
+}
+
+// decodeTopicEvents parses events and moves the attributes that locate them out of their
+// extensions.
+func decodeTopicEvents(batch []json.RawMessage) ([]TopicEvent, error) {
+	events := make([]TopicEvent, len(batch))
+	for i, raw := range batch {
+		event, err := decodeEvent(raw)
+		if err != nil {
+			return nil, finalError{fmt.Errorf("parse event: %w", err)}
+		}
+		partition, err := strconv.ParseInt(event.Extension("partition"), 10, 32)
+		if err != nil {
+			return nil, finalError{fmt.Errorf("parse the partition of event %q: %w", event.ID, err)}
+		}
+		key := event.Extension("partitionkey")
+		event.Extensions = slices.DeleteFunc(event.Extensions, func(a Attribute) bool {
+			return a.Name == "partition" || a.Name == "partitionkey"
+		})
+		events[i] = TopicEvent{Event: event, Key: key, Partition: int32(partition)}
+	}
+	return events, nil
+}
