@@ -15,7 +15,7 @@ import (
 
 func newStream(g *globalFlags) *cobra.Command {
 	return newParentCommand("stream", "Append to, read and list streams of events",
-		newStreamAppend(g), newStreamRead(g), newStreamList(g))
+		newStreamAppend(g), newStreamRead(g), newStreamFollow(g), newStreamList(g))
 }
 
 // parseExpected reads --expect.
