@@ -8,6 +8,9 @@
 // A stream is all records with one key. Its events are numbered 0, 1, 2 … (the version). An append may state the version that it
 // expects the stream to have: of two writers that decided on the same history, one succeeds.
 //
+// ReadEvents reads the events of all streams of a topic. Client.Subscribe and Stream.Subscribe follow
+// a topic or a stream over HTTP, and resume on another node without a gap or a duplicate.
+//
 // Guarantees:
 //
 //   - Durability: Produce and Append return nil only after the server has synced the records to disk on a majority of the nodes.
