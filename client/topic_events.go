@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -128,11 +129,16 @@ func decodeTopicEvents(batch []json.RawMessage) ([]TopicEvent, error) {
 		if err != nil {
 			return nil, finalError{fmt.Errorf("parse the partition of event %q: %w", event.ID, err)}
 		}
-		key := event.Extension("partitionkey")
+		key := []byte(event.Extension("partitionkey"))
+		if encoded := event.Extension("partitionkeybase64"); encoded != "" { // The key is not UTF-8.
+			if key, err = base64.StdEncoding.DecodeString(encoded); err != nil {
+				return nil, finalError{fmt.Errorf("parse the key of event %q: %w", event.ID, err)}
+			}
+		}
 		event.Extensions = slices.DeleteFunc(event.Extensions, func(a Attribute) bool {
-			return a.Name == "partition" || a.Name == "partitionkey"
+			return a.Name == "partition" || a.Name == "partitionkey" || a.Name == "partitionkeybase64"
 		})
-		events[i] = TopicEvent{Event: event, Key: key, Partition: int32(partition)}
+		events[i] = TopicEvent{Event: event, Key: string(key), Partition: int32(partition)}
 	}
 	return events, nil
 }
