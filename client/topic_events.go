@@ -138,6 +138,10 @@ func decodeTopicEvents(batch []json.RawMessage) ([]TopicEvent, error) {
 		event.Extensions = slices.DeleteFunc(event.Extensions, func(a Attribute) bool {
 			return a.Name == "partition" || a.Name == "partitionkey" || a.Name == "partitionkeybase64"
 		})
+		if len(event.Extensions) == 0 {
+			event.Extensions = nil // as in a read of the stream
+		}
+		event.Unchecked = !event.conforms() // A key may contain what an attribute must not.
 		events[i] = TopicEvent{Event: event, Key: string(key), Partition: int32(partition)}
 	}
 	return events, nil
