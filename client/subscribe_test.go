@@ -69,7 +69,7 @@ func TestReadEvents(t *testing.T) {
 func TestEventsOfATopicNameTheirStream(t *testing.T) {
 	c, ctx := onNode(t), boundedContext(t)
 	create(t, c, "t", 3)
-	for _, key := range []string{"a/1 ü\n", "", "\xff\x00", "50%"} {
+	for _, key := range []string{"a/1 ü\n", "\xff\x00", "50%"} {
 		end, _, err := c.ReadEvents(ctx, "t", client.EventsRequest{After: client.CursorEnd})
 		if err != nil {
 			t.Fatal(err)

@@ -16,7 +16,8 @@ import (
 // every node of the cluster accepts it. The zero value is the start of the topic.
 type Cursor string
 
-// CursorEnd stands for the position after the events that the topic has at the time of the call.
+// CursorEnd stands for the position after the events that the topic has at the time of the call. A
+// node that lags behind its leader has an earlier end.
 const CursorEnd Cursor = "end"
 
 // ErrInvalidCursor is wrapped by the error of a read or subscription whose position is not in the

@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testcluster"
@@ -30,7 +31,7 @@ func TestStreamFollow(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, e := range [][2]string{{"a", "opened"}, {"b\x1b[2J", "opened"}, {"a", "closed"}} {
-		event := client.Event{ID: e[1], Type: e[1], Source: "/s", Data: []byte("[1,\n2]")}
+		event := client.Event{ID: e[1], Type: e[1], Source: "/s", Time: time.Unix(0, 0), Data: []byte("[1,\n2]")}
 		if _, err := cl.Stream("t", e[0]).Append(ctx, client.ExpectAny, event); err != nil {
 			t.Fatal(err)
 		}
@@ -41,10 +42,13 @@ func TestStreamFollow(t *testing.T) {
 		args, want string
 		status     int
 	}{
-		{"t a -n 2", "VERSION  TIME  TYPE    DATA\n0              opened  [1,\\n2]\n1              closed  [1,\\n2]\n", 0},
-		{"t a --from 1 -n 1 -o json", `{"version":1,"id":"closed","type":"closed","source":"/s","data":[1,2]}` + "\n", 0},
+		{"t a -n 2", `VERSION  TIME                      TYPE    DATA
+0        1970-01-01T00:00:00.000Z  opened  [1,\n2]
+1        1970-01-01T00:00:00.000Z  closed  [1,\n2]
+`, 0},
+		{"t a --from 1 -n 1 -o json", `{"version":1,"id":"closed","type":"closed","source":"/s","time":"1970-01-01T00:00:00Z","data":[1,2]}` + "\n", 0},
 		{"t a --type closed -n 1 -o yaml", "---\nversion: 1\n", 0},
-		{"t --prefix b -n 1", "KEY       VERSION  TIME  TYPE    DATA\nb\\x1b[2J  0", 0},
+		{"t --prefix b -n 1", "KEY       VERSION  TIME                      TYPE    DATA\nb\\x1b[2J  0", 0},
 		{"t --type closed --type other -n 1 -o json", `{"key":"a","version":1,`, 0},
 		{"missing", "stela topic create", 1},
 		{"missing a --from end", "stela topic create", 1},
