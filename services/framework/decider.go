@@ -49,7 +49,8 @@ func (d *Decider) decision(err error) (Decision, error) {
 		return Reject(string(refused)), nil
 	}
 	if err != nil {
-		return Decision{}, err
+		// Only the text is kept, or the session could take the error for one of the log and retry.
+		return Decision{}, errors.New(err.Error())
 	}
 	return Append(d.events...), nil
 }

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -108,5 +109,19 @@ func TestTimerRowsFollowTheState(t *testing.T) {
 		if strings.Join(got, " ") != step.want {
 			t.Errorf("timers %q, want %s", got, step.want)
 		}
+	}
+}
+
+// A session retries or parks by the kind of an error, so a handler's error must not pass for one.
+func TestHandlerErrorsHaveNoKind(t *testing.T) {
+	c := lamps()
+	Command(c, "fail", func(*Decider, lamp, struct{}) error { return ErrParked })
+	in, err := c.NewCommand("fail", "a", "1", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = NewCore(c.Definition(), newCore(t).Database()).Decide("a", []Input{{StoredEvent: in}}, time.Time{})
+	if !errors.Is(err, errUndecidable) || errors.Is(err, ErrParked) {
+		t.Errorf("got %v, want an error that is only undecidable", err)
 	}
 }
