@@ -32,7 +32,7 @@ var validName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,199}$`)
 // mistake reports a wrong declaration. It panics, as http.ServeMux does, because declarations run at
 // the start of a program and do not depend on its input.
 func mistake(format string, args ...any) {
-	panic("framework: " + fmt.Sprintf(format, args...))
+	panic("BUG: framework: " + fmt.Sprintf(format, args...))
 }
 
 // checkName checks a name that becomes part of URLs, topic names or ids.
@@ -56,8 +56,7 @@ func checkFields(t reflect.Type, seen map[reflect.Type]bool) {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
 		checkFields(t.Elem(), seen)
 	case reflect.Struct:
-		for i := range t.NumField() {
-			field := t.Field(i)
+		for field := range t.Fields() {
 			if field.Tag.Get("json") == "-" {
 				continue
 			}

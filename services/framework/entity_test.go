@@ -28,7 +28,7 @@ func TestNewCommandRejectsBadInput(t *testing.T) {
 		{"dim", "a\xff", "1", `{}`, "needs a stream id"},
 		{"dim", "a", "1\n", `{}`, "the id of a command"},
 		{"dim", "a", strings.Repeat("x", maxCommandID+1), `{}`, "the id of a command"},
-		{"dim", "a", "1", `{"Levle":1}`, `unknown field "Levle"`},
+		{"dim", "a", "1", `{"Color":1}`, `unknown field "Color"`},
 		{"dim", "a", "1", `{"Level":"high"}`, "Level must be of type int, not a JSON string"},
 		{"dim", "a", "1", `{"Level":1`, "unexpected EOF"},
 		{"dim", "a", "1", `{} {}`, "text follows"},

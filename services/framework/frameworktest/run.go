@@ -129,7 +129,9 @@ func (r *run) append(stream string, events []client.Event) error {
 	for _, e := range events {
 		record := client.Record{Topic: r.definition.Topic, Key: []byte(stream), Value: e.Data, Time: e.Time}
 		attributes := []client.Attribute{
-			{Name: "id", Value: e.ID}, {Name: "type", Value: e.Type}, {Name: "source", Value: e.Source},
+			{Name: "id", Value: e.ID},
+			{Name: "type", Value: e.Type},
+			{Name: "source", Value: e.Source},
 			{Name: "time", Value: e.Time.Format(time.RFC3339Nano)},
 		}
 		for _, a := range slices.Concat(attributes, e.Extensions) {
