@@ -116,13 +116,13 @@ func (s *Stream) parseConflict(expected Expected, got httpResponse) error {
 }
 
 // read follows the server's links to the next page until it has all requested events.
-func (s *Stream) read(ctx context.Context, request ReadRequest) ([]Event, int64, error) {
+func (s *Stream) read(ctx context.Context, request ReadRequest, types ...string) ([]Event, int64, error) {
 	limit := request.Limit
 	if limit <= 0 {
 		limit = defaultReadLimit
 	}
 	var all []Event
-	for target := s.path() + "?" + request.encode(); ; {
+	for target := s.path() + "?" + request.encode(types); ; {
 		events, got, err := s.readPage(ctx, request, target)
 		if errors.Is(err, ErrStreamNotFound) {
 			return nil, -1, err
@@ -132,7 +132,8 @@ func (s *Stream) read(ctx context.Context, request ReadRequest) ([]Event, int64,
 		}
 		all = append(all, events...)
 		target = nextLink(got.header.Get("Link"))
-		if target == "" || len(events) == 0 || len(all) >= limit {
+		// Only a page that a filter has emptied is followed by more events.
+		if target == "" || len(events) == 0 && len(types) == 0 || len(all) >= limit {
 			version, err := strconv.ParseInt(got.header.Get("Stream-Version"), 10, 64)
 			if err != nil {
 				return nil, 0, fmt.Errorf("read %s stream %q: header Stream-Version %q is not a version", s.topic, s.key, got.header.Get("Stream-Version"))
@@ -153,8 +154,8 @@ func nextLink(header string) string {
 }
 
 // encode returns the request as a query string.
-func (request *ReadRequest) encode() string {
-	query := url.Values{"from": {strconv.FormatInt(request.From, 10)}}
+func (request *ReadRequest) encode(types []string) string {
+	query := url.Values{"from": {strconv.FormatInt(request.From, 10)}, "type": types}
 	if request.FromEnd {
 		query.Set("from", "end")
 	}

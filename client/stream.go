@@ -159,6 +159,12 @@ func (s *Stream) Read(ctx context.Context, request ReadRequest) ([]Event, int64,
 	return s.read(ctx, request)
 }
 
+// ReadTypes is like Read, but returns only events of the given types; without any it returns all.
+// The limit counts the events that are returned. Nodes of older releases reject the filter.
+func (s *Stream) ReadTypes(ctx context.Context, request ReadRequest, types ...string) ([]Event, int64, error) {
+	return s.read(ctx, request, types...)
+}
+
 // All returns all events of the stream, oldest first.
 func (s *Stream) All(ctx context.Context) ([]Event, error) {
 	var all []Event

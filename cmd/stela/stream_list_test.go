@@ -41,3 +41,19 @@ func TestStreamListOnEveryNode(t *testing.T) {
 	}
 	checkCommandFails(t, on(1, "stream", "list", "t", "--after", "a1"), "not a cursor")
 }
+
+func TestStreamReadByType(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.StartAll()
+	run := func(args ...string) string {
+		return mustStela(t, "", append(args, "-b", c.Kafka(1), "--http", c.HTTP(1))...)
+	}
+	run("topic", "create", "t", "-p", "1", "-c", "eventstore.enable=true")
+	for _, name := range []string{"opened", "paid", "closed"} {
+		run("stream", "append", "t", "k", "--type", name, "-d", "1")
+	}
+	out := run("stream", "read", "t", "k", "--type", "opened", "--type", "closed")
+	if !strings.Contains(out, "opened") || strings.Contains(out, "paid") || !strings.Contains(out, "closed") {
+		t.Errorf("got %s", out)
+	}
+}

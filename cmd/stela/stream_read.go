@@ -16,6 +16,7 @@ type streamRead struct {
 	limit    int
 	backward bool
 	until    string
+	types    []string
 	timeout  time.Duration
 }
 
@@ -30,6 +31,7 @@ func newStreamRead(g *globalFlags) *cobra.Command {
 		Use:   "read TOPIC KEY",
 		Short: "Print the events of one key",
 		Example: `  stela stream read ledger acct-1
+  stela stream read ledger acct-1 --type deposited --type withdrawn
   stela stream read ledger acct-1 --backward --limit 1 -o json`,
 		Args: cobra.ExactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0], args[1]) },
@@ -38,6 +40,7 @@ func newStreamRead(g *globalFlags) *cobra.Command {
 	flags.Int64Var(&c.from, "from", -1, "start at this `version` (default the first, or the last with --backward)")
 	flags.IntVarP(&c.limit, "limit", "n", 0, "maximum number of events; 0 for all")
 	flags.BoolVar(&c.backward, "backward", false, "newest first")
+	flags.StringArrayVar(&c.types, "type", nil, "only events of this `type`; may be repeated")
 	flags.StringVar(&c.until, "until", "", "only events stored up to this `time`: "+command.TimeHelp)
 	flags.DurationVar(&c.timeout, "timeout", responseTimeout, "how long to retry while the cluster is not responding")
 	return cmd
@@ -72,7 +75,7 @@ func (c *streamRead) run(ctx context.Context, topic, key string) error {
 		if c.limit > 0 {
 			request.Limit = min(eventsPerPage, c.limit-len(response.Events))
 		}
-		events, head, err := cl.Stream(topic, key).Read(ctx, request)
+		events, head, err := cl.Stream(topic, key).ReadTypes(ctx, request, c.types...)
 		if err != nil {
 			return explainStream(err)
 		}

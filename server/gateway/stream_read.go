@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 
@@ -21,6 +22,10 @@ const (
 	defaultLimit = 100
 	// readPageSize is the maximum number of events to request from the broker at once.
 	readPageSize = 256
+	// maxSkippedEvents and maxSkippedBytes bound what a filtered read passes over before it responds
+	// with a link, so that a rare type does not make a request time out.
+	maxSkippedEvents = 10_000
+	maxSkippedBytes  = 32 << 20
 )
 
 // read returns events of one stream.
@@ -28,7 +33,11 @@ func (s *Server) read(r *httpserver.Request) error {
 	if wantsEventStream(r) {
 		return s.subscribeToStream(r)
 	}
-	request, err := parseRead(r)
+	query, err := parseFilterQuery(r, "from", "direction", "limit", "until", "minVersion", "type")
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	request, err := parseRead(r, query)
 	if err != nil {
 		return badRequest("%v", err)
 	}
@@ -42,7 +51,7 @@ func (s *Server) read(r *httpserver.Request) error {
 		return outOfMemory("no memory for a response")
 	}
 	resume()
-	body, err := s.readPages(r, request)
+	body, err := s.readPages(r, request, query["type"])
 	if err != nil {
 		s.responseMemory.Release(held)
 		if errors.Is(err, errNotModified) {
@@ -63,23 +72,20 @@ func (s *Server) read(r *httpserver.Request) error {
 	return nil
 }
 
-func parseRead(r *httpserver.Request) (*eventstore.ReadRequest, error) {
-	query, err := parseQuery(r.HTTP.URI().QueryString(), "from", "direction", "limit", "until", "minVersion")
-	if err != nil {
-		return nil, err
-	}
+func parseRead(r *httpserver.Request, query url.Values) (*eventstore.ReadRequest, error) {
+	var err error
 	if n := len(r.Variable("stream")); n > broker.MaxKeyBytes {
 		return nil, fmt.Errorf("the stream's name has %d bytes, limit %d", n, broker.MaxKeyBytes)
 	}
 	request := &eventstore.ReadRequest{Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), Limit: defaultLimit, MinVersion: -1}
-	switch query["direction"] {
+	switch query.Get("direction") {
 	case "", "forward":
 	case "backward":
 		request.Backward = true
 	default:
-		return nil, fmt.Errorf("direction %q: wanted forward or backward", truncate(query["direction"]))
+		return nil, fmt.Errorf("direction %q: wanted forward or backward", truncate(query.Get("direction")))
 	}
-	from, given := query["from"]
+	from, given := query.Get("from"), query.Has("from")
 	switch {
 	case from == "end" || !given && request.Backward:
 		request.From = -1
@@ -88,17 +94,17 @@ func parseRead(r *httpserver.Request) (*eventstore.ReadRequest, error) {
 			return nil, fmt.Errorf("from %w, and not end", err)
 		}
 	}
-	if limit, ok := query["limit"]; ok {
+	if limit := query.Get("limit"); query.Has("limit") {
 		if request.Limit, err = strconv.Atoi(limit); err != nil || request.Limit < 1 || request.Limit > eventstore.MaxReadEvents {
 			return nil, fmt.Errorf("limit %q: wanted 1 to %d", truncate(limit), eventstore.MaxReadEvents)
 		}
 	}
-	if until, ok := query["until"]; ok {
+	if until := query.Get("until"); query.Has("until") {
 		if request.Until, err = time.Parse(time.RFC3339Nano, until); err != nil {
 			return nil, fmt.Errorf("until %q is not a time of rfc 3339", truncate(until))
 		}
 	}
-	if version, ok := query["minVersion"]; ok {
+	if version := query.Get("minVersion"); query.Has("minVersion") {
 		if request.MinVersion, err = parseVersion(version); err != nil {
 			return nil, fmt.Errorf("minVersion %w", err)
 		}
@@ -122,8 +128,8 @@ func (s *Server) awaitVersion(r *httpserver.Request, request *eventstore.ReadReq
 }
 
 // readPages reads pages of events until it has the requested number, the stream ends, or the response is
-// full.
-func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadRequest) ([]byte, error) {
+// full. With types, it returns only events of these types.
+func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadRequest, types []string) ([]byte, error) {
 	limit, body := request.Limit, []byte{'['}
 	lastVersion, next, count := int64(-1), request.From, 0
 	topic, most := s.broker.topicID(request.Topic), quotaOf(r).readable(s.config.MaxResponseBytes)
@@ -131,10 +137,12 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 	if versionOnly {
 		limit, next = 0, 0
 	}
+	skipped, skippedBytes := 0, 0
 	for first := true; ; first = false {
 		page := *request
 		// One event beyond the limit shows whether any remain, which the version does not with until.
-		page.From, page.Limit = next, min(limit-count+1, readPageSize)
+		// The more a filter has skipped, the larger the pages get.
+		page.From, page.Limit = next, min(limit-count+1+skipped, readPageSize)
 		got, err := s.broker.read(r.Context, &page)
 		if err != nil {
 			return nil, s.readProblem(request, err)
@@ -150,15 +158,20 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 			break
 		}
 		for i := range got.Events {
-			if count == limit || count > 0 && len(body) >= most {
-				setNextLink(r, request, got.Events[i].Version, limit-count)
+			e := &got.Events[i]
+			if count == limit || count > 0 && len(body) >= most || skipped == maxSkippedEvents || skippedBytes >= maxSkippedBytes {
+				setNextLink(r, request, types, e.Version, limit-count)
 				return finishRead(r, body, topic, lastVersion)
+			}
+			next = step(e.Version, request.Backward)
+			if len(types) > 0 && !slices.Contains(types, storedType(e)) {
+				skipped, skippedBytes = skipped+1, skippedBytes+len(e.Value)
+				continue
 			}
 			if count++; count > 1 {
 				body = append(body, ',')
 			}
-			body = appendEvent(body, request.Topic, &got.Events[i])
-			next = step(got.Events[i].Version, request.Backward)
+			body = appendEvent(body, request.Topic, e)
 		}
 		if len(got.Events) == 0 || next < 0 || next > lastVersion {
 			break
@@ -185,14 +198,14 @@ func finishRead(r *httpserver.Request, body []byte, topic record.TopicID, lastVe
 
 // setNextLink sets the link to the events from a version on. remaining is how many events the response
 // lacks to reach its limit.
-func setNextLink(r *httpserver.Request, request *eventstore.ReadRequest, version int64, remaining int) {
+func setNextLink(r *httpserver.Request, request *eventstore.ReadRequest, types []string, version int64, remaining int) {
 	relation := `"next"`
 	if remaining == 0 {
 		// Released Go clients follow every link with the exact text rel="next", and would exceed their
 		// limit. They ignore the relation without quotes, which means the same (RFC 8288, 3).
 		relation, remaining = "next", request.Limit
 	}
-	query := url.Values{"from": {strconv.FormatInt(version, 10)}, "limit": {strconv.Itoa(remaining)}}
+	query := url.Values{"from": {strconv.FormatInt(version, 10)}, "limit": {strconv.Itoa(remaining)}, "type": types}
 	if request.Backward {
 		query.Set("direction", "backward")
 	}
