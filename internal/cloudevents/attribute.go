@@ -47,7 +47,8 @@ func IsLiteral(text string) bool {
 	return text == "true" || text == "false" || err == nil && strconv.FormatInt(n, 10) == text
 }
 
-// CheckValue returns an error if the specification does not allow the value for the attribute.
+// CheckValue returns an error if the specification does not allow the value for the attribute. A
+// source need not be a URI reference, because programs use names such as "order service".
 func CheckValue(name, value string) error {
 	if err := checkValue(name, value); err != nil {
 		return fmt.Errorf("attribute %s %.100q %w", name, value, err)
@@ -72,12 +73,8 @@ func checkValue(name, value string) error {
 		if _, ok := ParseTime(value); !ok {
 			return errors.New("is not a time of rfc 3339, such as 2026-01-31T10:00:00Z")
 		}
-	case "source":
-		if !isURI(value, false) {
-			return errors.New("is not a uri reference, such as /shop/orders: percent-encode other characters")
-		}
 	case "dataschema":
-		if !isURI(value, true) {
+		if !isAbsoluteURI(value) {
 			return errors.New("is not an absolute uri, such as https://example.com/order.json")
 		}
 	case "datacontenttype":
@@ -88,20 +85,18 @@ func checkValue(name, value string) error {
 	return nil
 }
 
-// isURI reports whether text is a URI reference. Letters outside ASCII are allowed, as in an IRI.
-func isURI(text string, absolute bool) bool {
+// isAbsoluteURI reports whether text is an absolute URI. Letters outside ASCII are allowed, as in
+// an IRI.
+func isAbsoluteURI(text string) bool {
 	if strings.ContainsAny(text, " \"<>\\^`{|}") {
 		return false
-	}
-	if !absolute && !strings.ContainsAny(text, ":%") {
-		return true // This is the usual source, and parsing it would allocate on every append.
 	}
 	if _, err := url.PathUnescape(text); err != nil {
 		return false
 	}
 	// The escapes are valid, but url.Parse would reject most of them in a host.
 	parsed, err := url.Parse(strings.ReplaceAll(text, "%", "_"))
-	return err == nil && (!absolute || parsed.IsAbs())
+	return err == nil && parsed.IsAbs()
 }
 
 func isMediaType(text string) bool {

@@ -85,8 +85,6 @@ func TestInvalidEvents(t *testing.T) {
 		`"x":"\udc00\ud800"`:              "surrogate",
 		`"x":1.5`:                         "integer of 32 bits",
 		`"x":2147483648`:                  "integer of 32 bits",
-		`"source":"a b"`:                  "uri reference",
-		`"source":"/50%"`:                 "uri reference",
 		`"dataschema":"/s"`:               "absolute uri",
 		`"datacontenttype":"","data":"x"`: "is empty",
 		`"datacontenttype":"json"`:        "media type",
@@ -168,4 +166,13 @@ func TestEmptyBatch(t *testing.T) {
 			}
 		}
 	})
+}
+
+// Earlier releases accept any text as a source, and programs rely on that.
+func TestSourceMayBeAnyText(t *testing.T) {
+	for _, source := range []string{"order service", "/50%", `{tenant}|orders`} {
+		if _, err := parseEvents([]byte(`{"specversion":"1.0","id":"1","type":"t","source":"`+source+`"}`), true); err != nil {
+			t.Errorf("source %q: %v", source, err)
+		}
+	}
 }
