@@ -29,6 +29,9 @@ func jars(name string) framework.Component {
 	c := framework.NewEntity[jar](name)
 	framework.Event(c, "jar.filled", func(s *jar, e jar) { s.Beans += e.Beans })
 	framework.Command(c, "fill", func(d *framework.Decider, s, e jar) error {
+		if e.Beans < 0 {
+			return errors.New("the handler has a bug")
+		}
 		if s.Beans+e.Beans > 10 {
 			return framework.Refuse("full")
 		}
@@ -147,6 +150,7 @@ func TestProgramServes(t *testing.T) {
 	wantResponse(t, first, fillJar("a", "3", `{"Peas":1}`), 400, "Peas")
 	wantResponse(t, first, fillJar("%FF", "3", `{}`), 400, "UTF-8")
 	wantResponse(t, first, fillJar(strings.Repeat("s", 5000), "3", `{}`), 400, "at most")
+	wantResponse(t, first, fillJar("a", "3", `{"Beans":-1}`), 500, "log says more")
 	wantResponse(t, first, readJar("a", "nonsense"), 400, "Consistency-Token")
 	wantResponse(t, first, readJar("a", "other:1"), 400, "Consistency-Token")
 	wantResponse(t, first, readJar("a", "jars:1000"), 503, "Consistency-Token")

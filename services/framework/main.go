@@ -90,7 +90,8 @@ func (c *commandLine) report(err error) int {
 	case errors.Is(err, client.ErrOtherCluster):
 		hint = "; name the same cluster with --brokers and --http"
 	}
-	fmt.Fprintf(c.Err, "%s: %s%s\n", c.Name, strings.ReplaceAll(err.Error(), "\n", "; "), hint)
+	cause := strings.TrimPrefix(err.Error(), c.Name+": ") // The service often has the program's name.
+	fmt.Fprintf(c.Err, "%s: %s%s\n", c.Name, strings.ReplaceAll(cause, "\n", "; "), hint)
 	return status
 }
 
@@ -113,7 +114,7 @@ func (c *commandLine) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	defer listener.Close() //nolint:errcheck // The service has closed it, unless the start failed.
+	defer listener.Close() // The service has closed it, unless the start failed.
 	log, err := client.New(cluster)
 	if err != nil {
 		return usageError{err}
@@ -157,7 +158,7 @@ func (c *commandLine) awaitLog(ctx context.Context, log *client.Client, logger *
 	for err := first; err != nil; err = log.Ping(limited) {
 		if sleep(limited, pingInterval) != nil {
 			if ctx.Err() != nil {
-				return nil //nolint:nilerr // A signal has stopped the program.
+				return nil // A signal has stopped the program.
 			}
 			return fmt.Errorf("%w; start the log with 'stela serve', or check --brokers and the login", first)
 		}
