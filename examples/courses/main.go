@@ -12,10 +12,13 @@ type Defined struct {
 	Seats int       `json:"seats"`
 	Until time.Time `json:"until"`
 }
+
 type Subscribed struct {
 	Student string `json:"student"`
 }
+
 type Closed struct{}
+
 type Course struct {
 	Defined
 	Students []string `json:"students"`
