@@ -209,7 +209,7 @@ func (u *subscriber) Ready(ctx context.Context, busy time.Duration) (subscriptio
 	}
 	if u.wanted > u.held {
 		if memory.Acquire(ctx, u.wanted, subscription.Heartbeat) != nil {
-			return subscription.Limits{}, nil
+			return subscription.Limits{}, ctx.Err() // After a mere timeout, a heartbeat is due.
 		}
 		u.held, u.wanted = u.wanted, 0
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/server/gateway"
@@ -32,7 +33,7 @@ type feed struct {
 
 func openFeed(t *testing.T, client *http.Client, url string, header ...string) *feed {
 	t.Helper()
-	request, err := http.NewRequestWithContext(t.Context(), "GET", url, nil)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +45,7 @@ func openFeed(t *testing.T, client *http.Client, url string, header ...string) *
 	if err != nil {
 		t.Fatal(err)
 	}
-	if response.StatusCode != 200 || response.Header.Get("Content-Type") != eventStream {
+	if response.StatusCode != http.StatusOK || response.Header.Get("Content-Type") != eventStream {
 		t.Fatalf("GET %s: %d %v", url, response.StatusCode, response.Header)
 	}
 	f := &feed{t, bufio.NewScanner(response.Body), response.Body.Close}
@@ -134,8 +135,10 @@ func TestReadTopic(t *testing.T) {
 		if err := n.kafka.ProduceSync(n.t.Context(),
 			&kgo.Record{Topic: "orders", Value: []byte("in no stream")},
 			&kgo.Record{Topic: "orders", Key: []byte("k"), Value: []byte("bare")},
-			&kgo.Record{Topic: "orders", Key: []byte("k"), Headers: structured,
-				Value: []byte(`{"specversion":"1.0","id":"s","source":"/k","type":"paid","partitionkey":"forged"}`)},
+			&kgo.Record{
+				Topic: "orders", Key: []byte("k"), Headers: structured,
+				Value: []byte(`{"specversion":"1.0","id":"s","source":"/k","type":"paid","partitionkey":"forged"}`),
+			},
 		).FirstErr(); err != nil {
 			n.t.Fatal(err)
 		}
@@ -178,6 +181,25 @@ func TestReadTopic(t *testing.T) {
 		n.createOrders(3)
 		if _, body := get(topicEvents+"?after="+header.Get("Cursor"), 400); !strings.Contains(body, "invalid-cursor") {
 			n.t.Errorf("the cursor of a deleted topic: %s", body)
+		}
+	})
+}
+
+func TestReadConvertedTopic(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createTopic("orders", 1, nil)
+		for _, key := range []string{"a", "b", "\xff", "a"} {
+			if err := n.kafka.ProduceSync(n.t.Context(), &kgo.Record{Topic: "orders", Key: []byte(key)}).FirstErr(); err != nil {
+				n.t.Fatal(err)
+			}
+		}
+		if _, err := n.admin.AlterTopicConfigs(n.t.Context(), []kadm.AlterConfig{{Name: "eventstore.enable", Value: new("true")}}, "orders"); err != nil {
+			n.t.Fatal(err)
+		}
+		n.appendTyped("a", "paid", "1")
+		_, _, body := n.request("GET", topicEvents, "")
+		if got := strings.Join(names(n.t, body), " "); got != "a@0 b@0 \ufffd@0 a@1 a@2" || !strings.Contains(body, `"partitionkeybase64":"/w=="`) {
+			n.t.Errorf("got %s", body)
 		}
 	})
 }
@@ -238,7 +260,7 @@ func TestSubscribeToStream(t *testing.T) {
 		}
 		n.appendTyped("a", "paid", "1")
 		for f, versions := range feeds {
-			for _, version := range strings.Split(versions, "") {
+			for version := range strings.SplitSeq(versions, "") {
 				if m := f.nextData(); m.id != version || names(n.t, "["+m.data+"]")[0] != "@"+version {
 					n.t.Errorf("want version %s of %s, got %+v", version, versions, m)
 				}

@@ -63,5 +63,12 @@ func TestTokens(t *testing.T) {
 		if status, _, text := n.request(who{plaintext: true}, "GET", "/v1/access", "", "Authorization", "Bearer "+issue(time.Minute)); status != 401 {
 			t.Errorf("a token in clear text: %d %s", status, text)
 		}
+		f := n.subscribe("Bearer " + issue(time.Minute))
+		defer f.close()
+		subscribed := time.Now()
+		f.wantProblem("not-authenticated")
+		if lasted := time.Since(subscribed); lasted < 55*time.Second || lasted > 3*time.Minute {
+			t.Errorf("a subscription with a token for one minute lasted %s", lasted)
+		}
 	}, accept)
 }
