@@ -157,6 +157,12 @@ var mutants = []mutant{
 		to:     "if err := error(nil); err != nil {",
 		faults: "kill-and-power", seeds: 40,
 	},
+	{
+		name: "a subscription resumes without its position", file: "client/server_sent.go",
+		from:   `request.Header.Set("Last-Event-ID", lastID)`,
+		to:     "",
+		faults: "kill,restart", seeds: 2,
+	},
 }
 
 // overlay writes the modified file and the overlay's JSON file, and returns the path of the latter.

@@ -48,7 +48,8 @@ type run struct {
 	random  *rand.Rand
 	start   time.Time
 
-	converted []*convertedTopic // one for each episode with busy clients
+	converted   []*convertedTopic // one for each episode with busy clients
+	subscribers []*subscriber     // nil after they were checked
 
 	progress io.Writer // receives the events as they happen
 
@@ -99,6 +100,9 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 		return err
 	}
 	r.work.Start(3, 2)
+	var unsubscribe func()
+	r.subscribers, unsubscribe = r.work.subscribe(ctx)
+	defer unsubscribe()
 	for number := range episodes {
 		sleepRandom(r.random, faultFreeTime)
 		if err := r.episode(ctx, number, kinds); err != nil {
@@ -112,6 +116,8 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 	if err := r.checkHistory(ctx, history); err != nil {
 		return err
 	}
+	unsubscribe()
+	r.subscribers = nil
 	r.Acks, r.Reads, r.Appends = history.Counts()
 	if r.Acks == 0 || r.Reads == 0 {
 		return fmt.Errorf("the workload did nothing: %d acks, %d reads, %d appends", r.Acks, r.Reads, r.Appends)
@@ -137,6 +143,11 @@ func (r *run) checkHistory(ctx context.Context, history *History) error {
 		return err
 	}
 	r.Violations = append(r.Violations, history.Check(final)...)
+	for _, s := range r.subscribers {
+		if err := s.check(final.Streams); err != nil {
+			r.Violations = append(r.Violations, err.Error())
+		}
+	}
 	for _, topic := range r.converted {
 		if err := topic.check(limited, r.work); err != nil {
 			r.Violations = append(r.Violations, err.Error())
