@@ -26,7 +26,12 @@ func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
 	if slices.Contains(c.definition.Inputs, in.Topic) {
 		// An id is unique only within its stream. The hash keeps long and binary keys out of the
 		// event's attributes.
-		sum := sha256.Sum256([]byte(in.Topic + "/" + in.Stream))
+		origin := []byte(in.Topic + "/" + in.Stream)
+		if in.ID == event.ExternalID(in.Topic, in.Partition, in.Offset) {
+			// A recreated topic has other records at the same positions.
+			origin = fmt.Appendf(origin, "/%d/%s", in.Time.UnixMilli(), in.Value)
+		}
+		sum := sha256.Sum256(origin)
 		cause.Origin = hex.EncodeToString(sum[:8])
 	}
 	return cause, true

@@ -1,0 +1,24 @@
+package framework
+
+import (
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/services/event"
+)
+
+// A record without an id is identified by its position, which a recreated topic uses again.
+func TestCausesInARecreatedTopic(t *testing.T) {
+	c := &Core{definition: Definition{Inputs: []string{"payments"}}}
+	for id, wantSame := range map[string]bool{event.ExternalID("payments", 0, 0): false, "the writer's id": true} {
+		in := Input{StoredEvent: event.StoredEvent{Topic: "payments", Stream: "a", ID: id, Time: time.UnixMilli(1), Value: []byte("10")}}
+		later, other := in, in
+		later.Time, other.Value = time.UnixMilli(2), []byte("1")
+		first, _ := c.causeOf("a", &in)
+		for _, next := range []Input{later, other} {
+			if cause, _ := c.causeOf("a", &next); (cause == first) != wantSame {
+				t.Errorf("id %q: causes %+v and %+v, want the same: %t", id, first, cause, wantSame)
+			}
+		}
+	}
+}
