@@ -24,6 +24,9 @@ type logMonitor struct {
 	lastResponse time.Time
 	end          client.Offsets // an end that the state has not reached; nil if it had reached the last one
 	since        time.Time      // when that end was read
+
+	readErr                       error     // the last error of a reader
+	firstReadError, lastReadError time.Time // of the current series of such errors
 }
 
 // recordEnd records a response with the current end of the log.
@@ -39,6 +42,17 @@ func (l *logMonitor) recordEnd(now time.Time, end, folded client.Offsets) {
 	}
 }
 
+// recordReadError records that a reader failed. It may keep failing although the log responds, as
+// when its topic was deleted and created again.
+func (l *logMonitor) recordReadError(now time.Time, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if now.Sub(l.lastReadError) > monitorTimeout {
+		l.firstReadError = now
+	}
+	l.readErr, l.lastReadError = err, now
+}
+
 // lag returns how long the state has lagged behind the log.
 func (l *logMonitor) lag(now time.Time, folded client.Offsets) time.Duration {
 	l.mu.Lock()
@@ -52,10 +66,14 @@ func (l *logMonitor) lag(now time.Time, folded client.Offsets) time.Duration {
 // check returns nil while the log responds and the state keeps up with it.
 func (l *logMonitor) check(now time.Time, folded client.Offsets) error {
 	l.mu.Lock()
-	unresponsive := now.Sub(l.lastResponse)
+	unresponsive, readErr := now.Sub(l.lastResponse), l.readErr
+	unreadable := now.Sub(l.lastReadError) <= monitorTimeout && l.lastReadError.Sub(l.firstReadError) > maxLag
 	l.mu.Unlock()
 	if unresponsive > maxLag {
 		return fmt.Errorf("%w: no response from the log for %.0f s", ErrNotReady, unresponsive.Seconds())
+	}
+	if unreadable {
+		return fmt.Errorf("%w: reads keep failing; if a topic was recreated, delete the service's directory and restart it: %w", ErrNotReady, readErr)
 	}
 	if lag := l.lag(now, folded); lag > maxLag {
 		return fmt.Errorf("%w: %.0f s lag the log", ErrNotReady, lag.Seconds())

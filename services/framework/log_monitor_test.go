@@ -45,3 +45,18 @@ func TestWatch(t *testing.T) {
 		}
 	}
 }
+
+func TestReadsThatKeepFailing(t *testing.T) {
+	at := func(seconds int) time.Time { return time.Unix(int64(seconds), 0) }
+	failure, m := errors.New("unknown topic id"), &logMonitor{}
+	for second := 10; second < 30; second++ {
+		m.recordEnd(at(second), nil, nil)
+		if second < 20 || second == 28 {
+			m.recordReadError(at(second), failure)
+		}
+		want := second > 15 && second <= 21
+		if err := m.check(at(second), nil); errors.Is(err, failure) != want || errors.Is(err, ErrNotReady) != want {
+			t.Errorf("at %d s: %v", second, err)
+		}
+	}
+}

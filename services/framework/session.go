@@ -255,6 +255,7 @@ func (s *session) poll(ctx context.Context, reader *client.Reader, limit int, vi
 			return fmt.Errorf("%s: the log no longer has the offsets after the local state, or it is another log: %w", s.definition.Name, err)
 		}
 		if err != nil {
+			s.monitor.recordReadError(s.now(), err)
 			s.logger.Warn("log is not responding", "service", s.definition.Name, "error", err)
 			if err := sleep(ctx, retryBackoff); err != nil {
 				return err
