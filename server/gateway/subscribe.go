@@ -86,6 +86,7 @@ func (s *Server) subscribeToStream(r *httpserver.Request) error {
 	switch id := string(r.HTTP.Request.Header.Peek(lastEventID)); {
 	case len(key) > broker.MaxKeyBytes:
 		return badRequest("the stream's name has %d bytes, limit %d", len(key), broker.MaxKeyBytes)
+	case id == "-1": // The subscriber has seen an empty stream.
 	case id != "":
 		if from, err = parseVersion(id); err != nil {
 			return badRequest("%s %v", lastEventID, err)
@@ -254,11 +255,7 @@ func (u *subscriber) release() {
 
 // encode returns the messages for a page.
 func (u *subscriber) encode(page *subscription.Page) []byte {
-	switch {
-	case len(page.Events) > 0:
-	case page.Position == "":
-		return []byte(":\n\n")
-	default:
+	if len(page.Events) == 0 {
 		return []byte("id: " + page.Position + "\n\n")
 	}
 	var flush, event []byte

@@ -274,3 +274,23 @@ func TestSubscribeToStream(t *testing.T) {
 		}
 	})
 }
+
+// A browser that reconnects repeats its URL, so only an id keeps from=end from skipping events.
+func TestResumeOnAnEmptyStream(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createOrders(1)
+		const stream = "/v1/topics/orders/streams/a?from=end"
+		first := n.subscribe(stream)
+		id := first.next().id
+		first.close()
+		if id == "" {
+			n.t.Fatal("the first message has no id")
+		}
+		n.appendTyped("a", "placed", "1")
+		second := n.subscribe(stream, "Last-Event-ID", id)
+		defer second.close()
+		if m := second.nextData(); m.id != "0" {
+			n.t.Errorf("resumed at %+v, want version 0", m)
+		}
+	})
+}

@@ -170,3 +170,16 @@ func TestSubscribersKeepToTheirQuota(t *testing.T) {
 		}
 	})
 }
+
+// A cursor beyond the end, as after a restored backup, must not look like a healthy subscription.
+func TestSubscriptionAheadOfTheNode(t *testing.T) {
+	withGateway(t, Config{}, func(g *testGateway) {
+		const events = "/v1/topics/t/events"
+		g.serveEvents(5, 10)
+		cursor := g.request("GET", events, "").header.Get(cursorHeader)
+		g.serveEvents(2, 10)
+		if got := g.request("GET", events+"?after="+cursor, "", "Accept", contentEventStream); got.status != 503 || !strings.Contains(got.body, "cursor-not-reached") {
+			t.Errorf("%d %s", got.status, got.body)
+		}
+	})
+}

@@ -51,13 +51,14 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 	if err != nil {
 		return cursorProblem(err)
 	}
-	if live {
-		return s.subscribe(r, reader)
-	}
 	use := quotaOf(r)
 	resume := use.pause()
 	if err := reader.AwaitCursor(r.Context); err != nil {
 		return cursorProblem(err)
+	}
+	if live {
+		resume()
+		return s.subscribe(r, reader)
 	}
 	held := int64(s.config.MaxResponseBytes)
 	if err := s.responseMemory.Acquire(r.Context, held, s.config.RequestTimeout); err != nil {

@@ -85,12 +85,7 @@ func (r *StreamReader) Read(limits Limits) (Page, error) {
 	return page, nil
 }
 
-func versionBefore(next int64) string {
-	if next == 0 {
-		return ""
-	}
-	return strconv.FormatInt(next-1, 10)
-}
+func versionBefore(next int64) string { return strconv.FormatInt(next-1, 10) }
 
 func (r *StreamReader) position() string { return versionBefore(r.next) }
 

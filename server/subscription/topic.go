@@ -76,7 +76,7 @@ type Limits struct{ Events, Bytes int }
 type Page struct {
 	Events []Event
 	// Position is where the next read continues: a cursor for a topic, the last version that was
-	// examined for a stream. It is empty before the first version of a stream.
+	// examined for a stream. It is -1 before the first version of a stream.
 	Position string
 	// More says that the read stopped at a limit. A filtered page may be empty and still have more.
 	More bool
