@@ -185,8 +185,7 @@ func TestBackPressure(t *testing.T) {
 		}
 		p.state.shard.mu.Unlock()
 		c.pipes.UnblockAll()
-		m := c.leader("t", 0)
-		m.mustProduce(m.partition("t", 0), testBatch{values: []string{"y"}})
+		c.eventuallyProduces("t", testBatch{values: []string{"y"}})
 	})
 }
 
