@@ -112,6 +112,13 @@ var timeSyntax = regexp.MustCompile(`^\d{4}-\d\d-\d\d[Tt]\d\d:\d\d:\d\d(\.\d+)?(
 
 // ParseTime parses a time of RFC 3339. A leap second becomes the second that follows it.
 func ParseTime(text string) (time.Time, bool) {
+	// Every event that is read or appended has a time, usually in UTC. In that form, time.Parse is
+	// too lenient only about an hour of one digit and a decimal comma.
+	if len(text) >= 20 && text[len(text)-1] == 'Z' && text[13] == ':' && text[19] != ',' {
+		if at, err := time.Parse(time.RFC3339Nano, text); err == nil {
+			return at, true
+		}
+	}
 	if !timeSyntax.MatchString(text) {
 		return time.Time{}, false
 	}
