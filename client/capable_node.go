@@ -25,6 +25,17 @@ type throttledError struct {
 
 func (e throttledError) Unwrap() error { return e.error }
 
+// getEvents sends one read across streams to one node.
+func (c *Client) getEvents(ctx context.Context, address, target string) (httpResponse, error) {
+	got, err := c.sendToCluster(ctx, address, func(ctx context.Context, base string) (*http.Request, error) {
+		return http.NewRequestWithContext(ctx, http.MethodGet, base+target, nil)
+	})
+	if err == nil && got.status != http.StatusOK {
+		err = got.eventsError()
+	}
+	return got, err
+}
+
 // eventsError returns the error for a rejected read of a topic or a rejected subscription.
 func (h httpResponse) eventsError() error {
 	rejection := h.statusError()

@@ -135,3 +135,19 @@ func TestReadEventsPassesOverOldNodes(t *testing.T) {
 		}
 	})
 }
+
+func TestListPassesOverOldNodes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		old := httpResponse(http.StatusNotFound, `{"type":"urn:stela:problem:no-route"}`)
+		c := onFakeNodes(t, old, httpResponse(http.StatusOK, `{"streams":[{"key":"a","version":2}]}`))
+		if page, _, err := c.ListStreams(t.Context(), "t", client.ListRequest{}); err != nil || len(page) != 1 {
+			t.Errorf("beside a new node: %v, %v", page, err)
+		}
+	})
+	bubble.Test(t, func(t *testing.T) {
+		c := onFakeNodes(t, httpResponse(http.StatusNotFound, `{"type":"urn:stela:problem:no-route"}`))
+		if _, _, err := c.ListStreams(t.Context(), "t", client.ListRequest{}); !errors.Is(err, client.ErrOldNode) {
+			t.Errorf("without a new node: %v", err)
+		}
+	})
+}

@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"iter"
-	"net/http"
 	"net/url"
 	"strconv"
 )
@@ -34,12 +33,11 @@ func (c *Client) ListStreams(ctx context.Context, topic string, request ListRequ
 	if request.Limit != 0 {
 		query.Set("limit", strconv.Itoa(request.Limit))
 	}
-	got, err := c.doHTTP(ctx, func(ctx context.Context, base string) (*http.Request, error) {
-		return http.NewRequestWithContext(ctx, http.MethodGet, base+"/v1/topics/"+url.PathEscape(topic)+"/streams?"+query.Encode(), nil)
+	var got httpResponse
+	err = c.onCapableNode(ctx, 0, func(address string, _ func()) (err error) {
+		got, err = c.getEvents(ctx, address, "/v1/topics/"+url.PathEscape(topic)+"/streams?"+query.Encode())
+		return err
 	})
-	if err == nil && got.status != http.StatusOK {
-		err = got.statusError()
-	}
 	var body struct {
 		Streams []struct {
 			Key     string `json:"key"`

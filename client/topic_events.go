@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"slices"
 	"strconv"
@@ -94,14 +93,9 @@ func (c *Client) readEventsAt(ctx context.Context, address, topic string, reques
 	if request.Limit != 0 {
 		query.Set("limit", strconv.Itoa(request.Limit))
 	}
-	got, err := c.sendToCluster(ctx, address, func(ctx context.Context, base string) (*http.Request, error) {
-		return http.NewRequestWithContext(ctx, http.MethodGet, base+eventsPath(topic)+"?"+query.Encode(), nil)
-	})
+	got, err := c.getEvents(ctx, address, eventsPath(topic)+"?"+query.Encode())
 	if err != nil {
 		return EventPage{}, false, err
-	}
-	if got.status != http.StatusOK {
-		return EventPage{}, false, got.eventsError()
 	}
 	page := EventPage{Cursor: Cursor(got.header.Get("Cursor"))}
 	if page.Cursor == "" {
