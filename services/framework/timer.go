@@ -3,6 +3,7 @@ package framework
 import (
 	"iter"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/stela-db/stela/services/event"
@@ -10,7 +11,7 @@ import (
 )
 
 // timerRows has a row for each timer that is set, by due time, stream and name.
-var timerRows = state.NewTable[time.Time]("timer")
+var timerRows = state.NewTable[timerState]("timer")
 
 // dueText returns a time in a form that sorts as text.
 func dueText(due time.Time) string { return due.UTC().Format("2006-01-02T15:04:05.000000000Z") }
@@ -21,22 +22,23 @@ type timer[S any] struct {
 	handle handler[S]
 }
 
-// A timerState is the newest due time of one timer of a stream.
+// A timerState describes one timer of a stream, for as long as it is set to the same time.
 type timerState struct {
 	Due   time.Time `json:"due"`
+	SetAt int64     `json:"setAt"` // the version of the event that set it
 	Fired bool      `json:"fired,omitempty"`
 }
 
 // A dueTimer is the value of a timer's input.
 type dueTimer struct {
-	name string
-	due  time.Time
+	name  string
+	setAt int64
 }
 
 // Timer declares a timer as a function of the state: due returns the time and whether the timer is
 // set. The zero time is not set. At that time the handler runs, and its events are appended once
-// per stream and due time. A handler that appends nothing runs again, with a growing delay of up to
-// 30 s, for as long as the timer stays set.
+// for each time that the timer is set or moved. A handler that appends nothing runs again, with a
+// growing delay of up to 30 s, for as long as the timer stays set.
 //
 // A timer waits until the entity has caught up with the topics of On, and fires late after an
 // outage, so commands must check deadlines with Decider.Now. A new or changed due function applies
@@ -46,39 +48,43 @@ func Timer[S any](c *Entity[S], name string, due func(s S) (time.Time, bool), ha
 	c.timers = append(c.timers, timer[S]{name, due, handle})
 }
 
-func timerInput(service, name, stream string, due time.Time) event.StoredEvent {
-	in := newInput(service, "timer", name, stream, dueText(due))
-	in.Time, in.Data = due, named{name, dueTimer{name, due}}
+func timerInput(service, name, stream string, t timerState) event.StoredEvent {
+	in := newInput(service, "timer", name, stream, dueText(t.Due)+" "+strconv.FormatInt(t.SetAt, 10))
+	in.Time, in.Data = t.Due, named{name, dueTimer{name, t.SetAt}}
 	return in
 }
 
 // foldTimers updates the timers of a stream whose state e has just changed.
 func (c *Entity[S]) foldTimers(tx *state.Tx, row *entityRow[S], e *event.StoredEvent) {
-	for name, t := range row.Timers {
+	before := row.Timers
+	for name, t := range before {
 		timerRows.Delete(tx, dueText(t.Due), e.Stream, name)
-		if !t.Fired && e.Causation != timerInput(c.name, name, e.Stream, t.Due).ID {
-			delete(row.Timers, name)
-			continue
-		}
-		row.Timers[name] = timerState{Due: t.Due, Fired: true}
 	}
+	row.Timers = nil
 	for _, t := range c.timers {
 		due, set := t.due(row.State)
-		if !set || due.IsZero() || due.Equal(row.Timers[t.name].Due) {
+		if !set || due.IsZero() {
 			continue
+		}
+		current := before[t.name]
+		if !due.Equal(current.Due) {
+			current = timerState{Due: due.UTC(), SetAt: e.Version}
+		} else if e.Causation == timerInput(c.name, t.name, e.Stream, current).ID {
+			current.Fired = true
 		}
 		if row.Timers == nil {
 			row.Timers = map[string]timerState{}
 		}
-		row.Timers[t.name] = timerState{Due: due.UTC()}
-		timerRows.Put(tx, due.UTC(), dueText(due), e.Stream, t.name)
+		if row.Timers[t.name] = current; !current.Fired {
+			timerRows.Put(tx, current, dueText(due), e.Stream, t.name)
+		}
 	}
 }
 
 // fire runs a timer's handler, unless an event has cancelled or moved the timer since its row was
 // read.
 func (c *Entity[S]) fire(d *Decider, row *entityRow[S], in dueTimer) error {
-	if current := row.Timers[in.name]; current.Fired || !current.Due.Equal(in.due) {
+	if current, set := row.Timers[in.name]; !set || current.Fired || current.SetAt != in.setAt {
 		return nil
 	}
 	for _, t := range c.timers {
@@ -100,9 +106,9 @@ func (c *Core) Timers(tx *state.Tx) iter.Seq[Input] {
 		if !c.definition.hasTimers {
 			return
 		}
-		for key, due := range timerRows.Scan(tx) {
+		for key, t := range timerRows.Scan(tx) {
 			stream, name := key[len(key)-2], key[len(key)-1]
-			if !yield(Input{StoredEvent: timerInput(c.definition.Name, name, stream, due)}) {
+			if !yield(Input{StoredEvent: timerInput(c.definition.Name, name, stream, t)}) {
 				return
 			}
 		}

@@ -208,3 +208,29 @@ func TestUnmetExpectationsFail(t *testing.T) {
 		}
 	}
 }
+
+func TestTimerThatIsSetAgain(t *testing.T) {
+	type (
+		Lent     struct{ Until time.Time }
+		Returned struct{}
+	)
+	c := framework.NewEntity[Lent]("loans")
+	framework.Event(c, "lent", func(s *Lent, e Lent) { *s = e })
+	framework.Event(c, "returned", func(s *Lent, _ Returned) { *s = Lent{} })
+	framework.Event(c, "reminded", func(*Lent, Reminded) {})
+	framework.Command(c, "lend", func(d *framework.Decider, _ Lent, e Lent) error { return d.Append(e) })
+	framework.Command(c, "return", func(d *framework.Decider, _ Lent, e Returned) error { return d.Append(e) })
+	framework.Timer(c, "overdue", func(s Lent) (time.Time, bool) { return s.Until, true },
+		func(d *framework.Decider, _ Lent) error { return d.Append(Reminded{}) })
+	lent, extended := Lent{deadline}, Lent{deadline.Add(24 * time.Hour)}
+	frameworktest.For(t, c).Given("book", lent).
+		WhenTimePasses(time.Hour).Then(Reminded{}).
+		When("book", "lend", lent).Then(lent). // The timer stays set, so it does not fire again.
+		WhenTimePasses(time.Minute).Then().
+		When("book", "return", Returned{}).Then(Returned{}).
+		When("book", "lend", lent).Then(lent).
+		WhenTimePasses(time.Minute).Then(Reminded{}).
+		When("book", "lend", extended).Then(extended).
+		When("book", "lend", lent).Then(lent).
+		WhenTimePasses(time.Minute).Then(Reminded{})
+}
