@@ -12,6 +12,9 @@ import (
 	"github.com/valyala/fasthttp"
 )
 
+// streamCloseTimeout is how long a stream has for its last writes when the server closes.
+const streamCloseTimeout = 500 * time.Millisecond
+
 // ErrTooManyStreams says that the server, or the client's address, has reached its limit of streams.
 var ErrTooManyStreams = errors.New("too many open streams")
 
@@ -50,6 +53,9 @@ func (s *Server) detach(r *Request, served *conn) {
 				s.config.Logger.Error("http stream panicked", "panic", cause, "stack", string(debug.Stack()))
 			}
 		}()
+		// A client that has stopped reading must not hold up the shutdown.
+		stop := context.AfterFunc(s.ctx, func() { time.AfterFunc(streamCloseTimeout, func() { served.Conn.Close() }) })
+		defer stop()
 		w := streamWriter{served.Conn, s.config.WriteTimeout}
 		if _, err := w.Write(head); err == nil {
 			body(s.ctx, w)

@@ -183,3 +183,14 @@ func TestSubscriptionAheadOfTheNode(t *testing.T) {
 		}
 	})
 }
+
+func TestShutdownWithAStalledSubscriber(t *testing.T) {
+	withGateway(t, Config{}, func(g *testGateway) {
+		g.serveEvents(10_000, 1000)
+		defer g.subscribe().Close()
+		start := time.Now()
+		if err := g.server.Close(); err != nil || time.Since(start) > time.Second {
+			t.Errorf("close: %v after %s", err, time.Since(start))
+		}
+	})
+}
