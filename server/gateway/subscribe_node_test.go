@@ -2,6 +2,7 @@ package gateway_test
 
 import (
 	"bufio"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -112,11 +113,10 @@ func names(t *testing.T, array string) (all []string) {
 
 func (n *node) appendTyped(key, kind, data string) {
 	n.t.Helper()
-	e := fmt.Sprintf(`[{"specversion":"1.0","id":"%d","type":%q,"source":"/test","data":%s}]`, time.Now().UnixNano(), kind, data)
+	e := fmt.Sprintf(`[{"specversion":"1.0","id":%q,"type":%q,"source":"/test","data":%s}]`, rand.Text(), kind, data)
 	if status, _, body := n.request("POST", "/v1/topics/orders/streams/"+key, e, "Content-Type", batch); status != 201 {
 		n.t.Fatalf("append: %d %s", status, body)
 	}
-	time.Sleep(time.Millisecond) // Virtual time makes the next id differ.
 }
 
 func (n *node) createOrders(partitions int32) {
