@@ -1,10 +1,14 @@
 package gateway
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/stela-db/stela/internal/httpserver"
 )
 
 // parseQuery parses a query that may have each of the allowed parameters once, and no others.
@@ -13,17 +17,58 @@ func parseQuery(query []byte, allowed ...string) (map[string]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("query: %w", err)
 	}
+	if err := checkParameters(values, allowed); err != nil {
+		return nil, err
+	}
 	parameters := make(map[string]string, len(values))
 	for name, all := range values {
-		switch {
-		case !slices.Contains(allowed, name) && len(allowed) == 0:
-			return nil, fmt.Errorf("query parameter %q: there are none here", name)
-		case !slices.Contains(allowed, name):
-			return nil, fmt.Errorf("query parameter %q: there are only %s", name, strings.Join(allowed, ", "))
-		case len(all) > 1:
-			return nil, fmt.Errorf("query parameter %s is given %d times", name, len(all))
-		}
 		parameters[name] = all[0]
 	}
 	return parameters, nil
+}
+
+// parseFilterQuery is like parseQuery, for reads of events, which may name several types.
+func parseFilterQuery(r *httpserver.Request, allowed ...string) (url.Values, error) {
+	query, err := url.ParseQuery(string(r.HTTP.URI().QueryString()))
+	switch {
+	case err != nil:
+		return nil, fmt.Errorf("query: %w", err)
+	case query.Has("tag"):
+		return nil, errors.New("tags are not supported; filter by type, or by a prefix of the key")
+	case slices.Contains(query["type"], ""):
+		return nil, errors.New("type is empty; name an event type, or leave the parameter out")
+	}
+	return query, checkParameters(query, allowed)
+}
+
+// checkParameters rejects parameters that are not allowed, and repetitions of any but type.
+func checkParameters(values url.Values, allowed []string) error {
+	for name, all := range values {
+		switch {
+		case len(allowed) == 0:
+			return fmt.Errorf("query parameter %q: there are none here", name)
+		case !slices.Contains(allowed, name):
+			return fmt.Errorf("query parameter %q: there are only %s", name, strings.Join(allowed, ", "))
+		case len(all) > 1 && name != "type":
+			return fmt.Errorf("query parameter %s is given %d times", name, len(all))
+		}
+	}
+	return nil
+}
+
+// parseLimit parses the parameter limit.
+func parseLimit(text string, most int) (int, error) {
+	limit, err := strconv.Atoi(text)
+	if err != nil || limit < 1 || limit > most {
+		return 0, fmt.Errorf("limit %q: wanted 1 to %d", truncate(text), most)
+	}
+	return limit, nil
+}
+
+// isBackward parses the parameter direction.
+func isBackward(direction string) (bool, error) {
+	if direction != "" && direction != "forward" && direction != "backward" {
+		return false, fmt.Errorf("direction %q: wanted forward or backward", truncate(direction))
+	}
+	return direction == "backward", nil
 }

@@ -78,8 +78,8 @@ func parseList(r *httpserver.Request) (*eventstore.ListRequest, error) {
 	}
 	request := &eventstore.ListRequest{Topic: r.Variable("topic"), Prefix: query["prefix"], Limit: defaultLimit}
 	if limit, ok := query["limit"]; ok {
-		if request.Limit, err = strconv.Atoi(limit); err != nil || request.Limit < 1 || request.Limit > eventstore.MaxListStreams {
-			return nil, badRequest("limit %q: wanted 1 to %d", truncate(limit), eventstore.MaxListStreams)
+		if request.Limit, err = parseLimit(limit, eventstore.MaxListStreams); err != nil {
+			return nil, badRequest("%v", err)
 		}
 	}
 	if query["after"] == "" {

@@ -78,12 +78,8 @@ func parseRead(r *httpserver.Request, query url.Values) (*eventstore.ReadRequest
 		return nil, fmt.Errorf("the stream's name has %d bytes, limit %d", n, broker.MaxKeyBytes)
 	}
 	request := &eventstore.ReadRequest{Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), Limit: defaultLimit, MinVersion: -1}
-	switch query.Get("direction") {
-	case "", "forward":
-	case "backward":
-		request.Backward = true
-	default:
-		return nil, fmt.Errorf("direction %q: wanted forward or backward", truncate(query.Get("direction")))
+	if request.Backward, err = isBackward(query.Get("direction")); err != nil {
+		return nil, err
 	}
 	from, given := query.Get("from"), query.Has("from")
 	switch {
@@ -94,9 +90,9 @@ func parseRead(r *httpserver.Request, query url.Values) (*eventstore.ReadRequest
 			return nil, fmt.Errorf("from %w, and not end", err)
 		}
 	}
-	if limit := query.Get("limit"); query.Has("limit") {
-		if request.Limit, err = strconv.Atoi(limit); err != nil || request.Limit < 1 || request.Limit > eventstore.MaxReadEvents {
-			return nil, fmt.Errorf("limit %q: wanted 1 to %d", truncate(limit), eventstore.MaxReadEvents)
+	if query.Has("limit") {
+		if request.Limit, err = parseLimit(query.Get("limit"), eventstore.MaxReadEvents); err != nil {
+			return nil, err
 		}
 	}
 	if until := query.Get("until"); query.Has("until") {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/base64"
 	"errors"
-	"fmt"
 	"net/url"
 	"slices"
 	"strconv"
@@ -107,41 +106,18 @@ func parseTopicRead(r *httpserver.Request, live bool) (*topicRead, error) {
 	if id := r.HTTP.Request.Header.Peek(lastEventID); live && len(id) > 0 {
 		request.after = string(id)
 	}
-	switch direction := query.Get("direction"); direction {
-	case "", "forward":
-	case "backward":
-		if request.backward = true; request.after == "" {
-			request.after = subscription.AtEnd
-		}
-	default:
-		return nil, fmt.Errorf("direction %q: wanted forward or backward", truncate(direction))
+	if request.backward, err = isBackward(query.Get("direction")); err != nil {
+		return nil, err
 	}
-	if limit := query.Get("limit"); query.Has("limit") {
-		if request.limit, err = strconv.Atoi(limit); err != nil || request.limit < 1 || request.limit > eventstore.MaxReadEvents {
-			return nil, fmt.Errorf("limit %q: wanted 1 to %d", truncate(limit), eventstore.MaxReadEvents)
+	if request.backward && request.after == "" {
+		request.after = subscription.AtEnd
+	}
+	if query.Has("limit") {
+		if request.limit, err = parseLimit(query.Get("limit"), eventstore.MaxReadEvents); err != nil {
+			return nil, err
 		}
 	}
 	return request, nil
-}
-
-// parseFilterQuery is like parseQuery, but allows the parameter type more than once.
-func parseFilterQuery(r *httpserver.Request, allowed ...string) (url.Values, error) {
-	query, err := url.ParseQuery(string(r.HTTP.URI().QueryString()))
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("query: %w", err)
-	case query.Has("tag"):
-		return nil, errors.New("tags are not supported; filter by type, or by a prefix of the key")
-	case slices.Contains(query["type"], ""):
-		return nil, errors.New("type is empty; name an event type, or leave the parameter out")
-	}
-	types := query["type"]
-	query.Del("type")
-	if _, err := parseQuery([]byte(query.Encode()), allowed...); err != nil {
-		return nil, err
-	}
-	query["type"] = types
-	return query, nil
 }
 
 // filterOf returns the filter that the parameters type and prefix describe.
