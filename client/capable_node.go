@@ -8,9 +8,9 @@ import (
 	"time"
 )
 
-// ErrOldNode is wrapped by the error of a read or subscription that the nodes' release does not
-// support.
-var ErrOldNode = errors.New("the node's release cannot read across streams or serve subscriptions; upgrade it")
+// ErrOldNode is wrapped by the error of a call that the nodes' release does not support. Tags and
+// atomic appends work only after all nodes are upgraded.
+var ErrOldNode = errors.New("a node's release does not support this request; upgrade it")
 
 // A finalError is a failure that another attempt would repeat.
 type finalError struct{ error }
@@ -36,12 +36,14 @@ func (c *Client) getEvents(ctx context.Context, address, target string) (httpRes
 	return got, err
 }
 
-// eventsError returns the error for a rejected read of a topic or a rejected subscription.
+// eventsError returns the error for a rejected request that older releases do not serve.
 func (h httpResponse) eventsError() error {
 	rejection := h.statusError()
 	switch {
-	case rejection.Kind == "no-route" || rejection.Kind == "not-acceptable":
+	case rejection.Kind == "no-route" || rejection.Kind == "not-acceptable" || rejection.Status == http.StatusMethodNotAllowed:
 		return ErrOldNode // The node's own advice would mislead.
+	case rejection.Kind == "not-supported": // Another node may know already that all are upgraded.
+		return markedError{errors.New(rejection.Error()), ErrOldNode}
 	case rejection.Kind == "invalid-cursor":
 		return fmt.Errorf("%w: %w", ErrInvalidCursor, rejection)
 	case rejection.Status == http.StatusTooManyRequests:
@@ -65,9 +67,6 @@ func (c *Client) onCapableNode(ctx context.Context, timeout time.Duration, attem
 			served := false
 			err := attempt(address, func() { served = true })
 			if err == nil {
-				if i > 0 { // The next call starts with the node that responded.
-					c.httpNode.Store(uint32((first + i) % nodes))
-				}
 				return nil
 			}
 			if failures++; served {
@@ -75,6 +74,9 @@ func (c *Client) onCapableNode(ctx context.Context, timeout time.Duration, attem
 			}
 			if isFinal(err, failures, time.Since(lastServed)) {
 				return err
+			}
+			if !errors.Is(ctx.Err(), context.Canceled) { // The next call also starts with the next node.
+				c.httpNode.Store(uint32((first + i + 1) % nodes))
 			}
 			if throttled, ok := errors.AsType[throttledError](err); ok {
 				wait = max(wait, throttled.wait)
@@ -99,7 +101,7 @@ func (c *Client) onCapableNode(ctx context.Context, timeout time.Duration, attem
 			backoff = minBackoff
 		}
 		if ctx.Err() == nil {
-			c.config.Logger.Warn("no node serves the events; retrying", "error", roundErr)
+			c.config.Logger.Warn("no node serves the request; retrying", "error", roundErr)
 		}
 		select {
 		case <-ctx.Done():

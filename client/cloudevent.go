@@ -17,13 +17,14 @@ import (
 
 // encodeEvents writes the events as a CloudEvents JSON batch.
 func encodeEvents(events []Event) ([]byte, error) {
+	const envelopeDepth = 2 // The batch and the event enclose the data.
 	b := []byte{'['}
 	for i := range events {
 		if i > 0 {
 			b = append(b, ',')
 		}
 		var err error
-		if b, err = appendEvent(b, &events[i]); err != nil {
+		if b, err = appendEvent(b, &events[i], envelopeDepth); err != nil {
 			return nil, fmt.Errorf("event %d: %w", i, err)
 		}
 	}
@@ -134,7 +135,7 @@ func (e *Event) isTyped(name string) bool {
 	return slices.Contains(e.Typed, name) && !cloudevents.IsCore(name)
 }
 
-func appendEvent(b []byte, e *Event) ([]byte, error) {
+func appendEvent(b []byte, e *Event, envelopeDepth int) ([]byte, error) {
 	if err := e.check(); err != nil {
 		return nil, err
 	}
@@ -162,7 +163,6 @@ func appendEvent(b []byte, e *Event) ([]byte, error) {
 	if e.Unchecked { // The server recognizes a copy by these attributes, and replaces them.
 		b = append(b, `,"sequence":"0","offset":"0"`...)
 	}
-	const envelopeDepth = 2 // The batch and the event enclose the data.
 	switch form := e.form(); {
 	case e.Data == nil:
 	case form == cloudevents.FormText:

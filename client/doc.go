@@ -11,6 +11,9 @@
 // ReadEvents reads the events of all streams of a topic. Client.Subscribe and Stream.Subscribe follow
 // a topic or a stream over HTTP, and resume on another node without a gap or a duplicate.
 //
+// Client.Append writes to several streams atomically. Its Condition guards a decision that rests on
+// the events of a Query, which selects by type and tag across streams; ReadQuery reads those events.
+//
 // Guarantees:
 //
 //   - Durability: Produce and Append return nil only after the server has synced the records to disk on a majority of the nodes.

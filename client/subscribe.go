@@ -34,6 +34,9 @@ func (c *Client) Subscribe(ctx context.Context, topic string, request TopicSubsc
 	return func(yield func(EventPage, error) bool) {
 		target, cursor := eventsPath(topic)+"?"+request.Filter.query().Encode(), request.After
 		err := c.onCapableNode(ctx, request.Timeout, func(address string, served func()) error {
+			if err := request.Filter.check(); err != nil {
+				return finalError{err}
+			}
 			// The end is fixed before the connection opens. Otherwise a reconnect would skip events.
 			at, err := c.checkCursor(ctx, address, topic, cursor)
 			if err != nil {

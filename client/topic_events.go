@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -19,7 +20,7 @@ type Cursor string
 // node that lags behind its leader has an earlier end.
 const CursorEnd Cursor = "end"
 
-// ErrInvalidCursor is wrapped by the error of a read or subscription whose position is not in the
+// ErrInvalidCursor is wrapped by the error of a call whose position is not in the
 // topic, usually because the topic was deleted and created again.
 var ErrInvalidCursor = errors.New("the position does not belong to this topic, which may have been recreated")
 
@@ -36,10 +37,25 @@ type EventFilter struct {
 	Types []string
 	// Prefix is what the keys of the wanted streams start with.
 	Prefix string
+	// Tags are the tags that each wanted event has all of.
+	Tags []string
+	// Query replaces Types and Tags where one combination of them is not enough.
+	Query Query
+}
+
+func (f EventFilter) check() error {
+	if len(f.Query) > 0 && len(f.Types)+len(f.Tags) > 0 {
+		return errors.New("the filter has a Query besides Types or Tags; move them into the query's items")
+	}
+	return cmp.Or(checkTags(f.Tags), f.Query.check())
 }
 
 func (f EventFilter) query() url.Values {
-	query := url.Values{"type": f.Types}
+	query := url.Values{"type": f.Types, "tag": f.Tags}
+	if len(f.Query) > 0 {
+		document, _ := json.Marshal(queryDocument{f.Query}) // Strings always marshal.
+		query.Set("query", string(document))
+	}
 	if f.Prefix != "" {
 		query.Set("prefix", f.Prefix)
 	}
@@ -64,6 +80,9 @@ type EventPage struct {
 	Events []TopicEvent
 	// Cursor is the position after these events.
 	Cursor Cursor
+	// Position is the Cursor as a number, the offset of the next event. Only reads of a topic with
+	// one partition set it.
+	Position int64
 }
 
 // ReadEvents returns one page of the events of all streams of a topic, and whether more remain.
@@ -79,10 +98,30 @@ func (c *Client) ReadEvents(ctx context.Context, topic string, request EventsReq
 	return page, more, nil
 }
 
+// ReadQuery returns all events of a topic that match a query, as one page. To append a decision
+// that is based on them, use the query and the page's Cursor as the Condition. With
+// eventstore.tags, the read uses an index and sees every event that was acknowledged before it.
+func (c *Client) ReadQuery(ctx context.Context, topic string, query Query) (EventPage, error) {
+	var events []TopicEvent
+	for request := (EventsRequest{Filter: EventFilter{Query: query}, Limit: 1000}); ; {
+		page, more, err := c.ReadEvents(ctx, topic, request)
+		if err != nil {
+			return EventPage{}, err
+		}
+		if page.Events = append(events, page.Events...); !more {
+			return page, nil
+		}
+		events, request.After = page.Events, page.Cursor
+	}
+}
+
 func eventsPath(topic string) string { return "/v1/topics/" + url.PathEscape(topic) + "/events" }
 
 // readEventsAt asks one node, once.
 func (c *Client) readEventsAt(ctx context.Context, address, topic string, request EventsRequest) (EventPage, bool, error) {
+	if err := request.Filter.check(); err != nil {
+		return EventPage{}, false, finalError{err}
+	}
 	query := request.Filter.query()
 	if request.After != "" {
 		query.Set("after", string(request.After))
@@ -101,6 +140,7 @@ func (c *Client) readEventsAt(ctx context.Context, address, topic string, reques
 	if page.Cursor == "" {
 		return EventPage{}, false, finalError{errors.New("the response has no Cursor header; is this the HTTP address of a Stela node?")}
 	}
+	page.Position, _ = strconv.ParseInt(got.header.Get("Position"), 10, 64) // The header is optional.
 	var batch []json.RawMessage
 	if err := json.Unmarshal(got.body, &batch); err != nil {
 		return EventPage{}, false, finalError{fmt.Errorf("parse events: %w", err)}
