@@ -16,6 +16,7 @@ type Batch struct {
 	changes           []rowChange
 	runs              []Run
 	versions          []versionChange
+	tags              []posting
 	droppedPartitions []record.Partition
 	bypassesMemtable  bool // it deletes a range or replaces runs, which a memtable cannot hold
 	key               []byte
@@ -61,7 +62,7 @@ func (b *Batch) Close() {
 	clear(b.changes)
 	*b = Batch{
 		bytes: b.bytes[:0], changes: b.changes[:0], runs: b.runs[:0], versions: b.versions[:0], droppedPartitions: b.droppedPartitions[:0],
-		key: b.key[:0], value: b.value[:0],
+		tags: b.tags[:0], key: b.key[:0], value: b.value[:0],
 	}
 	x.batches.Put(b)
 }
@@ -95,10 +96,14 @@ func (b *Batch) applyTo(l *memtable) {
 	b.applyRunsTo(l)
 }
 
-// applyRunsTo adds runs and versions to a memtable.
+// applyRunsTo adds runs, tags and versions to a memtable.
 func (b *Batch) applyRunsTo(l *memtable) {
 	for i := range b.runs {
 		l.addRun(&b.runs[i])
+	}
+	for _, t := range b.tags {
+		l.tags.Add(t.partition, t.hash, t.offset)
+		l.bytes += tagMemory
 	}
 	for i := range b.versions {
 		v := &b.versions[i]
@@ -177,7 +182,7 @@ func (b *Batch) PutSegment(shard record.Shard, segment int64, partitions []Segme
 
 // DropPartition removes all rows of a partition.
 func (b *Batch) DropPartition(shard record.Shard, partition record.Partition) {
-	for _, kind := range []byte{kindRun, kindEpoch, kindVersion} {
+	for _, kind := range []byte{kindRun, kindEpoch, kindTag, kindVersion} {
 		b.deletePrefix(partitionPrefix(kind, partition))
 	}
 	b.delete(ownerKey(shard, partition))

@@ -13,6 +13,7 @@
 //	                                       bytes; varint max timestamp
 //	'e' partition u32 term u64          -> first offset of the term u64
 //	'v' partition u32 len u32 key version u64 -> offset u64, event id 16 bytes
+//	't' partition u32 hash offset u64   -> empty; the event has the tag with this hash of 16 bytes
 //	'g' segment u64 shard               -> per partition: uvarints partition, next offset, bytes; varint max timestamp
 //	'k' shard key                       -> a state machine's row
 //

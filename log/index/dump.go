@@ -11,7 +11,7 @@ import (
 
 // Row is a readable description of a row.
 type Row struct {
-	Kind string // applied, epoch, segment, state, owner, run or version
+	Kind string // applied, epoch, segment, state, owner, run, tag or version
 	Text string
 }
 
@@ -67,6 +67,11 @@ func describeRow(key, value []byte) (Row, error) {
 	case kindVersion:
 		v, err := parseVersion(key, value)
 		return Row{"version", fmt.Sprintf("partition %d stream %q version %d offset %d event %x", v.Partition, v.Key, v.Version, v.Offset, v.EventID)}, err
+	case kindTag:
+		if len(key) != tagKeyBytes {
+			return Row{}, corrupt(key, value)
+		}
+		return Row{"tag", fmt.Sprintf("partition %d hash %x offset %d", order.Uint32(key[1:]), key[5:tagOffsetAt], order.Uint64(key[tagOffsetAt:]))}, nil
 	case kindSegment:
 		return describeSegment(key, value)
 	case kindState:

@@ -15,6 +15,7 @@ const (
 	kindState   = 'k'
 	kindOwner   = 'p'
 	kindRun     = 'r'
+	kindTag     = 't'
 	kindVersion = 'v'
 
 	runKeyBytes     = 1 + 4 + 8

@@ -15,8 +15,9 @@ type memtable struct {
 	rows     map[string]*memtableRow
 	runs     map[record.Partition][]Run // ascending; append-only
 	versions map[string]*memtableStream // by streamPrefix
-	number   uint64                     // of all that were active
-	bytes    int64                      // estimated memory
+	tags     Postings
+	number   uint64 // of all that were active
+	bytes    int64  // estimated memory
 }
 
 type memtableRow struct {
@@ -49,13 +50,16 @@ const (
 	runMemory     = 80
 	streamMemory  = 160
 	versionMemory = 32
+	tagMemory     = 72
 )
 
 func newMemtable() *memtable {
 	return &memtable{rows: map[string]*memtableRow{}, runs: map[record.Partition][]Run{}, versions: map[string]*memtableStream{}}
 }
 
-func (m *memtable) empty() bool { return len(m.rows) == 0 && len(m.runs) == 0 && len(m.versions) == 0 }
+func (m *memtable) empty() bool {
+	return len(m.rows) == 0 && len(m.runs) == 0 && len(m.versions) == 0 && m.tags.Len() == 0
+}
 
 // set sets or deletes a row. ref may be nil.
 func (m *memtable) set(key, value []byte, deleted bool, ref *RowRef) {
@@ -127,6 +131,7 @@ func (m *memtable) write(to *pebble.Batch) error {
 	for _, partition := range partitions {
 		w.runs(m.runs[partition])
 	}
+	w.tags(&m.tags)
 	keys = keys[:0]
 	for key := range m.versions {
 		keys = append(keys, key)
