@@ -21,6 +21,12 @@ const (
 	// CallEndTransaction ends a transaction in the partitions and groups that a node leads
 	// (server/broker).
 	CallEndTransaction uint8 = 6
+	// CallAppendAtomic forwards an append to several streams to their leader (server/eventstore).
+	CallAppendAtomic uint8 = 7
+	// CallTruncateStream forwards a truncation to the leader of a stream (server/eventstore).
+	CallTruncateStream uint8 = 8
+	// CallPartitionEnd asks the leader of a partition for its high watermark (server/eventstore).
+	CallPartitionEnd uint8 = 9
 	// CallConvert asks the leader of a partition to check or index its records for a conversion to
 	// an event store (server/conversion).
 	CallConvert uint8 = 10

@@ -41,6 +41,11 @@ const (
 	// CommandConvert is a step of a partition's conversion to an event store: partition u32, step u8
 	// (1 begin, 2 index the runs of this rewrite, 3 finish), first offset to index u64.
 	CommandConvert uint8 = 13
+	// CommandTags indexes the events of one batch: partition u32, base offset u64, then for each
+	// event its offset minus base uvarint, a count uvarint and as many index.TagHash (16 bytes each).
+	CommandTags uint8 = 14
+	// CommandTruncate moves the start of a stream: partition u32, version u64, erase u8, key.
+	CommandTruncate uint8 = 15
 	// CommandGroup holds a record of server/group.
 	CommandGroup uint8 = 16
 	// CommandMetadata holds a record of server/meta. It is the only command of shard 0.

@@ -9,6 +9,11 @@ const (
 	//	key:   partition u32, chunk u32
 	//	value: for each: producer id u64, first offset u64, marker offset u64, stable offset u64
 	RowAborted byte = 'a'
+	// RowStreamStart says where a truncated stream begins.
+	//
+	//	key:   partition u32, the stream's key
+	//	value: first version u64, first version that is not to be erased u64
+	RowStreamStart byte = 'b'
 	// RowLastStamp identifies the last entry that was applied. The key has no other part.
 	//
 	//	value: term u64, generation u64, number u64
@@ -30,7 +35,8 @@ const (
 	// RowPartition holds what the index knows about a partition besides its runs.
 	//
 	//	key:   partition u32
-	//	value: flags u8 (1 dropped, 2 has gaps, 4 has transactions, 8 converted, 16 being indexed),
+	//	value: flags u8 (1 dropped, 2 has gaps, 4 has transactions, 8 converted, 16 being indexed,
+	//	       32 has truncated streams),
 	//	       log start u64, high watermark u64, entry u64, term u64, timestamp floor u64;
 	//	       while it is being indexed: the next offset to index u64;
 	//	       after a rewrite: the body of CommandCompacted without the partition

@@ -21,7 +21,8 @@ var layers = map[string][]string{
 	"server/diskspace": {"log", "replication"},
 	"server/producers": {"log/index", "log/record", "server/apierr"},
 	"server/replicas":  {"log/record", "replication"},
-	"server/streams":   {"log/index", "log/record", "server/apierr"},
+	"server/tags":      {"log/index", "log/record", "server/apierr"},
+	"server/streams":   {"log/index", "log/record", "server/apierr", "server/tags"},
 	"server/coordinator": {
 		"log/index", "log/record", "replication", "server/apierr", "server/clock", "server/meta", "server/group",
 	},
@@ -31,16 +32,16 @@ var layers = map[string][]string{
 	},
 	"server/layout":  {"log/index", "log/record", "replication", "server/cleaner"},
 	"server/restore": {"log", "log/index", "log/record", "replication", "server/layout", "server/streams"},
-	"server/rpc":     {"log/record", "replication", "server/apierr", "server/streams", "server/transaction"},
+	"server/rpc":     {"log/record", "replication", "server/apierr", "server/streams", "server/tags", "server/transaction"},
 	"server/recovery": {
 		"log/index", "log/record", "log/segment", "replication",
 		"server/cleaner", "server/group", "server/layout", "server/meta", "server/producers", "server/restore", "server/transaction",
 	},
 	"server/eventstore": {
 		"log/index", "log/record", "server/apierr", "server/layout", "server/meta", "server/rpc", "server/streams",
-		"replication/transport",
+		"server/tags", "replication/transport",
 	},
-	"server/subscription": {"log/index", "log/record", "server/apierr", "server/streams"},
+	"server/subscription": {"log/index", "log/record", "server/apierr", "server/streams", "server/tags"},
 	"server/conversion": {
 		"log/index", "log/record", "server/apierr", "server/cleaner", "server/layout", "server/meta", "server/rpc", "server/streams",
 	},
@@ -52,9 +53,13 @@ var layers = map[string][]string{
 		"server/apierr", "server/clock", "server/controller", "server/coordinator", "server/cleaner",
 		"server/diskspace", "server/producers", "server/replicas", "server/streams", "server/transaction", "server/access", "server/meta", "server/group",
 		"server/conversion", "server/eventstore", "server/layout", "server/recovery", "server/restore", "server/rpc", "server/subscription",
+		"server/tags",
 	},
-	"server/kafka":   {"log/record", "server/broker", "server/access", "server/meta", "server/group", "server/transaction"},
-	"server/gateway": {"log/record", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group", "server/subscription"},
+	"server/kafka": {"log/record", "server/broker", "server/access", "server/meta", "server/group", "server/transaction"},
+	"server/gateway": {
+		"log/record", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group",
+		"server/streams", "server/subscription", "server/tags",
+	},
 	"server": {
 		"log", "log/index", "log/record", "replication",
 		"server/access", "server/audit", "server/broker", "server/meta", "server/kafka", "server/gateway", "server/recovery",

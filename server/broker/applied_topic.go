@@ -6,8 +6,10 @@ import (
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/tags"
 )
 
 // AppliedTopic returns this node's replica of an event-store topic, for reads that need no leader.
@@ -54,22 +56,56 @@ func (t appliedTopic) Offsets(partition int32) (start, end record.Offset, err er
 	if err != nil {
 		return 0, 0, err
 	}
-	return p.offsets()
+	err = p.shard.machine.readComplete(func() error {
+		start, end, err = p.offsets()
+		return err
+	})
+	return start, end, err
 }
 
-func (t appliedTopic) Versions(partition int32, key []byte, from int64, limit int, backward bool) ([]index.StreamVersion, error) {
-	versions, err := t.broker.config.Index.Versions(t.topic.Partitions[partition].Partition, key, from, limit, backward)
-	if err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrStorage, err)
-	}
-	return versions, nil
-}
-
-func (t appliedTopic) Scan(partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
+// read calls a function with a partition, and fails unless the index was complete meanwhile.
+func (t appliedTopic) read(partition int32, read func(*partitionState) error) error {
 	p, err := t.state(partition)
 	if err != nil {
 		return err
 	}
+	return p.shard.machine.readComplete(func() error { return read(p) })
+}
+
+func (t appliedTopic) Versions(partition int32, key []byte, from int64, limit int, backward bool) (versions []index.StreamVersion, err error) {
+	err = t.read(partition, func(p *partitionState) error {
+		if versions, err = t.broker.config.Index.Versions(p.id, key, from, limit, backward); err != nil {
+			return fmt.Errorf("%w: %w", ErrStorage, err)
+		}
+		return nil
+	})
+	return versions, err
+}
+
+func (t appliedTopic) StreamStart(partition int32, key []byte) (int64, error) {
+	var start layout.StreamStart
+	err := t.read(partition, func(p *partitionState) (err error) {
+		start, err = p.streamStart(key)
+		return err
+	})
+	return start.Start, err
+}
+
+func (t appliedTopic) IndexesTags() bool { return t.topic.Options.Tags }
+
+func (t appliedTopic) SeekTags(partition int32, search func(tags.Seeker) error) error {
+	return t.read(partition, func(p *partitionState) error {
+		cursor := t.broker.config.Index.Tags(p.id)
+		defer cursor.Close()
+		return search(cursor.Seek)
+	})
+}
+
+func (t appliedTopic) Scan(partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
+	return t.read(partition, func(p *partitionState) error { return t.scan(p, partition, from, to, visit) })
+}
+
+func (t appliedTopic) scan(p *partitionState, partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
 	var e subscription.Event
 	visitBatch := func(_ *index.Run, batch record.Batch) (bool, error) {
 		if batch.LastOffset() < from || batch.IsControl() {
@@ -94,8 +130,7 @@ func (t appliedTopic) Scan(partition int32, from, to record.Offset, visit func(*
 			return fmt.Errorf("%w: %w", ErrStorage, err)
 		}
 		if len(runs) == 0 {
-			// The index is being replaced by a snapshot, or the topic deleted. Returning no error would
-			// make the reader skip these offsets.
+			// The topic is being deleted. Without an error, the reader would skip these offsets.
 			return fmt.Errorf("partition %d has no batch at offset %d: %w", p.id, from, ErrStorage)
 		}
 		for i := 0; i < len(runs) && from < to; i++ {

@@ -20,6 +20,9 @@ import (
 // Whoever writes a new command asks shard.supports first; the state machine's new rules ask machine.supports, those of the
 // metadata View.Supports.
 
+// errLevelPending makes a client retry while a shard's level is following the metadata's.
+var errLevelPending = fmt.Errorf("the shard has not reached the cluster's feature level yet: %w", ErrLeaderNotAvailable)
+
 // supports reports whether all replicas of the shard have a level with the feature: what is proposed from now on may use
 // it.
 func (s *shard) supports(f meta.Feature) bool { return s.machine.supports(f) }

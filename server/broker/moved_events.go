@@ -12,7 +12,7 @@ import (
 	"github.com/stela-db/stela/server/streams"
 )
 
-// An entry knows two things about events that their batches do not: their versions, and when they were appended. A rewrite that moves
+// An entry knows two things about events that their batches do not: their versions and tags, and when they were appended. A rewrite that moves
 // events carries both as commands. Replicas do not apply these, since the index has the versions already; they are there for whoever
 // rebuilds an index or reads a stream until a time.
 

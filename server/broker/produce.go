@@ -7,6 +7,7 @@ import (
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/meta"
 )
 
 // maxPooledItems bounds the slices that Produce reuses.
@@ -74,6 +75,9 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (seque
 	if err := p.state.checkIndexed(p.topic); err != nil {
 		return sequencerItem{}, &apierr.Rejection{Err: err}
 	}
+	if p.topic.Options.Tags && !p.state.shard.supports(meta.AtomicAppends) {
+		return sequencerItem{}, &apierr.Rejection{Err: errLevelPending}
+	}
 	batchStreams, rejected := p.validateRecords(batch.Batch, now, reader)
 	if rejected != nil {
 		return sequencerItem{}, rejected
@@ -83,6 +87,11 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (seque
 	}
 	if batch.Conditional {
 		if rejected := batchStreams.ExpectOne(batch.Expected); rejected != nil {
+			return sequencerItem{}, rejected
+		}
+	}
+	if batch.atomic != nil {
+		if rejected := batchStreams.MakeAtomic(batch.atomic); rejected != nil {
 			return sequencerItem{}, rejected
 		}
 	}
@@ -106,7 +115,7 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (seque
 		}
 	}
 	it := sequencerItem{
-		state: p.state, batch: batch.Batch, frame: batch.Frame, streams: batchStreams, receiver: batch.Receiver,
+		state: p.state, batch: batch.Batch, frame: batch.Frame, streams: batchStreams, commands: batch.commands, receiver: batch.Receiver,
 		bytes:  int64(max(held, frame.MinMemory)), // a small batch holds a frame, too
 		result: ProduceResult{LogAppendTime: -1}, replicas: required, ordinary: !p.topic.Options.EventStore,
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/tags"
 )
 
 // Streams returns the event store, which appends to streams and reads them.
@@ -25,6 +26,10 @@ func (b *Broker) newEventStore() *eventstore.Store {
 
 // A replicaFinder implements eventstore.Cluster.
 type replicaFinder struct{ broker *Broker }
+
+func (f replicaFinder) Supports(ctx context.Context, feature meta.Feature) bool {
+	return f.broker.View().Supports(feature) || f.broker.controller.AwaitFeature(ctx, feature)
+}
 
 func (f replicaFinder) Topic(name string) (*meta.Topic, error) {
 	topic := f.broker.View().TopicByName(name)
@@ -66,6 +71,47 @@ func (r replica) Append(ctx context.Context, f *frame.Frame, expected streams.Ex
 		FirstOffset: stored.BaseOffset, Duplicate: stored.Duplicate,
 	}, nil
 }
+
+func (r replica) AppendAtomic(ctx context.Context, f *frame.Frame, a *streams.Atomic) (eventstore.AtomicResult, error) {
+	for {
+		if a.Condition != nil {
+			if err := r.checkApplied(ctx, a.Condition); err != nil {
+				return eventstore.AtomicResult{}, err
+			}
+		}
+		switch stored := r.store(ctx, ProduceBatch{Frame: f, atomic: a}); {
+		case stored.Err == nil:
+			return eventstore.AtomicResult{FirstOffset: stored.BaseOffset, Duplicate: stored.Duplicate, Written: a.Written}, nil
+		case !errors.Is(stored.Err, tags.ErrBehindTail):
+			return eventstore.AtomicResult{}, stored.Err
+		}
+	}
+}
+
+// checkApplied checks a condition against the index. A match there is committed, so the rejection
+// holds even if this node no longer leads.
+func (r replica) checkApplied(ctx context.Context, condition *tags.Condition) error {
+	s := r.state.shard
+	return s.machine.readComplete(func() error {
+		end, err := r.HighWatermark()
+		if err != nil {
+			return err
+		}
+		cursor := s.broker.config.Index.Tags(r.ID())
+		defer cursor.Close()
+		return condition.Check(ctx, cursor.Seek, end)
+	})
+}
+
+func (r replica) Truncate(ctx context.Context, marker *frame.Frame, expected streams.Expected, t *layout.Truncation) (int64, error) {
+	if !r.state.shard.supports(meta.TruncatedStreams) {
+		return 0, errLevelPending
+	}
+	stored := r.store(ctx, ProduceBatch{Frame: marker, Conditional: true, Expected: expected, commands: t.Append(nil)})
+	return stored.FirstVersion, stored.Err
+}
+
+func (r replica) StreamStart(key []byte) (layout.StreamStart, error) { return r.state.streamStart(key) }
 
 func (r replica) AppendKeyless(ctx context.Context, f *frame.Frame) error {
 	return r.store(ctx, ProduceBatch{Frame: f}).Err

@@ -31,6 +31,9 @@ type ProduceBatch struct {
 	// transaction; otherwise it has to be one.
 	TransactionalID  string
 	JoinsTransaction bool
+
+	atomic   *streams.Atomic // set for an append to several streams
+	commands []byte          // are replicated with the batch, if it is accepted
 }
 
 // A ProduceReceiver takes the result of a ProduceBatch. A front that has a struct for each result implements it there,

@@ -226,6 +226,7 @@ func (sq *sequencer) fillEntry() int {
 			it.setError(err)
 		case accepted:
 			sq.accepted = append(sq.accepted, sq.nextItem)
+			sq.commands = append(sq.commands, it.commands...)
 			payload += len(it.batch)
 		}
 	}
@@ -281,6 +282,9 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 	sequence.Base = p.sequencing.endOffset
 	accepted, shortened := true, false
 	if it.streams != nil {
+		if err := sq.streams.CheckCondition(p.id, it.streams, sequence.Base); err != nil {
+			return false, err
+		}
 		original, duplicate, err := sq.streams.Check(p.id, batch, it.streams, sq.number+1)
 		if err != nil {
 			return false, err

@@ -63,7 +63,7 @@ type sequencerItem struct {
 	// of a marker, which ends a transaction
 	marker *producers.Boundary
 
-	// of commands
+	// of commands; those of a batch have no onCommit, and are proposed only if it is accepted
 	commands []byte
 	onCommit func(error)
 

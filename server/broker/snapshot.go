@@ -28,7 +28,13 @@ func (m *shardStateMachine) Snapshot() (func(io.Writer) error, func(), error) {
 // Restore implements replication.StateMachine.
 func (m *shardStateMachine) Restore(state io.Reader, at record.Index, entries restore.Entries) error {
 	m.restoreLock <- struct{}{}
-	defer func() { <-m.restoreLock }()
+	m.restores.Or(1)
+	defer func() {
+		if !m.incomplete {
+			m.restores.Add(1)
+		}
+		<-m.restoreLock
+	}()
 	err := m.restorable().Restore(state, at, entries, func() {
 		m.incomplete = true
 		m.invalidatePartitions()
@@ -40,6 +46,23 @@ func (m *shardStateMachine) Restore(state io.Reader, at record.Index, entries re
 	m.failed = nil
 	err = m.load()
 	m.incomplete = err != nil
+	return err
+}
+
+// errRestoring makes a reader use another node.
+var errRestoring = fmt.Errorf("this node is rebuilding its index: %w", ErrLeaderNotAvailable)
+
+// readComplete calls read, and fails if a restore overlapped it. A partial index would make events
+// look absent.
+func (m *shardStateMachine) readComplete(read func() error) error {
+	before := m.restores.Load()
+	if before%2 == 1 {
+		return errRestoring
+	}
+	err := read()
+	if m.restores.Load() != before {
+		return errRestoring
+	}
 	return err
 }
 

@@ -30,6 +30,9 @@ type shardStateMachine struct {
 	// while the index has only a part of the state, and the cleaner while it goes by the index.
 	restoreLock chan struct{}
 	incomplete  bool // a restore failed halfway, and none has succeeded since; guarded by restoreLock
+	// restores is odd while the index has only a part of the state, and changes with every restore.
+	// It serves readers, which must not wait for restoreLock.
+	restores atomic.Uint64
 
 	// of the present Apply
 	applyRound        uint64
@@ -39,8 +42,9 @@ type shardStateMachine struct {
 	producers         *producers.Table
 	dirty             []dirtyProducer
 	streamHeads       *streams.Heads
-	changedPartitions []*partitionState // whose log start moved, or that were dropped
-	transactional     []*partitionState // whose transactions changed
+	streamStarts      map[string]layout.StreamStart // the rows in the batch, by their keys
+	changedPartitions []*partitionState             // whose log start moved, or that were dropped
+	transactional     []*partitionState             // whose transactions changed
 	rowBuffer         []byte
 	outcomes          []error
 }
@@ -171,6 +175,7 @@ func (m *shardStateMachine) beginBatch() {
 	m.batch = m.shard.broker.config.Index.NewBatch()
 	m.runs, m.rewrites, m.dirty, m.changedPartitions = m.runs[:0], m.rewrites[:0], m.dirty[:0], m.changedPartitions[:0]
 	m.transactional = m.transactional[:0]
+	m.streamStarts = nil
 }
 
 // commitBatch commits the batch and publishes what is in it, unless the machine failed.

@@ -52,6 +52,10 @@ func (m *shardStateMachine) applyCommand(e *replication.Committed, command recor
 		return m.shard.coordinator.Replay(m.batch, command.Body)
 	case kinds.CommandVersions:
 		return m.applyVersions(command.Body)
+	case kinds.CommandTags:
+		return m.applyTags(command)
+	case kinds.CommandTruncate:
+		return m.applyTruncation(e, command.Body)
 	case kinds.CommandSequence:
 		key, epoch, b, err := producers.ParseSequence(command.Body)
 		if err != nil {
@@ -96,6 +100,16 @@ func (m *shardStateMachine) applyVersions(body []byte) error {
 		m.batch.PutVersion(m.shard.id, index.StreamVersion{Partition: partition, Key: key, Version: version, Offset: offset, EventID: id})
 		return nil
 	})
+}
+
+// applyTags indexes the types and tags of one batch's events.
+func (m *shardStateMachine) applyTags(command record.Command) error {
+	partition, _ := streams.PartitionOf(command) // VisitTags reports a malformed command.
+	p := m.shard.broker.partitions.get(partition, m.shard)
+	if _, err := m.loadPartition(p); err != nil || p.row.Dropped {
+		return err
+	}
+	return streams.VisitTags(command.Body, m.batch.PutTag)
 }
 
 // advanceLogStart removes what lies before an offset.
@@ -144,6 +158,9 @@ func (m *shardStateMachine) dropPartition(e *replication.Committed, partition re
 	m.putRow(p, e.Index, func(r *layout.PartitionRow) { r.LogStart, r.Dropped = a.endOffset, true })
 	m.batch.DropPartition(m.shard.id, partition)
 	m.forgetAborted(p, math.MaxInt64)
+	if err := m.forgetTruncations(p); err != nil {
+		return err
+	}
 	prefix := producers.AppendPartition(nil, partition)
 	rows, scanError := m.shard.broker.config.Index.Scan(m.shard.id, prefix)
 	for key := range rows {

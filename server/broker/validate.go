@@ -85,6 +85,7 @@ func (p *Partition) validateRecords(batch record.Batch, now time.Time, reader *r
 		}
 		if found == nil {
 			found = streams.NewBatch(batch, p.number, len(p.topic.Partitions))
+			found.IndexTags = options.Tags
 		}
 		if wrong := found.Add(i, r); wrong != nil {
 			rejected = rejected.Merge(wrong)

@@ -2,9 +2,11 @@ package eventstore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
@@ -24,6 +26,8 @@ const (
 
 // An Event is one event to append.
 type Event struct {
+	// Key names the stream in an AtomicRequest, and is nil otherwise.
+	Key []byte
 	// ID makes a retry recognizable. It has at most streams.MaxEventIDBytes and is stored as the
 	// header ce_id.
 	ID string
@@ -53,23 +57,19 @@ type AppendResult struct {
 // Append appends events to a stream. If the stream does not have the expected version, the error is
 // a *streams.ConflictError. After apierr.ErrTimedOut, a retry with the same event ids is safe.
 func (s *Store) Append(ctx context.Context, request *AppendRequest) (AppendResult, error) {
-	if err := request.validate(); err != nil {
+	if err := cmp.Or(validateEvents(request.Events), validateStream(request.Key, request.Expected)); err != nil {
 		return AppendResult{}, err
 	}
 	p, err := s.locate(request.Topic, request.Key)
 	if err != nil {
 		return AppendResult{}, err
 	}
-	builder := request.buildBatch(s.config.Now())
-	if limit := min(p.MaxBatchBytes(), maxAppendBytes); builder.Bytes() > limit {
-		return AppendResult{}, fmt.Errorf("events of %d bytes, limit %d: %w", builder.Bytes(), limit, apierr.ErrMessageTooLarge)
-	}
-	f, err := s.encode(builder)
+	f, err := s.encodeEvents(p, request.Key, request.Events)
 	if err != nil {
 		return AppendResult{}, err
 	}
 	defer f.Release()
-	return s.appendOnLeader(ctx, p, f, request.Expected, request.hasIDs())
+	return s.appendOnLeader(ctx, p, f, request.Expected, hasIDs(request.Events))
 }
 
 // appendOnLeader appends a batch of one stream on the node that leads its partition. After a lost
@@ -87,23 +87,24 @@ func (s *Store) appendOnLeader(ctx context.Context, p Partition, f *frame.Frame,
 	return result, err
 }
 
-// appendLocal appends to a partition that this node leads. To a conflict it adds the events that the
-// writer has not seen, which saves the writer a read.
+// appendLocal appends to a partition that this node leads.
 func (s *Store) appendLocal(ctx context.Context, p Partition, f *frame.Frame, expected streams.Expected) (AppendResult, error) {
 	result, err := p.Append(ctx, f, expected)
-	conflict, ok := errors.AsType[*streams.ConflictError](err)
-	if !ok || conflict.Expected < streams.ExpectNone {
-		return result, err
+	if conflict, ok := errors.AsType[*streams.ConflictError](err); ok && conflict.Expected >= streams.ExpectNone {
+		err = s.withUnseen(ctx, p, s.keyOf(f.Bytes()), *conflict)
 	}
-	enriched := *conflict
-	slice, err := s.readLocal(ctx, p, &ReadRequest{
-		Key: s.keyOf(f.Bytes()), From: int64(conflict.Expected) + 1, Limit: streams.MaxUnseen, MinVersion: -1,
-	})
-	if err == nil {
-		enriched.Unseen = slice.Events
-		enriched.Actual = max(enriched.Actual, slice.LastVersion)
+	return result, err
+}
+
+// withUnseen adds the events that the writer has not seen to a conflict, which saves it a read.
+func (s *Store) withUnseen(ctx context.Context, p Partition, key []byte, conflict streams.ConflictError) error {
+	from := int64(conflict.Expected) + 1
+	slice, err := s.readLocal(ctx, p, &ReadRequest{Key: key, From: from, Limit: streams.MaxUnseen, MinVersion: -1})
+	if err == nil && slice.Start <= from { // Writers rely on the events following their version.
+		conflict.Unseen = slice.Events
+		conflict.Actual = max(conflict.Actual, slice.LastVersion)
 	}
-	return AppendResult{}, &enriched
+	return &conflict
 }
 
 // keyOf returns the key of the stream that a valid batch belongs to.
@@ -116,48 +117,55 @@ func (s *Store) keyOf(batch record.Batch) []byte {
 	return nil
 }
 
-func (r *AppendRequest) validate() error {
+func validateStream(key []byte, expected streams.Expected) error {
 	switch {
-	case len(r.Events) == 0 || len(r.Events) > MaxAppendEvents:
-		return fmt.Errorf("%d events, wanted 1 to %d: %w", len(r.Events), MaxAppendEvents, apierr.ErrInvalidRequest)
-	case len(r.Key) == 0 || len(r.Key) > streams.MaxKeyBytes:
-		return fmt.Errorf("key of %d bytes, wanted 1 to %d: %w", len(r.Key), streams.MaxKeyBytes, apierr.ErrInvalidRequest)
-	case !r.Expected.Valid():
-		return fmt.Errorf("expected version %d: %w", int64(r.Expected), apierr.ErrInvalidRequest)
+	case len(key) == 0 || len(key) > streams.MaxKeyBytes:
+		return fmt.Errorf("key of %d bytes, wanted 1 to %d: %w", len(key), streams.MaxKeyBytes, apierr.ErrInvalidRequest)
+	case !expected.Valid():
+		return fmt.Errorf("expected version %d: %w", int64(expected), apierr.ErrInvalidRequest)
 	}
-	for i := range r.Events {
-		if n := len(r.Events[i].ID); n > streams.MaxEventIDBytes {
+	return nil
+}
+
+func validateEvents(events []Event) error {
+	if len(events) == 0 || len(events) > MaxAppendEvents {
+		return fmt.Errorf("%d events, wanted 1 to %d: %w", len(events), MaxAppendEvents, apierr.ErrInvalidRequest)
+	}
+	for i := range events {
+		if n := len(events[i].ID); n > streams.MaxEventIDBytes {
 			return fmt.Errorf("event %d has an id of %d bytes, limit %d: %w", i, n, streams.MaxEventIDBytes, apierr.ErrInvalidRequest)
 		}
 	}
 	return nil
 }
 
-// buildBatch makes records of the events, with the ids as their first header.
-func (r *AppendRequest) buildBatch(now time.Time) *record.Builder {
-	builder := record.NewBuilder()
+// encodeEvents returns a frame with a batch of the events, whose ids become their first headers. If
+// stream is nil, each event has its own key. The caller releases the frame.
+func (s *Store) encodeEvents(p Partition, stream []byte, events []Event) (*frame.Frame, error) {
+	builder, now := record.NewBuilder(), s.config.Now()
 	var headers []record.Header
-	for i := range r.Events {
-		event := &r.Events[i]
+	for i := range events {
+		event := &events[i]
 		headers = headers[:0]
 		if event.ID != "" {
 			headers = append(headers, record.Header{Key: []byte(streams.HeaderEventID), Value: []byte(event.ID)})
 		}
-		at := event.Time
+		at, key := event.Time, stream
 		if at.IsZero() {
 			at = now
 		}
-		builder.Add(at.UnixMilli(), r.Key, event.Value, append(headers, event.Headers...))
+		if key == nil {
+			key = event.Key
+		}
+		builder.Add(at.UnixMilli(), key, event.Value, append(headers, event.Headers...))
 	}
-	return builder
+	if limit := min(p.MaxBatchBytes(), maxAppendBytes); builder.Bytes() > limit {
+		return nil, fmt.Errorf("events of %d bytes, limit %d: %w", builder.Bytes(), limit, apierr.ErrMessageTooLarge)
+	}
+	return s.encode(builder)
 }
 
 // hasIDs reports whether all events have ids, so that a repetition of the append is recognized.
-func (r *AppendRequest) hasIDs() bool {
-	for i := range r.Events {
-		if r.Events[i].ID == "" {
-			return false
-		}
-	}
-	return true
+func hasIDs(events []Event) bool {
+	return !slices.ContainsFunc(events, func(e Event) bool { return e.ID == "" })
 }

@@ -111,6 +111,8 @@ func (c *fakeCluster) Call(ctx context.Context, _ int32, kind uint8, request []b
 	return response, err
 }
 
+func (c *fakeCluster) Supports(context.Context, meta.Feature) bool { return false }
+
 func (c *fakeCluster) Topic(name string) (*meta.Topic, error) {
 	if c.topics[name] == nil {
 		return nil, apierr.ErrUnknownTopicOrPartition
@@ -138,6 +140,8 @@ func (c *fakeCluster) partitionOf(key string) *fakePartition {
 // A fakePartition stores each batch at once. It recognizes repeated event ids like the sequencer: a
 // batch of known events is a duplicate, and one that mixes known and new events is a conflict.
 type fakePartition struct {
+	Partition // Atomic appends and truncations are tested on real nodes, in server/gateway.
+
 	cluster *fakeCluster
 	number  int32
 	failure error // returned by appends and by VerifyLeadership
@@ -189,6 +193,10 @@ func (p *fakePartition) Append(_ context.Context, f *frame.Frame, expected strea
 		rows.PutVersion(1, index.StreamVersion{Partition: p.ID(), Key: key, Version: head + 1 + int64(i), Offset: p.next + record.Offset(i)})
 	}
 	return AppendResult{FirstVersion: head + 1, LastVersion: head + count, Partition: p.number, FirstOffset: p.store(f)}, rows.Commit()
+}
+
+func (p *fakePartition) StreamStart([]byte) (layout.StreamStart, error) {
+	return layout.StreamStart{}, nil
 }
 
 func (p *fakePartition) AppendKeyless(_ context.Context, f *frame.Frame) error {

@@ -13,6 +13,25 @@ import (
 	"github.com/stela-db/stela/server/streams"
 )
 
+// serve carries out a forwarded request within the time that its caller has left.
+func (s *Store) serve(ctx context.Context, id record.Partition, timeout time.Duration, do func(context.Context, Partition) error) error {
+	p, err := s.config.Cluster.PartitionByID(id)
+	if err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	return do(ctx, p)
+}
+
+// checkResponse returns an error if what was read of a node's response was malformed.
+func checkResponse(r *rpc.Reader, node int32) error {
+	if r.Invalid {
+		return fmt.Errorf("malformed response from node %d: %w", node, apierr.ErrTimedOut)
+	}
+	return nil
+}
+
 // forwardAppend sends an append to the partition's leader.
 //
 //	request:  partition, expected version, timeout, batch
@@ -30,10 +49,7 @@ func (s *Store) forwardAppend(ctx context.Context, node int32, p Partition, batc
 	result := AppendResult{
 		FirstVersion: r.Int(), LastVersion: r.Int(), Partition: p.Number(), FirstOffset: record.Offset(r.Int()), Duplicate: r.Bool(),
 	}
-	if r.Invalid {
-		return AppendResult{}, fmt.Errorf("malformed response from node %d: %w", node, apierr.ErrTimedOut)
-	}
-	return result, nil
+	return result, checkResponse(r, node)
 }
 
 func (s *Store) handleAppend(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
@@ -41,30 +57,26 @@ func (s *Store) handleAppend(ctx context.Context, r *rpc.Reader, w *rpc.Writer) 
 	if r.Invalid || record.CheckBatch(r.Buf) != nil {
 		return fmt.Errorf("malformed append request: %w", apierr.ErrInvalidRequest)
 	}
-	p, err := s.config.Cluster.PartitionByID(id)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	f := s.config.Pool.Get(len(r.Buf))
-	defer f.Release()
-	copy(f.Bytes(), r.Buf)
-	result, err := s.appendLocal(ctx, p, f, expected)
-	if err != nil {
-		return err
-	}
-	w.Int(result.FirstVersion)
-	w.Int(result.LastVersion)
-	w.Int(int64(result.FirstOffset))
-	w.Bool(result.Duplicate)
-	return nil
+	return s.serve(ctx, id, timeout, func(ctx context.Context, p Partition) error {
+		f := s.config.Pool.Get(len(r.Buf))
+		defer f.Release()
+		copy(f.Bytes(), r.Buf)
+		result, err := s.appendLocal(ctx, p, f, expected)
+		if err != nil {
+			return err
+		}
+		w.Int(result.FirstVersion)
+		w.Int(result.LastVersion)
+		w.Int(int64(result.FirstOffset))
+		w.Bool(result.Duplicate)
+		return nil
+	})
 }
 
 // forwardRead sends a read to the partition's leader.
 //
 //	request:  partition, key, from, limit, backward, until (-1 for none), minimum version, timeout
-//	response: last version, events
+//	response: last version, events, start (only if the stream is truncated)
 func (s *Store) forwardRead(ctx context.Context, node int32, p Partition, request *ReadRequest) (Slice, error) {
 	until := int64(-1)
 	if !request.Until.IsZero() {
@@ -84,13 +96,13 @@ func (s *Store) forwardRead(ctx context.Context, node int32, p Partition, reques
 		return Slice{}, err
 	}
 	slice := Slice{LastVersion: r.Int(), Events: r.Events()}
-	if r.Invalid {
-		return Slice{}, fmt.Errorf("malformed response from node %d: %w", node, apierr.ErrTimedOut)
+	if len(r.Buf) > 0 {
+		slice.Start = r.Int()
 	}
 	for i := range slice.Events {
 		slice.Events[i].Partition = p.Number()
 	}
-	return slice, nil
+	return slice, checkResponse(r, node)
 }
 
 func (s *Store) handleRead(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
@@ -104,19 +116,19 @@ func (s *Store) handleRead(ctx context.Context, r *rpc.Reader, w *rpc.Writer) er
 	if r.Invalid || request.Limit < 1 || request.Limit > MaxReadEvents {
 		return fmt.Errorf("malformed read request: %w", apierr.ErrInvalidRequest)
 	}
-	p, err := s.config.Cluster.PartitionByID(id)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	slice, err := s.readLocal(ctx, p, &request)
-	if err != nil {
-		return err
-	}
-	w.Int(slice.LastVersion)
-	if w.Events(slice.Events); len(*w) > rpc.MaxBytes {
-		return fmt.Errorf("event of %d bytes, read it from its leader, node %d: %w", len(*w), s.config.Node, apierr.ErrMessageTooLarge)
-	}
-	return nil
+	return s.serve(ctx, id, timeout, func(ctx context.Context, p Partition) error {
+		slice, err := s.readLocal(ctx, p, &request)
+		if err != nil {
+			return err
+		}
+		w.Int(slice.LastVersion)
+		w.Events(slice.Events)
+		if slice.Start > 0 {
+			w.Int(slice.Start)
+		}
+		if len(*w) > rpc.MaxBytes {
+			return fmt.Errorf("event of %d bytes, read it from its leader, node %d: %w", len(*w), s.config.Node, apierr.ErrMessageTooLarge)
+		}
+		return nil
+	})
 }

@@ -56,15 +56,12 @@ func (s *Store) List(ctx context.Context, request *ListRequest) (StreamPage, err
 	case len(request.Prefix) > streams.MaxKeyBytes:
 		return StreamPage{}, fmt.Errorf("prefix of %d bytes, limit %d: %w", len(request.Prefix), streams.MaxKeyBytes, apierr.ErrInvalidRequest)
 	}
-	topic, err := s.config.Cluster.Topic(request.Topic)
-	if err == nil && !topic.Options.EventStore {
-		err = apierr.ErrNotEventStore
-	}
-	if err == nil && request.After != nil && request.After.Topic != topic.ID {
-		err = ErrOtherTopic
-	}
+	topic, err := s.topic(request.Topic)
 	if err != nil {
-		return StreamPage{}, fmt.Errorf("topic %q: %w", request.Topic, err)
+		return StreamPage{}, err
+	}
+	if request.After != nil && request.After.Topic != topic.ID {
+		return StreamPage{}, fmt.Errorf("topic %q: %w", request.Topic, ErrOtherTopic)
 	}
 	number, lookup := int32(0), streamLookup{prefix: request.Prefix}
 	if request.After != nil {
@@ -152,14 +149,22 @@ func (s *Store) forwardList(ctx context.Context, node int32, p Partition, lookup
 	if err != nil {
 		return nil, err
 	}
-	var found []index.Stream
-	for len(r.Buf) > 0 && !r.Invalid {
-		found = append(found, index.Stream{Key: string(r.Bytes()), Version: r.Int()})
+	return readStreams(r), checkResponse(r, node)
+}
+
+// writeStreams ends a message with the key and the version of each stream.
+func writeStreams(w *rpc.Writer, list []index.Stream) {
+	for _, stream := range list {
+		w.Bytes([]byte(stream.Key))
+		w.Int(stream.Version)
 	}
-	if r.Invalid {
-		return nil, fmt.Errorf("malformed response from node %d: %w", node, apierr.ErrTimedOut)
+}
+
+func readStreams(r *rpc.Reader) (list []index.Stream) {
+	for len(r.Buf) > 0 {
+		list = append(list, index.Stream{Key: string(r.Bytes()), Version: r.Int()})
 	}
-	return found, nil
+	return list
 }
 
 func (s *Store) handleList(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
@@ -172,16 +177,9 @@ func (s *Store) handleList(ctx context.Context, r *rpc.Reader, w *rpc.Writer) er
 	if r.Invalid || lookup.limit < 1 || lookup.limit > maxStreamsPerLookup {
 		return fmt.Errorf("malformed list request: %w", apierr.ErrInvalidRequest)
 	}
-	p, err := s.config.Cluster.PartitionByID(id)
-	if err != nil {
+	return s.serve(ctx, id, timeout, func(ctx context.Context, p Partition) error {
+		found, err := s.listLocal(ctx, p, lookup)
+		writeStreams(w, found)
 		return err
-	}
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	found, err := s.listLocal(ctx, p, lookup)
-	for _, stream := range found {
-		w.Bytes([]byte(stream.Key))
-		w.Int(stream.Version)
-	}
-	return err
+	})
 }

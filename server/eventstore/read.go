@@ -40,6 +40,7 @@ type ReadRequest struct {
 type Slice struct {
 	Events      []streams.StoredEvent
 	LastVersion int64 // the stream's newest version, -1 for an empty stream
+	Start       int64 // the first version that is not truncated; a read skips the earlier ones
 }
 
 // Read reads a part of a stream. An empty stream is not an error. Read may return fewer events than
@@ -78,8 +79,12 @@ func (s *Store) readLocal(ctx context.Context, p Partition, request *ReadRequest
 	if err != nil {
 		return Slice{}, err
 	}
+	start, err := p.StreamStart(request.Key)
+	if err != nil {
+		return Slice{}, err
+	}
 	r := eventReader{store: s, partition: p, key: request.Key}
-	slice := Slice{LastVersion: head}
+	slice := Slice{LastVersion: head, Start: start.Start}
 	from, size := request.From, 0
 	last := int64(math.MaxInt64)
 	if !request.Until.IsZero() {
@@ -92,6 +97,8 @@ func (s *Store) readLocal(ctx context.Context, p Partition, request *ReadRequest
 			from = head
 		}
 		from = min(from, last)
+	} else {
+		from = max(from, slice.Start)
 	}
 	for from >= 0 && len(slice.Events) < request.Limit {
 		count := min(request.Limit-len(slice.Events), maxVersionsPerLookup)
@@ -103,7 +110,7 @@ func (s *Store) readLocal(ctx context.Context, p Partition, request *ReadRequest
 			break
 		}
 		for i := range versions {
-			if versions[i].Version > last {
+			if versions[i].Version > last || versions[i].Version < slice.Start {
 				return slice, nil
 			}
 			event, err := r.event(&versions[i])

@@ -40,6 +40,8 @@ type Config struct {
 
 // A Cluster finds topics and partitions in this node's metadata. Its errors go to the client.
 type Cluster interface {
+	// Supports may wait for a moment, while a new cluster agrees on its feature level.
+	Supports(context.Context, meta.Feature) bool
 	Topic(name string) (*meta.Topic, error)
 	Partition(topic *meta.Topic, number int32) (Partition, error)
 	PartitionByID(id record.Partition) (Partition, error)
@@ -57,6 +59,12 @@ type Partition interface {
 	Append(ctx context.Context, batch *frame.Frame, expected streams.Expected) (AppendResult, error)
 	// AppendKeyless is like Append for records that belong to no stream.
 	AppendKeyless(ctx context.Context, batch *frame.Frame) error
+	// AppendAtomic is like Append for any number of streams. After an error, a must not be used.
+	AppendAtomic(ctx context.Context, batch *frame.Frame, a *streams.Atomic) (AtomicResult, error)
+	// Truncate appends a marker event together with a truncation, and returns the marker's version.
+	Truncate(ctx context.Context, marker *frame.Frame, expected streams.Expected, t *layout.Truncation) (int64, error)
+	// StreamStart returns where a stream begins.
+	StreamStart(key []byte) (layout.StreamStart, error)
 
 	// VerifyLeadership returns nil once a majority has confirmed that this node still leads.
 	VerifyLeadership(ctx context.Context) error
@@ -83,17 +91,32 @@ func New(config Config) *Store {
 	rpc.Handle(config.Transport, kinds.CallAppendStream, s.handleAppend)
 	rpc.Handle(config.Transport, kinds.CallReadStream, s.handleRead)
 	rpc.Handle(config.Transport, kinds.CallListStreams, s.handleList)
+	rpc.Handle(config.Transport, kinds.CallAppendAtomic, s.handleAtomic)
+	rpc.Handle(config.Transport, kinds.CallTruncateStream, s.handleTruncate)
+	rpc.Handle(config.Transport, kinds.CallPartitionEnd, s.handleEnd)
 	return s
 }
 
-// locate returns the partition that holds a stream.
-func (s *Store) locate(name string, key []byte) (Partition, error) {
+// errOldNodes rejects what needs a feature level that the cluster has not reached.
+var errOldNodes = fmt.Errorf("some nodes run an older release or have not joined yet; upgrade or start them first: %w", apierr.ErrUnsupported)
+
+// topic returns a topic that is an event store.
+func (s *Store) topic(name string) (*meta.Topic, error) {
 	topic, err := s.config.Cluster.Topic(name)
 	if err != nil {
 		return nil, fmt.Errorf("topic %q: %w", name, err)
 	}
 	if !topic.Options.EventStore {
 		return nil, fmt.Errorf("topic %q: %w", name, apierr.ErrNotEventStore)
+	}
+	return topic, nil
+}
+
+// locate returns the partition that holds a stream.
+func (s *Store) locate(name string, key []byte) (Partition, error) {
+	topic, err := s.topic(name)
+	if err != nil {
+		return nil, err
 	}
 	return s.config.Cluster.Partition(topic, streams.PartitionFor(key, len(topic.Partitions)))
 }

@@ -263,12 +263,13 @@ func TestReleasedMessages(t *testing.T) {
 		const thirtySeconds = "\xe0\xd4\x03"
 		request := appendOf("k", streams.ExpectNone, "a", "b")
 		request.Events[1].Time = time.UnixMilli(3)
-		batch, err := request.buildBatch(time.Now()).AppendBatch(nil, nil)
+		batch, err := s.encodeEvents(c.partitionOf("k"), request.Key, request.Events)
 		if err != nil {
 			t.Fatal(err)
 		}
+		defer batch.Release()
 		mustAppend(t, s, request)
-		check(kinds.CallAppendStream, "\x14\x01"+thirtySeconds+string(batch), "\x00\x00\x02\x00\x00")
+		check(kinds.CallAppendStream, "\x14\x01"+thirtySeconds+string(batch.Bytes()), "\x00\x00\x02\x00\x00")
 		mustRead(t, s, &ReadRequest{Topic: "events", Key: []byte("k"), From: 2, Limit: 1, Backward: true})
 		check(kinds.CallReadStream, "\x14\x02k\x04\x02\x02\x01\x00"+thirtySeconds, "\x00\x02\x02\x02\x00\x02\x06\x02b\x02\x0ace_id\x02b")
 	})

@@ -22,17 +22,19 @@ type permission struct {
 // permissions are by the names of the routes. A route without one is refused to everybody once there is access control. What a
 // request needs is what Kafka's requests for the same need.
 var permissions = map[string]permission{
-	"live":          {everybody: true},
-	"ready":         {everybody: true}, // the reasons are for those who may describe the cluster
-	"metrics":       {operation: access.Describe, resource: theCluster},
-	"openapi":       {},
-	"access":        {},
-	"cluster":       {operation: access.Describe, resource: theCluster},
-	"topics":        {}, // it lists those that the client may describe
-	"stream_append": {operation: access.Write, resource: topicOf},
-	"topic_read":    {operation: access.Read, resource: topicOf},
-	"stream_read":   {operation: access.Read, resource: topicOf},
-	"stream_list":   {operation: access.Read, resource: topicOf},
+	"live":            {everybody: true},
+	"ready":           {everybody: true}, // the reasons are for those who may describe the cluster
+	"metrics":         {operation: access.Describe, resource: theCluster},
+	"openapi":         {},
+	"access":          {},
+	"cluster":         {operation: access.Describe, resource: theCluster},
+	"topics":          {}, // it lists those that the client may describe
+	"stream_append":   {operation: access.Write, resource: topicOf},
+	"topic_append":    {operation: access.Write, resource: topicOf},
+	"stream_truncate": {operation: access.Delete, resource: topicOf},
+	"topic_read":      {operation: access.Read, resource: topicOf},
+	"stream_read":     {operation: access.Read, resource: topicOf},
+	"stream_list":     {operation: access.Read, resource: topicOf},
 }
 
 func theCluster(*httpserver.Request) access.Resource { return access.TheCluster }
@@ -106,7 +108,7 @@ func (s *Server) checkLease(r *httpserver.Request) error {
 // discardEvents removes everything that a response says about a stream.
 func discardEvents(response *fasthttp.Response) {
 	response.ResetBody()
-	for _, name := range []string{"ETag", "Stream-Version", "Link", cursorHeader} {
+	for _, name := range []string{"ETag", "Stream-Version", streamStartHeader, "Link", cursorHeader, positionHeader} {
 		response.Header.Del(name)
 	}
 }

@@ -19,6 +19,9 @@ type brokerAPI struct {
 	read          func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error)
 	appliedTopic  func(name string) (subscription.Topic, error)
 	list          func(context.Context, *eventstore.ListRequest) (eventstore.StreamPage, error)
+	appendAtomic  func(context.Context, *eventstore.AtomicRequest) (eventstore.AtomicResult, error)
+	truncate      func(context.Context, *eventstore.TruncateRequest) (eventstore.TruncateResult, error)
+	end           func(ctx context.Context, topic string) (record.Offset, error)
 	// topicID returns the ID of the topic that has this name now, or zero.
 	topicID func(name string) record.TopicID
 }
@@ -27,7 +30,8 @@ func newBrokerAPI(b *broker.Broker) brokerAPI {
 	return brokerAPI{
 		ready: b.Ready, awaitMetadata: b.Metadata().AwaitMetadata, append: withQuorum(b, b.Streams().Append), read: withQuorum(b, b.Streams().Read),
 		convert: b.Metadata().ConvertTopic, appliedTopic: b.AppliedTopic,
-		list: withQuorum(b, b.Streams().List),
+		list: withQuorum(b, b.Streams().List), appendAtomic: withQuorum(b, b.Streams().AppendAtomic),
+		truncate: withQuorum(b, b.Streams().Truncate), end: withQuorum(b, b.Streams().End),
 		topicID: func(name string) record.TopicID {
 			if topic := b.View().TopicByName(name); topic != nil {
 				return topic.ID

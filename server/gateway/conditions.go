@@ -154,6 +154,20 @@ func (c *appendConditions) allow(version int64) bool {
 	return c.expected == broker.ExpectAny || int64(c.expected) == version || c.expected == broker.ExpectExists && version >= 0
 }
 
+// attempt calls write with expected versions until one succeeds or the conditions cannot be met.
+func (c *appendConditions) attempt(write func(broker.Expected) error) error {
+	for expected := c.first(); ; {
+		err := write(expected)
+		conflict, again := errors.AsType[*broker.ConflictError](err)
+		if again {
+			expected, again = c.next(expected, conflict.Actual)
+		}
+		if !again {
+			return err
+		}
+	}
+}
+
 // first returns the expected version of the first attempt.
 func (c *appendConditions) first() broker.Expected {
 	switch {

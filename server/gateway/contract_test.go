@@ -157,7 +157,8 @@ func (d *document) checkReply(path, method string, got reply) {
 	}
 	if headers, ok := d.at(response, "headers").(map[string]any); ok {
 		for name := range headers {
-			if name != "Link" && got.header.Get(name) == "" && !(name == "ETag" && got.header.Get("Stream-Version") == "-1") {
+			optional := name == "Link" || d.at(headers, name, "required") == false
+			if !optional && got.header.Get(name) == "" && !(name == "ETag" && got.header.Get("Stream-Version") == "-1") {
 				d.t.Errorf("%s %s %d: no header %s", method, path, got.status, name)
 			}
 		}

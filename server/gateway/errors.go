@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -53,6 +54,9 @@ func errorMappings() []errorMapping {
 		{meta.ErrUnknownTopicID, notFound, "unknown-topic", "no such topic", false},
 		{meta.ErrInvalidTopic, badRequest, "invalid-topic", "invalid topic name", false},
 		{broker.ErrNotEventStore, conflict, "not-event-store", "the topic is not an event store", false},
+		{eventstore.ErrSeveralPartitions, conflict, "several-partitions", "the topic has several partitions", false},
+		{eventstore.ErrNoTagIndex, conflict, "tags-not-indexed", "the topic does not index tags", false},
+		{eventstore.ErrOtherTopic, badRequest, "invalid-cursor", "invalid cursor", false},
 		{broker.ErrNotLeader, unavailable, "no-leader", "the partition has no reachable leader", true},
 		{broker.ErrLeaderNotAvailable, unavailable, "no-leader", "the partition has no reachable leader", true},
 		{broker.ErrNotController, unavailable, "no-leader", "the metadata has no reachable leader", true},

@@ -61,11 +61,8 @@ type sentEvent struct {
 // parseEvents parses a batch, or with single one event. The result refers to body. Errors say which event is
 // invalid and why.
 func parseEvents(body []byte, single bool) ([]eventstore.Event, error) {
-	body, err := charset.Decode(body)
+	body, err := decodeJSON(body)
 	if err != nil {
-		return nil, fmt.Errorf("the body is not valid utf-8: %w", err)
-	}
-	if err := checkJSON(body); err != nil {
 		return nil, err
 	}
 	first := body[skipSpace(body, 0)]
@@ -82,9 +79,23 @@ func parseEvents(body []byte, single bool) ([]eventstore.Event, error) {
 	if first != '[' {
 		return nil, errors.New("the body must be a json array of events")
 	}
+	return parseBatch(body)
+}
+
+// decodeJSON returns a body as valid JSON in UTF-8.
+func decodeJSON(body []byte) ([]byte, error) {
+	body, err := charset.Decode(body)
+	if err != nil {
+		return nil, fmt.Errorf("the body is not valid utf-8: %w", err)
+	}
+	return body, checkJSON(body)
+}
+
+// parseBatch parses a valid JSON array of events.
+func parseBatch(array []byte) ([]eventstore.Event, error) {
 	var events []eventstore.Event
 	seen := map[string]int{}
-	for element := range elements(body) {
+	for element := range elements(array) {
 		if len(events) == eventstore.MaxAppendEvents {
 			return nil, fmt.Errorf("more than %d events in one append", eventstore.MaxAppendEvents)
 		}
@@ -269,6 +280,8 @@ func (a *attribute) check() error {
 		return cloudevents.CheckValue(a.name, a.text)
 	case cloudevents.IsCore(a.name):
 		return fmt.Errorf("attribute %s must be a string", a.name)
+	case a.name == "tags" && a.raw[0] == '[':
+		return errors.New(`attribute tags must be one string such as "course:c1,student:s1", because CloudEvents has no lists`)
 	case !cloudevents.IsLiteral(a.text):
 		return fmt.Errorf("attribute %s must be a string, a number or a boolean, and a number must be an integer of 32 bits", a.name)
 	}

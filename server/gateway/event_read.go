@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/cloudevents"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/tags"
 )
 
 // maxReadDepth bounds the nesting of data that is returned as JSON. It leaves room for the
@@ -157,7 +158,7 @@ func (w *eventWriter) add(a attribute) {
 // finish adds the required attributes that are missing, and those of the server. The record's
 // timestamp replaces an invalid time and, with needsTime, a missing one.
 func (w *eventWriter) finish(topic string, e *broker.StreamEvent, needsTime bool) {
-	w.add(attribute{name: "type", text: "record"})
+	w.add(attribute{name: "type", text: tags.DefaultType})
 	if !w.has("source") {
 		w.add(attribute{name: "source", text: "/topics/" + topic})
 	}

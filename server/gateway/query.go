@@ -27,21 +27,19 @@ func parseQuery(query []byte, allowed ...string) (map[string]string, error) {
 	return parameters, nil
 }
 
-// parseFilterQuery is like parseQuery, for reads of events, which may name several types.
+// parseFilterQuery is like parseQuery, for reads of events, which may name several types and tags.
 func parseFilterQuery(r *httpserver.Request, allowed ...string) (url.Values, error) {
 	query, err := url.ParseQuery(string(r.HTTP.URI().QueryString()))
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("query: %w", err)
-	case query.Has("tag"):
-		return nil, errors.New("tags are not supported; filter by type, or by a prefix of the key")
 	case slices.Contains(query["type"], ""):
 		return nil, errors.New("type is empty; name an event type, or leave the parameter out")
 	}
 	return query, checkParameters(query, allowed)
 }
 
-// checkParameters rejects parameters that are not allowed, and repetitions of any but type.
+// checkParameters rejects parameters that are not allowed, and repetitions of any but type and tag.
 func checkParameters(values url.Values, allowed []string) error {
 	for name, all := range values {
 		switch {
@@ -49,7 +47,7 @@ func checkParameters(values url.Values, allowed []string) error {
 			return fmt.Errorf("query parameter %q: there are none here", name)
 		case !slices.Contains(allowed, name):
 			return fmt.Errorf("query parameter %q: there are only %s", name, strings.Join(allowed, ", "))
-		case len(all) > 1 && name != "type":
+		case len(all) > 1 && name != "type" && name != "tag":
 			return fmt.Errorf("query parameter %s is given %d times", name, len(all))
 		}
 	}

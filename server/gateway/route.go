@@ -33,10 +33,10 @@ func (s *Server) addRoutes() {
 	serve("GET", stream, "stream_read", s.throttle(access.ConsumerByteRate, s.read))
 	serve("GET", "/v1/topics/{topic+}/streams", "stream_list", s.throttle(access.ConsumerByteRate, s.listStreams))
 	serve("GET", "/v1/topics/{topic+}/events", "topic_read", s.throttle(access.ConsumerByteRate, s.readTopic))
-	hint("DELETE", stream, "events of a stream cannot be deleted; to delete all of a topic, delete the topic (stela topic delete)")
+	serve("POST", "/v1/topics/{topic+}/append", "topic_append", s.throttle(access.ProducerByteRate, s.appendAtomic))
+	serve("DELETE", stream, "stream_truncate", s.throttle(access.ProducerByteRate, s.truncateStream))
 	hint("PUT", stream, "append with POST and Expected-Version")
 	hint("PATCH", stream, "append with POST and Expected-Version")
-	hint("POST", "/v1/topics/{topic+}/append", "an append goes to one stream: POST /v1/topics/{topic}/streams/{stream}")
 }
 
 // observe updates the metrics after a request.

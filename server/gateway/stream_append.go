@@ -27,12 +27,6 @@ func (s *Server) append(r *httpserver.Request) error {
 	if n := len(r.Variable("stream")); n > broker.MaxKeyBytes {
 		return badRequest("the stream's name has %d bytes, limit %d", n, broker.MaxKeyBytes)
 	}
-	for _, encoding := range r.HTTP.Request.Header.PeekAll("Content-Encoding") {
-		if len(encoding) > 0 && !strings.EqualFold(string(encoding), "identity") {
-			return newProblem(fasthttp.StatusUnsupportedMediaType, "unsupported-media-type", "unsupported media type",
-				"content-encoding %q: send the body as it is", truncate(string(encoding)))
-		}
-	}
 	binary := isBinary(&r.HTTP.Request.Header)
 	var single bool
 	var err error
@@ -66,8 +60,12 @@ func (s *Server) append(r *httpserver.Request) error {
 		return s.appendNothing(r, &conditions)
 	}
 	resume := use.pause()
-	result, err := s.appendIf(r, &conditions, &eventstore.AppendRequest{
-		Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), Events: events,
+	var result eventstore.AppendResult
+	err = conditions.attempt(func(expected broker.Expected) (err error) {
+		result, err = s.appendOrConvert(r, &eventstore.AppendRequest{
+			Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), Expected: expected, Events: events,
+		})
+		return err
 	})
 	resume()
 	if err != nil {
@@ -88,21 +86,6 @@ func (s *Server) append(r *httpserver.Request) error {
 	b = strconv.AppendInt(b, int64(result.FirstOffset), 10)
 	respondJSON(r, status, append(b, '}'))
 	return nil
-}
-
-// appendIf appends events if the stream meets the conditions.
-func (s *Server) appendIf(r *httpserver.Request, conditions *appendConditions, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
-	request.Expected = conditions.first()
-	for {
-		result, err := s.appendOrConvert(r, request)
-		conflict, again := errors.AsType[*broker.ConflictError](err)
-		if again {
-			request.Expected, again = conditions.next(request.Expected, conflict.Actual)
-		}
-		if !again {
-			return result, err
-		}
-	}
 }
 
 // appendOrConvert appends events, and converts an ordinary topic to an event store first. That
@@ -161,13 +144,17 @@ func (s *Server) appendError(r *httpserver.Request, err error, conditions *appen
 		expected = "another entity tag"
 		p.Detail = fmt.Sprintf("the stream is at version %d, and its entity tag does not meet If-Match or If-None-Match", conflict.Actual)
 	}
+	stream := string(conflict.Key)
+	if conflict.Key == nil {
+		stream = r.Variable("stream")
+		setVersion(&r.HTTP.Response, conditions.topic, conflict.Actual)
+	}
 	p.Members = []httpserver.Member{
-		{Name: "stream", Value: httpserver.AppendString(nil, r.Variable("stream"))},
+		{Name: "stream", Value: httpserver.AppendString(nil, stream)},
 		{Name: "expected", Value: httpserver.AppendString(nil, expected)},
 		{Name: "actual", Value: strconv.AppendInt(nil, conflict.Actual, 10)},
 		{Name: "events", Value: s.appendUnseenEvents(p, r.Variable("topic"), unseen)},
 	}
-	setVersion(&r.HTTP.Response, conditions.topic, conflict.Actual)
 	return p
 }
 
@@ -198,6 +185,12 @@ func isSingleEvent(header *fasthttp.RequestHeader) (single bool, err error) {
 
 // body reads the request's body once there is memory for it. release releases that memory.
 func (s *Server) body(r *httpserver.Request) (body []byte, release func(), err error) {
+	for _, encoding := range r.HTTP.Request.Header.PeekAll("Content-Encoding") {
+		if len(encoding) > 0 && !strings.EqualFold(string(encoding), "identity") {
+			return nil, nil, newProblem(fasthttp.StatusUnsupportedMediaType, "unsupported-media-type", "unsupported media type",
+				"content-encoding %q: send the body as it is", truncate(string(encoding)))
+		}
+	}
 	defer quotaOf(r).pause()()
 	limit := s.config.MaxBodyBytes
 	size := r.HTTP.Request.Header.ContentLength() // negative for a chunked body

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"math"
 	"net/url"
-	"slices"
 	"strconv"
 	"time"
 
@@ -133,7 +132,7 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 	if versionOnly {
 		limit, next = 0, 0
 	}
-	skipped, skippedBytes := 0, 0
+	selected, skipped, skippedBytes := ofTypes(types), 0, 0
 	for first := true; ; first = false {
 		page := *request
 		// One event beyond the limit shows whether any remain, which the version does not with until.
@@ -142,6 +141,14 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 		got, err := s.broker.read(r.Context, &page)
 		if err != nil {
 			return nil, s.readProblem(request, err)
+		}
+		if got.Start > 0 {
+			r.HTTP.Response.Header.Set(streamStartHeader, strconv.FormatInt(got.Start, 10))
+			// A later page counts too, since a concurrent truncation would leave a gap in the response.
+			if wanted := !first || r.HTTP.QueryArgs().Has("from"); wanted && !versionOnly && next >= 0 && next < got.Start {
+				setVersion(&r.HTTP.Response, topic, got.LastVersion)
+				return nil, truncatedProblem(next, got.Start)
+			}
 		}
 		if first {
 			lastVersion = got.LastVersion
@@ -160,7 +167,7 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 				return finishRead(r, body, topic, lastVersion)
 			}
 			next = step(e.Version, request.Backward)
-			if len(types) > 0 && !slices.Contains(types, storedType(e)) {
+			if !selected.Matches(e.Headers, e.Value) {
 				skipped, skippedBytes = skipped+1, skippedBytes+len(e.Value)
 				continue
 			}
@@ -169,7 +176,7 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 			}
 			body = appendEvent(body, request.Topic, e)
 		}
-		if len(got.Events) == 0 || next < 0 || next > lastVersion {
+		if len(got.Events) == 0 || next < got.Start || next > lastVersion {
 			break
 		}
 	}
@@ -186,10 +193,14 @@ func step(version int64, backward bool) int64 {
 func finishRead(r *httpserver.Request, body []byte, topic record.TopicID, lastVersion int64) ([]byte, error) {
 	setVersion(&r.HTTP.Response, topic, lastVersion)
 	if lastVersion < 0 {
-		return nil, newProblem(fasthttp.StatusNotFound, "no-stream", "no such stream",
-			"topic %s has no event with the key %q", r.Variable("topic"), truncate(r.Variable("stream")))
+		return nil, noStream(r)
 	}
 	return append(body, ']', '\n'), nil
+}
+
+func noStream(r *httpserver.Request) *problem {
+	return newProblem(fasthttp.StatusNotFound, "no-stream", "no such stream",
+		"topic %s has no event with the key %q", r.Variable("topic"), truncate(r.Variable("stream")))
 }
 
 // setNextLink sets the link to the events from a version on. remaining is how many events the response
@@ -213,16 +224,23 @@ func setNextLink(r *httpserver.Request, request *eventstore.ReadRequest, types [
 
 // readProblem returns the error of a read. A wait for a version that ended too early has an error of its own.
 func (s *Server) readProblem(request *eventstore.ReadRequest, err error) error {
-	ended := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, broker.ErrTimedOut)
-	switch {
-	case ended && request.MinVersion >= 0:
+	if endedEarly(err) && request.MinVersion >= 0 {
 		p := newProblem(fasthttp.StatusServiceUnavailable, "version-not-reached", "the stream does not have this version yet",
 			"version %d did not appear within %s", request.MinVersion, s.config.RequestTimeout)
 		p.RetryAfter = 1
 		return p
-	case ended:
-		// The outcome of a read cannot be unknown, so broker.ErrTimedOut, which would give 504, is not
-		// wrapped.
+	}
+	return definite(err)
+}
+
+func endedEarly(err error) bool {
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, broker.ErrTimedOut)
+}
+
+// definite returns the error of a request that changes nothing. Its outcome cannot be unknown, so
+// the result does not wrap broker.ErrTimedOut, which would give 504.
+func definite(err error) error {
+	if endedEarly(err) {
 		return fmt.Errorf("%w: %s", broker.ErrLeaderNotAvailable, err.Error())
 	}
 	return err

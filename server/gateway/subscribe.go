@@ -103,7 +103,7 @@ func (s *Server) subscribeToStream(r *httpserver.Request) error {
 	if err != nil {
 		return err
 	}
-	reader, err := subscription.NewStreamReader(topic, key, from, filterOf(query))
+	reader, err := subscription.NewStreamReader(topic, key, from, filterOf("", ofTypes(query["type"])))
 	if err != nil {
 		return err
 	}

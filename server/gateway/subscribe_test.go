@@ -3,6 +3,7 @@ package gateway
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -15,6 +16,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/tags"
 )
 
 // A fixedTopic has one stream whose events all have the same value.
@@ -45,6 +47,12 @@ func (f fixedTopic) Versions(_ int32, _ []byte, from int64, limit int, _ bool) (
 	}
 	return all, nil
 }
+
+func (fixedTopic) StreamStart(int32, []byte) (int64, error) { return 0, nil }
+
+func (fixedTopic) IndexesTags() bool { return false }
+
+func (fixedTopic) SeekTags(int32, func(tags.Seeker) error) error { return errors.ErrUnsupported }
 
 func (fixedTopic) Await(ctx context.Context, _ []subscription.End) { <-ctx.Done() }
 

@@ -7,19 +7,22 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"strings"
 	"unicode/utf8"
 
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/subscription"
+	"github.com/stela-db/stela/server/tags"
 )
 
-// cursorHeader has the position after a page of a topic's events.
-const cursorHeader = "Cursor"
+const (
+	// cursorHeader has the position after a page of a topic's events.
+	cursorHeader = "Cursor"
+	// positionHeader has the same position as a number, if the topic has one partition.
+	positionHeader = "Position"
+)
 
 // A topicRead is a request for the events of a topic.
 type topicRead struct {
@@ -27,7 +30,7 @@ type topicRead struct {
 	after    string
 	backward bool
 	limit    int
-	filter   subscription.Filter
+	selected tags.Query
 }
 
 // readTopic returns events of all streams of a topic, or subscribes to them.
@@ -46,12 +49,16 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 	if err != nil {
 		return err
 	}
-	reader, err := subscription.NewTopicReader(topic, request.after, request.filter)
+	use := quotaOf(r)
+	resume := use.pause()
+	if err := s.awaitAcknowledged(r, topic); err != nil {
+		return err
+	}
+	reader, err := subscription.NewTopicReader(topic, request.after, filterOf(request.query.Get("prefix"), request.selected))
 	if err != nil {
 		return cursorProblem(err)
 	}
-	use := quotaOf(r)
-	resume := use.pause()
+	reader.UseIndex(request.selected)
 	if err := reader.AwaitCursor(r.Context); err != nil {
 		return cursorProblem(err)
 	}
@@ -87,6 +94,9 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 	header := &r.HTTP.Response.Header
 	header.SetContentType(contentBatch)
 	header.Set(cursorHeader, page.Position)
+	if topic.Partitions() == 1 {
+		header.Set(positionHeader, strconv.FormatInt(int64(page.Offset(0)), 10))
+	}
 	if page.More {
 		request.query.Set("after", page.Position)
 		header.Set("Link", "<"+string(r.HTTP.URI().PathOriginal())+"?"+request.query.Encode()+`>; rel="next"`)
@@ -98,11 +108,14 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 }
 
 func parseTopicRead(r *httpserver.Request, live bool) (*topicRead, error) {
-	query, err := parseFilterQuery(r, "type", "prefix", "after", "direction", "limit")
+	query, err := parseFilterQuery(r, "type", "tag", "query", "prefix", "after", "direction", "limit")
 	if err != nil {
 		return nil, err
 	}
-	request := &topicRead{query: query, after: query.Get("after"), limit: defaultLimit, filter: filterOf(query)}
+	request := &topicRead{query: query, after: query.Get("after"), limit: defaultLimit}
+	if request.selected, err = parseSelection(query); err != nil {
+		return nil, err
+	}
 	if id := r.HTTP.Request.Header.Peek(lastEventID); live && len(id) > 0 {
 		request.after = string(id)
 	}
@@ -120,39 +133,17 @@ func parseTopicRead(r *httpserver.Request, live bool) (*topicRead, error) {
 	return request, nil
 }
 
-// filterOf returns the filter that the parameters type and prefix describe.
-func filterOf(query url.Values) subscription.Filter {
-	prefix, types := []byte(query.Get("prefix")), query["type"]
-	return func(e *subscription.Event) bool {
-		return bytes.HasPrefix(e.Key, prefix) && (len(types) == 0 || slices.Contains(types, storedType(&e.StoredEvent)))
+// awaitAcknowledged waits until this node has all acknowledged events of a topic that indexes tags.
+// Writers decide by such reads, and a stale one would make them conflict with their own last append.
+func (s *Server) awaitAcknowledged(r *httpserver.Request, topic subscription.Topic) error {
+	if !topic.IndexesTags() {
+		return nil
 	}
-}
-
-// storedType returns the type that appendEvent gives an event, usually without encoding it.
-func storedType(e *broker.StreamEvent) string {
-	var name []byte
-	structured := false
-	for _, h := range e.Headers {
-		switch {
-		case string(h.Key) == headerPrefix+"type" && name == nil:
-			name = h.Value
-		case string(h.Key) == headerContentType:
-			structured = strings.Contains(strings.ToLower(string(h.Value)), contentEvent)
-		}
+	end, err := s.broker.end(r.Context, r.Variable("topic"))
+	if err != nil {
+		return definite(err)
 	}
-	if !structured && len(name) > 0 {
-		return string(name)
-	}
-	if !structured {
-		e = &broker.StreamEvent{Headers: e.Headers} // The data is not needed.
-	}
-	for member, value := range members(appendEvent(nil, "", e)) {
-		if string(member) == `"type"` && value[0] == '"' {
-			text, _ := unquote(value) // A malformed type matches no filter.
-			return text
-		}
-	}
-	return ""
+	return cursorProblem(subscription.AwaitOffset(r.Context, topic, 0, end))
 }
 
 // cursorProblem returns the response to an error that may concern a cursor.

@@ -30,6 +30,7 @@ type PartitionRow struct {
 	Compacted cleaner.Compacted
 
 	Transactional bool // the partition has rows of transactions
+	Truncated     bool // the partition has rows of truncated streams
 
 	// Converted means that the topic became an event store after it was created, and that the
 	// partition's conversion has begun. No record is deleted from then on.
@@ -50,6 +51,7 @@ const (
 	flagTransactional
 	flagConverted
 	flagIndexing
+	flagTruncated
 )
 
 // Append appends the value of a kinds.RowPartition.
@@ -69,6 +71,9 @@ func (r *PartitionRow) Append(dst []byte) []byte {
 	}
 	if r.Indexing {
 		flags |= flagIndexing
+	}
+	if r.Truncated {
+		flags |= flagTruncated
 	}
 	dst = append(dst, flags)
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.LogStart))
@@ -97,6 +102,7 @@ func ParsePartitionRow(b []byte) (PartitionRow, error) {
 		Transactional:  b[0]&flagTransactional != 0,
 		Converted:      b[0]&flagConverted != 0,
 		Indexing:       b[0]&flagIndexing != 0,
+		Truncated:      b[0]&flagTruncated != 0,
 		LogStart:       record.Offset(binary.LittleEndian.Uint64(b[1:])),
 		HighWatermark:  record.Offset(binary.LittleEndian.Uint64(b[9:])),
 		LastIndex:      record.Index(binary.LittleEndian.Uint64(b[17:])),

@@ -67,8 +67,11 @@ func (m *StateMachine) replaceConfigs(r *AlterConfigs) ([][]byte, Response, erro
 			configs[c.Name] = *c.Value
 		}
 		t.requested = maps.Clone(configs)
-		if _, named := configs[KeyEventStore]; !named && t.topic != nil && isEventStore(t.configs) {
-			configs[KeyEventStore] = "true" // It is described as read-only, so tools leave it out.
+		for _, name := range []string{KeyEventStore, KeyEventTags} {
+			on, _ := parseBool(t.configs[name])
+			if _, named := configs[name]; on && !named {
+				configs[name] = "true" // It is described as read-only, so tools leave it out.
+			}
 		}
 		return configs, nil
 	})
@@ -229,6 +232,8 @@ func RequiredFeature(name string, value *string) Feature {
 		if parseLong(word, 0) > SmallBatchBytes {
 			return LargeBatches
 		}
+	case KeyEventTags:
+		return AtomicAppends
 	case KeyCleanupPolicy, "log." + KeyCleanupPolicy:
 		if word == "" {
 			return RelaxedConfigs

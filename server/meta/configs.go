@@ -22,6 +22,7 @@ type TopicOptions struct {
 	Compact           bool
 	Delete            bool
 	EventStore        bool
+	Tags              bool // the types and tags of events are indexed
 
 	MinInsyncReplicas int  // writes need that many replicas; 0: a majority, which is enough for the topic's value
 	MinInsyncEnforced bool // else the value is older than its meaning, and only a majority is needed
@@ -61,6 +62,7 @@ func (v *View) options(t *Topic) TopicOptions {
 		Compact:           slices.Contains(policies, policyCompact),
 		Delete:            slices.Contains(policies, policyDelete),
 		EventStore:        eventStore,
+		Tags:              hasTags(t.Configs),
 		MinInsyncReplicas: minInsync,
 		MinInsyncEnforced: enforced,
 
@@ -188,7 +190,7 @@ func (v *View) DescribeConfigs(configs map[string]string, names ...string) []Con
 		entries[i] = key.describe(&value, source)
 		// MirrorMaker copies every config that is not read-only, and Kafka rejects a topic with a
 		// config that it does not know.
-		entries[i].ReadOnly = key.Name == KeyEventStore
+		entries[i].ReadOnly = key.Name == KeyEventStore || key.Name == KeyEventTags
 		if source == SourceTopic {
 			entries[i].addNoEffect(v.overridden(key.Name, configs))
 		}

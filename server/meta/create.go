@@ -83,6 +83,12 @@ func (m *StateMachine) newTopic(now time.Time, r *CreateTopic) (*Topic, error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := checkTags(r, configs); err != nil {
+		return nil, err
+	}
+	if hasTags(configs) {
+		count = 1
+	}
 	return &Topic{
 		Name: r.Name, ID: m.newTopicID(), Created: now.UTC().Truncate(time.Millisecond),
 		Configs: configs, Marks: m.view.marksOf(configs, 0, true), Partitions: m.assignShards(count),
@@ -200,7 +206,7 @@ func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error
 		}
 		configs[c.Name] = *c.Value
 	}
-	if _, set := configs[KeyEventStore]; !set && (m.isEventStoreName(r.Name) || m.keepsOlderDefault(r)) {
+	if _, set := configs[KeyEventStore]; !set && (hasTags(configs) || m.isEventStoreName(r.Name) || m.keepsOlderDefault(r)) {
 		configs[KeyEventStore] = "true"
 	}
 	if isEventStore(configs) {

@@ -95,6 +95,9 @@ func checkNoRetention(topic string, requested map[string]string) error {
 // alterEventStore applies the rules of event stores to the new configs of a topic, and returns the
 // configs to store.
 func (m *StateMachine) alterEventStore(t *alterTarget, configs map[string]string, check ConversionCheck) (map[string]string, error) {
+	if hasTags(t.configs) != hasTags(configs) {
+		return nil, fmt.Errorf("%s is fixed when a topic is created; copy the events of %q to a new topic: %w", KeyEventTags, t.topic.Name, ErrPolicyViolation)
+	}
 	switch was, is := isEventStore(t.configs), isEventStore(configs); {
 	case !was && !is:
 		return configs, nil

@@ -38,6 +38,10 @@ const (
 	ConvertedTopics Feature = 5
 	// RelaxedConfigs allows an empty cleanup.policy, and spaces around values that are words.
 	RelaxedConfigs Feature = 5
+	// AtomicAppends allows appends to several streams, and topics that index the tags of events.
+	AtomicAppends Feature = 5
+	// TruncatedStreams allows a stream's first events to be hidden and erased.
+	TruncatedStreams Feature = 5
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

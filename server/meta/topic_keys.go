@@ -7,6 +7,7 @@ const (
 	KeyCleanupPolicy     = "cleanup.policy"
 	KeyCompressionType   = "compression.type"
 	KeyEventStore        = "eventstore.enable"
+	KeyEventTags         = "eventstore.tags"
 	KeyMaxMessageBytes   = "max.message.bytes"
 	KeyMinInsyncReplicas = "min.insync.replicas"
 	KeyRetentionBytes    = "retention.bytes"
@@ -90,6 +91,10 @@ func topicKeys() []ConfigKey {
 		{
 			Name: KeyEventStore, Type: TypeBoolean, Default: "false",
 			Documentation: "Whether records with the same key form a versioned stream that supports conditional appends. Such a topic keeps all records. Setting it on an existing topic indexes its records, and cannot be undone. It is described as read-only, so that MirrorMaker does not copy it.",
+		},
+		{
+			Name: KeyEventTags, Type: TypeBoolean, Default: "false",
+			Documentation: "Whether the types and tags of events are indexed, for fast queries and for appends with a condition. It can be set only when the topic is created, and makes it an event store with one partition.",
 		},
 		{
 			Name: "file.delete.delay.ms", Type: TypeLong, Default: "60000", synonyms: same("log.segment.delete.delay.ms"), check: atLeast(0),

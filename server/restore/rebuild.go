@@ -84,10 +84,13 @@ func (r *restorer) visit(e *replication.Committed, footer record.Footer) error {
 		return fmt.Errorf("entry %d: %w", e.Index, err)
 	}
 	for command := range footer.Commands() {
-		if command.Kind != kinds.CommandVersions {
-			continue
+		switch command.Kind {
+		case kinds.CommandVersions:
+			err = r.versions(command.Body)
+		case kinds.CommandTags:
+			err = r.tags(command)
 		}
-		if err := r.versions(command.Body); err != nil {
+		if err != nil {
 			return fmt.Errorf("entry %d: %w", e.Index, err)
 		}
 	}
@@ -189,4 +192,12 @@ func (r *restorer) versions(body []byte) error {
 		r.batch.PutVersion(r.ID, index.StreamVersion{Partition: partition, Key: key, Version: version, Offset: offset, EventID: id})
 		return nil
 	})
+}
+
+func (r *restorer) tags(command record.Command) error {
+	partition, _ := streams.PartitionOf(command) // VisitTags reports a malformed command.
+	if p, err := r.partition(partition); err != nil || p.row.Dropped {
+		return err
+	}
+	return streams.VisitTags(command.Body, r.batch.RestoreTag)
 }

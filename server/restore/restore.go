@@ -2,7 +2,7 @@
 // from a snapshot and the retained log entries before it.
 //
 // A snapshot holds only the rows that entries cannot reproduce: partitions, epochs, producers,
-// groups, transactions and the last stamp. Runs, stream versions and segment sums refer to this
+// groups, transactions and the last stamp. Runs, versions, tags and segment sums refer to this
 // node's log, so a restore rebuilds them. It fails with record.ErrCorrupt if the entries lack
 // records that the snapshot knows about.
 //

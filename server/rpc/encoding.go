@@ -61,15 +61,31 @@ func (w *Writer) Timeout(ctx context.Context) {
 // Timeout reads what Writer.Timeout wrote.
 func (r *Reader) Timeout() time.Duration { return time.Duration(r.Int()) * time.Millisecond }
 
-// count reads the length of a list. Each element takes at least one byte, which bounds the work
+// Count reads the length of a list. Each element takes at least one byte, which bounds the work
 // that a malformed message can cause.
-func (r *Reader) count() int64 {
+func (r *Reader) Count() int64 {
 	n := r.Int()
 	if n < 0 || n > int64(len(r.Buf)) {
 		r.Invalid, r.Buf = true, nil
 		return 0
 	}
 	return n
+}
+
+// Strings appends a list of strings.
+func (w *Writer) Strings(list []string) {
+	w.Int(int64(len(list)))
+	for _, s := range list {
+		w.Bytes([]byte(s))
+	}
+}
+
+// Strings reads what Writer.Strings wrote.
+func (r *Reader) Strings() (list []string) {
+	for range r.Count() {
+		list = append(list, string(r.Bytes()))
+	}
+	return list
 }
 
 // Events appends a list of events.
@@ -93,11 +109,11 @@ func (w *Writer) Events(events []streams.StoredEvent) {
 // Events reads what Writer.Events wrote.
 func (r *Reader) Events() []streams.StoredEvent {
 	var events []streams.StoredEvent
-	for n := r.count(); n > 0 && !r.Invalid; n-- {
+	for n := r.Count(); n > 0 && !r.Invalid; n-- {
 		e := streams.StoredEvent{
 			Version: r.Int(), Partition: int32(r.Int()), Offset: record.Offset(r.Int()), Timestamp: r.Int(), Value: r.Bytes(),
 		}
-		for headers := r.count(); headers > 0 && !r.Invalid; headers-- {
+		for headers := r.Count(); headers > 0 && !r.Invalid; headers-- {
 			e.Headers = append(e.Headers, record.Header{Key: r.Bytes(), Value: r.Bytes()})
 		}
 		events = append(events, e)
@@ -122,19 +138,14 @@ func (w *Writer) Members(m transaction.Members) {
 	for _, p := range m.Partitions {
 		w.Int(int64(p))
 	}
-	w.Int(int64(len(m.Groups)))
-	for _, g := range m.Groups {
-		w.Bytes([]byte(g))
-	}
+	w.Strings(m.Groups)
 }
 
 // Members reads what Writer.Members wrote.
 func (r *Reader) Members() (m transaction.Members) {
-	for range r.count() {
+	for range r.Count() {
 		m.Partitions = append(m.Partitions, record.Partition(r.Int()))
 	}
-	for range r.count() {
-		m.Groups = append(m.Groups, string(r.Bytes()))
-	}
+	m.Groups = r.Strings()
 	return m
 }

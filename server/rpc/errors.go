@@ -1,18 +1,22 @@
 package rpc
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/tags"
 )
 
 // The first byte of a response is one of these, or a code from errorCodes.
 const (
-	statusOK       byte = 0 // the result follows
-	statusConflict byte = 1 // the fields of a streams.ConflictError follow
-	statusOther    byte = 2 // the text of an error without a code follows
+	statusOK        byte = 0 // the result follows
+	statusConflict  byte = 1 // the fields of a streams.ConflictError follow
+	statusOther     byte = 2 // the text of an error without a code follows
+	statusCondition byte = 3 // the offset of a tags.ConditionError follows
 )
 
 // errorCodes numbers the errors that keep their identity across nodes. An error that wraps several
@@ -55,10 +59,18 @@ func encodeError(err error) []byte {
 		w.Int(int64(conflict.Expected))
 		w.Int(conflict.Actual)
 		without := len(w)
-		if w.Events(conflict.Unseen); len(w) > MaxBytes {
+		if w.Events(conflict.Unseen); len(w)+len(conflict.Key)+binary.MaxVarintLen32 > MaxBytes {
 			w = w[:without]
 			w.Events(nil)
 		}
+		if conflict.Key != nil {
+			w.Bytes(conflict.Key)
+		}
+		return w
+	}
+	if failed, ok := errors.AsType[*tags.ConditionError](err); ok {
+		w := Writer{statusCondition}
+		w.Int(int64(failed.Offset))
 		return w
 	}
 	for _, known := range errorCodes {
@@ -81,10 +93,15 @@ func decodeError(response []byte) error {
 	case statusConflict:
 		r := NewReader(response[1:])
 		conflict := &streams.ConflictError{Expected: streams.Expected(r.Int()), Actual: r.Int(), Unseen: r.Events()}
+		if len(r.Buf) > 0 {
+			conflict.Key = r.Bytes()
+		}
 		if r.Invalid {
 			return fmt.Errorf("malformed conflict response: %w", apierr.ErrVersionConflict)
 		}
 		return conflict
+	case statusCondition:
+		return &tags.ConditionError{Offset: record.Offset(NewReader(response[1:]).Int())}
 	}
 	for _, known := range errorCodes {
 		if known.code == response[0] {

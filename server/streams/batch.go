@@ -5,13 +5,14 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 )
 
 // A Batch is what the records of one record batch mean for streams.
 type Batch struct {
-	// VersionBytes is what the versions of the records take in an entry at most.
+	// VersionBytes is what the versions and tags of the records take in an entry at most.
 	VersionBytes int
 	// Conditional says that a record's header names an expected version.
 	Conditional bool
@@ -24,11 +25,15 @@ type Batch struct {
 	Duplicate bool
 	// ConflictRecord is, after a conflict, the first record of the key whose stream is at another version.
 	ConflictRecord int32
+	// IndexTags says that the topic has eventstore.tags. Set it before the first Add.
+	IndexTags bool
 
-	partition  int32 // of the topic, that the batch was sent to
-	partitions int   // of the topic
-	idempotent bool  // the producer numbers its batches, so that each has to stay where it was sent
-	appendOne  bool  // the request appends to one stream: all of its events or none
+	partition  int32           // of the topic, that the batch was sent to
+	partitions int             // of the topic
+	idempotent bool            // the producer numbers its batches, so that each has to stay where it was sent
+	appendOne  bool            // the request appends to one stream: all of its events or none
+	atomic     *Atomic         // the request appends to several streams, all events or none
+	hashes     []index.TagHash // of the types and tags of all records
 
 	records    []batchRecord
 	groups     []streamGroup
@@ -55,6 +60,8 @@ type batchRecord struct {
 	stored   bool        // the stream has the event already
 	original recentEvent // where, if stored
 	isRepeat bool        // the batch itself has the event before
+
+	hashes uint8 // how many of Batch.hashes are this record's
 }
 
 // A streamGroup is the records of one key.
@@ -109,6 +116,9 @@ func (b *Batch) Add(i int, r *record.Record) *apierr.Rejection {
 	b.groups[g].records = append(b.groups[g].records, int32(len(b.records)))
 	b.records = append(b.records, batchRecord{delta: r.OffsetDelta, group: int32(g), id: hashEventID(id), source: hashSource(source)})
 	b.VersionBytes += len(r.Key) + maxVersionBytes
+	if b.IndexTags {
+		return b.addTags(i, r)
+	}
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/lru"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/tags"
 )
 
 // Config is what a sequencer works with.
@@ -30,6 +31,7 @@ type Config struct {
 type Sequencer struct {
 	config  Config
 	streams *lru.Cache[streamKey, streamState]
+	tail    tags.Tail
 	body    []byte // of a command, reused
 }
 
@@ -44,7 +46,10 @@ func NewSequencer(config Config) *Sequencer {
 func (sq *Sequencer) isPinned(s *streamState) bool { return s.pinnedUntil > sq.config.Completed.Load() }
 
 // Clear forgets everything that was proposed.
-func (sq *Sequencer) Clear() { sq.streams.Clear() }
+func (sq *Sequencer) Clear() {
+	sq.streams.Clear()
+	sq.tail = tags.Tail{}
+}
 
 // Check decides about all streams of a batch that is to be part of a proposal. A stream at another version than expected is a
 // *ConflictError. When the whole batch was stored before, duplicate is true and original the base offset that it had.
@@ -54,6 +59,12 @@ func (sq *Sequencer) Clear() { sq.streams.Clear() }
 // An append to one stream is accepted or refused as a whole. A batch of a Kafka producer may hold events of many callers, some
 // of which were sent before in another batch: see RemoveStored.
 func (sq *Sequencer) Check(p record.Partition, sent record.Batch, batch *Batch, proposal uint64) (original record.Offset, duplicate bool, err error) {
+	if batch.atomic != nil {
+		if original, batch.Duplicate, err = sq.checkAtomic(p, batch, proposal); err != nil || batch.Duplicate {
+			batch.Unpin()
+		}
+		return original, batch.Duplicate, err
+	}
 	stored, err := sq.checkGroups(p, batch, proposal)
 	if err == nil && stored > 0 {
 		duplicate = stored == batch.count
@@ -75,12 +86,9 @@ func (sq *Sequencer) Check(p record.Partition, sent record.Batch, batch *Batch, 
 func (sq *Sequencer) checkGroups(p record.Partition, batch *Batch, proposal uint64) (stored int, err error) {
 	for g := range batch.groups {
 		group := &batch.groups[g]
-		state, err := sq.stream(p, group.key, group.expected)
-		if err != nil {
+		if err := sq.pin(p, group, proposal); err != nil {
 			return 0, err
 		}
-		group.state, group.previousPin = state, state.pinnedUntil
-		state.pinnedUntil = proposal
 		var conflict bool
 		if batch.appendOne {
 			batch.FirstVersion, conflict, err = sq.checkAppend(p, batch, group)
@@ -92,7 +100,7 @@ func (sq *Sequencer) checkGroups(p record.Partition, batch *Batch, proposal uint
 		}
 		if conflict {
 			batch.ConflictRecord = batch.records[group.records[0]].delta
-			return 0, fmt.Errorf("stream %q: %w", group.key, &ConflictError{Expected: group.expected, Actual: state.lastVersion})
+			return 0, fmt.Errorf("stream %q: %w", group.key, &ConflictError{Expected: group.expected, Actual: group.state.lastVersion})
 		}
 		for _, at := range group.records {
 			if batch.records[at].stored {
@@ -101,6 +109,17 @@ func (sq *Sequencer) checkGroups(p record.Partition, batch *Batch, proposal uint
 		}
 	}
 	return stored, nil
+}
+
+// pin loads a group's stream, and keeps it in memory until the outcome of a proposal is known.
+func (sq *Sequencer) pin(p record.Partition, group *streamGroup, proposal uint64) error {
+	state, err := sq.stream(p, group.key, group.expected)
+	if err != nil {
+		return err
+	}
+	group.state, group.previousPin = state, state.pinnedUntil
+	state.pinnedUntil = proposal
+	return nil
 }
 
 // Unpin releases the streams of a batch that gets into no entry: no outcome would release them.
@@ -210,7 +229,7 @@ func (sq *Sequencer) countStored(p record.Partition, batch *Batch, group *stream
 }
 
 // AppendVersions gives versions to the records of a batch that becomes part of a proposal at a base offset. It appends the
-// command that tells the replicas.
+// commands that tell the replicas.
 func (sq *Sequencer) AppendVersions(commands []byte, p record.Partition, batch *Batch, base record.Offset, proposal uint64) []byte {
 	sq.body = AppendVersionsHeader(sq.body[:0], p, base)
 	completed := sq.config.Completed.Load()
@@ -224,5 +243,9 @@ func (sq *Sequencer) AppendVersions(commands []byte, p record.Partition, batch *
 		state.push(recentEvent{base + record.Offset(r.delta), r.id, r.source, proposal, batch.checksum, batch.exact}, completed)
 		sq.body = AppendVersion(sq.body, group.key, state.lastVersion, r.delta, r.id)
 	}
-	return record.AppendCommand(commands, kinds.CommandVersions, sq.body)
+	commands = record.AppendCommand(commands, kinds.CommandVersions, sq.body)
+	if batch.IndexTags {
+		return sq.appendTags(commands, p, batch, base, proposal)
+	}
+	return commands
 }

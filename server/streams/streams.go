@@ -72,6 +72,7 @@ type StoredEvent struct {
 
 // A ConflictError says that an append found its stream at another version than it expected. It wraps ErrVersionConflict.
 type ConflictError struct {
+	Key      []byte // of the stream; set only by an atomic append
 	Expected Expected
 	Actual   int64         // the stream's version, -1 for an empty stream
 	Unseen   []StoredEvent // after the expected version, at most MaxUnseen, oldest first

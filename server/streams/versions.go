@@ -30,9 +30,9 @@ func AppendVersion(dst, key []byte, version int64, delta int32, id EventID) []by
 	return append(dst, id[:]...)
 }
 
-// PartitionOf returns the partition whose records a command gives versions to; false for a command of another kind.
+// PartitionOf returns the partition whose records a command gives versions or tags to; false for a command of another kind.
 func PartitionOf(command record.Command) (record.Partition, bool) {
-	if command.Kind != kinds.CommandVersions || len(command.Body) < versionsHeaderBytes {
+	if command.Kind != kinds.CommandVersions && command.Kind != kinds.CommandTags || len(command.Body) < versionsHeaderBytes {
 		return 0, false
 	}
 	return record.Partition(binary.LittleEndian.Uint32(command.Body)), true

@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"hash/crc32"
 	"math"
+
+	"github.com/stela-db/stela/log/record"
 )
 
 // ErrInvalidCursor is wrapped by the error for a cursor that is damaged or belongs to another topic.
@@ -18,8 +20,8 @@ var ErrInvalidCursor = errors.New("invalid cursor")
 // a mistyped cursor could skip events silently.
 const cursorFormat = 1
 
-func formatCursor(topic Topic, offsets []int64) string {
-	id := topic.ID()
+// FormatCursor returns the cursor before an offset of each partition.
+func FormatCursor(id record.TopicID, offsets []int64) string {
 	b := append([]byte{cursorFormat}, id[:]...)
 	for _, offset := range offsets {
 		b = binary.AppendUvarint(b, uint64(offset))
@@ -27,7 +29,8 @@ func formatCursor(topic Topic, offsets []int64) string {
 	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
 }
 
-func parseCursor(topic Topic, text string) ([]int64, error) {
+// ParseCursor returns the offsets of a cursor, by partition.
+func ParseCursor(topic Topic, text string) ([]int64, error) {
 	damaged := fmt.Errorf("%w: pass a cursor exactly as the server sent it, or end", ErrInvalidCursor)
 	id := topic.ID()
 	b, err := base64.RawURLEncoding.DecodeString(text)

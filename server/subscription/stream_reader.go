@@ -41,14 +41,18 @@ func NewStreamReader(topic Topic, key []byte, from int64, filter Filter) (*Strea
 	return r, nil
 }
 
-// Read returns the next events of the stream. It does not move the reader.
+// Read returns the next events of the stream that are not truncated. It does not move the reader.
 func (r *StreamReader) Read(limits Limits) (Page, error) {
 	// The end comes first, so that an append after the lookup ends the wait that follows.
 	_, end, err := r.topic.Offsets(r.partition)
 	if err != nil {
 		return Page{}, err
 	}
-	versions, err := r.topic.Versions(r.partition, r.key, r.next, streamPageVersions, false)
+	start, err := r.topic.StreamStart(r.partition, r.key)
+	if err != nil {
+		return Page{}, err
+	}
+	versions, err := r.topic.Versions(r.partition, r.key, max(r.next, start), streamPageVersions, false)
 	if err != nil {
 		return Page{}, err
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/tags"
 )
 
 // A fakeTopic is a Topic in memory. The value of each event is its version.
@@ -82,6 +83,12 @@ func (f *fakeTopic) Versions(_ int32, key []byte, from int64, limit int, backwar
 	}
 	return all[:min(limit, len(all))], nil
 }
+
+func (*fakeTopic) StreamStart(int32, []byte) (int64, error) { return 0, nil }
+
+func (*fakeTopic) IndexesTags() bool { return false }
+
+func (*fakeTopic) SeekTags(int32, func(tags.Seeker) error) error { return errors.ErrUnsupported }
 
 func (f *fakeTopic) Await(ctx context.Context, ends []End) {
 	f.mu.Lock()
@@ -175,8 +182,8 @@ func TestARecordWithoutAVersionIsAnError(t *testing.T) {
 func TestInvalidCursors(t *testing.T) {
 	topic, other := newFakeTopic(2), newFakeTopic(2)
 	other.id[0] = 1
-	good := formatCursor(topic, []int64{5, 300})
-	bad := []string{"0", "e n d", formatCursor(other, []int64{5, 300}), formatCursor(topic, []int64{5}), formatCursor(topic, []int64{5, 6, 7}), formatCursor(topic, []int64{5, -1})}
+	good := FormatCursor(topic.ID(), []int64{5, 300})
+	bad := []string{"0", "e n d", FormatCursor(other.ID(), []int64{5, 300}), FormatCursor(topic.ID(), []int64{5}), FormatCursor(topic.ID(), []int64{5, 6, 7}), FormatCursor(topic.ID(), []int64{5, -1})}
 	for i := 1; i < len(good); i++ {
 		bad = append(bad, good[:i], good[:i-1]+"_"+good[i:])
 	}
@@ -190,7 +197,7 @@ func TestInvalidCursors(t *testing.T) {
 func TestACursorAheadOfTheNode(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		topic := newFakeTopic(1)
-		r := must(NewTopicReader(topic, formatCursor(topic, []int64{2}), everything))
+		r := must(NewTopicReader(topic, FormatCursor(topic.ID(), []int64{2}), everything))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		if err := r.AwaitCursor(ctx); !errors.Is(err, ErrCursorAhead) {
@@ -235,7 +242,7 @@ func TestFollow(t *testing.T) {
 	for name, open := range map[string]func(Topic) Reader{
 		"stream": func(topic Topic) Reader { return must(NewStreamReader(topic, []byte("a"), 5, everything)) },
 		"topic": func(topic Topic) Reader {
-			return must(NewTopicReader(topic, formatCursor(topic, []int64{10}), func(e *Event) bool { return string(e.Key) == "a" }))
+			return must(NewTopicReader(topic, FormatCursor(topic.ID(), []int64{10}), func(e *Event) bool { return string(e.Key) == "a" }))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -255,7 +262,7 @@ func TestFollow(t *testing.T) {
 					}
 					to.mu.Unlock()
 				}
-				if want := map[string]string{"stream": fmt.Sprint(603), "topic": formatCursor(topic, []int64{1208})}[name]; to.position != want {
+				if want := map[string]string{"stream": fmt.Sprint(603), "topic": FormatCursor(topic.ID(), []int64{1208})}[name]; to.position != want {
 					t.Errorf("position %s, want %s", to.position, want)
 				}
 

@@ -17,6 +17,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/tags"
 )
 
 // A Topic is this node's replica of an event-store topic. server/broker implements it.
@@ -31,6 +32,12 @@ type Topic interface {
 	Scan(partition int32, from, to record.Offset, visit func(*Event) bool) error
 	// Versions is index.Index.Versions for a partition of the topic.
 	Versions(partition int32, key []byte, from int64, limit int, backward bool) ([]index.StreamVersion, error)
+	// StreamStart returns the first version of a stream that is not truncated.
+	StreamStart(partition int32, key []byte) (int64, error)
+	// IndexesTags reports whether SeekTags may be used.
+	IndexesTags() bool
+	// SeekTags calls search with the index of a partition's types and tags.
+	SeekTags(partition int32, search func(tags.Seeker) error) error
 	// Await returns when a partition no longer has the given end, or ctx ends. It may return earlier.
 	Await(ctx context.Context, ends []End)
 }
@@ -84,6 +91,9 @@ type Page struct {
 	next []int64 // Position as offsets, or as the next version of a stream
 	ends []End   // what the read saw; complete only without More
 }
+
+// Offset returns where the next read of a topic continues in a partition.
+func (p *Page) Offset(partition int32) record.Offset { return record.Offset(p.next[partition]) }
 
 // One read examines at most this much, so that a filter that rarely matches cannot occupy a node.
 const (

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/tags"
 )
 
 // AtEnd stands in for a cursor at the end of what this node has applied.
@@ -23,7 +24,8 @@ const backwardWindow = 64
 type TopicReader struct {
 	topic   Topic
 	filter  Filter
-	offsets []int64 // by partition
+	matcher tags.Matcher // finds all events that pass the filter in the index; may be nil
+	offsets []int64      // by partition
 }
 
 // NewTopicReader returns a reader at a cursor, at AtEnd, or at the start if the cursor is empty.
@@ -31,7 +33,7 @@ func NewTopicReader(topic Topic, cursor string, filter Filter) (*TopicReader, er
 	r := &TopicReader{topic: topic, filter: filter, offsets: make([]int64, topic.Partitions())}
 	if cursor != "" && cursor != AtEnd {
 		var err error
-		if r.offsets, err = parseCursor(topic, cursor); err != nil {
+		if r.offsets, err = ParseCursor(topic, cursor); err != nil {
 			return nil, err
 		}
 	}
@@ -51,21 +53,25 @@ func NewTopicReader(topic Topic, cursor string, filter Filter) (*TopicReader, er
 // come from a node that is further ahead. It returns ErrCursorAhead when ctx ends first.
 func (r *TopicReader) AwaitCursor(ctx context.Context) error {
 	for p, offset := range r.offsets {
-		for {
-			_, end, err := r.topic.Offsets(int32(p))
-			if err != nil {
-				return err
-			}
-			if int64(end) >= offset {
-				break
-			}
-			if ctx.Err() != nil {
-				return fmt.Errorf("%w: partition %d ends at offset %d, and the cursor is at %d", ErrCursorAhead, p, end, offset)
-			}
-			r.topic.Await(ctx, []End{{int32(p), end}})
+		if err := AwaitOffset(ctx, r.topic, int32(p), record.Offset(offset)); err != nil {
+			return err
 		}
 	}
 	return nil
+}
+
+// AwaitOffset is AwaitCursor for one partition.
+func AwaitOffset(ctx context.Context, topic Topic, partition int32, offset record.Offset) error {
+	for {
+		_, end, err := topic.Offsets(partition)
+		if err != nil || end >= offset {
+			return err
+		}
+		if ctx.Err() != nil {
+			return fmt.Errorf("%w: partition %d ends at offset %d, and the cursor is at %d", ErrCursorAhead, partition, end, offset)
+		}
+		topic.Await(ctx, []End{{partition, end}})
+	}
 }
 
 // Read returns the events after the reader's cursor. It does not move the reader.
@@ -87,10 +93,10 @@ func (r *TopicReader) read(limits Limits, backward bool) (Page, error) {
 		}
 		at, count := max(record.Offset(r.offsets[p]), start), len(page.Events)
 		if backward {
-			at, err = r.scanBackward(&page, left, p, start, at)
+			at, err = r.search(&page, left, p, tags.Range{From: start, To: at}, true)
 			page.More = page.More || at > start
 		} else {
-			at, err = r.scanForward(&page, left, p, at, end)
+			at, err = r.search(&page, left, p, tags.Range{From: at, To: end}, false)
 			page.More = page.More || at < end
 		}
 		if err == nil {
@@ -101,7 +107,7 @@ func (r *TopicReader) read(limits Limits, backward bool) (Page, error) {
 		}
 		page.next[p], page.ends = int64(at), append(page.ends, End{p, end})
 	}
-	page.Position = formatCursor(r.topic, page.next)
+	page.Position = FormatCursor(r.topic.ID(), page.next)
 	return page, nil
 }
 
@@ -154,7 +160,7 @@ func (r *TopicReader) scanBackward(page *Page, left *allowance, p int32, start, 
 	return to, nil
 }
 
-func (r *TopicReader) position() string { return formatCursor(r.topic, r.offsets) }
+func (r *TopicReader) position() string { return FormatCursor(r.topic.ID(), r.offsets) }
 
 func (r *TopicReader) advance(page *Page) { r.offsets = page.next }
 
