@@ -1,12 +1,10 @@
 package bench
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -34,9 +32,7 @@ type appender struct {
 }
 
 func newAppender(c *Cluster, topic string, config Config) (*appender, error) {
-	a := &appender{topic: topic, config: config, versions: make([]atomic.Int64, config.Keys)}
-	// The events' data is a JSON string of the workload's size.
-	a.data = slices.Concat([]byte(`"`), bytes.Repeat([]byte("e"), max(config.RecordBytes-2, 0)), []byte(`"`))
+	a := &appender{topic: topic, config: config, data: eventData(config.RecordBytes), versions: make([]atomic.Int64, config.Keys)}
 	var err error
 	a.client, err = client.New(client.Config{Brokers: c.Brokers, HTTP: c.HTTP, WithoutUnseen: true})
 	return a, err
@@ -78,7 +74,7 @@ func (a *appender) append(ctx context.Context, m *meter, number, stream int) err
 		expected = client.Expected(known - 1)
 	}
 	event := client.Event{
-		ID: strconv.Itoa(number) + "-" + strconv.FormatInt(a.appended.Add(1), 10), Type: "bench.event", Source: "/bench", Data: a.data,
+		ID: strconv.Itoa(number) + "-" + strconv.FormatInt(a.appended.Add(1), 10), Type: eventType, Source: eventSource, Data: a.data,
 	}
 	due := time.Now()
 	got, err := a.client.Stream(a.topic, "s"+strconv.Itoa(stream)).Append(ctx, expected, event)
@@ -109,7 +105,7 @@ func (a *appender) updateVersion(stream int, next int64) {
 
 // appendEvents measures conditional appends and then the replay of all events.
 func (r *run) appendEvents(ctx context.Context) error {
-	return r.withTopic(ctx, map[string]string{"eventstore.enable": "true"}, func(c *Cluster, topic string) error {
+	return r.withTopic(ctx, map[string]string{configEventStore: "true"}, func(c *Cluster, topic string) error {
 		return r.appendAndReplay(ctx, c, topic)
 	})
 }

@@ -175,7 +175,7 @@ func (b *bench) skipReason(r *run) string {
 		return notSupported
 	case r.peer.Program != nil && !slices.Contains(r.peer.Program.Workloads, r.config.ID):
 		return notSupported
-	case r.peer.System != nil && slices.Contains([]string{KindAppend, KindCleanerTurns, KindRelocation}, r.config.Kind) && !isStela(r.peer.System):
+	case r.peer.System != nil && slices.Contains(stelaKinds, r.config.Kind) && !isStela(r.peer.System):
 		return notSupported
 	case len(r.peer.TopicConfigs) > 0 && (r.config.NeedsOwnCluster() || r.config.Kind == KindCatchUp || r.config.Kind == KindCompact):
 		return sameProcesses
@@ -194,6 +194,9 @@ const (
 	// notSupported: the peer cannot run the workload. Reports do not mention it.
 	notSupported = "does not do this"
 )
+
+// stelaKinds are the kinds of workloads that Kafka cannot run.
+var stelaKinds = []string{KindAppend, KindCleanerTurns, KindRelocation, KindSubscribe, KindLargeStore}
 
 const manyPartitions = 5000
 

@@ -122,7 +122,7 @@ func (t *trial) injectFault(ctx context.Context, fault string) error {
 	ctx, cancel := context.WithTimeout(ctx, faultTimeout)
 	defer cancel()
 	t.reportProgress("wait", 0)
-	leader, err := t.awaitHealthy(ctx)
+	leader, err := awaitLeader(ctx, t.admin, t.cluster.Cluster, t.topic)
 	if err != nil {
 		return err
 	}
@@ -162,40 +162,6 @@ func (t *trial) restartNode(ctx context.Context, node *Node) error {
 		return ctx.Err()
 	}
 	return node.Start(t.cluster.log)
-}
-
-// awaitHealthy waits until every replica is in sync, and returns the node that leads the first partition.
-func (t *trial) awaitHealthy(ctx context.Context) (*Node, error) {
-	for {
-		leader, err := t.leaderNode(ctx)
-		if err == nil {
-			return leader, nil
-		}
-		if waited := pause(ctx, pollInterval); waited != nil {
-			return nil, errors.Join(waited, err)
-		}
-	}
-}
-
-func (t *trial) leaderNode(ctx context.Context) (*Node, error) {
-	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // A stopped node does not answer.
-	defer cancel()
-	metadata, err := t.admin.Metadata(ctx, t.topic)
-	if err != nil {
-		return nil, fmt.Errorf("ask for leaders: %w", err)
-	}
-	partitions := metadata.Topics[t.topic].Partitions
-	for number, partition := range partitions {
-		if len(partition.ISR) < len(t.cluster.Nodes) || partition.Leader < 0 {
-			return nil, fmt.Errorf("partition %d has %d replicas in sync", number, len(partition.ISR))
-		}
-	}
-	for _, node := range t.cluster.Nodes {
-		if len(partitions) > 0 && node.ID == partitions[0].Leader {
-			return node, nil
-		}
-	}
-	return nil, errors.New("the leader of partition 0 is not a node of the cluster")
 }
 
 // awaitAcksSince waits until each partition has acknowledged a record that was sent after a time.

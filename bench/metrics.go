@@ -20,6 +20,7 @@ const (
 	seriesCleanerRead     = "stela_compaction_read_bytes_total"
 	seriesCleanerWritten  = "stela_compaction_written_bytes_total"
 	seriesSegmentsRemoved = "stela_log_segments_removed_total"
+	seriesSubscriptions   = "stela_http_subscriptions"
 )
 
 // scrape reads the nodes' /metrics and returns the sum of each series over all nodes and labels.

@@ -84,12 +84,17 @@ func (p *producer) record(at time.Time) *kgo.Record {
 
 // Warm sends records as fast as possible, without measuring them, and waits until they are acknowledged.
 func (p *producer) Warm(ctx context.Context, records int64) error {
+	return p.send(ctx, records, func() *kgo.Record { return p.record(time.Now()) })
+}
+
+// send is Warm for the records that next returns.
+func (p *producer) send(ctx context.Context, records int64, next func() *kgo.Record) error {
 	var refused error // written only by the client's goroutine for callbacks, and read after Flush
 	for range records {
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		p.kafka.Produce(ctx, p.record(time.Now()), func(_ *kgo.Record, err error) {
+		p.kafka.Produce(ctx, next(), func(_ *kgo.Record, err error) {
 			if err != nil && refused == nil {
 				refused = err
 			}

@@ -60,6 +60,11 @@ const (
 	FigureShrinkTime   = "shrink_s"          // time until a compacted topic was small
 	FigureSizeRatio    = "size_ratio"        // size of a compacted topic, or of all files, divided by that of the live records
 	FigureColdDisk     = "disk_mb_s"         // speed of the disk for plain sequential reads
+	FigureAddedMemory  = "rss_added_mb"      // growth of a node's resident memory with idle subscribers
+	FigurePageRatio    = "page_ratio"        // p50 of a page among many streams, divided by that among few
+	FigureAppendCPU    = "server_us_append"  // CPU-microseconds of all nodes per append
+	FigurePlainRatio   = "plain_ratio"       // rate with a tag condition, divided by that with an expected version over HTTP
+	FigureBatchedRatio = "batched_ratio"     // the same, divided by that over the Kafka protocol
 )
 
 // A Quantile is one point of a latency distribution.

@@ -20,7 +20,7 @@ type run struct {
 // NeedsOwnCluster reports whether the workload starts and stops clusters of its own.
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
-	case KindMemory, KindStart, KindFault, KindRecovery:
+	case KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore:
 		return true
 	}
 	return false
@@ -37,6 +37,10 @@ func (r *run) run(ctx context.Context) error {
 		return r.catchUp(ctx)
 	case KindAppend:
 		return r.appendEvents(ctx)
+	case KindSubscribe:
+		return r.subscribers(ctx)
+	case KindLargeStore:
+		return r.largeStore(ctx)
 	case KindTail:
 		return r.tail(ctx)
 	case KindTransaction:

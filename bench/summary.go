@@ -22,6 +22,11 @@ var summaryFigures = []struct{ name, format string }{
 	{FigureGap, "gap %.2f s"},
 	{FigureIdleMemory, "idle %.0f MB"},
 	{FigureLoadedMemory, "loaded %.0f MB"},
+	{FigureAddedMemory, "added %.0f MB"},
+	{FigurePageRatio, "p50 %.2f times that of few streams"},
+	{FigureAppendCPU, "nodes %.0f CPU-µs/append"},
+	{FigurePlainRatio, "%.2f of the rate with a version"},
+	{FigureBatchedRatio, "%.2f of the Kafka protocol's"},
 }
 
 // Summary describes a run in one line.

@@ -75,6 +75,16 @@ func targets() []target {
 		{workload: "B15d", figure: FigureDisturbed, what: "p99 of its quiet value", smallerIsBetter: true, limit: 1.2},
 		{workload: "B15r", figure: FigureSizeRatio, what: "size of the live data", smallerIsBetter: true, limit: 1.5},
 		{workload: "B15r", figure: FigureDisturbed, what: "p99 of its quiet value", smallerIsBetter: true, limit: 1.2},
+		{workload: "B17", part: partLeader, figure: FigureP50, what: "p50, ms", smallerIsBetter: true, goal: 2},
+		{workload: "B17", part: partLeader, figure: FigureP99, what: "p99, ms", smallerIsBetter: true, goal: 10},
+		{workload: "B17", part: partFollower, figure: FigureP50, what: "p50, ms", smallerIsBetter: true, goal: 2},
+		{workload: "B17", part: partFollower, figure: FigureP99, what: "p99, ms", smallerIsBetter: true, goal: 10},
+		{workload: "B17", part: partIdle, figure: FigureAddedMemory, what: "MB added", smallerIsBetter: true, limit: 100},
+		{workload: "B18", part: partManyStreams, figure: FigurePageRatio, what: "p50 / few streams", smallerIsBetter: true, limit: 2},
+		{workload: "B18", part: sizeEmpty + wayRecent, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
+		{workload: "B18", part: sizeEmpty + wayUnique, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
+		{workload: "B18", part: sizeFull + wayRecent, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
+		{workload: "B18", part: sizeFull + wayUnique, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
 	}
 }
 

@@ -117,6 +117,40 @@ func waitForLeaders(ctx context.Context, admin *kadm.Client, spec topicSpec) err
 	}
 }
 
+// awaitLeader waits until every replica is in sync, and returns the node that leads the first partition.
+func awaitLeader(ctx context.Context, admin *kadm.Client, c *Cluster, topic string) (*Node, error) {
+	for {
+		leader, err := leaderNode(ctx, admin, c, topic)
+		if err == nil {
+			return leader, nil
+		}
+		if waited := pause(ctx, pollInterval); waited != nil {
+			return nil, errors.Join(waited, err)
+		}
+	}
+}
+
+func leaderNode(ctx context.Context, admin *kadm.Client, c *Cluster, topic string) (*Node, error) {
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // A stopped node does not answer.
+	defer cancel()
+	metadata, err := admin.Metadata(ctx, topic)
+	if err != nil {
+		return nil, fmt.Errorf("ask for leaders: %w", err)
+	}
+	partitions := metadata.Topics[topic].Partitions
+	for number, partition := range partitions {
+		if len(partition.ISR) < len(c.Nodes) || partition.Leader < 0 {
+			return nil, fmt.Errorf("partition %d has %d replicas in sync", number, len(partition.ISR))
+		}
+	}
+	for _, node := range c.Nodes {
+		if len(partitions) > 0 && node.ID == partitions[0].Leader {
+			return node, nil
+		}
+	}
+	return nil, errors.New("the leader of partition 0 is not a node of the cluster")
+}
+
 // deleteTopic deletes a topic. The server removes its files later.
 func deleteTopic(ctx context.Context, c *Cluster, name string) error {
 	cl, err := connect(c)

@@ -20,6 +20,8 @@ const (
 	KindCompact      = "compact"       // a compacted topic shrinks while a producer goes on
 	KindCleanerTurns = "cleaner-turns" // the same while the cleaner works and pauses in turns; Kafka's starts over when its rate changes
 	KindRelocation   = "relocation"    // live records leave mostly dead segments while a producer goes on, also in turns
+	KindSubscribe    = "subscribe"     // memory of idle subscribers, and delivery to a live one
+	KindLargeStore   = "large-store"   // pages of streams and tag conditions, before and after a fill
 	KindElsewhere    = "elsewhere"     // not run by this package; only listed
 )
 
@@ -35,14 +37,15 @@ type Config struct {
 	Warm        int64         `json:"warm,omitempty"`         // records that are sent before the measured ones
 	RecordBytes int           `json:"record_bytes,omitempty"` // of a value
 	Keys        int           `json:"keys,omitempty"`         // number of different keys or streams; 0: no keys
+	Streams     int           `json:"streams,omitempty"`      // that a fill creates, with one event each
 	Linger      time.Duration `json:"linger_ns,omitempty"`
 	Outstanding int           `json:"outstanding,omitempty"` // records in flight; 0: as many as the client's buffer holds
 	Rate        int           `json:"rate,omitempty"`        // records a second, on a fixed schedule; 0: as fast as possible
-	Limit       time.Duration `json:"limit_ns,omitempty"`    // no records are sent after this time
-	Clients     int           `json:"clients,omitempty"`     // concurrent clients that append, or tailing consumers
+	Limit       time.Duration `json:"limit_ns,omitempty"`    // no records are sent after this time; subscribers idle for this long
+	Clients     int           `json:"clients,omitempty"`     // concurrent clients that append, tailing consumers or idle subscribers
 	Transaction int           `json:"transaction,omitempty"` // records of a transaction
 	BusyDisk    bool          `json:"busy_disk,omitempty"`   // another program writes to the disk meanwhile
-	Trials      int           `json:"trials,omitempty"`      // number of faults of each kind, or of restarts, in one run
+	Trials      int           `json:"trials,omitempty"`      // number of faults of each kind, of restarts or of rounds in one run
 	PeerTrials  int           `json:"peer_trials,omitempty"` // the same for all peers but Stela, which take ten times as long; 0: Trials
 	Pairs       int           `json:"pairs,omitempty"`       // maximum number of turns of each peer; 0: no maximum
 	DataBytes   int64         `json:"data_bytes,omitempty"`  // written to the log before the measurement
@@ -139,6 +142,15 @@ func Workloads() []Config {
 		{ID: "B9", Title: "start to first acknowledgement, one node and three", Kind: KindStart, Nodes: 3, Partitions: 1, Trials: 1},
 		{ID: "B10", Title: "kill -9 and SIGSTOP of a leader", Kind: KindFault, Nodes: 3, Partitions: 12, Trials: 4, PeerTrials: 1},
 		{
+			ID: "B17", Title: "5,000 idle subscribers; delivery to a live one after the acknowledgement", Kind: KindSubscribe, Nodes: 3, Partitions: 1,
+			Records: 2_000, Warm: 20, RecordBytes: 300, Clients: 5_000, Limit: limit / 2,
+		},
+		{
+			ID: "B18", Title: "pages of streams and tag conditions, up to 10 M streams", Kind: KindLargeStore, Nodes: 3, Partitions: 1,
+			Records: 10_000, Warm: 2_000, RecordBytes: 300, Keys: 100_000, Streams: 10_000_000, Clients: 64, Linger: 5 * time.Millisecond,
+			Trials: 6, Pairs: 1, // A turn takes minutes.
+		},
+		{
 			ID: "B11", Title: "all killed with much on disk, start to first acknowledgement", Kind: KindRecovery, Nodes: 3, Partitions: 12,
 			RecordBytes: kilobyteRecord, Linger: 5 * time.Millisecond, DataBytes: 20e9, Trials: 5, Pairs: 1,
 		},
@@ -194,6 +206,7 @@ func (c Config) trials(system string) int {
 // Quick returns a smaller workload that takes only seconds. It is not good for measurements.
 func (c Config) Quick() Config {
 	c.Records /= quickShare
+	c.Streams /= quickShare
 	c.Warm /= quickShare
 	if !c.sized {
 		c.DataBytes /= quickShare

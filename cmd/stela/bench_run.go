@@ -144,7 +144,8 @@ func (c *benchRun) startProfiles(workloads []bench.Config, peers []*bench.Peer) 
 		return nil, command.Usagef("--profile works for one peer of this build; use --peers stela or --peers stela-tls")
 	}
 	for _, config := range workloads {
-		if config.NeedsOwnCluster() {
+		startsOnce := len(workloads) == 1 && config.Kind == bench.KindLargeStore
+		if config.NeedsOwnCluster() && !startsOnce {
 			return nil, command.Usagef("--profile: %s starts nodes again, which replaces their profiles; leave it out", config.ID)
 		}
 	}
