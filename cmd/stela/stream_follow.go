@@ -43,12 +43,14 @@ The events of one key are in order. If a node fails, the command resumes on anot
 --http without a gap or a duplicate. With -o json, each event is one line.`,
 		Example: `  stela stream follow ledger acct-1
   stela stream follow ledger --prefix acct- --type opened --type closed
+  stela stream follow school --tag course:math --tag student:ada
   stela stream follow ledger --from end --limit 1 -o json`,
 		Args: cobra.RangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0], args[1:]) },
 	}
 	flags := cmd.Flags()
 	flags.StringArrayVar(&c.filter.Types, "type", nil, "only events of this `type`; repeat it for several")
+	flags.StringArrayVar(&c.filter.Tags, "tag", nil, "only events with this `tag`; repeat it to require several")
 	flags.StringVar(&c.filter.Prefix, "prefix", "", "only keys that start with this `text`")
 	flags.StringVar(&c.from, "from", "start", "begin at this `position`: start, end, or a version of KEY")
 	flags.IntVarP(&c.limit, "limit", "n", 0, "exit after this number of events; 0 for no limit")
@@ -90,6 +92,8 @@ func (c *streamFollow) checkFlags(hasKey bool) (int64, error) {
 		return 0, command.Usagef("--timeout is %v; use a positive duration, or 0 for no limit", c.timeout)
 	case hasKey && c.filter.Prefix != "":
 		return 0, command.Usagef("--prefix selects keys of a whole topic; leave out either it or KEY")
+	case hasKey && len(c.filter.Tags) > 0:
+		return 0, command.Usagef("--tag selects events of a whole topic; leave out KEY, or use --prefix")
 	case c.from == "start" || c.from == "end":
 		return 0, nil
 	}

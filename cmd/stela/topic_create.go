@@ -33,7 +33,8 @@ func newTopicCreate(g *globalFlags) *cobra.Command {
 		Use:   "create TOPIC...",
 		Short: "Create topics",
 		Example: `  stela topic create orders -p 6
-  stela topic create ledger -c eventstore.enable=true`,
+  stela topic create ledger -c eventstore.enable=true
+  stela topic create school -c eventstore.tags=true`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args) },
 	}
