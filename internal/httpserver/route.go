@@ -49,7 +49,7 @@ type Request struct {
 	segments []string  // of the path, decoded
 	buffer   [8]string // of segments, so that few paths need an allocation
 
-	stream func(context.Context, io.Writer) // set by Stream
+	stream func(context.Context, io.WriteCloser) // set by Stream
 }
 
 // Route returns the method and the path of the route that serves the request, as in "GET /v1/orders/{id}".

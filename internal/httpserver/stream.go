@@ -24,7 +24,7 @@ var ErrTooManyStreams = errors.New("too many open streams")
 // body must not use the Request. Its context ends when the server closes, and Config.WriteTimeout
 // applies to each write. The connection counts towards Config.MaxStreams instead of MaxConnections,
 // so that streams cannot lock out other requests, and it keeps none of fasthttp's buffers.
-func (r *Request) Stream(body func(context.Context, io.Writer)) error {
+func (r *Request) Stream(body func(context.Context, io.WriteCloser)) error {
 	served, ok := r.HTTP.Conn().(*conn)
 	if !ok || !r.server.conns.moveToStreams(served) {
 		return ErrTooManyStreams
@@ -84,6 +84,9 @@ func (w streamWriter) Write(p []byte) (int, error) {
 	}
 	return w.conn.Write(p)
 }
+
+// Close disconnects the client. It may be called during a Write, which then fails.
+func (w streamWriter) Close() error { return w.conn.Close() }
 
 // moveToStreams counts a connection as a stream from now on, if the limits allow it.
 func (c *connections) moveToStreams(served *conn) bool {

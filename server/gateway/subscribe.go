@@ -9,6 +9,7 @@ import (
 	"math"
 	"runtime"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -30,12 +31,16 @@ const (
 	// freeFlushBytes is the size up to which a flush takes nothing from the shared memory. When slow
 	// subscribers hold that memory, the others continue with flushes of this size.
 	freeFlushBytes = 16 << 10
+	// A subscriber is stalled if it needs more than stallTimeout to accept stallBytes.
+	stallBytes   = 64 << 10
+	stallTimeout = time.Second
 )
 
 // subscriptions is what the subscribers of a server share.
 type subscriptions struct {
 	scheduler *subscription.Scheduler
 	memory    *budget.Budget // for flushes above freeFlushBytes
+	holders   sync.Map       // for each *subscriber that holds memory, when its current write began
 	open      *metrics.Gauge
 	events    *metrics.Counter
 	rejected  *metrics.Counter
@@ -117,7 +122,7 @@ func (s *Server) subscribe(r *httpserver.Request, reader subscription.Reader) er
 	if to.grant != nil {
 		to.user = to.grant.client.Principal.Name()
 	}
-	err := r.Stream(func(ctx context.Context, w io.Writer) {
+	err := r.Stream(func(ctx context.Context, w io.WriteCloser) {
 		s.subscriptions.open.Add(1)
 		defer s.subscriptions.open.Add(-1)
 		defer to.release()
@@ -166,125 +171,5 @@ func (s *Server) keepBrowsersTrying(next httpserver.Handler) httpserver.Handler 
 		r.HTTP.Success(contentEventStream, s.problemMessage(p))
 		r.HTTP.SetStatusCode(fasthttp.StatusOK)
 		return nil
-	}
-}
-
-var errSubscriberGone = errors.New("the subscriber has disconnected or stopped reading")
-
-// A subscriber writes the pages of a subscription as server-sent events.
-type subscriber struct {
-	server    *Server
-	out       io.Writer
-	topic     string
-	oneStream bool
-	user      string // whose quotas apply
-	grant     *grant
-
-	unmetered int   // bytes that were sent and not yet counted towards the quota
-	squeezed  bool  // the last page found no memory, so the next has one event
-	wanted    int64 // memory to wait for, because even one event found none
-	held      int64 // memory that is acquired
-}
-
-// Ready implements subscription.Subscriber. It holds the subscriber to its quotas and to the memory
-// that is free.
-func (u *subscriber) Ready(ctx context.Context, busy time.Duration) (subscription.Limits, error) {
-	config, memory := &u.server.config, u.server.subscriptions.memory
-	limits := subscription.Limits{Events: math.MaxInt, Bytes: flushBytes}
-	if memory.Available() < int64(config.MaxBytesInFlight/2) {
-		limits.Bytes = freeFlushBytes / 2
-	}
-	sent := u.unmetered
-	u.unmetered = 0
-	if quotas := config.Quotas(); quotas != nil {
-		byteRate, share := quotas.ForClient(access.ConsumerByteRate, u.user, ""), quotas.ForClient(access.RequestPercentage, u.user, "")
-		wait := max(config.Meters.Add(&byteRate, float64(sent)), config.Meters.Add(&share, 100*busy.Seconds()))
-		if wait > 0 {
-			subscription.Sleep(ctx, min(wait, subscription.Heartbeat))
-			return subscription.Limits{}, nil
-		}
-		limits.Bytes = byteRate.AtOnce(limits.Bytes)
-	}
-	if u.squeezed {
-		limits.Events = 1
-	}
-	if u.wanted > u.held {
-		if memory.Acquire(ctx, u.wanted, subscription.Heartbeat) != nil {
-			return subscription.Limits{}, ctx.Err() // After a mere timeout, a heartbeat is due.
-		}
-		u.held, u.wanted = u.wanted, 0
-	}
-	return limits, nil
-}
-
-// Send implements subscription.Subscriber.
-func (u *subscriber) Send(ctx context.Context, page *subscription.Page) (bool, error) {
-	defer u.release()
-	if err := u.server.renew(ctx, u.grant); err != nil {
-		return false, err
-	}
-	flush, count := u.encode(page), len(page.Events)
-	page.Events = nil // Only the flush stays in memory while a slow client reads it.
-	needed := int64(min(len(flush), u.server.config.MaxBytesInFlight))
-	if count > 0 && needed > max(freeFlushBytes, u.held) {
-		if u.release(); !u.server.subscriptions.memory.TryAcquire(needed) {
-			if u.squeezed = true; count == 1 {
-				u.wanted = needed
-			}
-			return false, nil
-		}
-		u.held = needed
-	}
-	if _, err := u.out.Write(flush); err != nil {
-		return false, errSubscriberGone
-	}
-	if count > 0 {
-		u.squeezed = false
-		u.unmetered += len(flush)
-		u.server.subscriptions.events.Add(int64(count))
-	}
-	return true, nil
-}
-
-func (u *subscriber) release() {
-	if u.held > 0 {
-		u.server.subscriptions.memory.Release(u.held)
-		u.held = 0
-	}
-}
-
-// encode returns the messages for a page.
-func (u *subscriber) encode(page *subscription.Page) []byte {
-	if len(page.Events) == 0 {
-		return []byte("id: " + page.Position + "\n\n")
-	}
-	var flush, event []byte
-	for i := range page.Events {
-		e := &page.Events[i]
-		if u.oneStream {
-			event = appendEvent(event[:0], u.topic, &e.StoredEvent)
-			flush = fmt.Appendf(flush, "id: %d\n", e.Version)
-		} else if event = appendTopicEvent(event[:0], u.topic, e); i == len(page.Events)-1 {
-			flush = fmt.Appendf(flush, "id: %s\n", page.Position)
-		}
-		flush = appendDataLines(flush, event)
-	}
-	return flush
-}
-
-// appendDataLines appends JSON as the data lines of a message, and ends the message. JSON has line breaks
-// only as white space, so it means the same after a client has joined the lines with line feeds.
-func appendDataLines(b, text []byte) []byte {
-	for {
-		b = append(b, "data: "...)
-		end := bytes.IndexAny(text, "\r\n")
-		if end < 0 {
-			return append(append(b, text...), '\n', '\n')
-		}
-		b = append(append(b, text[:end]...), '\n')
-		if bytes.HasPrefix(text[end:], []byte("\r\n")) {
-			end++
-		}
-		text = text[end+1:]
 	}
 }

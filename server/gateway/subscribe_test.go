@@ -140,8 +140,8 @@ func TestStalledSubscribers(t *testing.T) {
 		events, size int
 		within       time.Duration
 	}{
-		"small events pass them":       {events: 20_000, size: 500},
-		"large events wait for memory": {events: 30, size: 400 << 10, within: 10 * time.Minute},
+		"small events pass them":     {events: 20_000, size: 500},
+		"large events displace them": {events: 30, size: 400 << 10, within: 6 * stallTimeout},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withGateway(t, Config{MaxBytesInFlight: memory}, func(g *testGateway) {
