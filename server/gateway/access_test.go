@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -177,6 +178,7 @@ func (n *securedNode) revoke(b *kadm.ACLBuilder) {
 // A routeAccess says what a route needs, and has a request to try it.
 type routeAccess struct {
 	target    string // default: the route's path
+	body      string // default: an event that is stored already
 	topic     string // that the operation is about; "": the cluster
 	operation kadm.ACLOperation
 	loggedIn  bool // is enough
@@ -196,6 +198,11 @@ var routeAccesses = map[string]routeAccess{
 	"GET /v1/topics/{topic}/streams/{stream}":  {target: "/v1/topics/orders/streams/1", topic: "orders", operation: kadm.OpRead},
 	"GET /v1/topics/{topic}/events":            {target: "/v1/topics/orders/events", topic: "orders", operation: kadm.OpRead},
 	"GET /v1/topics/{topic}/streams":           {target: "/v1/topics/orders/streams", topic: "orders", operation: kadm.OpRead},
+
+	"DELETE /v1/topics/{topic}/streams/{stream}": {target: "/v1/topics/orders/streams/1?before=0", topic: "orders", operation: kadm.OpDelete},
+	"POST /v1/topics/{topic}/append": {
+		target: "/v1/topics/orders/append", body: `{"events":[` + tagged("e0", "1", "order.placed", "") + `]}`, topic: "orders", operation: kadm.OpWrite,
+	},
 }
 
 // TestAccessToEveryRoute tries each route without credentials, with wrong ones, without permission, with permission, and after that was
@@ -224,7 +231,7 @@ func TestAccessToEveryRoute(t *testing.T) {
 			}
 			try := func(situation string, as who, allowed bool, refusal int) {
 				t.Helper()
-				status, header, text := n.request(as, method, target, body, "Content-Type", batch)
+				status, header, text := n.request(as, method, target, cmp.Or(a.body, body), "Content-Type", "application/json")
 				if allowed && status != 200 || !allowed && status != refusal {
 					t.Errorf("%s %s: %d %s", route, situation, status, text)
 				}
@@ -268,6 +275,10 @@ func TestResponsesHaveOnlyWhatIsAllowed(t *testing.T) {
 		}
 		if status, text := post("e1"); status != 409 || strings.Contains(text, "hidden") {
 			t.Errorf("a conflict for who may not read: %d %s", status, text)
+		}
+		probe := `{"events":[` + tagged("e1", "1", "t", "") + `],"condition":{"failIfEventsMatch":{}}}`
+		if status, _, text := n.request(alice, "POST", "/v1/topics/orders/append", probe, "Content-Type", "application/json"); status != 403 {
+			t.Errorf("a condition for who may not read: %d %s", status, text)
 		}
 		n.allow(acl("alice", "orders", kadm.OpRead))
 		if status, text := post("e1"); status != 409 || !strings.Contains(text, "hidden") {

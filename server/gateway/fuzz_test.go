@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/eventstore"
 )
 
 // FuzzAppendJSON parses arbitrary bodies. An event that is accepted must be the same after it was read and
@@ -111,6 +112,22 @@ func FuzzJSONWalk(f *testing.F) {
 					t.Fatalf("member %q is %q, wanted %q", name, got[name], value)
 				}
 			}
+		}
+	})
+}
+
+// A body that parses names a stream for each event, and has a condition if it says so.
+func FuzzAtomicAppend(f *testing.F) {
+	f.Add([]byte(`{"events":[{"specversion":"1.0","id":"a","type":"t","source":"s","partitionkey":"k"}],"expected":{"k":"none","l":3}}`))
+	f.Add([]byte(` { "events" : [ ] , "condition" : {"failIfEventsMatch":{"items":[{"types":["a"],"tags":["b"]}]},"after":"x"} } `))
+	f.Fuzz(func(t *testing.T, body []byte) {
+		request, _, err := parseAtomic(body)
+		var sent map[string]any
+		if err != nil || json.Unmarshal(body, &sent) != nil {
+			return
+		}
+		if sent["condition"] != nil && request.FailIf == nil || slices.ContainsFunc(request.Events, func(e eventstore.Event) bool { return len(e.Key) == 0 }) {
+			t.Errorf("parsed as %+v", request)
 		}
 	})
 }

@@ -168,7 +168,7 @@ func TestReadTopic(t *testing.T) {
 				n.t.Errorf("%s: got %v, want %s", query, got, want)
 			}
 		}
-		for _, query := range []string{"tag=x", "type=", "limit=0", "direction=up", "after=x", "prefix=a&prefix=b", "from=0"} {
+		for _, query := range []string{"tag=", "tag=a,b", "query=x", "query=[]", "query={}&tag=a", "type=", "limit=0", "direction=up", "after=x", "prefix=a&prefix=b", "from=0"} {
 			get(topicEvents+"?"+query, 400)
 		}
 		get("/v1/topics/plain/events", 409)

@@ -1,0 +1,44 @@
+package gateway_test
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestTruncate(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createOrders(1)
+		n.expect(404, "no-stream", "DELETE", "streams/a?before=end", "")
+		for range 3 {
+			n.appendTyped("a", "t", "0")
+		}
+		live := n.subscribe("/v1/topics/orders/streams/a?from=3")
+		defer live.close()
+		for _, query := range []string{"", "before=-1", "before=4", "before=1&erase=maybe", "before=0&erase=true"} {
+			n.expect(400, "", "DELETE", "streams/a?"+query, "")
+		}
+		n.expect(409, `"actual":2`, "DELETE", "streams/a?before=2", "", "Expected-Version", "1")
+		for _, before := range []string{"2", "2", "1"} {
+			n.expect(200, `{"start":2,"version":3}`, "DELETE", "streams/a?before="+before, "", "Expected-Version", "2")
+		}
+		if m := live.nextData(); !strings.Contains(m.data, "stela.stream.truncated") || !strings.Contains(m.data, `"before":2`) {
+			n.t.Errorf("the subscriber got %s", m.data)
+		}
+		for query, want := range map[string]string{"": "@2 @3", "from=2": "@2 @3", "direction=backward": "@3 @2", "from=end": ""} {
+			header, body := n.expect(200, "", "GET", "streams/a?"+query, "")
+			if got := strings.Join(names(n.t, body), " "); got != want || header.Get("Stream-Start") != "2" {
+				n.t.Errorf("%s: got %s with %v, want %s", query, got, header, want)
+			}
+		}
+		n.expect(410, `"start":2`, "GET", "streams/a?from=1", "")
+		n.expect(410, `"start":2`, "GET", "streams/a?from=1&direction=backward", "")
+		n.expect(409, `"actual":3,"events":[]`, "POST", "streams/a", "["+event("x", "0")+"]", "Expected-Version", "none")
+		late := n.subscribe("/v1/topics/orders/streams/a")
+		defer late.close()
+		if m := late.nextData(); m.id != "2" {
+			n.t.Errorf("a new subscriber starts at %s", m.id)
+		}
+		n.expect(200, `{"start":4,"version":4}`, "DELETE", "streams/a?before=end", "")
+		n.wantEvents("", "a@0 a@1 a@2 a@3 a@4")
+	})
+}
