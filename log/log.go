@@ -109,6 +109,8 @@ type Log struct {
 
 	removeLock chan struct{} // a channel used as a mutex, since it is held during slow disk operations; guards removed
 	closed     atomic.Bool
+
+	replacements atomic.Int64 // incremented before and after a purge replaces a segment's file
 }
 
 // Open opens the log in config.Dir or creates it. It finds the end of valid data and skips a torn write
@@ -250,6 +252,7 @@ type Stats struct {
 	SyncTime         time.Duration // spent in Syncs
 	SegmentsCreated  int64
 	SegmentsRemoved  int64
+	SegmentsPurged   int64
 	Damaged          int64           // damaged records found
 	Repaired         int64           // damaged records repaired on disk
 	Unrepaired       int             // gauge: records known to be damaged
@@ -279,7 +282,7 @@ func (l *Log) Stats() Stats {
 		SyncTime:        time.Duration(c.syncNanos.Load()),
 		SegmentsCreated: c.created.Load(), SegmentsRemoved: c.removed.Load(), DiskReads: c.reads.Load(),
 		Damaged: c.damaged.Load(), Repaired: c.repaired.Load(), Unrepaired: l.repairer.unrepaired(), Checked: c.checked.Load(),
-		TailBytes:   l.tail.memory(),
+		TailBytes: l.tail.memory(), SegmentsPurged: c.purged.Load(),
 		BytesZeroed: c.zeroed.Load(), Direct: l.direct.Load(),
 		DurableEnd:       record.Position(w.durable.Load()),
 		NextSegmentError: w.preparer.err(),

@@ -193,6 +193,9 @@ func (s *Shard) readRepaired(i record.Index, pos record.Position, start, bytes u
 		return nil, nil, err
 	}
 	defer payloadFrame.Release()
+	if isPurged(b) {
+		return nil, nil, errPurged
+	}
 	f := s.log.config.Pool.Get(int(bytes)) // copied, since readers account for the memory of the run and not of the whole entry
 	copy(f.Bytes(), b)
 	return f.Bytes(), f, nil
@@ -256,7 +259,7 @@ func (s *Shard) readRun(h *reader, i record.Index, pos record.Position, start, b
 	f := s.log.config.Pool.Get(int(bytes))
 	n, err := readAt(h.Source, f.Bytes(), offset+segment.HeaderBytes+int64(start))
 	if err == nil {
-		if err = checkRun(f.Bytes()[:n], tail, start, bytes); err != nil {
+		if err = checkRun(f.Bytes()[:n], tail, start, bytes); err != nil && !errors.Is(err, errPurged) {
 			err = &CorruptError{File: h.Path, Offset: offset, Expected: "batches that match the entry's rows", Actual: err.Error()}
 		}
 	}
@@ -294,6 +297,9 @@ func checkRun(b, tail []byte, start, bytes uint32) error {
 				batch.BaseOffset(), batch.LeaderEpoch(), row.BaseOffset, entry.Term.Epoch())
 		}
 		covered += row.Bytes
+	}
+	if covered == 0 && isPurged(b) {
+		return errPurged
 	}
 	if covered != bytes {
 		return fmt.Errorf("%d bytes of batches in %d", covered, bytes)

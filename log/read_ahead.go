@@ -166,10 +166,14 @@ func (e *extent) slice(command cachedCommand, start, bytes uint32) ([]byte, *fra
 	if p.index != command.index || p.shard != command.shard || uint64(start)+uint64(bytes) > uint64(p.body) {
 		return nil, nil
 	}
+	from := int(p.position-e.start) + segment.HeaderBytes + int(start)
+	batches := e.frame.Bytes()[from : from+int(bytes) : from+int(bytes)]
+	if isPurged(batches) {
+		return nil, nil
+	}
 	e.bytesServed += int64(bytes)
 	e.frame.Retain()
-	from := int(p.position-e.start) + segment.HeaderBytes + int(start)
-	return e.frame.Bytes()[from : from+int(bytes) : from+int(bytes)], e.frame
+	return batches, e.frame
 }
 
 // markUsed records a use of an extent. After the first use it returns the number of extents to load after it. The

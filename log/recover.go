@@ -122,17 +122,12 @@ func (r *recovery) list() error {
 	}
 	r.badHeads = map[int64]error{}
 	for _, name := range names {
-		number, ok := segment.ParseName(name)
-		if !ok {
-			continue
+		if err := r.log.removeLeftover(name); err != nil {
+			return err
 		}
-		if r.log.removed.contains(number, number) {
-			if err := fs.Remove(r.path(number)); err != nil {
-				return fmt.Errorf("finish removing segment %s: %w", r.path(number), err)
-			}
-			continue
+		if number, ok := segment.ParseName(name); ok && !r.log.isLeftover(name) {
+			r.numbers = append(r.numbers, number)
 		}
-		r.numbers = append(r.numbers, number)
 	}
 	slices.Sort(r.numbers)
 	for _, number := range r.numbers {

@@ -14,7 +14,7 @@ import (
 // reason is detected. The header of a removed segment states where the previous segment ends and what it
 // contains, so the first header of each interval is kept.
 //
-// Format of the only value, per interval: from i64 | through i64 | header bytes u32 | header.
+// Format of the value, per interval: from i64 | through i64 | header bytes u32 | header.
 type removedSegments struct {
 	stable    *StableStore
 	intervals []interval // ascending, not adjacent

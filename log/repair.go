@@ -16,6 +16,7 @@ import (
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 )
@@ -72,10 +73,12 @@ type pendingRepair struct {
 
 // A repairedRecord is the restored content of a record.
 type repairedRecord struct {
-	frame      *frame.Frame
-	headerRoom int    // size of the prefix for the header
-	payload    []byte // without padding
-	sameSize   bool   // it fits exactly in the damaged record's place
+	frame        *frame.Frame
+	headerRoom   int    // size of the prefix for the header
+	payload      []byte // without padding
+	sameSize     bool   // it fits exactly in the damaged record's place
+	imported     bool   // its footer is another node's
+	replacements int64  // Log.replacements before it was read
 }
 
 // bytes returns header, payload and padding.
@@ -126,7 +129,7 @@ func (rp *repairer) repair(s *Shard, info EntryInfo, cause error) error {
 		case <-rp.ctx.Done():
 			return ErrClosed
 		}
-		if !errors.Is(pending.failure, errBusy) { // a reader started this repair, which does not wait for the disk
+		if !errors.Is(pending.failure, errBusy) && !errors.Is(pending.failure, errReplaced) { // A reader's repair does not wait for the disk.
 			return pending.failure
 		}
 	}
@@ -161,15 +164,18 @@ func (rp *repairer) repairRecord(s *Shard, info EntryInfo, cause error, wait boo
 // rebuildAndWrite restores a record and writes it in the background.
 func (rp *repairer) rebuildAndWrite(pending *pendingRepair, s *Shard, info EntryInfo, cause error, wait bool) {
 	rp.countDamage(info.Position, cause)
+	s.repairing.Add(1)
+	replacements := rp.log.replacements.Load()
 	restored, err := rp.rebuildRecord(s, info)
 	rp.mu.Lock()
 	if err != nil {
+		s.repairing.Add(-1)
 		pending.err = errors.Join(cause, err)
 		delete(rp.inFlight, info.Position)
 		close(pending.written)
 		rp.running.Done()
 	} else {
-		pending.record = restored
+		pending.record, restored.replacements = restored, replacements
 		for range pending.waiting + 1 { // one for the caller; the writer has the first reference
 			restored.frame.Retain()
 		}
@@ -182,6 +188,11 @@ func (rp *repairer) rebuildAndWrite(pending *pendingRepair, s *Shard, info Entry
 	go func() { // ends when the disk responds; close waits for it
 		defer rp.running.Done()
 		pending.failure = rp.write(restored, info.Position, wait)
+		if restored.imported {
+			rp.log.tail.remove(info.Position) // A purge goes by the footer on disk.
+			s.repairs.Add(1)
+		}
+		s.repairing.Add(-1)
 		rp.mu.Lock()
 		delete(rp.inFlight, info.Position)
 		rp.mu.Unlock()
@@ -250,6 +261,9 @@ func (rp *repairer) rebuildRecord(s *Shard, info EntryInfo) (*repairedRecord, er
 	if header.CheckPayload(restored.payload) != nil && !header.RepairPayload(restored.payload) {
 		if err := rp.fetch(s, &header, restored.payload); err != nil {
 			restored.frame.Release()
+			if errors.Is(err, errPurgedDifferently) {
+				return rp.rebuildFromPeer(r, s, infoOf(&header))
+			}
 			return nil, err
 		}
 	}
@@ -373,7 +387,10 @@ func entryFrom(ctx context.Context, source RepairSource, shard record.Shard, i r
 	}
 }
 
-var errNoSource = errors.New("no other node has a copy")
+var (
+	errNoSource          = errors.New("no other node has a copy")
+	errPurgedDifferently = errors.New("the other node has not purged the same batches of the entry")
+)
 
 // fetch restores the payload of a record with a valid header. If the footer is valid too, it only fetches the
 // damaged batches.
@@ -391,6 +408,9 @@ func (rp *repairer) fetch(s *Shard, header *segment.Header, payload []byte) erro
 			return fmt.Errorf("entry %d of term %d was superseded by one of term %d: %w", header.Index, header.Term, e.Term, ErrNotFound)
 		}
 		if err := header.CheckPayload(e.Payload); err != nil {
+			if n, _ := record.FooterSize(e.Payload); len(e.Payload) == len(payload) && (n > int(header.TailBytes) || record.IsPurged(e.Payload)) {
+				return errPurgedDifferently
+			}
 			return fmt.Errorf("entry %d differs on another node: %w", header.Index, err)
 		}
 		copy(payload, e.Payload)
@@ -426,7 +446,8 @@ func (rp *repairer) fetchBatches(s *Shard, header *segment.Header, payload []byt
 		}
 		err := rp.callSource(func(ctx context.Context, source RepairSource) error {
 			b, err := source.Batch(ctx, s.number, &row)
-			if err == nil && copy(batch, b) != len(b) {
+			// A node that lags has the batch from before a rewrite, which may hold erased events.
+			if err == nil && (isRewrite(footer) && record.Batch(b).CRC() != batch.CRC() || copy(batch, b) != len(b)) {
 				err = ErrNotFound
 			}
 			return err
@@ -438,7 +459,16 @@ func (rp *repairer) fetchBatches(s *Shard, header *segment.Header, payload []byt
 	return header.CheckPayload(payload) == nil
 }
 
-// rebuildFromPeer restores a record whose header is unreadable.
+func isRewrite(footer record.Footer) bool {
+	for command := range footer.Commands() {
+		if command.Kind == kinds.CommandRewrite {
+			return true
+		}
+	}
+	return false
+}
+
+// rebuildFromPeer restores a record whose header is unreadable, or does not fit the other node's copy.
 func (rp *repairer) rebuildFromPeer(r *reader, s *Shard, info EntryInfo) (restored *repairedRecord, err error) {
 	err = rp.callSource(func(ctx context.Context, source RepairSource) error {
 		e, err := entryFrom(ctx, source, s.number, info.Index)
@@ -454,6 +484,9 @@ func (rp *repairer) rebuildFromPeer(r *reader, s *Shard, info EntryInfo) (restor
 			PayloadBytes: uint32(len(e.Payload)), TailBytes: uint32(len(e.Payload)),
 		}
 		if at, err := s.slot(info.Index); err == nil && at.position == info.Position {
+			if record.IsPurged(e.Payload) { // Raft needs it whole.
+				return errPurgedDifferently
+			}
 			header.Flags = 0 // a final entry outside the Raft log is equivalent to a backfilled one
 		}
 		if e.Kind == segment.KindCommand {
@@ -468,6 +501,7 @@ func (rp *repairer) rebuildFromPeer(r *reader, s *Shard, info EntryInfo) (restor
 			return err
 		}
 		restored = rp.newRecord(len(e.Payload))
+		restored.imported = true
 		copy(restored.payload, e.Payload)
 		header.Encode(restored.bytes(), r.Seed)
 		restored.sameSize = rp.log.endsRecord(r, info.Position+record.Position(header.Size()))
@@ -518,7 +552,10 @@ func (rp *repairer) write(restored *repairedRecord, pos record.Position, wait bo
 		}
 	}
 	defer func() { <-rp.writeLock }()
-	err := rp.log.overwrite(pos, restored.bytes())
+	err := rp.log.overwrite(pos, restored)
+	if errors.Is(err, errReplaced) {
+		return err
+	}
 	if errors.Is(err, ErrNotFound) { // removed by retention in the meantime
 		return nil
 	}
@@ -534,13 +571,17 @@ func (rp *repairer) write(restored *repairedRecord, pos record.Position, wait bo
 }
 
 // overwrite writes to a part of a segment, syncs it and verifies what is on disk.
-func (l *Log) overwrite(pos record.Position, b []byte) error {
+func (l *Log) overwrite(pos record.Position, restored *repairedRecord) error {
 	l.removeLock <- struct{}{} // otherwise a removed segment could be created again
 	defer func() { <-l.removeLock }()
 	number, offset := segment.SplitPosition(pos)
 	if !l.hasSegment(number) {
 		return ErrNotFound
 	}
+	if offset != 0 && restored.replacements != l.replacements.Load() { // It may hold purged batches.
+		return errReplaced
+	}
+	b := restored.bytes()
 	path := l.config.FS.PathJoin(l.config.Dir, segment.Name(number))
 	file, err := l.config.FS.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
 	if err != nil {
@@ -570,7 +611,8 @@ func (l *Log) overwrite(pos record.Position, b []byte) error {
 }
 
 func (l *Log) hasSegment(number int64) bool {
-	return slices.ContainsFunc(l.Segments(), func(s SegmentInfo) bool { return s.Number == number })
+	_, err := l.segmentInfo(number)
+	return err == nil
 }
 
 // close cancels repairs and waits for them, unless the disk hangs.

@@ -132,12 +132,20 @@ func (s *Shard) tailOf(r *reader, h *segment.Header, dst []byte) ([]byte, error)
 	if err == nil {
 		return dst, nil
 	}
+	_, offset := segment.SplitPosition(h.Position)
+	if now, headerErr := r.ReadHeader(offset); headerErr == nil && now.TailCRC != h.TailCRC { // It was purged since h was read.
+		return s.tailOf(r, &now, dst)
+	}
 	payload, f, err := s.log.repairer.readRepaired(s, infoOf(h), err)
 	if err != nil {
 		return dst, err
 	}
 	defer f.Release()
-	return append(dst[:0], payload[len(payload)-int(h.TailBytes):]...), nil
+	size := len(payload)
+	if h.Kind == segment.KindCommand { // The other node may have purged other batches.
+		size, err = record.FooterSize(payload)
+	}
+	return append(dst[:0], payload[len(payload)-size:]...), err
 }
 
 // isDiscardedEverywhere reports whether an entry is damaged here and all other nodes have discarded it.
@@ -273,13 +281,27 @@ func (s *Shard) collectPart(p *shardRange, from record.Index, found []segment.He
 				}
 			}
 		case h.Index >= from && h.Index <= through:
-			// A backfilled entry is final. An entry that Raft appended at this index is identical or will be
-			// truncated.
-			if h.IsBackfill() || !found[h.Index-from].IsBackfill() {
-				found[h.Index-from] = h
-			}
+			found[h.Index-from] = preferred(found[h.Index-from], h)
 		}
 	}
+}
+
+// preferred chooses between two records with the same index. A backfilled entry is final: one that Raft
+// appended at this index is a copy of it, or will be truncated. Of two copies, the one with the longer
+// footer wins, since the other node may have purged batches that this node's state still refers to.
+func preferred(earlier, later segment.Header) segment.Header {
+	if !earlier.IsBackfill() && !later.IsBackfill() {
+		return later
+	}
+	useLater := later.IsBackfill()
+	if earlier.Term == later.Term && earlier.TailBytes != later.TailBytes {
+		useLater = later.TailBytes > earlier.TailBytes
+	}
+	if useLater {
+		earlier = later
+	}
+	earlier.Flags |= segment.FlagBackfill
+	return earlier
 }
 
 // Backfill writes entries that were fetched from a peer and precede the Raft log. Scan and PinInfo return them,
@@ -298,6 +320,7 @@ func (s *Shard) Backfill(entries []Entry) error {
 		release(items)
 		return err
 	}
+	s.backfills.Add(1)
 	return s.log.writer.waitFor(items[0].header.Position - backfillAhead)
 }
 

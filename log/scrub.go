@@ -37,7 +37,7 @@ func (l *Log) checkSegment(ctx context.Context, number int64, pace func(bytes in
 	}
 	path := l.config.FS.PathJoin(l.config.Dir, segment.Name(number))
 	source := &pacedReader{log: l, path: path, pace: pace, buffer: newAlignedBuffer(checkBytes)}
-	c := checker{log: l, file: l.readers.describe(source, path, number), onDamage: onDamage}
+	c := checker{log: l, file: l.readers.describe(source, path, number), source: source, onDamage: onDamage}
 	if _, err := c.file.ReadSegmentHeader(segment.SegmentHeaderBlock); err != nil {
 		if !IsDamage(err) {
 			return l.notFoundIfRemoved(number, err)
@@ -82,9 +82,11 @@ func (w *writer) durableRange(number int64) (start, end record.Position, ok bool
 
 // A checker checks one segment.
 type checker struct {
-	log     *Log
-	file    segment.File
-	payload []byte
+	log          *Log
+	file         segment.File
+	source       *pacedReader
+	payload      []byte
+	replacements int64 // Log.replacements before the buffered data was read
 	// onDamage, if set, takes the place of repairs and of their log messages.
 	onDamage func(record.Position)
 }
@@ -115,6 +117,11 @@ func (c *checker) records(ctx context.Context, from, to int64) (int64, error) {
 			}
 			if !IsDamage(err) {
 				return from, err
+			}
+			if now := c.log.replacements.Load(); now != c.replacements {
+				// Header and payload may have come from the files before and after a purge.
+				c.replacements, c.source.data = now, nil
+				return from, nil
 			}
 			c.repair(h.Shard, infoOf(&h), err)
 		case IsDamage(err):

@@ -29,7 +29,7 @@ type fileCache struct {
 	open     map[int64]*reader
 	uses     int64
 	removing int64 // the segment that is being removed, or 0
-	removals int64 // number of removals started
+	removals int64 // number of removals started, and of files replaced
 	closed   bool
 }
 
@@ -162,6 +162,14 @@ func (c *fileCache) beginRemoval(number int64) (unread bool) {
 	c.removals++
 	c.mu.Unlock()
 	return c.evict(number)
+}
+
+// reopen makes later reads use the file that has replaced a segment's. Present users keep the old one.
+func (c *fileCache) reopen(number int64) {
+	c.mu.Lock()
+	c.removals++
+	c.mu.Unlock()
+	c.evict(number)
 }
 
 // endRemoval is called once the file is unlinked.

@@ -30,13 +30,19 @@ func (l *Log) Segments() []SegmentInfo {
 	defer w.mu.Unlock()
 	infos := make([]SegmentInfo, len(w.segments))
 	for i, p := range w.segments {
-		infos[i] = SegmentInfo{Number: p.number, Start: p.start, End: p.end, Sealed: p.end != 0, Unreadable: p.unreadable, CreatedAt: p.created}
-		if p.end == 0 {
-			infos[i].End = w.end
-		}
-		infos[i].Bytes = int64(infos[i].End - p.start)
+		infos[i] = w.describe(p)
 	}
 	return infos
+}
+
+// describe describes a segment. The caller holds w.mu.
+func (w *writer) describe(p *segmentState) SegmentInfo {
+	info := SegmentInfo{Number: p.number, Start: p.start, End: p.end, Sealed: p.end != 0, Unreadable: p.unreadable, CreatedAt: p.created}
+	if p.end == 0 {
+		info.End = w.end
+	}
+	info.Bytes = int64(info.End - p.start)
+	return info
 }
 
 // Active returns the number of the active segment, or the number before the first segment.
@@ -81,8 +87,8 @@ func (l *Log) Remove(number int64) error {
 		return fmt.Errorf("remove segment %d: %w", number, err)
 	}
 	l.stats.removed.Add(1)
-	if err := fsync.Dir(fs, dir); err != nil {
-		return l.failOnSyncError(err)
+	if err := l.syncDir(); err != nil {
+		return err
 	}
 	if unread && file != nil && !l.isDiskLow() {
 		l.shrinkSlowly(file)

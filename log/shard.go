@@ -39,6 +39,8 @@ type Shard struct {
 	applied      atomic.Uint64
 	appliedKnown atomic.Bool // SetApplied was called since Open, so applied is exact and not a hint
 
+	backfills, repairs, repairing atomic.Int64 // see Imports
+
 	mu          sync.Mutex  // guards the fields below; locked before writer.mu and tail.mu
 	synced      *sync.Cond  // signals changes of durable, truncations, and the log's failure
 	window      entryWindow // entries of the Raft log

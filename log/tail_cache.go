@@ -97,6 +97,9 @@ func (t *tailCache) evictLocked(durable record.Position) {
 func (t *tailCache) evict(ref *tailRef) {
 	e := t.entries[ref.position]
 	t.bytes -= ref.memory
+	if e.frame == nil { // It was purged.
+		return
+	}
 	if ref.index > record.Index(ref.shard.applied.Load()) && t.unappliedBytes+int64(ref.tailBytes) <= t.limit/unappliedDivisor {
 		retained := append([]byte(nil), e.payload[len(e.payload)-int(ref.tailBytes):]...)
 		t.entries[ref.position] = tailEntry{tail: retained}
@@ -106,6 +109,16 @@ func (t *tailCache) evict(ref *tailRef) {
 		delete(t.entries, ref.position)
 	}
 	e.frame.Release()
+}
+
+// remove drops a durable entry out of order. Its memory counts until its turn for eviction.
+func (t *tailCache) remove(position record.Position) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if e := t.entries[position]; e.frame != nil {
+		delete(t.entries, position)
+		e.frame.Release()
+	}
 }
 
 // get returns an entry's payload and its frame, which the caller releases, or false.

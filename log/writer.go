@@ -87,7 +87,7 @@ type counters struct {
 
 	extents, extentBytes, extentHits atomic.Int64
 
-	damaged, repaired, checked atomic.Int64
+	damaged, repaired, checked, purged atomic.Int64
 }
 
 // submit assigns positions to the records and queues them. The positions are stored in items.

@@ -274,12 +274,15 @@ func (s *logStore) DeleteRange(low, high uint64) error {
 
 // compact removes the entries that are covered by the newest snapshot and lie in segments up to the given
 // number from the Raft log, including trailing entries.
-func (s *logStore) compact(segment int64) error {
+func (s *logStore) compact(segment int64) error { return s.compactThrough(s.shard.LastUpTo(segment)) }
+
+// compactThrough is compact for the entries up to an index.
+func (s *logStore) compactThrough(last record.Index) error {
 	first, meta := s.shard.First(), s.snapshots.newest()
 	if first == 0 || meta == nil {
 		return nil
 	}
-	high := min(record.Index(meta.Index), s.shard.LastUpTo(segment))
+	high := min(record.Index(meta.Index), last)
 	if high < first {
 		return nil
 	}

@@ -47,10 +47,11 @@ const (
 // Until step 4, Raft keeps running and voting, and the node keeps all entries that it has acknowledged. After
 // a crash in step 5, Group.start completes the installation.
 type snapshotInstaller struct {
-	group  *Group
-	lockCh chan struct{} // used as a mutex; guards the fields below
-	job    *installJob
-	closed bool
+	group   *Group
+	running atomic.Int32  // jobs
+	lockCh  chan struct{} // used as a mutex; guards the fields below
+	job     *installJob
+	closed  bool
 }
 
 // installJob is the installation of one snapshot offered by one leader.
@@ -126,6 +127,8 @@ func (s *snapshotInstaller) handleInstall(from transport.Peer, r *installRequest
 	if !s.group.node.spawn(func() {
 		defer close(j.done)
 		defer j.cancel()
+		s.running.Add(1)
+		defer s.running.Add(-1)
 		j.err = j.run()
 	}) {
 		j.cancel()

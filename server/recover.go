@@ -19,8 +19,6 @@ import (
 const (
 	// recoverBufferBytes is how much free frame memory a recovery keeps for reuse.
 	recoverBufferBytes = 16 << 20
-	// truncatedDirName is the directory, in the log's, that keeps what is cut off, for a person to inspect.
-	truncatedDirName = "cut"
 	// maxTruncations bounds how often the log is truncated: each time, damage was found before the last place.
 	maxTruncations = 100
 )
@@ -164,7 +162,7 @@ func (r *recoveringNode) openLog(config log.Config) (*log.Log, []string, error) 
 		if len(cuts) > maxTruncations {
 			return nil, nil, err
 		}
-		if err := log.TruncateDamaged(config.FS, config.Dir, damage, config.FS.PathJoin(config.Dir, truncatedDirName)); err != nil {
+		if err := log.TruncateDamaged(config.FS, config.Dir, damage, config.FS.PathJoin(config.Dir, log.CutName)); err != nil {
 			return nil, nil, err
 		}
 	}

@@ -14,6 +14,8 @@ type Builder struct {
 	ProducerID    int64
 	ProducerEpoch int16
 	BaseSequence  int32
+	// Transactional makes the batch part of its producer's transaction.
+	Transactional bool
 
 	records      []byte
 	scratch      []byte // buffer for one record, reused
@@ -98,6 +100,9 @@ func (b *Builder) AppendBatch(dst []byte, codecs *Codecs) ([]byte, error) {
 	batch.Stamp(0, -1)
 	batch[16] = 2
 	binary.BigEndian.PutUint16(batch[21:], uint16(b.Codec))
+	if b.Transactional {
+		batch[22] |= attributeTransactional
+	}
 	binary.BigEndian.PutUint32(batch[23:], uint32(b.last))
 	binary.BigEndian.PutUint64(batch[27:], uint64(b.base))
 	binary.BigEndian.PutUint64(batch[35:], uint64(b.maxTimestamp))

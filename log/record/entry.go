@@ -190,3 +190,17 @@ func CheckEntry(payload []byte) error {
 	}
 	return nil
 }
+
+// IsPurged reports whether an entry has lost batches to a purge, so that its rows no longer cover all
+// bytes before its footer. Replicas purge on their own, and their copies of such an entry may differ.
+func IsPurged(payload []byte) bool {
+	footer, err := ParseFooter(payload)
+	if err != nil {
+		return false
+	}
+	covered := FooterBytes(footer.BatchCount(), len(footer.commands))
+	for i := range footer.BatchCount() {
+		covered += int(footer.Batch(i).Bytes)
+	}
+	return covered < len(payload)
+}
