@@ -7,6 +7,7 @@ import "github.com/stela-db/stela/internal/metrics"
 func (s *Server) observe(kafka *metrics.Kafka) {
 	s.observeLog()
 	s.observeCompaction()
+	s.observeErasure()
 	var (
 		diskFree    = metrics.NewDesc(metrics.KindGauge, "stela_storage_disk_free_bytes", "Free bytes of the data directory's file system.")
 		diskTotal   = metrics.NewDesc(metrics.KindGauge, "stela_storage_disk_total_bytes", "Size of the data directory's file system.")
@@ -41,6 +42,22 @@ func (s *Server) observeCompaction() {
 		tell(removed, float64(stats.RemovedRecords))
 		tell(read, float64(stats.ReadBytes))
 		tell(written, float64(stats.WrittenBytes))
+	})
+}
+
+func (s *Server) observeErasure() {
+	var (
+		pending   = metrics.NewDesc(metrics.KindGauge, "stela_erasure_pending_streams", "Streams whose erasure is not done, on their leader.")
+		completed = metrics.NewDesc(metrics.KindCounter, "stela_erasure_completed_total", "Erasures that all nodes have finished, on their leader.")
+		stubs     = metrics.NewDesc(metrics.KindCounter, "stela_erasure_events_total", "Events replaced by stubs, on their leader.")
+		purged    = metrics.NewDesc(metrics.KindCounter, "stela_erasure_purged_segments_total", "Segments replaced by a copy without erased events.")
+	)
+	s.registry.Observe(func(tell metrics.Emit) {
+		stats := s.broker.ErasureStats()
+		tell(pending, float64(stats.Pending))
+		tell(completed, float64(stats.Completed))
+		tell(stubs, float64(stats.Stubs))
+		tell(purged, float64(s.log.Stats().SegmentsPurged))
 	})
 }
 

@@ -32,6 +32,10 @@ const (
 	CallConvert uint8 = 10
 	// CallListStreams asks the leader of a partition for the keys of its streams (server/eventstore).
 	CallListStreams uint8 = 12
+	// CallErasureStatus asks the leader of a stream how far its erasure is (server/broker).
+	CallErasureStatus uint8 = 13
+	// CallPurgeReport asks a node how far it has purged a shard's erased events (server/erasure).
+	CallPurgeReport uint8 = 14
 	// CallTransferLeadership asks the leader of a data shard to hand it over (server/broker).
 	CallTransferLeadership uint8 = 15
 

@@ -52,4 +52,7 @@ const (
 	CommandMetadata uint8 = 17
 	// CommandTransaction holds a record of server/transaction.
 	CommandTransaction uint8 = 18
+	// CommandErasure is a step of a stream's erasure: partition u32, first version that stays u64,
+	// step u8 (1 the stubs are written, 2 done), key.
+	CommandErasure uint8 = 19
 )

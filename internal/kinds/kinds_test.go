@@ -28,6 +28,8 @@ var released = map[string]int64{
 	"CallPartitionEnd":       9,
 	"CallConvert":            10,
 	"CallListStreams":        12,
+	"CallErasureStatus":      13,
+	"CallPurgeReport":        14,
 	"CallTransferLeadership": 15,
 	"CallMetadataRequest":    16,
 	"CallAwaitVersion":       17,
@@ -63,16 +65,19 @@ var released = map[string]int64{
 	"CommandGroup":            16,
 	"CommandMetadata":         17,
 	"CommandTransaction":      18,
+	"CommandErasure":          19,
 
 	"RowAborted":      'a',
 	"RowStreamStart":  'b',
 	"RowLastStamp":    'c',
 	"RowProducer":     'd',
+	"RowErasure":      'e',
 	"RowFeatureLevel": 'f',
 	"RowGroup":        'g',
 	"RowPartition":    'p',
 	"RowSegment":      's',
 	"RowTransaction":  't',
+	"RowPurgeOrder":   'u',
 	"RowSkipped":      'x',
 }
 

@@ -25,6 +25,12 @@ const (
 	//	       for each batch: first sequence u32, last sequence u32, base offset u64;
 	//	       with an open transaction: its number u64, first offset u64, start time u64
 	RowProducer byte = 'd'
+	// RowErasure holds a stream's erasure until it is done.
+	//
+	//	key:   partition u32, the stream's key
+	//	value: first version that may lack its stub u64, first version that stays u64,
+	//	       the entry that reported the stubs as written or 0 u64
+	RowErasure byte = 'e'
 	// RowFeatureLevel holds the shard's feature level, and is absent at level 0. The key has no
 	// other part.
 	//
@@ -49,6 +55,11 @@ const (
 	RowSegment byte = 's'
 	// RowTransaction is followed by a transactional id; server/transaction defines the value.
 	RowTransaction byte = 't'
+	// RowPurgeOrder names the newest entry that reported stubs in a partition as written.
+	//
+	//	key:   partition u32
+	//	value: entry u64, term u64
+	RowPurgeOrder byte = 'u'
 	// RowSkipped marks an entry that has the right term but was not applied. The value is empty.
 	//
 	//	key: entry u64

@@ -23,6 +23,7 @@ import (
 	"github.com/stela-db/stela/server/controller"
 	"github.com/stela-db/stela/server/conversion"
 	"github.com/stela-db/stela/server/diskspace"
+	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/replicas"
@@ -55,6 +56,7 @@ type Broker struct {
 	controller    *controller.Controller
 	cleaner       *cleaner.Cleaner
 	acceptsLoss   bool // Recover restores what is there, and finds out what is missing
+	serving       bool // Start was called, and not Recover or Replay
 	compactor     *cleaner.Compactor
 	scrubber      *cleaner.Scrubber
 	clock         *clock.Clock
@@ -115,6 +117,8 @@ func New(config Config) (*Broker, error) {
 	rpc.Handle(config.Replication, kinds.CallJoinTransaction, b.handleJoinTransaction)
 	rpc.Handle(config.Replication, kinds.CallEndTransaction, b.handleEndTransaction)
 	rpc.Handle(config.Replication, kinds.CallTransferLeadership, b.handleTransfer)
+	rpc.Handle(config.Replication, kinds.CallErasureStatus, b.handleErasureStatus)
+	erasure.HandleReports(config.Replication, b.eraser)
 	if len(b.nodes) > 1 {
 		b.config.Log.SetRepairSource(replicaSource{b})
 	}
@@ -123,6 +127,7 @@ func New(config Config) (*Broker, error) {
 
 // Start begins replication: the state machines are made as soon as the cluster is formed or joined.
 func (b *Broker) Start() error {
+	b.serving = true
 	if err := b.config.Replication.Start(b.newStateMachine); err != nil {
 		return err
 	}

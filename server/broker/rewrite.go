@@ -1,9 +1,12 @@
 package broker
 
 import (
+	"cmp"
 	"context"
 	"errors"
+	"fmt"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -49,7 +52,21 @@ func (m *shardStateMachine) applyRewrite(e *replication.Committed, footer record
 	m.addToSegmentSummary(p, run, r.MaxTimestamp)
 	m.rewrites = append(m.rewrites, appliedRun{p, run})
 	if indexes {
+		m.shard.eraser.OnUnknownChange(e.Index) // Retention and compaction have left dead records too.
 		return m.applyNewVersions(footer)
+	}
+	return m.noteMovedEvents(footer, &run)
+}
+
+// noteMovedEvents tells the eraser where a rewrite leaves dead copies of events.
+func (m *shardStateMachine) noteMovedEvents(footer record.Footer, run *index.Run) error {
+	for command := range footer.Commands() {
+		if command.Kind == kinds.CommandAppendTime {
+			return cleaner.EachRun(m.shard.broker.config.Index, run.Partition, run.First, run.Last+1, func(replaced *index.Run) (bool, error) {
+				m.shard.eraser.OnRewrite(run.Index, replaced)
+				return true, nil
+			})
+		}
 	}
 	return nil
 }
@@ -117,9 +134,7 @@ func (s *shard) Transactions(partition record.Partition, from, to record.Offset)
 
 // SetCompacted implements cleaner.Shard.
 func (s *shard) SetCompacted(ctx context.Context, partition record.Partition, c cleaner.Compacted) error {
-	bounded, cancel := context.WithTimeout(ctx, removalTimeout)
-	defer cancel()
-	return s.proposeAndWait(bounded, layout.AppendCompacted(nil, partition, &c))
+	return s.Commit(ctx, layout.AppendCompacted(nil, partition, &c))
 }
 
 // CanRewrite implements cleaner.Shard.
@@ -133,21 +148,50 @@ func (s *shard) Rewrite(ctx context.Context, r *cleaner.Rewrite) error {
 	if err := command.CheckBatches(r.Batches); err != nil {
 		return err
 	}
+	bounded, cancel := context.WithTimeout(ctx, removalTimeout)
+	defer cancel()
+	p := s.broker.partitions.get(command.Partition, s)
+	unlock, err := s.lockEvents(bounded, p, r)
+	if err != nil {
+		return err
+	}
 	f := s.broker.config.Pool.Get(len(r.Batches))
 	copy(f.Bytes(), r.Batches)
 	outcome := make(chan error, 1)
 	s.enqueue([]sequencerItem{{
-		state: s.broker.partitions.get(command.Partition, s), rewrite: true, generation: r.Generation, frame: f,
-		commands: append(command.Append(nil), r.Commands...), onCommit: func(err error) { outcome <- err }, bytes: int64(r.Bytes()),
+		state: p, rewrite: true, generation: r.Generation, frame: f,
+		commands: append(command.Append(nil), r.Commands...), bytes: int64(r.Bytes()),
+		onCommit: func(err error) {
+			unlock()
+			outcome <- err
+		},
 	}})
-	bounded, cancel := context.WithTimeout(ctx, removalTimeout)
-	defer cancel()
 	select {
 	case err := <-outcome:
 		return err
 	case <-bounded.Done():
 		return errors.Join(ErrTimedOut, bounded.Err())
 	}
+}
+
+// lockEvents admits one rewrite of events at a time, until its outcome is known, and only if its runs
+// are still those that were read. An outdated copy may hold events that are erased by now. It must not
+// even be proposed, since replicas store an entry before they can skip it.
+func (s *shard) lockEvents(ctx context.Context, p *partitionState, r *cleaner.Rewrite) (unlock func(), err error) {
+	if len(r.Commands) == 0 && !p.converted.Load() {
+		return func() {}, nil
+	}
+	select {
+	case s.eventRewrite <- struct{}{}:
+	case <-ctx.Done():
+		return nil, errors.Join(ErrTimedOut, ctx.Err())
+	}
+	unlock = func() { <-s.eventRewrite }
+	if outdated, err := r.IsOutdated(s.broker.config.Index); err != nil || outdated {
+		unlock()
+		return nil, cmp.Or(err, fmt.Errorf("%w: %w", ErrNotLeader, errMoved)) // The caller leaves it to its next pass.
+	}
+	return unlock, nil
 }
 
 // ReadRun implements cleaner.Shard.

@@ -30,6 +30,7 @@ type partitionSummary struct {
 
 // loadSegment finds the segment of the newest applied entry.
 func (m *shardStateMachine) loadSegment() error {
+	m.shard.eraser.Wake(0) // The loaded state may have orders to purge segments.
 	m.currentSegment.number.Store(0)
 	m.currentSegment.complete, m.currentSegment.partitions = false, nil
 	rows, scanError := m.shard.broker.config.Index.Scan(m.shard.id, []byte{kinds.RowSegment})

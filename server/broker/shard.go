@@ -8,6 +8,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/coordinator"
+	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/transaction"
@@ -21,6 +22,9 @@ type shard struct {
 	coordinator  *coordinator.Coordinator
 	machine      *shardStateMachine
 	transactions *transaction.Coordinator
+	eraser       *erasure.Eraser
+	erasureRows  erasureRows   // belongs to the state machine
+	eventRewrite chan struct{} // used as a mutex, see lockEvents
 
 	mu                sync.Mutex // guards the fields up to delayedFetches
 	workAvailable     sync.Cond  // the sequencer waits: items were queued, or the role changed
@@ -110,7 +114,7 @@ func (it *sequencerItem) reject(err error) {
 func newShard(b *Broker, id record.Shard) *shard {
 	s := &shard{
 		id: id, broker: b, group: b.config.Replication.Group(id),
-		delayedFetches: map[*delayedFetch]struct{}{},
+		delayedFetches: map[*delayedFetch]struct{}{}, eventRewrite: make(chan struct{}, 1),
 	}
 	s.proposals = make(chan *proposal, maxProposalsInFlight)
 	s.replicaWaits.wake = make(chan struct{}, 1)
@@ -123,6 +127,7 @@ func newShard(b *Broker, id record.Shard) *shard {
 		Supports:   s.supports,
 	})
 	s.transactions = s.newTransactionCoordinator()
+	s.eraser = s.newEraser()
 	return s
 }
 
@@ -136,6 +141,9 @@ func (s *shard) start() error {
 		newSequencer(s).run()
 	})
 	s.running.Go(s.runResponder) // ends after the sequencer, when the last proposal is answered
+	if s.broker.serving {
+		s.eraser.Start()
+	}
 	return nil
 }
 
@@ -147,6 +155,7 @@ func (s *shard) close() {
 	s.closed = true
 	s.notifyRoleChange()
 	s.mu.Unlock()
+	s.eraser.Close()
 	s.running.Wait()
 }
 
@@ -177,6 +186,7 @@ func (s *shard) becomeLeader(term record.Term) {
 	s.coordinator.BecomeLeader(term)
 	s.transactions.BecomeLeader()
 	s.broker.cleaner.OnLeadership()
+	s.eraser.Wake(0)
 }
 
 // becomeFollower is called when the leadership is over.

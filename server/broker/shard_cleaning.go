@@ -163,14 +163,18 @@ func proposeRemovals[T any](ctx context.Context, s *shard, items []T, appendComm
 			commands = appendCommand(commands, item)
 		}
 		items = items[n:]
-		bounded, cancel := context.WithTimeout(ctx, removalTimeout)
-		err := s.proposeAndWait(bounded, commands)
-		cancel()
-		if err != nil {
+		if err := s.Commit(ctx, commands); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// Commit proposes the commands of a background job, and waits for a bounded time until they are applied.
+func (s *shard) Commit(ctx context.Context, commands []byte) error {
+	bounded, cancel := context.WithTimeout(ctx, removalTimeout)
+	defer cancel()
+	return s.proposeAndWait(bounded, commands)
 }
 
 // TryLockState implements cleaner.Shard.

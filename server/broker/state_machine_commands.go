@@ -56,6 +56,8 @@ func (m *shardStateMachine) applyCommand(e *replication.Committed, command recor
 		return m.applyTags(command)
 	case kinds.CommandTruncate:
 		return m.applyTruncation(e, command.Body)
+	case kinds.CommandErasure:
+		return m.applyErasure(e, command.Body)
 	case kinds.CommandSequence:
 		key, epoch, b, err := producers.ParseSequence(command.Body)
 		if err != nil {

@@ -28,6 +28,11 @@ func (m *shardStateMachine) applyTruncation(e *replication.Committed, body []byt
 	if m.streamStarts == nil {
 		m.streamStarts = map[string]layout.StreamStart{}
 	}
+	if t.Erase && t.Before > start.Erased {
+		if err := m.requestErasure(e, &t, start.Erased); err != nil {
+			return err
+		}
+	}
 	start = start.After(&t)
 	m.streamStarts[string(key)] = start
 	m.batch.Put(m.shard.id, key, start.Append(nil))

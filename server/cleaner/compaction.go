@@ -73,10 +73,10 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 		return err
 	}
 	plan := compactionPlan{options: options, now: now.UnixMilli(), active: w.config.Log.Active(), through: dirty, stable: stable}
-	if err := eachRun(w.config.Index, partition, dirty, end, plan.addDirty); err != nil {
+	if err := EachRun(w.config.Index, partition, dirty, end, plan.addDirty); err != nil {
 		return err
 	}
-	if err := eachRun(w.config.Index, partition, start, dirty, plan.addClean); err != nil {
+	if err := EachRun(w.config.Index, partition, start, dirty, plan.addClean); err != nil {
 		return err
 	}
 	if !plan.isDue() {

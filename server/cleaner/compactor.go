@@ -23,18 +23,35 @@ type Rewrite struct {
 	Count       int // of the runs
 	Batches     []byte
 	Commands    []byte // what the entries of the runs say about events of streams
+
+	entries record.Index // the sum of the entries of the runs that were passed to Extend
 }
 
 // Bytes returns about the size of its entry.
 func (r *Rewrite) Bytes() int { return len(r.Batches) + len(r.Commands) }
 
-// extend adds the next run to those that are replaced.
-func (r *Rewrite) extend(run *index.Run) {
+// Extend adds the next run to those that are replaced.
+func (r *Rewrite) Extend(run *index.Run) {
 	if r.Count == 0 {
 		r.First = *run
 	}
 	r.Last = *run
 	r.Count++
+	r.entries += run.Index
+}
+
+// IsOutdated reports whether another rewrite has replaced a run that was passed to Extend. That either
+// joins runs or moves one to a later entry, so it changes their count or the sum of their entries.
+func (r *Rewrite) IsOutdated(db *index.Index) (bool, error) {
+	if r.entries == 0 {
+		return false, nil
+	}
+	var now Rewrite
+	err := EachRun(db, r.First.Partition, r.First.First, r.Last.Last+1, func(run *index.Run) (bool, error) {
+		now.Extend(run)
+		return true, nil
+	})
+	return now.Count != r.Count || now.entries != r.entries, err
 }
 
 // CompactorConfig is what a compactor works with. Nothing of it is closed by the compactor.

@@ -349,7 +349,7 @@ func (p testPartition) bytesOf(run *index.Run) []byte {
 func (p testPartition) move(runs ...index.Run) {
 	var r Rewrite
 	for i := range runs {
-		r.extend(&runs[i])
+		r.Extend(&runs[i])
 		r.Batches = append(r.Batches, p.bytesOf(&runs[i])...)
 	}
 	p.shard.node.check(p.shard.rewrite(&r))

@@ -161,7 +161,7 @@ func (c *Cleaner) hasMoved(segment int64, reference *liveReference, start record
 		start = max(start, summary.First)
 	}
 	moved := true
-	err := eachRun(c.config.Index, reference.partition, start, reference.end, func(run *index.Run) (bool, error) {
+	err := EachRun(c.config.Index, reference.partition, start, reference.end, func(run *index.Run) (bool, error) {
 		if moved = log.SegmentOf(run.Position) != segment; !moved {
 			reference.end = run.Last + 1
 		}

@@ -32,7 +32,7 @@ func (r *pendingRead) finish(visit func(*index.Run, []byte) (bool, error)) (bool
 	return visit(&r.run, r.stored)
 }
 
-// readRuns is eachRun with the batches of each run, or nil for a run that is not needed.
+// readRuns is EachRun with the batches of each run, or nil for a run that is not needed.
 func (w *writer) readRuns(
 	partition record.Partition, from, to record.Offset, isNeeded func(*index.Run) bool, visit func(*index.Run, []byte) (bool, error),
 ) error {
@@ -51,7 +51,7 @@ func (w *writer) readRuns(
 		}
 		return err
 	}
-	err := eachRun(w.config.Index, partition, from, to, func(run *index.Run) (bool, error) {
+	err := EachRun(w.config.Index, partition, from, to, func(run *index.Run) (bool, error) {
 		r, err := w.startRead(run, isNeeded(run))
 		if err != nil {
 			return false, err

@@ -204,7 +204,7 @@ func (r *relocation) remainingBytes(p *livePartition) (bytes int64, err error) {
 			return 0, err
 		}
 	}
-	err = eachRun(r.config.Index, p.Partition, p.start, p.NextOffset, func(run *index.Run) (bool, error) {
+	err = EachRun(r.config.Index, p.Partition, p.start, p.NextOffset, func(run *index.Run) (bool, error) {
 		if log.SegmentOf(run.Position) == r.segment {
 			bytes += int64(run.Bytes)
 		}
@@ -259,7 +259,7 @@ func (r *relocation) move(w *writer, live *livePartition) error {
 		next, r.moved = Rewrite{}, true
 		return nil
 	}
-	err = eachRun(w.config.Index, live.Partition, max(start, live.start), live.NextOffset, func(run *index.Run) (bool, error) {
+	err = EachRun(w.config.Index, live.Partition, max(start, live.start), live.NextOffset, func(run *index.Run) (bool, error) {
 		if log.SegmentOf(run.Position) != r.segment {
 			return !r.isOver(), flush()
 		}
@@ -303,7 +303,7 @@ func (w *writer) addCopy(next *Rewrite, run *index.Run, commands []byte) error {
 		return err
 	}
 	defer release()
-	next.extend(run)
+	next.Extend(run)
 	next.Batches = append(next.Batches, stored...)
 	next.Commands = append(next.Commands, commands...)
 	return nil

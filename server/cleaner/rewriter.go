@@ -52,7 +52,7 @@ func (w *rewriter) add(run *index.Run, stored []byte) error {
 		}
 		stored = rest
 	}
-	w.next.extend(run)
+	w.next.Extend(run)
 	if len(w.next.Batches)+w.builder.Bytes() >= w.writer.config.MaxEntryBytes {
 		return w.flush()
 	}

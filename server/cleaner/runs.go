@@ -6,8 +6,8 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
-// eachRun calls visit for the runs of a partition from one offset to another, until it returns false.
-func eachRun(db *index.Index, partition record.Partition, from, to record.Offset, visit func(*index.Run) (bool, error)) error {
+// EachRun calls visit for the runs of a partition from one offset to another, until it returns false.
+func EachRun(db *index.Index, partition record.Partition, from, to record.Offset, visit func(*index.Run) (bool, error)) error {
 	var runs []index.Run
 	for limit := 1; from < to; limit = runsPerLookup { // after a compaction, the first run often covers the whole range
 		var err error

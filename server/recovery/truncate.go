@@ -24,7 +24,7 @@ func (r *repair) truncateLost(shard record.Shard) error {
 		return err
 	}
 	return r.update(func(batch *index.Batch) error {
-		return r.scan(shard, []byte{kinds.RowPartition}, func(key, value []byte) error {
+		err := r.scan(shard, []byte{kinds.RowPartition}, func(key, value []byte) error {
 			id, ok := layout.ParsePartitionKey(key)
 			row, err := layout.ParsePartitionRow(value)
 			if err != nil || !ok {
@@ -43,6 +43,10 @@ func (r *repair) truncateLost(shard record.Shard) error {
 			}
 			return r.truncatePartition(batch, shard, id, &row, retained[id])
 		})
+		if err != nil {
+			return err
+		}
+		return r.reconcileStreams(batch, shard, retained)
 	})
 }
 

@@ -1,0 +1,167 @@
+package broker
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/erasure"
+	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/rpc"
+	"github.com/stela-db/stela/server/streams"
+)
+
+func (s *shard) newEraser() *erasure.Eraser {
+	b := s.broker
+	return erasure.New(erasure.Config{
+		Node: b.config.Node, Nodes: b.nodes, Shard: s, Log: b.config.Log, Index: b.config.Index, Replication: b.config.Replication,
+		View: b.View, Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Logger: b.logger,
+		MaxRunBytes: b.config.Limits.MaxBatchBytes, MaxDecompressedBytes: b.config.Limits.MaxDecompressedBytes,
+		Reserve: func(bytes int) error { return b.diskSpace.Reserve(b.clock.Now(), bytes) },
+	})
+}
+
+func (b *Broker) eraser(id record.Shard) *erasure.Eraser {
+	if s := b.shard(id); s != nil {
+		return s.eraser
+	}
+	return nil
+}
+
+// Restores implements erasure.Shard.
+func (s *shard) Restores() uint64 { return s.machine.restores.Load() }
+
+// ErasureStats returns the sums over the shards.
+func (b *Broker) ErasureStats() (sum erasure.Stats) {
+	for _, s := range b.dataShards() {
+		stats := s.eraser.Stats()
+		sum.Pending += stats.Pending
+		sum.Completed += stats.Completed
+		sum.Stubs += stats.Stubs
+	}
+	return sum
+}
+
+// ErasureStatus returns the progress of a stream's erasure. It asks the stream's leader, so the status
+// covers every request that was acknowledged before the call.
+func (b *Broker) ErasureStatus(ctx context.Context, topic string, key []byte) (status erasure.Status, err error) {
+	found, err := replicaFinder{b}.Topic(topic)
+	if err != nil {
+		return status, err
+	}
+	p, err := b.PartitionOf(found, streams.PartitionFor(key, len(found.Partitions)))
+	if err != nil {
+		return status, err
+	}
+	err = rpc.CallLeader(ctx, replica{p}, true, func(node int32) (err error) {
+		if node == b.config.Node {
+			status, err = p.state.erasureStatus(ctx, key)
+			return err
+		}
+		var w rpc.Writer
+		w.Int(int64(p.ID()))
+		w.Bytes(key)
+		response, err := rpc.Call(ctx, b.config.Replication, node, kinds.CallErasureStatus, w)
+		if err == nil {
+			status, err = erasure.ReadStatus(response)
+		}
+		return err
+	})
+	return status, err
+}
+
+func (b *Broker) handleErasureStatus(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
+	id, key := record.Partition(r.Int()), r.Bytes()
+	if r.Invalid {
+		return fmt.Errorf("malformed request for an erasure's status: %w", ErrInvalidRequest)
+	}
+	p, err := b.lookupPartition(id)
+	if err != nil {
+		return err
+	}
+	status, err := p.state.erasureStatus(ctx, key)
+	status.Write(w)
+	return err
+}
+
+// erasureStatus verifies the leadership last, which also shows that no restore disturbed the reads.
+func (p *partitionState) erasureStatus(ctx context.Context, key []byte) (erasure.Status, error) {
+	_, generation, err := p.leadership()
+	if err != nil {
+		return erasure.Status{}, err
+	}
+	status, err := p.shard.eraser.Status(p.id, key)
+	if err != nil {
+		return erasure.Status{}, fmt.Errorf("%w: %w", ErrStorage, err)
+	}
+	if err := p.shard.verifyLeadership(ctx, generation); err != nil {
+		return erasure.Status{}, err
+	}
+	return status, nil
+}
+
+// requestErasure adds the versions from one on to what is pending for a stream.
+func (m *shardStateMachine) requestErasure(e *replication.Committed, t *layout.Truncation, from int64) error {
+	return m.updateErasure(e, t.Partition, t.Key, func(row *layout.Erasure) {
+		if row.Before == 0 {
+			row.From = from
+		}
+		row.Before, row.Stubbed = t.Before, 0
+	})
+}
+
+// applyErasure applies a step of an erasure. The rows outlive their topic, whose bytes may stay in
+// shared segments for long.
+func (m *shardStateMachine) applyErasure(e *replication.Committed, body []byte) error {
+	reported, step, err := layout.ParseErasureStep(body)
+	if err != nil {
+		return err
+	}
+	if step == layout.StubsWritten {
+		p := m.shard.broker.partitions.get(reported.Partition, m.shard)
+		if _, err := m.loadPartition(p); err != nil {
+			return err
+		}
+		if p.row.Dropped {
+			m.shard.eraser.OnUnknownChange(p.row.LastIndex)
+		}
+		layout.PurgeOrder{Partition: p.id, Index: e.Index, Term: e.Term}.Write(m.batch, m.shard.id)
+	}
+	return m.updateErasure(e, reported.Partition, reported.Key, func(row *layout.Erasure) {
+		row.From = max(row.From, reported.Before)
+		switch {
+		case row.Before != reported.Before: // A later request has overtaken the step.
+		case step == layout.StubsWritten:
+			row.Stubbed = e.Index
+		default:
+			row.Before = 0
+		}
+	})
+}
+
+// erasureRows are the rows in the state machine's batch, which the index does not return yet.
+type erasureRows struct {
+	applyRound uint64
+	byKey      map[string]layout.Erasure
+}
+
+func (m *shardStateMachine) updateErasure(e *replication.Committed, partition record.Partition, key []byte, change func(*layout.Erasure)) (err error) {
+	rows := &m.shard.erasureRows
+	if rows.applyRound != m.applyRound {
+		*rows = erasureRows{m.applyRound, map[string]layout.Erasure{}}
+	}
+	name := string(layout.ErasureKey(partition, key))
+	row, inBatch := rows.byKey[name]
+	if !inBatch {
+		if row, err = layout.ReadErasure(m.shard.broker.config.Index, m.shard.id, partition, key); err != nil {
+			return err
+		}
+	}
+	change(&row)
+	rows.byKey[name] = row
+	row.Write(m.batch, m.shard.id)
+	m.shard.eraser.Wake(e.Index)
+	return nil
+}

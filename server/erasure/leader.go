@@ -1,0 +1,124 @@
+package erasure
+
+import (
+	"context"
+	"errors"
+	"math"
+	"slices"
+	"sync"
+	"sync/atomic"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/layout"
+)
+
+// stepBytes bounds the commands of one entry that reports progress.
+const stepBytes = 32 << 10
+
+// A leader advances a shard's erasures while this node leads the shard.
+type leader struct {
+	*Config
+	wake  signal
+	local *purger
+
+	pending, completed, stubs atomic.Int64 // see Stats
+
+	mu      sync.Mutex // guards the fields below
+	reports []report   // of the last poll, in the order of Nodes
+	problem string     // why the last round failed
+}
+
+// round reports whether nothing is left to do.
+func (l *leader) round(ctx context.Context) bool {
+	generation, leading := l.Shard.Generation()
+	if !leading {
+		l.pending.Store(0)
+		return true
+	}
+	erasures, err := readRows(l.Config, kinds.RowErasure, layout.ParseErasure)
+	if err == nil {
+		l.pending.Store(int64(len(erasures)))
+		stubbed, stubErr := l.writeStubs(ctx, generation, erasures)
+		err = errors.Join(stubErr, l.commit(ctx, stubbed, layout.StubsWritten), l.finish(ctx, erasures))
+	}
+	problem := ""
+	if err != nil && !isInterruption(err) {
+		problem = err.Error()
+	}
+	l.mu.Lock()
+	isNew := l.problem == "" && problem != ""
+	l.problem = problem
+	l.mu.Unlock()
+	if isNew {
+		l.Logger.Warn("an erasure is held up", "shard", l.Shard.ID(), "error", err)
+	}
+	return err == nil && len(erasures) == 0
+}
+
+// isInterruption reports whether an error only leaves the work to the next round or leader.
+func isInterruption(err error) bool {
+	return errors.Is(err, apierr.ErrNotLeader) || errors.Is(err, apierr.ErrTimedOut) || errors.Is(err, context.Canceled)
+}
+
+// finish marks the erasures as done that all nodes have purged.
+func (l *leader) finish(ctx context.Context, erasures []layout.Erasure) error {
+	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Stubbed == 0 })
+	if len(erasures) == 0 {
+		return nil
+	}
+	purged := purgedEverywhere(l.poll(ctx), l.poll(ctx))
+	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Stubbed > purged })
+	if err := l.commit(ctx, erasures, layout.ErasureDone); err != nil {
+		return err
+	}
+	l.completed.Add(int64(len(erasures)))
+	return nil
+}
+
+// purgedEverywhere returns the newest purge order that held on all nodes between two polls. One poll is
+// not enough: after its report, a node may copy an entry from another that has yet to purge it.
+func purgedEverywhere(first, second []report) record.Index {
+	purged := record.Index(math.MaxInt64)
+	for i := range first {
+		if first[i].token != second[i].token {
+			return 0
+		}
+		purged = min(purged, first[i].purged, second[i].purged)
+	}
+	return purged
+}
+
+// poll asks all nodes how far they have purged.
+func (l *leader) poll(ctx context.Context) []report {
+	reports := make([]report, len(l.Nodes))
+	var asking sync.WaitGroup
+	for i, node := range l.Nodes {
+		if node == l.Node {
+			reports[i] = l.local.report()
+			continue
+		}
+		asking.Go(func() { reports[i] = askForReport(ctx, l.Replication, node, l.Shard.ID()) })
+	}
+	asking.Wait()
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.reports = reports
+	return reports
+}
+
+// commit replicates a step of the erasures.
+func (l *leader) commit(ctx context.Context, erasures []layout.Erasure, step layout.ErasureStep) error {
+	var commands []byte
+	for i := range erasures {
+		if commands = erasures[i].AppendStep(commands, step); len(commands) < stepBytes && i < len(erasures)-1 {
+			continue
+		}
+		if err := l.Shard.Commit(ctx, commands); err != nil {
+			return err
+		}
+		commands = nil
+	}
+	return nil
+}

@@ -1,0 +1,202 @@
+package erasure
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/layout"
+)
+
+const (
+	// A round that rewrites segments is followed by a pause of minPurgePause. After burstRounds of them,
+	// one starts every purgeInterval, so a steady flow of erasures shares ever larger rounds.
+	minPurgePause = time.Second
+	purgeInterval = 20 * time.Second
+	burstRounds   = 16
+
+	// anySegment is the key in purger.changed that stands for all segments.
+	anySegment = 0
+)
+
+var (
+	errCatchingUp = errors.New("it is catching up")
+	errHasBackup  = errors.New("it keeps its former data until it has rejoined the cluster")
+)
+
+// A purger carries out a shard's purge orders in this node's log.
+type purger struct {
+	*Config
+	log     *log.Shard
+	group   *replication.Group
+	wake    signal
+	process int64 // tells this start of the node from others
+
+	mu      sync.Mutex             // guards the fields up to problem
+	changed map[int64]record.Index // by segment: the newest entry that replaced events in it
+	asked   bool                   // a leader has asked for a report since the start
+	purged  record.Index           // the newest order that a round has completed since the start
+	imports log.Imports            // before that round
+	problem string                 // why the last round failed
+
+	// The fields below belong to the goroutine.
+	searched  searchHistory
+	rewrote   bool      // the present round has replaced a file
+	paidUntil time.Time // when the rounds so far would have ended at one per purgeInterval
+}
+
+// A searchHistory saves a round from searching the segments that have not changed since an earlier one.
+type searchHistory struct {
+	clean   map[int64]record.Index    // by segment: the applied entry at which it had nothing to purge
+	ignored map[record.Partition]bool // partitions that were no event stores, and were not looked at
+	// The history is void once either of these counts has changed.
+	restores uint64
+	repairs  int64
+}
+
+func (p *purger) noteChange(segment int64, entry record.Index) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.changed[segment] = max(p.changed[segment], entry)
+}
+
+// report trusts only a round of this process that no copy from another node has followed.
+func (p *purger) report() report {
+	installing := p.group.IsInstalling() // first, because an installation counts its imports before it ends
+	imports := p.log.Imports()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	r := report{token: p.process + imports.Backfills + imports.Repairs, problem: p.problem}
+	switch {
+	case installing:
+		r.problem = errCatchingUp.Error()
+	case imports.Repairing:
+		r.problem = cmp.Or(r.problem, "it is repairing its log")
+	case p.purged != 0 && imports == p.imports:
+		r.purged = p.purged
+	case !p.asked || p.problem == "": // After a failure, the next round is scheduled already.
+		p.asked = true
+		p.wake.send()
+	}
+	return r
+}
+
+// round reports whether nothing is left to do.
+func (p *purger) round(ctx context.Context) bool {
+	p.rewrote = false
+	err := p.purge(ctx)
+	p.mu.Lock()
+	isNew := p.problem == ""
+	if p.problem = ""; err != nil {
+		p.problem = err.Error()
+	}
+	p.mu.Unlock()
+	if err != nil && isNew && ctx.Err() == nil && !errors.Is(err, errCatchingUp) {
+		p.Logger.Info("erased events cannot leave this node's log yet", "shard", p.Shard.ID(), "reason", err)
+	}
+	if p.rewrote {
+		p.paidUntil = time.Now().Add(max(time.Until(p.paidUntil), 0) + purgeInterval)
+		sleep(ctx, max(minPurgePause, time.Until(p.paidUntil)-burstRounds*purgeInterval))
+	}
+	return err == nil
+}
+
+func (p *purger) purge(ctx context.Context) error {
+	restores, imports := p.Shard.Restores(), p.log.Imports()
+	imports.Repairing = false // If that repair imports anything, it changes the count.
+	orders, err := readRows(p.Config, kinds.RowPurgeOrder, layout.ParsePurgeOrder)
+	if err != nil || len(orders) == 0 {
+		return err
+	}
+	newest := slices.MaxFunc(orders, func(a, b layout.PurgeOrder) int { return cmp.Compare(a.Index, b.Index) })
+	if due, err := p.isDue(newest.Index, imports); err != nil || !due {
+		return err
+	}
+	if restores%2 != 0 || p.Shard.Applied() < newest.Index || p.group.IsInstalling() || p.group.Status().Role == replication.RoleStopped {
+		return errCatchingUp
+	}
+	ordered := map[record.Partition]bool{}
+	valid := p.searched.clean != nil && p.searched.restores == restores && p.searched.repairs == imports.Repairs
+	for _, o := range orders {
+		ordered[o.Partition] = true
+		valid = valid && !p.searched.ignored[o.Partition]
+	}
+	if !valid {
+		p.searched = searchHistory{map[int64]record.Index{}, map[record.Partition]bool{}, restores, imports.Repairs}
+	}
+	if err := p.purgeSegments(ctx, ordered, newest.Term); err != nil {
+		return err
+	}
+	if has, err := p.Replication.HasBackup(); err != nil || has {
+		return cmp.Or(err, errHasBackup)
+	}
+	if err := p.log.FinishPurging(uint64(newest.Index)); err != nil {
+		return err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.purged, p.imports = newest.Index, imports
+	return nil
+}
+
+// isDue reports whether an order needs a round. One that was completed before the start needs another
+// only if its erasure is still pending, which shows in a leader's question.
+func (p *purger) isDue(order record.Index, imports log.Imports) (bool, error) {
+	mark, err := p.log.PurgeMark()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return mark != uint64(order) || p.asked && (p.purged != order || p.imports != imports), err
+}
+
+// purgeSegments goes on after an error, so that one damaged segment does not keep the bytes in others.
+func (p *purger) purgeSegments(ctx context.Context, ordered map[record.Partition]bool, term record.Term) (failure error) {
+	p.mu.Lock()
+	changed := maps.Clone(p.changed)
+	p.mu.Unlock()
+	clean := map[int64]record.Index{}
+	for _, segment := range p.Log.Segments() {
+		number := segment.Number
+		if at, ok := p.searched.clean[number]; ok && at >= max(changed[number], changed[anySegment]) {
+			clean[number] = at
+			continue
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		s := search{purger: p, ordered: ordered, term: term, applied: p.Shard.Applied()}
+		if err := p.purgeSegment(number, &s); err != nil {
+			failure = cmp.Or(failure, err)
+		} else if segment.Sealed && !s.undecided {
+			clean[number] = s.applied
+		}
+	}
+	p.searched.clean = clean
+	return failure
+}
+
+func (p *purger) purgeSegment(number int64, s *search) error {
+	plan, err := p.log.PlanPurge(number, s.filter)
+	if p.Shard.Restores() != p.searched.restores { // In a partial index, live runs look dead.
+		return errCatchingUp
+	}
+	if err != nil || plan == nil {
+		return err
+	}
+	if err := p.group.PrepareDiscard(s.deadSince, plan.LastInRaftLog()); err != nil {
+		return err
+	}
+	if err := plan.Run(); err != nil {
+		return err
+	}
+	p.rewrote = true
+	p.Logger.Info("segment purged", "segment", number, "shard", p.Shard.ID())
+	return nil
+}

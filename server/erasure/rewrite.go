@@ -1,0 +1,172 @@
+package erasure
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/layout"
+)
+
+const (
+	// versionsPerLookup is how many versions are read from the index at a time.
+	versionsPerLookup = 1024
+	// joinedBytes bounds the consecutive runs that become one, which a reader of one event reads whole.
+	joinedBytes = 32 << 10
+)
+
+var errRunTooLarge = errors.New("with its stubs, the batch does not fit into a segment: restart the nodes with larger segments")
+
+// writeStubs writes the missing stubs. It returns the erasures that have got all of theirs, also if
+// others have failed.
+func (l *leader) writeStubs(ctx context.Context, generation uint64, erasures []layout.Erasure) (stubbed []layout.Erasure, failure error) {
+	byPartition := map[record.Partition][]layout.Erasure{}
+	for _, e := range erasures {
+		if e.Stubbed == 0 {
+			byPartition[e.Partition] = append(byPartition[e.Partition], e)
+		}
+	}
+	for partition, waiting := range byPartition {
+		w := rewriter{leader: l, partition: partition, generation: generation, stubber: stubber{l.Config, map[string]record.Offset{}}}
+		done, err := w.run(ctx, waiting)
+		stubbed, failure = append(stubbed, done...), cmp.Or(failure, err)
+	}
+	// Only a follower restores its state, and it might have found no versions meanwhile.
+	if now, leading := l.Shard.Generation(); !leading || now != generation {
+		return nil, apierr.ErrNotLeader
+	}
+	return stubbed, failure
+}
+
+// A rewriter writes the stubs of one partition, and rewrites each run once for all its erasures.
+type rewriter struct {
+	*leader
+	partition  record.Partition
+	generation uint64
+	stubber    stubber
+
+	next      cleaner.Rewrite
+	nextStubs int
+}
+
+// A target is an event that needs a stub.
+type target struct {
+	offset  record.Offset
+	erasure *layout.Erasure
+}
+
+// run returns the erasures whose stubs are complete. A run that cannot be read holds up only the
+// erasures that have events in it.
+func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []layout.Erasure, failure error) {
+	targets, err := w.findTargets(erasures)
+	if err != nil {
+		return nil, err
+	}
+	failed := map[string]bool{}
+	for len(targets) > 0 && ctx.Err() == nil {
+		runs, err := w.Index.Runs(w.partition, targets[0].offset, 1, nil)
+		if err != nil {
+			return nil, err
+		}
+		if len(runs) == 0 { // The topic was deleted.
+			break
+		}
+		run := &runs[0]
+		stubbed, err := w.stub(run)
+		for ; len(targets) > 0 && targets[0].offset <= run.Last; targets = targets[1:] {
+			if err != nil {
+				failed[string(targets[0].erasure.Key)] = true
+			}
+		}
+		if err != nil {
+			failure = fmt.Errorf("write stubs at offset %d: %w", run.First, err)
+		} else if err := w.add(ctx, run, stubbed); err != nil {
+			return nil, err
+		}
+	}
+	if err := cmp.Or(ctx.Err(), w.flush(ctx)); err != nil {
+		return nil, err
+	}
+	return slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return failed[string(e.Key)] }), failure
+}
+
+// findTargets returns the events to erase in the order of offsets, and tells the stubber about them.
+func (w *rewriter) findTargets(erasures []layout.Erasure) ([]target, error) {
+	var targets []target
+	for i := range erasures {
+		e := &erasures[i]
+		for from := e.From; from < e.Before; {
+			versions, err := w.Index.Versions(e.Partition, e.Key, from, int(min(e.Before-from, versionsPerLookup)), false)
+			if err != nil {
+				return nil, err
+			}
+			from = e.Before
+			for _, v := range versions {
+				if from = v.Version + 1; v.Version < e.Before { // A recovery may have left gaps.
+					targets = append(targets, target{v.Offset, e})
+					w.stubber.ends[string(e.Key)] = v.Offset + 1
+				}
+			}
+		}
+	}
+	slices.SortFunc(targets, func(a, b target) int { return cmp.Compare(a.offset, b.offset) })
+	return targets, nil
+}
+
+// A stubbedRun is the replacement of a run.
+type stubbedRun struct {
+	batches, commands []byte
+	stubs             int
+}
+
+func (w *rewriter) stub(run *index.Run) (s stubbedRun, err error) {
+	if s.commands, _, err = w.Shard.ReadEventCommands(run); err != nil {
+		return s, err
+	}
+	stored, release, err := w.Shard.ReadRun(run)
+	if err != nil {
+		return s, err
+	}
+	defer release()
+	s.batches, s.stubs, err = w.stubber.stubRun(stored, max(len(stored), w.MaxRunBytes-len(s.commands)))
+	return s, err
+}
+
+// add joins a run to the next entry, which it first writes if the run does not fit.
+func (w *rewriter) add(ctx context.Context, run *index.Run, s stubbedRun) error {
+	if s.stubs == 0 { // An earlier round or leader has written them.
+		return nil
+	}
+	if run.First != w.next.Last.Last+1 || w.next.Bytes()+len(s.batches)+len(s.commands) > min(joinedBytes, w.MaxRunBytes) {
+		if err := w.flush(ctx); err != nil {
+			return err
+		}
+	}
+	w.next.Extend(run)
+	w.next.Batches, w.next.Commands = append(w.next.Batches, s.batches...), append(w.next.Commands, s.commands...)
+	w.nextStubs += s.stubs
+	return nil
+}
+
+func (w *rewriter) flush(ctx context.Context) error {
+	if w.next.Count == 0 {
+		return nil
+	}
+	w.next.Generation = w.generation
+	err := w.Reserve(w.next.Bytes())
+	if err == nil {
+		err = w.Shard.Rewrite(ctx, &w.next)
+	}
+	if err != nil {
+		return fmt.Errorf("write stubs: %w", err)
+	}
+	w.stubs.Add(int64(w.nextStubs))
+	w.next, w.nextStubs = cleaner.Rewrite{}, 0
+	return nil
+}

@@ -1,0 +1,114 @@
+package erasure
+
+import (
+	"slices"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/streams"
+)
+
+// A search finds the dead batches of event stores in one segment.
+type search struct {
+	*purger
+	ordered map[record.Partition]bool // the partitions with purge orders, also of deleted topics
+	term    record.Term               // of the newest order
+	applied record.Index              // read before any lookup, so the index knows at least this entry
+
+	deadSince record.Index // all that was found is dead from this entry on
+	undecided bool         // some batches can die without a call of OnRewrite for this segment
+}
+
+// filter implements log.PurgeFilter.
+func (s *search) filter(e log.EntryInfo, footer record.Footer) ([]byte, error) {
+	var dead []record.Partition
+	for i := range footer.BatchCount() {
+		row := footer.Batch(i)
+		if i > 0 && footer.Batch(i-1).Partition == row.Partition || !s.hasEvents(row.Partition) {
+			continue
+		}
+		isDead, err := s.isDead(e, &row)
+		if err != nil {
+			return nil, err
+		}
+		if isDead {
+			dead = append(dead, row.Partition)
+		}
+	}
+	if dead == nil {
+		return nil, nil
+	}
+	return footerWithout(footer, dead), nil
+}
+
+// hasEvents includes event stores without erasures, or the first erasure in each of their partitions
+// would need another search of the whole log.
+func (s *search) hasEvents(partition record.Partition) bool {
+	if topic, _ := s.View().Partition(partition); s.ordered[partition] || topic != nil && topic.Options.EventStore {
+		return true
+	}
+	s.searched.ignored[partition] = true
+	return false
+}
+
+// isDead reports whether the run that begins with a batch will never be read from this entry.
+func (s *search) isDead(e log.EntryInfo, first *record.BatchInfo) (bool, error) {
+	if e.Index > s.applied {
+		// Terms never fall, so an entry of an earlier term than the order's cannot follow it. The others
+		// were proposed after the stubs were written.
+		superseded := e.Term < s.term
+		s.undecided = s.undecided || !superseded
+		return superseded, nil
+	}
+	runs, err := s.Index.Runs(first.Partition, first.BaseOffset, 1, nil)
+	if err != nil {
+		return false, err
+	}
+	if len(runs) > 0 && runs[0].Index == e.Index {
+		if live, err := s.isCopyOf(e, &runs[0]); err != nil || live {
+			return false, err
+		}
+	}
+	_, _, changed, err := s.Shard.LastLogStart(first.Partition) // after the lookup, so it covers what that saw
+	s.deadSince = max(s.deadSince, changed, e.Index)
+	return true, err
+}
+
+// isCopyOf tells the entry of a live run from a superseded one with the same index. A node that has
+// installed a snapshot can have the live one twice, and a rebuilt index may choose either copy.
+func (s *search) isCopyOf(e log.EntryInfo, run *index.Run) (bool, error) {
+	if e.Position == run.Position {
+		return true, nil
+	}
+	tail, f, err := s.log.ReadTail(run.Index, run.Position)
+	if err != nil {
+		return false, err
+	}
+	defer f.Release()
+	footer, err := record.ParseFooter(tail)
+	same := footer.Term == e.Term
+	s.undecided = s.undecided || same
+	return same, err
+}
+
+// footerWithout removes all from a footer by which a rebuild of the index would find runs of these
+// partitions. For them it is then as if the entry's segment had been removed.
+func footerWithout(footer record.Footer, dead []record.Partition) []byte {
+	var rows []record.BatchInfo
+	for i := range footer.BatchCount() {
+		if row := footer.Batch(i); !slices.Contains(dead, row.Partition) {
+			rows = append(rows, row)
+		}
+	}
+	var commands []byte
+	for command := range footer.Commands() {
+		partition, ofEvents := streams.PartitionOf(command)
+		if command.Kind == kinds.CommandRewrite || ofEvents && slices.Contains(dead, partition) { // A rewrite has one run.
+			continue
+		}
+		commands = record.AppendCommand(commands, command.Kind, command.Body)
+	}
+	return record.AppendFooter(nil, rows, commands, footer.Term)
+}

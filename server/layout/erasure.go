@@ -1,0 +1,122 @@
+package layout
+
+import (
+	"bytes"
+	"encoding/binary"
+	"fmt"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+)
+
+// An Erasure is the unfinished erasure of a stream's oldest events.
+type Erasure struct {
+	Partition record.Partition
+	Key       []byte
+	// From and Before bound the versions that may have no stubs yet. Before is 0 if nothing is pending.
+	From, Before int64
+	// Stubbed is the entry that reported all stubs as written, or 0.
+	Stubbed record.Index
+}
+
+// ErasureKey returns the key of a kinds.RowErasure.
+func ErasureKey(partition record.Partition, key []byte) []byte {
+	return append(binary.BigEndian.AppendUint32([]byte{kinds.RowErasure}, uint32(partition)), key...)
+}
+
+// Write puts the erasure's row into a batch, or deletes it if nothing is pending.
+func (e *Erasure) Write(batch *index.Batch, shard record.Shard) {
+	if e.Before == 0 {
+		batch.Delete(shard, ErasureKey(e.Partition, e.Key))
+		return
+	}
+	value := binary.LittleEndian.AppendUint64(nil, uint64(e.From))
+	value = binary.LittleEndian.AppendUint64(value, uint64(e.Before))
+	batch.Put(shard, ErasureKey(e.Partition, e.Key), binary.LittleEndian.AppendUint64(value, uint64(e.Stubbed)))
+}
+
+// ParseErasure decodes a kinds.RowErasure, and copies the stream's key.
+func ParseErasure(key, value []byte) (Erasure, error) {
+	if len(key) < 5 || len(value) != 24 {
+		return Erasure{}, sizeError("erasure row", len(value))
+	}
+	return Erasure{
+		Partition: record.Partition(binary.BigEndian.Uint32(key[1:])),
+		Key:       bytes.Clone(key[5:]),
+		From:      int64(binary.LittleEndian.Uint64(value)),
+		Before:    int64(binary.LittleEndian.Uint64(value[8:])),
+		Stubbed:   record.Index(binary.LittleEndian.Uint64(value[16:])),
+	}, nil
+}
+
+// ReadErasure returns what is pending for a stream.
+func ReadErasure(db *index.Index, shard record.Shard, partition record.Partition, key []byte) (Erasure, error) {
+	row := ErasureKey(partition, key)
+	value, ok, err := db.Get(shard, row)
+	if err != nil || !ok {
+		return Erasure{Partition: partition, Key: bytes.Clone(key)}, err
+	}
+	return ParseErasure(row, value)
+}
+
+// An ErasureStep is the progress that a leader reports for an erasure.
+type ErasureStep uint8
+
+// The steps of an erasure, in order.
+const (
+	StubsWritten ErasureStep = 1 + iota
+	ErasureDone
+)
+
+const erasureStepBytes = 13
+
+// AppendStep appends a kinds.CommandErasure.
+func (e *Erasure) AppendStep(dst []byte, step ErasureStep) []byte {
+	body := binary.LittleEndian.AppendUint32(nil, uint32(e.Partition))
+	body = append(binary.LittleEndian.AppendUint64(body, uint64(e.Before)), byte(step))
+	return record.AppendCommand(dst, kinds.CommandErasure, append(body, e.Key...))
+}
+
+// ParseErasureStep decodes the body of a kinds.CommandErasure. The key refers to b.
+func ParseErasureStep(b []byte) (Erasure, ErasureStep, error) {
+	if len(b) < erasureStepBytes {
+		return Erasure{}, 0, sizeError("erasure command", len(b))
+	}
+	step := ErasureStep(b[12])
+	if step != StubsWritten && step != ErasureDone {
+		return Erasure{}, 0, fmt.Errorf("erasure step %d: %w", step, record.ErrCorrupt)
+	}
+	return Erasure{
+		Partition: record.Partition(binary.LittleEndian.Uint32(b)),
+		Before:    int64(binary.LittleEndian.Uint64(b[4:])),
+		Key:       b[erasureStepBytes:],
+	}, step, nil
+}
+
+// A PurgeOrder tells every node to purge what was dead in a partition at an entry. It stays after the
+// erasure is done, for nodes that start from an older copy of their directory.
+type PurgeOrder struct {
+	Partition record.Partition
+	Index     record.Index
+	Term      record.Term
+}
+
+// Write puts a kinds.RowPurgeOrder into a batch.
+func (o PurgeOrder) Write(batch *index.Batch, shard record.Shard) {
+	key := binary.BigEndian.AppendUint32([]byte{kinds.RowPurgeOrder}, uint32(o.Partition))
+	value := binary.LittleEndian.AppendUint64(nil, uint64(o.Index))
+	batch.Put(shard, key, binary.LittleEndian.AppendUint64(value, uint64(o.Term)))
+}
+
+// ParsePurgeOrder decodes a kinds.RowPurgeOrder.
+func ParsePurgeOrder(key, value []byte) (PurgeOrder, error) {
+	if len(key) != 5 || len(value) != 16 {
+		return PurgeOrder{}, sizeError("purge order row", len(value))
+	}
+	return PurgeOrder{
+		Partition: record.Partition(binary.BigEndian.Uint32(key[1:])),
+		Index:     record.Index(binary.LittleEndian.Uint64(value)),
+		Term:      record.Term(binary.LittleEndian.Uint64(value[8:])),
+	}, nil
+}
