@@ -46,8 +46,12 @@ const (
 	logsFolder  = "logs"
 )
 
-// runTimeout is the maximum duration of one run.
-const runTimeout = 20 * time.Minute
+// runTimeout is the maximum duration of one run, which gets fillTimeout more for each stream that
+// it fills.
+const (
+	runTimeout  = 20 * time.Minute
+	fillTimeout = 250 * time.Microsecond
+)
 
 // A line is one line of ResultsFile; one of its fields is set.
 type line struct {
@@ -146,7 +150,7 @@ func (b *bench) runPeer(ctx context.Context, r *run) error {
 			StartedAt: time.Now().UTC(), Config: r.config, Failed: reason,
 		})
 	}
-	limited, cancel := context.WithTimeout(ctx, runTimeout)
+	limited, cancel := context.WithTimeout(ctx, runTimeout+time.Duration(r.config.Streams)*fillTimeout)
 	defer cancel()
 	err := r.run(limited)
 	if ctx.Err() != nil {

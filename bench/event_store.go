@@ -36,10 +36,14 @@ func streamKey(number int) string { return fmt.Sprintf("s%08d", number) }
 
 // An eventStore is a topic with one partition, and a client for each way to reach it.
 type eventStore struct {
-	cluster          *Cluster
-	topic            string
-	leader, follower *client.Client // use only HTTP, and only that node
-	batching         *client.Client // sends concurrent appends together, over the Kafka protocol
+	cluster  *Cluster
+	topic    string
+	admin    *kadm.Client
+	nodes    []*client.Client // each uses only HTTP, and only one node
+	batching *client.Client   // sends concurrent appends together, over the Kafka protocol
+
+	// findLeader sets the remaining fields.
+	leader, follower *client.Client
 	leaderPID        int
 }
 
@@ -59,28 +63,30 @@ func (r *run) withEventStore(ctx context.Context, c *Cluster, config string, use
 		return err
 	}
 	defer kafka.Close()
-	admin := kadm.NewClient(kafka)
-	leader, err := awaitLeader(ctx, admin, c, spec.name)
+	s := &eventStore{cluster: c, topic: spec.name, admin: kadm.NewClient(kafka)}
+	if s.batching, err = client.New(client.Config{HTTP: c.HTTP, Brokers: c.Brokers}); err != nil {
+		return err
+	}
+	defer s.batching.Close()
+	for _, address := range c.HTTP {
+		node, err := client.New(client.Config{HTTP: []string{address}})
+		if err != nil {
+			return err
+		}
+		defer node.Close()
+		s.nodes = append(s.nodes, node)
+	}
+	return use(s)
+}
+
+// findLeader waits until all replicas are in sync, and notes which node leads. Each measurement
+// starts with it, because leadership may move and forwarding would distort the figures.
+func (s *eventStore) findLeader(ctx context.Context) error {
+	leader, err := awaitLeader(ctx, s.admin, s.cluster, s.topic)
 	if err != nil {
 		return err
 	}
-	s, at := &eventStore{cluster: c, topic: spec.name, leaderPID: leader.PID()}, slices.Index(c.Nodes, leader)
-	for field, config := range map[**client.Client]client.Config{
-		&s.leader:   {HTTP: []string{c.HTTP[at]}},
-		&s.follower: {HTTP: []string{c.HTTP[(at+1)%len(c.HTTP)]}},
-		&s.batching: {HTTP: c.HTTP, Brokers: c.Brokers},
-	} {
-		if *field, err = client.New(config); err != nil {
-			return err
-		}
-		defer (*field).Close()
-	}
-	if err := use(s); err != nil {
-		return err
-	}
-	now, err := awaitLeader(ctx, admin, c, spec.name)
-	if err == nil && now != leader {
-		return errors.New("the topic's leader changed, so the last figures include forwarding; run the workload again")
-	}
-	return err
+	at := slices.Index(s.cluster.Nodes, leader)
+	s.leader, s.follower, s.leaderPID = s.nodes[at], s.nodes[(at+1)%len(s.nodes)], leader.PID()
+	return nil
 }

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"math/rand/v2"
@@ -91,9 +92,23 @@ func (r *run) fillStreams(ctx context.Context, s *eventStore, from, to int) (mea
 	})
 }
 
+// waitForIdleNodes waits until the nodes have compacted their indexes after a fill, which shows in
+// their CPU time. Quick runs do not wait.
+func (r *run) waitForIdleNodes(ctx context.Context, c *Cluster) error {
+	const idleCores, maxWait = 0.1, 5 * time.Minute
+	for start := time.Now(); !r.Quick && time.Since(start) < maxWait; {
+		r.reportProgress("settle", 0)
+		before := r.kernel.ProcessCPU(c.processes())
+		if err := pause(ctx, time.Second); err != nil || r.kernel.ProcessCPU(c.processes())-before < idleCores {
+			return err
+		}
+	}
+	return nil
+}
+
 // listPages measures pages at random places among the streams, and compares them with base.
 func (r *run) listPages(ctx context.Context, s *eventStore, part string, streams int, base Figures) (Figures, error) {
-	if err := r.waitForIdleDisk(ctx); err != nil {
+	if err := cmp.Or(r.waitForIdleNodes(ctx, s.cluster), s.findLeader(ctx)); err != nil {
 		return nil, err
 	}
 	const pageStreams, pageDigits = 100, 2

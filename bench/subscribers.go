@@ -29,7 +29,13 @@ func (r *run) subscribers(ctx context.Context) error {
 	}
 	defer instance.close()
 	return r.withEventStore(ctx, instance.Cluster, configEventStore, func(s *eventStore) error {
+		if err := s.findLeader(ctx); err != nil {
+			return err
+		}
 		if err := r.idleSubscribers(ctx, s); err != nil {
+			return err
+		}
+		if err := s.findLeader(ctx); err != nil {
 			return err
 		}
 		if err := r.delivery(ctx, s, partLeader, s.leader); err != nil {

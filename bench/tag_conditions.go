@@ -43,6 +43,9 @@ func (r *run) compareAppends(ctx context.Context, tagged *eventStore, size strin
 		l := &conditionLoad{
 			config: r.config, plain: plain, tagged: tagged, data: eventData(r.config.RecordBytes), versions: make([]int64, r.config.Keys),
 		}
+		if err := cmp.Or(l.plain.findLeader(ctx), l.tagged.findLeader(ctx)); err != nil {
+			return err
+		}
 		ways := []string{wayBatched, wayRecent, wayPlain, wayUnique}
 		r.reportProgress("warm up", 0)
 		for _, way := range ways {
@@ -62,6 +65,9 @@ func (r *run) compareAppends(ctx context.Context, tagged *eventStore, size strin
 
 // appendRound gives each way one turn, and reports the turns with their ratios.
 func (r *run) appendRound(ctx context.Context, l *conditionLoad, size string, ways []string) error {
+	if err := cmp.Or(l.plain.findLeader(ctx), l.tagged.findLeader(ctx)); err != nil {
+		return err
+	}
 	turns := map[string]measurement{}
 	for _, way := range ways {
 		r.reportProgress(size+way, 0)
