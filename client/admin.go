@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -21,8 +22,12 @@ type Topic struct {
 // keyEventStore is the topic config that makes a topic an event store.
 const keyEventStore = "eventstore.enable"
 
+// keyTags is the topic config that indexes tags. It can be set only at creation.
+const keyTags = "eventstore.tags"
+
 // CreateTopics creates the topics that do not exist yet and leaves existing ones as they are. If one that should be an
 // event store exists and is not, the error is a *NotEventStoreError; see ConvertTopic.
+// If one should index tags and does not, the error wraps ErrTagsNotIndexed.
 func (c *Client) CreateTopics(ctx context.Context, topics ...Topic) error {
 	admin, err := c.adminClient()
 	if err != nil {
@@ -77,7 +82,7 @@ func (c *Client) ConvertTopic(ctx context.Context, topic string) error {
 
 // checkEventStore returns an error if an existing topic is not an event store and should be.
 func checkEventStore(ctx context.Context, admin *kadm.Client, topic Topic) error {
-	if topic.Configs[keyEventStore] != "true" {
+	if topic.Configs[keyEventStore] != "true" && topic.Configs[keyTags] != "true" {
 		return nil
 	}
 	described, err := admin.DescribeTopicConfigs(ctx, topic.Name)
@@ -90,6 +95,10 @@ func checkEventStore(ctx context.Context, admin *kadm.Client, topic Topic) error
 	}
 	if err != nil {
 		return err
+	}
+	hasTags := func(c kadm.Config) bool { return c.Key == keyTags && c.MaybeValue() == "true" }
+	if topic.Configs[keyTags] == "true" && !slices.ContainsFunc(configs.Configs, hasTags) {
+		return fmt.Errorf("it exists already: %w", ErrTagsNotIndexed)
 	}
 	for _, config := range configs.Configs {
 		if config.Key == keyEventStore && config.MaybeValue() != "true" {
@@ -140,6 +149,26 @@ func (c *Client) offsets(ctx context.Context, list func(*kadm.Client, context.Co
 		}
 	}
 	return offsets, nil
+}
+
+// TopicIDs returns the ids of those of the topics that exist. A topic that is deleted and created
+// again gets a new id.
+func (c *Client) TopicIDs(ctx context.Context, topics ...string) (map[string]string, error) {
+	admin, err := c.adminClient()
+	if err != nil {
+		return nil, err
+	}
+	metadata, err := admin.Metadata(kadm.WithAuthorizedOps(ctx), topics...) // The option bypasses the cache.
+	if err != nil {
+		return nil, fmt.Errorf("describe topics %v: %w", topics, err)
+	}
+	ids := map[string]string{}
+	for name, topic := range metadata.Topics {
+		if topic.Err == nil {
+			ids[name] = topic.ID.String()
+		}
+	}
+	return ids, nil
 }
 
 // Ping returns an error if no broker responds.

@@ -13,6 +13,9 @@ var ErrClosed = errors.New("client is closed")
 // ErrStreamNotFound is wrapped by the error of reading a stream that has no events.
 var ErrStreamNotFound = errors.New("no such stream")
 
+// ErrNoErasure is wrapped by the error of asking for the erasure of a stream that has none.
+var ErrNoErasure = errors.New("the stream was never erased")
+
 // ErrOutOfRange is wrapped by the error of reading an offset that the log does not have.
 var ErrOutOfRange = errors.New("offset is not in the log")
 
@@ -33,6 +36,17 @@ type ConflictError struct {
 
 func (e *ConflictError) Error() string {
 	return fmt.Sprintf("append to %s stream %q: expected version %s, it is at %d", e.Topic, e.Key, e.Expected, e.Actual)
+}
+
+// A TruncatedError says that a read asked for events below the start of a truncated stream.
+type TruncatedError struct {
+	Topic string
+	Key   string
+	Start int64 // the first version that can be read
+}
+
+func (e *TruncatedError) Error() string {
+	return fmt.Sprintf("read %s stream %q: the events below version %d were truncated", e.Topic, e.Key, e.Start)
 }
 
 // A NotEventStoreError says that an existing topic keeps no streams and should.

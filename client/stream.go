@@ -140,6 +140,8 @@ func (s *Stream) Append(ctx context.Context, expected Expected, events ...Event)
 // ReadRequest says which events to read. The zero value reads the first 100 events.
 type ReadRequest struct {
 	// From is the first version to return; FromEnd starts at the newest one (with Backward).
+	// A forward read from 0 begins at the start of a truncated stream. Any other read below the
+	// start fails with a *TruncatedError.
 	From    int64
 	FromEnd bool
 	// Backward returns the newest event first.
@@ -156,16 +158,30 @@ type ReadRequest struct {
 // Read returns events and the stream's newest version. If there are fewer than the limit, the stream has no more. The
 // error for a stream without events is ErrStreamNotFound.
 func (s *Stream) Read(ctx context.Context, request ReadRequest) ([]Event, int64, error) {
-	return s.read(ctx, request)
+	return s.ReadTypes(ctx, request)
 }
 
 // ReadTypes is like Read, but returns only events of the given types; without any it returns all.
 // The limit counts the events that are returned. Nodes of older releases reject the filter.
 func (s *Stream) ReadTypes(ctx context.Context, request ReadRequest, types ...string) ([]Event, int64, error) {
-	return s.read(ctx, request, types...)
+	fromStart := request.From == 0 && !request.FromEnd && !request.Backward
+	for {
+		events, version, err := s.read(ctx, request, types...)
+		if rejection, ok := errors.AsType[*StatusError](err); !ok || rejection.Kind != "stream-truncated" {
+			return events, version, err
+		}
+		start, err := s.Start(ctx)
+		if err != nil {
+			return nil, 0, err
+		}
+		if !fromStart || start <= request.From {
+			return nil, 0, &TruncatedError{Topic: s.topic, Key: s.key, Start: start}
+		}
+		request.From = start
+	}
 }
 
-// All returns all events of the stream, oldest first.
+// All returns all events from the stream's start on, oldest first.
 func (s *Stream) All(ctx context.Context) ([]Event, error) {
 	var all []Event
 	for from := int64(0); ; from = all[len(all)-1].Version + 1 { // versions may be missing after a loss was accepted
