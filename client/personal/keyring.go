@@ -1,0 +1,146 @@
+package personal
+
+import (
+	"context"
+	"crypto/aes"
+	"crypto/cipher"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/stela-db/stela/client"
+)
+
+const (
+	keyType  = "stela.personal.key"
+	keyBytes = 32
+)
+
+// A keyStream is a person's stream in the key topic.
+type keyStream interface {
+	All(ctx context.Context) ([]client.Event, error)
+	Append(ctx context.Context, expected client.Expected, events ...client.Event) (client.AppendResult, error)
+	Erase(ctx context.Context, expected client.Expected, before int64) (client.TruncateResult, error)
+	AwaitErasure(ctx context.Context, progress func(client.Erasure)) error
+}
+
+// keyData is the data of a key's event.
+type keyData struct {
+	Key []byte `json:"key"`
+}
+
+type key struct {
+	id      string
+	version int64
+	aead    cipher.AEAD
+}
+
+func parseKey(e *client.Event) (*key, error) {
+	var data keyData
+	if json.Unmarshal(e.Data, &data) != nil || len(data.Key) != keyBytes {
+		return nil, fmt.Errorf("%w: event %q of the key topic holds no key", ErrUnavailable, e.ID)
+	}
+	block, err := aes.NewCipher(data.Key)
+	if err != nil {
+		return nil, err
+	}
+	aead, err := cipher.NewGCM(block)
+	return &key{id: e.ID, version: e.Version, aead: aead}, err
+}
+
+// A keyring is what one read has learned about a person's stream.
+type keyring struct {
+	key     *key      // nil if the person has none
+	start   int64     // the keys below this version were forgotten
+	version int64     // the newest version, or -1
+	asked   time.Time // taken before the read, so that a slow response does not extend CacheAge
+}
+
+// read reads a person's stream and caches the result.
+func (k *Keys) read(ctx context.Context, person string) (keyring, error) {
+	k.mu.Lock()
+	forgets := k.forgets
+	k.mu.Unlock()
+	ring := keyring{version: -1, asked: k.now()}
+	events, err := k.stream(person).All(ctx)
+	if err != nil && !errors.Is(err, client.ErrStreamNotFound) {
+		return ring, classify(err)
+	}
+	for i := range events {
+		e := &events[i]
+		ring.version = e.Version
+		if marker, ok := e.Truncation(); ok {
+			// A missing key without a marker was lost, and a marker alone removes nothing.
+			ring.start = max(ring.start, min(marker.Before, events[0].Version))
+		} else if e.Type == keyType && ring.key == nil {
+			if ring.key, err = parseKey(e); err != nil {
+				return ring, err
+			}
+		}
+	}
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if forgets == k.forgets {
+		k.cache.Remove(person)
+		k.cache.Add(person, ring)
+	}
+	return ring, nil
+}
+
+// currentKey returns the key to encrypt with. It does not use the cache: the new data of a person
+// who has just returned would be lost if it were encrypted with the erased key.
+func (k *Keys) currentKey(ctx context.Context, person string) (*key, error) {
+	for {
+		ring, err := k.read(ctx, person)
+		if err != nil || ring.key != nil {
+			return ring.key, err
+		}
+		e := client.Event{ID: hex.EncodeToString(random(8)), Type: keyType, Source: "/personal", Version: ring.version + 1}
+		if e.Data, err = json.Marshal(keyData{random(keyBytes)}); err != nil {
+			return nil, err
+		}
+		// The expected version lets one of several writers create the key. The others then read it.
+		if _, err = k.stream(person).Append(ctx, client.Expected(ring.version), e); err == nil {
+			return parseKey(&e)
+		}
+		if _, conflict := errors.AsType[*client.ConflictError](err); !conflict {
+			return nil, classify(err)
+		}
+	}
+}
+
+// keyOf returns the key that a value was encrypted with.
+func (k *Keys) keyOf(ctx context.Context, e *envelope) (*key, error) {
+	k.mu.Lock()
+	ring := k.cache.Get(e.Person)
+	k.mu.Unlock()
+	if ring == nil || ring.version < e.Version || k.now().Sub(ring.asked) >= CacheAge {
+		fresh, err := k.read(ctx, e.Person)
+		if err != nil {
+			return nil, err
+		}
+		ring = &fresh
+	}
+	switch {
+	case ring.key != nil && ring.key.id == e.Key:
+		return ring.key, nil
+	case e.Version < ring.start:
+		return nil, ErrForgotten
+	}
+	return nil, fmt.Errorf("%w: topic %s does not have the key %.32q of %q; use the writer's key topic, or restore it", ErrUnavailable, k.topic, e.Key, e.Person)
+}
+
+func isDenied(err error) bool {
+	rejection, ok := errors.AsType[*client.StatusError](err)
+	return ok && (rejection.Status == http.StatusUnauthorized || rejection.Status == http.StatusForbidden)
+}
+
+func classify(err error) error {
+	if isDenied(err) {
+		return fmt.Errorf("%w: %w", ErrNotPermitted, err)
+	}
+	return fmt.Errorf("%w: %w", ErrUnavailable, err)
+}
