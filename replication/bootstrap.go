@@ -78,6 +78,7 @@ func (n *Node) registerHandlers() {
 	n.endpoint.Handle(kinds.CallHasLeader, false, n.handleHasLeader)
 	n.endpoint.Handle(kinds.CallLeaderContact, false, n.leaderWatch.handleLeaderContact)
 	n.endpoint.Handle(kinds.CallTerm, false, n.handleTerm)
+	n.endpoint.Handle(kinds.CallWatchCommits, false, n.handleWatchCommits)
 	n.endpoint.Handle(kinds.CallRetainEntries, false, n.handleRetainEntries)
 }
 

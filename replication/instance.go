@@ -60,9 +60,10 @@ type raftInstance struct {
 	changed              chan struct{} // capacity 1; signals a leadership change
 	stop                 chan struct{} // closed when the instance is being closed
 	running              sync.WaitGroup
-	leaderTerm           atomic.Uint64             // the term in which this node leads and has applied all previous entries, or 0
-	slowestVote          slowestVote               // since the last leader
-	transferBlockedSince atomic.Pointer[time.Time] // when proposals began to fail because of a leadership transfer
+	leaderTerm           atomic.Uint64               // the term in which this node leads and has applied all previous entries, or 0
+	slowestVote          slowestVote                 // since the last leader
+	transferBlockedSince atomic.Pointer[time.Time]   // when proposals began to fail because of a leadership transfer
+	commitWatch          atomic.Pointer[commitWatch] // the last request to a leader
 
 	mu                sync.Mutex // guards the fields below
 	leading           bool       // last value received from notify
@@ -112,7 +113,7 @@ func (g *Group) newInstance(bootstrap raft.Configuration) (*raftInstance, error)
 	}
 	in.fsm = &fsm{
 		machine: g.machine, shard: g.log, waitDurable: in.store.waitDurable, failure: in.failure,
-		onApplied: in.proposals.onApplied, onSnapshot: g.node.tryRecordLogEnd, snapshotDue: make(chan struct{}, 1),
+		onApplied: in.onApplied, onSnapshot: g.node.tryRecordLogEnd, snapshotDue: make(chan struct{}, 1),
 		snapshotEntries: g.node.config.SnapshotEntries, snapshotBytes: g.node.config.SnapshotBytes,
 	}
 	if len(g.node.otherNodes()) > 0 {

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -187,14 +186,20 @@ func (n *Node) handleTerm(_ context.Context, _ transport.Peer, request []byte) (
 		return nil, fmt.Errorf("term request of %d bytes: %w", len(request), record.ErrCorrupt)
 	}
 	term := uint64(0)
-	groups := n.allGroups()
-	at := slices.IndexFunc(groups, func(g *Group) bool { return uint32(g.number) == binary.LittleEndian.Uint32(request) })
-	if at >= 0 {
-		if in := groups[at].currentInstance(); in != nil {
-			term = in.raft.CurrentTerm()
-		}
+	if in := n.instanceOf(binary.LittleEndian.Uint32(request)); in != nil {
+		term = in.raft.CurrentTerm()
 	}
 	return binary.LittleEndian.AppendUint64(nil, term), nil
+}
+
+// instanceOf returns the running instance of a shard that another node names, or nil.
+func (n *Node) instanceOf(shard uint32) *raftInstance {
+	for _, g := range n.allGroups() {
+		if uint32(g.number) == shard {
+			return g.currentInstance()
+		}
+	}
+	return nil
 }
 
 // verifyByHeartbeats uses raft.VerifyLeader. It is needed while a majority includes nodes of an earlier

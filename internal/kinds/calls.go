@@ -75,4 +75,6 @@ const (
 	CallAcknowledged uint8 = 206
 	// CallHasLeader asks whether every shard has a leader other than the caller.
 	CallHasLeader uint8 = 207
+	// CallWatchCommits asks a leader to announce its commits at once, because readers wait for them.
+	CallWatchCommits uint8 = 208
 )

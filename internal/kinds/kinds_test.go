@@ -46,6 +46,7 @@ var released = map[string]int64{
 	"CallRetainEntries":      205,
 	"CallAcknowledged":       206,
 	"CallHasLeader":          207,
+	"CallWatchCommits":       208,
 
 	"CommandStamp":            1,
 	"CommandLogStart":         2,

@@ -16,6 +16,15 @@ func (s *Shard) AppendEntries(id raft.ServerID, _ raft.ServerAddress, request *r
 		return s.sendHeartbeat(id, request, response)
 	}
 	sent := time.Now()
+	err := s.appendAndWait(id, request, response)
+	if err == nil && response.Success {
+		s.setMatch(id, request, sent)
+	}
+	return err
+}
+
+// appendAndWait sends a request outside a pipeline.
+func (s *Shard) appendAndWait(id raft.ServerID, request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) error {
 	c, err := s.conn(id, classBulk, connectTimeout)
 	if err != nil {
 		return err
@@ -33,13 +42,7 @@ func (s *Shard) AppendEntries(id raft.ServerID, _ raft.ServerAddress, request *r
 	if result.err != nil {
 		return result.err
 	}
-	if err := parseAppendReply(result.header, response); err != nil {
-		return err
-	}
-	if response.Success {
-		s.setMatch(id, request, sent)
-	}
-	return nil
+	return parseAppendReply(result.header, response)
 }
 
 // waitForLast waits for the response to the last part of a request. The timeout restarts with each part that

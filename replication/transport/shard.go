@@ -101,6 +101,8 @@ type Shard struct {
 	progress     map[raft.ServerID]Progress
 	urgentUntil  time.Time     // heartbeats are not delayed until then
 	urgentSignal chan struct{} // closed and replaced by SendHeartbeatsNow
+	committed    committedEntry
+	watchers     map[raft.ServerID]*commitWatcher
 }
 
 // Shard creates the transport of a new Raft instance, and routes the shard's requests to it.
@@ -108,7 +110,7 @@ func (e *Endpoint) Shard(config ShardConfig) *Shard {
 	s := &Shard{
 		endpoint: e, config: config, consumer: make(chan raft.RPC, rpcQueueLength),
 		stopped: make(chan struct{}), closed: make(chan struct{}), progress: map[raft.ServerID]Progress{},
-		matchChanged: make(chan struct{}, 1), urgentSignal: make(chan struct{}),
+		matchChanged: make(chan struct{}, 1), urgentSignal: make(chan struct{}), watchers: map[raft.ServerID]*commitWatcher{},
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -265,6 +267,7 @@ func (s *Shard) ResetMatches() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.progress)
+	s.committed = committedEntry{}
 }
 
 // setMatch notes that a follower has acknowledged a request. Its commit index is that of the time at which it was sent.
@@ -280,6 +283,7 @@ func (s *Shard) setMatch(id raft.ServerID, r *raft.AppendEntriesRequest, sent ti
 		p.LastCaughtUp = sent
 	}
 	s.progress[id] = p
+	s.announceCommit()
 	s.mu.Unlock()
 	select {
 	case s.matchChanged <- struct{}{}:

@@ -151,6 +151,7 @@ func (t appliedTopic) Await(ctx context.Context, ends []subscription.End) {
 		if err != nil {
 			return // The next read reports it.
 		}
+		p.shard.group.WatchCommits()
 		p.mu.Lock()
 		changed := !p.loaded || p.row.Dropped || p.highWatermark != end.Offset
 		w.watchPartition(p)
