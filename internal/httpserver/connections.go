@@ -120,9 +120,19 @@ func (c *connections) run(served *conn) {
 	if err := c.serve(served); err != nil {
 		c.config.Logger.Debug("http connection ended", "peer", served.RemoteAddr().String(), "error", err)
 	}
-	if served.stream != nil {
-		served.stream()
+	if served.stream == nil {
+		c.remove(served)
+		return
 	}
+	// A stream mostly waits, so it leaves behind the large stack that its handler needed.
+	c.running.Go(func() { // ends with the connection
+		served.stream()
+		c.remove(served)
+	})
+}
+
+// remove forgets a connection that has ended.
+func (c *connections) remove(served *conn) {
 	c.config.Metrics.ConnectionsClosed.Add(1)
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -2,6 +2,8 @@ package subscription
 
 import (
 	"context"
+	"fmt"
+	"runtime/debug"
 	"time"
 )
 
@@ -92,7 +94,7 @@ func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 }
 
 // read reads one page in its turn, and returns how long that took.
-func (s *Scheduler) read(ctx context.Context, r Reader, limits Limits) (Page, time.Duration, error) {
+func (s *Scheduler) read(ctx context.Context, r Reader, limits Limits) (page Page, _ time.Duration, err error) {
 	select {
 	case s.turns <- struct{}{}:
 	case <-ctx.Done():
@@ -100,7 +102,18 @@ func (s *Scheduler) read(ctx context.Context, r Reader, limits Limits) (Page, ti
 	}
 	defer func() { <-s.turns }()
 	start := time.Now()
-	page, err := r.Read(limits)
+	// A read needs a deep stack, which thousands of idle subscriptions must not keep.
+	done := make(chan struct{})
+	go func() { // ends with the read
+		defer close(done)
+		defer func() {
+			if cause := recover(); cause != nil {
+				err = fmt.Errorf("the read panicked: %v\n%s", cause, debug.Stack())
+			}
+		}()
+		page, err = r.Read(limits)
+	}()
+	<-done
 	return page, time.Since(start), err
 }
 
