@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -30,6 +31,7 @@ type History struct {
 	keys          map[string]*keyHistory    // of the compacted topic
 	transfers     map[string]transfer       // transactions, by their value
 	seenTransfers map[transferCopy]bool
+	decisions     map[string]int64 // by ID: the acknowledged offset, or rejected
 	violations    []string
 	acks          int
 	reads         int
@@ -41,7 +43,7 @@ func NewHistory() *History {
 	return &History{
 		start: time.Now(), acked: map[recordPosition]string{}, seen: map[recordPosition]string{}, next: map[string]int64{},
 		committed: map[string]int64{}, appended: map[string]string{}, keys: map[string]*keyHistory{},
-		transfers: map[string]transfer{}, seenTransfers: map[transferCopy]bool{},
+		transfers: map[string]transfer{}, seenTransfers: map[transferCopy]bool{}, decisions: map[string]int64{},
 	}
 }
 
@@ -134,6 +136,7 @@ type Final struct {
 	Streams    map[string][]string    // event IDs from version 0
 	Keys       map[string][]KeyUpdate // what is left of each key in the compacted topic
 	Transfers  map[string][]int       // the partitions that have each committed transfer
+	Decisions  []client.TopicEvent    // all events of the tagged topic
 
 	transferOffsets map[transferCopy]record.Offset
 }
@@ -186,6 +189,7 @@ func (h *History) Check(final Final) []string {
 	}
 	h.checkKeys(final.Keys)
 	h.checkTransfers(final.Transfers)
+	h.checkDecisions(final.Decisions)
 	sort.Strings(h.violations)
 	return h.violations
 }

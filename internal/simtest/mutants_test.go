@@ -163,6 +163,24 @@ var mutants = []mutant{
 		to:     "",
 		faults: "kill,restart", seeds: 2,
 	},
+	{
+		name: "a condition ignores events that are not applied yet", file: "server/streams/atomic.go",
+		from:   "return sq.tail.Check(p, batch.atomic.Condition, end)",
+		to:     "return nil",
+		faults: "slow-disk", seeds: 2,
+	},
+	{
+		name: "a condition conflicts with any tag", file: "server/eventstore/atomic.go",
+		from:   "tags.NewCondition(*request.FailIf,",
+		to:     "tags.NewCondition(tags.Query{Items: []tags.Item{{Types: request.FailIf.Items[0].Types}}},",
+		faults: "kill", seeds: 2,
+	},
+	{
+		name: "a rebuilt index has no tags for conditions", file: "server/restore/rebuild.go",
+		from:   "err = r.tags(command)",
+		to:     "",
+		faults: "lost-index", seeds: 4,
+	},
 }
 
 // overlay writes the modified file and the overlay's JSON file, and returns the path of the latter.

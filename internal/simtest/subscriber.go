@@ -24,16 +24,22 @@ type subscriber struct {
 	err  error               // the first violation
 }
 
-// subscribe starts a subscriber of the whole topic and one of a single stream. They run until stop
-// is called, which must be after the appenders have stopped.
-func (w *Workload) subscribe(ctx context.Context) (subscribers []*subscriber, stop func()) {
+// newClient returns a Go client for the HTTP API, which tries the addresses in order.
+func (w *Workload) newClient(addresses ...string) *client.Client {
 	c, err := client.New(client.Config{
-		HTTP: w.httpAddresses,
+		HTTP: addresses,
 		Dial: func(ctx context.Context, _, address string) (net.Conn, error) { return w.network.Dial(ctx, address) },
 	})
 	if err != nil {
 		panic("BUG: " + err.Error())
 	}
+	return c
+}
+
+// subscribe starts a subscriber of the whole topic and one of a single stream. They run until stop
+// is called, which must be after the appenders have stopped.
+func (w *Workload) subscribe(ctx context.Context) (subscribers []*subscriber, stop func()) {
+	c := w.newClient(w.httpAddresses...)
 	topic := &subscriber{name: "the topic's subscriber", seen: map[string][]string{}}
 	for i := range streamCount {
 		topic.streams = append(topic.streams, fmt.Sprint("s", i))

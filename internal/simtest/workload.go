@@ -100,10 +100,14 @@ func (w *Workload) Create(ctx context.Context) error {
 		{trimmedTopic, map[string]*string{"retention.bytes": &bytes}},
 		{compactedTopic, compactedConfigs()},
 		{transferTopic, nil},
+		{taggedTopic, map[string]*string{"eventstore.tags": &enabled}},
 	} {
-		name, configs := topic.name, topic.configs
+		name, configs, partitions := topic.name, topic.configs, int32(workPartitions)
+		if name == taggedTopic {
+			partitions = 1
+		}
 		for {
-			response, err := admin.CreateTopic(ctx, workPartitions, -1, configs, name)
+			response, err := admin.CreateTopic(ctx, partitions, -1, configs, name)
 			if err == nil && (response.Err == nil || errors.Is(response.Err, kerr.TopicAlreadyExists)) || errors.Is(err, kerr.TopicAlreadyExists) {
 				break
 			}
@@ -133,6 +137,7 @@ func (w *Workload) Start(producers, appenders int) {
 		w.run(func() { w.append(ctx, fmt.Sprint("a", i)) })
 	}
 	w.run(func() { w.update(ctx) })
+	w.run(func() { w.decide(ctx) })
 	for i := range 2 {
 		w.run(func() { w.transact(ctx, fmt.Sprint("t", i)) })
 	}
@@ -448,6 +453,9 @@ func (w *Workload) ReadAll(ctx context.Context) (Final, error) {
 		return final, err
 	}
 	if err := w.readTransfers(ctx, &final); err != nil {
+		return final, err
+	}
+	if err := w.readDecisions(ctx, &final); err != nil {
 		return final, err
 	}
 	return final, w.readStreams(ctx, streamTopic, final.Streams)
