@@ -42,6 +42,10 @@ var layers = map[string][]string{
 		"server/tags", "replication/transport",
 	},
 	"server/subscription": {"log/index", "log/record", "server/apierr", "server/streams", "server/tags"},
+	"server/erasure": {
+		"log", "log/index", "log/record", "replication",
+		"server/apierr", "server/cleaner", "server/layout", "server/meta", "server/producers", "server/rpc", "server/streams", "server/tags",
+	},
 	"server/conversion": {
 		"log/index", "log/record", "server/apierr", "server/cleaner", "server/layout", "server/meta", "server/rpc", "server/streams",
 	},
@@ -53,12 +57,12 @@ var layers = map[string][]string{
 		"server/apierr", "server/clock", "server/controller", "server/coordinator", "server/cleaner",
 		"server/diskspace", "server/producers", "server/replicas", "server/streams", "server/transaction", "server/access", "server/meta", "server/group",
 		"server/conversion", "server/eventstore", "server/layout", "server/recovery", "server/restore", "server/rpc", "server/subscription",
-		"server/tags",
+		"server/erasure", "server/tags",
 	},
 	"server/kafka": {"log/record", "server/broker", "server/access", "server/meta", "server/group", "server/transaction"},
 	"server/gateway": {
 		"log/record", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group",
-		"server/streams", "server/subscription", "server/tags",
+		"server/erasure", "server/streams", "server/subscription", "server/tags",
 	},
 	"server": {
 		"log", "log/index", "log/record", "replication",

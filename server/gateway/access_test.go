@@ -199,7 +199,8 @@ var routeAccesses = map[string]routeAccess{
 	"GET /v1/topics/{topic}/events":            {target: "/v1/topics/orders/events", topic: "orders", operation: kadm.OpRead},
 	"GET /v1/topics/{topic}/streams":           {target: "/v1/topics/orders/streams", topic: "orders", operation: kadm.OpRead},
 
-	"DELETE /v1/topics/{topic}/streams/{stream}": {target: "/v1/topics/orders/streams/1?before=0", topic: "orders", operation: kadm.OpDelete},
+	"DELETE /v1/topics/{topic}/streams/{stream}":      {target: "/v1/topics/orders/streams/1?before=0", topic: "orders", operation: kadm.OpDelete},
+	"GET /v1/topics/{topic}/streams/{stream}/erasure": {target: "/v1/topics/orders/streams/1/erasure", topic: "orders", operation: kadm.OpDescribe},
 	"POST /v1/topics/{topic}/append": {
 		target: "/v1/topics/orders/append", body: `{"events":[` + tagged("e0", "1", "order.placed", "") + `]}`, topic: "orders", operation: kadm.OpWrite,
 	},
@@ -218,6 +219,9 @@ func TestAccessToEveryRoute(t *testing.T) {
 		body := "[" + event("e0", "0") + "]"
 		if status, _, text := n.request(admin, "POST", "/v1/topics/orders/streams/1", body, "Content-Type", batch); status != 201 {
 			t.Fatalf("append as admin: %d %s", status, text)
+		}
+		if status, _, text := n.request(admin, "DELETE", "/v1/topics/orders/streams/1?before=1&erase=true", ""); status != 202 {
+			t.Fatalf("erase as admin: %d %s", status, text)
 		}
 		for _, route := range gateway.Routes() {
 			a, known := routeAccesses[route]

@@ -32,6 +32,7 @@ var permissions = map[string]permission{
 	"stream_append":   {operation: access.Write, resource: topicOf},
 	"topic_append":    {operation: access.Write, resource: topicOf},
 	"stream_truncate": {operation: access.Delete, resource: topicOf},
+	"stream_erasure":  {operation: access.Describe, resource: topicOf},
 	"topic_read":      {operation: access.Read, resource: topicOf},
 	"stream_read":     {operation: access.Read, resource: topicOf},
 	"stream_list":     {operation: access.Read, resource: topicOf},

@@ -5,6 +5,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/subscription"
 )
@@ -22,6 +23,7 @@ type brokerAPI struct {
 	appendAtomic  func(context.Context, *eventstore.AtomicRequest) (eventstore.AtomicResult, error)
 	truncate      func(context.Context, *eventstore.TruncateRequest) (eventstore.TruncateResult, error)
 	end           func(ctx context.Context, topic string) (record.Offset, error)
+	erasure       func(ctx context.Context, topic string, key []byte) (erasure.Status, error)
 	// topicID returns the ID of the topic that has this name now, or zero.
 	topicID func(name string) record.TopicID
 }
@@ -31,7 +33,7 @@ func newBrokerAPI(b *broker.Broker) brokerAPI {
 		ready: b.Ready, awaitMetadata: b.Metadata().AwaitMetadata, append: withQuorum(b, b.Streams().Append), read: withQuorum(b, b.Streams().Read),
 		convert: b.Metadata().ConvertTopic, appliedTopic: b.AppliedTopic,
 		list: withQuorum(b, b.Streams().List), appendAtomic: withQuorum(b, b.Streams().AppendAtomic),
-		truncate: withQuorum(b, b.Streams().Truncate), end: withQuorum(b, b.Streams().End),
+		truncate: withQuorum(b, b.Streams().Truncate), end: withQuorum(b, b.Streams().End), erasure: b.ErasureStatus,
 		topicID: func(name string) record.TopicID {
 			if topic := b.View().TopicByName(name); topic != nil {
 				return topic.ID

@@ -35,6 +35,7 @@ func (s *Server) addRoutes() {
 	serve("GET", "/v1/topics/{topic+}/events", "topic_read", s.throttle(access.ConsumerByteRate, s.readTopic))
 	serve("POST", "/v1/topics/{topic+}/append", "topic_append", s.throttle(access.ProducerByteRate, s.appendAtomic))
 	serve("DELETE", stream, "stream_truncate", s.throttle(access.ProducerByteRate, s.truncateStream))
+	serve("GET", stream+"/erasure", "stream_erasure", s.throttle(access.ConsumerByteRate, s.erasureStatus))
 	hint("PUT", stream, "append with POST and Expected-Version")
 	hint("PATCH", stream, "append with POST and Expected-Version")
 }

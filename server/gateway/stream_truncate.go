@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"strconv"
@@ -74,6 +75,37 @@ func parseTruncate(r *httpserver.Request) (*eventstore.TruncateRequest, error) {
 		return nil, errors.New("before=0 would erase nothing; name the first version to keep, or end to keep none")
 	}
 	return request, nil
+}
+
+// erasureStatus says whether the erased events of a stream have left all disks.
+func (s *Server) erasureStatus(r *httpserver.Request) error {
+	if _, err := parseQuery(r.HTTP.URI().QueryString()); err != nil {
+		return badRequest("%v", err)
+	}
+	resume := quotaOf(r).pause()
+	status, err := s.broker.erasure(r.Context, r.Variable("topic"), []byte(r.Variable("stream")))
+	resume()
+	if err != nil {
+		return definite(err)
+	}
+	if status.Before == 0 {
+		return newProblem(fasthttp.StatusNotFound, "no-erasure", "the stream has no erasure",
+			"no event of stream %q was erased; start an erasure with DELETE and erase=true", truncate(r.Variable("stream")))
+	}
+	response := struct {
+		State        string  `json:"state"`
+		Before       int64   `json:"before"`
+		PendingNodes []int32 `json:"pendingNodes,omitempty"`
+		Detail       string  `json:"detail,omitempty"`
+	}{"pending", status.Before, status.PendingNodes, status.Detail}
+	if status.Done {
+		response.State = "done"
+	}
+	body, err := json.Marshal(response)
+	if err == nil {
+		respondJSON(r, fasthttp.StatusOK, body)
+	}
+	return err
 }
 
 // truncatedProblem is the response to a read of a version below a stream's start.

@@ -3,6 +3,7 @@ package gateway_test
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestTruncate(t *testing.T) {
@@ -40,5 +41,26 @@ func TestTruncate(t *testing.T) {
 		}
 		n.expect(200, `{"start":4,"version":4}`, "DELETE", "streams/a?before=end", "")
 		n.wantEvents("", "a@0 a@1 a@2 a@3 a@4")
+	})
+}
+
+// An erased event loses its data, and still counts for conditions and retries.
+func TestErase(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createTagged()
+		unique := failIf(`{"tags":["x"]}`, 0)
+		e := strings.Replace(tagged("1", "a", "t", "x"), "{", `{"subject":"secret","data":"secret",`, 1)
+		n.appendAtomic(201, "", unique, e)
+		n.expect(404, "no-erasure", "GET", "streams/a/erasure", "")
+		header, _ := n.expect(202, `"start":1`, "DELETE", "streams/a?before=end&erase=true", "")
+		status := strings.TrimPrefix(header.Get("Location"), "/v1/topics/orders/")
+		n.expect(200, `"state":"pending","before":1,"pendingNodes":[1]`, "GET", status, "")
+		time.Sleep(time.Minute)
+		n.expect(200, `{"state":"done","before":1}`, "GET", status, "")
+		n.appendAtomic(200, `"position":1`, unique, e)
+		n.appendAtomic(409, "condition-failed", unique, tagged("2", "b", "t", "x"))
+		if _, body := n.expect(200, `"erased":"true"`, "GET", "events?tag=x", ""); strings.Contains(body, "secret") {
+			n.t.Error(body)
+		}
 	})
 }
