@@ -23,6 +23,7 @@
 //   - a subscriber of the topic and one of a stream have seen each event once and in order (subscriber.go);
 //   - no two appends with conflicting conditions are both stored, a writer with a tag of its own was never
 //     rejected, and appends to several streams are stored whole and once (conditions.go);
+//   - erased data is on no disk once its erasure is done, and no later fault brings it back (erasure.go);
 //   - topics that were converted to event stores during the faults have every acknowledged record
 //     in its stream, once and in order (converted.go);
 //   - the replicas are identical up to the commit index, and no damage is left, except for a flipped bit in a

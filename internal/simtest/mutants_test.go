@@ -181,6 +181,12 @@ var mutants = []mutant{
 		to:     "",
 		faults: "lost-index", seeds: 4,
 	},
+	{
+		name: "an erasure is done without the nodes that are down", file: "server/erasure/report.go",
+		from:   `return report{problem: "it does not respond"}`,
+		to:     "return report{purged: 1 << 62}",
+		faults: "power,partition", seeds: 4,
+	},
 }
 
 // overlay writes the modified file and the overlay's JSON file, and returns the path of the latter.

@@ -131,11 +131,13 @@ func readReplica(m *machine, shard record.Shard) (r *replica, err error) {
 			return err
 		}
 		defer f.Release()
+		if r.last = max(r.last, info.Index); record.IsPurged(payload) { // Each node purges at its own time.
+			return nil
+		}
 		hash := sha256.New()
 		_, _ = fmt.Fprint(hash, info.Term, info.Kind)
 		_, _ = hash.Write(payload)
 		r.hashes[info.Index] = [sha256.Size]byte(hash.Sum(nil))
-		r.last = max(r.last, info.Index)
 		return nil
 	})
 }

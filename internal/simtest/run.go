@@ -50,6 +50,7 @@ type run struct {
 
 	converted   []*convertedTopic // one for each episode with busy clients
 	subscribers []*subscriber     // nil after they were checked
+	erased      []*person         // one for every other episode
 
 	progress io.Writer // receives the events as they happen
 
@@ -104,6 +105,12 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 	r.subscribers, unsubscribe = r.work.subscribe(ctx)
 	defer unsubscribe()
 	for number := range episodes {
+		if number%2 == 0 { // This leaves an episode in which the person's first event may be moved.
+			r.erased = append(r.erased, &person{stream: fmt.Sprint("person-", number)})
+			if err := r.erased[number/2].write(ctx, r.work, "first"); err != nil {
+				return err
+			}
+		}
 		sleepRandom(r.random, faultFreeTime)
 		if err := r.episode(ctx, number, kinds); err != nil {
 			return err
@@ -145,6 +152,11 @@ func (r *run) checkHistory(ctx context.Context, history *History) error {
 	r.Violations = append(r.Violations, history.Check(final)...)
 	for _, s := range r.subscribers {
 		if err := s.check(final.Streams); err != nil {
+			r.Violations = append(r.Violations, err.Error())
+		}
+	}
+	for _, p := range r.erased {
+		if err := p.check(limited, r); err != nil {
 			r.Violations = append(r.Violations, err.Error())
 		}
 	}
@@ -220,6 +232,14 @@ func (r *run) episode(ctx context.Context, number int, kinds []fault) error {
 		random := rand.New(rand.NewPCG(r.Seed, uint64(100+number)))
 		go func() { converted <- topic.writeAndConvert(ctx, r.work, random) }() // ends by convertWithin
 	}
+	erased := make(chan error, 1)
+	if number%2 == 0 {
+		erased <- nil
+	} else {
+		random := rand.New(rand.NewPCG(r.Seed, uint64(200+number)))
+		// An old copy of the log brings bytes back at any moment, so only the final check applies.
+		go func() { erased <- r.erased[number/2].erase(ctx, r, random, first.name != "old-log") }() // ends by eraseWithin
+	}
 	start(first)
 	if first.scope != scopeAllNodes {
 		for range r.random.IntN(3) {
@@ -239,5 +259,5 @@ func (r *run) episode(ctx context.Context, number int, kinds []fault) error {
 		return err
 	}
 	r.logEvent("recovered")
-	return <-converted
+	return errors.Join(<-converted, <-erased)
 }
