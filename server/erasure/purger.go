@@ -162,7 +162,10 @@ func (p *purger) purgeSegments(ctx context.Context, ordered map[record.Partition
 	changed := maps.Clone(p.changed)
 	p.mu.Unlock()
 	clean := map[int64]record.Index{}
-	for _, segment := range p.Log.Segments() {
+	segments := p.Log.Segments()
+	// The known copies go first, because the search for others may take long.
+	slices.SortStableFunc(segments, func(a, b log.SegmentInfo) int { return cmp.Compare(changed[b.Number], changed[a.Number]) })
+	for _, segment := range segments {
 		number := segment.Number
 		if at, ok := p.searched.clean[number]; ok && at >= max(changed[number], changed[anySegment]) {
 			clean[number] = at
