@@ -25,12 +25,12 @@ type purgeEdit struct {
 	footer []byte
 }
 
-// A PurgeFilter returns an entry's footer without the rows of the batches to remove, or nil to leave
-// the entry as it is.
+// A PurgeFilter returns an entry's footer without the rows of the batches to remove, or nil to
+// leave the entry as it is.
 type PurgeFilter func(EntryInfo, record.Footer) ([]byte, error)
 
-// PlanPurge passes all commands of the shard in a segment to filter, also superseded ones. It returns
-// nil if there is nothing to remove.
+// PlanPurge passes all commands of the shard in a segment to filter, also superseded ones. It
+// returns nil if there is nothing to remove.
 func (s *Shard) PlanPurge(number int64, filter PurgeFilter) (*Purge, error) {
 	if err := s.log.writer.waitForAll(); err != nil {
 		return nil, err
@@ -120,8 +120,8 @@ func filterTail(h *segment.Header, tail []byte, filter PurgeFilter) ([]byte, err
 	return filter(infoOf(h), footer)
 }
 
-// LastInRaftLog returns the newest entry that the purge changes and that is part of the Raft log, or
-// 0. The caller must compact the Raft log that far, since followers need such entries whole.
+// LastInRaftLog returns the newest entry that the purge changes and that is part of the Raft log,
+// or 0. The caller must compact the Raft log that far, since followers need such entries whole.
 func (p *Purge) LastInRaftLog() record.Index {
 	for _, edit := range slices.Backward(p.edits) {
 		if at, err := p.shard.slot(edit.header.Index); err == nil && at.position == edit.header.Position {
@@ -131,8 +131,8 @@ func (p *Purge) LastInRaftLog() record.Index {
 	return 0
 }
 
-// Run seals the segment if it is active, and durably replaces its file. Reads of the removed batches
-// fail with ErrNotFound from then on. The error wraps ErrNeeded unless LastInRaftLog is 0.
+// Run seals the segment if it is active, and durably replaces its file. Reads of the removed
+// batches fail with ErrNotFound from then on. The error wraps ErrNeeded unless LastInRaftLog is 0.
 func (p *Purge) Run() error {
 	if i := p.LastInRaftLog(); i != 0 {
 		return fmt.Errorf("a follower may still ask for entry %d of shard %d: %w", i, p.shard.number, ErrNeeded)
@@ -181,8 +181,8 @@ func (l *Log) segmentInfo(number int64) (SegmentInfo, error) {
 }
 
 // FinishPurging durably stores a number by which the caller recognizes its completed purges after a
-// restart. It first waits for a removal under way, whose segment is no longer listed but may still be
-// on disk. It fails while the directory holds records that a purge cannot reach.
+// restart. It first waits for a removal under way, whose segment is no longer listed but may still
+// be on disk. It fails while the directory holds records that a purge cannot reach.
 func (s *Shard) FinishPurging(mark uint64) error {
 	l := s.log
 	l.removeLock <- struct{}{}
@@ -211,8 +211,8 @@ func (s *Shard) PurgeMark() (uint64, error) { return s.log.removed.stable.GetUin
 
 func (s *Shard) purgeKey() []byte { return fmt.Appendf(nil, "purged-%d", s.number) }
 
-// Imports counts how often a shard's old entries were copied from other nodes since Open. Such a copy
-// may bring purged batches back.
+// Imports counts how often a shard's old entries were copied from other nodes since Open. Such a
+// copy may bring purged batches back.
 type Imports struct {
 	Backfills int64 // which are appended to the log
 	Repairs   int64 // which overwrite a record in any segment
@@ -227,7 +227,8 @@ func (s *Shard) Imports() Imports {
 
 var errPurged = fmt.Errorf("the batches were purged: %w", ErrNotFound)
 
-// isPurged reports whether zeros have taken the place of batches, in an entry that has passed its checks.
+// isPurged reports whether zeros have taken the place of batches, in an entry that has passed its
+// checks.
 func isPurged(batches []byte) bool {
 	return len(batches) >= record.BatchHeaderBytes && record.Batch(batches).Magic() == 0
 }

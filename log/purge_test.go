@@ -204,7 +204,8 @@ func TestScanPrefersTheWholeCopy(t *testing.T) {
 	}
 }
 
-// A node that has not purged yet repairs an entry. If the purged batch comes along, that is counted.
+// A node that has not purged yet repairs an entry. If the purged batch comes along, that is
+// counted.
 func TestRepairOfAPurgedEntry(t *testing.T) {
 	shared, doomed, _ := sharedEntry()
 	for at, imports := range map[int]int64{purgedBatchBytes + 100: 0, len(shared.Payload) - 30: 1} {

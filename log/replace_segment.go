@@ -18,11 +18,12 @@ import (
 // would delay those of the log's writer.
 const copyStepBytes = 2 << 20
 
-// errReplaced ends work that began before a purge or a repair changed the record. It can be repeated.
+// errReplaced ends work that began before a purge or a repair changed the record. It can be
+// repeated.
 var errReplaced = errors.New("the record was replaced meanwhile")
 
-// replaceSegment replaces the file of a sealed segment by an edited copy of its records. A rename is
-// atomic, so readers and the next start see either the old file or the new one.
+// replaceSegment replaces the file of a sealed segment by an edited copy of its records. A rename
+// is atomic, so readers and the next start see either the old file or the new one.
 func (l *Log) replaceSegment(number int64, edits []purgeEdit) error {
 	l.removeLock <- struct{}{}
 	defer func() { <-l.removeLock }()
@@ -60,8 +61,8 @@ func (l *Log) replaceSegment(number int64, edits []purgeEdit) error {
 	return l.syncDir()
 }
 
-// copyEdited writes the first end bytes of a segment to a file, and syncs it. Damage in the records is
-// copied too, and stays detectable because the checksums of batches are not computed again.
+// copyEdited writes the first end bytes of a segment to a file, and syncs it. Damage in the records
+// is copied too, and stays detectable because the checksums of batches are not computed again.
 func (l *Log) copyEdited(file vfs.File, number, end int64, edits []purgeEdit) error {
 	r, err := l.readers.acquire(number)
 	if err != nil {

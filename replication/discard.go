@@ -7,9 +7,9 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
-// PrepareDiscard makes the group independent of batches that are not live from entry deadSince on, so
-// that the caller can purge them from the log. It takes a snapshot that covers that entry, and compacts
-// the Raft log up to entry through, as far as the connected followers allow.
+// PrepareDiscard makes the group independent of batches that are not live from entry deadSince on,
+// so that the caller can purge them from the log. It takes a snapshot that covers that entry, and
+// compacts the Raft log up to entry through, as far as the connected followers allow.
 func (g *Group) PrepareDiscard(deadSince, through record.Index) error {
 	in := g.currentInstance()
 	if in == nil {
@@ -29,7 +29,8 @@ func (g *Group) PrepareDiscard(deadSince, through record.Index) error {
 	if err := errors.Join(in.store.compactThrough(through), g.log.WaitBackfill()); err != nil {
 		return err
 	}
-	// If the compaction's marker were lost unnoticed, purged entries would be in the Raft log again.
+	// If the compaction's marker were lost unnoticed, purged entries would be in the Raft log
+	// again.
 	return g.node.recordLogEnd()
 }
 

@@ -31,7 +31,8 @@ func awaitErasure(t *testing.T, s *Server, check func(erasure.Status) bool) {
 	}
 }
 
-// The log is older than the index and the snapshots: it has one of three erased events, with its data.
+// The log is older than the index and the snapshots: it has one of three erased events, with its
+// data.
 func TestRecoverErasedStream(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		const logDir = DefaultData + "/log"
@@ -66,7 +67,7 @@ func TestRecoverErasedStream(t *testing.T) {
 		check(nil, fs.RemoveAll(logDir+"/"+log.CutName))
 		awaitErasure(t, s, func(s erasure.Status) bool { return s.Done && s.Before == 1 })
 		slice, err := s.broker.Streams().Read(t.Context(), &eventstore.ReadRequest{Topic: "events", Key: []byte("a"), From: 1, Limit: 10, MinVersion: -1})
-		if err != nil || len(slice.Events) != 1 || string(slice.Events[0].Value) != "new" || s.broker.ErasureStats().Stubs != 1 {
+		if err != nil || len(slice.Events) != 1 || string(slice.Events[0].Value) != "new" || s.broker.ErasureStats().Remnants != 1 {
 			t.Errorf("%+v, %+v, %v", slice, s.broker.ErasureStats(), err)
 		}
 	})

@@ -53,6 +53,6 @@ const (
 	// CommandTransaction holds a record of server/transaction.
 	CommandTransaction uint8 = 18
 	// CommandErasure is a step of a stream's erasure: partition u32, first version that stays u64,
-	// step u8 (1 the stubs are written, 2 done), key.
+	// step u8 (1 the remnants are written, 2 done), key.
 	CommandErasure uint8 = 19
 )

@@ -39,13 +39,13 @@ func (b *Broker) ErasureStats() (sum erasure.Stats) {
 		stats := s.eraser.Stats()
 		sum.Pending += stats.Pending
 		sum.Completed += stats.Completed
-		sum.Stubs += stats.Stubs
+		sum.Remnants += stats.Remnants
 	}
 	return sum
 }
 
-// ErasureStatus returns the progress of a stream's erasure. It asks the stream's leader, so the status
-// covers every request that was acknowledged before the call.
+// ErasureStatus returns the progress of a stream's erasure. It asks the stream's leader, so the
+// status covers every request that was acknowledged before the call.
 func (b *Broker) ErasureStatus(ctx context.Context, topic string, key []byte) (status erasure.Status, err error) {
 	found, err := replicaFinder{b}.Topic(topic)
 	if err != nil {
@@ -108,7 +108,7 @@ func (m *shardStateMachine) requestErasure(e *replication.Committed, t *layout.T
 		if row.Before == 0 {
 			row.From = from
 		}
-		row.Before, row.Stubbed = t.Before, 0
+		row.Before, row.Reduced = t.Before, 0
 	})
 }
 
@@ -119,7 +119,7 @@ func (m *shardStateMachine) applyErasure(e *replication.Committed, body []byte) 
 	if err != nil {
 		return err
 	}
-	if step == layout.StubsWritten {
+	if step == layout.RemnantsWritten {
 		p := m.shard.broker.partitions.get(reported.Partition, m.shard)
 		if _, err := m.loadPartition(p); err != nil {
 			return err
@@ -133,8 +133,8 @@ func (m *shardStateMachine) applyErasure(e *replication.Committed, body []byte) 
 		row.From = max(row.From, reported.Before)
 		switch {
 		case row.Before != reported.Before: // A later request has overtaken the step.
-		case step == layout.StubsWritten:
-			row.Stubbed = e.Index
+		case step == layout.RemnantsWritten:
+			row.Reduced = e.Index
 		default:
 			row.Before = 0
 		}

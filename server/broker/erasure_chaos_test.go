@@ -11,8 +11,9 @@ import (
 	"github.com/stela-db/stela/internal/bubble"
 )
 
-// TestErasuresUnderFaults erases streams while the cleaner moves their events, and while nodes restart
-// without their index or their directory. Each node ends with exactly the events that were not erased.
+// TestErasuresUnderFaults erases streams while the cleaner moves their events, and while nodes
+// restart without their index or their directory. Each node ends with exactly the events that were
+// not erased.
 func TestErasuresUnderFaults(t *testing.T) {
 	random := rand.New(rand.NewPCG(testSeed(t), 0))
 	bubble.Test(t, func(t *testing.T) {
@@ -56,7 +57,7 @@ func TestErasuresUnderFaults(t *testing.T) {
 		}
 		c.rebuild()
 		for _, n := range c.nodes {
-			c.mustLead("es", n)
+			c.moveLeadership(n)
 			var got []string
 			for _, r := range n.read(n.partition("es", 0), 0) {
 				if _, key, ok := strings.Cut(r, "=v-"); ok {

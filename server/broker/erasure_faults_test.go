@@ -65,7 +65,7 @@ func TestErasureWaitsForEveryNode(t *testing.T) {
 				away.start()
 				c.awaitErased("ann", secret)
 				c.awaitReady()
-				c.mustLead("es", away)
+				c.moveLeadership(away)
 				c.wantValues("0=", "1=v-other")
 			})
 		})
@@ -89,7 +89,8 @@ func TestErasureReachesAnOlderCopyOfANode(t *testing.T) {
 	})
 }
 
-// An isolated leader stores attempts at other offsets, some with indexes that the log never reaches.
+// An isolated leader stores attempts at other offsets, some with indexes that the log never
+// reaches.
 func TestErasureFindsUncommittedCopies(t *testing.T) {
 	withSecret(t, small, func(t *testing.T, c *testCluster) {
 		old := c.leader("es", 0)
@@ -107,7 +108,7 @@ func TestErasureFindsUncommittedCopies(t *testing.T) {
 		c.erase("ann", 1)
 		c.awaitErased("ann", secret)
 		c.rebuild()
-		c.mustLead("es", old)
+		c.moveLeadership(old)
 		c.wantValues("0=", "1=v-other")
 	})
 }
@@ -182,7 +183,7 @@ func TestErasureOutlivesItsTopic(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		c.awaitGone(secret)
-		c.eventually("done", func() error { return errorUnless(n.ErasureStats() == erasure.Stats{Completed: 3, Stubs: 2}) })
+		c.eventually("done", func() error { return errorUnless(n.ErasureStats() == erasure.Stats{Completed: 3, Remnants: 2}) })
 	})
 }
 
@@ -217,7 +218,7 @@ func TestErasureSurvivesPowerLoss(t *testing.T) {
 			n.fs = errorfs.Wrap(crashdisk.Disk{MemFS: disk}, errorfs.InjectorFunc(injector.step))
 			n.start()
 			c.awaitReady()
-			c.mustLead("es", n)
+			c.moveLeadership(n)
 			c.erase("ann", 1)
 			injector.mu.Lock()
 			injector.left = step
@@ -237,7 +238,7 @@ func TestErasureSurvivesPowerLoss(t *testing.T) {
 			n.start()
 			c.awaitErased("ann", secret)
 			c.awaitReady()
-			c.mustLead("es", n)
+			c.moveLeadership(n)
 			c.wantValues("0=", "1=v-other")
 		})
 	}
@@ -257,7 +258,7 @@ func TestErasuresShareRewrites(t *testing.T) {
 		}
 		n := c.leader("es", 0)
 		c.eventually("all done", func() error {
-			return errorUnless(n.ErasureStats() == erasure.Stats{Completed: streams, Stubs: streams})
+			return errorUnless(n.ErasureStats() == erasure.Stats{Completed: streams, Remnants: streams})
 		})
 		c.wantOnDisks(secret, false)
 		if purged := n.log.Stats().SegmentsPurged; purged > 2 {

@@ -2,6 +2,7 @@ package broker
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -16,7 +17,8 @@ import (
 	"github.com/stela-db/stela/server/eventstore"
 )
 
-// secret is part of the value of each event whose id begins with "secret". Stubs keep only the id.
+// secret is part of the value of each event whose id begins with "secret". Remnants keep only the
+// id.
 const secret = "v-secret"
 
 // filesWith returns the files below a directory that contain a text.
@@ -82,6 +84,17 @@ func (c *testCluster) awaitErased(key, text string) {
 	c.t.Helper()
 	c.awaitErasureStatus(key, time.Minute, isDone)
 	c.wantOnDisks(text, false)
+}
+
+// moveLeadership makes a node the leader of topic "es", as soon as it has caught up.
+func (c *testCluster) moveLeadership(n *testNode) {
+	c.t.Helper()
+	c.eventually("the transfer", func() error {
+		if leader := c.leader("es", 0); leader != n {
+			return errors.Join(leader.replication.Group(1).TransferLeadershipTo(c.t.Context(), n.id), errorUnless(false))
+		}
+		return nil
+	})
 }
 
 // wantValues checks what a consumer reads of topic "es", without the markers of truncations.

@@ -1,8 +1,9 @@
 // Package erasure removes the bytes of erased events from the disks of all nodes. An erasure has
 // three steps, whose progress is part of the shard's replicated state:
 //
-//  1. The shard's leader rewrites the runs that hold the events, with stubs in their place. All
-//     earlier copies of those runs are dead from then on.
+//  1. The shard's leader rewrites the runs that hold the events, with remnants in their place:
+//     records without data that keep the event's identity. All earlier copies of those runs are
+//     dead from then on.
 //  2. Each node purges the dead batches of event stores from its own segment files. It does not look
 //     for keys or offsets, so it also finds copies that were never committed.
 //  3. When all nodes have been free of those batches at the same moment, none can get them back from
@@ -101,8 +102,8 @@ func (e *Eraser) Close() {
 	e.running.Wait()
 }
 
-// Wake makes the eraser look for work once an entry that changes its rows is applied. The entry is 0
-// after a start, a restore or a change of the leader.
+// Wake makes the eraser look for work once an entry that changes its rows is applied. The entry is
+// 0 after a start, a restore or a change of the leader.
 func (e *Eraser) Wake(entry record.Index) {
 	if entry != 0 {
 		e.awaited.Store(uint64(entry))
@@ -123,12 +124,12 @@ func (e *Eraser) OnUnknownChange(entry record.Index) { e.purger.noteChange(anySe
 type Stats struct {
 	Pending   int64 // streams whose erasure is not done
 	Completed int64 // erasures, since the start
-	Stubs     int64 // written since the start
+	Remnants  int64 // written since the start
 }
 
 // Stats returns the counts. Any goroutine may call it.
 func (e *Eraser) Stats() Stats {
-	return Stats{Pending: e.leader.pending.Load(), Completed: e.leader.completed.Load(), Stubs: e.leader.stubs.Load()}
+	return Stats{Pending: e.leader.pending.Load(), Completed: e.leader.completed.Load(), Remnants: e.leader.remnants.Load()}
 }
 
 // A signal has capacity 1.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
@@ -23,7 +24,9 @@ type leader struct {
 	wake  signal
 	local *purger
 
-	pending, completed, stubs atomic.Int64 // see Stats
+	nextRewrite time.Time // belongs to the goroutine
+
+	pending, completed, remnants atomic.Int64 // see Stats
 
 	mu      sync.Mutex // guards the fields below
 	reports []report   // of the last poll, in the order of Nodes
@@ -40,8 +43,8 @@ func (l *leader) round(ctx context.Context) bool {
 	erasures, err := readRows(l.Config, kinds.RowErasure, layout.ParseErasure)
 	if err == nil {
 		l.pending.Store(int64(len(erasures)))
-		stubbed, stubErr := l.writeStubs(ctx, generation, erasures)
-		err = errors.Join(stubErr, l.commit(ctx, stubbed, layout.StubsWritten), l.finish(ctx, erasures))
+		reduced, reduceErr := l.writeRemnants(ctx, generation, erasures)
+		err = errors.Join(reduceErr, l.commit(ctx, reduced, layout.RemnantsWritten), l.finish(ctx, erasures))
 	}
 	problem := ""
 	if err != nil && !isInterruption(err) {
@@ -64,12 +67,12 @@ func isInterruption(err error) bool {
 
 // finish marks the erasures as done that all nodes have purged.
 func (l *leader) finish(ctx context.Context, erasures []layout.Erasure) error {
-	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Stubbed == 0 })
+	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Reduced == 0 })
 	if len(erasures) == 0 {
 		return nil
 	}
 	purged := purgedEverywhere(l.poll(ctx), l.poll(ctx))
-	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Stubbed > purged })
+	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Reduced > purged })
 	if err := l.commit(ctx, erasures, layout.ErasureDone); err != nil {
 		return err
 	}
@@ -77,8 +80,9 @@ func (l *leader) finish(ctx context.Context, erasures []layout.Erasure) error {
 	return nil
 }
 
-// purgedEverywhere returns the newest purge order that held on all nodes between two polls. One poll is
-// not enough: after its report, a node may copy an entry from another that has yet to purge it.
+// purgedEverywhere returns the newest purge order that held on all nodes between two polls. One
+// poll is not enough: after its report, a node may copy an entry from another that has yet to purge
+// it.
 func purgedEverywhere(first, second []report) record.Index {
 	purged := record.Index(math.MaxInt64)
 	for i := range first {

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// A round that rewrites segments is followed by a pause of minPurgePause. After burstRounds of them,
-	// one starts every purgeInterval, so a steady flow of erasures shares ever larger rounds.
+	// A round that rewrites segments is followed by a pause of minPurgePause. After burstRounds of
+	// them, one starts every purgeInterval, so a steady flow of erasures shares ever larger rounds.
 	minPurgePause = time.Second
 	purgeInterval = 20 * time.Second
 	burstRounds   = 16
@@ -53,7 +53,8 @@ type purger struct {
 	paidUntil time.Time // when the rounds so far would have ended at one per purgeInterval
 }
 
-// A searchHistory saves a round from searching the segments that have not changed since an earlier one.
+// A searchHistory saves a round from searching the segments that have not changed since an earlier
+// one.
 type searchHistory struct {
 	clean   map[int64]record.Index    // by segment: the applied entry at which it had nothing to purge
 	ignored map[record.Partition]bool // partitions that were no event stores, and were not looked at
@@ -147,8 +148,8 @@ func (p *purger) purge(ctx context.Context) error {
 	return nil
 }
 
-// isDue reports whether an order needs a round. One that was completed before the start needs another
-// only if its erasure is still pending, which shows in a leader's question.
+// isDue reports whether an order needs a round. One that was completed before the start needs
+// another only if its erasure is still pending, which shows in a leader's question.
 func (p *purger) isDue(order record.Index, imports log.Imports) (bool, error) {
 	mark, err := p.log.PurgeMark()
 	p.mu.Lock()
@@ -156,7 +157,8 @@ func (p *purger) isDue(order record.Index, imports log.Imports) (bool, error) {
 	return mark != uint64(order) || p.asked && (p.purged != order || p.imports != imports), err
 }
 
-// purgeSegments goes on after an error, so that one damaged segment does not keep the bytes in others.
+// purgeSegments goes on after an error, so that one damaged segment does not keep the bytes in
+// others.
 func (p *purger) purgeSegments(ctx context.Context, ordered map[record.Partition]bool, term record.Term) (failure error) {
 	p.mu.Lock()
 	changed := maps.Clone(p.changed)

@@ -33,7 +33,8 @@ func askForReport(ctx context.Context, transport rpc.Transport, node int32, shar
 	return report{problem: "it does not respond"}
 }
 
-// HandleReports responds to the polls of leaders. eraser returns nil for a shard that is not running.
+// HandleReports responds to the polls of leaders. eraser returns nil for a shard that is not
+// running.
 func HandleReports(transport rpc.Transport, eraser func(record.Shard) *Eraser) {
 	rpc.Handle(transport, kinds.CallPurgeReport, func(_ context.Context, r *rpc.Reader, w *rpc.Writer) error {
 		e := eraser(record.Shard(r.Int()))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -17,51 +18,62 @@ import (
 const (
 	// versionsPerLookup is how many versions are read from the index at a time.
 	versionsPerLookup = 1024
-	// joinedBytes bounds the consecutive runs that become one, which a reader of one event reads whole.
+	// joinedBytes bounds the consecutive runs that become one, which a reader of one event reads
+	// whole.
 	joinedBytes = 32 << 10
+	// rewritePauseFactor is how many times as long as it took a round of rewrites is followed by a
+	// pause. Producers have the shard meanwhile, and more erasures share the next rewrite of a run.
+	rewritePauseFactor = 3
 )
 
-var errRunTooLarge = errors.New("with its stubs, the batch does not fit into a segment: restart the nodes with larger segments")
+var errRunTooLarge = errors.New("the rewritten batch does not fit into a segment: restart the nodes with larger segments")
 
-// writeStubs writes the missing stubs. It returns the erasures that have got all of theirs, also if
-// others have failed.
-func (l *leader) writeStubs(ctx context.Context, generation uint64, erasures []layout.Erasure) (stubbed []layout.Erasure, failure error) {
+// writeRemnants writes the missing remnants. It returns the erasures that have got all of theirs,
+// also if others have failed.
+func (l *leader) writeRemnants(ctx context.Context, generation uint64, erasures []layout.Erasure) (reduced []layout.Erasure, failure error) {
+	start, written := time.Now(), l.remnants.Load()
+	if start.Before(l.nextRewrite) {
+		return nil, nil
+	}
 	byPartition := map[record.Partition][]layout.Erasure{}
 	for _, e := range erasures {
-		if e.Stubbed == 0 {
+		if e.Reduced == 0 {
 			byPartition[e.Partition] = append(byPartition[e.Partition], e)
 		}
 	}
 	for partition, waiting := range byPartition {
-		w := rewriter{leader: l, partition: partition, generation: generation, stubber: stubber{l.Config, map[string]record.Offset{}}}
+		w := rewriter{leader: l, partition: partition, generation: generation, reducer: reducer{l.Config, map[string]record.Offset{}}}
 		done, err := w.run(ctx, waiting)
-		stubbed, failure = append(stubbed, done...), cmp.Or(failure, err)
+		reduced, failure = append(reduced, done...), cmp.Or(failure, err)
+	}
+	if l.remnants.Load() > written {
+		l.nextRewrite = time.Now().Add(min(max(rewritePauseFactor*time.Since(start), minPurgePause), purgeInterval))
 	}
 	// Only a follower restores its state, and it might have found no versions meanwhile.
 	if now, leading := l.Shard.Generation(); !leading || now != generation {
 		return nil, apierr.ErrNotLeader
 	}
-	return stubbed, failure
+	return reduced, failure
 }
 
-// A rewriter writes the stubs of one partition, and rewrites each run once for all its erasures.
+// A rewriter writes the remnants of one partition, and rewrites each run once for all its erasures.
 type rewriter struct {
 	*leader
 	partition  record.Partition
 	generation uint64
-	stubber    stubber
+	reducer    reducer
 
-	next      cleaner.Rewrite
-	nextStubs int
+	next         cleaner.Rewrite
+	nextRemnants int
 }
 
-// A target is an event that needs a stub.
+// A target is an event that needs a remnant.
 type target struct {
 	offset  record.Offset
 	erasure *layout.Erasure
 }
 
-// run returns the erasures whose stubs are complete. A run that cannot be read holds up only the
+// run returns the erasures whose remnants are complete. A run that cannot be read holds up only the
 // erasures that have events in it.
 func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []layout.Erasure, failure error) {
 	targets, err := w.findTargets(erasures)
@@ -78,15 +90,15 @@ func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []l
 			break
 		}
 		run := &runs[0]
-		stubbed, err := w.stub(run)
+		reduced, err := w.reduce(run)
 		for ; len(targets) > 0 && targets[0].offset <= run.Last; targets = targets[1:] {
 			if err != nil {
 				failed[string(targets[0].erasure.Key)] = true
 			}
 		}
 		if err != nil {
-			failure = fmt.Errorf("write stubs at offset %d: %w", run.First, err)
-		} else if err := w.add(ctx, run, stubbed); err != nil {
+			failure = fmt.Errorf("rewrite the events at offset %d: %w", run.First, err)
+		} else if err := w.add(ctx, run, reduced); err != nil {
 			return nil, err
 		}
 	}
@@ -96,7 +108,8 @@ func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []l
 	return slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return failed[string(e.Key)] }), failure
 }
 
-// findTargets returns the events to erase in the order of offsets, and tells the stubber about them.
+// findTargets returns the events to erase in the order of offsets, and tells the reducer about
+// them.
 func (w *rewriter) findTargets(erasures []layout.Erasure) ([]target, error) {
 	var targets []target
 	for i := range erasures {
@@ -110,7 +123,7 @@ func (w *rewriter) findTargets(erasures []layout.Erasure) ([]target, error) {
 			for _, v := range versions {
 				if from = v.Version + 1; v.Version < e.Before { // A recovery may have left gaps.
 					targets = append(targets, target{v.Offset, e})
-					w.stubber.ends[string(e.Key)] = v.Offset + 1
+					w.reducer.ends[string(e.Key)] = v.Offset + 1
 				}
 			}
 		}
@@ -119,13 +132,13 @@ func (w *rewriter) findTargets(erasures []layout.Erasure) ([]target, error) {
 	return targets, nil
 }
 
-// A stubbedRun is the replacement of a run.
-type stubbedRun struct {
+// A reducedRun is the replacement of a run.
+type reducedRun struct {
 	batches, commands []byte
-	stubs             int
+	remnants          int
 }
 
-func (w *rewriter) stub(run *index.Run) (s stubbedRun, err error) {
+func (w *rewriter) reduce(run *index.Run) (s reducedRun, err error) {
 	if s.commands, _, err = w.Shard.ReadEventCommands(run); err != nil {
 		return s, err
 	}
@@ -134,13 +147,13 @@ func (w *rewriter) stub(run *index.Run) (s stubbedRun, err error) {
 		return s, err
 	}
 	defer release()
-	s.batches, s.stubs, err = w.stubber.stubRun(stored, max(len(stored), w.MaxRunBytes-len(s.commands)))
+	s.batches, s.remnants, err = w.reducer.reduceRun(stored, max(len(stored), w.MaxRunBytes-len(s.commands)))
 	return s, err
 }
 
 // add joins a run to the next entry, which it first writes if the run does not fit.
-func (w *rewriter) add(ctx context.Context, run *index.Run, s stubbedRun) error {
-	if s.stubs == 0 { // An earlier round or leader has written them.
+func (w *rewriter) add(ctx context.Context, run *index.Run, s reducedRun) error {
+	if s.remnants == 0 { // An earlier round or leader has written them.
 		return nil
 	}
 	if run.First != w.next.Last.Last+1 || w.next.Bytes()+len(s.batches)+len(s.commands) > min(joinedBytes, w.MaxRunBytes) {
@@ -150,7 +163,7 @@ func (w *rewriter) add(ctx context.Context, run *index.Run, s stubbedRun) error 
 	}
 	w.next.Extend(run)
 	w.next.Batches, w.next.Commands = append(w.next.Batches, s.batches...), append(w.next.Commands, s.commands...)
-	w.nextStubs += s.stubs
+	w.nextRemnants += s.remnants
 	return nil
 }
 
@@ -164,9 +177,9 @@ func (w *rewriter) flush(ctx context.Context) error {
 		err = w.Shard.Rewrite(ctx, &w.next)
 	}
 	if err != nil {
-		return fmt.Errorf("write stubs: %w", err)
+		return fmt.Errorf("rewrite the events: %w", err)
 	}
-	w.stubs.Add(int64(w.nextStubs))
-	w.next, w.nextStubs = cleaner.Rewrite{}, 0
+	w.remnants.Add(int64(w.nextRemnants))
+	w.next, w.nextRemnants = cleaner.Rewrite{}, 0
 	return nil
 }

@@ -43,8 +43,8 @@ func (s *search) filter(e log.EntryInfo, footer record.Footer) ([]byte, error) {
 	return footerWithout(footer, dead), nil
 }
 
-// hasEvents includes event stores without erasures, or the first erasure in each of their partitions
-// would need another search of the whole log.
+// hasEvents includes event stores without erasures, or the first erasure in each of their
+// partitions would need another search of the whole log.
 func (s *search) hasEvents(partition record.Partition) bool {
 	if topic, _ := s.View().Partition(partition); s.ordered[partition] || topic != nil && topic.Options.EventStore {
 		return true
@@ -56,8 +56,8 @@ func (s *search) hasEvents(partition record.Partition) bool {
 // isDead reports whether the run that begins with a batch will never be read from this entry.
 func (s *search) isDead(e log.EntryInfo, first *record.BatchInfo) (bool, error) {
 	if e.Index > s.applied {
-		// Terms never fall, so an entry of an earlier term than the order's cannot follow it. The others
-		// were proposed after the stubs were written.
+		// Terms never fall, so an entry of an earlier term than the order's cannot follow it. The
+		// others were proposed after the remnants were written.
 		superseded := e.Term < s.term
 		s.undecided = s.undecided || !superseded
 		return superseded, nil

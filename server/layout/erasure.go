@@ -14,10 +14,11 @@ import (
 type Erasure struct {
 	Partition record.Partition
 	Key       []byte
-	// From and Before bound the versions that may have no stubs yet. Before is 0 if nothing is pending.
+	// From and Before bound the versions that may have no remnants yet. Before is 0 if nothing is
+	// pending.
 	From, Before int64
-	// Stubbed is the entry that reported all stubs as written, or 0.
-	Stubbed record.Index
+	// Reduced is the entry that reported all remnants as written, or 0.
+	Reduced record.Index
 }
 
 // ErasureKey returns the key of a kinds.RowErasure.
@@ -33,7 +34,7 @@ func (e *Erasure) Write(batch *index.Batch, shard record.Shard) {
 	}
 	value := binary.LittleEndian.AppendUint64(nil, uint64(e.From))
 	value = binary.LittleEndian.AppendUint64(value, uint64(e.Before))
-	batch.Put(shard, ErasureKey(e.Partition, e.Key), binary.LittleEndian.AppendUint64(value, uint64(e.Stubbed)))
+	batch.Put(shard, ErasureKey(e.Partition, e.Key), binary.LittleEndian.AppendUint64(value, uint64(e.Reduced)))
 }
 
 // ParseErasure decodes a kinds.RowErasure, and copies the stream's key.
@@ -46,7 +47,7 @@ func ParseErasure(key, value []byte) (Erasure, error) {
 		Key:       bytes.Clone(key[5:]),
 		From:      int64(binary.LittleEndian.Uint64(value)),
 		Before:    int64(binary.LittleEndian.Uint64(value[8:])),
-		Stubbed:   record.Index(binary.LittleEndian.Uint64(value[16:])),
+		Reduced:   record.Index(binary.LittleEndian.Uint64(value[16:])),
 	}, nil
 }
 
@@ -65,7 +66,7 @@ type ErasureStep uint8
 
 // The steps of an erasure, in order.
 const (
-	StubsWritten ErasureStep = 1 + iota
+	RemnantsWritten ErasureStep = 1 + iota
 	ErasureDone
 )
 
@@ -84,7 +85,7 @@ func ParseErasureStep(b []byte) (Erasure, ErasureStep, error) {
 		return Erasure{}, 0, sizeError("erasure command", len(b))
 	}
 	step := ErasureStep(b[12])
-	if step != StubsWritten && step != ErasureDone {
+	if step != RemnantsWritten && step != ErasureDone {
 		return Erasure{}, 0, fmt.Errorf("erasure step %d: %w", step, record.ErrCorrupt)
 	}
 	return Erasure{
@@ -94,8 +95,8 @@ func ParseErasureStep(b []byte) (Erasure, ErasureStep, error) {
 	}, step, nil
 }
 
-// A PurgeOrder tells every node to purge what was dead in a partition at an entry. It stays after the
-// erasure is done, for nodes that start from an older copy of their directory.
+// A PurgeOrder tells every node to purge what was dead in a partition at an entry. It stays after
+// the erasure is done, for nodes that start from an older copy of their directory.
 type PurgeOrder struct {
 	Partition record.Partition
 	Index     record.Index

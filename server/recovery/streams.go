@@ -14,9 +14,9 @@ import (
 // versionsPerLookup is how many versions of a stream are read from the index at a time.
 const versionsPerLookup = 64
 
-// reconcileStreams moves the start of each truncated stream back to the end of its surviving events, or
-// new events would be hidden and erased. After a loss it also repeats all erasures, since an older log
-// may have the events instead of their stubs.
+// reconcileStreams moves the start of each truncated stream back to the end of its surviving
+// events, or new events would be hidden and erased. After a loss it also repeats all erasures,
+// since an older log may have the events instead of their remnants.
 func (r *repair) reconcileStreams(batch *index.Batch, shard record.Shard, retained map[record.Partition]restore.Ranges) error {
 	return r.scan(shard, []byte{kinds.RowStreamStart}, func(row, _ []byte) error {
 		partition, key := record.Partition(binary.BigEndian.Uint32(row[1:])), row[5:]

@@ -13,9 +13,9 @@ import (
 
 const headerSpecVersion = "ce_specversion"
 
-// stubHeaders returns all that remains of an erased event besides its key and time: what retries and
-// queries recognize it by. An event in structured mode has these attributes in its value.
-func stubHeaders(r *record.Record) []record.Header {
+// remnantHeaders returns all that remains of an erased event besides its key and time: what retries
+// and queries recognize it by. An event in structured mode has these attributes in its value.
+func remnantHeaders(r *record.Record) []record.Header {
 	id, source := streams.EventIdentity(r)
 	eventType, list := tags.Describe(r.Headers, r.Value)
 	if _, typed := r.Header("ce_type"); !typed && eventType == tags.DefaultType { // The record has no type.
@@ -35,10 +35,10 @@ func stubHeaders(r *record.Record) []record.Header {
 	}, func(h record.Header) bool { return len(h.Value) == 0 })
 }
 
-// makeStub turns a record into its stub, and reports whether that changed it. It compares the content,
-// because any producer can set the header ce_erased.
-func makeStub(r *record.Record) bool {
-	headers := stubHeaders(r)
+// makeRemnant turns a record into its remnant, and reports whether that changed it. It compares the
+// content, because any producer can set the header ce_erased.
+func makeRemnant(r *record.Record) bool {
+	headers := remnantHeaders(r)
 	same := r.Value == nil && slices.EqualFunc(r.Headers, headers, func(a, b record.Header) bool {
 		return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value)
 	})
@@ -46,42 +46,42 @@ func makeStub(r *record.Record) bool {
 	return !same
 }
 
-// A stubber puts stubs into the batches of one partition.
-type stubber struct {
+// A reducer puts remnants into the batches of one partition.
+type reducer struct {
 	*Config
 	ends map[string]record.Offset // by key: the records before this offset are erased
 }
 
-// stubRun returns the batches of a run with their stubs, and how many of the stubs are new. A run cannot
-// be split, so stubRun compresses one that would otherwise outgrow the limit.
-func (s *stubber) stubRun(stored []byte, limit int) (batches []byte, stubs int, err error) {
-	if batches, stubs, err = s.stubBatches(stored, false); len(batches) <= limit || stubs == 0 {
-		return batches, stubs, err
+// reduceRun returns the batches of a run with their remnants, and how many of the remnants are new.
+// A run cannot be split, so reduceRun compresses one that would otherwise outgrow the limit.
+func (s *reducer) reduceRun(stored []byte, limit int) (batches []byte, remnants int, err error) {
+	if batches, remnants, err = s.reduceBatches(stored, false); len(batches) <= limit || remnants == 0 {
+		return batches, remnants, err
 	}
-	if batches, stubs, err = s.stubBatches(stored, true); len(batches) > limit {
+	if batches, remnants, err = s.reduceBatches(stored, true); len(batches) > limit {
 		return nil, 0, errRunTooLarge
 	}
-	return batches, stubs, err
+	return batches, remnants, err
 }
 
-func (s *stubber) stubBatches(stored []byte, compress bool) (batches []byte, stubs int, err error) {
+func (s *reducer) reduceBatches(stored []byte, compress bool) (batches []byte, remnants int, err error) {
 	for len(stored) > 0 {
 		var batch record.Batch
 		if batch, stored, err = record.NextBatch(stored); err != nil {
 			return nil, 0, err
 		}
-		stubbed, n, err := s.stubBatch(batch, compress)
+		reduced, n, err := s.reduceBatch(batch, compress)
 		if err != nil {
 			return nil, 0, err
 		}
-		batches, stubs = append(batches, stubbed...), stubs+n
+		batches, remnants = append(batches, reduced...), remnants+n
 	}
-	return batches, stubs, nil
+	return batches, remnants, nil
 }
 
-// stubBatch returns the batch itself if it needs no stub. It returns several batches if one would be too
-// large to decompress.
-func (s *stubber) stubBatch(batch record.Batch, compress bool) (batches []byte, stubs int, err error) {
+// reduceBatch returns the batch itself if it needs no remnant. It returns several batches if one
+// would be too large to decompress.
+func (s *reducer) reduceBatch(batch record.Batch, compress bool) (batches []byte, remnants int, err error) {
 	if batch.IsControl() {
 		return batch, 0, nil
 	}
@@ -94,8 +94,8 @@ func (s *stubber) stubBatch(batch record.Batch, compress bool) (batches []byte, 
 		if err != nil {
 			return nil, 0, err
 		}
-		if r.Key != nil && batch.Offset(&r) < s.ends[string(r.Key)] && makeStub(&r) {
-			stubs++
+		if r.Key != nil && batch.Offset(&r) < s.ends[string(r.Key)] && makeRemnant(&r) {
+			remnants++
 		}
 		if b.Count() > 0 && b.Bytes()+maxRecordBytes(&r) > s.MaxDecompressedBytes {
 			if batches, err = s.appendPart(batches, b, batch, first, r.OffsetDelta-1); err != nil {
@@ -105,16 +105,16 @@ func (s *stubber) stubBatch(batch record.Batch, compress bool) (batches []byte, 
 		}
 		b.AddAt(r.OffsetDelta-first, batch.Timestamp(&r), r.Key, r.Value, r.Headers)
 	}
-	if stubs == 0 {
+	if remnants == 0 {
 		return batch, 0, nil
 	}
 	batches, err = s.appendPart(batches, b, batch, first, batch.LastOffsetDelta())
-	return batches, stubs, err
+	return batches, remnants, err
 }
 
-// appendPart empties the builder into a batch that takes the place of the original's offset deltas from
-// first to last.
-func (s *stubber) appendPart(dst []byte, b *record.Builder, original record.Batch, first, last int32) ([]byte, error) {
+// appendPart empties the builder into a batch that takes the place of the original's offset deltas
+// from first to last.
+func (s *reducer) appendPart(dst []byte, b *record.Builder, original record.Batch, first, last int32) ([]byte, error) {
 	if original.ProducerID() >= 0 {
 		b.ProducerID, b.ProducerEpoch, b.Transactional = original.ProducerID(), original.ProducerEpoch(), original.IsTransactional()
 		b.BaseSequence = producers.LastSequence(original.BaseSequence(), first)
