@@ -118,8 +118,11 @@ func (sq *Sequencer) isStoredAt(p record.Partition, batch *Batch, base record.Of
 func (sq *Sequencer) versionFrom(p record.Partition, group *streamGroup, offset record.Offset) (int64, error) {
 	var failed error
 	version := sort.Search(int(group.state.lastVersion+1), func(version int) bool {
-		event, err := sq.versionOf(p, group, int64(version))
-		failed = cmp.Or(failed, err)
+		// A version that a recovery has given up counts as part of the event before it.
+		event := lostEvent
+		for ; event.offset < 0 && version >= 0 && failed == nil; version-- {
+			event, failed = sq.versionOf(p, group, int64(version))
+		}
 		return event.offset >= offset
 	})
 	return int64(version), failed

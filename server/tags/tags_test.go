@@ -131,3 +131,13 @@ func TestTail(t *testing.T) {
 	fill(3, 2)
 	check("100", 100, ErrBehindTail)
 }
+
+// Records without a key move the end and add no events. A second attempt must still get through.
+func TestTailBesideKeylessRecords(t *testing.T) {
+	var tail Tail
+	first := tail.Check(1, NewCondition(Query{[]Item{{Tags: []string{"x"}}}}, 5, "", false), 10)
+	second := tail.Check(1, NewCondition(Query{[]Item{{Tags: []string{"x"}}}}, 10, "", false), 15)
+	if !errors.Is(first, ErrBehindTail) || second != nil {
+		t.Errorf("first attempt: %v; second attempt: %v", first, second)
+	}
+}

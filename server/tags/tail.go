@@ -46,6 +46,9 @@ func (t *Tail) Check(partition record.Partition, c *Condition, end record.Offset
 		return fmt.Errorf("the condition starts after position %d, but the topic ends at %d; use the position of a read: %w", c.next, end, apierr.ErrInvalidRequest)
 	}
 	if c.Stored < 0 && c.next < min(t.older.First(partition), t.newer.First(partition), end) {
+		// Records without a key add nothing. This empty mark shows that the tail is complete from here
+		// on, or a steady flow of them would send the request back forever.
+		t.newer.Add(partition, index.TagHash{}, end)
 		return ErrBehindTail
 	}
 	return c.Check(context.Background(), func(hash index.TagHash, from record.Offset, _ bool) (record.Offset, error) {
