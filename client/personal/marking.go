@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"reflect"
-	"sync"
 )
 
 const (
@@ -33,24 +32,11 @@ type Marking struct {
 	Unowned string
 }
 
-// inspections holds an *inspection for each type.
-var inspections sync.Map
-
-type inspection struct {
-	Marking
-	err error
-}
-
 // Inspect returns the marking of a type, or an error that says how to correct it.
 func Inspect(t reflect.Type) (Marking, error) {
-	known, found := inspections.Load(t)
-	if !found {
-		in := &inspection{Marking: Marking{Personal: contains(t, map[reflect.Type]bool{})}}
-		in.err = in.check(place{t, false}, t.String(), map[place]bool{})
-		known, _ = inspections.LoadOrStore(t, in)
-	}
-	in := known.(*inspection)
-	return in.Marking, in.err
+	m := Marking{Personal: contains(t, map[reflect.Type]bool{})}
+	err := m.check(place{t, false}, t.String(), map[place]bool{})
+	return m, err
 }
 
 func contains(t reflect.Type, seen map[reflect.Type]bool) bool {
@@ -78,27 +64,27 @@ type place struct {
 	owned bool
 }
 
-func (in *inspection) check(p place, name string, seen map[place]bool) error {
+func (m *Marking) check(p place, name string, seen map[place]bool) error {
 	if seen[p] {
 		return nil
 	}
 	seen[p] = true
 	if isValue(p.Type) {
 		if !p.owned {
-			in.Unowned = cmp.Or(in.Unowned, name)
+			m.Unowned = cmp.Or(m.Unowned, name)
 		}
 		return checkValue(p.Type, name)
 	}
 	switch p.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
-		return in.check(place{p.Elem(), p.owned}, name, seen)
+		return m.check(place{p.Elem(), p.owned}, name, seen)
 	case reflect.Struct:
 		for field := range p.Fields() {
 			name := fmt.Sprintf("field %s of %s", field.Name, p.Type)
 			if problem := checkField(p.Type, field); problem != "" {
 				return fmt.Errorf("%s %s", name, problem)
 			}
-			if err := in.check(place{field.Type, p.owned || field.Tag.Get(tagName) != ""}, name, seen); err != nil {
+			if err := m.check(place{field.Type, p.owned || field.Tag.Get(tagName) != ""}, name, seen); err != nil {
 				return err
 			}
 		}

@@ -14,8 +14,11 @@ func rewrite(v any, stream string, change func(c *content, person string) error)
 	if v == nil {
 		return v, nil
 	}
+	if marking, err := Inspect(reflect.TypeOf(v)); err != nil || !marking.Personal {
+		return v, err
+	}
 	root := pointerToCopy(reflect.ValueOf(v)).Elem()
-	err := rewriter{stream: stream, change: change}.walk(root)
+	err := rewriter{stream: stream, change: change, personal: map[reflect.Type]bool{}}.walk(root)
 	return root.Interface(), err
 }
 
@@ -29,12 +32,16 @@ func pointerToCopy(v reflect.Value) reflect.Value {
 type rewriter struct {
 	stream, person string
 	depth          int
+	personal       map[reflect.Type]bool // whether a type contains a Value
 	change         func(c *content, person string) error
 }
 
 func (r rewriter) walk(v reflect.Value) error {
-	if marking, err := Inspect(v.Type()); err != nil || !marking.Personal || v.IsZero() {
-		return err
+	if _, known := r.personal[v.Type()]; !known {
+		r.personal[v.Type()] = contains(v.Type(), map[reflect.Type]bool{})
+	}
+	if !r.personal[v.Type()] || v.IsZero() {
+		return nil
 	}
 	if r.depth++; r.depth > maxDepth {
 		return errors.New("the value contains itself or is nested too deeply")
