@@ -14,8 +14,9 @@ import (
 )
 
 func newStream(g *globalFlags) *cobra.Command {
-	return newParentCommand("stream", "Append to, read and list streams of events",
-		newStreamAppend(g), newStreamRead(g), newStreamFollow(g), newStreamList(g))
+	return newParentCommand("stream", "Append to, read, list and erase streams of events",
+		newStreamAppend(g), newStreamCommit(g), newStreamRead(g), newStreamFollow(g), newStreamList(g),
+		newStreamTruncate(g), newStreamErase(g))
 }
 
 // parseExpected reads --expect.
@@ -71,7 +72,10 @@ func printEvent(event client.Event) printedEvent {
 func explainStream(err error) error {
 	var conflict *client.ConflictError
 	var refused *client.StatusError
+	var truncated *client.TruncatedError
 	switch {
+	case errors.As(err, &truncated):
+		return command.WithHint(err, "leave out --from, or use --from %d", truncated.Start)
 	case errors.As(err, &conflict):
 		if conflict.Actual < 0 {
 			return command.WithHint(err, "the stream has no events: use --expect none")

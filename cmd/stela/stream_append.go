@@ -24,6 +24,7 @@ type streamAppend struct {
 	id         string
 	data       []string
 	extensions []string
+	tags       []string
 	timeout    time.Duration
 }
 
@@ -60,6 +61,7 @@ events (exists), or be at the given version. Repeating a command with the same
 	flags.StringVar(&c.id, "id", "", "event id; for several events, -1, -2 … is appended (default random)")
 	flags.StringArrayVarP(&c.data, "data", "d", nil, "event data, normally `JSON`; may be repeated")
 	flags.StringArrayVarP(&c.extensions, "extension", "x", nil, "a CloudEvents extension `name=value`; may be repeated")
+	flags.StringArrayVar(&c.tags, "tag", nil, "a `tag` that queries and append conditions can match; may be repeated")
 	flags.DurationVar(&c.timeout, "timeout", responseTimeout, "how long to retry while the cluster is not responding")
 	return cmd
 }
@@ -93,6 +95,9 @@ func (c *streamAppend) events(ctx context.Context) ([]client.Event, error) {
 	extensions, err := parseAssignments(c.extensions)
 	if err != nil {
 		return nil, err
+	}
+	if extensions["tags"] != nil && len(c.tags) > 0 {
+		return nil, command.Usagef("--tag and --extension tags=… cannot be used together")
 	}
 	if err := c.checkFlags(); err != nil {
 		return nil, err
@@ -132,6 +137,11 @@ func (c *streamAppend) events(ctx context.Context) ([]client.Event, error) {
 		}
 		for name, value := range extensions {
 			events[i].Extensions = append(events[i].Extensions, client.Attribute{Name: name, Value: *value})
+		}
+		if len(c.tags) > 0 {
+			if err := events[i].SetTags(c.tags...); err != nil {
+				return nil, command.Usagef("--tag: %w", err)
+			}
 		}
 	}
 	return events, nil

@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -76,6 +77,9 @@ func (c *streamRead) run(ctx context.Context, topic, key string) error {
 			request.Limit = min(eventsPerPage, c.limit-len(response.Events))
 		}
 		events, head, err := cl.Stream(topic, key).ReadTypes(ctx, request, c.types...)
+		if _, truncated := errors.AsType[*client.TruncatedError](err); truncated && c.backward && len(response.Events) > 0 {
+			break // The previous page ended at the stream's start.
+		}
 		if err != nil {
 			return explainStream(err)
 		}

@@ -1,0 +1,127 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/cmd/internal/command"
+)
+
+// streamTruncate is both 'stream truncate' and 'stream erase'.
+type streamTruncate struct {
+	*globalFlags
+	erase, noWait  bool
+	before, expect string
+	timeout        time.Duration
+}
+
+type truncatedStream struct {
+	client.TruncateResult
+	Erasure *client.Erasure `json:"erasure,omitempty"`
+}
+
+func newStreamTruncate(g *globalFlags) *cobra.Command {
+	c := &streamTruncate{globalFlags: g}
+	return c.complete(&cobra.Command{
+		Use:   "truncate TOPIC KEY",
+		Short: "Hide the oldest events of a stream",
+		Long: `Hide the events below a version from reads of the stream, which cannot be undone.
+The stream gets an event of type stela.stream.truncated, and its versions go on.
+The events stay on disk and visible to readers of the whole topic; to remove
+them, use 'stela stream erase'.`,
+		Example: `  stela stream truncate ledger acct-1 --before 100
+  stela stream truncate ledger acct-1 --before end --expect 120`,
+	})
+}
+
+func newStreamErase(g *globalFlags) *cobra.Command {
+	c := &streamTruncate{globalFlags: g, erase: true}
+	cmd := c.complete(&cobra.Command{
+		Use:   "erase TOPIC KEY",
+		Short: "Remove the data of a stream's events from all disks",
+		Long: `Truncate a stream and remove the data of those events from every node's disk,
+which cannot be undone. Their key, ids, sources, types and tags stay.
+
+The command waits until all nodes are done, including nodes that are down. The
+erasure goes on if you interrupt the command; repeat it to resume the wait.`,
+		Example: `  stela stream erase ledger acct-1 --before end
+  stela stream erase ledger acct-1 --before 100 --no-wait`,
+	})
+	cmd.Flags().BoolVar(&c.noWait, "no-wait", false, "print the status of the erasure instead of waiting for it")
+	return cmd
+}
+
+func (c *streamTruncate) complete(cmd *cobra.Command) *cobra.Command {
+	cmd.Args = cobra.ExactArgs(2)
+	cmd.RunE = func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0], args[1]) }
+	flags := cmd.Flags()
+	flags.StringVar(&c.before, "before", "", "the first `version` to keep, or end to keep none (required)")
+	flags.StringVarP(&c.expect, "expect", "e", "any", "the expected version: any, exists or a number")
+	flags.DurationVar(&c.timeout, "timeout", responseTimeout, "how long to retry the truncation while the cluster is not responding")
+	return cmd
+}
+
+func (c *streamTruncate) run(ctx context.Context, topic, key string) error {
+	before, err := strconv.ParseInt(c.before, 10, 64)
+	if c.before == "end" {
+		before = client.End
+	} else if err != nil || before < 1 {
+		return command.Usagef("--before is %q; give the first version to keep (1 or more), or end to keep none", c.before)
+	}
+	expected, err := parseExpected(c.expect)
+	if err != nil {
+		return err
+	}
+	cl, err := c.streamLibrary()
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	limited, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	stream := cl.Stream(topic, key)
+	truncate := stream.Truncate
+	if c.erase {
+		truncate = stream.Erase
+	}
+	result, err := truncate(limited, expected, before)
+	switch {
+	case errors.Is(err, client.ErrStreamNotFound):
+		return command.WithHint(err, "list the streams with 'stela stream list'")
+	case client.IsUnknownTopic(err):
+		return command.WithHint(err, "list the topics with 'stela topic list'")
+	case err != nil:
+		return explainStream(err)
+	case !c.erase:
+		t := &command.Table{Header: []string{"START", "VERSION"}}
+		t.Add(result.Start, result.Version)
+		return c.print(result, t)
+	}
+	if before == client.End {
+		before = result.Start
+	}
+	status, err := c.awaitErasure(ctx, stream)
+	if err != nil {
+		return command.WithHint(err, "the erasure goes on; to wait for it, repeat the command with --before %d", before)
+	}
+	t := &command.Table{Header: []string{"START", "VERSION", "ERASURE"}}
+	t.Add(result.Start, result.Version, status.String())
+	return c.print(truncatedStream{result, &status}, t)
+}
+
+func (c *streamTruncate) awaitErasure(ctx context.Context, stream *client.Stream) (client.Erasure, error) {
+	if !c.noWait {
+		if err := stream.AwaitErasure(ctx, func(e client.Erasure) { fmt.Fprintf(c.Err, "the erasure is %s\n", e) }); err != nil {
+			return client.Erasure{}, err
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	return stream.Erasure(ctx)
+}
