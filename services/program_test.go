@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/internal/testport"
@@ -25,7 +26,7 @@ import (
 
 type jar struct{ Beans int }
 
-func jars(name string) framework.Component {
+func jars(name string) *framework.Entity[jar] {
 	c := framework.NewEntity[jar](name)
 	framework.Event(c, "jar.filled", func(s *jar, e jar) { s.Beans += e.Beans })
 	framework.Command(c, "fill", func(d *framework.Decider, s, e jar) error {
@@ -41,29 +42,29 @@ func jars(name string) framework.Component {
 }
 
 // runProgram returns the exit status and the output of a command line.
-func runProgram(ctx context.Context, name string, args ...string) (int, string) {
+func runProgram(ctx context.Context, c framework.Component, args ...string) (int, string) {
 	var out testcluster.Output
 	getenv := func(variable string) string { return map[string]string{"JARS_PASSWORD": "secret"}[variable] }
-	status := framework.Program{Name: "program", Out: &out, Err: &out, Getenv: getenv}.Run(ctx, jars(name), args)
+	status := framework.Program{Name: "program", Out: &out, Err: &out, Getenv: getenv}.Run(ctx, c, args)
 	return status, out.String()
 }
 
 func wantRun(t *testing.T, name, line string, status int, text string) {
 	t.Helper()
-	got, out := runProgram(t.Context(), name, strings.Fields(line)...)
+	got, out := runProgram(t.Context(), jars(name), strings.Fields(line)...)
 	if got != status || !strings.Contains(out, text) || status != 0 && strings.Count(out, "\n") != 1 {
 		t.Errorf("%s: status %d, want %d and %q in:\n%s", line, got, status, text, out)
 	}
 }
 
-// serveJars runs an instance until the test ends, and returns its address once it is ready.
-func serveJars(t *testing.T, cluster *testcluster.Cluster, flags ...string) string {
+// serveComponent runs an instance until the test ends, and returns its address once it is ready.
+func serveComponent(t *testing.T, c framework.Component, cluster *testcluster.Cluster, flags ...string) string {
 	t.Helper()
 	address, ended := testport.Address(t), make(chan struct{})
 	args := append([]string{"--brokers", cluster.Kafka(1), "--http", cluster.HTTP(1), "--listen", address, "--data", t.TempDir()}, flags...)
 	go func() {
 		defer close(ended)
-		if status, out := runProgram(t.Context(), "jars", args...); status != 0 {
+		if status, out := runProgram(t.Context(), c, args...); status != 0 {
 			t.Errorf("status %d: %s", status, out)
 		}
 	}()
@@ -129,8 +130,8 @@ func TestProgramUsage(t *testing.T) {
 
 func TestProgramServes(t *testing.T) {
 	cluster := testcluster.Embedded(t, 1)
-	address := serveJars(t, cluster)
-	first, second := web.NewClient(address, nil), web.NewClient(serveJars(t, cluster), nil)
+	address := serveComponent(t, jars("jars"), cluster)
+	first, second := web.NewClient(address, nil), web.NewClient(serveComponent(t, jars("jars"), cluster), nil)
 	defer first.Close()
 	defer second.Close()
 
@@ -171,7 +172,7 @@ func TestProgramServes(t *testing.T) {
 		t.Fatal(err)
 	}
 	testcluster.Eventually(t, "the event is listed as parked", func(ctx context.Context) error {
-		if _, out := runProgram(ctx, "jars", "parked", "--service", address); !strings.Contains(out, "jar.broken") {
+		if _, out := runProgram(ctx, jars("jars"), "parked", "--service", address); !strings.Contains(out, "jar.broken") {
 			return errors.New(out)
 		}
 		return nil
@@ -210,7 +211,7 @@ func TestProgramChecksCallers(t *testing.T) {
 	if err := errors.Join(userErr, aclErr); err != nil {
 		t.Fatal(err)
 	}
-	address := serveJars(t, cluster, "--certs", folder)
+	address := serveComponent(t, jars("jars"), cluster, "--certs", folder)
 
 	withoutCertificate := certificates.Clone()
 	withoutCertificate.GetClientCertificate = nil
@@ -229,4 +230,15 @@ func TestProgramChecksCallers(t *testing.T) {
 	}
 	wantRun(t, "jars", "status --certs "+folder+" --service "+address, 0, "ready")
 	wantRun(t, "jars", "status --user ann --certs "+folder+" --service "+address, 1, "403")
+
+	// With personal fields, a reader also needs the key topic.
+	labelled, ann := jars("jars"), client.Security{TLS: withoutCertificate, User: "ann", Password: "secret"}
+	framework.Command(labelled, "label", func(*framework.Decider, jar, personal.Value[string]) error { return nil })
+	caller := web.NewClient(serveComponent(t, labelled, cluster, "--certs", folder, "--key-topic", "jar-keys"), nil, ann)
+	defer caller.Close()
+	wantResponse(t, caller, readJar("a", ""), 403, "jar-keys")
+	keys := personal.NewKeys(connect(t, client.Config{HTTP: cluster.HTTPAddresses(), Security: ann}), "jar-keys")
+	if err := keys.Forget(t.Context(), "bob", nil); !errors.Is(err, personal.ErrNotPermitted) {
+		t.Errorf("forget without a permission: %v", err)
+	}
 }

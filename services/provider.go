@@ -50,12 +50,15 @@ type registration struct {
 // loadRegistration returns the newest registration and its version.
 func loadRegistration(ctx context.Context, log *client.Client) (registration, client.Expected, error) {
 	var last registration
-	events, version, err := log.Stream(providerTopic, providerStream).Read(ctx, client.ReadRequest{FromEnd: true, Backward: true, Limit: 1})
-	if errors.Is(err, client.ErrStreamNotFound) || client.IsUnknownTopic(err) || err == nil && len(events) == 0 {
+	events, version, err := log.Stream(providerTopic, providerStream).Read(ctx, client.ReadRequest{FromEnd: true, Backward: true})
+	if errors.Is(err, client.ErrStreamNotFound) || client.IsUnknownTopic(err) {
 		return last, client.ExpectNone, nil
 	}
 	if err != nil {
 		return last, client.ExpectNone, err
+	}
+	if events = slices.DeleteFunc(events, func(e client.Event) bool { return e.Type == client.TruncatedType }); len(events) == 0 {
+		return last, client.Expected(version), nil
 	}
 	if err := json.Unmarshal(events[0].Data, &last); err != nil {
 		return last, client.ExpectNone, fmt.Errorf("decode registration of the payment provider: %w", err)

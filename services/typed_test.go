@@ -56,9 +56,14 @@ func bills() *framework.Entity[bill] {
 // runComponent runs a component on an empty state until stop is called or the test ends.
 func runComponent(t *testing.T, log *client.Client, c framework.Component, now func() time.Time) (service *framework.Service, stop func()) {
 	t.Helper()
-	service = framework.New(c.Definition(), framework.Config{
+	return runDefinition(t, c.Definition(), framework.Config{
 		Client: log, Topics: c.Topics(), Address: "127.0.0.1:0", Now: now, State: state.Config{FS: vfs.NewMem(), Dir: "state"},
 	})
+}
+
+func runDefinition(t *testing.T, definition framework.Definition, config framework.Config) (service *framework.Service, stop func()) {
+	t.Helper()
+	service = framework.New(definition, config)
 	ctx, cancel := context.WithCancel(t.Context())
 	var wait sync.WaitGroup
 	wait.Go(func() {

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
@@ -36,12 +37,12 @@ type callState struct {
 // Every attempt, on any instance, has the same key and request, so the other side must use the key
 // to act once. A later call has a new key. It starts when request returns true after false, or
 // returns another request after the outcome. Limits and retries are the defaults of Effect; the
-// functions in tune may change them.
+// functions in tune may change them. send gets the personal values of the request decrypted.
 func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 	send func(ctx context.Context, key string, request Q) (R, error), handle func(d *Decider, s S, response R) error, tune ...func(*Effect),
 ) {
 	checkName("call", name, slices.ContainsFunc(c.calls, func(other call[S]) bool { return other.effect.Name == name }))
-	storable[Q]()
+	marking := declare[Q](&c.personal)
 	var effect Effect
 	for _, f := range tune {
 		f(&effect)
@@ -60,13 +61,16 @@ func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 		}
 		return intents
 	}
-	effect.Call = func(ctx context.Context, intent Intent) (_ event.Event, err error) {
+	attempt := func(ctx context.Context, keys *personal.Keys, intent Intent) (_ event.Event, err error) {
 		defer func() {
 			if cause := recover(); cause != nil {
 				err = fmt.Errorf("call %s panicked: %v", name, cause)
 			}
 		}()
 		q, err := unmarshal[Q](name, intent.Row.(json.RawMessage))
+		if err == nil && marking.Personal {
+			err = decrypt(ctx, keys, &q)
+		}
 		if err != nil {
 			return nil, err
 		}
@@ -76,6 +80,10 @@ func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 		}
 		return named{name, handler[S](func(d *Decider, s S) error { return handle(d, s, response) })}, nil
 	}
+	effect.withKeys = func(keys *personal.Keys) func(context.Context, Intent) (event.Event, error) {
+		return func(ctx context.Context, intent Intent) (event.Event, error) { return attempt(ctx, keys, intent) }
+	}
+	effect.Call = effect.withKeys(nil)
 	c.calls = append(c.calls, call[S]{func(s S) (any, bool) { return request(s) }, effect})
 }
 

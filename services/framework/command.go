@@ -14,6 +14,7 @@ import (
 	"unicode"
 	"unicode/utf8"
 
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 )
 
@@ -24,10 +25,17 @@ const maxCommandID = 256
 // appends events, or returns Refuse. Any other error, or a panic, fails this command alone.
 func Command[S, C any](c *Entity[S], name string, handle func(d *Decider, s S, command C) error) {
 	checkName("command", name, c.commands[name] != nil)
-	storable[C]()
+	marking := declare[C](&c.personal)
 	c.commands[name] = func(body []byte) (handler[S], error) {
-		if _, err := decodeStrictly[C](body); err != nil {
+		command, err := decodeStrictly[C](body)
+		if err != nil {
 			return nil, err
+		}
+		if marking.Personal {
+			// The service would otherwise decrypt any value that a caller has copied from the log.
+			if _, err := personal.Reveal(command); errors.Is(err, personal.ErrEncrypted) {
+				return nil, errors.New("a personal field is encrypted: send its plaintext")
+			}
 		}
 		// Each run decodes its own copy, since a handler may change the command and run again.
 		return func(d *Decider, s S) error {
@@ -63,7 +71,10 @@ func (c *Entity[S]) NewCommand(name, stream, id string, body []byte) (event.Stor
 		id = rand.Text()
 	}
 	in := newInput(c.name, "command", name, stream, id)
-	in.Correlation, in.Data, in.Value = id, named{name, handle}, body
+	in.Correlation, in.Data = id, named{name, handle}
+	if !c.personal.used { // The start of the value is stored if the log rejects the events.
+		in.Value = body
+	}
 	return in, nil
 }
 

@@ -69,13 +69,6 @@ func checkFields(t reflect.Type, seen map[reflect.Type]bool) {
 	}
 }
 
-// storable returns the type T after checking its fields.
-func storable[T any]() reflect.Type {
-	t := reflect.TypeFor[T]()
-	checkFields(t, map[reflect.Type]bool{})
-	return t
-}
-
 // A named value is an event.Event whose Go type needs no methods.
 type named struct {
 	name  string

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -29,6 +30,7 @@ type Core struct {
 	foldMu       sync.Mutex   // guards writes of the domain rows, checkpoints and parked events
 	parkedEvents atomic.Int64 // number of parked events; written while holding foldMu
 	dropped      atomic.Bool  // some events were dropped
+	anyErased    atomic.Bool  // erasedStreams may have rows
 
 	inputsMu     sync.Mutex   // guards writes of the parked inputs
 	parkedInputs atomic.Int64 // number of parked inputs; written while holding inputsMu
@@ -47,6 +49,10 @@ func NewCore(definition Definition, database *state.Database) *Core {
 	c.parkedEvents.Store(tx.CountParked(state.ParkedEvents))
 	c.parkedInputs.Store(tx.CountParked(state.ParkedInputs))
 	c.dropped.Store(len(tx.Dropped()) > 0)
+	for range erasedStreams.Scan(tx) {
+		c.anyErased.Store(true)
+		break
+	}
 	c.twice.changes.Store(1) // differs from known, so that the first call counts
 	return c
 }
@@ -87,14 +93,12 @@ func (c *Core) foldSome(records []client.Record) (int, error) {
 			if i == len(records)-1 && foldErr != nil {
 				reason = foldErr.Error()
 			}
-			var parked bool
+			var parked int64
 			if parked, cause = c.foldOne(tx, r, reason, c.parkedEvents.Load()+newlyParked > 0); cause != nil {
 				records, foldErr = records[:i+1], cause
 				break
 			}
-			if parked {
-				newlyParked++
-			}
+			newlyParked += parked
 			folded.Set(r.Topic, r.Partition, r.Offset+1)
 			tx.SetFolded(r.Topic, r.Partition, r.Offset+1)
 		}
@@ -114,8 +118,9 @@ func (c *Core) foldSome(records []client.Record) (int, error) {
 	}
 }
 
-// foldOne folds a record, or parks it, for the given reason or because its stream is parked. An error is from Fold.
-func (c *Core) foldOne(tx *state.Tx, r *client.Record, reason string, anyParked bool) (parked bool, err error) {
+// foldOne folds a record, or parks it, for the given reason or because its stream is parked. It
+// returns the change in the number of parked events. An error is from Fold.
+func (c *Core) foldOne(tx *state.Tx, r *client.Record, reason string, anyParked bool) (parked int64, err error) {
 	e, err := c.decode(r)
 	e.Version = -1
 	if e.Stream != "" {
@@ -127,28 +132,39 @@ func (c *Core) foldOne(tx *state.Tx, r *client.Record, reason string, anyParked 
 	switch {
 	case e.Foreign:
 		c.countForeignEvent(tx, r)
-		return false, nil
+		return 0, nil
 	case c.dropped.Load() && tx.IsDropped(positionOf(r)):
-		return false, nil
+		return 0, nil
 	case reason != "":
+	case c.definition.endsStream(&e):
+		return -unparkAll(tx, stream), c.apply(tx, e)
+	case isRemoval(&e), c.isErased(tx, r.Topic, e.Stream):
+		return 0, nil
 	case anyParked && tx.IsParked(state.ParkedEvents, stream):
 	case parkReason(&e, err) != "":
 		reason = parkReason(&e, err)
 	default:
-		return false, c.apply(tx, e)
+		return 0, c.apply(tx, e)
 	}
-	tx.Park(state.ParkedEvents, stream, state.NewParked(r, e.Version, reason))
-	return true, nil
+	tx.Park(state.ParkedEvents, stream, c.newParked(r, e.Version, reason))
+	return 1, nil
 }
 
-// apply calls the definition's Fold. An error is caused by the event.
+// apply calls the definition's Fold or Erase. An error is caused by the event.
 func (c *Core) apply(tx *state.Tx, e event.StoredEvent) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("fold of %s panicked: %v", e.Type, cause)
 		}
 	}()
-	if err := c.definition.Fold(tx, e); err != nil {
+	switch {
+	case c.isErased(tx, e.Topic, e.Stream):
+	case c.definition.endsStream(&e):
+		c.erase(tx, e.Topic, e.Stream)
+	case !isRemoval(&e):
+		err = c.definition.Fold(tx, e)
+	}
+	if err != nil {
 		return fmt.Errorf("%s: %w: %w", e.Type, ErrFold, err)
 	}
 	if err := tx.Err(); errors.Is(err, state.ErrRow) {
@@ -200,6 +216,11 @@ type Verdict struct {
 // Decide decides on inputs of one stream, each on the state that results from the previous ones, so that all events can
 // be appended together. It skips an input that has already led to events in the stream.
 func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, error) {
+	return c.decide(context.Background(), stream, inputs, now)
+}
+
+// decide is Decide with a context, which ends the wait for the keys of personal data.
+func (c *Core) decide(ctx context.Context, stream string, inputs []Input, now time.Time) (Draft, error) {
 	tx := c.database.Begin()
 	defer tx.Discard()
 	if c.parkedEvents.Load() > 0 && tx.IsParked(state.ParkedEvents, state.Stream{Topic: c.definition.Topic, Key: stream}) {
@@ -215,7 +236,7 @@ func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, erro
 				continue
 			}
 		}
-		decision, err := c.decideOne(tx, in, now)
+		decision, err := c.decideOne(ctx, tx, stream, in, now)
 		if err != nil {
 			return Draft{}, err
 		}
@@ -238,7 +259,7 @@ func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, erro
 			e.Version, e.Time = version, now.UTC()
 			wire, err := Encode(&e)
 			if err != nil {
-				return Draft{}, fmt.Errorf("%s: decide on %s: %w", c.definition.Name, in.Type, err)
+				return Draft{}, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)
 			}
 			if remembered {
 				wire.Extensions = append(wire.Extensions, client.Attribute{Name: originAttribute, Value: cause.Origin})
@@ -260,15 +281,25 @@ func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, erro
 // errUndecidable says that a decision fails each time it is taken.
 var errUndecidable = errors.New("cannot decide on the input")
 
-func (c *Core) decideOne(tx *state.Tx, in *Input, now time.Time) (decision Decision, err error) {
+func (c *Core) decideOne(ctx context.Context, tx *state.Tx, stream string, in *Input, now time.Time) (decision Decision, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("%s: decide on %s: %w: panic: %v", c.definition.Name, in.Type, errUndecidable, cause)
 		}
 	}()
-	if c.definition.DecideAt == nil {
-		decision = c.definition.Decide(tx, in.StoredEvent)
-	} else if decision, err = c.definition.DecideAt(tx, in.StoredEvent, now); err != nil {
+	switch d := &c.definition; {
+	case c.isErased(tx, d.Topic, stream):
+		decision = Reject(RefusalErased)
+	case d.keys != nil:
+		if decision, err = d.decideWithKeys(ctx, d.keys, tx, in.StoredEvent, now); ctx.Err() != nil {
+			return decision, context.Cause(ctx) // The input is not to blame, so it must not be parked.
+		}
+	case d.DecideAt != nil:
+		decision, err = d.DecideAt(tx, in.StoredEvent, now)
+	default:
+		decision = d.Decide(tx, in.StoredEvent)
+	}
+	if err != nil {
 		return decision, fmt.Errorf("%s: decide on %s: %w: %w", c.definition.Name, in.Type, errUndecidable, err)
 	}
 	for _, e := range decision.Events {

@@ -2,21 +2,25 @@ package framework
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"time"
 
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 )
 
 // A Decider collects the decision of one handler. A handler may run several times for one input,
 // for example after a conflict with another instance, so it must have no other effect.
 type Decider struct {
+	ctx     context.Context // ends the wait for keys
+	keys    *personal.Keys
 	stream  string
 	exists  bool
 	now     time.Time
-	eventOf func(any) (event.Event, error)
+	eventOf func(ctx context.Context, keys *personal.Keys, stream string, value any) (event.Event, error)
 	events  []event.Event
-	err     error // the first error of Append, which counts even if the handler drops it
+	err     error // the first error of Append or Open, which counts even if the handler drops it
 }
 
 // Stream returns the id of the stream that is decided on.
@@ -29,10 +33,10 @@ func (d *Decider) Exists() bool { return d.exists }
 func (d *Decider) Now() time.Time { return d.now }
 
 // Append adds events, whose types Event has declared, to the decision. They are appended together
-// if the handler returns nil.
+// if the handler returns nil. Append encrypts their personal fields.
 func (d *Decider) Append(events ...any) error {
 	for _, value := range events {
-		e, err := d.eventOf(value)
+		e, err := d.eventOf(d.ctx, d.keys, d.stream, value)
 		if err != nil {
 			d.err = cmp.Or(d.err, err)
 			return err
@@ -42,9 +46,19 @@ func (d *Decider) Append(events ...any) error {
 	return nil
 }
 
+// Open decrypts the personal values in what pointer points to, such as the state or an event of On.
+// Those of a command are in plaintext already.
+func (d *Decider) Open(pointer any) error {
+	err := decrypt(d.ctx, d.keys, pointer)
+	d.err = cmp.Or(d.err, err)
+	return err
+}
+
 // decision returns the decision of a handler that returned err.
 func (d *Decider) decision(err error) (Decision, error) {
-	err = cmp.Or(d.err, err)
+	if d.err != nil {
+		return Decision{}, d.err
+	}
 	if refused, ok := errors.AsType[refusalError](err); ok {
 		return Reject(string(refused)), nil
 	}

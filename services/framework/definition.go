@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
@@ -39,9 +40,18 @@ type Definition struct {
 	// DecideAt is used instead of Decide if it is set. It also gets the time of the decision. An error
 	// has the effect of a panic in Decide: a command fails, and an input of a topic is parked.
 	DecideAt func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error)
+	// Erase removes all that Fold has derived from a stream, once any of its events were erased. Fold
+	// gets no later event of that stream. Without Erase the rows stay until the state is deleted, and
+	// differ from those of a rebuild. See also RefusalErased.
+	Erase func(tx *state.Tx, topic, stream string)
 
 	sources   sources // the topics of On and Project, which need no Decoders
 	hasTimers bool
+
+	personal personalTypes
+	keys     *personal.Keys // nil unless personal.used
+	// decideWithKeys is used instead of DecideAt if there are keys.
+	decideWithKeys func(ctx context.Context, keys *personal.Keys, tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error)
 }
 
 func (d *Definition) foldedTopics() []string {
@@ -145,6 +155,8 @@ type Effect struct {
 
 	// ownIDs says that each call's Cause has an id of its own, so its outcome is an ordinary input.
 	ownIDs bool
+	// withKeys returns a Call that decrypts its request with the keys.
+	withKeys func(*personal.Keys) func(context.Context, Intent) (event.Event, error)
 }
 
 func (e Effect) withDefaults() Effect {

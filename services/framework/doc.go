@@ -33,6 +33,9 @@
 // its key wait in the private state, no decision is taken and no call is made for that key, and other keys go on. Inputs of Unordered
 // topics are parked individually. Parked events are retried at every start. A lost private state is rebuilt from the log.
 //
+// Truncating a stream changes no state. Erasing events ends their stream: see Definition.Erase and
+// [RefusalErased]. Markers and erased events in input topics are skipped.
+//
 // Core is the same without goroutines, network and clock, for tests and simulations.
 //
 // # Entities and read models
@@ -49,4 +52,7 @@
 // [NewReadModel] and [Project] fold other topics into rows. Package frameworktest tests both kinds
 // without a server. An entity's state is one row per stream, read and written with each event, so
 // keep it small.
+//
+// Fields of type personal.Value are encrypted when their event is appended, and stay encrypted in
+// the state. [Decider.Open], calls and the routes of [Main] decrypt them.
 package framework

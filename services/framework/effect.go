@@ -98,8 +98,7 @@ func (w *worker) startPending(ctx context.Context, retries *repeats) bool {
 			if !due {
 				continue
 			}
-			// Parked events may have changed what is pending.
-			if parked, err := w.session.core.isParked(intent.Stream); parked || err != nil {
+			if !w.session.core.mayCall(intent.Stream) {
 				continue
 			}
 			if retry.backoff > 0 {

@@ -3,8 +3,10 @@ package framework
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 )
 
@@ -19,11 +21,22 @@ const (
 // decode decodes a record. Topic, partition, offset and stream are set even if it returns an error.
 func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 	e := event.StoredEvent{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Stream: string(r.Key), Version: -1, Time: r.Time.UTC()}
-	if c.definition.sources[r.Topic] != nil {
-		err := c.definition.sources.decode(&e, r)
-		return e, err
+	if removed, ok := c.definition.removalOf(r); ok {
+		e.Type, e.Data = removed.EventType(), removed
+		return e, nil
 	}
-	err := e.DecodeBy(c.decoders[r.Topic], r.Header, r.Value)
+	var err error
+	if c.definition.sources[r.Topic] != nil {
+		err = c.definition.sources.decode(&e, r)
+	} else {
+		err = e.DecodeBy(c.decoders[r.Topic], r.Header, r.Value)
+	}
+	if c.definition.personal.exposes(r) {
+		// A decision can encrypt an input's plaintext, but a fold cannot.
+		if e.Value = nil; err == nil && !slices.Contains(c.definition.Inputs, r.Topic) {
+			err = fmt.Errorf("%s: %w", e.Type, personal.ErrPlaintext)
+		}
+	}
 	return e, err
 }
 

@@ -1,11 +1,14 @@
 package framework
 
 import (
+	"context"
+	"encoding/json"
 	"fmt"
 	"reflect"
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
@@ -26,6 +29,7 @@ type Entity[S any] struct {
 	sources  sources
 	timers   []timer[S]
 	calls    []call[S]
+	personal personalTypes
 }
 
 // An entityRow is everything that the fold keeps for one stream.
@@ -43,12 +47,13 @@ type handler[S any] func(d *Decider, s S) error
 // JSON, so its fields must be exported; a stream without events has the zero value.
 func NewEntity[S any](name string) *Entity[S] {
 	checkName("entity", name, false)
-	storable[S]()
-	return &Entity[S]{
+	c := &Entity[S]{
 		name: name, rows: state.NewTable[entityRow[S]]("entity"),
 		decoders: map[string]func([]byte) (event.Event, error){}, folds: map[string]func(*S, any){},
 		names: map[reflect.Type]string{}, commands: map[string]func([]byte) (handler[S], error){}, sources: sources{},
 	}
+	declare[S](&c.personal)
+	return c
 }
 
 // Event declares an event type and how it changes the state. The fold must be pure: no clock, no
@@ -60,7 +65,10 @@ func Event[S, E any](c *Entity[S], name string, fold func(s *S, e E)) {
 	if name == "" || c.folds[name] != nil {
 		mistake("event %q of %s needs a name of its own", name, c.name)
 	}
-	if t := storable[E](); c.names[t] == "" {
+	if field := declareRecord[E](&c.personal, c.name, name).Unowned; field != "" {
+		mistake(`%s does not say whose data it is: add the tag personal:"F" if the field F has the person's id, or personal:"stream"`, field)
+	}
+	if t := reflect.TypeFor[E](); c.names[t] == "" {
 		c.names[t] = name
 	}
 	c.folds[name] = func(s *S, e any) { fold(s, e.(E)) }
@@ -76,8 +84,23 @@ func (c *Entity[S]) EventOf(value any) (event.Event, error) {
 	if !known {
 		return nil, fmt.Errorf("%T is not an event of %s: declare it with framework.Event", value, c.name)
 	}
-	// The round trip gives a draft the same data that the fold later reads from the log.
-	data, err := named{name, value}.MarshalJSON()
+	return named{name, value}, nil
+}
+
+// storedEvent returns a value as the fold will later read it from the log, with its personal fields
+// encrypted. keys may be nil.
+func (c *Entity[S]) storedEvent(ctx context.Context, keys *personal.Keys, stream string, value any) (event.Event, error) {
+	e, err := c.EventOf(value)
+	if err != nil {
+		return nil, err
+	}
+	name := e.EventType()
+	var data []byte
+	if keys != nil {
+		data, err = keys.Marshal(ctx, stream, value)
+	} else {
+		data, err = json.Marshal(value)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", name, err)
 	}
@@ -89,8 +112,11 @@ func (c *Entity[S]) Definition() Definition {
 	d := Definition{
 		Name: c.name, Topic: c.name, Inputs: c.sources.topics(),
 		Decoders: map[string]event.Decoder{c.name: {Writer: c.name, Types: c.decoders}},
-		Fold:     c.fold, Stream: targetOf, DecideAt: c.decide,
-		sources: c.sources, hasTimers: len(c.timers) > 0,
+		Fold:     c.fold, Stream: targetOf, Erase: c.erase,
+		DecideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
+			return c.decide(context.Background(), nil, tx, in, now)
+		},
+		sources: c.sources, hasTimers: len(c.timers) > 0, personal: c.personal, decideWithKeys: c.decide,
 	}
 	for _, call := range c.calls {
 		d.Effects = append(d.Effects, call.effect)
@@ -125,14 +151,26 @@ func (c *Entity[S]) fold(tx *state.Tx, e event.StoredEvent) error {
 	return nil
 }
 
-func (c *Entity[S]) decide(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
+// erase removes the state, the timers and the calls of a stream.
+func (c *Entity[S]) erase(tx *state.Tx, _, stream string) {
+	row, _ := c.rows.Get(tx, stream)
+	for name, t := range row.Timers {
+		timerRows.Delete(tx, dueText(t.Due), stream, name)
+	}
+	for name := range row.Calls {
+		pendingCalls.Delete(tx, name, stream)
+	}
+	c.rows.Delete(tx, stream)
+}
+
+func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 	stream, data := targetOf(in), in.Data
 	if r, ok := data.(routed); ok {
 		data = r.named
 	}
 	n, _ := data.(named)
 	row, exists := c.rows.Get(tx, stream)
-	d := &Decider{stream: stream, exists: exists, now: now.UTC(), eventOf: c.EventOf}
+	d := &Decider{ctx: ctx, keys: keys, stream: stream, exists: exists, now: now.UTC(), eventOf: c.storedEvent}
 	switch value := n.value.(type) {
 	case handler[S]:
 		return d.decision(value(d, row.State))

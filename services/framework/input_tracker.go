@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"maps"
 	"sync"
 	"time"
 
@@ -40,6 +41,13 @@ func newTracker(from client.Offsets) *tracker {
 		}
 	}
 	return t
+}
+
+// reset drops the checkpoints of a topic that has no input in progress.
+func (t *tracker) reset(topic string) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	maps.DeleteFunc(t.partitions, func(key partitionKey, _ *openInputs) bool { return key.topic == topic })
 }
 
 // start registers an input. Inputs of a partition start in order.

@@ -43,7 +43,7 @@ func (l *logMonitor) recordEnd(now time.Time, end, folded client.Offsets) {
 }
 
 // recordReadError records that a reader failed. It may keep failing although the log responds, as
-// when its topic was deleted and created again.
+// when its topic was deleted.
 func (l *logMonitor) recordReadError(now time.Time, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -73,7 +73,7 @@ func (l *logMonitor) check(now time.Time, folded client.Offsets) error {
 		return fmt.Errorf("%w: no response from the log for %.0f s", ErrNotReady, unresponsive.Seconds())
 	}
 	if unreadable {
-		return fmt.Errorf("%w: reads keep failing; if a topic was recreated, delete the service's directory and restart it: %w", ErrNotReady, readErr)
+		return fmt.Errorf("%w: reads keep failing: %w", ErrNotReady, readErr)
 	}
 	if lag := l.lag(now, folded); lag > maxLag {
 		return fmt.Errorf("%w: %.0f s lag the log", ErrNotReady, lag.Seconds())
@@ -99,5 +99,8 @@ func (s *session) watchLog(ctx context.Context) {
 		}
 		folded, _ := s.folded.current()
 		s.monitor.recordEnd(s.now(), end, folded)
+		if s.hasRecreatedTopic(ctx) {
+			s.fail(errTopicRecreated)
+		}
 	}
 }

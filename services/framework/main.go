@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
@@ -36,7 +37,8 @@ const (
 //	GET  /NAME/{id}          the state of a stream
 //	POST /NAME/{id}/COMMAND  a command, with its id in the header Idempotency-Key
 //
-// The subcommands status, parked and rebuild call a running instance; --help describes them.
+// The subcommands status, parked and rebuild call a running instance. A component with personal
+// fields also has forget. --help describes them.
 func Main(component Component) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
@@ -124,6 +126,7 @@ func (c *commandLine) serve(ctx context.Context) error {
 		return err
 	}
 	private.CheckDataDirectory(c.data, logger)
+	c.definition = c.definition.WithKeys(personal.NewKeys(log, c.keyTopic))
 	routes := newRoutes(c.component, c.definition)
 	routes.addTo(New(c.definition, Config{
 		Client: log, Topics: c.component.Topics(), State: state.Config{Dir: c.data, Logger: logger},

@@ -15,6 +15,7 @@ import (
 	"unicode"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/internal/private"
 )
@@ -29,6 +30,8 @@ type options struct {
 
 	certs, user, passwordFile, tokenFile, mechanism string
 
+	keyTopic, person string
+
 	install bool
 	choice  ParkedChoice
 }
@@ -42,7 +45,7 @@ type subcommand struct {
 
 // subcommands returns all subcommands. The first one is the default.
 func (c *commandLine) subcommands() []subcommand {
-	return []subcommand{
+	all := []subcommand{
 		{"serve", "Run the service until Ctrl-C (the default)", "--listen 127.0.0.1:8081 --data ./second", c.serveFlags, c.serve},
 		{"status", "Show the status and the lag of a running instance", "--service 127.0.0.1:8081", nil, c.calling(c.status)},
 		{"parked", "List the events that an instance cannot process", "", nil, c.calling(c.listParked)},
@@ -50,6 +53,10 @@ func (c *commandLine) subcommands() []subcommand {
 		{"parked drop", "Skip parked events permanently", "--key 42", c.dropFlags, c.dropParked},
 		{"rebuild", "Rebuild an instance's state from the log and compare it with the live one", "--switch", c.rebuildFlags, c.calling(c.rebuild)},
 	}
+	if c.definition.personal.used {
+		all = append(all, subcommand{"forget", "Erase a person's key, which makes their personal data unreadable for good", "--person 42", c.forgetFlags, c.forget})
+	}
+	return all
 }
 
 // run parses a command line and runs its subcommand.
@@ -75,7 +82,7 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet(chosen.name, flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	c.loginFlags(flags)
-	if index > 0 {
+	if c.address = defaultAddress; index > 0 && chosen.name != "forget" {
 		flags.StringVar(&c.address, "service", defaultAddress, "`address` of the running instance")
 	}
 	if chosen.flags != nil {
@@ -116,10 +123,17 @@ func (c *commandLine) checkFlags(flags *flag.FlagSet) (err error) {
 func (c *commandLine) serveFlags(flags *flag.FlagSet) {
 	flags.StringVar(&c.address, "listen", defaultAddress, "`address` of the service's HTTP API")
 	flags.StringVar(&c.brokers, "brokers", client.DefaultBroker, "Kafka `addresses` of the log, comma separated")
-	flags.StringVar(&c.http, "http", client.DefaultHTTP, "HTTP `addresses` of the log's nodes, comma separated")
+	c.logFlags(flags)
 	flags.StringVar(&c.data, "data", "./"+c.definition.Name+"-data", "`directory` with this instance's database")
 	flags.StringVar(&c.allowedHosts, "allowed-hosts", "", "further host `names` that requests may have in Host and Origin, comma separated")
 	flags.TextVar(&c.logLevel, "log-level", slog.LevelInfo, "`level` of the log: debug, info, warn or error")
+}
+
+func (c *commandLine) logFlags(flags *flag.FlagSet) {
+	flags.StringVar(&c.http, "http", client.DefaultHTTP, "HTTP `addresses` of the log's nodes, comma separated")
+	if c.definition.personal.used {
+		flags.StringVar(&c.keyTopic, "key-topic", personal.DefaultTopic, "`topic` with the keys of personal data")
+	}
 }
 
 func (c *commandLine) loginFlags(flags *flag.FlagSet) {

@@ -118,6 +118,9 @@ func (c *Core) replay(stream state.Stream) (total int, err error) {
 				e, err := c.decode(&r)
 				e.Version = p.Version
 				reason := parkReason(&e, err)
+				if p.Withheld {
+					reason = withheldReason
+				}
 				if reason == "" {
 					if foldErr = c.apply(tx, e); foldErr != nil {
 						reason = foldErr.Error()
@@ -234,7 +237,7 @@ func (c *Core) parkInput(stream state.Stream, r *client.Record, reason string) (
 	if tx.HasParked(state.ParkedInputs, stream, positionOf(r)) { // it is read again after a crash
 		added = 0
 	}
-	tx.Park(state.ParkedInputs, stream, state.NewParked(r, -1, reason))
+	tx.Park(state.ParkedInputs, stream, c.newParked(r, -1, reason))
 	if err := tx.Commit(); err != nil {
 		return false, fmt.Errorf("%s: park: %w", c.definition.Name, err)
 	}

@@ -121,12 +121,15 @@ func (s *session) releaseStream(ctx context.Context, stream state.Stream) error 
 // decideParked decides on one parked input. It reports whether that was possible, or else the reason if the input is
 // the cause.
 func (s *session) decideParked(ctx context.Context, p *state.Parked) (ok bool, reason string, err error) {
-	r := p.Record()
+	r, err := s.parkedRecord(ctx, p)
+	if err != nil {
+		return false, err.Error(), ctx.Err()
+	}
 	in, err := s.core.decode(&r)
 	if reason := parkReason(&in, err); reason != "" {
 		return false, reason, nil
 	}
-	stream := s.definition.Stream(in)
+	stream := s.definition.streamFor(in)
 	if stream == "" {
 		return true, "", nil
 	}

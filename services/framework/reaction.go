@@ -23,6 +23,7 @@ func On[S, E any](c *Entity[S], topic, eventType string, stream func(key string,
 	if topic == c.name {
 		mistake("%s cannot react to its own topic: append both events in one decision, or use a second entity", c.name)
 	}
+	declareRecord[E](&c.personal, topic, eventType)
 	subscribe(c.sources, topic, eventType, stream, func(data []byte) any {
 		return handler[S](func(d *Decider, s S) error {
 			e, err := unmarshal[E](eventType, data)
@@ -50,12 +51,14 @@ func targetOf(in event.StoredEvent) string {
 	if r, ok := in.Data.(routed); ok {
 		return r.target
 	}
+	if isRemoval(&in) {
+		return ""
+	}
 	return in.Stream
 }
 
 // subscribe adds a type to s. bind returns the function that later handles an event's data.
 func subscribe[E any](s sources, topic, eventType string, target func(string, E) string, bind func(data []byte) any) {
-	storable[E]()
 	if topic == "" {
 		mistake("type %q needs the name of its topic", eventType)
 	}

@@ -11,16 +11,18 @@ import (
 // A ReadModel folds events of other topics into rows of type S, and appends nothing. Declare its
 // events with Project before it runs.
 type ReadModel[S any] struct {
-	name    string
-	rows    state.Table[S]
-	sources sources
+	name     string
+	rows     state.Table[S]
+	sources  sources
+	personal personalTypes
 }
 
 // NewReadModel returns a read model. S is stored as JSON, so its fields must be exported.
 func NewReadModel[S any](name string) *ReadModel[S] {
 	checkName("read model", name, false)
-	storable[S]()
-	return &ReadModel[S]{name: name, rows: state.NewTable[S]("row"), sources: sources{}}
+	m := &ReadModel[S]{name: name, rows: state.NewTable[S]("row"), sources: sources{}}
+	declare[S](&m.personal)
+	return m
 }
 
 // Project declares how events of one type in a topic change a row. Topic, type and row are as
@@ -30,6 +32,7 @@ func NewReadModel[S any](name string) *ReadModel[S] {
 // Events of one key arrive in order. If a row gets events of several keys or topics, it must not
 // depend on how they interleave, or a rebuild gives another result: count, or keep lists sorted.
 func Project[S, E any](m *ReadModel[S], topic, eventType string, row func(key string, e E) string, fold func(s *S, e E)) {
+	declareRecord[E](&m.personal, topic, eventType)
 	subscribe(m.sources, topic, eventType, row, func(data []byte) any {
 		return func(s *S) error {
 			e, err := unmarshal[E](eventType, data)
@@ -43,7 +46,7 @@ func Project[S, E any](m *ReadModel[S], topic, eventType string, row func(key st
 
 // Definition implements Component.
 func (m *ReadModel[S]) Definition() Definition {
-	return Definition{Name: m.name, Folds: m.sources.topics(), Fold: m.fold, sources: m.sources}
+	return Definition{Name: m.name, Folds: m.sources.topics(), Fold: m.fold, sources: m.sources, personal: m.personal}
 }
 
 func (m *ReadModel[S]) fold(tx *state.Tx, e event.StoredEvent) error {

@@ -2,12 +2,14 @@ package framework
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
 	"slices"
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
@@ -17,11 +19,16 @@ const (
 	commandTimeout = 8 * time.Second
 	// tokenTimeout is how long a read waits for the state to reach its Consistency-Token.
 	tokenTimeout = 2 * time.Second
+	// keyTimeout is how long a read waits for the keys of personal values.
+	keyTimeout = 5 * time.Second
 	// maxStreamBytes is the log's limit for the key of a stream.
 	maxStreamBytes = 4096
 
 	refusedProblem = "urn:stela:problem:refused"
 	parkedProblem  = "urn:stela:problem:parked"
+
+	keyUnavailableProblem = "urn:stela:problem:key-unavailable"
+	keyDeniedProblem      = "urn:stela:problem:key-not-permitted"
 )
 
 // routes are the HTTP API of a component.
@@ -43,7 +50,11 @@ func newRoutes(component Component, definition Definition) *routes {
 
 func (a *routes) all() []route {
 	path := "/" + a.definition.Name + "/{id}"
-	all := []route{{http.MethodGet, path, gatekeeper.OnTopics("read", a.definition.foldedTopics()...), a.get}}
+	read := a.definition.foldedTopics()
+	if keys := a.definition.keys; keys != nil { // The response has what only the keys reveal.
+		read = append(slices.Clip(read), keys.Topic().Name)
+	}
+	all := []route{{http.MethodGet, path, gatekeeper.OnTopics("read", read...), a.get}}
 	for _, name := range a.component.Commands() {
 		all = append(all, route{
 			http.MethodPost, path + "/" + name, gatekeeper.OnTopics("write", a.definition.Topic),
@@ -107,10 +118,21 @@ func commandProblem(err error) error {
 	switch {
 	case errors.Is(err, ErrParked):
 		return &web.Problem{Type: parkedProblem, Status: http.StatusServiceUnavailable, Title: "the stream is parked", Detail: ErrParked.Error()}
-	case errors.Is(err, errRejected):
+	case errors.Is(err, errRejected), errors.Is(err, personal.ErrNoPerson):
 		return web.NewProblem(http.StatusUnprocessableEntity, "%v", err)
-	case errors.Is(err, ErrNotReady), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+	case errors.Is(err, ErrNotReady), errors.Is(err, errTopicRecreated), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return web.NewProblem(http.StatusServiceUnavailable, "the command may or may not take effect (%v); retry with the same Idempotency-Key", err).WithRetryAfter(1)
+	}
+	return keyProblem(err)
+}
+
+// keyProblem explains why the service cannot use a key. It returns other errors as they are.
+func keyProblem(err error) error {
+	switch {
+	case errors.Is(err, personal.ErrUnavailable):
+		return &web.Problem{Type: keyUnavailableProblem, Status: http.StatusServiceUnavailable, Title: "a key is unavailable", Detail: err.Error(), RetryAfter: 1}
+	case errors.Is(err, personal.ErrNotPermitted):
+		return &web.Problem{Type: keyDeniedProblem, Status: http.StatusInternalServerError, Title: "the service may not use the key topic", Detail: err.Error()}
 	}
 	return err
 }
@@ -132,9 +154,11 @@ func (a *routes) get(r *web.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), tokenTimeout)
 	defer cancel()
 	var value any
-	var found bool
+	var found, erased bool
 	err = a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
-		value, found = a.component.State(tx, stream)
+		if value, found = a.component.State(tx, stream); !found {
+			_, erased = erasedStreams.Get(tx, a.definition.Topic, stream)
+		}
 		return tx.Folded().Includes(target), nil
 	})
 	switch {
@@ -142,10 +166,29 @@ func (a *routes) get(r *web.Request) error {
 		return web.NewProblem(http.StatusServiceUnavailable, "this instance has not reached the Consistency-Token yet").WithRetryAfter(1)
 	case err != nil:
 		return unavailableProblem(err)
+	case erased:
+		return web.NewProblem(http.StatusGone, "stream %q of %s was erased", stream, a.definition.Name)
 	case !found:
 		return web.NewProblem(http.StatusNotFound, "%s has no stream %q", a.definition.Name, stream)
+	case a.definition.keys != nil:
+		return a.reveal(r, value)
 	}
 	return r.JSON(http.StatusOK, value)
+}
+
+// reveal responds with a state whose personal values are decrypted.
+func (a *routes) reveal(r *web.Request, value any) error {
+	ctx, cancel := context.WithTimeout(r.Context(), keyTimeout)
+	defer cancel()
+	if err := a.definition.keys.Open(ctx, &value); err != nil {
+		return keyProblem(err)
+	}
+	body, err := personal.Reveal(value)
+	if err != nil {
+		return err
+	}
+	r.SetHeader("Cache-Control", "no-store")
+	return r.JSON(http.StatusOK, json.RawMessage(body))
 }
 
 // hasCaughtUp reports whether the state has reached the end that the log had at the start. Unlike

@@ -6,10 +6,12 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
@@ -75,6 +77,12 @@ type Service struct {
 
 // New returns a service with the routes of the operations API.
 func New(definition Definition, config Config) *Service {
+	if definition.personal.used && definition.keys == nil {
+		definition = definition.WithKeys(personal.NewKeys(config.Client, personal.DefaultTopic))
+	}
+	if definition.keys != nil && definition.Topic != "" {
+		config.Topics = append(slices.Clip(config.Topics), definition.keys.Topic())
+	}
 	s := &Service{definition: definition, config: config.withDefaults()}
 	s.web = web.NewServer("stela-"+definition.Name, s.config.Logger)
 	s.web.Protect(config.Guard)
@@ -112,6 +120,9 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) sessions(ctx context.Context) error {
 	for {
 		err := s.runSession(ctx)
+		if err != nil && otherErrors(err, errTopicRecreated) == nil {
+			continue
+		}
 		if !errors.Is(err, errStateReplaced) {
 			return err
 		}
@@ -191,7 +202,7 @@ func EnsureTopics(ctx context.Context, log *client.Client, topics []client.Topic
 		if err == nil || ctx.Err() != nil {
 			return nil //nolint:nilerr // ctx ended, which the caller knows
 		}
-		if _, plain := errors.AsType[*client.NotEventStoreError](err); plain {
+		if _, plain := errors.AsType[*client.NotEventStoreError](err); plain || errors.Is(err, client.ErrTagsNotIndexed) {
 			return err
 		}
 		logger.Warn("topics cannot be created yet", "error", err)

@@ -54,6 +54,8 @@ type session struct {
 	ready      atomic.Bool   // the own topic was folded up to its end at the start; written by run
 	target     atomic.Int64  // number of events below that end; written by run
 
+	topicIDs sync.Map // the id that each topic had when the session began to read it
+
 	unsynced atomic.Int64 // records folded since the last sync; written by fold and sync
 
 	failOnce sync.Once // for cancel with a cause
@@ -107,8 +109,11 @@ func (s *session) run(outer context.Context) error {
 }
 
 func (s *session) work(ctx context.Context) error {
+	if err := s.bindFoldedTopics(ctx); err != nil {
+		return err
+	}
 	tx := s.core.Database().Begin()
-	folded, inputs := tx.Folded(), tx.Inputs()
+	folded := tx.Folded()
 	tx.Discard()
 	if err := tx.Err(); err != nil {
 		return err
@@ -152,19 +157,23 @@ func (s *session) work(ctx context.Context) error {
 	s.ready.Store(true)
 	s.background.start(func() { s.releaseParked(ctx) })
 	s.logger.Info("caught up", "service", s.definition.Name, "events", end.Events())
-	return s.runDecisions(ctx, inputs)
+	return s.runDecisions(ctx)
 }
 
 // runDecisions reads the inputs, if there are any, and makes the calls, until ctx ends.
-func (s *session) runDecisions(ctx context.Context, inputs client.Offsets) error {
+func (s *session) runDecisions(ctx context.Context) error {
 	var wait sync.WaitGroup
 	for _, w := range s.workers {
 		wait.Go(func() { w.run(ctx) })
 	}
-	if s.definition.hasTimers {
-		wait.Go(func() { s.runTimers(ctx) })
+	// Timers wait for the checkpoints, so those of a deleted topic must be gone first.
+	err := s.bindInputs(ctx)
+	if err == nil {
+		if s.definition.hasTimers {
+			wait.Go(func() { s.runTimers(ctx) })
+		}
+		err = s.readInputs(ctx, s.inputs.checkpoints())
 	}
-	err := s.readInputs(ctx, inputs)
 	s.fail(err) // ends the workers and their appends
 	wait.Wait()
 	return err
@@ -250,6 +259,9 @@ func (s *session) poll(ctx context.Context, reader *client.Reader, limit int, vi
 		records, err := reader.Poll(ctx, limit)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
+		}
+		if err != nil && s.hasRecreatedTopic(ctx) {
+			return errTopicRecreated
 		}
 		if errors.Is(err, client.ErrOutOfRange) {
 			return fmt.Errorf("%s: the log no longer has the offsets after the local state, or it is another log: %w", s.definition.Name, err)
@@ -346,7 +358,7 @@ func (s *session) enqueueInput(ctx context.Context, r *client.Record) error {
 		s.inputs.end(r.Topic, r.Partition, r.Offset)
 		return nil
 	}
-	stream := s.definition.Stream(in)
+	stream := s.definition.streamFor(in)
 	if stream == "" {
 		s.inputs.end(r.Topic, r.Partition, r.Offset)
 		return nil

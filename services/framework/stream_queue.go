@@ -196,10 +196,10 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 	for i := range tasks {
 		inputs[i] = tasks[i].input
 	}
-	draft, err := s.core.Decide(stream, inputs, s.now())
+	draft, err := s.core.decide(ctx, stream, inputs, s.now())
 	if err == nil && needsConfirmation(&draft, tasks) {
 		if err = s.catchUp(ctx); err == nil {
-			draft, err = s.core.Decide(stream, inputs, s.now())
+			draft, err = s.core.decide(ctx, stream, inputs, s.now())
 		}
 	}
 	var appended client.AppendResult

@@ -191,6 +191,9 @@ func (g *Gateway) warehouseEvents(ctx context.Context, id string) ([]event.Store
 	var events []event.StoredEvent
 	for _, p := range positions {
 		all, _, err := g.config.Client.Stream(p.Topic, p.Stream).Read(ctx, client.ReadRequest{From: p.Version, Limit: 1})
+		if _, truncated := errors.AsType[*client.TruncatedError](err); truncated || len(all) > 0 && all[0].Version != p.Version {
+			continue // The history has only the events that can still be read.
+		}
 		if err != nil {
 			return nil, fmt.Errorf("read version %d: %w", p.Version, err)
 		}

@@ -100,6 +100,11 @@ func Definition(rules Rules) framework.Definition {
 		Fold:   Fold,
 		Stream: rules.stream,
 		Decide: rules.Decide,
+		Erase: func(tx *state.Tx, _, warehouse string) {
+			stocks.DeleteAll(tx, warehouse)
+			reservations.DeleteAll(tx, warehouse)
+			receipts.DeleteAll(tx, warehouse)
+		},
 	}
 }
 

@@ -89,6 +89,7 @@ func Definition(catalogue Catalogue) framework.Definition {
 			}
 			return err
 		},
+		Erase:  func(tx *state.Tx, _, id string) { orders.Delete(tx, id) },
 		Stream: Stream,
 		Decide: func(tx *state.Tx, in event.StoredEvent) framework.Decision {
 			row, _ := orders.Get(tx, Stream(in))

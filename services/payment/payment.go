@@ -110,7 +110,11 @@ func Definition(provider Provider) framework.Definition {
 		// The stream of a warehouse has only one relevant event per order.
 		Unordered: []string{event.InventoryEvents},
 		Fold:      fold,
-		Stream:    Stream,
+		Erase: func(tx *state.Tx, _, id string) {
+			payments.Delete(tx, id)
+			pending.Delete(tx, id)
+		},
+		Stream: Stream,
 		Decide: func(tx *state.Tx, in event.StoredEvent) framework.Decision {
 			row, _ := payments.Get(tx, Stream(in))
 			return Decide(row, in)

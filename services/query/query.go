@@ -47,7 +47,7 @@ func Definition() framework.Definition {
 	for _, topic := range event.Topics() {
 		topics = append(topics, topic.Name)
 	}
-	return framework.Definition{Name: event.Query, Folds: topics, Fold: Fold}
+	return framework.Definition{Name: event.Query, Folds: topics, Fold: Fold, Erase: erase}
 }
 
 // Fold applies an event of any topic to the read model.

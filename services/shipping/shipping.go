@@ -49,6 +49,7 @@ func Definition() framework.Definition {
 			}
 			return err
 		},
+		Erase:  func(tx *state.Tx, _, id string) { shipments.Delete(tx, id) },
 		Stream: Stream,
 		Decide: func(tx *state.Tx, in event.StoredEvent) framework.Decision {
 			row, _ := shipments.Get(tx, Stream(in))

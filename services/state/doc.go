@@ -18,6 +18,8 @@
 //	k topic part.          the offset below which all causes are stored
 //	o topic part.          skipped foreign records of a folded topic: newest offset and count, 8 bytes each
 //	n topic part.          the same for an input topic
+//	u topic                the id of a folded topic, as text
+//	t topic                the id of an input topic, as text
 //
 // table, topic and parts are strings in which 0x00 is written 0x00 0xff. Each ends with 0x00 0x01, so that keys sort by their parts.
 // part. has 4 and offset 8 bytes, big-endian. A row's value is the JSON of a Go value that has only one encoding.

@@ -23,6 +23,9 @@ const (
 	spaceCausesComplete = 'k'
 	spaceForeignEvents  = 'o'
 	spaceForeignInputs  = 'n'
+
+	spaceFoldedTopic = 'u'
+	spaceInputTopic  = 't'
 )
 
 // appendPart appends a string with escapes and a terminator, so that keys sort by their parts.

@@ -39,6 +39,8 @@ type Parked struct {
 	Time    time.Time       `json:"time"`
 	Headers []client.Header `json:"headers,omitempty"`
 	Value   []byte          `json:"value,omitempty"`
+	// Withheld says that Value was left out, because it may have personal data in plaintext.
+	Withheld bool `json:"withheld,omitempty"`
 }
 
 // NewParked returns the parked form of a record.

@@ -44,6 +44,14 @@ func (table Table[V]) Put(t *Tx, row V, key ...string) {
 // Delete removes the row at key, if there is one.
 func (table Table[V]) Delete(t *Tx, key ...string) { t.delete(domainKey(table.name, key...)) }
 
+// DeleteAll removes the rows whose keys have this prefix.
+func (table Table[V]) DeleteAll(t *Tx, prefix ...string) {
+	start := domainKey(table.name, prefix...)
+	for key := range t.scan(start, prefixEnd(start)) {
+		t.delete(key)
+	}
+}
+
 // Scan yields the rows whose keys have this prefix, in key order.
 func (table Table[V]) Scan(t *Tx, prefix ...string) iter.Seq2[[]string, V] {
 	start := domainKey(table.name, prefix...)

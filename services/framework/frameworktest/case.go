@@ -1,8 +1,8 @@
 package frameworktest
 
 import (
-	"encoding/json"
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 )
@@ -21,6 +22,7 @@ var Start = time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
 type Case struct {
 	t         testing.TB
 	component framework.Component
+	keys      *personal.Keys
 	runs      []*run
 	now       time.Time
 	steps     int
@@ -31,11 +33,11 @@ type Case struct {
 // For starts a case with an empty log, at the time Start.
 func For(t testing.TB, component framework.Component) *Case {
 	t.Helper()
-	c := &Case{t: t, component: component, now: Start}
+	c := &Case{t: t, component: component, now: Start, keys: personal.NewTestKeys()}
 	definition := component.Definition()
 	c.must(definition.Validate())
 	for _, mode := range []mode{plain, twice, lost} {
-		r := &run{mode: mode, definition: definition, next: map[string]int64{}}
+		r := &run{mode: mode, definition: definition.WithKeys(c.keys), next: map[string]int64{}}
 		c.must(r.rebuild())
 		t.Cleanup(func() {
 			if err := r.core.Database().Close(); err != nil {
@@ -67,9 +69,10 @@ func (c *Case) Given(stream string, events ...any) *Case {
 		data, name := c.eventOf(value), c.component.Definition().Name
 		draft, err := framework.Encode(&event.StoredEvent{
 			ID: fmt.Sprintf("given-%d-%d", c.steps, i), Type: data.EventType(), Source: event.Source(name),
-			Stream: stream, Time: c.now, Data: data,
+			Stream: stream, Time: c.now,
 		})
 		c.must(err)
+		draft.Data = c.encrypt(stream, value)
 		drafts = append(drafts, draft)
 	}
 	c.step(func(r *run) error { return r.append(stream, drafts) })
@@ -90,10 +93,10 @@ func (c *Case) When(stream, command string, body any) *Case {
 }
 
 // WhenEvent delivers an event of another topic. The type "" is a record without headers. The data
-// is encoded as JSON, unless it is a []byte.
+// is encoded as JSON with its personal fields encrypted, unless it is a []byte.
 func (c *Case) WhenEvent(topic, key, eventType string, data any) *Case {
 	c.t.Helper()
-	record := client.Record{Topic: topic, Key: []byte(key), Value: c.encode(data), Time: c.now}
+	record := client.Record{Topic: topic, Key: []byte(key), Value: c.encrypt(key, data), Time: c.now}
 	if eventType != "" {
 		record.Headers = []client.Header{{Name: event.HeaderType, Value: []byte(eventType)}}
 	}
@@ -115,18 +118,27 @@ func (c *Case) WhenCalled() *Case {
 	return c.step(func(r *run) error { return r.call(c.t.Context(), c.now) })
 }
 
-// Then expects that the last step appended exactly these events, and refused nothing.
+// WhenForgotten erases a person's key. That person's values then equal personal.Forgotten.
+func (c *Case) WhenForgotten(person string) *Case {
+	c.t.Helper()
+	err := c.keys.Forget(c.t.Context(), person, nil)
+	return c.step(func(*run) error { return err })
+}
+
+// Then expects that the last step appended exactly these events, and refused nothing. It compares
+// personal values by their plaintext, as ThenState does.
 func (c *Case) Then(events ...any) *Case {
 	c.t.Helper()
 	c.must(c.unchecked)
 	var want []string
 	for _, value := range events {
-		e := c.eventOf(value)
-		want = append(want, e.EventType()+" "+string(c.encode(e)))
+		want = append(want, c.eventOf(value).EventType()+" "+string(c.encode(value)))
 	}
 	for _, r := range c.runs {
-		if len(r.refusals) > 0 || !slices.Equal(r.appended, want) {
-			c.t.Fatalf("%s: got %s, want events %v", r.mode, r.outcome(), want)
+		got := *r
+		got.appended = c.decrypt(r.appended, events)
+		if len(r.refusals) > 0 || !slices.Equal(got.appended, want) {
+			c.t.Fatalf("%s: got %s, want events %v", r.mode, got.outcome(), want)
 		}
 	}
 	return c
@@ -169,6 +181,7 @@ func (c *Case) ThenState(stream string, want any) *Case {
 	if !found {
 		got = nil
 	}
+	c.must(c.keys.Open(c.t.Context(), &got))
 	if got, want := string(c.encode(got)), string(c.encode(want)); got != want {
 		c.t.Fatalf("state of %s is %s, want %s", stream, got, want)
 	}
@@ -214,9 +227,35 @@ func (c *Case) encode(value any) []byte {
 	if data, ok := value.([]byte); ok {
 		return data
 	}
-	data, err := json.Marshal(value)
+	data, err := personal.Reveal(value)
 	c.must(err)
 	return data
+}
+
+// encrypt is like encode, but returns a value as the log stores it.
+func (c *Case) encrypt(stream string, value any) []byte {
+	c.t.Helper()
+	if data, ok := value.([]byte); ok {
+		return data
+	}
+	data, err := c.keys.Marshal(c.t.Context(), stream, value)
+	c.must(err)
+	return data
+}
+
+// decrypt returns the appended events with the plaintext of those that have the expected type.
+func (c *Case) decrypt(appended []string, expected []any) []string {
+	c.t.Helper()
+	appended = slices.Clone(appended)
+	for i := range min(len(appended), len(expected)) {
+		prefix := c.eventOf(expected[i]).EventType() + " "
+		if data, found := strings.CutPrefix(appended[i], prefix); found {
+			value := reflect.New(reflect.TypeOf(expected[i]))
+			c.must(c.keys.Unmarshal(c.t.Context(), []byte(data), value.Interface()))
+			appended[i] = prefix + string(c.encode(value.Elem().Interface()))
+		}
+	}
+	return appended
 }
 
 func (c *Case) must(err error) {

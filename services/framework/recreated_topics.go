@@ -1,0 +1,86 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+)
+
+// errTopicRecreated ends a session, so that the next one deals with the new topic at its start.
+var errTopicRecreated = errors.New("a topic was deleted and created again")
+
+// awaitTopicIDs returns the ids of topics. It retries until all of them exist.
+func (s *session) awaitTopicIDs(ctx context.Context, topics []string) (map[string]string, error) {
+	for {
+		// This call waits for the topics, and logs why.
+		if _, err := s.awaitEndOffsets(ctx, topics, nil); err != nil {
+			return nil, err
+		}
+		ids, err := s.client.TopicIDs(ctx, topics...)
+		if err == nil && !slices.ContainsFunc(topics, func(topic string) bool { return ids[topic] == "" }) {
+			for topic, id := range ids {
+				s.topicIDs.LoadOrStore(topic, id)
+			}
+			return ids, nil
+		}
+		if err := sleep(ctx, retryBackoff); err != nil {
+			return nil, err
+		}
+	}
+}
+
+// bindFoldedTopics ties the state to the ids of the folded topics. It does not discard the state of
+// a deleted topic, because a wrong --brokers looks the same.
+func (s *session) bindFoldedTopics(ctx context.Context) error {
+	ids, err := s.awaitTopicIDs(ctx, s.definition.foldedTopics())
+	if err != nil {
+		return err
+	}
+	tx := s.core.database.Begin()
+	defer tx.Discard()
+	for topic, id := range ids {
+		if known := tx.FoldedTopicID(topic); known != "" && known != id && len(tx.Folded()[topic]) > 0 {
+			return fmt.Errorf("%s: topic %s was deleted and created again, or the local state belongs to another cluster: delete %s to rebuild it",
+				s.definition.Name, topic, s.core.database.Path())
+		}
+		tx.SetFoldedTopicID(topic, id)
+	}
+	return tx.Commit()
+}
+
+// bindInputs ties the checkpoints to the ids of the input topics, and starts over in a topic that
+// has a new id. It must run before any input is read.
+func (s *session) bindInputs(ctx context.Context) error {
+	if len(s.definition.Inputs) == 0 {
+		return nil
+	}
+	ids, err := s.awaitTopicIDs(ctx, s.definition.Inputs)
+	if err != nil {
+		return err
+	}
+	tx := s.core.database.Begin()
+	for topic, id := range ids {
+		if known := tx.InputTopicID(topic); known != "" && known != id {
+			s.logger.Warn("input topic was deleted and created again; reading it from its start", "service", s.definition.Name, "topic", topic)
+			tx.ResetInput(topic)
+			s.inputs.reset(topic)
+		}
+		tx.SetInputTopicID(topic, id)
+	}
+	return tx.Commit()
+}
+
+// hasRecreatedTopic reports whether a topic's id has changed during the session.
+func (s *session) hasRecreatedTopic(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, monitorTimeout)
+	defer cancel()
+	// The monitor reports a log that does not respond.
+	ids, _ := s.client.TopicIDs(ctx, slices.Concat(s.definition.foldedTopics(), s.definition.Inputs)...)
+	for topic, id := range ids {
+		if known, found := s.topicIDs.Load(topic); found && known != id {
+			return true
+		}
+	}
+	return false
+}

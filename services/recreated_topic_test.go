@@ -1,0 +1,79 @@
+package services_test
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/state"
+)
+
+func succeed(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func connect(t *testing.T, config client.Config) *client.Client {
+	t.Helper()
+	log, err := client.New(config)
+	succeed(t, err)
+	t.Cleanup(log.Close)
+	return log
+}
+
+// recreate replaces a topic by one that has a record for each key.
+func recreate(t *testing.T, log *client.Client, topic client.Topic, keys ...string) {
+	t.Helper()
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(log.Brokers()...), kgo.DefaultProduceTopic(topic.Name))
+	succeed(t, err)
+	defer kafka.Close()
+	_, err = kadm.NewClient(kafka).DeleteTopics(t.Context(), topic.Name)
+	succeed(t, errors.Join(err, log.CreateTopics(t.Context(), topic)))
+	for _, key := range keys {
+		succeed(t, kafka.ProduceSync(t.Context(), kgo.KeyStringRecord(key, "{}")).FirstErr())
+	}
+}
+
+func TestRecreatedTopics(t *testing.T) {
+	log, c, transfers := connect(t, startLog(t)), bills(), client.Topic{Name: "transfers", Partitions: 1}
+	config := framework.Config{Client: log, Topics: c.Topics(), Address: "127.0.0.1:0", State: state.Config{FS: vfs.NewMem(), Dir: "state"}}
+	// The new topic is first longer than the checkpoint, and then shorter.
+	for _, keys := range [][]string{{"a"}, {"b", "c"}, {"d"}} {
+		recreate(t, log, transfers, keys...)
+		service, stop := runDefinition(t, c.Definition(), config)
+		for _, key := range keys {
+			awaitComponentState(t, service, c, key, bill{Paid: true})
+		}
+		testcluster.Eventually(t, "the checkpoint is at the end", func(ctx context.Context) error {
+			if service.Status(ctx).LagEvents != 0 {
+				return errors.New("it lags")
+			}
+			return nil
+		})
+		stop()
+	}
+
+	service, stop := runDefinition(t, c.Definition(), config)
+	for _, key := range []string{"while", "running"} {
+		recreate(t, log, transfers, key)
+		awaitComponentState(t, service, c, key, bill{Paid: true})
+	}
+	stop()
+
+	recreate(t, log, c.Topics()[0], "a", "b", "c", "d", "while", "running")
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	if err := framework.New(c.Definition(), config).Run(ctx); err == nil || !strings.Contains(err.Error(), "created again") {
+		t.Errorf("with a state of the deleted topic: %v", err)
+	}
+}
