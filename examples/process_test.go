@@ -20,7 +20,7 @@ import (
 	"github.com/stela-db/stela/internal/testport"
 )
 
-// An instance is one process of the course service.
+// An instance is one process of an example service.
 type instance struct {
 	program, address, data string
 	cluster                *testcluster.Cluster
@@ -46,11 +46,13 @@ type response struct {
 	Duplicate bool
 	Students  []string
 	Closed    bool
+	Mail      json.RawMessage
+	Welcomed  bool
 }
 
 // call sends a request with one header. It returns an error if a client would have to retry.
 func (i *instance) call(ctx context.Context, method, path, header, value, body string) (response, error) {
-	request, err := http.NewRequestWithContext(ctx, method, "http://"+i.address+"/courses/"+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(ctx, method, "http://"+i.address+"/"+filepath.Base(i.program)+"/"+path, strings.NewReader(body))
 	if err != nil {
 		return response{}, err
 	}
@@ -106,11 +108,17 @@ func (i *instance) get(t *testing.T, course, token string) response {
 	})
 }
 
-func TestTwoInstances(t *testing.T) {
-	program := filepath.Join(t.TempDir(), "courses")
-	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "./courses").CombinedOutput(); err != nil {
+func build(t *testing.T, name string) string {
+	t.Helper()
+	program := filepath.Join(t.TempDir(), name)
+	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "./"+name).CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
+	return program
+}
+
+func TestTwoInstances(t *testing.T) {
+	program := build(t, "courses")
 	cluster := testcluster.Embedded(t, 1)
 	log, err := client.New(cluster.ClientConfig())
 	if err != nil {

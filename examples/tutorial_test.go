@@ -8,6 +8,8 @@ import (
 	"testing"
 )
 
+var goBlock = regexp.MustCompile("(?ms)^```go\n(.*?)^```")
+
 func read(t *testing.T, name string) string {
 	t.Helper()
 	text, err := os.ReadFile(name)
@@ -31,7 +33,7 @@ func codeLines(text string) (lines []string) {
 // its tests, so that a reader who copies them gets the files of the example.
 func TestTutorial(t *testing.T) {
 	var shown []string
-	for _, block := range regexp.MustCompile("(?ms)^```go\n(.*?)^```").FindAllStringSubmatch(read(t, "../docs/event-sourcing.md"), -1) {
+	for _, block := range goBlock.FindAllStringSubmatch(read(t, "../docs/event-sourcing.md"), -1) {
 		shown = append(shown, codeLines(block[1])...)
 	}
 	_, service, _ := strings.Cut(read(t, "courses/main.go"), "\n") // The first line is the package comment.
@@ -60,5 +62,14 @@ func TestServiceDoesNotImportTheServer(t *testing.T) {
 	}
 	if found := regexp.MustCompile(`(?m)^github.com/stela-db/stela/(server|replication|log|cmd)(/.*)?$`).FindAllString(string(out), -1); len(found) > 0 {
 		t.Errorf("the service imports %v", found)
+	}
+}
+
+func TestPersonalDataPage(t *testing.T) {
+	code := strings.Join(codeLines(read(t, "members/main.go")+read(t, "members/main_test.go")+read(t, "personal_test.go")), "\n")
+	for _, block := range goBlock.FindAllStringSubmatch(read(t, "../docs/personal-data.md"), -1) {
+		if !strings.Contains(code, strings.Join(codeLines(block[1]), "\n")) {
+			t.Errorf("the examples do not have this code:\n%s", block[1])
+		}
 	}
 }
