@@ -3,6 +3,7 @@ package main
 import (
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -39,6 +40,38 @@ func TestBenchSmoke(t *testing.T) {
 	text, err := os.ReadFile(page)
 	if err != nil || !strings.Contains(string(text), "QUICK RUN") || !strings.Contains(string(text), "| stela |") {
 		t.Errorf("the page: %v\n%s", err, text)
+	}
+}
+
+// Tiny versions of the event store's workloads yield a figure for each of their targets.
+func TestBenchEventStore(t *testing.T) {
+	workloads, err := bench.WorkloadsNamed([]string{"B17", "B18"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range workloads {
+		w := &workloads[i]
+		w.Nodes, w.Records, w.Warm, w.Clients, w.Keys, w.Streams, w.Limit = 1, 200, 10, 4, 100, 3000, 0
+	}
+	folder := t.TempDir()
+	err = bench.Run(t.Context(), bench.Settings{
+		Workloads: workloads, Pairs: 1, Quick: true, Out: folder, Data: filepath.Join(folder, "data"), Port: testport.Reserve(t, 3),
+		Peers: []*bench.Peer{{Name: "stela", System: &bench.Stela{Path: binary(), Build: "test", Extra: []string{"--disk-hang", "1m"}}}},
+		Finished: func(r bench.Result) {
+			if r.Failed != "" {
+				t.Error(bench.Summary(r))
+			}
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	page := filepath.Join(folder, "RESULTS.md")
+	mustStela(t, "", "bench", "report", "--out", folder, "--page", page)
+	text, err := os.ReadFile(page)
+	// Only Linux has the figure for idle subscribers.
+	if missing := regexp.MustCompile(`\| (B17 \| on|B18) .*not measured`).FindAll(text, -1); err != nil || missing != nil {
+		t.Errorf("%q, %v", missing, err)
 	}
 }
 
