@@ -80,7 +80,7 @@ func (c *streamCommit) run(ctx context.Context, topic string, files []string) er
 	defer cancel()
 	var result client.TopicAppendResult
 	done := make(chan struct{})
-	go func() {
+	go func() { // ends with ctx at the latest
 		defer close(done)
 		result, err = cl.AppendJSON(ctx, topic, document)
 	}()
