@@ -26,8 +26,8 @@
 //   - erased data is on no disk once its erasure is done, and no later fault brings it back (erasure.go);
 //   - topics that were converted to event stores during the faults have every acknowledged record
 //     in its stream, once and in order (converted.go);
-//   - the replicas are identical up to the commit index, and no damage is left, except for a flipped bit in a
-//     dead entry that all other nodes have removed.
+//   - the replicas are identical up to the commit index, apart from purged entries, and no damage is left,
+//     except for a flipped bit in a dead entry that all other nodes have removed.
 //
 // After a power failure, a disk (disk.go, volume.go) contains the synced data and random sectors of the rest.
 // A disk can also be slow, full or broken, lose directories or get old copies of them, have flipped bits, and

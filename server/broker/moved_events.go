@@ -12,9 +12,9 @@ import (
 	"github.com/stela-db/stela/server/streams"
 )
 
-// An entry knows two things about events that their batches do not: their versions and tags, and when they were appended. A rewrite that moves
-// events carries both as commands. Replicas do not apply these, since the index has the versions already; they are there for whoever
-// rebuilds an index or reads a stream until a time.
+// An entry stores what its batches lack: the events' versions, tags and append time. A rewrite that
+// moves events carries these as commands. Replicas do not apply them, since the index has them
+// already. They serve index rebuilds, and reads of a stream until a time.
 
 // CanMoveEvents implements cleaner.Shard.
 func (s *shard) CanMoveEvents() bool { return s.supports(meta.MovedEvents) }

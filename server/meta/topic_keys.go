@@ -90,7 +90,7 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: KeyEventStore, Type: TypeBoolean, Default: "false",
-			Documentation: "Whether records with the same key form a versioned stream that supports conditional appends. Such a topic keeps all records. Setting it on an existing topic indexes its records, and cannot be undone. It is described as read-only, so that MirrorMaker does not copy it.",
+			Documentation: "Whether records with the same key form a versioned stream that supports conditional appends. Such a topic keeps all records, unless you erase their data. Setting it on an existing topic indexes its records, and cannot be undone. It is described as read-only, so that MirrorMaker does not copy it.",
 		},
 		{
 			Name: KeyEventTags, Type: TypeBoolean, Default: "false",
