@@ -1,6 +1,7 @@
 package log
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -17,6 +18,7 @@ type Purge struct {
 	segment int64
 	edits   []purgeEdit // in the order of positions
 	torn    bool        // the file has bytes that belong to no record
+	damage  error       // of the first record that could not be searched
 }
 
 // A purgeEdit gives an entry a shorter footer. The batches that it no longer lists become zeros.
@@ -31,6 +33,7 @@ type PurgeFilter func(EntryInfo, record.Footer) ([]byte, error)
 
 // PlanPurge passes all commands of the shard in a segment to filter, also superseded ones. It
 // returns nil if there is nothing to remove.
+// If records are damaged, it returns both an error and the plan for the others.
 func (s *Shard) PlanPurge(number int64, filter PurgeFilter) (*Purge, error) {
 	if err := s.log.writer.waitForAll(); err != nil {
 		return nil, err
@@ -42,9 +45,9 @@ func (s *Shard) PlanPurge(number int64, filter PurgeFilter) (*Purge, error) {
 	case err != nil:
 		return nil, fmt.Errorf("search segment %d: %w", number, err)
 	case len(p.edits) == 0 && !p.torn:
-		return nil, nil
+		return nil, p.damage
 	}
-	return p, nil
+	return p, p.damage
 }
 
 func (p *Purge) plan(filter PurgeFilter) error {
@@ -87,6 +90,13 @@ func (p *Purge) filterEntries(r *reader, filter PurgeFilter) error {
 		if errors.Is(err, io.EOF) {
 			return nil
 		}
+		if IsDamage(err) {
+			p.damage = cmp.Or(p.damage, err)
+			if from, err = nextHeader(r.File, c.Offset(), to); err == nil {
+				c = segment.NewCursor(r.File, from, to)
+				continue
+			}
+		}
 		if err != nil {
 			return err
 		}
@@ -100,7 +110,9 @@ func (p *Purge) filterEntries(r *reader, filter PurgeFilter) error {
 		} else if err == nil {
 			kept, err = filterTail(&h, tail, filter)
 		}
-		if err != nil {
+		if IsDamage(err) {
+			p.damage = cmp.Or(p.damage, err)
+		} else if err != nil {
 			return fmt.Errorf("entry %d of shard %d: %w", h.Index, h.Shard, err)
 		}
 		if kept != nil {

@@ -261,7 +261,7 @@ func (rp *repairer) rebuildRecord(s *Shard, info EntryInfo) (*repairedRecord, er
 	if header.CheckPayload(restored.payload) != nil && !header.RepairPayload(restored.payload) {
 		if err := rp.fetch(s, &header, restored.payload); err != nil {
 			restored.frame.Release()
-			if errors.Is(err, errPurgedDifferently) {
+			if errors.Is(err, ErrPurgedDifferently) {
 				return rp.rebuildFromPeer(r, s, infoOf(&header))
 			}
 			return nil, err
@@ -388,8 +388,9 @@ func entryFrom(ctx context.Context, source RepairSource, shard record.Shard, i r
 }
 
 var (
-	errNoSource          = errors.New("no other node has a copy")
-	errPurgedDifferently = errors.New("the other node has not purged the same batches of the entry")
+	errNoSource = errors.New("no other node has a copy")
+	// ErrPurgedDifferently is wrapped if a damaged entry must leave the Raft log before its repair.
+	ErrPurgedDifferently = errors.New("the other node has not purged the same batches of the entry")
 )
 
 // fetch restores the payload of a record with a valid header. If the footer is valid too, it only fetches the
@@ -409,7 +410,7 @@ func (rp *repairer) fetch(s *Shard, header *segment.Header, payload []byte) erro
 		}
 		if err := header.CheckPayload(e.Payload); err != nil {
 			if n, _ := record.FooterSize(e.Payload); len(e.Payload) == len(payload) && (n > int(header.TailBytes) || record.IsPurged(e.Payload)) {
-				return errPurgedDifferently
+				return ErrPurgedDifferently
 			}
 			return fmt.Errorf("entry %d differs on another node: %w", header.Index, err)
 		}
@@ -485,7 +486,7 @@ func (rp *repairer) rebuildFromPeer(r *reader, s *Shard, info EntryInfo) (restor
 		}
 		if at, err := s.slot(info.Index); err == nil && at.position == info.Position {
 			if record.IsPurged(e.Payload) { // Raft needs it whole.
-				return errPurgedDifferently
+				return ErrPurgedDifferently
 			}
 			header.Flags = 0 // a final entry outside the Raft log is equivalent to a backfilled one
 		}

@@ -58,6 +58,7 @@ func (l *Log) replaceSegment(number int64, edits []purgeEdit) error {
 		l.repairer.clearDamage(edits[i].header.Position)
 	}
 	l.stats.purged.Add(1)
+	l.config.Logger.Info("segment purged", "segment", number, "entries", len(edits))
 	return l.syncDir()
 }
 

@@ -160,7 +160,11 @@ func (c *checker) repairUnreadable(from, to int64, cause error) (int64, error) {
 	} else {
 		c.reportUnrepaired(pos, cause)
 	}
-	strict := c.file
+	return nextHeader(c.file, from, to)
+}
+
+// nextHeader returns the offset of the first valid record header after an offset, or to.
+func nextHeader(strict segment.File, from, to int64) (int64, error) {
 	strict.OnRepair = nil
 	for from += segment.Align; from < to; from += segment.Align {
 		_, err := strict.ReadHeader(from)

@@ -47,16 +47,16 @@ func (s *Server) observeCompaction() {
 
 func (s *Server) observeErasure() {
 	var (
-		pending   = metrics.NewDesc(metrics.KindGauge, "stela_erasure_pending_streams", "Streams whose erasure is not done, on their leader.")
-		completed = metrics.NewDesc(metrics.KindCounter, "stela_erasure_completed_total", "Erasures that all nodes have finished, on their leader.")
-		remnants  = metrics.NewDesc(metrics.KindCounter, "stela_erasure_events_total", "Events rewritten without their data, on their leader.")
-		purged    = metrics.NewDesc(metrics.KindCounter, "stela_erasure_purged_segments_total", "Segments replaced by a copy without erased events.")
+		pending    = metrics.NewDesc(metrics.KindGauge, "stela_erasure_pending_streams", "Streams whose erasure is not done, on their leader.")
+		completed  = metrics.NewDesc(metrics.KindCounter, "stela_erasure_completed_total", "Erasures that all nodes have finished, on their leader.")
+		redactions = metrics.NewDesc(metrics.KindCounter, "stela_erasure_events_total", "Events rewritten without their data, on their leader.")
+		purged     = metrics.NewDesc(metrics.KindCounter, "stela_erasure_purged_segments_total", "Segments replaced by a copy without erased events.")
 	)
 	s.registry.Observe(func(tell metrics.Emit) {
 		stats := s.broker.ErasureStats()
 		tell(pending, float64(stats.Pending))
 		tell(completed, float64(stats.Completed))
-		tell(remnants, float64(stats.Remnants))
+		tell(redactions, float64(stats.Redactions))
 		tell(purged, float64(s.log.Stats().SegmentsPurged))
 	})
 }

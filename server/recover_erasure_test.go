@@ -67,7 +67,7 @@ func TestRecoverErasedStream(t *testing.T) {
 		check(nil, fs.RemoveAll(logDir+"/"+log.CutName))
 		awaitErasure(t, s, func(s erasure.Status) bool { return s.Done && s.Before == 1 })
 		slice, err := s.broker.Streams().Read(t.Context(), &eventstore.ReadRequest{Topic: "events", Key: []byte("a"), From: 1, Limit: 10, MinVersion: -1})
-		if err != nil || len(slice.Events) != 1 || string(slice.Events[0].Value) != "new" || s.broker.ErasureStats().Remnants != 1 {
+		if err != nil || len(slice.Events) != 1 || string(slice.Events[0].Value) != "new" || s.broker.ErasureStats().Redactions != 1 {
 			t.Errorf("%+v, %+v, %v", slice, s.broker.ErasureStats(), err)
 		}
 	})

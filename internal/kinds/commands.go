@@ -53,6 +53,6 @@ const (
 	// CommandTransaction holds a record of server/transaction.
 	CommandTransaction uint8 = 18
 	// CommandErasure is a step of a stream's erasure: partition u32, first version that stays u64,
-	// step u8 (1 the remnants are written, 2 done), key.
+	// step u8 (1 the events are redacted, 2 done), key. Version 0 only orders a purge.
 	CommandErasure uint8 = 19
 )

@@ -28,8 +28,8 @@ const (
 	// RowErasure holds a stream's erasure until it is done.
 	//
 	//	key:   partition u32, the stream's key
-	//	value: first version that may lack its remnant u64, first version that stays u64,
-	//	       the entry that reported the remnants as written or 0 u64
+	//	value: first version that may not be redacted u64, first version that stays u64,
+	//	       the entry that reported the events as redacted or 0 u64
 	RowErasure byte = 'e'
 	// RowFeatureLevel holds the shard's feature level, and is absent at level 0. The key has no
 	// other part.
@@ -55,7 +55,7 @@ const (
 	RowSegment byte = 's'
 	// RowTransaction is followed by a transactional id; server/transaction defines the value.
 	RowTransaction byte = 't'
-	// RowPurgeOrder names the newest entry that reported remnants in a partition as written.
+	// RowPurgeOrder names the newest entry that reported events of a partition as redacted.
 	//
 	//	key:   partition u32
 	//	value: entry u64, term u64

@@ -17,7 +17,7 @@ func (s *shard) newEraser() *erasure.Eraser {
 	b := s.broker
 	return erasure.New(erasure.Config{
 		Node: b.config.Node, Nodes: b.nodes, Shard: s, Log: b.config.Log, Index: b.config.Index, Replication: b.config.Replication,
-		View: b.View, Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Logger: b.logger,
+		View: b.View, Eraser: b.eraser, Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Logger: b.logger,
 		MaxRunBytes: b.config.Limits.MaxBatchBytes, MaxDecompressedBytes: b.config.Limits.MaxDecompressedBytes,
 		Reserve: func(bytes int) error { return b.diskSpace.Reserve(b.clock.Now(), bytes) },
 	})
@@ -39,7 +39,7 @@ func (b *Broker) ErasureStats() (sum erasure.Stats) {
 		stats := s.eraser.Stats()
 		sum.Pending += stats.Pending
 		sum.Completed += stats.Completed
-		sum.Remnants += stats.Remnants
+		sum.Redactions += stats.Redactions
 	}
 	return sum
 }
@@ -108,7 +108,7 @@ func (m *shardStateMachine) requestErasure(e *replication.Committed, t *layout.T
 		if row.Before == 0 {
 			row.From = from
 		}
-		row.Before, row.Reduced = t.Before, 0
+		row.Before, row.Redacted = t.Before, 0
 	})
 }
 
@@ -119,22 +119,15 @@ func (m *shardStateMachine) applyErasure(e *replication.Committed, body []byte) 
 	if err != nil {
 		return err
 	}
-	if step == layout.RemnantsWritten {
-		p := m.shard.broker.partitions.get(reported.Partition, m.shard)
-		if _, err := m.loadPartition(p); err != nil {
-			return err
-		}
-		if p.row.Dropped {
-			m.shard.eraser.OnUnknownChange(p.row.LastIndex)
-		}
-		layout.PurgeOrder{Partition: p.id, Index: e.Index, Term: e.Term}.Write(m.batch, m.shard.id)
+	if step == layout.EventsRedacted {
+		layout.PurgeOrder{Partition: reported.Partition, Index: e.Index, Term: e.Term}.Write(m.batch, m.shard.id)
 	}
 	return m.updateErasure(e, reported.Partition, reported.Key, func(row *layout.Erasure) {
 		row.From = max(row.From, reported.Before)
 		switch {
 		case row.Before != reported.Before: // A later request has overtaken the step.
-		case step == layout.RemnantsWritten:
-			row.Reduced = e.Index
+		case step == layout.EventsRedacted:
+			row.Redacted = e.Index
 		default:
 			row.Before = 0
 		}

@@ -183,7 +183,7 @@ func TestErasureOutlivesItsTopic(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		c.awaitGone(secret)
-		c.eventually("done", func() error { return errorUnless(n.ErasureStats() == erasure.Stats{Completed: 3, Remnants: 2}) })
+		c.eventually("done", func() error { return errorUnless(n.ErasureStats() == erasure.Stats{Completed: 3, Redactions: 2}) })
 	})
 }
 
@@ -258,7 +258,7 @@ func TestErasuresShareRewrites(t *testing.T) {
 		}
 		n := c.leader("es", 0)
 		c.eventually("all done", func() error {
-			return errorUnless(n.ErasureStats() == erasure.Stats{Completed: streams, Remnants: streams})
+			return errorUnless(n.ErasureStats() == erasure.Stats{Completed: streams, Redactions: streams})
 		})
 		c.wantOnDisks(secret, false)
 		if purged := n.log.Stats().SegmentsPurged; purged > 2 {

@@ -17,7 +17,7 @@ import (
 	"github.com/stela-db/stela/server/eventstore"
 )
 
-// secret is part of the value of each event whose id begins with "secret". Remnants keep only the
+// secret is part of the value of each event whose id begins with "secret". Erasure keeps only the
 // id.
 const secret = "v-secret"
 

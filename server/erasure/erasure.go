@@ -1,8 +1,8 @@
 // Package erasure removes the bytes of erased events from the disks of all nodes. An erasure has
 // three steps, whose progress is part of the shard's replicated state:
 //
-//  1. The shard's leader rewrites the runs that hold the events, with remnants in their place:
-//     records without data that keep the event's identity. All earlier copies of those runs are
+//  1. The shard's leader rewrites the runs that hold the events, and redacts the events: they
+//     lose their data and keep their identity. All earlier copies of those runs are
 //     dead from then on.
 //  2. Each node purges the dead batches of event stores from its own segment files. It does not look
 //     for keys or offsets, so it also finds copies that were never committed.
@@ -57,6 +57,8 @@ type Config struct {
 	Index       *index.Index
 	Replication *replication.Node
 	View        func() *meta.View
+	// Eraser returns this node's eraser of a shard, or nil if that is not running yet.
+	Eraser func(record.Shard) *Eraser
 	// Reserve returns an error if some disk of the cluster has no room for that many bytes.
 	Reserve func(bytes int) error
 
@@ -84,6 +86,7 @@ func New(config Config) *Eraser {
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	e.purger = purger{
 		Config: &config, wake: make(signal, 1), process: rand.Int64(), changed: map[int64]record.Index{},
+		checked: map[int64]time.Time{}, deletedLock: make(chan struct{}, 1),
 		log: config.Log.Shard(config.Shard.ID()), group: config.Replication.Group(config.Shard.ID()),
 	}
 	e.leader = leader{Config: &config, wake: make(signal, 1), local: &e.purger}
@@ -122,14 +125,14 @@ func (e *Eraser) OnUnknownChange(entry record.Index) { e.purger.noteChange(anySe
 
 // Stats describe a node's work as the leader of a shard.
 type Stats struct {
-	Pending   int64 // streams whose erasure is not done
-	Completed int64 // erasures, since the start
-	Remnants  int64 // written since the start
+	Pending    int64 // streams whose erasure is not done
+	Completed  int64 // erasures, since the start
+	Redactions int64 // events, since the start
 }
 
 // Stats returns the counts. Any goroutine may call it.
 func (e *Eraser) Stats() Stats {
-	return Stats{Pending: e.leader.pending.Load(), Completed: e.leader.completed.Load(), Remnants: e.leader.remnants.Load()}
+	return Stats{Pending: e.leader.pending.Load(), Completed: e.leader.completed.Load(), Redactions: e.leader.redactions.Load()}
 }
 
 // A signal has capacity 1.

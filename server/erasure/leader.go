@@ -24,9 +24,11 @@ type leader struct {
 	wake  signal
 	local *purger
 
-	nextRewrite time.Time // belongs to the goroutine
+	// These two fields belong to the goroutine.
+	nextRewrite time.Time
+	failedIn    uint64 // the last leadership in which a rewrite has failed
 
-	pending, completed, remnants atomic.Int64 // see Stats
+	pending, completed, redactions atomic.Int64 // see Stats
 
 	mu      sync.Mutex // guards the fields below
 	reports []report   // of the last poll, in the order of Nodes
@@ -43,8 +45,8 @@ func (l *leader) round(ctx context.Context) bool {
 	erasures, err := readRows(l.Config, kinds.RowErasure, layout.ParseErasure)
 	if err == nil {
 		l.pending.Store(int64(len(erasures)))
-		reduced, reduceErr := l.writeRemnants(ctx, generation, erasures)
-		err = errors.Join(reduceErr, l.commit(ctx, reduced, layout.RemnantsWritten), l.finish(ctx, erasures))
+		redacted, redactErr := l.redactAll(ctx, generation, erasures)
+		err = errors.Join(redactErr, l.commit(ctx, redacted, layout.EventsRedacted), l.finish(ctx, erasures))
 	}
 	problem := ""
 	if err != nil && !isInterruption(err) {
@@ -67,12 +69,12 @@ func isInterruption(err error) bool {
 
 // finish marks the erasures as done that all nodes have purged.
 func (l *leader) finish(ctx context.Context, erasures []layout.Erasure) error {
-	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Reduced == 0 })
+	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Redacted == 0 })
 	if len(erasures) == 0 {
 		return nil
 	}
 	purged := purgedEverywhere(l.poll(ctx), l.poll(ctx))
-	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Reduced > purged })
+	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Redacted > purged })
 	if err := l.commit(ctx, erasures, layout.ErasureDone); err != nil {
 		return err
 	}

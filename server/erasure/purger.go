@@ -23,6 +23,9 @@ const (
 	purgeInterval = 20 * time.Second
 	burstRounds   = 16
 
+	// checkInterval is how often a damaged segment is read in order to repair it.
+	checkInterval = time.Minute
+
 	// anySegment is the key in purger.changed that stands for all segments.
 	anySegment = 0
 )
@@ -40,8 +43,12 @@ type purger struct {
 	wake    signal
 	process int64 // tells this start of the node from others
 
+	deletedLock chan struct{} // used as a mutex; guards deleted
+	deleted     deletionMark
+
 	mu      sync.Mutex             // guards the fields up to problem
 	changed map[int64]record.Index // by segment: the newest entry that replaced events in it
+	checked map[int64]time.Time    // by segment: when its damage was last looked at
 	asked   bool                   // a leader has asked for a report since the start
 	purged  record.Index           // the newest order that a round has completed since the start
 	imports log.Imports            // before that round
@@ -71,8 +78,7 @@ func (p *purger) noteChange(segment int64, entry record.Index) {
 
 // report trusts only a round of this process that no copy from another node has followed.
 func (p *purger) report() report {
-	installing := p.group.IsInstalling() // first, because an installation counts its imports before it ends
-	imports := p.log.Imports()
+	imports, installing := p.allImports()
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	r := report{token: p.process + imports.Backfills + imports.Repairs, problem: p.problem}
@@ -111,7 +117,8 @@ func (p *purger) round(ctx context.Context) bool {
 }
 
 func (p *purger) purge(ctx context.Context) error {
-	restores, imports := p.Shard.Restores(), p.log.Imports()
+	restores := p.Shard.Restores()
+	imports, _ := p.allImports()
 	imports.Repairing = false // If that repair imports anything, it changes the count.
 	orders, err := readRows(p.Config, kinds.RowPurgeOrder, layout.ParsePurgeOrder)
 	if err != nil || len(orders) == 0 {
@@ -121,7 +128,7 @@ func (p *purger) purge(ctx context.Context) error {
 	if due, err := p.isDue(newest.Index, imports); err != nil || !due {
 		return err
 	}
-	if restores%2 != 0 || p.Shard.Applied() < newest.Index || p.group.IsInstalling() || p.group.Status().Role == replication.RoleStopped {
+	if !p.isSettled(restores) || p.Shard.Applied() < newest.Index {
 		return errCatchingUp
 	}
 	ordered := map[record.Partition]bool{}
@@ -134,6 +141,9 @@ func (p *purger) purge(ctx context.Context) error {
 		p.searched = searchHistory{map[int64]record.Index{}, map[record.Partition]bool{}, restores, imports.Repairs}
 	}
 	if err := p.purgeSegments(ctx, ordered, newest.Term); err != nil {
+		return err
+	}
+	if err := p.purgeAllDeleted(ctx, orders); err != nil {
 		return err
 	}
 	if has, err := p.Replication.HasBackup(); err != nil || has {
@@ -177,7 +187,7 @@ func (p *purger) purgeSegments(ctx context.Context, ordered map[record.Partition
 			return err
 		}
 		s := search{purger: p, ordered: ordered, term: term, applied: p.Shard.Applied()}
-		if err := p.purgeSegment(number, &s); err != nil {
+		if err := p.purgeSegment(ctx, number, &s); err != nil {
 			failure = cmp.Or(failure, err)
 		} else if segment.Sealed && !s.undecided {
 			clean[number] = s.applied
@@ -187,21 +197,54 @@ func (p *purger) purgeSegments(ctx context.Context, ordered map[record.Partition
 	return failure
 }
 
-func (p *purger) purgeSegment(number int64, s *search) error {
-	plan, err := p.log.PlanPurge(number, s.filter)
+func (p *purger) purgeSegment(ctx context.Context, number int64, s *search) error {
+	plan, damage := p.plan(ctx, number, s.filter)
 	if p.Shard.Restores() != p.searched.restores { // In a partial index, live runs look dead.
 		return errCatchingUp
 	}
-	if err != nil || plan == nil {
+	err := p.run(plan, s.deadSince)
+	p.rewrote = p.rewrote || plan != nil && err == nil
+	return cmp.Or(damage, err)
+}
+
+// plan is PlanPurge, and starts the repair of any damage so that a later round can succeed.
+func (p *purger) plan(ctx context.Context, number int64, filter log.PurgeFilter) (*log.Purge, error) {
+	plan, err := p.log.PlanPurge(number, filter)
+	switch {
+	case errors.Is(err, log.ErrPurgedDifferently):
+		applied := p.Shard.Applied()
+		err = errors.Join(err, p.group.PrepareDiscard(applied, min(applied, p.log.LastUpTo(number))))
+	case log.IsDamage(err) && p.isCheckDue(number):
+		err = errors.Join(err, p.repair(ctx, number))
+	}
+	return plan, err
+}
+
+// run carries out a plan, which may be nil, for batches that are dead from an entry on.
+func (p *purger) run(plan *log.Purge, deadSince record.Index) error {
+	if plan == nil {
+		return nil
+	}
+	if err := p.group.PrepareDiscard(deadSince, plan.LastInRaftLog()); err != nil {
 		return err
 	}
-	if err := p.group.PrepareDiscard(s.deadSince, plan.LastInRaftLog()); err != nil {
-		return err
+	return plan.Run()
+}
+
+// isSettled reports whether the index has had the shard's whole state since Restores was read.
+func (p *purger) isSettled(restores uint64) bool {
+	return restores%2 == 0 && restores == p.Shard.Restores() && !p.group.IsInstalling() && p.group.Status().Role != replication.RoleStopped
+}
+
+// allImports sums up the imports of all data shards, since a round purges deleted topics in each.
+func (p *purger) allImports() (sum log.Imports, installing bool) {
+	for i := range record.Shard(p.Replication.Shards()) {
+		// An installation counts its imports before it ends, so it is looked at first.
+		installing = installing || p.Replication.Group(i+1).IsInstalling()
+		imports := p.Log.Shard(i + 1).Imports()
+		sum.Backfills += imports.Backfills
+		sum.Repairs += imports.Repairs
+		sum.Repairing = sum.Repairing || imports.Repairing
 	}
-	if err := plan.Run(); err != nil {
-		return err
-	}
-	p.rewrote = true
-	p.Logger.Info("segment purged", "segment", number, "shard", p.Shard.ID())
-	return nil
+	return sum, installing
 }

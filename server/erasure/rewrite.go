@@ -28,52 +28,59 @@ const (
 
 var errRunTooLarge = errors.New("the rewritten batch does not fit into a segment: restart the nodes with larger segments")
 
-// writeRemnants writes the missing remnants. It returns the erasures that have got all of theirs,
+// redactAll redacts the events of all erasures. It returns those for which that is complete,
 // also if others have failed.
-func (l *leader) writeRemnants(ctx context.Context, generation uint64, erasures []layout.Erasure) (reduced []layout.Erasure, failure error) {
-	start, written := time.Now(), l.remnants.Load()
+func (l *leader) redactAll(ctx context.Context, generation uint64, erasures []layout.Erasure) (redacted []layout.Erasure, failure error) {
+	start, written := time.Now(), l.redactions.Load()
 	if start.Before(l.nextRewrite) {
 		return nil, nil
 	}
 	byPartition := map[record.Partition][]layout.Erasure{}
 	for _, e := range erasures {
-		if e.Reduced == 0 {
+		if e.Redacted == 0 {
 			byPartition[e.Partition] = append(byPartition[e.Partition], e)
 		}
 	}
 	for partition, waiting := range byPartition {
-		w := rewriter{leader: l, partition: partition, generation: generation, reducer: reducer{l.Config, map[string]record.Offset{}}}
+		w := rewriter{leader: l, partition: partition, generation: generation, redactor: redactor{l.Config, map[string]record.Offset{}}}
 		done, err := w.run(ctx, waiting)
-		reduced, failure = append(reduced, done...), cmp.Or(failure, err)
+		if err != nil && (l.redactions.Load() > written || l.failedIn != generation) {
+			// A step for no stream orders the purge of the runs that could be rewritten.
+			done = append(done, layout.Erasure{Partition: partition})
+		}
+		redacted, failure = append(redacted, done...), cmp.Or(failure, err)
 	}
-	if l.remnants.Load() > written {
+	if failure != nil {
+		l.failedIn = generation
+	}
+	if l.redactions.Load() > written {
 		l.nextRewrite = time.Now().Add(min(max(rewritePauseFactor*time.Since(start), minPurgePause), purgeInterval))
 	}
 	// Only a follower restores its state, and it might have found no versions meanwhile.
 	if now, leading := l.Shard.Generation(); !leading || now != generation {
 		return nil, apierr.ErrNotLeader
 	}
-	return reduced, failure
+	return redacted, failure
 }
 
-// A rewriter writes the remnants of one partition, and rewrites each run once for all its erasures.
+// A rewriter redacts the events of one partition, and rewrites each run once for all its erasures.
 type rewriter struct {
 	*leader
 	partition  record.Partition
 	generation uint64
-	reducer    reducer
+	redactor   redactor
 
-	next         cleaner.Rewrite
-	nextRemnants int
+	next           cleaner.Rewrite
+	nextRedactions int
 }
 
-// A target is an event that needs a remnant.
+// A target is an event that has to be redacted.
 type target struct {
 	offset  record.Offset
 	erasure *layout.Erasure
 }
 
-// run returns the erasures whose remnants are complete. A run that cannot be read holds up only the
+// run returns the erasures whose events are redacted. A run that cannot be read holds up only the
 // erasures that have events in it.
 func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []layout.Erasure, failure error) {
 	targets, err := w.findTargets(erasures)
@@ -90,7 +97,7 @@ func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []l
 			break
 		}
 		run := &runs[0]
-		reduced, err := w.reduce(run)
+		redacted, err := w.redact(run)
 		for ; len(targets) > 0 && targets[0].offset <= run.Last; targets = targets[1:] {
 			if err != nil {
 				failed[string(targets[0].erasure.Key)] = true
@@ -98,7 +105,7 @@ func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []l
 		}
 		if err != nil {
 			failure = fmt.Errorf("rewrite the events at offset %d: %w", run.First, err)
-		} else if err := w.add(ctx, run, reduced); err != nil {
+		} else if err := w.add(ctx, run, redacted); err != nil {
 			return nil, err
 		}
 	}
@@ -108,12 +115,19 @@ func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []l
 	return slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return failed[string(e.Key)] }), failure
 }
 
-// findTargets returns the events to erase in the order of offsets, and tells the reducer about
+// findTargets returns the events to erase in the order of offsets, and tells the redactor about
 // them.
 func (w *rewriter) findTargets(erasures []layout.Erasure) ([]target, error) {
+	start, _, _, err := w.Shard.LastLogStart(w.partition)
+	if err != nil {
+		return nil, err
+	}
 	var targets []target
 	for i := range erasures {
 		e := &erasures[i]
+		if start > 0 { // The first run may hold records that were deleted before a conversion.
+			targets = append(targets, target{start, e})
+		}
 		for from := e.From; from < e.Before; {
 			versions, err := w.Index.Versions(e.Partition, e.Key, from, int(min(e.Before-from, versionsPerLookup)), false)
 			if err != nil {
@@ -123,7 +137,7 @@ func (w *rewriter) findTargets(erasures []layout.Erasure) ([]target, error) {
 			for _, v := range versions {
 				if from = v.Version + 1; v.Version < e.Before { // A recovery may have left gaps.
 					targets = append(targets, target{v.Offset, e})
-					w.reducer.ends[string(e.Key)] = v.Offset + 1
+					w.redactor.ends[string(e.Key)] = v.Offset + 1
 				}
 			}
 		}
@@ -132,13 +146,13 @@ func (w *rewriter) findTargets(erasures []layout.Erasure) ([]target, error) {
 	return targets, nil
 }
 
-// A reducedRun is the replacement of a run.
-type reducedRun struct {
+// A redactedRun is the replacement of a run.
+type redactedRun struct {
 	batches, commands []byte
-	remnants          int
+	redactions        int
 }
 
-func (w *rewriter) reduce(run *index.Run) (s reducedRun, err error) {
+func (w *rewriter) redact(run *index.Run) (s redactedRun, err error) {
 	if s.commands, _, err = w.Shard.ReadEventCommands(run); err != nil {
 		return s, err
 	}
@@ -147,13 +161,13 @@ func (w *rewriter) reduce(run *index.Run) (s reducedRun, err error) {
 		return s, err
 	}
 	defer release()
-	s.batches, s.remnants, err = w.reducer.reduceRun(stored, max(len(stored), w.MaxRunBytes-len(s.commands)))
+	s.batches, s.redactions, err = w.redactor.redactRun(stored, max(len(stored), w.MaxRunBytes-len(s.commands)))
 	return s, err
 }
 
 // add joins a run to the next entry, which it first writes if the run does not fit.
-func (w *rewriter) add(ctx context.Context, run *index.Run, s reducedRun) error {
-	if s.remnants == 0 { // An earlier round or leader has written them.
+func (w *rewriter) add(ctx context.Context, run *index.Run, s redactedRun) error {
+	if s.redactions == 0 { // An earlier round or leader has redacted them.
 		return nil
 	}
 	if run.First != w.next.Last.Last+1 || w.next.Bytes()+len(s.batches)+len(s.commands) > min(joinedBytes, w.MaxRunBytes) {
@@ -163,7 +177,7 @@ func (w *rewriter) add(ctx context.Context, run *index.Run, s reducedRun) error 
 	}
 	w.next.Extend(run)
 	w.next.Batches, w.next.Commands = append(w.next.Batches, s.batches...), append(w.next.Commands, s.commands...)
-	w.nextRemnants += s.remnants
+	w.nextRedactions += s.redactions
 	return nil
 }
 
@@ -179,7 +193,7 @@ func (w *rewriter) flush(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("rewrite the events: %w", err)
 	}
-	w.remnants.Add(int64(w.nextRemnants))
-	w.next, w.nextRemnants = cleaner.Rewrite{}, 0
+	w.redactions.Add(int64(w.nextRedactions))
+	w.next, w.nextRedactions = cleaner.Rewrite{}, 0
 	return nil
 }

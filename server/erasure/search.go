@@ -57,7 +57,7 @@ func (s *search) hasEvents(partition record.Partition) bool {
 func (s *search) isDead(e log.EntryInfo, first *record.BatchInfo) (bool, error) {
 	if e.Index > s.applied {
 		// Terms never fall, so an entry of an earlier term than the order's cannot follow it. The
-		// others were proposed after the remnants were written.
+		// others were proposed after the events were redacted.
 		superseded := e.Term < s.term
 		s.undecided = s.undecided || !superseded
 		return superseded, nil

@@ -41,12 +41,12 @@ func (e *Eraser) Status(partition record.Partition, key []byte) (Status, error) 
 func (l *leader) describe(e *layout.Erasure) (nodes []int32, detail string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if e.Reduced == 0 {
+	if e.Redacted == 0 {
 		return slices.Clone(l.Nodes), cmp.Or(l.problem, "rewriting the events without their data")
 	}
 	var problems []string
 	for i, r := range l.reports {
-		if r.purged >= e.Reduced {
+		if r.purged >= e.Redacted {
 			continue
 		}
 		if nodes = append(nodes, l.Nodes[i]); r.problem != "" {

@@ -14,11 +14,11 @@ import (
 type Erasure struct {
 	Partition record.Partition
 	Key       []byte
-	// From and Before bound the versions that may have no remnants yet. Before is 0 if nothing is
+	// From and Before bound the versions that may not be redacted yet. Before is 0 if nothing is
 	// pending.
 	From, Before int64
-	// Reduced is the entry that reported all remnants as written, or 0.
-	Reduced record.Index
+	// Redacted is the entry that reported all events as redacted, or 0.
+	Redacted record.Index
 }
 
 // ErasureKey returns the key of a kinds.RowErasure.
@@ -34,7 +34,7 @@ func (e *Erasure) Write(batch *index.Batch, shard record.Shard) {
 	}
 	value := binary.LittleEndian.AppendUint64(nil, uint64(e.From))
 	value = binary.LittleEndian.AppendUint64(value, uint64(e.Before))
-	batch.Put(shard, ErasureKey(e.Partition, e.Key), binary.LittleEndian.AppendUint64(value, uint64(e.Reduced)))
+	batch.Put(shard, ErasureKey(e.Partition, e.Key), binary.LittleEndian.AppendUint64(value, uint64(e.Redacted)))
 }
 
 // ParseErasure decodes a kinds.RowErasure, and copies the stream's key.
@@ -47,7 +47,7 @@ func ParseErasure(key, value []byte) (Erasure, error) {
 		Key:       bytes.Clone(key[5:]),
 		From:      int64(binary.LittleEndian.Uint64(value)),
 		Before:    int64(binary.LittleEndian.Uint64(value[8:])),
-		Reduced:   record.Index(binary.LittleEndian.Uint64(value[16:])),
+		Redacted:  record.Index(binary.LittleEndian.Uint64(value[16:])),
 	}, nil
 }
 
@@ -66,7 +66,7 @@ type ErasureStep uint8
 
 // The steps of an erasure, in order.
 const (
-	RemnantsWritten ErasureStep = 1 + iota
+	EventsRedacted ErasureStep = 1 + iota
 	ErasureDone
 )
 
@@ -85,7 +85,7 @@ func ParseErasureStep(b []byte) (Erasure, ErasureStep, error) {
 		return Erasure{}, 0, sizeError("erasure command", len(b))
 	}
 	step := ErasureStep(b[12])
-	if step != RemnantsWritten && step != ErasureDone {
+	if step != EventsRedacted && step != ErasureDone {
 		return Erasure{}, 0, fmt.Errorf("erasure step %d: %w", step, record.ErrCorrupt)
 	}
 	return Erasure{

@@ -40,7 +40,7 @@ func TestReleasedBytes(t *testing.T) {
 		"02000000 0c000000 01000000 0200000000000000":                                                    AppendLogStart(nil, 1, 2),
 		"03000000 04000000 01000000":                                                                     AppendDrop(nil, 1),
 		"07000000 04000000 04000000":                                                                     AppendLevel(nil, 4),
-		"13000000 0e000000 01000000 0200000000000000 01 6b":                                              (&Erasure{Partition: 1, Key: []byte("k"), Before: 2}).AppendStep(nil, RemnantsWritten),
+		"13000000 0e000000 01000000 0200000000000000 01 6b":                                              (&Erasure{Partition: 1, Key: []byte("k"), Before: 2}).AppendStep(nil, EventsRedacted),
 		"09000000 1c000000 01000000" + compactedHex:                                                      AppendCompacted(nil, 1, &compacted),
 		"0c000000 10000000 0100000000000000 0200000000000000":                                            AppendTime{1, 2}.Append(nil),
 		"08000000 24000000 01000000 0200000000000000 0300000000000000 0400000000000000 0500000000000000": (&Rewrite{1, 2, 3, 4, 5}).Append(nil),

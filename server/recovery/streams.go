@@ -16,7 +16,7 @@ const versionsPerLookup = 64
 
 // reconcileStreams moves the start of each truncated stream back to the end of its surviving
 // events, or new events would be hidden and erased. After a loss it also repeats all erasures,
-// since an older log may have the events instead of their remnants.
+// since an older log may have the events with their data.
 func (r *repair) reconcileStreams(batch *index.Batch, shard record.Shard, retained map[record.Partition]restore.Ranges) error {
 	return r.scan(shard, []byte{kinds.RowStreamStart}, func(row, _ []byte) error {
 		partition, key := record.Partition(binary.BigEndian.Uint32(row[1:])), row[5:]

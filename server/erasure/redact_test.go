@@ -20,7 +20,7 @@ func headersOf(text string) (headers []record.Header) {
 	return headers
 }
 
-func TestMakeRemnant(t *testing.T) {
+func TestRedact(t *testing.T) {
 	const attributes = "ce_specversion=1.0 ce_id=1 ce_source=/s ce_type=t ce_tags=a,b "
 	for name, c := range map[string]struct{ headers, value, want string }{
 		"binary": {"ce_subject=secret content-type=text/plain " + attributes, "secret", attributes},
@@ -32,26 +32,26 @@ func TestMakeRemnant(t *testing.T) {
 		"claims to be erased": {"ce_erased=true", "secret", ""},
 	} {
 		r := record.Record{Headers: headersOf(c.headers), Value: []byte(c.value)}
-		changed := makeRemnant(&r)
+		changed := redact(&r)
 		if got, want := fmt.Sprintf("%s", r.Headers), fmt.Sprintf("%s", headersOf(c.want+"ce_erased=true")); !changed || r.Value != nil || got != want {
 			t.Errorf("%s: value %q, headers %s, want %s", name, r.Value, got, want)
 		}
-		if makeRemnant(&r) {
+		if redact(&r) {
 			t.Errorf("%s: changed twice", name)
 		}
 	}
 }
 
-func newReducer(maxDecompressed int, ends map[string]record.Offset) *reducer {
+func newRedactor(maxDecompressed int, ends map[string]record.Offset) *redactor {
 	codecs := new(record.Codecs)
-	return &reducer{&Config{
+	return &redactor{&Config{
 		Codecs: codecs, MaxDecompressedBytes: maxDecompressed,
 		Records: func(b record.Batch) iter.Seq2[record.Record, error] { return codecs.Records(b, maxDecompressed) },
 	}, ends}
 }
 
 // describe returns the records as "offset sequence time key=value".
-func describe(t *testing.T, s *reducer, batches []byte) (records []string) {
+func describe(t *testing.T, s *redactor, batches []byte) (records []string) {
 	t.Helper()
 	for len(batches) > 0 {
 		batch, rest, err := record.NextBatch(batches)
@@ -69,10 +69,10 @@ func describe(t *testing.T, s *reducer, batches []byte) (records []string) {
 	return records
 }
 
-func TestRemnantsChangeNothingElse(t *testing.T) {
+func TestRedactionsChangeNothingElse(t *testing.T) {
 	for codec := range record.CodecZstd + 1 {
 		for _, appendTime := range []bool{false, true} {
-			s := newReducer(1<<20, map[string]record.Offset{"ann": 11, "": 20})
+			s := newRedactor(1<<20, map[string]record.Offset{"ann": 11, "": 20})
 			b := &record.Builder{Codec: codec, ProducerID: 7, ProducerEpoch: 2, BaseSequence: 40, Transactional: true}
 			b.AddAt(0, 100, []byte("ann"), []byte("secret"), nil)
 			b.AddAt(1, 300, []byte("bob"), []byte("other"), nil)
@@ -89,8 +89,8 @@ func TestRemnantsChangeNothingElse(t *testing.T) {
 			}
 			want := describe(t, s, stored)
 			want[0] = strings.TrimSuffix(want[0], "secret")
-			got, remnants, err := s.reduceRun(stored, 1<<20)
-			if err != nil || remnants != 1 || !slices.Equal(describe(t, s, got), want) {
+			got, redactions, err := s.redactRun(stored, 1<<20)
+			if err != nil || redactions != 1 || !slices.Equal(describe(t, s, got), want) {
 				t.Fatalf("codec %d: %q, want %q: %v", codec, describe(t, s, got), want, err)
 			}
 			if !bytes.Equal(got[21:27], stored[21:27]) || !bytes.Equal(got[35:61], stored[35:61]) { // all but the base timestamp
@@ -100,7 +100,7 @@ func TestRemnantsChangeNothingElse(t *testing.T) {
 	}
 }
 
-func TestRemnantsLargerThanTheEvents(t *testing.T) {
+func TestRedactionsLargerThanTheEvents(t *testing.T) {
 	b := &record.Builder{ProducerID: 7}
 	for range 500 {
 		b.Add(100, []byte("ann"), []byte{}, nil)
@@ -109,12 +109,12 @@ func TestRemnantsLargerThanTheEvents(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := newReducer(len(stored), map[string]record.Offset{"ann": 500})
-	got, remnants, err := s.reduceRun(stored, len(stored))
-	if err != nil || remnants != 500 || len(got) > len(stored) || !slices.Equal(describe(t, s, got), describe(t, s, stored)) {
-		t.Errorf("%d remnants in %d bytes, limit %d: %v", remnants, len(got), len(stored), err)
+	s := newRedactor(len(stored), map[string]record.Offset{"ann": 500})
+	got, redactions, err := s.redactRun(stored, len(stored))
+	if err != nil || redactions != 500 || len(got) > len(stored) || !slices.Equal(describe(t, s, got), describe(t, s, stored)) {
+		t.Errorf("%d redactions in %d bytes, limit %d: %v", redactions, len(got), len(stored), err)
 	}
-	if _, _, err := s.reduceRun(stored, 100); !errors.Is(err, errRunTooLarge) {
+	if _, _, err := s.redactRun(stored, 100); !errors.Is(err, errRunTooLarge) {
 		t.Errorf("a run that cannot fit: %v", err)
 	}
 }

@@ -13,9 +13,9 @@ import (
 
 const headerSpecVersion = "ce_specversion"
 
-// remnantHeaders returns all that remains of an erased event besides its key and time: what retries
+// redactedHeaders returns all that remains of an erased event besides its key and time: what retries
 // and queries recognize it by. An event in structured mode has these attributes in its value.
-func remnantHeaders(r *record.Record) []record.Header {
+func redactedHeaders(r *record.Record) []record.Header {
 	id, source := streams.EventIdentity(r)
 	eventType, list := tags.Describe(r.Headers, r.Value)
 	if _, typed := r.Header("ce_type"); !typed && eventType == tags.DefaultType { // The record has no type.
@@ -35,10 +35,10 @@ func remnantHeaders(r *record.Record) []record.Header {
 	}, func(h record.Header) bool { return len(h.Value) == 0 })
 }
 
-// makeRemnant turns a record into its remnant, and reports whether that changed it. It compares the
+// redact removes the data from a record, and reports whether that changed it. It compares the
 // content, because any producer can set the header ce_erased.
-func makeRemnant(r *record.Record) bool {
-	headers := remnantHeaders(r)
+func redact(r *record.Record) bool {
+	headers := redactedHeaders(r)
 	same := r.Value == nil && slices.EqualFunc(r.Headers, headers, func(a, b record.Header) bool {
 		return bytes.Equal(a.Key, b.Key) && bytes.Equal(a.Value, b.Value)
 	})
@@ -46,42 +46,42 @@ func makeRemnant(r *record.Record) bool {
 	return !same
 }
 
-// A reducer puts remnants into the batches of one partition.
-type reducer struct {
+// A redactor redacts events in the batches of one partition.
+type redactor struct {
 	*Config
 	ends map[string]record.Offset // by key: the records before this offset are erased
 }
 
-// reduceRun returns the batches of a run with their remnants, and how many of the remnants are new.
-// A run cannot be split, so reduceRun compresses one that would otherwise outgrow the limit.
-func (s *reducer) reduceRun(stored []byte, limit int) (batches []byte, remnants int, err error) {
-	if batches, remnants, err = s.reduceBatches(stored, false); len(batches) <= limit || remnants == 0 {
-		return batches, remnants, err
+// redactRun returns the new batches of a run, and how many events it has redacted.
+// A run cannot be split, so redactRun compresses one that would otherwise outgrow the limit.
+func (s *redactor) redactRun(stored []byte, limit int) (batches []byte, redactions int, err error) {
+	if batches, redactions, err = s.redactBatches(stored, false); len(batches) <= limit || redactions == 0 {
+		return batches, redactions, err
 	}
-	if batches, remnants, err = s.reduceBatches(stored, true); len(batches) > limit {
+	if batches, redactions, err = s.redactBatches(stored, true); len(batches) > limit {
 		return nil, 0, errRunTooLarge
 	}
-	return batches, remnants, err
+	return batches, redactions, err
 }
 
-func (s *reducer) reduceBatches(stored []byte, compress bool) (batches []byte, remnants int, err error) {
+func (s *redactor) redactBatches(stored []byte, compress bool) (batches []byte, redactions int, err error) {
 	for len(stored) > 0 {
 		var batch record.Batch
 		if batch, stored, err = record.NextBatch(stored); err != nil {
 			return nil, 0, err
 		}
-		reduced, n, err := s.reduceBatch(batch, compress)
+		redacted, n, err := s.redactBatch(batch, compress)
 		if err != nil {
 			return nil, 0, err
 		}
-		batches, remnants = append(batches, reduced...), remnants+n
+		batches, redactions = append(batches, redacted...), redactions+n
 	}
-	return batches, remnants, nil
+	return batches, redactions, nil
 }
 
-// reduceBatch returns the batch itself if it needs no remnant. It returns several batches if one
+// redactBatch returns the batch itself if nothing changes. It returns several batches if one
 // would be too large to decompress.
-func (s *reducer) reduceBatch(batch record.Batch, compress bool) (batches []byte, remnants int, err error) {
+func (s *redactor) redactBatch(batch record.Batch, compress bool) (batches []byte, redactions int, err error) {
 	if batch.IsControl() {
 		return batch, 0, nil
 	}
@@ -94,8 +94,8 @@ func (s *reducer) reduceBatch(batch record.Batch, compress bool) (batches []byte
 		if err != nil {
 			return nil, 0, err
 		}
-		if r.Key != nil && batch.Offset(&r) < s.ends[string(r.Key)] && makeRemnant(&r) {
-			remnants++
+		if r.Key != nil && batch.Offset(&r) < s.ends[string(r.Key)] && redact(&r) {
+			redactions++
 		}
 		if b.Count() > 0 && b.Bytes()+maxRecordBytes(&r) > s.MaxDecompressedBytes {
 			if batches, err = s.appendPart(batches, b, batch, first, r.OffsetDelta-1); err != nil {
@@ -105,16 +105,16 @@ func (s *reducer) reduceBatch(batch record.Batch, compress bool) (batches []byte
 		}
 		b.AddAt(r.OffsetDelta-first, batch.Timestamp(&r), r.Key, r.Value, r.Headers)
 	}
-	if remnants == 0 {
+	if redactions == 0 {
 		return batch, 0, nil
 	}
 	batches, err = s.appendPart(batches, b, batch, first, batch.LastOffsetDelta())
-	return batches, remnants, err
+	return batches, redactions, err
 }
 
 // appendPart empties the builder into a batch that takes the place of the original's offset deltas
 // from first to last.
-func (s *reducer) appendPart(dst []byte, b *record.Builder, original record.Batch, first, last int32) ([]byte, error) {
+func (s *redactor) appendPart(dst []byte, b *record.Builder, original record.Batch, first, last int32) ([]byte, error) {
 	if original.ProducerID() >= 0 {
 		b.ProducerID, b.ProducerEpoch, b.Transactional = original.ProducerID(), original.ProducerEpoch(), original.IsTransactional()
 		b.BaseSequence = producers.LastSequence(original.BaseSequence(), first)
