@@ -20,6 +20,7 @@ type Row struct {
 func Dump(fs vfs.FS, dir string, visit func(Row) error) error {
 	db, err := pebble.Open(dir, &pebble.Options{
 		FS: fs, ReadOnly: true, ErrorIfNotExists: true, FormatMajorVersion: pebble.FormatNewest, Logger: discardLogger{},
+		Comparer: newComparer(),
 	})
 	if errors.Is(err, pebble.ErrDBDoesNotExist) {
 		return fmt.Errorf("no index in %s: %w", dir, err)

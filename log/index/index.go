@@ -95,6 +95,7 @@ func Open(config Config) (*Index, error) {
 	x.writer = make(chan struct{}, 1)
 	options := &pebble.Options{
 		FS:                          config.FS,
+		Comparer:                    newComparer(),
 		FormatMajorVersion:          pebble.FormatNewest,
 		DisableWAL:                  true,
 		CacheSize:                   config.CacheBytes + memTables*config.MemtableBytes, // Pebble takes the memtables' memory from it

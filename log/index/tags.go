@@ -22,6 +22,27 @@ func (k tagKey) appendRow(dst []byte, offset record.Offset) []byte {
 	return order.AppendUint64(append(dst, k.hash[:]...), uint64(offset))
 }
 
+// newComparer returns Pebble's default order, in which the offset of a tag's row counts as a suffix.
+// Bloom filters then hold tags, and the search for a new tag skips most tables. The name stays,
+// because the order and the filters of all other rows are the same as in earlier releases.
+func newComparer() *pebble.Comparer {
+	c := *pebble.DefaultComparer
+	hasTag := func(key []byte) bool { return len(key) >= tagOffsetAt && key[0] == kindTag }
+	c.Split = func(key []byte) int {
+		if hasTag(key) {
+			return tagOffsetAt
+		}
+		return len(key)
+	}
+	c.ImmediateSuccessor = func(dst, prefix []byte) []byte {
+		if hasTag(prefix) {
+			return append(dst, prefixEnd(prefix)...)
+		}
+		return pebble.DefaultComparer.ImmediateSuccessor(dst, prefix)
+	}
+	return &c
+}
+
 // PutTag records that the newest event of a partition has a tag.
 func (b *Batch) PutTag(partition record.Partition, hash TagHash, offset record.Offset) {
 	b.tags = append(b.tags, posting{tagKey{partition, hash}, offset})
@@ -109,7 +130,7 @@ func (c *TagCursor) seekStored(hash TagHash, from record.Offset, backward bool) 
 			return -1, fmt.Errorf("read index: %w", err)
 		}
 	}
-	seek := c.stored.SeekGE
+	seek := c.stored.SeekPrefixGE
 	if backward {
 		seek, from = c.stored.SeekLT, from+1
 	}
