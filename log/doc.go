@@ -15,7 +15,7 @@
 // Each group of queued records is written with one call and synced once, with direct I/O if Config.Direct is set
 // and the file system supports it (VectorFS). A shard's entries are in the order of their appends, interleaved
 // with those of other shards. Raft's deletions are logical: Truncate and Compact write a marker. Only Remove
-// deletes files.
+// deletes files, and only a Purge replaces one, with an edited copy.
 //
 // Guarantees:
 //
@@ -23,6 +23,7 @@
 //     provided that the disk honours syncs.
 //   - Order: after a crash, the log is a prefix of what was queued.
 //   - Reads: only checked data is returned. Unreadable data is never deleted, overwritten or silently skipped.
+//     The exception is a purge, which drops torn writes, and unreadable entries that all other nodes have discarded.
 //   - Memory: 32 bytes per entry of the Raft logs, Config.TailBytes, and up to Config.ReadBytes while consumers lag.
 //
 // The first write or sync that fails, or takes longer than Config.HangTimeout, ends the log. It is not retried;

@@ -102,7 +102,7 @@ func (p *partitionState) erasureStatus(ctx context.Context, key []byte) (erasure
 	return status, nil
 }
 
-// requestErasure adds the versions from one on to what is pending for a stream.
+// requestErasure adds the versions [from, t.Before) to the stream's pending erasure.
 func (m *shardStateMachine) requestErasure(e *replication.Committed, t *layout.Truncation, from int64) error {
 	return m.updateErasure(e, t.Partition, t.Key, func(row *layout.Erasure) {
 		if row.Before == 0 {

@@ -76,7 +76,8 @@ func (p *purger) noteChange(segment int64, entry record.Index) {
 	p.changed[segment] = max(p.changed[segment], entry)
 }
 
-// report trusts only a round of this process that no copy from another node has followed.
+// report returns how far this node has purged. A round counts only if it ran since the node
+// started, and no entry was imported after it began.
 func (p *purger) report() report {
 	imports, installing := p.allImports()
 	p.mu.Lock()
@@ -159,7 +160,7 @@ func (p *purger) purge(ctx context.Context) error {
 }
 
 // isDue reports whether an order needs a round. One that was completed before the start needs
-// another only if its erasure is still pending, which shows in a leader's question.
+// another only if its erasure is still pending, which a leader's request for a report shows.
 func (p *purger) isDue(order record.Index, imports log.Imports) (bool, error) {
 	mark, err := p.log.PurgeMark()
 	p.mu.Lock()

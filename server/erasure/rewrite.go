@@ -21,8 +21,8 @@ const (
 	// joinedBytes bounds the consecutive runs that become one, which a reader of one event reads
 	// whole.
 	joinedBytes = 32 << 10
-	// rewritePauseFactor is how many times as long as it took a round of rewrites is followed by a
-	// pause. Producers have the shard meanwhile, and more erasures share the next rewrite of a run.
+	// After a round of rewrites, the leader pauses for rewritePauseFactor times the round's duration.
+	// Producers have the shard meanwhile, and more erasures share the next rewrite of a run.
 	rewritePauseFactor = 3
 )
 

@@ -43,8 +43,8 @@ func (s *search) filter(e log.EntryInfo, footer record.Footer) ([]byte, error) {
 	return footerWithout(footer, dead), nil
 }
 
-// hasEvents includes event stores without erasures, or the first erasure in each of their
-// partitions would need another search of the whole log.
+// hasEvents reports whether to search a partition. It includes event stores without erasures, so
+// that their first erasure needs no new search of the whole log.
 func (s *search) hasEvents(partition record.Partition) bool {
 	if topic, _ := s.View().Partition(partition); s.ordered[partition] || topic != nil && topic.Options.EventStore {
 		return true
@@ -93,8 +93,8 @@ func (s *search) isCopyOf(e log.EntryInfo, run *index.Run) (bool, error) {
 	return same, err
 }
 
-// footerWithout removes all from a footer by which a rebuild of the index would find runs of these
-// partitions. For them it is then as if the entry's segment had been removed.
+// footerWithout returns the footer without these partitions' rows and commands, so that an index
+// rebuild cannot find their runs. For them it is as if the entry's segment had been removed.
 func footerWithout(footer record.Footer, dead []record.Partition) []byte {
 	var rows []record.BatchInfo
 	for i := range footer.BatchCount() {
