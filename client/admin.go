@@ -19,6 +19,13 @@ type Topic struct {
 	Configs    map[string]string // for example "eventstore.enable": "true"
 }
 
+// EventStoreTopic describes an event store that keeps its events forever.
+func EventStoreTopic(name string, partitions int32) Topic {
+	return Topic{Name: name, Partitions: partitions, Configs: map[string]string{
+		keyEventStore: "true", "retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete",
+	}}
+}
+
 // keyEventStore is the topic config that makes a topic an event store.
 const keyEventStore = "eventstore.enable"
 

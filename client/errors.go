@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 )
@@ -32,10 +33,16 @@ type ConflictError struct {
 	Expected Expected
 	Actual   int64   // the stream's current version; -1 if it has no events
 	Unseen   []Event // the first events after the expected version; see Config.WithoutUnseen
+
+	truncation bool // the request was a truncation and not an append
 }
 
 func (e *ConflictError) Error() string {
-	return fmt.Sprintf("append to %s stream %q: expected version %s, it is at %d", e.Topic, e.Key, e.Expected, e.Actual)
+	action := "append to"
+	if e.truncation {
+		action = "truncate"
+	}
+	return fmt.Sprintf("%s %s stream %q: expected version %s, it is at %d", action, e.Topic, e.Key, e.Expected, e.Actual)
 }
 
 // A TruncatedError says that a read asked for events below the start of a truncated stream.
@@ -75,5 +82,5 @@ func (e *StatusError) Error() string {
 	if e.Detail == "" {
 		return fmt.Sprintf("http %d: %s", e.Status, e.Title)
 	}
-	return fmt.Sprintf("http %d: %s: %s", e.Status, e.Title, e.Detail)
+	return fmt.Sprintf("http %d: %s: %s", e.Status, e.Title, strings.TrimSuffix(strings.TrimPrefix(e.Detail, e.Title+": "), ": "+e.Title))
 }

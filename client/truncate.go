@@ -45,6 +45,7 @@ func (s *Stream) truncate(ctx context.Context, expected Expected, before int64, 
 	got, err := s.request(ctx, http.MethodDelete, "?before="+strconv.FormatInt(before, 10)+options, expected)
 	if got.status == http.StatusConflict {
 		if conflict, ok := errors.AsType[*ConflictError](s.parseConflict(expected, got)); ok {
+			conflict.truncation = true
 			return result, conflict
 		}
 	}

@@ -12,6 +12,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -33,12 +34,18 @@ func succeed(t *testing.T, err error) {
 // filesWith returns the files below a directory that contain a secret, as it is or in base64.
 func filesWith(t *testing.T, dir string, secret []byte) (found []string) {
 	t.Helper()
+	// The base64 of a secret inside a longer value depends on its position modulo three.
+	forms := [][]byte{secret}
+	for skip := range 3 {
+		rest := secret[skip:]
+		forms = append(forms, base64.StdEncoding.AppendEncode(nil, rest[:len(rest)/3*3]))
+	}
 	succeed(t, filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
 		var content []byte
 		if err == nil && entry.Type().IsRegular() {
 			content, err = os.ReadFile(path)
 		}
-		if bytes.Contains(content, secret) || bytes.Contains(content, base64.StdEncoding.AppendEncode(nil, secret)) {
+		if slices.ContainsFunc(forms, func(form []byte) bool { return bytes.Contains(content, form) }) {
 			found = append(found, path)
 		}
 		if errors.Is(err, fs.ErrNotExist) { // The running programs remove files.
@@ -144,7 +151,15 @@ func TestForgetOnThreeNodes(t *testing.T) {
 	if after, err := operations.Digest(ctx, ""); after != before {
 		t.Errorf("the digest has changed from %v to %v: %v", before, after, err)
 	}
+	run(`forgot "m1"`, "forget", "--person", "m1", "--wait-only", "--http", cluster.HTTP(1))
 	join("m1", "2")
+	run("has a newer key", "forget", "--person", "m1", "--wait-only", "--http", cluster.HTTP(1))
+	run("not a stream of keys", "forget", "--person", "m1", "--key-topic", "members", "--http", cluster.HTTP(1))
+	wantMail("m1", `"`+mail+`"`)
+	run("use --key-topic personal-keys", "--key-topic", "mistyped", "--brokers", cluster.Kafka(1), "--http", cluster.HTTP(1), "--listen", "127.0.0.1:0", "--data", dir("third"))
+	if ids, err := log.TopicIDs(ctx, "mistyped"); err != nil || len(ids) > 0 {
+		t.Errorf("the mistyped topic: %v, %v", ids, err)
+	}
 
 	_, err = log.Stream("members", "m2").Erase(ctx, client.ExpectAny, client.End)
 	succeed(t, err)

@@ -52,7 +52,10 @@ func TestShopWithErasedStreams(t *testing.T) {
 		log.Stream(event.PaymentEvents, "o-0"), log.Stream(event.ShippingEvents, "o-0"))
 	caller := web.NewClient(s.base, nil)
 	defer caller.Close()
-	wantResponse(t, caller, web.Call{Path: "/v1/orders/o-0"}, http.StatusOK, "o-0")
+	wantResponse(t, caller, web.Call{Path: "/v1/orders/o-0"}, http.StatusGone, "was erased")
+	wantResponse(t, caller, web.Call{Path: "/v1/orders/o-0?at=2100-01-01T00:00:00Z"}, http.StatusGone, "was erased")
+	again := []byte(`{"orderId":"o-0","customerId":"ada","lines":[{"sku":"A","quantity":1}]}`)
+	wantResponse(t, caller, web.Call{Method: http.MethodPost, Path: "/v1/orders", Body: again}, http.StatusGone, "was erased")
 	wantResponse(t, caller, web.Call{Path: "/v1/orders/o-2?at=2100-01-01T00:00:00Z"}, http.StatusOK, "SHIPPED")
 
 	// New states read all inputs again, including the order whose payment was erased.

@@ -9,8 +9,11 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
@@ -43,6 +46,8 @@ func TestPersonalInputsInPlaintext(t *testing.T) {
 		_, err := log.Stream("forms", key).Append(ctx, client.ExpectNone, client.Event{ID: "1", Type: "sent", Source: "/form", Data: []byte(`{"Mail":"secret@"}`)})
 		succeed(t, err)
 	}
+	_, err := log.Stream("forms", "ada").Append(ctx, client.ExpectAny, client.Event{ID: "2", Type: "undeclared", Source: "/form", Data: []byte(`{"Mail":"secret@"}`)})
+	succeed(t, err)
 	var kept testcluster.Output
 	config := framework.Config{
 		Client: log, Topics: c.Topics(), Address: "127.0.0.1:0", State: state.Config{FS: vfs.NewMem(), Dir: "state"},
@@ -56,7 +61,7 @@ func TestPersonalInputsInPlaintext(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 	testcluster.Eventually(t, "the inputs are rejected and parked", func(ctx context.Context) error {
-		if status := service.Status(ctx); status.Aside != 2 || status.Parked != 1 || status.LagEvents != 0 {
+		if status := service.Status(ctx); status.Aside != 2 || status.Parked < 1 || status.LagEvents != 0 {
 			return fmt.Errorf("%+v", status)
 		}
 		return nil
@@ -92,9 +97,25 @@ func TestPersonalInputsInPlaintext(t *testing.T) {
 	if mail, err := got.Mail.Get(); mail != "secret@" {
 		t.Errorf("got %q, %v", mail, err)
 	}
-	for _, body := range []string{`{"Mail":{"$personal":{}}}`, `{"Mail":{"$personal":{},"$forgotten":true}}`} {
+	for _, body := range []string{`{"Mail":{"$forgotten":true}}`, `{"Mail":{"$personal":{}}}`, `{"Mail":{"$personal":{},"$forgotten":true}}`} {
 		if _, err := c.NewCommand("note", "eve", "", []byte(body)); err == nil {
 			t.Errorf("a command takes %s", body)
 		}
 	}
+
+	admin, err := kadm.NewOptClient(kgo.SeedBrokers(log.Brokers()...))
+	succeed(t, err)
+	defer admin.Close()
+	_, err = admin.DeleteTopic(ctx, personal.DefaultTopic)
+	succeed(t, err)
+	testcluster.Eventually(t, "a command names the missing key topic", func(ctx context.Context) error {
+		note, err := c.NewCommand("note", "eve", "", []byte(`{"Mail":"secret@"}`))
+		succeed(t, err)
+		ctx, cancel := context.WithTimeout(ctx, 100*time.Millisecond)
+		defer cancel()
+		if _, err = service.Command(ctx, note); !errors.Is(err, personal.ErrUnavailable) || !strings.Contains(err.Error(), personal.DefaultTopic) {
+			return fmt.Errorf("got %w", err)
+		}
+		return nil
+	})
 }

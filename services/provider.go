@@ -69,7 +69,7 @@ func loadRegistration(ctx context.Context, log *client.Client) (registration, cl
 // claimProvider registers this process's provider, whose port is already open, as that of the log. If the log has
 // another one that responds, it returns the address of that one instead.
 func (c Config) claimProvider(ctx context.Context, log *client.Client, address string) (other string, err error) {
-	topic := client.Topic{Name: providerTopic, Partitions: 1, Configs: eventStoreConfig()}
+	topic := client.EventStoreTopic(providerTopic, 1)
 	if err := framework.EnsureTopics(ctx, log, []client.Topic{topic}, c.Logger); err != nil {
 		return "", err
 	}

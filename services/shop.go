@@ -198,13 +198,9 @@ func (c Config) StateOf(role string) state.Config {
 func Topics() []client.Topic {
 	var topics []client.Topic
 	for _, t := range event.Topics() {
-		topics = append(topics, client.Topic{Name: t.Name, Partitions: t.Partitions, Configs: eventStoreConfig()})
+		topics = append(topics, client.EventStoreTopic(t.Name, t.Partitions))
 	}
 	return topics
-}
-
-func eventStoreConfig() map[string]string {
-	return map[string]string{"eventstore.enable": "true", "retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete"}
 }
 
 // rules returns the rules of the warehouse.

@@ -56,6 +56,8 @@ type keyring struct {
 	key     *key      // nil if the person has none
 	start   int64     // the keys below this version were forgotten
 	version int64     // the newest version, or -1
+	foreign bool      // the stream has events other than keys and markers
+	erased  bool      // a marker has erased all events below the first readable one
 	asked   time.Time // taken before the read, so that a slow response does not extend CacheAge
 }
 
@@ -75,7 +77,10 @@ func (k *Keys) read(ctx context.Context, person string) (keyring, error) {
 		if marker, ok := e.Truncation(); ok {
 			// A missing key without a marker was lost, and a marker alone removes nothing.
 			ring.start = max(ring.start, min(marker.Before, events[0].Version))
-		} else if e.Type == keyType && ring.key == nil {
+			ring.erased = ring.erased || marker.Erase && marker.Before >= events[0].Version
+		} else if e.Type != keyType {
+			ring.foreign = true
+		} else if ring.key == nil {
 			if ring.key, err = parseKey(e); err != nil {
 				return ring, err
 			}
@@ -98,6 +103,9 @@ func (k *Keys) currentKey(ctx context.Context, person string) (*key, error) {
 		if err != nil || ring.key != nil {
 			return ring.key, err
 		}
+		if ring.foreign {
+			return nil, fmt.Errorf("%w: %w", ErrUnavailable, k.notKeys(person))
+		}
 		e := client.Event{ID: hex.EncodeToString(random(8)), Type: keyType, Source: "/personal", Version: ring.version + 1}
 		if e.Data, err = json.Marshal(keyData{random(keyBytes)}); err != nil {
 			return nil, err
@@ -114,6 +122,9 @@ func (k *Keys) currentKey(ctx context.Context, person string) (*key, error) {
 
 // keyOf returns the key that a value was encrypted with.
 func (k *Keys) keyOf(ctx context.Context, e *envelope) (*key, error) {
+	if e.Topic != k.topic {
+		return nil, fmt.Errorf("%w: a value of %q has its key in topic %.249q, not in %s; use the writer's key topic", ErrUnavailable, e.Person, e.Topic, k.topic)
+	}
 	k.mu.Lock()
 	ring := k.cache.Get(e.Person)
 	k.mu.Unlock()
@@ -131,6 +142,10 @@ func (k *Keys) keyOf(ctx context.Context, e *envelope) (*key, error) {
 		return nil, ErrForgotten
 	}
 	return nil, fmt.Errorf("%w: topic %s does not have the key %.32q of %q; use the writer's key topic, or restore it", ErrUnavailable, k.topic, e.Key, e.Person)
+}
+
+func (k *Keys) notKeys(person string) error {
+	return fmt.Errorf("%s stream %q is not a stream of keys; check the key topic", k.topic, person)
 }
 
 func isDenied(err error) bool {

@@ -76,9 +76,7 @@ func random(size int) []byte {
 
 // Topic describes the key topic for Client.CreateTopics: an event store without retention.
 func (k *Keys) Topic() client.Topic {
-	return client.Topic{Name: k.topic, Partitions: 6, Configs: map[string]string{
-		"eventstore.enable": "true", "retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete",
-	}}
+	return client.EventStoreTopic(k.topic, 6)
 }
 
 func isPerson(id string) bool {
@@ -105,7 +103,7 @@ func (k *Keys) Marshal(ctx context.Context, stream string, v any) ([]byte, error
 			return err
 		}
 		key, nonce := current[person], k.nonce(plain)
-		c.envelope = &envelope{Person: person, Version: key.version, Key: key.id, Data: key.aead.Seal(nonce, nonce, plain, []byte(person))}
+		c.envelope = &envelope{Topic: k.topic, Person: person, Version: key.version, Key: key.id, Data: key.aead.Seal(nonce, nonce, plain, []byte(person))}
 		return nil
 	})
 	if err != nil {
@@ -163,13 +161,22 @@ func (k *Keys) decrypt(ctx context.Context, e *envelope) ([]byte, error) {
 
 // Forget erases a person's key and waits until it has left every node's disk; for progress see
 // Stream.AwaitErasure. This Keys stops decrypting the person's values at once, and all others within
-// CacheAge. If ctx ends during the wait, the erasure goes on, and another call resumes the wait.
+// CacheAge. If ctx ends during the wait, the erasure goes on, and AwaitForgotten resumes the wait.
+// Another Forget would also erase a key that the person has received since.
 func (k *Keys) Forget(ctx context.Context, person string, progress func(client.Erasure)) error {
 	if !isPerson(person) {
 		return ErrNoPerson
 	}
+	ring, err := k.read(ctx, person)
+	if err != nil {
+		return err
+	}
+	// A stream that was only truncated may hide events of any type.
+	if ring.foreign || ring.version >= 0 && ring.key == nil && !ring.erased {
+		return fmt.Errorf("%w, or use 'stela stream erase'", k.notKeys(person))
+	}
 	stream := k.stream(person)
-	_, err := stream.Erase(ctx, client.ExpectAny, client.End)
+	_, err = stream.Erase(ctx, client.ExpectAny, client.End)
 	k.mu.Lock()
 	k.forgets++
 	k.cache.Remove(person) // The key may be gone even after an error.
@@ -182,6 +189,27 @@ func (k *Keys) Forget(ctx context.Context, person string, progress func(client.E
 		return fmt.Errorf("forget %q: %w in topic %s; check the id and the topic", person, ErrUnknownPerson, k.topic)
 	case isDenied(err):
 		return classify(err)
+	}
+	return err
+}
+
+// AwaitForgotten waits for the erasure of an earlier Forget, and erases nothing. It returns an error
+// if the person then has a key, because some of their data is readable.
+func (k *Keys) AwaitForgotten(ctx context.Context, person string, progress func(client.Erasure)) error {
+	if !isPerson(person) {
+		return ErrNoPerson
+	}
+	if err := k.stream(person).AwaitErasure(ctx, progress); isDenied(err) {
+		return classify(err)
+	} else if err != nil {
+		return err
+	}
+	ring, err := k.read(ctx, person)
+	switch {
+	case ring.foreign:
+		return k.notKeys(person)
+	case ring.key != nil:
+		return fmt.Errorf("the earlier erasure is done, but %q has a newer key; forget the person again to erase the newer data too", person)
 	}
 	return err
 }

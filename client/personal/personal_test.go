@@ -193,7 +193,14 @@ func TestConcurrentCreation(t *testing.T) {
 func TestForgetDuringARead(t *testing.T) {
 	k := NewTestKeys()
 	data := encrypt(t, k, "ada", "mail")
-	k = hooked(k, func() error { return k.Forget(t.Context(), "ada", nil) })
+	forgetting := false
+	k = hooked(k, func() error {
+		if forgetting { // Forget reads the stream too.
+			return nil
+		}
+		forgetting = true
+		return k.Forget(t.Context(), "ada", nil)
+	})
 	wantMail(t, k, data, "mail", nil)
 	wantMail(t, k, data, "", ErrForgotten)
 }
@@ -219,4 +226,26 @@ func TestCacheIsBounded(t *testing.T) {
 		t.Error("the oldest person is still cached")
 	}
 	wantMail(t, k, data, "mail", nil)
+}
+
+func TestValueOfAnotherKeyTopicIsNotForgotten(t *testing.T) {
+	k, other := NewTestKeys(), NewTestKeys()
+	other.topic = "mistyped"
+	encrypt(t, k, "ada", "mail")
+	forget(t, k, "ada")
+	wantMail(t, k, encrypt(t, other, "ada", "mail"), "", ErrUnavailable)
+}
+
+func TestOtherStreamsAreLeftAlone(t *testing.T) {
+	k := NewTestKeys()
+	if _, err := k.stream("r6").Append(t.Context(), client.ExpectNone, client.Event{Type: "opened"}); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := k.Marshal(t.Context(), "", contact{"r6", Of("mail")}); err == nil {
+		t.Error("a key was appended")
+	}
+	err := k.Forget(t.Context(), "r6", nil)
+	if events, _ := k.stream("r6").All(t.Context()); err == nil || events[0].Type != "opened" {
+		t.Errorf("%v, %+v", err, events)
+	}
 }

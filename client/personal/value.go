@@ -8,6 +8,7 @@ import (
 	"io"
 	"log/slog"
 	"reflect"
+	"regexp"
 )
 
 var (
@@ -41,6 +42,7 @@ type content struct {
 
 // An envelope is the stored form of a value.
 type envelope struct {
+	Topic   string `json:"topic"` // the key topic; KeyTopics needs it to come first
 	Person  string `json:"person"`
 	Version int64  `json:"version"` // of the key's event in the person's stream
 	Key     string `json:"key"`     // the id of that event
@@ -143,4 +145,25 @@ func Reveal(v any) ([]byte, error) {
 		return nil, err
 	}
 	return json.Marshal(revealed)
+}
+
+// IsPlaintext reports whether none of the personal values in v is encrypted or forgotten.
+func IsPlaintext(v any) bool {
+	_, err := rewrite(v, "", func(c *content, _ string) error {
+		if c.envelope != nil || c.forgotten {
+			return ErrEncrypted
+		}
+		return nil
+	})
+	return err == nil
+}
+
+var envelopeStart = regexp.MustCompile(`\{"\$personal":\{"topic":"([\w.-]+)"`)
+
+// KeyTopics returns the key topic of each encrypted value in JSON that Keys.Marshal has written.
+func KeyTopics(data []byte) (topics []string) {
+	for _, match := range envelopeStart.FindAllSubmatch(data, -1) {
+		topics = append(topics, string(match[1]))
+	}
+	return topics
 }

@@ -16,9 +16,9 @@ import (
 // streamTruncate is both 'stream truncate' and 'stream erase'.
 type streamTruncate struct {
 	*globalFlags
-	erase, noWait  bool
-	before, expect string
-	timeout        time.Duration
+	erase, noWait, waitOnly bool
+	before, expect          string
+	timeout                 time.Duration
 }
 
 type truncatedStream struct {
@@ -49,11 +49,14 @@ func newStreamErase(g *globalFlags) *cobra.Command {
 which cannot be undone. Their key, ids, sources, types and tags stay.
 
 The command waits until all nodes are done, including nodes that are down. The
-erasure goes on if you interrupt the command; repeat it to resume the wait.`,
+erasure goes on if you interrupt the command. Resume the wait with --wait-only,
+because repeating --before end also erases the events appended since.`,
 		Example: `  stela stream erase ledger acct-1 --before end
-  stela stream erase ledger acct-1 --before 100 --no-wait`,
+  stela stream erase ledger acct-1 --before 100 --no-wait
+  stela stream erase ledger acct-1 --wait-only`,
 	})
 	cmd.Flags().BoolVar(&c.noWait, "no-wait", false, "print the status of the erasure instead of waiting for it")
+	cmd.Flags().BoolVar(&c.waitOnly, "wait-only", false, "erase nothing, and wait for the stream's newest erasure")
 	return cmd
 }
 
@@ -68,6 +71,9 @@ func (c *streamTruncate) complete(cmd *cobra.Command) *cobra.Command {
 }
 
 func (c *streamTruncate) run(ctx context.Context, topic, key string) error {
+	if c.waitOnly {
+		return c.resume(ctx, topic, key)
+	}
 	before, err := strconv.ParseInt(c.before, 10, 64)
 	if c.before == "end" {
 		before = client.End
@@ -103,16 +109,42 @@ func (c *streamTruncate) run(ctx context.Context, topic, key string) error {
 		t.Add(result.Start, result.Version)
 		return c.print(result, t)
 	}
-	if before == client.End {
-		before = result.Start
-	}
 	status, err := c.awaitErasure(ctx, stream)
 	if err != nil {
-		return command.WithHint(err, "the erasure goes on; to wait for it, repeat the command with --before %d", before)
+		return command.WithHint(err, "the erasure goes on; to wait for it, use --wait-only instead of --before")
 	}
 	t := &command.Table{Header: []string{"START", "VERSION", "ERASURE"}}
 	t.Add(result.Start, result.Version, status.String())
 	return c.print(truncatedStream{result, &status}, t)
+}
+
+// resume waits for an erasure that an earlier command has started.
+func (c *streamTruncate) resume(ctx context.Context, topic, key string) error {
+	if c.before != "" || c.expect != "any" || c.noWait {
+		return command.Usagef("--wait-only erases nothing; leave out --before, --expect and --no-wait")
+	}
+	cl, err := c.streamLibrary()
+	if err != nil {
+		return err
+	}
+	defer cl.Close()
+	// The erasure may take long, but a wrong address must fail soon.
+	limited, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	stream := cl.Stream(topic, key)
+	status, err := stream.Erasure(limited)
+	if err == nil {
+		status, err = c.awaitErasure(ctx, stream)
+	}
+	if errors.Is(err, client.ErrNoErasure) {
+		return command.WithHint(err, "start one with --before instead of --wait-only")
+	}
+	if err != nil {
+		return err
+	}
+	t := &command.Table{Header: []string{"BEFORE", "ERASURE"}}
+	t.Add(status.Before, status.String())
+	return c.print(status, t)
 }
 
 func (c *streamTruncate) awaitErasure(ctx context.Context, stream *client.Stream) (client.Erasure, error) {

@@ -35,5 +35,7 @@ func TestStreamTruncateAndErase(t *testing.T) {
 
 	want("stream erase t k --before end --no-wait", "1001 1001", 2)
 	want("stream erase t k --before end", "1001 1001 done", 2)
+	want("stream erase t k --wait-only", "1001 done", 2)
+	checkCommandFails(t, args("stream truncate t k --before 1002 -e 99"), "truncate t stream")
 	want("stream read t k", `"erase":true`, 2)
 }

@@ -31,11 +31,9 @@ func Command[S, C any](c *Entity[S], name string, handle func(d *Decider, s S, c
 		if err != nil {
 			return nil, err
 		}
-		if marking.Personal {
-			// The service would otherwise decrypt any value that a caller has copied from the log.
-			if _, err := personal.Reveal(command); errors.Is(err, personal.ErrEncrypted) {
-				return nil, errors.New("a personal field is encrypted: send its plaintext")
-			}
+		// The service would otherwise decrypt any value that a caller has copied from the log.
+		if marking.Personal && !personal.IsPlaintext(command) {
+			return nil, errors.New("a personal field is encrypted or forgotten: send its plaintext")
 		}
 		// Each run decodes its own copy, since a handler may change the command and run again.
 		return func(d *Decider, s S) error {

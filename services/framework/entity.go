@@ -126,9 +126,7 @@ func (c *Entity[S]) Definition() Definition {
 
 // Topics implements Component. The entity's topic is an event store without retention.
 func (c *Entity[S]) Topics() []client.Topic {
-	return []client.Topic{{Name: c.name, Partitions: entityPartitions, Configs: map[string]string{
-		"eventstore.enable": "true", "retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete",
-	}}}
+	return []client.Topic{client.EventStoreTopic(c.name, entityPartitions)}
 }
 
 // Get returns the state of a stream, and whether the stream has events.

@@ -52,11 +52,14 @@ func (d *Definition) endsStream(e *event.StoredEvent) bool {
 	return r.erased && e.Stream != "" && (e.Topic == d.Topic || d.Erase != nil)
 }
 
-func (c *Core) isErased(tx *state.Tx, topic, stream string) (erased bool) {
-	if c.anyErased.Load() {
-		_, erased = erasedStreams.Get(tx, topic, stream)
-	}
+// IsErased reports whether a stream is no longer folded because events of it were erased.
+func IsErased(tx *state.Tx, topic, stream string) bool {
+	_, erased := erasedStreams.Get(tx, topic, stream)
 	return erased
+}
+
+func (c *Core) isErased(tx *state.Tx, topic, stream string) bool {
+	return c.anyErased.Load() && IsErased(tx, topic, stream)
 }
 
 // erase ends a stream, and lets the definition remove its rows.

@@ -109,14 +109,18 @@ func TestPlaintextEventIsParkedWithoutItsValue(t *testing.T) {
 	type note struct{ Text personal.Value[string] }
 	m := NewReadModel[note]("copies")
 	Project(m, "notes", "written", nil, func(s *note, e note) { *s = e })
-	core, tx := foldNotes(t, m.Definition(), noteRecord("written", `{"Text":"secret"}`), noteRecord("written", `{"Text":"secret"`))
-	if core.countParked() != 2 {
+	core, tx := foldNotes(t, m.Definition(), noteRecord("written", `{"Text":"secret"}`), noteRecord("written", `{"Text":"secret"`),
+		noteRecord("undeclared", `{"Text":"secret"}`))
+	if core.countParked() != 3 {
 		t.Errorf("%d parked", core.countParked())
 	}
 	for p := range tx.Parked(state.ParkedEvents, state.Stream{Topic: "notes", Key: "s"}) {
 		if p.Value != nil || strings.Contains(p.Reason, "secret") {
 			t.Errorf("parked as %+v", p)
 		}
+	}
+	if _, err := core.Drop(func(p *state.Parked) bool { return recordOf(p).Type == "written" }); err != nil || core.countParked() != 0 {
+		t.Errorf("the undeclared event is not skipped: %v", err)
 	}
 	defer func() {
 		if message, _ := recover().(string); !strings.Contains(message, "field Text") {

@@ -125,6 +125,9 @@ func (c *commandLine) serve(ctx context.Context) error {
 	if err := c.awaitLog(ctx, log, logger); err != nil || ctx.Err() != nil {
 		return err
 	}
+	if err := c.checkKeyTopic(ctx, log, logger); err != nil {
+		return err
+	}
 	private.CheckDataDirectory(c.data, logger)
 	c.definition = c.definition.WithKeys(personal.NewKeys(log, c.keyTopic))
 	routes := newRoutes(c.component, c.definition)

@@ -31,6 +31,7 @@ type options struct {
 	certs, user, passwordFile, tokenFile, mechanism string
 
 	keyTopic, person string
+	waitOnly         bool
 
 	install bool
 	choice  ParkedChoice

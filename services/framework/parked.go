@@ -118,7 +118,7 @@ func (c *Core) replay(stream state.Stream) (total int, err error) {
 				e, err := c.decode(&r)
 				e.Version = p.Version
 				reason := parkReason(&e, err)
-				if p.Withheld {
+				if p.Withheld && !c.definition.sources.skips(&r) {
 					reason = withheldReason
 				}
 				if reason == "" {

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -198,10 +199,12 @@ func (s *Service) changeParked(r *web.Request, change func(*Core) (int, error)) 
 		return web.NewProblem(http.StatusServiceUnavailable, "%v", ErrNotReady).WithRetryAfter(1)
 	}
 	before := current.core.countParked()
+	var dropped atomic.Int64
 	finished := make(chan error, 1)
 	if !current.background.start(func() {
 		for {
 			changed, err := change(current.core)
+			dropped.Add(int64(changed))
 			if err == nil {
 				current.folded.advance(nil) // wakes goroutines that wait for the state
 				current.releaseParked(current.queues.ctx)
@@ -224,5 +227,6 @@ func (s *Service) changeParked(r *web.Request, change func(*Core) (int, error)) 
 	case <-ctx.Done(): // it continues in the background
 	}
 	left := current.core.countParked()
-	return r.JSON(http.StatusOK, ParkedChange{Changed: max(0, before-left), Left: left})
+	// The records that a drop releases are applied, so they do not count as dropped.
+	return r.JSON(http.StatusOK, ParkedChange{Changed: cmp.Or(dropped.Load(), max(0, before-left)), Left: left})
 }

@@ -66,9 +66,11 @@ func (p *personalTypes) exposes(r *client.Record) bool {
 }
 
 // newParked returns the parked form of a record, without a value that exposes personal data.
+// Nothing says which fields of an undeclared type are personal, so its value is left out too.
 func (c *Core) newParked(r *client.Record, version int64, reason string) state.Parked {
 	p := state.NewParked(r, version, reason)
-	if p.Withheld = c.definition.personal.exposes(r); p.Withheld {
+	d := &c.definition
+	if p.Withheld = d.personal.exposes(r) || d.personal.used && d.sources.skips(r); p.Withheld {
 		p.Value = nil
 	}
 	return p
@@ -80,7 +82,7 @@ const withheldReason = "its value is not kept, since it may have personal data i
 // parkedRecord returns the record of a parked input, from the log if its value was withheld.
 func (s *session) parkedRecord(ctx context.Context, p *state.Parked) (client.Record, error) {
 	r := p.Record()
-	if !p.Withheld {
+	if !p.Withheld || s.definition.sources.skips(&r) {
 		return r, nil
 	}
 	from, to, found := client.Offsets{}, client.Offsets{}, false

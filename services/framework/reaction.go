@@ -40,6 +40,12 @@ type sources map[string]map[string]func(key string, data []byte) (routed, error)
 
 func (s sources) topics() []string { return slices.Sorted(maps.Keys(s)) }
 
+// skips reports whether a record is in one of the topics and has a type that is not declared.
+func (s sources) skips(r *client.Record) bool {
+	eventType, _ := r.Header(event.HeaderType)
+	return s[r.Topic] != nil && s[r.Topic][string(eventType)] == nil
+}
+
 // A routed event is an event of another topic with the stream or row that it concerns, "" for none.
 type routed struct {
 	named

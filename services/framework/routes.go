@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"time"
@@ -120,6 +121,8 @@ func commandProblem(err error) error {
 		return &web.Problem{Type: parkedProblem, Status: http.StatusServiceUnavailable, Title: "the stream is parked", Detail: ErrParked.Error()}
 	case errors.Is(err, errRejected), errors.Is(err, personal.ErrNoPerson):
 		return web.NewProblem(http.StatusUnprocessableEntity, "%v", err)
+	case errors.Is(err, personal.ErrUnavailable) && errors.Is(err, context.DeadlineExceeded):
+		return keyProblem(fmt.Errorf("%w; the command may still take effect, so restore the topic and retry with the same Idempotency-Key", err))
 	case errors.Is(err, ErrNotReady), errors.Is(err, errTopicRecreated), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return web.NewProblem(http.StatusServiceUnavailable, "the command may or may not take effect (%v); retry with the same Idempotency-Key", err).WithRetryAfter(1)
 	}
@@ -157,7 +160,7 @@ func (a *routes) get(r *web.Request) error {
 	var found, erased bool
 	err = a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
 		if value, found = a.component.State(tx, stream); !found {
-			_, erased = erasedStreams.Get(tx, a.definition.Topic, stream)
+			erased = IsErased(tx, a.definition.Topic, stream)
 		}
 		return tx.Folded().Includes(target), nil
 	})

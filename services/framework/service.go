@@ -238,7 +238,11 @@ func (s *Service) Command(ctx context.Context, in event.StoredEvent) (Result, er
 	if current == nil {
 		return Result{}, ErrNotReady
 	}
-	return current.decideExternal(ctx, s.definition.Stream(in), in)
+	result, err := current.decideExternal(ctx, s.definition.Stream(in), in)
+	if errors.Is(err, context.DeadlineExceeded) && current.keyFailure.Load() != nil {
+		err = fmt.Errorf("%w: the key topic %s does not exist: %w", personal.ErrUnavailable, s.definition.keys.Topic().Name, err)
+	}
+	return result, err
 }
 
 // Await returns when isDone does. It calls isDone again whenever something was folded.

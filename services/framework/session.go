@@ -56,6 +56,8 @@ type session struct {
 
 	topicIDs sync.Map // the id that each topic had when the session began to read it
 
+	keyFailure atomic.Pointer[error] // set while a decision is retried for want of the key topic
+
 	unsynced atomic.Int64 // records folded since the last sync; written by fold and sync
 
 	failOnce sync.Once // for cancel with a cause

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -115,6 +116,7 @@ func (s *session) decide(ctx context.Context, stream string, tasks []task) {
 	if tasks = s.parkBehind(stream, tasks); len(tasks) == 0 {
 		return
 	}
+	var keyFailure *error
 	results, err := s.decideOnce(ctx, stream, tasks)
 	for ; ctx.Err() == nil; results, err = s.decideOnce(ctx, stream, tasks) {
 		if errors.Is(err, errConflict) {
@@ -124,11 +126,16 @@ func (s *session) decide(ctx context.Context, stream string, tasks []task) {
 		if !isRetriable(err) {
 			break
 		}
+		if errors.Is(err, personal.ErrUnavailable) {
+			keyFailure = new(err)
+			s.keyFailure.Store(keyFailure)
+		}
 		s.logger.Warn("append not accepted yet, retrying", "service", s.definition.Name, "error", err)
 		if sleep(ctx, retryBackoff) != nil {
 			break
 		}
 	}
+	s.keyFailure.CompareAndSwap(keyFailure, nil)
 	if errors.Is(err, ErrParked) { // since decide started
 		s.decide(ctx, stream, tasks)
 		return

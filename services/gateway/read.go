@@ -159,7 +159,15 @@ func (g *Gateway) readStream(ctx context.Context, topic, key string) ([]event.St
 	if err != nil {
 		return nil, err
 	}
+	if topic == event.OrderEvents && slices.ContainsFunc(all, isErasure) {
+		return nil, query.ErasedProblem(key)
+	}
 	return decode(topic, key, all), nil
+}
+
+func isErasure(e client.Event) bool {
+	marker, ok := e.Truncation()
+	return ok && marker.Erase && marker.Before > 0
 }
 
 // decode decodes events. One that cannot be decoded is returned with its type and the raw value.

@@ -204,6 +204,9 @@ func (g *Gateway) checkExistingOrder(ctx context.Context, submitted event.OrderS
 	if err != nil {
 		return err
 	}
+	if slices.ContainsFunc(events, isErasure) {
+		return query.ErasedProblem(submitted.OrderID)
+	}
 	for _, e := range decode(event.OrderEvents, submitted.OrderID, events) {
 		if _, ok := e.Data.(event.OrderPlaced); !ok {
 			continue
@@ -224,6 +227,9 @@ func matchIdempotentOrder(ctx context.Context, stream *client.Stream, submitted 
 	events, _, err := stream.Read(ctx, client.ReadRequest{Limit: 1})
 	if err != nil {
 		return "", err
+	}
+	if slices.ContainsFunc(events, isErasure) {
+		return "", query.ErasedProblem(submitted.OrderID)
 	}
 	var first event.OrderSubmitted
 	if len(events) == 0 || json.Unmarshal(events[0].Data, &first) != nil || first.RequestHash != submitted.RequestHash {

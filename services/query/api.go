@@ -86,24 +86,32 @@ func (a *api) get(r *web.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), time.Duration(seconds)*time.Second)
 	defer cancel()
 	var d Document
-	var found, fresh bool
+	var found, fresh, erased bool
 	err = a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
 		fresh = token.Offset < 0 || tx.Folded().Offset(token.Topic, token.Partition) > token.Offset
 		d, found = documents.Get(tx, id)
 		waits := until != "" && (!found || d.Status() != until && !IsFinal(d.Status()))
-		return fresh && !waits, tx.Err()
+		erased = framework.IsErased(tx, event.OrderEvents, id)
+		return erased || fresh && !waits, tx.Err()
 	})
 	switch {
 	case errors.Is(err, framework.ErrNotReady), errors.Is(err, context.Canceled), err != nil && !fresh:
 		return web.NewProblem(http.StatusServiceUnavailable, "the read model has not processed this order yet").WithRetryAfter(1)
 	case err != nil && !errors.Is(err, context.DeadlineExceeded):
 		return err
+	case erased:
+		return ErasedProblem(id)
 	case !found:
 		return web.NewProblem(http.StatusNotFound, "no such order: %q", id)
 	}
 	view := d.View(id, a.now())
 	r.SetHeader("ETag", `"`+strconv.FormatInt(view.Version, 10)+"-"+view.Status+`"`)
 	return r.JSON(http.StatusOK, view)
+}
+
+// ErasedProblem is the response about an order whose events were erased.
+func ErasedProblem(id string) error {
+	return web.NewProblem(http.StatusGone, "order %q was erased", id)
 }
 
 // positions responds with the positions of an order's events in other streams, when the view has reached the requested
