@@ -27,6 +27,7 @@ func TestRollingUpgrade(t *testing.T) {
 	n := newNodes(t, 3)
 	n.startAll(old)
 	l := n.load()
+	person := n.storeSecret()
 	l.goOn()
 	replace := func(node int, programs string) {
 		t.Helper()
@@ -42,6 +43,7 @@ func TestRollingUpgrade(t *testing.T) {
 			t.Errorf("node %d is at feature level %d with a node of the old release, %v", node, level, err)
 		}
 	}
+	n.checkEventStoreWaits(person)
 	replace(2, old)
 	replace(2, built)
 	replace(3, built)
@@ -53,6 +55,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return nil
 	})
+	n.eraseSecret(person)
 	l.goOn()
 	replace(1, built) // By now all clients have used the new release.
 	l.check()
