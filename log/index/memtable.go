@@ -15,6 +15,7 @@ type memtable struct {
 	rows     map[string]*memtableRow
 	runs     map[record.Partition][]Run // ascending; append-only
 	versions map[string]*memtableStream // by streamPrefix
+	streams  []string                   // the keys of versions, which are much faster to pass over than the map
 	tags     Postings
 	number   uint64 // of all that were active
 	bytes    int64  // estimated memory
@@ -97,7 +98,8 @@ func (m *memtable) addVersion(prefix []byte, version int64, v memtableVersion) b
 	if stream == nil {
 		stream = &memtableStream{first: version}
 		stream.versions = stream.inline[:0]
-		m.versions[string(prefix)] = stream
+		key := string(prefix)
+		m.versions[key], m.streams = stream, append(m.streams, key)
 		m.bytes += int64(len(prefix)) + streamMemory
 	}
 	if version != stream.first+int64(len(stream.versions)) {
@@ -132,10 +134,7 @@ func (m *memtable) write(to *pebble.Batch) error {
 		w.runs(m.runs[partition])
 	}
 	w.tags(&m.tags)
-	keys = keys[:0]
-	for key := range m.versions {
-		keys = append(keys, key)
-	}
+	keys = append(keys[:0], m.streams...)
 	slices.Sort(keys)
 	for _, key := range keys {
 		w.versions([]byte(key), m.versions[key])

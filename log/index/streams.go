@@ -25,7 +25,7 @@ type Stream struct {
 // Streams returns up to limit streams of a partition whose keys start with prefix, ordered by key
 // length and then by key. Unless after is nil, it starts behind that key, which need not exist.
 //
-// It seeks twice per result and per key length, and passes once over the memtables, whose size is
+// It seeks at most twice per result and key length, and passes once over the memtables, whose size is
 // bounded. Its time therefore does not grow with the number of streams or versions.
 func (ix *Index) Streams(partition record.Partition, prefix string, after *string, limit int) ([]Stream, error) {
 	start := partitionPrefix(kindVersion, partition)
@@ -63,11 +63,12 @@ func (m *memtables) streams(start, end, prefix string, limit int) []Stream {
 		if l == nil {
 			continue
 		}
-		for row, stream := range l.versions {
+		for _, row := range l.streams {
 			key := row[streamKeyAt:]
-			if row < start || row >= end || !strings.HasPrefix(key, prefix) || last != nil && compareKeys(key, *last) > 0 {
+			if !strings.HasPrefix(key, prefix) || row < start || row >= end || last != nil && compareKeys(key, *last) > 0 {
 				continue
 			}
+			stream := l.versions[row]
 			found = append(found, Stream{Key: key, Version: stream.first + int64(len(stream.versions)) - 1})
 			if len(found) > 2*limit {
 				if found = firstStreams(found, limit); len(found) == limit && limit > 0 {
@@ -86,7 +87,7 @@ func (ix *Index) storedStreams(start, end, prefix []byte, limit int) (found []St
 		return nil, fmt.Errorf("read index: %w", err)
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
-	for next := start; len(found) < limit && it.SeekGE(next); {
+	for it.First(); len(found) < limit && it.Valid(); {
 		row, err := parseVersion(it.Key(), it.Value())
 		if err != nil {
 			return nil, err
@@ -97,17 +98,31 @@ func (ix *Index) storedStreams(start, end, prefix []byte, limit int) (found []St
 			if length == len(row.Key) && bytes.Compare(row.Key, prefix) > 0 {
 				length++
 			}
-			next = append(order.AppendUint32(partitionPrefix(kindVersion, row.Partition), uint32(length)), prefix...)
+			it.SeekGE(append(order.AppendUint32(partitionPrefix(kindVersion, row.Partition), uint32(length)), prefix...))
 			continue
 		}
-		next = prefixEnd(streamPrefix(row.Partition, row.Key))
-		if !it.SeekLT(next) {
-			break
-		}
-		if row, err = parseVersion(it.Key(), it.Value()); err != nil {
+		version, err := passStream(it, streamPrefix(row.Partition, row.Key))
+		if err != nil {
 			return nil, err
 		}
-		found = append(found, Stream{Key: string(row.Key), Version: row.Version})
+		found = append(found, Stream{Key: string(row.Key), Version: version})
 	}
 	return found, it.Error()
+}
+
+// passStream moves from a stream's first row to the row after its last, and returns its newest
+// version. It steps through a short stream, because a seek has to position every level of the index.
+func passStream(it *pebble.Iterator, prefix []byte) (version int64, _ error) {
+	const maxSteps = 16
+	for step := 0; it.Valid() && bytes.HasPrefix(it.Key(), prefix); step++ {
+		if step == maxSteps && !it.SeekLT(prefixEnd(prefix)) {
+			break
+		}
+		if len(it.Key()) != len(prefix)+8 {
+			return 0, corrupt(it.Key(), nil)
+		}
+		version = int64(order.Uint64(it.Key()[len(prefix):]))
+		it.Next()
+	}
+	return version, it.Error()
 }

@@ -28,7 +28,8 @@ func TestStreamsMatchModel(t *testing.T) {
 				}
 			}
 			commit(t, x, func(b *index.Batch) {
-				for _, key := range rapid.SliceOfN(keys, 0, 30).Draw(rt, "keys") {
+				versions := rapid.SampledFrom([]int{1, 16, 40}).Draw(rt, "versions") // Long streams take a seek.
+				for _, key := range slices.Repeat(rapid.SliceOfN(keys, 0, 30).Draw(rt, "keys"), versions) {
 					for _, partition := range []record.Partition{254, 255, 256} {
 						b.PutVersion(1, index.StreamVersion{Partition: partition, Key: []byte(key), Version: counts[key]})
 					}
