@@ -33,17 +33,20 @@ type ConflictError struct {
 	Expected Expected
 	Actual   int64   // the stream's current version; -1 if it has no events
 	Unseen   []Event // the first events after the expected version; see Config.WithoutUnseen
-
-	truncation bool // the request was a truncation and not an append
 }
 
-func (e *ConflictError) Error() string {
-	action := "append to"
-	if e.truncation {
-		action = "truncate"
-	}
-	return fmt.Sprintf("%s %s stream %q: expected version %s, it is at %d", action, e.Topic, e.Key, e.Expected, e.Actual)
+func (e *ConflictError) Error() string { return "append to " + e.describe() }
+
+func (e *ConflictError) describe() string {
+	return fmt.Sprintf("%s stream %q: expected version %s, it is at %d", e.Topic, e.Key, e.Expected, e.Actual)
 }
+
+// A truncateConflict is the ConflictError of a truncation.
+type truncateConflict struct{ conflict *ConflictError }
+
+func (e truncateConflict) Error() string { return "truncate " + e.conflict.describe() }
+
+func (e truncateConflict) Unwrap() error { return e.conflict }
 
 // A TruncatedError says that a read asked for events below the start of a truncated stream.
 type TruncatedError struct {

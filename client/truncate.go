@@ -24,7 +24,7 @@ type TruncateResult struct {
 // Truncate hides the events below a version from reads of the stream, and appends an event of type
 // TruncatedType. Readers of the whole topic still see the hidden events; see Erase. It needs Delete
 // on the topic, and with End also Read. Repeating it appends nothing. If the stream does not meet
-// the condition, the error is a *ConflictError.
+// the condition, the error wraps a *ConflictError.
 func (s *Stream) Truncate(ctx context.Context, expected Expected, before int64) (TruncateResult, error) {
 	return s.truncate(ctx, expected, before, "")
 }
@@ -45,8 +45,7 @@ func (s *Stream) truncate(ctx context.Context, expected Expected, before int64, 
 	got, err := s.request(ctx, http.MethodDelete, "?before="+strconv.FormatInt(before, 10)+options, expected)
 	if got.status == http.StatusConflict {
 		if conflict, ok := errors.AsType[*ConflictError](s.parseConflict(expected, got)); ok {
-			conflict.truncation = true
-			return result, conflict
+			return result, truncateConflict{conflict}
 		}
 	}
 	if err == nil {

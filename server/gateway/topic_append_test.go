@@ -165,7 +165,7 @@ func TestInvalidAtomicAppends(t *testing.T) {
 		n.createTagged()
 		good := tagged("1", "a", "t", "")
 		for _, test := range [][2]string{
-			{`"conditon":{}`, "may have only events"},
+			{`"conditions":{}`, "may have only events"},
 			{`"condition":{}`, "needs the member failIfEventsMatch"},
 			{`"expected":{"a":1},"expected":{}`, "twice"},
 			{`"expected":{"a":1,"a":"any"}`, "twice"},
