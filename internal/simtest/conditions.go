@@ -17,9 +17,15 @@ const (
 	// types and streams, but has ownTag to itself.
 	sharedTags = 4
 	ownTag     = "own"
-	// rejected stands for the offset of a decision whose condition failed.
-	rejected = -1
 )
+
+// A verdict is the response to a decision.
+type verdict struct {
+	tag      string
+	after    int64 // the position of its condition
+	offset   int64 // of the decision or, if it was rejected, of the event that the response blamed
+	rejected bool
+}
 
 func decisionsAbout(tag string) client.Query {
 	return client.Query{{Types: []string{"decided"}, Tags: []string{"common", tag}}}
@@ -67,11 +73,12 @@ func (w *Workload) decideOnce(ctx context.Context, c *client.Client, id, tag str
 	request := client.TopicAppend{Events: []client.TopicEvent{{Key: "decisions", Event: decision}, {Key: "notes", Event: note}}, Condition: condition}
 	_ = retryCall(ctx, func(ctx context.Context) error { // The outcome stays unknown only if ctx ends.
 		result, err := c.Append(ctx, taggedTopic, request)
-		if _, failed := errors.AsType[*client.ConditionError](err); failed {
-			result.FirstOffset, err = rejected, nil
+		conflict, rejected := errors.AsType[*client.ConditionError](err)
+		if rejected {
+			result.FirstOffset, err = conflict.Position-1, nil
 		}
 		if err == nil {
-			w.history.decided(id, tag, result.FirstOffset)
+			w.history.decided(id, verdict{tag, condition.AfterPosition, result.FirstOffset, rejected})
 		}
 		return err
 	})
@@ -86,12 +93,12 @@ func retryCall(ctx context.Context, call func(context.Context) error) error {
 	})
 }
 
-func (h *History) decided(id, tag string, offset int64) {
+func (h *History) decided(id string, v verdict) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.decisions[id] = offset; offset != rejected {
+	if h.decisions[id] = v; !v.rejected {
 		h.appends++
-	} else if tag == ownTag {
+	} else if v.tag == ownTag {
 		h.violate("decision %s conflicted with unrelated writers", id)
 	}
 }
@@ -121,7 +128,7 @@ func (w *Workload) readDecisions(ctx context.Context, final *Final) error {
 
 // checkDecisions evaluates the condition of each stored decision again. The caller holds mu.
 func (h *History) checkDecisions(events []client.TopicEvent) {
-	newest, stored := map[string]int64{}, map[string]int64{}
+	newest, stored, tagAt := map[string]int64{}, map[string]int64{}, map[int64]string{}
 	for pair := range slices.Chunk(events, 2) {
 		e := &pair[0]
 		if _, twice := stored[e.ID]; twice || pair[len(pair)-1].ID != e.ID+"-note" {
@@ -131,14 +138,16 @@ func (h *History) checkDecisions(events []client.TopicEvent) {
 		if string(e.Data) != fmt.Sprint(newest[tag]) {
 			h.violate("decision %s knew position %s and was committed after a conflicting one at %d", e.ID, e.Data, newest[tag])
 		}
-		newest[tag], stored[e.ID] = e.Offset+1, e.Offset
+		newest[tag], stored[e.ID], tagAt[e.Offset] = e.Offset+1, e.Offset, tag
 	}
-	for id, want := range h.decisions {
-		switch got, ok := stored[id]; {
-		case want == rejected && ok:
+	for id, v := range h.decisions {
+		switch offset, ok := stored[id]; {
+		case v.rejected && ok:
 			h.violate("decision %s was rejected and is stored", id)
-		case want != rejected && (!ok || got != want):
-			h.violate("LOST: decision %s was acknowledged at offset %d", id, want)
+		case v.rejected && (tagAt[v.offset] != v.tag || v.offset < v.after):
+			h.violate("decision %s conflicted with the unrelated event at offset %d", id, v.offset)
+		case !v.rejected && (!ok || offset != v.offset):
+			h.violate("LOST: decision %s was acknowledged at offset %d", id, v.offset)
 		}
 	}
 }

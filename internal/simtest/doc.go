@@ -21,8 +21,8 @@
 //   - each version of a stream has one event, acknowledged conditional appends have kept their versions, and
 //     there are no gaps;
 //   - a subscriber of the topic and one of a stream have seen each event once and in order (subscriber.go);
-//   - no two appends with conflicting conditions are both stored, a writer with a tag of its own was never
-//     rejected, and appends to several streams are stored whole and once (conditions.go);
+//   - no two appends with conflicting conditions are both stored, none was rejected because of an
+//     unrelated event, and appends to several streams are stored whole and once (conditions.go);
 //   - erased data is on no disk once its erasure is done, and no later fault brings it back (erasure.go);
 //   - topics that were converted to event stores during the faults have every acknowledged record
 //     in its stream, once and in order (converted.go);

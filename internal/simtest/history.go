@@ -31,7 +31,7 @@ type History struct {
 	keys          map[string]*keyHistory    // of the compacted topic
 	transfers     map[string]transfer       // transactions, by their value
 	seenTransfers map[transferCopy]bool
-	decisions     map[string]int64 // by ID: the acknowledged offset, or rejected
+	decisions     map[string]verdict // by ID
 	violations    []string
 	acks          int
 	reads         int
@@ -43,7 +43,7 @@ func NewHistory() *History {
 	return &History{
 		start: time.Now(), acked: map[recordPosition]string{}, seen: map[recordPosition]string{}, next: map[string]int64{},
 		committed: map[string]int64{}, appended: map[string]string{}, keys: map[string]*keyHistory{},
-		transfers: map[string]transfer{}, seenTransfers: map[transferCopy]bool{}, decisions: map[string]int64{},
+		transfers: map[string]transfer{}, seenTransfers: map[transferCopy]bool{}, decisions: map[string]verdict{},
 	}
 }
 
