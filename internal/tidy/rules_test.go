@@ -91,6 +91,7 @@ var homes = map[string][]string{
 	"github.com/hashicorp/go-hclog":           {"replication"},
 	"github.com/cockroachdb/pebble/v2":        {"log/index", "services/state"},
 	"github.com/cockroachdb/pebble/v2/vfs":    {"log", "services/state", "services/framework/frameworktest", "internal/crashdisk", "internal/directdisk", "internal/fsync", "internal/fulldisk", "internal/privatefs", "internal/simtest", "internal/testcluster"},
+	"github.com/goccy/go-json":                {"internal/fastjson"},
 	"github.com/valyala/fasthttp":             {"internal/httpserver", "server/gateway", "services/web"},
 	"github.com/klauspost/compress":           {"log/record"},
 	"github.com/pierrec/lz4/v4":               {"log/record"},

@@ -1,8 +1,9 @@
 package event
 
 import (
-	"encoding/json"
 	"fmt"
+
+	"github.com/stela-db/stela/internal/fastjson"
 )
 
 // EventType implements Event.
@@ -147,7 +148,7 @@ func JSON[E Event](data []byte) (Event, error) { return decode[E](data) }
 
 func decode[E Event](data []byte) (Event, error) {
 	var e E
-	if err := json.Unmarshal(data, &e); err != nil {
+	if err := fastjson.Unmarshal(data, &e); err != nil {
 		return nil, fmt.Errorf("parse %s: %w", e.EventType(), err)
 	}
 	return e, nil

@@ -50,19 +50,18 @@ func (c *Core) rememberCause(tx *state.Tx, r *client.Record, e *event.StoredEven
 	tx.PutCause(state.Cause{Stream: e.Stream, ID: e.Causation, Origin: string(origin)}, e.Time)
 }
 
-// advanceCauses records that the causes are complete up to the new checkpoints, in each partition
-// in which they were complete up to the old one. In other partitions the hole stays visible.
-func (c *Core) advanceCauses(tx *state.Tx, before, after client.Offsets) {
-	topic := c.definition.Topic
-	if len(after[topic]) == 0 {
-		return
+// advanceCausesOf records that a partition's causes are complete up to its new checkpoint, if they
+// were complete up to the old one. Otherwise the hole stays visible.
+func (c *Core) advanceCausesOf(tx *state.Tx, partition int32, before, after int64) {
+	if at := tx.CausesCompleteAt(c.definition.Topic, partition); at >= before && at < after {
+		tx.SetCausesComplete(c.definition.Topic, partition, after)
 	}
-	complete := tx.CausesComplete()
-	for i, next := range after[topic] {
-		partition := int32(i)
-		if at := complete.Offset(topic, partition); at >= before.Offset(topic, partition) && at < next {
-			tx.SetCausesComplete(topic, partition, next)
-		}
+}
+
+// completeCauses records that the causes are complete up to the offsets.
+func (c *Core) completeCauses(tx *state.Tx, offsets client.Offsets) {
+	for partition, next := range offsets[c.definition.Topic] {
+		c.advanceCausesOf(tx, int32(partition), 0, next)
 	}
 }
 
@@ -92,7 +91,7 @@ func (c *Core) RecoverCauses(ctx context.Context, source Source) error {
 		return err
 	}})
 	if err == nil {
-		c.advanceCauses(tx, nil, to)
+		c.completeCauses(tx, to)
 		err = tx.Commit()
 	}
 	if err != nil {
@@ -128,7 +127,7 @@ func (s *session) skipRemovedCauses(ctx context.Context) error {
 		return err
 	}
 	tx := s.core.database.Begin()
-	s.core.advanceCauses(tx, nil, start)
+	s.core.completeCauses(tx, start)
 	return tx.Commit()
 }
 

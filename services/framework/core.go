@@ -26,6 +26,7 @@ type Core struct {
 	definition Definition
 	database   *state.Database
 	decoders   map[string]event.Decoder
+	openErr    error // from NewCore; every fold and decision fails with it
 
 	foldMu       sync.Mutex   // guards writes of the domain rows, checkpoints and parked events
 	parkedEvents atomic.Int64 // number of parked events; written while holding foldMu
@@ -38,12 +39,13 @@ type Core struct {
 	twice parkedTwice
 }
 
-// NewCore returns a core on a database.
+// NewCore returns a core on a database, which it resets if it has another StateVersion.
 func NewCore(definition Definition, database *state.Database) *Core {
 	c := &Core{definition: definition, database: database, decoders: map[string]event.Decoder{}}
 	for _, topic := range slices.Concat(definition.foldedTopics(), definition.Inputs) {
 		c.decoders[topic], _ = definition.decoder(topic)
 	}
+	c.openErr = database.SetVersion(definition.StateVersion)
 	tx := database.Begin()
 	defer tx.Discard() // the next transaction reports the error again
 	c.parkedEvents.Store(tx.CountParked(state.ParkedEvents))
@@ -59,119 +61,6 @@ func NewCore(definition Definition, database *state.Database) *Core {
 
 // Database returns the core's database.
 func (c *Core) Database() *state.Database { return c.database }
-
-// Fold folds records of the folded topics, in order per partition, and updates the checkpoints in the same transaction.
-// It skips records below the checkpoint. A record that cannot be folded is parked, as are later ones of its stream.
-func (c *Core) Fold(records []client.Record) error {
-	c.foldMu.Lock()
-	defer c.foldMu.Unlock()
-	for len(records) > 0 {
-		done, err := c.foldSome(records)
-		if err != nil {
-			return fmt.Errorf("%s: fold: %w", c.definition.Name, err)
-		}
-		records = records[done:]
-	}
-	return nil
-}
-
-// foldSome folds records in one transaction and returns how many. If one fails, which may have written some of its
-// rows, it folds the ones before it again and parks the failed one.
-func (c *Core) foldSome(records []client.Record) (int, error) {
-	var foldErr error // why the last of records cannot be folded
-	for {
-		tx := c.database.Begin()
-		folded, newlyParked := tx.Folded(), int64(0)
-		before := folded.Clone()
-		var cause error
-		for i := range records {
-			r := &records[i]
-			if r.Offset < folded.Offset(r.Topic, r.Partition) {
-				continue
-			}
-			reason := ""
-			if i == len(records)-1 && foldErr != nil {
-				reason = foldErr.Error()
-			}
-			var parked int64
-			if parked, cause = c.foldOne(tx, r, reason, c.parkedEvents.Load()+newlyParked > 0); cause != nil {
-				records, foldErr = records[:i+1], cause
-				break
-			}
-			newlyParked += parked
-			folded.Set(r.Topic, r.Partition, r.Offset+1)
-			tx.SetFolded(r.Topic, r.Partition, r.Offset+1)
-		}
-		if cause != nil {
-			tx.Discard()
-			continue
-		}
-		c.advanceCauses(tx, before, folded)
-		if c.parkedEvents.Load()+newlyParked > 0 {
-			tx.SetParkedOffsets()
-		}
-		err := tx.Commit()
-		if err == nil {
-			c.count(&c.parkedEvents, newlyParked)
-		}
-		return len(records), err
-	}
-}
-
-// foldOne folds a record, or parks it, for the given reason or because its stream is parked. It
-// returns the change in the number of parked events. An error is from Fold.
-func (c *Core) foldOne(tx *state.Tx, r *client.Record, reason string, anyParked bool) (parked int64, err error) {
-	e, err := c.decode(r)
-	e.Version = -1
-	if e.Stream != "" {
-		e.Version = c.version(tx, r.Topic, e.Stream) + 1
-		versions.Put(tx, e.Version, r.Topic, e.Stream)
-	}
-	c.rememberCause(tx, r, &e)
-	stream := streamOf(r)
-	switch {
-	case e.Foreign:
-		c.countForeignEvent(tx, r)
-		return 0, nil
-	case c.dropped.Load() && tx.IsDropped(positionOf(r)):
-		return 0, nil
-	case reason != "":
-	case c.definition.endsStream(&e):
-		return -unparkAll(tx, stream), c.apply(tx, e)
-	case isRemoval(&e), c.isErased(tx, r.Topic, e.Stream):
-		return 0, nil
-	case anyParked && tx.IsParked(state.ParkedEvents, stream):
-	case parkReason(&e, err) != "":
-		reason = parkReason(&e, err)
-	default:
-		return 0, c.apply(tx, e)
-	}
-	tx.Park(state.ParkedEvents, stream, c.newParked(r, e.Version, reason))
-	return 1, nil
-}
-
-// apply calls the definition's Fold or Erase. An error is caused by the event.
-func (c *Core) apply(tx *state.Tx, e event.StoredEvent) (err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = fmt.Errorf("fold of %s panicked: %v", e.Type, cause)
-		}
-	}()
-	switch {
-	case c.isErased(tx, e.Topic, e.Stream):
-	case c.definition.endsStream(&e):
-		c.erase(tx, e.Topic, e.Stream)
-	case !isRemoval(&e):
-		err = c.definition.Fold(tx, e)
-	}
-	if err != nil {
-		return fmt.Errorf("%s: %w: %w", e.Type, ErrFold, err)
-	}
-	if err := tx.Err(); errors.Is(err, state.ErrRow) {
-		return err
-	}
-	return nil
-}
 
 func (c *Core) version(tx *state.Tx, topic, stream string) int64 {
 	version, found := versions.Get(tx, topic, stream)
@@ -221,6 +110,9 @@ func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, erro
 
 // decide is Decide with a context, which ends the wait for the keys of personal data.
 func (c *Core) decide(ctx context.Context, stream string, inputs []Input, now time.Time) (Draft, error) {
+	if c.openErr != nil {
+		return Draft{}, c.openErr
+	}
 	tx := c.database.Begin()
 	defer tx.Discard()
 	if c.parkedEvents.Load() > 0 && tx.IsParked(state.ParkedEvents, state.Stream{Topic: c.definition.Topic, Key: stream}) {
@@ -271,7 +163,9 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []Input, now ti
 			}
 		}
 	}
-	if err := tx.Err(); err != nil {
+	if err := tx.EncodeRows(); errors.Is(err, state.ErrRow) {
+		return Draft{}, fmt.Errorf("%s: %w: %w", c.definition.Name, errUndecidable, err)
+	} else if err != nil {
 		return Draft{}, fmt.Errorf("%s: decide: %w", c.definition.Name, err)
 	}
 	draft.Asides = draft.Rejected

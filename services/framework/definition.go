@@ -44,6 +44,12 @@ type Definition struct {
 	// gets no later event of that stream. Without Erase the rows stay until the state is deleted, and
 	// differ from those of a rebuild. See also RefusalErased.
 	Erase func(tx *state.Tx, topic, stream string)
+	// StateVersion is raised when Fold writes other rows than before. A service whose database has
+	// another version folds its topics again from the start.
+	StateVersion int
+	// Partitioned are those of the folded topics in which events of different streams never touch
+	// the same row. Their partitions are folded in parallel.
+	Partitioned []string
 
 	sources   sources // the topics of On and Project, which need no Decoders
 	hasTimers bool

@@ -1,12 +1,12 @@
 package framework
 
 import (
-	"encoding/json"
 	"fmt"
 	"slices"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
 )
 
@@ -60,7 +60,7 @@ const timeFormat = "2006-01-02T15:04:05.999999999Z07:00"
 
 // Encode returns the client's form of an event: ID, Type, Source, Stream, Time, causes and Data of e.
 func Encode(e *event.StoredEvent) (client.Event, error) {
-	data, err := json.Marshal(e.Data)
+	data, err := fastjson.Marshal(e.Data)
 	if err != nil {
 		return client.Event{}, fmt.Errorf("encode %s: %w", e.Type, err)
 	}

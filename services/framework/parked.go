@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -122,7 +123,7 @@ func (c *Core) replay(stream state.Stream) (total int, err error) {
 					reason = withheldReason
 				}
 				if reason == "" {
-					if foldErr = c.apply(tx, e); foldErr != nil {
+					if foldErr = cmp.Or(c.apply(tx, e), tx.EncodeRows()); foldErr != nil {
 						reason = foldErr.Error()
 					}
 				}

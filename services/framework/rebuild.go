@@ -136,7 +136,7 @@ func (r *Rebuilt) setCheckpoints(to client.Offsets) error {
 			}
 		}
 	}
-	r.Core.advanceCauses(tx, nil, to)
+	r.Core.completeCauses(tx, to)
 	if r.Core.parkedEvents.Load() > 0 {
 		tx.SetParkedOffsets()
 	}

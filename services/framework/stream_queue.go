@@ -14,8 +14,8 @@ import (
 
 // Limits of the stream queues.
 const (
-	maxBatchInputs   = 256 // decided on and appended together
-	maxActiveStreams = 32  // streams processed concurrently
+	maxBatchInputs   = 256  // decided on and appended together
+	maxActiveStreams = 1024 // processed concurrently; the client sends their appends in shared requests
 )
 
 // A Result is the result of an input.
@@ -276,9 +276,7 @@ func (s *session) appendDraft(ctx context.Context, draft *Draft, inputs []Input)
 		return appended, fmt.Errorf("%s: %w", s.definition.Name, err)
 	}
 	s.counts.appended.Add(int64(len(draft.Events)))
-	target := client.Offsets{}
-	target.Set(topic, appended.Partition, appended.LastOffset()+1)
-	if err := s.folded.awaitOffsets(ctx, target); err != nil || !appended.Duplicate {
+	if err := s.folded.awaitOffset(ctx, topic, appended.Partition, appended.LastOffset()+1); err != nil || !appended.Duplicate {
 		return appended, err
 	}
 	s.counts.duplicates.Add(1)

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"time"
@@ -18,27 +19,28 @@ type Cause struct {
 	Origin string
 }
 
-func (c Cause) idKey() []byte { return appendPart(appendPart([]byte{spaceCause}, c.Stream), c.ID) }
+func (t *Tx) idKey(c Cause) []byte { return t.key(spaceCause, c.Stream, c.ID) }
 
 // PutCause stores a cause and the time of its events. The first origin of an ID is stored in the
 // value of the ID's key, so that the usual lookup is a single read.
 func (t *Tx) PutCause(c Cause, at time.Time) {
-	key := c.idKey()
+	key := t.idKey(c)
 	if _, origin, taken := t.cause(key); taken {
 		if origin == c.Origin || origin == "" {
 			return
 		}
 		key = appendPart(key, c.Origin)
 	}
-	t.set(key, append(binary.BigEndian.AppendUint64(nil, uint64(at.UnixNano())), c.Origin...))
+	t.absentCause = t.absentCause[:0]
+	t.set(key, append(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(c.Origin)), uint64(at.UnixNano())), c.Origin...))
 }
 
 // Cause returns the time of a cause's events, and whether the cause is stored.
 func (t *Tx) Cause(c Cause) (at time.Time, found bool) {
-	at, origin, found := t.cause(c.idKey())
+	at, origin, found := t.cause(t.idKey(c))
 	if found && origin != c.Origin && origin != "" {
-		if at, _, found = t.cause(appendPart(c.idKey(), c.Origin)); !found {
-			at, _, found = t.cause(appendPart(c.idKey(), ""))
+		if at, _, found = t.cause(appendPart(t.idKey(c), c.Origin)); !found {
+			at, _, found = t.cause(appendPart(t.idKey(c), ""))
 		}
 	}
 	return at, found
@@ -46,13 +48,17 @@ func (t *Tx) Cause(c Cause) (at time.Time, found bool) {
 
 // HasCauseID reports whether the stream has a cause of any origin with this id.
 func (t *Tx) HasCauseID(stream, id string) bool {
-	_, found := t.get(Cause{Stream: stream, ID: id}.idKey())
+	_, _, found := t.cause(t.idKey(Cause{Stream: stream, ID: id}))
 	return found
 }
 
 func (t *Tx) cause(key []byte) (at time.Time, origin string, found bool) {
+	if bytes.Equal(key, t.absentCause) { // A decision asks for its cause several times.
+		return time.Time{}, "", false
+	}
 	value, found := t.get(key)
 	if !found {
+		t.absentCause = append(t.absentCause[:0], key...)
 		return time.Time{}, "", false
 	}
 	if len(value) < 8 {
@@ -70,3 +76,8 @@ func (t *Tx) SetCausesComplete(topic string, partition int32, next int64) {
 // CausesComplete returns the offsets below which all causes are stored. They are behind Folded if a
 // release that stores no causes has folded events.
 func (t *Tx) CausesComplete() client.Offsets { return t.checkpoints(spaceCausesComplete) }
+
+// CausesCompleteAt is CausesComplete for one partition.
+func (t *Tx) CausesCompleteAt(topic string, partition int32) int64 {
+	return t.checkpoint(checkpointKey(spaceCausesComplete, topic, partition))
+}

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"log/slog"
 	"runtime"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/internal/fsync"
@@ -74,6 +76,8 @@ type Database struct {
 	pebble *pebble.DB
 	path   string
 	lock   *pebble.Lock
+
+	version atomic.Int64 // see SetVersion
 }
 
 // Open opens the live database of config.Dir, creating an empty one if there is none. It first completes a SwitchToNext
@@ -112,10 +116,10 @@ func open(config Config, name string) (*Database, error) {
 		return nil, fmt.Errorf("open state database %s: %w: %w", path, ErrInUse, err)
 	}
 	var opened atomic.Bool
-	db, err := pebble.Open(path, &pebble.Options{
+	options := &pebble.Options{
 		FS:                 config.FS,
 		FormatMajorVersion: pebble.FormatNewest,
-		CacheSize:          config.CacheBytes,
+		CacheSize:          config.CacheBytes + 2*memTableBytes, // Pebble takes the memtables out of the cache.
 		MemTableSize:       memTableBytes,
 		MaxOpenFiles:       maxOpenFiles,
 		Lock:               lock,
@@ -126,12 +130,19 @@ func open(config Config, name string) (*Database, error) {
 			}
 			return 1, 1
 		},
-	})
+	}
+	// Most lookups are for new streams and causes, which no table has. Deeper levels inherit this.
+	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
+	db, err := pebble.Open(path, options)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open state database %s: %w", path, err), lock.Close())
 	}
 	opened.Store(true)
-	return &Database{config: config, pebble: db, path: path, lock: lock}, nil
+	d := &Database{config: config, pebble: db, path: path, lock: lock}
+	if err := d.loadVersion(); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
 }
 
 // Path returns the database's directory.
@@ -149,12 +160,24 @@ func (d *Database) Sync() error {
 func (d *Database) Reset() error {
 	batch := d.pebble.NewBatch()
 	defer batch.Close() //nolint:errcheck // the batch was committed or is dropped
-	for _, space := range []byte{spaceDomain, spaceFolded, spaceParked, spaceParkedOffsets, spaceCause, spaceCausesComplete, spaceForeignEvents} {
+	tx := d.Begin()
+	defer tx.Discard()
+	for _, space := range []byte{
+		spaceDomain, spaceFolded, spaceParked, spaceDomain - toUpper, spaceFolded - toUpper, spaceParked - toUpper,
+		spaceParkedOffsets, spaceCause, spaceCausesComplete, spaceForeignEvents,
+	} {
+		if tx.isEmpty(space) { // A range deletion slows all reads until it is compacted.
+			continue
+		}
 		if err := batch.DeleteRange([]byte{space}, []byte{space + 1}, nil); err != nil {
 			return fmt.Errorf("reset state database %s: %w", d.path, err)
 		}
 	}
-	if err := batch.Commit(pebble.Sync); err != nil {
+	err := errors.Join(tx.Err(), batch.Set([]byte{spaceVersion}, []byte(strconv.Itoa(d.Version())), nil))
+	if err == nil {
+		err = batch.Commit(pebble.Sync)
+	}
+	if err != nil {
 		return fmt.Errorf("reset state database %s: %w", d.path, err)
 	}
 	return nil

@@ -26,7 +26,7 @@ func (t *Tx) Digest() (Digest, error) {
 	digest := Digest{Cut: t.Folded()}
 	hash := sha256.New()
 	var length [8]byte
-	for key, value := range t.scan([]byte{spaceDomain}, []byte{spaceDomain + 1}) {
+	for key, value := range t.scanSpace(spaceDomain) {
 		digest.Keys++
 		for _, part := range [][]byte{key[1:], value} {
 			binary.BigEndian.PutUint64(length[:], uint64(len(part)))
@@ -34,7 +34,7 @@ func (t *Tx) Digest() (Digest, error) {
 			hash.Write(part)
 		}
 	}
-	for key := range t.scan([]byte{spaceParked}, []byte{spaceParked + 1}) {
+	for key := range t.scanSpace(spaceParked) {
 		binary.BigEndian.PutUint64(length[:], uint64(len(key)))
 		hash.Write(length[:])
 		hash.Write(key)
@@ -63,9 +63,9 @@ func Compare(left, right *Tx) (*Difference, error) {
 }
 
 func compare(left, right *Tx, space byte) (*Difference, error) {
-	nextLeft, stopLeft := iter.Pull2(left.scan([]byte{space}, []byte{space + 1}))
+	nextLeft, stopLeft := iter.Pull2(left.scanSpace(space))
 	defer stopLeft()
-	nextRight, stopRight := iter.Pull2(right.scan([]byte{space}, []byte{space + 1}))
+	nextRight, stopRight := iter.Pull2(right.scanSpace(space))
 	defer stopRight()
 	for {
 		leftKey, leftValue, moreLeft := nextLeft()
@@ -99,7 +99,7 @@ func firstError(errs ...error) error {
 
 // formatKey formats a domain key as table/part/part.
 func formatKey(key []byte) string {
-	if key[0] == spaceParked {
+	if key[0] == spaceParked || key[0] == spaceParked-toUpper {
 		return fmt.Sprintf("parked %q", key[1:])
 	}
 	table, _, err := parsePart(key[1:])

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"strings"
 )
 
 // Key spaces; see the package comment.
@@ -26,16 +27,21 @@ const (
 
 	spaceFoldedTopic = 'u'
 	spaceInputTopic  = 't'
+
+	spaceVersion = 'v'
+	toUpper      = 'a' - 'A' // see Tx.space
 )
 
 // appendPart appends a string with escapes and a terminator, so that keys sort by their parts.
 func appendPart(dst []byte, part string) []byte {
-	for i := range len(part) {
-		dst = append(dst, part[i])
-		if part[i] == 0 {
-			dst = append(dst, 0xff)
+	for {
+		zero := strings.IndexByte(part, 0)
+		if zero < 0 {
+			break
 		}
+		dst, part = append(append(dst, part[:zero+1]...), 0xff), part[zero+1:]
 	}
+	dst = append(dst, part...)
 	return append(dst, 0, 1)
 }
 
@@ -62,13 +68,18 @@ func parsePart(key []byte) (part string, rest []byte, err error) {
 	}
 }
 
-// domainKey returns the key of a row in a table.
-func domainKey(table string, parts ...string) []byte {
-	key := appendPart([]byte{spaceDomain}, table)
+// key returns a key of a space and parts. It is valid until the next call.
+func (t *Tx) key(space byte, first string, parts ...string) []byte {
+	t.buffer = appendPart(append(t.buffer[:0], t.space(space)), first)
 	for _, part := range parts {
-		key = appendPart(key, part)
+		t.buffer = appendPart(t.buffer, part)
 	}
-	return key
+	return t.buffer
+}
+
+// domainKey returns the key of a row in a table.
+func (t *Tx) domainKey(table string, parts ...string) []byte {
+	return bytes.Clone(t.key(spaceDomain, table, parts...))
 }
 
 // domainParts returns the parts of a domainKey without the table.
@@ -89,7 +100,7 @@ func domainParts(key []byte) ([]string, error) {
 }
 
 func checkpointKey(space byte, topic string, partition int32) []byte {
-	return binary.BigEndian.AppendUint32(appendPart([]byte{space}, topic), uint32(partition))
+	return binary.BigEndian.AppendUint32(appendPart(append(make([]byte, 0, len(topic)+16), space), topic), uint32(partition))
 }
 
 func parseCheckpointKey(key []byte) (topic string, partition int32, err error) {

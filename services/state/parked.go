@@ -66,12 +66,12 @@ type Stream struct {
 	Key   string
 }
 
-func (s Stream) prefix(q Queue) []byte {
-	return appendPart(appendPart([]byte{byte(q)}, s.Topic), s.Key)
+func (t *Tx) parkedPrefix(q Queue, s Stream) []byte {
+	return appendPart(appendPart([]byte{t.space(byte(q))}, s.Topic), s.Key)
 }
 
-func parkedKey(q Queue, s Stream, p RecordPosition) []byte {
-	key := binary.BigEndian.AppendUint32(appendPart(s.prefix(q), p.Topic), uint32(p.Partition))
+func (t *Tx) parkedKey(q Queue, s Stream, p RecordPosition) []byte {
+	key := binary.BigEndian.AppendUint32(appendPart(t.parkedPrefix(q, s), p.Topic), uint32(p.Partition))
 	return binary.BigEndian.AppendUint64(key, uint64(p.Offset))
 }
 
@@ -82,15 +82,15 @@ func (t *Tx) Park(q Queue, s Stream, p Parked) {
 		t.fail(fmt.Errorf("park %s partition %d offset %d: %w", p.Topic, p.Partition, p.Offset, err))
 		return
 	}
-	t.set(parkedKey(q, s, p.RecordPosition), value)
+	t.set(t.parkedKey(q, s, p.RecordPosition), value)
 }
 
 // Unpark removes a record from a stream's queue.
-func (t *Tx) Unpark(q Queue, s Stream, p RecordPosition) { t.delete(parkedKey(q, s, p)) }
+func (t *Tx) Unpark(q Queue, s Stream, p RecordPosition) { t.delete(t.parkedKey(q, s, p)) }
 
 // IsParked reports whether a stream's queue has a record.
 func (t *Tx) IsParked(q Queue, s Stream) bool {
-	prefix := s.prefix(q)
+	prefix := t.parkedPrefix(q, s)
 	for range t.scan(prefix, prefixEnd(prefix)) {
 		return true
 	}
@@ -99,14 +99,14 @@ func (t *Tx) IsParked(q Queue, s Stream) bool {
 
 // HasParked reports whether a stream's queue has this record.
 func (t *Tx) HasParked(q Queue, s Stream, p RecordPosition) bool {
-	_, found := t.get(parkedKey(q, s, p))
+	_, found := t.get(t.parkedKey(q, s, p))
 	return found
 }
 
 // Parked yields the records of a stream's queue, in order.
 func (t *Tx) Parked(q Queue, s Stream) iter.Seq[Parked] {
 	return func(yield func(Parked) bool) {
-		prefix := s.prefix(q)
+		prefix := t.parkedPrefix(q, s)
 		for _, value := range t.scan(prefix, prefixEnd(prefix)) {
 			var p Parked
 			if err := json.Unmarshal(value, &p); err != nil {
@@ -123,10 +123,10 @@ func (t *Tx) Parked(q Queue, s Stream) iter.Seq[Parked] {
 // ParkedStreams yields the streams with parked records.
 func (t *Tx) ParkedStreams(q Queue) iter.Seq[Stream] {
 	return func(yield func(Stream) bool) {
-		for start := []byte{byte(q)}; start != nil; {
+		for start := []byte{t.space(byte(q))}; start != nil; {
 			var s Stream
 			found := false
-			for key := range t.scan(start, []byte{byte(q) + 1}) {
+			for key := range t.scan(start, []byte{t.space(byte(q)) + 1}) {
 				var rest []byte
 				var err error
 				if s.Topic, rest, err = parsePart(key[1:]); err == nil {
@@ -142,14 +142,14 @@ func (t *Tx) ParkedStreams(q Queue) iter.Seq[Stream] {
 			if !found || !yield(s) {
 				return
 			}
-			start = prefixEnd(s.prefix(q))
+			start = prefixEnd(t.parkedPrefix(q, s))
 		}
 	}
 }
 
 // CountParked returns the number of records in the queues of all streams.
 func (t *Tx) CountParked(q Queue) (count int64) {
-	for range t.scan([]byte{byte(q)}, []byte{byte(q) + 1}) {
+	for range t.scan([]byte{t.space(byte(q))}, []byte{t.space(byte(q)) + 1}) {
 		count++
 	}
 	return count

@@ -1,10 +1,12 @@
 package state
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
+	"slices"
+
+	"github.com/stela-db/stela/internal/fastjson"
 )
 
 // ErrRow is wrapped when a row has no JSON or does not match the table's type. It is not an error of the database.
@@ -20,33 +22,51 @@ func NewTable[V any](name string) Table[V] { return Table[V]{name: name} }
 // Get returns the row at key. A row that cannot be decoded sets t.Err.
 func (table Table[V]) Get(t *Tx, key ...string) (V, bool) {
 	var row V
-	value, found := t.get(domainKey(table.name, key...))
+	found := table.read(t, &row, key)
+	return row, found
+}
+
+func (table Table[V]) read(t *Tx, row *V, key []string) bool {
+	value, found := t.get(t.key(spaceDomain, table.name, key...))
 	if !found {
-		return row, false
+		return false
 	}
-	if err := json.Unmarshal(value, &row); err != nil {
-		t.fail(fmt.Errorf("read row %q of table %s: %w: %w", key, table.name, ErrRow, err))
-		return row, false
+	if err := fastjson.Unmarshal(value, row); err != nil {
+		t.fail(fmt.Errorf("read row %q of table %s: %w: %w", slices.Clone(key), table.name, ErrRow, err))
+		return false
 	}
-	return row, true
+	return true
 }
 
 // Put writes the row at key.
 func (table Table[V]) Put(t *Tx, row V, key ...string) {
-	value, err := json.Marshal(row)
+	value, err := fastjson.Marshal(row)
 	if err != nil {
-		t.fail(fmt.Errorf("write row %q of table %s: %w: %w", key, table.name, ErrRow, err))
+		t.fail(fmt.Errorf("write row %q of table %s: %w: %w", slices.Clone(key), table.name, ErrRow, err))
 		return
 	}
-	t.set(domainKey(table.name, key...), value)
+	t.set(t.key(spaceDomain, table.name, key...), value)
+}
+
+// Update changes the row at key, which is the zero value if there is none. Unlike Get and Put, it
+// decodes and encodes a row only once for all its updates in a transaction. The row must therefore
+// hold nothing that its JSON leaves out, and change must neither keep it nor access it through t.
+func (table Table[V]) Update(t *Tx, change func(row *V, found bool), key ...string) {
+	row, found := t.writes[string(t.key(spaceDomain, table.name, key...))].row.(*V)
+	if !found {
+		row = new(V)
+		found = table.read(t, row, key)
+		t.write(t.key(spaceDomain, table.name, key...), write{row: row})
+	}
+	change(row, found)
 }
 
 // Delete removes the row at key, if there is one.
-func (table Table[V]) Delete(t *Tx, key ...string) { t.delete(domainKey(table.name, key...)) }
+func (table Table[V]) Delete(t *Tx, key ...string) { t.delete(t.key(spaceDomain, table.name, key...)) }
 
 // DeleteAll removes the rows whose keys have this prefix.
 func (table Table[V]) DeleteAll(t *Tx, prefix ...string) {
-	start := domainKey(table.name, prefix...)
+	start := t.domainKey(table.name, prefix...)
 	for key := range t.scan(start, prefixEnd(start)) {
 		t.delete(key)
 	}
@@ -54,14 +74,14 @@ func (table Table[V]) DeleteAll(t *Tx, prefix ...string) {
 
 // Scan yields the rows whose keys have this prefix, in key order.
 func (table Table[V]) Scan(t *Tx, prefix ...string) iter.Seq2[[]string, V] {
-	start := domainKey(table.name, prefix...)
+	start := t.domainKey(table.name, prefix...)
 	return table.between(t, start, prefixEnd(start))
 }
 
 // ScanAfter yields the rows whose keys have this prefix and come after the row at prefix + after, in key order.
 func (table Table[V]) ScanAfter(t *Tx, prefix, after []string) iter.Seq2[[]string, V] {
-	start := domainKey(table.name, append(append([]string{}, prefix...), after...)...)
-	return table.between(t, prefixEnd(start), prefixEnd(domainKey(table.name, prefix...)))
+	start := t.domainKey(table.name, append(append([]string{}, prefix...), after...)...)
+	return table.between(t, prefixEnd(start), prefixEnd(t.domainKey(table.name, prefix...)))
 }
 
 func (table Table[V]) between(t *Tx, start, end []byte) iter.Seq2[[]string, V] {
@@ -70,7 +90,7 @@ func (table Table[V]) between(t *Tx, start, end []byte) iter.Seq2[[]string, V] {
 			parts, err := domainParts(key)
 			var row V
 			if err == nil {
-				err = json.Unmarshal(value, &row)
+				err = fastjson.Unmarshal(value, &row)
 			}
 			if err != nil {
 				t.fail(fmt.Errorf("scan table %s: %w: %w", table.name, ErrRow, err))

@@ -7,10 +7,12 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"strings"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/fastjson"
 )
 
 // A Tx sees the database as of Begin, plus its own writes. It ends with Commit or Discard. Reads return no errors: Err
@@ -18,13 +20,23 @@ import (
 type Tx struct {
 	database *Database
 	snapshot *pebble.Snapshot
-	writes   map[string][]byte // nil value: deleted
+	writes   map[string]write
 	err      error
+
+	versioned   bool   // the database has a version other than 0
+	buffer      []byte // of key
+	absentCause []byte // the key of the last cause that was not found
+}
+
+// A write is the new value of a key. If both fields are nil, the key is deleted.
+type write struct {
+	value []byte
+	row   any // from Table.Update, until it is encoded
 }
 
 // Begin starts a transaction.
 func (d *Database) Begin() *Tx {
-	return &Tx{database: d, snapshot: d.pebble.NewSnapshot(), writes: map[string][]byte{}}
+	return &Tx{database: d, snapshot: d.pebble.NewSnapshot(), versioned: d.Version() != 0}
 }
 
 // Err returns the first error of a read or an encoding in this transaction.
@@ -50,17 +62,29 @@ func (t *Tx) Discard() {
 // caller ensures that no transaction writes what a concurrent one has read.
 func (t *Tx) Commit() error {
 	defer t.Discard()
+	type entry struct {
+		key   string
+		value []byte
+	}
+	const overhead = 16 // of a batch, and of each of its entries
+	entries, size := make([]entry, 0, len(t.writes)), overhead
+	for key, w := range t.writes {
+		value := t.encode(key, w)
+		entries, size = append(entries, entry{key, value}), size+len(key)+len(value)+overhead
+	}
 	if t.err != nil {
 		return t.err
 	}
-	batch := t.database.pebble.NewBatch()
+	// Pebble inserts keys much faster when they come in order.
+	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.key, b.key) })
+	batch := t.database.pebble.NewBatchWithSize(size)
 	defer batch.Close() //nolint:errcheck // the batch was committed or is dropped
-	for key, value := range t.writes {
+	for _, e := range entries {
 		var err error
-		if value == nil {
-			err = batch.Delete([]byte(key), nil)
+		if t.buffer = append(t.buffer[:0], e.key...); e.value == nil {
+			err = batch.Delete(t.buffer, nil)
 		} else {
-			err = batch.Set([]byte(key), value, nil)
+			err = batch.Set(t.buffer, e.value, nil)
 		}
 		if err != nil {
 			return fmt.Errorf("write to state database %s: %w", t.database.path, err)
@@ -72,8 +96,36 @@ func (t *Tx) Commit() error {
 	return nil
 }
 
+// EncodeRows encodes the rows of Table.Update, as Commit would, and returns Err.
+func (t *Tx) EncodeRows() error {
+	for key, w := range t.writes {
+		if w.row != nil {
+			t.writes[key] = write{value: t.encode(key, w)}
+		}
+	}
+	return t.err
+}
+
+// encode returns the value of a write, nil for a deletion.
+func (t *Tx) encode(key string, w write) []byte {
+	if w.row == nil {
+		return w.value
+	}
+	defer func() { // The row's own MarshalJSON may panic, and Commit runs outside of any fold.
+		if cause := recover(); cause != nil {
+			t.fail(fmt.Errorf("write row %q: %w: panic: %v", formatKey([]byte(key)), ErrRow, cause))
+		}
+	}()
+	value, err := fastjson.Marshal(w.row)
+	if err != nil {
+		t.fail(fmt.Errorf("write row %q: %w: %w", formatKey([]byte(key)), ErrRow, err))
+	}
+	return value
+}
+
 func (t *Tx) get(key []byte) ([]byte, bool) {
-	if value, written := t.writes[string(key)]; written {
+	if w, written := t.writes[string(key)]; written {
+		value := t.encode(string(key), w)
 		return value, value != nil
 	}
 	value, closer, err := t.snapshot.Get(key)
@@ -92,10 +144,17 @@ func (t *Tx) set(key, value []byte) {
 	if value == nil {
 		value = []byte{}
 	}
-	t.writes[string(key)] = value
+	t.write(key, write{value: value})
 }
 
-func (t *Tx) delete(key []byte) { t.writes[string(key)] = nil }
+func (t *Tx) delete(key []byte) { t.write(key, write{}) }
+
+func (t *Tx) write(key []byte, w write) {
+	if t.writes == nil {
+		t.writes = map[string]write{}
+	}
+	t.writes[string(key)] = w
+}
 
 // scan yields the rows from start (inclusive) to end (exclusive) in key order. The bytes are valid until the next
 // iteration.
@@ -118,14 +177,15 @@ func (t *Tx) scan(start, end []byte) iter.Seq2[[]byte, []byte] {
 				t.fail(fmt.Errorf("scan state database %s: %w", t.database.path, err))
 			}
 		}()
+		// Next would step through all overwritten values of a key, of which a checkpoint has thousands.
 		for valid := stored.First(); valid || len(written) > 0; {
 			if len(written) > 0 && (!valid || written[0] <= string(stored.Key())) {
 				if valid && written[0] == string(stored.Key()) {
-					valid = stored.Next()
+					valid = stored.NextPrefix()
 				}
 				key := written[0]
 				written = written[1:]
-				if value := t.writes[key]; value != nil && !yield([]byte(key), value) {
+				if value := t.encode(key, t.writes[key]); value != nil && !yield([]byte(key), value) {
 					return
 				}
 				continue
@@ -133,14 +193,27 @@ func (t *Tx) scan(start, end []byte) iter.Seq2[[]byte, []byte] {
 			if !yield(stored.Key(), stored.Value()) {
 				return
 			}
-			valid = stored.Next()
+			valid = stored.NextPrefix()
 		}
 	}
 }
 
+// scanSpace yields all rows of a key space, as scan does.
+func (t *Tx) scanSpace(space byte) iter.Seq2[[]byte, []byte] {
+	return t.scan([]byte{t.space(space)}, []byte{t.space(space) + 1})
+}
+
+// isEmpty reports whether no key starts with a byte.
+func (t *Tx) isEmpty(first byte) bool {
+	for range t.scan([]byte{first}, []byte{first + 1}) {
+		return false
+	}
+	return true
+}
+
 // SetFolded sets the checkpoint of a folded topic's partition.
 func (t *Tx) SetFolded(topic string, partition int32, next int64) {
-	t.set(checkpointKey(spaceFolded, topic, partition), binary.BigEndian.AppendUint64(nil, uint64(next)))
+	t.set(checkpointKey(t.space(spaceFolded), topic, partition), binary.BigEndian.AppendUint64(nil, uint64(next)))
 }
 
 // SetInput sets the checkpoint of an input topic's partition.
@@ -149,7 +222,23 @@ func (t *Tx) SetInput(topic string, partition int32, next int64) {
 }
 
 // Folded returns the checkpoints of the folded topics.
-func (t *Tx) Folded() client.Offsets { return t.checkpoints(spaceFolded) }
+func (t *Tx) Folded() client.Offsets { return t.checkpoints(t.space(spaceFolded)) }
+
+// FoldedAt returns the checkpoint of one partition of a folded topic.
+func (t *Tx) FoldedAt(topic string, partition int32) int64 {
+	return t.checkpoint(checkpointKey(t.space(spaceFolded), topic, partition))
+}
+
+func (t *Tx) checkpoint(key []byte) int64 {
+	value, found := t.get(key)
+	if len(value) == 8 {
+		return int64(binary.BigEndian.Uint64(value))
+	}
+	if found {
+		t.fail(fmt.Errorf("read checkpoint %q from state database %s: %w", key, t.database.path, errKey))
+	}
+	return 0
+}
 
 // Inputs returns the checkpoints of the input topics.
 func (t *Tx) Inputs() client.Offsets { return t.checkpoints(spaceInput) }
