@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	progressEvery = 100 * time.Millisecond
-	rebuildPoll   = 50 * time.Millisecond
+	progressEvery     = 100 * time.Millisecond
+	progressLineEvery = 2 * time.Second
+	rebuildPoll       = 50 * time.Millisecond
 )
 
 type rebuild struct {
@@ -164,7 +165,7 @@ func (r *rebuild) rebuildService(ctx context.Context, role string, source framew
 	}
 	j := &rebuildJob{
 		role: role, config: r.config(), source: source,
-		line: &progressLine{w: r.Err, role: role, enabled: r.Output == "table" && isTerminal(r.Err)},
+		line: &progressLine{w: r.Err, role: role, inPlace: isTerminal(r.Err), last: time.Now()},
 	}
 	defer j.line.clear()
 	switch {
@@ -296,26 +297,27 @@ func (j *rebuildJob) replay(ctx context.Context, to client.Offsets) (*framework.
 	return rebuilt, report, err
 }
 
-// A progressLine is a terminal line that is updated in place.
+// A progressLine shows the progress of a rebuild: in place on a terminal, or else on a new line
+// every two seconds.
 type progressLine struct {
 	w       io.Writer
 	role    string
-	enabled bool
-	shown   bool
+	inPlace bool
+	shown   bool // the terminal has an unfinished line
 	last    time.Time
 }
 
 func (l *progressLine) show(report framework.RebuildReport) {
-	if !l.enabled || time.Since(l.last) < progressEvery {
+	every, start, end := progressLineEvery, "", "\n"
+	if l.inPlace {
+		every, start, end = progressEvery, "\r\x1b[K", ""
+	}
+	if time.Since(l.last) < every || report.Events == 0 {
 		return
 	}
-	l.last, l.shown = time.Now(), true
-	percent := 100.0
-	if report.Total > 0 {
-		percent = 100 * float64(report.Events) / float64(report.Total)
-	}
-	fmt.Fprintf(l.w, "\r\x1b[K%s: %d of %d events, %.0f %%, %.0f/s, %.0f s left",
-		l.role, report.Events, report.Total, percent, report.EventsPerSecond, report.ETASeconds)
+	l.last, l.shown = time.Now(), l.inPlace
+	fmt.Fprintf(l.w, "%s%s: %d of %d events, %d %%, %.0f/s, %.0f s left%s",
+		start, l.role, report.Events, report.Total, 100*report.Events/max(report.Total, 1), report.EventsPerSecond, report.ETASeconds, end)
 }
 
 func (l *progressLine) clear() {

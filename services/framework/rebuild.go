@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -93,23 +94,7 @@ func Rebuild(ctx context.Context, request RebuildRequest) (*Rebuilt, error) {
 }
 
 func (r *Rebuilt) replay(ctx context.Context, request RebuildRequest, to client.Offsets) error {
-	chunk := make([]client.Record, 0, maxFoldRecords)
-	flush := func() error {
-		err := r.Core.Fold(chunk)
-		r.Events += int64(len(chunk))
-		chunk = chunk[:0]
-		return err
-	}
-	err := request.Source.Replay(ctx, client.ReplayRequest{To: to, Progress: request.Progress, Visit: func(record client.Record) error {
-		chunk = append(chunk, record)
-		if len(chunk) < maxFoldRecords {
-			return nil
-		}
-		return flush()
-	}})
-	if err == nil {
-		err = flush()
-	}
+	err := r.foldAll(ctx, request, to)
 	if err == nil {
 		err = r.setCheckpoints(to)
 	}
@@ -119,11 +104,59 @@ func (r *Rebuilt) replay(ctx context.Context, request RebuildRequest, to client.
 	if err != nil {
 		return err
 	}
+	if request.Progress != nil { // The rate must include the folds that followed the last read.
+		request.Progress(client.Progress{Done: to.Events(), Total: to.Events(), Cut: to})
+	}
 	tx := r.Core.Database().Begin()
 	defer tx.Discard()
 	r.Digest, err = tx.Digest()
 	return err
 }
+
+// A rebuild folds chunks of this size. The larger a chunk, the more events of a row it has, and the
+// less often the row is read and written.
+const (
+	rebuildChunkRecords = 16 << 10
+	rebuildChunkBytes   = 16 << 20
+)
+
+// foldAll folds one chunk of the source while it reads the next.
+func (r *Rebuilt) foldAll(ctx context.Context, request RebuildRequest, to client.Offsets) error {
+	var filling, folding []client.Record
+	var size int
+	var wait sync.WaitGroup
+	var foldErr error
+	flush := func() error {
+		if wait.Wait(); foldErr != nil {
+			return foldErr
+		}
+		filling, folding, size = folding[:0], filling, 0
+		r.Events += int64(len(folding))
+		wait.Go(func() {
+			foldErr = errDatabaseFailed // stays if Pebble ends this goroutine
+			foldErr = r.Core.Fold(folding)
+			clear(folding)
+		})
+		return nil
+	}
+	err := request.Source.Replay(ctx, client.ReplayRequest{To: to, Progress: request.Progress, Visit: func(record client.Record) error {
+		if filling == nil {
+			filling = make([]client.Record, 0, min(to.Events(), rebuildChunkRecords))
+		}
+		filling, size = append(filling, record), size+len(record.Value)
+		if len(filling) < rebuildChunkRecords && size < rebuildChunkBytes {
+			return nil
+		}
+		return flush()
+	}})
+	if err == nil {
+		err = flush()
+	}
+	wait.Wait()
+	return cmp.Or(err, foldErr)
+}
+
+var errDatabaseFailed = errors.New("the database cannot be written")
 
 // setCheckpoints sets the checkpoints to the target offsets, which may be after the last record.
 func (r *Rebuilt) setCheckpoints(to client.Offsets) error {

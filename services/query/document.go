@@ -102,19 +102,6 @@ type Shipment struct {
 	Last       time.Time `json:"last"`
 }
 
-// copy returns a deep copy.
-func (d Document) copy() Document {
-	return Document{Command: clone(d.Command), Order: clone(d.Order), Payment: clone(d.Payment), Stock: clone(d.Stock), Shipment: clone(d.Shipment)}
-}
-
-func clone[T any](part *T) *T {
-	if part == nil {
-		return nil
-	}
-	c := *part
-	return &c
-}
-
 // Apply applies an event to the part of its topic.
 func (d *Document) Apply(e event.StoredEvent) {
 	switch e.Topic {

@@ -47,7 +47,11 @@ func Definition() framework.Definition {
 	for _, topic := range event.Topics() {
 		topics = append(topics, topic.Name)
 	}
-	return framework.Definition{Name: event.Query, Folds: topics, Fold: Fold, Erase: erase}
+	return framework.Definition{
+		Name: event.Query, Folds: topics, Fold: Fold, Erase: erase,
+		// In these topics an event changes only the rows of the order that is its stream.
+		Partitioned: []string{event.OrderCommands, event.OrderEvents, event.PaymentEvents, event.ShippingEvents},
+	}
 }
 
 // Fold applies an event of any topic to the read model.
@@ -60,35 +64,45 @@ func Fold(tx *state.Tx, e event.StoredEvent) error {
 	if id == "" {
 		return nil
 	}
-	before, existed := documents.Get(tx, id)
-	after := before.copy() // Apply changes the parts in place
-	after.Apply(e)
-	documents.Put(tx, after, id)
+	documents.Update(tx, func(d *Document, _ bool) {
+		before := listingOf(d)
+		d.Apply(e)
+		relist(tx, id, before, listingOf(d))
+	}, id)
 	if e.Topic == event.InventoryEvents {
 		timeline.Put(tx, Position{Topic: e.Topic, Stream: e.Stream, Version: e.Version}, id, e.Topic, e.Stream, ascending(e.Version))
 	}
-	if existed {
-		updateIndexes(tx, id, &before, false)
-	}
-	updateIndexes(tx, id, &after, true)
 	return nil
 }
 
-// updateIndexes adds or removes a document's rows in the indexes. An order without a creation time has none.
-func updateIndexes(tx *state.Tx, id string, d *Document, add bool) {
-	created := d.CreatedAt()
-	if created.IsZero() {
+// A listing is what the indexes hold of a document. An order without a creation time is not listed.
+type listing struct {
+	created          time.Time
+	customer, status string
+}
+
+func listingOf(d *Document) listing { return listing{d.CreatedAt(), d.CustomerID(), d.Status()} }
+
+// relist writes the rows of the indexes in which two listings of an order differ.
+func relist(tx *state.Tx, id string, before, after listing) {
+	moved := !before.created.Equal(after.created) || before.customer != after.customer
+	if !moved && before.status == after.status {
 		return
 	}
-	at := descending(created)
-	for _, row := range []struct {
-		table state.Table[struct{}]
-		key   []string
-	}{{byTime, []string{at, id}}, {byCustomer, []string{d.CustomerID(), at, id}}, {byStatus, []string{d.Status(), at, id}}} {
-		if add {
-			row.table.Put(tx, struct{}{}, row.key...)
-		} else {
-			row.table.Delete(tx, row.key...)
+	if !before.created.IsZero() {
+		at := descending(before.created)
+		byStatus.Delete(tx, before.status, at, id)
+		if moved {
+			byTime.Delete(tx, at, id)
+			byCustomer.Delete(tx, before.customer, at, id)
+		}
+	}
+	if !after.created.IsZero() {
+		at := descending(after.created)
+		byStatus.Put(tx, struct{}{}, after.status, at, id)
+		if moved {
+			byTime.Put(tx, struct{}{}, at, id)
+			byCustomer.Put(tx, struct{}{}, after.customer, at, id)
 		}
 	}
 }
@@ -118,9 +132,7 @@ func orderOf(data event.Event) string {
 
 func foldStock(tx *state.Tx, e event.StoredEvent) {
 	for _, move := range inventory.StockMoves(e.Data) {
-		row, _ := stocks.Get(tx, move.SKU, e.Stream)
-		row.Stock, row.Version = row.Add(move.Delta), e.Version
-		stocks.Put(tx, row, move.SKU, e.Stream)
+		stocks.Update(tx, func(row *StockRow, _ bool) { row.Stock, row.Version = row.Add(move.Delta), e.Version }, move.SKU, e.Stream)
 	}
 }
 
