@@ -33,8 +33,12 @@ const (
 	readyName = "SWITCH"
 
 	defaultCacheBytes = 8 << 20
-	memTableBytes     = 4 << 20
+	memTableBytes     = 8 << 20
 	maxOpenFiles      = 256
+
+	// A rebuild has more memory, for as long as it runs.
+	rebuildCacheBytes    = 64 << 20
+	rebuildMemTableBytes = 32 << 20
 )
 
 // ErrInUse is wrapped when another process, or another service of this process, has the database open.
@@ -77,7 +81,8 @@ type Database struct {
 	path   string
 	lock   *pebble.Lock
 
-	version atomic.Int64 // see SetVersion
+	unlogged bool         // there is no write-ahead log, so only a flush makes commits durable
+	version  atomic.Int64 // see SetVersion
 }
 
 // Open opens the live database of config.Dir, creating an empty one if there is none. It first completes a SwitchToNext
@@ -133,12 +138,20 @@ func open(config Config, name string) (*Database, error) {
 	}
 	// Most lookups are for new streams and causes, which no table has. Deeper levels inherit this.
 	options.Levels[0].FilterPolicy = bloom.FilterPolicy(10)
+	// Keys are mostly random, so each compaction of level 0 rewrites all of the next level. With the
+	// filters, more tables in level 0 cost less than that.
+	options.L0CompactionThreshold, options.L0StopWritesThreshold = 12, 24
+	if name == nextName {
+		// A rebuild starts over after a crash, so it needs no write-ahead log.
+		options.DisableWAL, options.MemTableSize = true, rebuildMemTableBytes
+		options.CacheSize = max(config.CacheBytes, rebuildCacheBytes) + 2*rebuildMemTableBytes
+	}
 	db, err := pebble.Open(path, options)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open state database %s: %w", path, err), lock.Close())
 	}
 	opened.Store(true)
-	d := &Database{config: config, pebble: db, path: path, lock: lock}
+	d := &Database{config: config, pebble: db, path: path, lock: lock, unlogged: options.DisableWAL}
 	if err := d.loadVersion(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
@@ -150,7 +163,13 @@ func (d *Database) Path() string { return d.path }
 
 // Sync makes all earlier commits durable.
 func (d *Database) Sync() error {
-	if err := d.pebble.LogData(nil, pebble.Sync); err != nil {
+	var err error
+	if d.unlogged {
+		err = d.pebble.Flush()
+	} else {
+		err = d.pebble.LogData(nil, pebble.Sync)
+	}
+	if err != nil {
 		return fmt.Errorf("sync state database %s: %w", d.path, err)
 	}
 	return nil
@@ -175,17 +194,21 @@ func (d *Database) Reset() error {
 	}
 	err := errors.Join(tx.Err(), batch.Set([]byte{spaceVersion}, []byte(strconv.Itoa(d.Version())), nil))
 	if err == nil {
-		err = batch.Commit(pebble.Sync)
+		err = batch.Commit(pebble.NoSync)
 	}
 	if err != nil {
 		return fmt.Errorf("reset state database %s: %w", d.path, err)
 	}
-	return nil
+	return d.Sync()
 }
 
 // Close closes the database. All its transactions must have ended.
 func (d *Database) Close() error {
-	if err := errors.Join(d.pebble.Close(), d.lock.Close()); err != nil {
+	var flushErr error
+	if d.unlogged {
+		flushErr = d.Sync()
+	}
+	if err := errors.Join(flushErr, d.pebble.Close(), d.lock.Close()); err != nil {
 		return fmt.Errorf("close state database %s: %w", d.path, err)
 	}
 	return nil
