@@ -491,7 +491,7 @@ func (w *world) auditStock(e event.StoredEvent, available, reserved map[string]i
 	if e.Topic != event.InventoryEvents {
 		return
 	}
-	for _, move := range inventory.StockMoves(e.Data) {
+	for _, move := range event.StockMoves(e.Data) {
 		available[move.SKU] += move.Delta.Available
 		if available[move.SKU] < 0 {
 			w.t.Errorf("stock of %s is %d after %s", move.SKU, available[move.SKU], e.Type)

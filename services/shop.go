@@ -89,6 +89,11 @@ type Config struct {
 	Opening map[string]int64
 	// PSPLimitMinor is the amount above which the payment provider declines; 0: no limit.
 	PSPLimitMinor int64
+	// PSPDelay is the time that the payment provider takes for a charge or a void.
+	PSPDelay time.Duration
+	// PaymentCalls limits the calls to the provider that one payment instance has in flight.
+	// Default: payment.DefaultCalls.
+	PaymentCalls int
 	// NewProvider starts the payment provider with its own ledger although the log has another one that does not
 	// respond. Charges of that one that are not in the log may be repeated.
 	NewProvider bool
@@ -140,6 +145,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.Opening == nil {
 		c.Opening = DefaultOpening()
+	}
+	if c.PaymentCalls == 0 {
+		c.PaymentCalls = payment.DefaultCalls
 	}
 	if c.Now == nil {
 		c.Now = time.Now
@@ -215,7 +223,7 @@ func (c Config) Definition(role string) (framework.Definition, error) {
 	case event.Order:
 		return order.Definition(order.Catalogue{Currency: c.Currency, Prices: c.Prices}), nil
 	case event.Payment:
-		return payment.Definition(c.provider(nil)), nil
+		return payment.Definition(c.provider(nil), c.PaymentCalls), nil
 	case event.Inventory:
 		return inventory.Definition(rules()), nil
 	case event.Shipping:
@@ -319,7 +327,7 @@ func (c Config) run(ctx context.Context, role string) error {
 	if role == psp.Name && !c.otherProvider {
 		return psp.New(psp.Config{
 			State: c.StateOf(role), Address: address, AllowedHosts: c.AllowedHosts, Listen: c.Listen,
-			Rules: psp.Rules{LimitMinor: c.PSPLimitMinor}, Guard: c.guard, Logger: logger,
+			Rules: psp.Rules{LimitMinor: c.PSPLimitMinor, Delay: c.PSPDelay}, Guard: c.guard, Logger: logger,
 		}).Run(ctx)
 	}
 	clientConfig := c.Client
@@ -353,7 +361,7 @@ func (c Config) newService(role string, log *client.Client, address string, logg
 		return nil, err
 	}
 	if role == event.Payment {
-		definition = payment.Definition(c.provider(log))
+		definition = payment.Definition(c.provider(log), c.PaymentCalls)
 	}
 	run := framework.Config{
 		Client: log, Topics: Topics(), State: c.StateOf(role), Address: address, AllowedHosts: c.AllowedHosts,

@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/payment"
 )
 
 const (
@@ -35,6 +36,8 @@ type up struct {
 	logLevel string
 	logForm  string
 	provider bool
+	calls    int
+	delay    time.Duration
 }
 
 func newUp(g *globalFlags) *cobra.Command {
@@ -66,6 +69,8 @@ later use the one that is already running.
 	flags.StringToStringVar(&u.prices, "price", nil, "a price as `SKU=AMOUNT`, such as TEA=4.50")
 	flags.StringToInt64Var(&u.stock, "stock", nil, "opening stock as `SKU=PIECES`, received at the first start")
 	flags.StringVar(&u.limit, "payment-limit", "", "`amount` above which the payment provider declines (default none)")
+	flags.IntVar(&u.calls, "payment-calls", payment.DefaultCalls, "`number` of calls to the provider that this payment instance may have in flight")
+	flags.DurationVar(&u.delay, "psp-delay", 0, "`time` that the payment provider takes for each charge and refund")
 	flags.BoolVar(&u.provider, "new-payment-provider", false, "start a new payment provider even though the registered one is not responding; its last charges may be repeated")
 	flags.StringVar(&u.logLevel, "log-level", "info", "debug, info, warn or error")
 	flags.StringVar(&u.logForm, "log-format", "text", "text or json")
@@ -107,6 +112,13 @@ func (u *up) servicesConfig() (services.Config, error) {
 	}
 	config.Logger, config.Roles, config.Currency, config.Opening = logger, u.roles, u.currency, u.stock
 	config.NewProvider, config.AllowedHosts = u.provider, u.hosts
+	config.PaymentCalls, config.PSPDelay = u.calls, u.delay
+	switch {
+	case u.calls < 1:
+		return config, command.Usagef("--payment-calls is %d; use 1 or more", u.calls)
+	case u.delay < 0:
+		return config, command.Usagef("--psp-delay is %v; use 0 or more", u.delay)
+	}
 	config.Fatal = func(err error) {
 		os.Exit(report(u.Err, nil, command.WithHint(err, "restart the service: missing state is rebuilt from the log")))
 	}

@@ -192,6 +192,8 @@ type StockAdjusted struct {
 	SKU    string `json:"sku"`
 	Delta  int64  `json:"delta"`
 	Reason string `json:"reason"`
+	// Reference identifies the correction; each one counts once.
+	Reference string `json:"ref,omitempty"`
 }
 
 // StockReserved reserves all lines of an order at once.

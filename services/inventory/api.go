@@ -10,6 +10,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/state"
@@ -22,20 +23,11 @@ const (
 	commandTimeout = 10 * time.Second
 )
 
-// Received is the response to a receipt.
-type Received struct {
-	SKU       string `json:"sku"`
-	Quantity  int64  `json:"quantity"`
-	Warehouse string `json:"warehouse"`
-	Reference string `json:"reference"`
-	Duplicate bool   `json:"duplicate"` // the reference was already received
-}
-
-// ReceiveRequest is the body of a receipt.
-type ReceiveRequest struct {
-	Quantity  int64  `json:"quantity"`
-	Warehouse string `json:"warehouse,omitempty"`
-}
+// The bodies of a receipt.
+type (
+	Received       = api.Received
+	ReceiveRequest = api.ReceiveRequest
+)
 
 // Serve adds the warehouse's routes to its service.
 func Serve(service *framework.Service, rules Rules) {

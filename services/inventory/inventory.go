@@ -21,12 +21,8 @@ import (
 	"github.com/stela-db/stela/services/state"
 )
 
-// Stock is the number of pieces of an article in a warehouse.
-type Stock struct {
-	Available int64 `json:"available"`
-	Reserved  int64 `json:"reserved"`
-	Committed int64 `json:"committed"` // dispatched to customers
-}
+// Stock is the stock of an article.
+type Stock = event.Stock
 
 // States of a reservation.
 const (
@@ -130,7 +126,10 @@ func (r Rules) Decide(tx *state.Tx, in event.StoredEvent) framework.Decision {
 		if _, known := reservations.Get(tx, r.Warehouse, e.OrderID); known {
 			return framework.NoEvents() // reserved, rejected, or cancelled first
 		}
-		return r.reserve(tx, e.OrderID, e.Lines)
+		return framework.Append(r.Reserve(e.OrderID, e.Lines, func(sku string) int64 {
+			stock, _ := stocks.Get(tx, r.Warehouse, sku)
+			return stock.Available
+		})...)
 	case event.ShipmentCancelled:
 		reservation, known := reservations.Get(tx, r.Warehouse, e.OrderID)
 		switch {
@@ -150,26 +149,27 @@ func (r Rules) Decide(tx *state.Tx, in event.StoredEvent) framework.Decision {
 	return framework.NoEvents()
 }
 
-// reserve reserves all lines or none. Lines of the same article are added up.
-func (r Rules) reserve(tx *state.Tx, order string, lines []event.Line) framework.Decision {
+// Reserve returns the events that reserve all lines or none. The last one is stock.reserved or
+// stock.rejected. Lines of the same article are added up.
+func (r Rules) Reserve(order string, lines []event.Line, available func(sku string) int64) []event.Event {
 	items := total(lines)
 	var events []event.Event
 	var missing []event.Shortage
 	for _, item := range items {
-		stock, _ := stocks.Get(tx, r.Warehouse, item.SKU)
-		shortage := item.Quantity - stock.Available
+		pieces := available(item.SKU)
+		shortage := item.Quantity - pieces
 		switch {
 		case shortage <= 0:
 		case slices.Contains(r.MadeToOrder, item.SKU):
 			events = append(events, event.StockReceived{SKU: item.SKU, Quantity: shortage, Reference: "made for " + order})
 		default:
-			missing = append(missing, event.Shortage{SKU: item.SKU, Wanted: item.Quantity, Available: stock.Available})
+			missing = append(missing, event.Shortage{SKU: item.SKU, Wanted: item.Quantity, Available: pieces})
 		}
 	}
 	if len(missing) > 0 {
-		return framework.Append(event.StockRejected{OrderID: order, Missing: missing})
+		return []event.Event{event.StockRejected{OrderID: order, Missing: missing}}
 	}
-	return framework.Append(append(events, event.StockReserved{OrderID: order, Lines: items})...)
+	return append(events, event.StockReserved{OrderID: order, Lines: items})
 }
 
 // total adds up the lines of each article, in order of first appearance.
@@ -206,45 +206,9 @@ func Fold(tx *state.Tx, e event.StoredEvent) error {
 	default:
 		return fmt.Errorf("%s is not an event of a warehouse", e.Type)
 	}
-	for _, item := range StockMoves(e.Data) {
+	for _, item := range event.StockMoves(e.Data) {
 		stock, _ := stocks.Get(tx, warehouse, item.SKU)
 		stocks.Put(tx, stock.Add(item.Delta), warehouse, item.SKU)
 	}
 	return nil
-}
-
-// A Move is a change of the stock of one article.
-type Move struct {
-	SKU   string
-	Delta Stock
-}
-
-// Add returns the stock after a change.
-func (s Stock) Add(by Stock) Stock {
-	return Stock{Available: s.Available + by.Available, Reserved: s.Reserved + by.Reserved, Committed: s.Committed + by.Committed}
-}
-
-// StockMoves returns the changes of the stock by an event of a warehouse.
-func StockMoves(data event.Event) []Move {
-	switch e := data.(type) {
-	case event.StockReceived:
-		return []Move{{e.SKU, Stock{Available: e.Quantity}}}
-	case event.StockAdjusted:
-		return []Move{{e.SKU, Stock{Available: e.Delta}}}
-	case event.StockReserved:
-		return moves(e.Lines, func(n int64) Stock { return Stock{Available: -n, Reserved: n} })
-	case event.StockReleased:
-		return moves(e.Lines, func(n int64) Stock { return Stock{Available: n, Reserved: -n} })
-	case event.StockCommitted:
-		return moves(e.Lines, func(n int64) Stock { return Stock{Reserved: -n, Committed: n} })
-	}
-	return nil
-}
-
-func moves(items []event.Item, by func(quantity int64) Stock) []Move {
-	list := make([]Move, 0, len(items))
-	for _, item := range items {
-		list = append(list, Move{item.SKU, by(item.Quantity)})
-	}
-	return list
 }

@@ -180,7 +180,7 @@ func Decide(catalogue Catalogue, o Order, in event.StoredEvent) framework.Decisi
 		if o.Facts.Placed && !o.MatchesRequest(e) {
 			return framework.Reject(fmt.Sprintf("order %s already exists with other content", e.OrderID))
 		}
-		return once(o.Facts.Placed || o.Facts.Rejected, priceOrder(catalogue, e))
+		return once(o.Facts.Placed || o.Facts.Rejected, Price(catalogue, e))
 	case event.OrderCancel:
 		return once(o.Facts.CancelRequested, event.OrderCancelRequested{OrderID: e.OrderID, Reason: e.Reason})
 	case event.PaymentCaptured:
@@ -223,8 +223,8 @@ func (o Order) MatchesRequest(e event.OrderSubmitted) bool {
 		bytes.Equal(o.ShipTo, e.ShipTo) && slices.EqualFunc(o.Lines, e.Lines, sameLine)
 }
 
-// priceOrder returns order.placed with the current prices, or order.rejected with the reason.
-func priceOrder(catalogue Catalogue, e event.OrderSubmitted) event.Event {
+// Price returns order.placed with the current prices, or order.rejected with the reason.
+func Price(catalogue Catalogue, e event.OrderSubmitted) event.Event {
 	reject := func(code, format string, args ...any) event.Event {
 		return event.OrderRejected{OrderID: e.OrderID, Code: code, Detail: fmt.Sprintf(format, args...)}
 	}

@@ -98,11 +98,15 @@ type Provider struct {
 	Void   func(ctx context.Context, key string) (event.Event, error)            // Voided
 }
 
-// concurrency bounds the calls in flight. Calls without a response occupy a slot until they time out.
-const concurrency = 64
+// DefaultCalls is the default limit of an instance's calls in flight. A call without a response
+// counts until it times out.
+const DefaultCalls = 64
+
+// callsPerSecond is so high that the limit of calls in flight is what protects the provider.
+const callsPerSecond = 100_000
 
 // Definition returns the service. Without a provider it can fold and decide, but makes no calls.
-func Definition(provider Provider) framework.Definition {
+func Definition(provider Provider, calls int) framework.Definition {
 	definition := framework.Definition{
 		Name:   event.Payment,
 		Topic:  event.PaymentEvents,
@@ -121,7 +125,7 @@ func Definition(provider Provider) framework.Definition {
 		},
 	}
 	if provider.Charge != nil {
-		definition.Effects = []framework.Effect{{Name: "psp", Pending: intents, Call: provider.call, Concurrency: concurrency}}
+		definition.Effects = []framework.Effect{{Name: "psp", Pending: intents, Call: provider.call, Concurrency: calls, Rate: callsPerSecond}}
 	}
 	return definition
 }

@@ -125,7 +125,7 @@ func TestNothingGivenBack(t *testing.T) {
 // The pending calls are derived from the events alone.
 func TestPending(t *testing.T) {
 	steps := func(data ...event.Event) string {
-		definition := payment.Definition(payment.Provider{})
+		definition := payment.Definition(payment.Provider{}, 1)
 		database, err := state.Open(state.Config{FS: vfs.NewMem(), Dir: "payment"})
 		if err != nil {
 			t.Fatal(err)

@@ -108,9 +108,11 @@ type Ledger struct {
 	Next          string  `json:"next,omitempty"` // pass it as after to get the next page
 }
 
-// Rules say which charges are declined.
+// Rules say how the provider responds.
 type Rules struct {
 	LimitMinor int64 // larger amounts are declined; 0: no limit
+	// Delay is added to each charge and void, like the latency of a remote provider.
+	Delay time.Duration
 }
 
 // Config configures the provider.
@@ -153,11 +155,26 @@ func New(config Config) *Server {
 	s.web.Handle(http.MethodGet, "/ops/status", func(r *web.Request) error {
 		return r.JSON(http.StatusOK, Status{Status: framework.Status{Service: Name, State: "ready", Address: config.Address}, Ledger: s.identity})
 	})
-	s.web.Handle(http.MethodPost, "/v1/charges", s.serveCharge)
-	s.web.Handle(http.MethodPost, "/v1/voids", s.serveVoid)
+	s.web.Handle(http.MethodPost, "/v1/charges", s.delayed(s.serveCharge))
+	s.web.Handle(http.MethodPost, "/v1/voids", s.delayed(s.serveVoid))
 	s.web.Handle(http.MethodGet, "/v1/ledger", s.serveLedger)
 	s.web.Handle(http.MethodPut, "/v1/mode", s.serveMode)
 	return s
+}
+
+// delayed returns a handler that first waits for Rules.Delay.
+func (s *Server) delayed(handler web.Handler) web.Handler {
+	if s.config.Rules.Delay <= 0 {
+		return handler
+	}
+	return func(r *web.Request) error {
+		select {
+		case <-r.Context().Done():
+			return web.NewProblem(http.StatusServiceUnavailable, "the provider is stopping")
+		case <-time.After(s.config.Rules.Delay):
+			return handler(r)
+		}
+	}
 }
 
 // Routes returns all routes.

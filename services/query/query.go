@@ -15,13 +15,12 @@ import (
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/inventory"
 	"github.com/stela-db/stela/services/state"
 )
 
 // A StockRow is the stock of one article in one warehouse.
 type StockRow struct {
-	inventory.Stock
+	event.Stock
 	Version int64 `json:"version"` // last event of the warehouse's stream
 }
 
@@ -131,7 +130,7 @@ func orderOf(data event.Event) string {
 }
 
 func foldStock(tx *state.Tx, e event.StoredEvent) {
-	for _, move := range inventory.StockMoves(e.Data) {
+	for _, move := range event.StockMoves(e.Data) {
 		stocks.Update(tx, func(row *StockRow, _ bool) { row.Stock, row.Version = row.Add(move.Delta), e.Version }, move.SKU, e.Stream)
 	}
 }

@@ -85,9 +85,7 @@ func Decide(s Shipment, in event.StoredEvent) framework.Decision {
 		if s.Dispatched || s.Cancelled {
 			return framework.NoEvents()
 		}
-		dispatched := event.ShipmentDispatched{
-			OrderID: e.OrderID, ShipmentID: shipmentID(e.OrderID), Carrier: Carrier, TrackingNo: trackingNo(e.OrderID),
-		}
+		dispatched := Dispatch(e.OrderID)
 		if s.Prepared {
 			return framework.Append(dispatched)
 		}
@@ -107,6 +105,11 @@ func Decide(s Shipment, in event.StoredEvent) framework.Decision {
 		return framework.Append(event.ShipmentCancelled{OrderID: e.OrderID, Reason: in.Type})
 	}
 	return framework.NoEvents()
+}
+
+// Dispatch returns the event with which an order's parcel leaves.
+func Dispatch(order string) event.ShipmentDispatched {
+	return event.ShipmentDispatched{OrderID: order, ShipmentID: shipmentID(order), Carrier: Carrier, TrackingNo: trackingNo(order)}
 }
 
 func prepared(order string) event.ShipmentPrepared {

@@ -1,0 +1,3 @@
+// Package api has what the order services exchange over HTTP. A service imports it instead of the
+// service that it calls, so that each one builds without the others.
+package api
