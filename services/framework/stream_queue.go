@@ -49,6 +49,8 @@ type streamQueues struct {
 	ctx    context.Context // of the session; work returns when it ends
 	work   func(ctx context.Context, stream string, tasks []task)
 	active chan struct{} // one slot per stream in progress
+	idle   chan struct{} // one slot per goroutine that waits for next
+	next   chan string   // passes a stream to such a goroutine
 	wait   sync.WaitGroup
 
 	mu     sync.Mutex // guards queues, closed
@@ -57,11 +59,13 @@ type streamQueues struct {
 }
 
 func newStreamQueues(ctx context.Context, work func(ctx context.Context, stream string, tasks []task)) *streamQueues {
-	return &streamQueues{ctx: ctx, work: work, active: make(chan struct{}, maxActiveStreams), queues: map[string][]task{}}
+	return &streamQueues{
+		ctx: ctx, work: work, queues: map[string][]task{},
+		active: make(chan struct{}, maxActiveStreams), idle: make(chan struct{}, maxActiveStreams), next: make(chan string),
+	}
 }
 
-// enqueue queues a task. It may start a goroutine, which ends when the stream's queue is empty or soon after the
-// session ends.
+// enqueue queues a task. It may start a goroutine, which close waits for.
 func (q *streamQueues) enqueue(stream string, t task) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -71,8 +75,27 @@ func (q *streamQueues) enqueue(stream string, t task) {
 	}
 	queue, running := q.queues[stream]
 	q.queues[stream] = append(queue, t)
-	if !running {
-		q.wait.Go(func() { q.run(stream) })
+	if running {
+		return
+	}
+	select {
+	case q.next <- stream:
+	default:
+		q.wait.Go(func() { q.runStreams(stream) })
+	}
+}
+
+// runStreams processes a stream and then waits for others, because growing the stack of a new
+// goroutine costs a fifth of a decision.
+func (q *streamQueues) runStreams(stream string) {
+	for more := true; more; <-q.idle {
+		q.run(stream)
+		select {
+		case q.idle <- struct{}{}:
+			stream, more = <-q.next
+		default:
+			return
+		}
 	}
 }
 
@@ -80,6 +103,7 @@ func (q *streamQueues) enqueue(stream string, t task) {
 func (q *streamQueues) close() {
 	q.mu.Lock()
 	q.closed = true
+	close(q.next)
 	q.mu.Unlock()
 	q.wait.Wait()
 }

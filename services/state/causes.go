@@ -1,7 +1,6 @@
 package state
 
 import (
-	"bytes"
 	"encoding/binary"
 	"fmt"
 	"time"
@@ -31,7 +30,6 @@ func (t *Tx) PutCause(c Cause, at time.Time) {
 		}
 		key = appendPart(key, c.Origin)
 	}
-	t.absentCause = t.absentCause[:0]
 	t.set(key, append(binary.BigEndian.AppendUint64(make([]byte, 0, 8+len(c.Origin)), uint64(at.UnixNano())), c.Origin...))
 }
 
@@ -53,12 +51,8 @@ func (t *Tx) HasCauseID(stream, id string) bool {
 }
 
 func (t *Tx) cause(key []byte) (at time.Time, origin string, found bool) {
-	if bytes.Equal(key, t.absentCause) { // A decision asks for its cause several times.
-		return time.Time{}, "", false
-	}
 	value, found := t.get(key)
 	if !found {
-		t.absentCause = append(t.absentCause[:0], key...)
 		return time.Time{}, "", false
 	}
 	if len(value) < 8 {

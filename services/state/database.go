@@ -81,8 +81,11 @@ type Database struct {
 	path   string
 	lock   *pebble.Lock
 
-	unlogged bool         // there is no write-ahead log, so only a flush makes commits durable
-	version  atomic.Int64 // see SetVersion
+	// rebuilding says that there is no write-ahead log, so only a flush makes commits durable. Recent
+	// values are not kept either, because a rebuild rarely reads them.
+	rebuilding bool
+	recent     recentValues
+	version    atomic.Int64 // see SetVersion
 }
 
 // Open opens the live database of config.Dir, creating an empty one if there is none. It first completes a SwitchToNext
@@ -151,7 +154,7 @@ func open(config Config, name string) (*Database, error) {
 		return nil, errors.Join(fmt.Errorf("open state database %s: %w", path, err), lock.Close())
 	}
 	opened.Store(true)
-	d := &Database{config: config, pebble: db, path: path, lock: lock, unlogged: options.DisableWAL}
+	d := &Database{config: config, pebble: db, path: path, lock: lock, rebuilding: options.DisableWAL}
 	if err := d.loadVersion(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
@@ -161,10 +164,18 @@ func open(config Config, name string) (*Database, error) {
 // Path returns the database's directory.
 func (d *Database) Path() string { return d.path }
 
+// commit applies a batch, which has the entries. nil stands for any keys.
+func (d *Database) commit(batch *pebble.Batch, entries []entry) error {
+	if d.rebuilding {
+		return batch.Commit(pebble.NoSync)
+	}
+	return d.recent.commit(entries, func() error { return batch.Commit(pebble.NoSync) })
+}
+
 // Sync makes all earlier commits durable.
 func (d *Database) Sync() error {
 	var err error
-	if d.unlogged {
+	if d.rebuilding {
 		err = d.pebble.Flush()
 	} else {
 		err = d.pebble.LogData(nil, pebble.Sync)
@@ -194,7 +205,7 @@ func (d *Database) Reset() error {
 	}
 	err := errors.Join(tx.Err(), batch.Set([]byte{spaceVersion}, []byte(strconv.Itoa(d.Version())), nil))
 	if err == nil {
-		err = batch.Commit(pebble.NoSync)
+		err = d.commit(batch, nil)
 	}
 	if err != nil {
 		return fmt.Errorf("reset state database %s: %w", d.path, err)
@@ -205,7 +216,7 @@ func (d *Database) Reset() error {
 // Close closes the database. All its transactions must have ended.
 func (d *Database) Close() error {
 	var flushErr error
-	if d.unlogged {
+	if d.rebuilding {
 		flushErr = d.Sync()
 	}
 	if err := errors.Join(flushErr, d.pebble.Close(), d.lock.Close()); err != nil {

@@ -23,9 +23,9 @@ type Tx struct {
 	writes   map[string]write
 	err      error
 
-	versioned   bool   // the database has a version other than 0
-	buffer      []byte // of key
-	absentCause []byte // the key of the last cause that was not found
+	versioned bool   // the database has a version other than 0
+	buffer    []byte // of key
+	after     uint64 // the snapshot has at least this commit; see recentValues
 }
 
 // A write is the new value of a key. If both fields are nil, the key is deleted.
@@ -36,7 +36,8 @@ type write struct {
 
 // Begin starts a transaction.
 func (d *Database) Begin() *Tx {
-	return &Tx{database: d, snapshot: d.pebble.NewSnapshot(), versioned: d.Version() != 0}
+	after := d.recent.committed.Load()
+	return &Tx{database: d, after: after, snapshot: d.pebble.NewSnapshot(), versioned: d.Version() != 0}
 }
 
 // Err returns the first error of a read or an encoding in this transaction.
@@ -62,17 +63,13 @@ func (t *Tx) Discard() {
 // caller ensures that no transaction writes what a concurrent one has read.
 func (t *Tx) Commit() error {
 	defer t.Discard()
-	type entry struct {
-		key   string
-		value []byte
-	}
 	const overhead = 16 // of a batch, and of each of its entries
 	entries, size := make([]entry, 0, len(t.writes)), overhead
 	for key, w := range t.writes {
 		value := t.encode(key, w)
 		entries, size = append(entries, entry{key, value}), size+len(key)+len(value)+overhead
 	}
-	if t.err != nil {
+	if t.err != nil || len(entries) == 0 {
 		return t.err
 	}
 	// Pebble inserts keys much faster when they come in order.
@@ -90,7 +87,7 @@ func (t *Tx) Commit() error {
 			return fmt.Errorf("write to state database %s: %w", t.database.path, err)
 		}
 	}
-	if err := batch.Commit(pebble.NoSync); err != nil {
+	if err := t.database.commit(batch, entries); err != nil {
 		return fmt.Errorf("write to state database %s: %w", t.database.path, err)
 	}
 	return nil
@@ -123,11 +120,26 @@ func (t *Tx) encode(key string, w write) []byte {
 	return value
 }
 
+// get returns the value of a key, which must not be changed.
 func (t *Tx) get(key []byte) ([]byte, bool) {
 	if w, written := t.writes[string(key)]; written {
 		value := t.encode(string(key), w)
 		return value, value != nil
 	}
+	if t.database.rebuilding {
+		return t.getStored(key)
+	}
+	if value, known := t.database.recent.get(key, t.after); known {
+		return value, value != nil
+	}
+	value, found := t.getStored(key)
+	if t.err == nil {
+		t.database.recent.remember(key, value, t.after)
+	}
+	return value, found
+}
+
+func (t *Tx) getStored(key []byte) ([]byte, bool) {
 	value, closer, err := t.snapshot.Get(key)
 	if errors.Is(err, pebble.ErrNotFound) {
 		return nil, false
@@ -137,7 +149,7 @@ func (t *Tx) get(key []byte) ([]byte, bool) {
 		return nil, false
 	}
 	defer closer.Close()
-	return bytes.Clone(value), true
+	return append([]byte{}, value...), true
 }
 
 func (t *Tx) set(key, value []byte) {

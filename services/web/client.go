@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/base64"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +15,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
 )
@@ -162,7 +162,7 @@ func setBody(request *fasthttp.Request, body any) error {
 	case []byte:
 		request.SetBody(body)
 	default:
-		b, err := json.Marshal(body)
+		b, err := fastjson.Marshal(body)
 		if err != nil {
 			return fmt.Errorf("encode request: %w", err)
 		}
@@ -180,14 +180,14 @@ func readResponse(response *fasthttp.Response, call Call) (Response, error) {
 	}
 	if result.Status >= http.StatusBadRequest {
 		problem := &Problem{Status: result.Status}
-		if json.Unmarshal(result.Body, problem) != nil || problem.Title == "" {
+		if fastjson.Unmarshal(result.Body, problem) != nil || problem.Title == "" {
 			problem.Title = http.StatusText(result.Status)
 		}
 		problem.Status = result.Status
 		return result, problem
 	}
 	if call.Into != nil {
-		if err := json.Unmarshal(result.Body, call.Into); err != nil {
+		if err := fastjson.Unmarshal(result.Body, call.Into); err != nil {
 			return result, fmt.Errorf("parse response to %s: %w", call.Path, err)
 		}
 	}
