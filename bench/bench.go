@@ -200,7 +200,7 @@ const (
 )
 
 // stelaKinds are the kinds of workloads that Kafka cannot run.
-var stelaKinds = []string{KindAppend, KindCleanerTurns, KindRelocation, KindSubscribe, KindLargeStore}
+var stelaKinds = []string{KindAppend, KindCleanerTurns, KindRelocation, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage}
 
 const manyPartitions = 5000
 

@@ -21,6 +21,9 @@ const (
 	seriesCleanerWritten  = "stela_compaction_written_bytes_total"
 	seriesSegmentsRemoved = "stela_log_segments_removed_total"
 	seriesSubscriptions   = "stela_http_subscriptions"
+
+	seriesShopCalls     = "shop_calls_total"
+	seriesShopResponses = "shop_http_answers_total"
 )
 
 // scrape reads the nodes' /metrics and returns the sum of each series over all nodes and labels.
@@ -32,7 +35,7 @@ func scrape(ctx context.Context, nodes []*Node) (map[string]float64, error) {
 			continue
 		}
 		if err := scrapeNode(ctx, n, sums); err != nil {
-			return nil, fmt.Errorf("read metrics of node %d: %w", n.ID, err)
+			return nil, fmt.Errorf("read metrics of %s: %w", n.label(), err)
 		}
 	}
 	return sums, nil

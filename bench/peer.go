@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -81,19 +82,23 @@ type Node struct {
 	Metrics string         // URL of its Prometheus metrics, "" for none
 	Web     *http.Client   // that reads them; nil: the default client
 
+	name    string // set if the process is not a node of the log
 	process *process.Process
 }
+
+// label names the process in logs and errors.
+func (n *Node) label() string { return cmp.Or(n.name, fmt.Sprintf("node %d", n.ID)) }
 
 // Start starts the node. Its output is written to out.
 func (n *Node) Start(out io.Writer) error {
 	if n.Running() {
-		return fmt.Errorf("start node %d: it is already running", n.ID)
+		return fmt.Errorf("start %s: it is already running", n.label())
 	}
 	command := n.Command
-	command.Output, command.Prefix = out, fmt.Sprintf("node %d | ", n.ID)
+	command.Output, command.Prefix = out, n.label()+" | "
 	p, err := process.Start(command)
 	if err != nil {
-		return fmt.Errorf("start node %d: %w", n.ID, err)
+		return fmt.Errorf("start %s: %w", n.label(), err)
 	}
 	n.process = p
 	return nil
@@ -178,7 +183,7 @@ func (c *Cluster) Check() error {
 	var ended []error
 	for _, n := range c.Nodes {
 		if n.process != nil && !n.process.Running() {
-			ended = append(ended, fmt.Errorf("node %d ended: %w", n.ID, n.process.Err()))
+			ended = append(ended, fmt.Errorf("%s ended: %w", n.label(), n.process.Err()))
 		}
 	}
 	return errors.Join(ended...)

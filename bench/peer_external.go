@@ -36,7 +36,9 @@ func OtherPeers(dir string) []*Peer {
 func TLSWorkloads() []string { return []string{"B1", "B3"} }
 
 // BaselineWorkloads returns the workloads of the baseline: those that show most regressions.
-func BaselineWorkloads() []string { return []string{"B1", "B3", "B4", "B5", "B7w", "B12", "B13"} }
+func BaselineWorkloads() []string {
+	return []string{"B1", "B3", "B4", "B5", "B7w", "B12", "B13", "B19", "B20", "B21"}
+}
 
 // Baseline returns the path of the binary of an earlier commit of Stela.
 func Baseline() string { return filepath.Join(PeersDir(), "bin", "stela-baseline") }

@@ -67,6 +67,25 @@ const (
 	FigureBatchedRatio = "batched_ratio"     // the same, divided by that over the Kafka protocol
 )
 
+// The names of the Figures of the order services.
+const (
+	FigureOrderRate       = "orders_s"         // orders shipped a second
+	FigureOrderCPU        = "cpu_s_korder"     // CPU-seconds of nodes and services per 1,000 orders
+	FigureOrderNodeCPU    = "node_s_korder"    // the same of the nodes only
+	FigureOrderServiceCPU = "service_s_korder" // the same of the services only
+	FigureOrderClientCPU  = "client_s_korder"  // the same of the client, which is counted apart
+	FigureRebuildRate     = "rebuild_events_s" // events a second over a whole rebuild
+	FigureReplayRate      = "replay_events_s"  // the rate that the rebuild prints for its replay
+	FigurePaymentRate     = "payments_s"       // payments captured a second
+	FigureSpeedup         = "instances_ratio"  // that rate, divided by the rate of one instance
+	FigureCalls           = "calls_payment"    // calls to the provider per payment
+	FigureTakeover        = "takeover_s"       // time until partitions work under a new owner
+	FigureSent            = "sent_orders"      // orders sent to the gateway
+	FigureAccepted        = "accepted_orders"  // those that it accepted at the first attempt
+	FigureBacklog         = "backlog_s"        // time from a restart until the backlog is gone
+	FigureBusy            = "busy_share"       // share of the CPU time that was in use, 0 to 1
+)
+
 // A Quantile is one point of a latency distribution.
 type Quantile struct {
 	Q  float64 `json:"q"` // 0 to 1

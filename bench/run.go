@@ -20,7 +20,7 @@ type run struct {
 // NeedsOwnCluster reports whether the workload starts and stops clusters of its own.
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
-	case KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore:
+	case KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage:
 		return true
 	}
 	return false
@@ -41,6 +41,12 @@ func (r *run) run(ctx context.Context) error {
 		return r.subscribers(ctx)
 	case KindLargeStore:
 		return r.largeStore(ctx)
+	case KindOrders:
+		return r.withShop(ctx, (*shop).orders)
+	case KindScaling:
+		return r.withShop(ctx, (*shop).scaling)
+	case KindOutage:
+		return r.withShop(ctx, (*shop).outage)
 	case KindTail:
 		return r.tail(ctx)
 	case KindTransaction:

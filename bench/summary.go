@@ -27,6 +27,20 @@ var summaryFigures = []struct{ name, format string }{
 	{FigureAppendCPU, "nodes %.0f CPU-µs/append"},
 	{FigurePlainRatio, "%.2f of the rate with a version"},
 	{FigureBatchedRatio, "%.2f of the Kafka protocol's"},
+	{FigureOrderRate, "%.0f orders/s"},
+	{FigureOrderCPU, "%.2f CPU-s/1,000"},
+	{FigureOrderNodeCPU, "nodes %.2f"},
+	{FigureOrderServiceCPU, "services %.2f"},
+	{FigureOrderClientCPU, "client apart %.2f"},
+	{FigureRebuildRate, "%.0f events/s"},
+	{FigureReplayRate, "replay alone %.0f"},
+	{FigurePaymentRate, "%.1f payments/s"},
+	{FigureSpeedup, "%.2f times one instance"},
+	{FigureCalls, "%.2f calls/payment"},
+	{FigureTakeover, "takeover %.2f s"},
+	{FigureSent, "%.0f orders sent"},
+	{FigureAccepted, "%.0f accepted"},
+	{FigureBacklog, "backlog gone after %.1f s"},
 }
 
 // Summary describes a run in one line.

@@ -22,6 +22,7 @@ type target struct {
 
 const (
 	peerStela     = "stela"
+	peerBaseline  = "stela-baseline"
 	peerKafka     = "kafka"
 	peerKafkaSync = "kafka-sync"
 	peerNATS      = "nats"
@@ -85,6 +86,17 @@ func targets() []target {
 		{workload: "B18", part: sizeEmpty + wayUnique, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
 		{workload: "B18", part: sizeFull + wayRecent, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
 		{workload: "B18", part: sizeFull + wayUnique, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
+		{workload: "B19", figure: FigureOrderCPU, what: "CPU-s/1,000 orders", peer: peerBaseline, smallerIsBetter: true, limit: 1.0 / 3},
+		{workload: "B19", figure: FigureOrderCPU, what: "CPU-s/1,000 orders", smallerIsBetter: true, goal: 0.7},
+		{workload: "B19", figure: FigureOrderRate, what: "orders/s", peer: peerBaseline, limit: 3},
+		{workload: "B19", figure: FigureOrderRate, what: "orders/s", goal: 2_500},
+		{workload: "B19", part: partSlowestRebuild, figure: FigureRebuildRate, what: "events/s", peer: peerBaseline, limit: 4},
+		{workload: "B19", part: partSlowestRebuild, figure: FigureRebuildRate, what: "events/s", goal: 150_000},
+		{workload: "B20", part: partThreeInstances, figure: FigureSpeedup, what: "rate / 1 instance", limit: 2.5, goal: 3},
+		{workload: "B20", part: partJoin, figure: FigureTakeover, what: "worst, s", worst: true, smallerIsBetter: true, limit: 5},
+		{workload: "B20", part: partKill, figure: FigureTakeover, what: "worst, s", worst: true, smallerIsBetter: true, limit: 5},
+		{workload: "B21", figure: FigureSent, what: "orders sent / accepted, worst", of: FigureAccepted, worst: true, smallerIsBetter: true, limit: 1},
+		{workload: "B21", figure: FigureBacklog, what: "backlog gone, s", smallerIsBetter: true, limit: 15},
 	}
 }
 

@@ -22,6 +22,9 @@ const (
 	KindRelocation   = "relocation"    // live records leave mostly dead segments while a producer goes on, also in turns
 	KindSubscribe    = "subscribe"     // memory of idle subscribers, and delivery to a live one
 	KindLargeStore   = "large-store"   // pages of streams and tag conditions, before and after a fill
+	KindOrders       = "orders"        // the order services at full load, and their rebuilds
+	KindScaling      = "scaling"       // one payment instance against three
+	KindOutage       = "outage"        // the payment service is down while orders arrive
 	KindElsewhere    = "elsewhere"     // not run by this package; only listed
 )
 
@@ -36,12 +39,13 @@ type Config struct {
 	Records     int64         `json:"records,omitempty"`      // measured
 	Warm        int64         `json:"warm,omitempty"`         // records that are sent before the measured ones
 	RecordBytes int           `json:"record_bytes,omitempty"` // of a value
-	Keys        int           `json:"keys,omitempty"`         // number of different keys or streams; 0: no keys
+	Keys        int           `json:"keys,omitempty"`         // number of different keys, streams or customers; 0: no keys
 	Streams     int           `json:"streams,omitempty"`      // that a fill creates, with one event each
 	Linger      time.Duration `json:"linger_ns,omitempty"`
 	Outstanding int           `json:"outstanding,omitempty"` // records in flight; 0: as many as the client's buffer holds
 	Rate        int           `json:"rate,omitempty"`        // records a second, on a fixed schedule; 0: as fast as possible
-	Limit       time.Duration `json:"limit_ns,omitempty"`    // no records are sent after this time; subscribers idle for this long
+	Limit       time.Duration `json:"limit_ns,omitempty"`    // no records are sent after this time; subscribers idle, or a fault is observed, for this long
+	Delay       time.Duration `json:"delay_ns,omitempty"`    // of each response of the payment provider
 	Clients     int           `json:"clients,omitempty"`     // concurrent clients that append, tailing consumers or idle subscribers
 	Transaction int           `json:"transaction,omitempty"` // records of a transaction
 	BusyDisk    bool          `json:"busy_disk,omitempty"`   // another program writes to the disk meanwhile
@@ -144,6 +148,18 @@ func Workloads() []Config {
 		{
 			ID: "B17", Title: "5,000 idle subscribers; delivery to a live one after the acknowledgement", Kind: KindSubscribe, Nodes: 3, Partitions: 1,
 			Records: 2_000, Warm: 20, RecordBytes: 300, Clients: 5_000, Limit: limit / 2,
+		},
+		{
+			ID: "B19", Title: "8,000 orders through the shop, then the rebuild of each service", Kind: KindOrders, Nodes: 3,
+			Records: 8_000, Warm: 200, Keys: 1_000, Outstanding: 1_024,
+		},
+		{
+			ID: "B20", Title: "1 and 3 payment instances with a slow provider; join and kill -9", Kind: KindScaling, Nodes: 3,
+			Records: 10 * paymentCalls, Warm: 30, Keys: 1_000, Outstanding: 1_024, Delay: time.Second, Rate: 40, Limit: 2 * time.Second,
+		},
+		{
+			ID: "B21", Title: "payment is down for 60 s at 100 orders/s", Kind: KindOutage, Nodes: 3,
+			Warm: 100, Keys: 1_000, Outstanding: 1_024, Rate: 100, Limit: time.Minute,
 		},
 		{
 			ID: "B18", Title: "pages of streams and tag conditions, up to 10 M streams", Kind: KindLargeStore, Nodes: 3, Partitions: 1,

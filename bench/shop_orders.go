@@ -1,0 +1,114 @@
+package bench
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os/exec"
+	"strings"
+	"time"
+)
+
+// The parts of KindOrders after the orders themselves.
+const (
+	partRebuild        = "rebuild " // followed by the name of a service
+	partSlowestRebuild = "slowest rebuild"
+)
+
+// rebuiltRoles are the services whose state comes from the log.
+var rebuiltRoles = []string{"order", "payment", "inventory", "shipping", "query"}
+
+// orders measures a saturated shop in one process, and then the rebuild of each service.
+func (s *shop) orders(ctx context.Context) error {
+	s.add("shop", s.port, shopRoles...)
+	if err := s.withLoad(ctx, orderShipped, func(l *orderLoad) error { return l.measureOrders(ctx) }); err != nil {
+		return err
+	}
+	return s.rebuildAll(ctx)
+}
+
+func (l *orderLoad) measureOrders(ctx context.Context) error {
+	cpu := func() Figures {
+		nodes, services := l.kernel.ProcessCPU(l.cluster.processes()), l.kernel.ProcessCPU(l.services.processes())
+		return Figures{
+			FigureOrderCPU: nodes + services, FigureOrderNodeCPU: nodes, FigureOrderServiceCPU: services,
+			FigureOrderClientCPU: processCPUSeconds(),
+		}
+	}
+	machine, before, start := l.kernel.CPU(), cpu(), time.Now()
+	if err := l.saturate(ctx, "measure", int(l.config.Records)); err != nil {
+		return err
+	}
+	if err := l.drain(ctx); err != nil {
+		return err
+	}
+	seconds, orders := time.Since(start).Seconds(), float64(len(l.due))
+	figures := Figures{FigureSeconds: seconds, FigureOrderRate: orders / seconds}
+	for name, after := range cpu() {
+		if after > 0 { // Only Linux has the CPU time of other processes.
+			figures[name] = 1000 * (after - before[name]) / orders
+		}
+	}
+	if after := l.kernel.CPU(); after.total > machine.total {
+		figures[FigureStolen] = (after.stolen - machine.stolen) / (after.total - machine.total)
+		figures[FigureBusy] = (after.busy - machine.busy) / (after.total - machine.total)
+	}
+	if err := l.check(); err != nil {
+		return err
+	}
+	return l.report(measurement{started: start, config: l.config, figures: figures})
+}
+
+// rebuildAll stops the services and rebuilds each of them from the log in an empty directory.
+func (s *shop) rebuildAll(ctx context.Context) error {
+	live := make([]struct{ Digest string }, len(rebuiltRoles))
+	for i, role := range rebuiltRoles {
+		if err := s.get(ctx, s.url(role, "/ops/state/digest"), &live[i]); err != nil {
+			return err
+		}
+	}
+	s.web.CloseIdleConnections()
+	s.services.Stop()
+	slowest := measurement{part: partSlowestRebuild, started: time.Now(), config: s.config, figures: Figures{}}
+	for i, role := range rebuiltRoles {
+		s.reportProgress(partRebuild+role, 0)
+		start := time.Now()
+		figures, err := s.rebuild(ctx, role, live[i].Digest)
+		if err != nil {
+			return fmt.Errorf("rebuild %s: %w", role, err)
+		}
+		for _, name := range []string{FigureRebuildRate, FigureReplayRate} {
+			if i == 0 || figures[name] < slowest.figures[name] {
+				slowest.figures[name] = figures[name]
+			}
+		}
+		if err := s.report(measurement{part: partRebuild + role, started: start, config: s.config, figures: figures}); err != nil {
+			return err
+		}
+	}
+	return s.report(slowest)
+}
+
+// rebuild runs "shop rebuild" and checks that the new state has the given digest.
+func (s *shop) rebuild(ctx context.Context, role, digest string) (Figures, error) {
+	command := s.command("rebuilt", s.port, "rebuild", role, "-o", "json")
+	cmd := exec.CommandContext(ctx, command.Path, command.Args...)
+	var complaint strings.Builder
+	cmd.Env, cmd.Stderr = command.Env, &complaint
+	out, err := cmd.Output()
+	if err != nil {
+		return nil, fmt.Errorf("%w: %s", err, strings.TrimSpace(complaint.String()))
+	}
+	var results [1]struct {
+		Events, Seconds, EventsPerSecond float64
+		DigestRebuilt                    string
+	}
+	if err := json.Unmarshal(out, &results); err != nil {
+		return nil, fmt.Errorf("decode the result: %w", err)
+	}
+	got := results[0]
+	if digest == "" || got.DigestRebuilt != digest {
+		return nil, fmt.Errorf("the new state has digest %q, but the live state had %q", got.DigestRebuilt, digest)
+	}
+	return Figures{FigureSeconds: got.Seconds, FigureRebuildRate: got.Events / got.Seconds, FigureReplayRate: got.EventsPerSecond}, nil
+}
