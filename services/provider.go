@@ -330,7 +330,7 @@ func (c Config) provider(log *client.Client) payment.Provider {
 	}
 	found := c.findProvider(log)
 	return payment.Provider{
-		Charge: func(ctx context.Context, key string, p payment.Pending) (event.Event, error) {
+		Charge: func(ctx context.Context, key string, p payment.Request) (payment.Outcome, error) {
 			amount, exact := event.ToMinor(p.AmountMinor, p.Currency, p.MinorDigits)
 			if !exact { // the currency has no such amount
 				return payment.GivenUp{Code: payment.CodeAmount}, nil
@@ -359,7 +359,7 @@ func (c Config) provider(log *client.Client) payment.Provider {
 			}
 			return nil, fmt.Errorf("charge is %q: %w", entry.Status, framework.ErrUndecided)
 		},
-		Void: func(ctx context.Context, key string) (event.Event, error) {
+		Void: func(ctx context.Context, key string) (payment.Outcome, error) {
 			calls, _, err := found.get(ctx)
 			if err != nil {
 				return nil, err

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/payment"
 	"github.com/stela-db/stela/services/psp"
 )
@@ -20,7 +19,7 @@ func TestAnswersOfProviders(t *testing.T) {
 	for name, test := range map[string]struct {
 		status int
 		body   string
-		final  event.Event // nil: requested again
+		final  payment.Outcome // nil: requested again
 	}{
 		"in progress":             {409, `{"title":"A request with this key is in progress"}`, nil},
 		"in progress, no body":    {409, ``, nil},
@@ -46,8 +45,8 @@ func TestAnswersOfProviders(t *testing.T) {
 			}))
 			defer server.Close()
 			provider := providerAt(t, server.URL)
-			charge := func() (event.Event, error) {
-				return provider.Charge(t.Context(), "1", payment.Pending{AmountMinor: 500, Currency: "EUR"})
+			charge := func() (payment.Outcome, error) {
+				return provider.Charge(t.Context(), "1", payment.Request{AmountMinor: 500, Currency: "EUR"})
 			}
 			if outcome, err := charge(); outcome != test.final || (err == nil) != (test.final != nil) {
 				t.Fatalf("outcome %#v, %v", outcome, err)

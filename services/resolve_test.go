@@ -26,7 +26,7 @@ func TestProviderCallsEnd(t *testing.T) {
 	go func() {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 		defer cancel()
-		_, err := provider.Charge(ctx, "1", payment.Pending{AmountMinor: 1, Currency: "EUR"})
+		_, err := provider.Charge(ctx, "1", payment.Request{AmountMinor: 1, Currency: "EUR"})
 		ended <- err
 	}()
 	select {

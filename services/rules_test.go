@@ -1,6 +1,7 @@
 package services_test
 
 import (
+	"context"
 	"errors"
 	"flag"
 	"fmt"
@@ -81,6 +82,16 @@ func newWorld(t *testing.T, seed uint64) *world {
 		definition, err := services.Config{}.Definition(name)
 		if err != nil {
 			t.Fatal(err)
+		}
+		if name == event.Payment {
+			definition = payment.New(payment.Provider{
+				Charge: func(_ context.Context, key string, r payment.Request) (payment.Outcome, error) {
+					return w.provide(w.provider[key], r), nil
+				},
+				Void: func(_ context.Context, key string) (payment.Outcome, error) {
+					return w.provide(w.provider[key], payment.Request{Void: true}), nil
+				},
+			}, 1).Definition()
 		}
 		for range 2 {
 			i := &instance{name: name, definition: definition, fs: vfs.NewCrashableMem()}
@@ -171,13 +182,14 @@ func (w *world) run() {
 
 // receive is an operator's command to the warehouse.
 func (w *world) receive(sku string, quantity int64) {
-	in := inventory.ReceiveInput(event.DefaultWarehouse, inventory.Receive{SKU: sku, Quantity: quantity, Reference: "opening " + sku})
+	in, err := inventory.New(inventory.DefaultRules()).Opening(map[string]int64{sku: quantity})
+	w.check(err)
 	for _, i := range w.instances {
 		if i.name != event.Inventory {
 			continue
 		}
 		w.catchUp(i)
-		draft, err := i.core.Decide(event.DefaultWarehouse, []framework.Input{{StoredEvent: in}}, w.now())
+		draft, err := i.core.Decide(event.DefaultWarehouse, []framework.Input{{StoredEvent: in[0]}}, w.now())
 		w.check(err)
 		if len(draft.Events) > 0 {
 			_, err = w.log.append(event.InventoryEvents, draft.Stream, draft.Expected, draft.Events...)
@@ -318,18 +330,16 @@ func (w *world) decide(i *instance) bool {
 	var inputs []framework.Input
 	stream, next := "", at
 	for n := range min(len(remaining), 1+w.random.IntN(8)) {
-		in := w.decode(&remaining[n])
-		s := ""
-		if in.Data != nil || in.Foreign {
-			s = i.definition.Stream(in)
-		}
+		in, err := i.core.Input(&remaining[n])
+		w.check(err)
+		s := i.definition.Stream(in.StoredEvent)
 		if s != "" && stream != "" && s != stream {
 			break
 		}
 		next = remaining[n].Offset + 1
 		if s != "" {
 			stream = s
-			inputs = append(inputs, framework.Input{StoredEvent: in})
+			inputs = append(inputs, in)
 		}
 	}
 	done := func() { i.inputs.Set(topic, p, next) }
@@ -389,28 +399,25 @@ func (w *world) call(i *instance) bool {
 		return false
 	}
 	intent := intents[w.random.IntN(len(intents))]
-	row := intent.Row.(payment.Pending)
 	if w.random.IntN(7) == 0 {
 		return true // timed out before it had an effect
 	}
-	a := w.provider[intent.Stream]
-	if a == nil {
-		a = &account{}
-		w.provider[intent.Stream] = a
+	if w.provider[intent.Stream] == nil {
+		w.provider[intent.Stream] = &account{}
 	}
-	outcome := w.provide(a, row)
+	effect := i.definition.Effects[0]
+	outcome, err := effect.Call(w.t.Context(), intent)
+	w.check(err)
 	if w.random.IntN(7) == 0 {
 		return true // it had an effect, but the response got lost
 	}
-	in := intent.Cause
-	in.Partition, in.Offset, in.Stream, in.Type, in.Data = -1, -1, intent.Stream, outcome.EventType(), outcome
-	w.draft(i, intent.Stream, []framework.Input{{StoredEvent: in, Outcome: true}}, func() {})
+	w.draft(i, intent.Stream, []framework.Input{effect.Input(intent, outcome)}, func() {})
 	return true
 }
 
-func (w *world) provide(a *account, row payment.Pending) event.Event {
+func (w *world) provide(a *account, row payment.Request) payment.Outcome {
 	switch {
-	case row.Action == payment.ActionVoid:
+	case row.Void:
 		a.void, a.refunded = true, a.charged
 		return payment.Voided{AmountMinor: a.refunded, Reference: "r"}
 	case a.void:

@@ -94,6 +94,8 @@ type Config struct {
 	// PaymentCalls limits the calls to the provider that one payment instance has in flight.
 	// Default: payment.DefaultCalls.
 	PaymentCalls int
+	// PaymentTimeout is the time after which an unpaid order is cancelled. Default: 15 minutes.
+	PaymentTimeout time.Duration
 	// NewProvider starts the payment provider with its own ledger although the log has another one that does not
 	// respond. Charges of that one that are not in the log may be repeated.
 	NewProvider bool
@@ -111,18 +113,10 @@ type Config struct {
 }
 
 // DefaultPrices returns a small price list, in cents.
-func DefaultPrices() map[string]int64 {
-	return map[string]int64{"A": 1000, "B": 2500, "C": 12900, "BOOK": 1995, "LAMP": 4900, "CHAIR": 8950}
-}
+func DefaultPrices() map[string]int64 { return event.DefaultPrices() }
 
 // DefaultOpening returns a large stock of everything in DefaultPrices.
-func DefaultOpening() map[string]int64 {
-	opening := map[string]int64{}
-	for sku := range DefaultPrices() {
-		opening[sku] = 100_000
-	}
-	return opening
-}
+func DefaultOpening() map[string]int64 { return event.DefaultOpening() }
 
 func (c Config) withDefaults() Config {
 	if c.Data == "" {
@@ -149,6 +143,9 @@ func (c Config) withDefaults() Config {
 	if c.PaymentCalls == 0 {
 		c.PaymentCalls = payment.DefaultCalls
 	}
+	if c.PaymentTimeout == 0 {
+		c.PaymentTimeout = order.DefaultPaymentTimeout
+	}
 	if c.Now == nil {
 		c.Now = time.Now
 	}
@@ -171,6 +168,9 @@ func (c Config) Validate() error {
 		if !slices.Contains(Roles(), role) {
 			return fmt.Errorf("there is no role %q; roles are %v", role, Roles())
 		}
+	}
+	if c.PaymentTimeout < 0 || c.PaymentCalls < 0 || c.PSPDelay < 0 {
+		return errors.New("PaymentTimeout, PaymentCalls and PSPDelay must not be negative")
 	}
 	if !event.IsCurrency(c.Currency) {
 		return fmt.Errorf("currency %q: expected three capital letters", c.Currency)
@@ -211,23 +211,18 @@ func Topics() []client.Topic {
 	return topics
 }
 
-// rules returns the rules of the warehouse.
-func rules() inventory.Rules {
-	return inventory.Rules{Warehouse: event.DefaultWarehouse, MadeToOrder: []string{order.CustomSKU}}
-}
-
 // Definition returns the definition of a stateful role.
 func (c Config) Definition(role string) (framework.Definition, error) {
 	c = c.withDefaults()
 	switch role {
 	case event.Order:
-		return order.Definition(order.Catalogue{Currency: c.Currency, Prices: c.Prices}), nil
+		return order.New(order.Catalogue{Currency: c.Currency, Prices: c.Prices}, c.PaymentTimeout).Definition(), nil
 	case event.Payment:
-		return payment.Definition(c.provider(nil), c.PaymentCalls), nil
+		return payment.New(c.provider(nil), c.PaymentCalls).Definition(), nil
 	case event.Inventory:
-		return inventory.Definition(rules()), nil
+		return inventory.New(inventory.DefaultRules()).Definition(), nil
 	case event.Shipping:
-		return shipping.Definition(), nil
+		return shipping.New().Definition(), nil
 	case event.Query:
 		return query.Definition(), nil
 	}
@@ -361,19 +356,22 @@ func (c Config) newService(role string, log *client.Client, address string, logg
 		return nil, err
 	}
 	if role == event.Payment {
-		definition = payment.Definition(c.provider(log), c.PaymentCalls)
+		definition = payment.New(c.provider(log), c.PaymentCalls).Definition()
 	}
 	run := framework.Config{
 		Client: log, Topics: Topics(), State: c.StateOf(role), Address: address, AllowedHosts: c.AllowedHosts,
 		Listen: c.Listen, Guard: c.guard, Now: c.Now, Logger: logger,
 	}
+	warehouses := inventory.New(inventory.DefaultRules())
 	if role == event.Inventory {
-		run.First = inventory.Opening(rules(), c.Opening)
+		if run.First, err = warehouses.Opening(c.Opening); err != nil {
+			return nil, err
+		}
 	}
 	service := framework.New(definition, run)
 	switch role {
 	case event.Inventory:
-		inventory.Serve(service, rules())
+		warehouses.Serve(service)
 	case event.Query:
 		query.Serve(service, c.Now)
 	}

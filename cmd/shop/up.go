@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/order"
 	"github.com/stela-db/stela/services/payment"
 )
 
@@ -37,6 +38,7 @@ type up struct {
 	logForm  string
 	provider bool
 	calls    int
+	timeout  time.Duration
 	delay    time.Duration
 }
 
@@ -70,6 +72,7 @@ later use the one that is already running.
 	flags.StringToInt64Var(&u.stock, "stock", nil, "opening stock as `SKU=PIECES`, received at the first start")
 	flags.StringVar(&u.limit, "payment-limit", "", "`amount` above which the payment provider declines (default none)")
 	flags.IntVar(&u.calls, "payment-calls", payment.DefaultCalls, "`number` of calls to the provider that this payment instance may have in flight")
+	flags.DurationVar(&u.timeout, "payment-timeout", order.DefaultPaymentTimeout, "`time` after which an unpaid order is cancelled")
 	flags.DurationVar(&u.delay, "psp-delay", 0, "`time` that the payment provider takes for each charge and refund")
 	flags.BoolVar(&u.provider, "new-payment-provider", false, "start a new payment provider even though the registered one is not responding; its last charges may be repeated")
 	flags.StringVar(&u.logLevel, "log-level", "info", "debug, info, warn or error")
@@ -112,10 +115,12 @@ func (u *up) servicesConfig() (services.Config, error) {
 	}
 	config.Logger, config.Roles, config.Currency, config.Opening = logger, u.roles, u.currency, u.stock
 	config.NewProvider, config.AllowedHosts = u.provider, u.hosts
-	config.PaymentCalls, config.PSPDelay = u.calls, u.delay
+	config.PaymentCalls, config.PSPDelay, config.PaymentTimeout = u.calls, u.delay, u.timeout
 	switch {
 	case u.calls < 1:
 		return config, command.Usagef("--payment-calls is %d; use 1 or more", u.calls)
+	case u.timeout <= 0:
+		return config, command.Usagef("--payment-timeout is %v; use a time above 0, such as 15m", u.timeout)
 	case u.delay < 0:
 		return config, command.Usagef("--psp-delay is %v; use 0 or more", u.delay)
 	}

@@ -26,3 +26,19 @@ func (o OrderPlaced) Matches(e OrderSubmitted) bool {
 	return o.CustomerID == e.CustomerID && o.Currency == e.Currency && o.PaymentMethod == e.PaymentMethod &&
 		slices.EqualFunc(o.Lines, e.Lines, sameLine)
 }
+
+// OrderOf returns the order that an event concerns, whatever its key. It fits framework.On.
+func OrderOf[E interface{ order() string }](_ string, e E) string { return e.order() }
+
+func (e OrderSubmitted) order() string        { return e.OrderID }
+func (e OrderCancel) order() string           { return e.OrderID }
+func (e OrderPlaced) order() string           { return e.OrderID }
+func (e OrderCancelRequested) order() string  { return e.OrderID }
+func (e PaymentCaptured) order() string       { return e.OrderID }
+func (e PaymentDeclined) order() string       { return e.OrderID }
+func (e PaymentRefunded) order() string       { return e.OrderID }
+func (e StockReserved) order() string         { return e.OrderID }
+func (e StockRejected) order() string         { return e.OrderID }
+func (e ShipmentDispatched) order() string    { return e.OrderID }
+func (e ShipmentCancelled) order() string     { return e.OrderID }
+func (e ShipmentCancelRefused) order() string { return e.OrderID }

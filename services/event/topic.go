@@ -1,5 +1,10 @@
 package event
 
+import (
+	"maps"
+	"slices"
+)
+
 // Topics of the order services.
 const (
 	OrderCommands   = "order-commands"
@@ -40,6 +45,9 @@ func Topics() []Topic {
 		{ShippingEvents, Shipping, 6},
 	}
 }
+
+// Types returns the names of all event types of the order services, sorted.
+func Types() []string { return slices.Sorted(maps.Keys(decoders)) }
 
 // Writer returns the service that writes a topic, "" for other topics.
 func Writer(topic string) string {

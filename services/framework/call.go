@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
@@ -23,7 +24,7 @@ type call[S any] struct {
 
 // A callState is the newest call of one name and stream, for as long as the state asks for it.
 type callState struct {
-	Key         string          `json:"key"` // the idempotency key, and the id of the outcome
+	Key         string          `json:"key"` // the id of the outcome, and the idempotency key unless KeyedByStream
 	Request     json.RawMessage `json:"request"`
 	Correlation string          `json:"correlation,omitempty"`
 	TraceParent string          `json:"traceParent,omitempty"`
@@ -43,14 +44,14 @@ func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 ) {
 	checkName("call", name, slices.ContainsFunc(c.calls, func(other call[S]) bool { return other.effect.Name == name }))
 	marking := declare[Q](&c.personal)
-	var effect Effect
+	effect := Effect{ownIDs: true}
 	for _, f := range tune {
 		f(&effect)
 	}
 	if effect.Name != "" || effect.Pending != nil || effect.Call != nil {
 		mistake("call %q may tune only the limits of its Effect, not Name, Pending or Call", name)
 	}
-	effect.Name, effect.ownIDs = name, true
+	effect.Name = name
 	effect.Pending = func(tx *state.Tx, after string, limit int) (intents []Intent) {
 		for key, row := range pendingCalls.ScanAfter(tx, []string{name}, []string{after}) {
 			if len(intents) == limit {
@@ -74,7 +75,11 @@ func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 		if err != nil {
 			return nil, err
 		}
-		response, err := send(ctx, intent.Cause.ID, q)
+		key := intent.Stream
+		if effect.ownIDs {
+			key = intent.Cause.ID
+		}
+		response, err := send(ctx, key, q)
 		if err != nil {
 			return nil, err
 		}
@@ -87,36 +92,58 @@ func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 	c.calls = append(c.calls, call[S]{func(s S) (any, bool) { return request(s) }, effect})
 }
 
+// KeyedByStream tunes a Call for another side that keeps one record per stream, such as the payment
+// of an order. The key is the stream's id, and a changed request replaces a pending one at once.
+//
+// The handler may then get repeated responses and responses to replaced requests, so it must check
+// the state. It may append each event type once per stream, because the ids derive from type and
+// stream. The cause of its events is the event that led to the request.
+func KeyedByStream(e *Effect) { e.ownIDs = false }
+
+// Input returns the outcome of a call as an input for Core.Decide.
+func (e Effect) Input(intent Intent, outcome event.Event) Input {
+	in := intent.Cause
+	in.Topic, in.Partition, in.Offset, in.Version = "", -1, -1, -1
+	in.Stream, in.Type, in.Data = intent.Stream, outcome.EventType(), outcome
+	return Input{StoredEvent: in, Outcome: !e.ownIDs}
+}
+
 // foldCalls updates the calls of a stream whose state e has just changed.
 func (c *Entity[S]) foldCalls(tx *state.Tx, row *entityRow[S], e *event.StoredEvent) error {
 	for _, call := range c.calls {
 		name := call.effect.Name
 		current, known := row.Calls[name]
 		request, wanted := call.request(row.State)
-		if known {
+		if known && !current.Done && (!wanted || current.Key == e.Causation) {
 			pendingCalls.Delete(tx, name, e.Stream)
-			delete(row.Calls, name)
+			current.Done = true
+			row.Calls[name] = current
 		}
 		if !wanted {
+			delete(row.Calls, name)
 			continue
 		}
-		data, err := json.Marshal(request)
+		if known && !current.Done && call.effect.ownIDs {
+			continue // Every attempt with this key must have the same request.
+		}
+		data, err := fastjson.Marshal(request)
 		if err != nil {
 			return fmt.Errorf("encode the request of call %s: %w", name, err)
 		}
-		current.Done = current.Done || current.Key == e.Causation
-		if !known || current.Done && !bytes.Equal(data, current.Request) {
+		if known && bytes.Equal(data, current.Request) {
+			continue
+		}
+		current = callState{Key: e.ID, Request: data}
+		if call.effect.ownIDs {
 			// The version alone would repeat a key after the topic is recreated.
-			key := newInput(c.name, "call", name, e.Stream, e.ID+" "+strconv.FormatInt(e.Version, 10)).ID
-			current = callState{Key: key, Request: data, Correlation: e.Correlation, TraceParent: e.TraceParent}
+			current.Key = event.StepID(c.name, "call:"+name+" "+e.ID+" "+strconv.FormatInt(e.Version, 10), e.Stream)
 		}
 		if row.Calls == nil {
 			row.Calls = map[string]callState{}
 		}
 		row.Calls[name] = current
-		if !current.Done {
-			pendingCalls.Put(tx, current, name, e.Stream)
-		}
+		current.Correlation, current.TraceParent = e.Correlation, e.TraceParent
+		pendingCalls.Put(tx, current, name, e.Stream)
 	}
 	return nil
 }

@@ -23,6 +23,11 @@ func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
 		return state.Cause{}, false
 	}
 	cause := state.Cause{Stream: stream, ID: in.ID, Origin: commandOrigin}
+	if n, ok := in.Data.(named); ok {
+		if t, ok := n.value.(dueTimer); ok {
+			return timerCause(stream, t.name, in.ID), true
+		}
+	}
 	if slices.Contains(c.definition.Inputs, in.Topic) {
 		// An id is unique only within its stream. The hash keeps long and binary keys out of the
 		// event's attributes.

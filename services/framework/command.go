@@ -35,14 +35,7 @@ func Command[S, C any](c *Entity[S], name string, handle func(d *Decider, s S, c
 		if marking.Personal && !personal.IsPlaintext(command) {
 			return nil, errors.New("a personal field is encrypted or forgotten: send its plaintext")
 		}
-		// Each run decodes its own copy, since a handler may change the command and run again.
-		return func(d *Decider, s S) error {
-			command, err := decodeStrictly[C](body)
-			if err != nil {
-				return err
-			}
-			return handle(d, s, command)
-		}, nil
+		return bindInput(command, func() (C, error) { return decodeStrictly[C](body) }, handle), nil
 	}
 }
 
@@ -68,7 +61,7 @@ func (c *Entity[S]) NewCommand(name, stream, id string, body []byte) (event.Stor
 	if id == "" {
 		id = rand.Text()
 	}
-	in := newInput(c.name, "command", name, stream, id)
+	in := newInput(c.name, name, stream, id)
 	in.Correlation, in.Data = id, named{name, handle}
 	if !c.personal.used { // The start of the value is stored if the log rejects the events.
 		in.Value = body
@@ -78,10 +71,10 @@ func (c *Entity[S]) NewCommand(name, stream, id string, body []byte) (event.Stor
 
 // newInput returns an input that no topic holds. Its id depends on all arguments, so equal ids of
 // different commands or streams do not collide.
-func newInput(service, kind, name, stream, id string) event.StoredEvent {
+func newInput(service, name, stream, id string) event.StoredEvent {
 	return event.StoredEvent{
 		Partition: -1, Offset: -1, Version: -1, Stream: stream, Type: name,
-		ID: event.StepID(service, kind+" "+name+" "+id, stream),
+		ID: event.StepID(service, name+" "+id, stream),
 	}
 }
 

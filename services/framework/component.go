@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"reflect"
 	"regexp"
+	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
@@ -78,6 +80,36 @@ type named struct {
 func (n named) EventType() string            { return n.name }
 func (n named) MarshalJSON() ([]byte, error) { return json.Marshal(n.value) }
 
+// An encoded event is one that a handler has appended, with its JSON.
+type encoded struct {
+	named
+	data []byte
+}
+
+// marshal returns the JSON of an event.
+func marshal(e event.Event) ([]byte, error) {
+	if e, ok := e.(encoded); ok {
+		return e.data, nil
+	}
+	return fastjson.Marshal(e)
+}
+
+// bindInput returns a handler for a decoded input. The handler may change its argument and then run
+// again, so each run after the first decodes a copy of its own.
+func bindInput[S, E any](first E, decode func() (E, error), handle func(*Decider, S, E) error) handler[S] {
+	var used atomic.Bool
+	return func(d *Decider, s S) error {
+		if !used.Swap(true) {
+			return handle(d, s, first)
+		}
+		e, err := decode()
+		if err != nil {
+			return err
+		}
+		return handle(d, s, e)
+	}
+}
+
 // unmarshal decodes an event. It ignores unknown fields, which a newer writer may have added. An
 // event without data is the zero value.
 func unmarshal[E any](name string, data []byte) (E, error) {
@@ -85,7 +117,7 @@ func unmarshal[E any](name string, data []byte) (E, error) {
 	if len(data) == 0 {
 		return e, nil
 	}
-	if err := json.Unmarshal(data, &e); err != nil {
+	if err := fastjson.Unmarshal(data, &e); err != nil {
 		return e, fmt.Errorf("parse %s: %w", name, err)
 	}
 	return e, nil

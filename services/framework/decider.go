@@ -8,6 +8,7 @@ import (
 
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/state"
 )
 
 // A Decider collects the decision of one handler. A handler may run several times for one input,
@@ -15,6 +16,8 @@ import (
 type Decider struct {
 	ctx     context.Context // ends the wait for keys
 	keys    *personal.Keys
+	tx      *state.Tx
+	key     string
 	stream  string
 	exists  bool
 	now     time.Time
@@ -26,6 +29,9 @@ type Decider struct {
 // Stream returns the id of the stream that is decided on.
 func (d *Decider) Stream() string { return d.stream }
 
+// Key returns the key of the record that the handler reacts to. For other inputs it is the stream.
+func (d *Decider) Key() string { return d.key }
+
 // Exists reports whether the stream had events before this decision.
 func (d *Decider) Exists() bool { return d.exists }
 
@@ -33,7 +39,8 @@ func (d *Decider) Exists() bool { return d.exists }
 func (d *Decider) Now() time.Time { return d.now }
 
 // Append adds events, whose types Event has declared, to the decision. They are appended together
-// if the handler returns nil. Append encrypts their personal fields.
+// if the handler returns nil. Append encrypts their personal fields. The folds may get these very
+// values, so the handler must not change or share their slices and maps afterwards.
 func (d *Decider) Append(events ...any) error {
 	for _, value := range events {
 		e, err := d.eventOf(d.ctx, d.keys, d.stream, value)

@@ -52,7 +52,9 @@ type Definition struct {
 	Partitioned []string
 
 	sources   sources // the topics of On and Project, which need no Decoders
+	trusted   map[string]*trustedTopic
 	hasTimers bool
+	timers    []schedule
 
 	personal personalTypes
 	keys     *personal.Keys // nil unless personal.used

@@ -6,7 +6,6 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
 )
 
@@ -30,6 +29,9 @@ func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 		err = c.definition.sources.decode(&e, r)
 	} else {
 		err = e.DecodeBy(c.decoders[r.Topic], r.Header, r.Value)
+	}
+	if trusted := c.definition.trusted[r.Topic]; trusted != nil && err == nil {
+		err = trusted.route(&e)
 	}
 	if c.definition.personal.exposes(r) {
 		// A decision can encrypt an input's plaintext, but a fold cannot.
@@ -60,7 +62,7 @@ const timeFormat = "2006-01-02T15:04:05.999999999Z07:00"
 
 // Encode returns the client's form of an event: ID, Type, Source, Stream, Time, causes and Data of e.
 func Encode(e *event.StoredEvent) (client.Event, error) {
-	data, err := fastjson.Marshal(e.Data)
+	data, err := marshal(e.Data)
 	if err != nil {
 		return client.Event{}, fmt.Errorf("encode %s: %w", e.Type, err)
 	}

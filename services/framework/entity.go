@@ -2,34 +2,40 @@ package framework
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"reflect"
+	"slices"
 	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
 
-// entityPartitions is the number of partitions of a topic that an entity creates.
+// entityPartitions is the default number of partitions of an entity's topic.
 const entityPartitions = 6
 
 // An Entity is a service whose topic has one stream per id, each folded into a state of type S.
 // Declare its parts with Event, Command, On, Timer and Call before it runs. These functions panic
 // on a wrong declaration.
 type Entity[S any] struct {
-	name     string
-	rows     state.Table[entityRow[S]]
-	decoders map[string]func([]byte) (event.Event, error)
-	folds    map[string]func(*S, any)
-	names    map[reflect.Type]string // the name under which a Go type is appended
-	commands map[string]func(body []byte) (handler[S], error)
-	sources  sources
-	timers   []timer[S]
-	calls    []call[S]
-	personal personalTypes
+	name      string
+	topic     client.Topic
+	version   int
+	rows      state.Table[entityRow[S]]
+	decoders  map[string]func([]byte) (event.Event, error)
+	folds     map[string]func(Folder, *S, any)
+	names     map[reflect.Type]string // the name under which a Go type is appended
+	commands  map[string]func(body []byte) (handler[S], error)
+	sources   sources
+	trusted   map[string]*trustedTopic
+	unordered []string
+	tables    []string // the names of the Rows
+	timers    []timer[S]
+	calls     []call[S]
+	personal  personalTypes
 }
 
 // An entityRow is everything that the fold keeps for one stream.
@@ -49,12 +55,27 @@ func NewEntity[S any](name string) *Entity[S] {
 	checkName("entity", name, false)
 	c := &Entity[S]{
 		name: name, rows: state.NewTable[entityRow[S]]("entity"),
-		decoders: map[string]func([]byte) (event.Event, error){}, folds: map[string]func(*S, any){},
+		topic: client.EventStoreTopic(name, entityPartitions), trusted: map[string]*trustedTopic{},
+		decoders: map[string]func([]byte) (event.Event, error){}, folds: map[string]func(Folder, *S, any){},
 		names: map[reflect.Type]string{}, commands: map[string]func([]byte) (handler[S], error){}, sources: sources{},
 	}
 	declare[S](&c.personal)
 	return c
 }
+
+// SetTopic gives the entity's topic another name than the service, or another number of partitions
+// than 6. It must come before On, Trust and Event. An existing topic keeps its partitions.
+func (c *Entity[S]) SetTopic(name string, partitions int32) {
+	checkName("topic", name, false)
+	if partitions < 1 || len(c.folds)+len(c.sources)+len(c.trusted) > 0 {
+		mistake("topic %s needs at least one partition, and must be set before other declarations", name)
+	}
+	c.topic = client.EventStoreTopic(name, partitions)
+}
+
+// SetStateVersion sets Definition.StateVersion. Raise it after a change to S or to a fold, and each
+// instance folds its state again at its next start.
+func (c *Entity[S]) SetStateVersion(version int) { c.version = version }
 
 // Event declares an event type and how it changes the state. The fold must be pure: no clock, no
 // randomness, no I/O.
@@ -62,16 +83,21 @@ func NewEntity[S any](name string) *Entity[S] {
 // To keep reading a type that is no longer written, declare its old name too, with its old Go type
 // and a fold that converts it. A Go type that has several names is appended under the first.
 func Event[S, E any](c *Entity[S], name string, fold func(s *S, e E)) {
+	EventWithRows(c, name, func(_ Folder, s *S, e E) { fold(s, e) })
+}
+
+// EventWithRows is Event for a fold that also changes the stream's Rows.
+func EventWithRows[S, E any](c *Entity[S], name string, fold func(f Folder, s *S, e E)) {
 	if name == "" || c.folds[name] != nil {
 		mistake("event %q of %s needs a name of its own", name, c.name)
 	}
-	if field := declareRecord[E](&c.personal, c.name, name).Unowned; field != "" {
+	if field := declareRecord[E](&c.personal, c.topic.Name, name).Unowned; field != "" {
 		mistake(`%s does not say whose data it is: add the tag personal:"F" if the field F has the person's id, or personal:"stream"`, field)
 	}
 	if t := reflect.TypeFor[E](); c.names[t] == "" {
 		c.names[t] = name
 	}
-	c.folds[name] = func(s *S, e any) { fold(s, e.(E)) }
+	c.folds[name] = func(f Folder, s *S, e any) { fold(f, s, e.(E)) }
 	c.decoders[name] = func(data []byte) (event.Event, error) {
 		e, err := unmarshal[E](name, data)
 		return named{name, e}, err
@@ -87,8 +113,7 @@ func (c *Entity[S]) EventOf(value any) (event.Event, error) {
 	return named{name, value}, nil
 }
 
-// storedEvent returns a value as the fold will later read it from the log, with its personal fields
-// encrypted. keys may be nil.
+// storedEvent returns a value with its JSON, and with its personal fields encrypted. keys may be nil.
 func (c *Entity[S]) storedEvent(ctx context.Context, keys *personal.Keys, stream string, value any) (event.Event, error) {
 	e, err := c.EventOf(value)
 	if err != nil {
@@ -99,24 +124,37 @@ func (c *Entity[S]) storedEvent(ctx context.Context, keys *personal.Keys, stream
 	if keys != nil {
 		data, err = keys.Marshal(ctx, stream, value)
 	} else {
-		data, err = json.Marshal(value)
+		data, err = fastjson.Marshal(value)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", name, err)
 	}
-	return c.decoders[name](data)
+	if keys != nil { // The fold must get the ciphertext, as it will from the log.
+		e, err = c.decoders[name](data)
+	}
+	return encoded{e.(named), data}, err
 }
 
 // Definition implements Component.
 func (c *Entity[S]) Definition() Definition {
 	d := Definition{
-		Name: c.name, Topic: c.name, Inputs: c.sources.topics(),
-		Decoders: map[string]event.Decoder{c.name: {Writer: c.name, Types: c.decoders}},
+		Name: c.name, Topic: c.topic.Name, Inputs: c.sources.topics(), Unordered: c.unordered,
+		StateVersion: c.version, Partitioned: []string{c.topic.Name},
+		Decoders: map[string]event.Decoder{c.topic.Name: {Writer: c.name, Types: c.decoders}},
 		Fold:     c.fold, Stream: targetOf, Erase: c.erase,
 		DecideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 			return c.decide(context.Background(), nil, tx, in, now)
 		},
 		sources: c.sources, hasTimers: len(c.timers) > 0, personal: c.personal, decideWithKeys: c.decide,
+	}
+	c.addTrusted(&d)
+	for _, topic := range c.unordered {
+		if !slices.Contains(d.Inputs, topic) {
+			mistake("%s does not read the unordered topic %s: declare a reaction with On", c.name, topic)
+		}
+	}
+	for _, t := range c.timers {
+		d.timers = append(d.timers, t.schedule)
 	}
 	for _, call := range c.calls {
 		d.Effects = append(d.Effects, call.effect)
@@ -126,7 +164,7 @@ func (c *Entity[S]) Definition() Definition {
 
 // Topics implements Component. The entity's topic is an event store without retention.
 func (c *Entity[S]) Topics() []client.Topic {
-	return []client.Topic{client.EventStoreTopic(c.name, entityPartitions)}
+	return []client.Topic{c.topic}
 }
 
 // Get returns the state of a stream, and whether the stream has events.
@@ -138,25 +176,35 @@ func (c *Entity[S]) Get(tx *state.Tx, stream string) (S, bool) {
 // State implements Component.
 func (c *Entity[S]) State(tx *state.Tx, stream string) (any, bool) { return c.Get(tx, stream) }
 
-func (c *Entity[S]) fold(tx *state.Tx, e event.StoredEvent) error {
-	row, _ := c.rows.Get(tx, e.Stream)
-	c.folds[e.Type](&row.State, e.Data.(named).value)
-	c.foldTimers(tx, &row, &e)
-	if err := c.foldCalls(tx, &row, &e); err != nil {
-		return err
+func (c *Entity[S]) fold(tx *state.Tx, e event.StoredEvent) (err error) {
+	data := e.Data
+	switch d := data.(type) {
+	case encoded:
+		data = d.named
+	case unread:
+		if data, err = c.decoders[e.Type](e.Value); err != nil {
+			return fmt.Errorf("%w: %w", err, event.ErrUnreadable)
+		}
 	}
-	c.rows.Put(tx, row, e.Stream)
-	return nil
+	c.rows.Update(tx, func(row *entityRow[S], _ bool) {
+		c.folds[e.Type](Folder{tx, e.Stream}, &row.State, data.(named).value)
+		c.foldTimers(tx, row, &e)
+		err = c.foldCalls(tx, row, &e)
+	}, e.Stream)
+	return err
 }
 
-// erase removes the state, the timers and the calls of a stream.
+// erase removes the state, the rows, the timers and the calls of a stream.
 func (c *Entity[S]) erase(tx *state.Tx, _, stream string) {
 	row, _ := c.rows.Get(tx, stream)
 	for name, t := range row.Timers {
-		timerRows.Delete(tx, dueText(t.Due), stream, name)
+		timerRows.Delete(tx, name, timeKey(t.At), stream)
 	}
 	for name := range row.Calls {
 		pendingCalls.Delete(tx, name, stream)
+	}
+	for _, name := range c.tables {
+		rowsTable[struct{}](name).DeleteAll(tx, stream)
 	}
 	c.rows.Delete(tx, stream)
 }
@@ -168,12 +216,12 @@ func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.T
 	}
 	n, _ := data.(named)
 	row, exists := c.rows.Get(tx, stream)
-	d := &Decider{ctx: ctx, keys: keys, stream: stream, exists: exists, now: now.UTC(), eventOf: c.storedEvent}
+	d := &Decider{ctx: ctx, keys: keys, tx: tx, key: in.Stream, stream: stream, exists: exists, now: now.UTC(), eventOf: c.storedEvent}
 	switch value := n.value.(type) {
 	case handler[S]:
 		return d.decision(value(d, row.State))
 	case dueTimer:
-		return d.decision(c.fire(d, &row, value))
+		return d.decision(c.fire(d, &row, value.name, in.ID))
 	}
 	return Decision{}, fmt.Errorf("%s is not an input of %s: make commands with NewCommand", in.Type, c.name)
 }

@@ -3,6 +3,7 @@ package framework
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -97,7 +98,7 @@ func TestTimerRowsFollowTheState(t *testing.T) {
 		{"b", noon.Add(time.Hour), "a 12 b 13"},
 		{"a", time.Time{}, "b 13"},
 	} {
-		e := newInput("lamps", "test", "switched", step.stream, "")
+		e := newInput("lamps", "switched", step.stream, "")
 		e.Data = named{"switched", switched{step.off}}
 		if err := core.apply(tx, e); err != nil {
 			t.Fatal(err)
@@ -123,5 +124,58 @@ func TestHandlerErrorsHaveNoKind(t *testing.T) {
 	_, err = NewCore(c.Definition(), newCore(t).Database()).Decide("a", []Input{{StoredEvent: in}}, time.Time{})
 	if !errors.Is(err, errUndecidable) || errors.Is(err, ErrParked) {
 		t.Errorf("got %v, want an error that is only undecidable", err)
+	}
+}
+
+// The limit is a setting, so it must not be in the rows that a rebuild compares.
+func TestTimeoutFollowsItsLimit(t *testing.T) {
+	database, noon := newCore(t).Database(), time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
+	withLimit := func(limit time.Duration) *Core {
+		c := lamps()
+		Timeout(c, "off", limit, func(lamp) bool { return true }, func(d *Decider, _ lamp) error { return d.Append(switched{}) })
+		return NewCore(c.Definition(), database)
+	}
+	before, after := withLimit(time.Hour), withLimit(time.Minute)
+	e := newInput("lamps", "switched", "a", "")
+	e.Time, e.Data = noon, named{"switched", switched{}}
+	tx := database.Begin()
+	err := before.apply(tx, e)
+	timers := slices.Collect(after.Timers(tx))
+	if err := errors.Join(err, tx.Commit()); err != nil || len(timers) != 1 || timers[0].Time.Sub(noon) != time.Minute {
+		t.Fatalf("timers %+v, %v", timers, err)
+	}
+	draft, err := after.Decide("a", timers, timers[0].Time)
+	if err != nil || len(draft.Events) != 1 || draft.Events[0].Extension(causationAttribute) != e.ID {
+		t.Errorf("got %+v, %v; want one event caused by %s", draft.Events, err, e.ID)
+	}
+}
+
+func TestRowsAreErasedWithTheirStream(t *testing.T) {
+	c := lamps()
+	bulbs := NewRows[int](c, "bulbs")
+	tx := newCore(t).Database().Begin()
+	defer tx.Discard()
+	bulbs.Put(Folder{tx, "a"}, "left", 40)
+	bulbs.Put(Folder{tx, "ab"}, "left", 60)
+	c.Definition().Erase(tx, "lamps", "a")
+	_, kept := bulbs.Read(tx, "a", "left")
+	if other, _ := bulbs.Read(tx, "ab", "left"); kept || other != 60 {
+		t.Errorf("kept the erased row: %v; the other stream has %d", kept, other)
+	}
+}
+
+func TestEachRunGetsAnUnchangedInput(t *testing.T) {
+	c := lamps()
+	Command(c, "count", func(_ *Decider, _ lamp, numbers []int) error {
+		numbers[0]++
+		return Refuse(fmt.Sprint(numbers))
+	})
+	in, err := c.NewCommand("count", "a", "1", []byte("[1]"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	draft, err := NewCore(c.Definition(), newCore(t).Database()).Decide("a", []Input{{StoredEvent: in}, {StoredEvent: in}}, time.Time{})
+	if err != nil || draft.Verdicts[0].Refusal != "[2]" || draft.Verdicts[1].Refusal != "[2]" {
+		t.Errorf("got %+v, %v", draft.Verdicts, err)
 	}
 }

@@ -18,22 +18,20 @@ import (
 //
 // stream returns the stream to decide on, given the record's key, or "" to skip the event. If
 // stream is nil, it is the key. A refusal is recorded as a rejected input. An event that is not
-// JSON of type E, or whose handler fails, is parked.
+// JSON of type E, or whose handler fails, is parked. Trust makes these rules stricter for a topic.
 func On[S, E any](c *Entity[S], topic, eventType string, stream func(key string, e E) string, handle func(d *Decider, s S, e E) error) {
-	if topic == c.name {
+	if topic == c.topic.Name {
 		mistake("%s cannot react to its own topic: append both events in one decision, or use a second entity", c.name)
 	}
 	declareRecord[E](&c.personal, topic, eventType)
-	subscribe(c.sources, topic, eventType, stream, func(data []byte) any {
-		return handler[S](func(d *Decider, s S) error {
-			e, err := unmarshal[E](eventType, data)
-			if err != nil {
-				return err
-			}
-			return handle(d, s, e)
-		})
+	subscribe(c.sources, topic, eventType, stream, func(e E, data []byte) any {
+		return bindInput(e, func() (E, error) { return unmarshal[E](eventType, data) }, handle)
 	})
 }
+
+// Unordered says that the events of an input topic may be decided on in any order. A parked event
+// then delays no other, not even one with the same key.
+func (c *Entity[S]) Unordered(topic string) { c.unordered = append(c.unordered, topic) }
 
 // sources say how to decode the records of other writers, by topic and type.
 type sources map[string]map[string]func(key string, data []byte) (routed, error)
@@ -52,19 +50,24 @@ type routed struct {
 	target string
 }
 
+// An unread event has a type whose JSON was not decoded, because no reaction needs it.
+type unread string
+
+func (u unread) EventType() string { return string(u) }
+
 // targetOf returns the stream that an input of an entity is decided on.
 func targetOf(in event.StoredEvent) string {
 	if r, ok := in.Data.(routed); ok {
 		return r.target
 	}
-	if isRemoval(&in) {
+	if _, skipped := in.Data.(unread); skipped || in.Foreign || isRemoval(&in) {
 		return ""
 	}
 	return in.Stream
 }
 
 // subscribe adds a type to s. bind returns the function that later handles an event's data.
-func subscribe[E any](s sources, topic, eventType string, target func(string, E) string, bind func(data []byte) any) {
+func subscribe[E any](s sources, topic, eventType string, target func(string, E) string, bind func(e E, data []byte) any) {
 	if topic == "" {
 		mistake("type %q needs the name of its topic", eventType)
 	}
@@ -75,11 +78,7 @@ func subscribe[E any](s sources, topic, eventType string, target func(string, E)
 		s[topic] = map[string]func(string, []byte) (routed, error){}
 	}
 	s[topic][eventType] = func(key string, data []byte) (r routed, err error) {
-		defer func() {
-			if cause := recover(); cause != nil {
-				err = fmt.Errorf("choosing the stream panicked: %v", cause)
-			}
-		}()
+		defer recoverRouting(&err)
 		e, err := unmarshal[E]("the value", data)
 		switch {
 		case err != nil:
@@ -89,7 +88,13 @@ func subscribe[E any](s sources, topic, eventType string, target func(string, E)
 		case key == "":
 			return routed{}, errors.New("the record has no key: declare a function that takes the stream from the value")
 		}
-		return routed{named{eventType, bind(data)}, key}, nil
+		return routed{named{eventType, bind(e, data)}, key}, nil
+	}
+}
+
+func recoverRouting(err *error) {
+	if cause := recover(); cause != nil {
+		*err = fmt.Errorf("choosing the stream panicked: %v", cause)
 	}
 }
 
@@ -100,8 +105,14 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 		return string(value)
 	}
 	e.Type, e.Source, e.Value = text(event.HeaderType), text(event.HeaderSource), r.Value
-	e.ID = event.ExternalID(r.Topic, r.Partition, r.Offset)
-	if id := text(event.HeaderID); id != "" {
+	e.Data = unread(e.Type)
+	read, wanted := s[r.Topic][e.Type]
+	if !wanted || r.Marker {
+		return nil
+	}
+	if id := text(event.HeaderID); id == "" {
+		e.ID = event.ExternalID(r.Topic, r.Partition, r.Offset)
+	} else {
 		// A writer's id is unique only for its source and stream.
 		e.ID = event.StepID(r.Topic, fmt.Sprintf("%q %q", e.Source, id), e.Stream)
 	}
@@ -113,11 +124,6 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 	}
 	if at, err := time.Parse(time.RFC3339Nano, text(event.HeaderTime)); err == nil {
 		e.Time = at.UTC()
-	}
-	e.Data = routed{named: named{name: e.Type}}
-	read, wanted := s[r.Topic][e.Type]
-	if !wanted || r.Marker {
-		return nil
 	}
 	data, err := read(e.Stream, r.Value)
 	if err != nil {

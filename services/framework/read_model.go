@@ -12,6 +12,7 @@ import (
 // events with Project before it runs.
 type ReadModel[S any] struct {
 	name     string
+	version  int
 	rows     state.Table[S]
 	sources  sources
 	personal personalTypes
@@ -33,32 +34,23 @@ func NewReadModel[S any](name string) *ReadModel[S] {
 // depend on how they interleave, or a rebuild gives another result: count, or keep lists sorted.
 func Project[S, E any](m *ReadModel[S], topic, eventType string, row func(key string, e E) string, fold func(s *S, e E)) {
 	declareRecord[E](&m.personal, topic, eventType)
-	subscribe(m.sources, topic, eventType, row, func(data []byte) any {
-		return func(s *S) error {
-			e, err := unmarshal[E](eventType, data)
-			if err == nil {
-				fold(s, e)
-			}
-			return err
-		}
+	subscribe(m.sources, topic, eventType, row, func(e E, _ []byte) any {
+		return func(s *S, _ bool) { fold(s, e) }
 	})
 }
 
+// SetStateVersion is like Entity.SetStateVersion.
+func (m *ReadModel[S]) SetStateVersion(version int) { m.version = version }
+
 // Definition implements Component.
 func (m *ReadModel[S]) Definition() Definition {
-	return Definition{Name: m.name, Folds: m.sources.topics(), Fold: m.fold, sources: m.sources, personal: m.personal}
+	return Definition{Name: m.name, Folds: m.sources.topics(), Fold: m.fold, StateVersion: m.version, sources: m.sources, personal: m.personal}
 }
 
 func (m *ReadModel[S]) fold(tx *state.Tx, e event.StoredEvent) error {
-	r := e.Data.(routed)
-	if r.target == "" {
-		return nil
+	if r, _ := e.Data.(routed); r.target != "" {
+		m.rows.Update(tx, r.value.(func(*S, bool)), r.target)
 	}
-	row, _ := m.rows.Get(tx, r.target)
-	if err := r.value.(func(*S) error)(&row); err != nil {
-		return err
-	}
-	m.rows.Put(tx, row, r.target)
 	return nil
 }
 

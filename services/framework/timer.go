@@ -3,36 +3,49 @@ package framework
 import (
 	"iter"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
 
-// timerRows has a row for each timer that is set, by due time, stream and name.
+// timerRows has a row for each timer that is set, by name, time and stream.
 var timerRows = state.NewTable[timerState]("timer")
 
-// dueText returns a time in a form that sorts as text.
-func dueText(due time.Time) string { return due.UTC().Format("2006-01-02T15:04:05.000000000Z") }
+// timeKey returns a time in a form that sorts as text.
+func timeKey(at time.Time) string { return at.UTC().Format("2006-01-02T15:04:05.000000000Z") }
+
+// A schedule says how long after the time in its rows a timer is due. The delay is not stored, so
+// that the state depends on the log alone and not on a setting.
+type schedule struct {
+	name  string
+	delay time.Duration
+}
 
 type timer[S any] struct {
-	name   string
-	due    func(S) (time.Time, bool)
+	schedule
+	// at returns the time to store, and whether the timer is set. since is the stored time, or that
+	// of the event if the timer was not set.
+	at     func(s S, since time.Time) (time.Time, bool)
 	handle handler[S]
 }
 
 // A timerState describes one timer of a stream, for as long as it is set to the same time.
 type timerState struct {
-	Due   time.Time `json:"due"`
-	SetAt int64     `json:"setAt"` // the version of the event that set it
-	Fired bool      `json:"fired,omitempty"`
+	At          time.Time `json:"at"`
+	Cause       string    `json:"cause"` // the id of the event that set it
+	Correlation string    `json:"correlation,omitempty"`
+	TraceParent string    `json:"traceParent,omitempty"`
+	Fired       bool      `json:"fired,omitempty"`
 }
 
-// A dueTimer is the value of a timer's input.
-type dueTimer struct {
-	name  string
-	setAt int64
+// A dueTimer is the value of a timer's input, whose id is that of the event that set the timer.
+type dueTimer struct{ name string }
+
+// timerCause returns the cause of a timer's events. Its origin tells apart the timers that one
+// event has set.
+func timerCause(stream, name, setBy string) state.Cause {
+	return state.Cause{Stream: stream, ID: setBy, Origin: "timer-" + name}
 }
 
 // Timer declares a timer as a function of the state: due returns the time and whether the timer is
@@ -44,55 +57,71 @@ type dueTimer struct {
 // outage, so commands must check deadlines with Decider.Now. A new or changed due function applies
 // to a stream from its next event on, and to all streams after a rebuild.
 func Timer[S any](c *Entity[S], name string, due func(s S) (time.Time, bool), handle func(d *Decider, s S) error) {
-	checkName("timer", name, slices.ContainsFunc(c.timers, func(t timer[S]) bool { return t.name == name }))
-	c.timers = append(c.timers, timer[S]{name, due, handle})
+	c.addTimer(timer[S]{schedule{name, 0}, func(s S, _ time.Time) (time.Time, bool) { return due(s) }, handle})
 }
 
-func timerInput(service, name, stream string, t timerState) event.StoredEvent {
-	in := newInput(service, "timer", name, stream, dueText(t.Due)+" "+strconv.FormatInt(t.SetAt, 10))
-	in.Time, in.Data = t.Due, named{name, dueTimer{name, t.SetAt}}
-	return in
+// Timeout declares a Timer that is due once waiting has been true for the given time, counted from
+// the event that made it true. A changed limit also applies to streams that are already waiting.
+func Timeout[S any](c *Entity[S], name string, limit time.Duration, waiting func(s S) bool, handle func(d *Decider, s S) error) {
+	if limit <= 0 {
+		mistake("timeout %q needs a limit above 0", name)
+	}
+	c.addTimer(timer[S]{schedule{name, limit}, func(s S, since time.Time) (time.Time, bool) { return since, waiting(s) }, handle})
+}
+
+func (c *Entity[S]) addTimer(t timer[S]) {
+	checkName("timer", t.name, slices.ContainsFunc(c.timers, func(other timer[S]) bool { return other.name == t.name }))
+	c.timers = append(c.timers, t)
 }
 
 // foldTimers updates the timers of a stream whose state e has just changed.
 func (c *Entity[S]) foldTimers(tx *state.Tx, row *entityRow[S], e *event.StoredEvent) {
-	before := row.Timers
-	for name, t := range before {
-		timerRows.Delete(tx, dueText(t.Due), e.Stream, name)
-	}
-	row.Timers = nil
 	for _, t := range c.timers {
-		due, set := t.due(row.State)
-		if !set || due.IsZero() {
+		current, known := row.Timers[t.name]
+		if !known {
+			current.At = e.Time
+		}
+		at, set := t.at(row.State, current.At)
+		set = set && !at.IsZero()
+		if known && set && at.Equal(current.At) {
+			if !current.Fired && e.Causation == current.Cause {
+				if _, current.Fired = tx.Cause(timerCause(e.Stream, t.name, current.Cause)); current.Fired {
+					timerRows.Delete(tx, t.name, timeKey(at), e.Stream)
+					row.Timers[t.name] = current
+				}
+			}
 			continue
 		}
-		current := before[t.name]
-		if !due.Equal(current.Due) {
-			current = timerState{Due: due.UTC(), SetAt: e.Version}
-		} else if e.Causation == timerInput(c.name, t.name, e.Stream, current).ID {
-			current.Fired = true
+		if known {
+			timerRows.Delete(tx, t.name, timeKey(current.At), e.Stream)
+			delete(row.Timers, t.name)
+		}
+		if !set {
+			continue
 		}
 		if row.Timers == nil {
 			row.Timers = map[string]timerState{}
 		}
-		if row.Timers[t.name] = current; !current.Fired {
-			timerRows.Put(tx, current, dueText(due), e.Stream, t.name)
-		}
+		current = timerState{At: at.UTC(), Cause: e.ID}
+		row.Timers[t.name] = current
+		current.Correlation, current.TraceParent = e.Correlation, e.TraceParent
+		timerRows.Put(tx, current, t.name, timeKey(at), e.Stream)
 	}
 }
 
 // fire runs a timer's handler, unless an event has cancelled or moved the timer since its row was
 // read.
-func (c *Entity[S]) fire(d *Decider, row *entityRow[S], in dueTimer) error {
-	if current, set := row.Timers[in.name]; !set || current.Fired || current.SetAt != in.setAt {
+func (c *Entity[S]) fire(d *Decider, row *entityRow[S], name, setBy string) error {
+	current, set := row.Timers[name]
+	if !set || current.Fired || current.Cause != setBy {
 		return nil
 	}
 	for _, t := range c.timers {
-		if t.name != in.name {
+		if t.name != name {
 			continue
 		}
 		// An earlier release may have written the row, with another due function.
-		if due, set := t.due(row.State); set && !due.IsZero() && !due.After(d.now) {
+		if at, set := t.at(row.State, current.At); set && !at.IsZero() && !at.Add(t.delay).After(d.now) {
 			return t.handle(d, row.State)
 		}
 	}
@@ -100,17 +129,52 @@ func (c *Entity[S]) fire(d *Decider, row *entityRow[S], in dueTimer) error {
 }
 
 // Timers yields the inputs of the timers that are set, earliest first. An input's Time is the due
-// time.
+// time. Timers that one event has set have the same ID and differ in Type.
 func (c *Core) Timers(tx *state.Tx) iter.Seq[Input] {
+	all := func(func(Input) bool) {}
+	for _, s := range c.definition.timers {
+		all = mergeByTime(all, s.inputs(tx))
+	}
+	return all
+}
+
+func (s schedule) inputs(tx *state.Tx) iter.Seq[Input] {
 	return func(yield func(Input) bool) {
-		if !c.definition.hasTimers {
-			return
-		}
-		for key, t := range timerRows.Scan(tx) {
-			stream, name := key[len(key)-2], key[len(key)-1]
-			if !yield(Input{StoredEvent: timerInput(c.definition.Name, name, stream, t)}) {
+		for key, t := range timerRows.Scan(tx, s.name) {
+			in := event.StoredEvent{
+				Partition: -1, Offset: -1, Version: -1, Stream: key[len(key)-1], Type: s.name, Time: t.At.Add(s.delay),
+				ID: t.Cause, Correlation: t.Correlation, TraceParent: t.TraceParent, Data: named{s.name, dueTimer{s.name}},
+			}
+			if !yield(Input{StoredEvent: in}) {
 				return
 			}
 		}
 	}
+}
+
+// mergeByTime merges two sequences that are sorted by time.
+func mergeByTime(left, right iter.Seq[Input]) iter.Seq[Input] {
+	return func(yield func(Input) bool) {
+		next, stop := iter.Pull(left)
+		defer stop()
+		l, more := next()
+		for r := range right {
+			for ; more && !l.Time.After(r.Time); l, more = next() {
+				if !yield(l) {
+					return
+				}
+			}
+			if !yield(r) {
+				return
+			}
+		}
+		for more && yield(l) {
+			l, more = next()
+		}
+	}
+}
+
+// hasTimerWithin reports whether an event can set a timer that is due less than limit later.
+func (d *Definition) hasTimerWithin(limit time.Duration) bool {
+	return slices.ContainsFunc(d.timers, func(s schedule) bool { return s.delay < limit })
 }

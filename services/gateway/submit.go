@@ -19,7 +19,6 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/order"
 	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
@@ -112,8 +111,8 @@ func (g *Gateway) parseOrder(r *web.Request) (event.OrderSubmitted, string, erro
 		return bad("header Idempotency-Key is missing: send a unique one per order, and the same one in retries, or set orderId")
 	case body.OrderID != "" && !event.IsOrderID(body.OrderID):
 		return bad("orderId %.80q: expected 1 to 64 letters, digits, dots, dashes and underscores", body.OrderID)
-	case len(body.Lines) < 1 || len(body.Lines) > order.MaxLines:
-		return bad("lines: got %d, expected 1 to %d", len(body.Lines), order.MaxLines)
+	case len(body.Lines) < 1 || len(body.Lines) > event.MaxLines:
+		return bad("lines: got %d, expected 1 to %d", len(body.Lines), event.MaxLines)
 	case body.Currency != "" && !event.IsCurrency(body.Currency):
 		return bad("currency %.10q: expected three capital letters", body.Currency)
 	case len(body.PaymentMethod) > maxMethodBytes || len(body.ShipTo) > maxShipToBytes:
@@ -138,8 +137,8 @@ func (g *Gateway) parseOrder(r *web.Request) (event.OrderSubmitted, string, erro
 		switch {
 		case line.SKU == "" || len(line.SKU) > maxSKUBytes:
 			return bad("lines[%d].sku: expected 1 to %d characters", i, maxSKUBytes)
-		case line.Quantity < 1 || line.Quantity > order.MaxQuantity:
-			return bad("lines[%d].quantity: got %d, expected 1 to %d", i, line.Quantity, order.MaxQuantity)
+		case line.Quantity < 1 || line.Quantity > event.MaxQuantity:
+			return bad("lines[%d].quantity: got %d, expected 1 to %d", i, line.Quantity, event.MaxQuantity)
 		case line.UnitPrice != nil && line.UnitPrice.Currency != submitted.Currency:
 			return bad("lines[%d].unitPrice.currency: got %.10q, the order is in %s", i, line.UnitPrice.Currency, submitted.Currency)
 		}
@@ -208,10 +207,7 @@ func (g *Gateway) checkExistingOrder(ctx context.Context, submitted event.OrderS
 		return query.ErasedProblem(submitted.OrderID)
 	}
 	for _, e := range decode(event.OrderEvents, submitted.OrderID, events) {
-		if _, ok := e.Data.(event.OrderPlaced); !ok {
-			continue
-		}
-		if placed, err := order.Fold(order.Order{}, e.Data); err != nil || !placed.MatchesRequest(submitted) {
+		if placed, ok := e.Data.(event.OrderPlaced); ok && (!placed.Matches(submitted) || string(placed.ShipTo) != string(submitted.ShipTo)) {
 			return conflictProblem(submitted.OrderID)
 		}
 	}

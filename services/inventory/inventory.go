@@ -7,22 +7,15 @@
 // every article:
 //
 //	received + adjusted = available + reserved + committed
-//
-// State: table "stock", a row per warehouse and article; "reservation", per warehouse and order; "receipt", per warehouse and
-// reference. Everything here is pure.
 package inventory
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/state"
 )
-
-// Stock is the stock of an article.
-type Stock = event.Stock
 
 // States of a reservation.
 const (
@@ -39,176 +32,134 @@ type Reservation struct {
 	Lines []event.Item `json:"lines,omitempty"` // while the state is Reserved
 }
 
-// A Receipt is a delivery with its reference.
-type Receipt struct {
-	SKU      string `json:"sku"`
-	Quantity int64  `json:"qty"`
-}
-
-var (
-	stocks       = state.NewTable[Stock]("stock")
-	reservations = state.NewTable[Reservation]("reservation")
-	receipts     = state.NewTable[Receipt]("receipt")
+// Names of the commands. The body of each is the event that it asks for.
+const (
+	CommandReceive = "stock.receive"
+	CommandAdjust  = "stock.adjust"
 )
 
-// GetStock returns the stock of an article.
-func GetStock(tx *state.Tx, warehouse, sku string) (Stock, bool) {
-	return stocks.Get(tx, warehouse, sku)
+// RefusalUnknownSKU is the reason why a correction of an article without any receipt is refused.
+const RefusalUnknownSKU = "the warehouse has never received this article"
+
+// Warehouses is the service. A warehouse grows with every order, so all its state is in rows.
+type Warehouses struct {
+	*framework.Entity[struct{}]
+
+	rules        Rules
+	stocks       framework.Rows[event.Stock]         // by article
+	reservations framework.Rows[Reservation]         // by order
+	receipts     framework.Rows[event.StockReceived] // by reference
+	corrections  framework.Rows[event.StockAdjusted] // by reference
 }
 
-// GetReceipt returns the delivery with a reference.
-func GetReceipt(tx *state.Tx, warehouse, reference string) (Receipt, bool) {
-	return receipts.Get(tx, warehouse, reference)
-}
+// New returns the service.
+func New(rules Rules) *Warehouses {
+	c := framework.NewEntity[struct{}](event.Inventory)
+	c.SetTopic(event.InventoryEvents, 1)
+	c.SetStateVersion(1)
+	c.Trust(event.PaymentEvents, event.Payment, event.Types()...)
+	c.Trust(event.ShippingEvents, event.Shipping, event.Types()...)
 
-// Receive is the command to add received goods. Each reference counts once.
-type Receive struct {
-	SKU       string
-	Quantity  int64
-	Reference string
-}
-
-// EventType implements event.Event.
-func (Receive) EventType() string { return "stock.receive" }
-
-// ReceiveInput returns the command as an input for a warehouse.
-func ReceiveInput(warehouse string, r Receive) event.StoredEvent {
-	return event.StoredEvent{
-		Topic: event.InventoryEvents, Partition: -1, Offset: -1, Version: -1, Stream: warehouse, Type: r.EventType(), Data: r,
-		ID: event.StepID(event.Inventory, r.EventType()+" "+r.Reference, warehouse),
+	w := &Warehouses{
+		Entity: c, rules: rules,
+		stocks:       framework.NewRows[event.Stock](c, "stock"),
+		reservations: framework.NewRows[Reservation](c, "reservation"),
+		receipts:     framework.NewRows[event.StockReceived](c, "receipt"),
+		corrections:  framework.NewRows[event.StockAdjusted](c, "correction"),
 	}
+	declare(w, func(f framework.Folder, e event.StockReceived) { w.receipts.Put(f, e.Reference, e) })
+	declare(w, func(f framework.Folder, e event.StockAdjusted) { w.corrections.Put(f, e.Reference, e) })
+	declare(w, func(f framework.Folder, e event.StockReserved) {
+		w.reservations.Put(f, e.OrderID, Reservation{State: Reserved, Lines: e.Lines})
+	})
+	declare(w, func(f framework.Folder, e event.StockRejected) {
+		w.reservations.Put(f, e.OrderID, Reservation{State: Rejected})
+	})
+	declare(w, func(f framework.Folder, e event.StockReleased) {
+		w.reservations.Put(f, e.OrderID, Reservation{State: Released})
+	})
+	declare(w, func(f framework.Folder, e event.StockCommitted) {
+		w.reservations.Put(f, e.OrderID, Reservation{State: Committed})
+	})
+	declare(w, func(f framework.Folder, e event.StockCancelled) {
+		w.reservations.Put(f, e.OrderID, Reservation{State: Cancelled})
+	})
+
+	framework.Command(c, CommandReceive, w.receive)
+	framework.Command(c, CommandAdjust, w.adjust)
+	framework.On(c, event.PaymentEvents, "payment.captured", func(string, event.PaymentCaptured) string { return rules.Warehouse }, w.reserve)
+	framework.On(c, event.ShippingEvents, "shipment.cancelled", func(string, event.ShipmentCancelled) string { return rules.Warehouse }, w.release)
+	framework.On(c, event.ShippingEvents, "shipment.dispatched", func(string, event.ShipmentDispatched) string { return rules.Warehouse }, w.commit)
+	return w
 }
 
-// Rules configure a warehouse.
-type Rules struct {
-	// Warehouse is the stream in which orders are reserved.
-	Warehouse string
-	// MadeToOrder are the articles that never run out.
-	MadeToOrder []string
-}
-
-// Definition returns the service.
-func Definition(rules Rules) framework.Definition {
-	return framework.Definition{
-		Name:   event.Inventory,
-		Topic:  event.InventoryEvents,
-		Inputs: []string{event.PaymentEvents, event.ShippingEvents},
-		Fold:   Fold,
-		Stream: rules.stream,
-		Decide: rules.Decide,
-		Erase: func(tx *state.Tx, _, warehouse string) {
-			stocks.DeleteAll(tx, warehouse)
-			reservations.DeleteAll(tx, warehouse)
-			receipts.DeleteAll(tx, warehouse)
-		},
-	}
-}
-
-func (r Rules) stream(in event.StoredEvent) string {
-	switch in.Data.(type) {
-	case event.PaymentCaptured, event.ShipmentCancelled, event.ShipmentDispatched:
-		return r.Warehouse
-	case Receive:
-		return in.Stream
-	}
-	return ""
-}
-
-// Decide returns the decision on an input.
-func (r Rules) Decide(tx *state.Tx, in event.StoredEvent) framework.Decision {
-	switch e := in.Data.(type) {
-	case Receive:
-		if _, received := receipts.Get(tx, in.Stream, e.Reference); received {
-			return framework.NoEvents()
+// declare declares an event that moves stock, besides what its fold does.
+func declare[E event.Event](w *Warehouses, fold func(framework.Folder, E)) {
+	var kind E
+	framework.EventWithRows(w.Entity, kind.EventType(), func(f framework.Folder, _ *struct{}, e E) {
+		fold(f, e)
+		for _, move := range event.StockMoves(e) {
+			w.stocks.Update(f, move.SKU, func(s *event.Stock) { *s = s.Add(move.Delta) })
 		}
-		return framework.Append(event.StockReceived{SKU: e.SKU, Quantity: e.Quantity, Reference: e.Reference})
-	case event.PaymentCaptured:
-		if _, known := reservations.Get(tx, r.Warehouse, e.OrderID); known {
-			return framework.NoEvents() // reserved, rejected, or cancelled first
-		}
-		return framework.Append(r.Reserve(e.OrderID, e.Lines, func(sku string) int64 {
-			stock, _ := stocks.Get(tx, r.Warehouse, sku)
-			return stock.Available
-		})...)
-	case event.ShipmentCancelled:
-		reservation, known := reservations.Get(tx, r.Warehouse, e.OrderID)
-		switch {
-		case !known:
-			return framework.Append(event.StockCancelled{OrderID: e.OrderID})
-		case reservation.State == Reserved:
-			return framework.Append(event.StockReleased{OrderID: e.OrderID, Lines: reservation.Lines})
-		}
-		return framework.NoEvents()
-	case event.ShipmentDispatched:
-		reservation, _ := reservations.Get(tx, r.Warehouse, e.OrderID)
-		if reservation.State == Committed {
-			return framework.NoEvents()
-		}
-		return framework.Append(event.StockCommitted{OrderID: e.OrderID, Lines: reservation.Lines})
-	}
-	return framework.NoEvents()
+	})
 }
 
-// Reserve returns the events that reserve all lines or none. The last one is stock.reserved or
-// stock.rejected. Lines of the same article are added up.
-func (r Rules) Reserve(order string, lines []event.Line, available func(sku string) int64) []event.Event {
-	items := total(lines)
-	var events []event.Event
-	var missing []event.Shortage
-	for _, item := range items {
-		pieces := available(item.SKU)
-		shortage := item.Quantity - pieces
-		switch {
-		case shortage <= 0:
-		case slices.Contains(r.MadeToOrder, item.SKU):
-			events = append(events, event.StockReceived{SKU: item.SKU, Quantity: shortage, Reference: "made for " + order})
-		default:
-			missing = append(missing, event.Shortage{SKU: item.SKU, Wanted: item.Quantity, Available: pieces})
-		}
-	}
-	if len(missing) > 0 {
-		return []event.Event{event.StockRejected{OrderID: order, Missing: missing}}
-	}
-	return append(events, event.StockReserved{OrderID: order, Lines: items})
+// Stock returns the stock of an article.
+func (w *Warehouses) Stock(tx *state.Tx, sku string) (event.Stock, bool) {
+	return w.stocks.Read(tx, w.rules.Warehouse, sku)
 }
 
-// total adds up the lines of each article, in order of first appearance.
-func total(lines []event.Line) []event.Item {
-	var items []event.Item
-	for _, line := range lines {
-		i := slices.IndexFunc(items, func(item event.Item) bool { return item.SKU == line.SKU })
-		if i < 0 {
-			items = append(items, event.Item{SKU: line.SKU, Quantity: line.Quantity})
-			continue
-		}
-		items[i].Quantity += line.Quantity
+func (w *Warehouses) receive(d *framework.Decider, _ struct{}, e event.StockReceived) error {
+	if _, known := w.receipts.Get(d, e.Reference); known {
+		return nil
 	}
-	return items
+	return d.Append(e)
 }
 
-// Fold applies an event to a warehouse's rows.
-func Fold(tx *state.Tx, e event.StoredEvent) error {
-	warehouse := e.Stream
-	switch data := e.Data.(type) {
-	case event.StockReceived:
-		receipts.Put(tx, Receipt{SKU: data.SKU, Quantity: data.Quantity}, warehouse, data.Reference)
-	case event.StockAdjusted:
-	case event.StockReserved:
-		reservations.Put(tx, Reservation{State: Reserved, Lines: data.Lines}, warehouse, data.OrderID)
-	case event.StockRejected:
-		reservations.Put(tx, Reservation{State: Rejected}, warehouse, data.OrderID)
-	case event.StockReleased:
-		reservations.Put(tx, Reservation{State: Released}, warehouse, data.OrderID)
-	case event.StockCommitted:
-		reservations.Put(tx, Reservation{State: Committed}, warehouse, data.OrderID)
-	case event.StockCancelled:
-		reservations.Put(tx, Reservation{State: Cancelled}, warehouse, data.OrderID)
-	default:
-		return fmt.Errorf("%s is not an event of a warehouse", e.Type)
+// adjust corrects the available pieces. Reserved ones belong to paid orders and stay.
+func (w *Warehouses) adjust(d *framework.Decider, _ struct{}, e event.StockAdjusted) error {
+	if _, known := w.corrections.Get(d, e.Reference); known {
+		return nil
 	}
-	for _, item := range event.StockMoves(e.Data) {
-		stock, _ := stocks.Get(tx, warehouse, item.SKU)
-		stocks.Put(tx, stock.Add(item.Delta), warehouse, item.SKU)
+	switch stock, known := w.stocks.Get(d, e.SKU); {
+	case !known:
+		return framework.Refuse(RefusalUnknownSKU)
+	case stock.Available+e.Delta < 0:
+		return framework.Refuse(fmt.Sprintf("cannot remove %d with %d available", -e.Delta, stock.Available))
+	}
+	return d.Append(e)
+}
+
+func (w *Warehouses) reserve(d *framework.Decider, _ struct{}, e event.PaymentCaptured) error {
+	if _, known := w.reservations.Get(d, e.OrderID); known {
+		return nil // The order was reserved, rejected, or cancelled first.
+	}
+	available := func(sku string) int64 {
+		stock, _ := w.stocks.Get(d, sku)
+		return stock.Available
+	}
+	for _, next := range w.rules.Reserve(e.OrderID, e.Lines, available) {
+		if err := d.Append(next); err != nil {
+			return err
+		}
 	}
 	return nil
+}
+
+func (w *Warehouses) release(d *framework.Decider, _ struct{}, e event.ShipmentCancelled) error {
+	switch reservation, known := w.reservations.Get(d, e.OrderID); {
+	case !known:
+		return d.Append(event.StockCancelled{OrderID: e.OrderID})
+	case reservation.State == Reserved:
+		return d.Append(event.StockReleased{OrderID: e.OrderID, Lines: reservation.Lines})
+	}
+	return nil
+}
+
+func (w *Warehouses) commit(d *framework.Decider, _ struct{}, e event.ShipmentDispatched) error {
+	reservation, _ := w.reservations.Get(d, e.OrderID)
+	if reservation.State == Committed {
+		return nil
+	}
+	return d.Append(event.StockCommitted{OrderID: e.OrderID, Lines: reservation.Lines})
 }

@@ -1,6 +1,8 @@
 package inventory_test
 
 import (
+	"crypto/rand"
+	"encoding/json"
 	"fmt"
 	"testing"
 	"time"
@@ -12,11 +14,12 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/framework/frameworktest"
 	"github.com/stela-db/stela/services/inventory"
 	"github.com/stela-db/stela/services/state"
 )
 
-var rules = inventory.Rules{Warehouse: "wh-1", MadeToOrder: []string{"CUSTOM"}}
+var warehouses = inventory.New(inventory.DefaultRules())
 
 func core(t testing.TB) *framework.Core {
 	t.Helper()
@@ -25,14 +28,41 @@ func core(t testing.TB) *framework.Core {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { database.Close() })
-	return framework.NewCore(inventory.Definition(rules), database)
+	return framework.NewCore(warehouses.Definition(), database)
 }
 
-func decide(t testing.TB, c *framework.Core, inputs ...event.StoredEvent) framework.Draft {
+// input returns a receipt as a command, and any other event as a record of its topic with a new id.
+func input(t testing.TB, c *framework.Core, e event.Event) (in framework.Input) {
+	t.Helper()
+	data, err := json.Marshal(e)
+	if err != nil {
+		t.Fatal(err)
+	}
+	topic := event.ShippingEvents
+	if _, paid := e.(event.PaymentCaptured); paid {
+		topic = event.PaymentEvents
+	}
+	if _, receipt := e.(event.StockReceived); receipt {
+		in.StoredEvent, err = warehouses.NewCommand(inventory.CommandReceive, "wh-1", "", data)
+	} else {
+		in, err = c.Input(&client.Record{Topic: topic, Value: data, Headers: []client.Header{
+			{Name: "ce_id", Value: []byte(rand.Text())},
+			{Name: "ce_type", Value: []byte(e.EventType())},
+			{Name: "ce_source", Value: []byte(event.Source(event.Writer(topic)))},
+			{Name: "ce_time", Value: []byte("2030-01-01T00:00:00Z")},
+		}})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return in
+}
+
+func decide(t testing.TB, c *framework.Core, inputs ...event.Event) framework.Draft {
 	t.Helper()
 	list := make([]framework.Input, len(inputs))
 	for i, in := range inputs {
-		list[i] = framework.Input{StoredEvent: in}
+		list[i] = input(t, c, in)
 	}
 	draft, err := c.Decide("wh-1", list, time.Unix(0, 0))
 	if err != nil {
@@ -58,8 +88,8 @@ func store(t testing.TB, c *framework.Core, offset *int64, draft framework.Draft
 	}
 }
 
-func captured(order string, lines ...event.Line) event.StoredEvent {
-	return event.StoredEvent{ID: "captured " + order, Type: "payment.captured", Data: event.PaymentCaptured{OrderID: order, Lines: lines}}
+func captured(order string, lines ...event.Line) event.Event {
+	return event.PaymentCaptured{OrderID: order, Lines: lines}
 }
 
 func line(sku string, quantity int64) event.Line { return event.Line{SKU: sku, Quantity: quantity} }
@@ -76,9 +106,9 @@ func TestDecideTogether(t *testing.T) {
 	c := core(t)
 	var offset int64
 	store(t, c, &offset, decide(t, c,
-		inventory.ReceiveInput("wh-1", inventory.Receive{SKU: "A", Quantity: 5, Reference: "r1"}),
-		inventory.ReceiveInput("wh-1", inventory.Receive{SKU: "A", Quantity: 5, Reference: "r1"}),
-		inventory.ReceiveInput("wh-1", inventory.Receive{SKU: "B", Quantity: 1, Reference: "r2"}),
+		event.StockReceived{SKU: "A", Quantity: 5, Reference: "r1"},
+		event.StockReceived{SKU: "A", Quantity: 5, Reference: "r1"},
+		event.StockReceived{SKU: "B", Quantity: 1, Reference: "r2"},
 	))
 	draft := decide(t, c,
 		captured("1", line("A", 3), line("A", 1)),
@@ -87,12 +117,12 @@ func TestDecideTogether(t *testing.T) {
 		captured("1", line("A", 3)),
 		captured("4", line("B", 1), line("CUSTOM", 2)),
 		captured("5", line("CUSTOM", 2)),
-		event.StoredEvent{ID: "c3", Data: event.ShipmentCancelled{OrderID: "3"}},
+		event.ShipmentCancelled{OrderID: "3"},
 		captured("6", line("B", 1)),
-		event.StoredEvent{ID: "c7", Data: event.ShipmentCancelled{OrderID: "7"}},
+		event.ShipmentCancelled{OrderID: "7"},
 		captured("7", line("B", 1)),
-		event.StoredEvent{ID: "d1", Data: event.ShipmentDispatched{OrderID: "1"}},
-		event.StoredEvent{ID: "d1", Data: event.ShipmentDispatched{OrderID: "1"}},
+		event.ShipmentDispatched{OrderID: "1"},
+		event.ShipmentDispatched{OrderID: "1"},
 	)
 	want := []string{
 		`stock.reserved {"orderId":"1","lines":[{"sku":"A","qty":4}]}`,
@@ -115,8 +145,8 @@ func TestDecideTogether(t *testing.T) {
 	store(t, c, &offset, draft)
 	tx := c.Database().Begin()
 	defer tx.Discard()
-	for sku, want := range map[string]inventory.Stock{"A": {Available: 1, Committed: 4}, "B": {Reserved: 1}, "CUSTOM": {Reserved: 2}} {
-		if got, _ := inventory.GetStock(tx, "wh-1", sku); got != want {
+	for sku, want := range map[string]event.Stock{"A": {Available: 1, Committed: 4}, "B": {Reserved: 1}, "CUSTOM": {Reserved: 2}} {
+		if got, _ := warehouses.Stock(tx, sku); got != want {
 			t.Errorf("%s: %+v, want %+v", sku, got, want)
 		}
 	}
@@ -132,11 +162,11 @@ func TestBooksBalance(t *testing.T) {
 			order := fmt.Sprint(rapid.IntRange(0, 6).Draw(rt, "order"))
 			sku := rapid.SampledFrom([]string{"A", "B", "CUSTOM"}).Draw(rt, "sku")
 			quantity := rapid.Int64Range(1, 6).Draw(rt, "quantity")
-			in := map[string]event.StoredEvent{
-				"receive": inventory.ReceiveInput("wh-1", inventory.Receive{SKU: sku, Quantity: quantity, Reference: fmt.Sprint(n)}),
+			in := map[string]event.Event{
+				"receive": event.StockReceived{SKU: sku, Quantity: quantity, Reference: fmt.Sprint(n)},
 				"capture": captured(order, line(sku, quantity), line("A", 1)),
-				"cancel":  {ID: "c" + order, Data: event.ShipmentCancelled{OrderID: order}},
-				"ship":    {ID: "s" + order, Data: event.ShipmentDispatched{OrderID: order}},
+				"cancel":  event.ShipmentCancelled{OrderID: order},
+				"ship":    event.ShipmentDispatched{OrderID: order},
 			}[rapid.SampledFrom([]string{"receive", "capture", "cancel", "ship"}).Draw(rt, "input")]
 			draft := decide(t, c, in)
 			for _, e := range draft.Events {
@@ -152,7 +182,7 @@ func TestBooksBalance(t *testing.T) {
 			store(t, c, &offset, draft)
 			tx := c.Database().Begin()
 			for sku, total := range received {
-				s, _ := inventory.GetStock(tx, "wh-1", sku)
+				s, _ := warehouses.Stock(tx, sku)
 				if s.Available < 0 || s.Reserved < 0 || s.Available+s.Reserved+s.Committed != total {
 					rt.Fatalf("%s: %+v of %d received", sku, s, total)
 				}
@@ -160,4 +190,28 @@ func TestBooksBalance(t *testing.T) {
 			tx.Discard()
 		}
 	})
+}
+
+func TestCorrections(t *testing.T) {
+	by := func(delta int64, reference string) event.StockAdjusted {
+		return event.StockAdjusted{SKU: "A", Delta: delta, Reason: "count", Reference: reference}
+	}
+	frameworktest.For(t, warehouses).
+		When("wh-1", inventory.CommandAdjust, by(1, "a")).ThenRefused(inventory.RefusalUnknownSKU).
+		Given("wh-1", event.StockReceived{SKU: "A", Quantity: 5, Reference: "a"}).
+		Given("wh-1", event.StockReserved{OrderID: "1", Lines: []event.Item{{SKU: "A", Quantity: 2}}}).
+		When("wh-1", inventory.CommandAdjust, by(-4, "a")).ThenRefused("cannot remove 4 with 3 available").
+		When("wh-1", inventory.CommandAdjust, by(-3, "a")).Then(by(-3, "a")).
+		When("wh-1", inventory.CommandAdjust, by(-3, "a")).Then().
+		When("wh-1", inventory.CommandAdjust, by(1, "b")).Then(by(1, "b")).
+		WhenEvent(event.PaymentEvents, "2", "payment.captured", captured("2", line("A", 2))).
+		Then(event.StockRejected{OrderID: "2", Missing: []event.Shortage{{SKU: "A", Wanted: 2, Available: 1}}})
+}
+
+// Instances of all releases must give a receipt the same id.
+func TestIdentityOfAReceipt(t *testing.T) {
+	commands, err := warehouses.Opening(map[string]int64{"A": 1})
+	if want := event.StepID("inventory", "stock.receive opening stock of A", "wh-1"); err != nil || commands[0].ID != want {
+		t.Errorf("got %+v, %v; want the id %s", commands, err, want)
+	}
 }

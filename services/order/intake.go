@@ -14,8 +14,6 @@ import (
 )
 
 const (
-	// CustomSKU is the article of an order from outside. It is made to order.
-	CustomSKU = "CUSTOM"
 	// foreignCustomer is the customer of an order from outside without one.
 	foreignCustomer = "foreign"
 	statusCreated   = "CREATED"
@@ -30,42 +28,39 @@ type foreignOrder struct {
 }
 
 // foreignStream returns the stream of a record from outside: its order, or a new one without a valid id, so that
-// DecideForeignOrder rejects it.
+// placeForeign rejects it.
 func foreignStream(in event.StoredEvent) string {
-	if in.Topic != event.OrderEvents && in.Topic != event.OrderCommands {
-		return ""
-	}
 	if o, err := parseForeign(in.Value); err == nil {
 		return o.id
 	}
 	return in.ID
 }
 
-// DecideForeignOrder decides on a record of order-events that another program wrote. JSON with orderId, a decimal total
+// placeForeign decides on a record of order-events that another program wrote. JSON with orderId, a decimal total
 // and status CREATED (or none) is an order with one line at exactly that price; anything else is rejected. An existing
 // order is not changed.
-func DecideForeignOrder(o Order, in event.StoredEvent) framework.Decision {
+func placeForeign(d *framework.Decider, o Order, in event.StoredEvent) error {
 	if in.Topic != event.OrderEvents {
-		return framework.Reject(fmt.Sprintf("only %s writes %s", event.Source(event.Writer(in.Topic)), in.Topic))
+		return framework.Refuse(fmt.Sprintf("only %s writes %s", event.Source(event.Writer(in.Topic)), in.Topic))
 	}
 	if in.Source != "" {
-		return framework.Reject(fmt.Sprintf("event %s of %s: only %s writes events here", in.Type, in.Source, event.Source(event.Order)))
+		return framework.Refuse(fmt.Sprintf("event %s of %s: only %s writes events here", in.Type, in.Source, event.Source(event.Order)))
 	}
 	foreign, err := parseForeign(in.Value)
 	if err != nil {
-		return framework.Reject(err.Error())
+		return framework.Refuse(err.Error())
 	}
-	if o.Facts.Placed || o.Facts.Rejected {
-		total, exact := event.ToMinor(o.TotalMinor, o.Currency, o.MinorDigits)
-		if o.Facts.Placed && exact && total == foreign.totalMinor && o.Currency == foreign.currency {
-			return framework.NoEvents()
+	if o.Placed || o.Rejected {
+		total, exact := event.ToMinor(o.Content.TotalMinor, o.Content.Currency, o.Content.MinorDigits)
+		if o.Placed && exact && total == foreign.totalMinor && o.Content.Currency == foreign.currency {
+			return nil
 		}
-		return framework.Reject(fmt.Sprintf("order %s already exists with another total", foreign.id))
+		return framework.Refuse(fmt.Sprintf("order %s already exists with another total", foreign.id))
 	}
-	return framework.Append(event.OrderPlaced{
+	return d.Append(event.OrderPlaced{
 		OrderID: foreign.id, CustomerID: foreign.customer, Currency: foreign.currency, TotalMinor: foreign.totalMinor,
 		MinorDigits: event.CurrencyDigits(foreign.currency),
-		Lines:       []event.Line{{SKU: CustomSKU, Quantity: 1, UnitPriceMinor: foreign.totalMinor}},
+		Lines:       []event.Line{{SKU: event.CustomSKU, Quantity: 1, UnitPriceMinor: foreign.totalMinor}},
 	})
 }
 

@@ -1,50 +1,31 @@
-// Package order owns order-events: whether an order is accepted, its prices, and what has happened to it in the other services.
+// Package order owns order-events: whether an order is accepted, its prices, and what has happened
+// to it in the other services. Their events arrive in any order, and each is recorded once.
 //
-// It has the rules of an order and the price list. The events of payment, inventory and shipping arrive as inputs in any order, and each
-// is recorded at most once per order.
+// The service only asks for a cancellation, when the customer wants it or the payment takes too
+// long. Shipping decides on it, and payment then refunds or prevents the charge.
 //
-// Records of order-events that another program wrote (without event headers, or with another source) are orders from outside: see
-// DecideForeignOrder.
-//
-// State: table "order", a row per order id. Everything here is pure; services/framework runs it.
+// Records that another program writes to order-events are orders too: see intake.go.
 package order
 
 import (
-	"bytes"
-	"encoding/json"
 	"fmt"
-	"slices"
+	"time"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/state"
 )
 
-// Limits of an order.
-const (
-	MaxLines    = 100
-	MaxQuantity = 1000
-)
+// DefaultPaymentTimeout is the default time after which an unpaid order is cancelled.
+const DefaultPaymentTimeout = 15 * time.Minute
 
-// Codes of order.rejected.
-const (
-	CodeNoLines      = "no_lines"
-	CodeTooManyLines = "too_many_lines"
-	CodeQuantity     = "quantity"
-	CodeUnknownSKU   = "unknown_sku"
-	CodePrice        = "price_changed"
-	CodeCurrency     = "currency"
-	CodeTotal        = "total_too_large"
-)
+// ReasonUnpaid is the reason in order.cancel_requested after the payment timeout.
+const ReasonUnpaid = "payment_timeout"
 
-// A Catalogue is the price list. order.placed has the prices of the order, so folds do not need the list.
-type Catalogue struct {
-	Currency string
-	Prices   map[string]int64 // article → minor units
-}
+// An Order is the state of one order.
+type Order struct {
+	// Content is order.placed without the address, which no decision needs.
+	Content event.OrderPlaced `json:"content"`
 
-// Facts are what has happened to an order.
-type Facts struct {
 	Placed          bool `json:"placed,omitempty"`
 	Rejected        bool `json:"rejected,omitempty"`
 	CancelRequested bool `json:"cancelRequested,omitempty"`
@@ -58,206 +39,97 @@ type Facts struct {
 	Shipped         bool `json:"shipped,omitempty"`
 }
 
-// An Order is the row of one order.
-type Order struct {
-	Facts         Facts           `json:"facts"`
-	CustomerID    string          `json:"customerId,omitempty"`
-	Lines         []event.Line    `json:"lines,omitempty"`
-	TotalMinor    int64           `json:"totalMinor"`
-	Currency      string          `json:"currency,omitempty"`
-	ShipTo        json.RawMessage `json:"shipTo,omitempty"`
-	PaymentMethod string          `json:"paymentMethod,omitempty"`
-	MinorDigits   *int            `json:"minorDigits,omitempty"` // as in order.placed
+// New returns the service for a price list.
+func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Order] {
+	c := framework.NewEntity[Order](event.Order)
+	c.SetTopic(event.OrderEvents, 6)
+	c.SetStateVersion(1)
+	c.Trust(event.OrderCommands, event.Gateway, event.Types()...)
+	c.Trust(event.PaymentEvents, event.Payment, event.Types()...)
+	c.Trust(event.InventoryEvents, event.Inventory, event.Types()...)
+	c.Trust(event.ShippingEvents, event.Shipping, event.Types()...)
+	c.Unordered(event.InventoryEvents) // A warehouse is one stream, and its orders must not wait for each other.
+
+	framework.Event(c, "order.placed", func(o *Order, e event.OrderPlaced) {
+		e.ShipTo = nil
+		o.Placed, o.Content = true, e
+	})
+	framework.Event(c, "order.rejected", func(o *Order, _ event.OrderRejected) { o.Rejected = true })
+	framework.Event(c, "order.cancel_requested", func(o *Order, _ event.OrderCancelRequested) { o.CancelRequested = true })
+	framework.Event(c, "order.cancel_refused", func(o *Order, _ event.OrderCancelRefused) { o.CancelRefused = true })
+	framework.Event(c, "order.cancelled", func(o *Order, _ event.OrderCancelled) { o.Cancelled = true })
+	framework.Event(c, "order.paid", func(o *Order, _ event.OrderPaid) { o.Paid = true })
+	framework.Event(c, "order.declined", func(o *Order, _ event.OrderDeclined) { o.Declined = true })
+	framework.Event(c, "order.refunded", func(o *Order, _ event.OrderRefunded) { o.Refunded = true })
+	framework.Event(c, "order.stock_confirmed", func(o *Order, _ event.OrderStockConfirmed) { o.StockConfirmed = true })
+	framework.Event(c, "order.stock_rejected", func(o *Order, _ event.OrderStockRejected) { o.StockRejected = true })
+	framework.Event(c, "order.shipped", func(o *Order, _ event.OrderShipped) { o.Shipped = true })
+
+	framework.On(c, event.OrderCommands, "order.submitted", event.OrderOf, catalogue.place)
+	framework.On(c, event.OrderCommands, "order.cancel", event.OrderOf, func(d *framework.Decider, o Order, e event.OrderCancel) error {
+		return once(d, o.CancelRequested || o.Rejected, event.OrderCancelRequested{OrderID: e.OrderID, Reason: e.Reason})
+	})
+	framework.Timeout(c, "unpaid", paymentTimeout, Order.awaitsPayment, func(d *framework.Decider, _ Order) error {
+		return d.Append(event.OrderCancelRequested{OrderID: d.Stream(), Reason: ReasonUnpaid})
+	})
+	framework.OnForeign(c, event.OrderEvents, foreignStream, placeForeign)
+	framework.OnForeign(c, event.OrderCommands, foreignStream, placeForeign)
+	recordProgress(c)
+	return c
 }
 
-var orders = state.NewTable[Order]("order")
-
-// Definition returns the service for a price list.
-func Definition(catalogue Catalogue) framework.Definition {
-	return framework.Definition{
-		Name:  event.Order,
-		Topic: event.OrderEvents,
-		// order-events is also an input, for the records of other programs.
-		Inputs: []string{event.OrderCommands, event.OrderEvents, event.PaymentEvents, event.InventoryEvents, event.ShippingEvents},
-		// The stream of a warehouse has only one relevant event per order.
-		Unordered: []string{event.InventoryEvents},
-		Fold: func(tx *state.Tx, e event.StoredEvent) error {
-			row, _ := orders.Get(tx, e.Stream)
-			row, err := Fold(row, e.Data)
-			if err == nil {
-				orders.Put(tx, row, e.Stream)
-			}
-			return err
-		},
-		Erase:  func(tx *state.Tx, _, id string) { orders.Delete(tx, id) },
-		Stream: Stream,
-		Decide: func(tx *state.Tx, in event.StoredEvent) framework.Decision {
-			row, _ := orders.Get(tx, Stream(in))
-			return Decide(catalogue, row, in)
-		},
-	}
-}
-
-// Stream returns the order that an input concerns.
-func Stream(in event.StoredEvent) string {
-	if in.Foreign {
-		return foreignStream(in)
-	}
-	switch e := in.Data.(type) {
-	case event.OrderSubmitted:
-		return e.OrderID
-	case event.OrderCancel:
-		return e.OrderID
-	case event.PaymentCaptured:
-		return e.OrderID
-	case event.PaymentDeclined:
-		return e.OrderID
-	case event.PaymentRefunded:
-		return e.OrderID
-	case event.StockReserved:
-		return e.OrderID
-	case event.StockRejected:
-		return e.OrderID
-	case event.ShipmentDispatched:
-		return e.OrderID
-	case event.ShipmentCancelled:
-		return e.OrderID
-	case event.ShipmentCancelRefused:
-		return e.OrderID
-	}
-	return ""
-}
-
-// Fold returns the order after an event of its stream.
-func Fold(o Order, data event.Event) (Order, error) {
-	switch e := data.(type) {
-	case event.OrderPlaced:
-		o.Facts.Placed = true
-		o.CustomerID, o.Lines, o.TotalMinor, o.Currency = e.CustomerID, e.Lines, e.TotalMinor, e.Currency
-		o.ShipTo, o.PaymentMethod, o.MinorDigits = e.ShipTo, e.PaymentMethod, e.MinorDigits
-	case event.OrderRejected:
-		o.Facts.Rejected = true
-	case event.OrderCancelRequested:
-		o.Facts.CancelRequested = true
-	case event.OrderCancelRefused:
-		o.Facts.CancelRefused = true
-	case event.OrderCancelled:
-		o.Facts.Cancelled = true
-	case event.OrderPaid:
-		o.Facts.Paid = true
-	case event.OrderDeclined:
-		o.Facts.Declined = true
-	case event.OrderRefunded:
-		o.Facts.Refunded = true
-	case event.OrderStockConfirmed:
-		o.Facts.StockConfirmed = true
-	case event.OrderStockRejected:
-		o.Facts.StockRejected = true
-	case event.OrderShipped:
-		o.Facts.Shipped = true
-	default:
-		return o, fmt.Errorf("%s is not an event of an order", data.EventType())
-	}
-	return o, nil
-}
-
-// Decide returns the decision on an input: each fact is recorded once.
-func Decide(catalogue Catalogue, o Order, in event.StoredEvent) framework.Decision {
-	if in.Foreign {
-		return DecideForeignOrder(o, in)
-	}
-	once := func(fact bool, then event.Event) framework.Decision {
-		if fact {
-			return framework.NoEvents()
-		}
-		return framework.Append(then)
-	}
-	switch e := in.Data.(type) {
-	case event.OrderSubmitted:
-		if !event.IsOrderID(e.OrderID) {
-			return framework.Reject(fmt.Sprintf("order id %q: expected 1 to 64 letters, digits, dots, dashes and underscores", e.OrderID))
-		}
-		if o.Facts.Placed && !o.MatchesRequest(e) {
-			return framework.Reject(fmt.Sprintf("order %s already exists with other content", e.OrderID))
-		}
-		return once(o.Facts.Placed || o.Facts.Rejected, Price(catalogue, e))
-	case event.OrderCancel:
-		return once(o.Facts.CancelRequested, event.OrderCancelRequested{OrderID: e.OrderID, Reason: e.Reason})
-	case event.PaymentCaptured:
-		return once(o.Facts.Paid, event.OrderPaid{OrderID: e.OrderID, PaymentID: e.OrderID, AmountMinor: e.AmountMinor})
-	case event.PaymentDeclined:
-		return once(o.Facts.Declined, event.OrderDeclined{OrderID: e.OrderID, Code: e.Code})
-	case event.PaymentRefunded:
-		return once(o.Facts.Refunded, event.OrderRefunded{OrderID: e.OrderID, AmountMinor: e.AmountMinor})
-	case event.StockReserved:
-		return once(o.Facts.StockConfirmed, event.OrderStockConfirmed{OrderID: e.OrderID, Warehouse: in.Stream})
-	case event.StockRejected:
-		return once(o.Facts.StockRejected, event.OrderStockRejected{OrderID: e.OrderID, Missing: e.Missing})
-	case event.ShipmentDispatched:
-		return once(o.Facts.Shipped, event.OrderShipped{
-			OrderID: e.OrderID, ShipmentID: e.ShipmentID, TrackingNo: e.TrackingNo, CustomerID: o.CustomerID, TotalMinor: o.TotalMinor,
-		})
-	case event.ShipmentCancelled:
-		return once(o.Facts.Cancelled, event.OrderCancelled{OrderID: e.OrderID, Reason: e.Reason})
-	case event.ShipmentCancelRefused:
-		return once(o.Facts.CancelRefused, event.OrderCancelRefused{OrderID: e.OrderID})
-	}
-	return framework.NoEvents()
-}
-
-// MatchesRequest reports whether a submission has the content of the placed order. It is true for a row without lines,
-// which no placed order has.
-func (o Order) MatchesRequest(e event.OrderSubmitted) bool {
-	if len(o.Lines) == 0 {
-		return true
-	}
-	sameLine := func(placed event.Line, requested event.RequestedLine) bool {
-		if placed.SKU != requested.SKU || placed.Quantity != requested.Quantity || requested.UnitPriceMinor == nil {
-			return placed.SKU == requested.SKU && placed.Quantity == requested.Quantity
-		}
-		price, _ := event.ToMinor(placed.UnitPriceMinor, o.Currency, o.MinorDigits)
-		seen, exact := event.ToMinor(*requested.UnitPriceMinor, e.Currency, e.MinorDigits)
-		return exact && seen == price
-	}
-	return o.CustomerID == e.CustomerID && o.Currency == e.Currency && o.PaymentMethod == e.PaymentMethod &&
-		bytes.Equal(o.ShipTo, e.ShipTo) && slices.EqualFunc(o.Lines, e.Lines, sameLine)
-}
-
-// Price returns order.placed with the current prices, or order.rejected with the reason.
-func Price(catalogue Catalogue, e event.OrderSubmitted) event.Event {
-	reject := func(code, format string, args ...any) event.Event {
-		return event.OrderRejected{OrderID: e.OrderID, Code: code, Detail: fmt.Sprintf(format, args...)}
-	}
+func (c Catalogue) place(d *framework.Decider, o Order, e event.OrderSubmitted) error {
 	switch {
-	case len(e.Lines) == 0:
-		return reject(CodeNoLines, "an order has at least one line")
-	case len(e.Lines) > MaxLines:
-		return reject(CodeTooManyLines, "%d lines, at most %d", len(e.Lines), MaxLines)
-	case e.Currency != catalogue.Currency:
-		return reject(CodeCurrency, "currency %q, prices are in %s", e.Currency, catalogue.Currency)
+	case !event.IsOrderID(e.OrderID):
+		return framework.Refuse(fmt.Sprintf("order id %q: expected 1 to 64 letters, digits, dots, dashes and underscores", e.OrderID))
+	case o.Placed && !o.Content.Matches(e):
+		return framework.Refuse(fmt.Sprintf("order %s already exists with other content", e.OrderID))
 	}
-	placed := event.OrderPlaced{
-		OrderID: e.OrderID, CustomerID: e.CustomerID, Currency: e.Currency, ShipTo: e.ShipTo, PaymentMethod: e.PaymentMethod,
-		MinorDigits: event.CurrencyDigits(e.Currency),
+	return once(d, o.Placed || o.Rejected, Price(c, e))
+}
+
+// awaitsPayment also counts the steps that follow a payment, since they may be recorded before it.
+func (o Order) awaitsPayment() bool {
+	paid := o.Paid || o.StockConfirmed || o.StockRejected || o.Shipped
+	ending := o.Declined || o.CancelRequested || o.Cancelled || o.Refunded
+	return o.Placed && !paid && !ending
+}
+
+// recordProgress declares the reactions that copy the other services' results into the order.
+func recordProgress(c *framework.Entity[Order]) {
+	framework.On(c, event.PaymentEvents, "payment.captured", event.OrderOf, func(d *framework.Decider, o Order, e event.PaymentCaptured) error {
+		return once(d, o.Paid, event.OrderPaid{OrderID: e.OrderID, PaymentID: e.OrderID, AmountMinor: e.AmountMinor})
+	})
+	framework.On(c, event.PaymentEvents, "payment.declined", event.OrderOf, func(d *framework.Decider, o Order, e event.PaymentDeclined) error {
+		return once(d, o.Declined, event.OrderDeclined{OrderID: e.OrderID, Code: e.Code})
+	})
+	framework.On(c, event.PaymentEvents, "payment.refunded", event.OrderOf, func(d *framework.Decider, o Order, e event.PaymentRefunded) error {
+		return once(d, o.Refunded, event.OrderRefunded{OrderID: e.OrderID, AmountMinor: e.AmountMinor})
+	})
+	framework.On(c, event.InventoryEvents, "stock.reserved", event.OrderOf, func(d *framework.Decider, o Order, e event.StockReserved) error {
+		return once(d, o.StockConfirmed, event.OrderStockConfirmed{OrderID: e.OrderID, Warehouse: d.Key()})
+	})
+	framework.On(c, event.InventoryEvents, "stock.rejected", event.OrderOf, func(d *framework.Decider, o Order, e event.StockRejected) error {
+		return once(d, o.StockRejected, event.OrderStockRejected(e))
+	})
+	framework.On(c, event.ShippingEvents, "shipment.dispatched", event.OrderOf, func(d *framework.Decider, o Order, e event.ShipmentDispatched) error {
+		return once(d, o.Shipped, event.OrderShipped{
+			OrderID: e.OrderID, ShipmentID: e.ShipmentID, TrackingNo: e.TrackingNo,
+			CustomerID: o.Content.CustomerID, TotalMinor: o.Content.TotalMinor,
+		})
+	})
+	framework.On(c, event.ShippingEvents, "shipment.cancelled", event.OrderOf, func(d *framework.Decider, o Order, e event.ShipmentCancelled) error {
+		return once(d, o.Cancelled, event.OrderCancelled(e))
+	})
+	framework.On(c, event.ShippingEvents, "shipment.cancel_refused", event.OrderOf, func(d *framework.Decider, o Order, e event.ShipmentCancelRefused) error {
+		return once(d, o.CancelRefused, event.OrderCancelRefused(e))
+	})
+}
+
+// once appends an event unless the order has recorded it.
+func once(d *framework.Decider, recorded bool, e event.Event) error {
+	if recorded {
+		return nil
 	}
-	for _, line := range e.Lines {
-		price, known := catalogue.Prices[line.SKU]
-		seen := price
-		if line.UnitPriceMinor != nil {
-			seen, _ = event.ToMinor(*line.UnitPriceMinor, e.Currency, e.MinorDigits)
-		}
-		switch {
-		case line.Quantity < 1 || line.Quantity > MaxQuantity:
-			return reject(CodeQuantity, "%d pieces of %q, expected 1 to %d", line.Quantity, line.SKU, MaxQuantity)
-		case !known:
-			return reject(CodeUnknownSKU, "there is no article %q", line.SKU)
-		case seen != price:
-			return reject(CodePrice, "%q costs %s, not %s", line.SKU, event.FormatMinor(price, e.Currency), event.FormatMinor(seen, e.Currency))
-		case price < 0 || price > event.MaxMinor/MaxQuantity/MaxLines:
-			return reject(CodeTotal, "%q costs %s, more than can be ordered", line.SKU, event.FormatMinor(price, e.Currency))
-		}
-		placed.Lines = append(placed.Lines, event.Line{SKU: line.SKU, Quantity: line.Quantity, UnitPriceMinor: price})
-		placed.TotalMinor += price * line.Quantity
-	}
-	return placed
+	return d.Append(e)
 }

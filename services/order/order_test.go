@@ -1,18 +1,23 @@
-package order_test
+package order
 
 import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/order"
+	"github.com/stela-db/stela/services/framework/frameworktest"
 )
 
-var catalogue = order.Catalogue{Currency: "EUR", Prices: map[string]int64{"A": 1000, "B": 2500, "GOLD": 2e13}}
+var catalogue = Catalogue{Currency: "EUR", Prices: map[string]int64{"A": 1000, "B": 2500, "GOLD": 2e13}}
+
+func start(t *testing.T) *frameworktest.Case {
+	return frameworktest.For(t, New(catalogue, time.Minute))
+}
 
 func lines(n int, line event.RequestedLine) []event.RequestedLine {
 	list := make([]event.RequestedLine, n)
@@ -29,8 +34,7 @@ func TestSubmitted(t *testing.T) {
 	for name, c := range map[string]struct {
 		lines    []event.RequestedLine
 		currency string
-		order    order.Order
-		want     event.Event // nil: none; rejections are compared by code
+		want     event.Event // rejections are compared by code
 	}{
 		"one line": {
 			lines: []event.RequestedLine{{SKU: "A", Quantity: 2}},
@@ -40,18 +44,16 @@ func TestSubmitted(t *testing.T) {
 			lines: []event.RequestedLine{{SKU: "A", Quantity: 2, UnitPriceMinor: price(1000)}, {SKU: "B", Quantity: 1}},
 			want:  with(placed, 4500, event.Line{SKU: "A", Quantity: 2, UnitPriceMinor: 1000}, event.Line{SKU: "B", Quantity: 1, UnitPriceMinor: 2500}),
 		},
-		"placed before":       {lines: []event.RequestedLine{{SKU: "A", Quantity: 2}}, order: order.Order{Facts: order.Facts{Placed: true}}},
-		"rejected before":     {lines: []event.RequestedLine{{SKU: "A", Quantity: 2}}, order: order.Order{Facts: order.Facts{Rejected: true}}},
-		"no lines":            {want: event.OrderRejected{Code: order.CodeNoLines}},
-		"too many lines":      {lines: lines(101, event.RequestedLine{SKU: "A", Quantity: 1}), want: event.OrderRejected{Code: order.CodeTooManyLines}},
-		"no pieces":           {lines: []event.RequestedLine{{SKU: "A"}}, want: event.OrderRejected{Code: order.CodeQuantity}},
-		"minus one piece":     {lines: []event.RequestedLine{{SKU: "A", Quantity: -1}}, want: event.OrderRejected{Code: order.CodeQuantity}},
-		"too many pieces":     {lines: []event.RequestedLine{{SKU: "A", Quantity: 1001}}, want: event.OrderRejected{Code: order.CodeQuantity}},
-		"unknown article":     {lines: []event.RequestedLine{{SKU: "Z", Quantity: 1}}, want: event.OrderRejected{Code: order.CodeUnknownSKU}},
-		"another price":       {lines: []event.RequestedLine{{SKU: "A", Quantity: 1, UnitPriceMinor: price(999)}}, want: event.OrderRejected{Code: order.CodePrice}},
-		"another currency":    {lines: []event.RequestedLine{{SKU: "A", Quantity: 1}}, currency: "USD", want: event.OrderRejected{Code: order.CodeCurrency}},
-		"more than can be":    {lines: []event.RequestedLine{{SKU: "GOLD", Quantity: 1000}}, want: event.OrderRejected{Code: order.CodeTotal}},
-		"custom by the front": {lines: []event.RequestedLine{{SKU: order.CustomSKU, Quantity: 1}}, want: event.OrderRejected{Code: order.CodeUnknownSKU}},
+		"no lines":            {want: event.OrderRejected{Code: CodeNoLines}},
+		"too many lines":      {lines: lines(101, event.RequestedLine{SKU: "A", Quantity: 1}), want: event.OrderRejected{Code: CodeTooManyLines}},
+		"no pieces":           {lines: []event.RequestedLine{{SKU: "A"}}, want: event.OrderRejected{Code: CodeQuantity}},
+		"minus one piece":     {lines: []event.RequestedLine{{SKU: "A", Quantity: -1}}, want: event.OrderRejected{Code: CodeQuantity}},
+		"too many pieces":     {lines: []event.RequestedLine{{SKU: "A", Quantity: 1001}}, want: event.OrderRejected{Code: CodeQuantity}},
+		"unknown article":     {lines: []event.RequestedLine{{SKU: "Z", Quantity: 1}}, want: event.OrderRejected{Code: CodeUnknownSKU}},
+		"another price":       {lines: []event.RequestedLine{{SKU: "A", Quantity: 1, UnitPriceMinor: price(999)}}, want: event.OrderRejected{Code: CodePrice}},
+		"another currency":    {lines: []event.RequestedLine{{SKU: "A", Quantity: 1}}, currency: "USD", want: event.OrderRejected{Code: CodeCurrency}},
+		"more than can be":    {lines: []event.RequestedLine{{SKU: "GOLD", Quantity: 1000}}, want: event.OrderRejected{Code: CodeTotal}},
+		"custom by the front": {lines: []event.RequestedLine{{SKU: event.CustomSKU, Quantity: 1}}, want: event.OrderRejected{Code: CodeUnknownSKU}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := base
@@ -59,20 +61,16 @@ func TestSubmitted(t *testing.T) {
 			if c.currency != "" {
 				e.Currency = c.currency
 			}
-			got := order.Decide(catalogue, c.order, event.StoredEvent{Data: e})
-			want := framework.NoEvents()
-			if c.want != nil {
-				want = framework.Append(c.want)
-			}
-			if len(got.Events) == 1 {
-				if r, ok := got.Events[0].(event.OrderRejected); ok {
-					if r.Detail == "" || r.OrderID != "1" {
-						t.Errorf("rejection %+v", r)
-					}
-					got = framework.Append(event.OrderRejected{Code: r.Code})
+			got := Price(catalogue, e)
+			start(t).WhenEvent(event.OrderCommands, "1", "order.submitted", e).Then(got).
+				WhenEvent(event.OrderCommands, "1", "order.submitted", e).Then()
+			if r, ok := got.(event.OrderRejected); ok {
+				if r.Detail == "" || r.OrderID != "1" {
+					t.Errorf("rejection %+v", r)
 				}
+				got = event.OrderRejected{Code: r.Code}
 			}
-			if d := cmp.Diff(want, got); d != "" {
+			if d := cmp.Diff(c.want, got); d != "" {
 				t.Error(d)
 			}
 		})
@@ -85,56 +83,61 @@ func with(placed event.OrderPlaced, total int64, lines ...event.Line) event.Even
 }
 
 func TestSubmittedWithAnImpossibleID(t *testing.T) {
-	got := order.Decide(catalogue, order.Order{}, event.StoredEvent{Data: event.OrderSubmitted{OrderID: "a/b"}})
-	if got.Aside == "" || len(got.Events) > 0 {
-		t.Errorf("got %+v", got)
+	start(t).WhenEvent(event.OrderCommands, "1", "order.submitted", event.OrderSubmitted{OrderID: "a/b"}).
+		ThenRefused(`order id "a/b": expected 1 to 64 letters, digits, dots, dashes and underscores`)
+}
+
+func TestAddressIsNotKept(t *testing.T) {
+	start(t).Given("1", event.OrderPlaced{ShipTo: json.RawMessage(`"home"`)}).ThenState("1", Order{Placed: true})
+}
+
+func TestRejectedOrderIsNotCancelled(t *testing.T) {
+	start(t).Given("1", event.OrderRejected{}).
+		WhenEvent(event.OrderCommands, "1", "order.cancel", event.OrderCancel{OrderID: "1"}).Then().
+		WhenTimePasses(time.Hour).Then()
+}
+
+func TestPaymentTimeout(t *testing.T) {
+	test := start(t).Given("1", event.OrderPlaced{})
+	for _, e := range []event.Event{event.OrderPaid{}, event.OrderDeclined{}, event.OrderCancelRequested{}, event.OrderShipped{}} {
+		test.Given(e.EventType(), event.OrderPlaced{}, e)
 	}
+	test.WhenTimePasses(time.Minute - 1).Then().
+		WhenTimePasses(1).Then(event.OrderCancelRequested{OrderID: "1", Reason: "payment_timeout"}).
+		WhenTimePasses(time.Hour).Then()
 }
 
 // Each input is recorded once.
 func TestFacts(t *testing.T) {
-	before := order.Order{Facts: order.Facts{Placed: true}, CustomerID: "c", TotalMinor: 2000}
+	before := event.OrderPlaced{CustomerID: "c", TotalMinor: 2000}
 	for _, c := range []struct {
-		in   event.StoredEvent
-		want event.Event
+		topic string
+		in    event.Event
+		want  event.Event
 	}{
-		{event.StoredEvent{Data: event.OrderCancel{OrderID: "1", Reason: "r"}}, event.OrderCancelRequested{OrderID: "1", Reason: "r"}},
-		{event.StoredEvent{Data: event.PaymentCaptured{OrderID: "1", AmountMinor: 2000}}, event.OrderPaid{OrderID: "1", PaymentID: "1", AmountMinor: 2000}},
-		{event.StoredEvent{Data: event.PaymentDeclined{OrderID: "1", Code: "x"}}, event.OrderDeclined{OrderID: "1", Code: "x"}},
-		{event.StoredEvent{Data: event.PaymentRefunded{OrderID: "1", AmountMinor: 2000}}, event.OrderRefunded{OrderID: "1", AmountMinor: 2000}},
-		{event.StoredEvent{Stream: "wh-1", Data: event.StockReserved{OrderID: "1"}}, event.OrderStockConfirmed{OrderID: "1", Warehouse: "wh-1"}},
-		{event.StoredEvent{Stream: "wh-1", Data: event.StockRejected{OrderID: "1", Missing: []event.Shortage{{SKU: "A"}}}}, event.OrderStockRejected{OrderID: "1", Missing: []event.Shortage{{SKU: "A"}}}},
-		{event.StoredEvent{Data: event.ShipmentDispatched{OrderID: "1", ShipmentID: "s", TrackingNo: "t"}}, event.OrderShipped{OrderID: "1", ShipmentID: "s", TrackingNo: "t", CustomerID: "c", TotalMinor: 2000}},
-		{event.StoredEvent{Data: event.ShipmentCancelled{OrderID: "1", Reason: "r"}}, event.OrderCancelled{OrderID: "1", Reason: "r"}},
-		{event.StoredEvent{Data: event.ShipmentCancelRefused{OrderID: "1"}}, event.OrderCancelRefused{OrderID: "1"}},
+		{event.OrderCommands, event.OrderCancel{OrderID: "1", Reason: "r"}, event.OrderCancelRequested{OrderID: "1", Reason: "r"}},
+		{event.PaymentEvents, event.PaymentCaptured{OrderID: "1", AmountMinor: 2000}, event.OrderPaid{OrderID: "1", PaymentID: "1", AmountMinor: 2000}},
+		{event.PaymentEvents, event.PaymentDeclined{OrderID: "1", Code: "x"}, event.OrderDeclined{OrderID: "1", Code: "x"}},
+		{event.PaymentEvents, event.PaymentRefunded{OrderID: "1", AmountMinor: 2000}, event.OrderRefunded{OrderID: "1", AmountMinor: 2000}},
+		{event.InventoryEvents, event.StockReserved{OrderID: "1"}, event.OrderStockConfirmed{OrderID: "1", Warehouse: "wh-1"}},
+		{event.InventoryEvents, event.StockRejected{OrderID: "1", Missing: []event.Shortage{{SKU: "A"}}}, event.OrderStockRejected{OrderID: "1", Missing: []event.Shortage{{SKU: "A"}}}},
+		{event.ShippingEvents, event.ShipmentDispatched{OrderID: "1", ShipmentID: "s", TrackingNo: "t"}, event.OrderShipped{OrderID: "1", ShipmentID: "s", TrackingNo: "t", CustomerID: "c", TotalMinor: 2000}},
+		{event.ShippingEvents, event.ShipmentCancelled{OrderID: "1", Reason: "r"}, event.OrderCancelled{OrderID: "1", Reason: "r"}},
+		{event.ShippingEvents, event.ShipmentCancelRefused{OrderID: "1"}, event.OrderCancelRefused{OrderID: "1"}},
 	} {
-		if order.Stream(c.in) != "1" {
-			t.Errorf("%s: stream %q", c.in.Data.EventType(), order.Stream(c.in))
-		}
-		got := order.Decide(catalogue, before, c.in)
-		if d := cmp.Diff(framework.Append(c.want), got); d != "" {
-			t.Errorf("%s: %s", c.in.Data.EventType(), d)
-		}
-		after, err := order.Fold(before, c.want)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if retry := order.Decide(catalogue, after, c.in); len(retry.Events) > 0 {
-			t.Errorf("%s was recorded twice: %+v", c.in.Data.EventType(), retry.Events)
-		}
+		start(t).Given("1", before).
+			WhenEvent(c.topic, "wh-1", c.in.EventType(), c.in).Then(c.want).
+			WhenEvent(c.topic, "1", c.in.EventType(), c.in).Then()
 		// This also works if the order is not known yet, since inputs arrive in any order.
-		if early := order.Decide(catalogue, order.Order{}, c.in); len(early.Events) != 1 {
-			t.Errorf("%s before order.placed: %+v", c.in.Data.EventType(), early)
+		if shipped, ok := c.want.(event.OrderShipped); ok {
+			shipped.CustomerID, shipped.TotalMinor = "", 0
+			c.want = shipped
 		}
+		start(t).WhenEvent(c.topic, "wh-1", c.in.EventType(), c.in).Then(c.want)
 	}
-	for _, other := range []event.Event{event.PaymentRequested{OrderID: "1"}, event.StockReceived{}, event.ShipmentPrepared{OrderID: "1"}, event.OrderPlaced{OrderID: "1"}} {
-		if s := order.Stream(event.StoredEvent{Data: other}); s != "" {
-			t.Errorf("%s concerns %q", other.EventType(), s)
-		}
-	}
-	if _, err := order.Fold(before, event.StockReceived{}); err == nil {
-		t.Error("an event of another service was folded")
-	}
+	start(t).WhenEvent(event.PaymentEvents, "1", "payment.requested", event.PaymentRequested{OrderID: "1"}).Then().
+		WhenEvent(event.OrderEvents, "1", "order.placed", before).Then().
+		WhenEvent(event.PaymentEvents, "1", "payment.disputed", nil).ThenFails("does not know payment.disputed")
 }
 
 func TestIntake(t *testing.T) {
@@ -178,47 +181,38 @@ func TestIntake(t *testing.T) {
 		{`{"orderId":"1","total":1,"currency":"Euro"}`, "place", nil, "currency"},
 	} {
 		in := foreign(c.value)
-		if s := order.Stream(in); s != c.stream {
+		if s := foreignStream(in); s != c.stream {
 			t.Errorf("%s: stream %q, want %q", c.value, s, c.stream)
 		}
-		got := order.Decide(catalogue, order.Order{}, in)
+		test := start(t).WhenEvent(event.OrderEvents, "", "", in.Value)
 		if c.want != nil {
-			if d := cmp.Diff(framework.Append(c.want), got); d != "" {
-				t.Errorf("%s: %s", c.value, d)
-			}
+			test.Then(c.want)
 			continue
 		}
-		if len(got.Events) > 0 || !strings.Contains(got.Aside, c.aside) {
-			t.Errorf("%s: got %+v, want it rejected for %q", c.value, got, c.aside)
+		_, err := parseForeign(in.Value)
+		if err == nil || !strings.Contains(err.Error(), c.aside) {
+			t.Fatalf("%s: got %v, want it rejected for %q", c.value, err, c.aside)
 		}
+		test.ThenRefused(err.Error())
 	}
 }
 
 func TestIntakeOfAnOrderThatIsThere(t *testing.T) {
-	in := event.StoredEvent{Topic: event.OrderEvents, Foreign: true, Value: []byte(`{"orderId":"1","total":5}`)}
-	there := order.Order{Facts: order.Facts{Placed: true}, TotalMinor: 500, Currency: "EUR"}
-	if got := order.Decide(catalogue, there, in); len(got.Events) > 0 || got.Aside != "" {
-		t.Errorf("retry: %+v", got)
-	}
-	there.TotalMinor = 501
-	if got := order.Decide(catalogue, there, in); len(got.Events) > 0 || !strings.Contains(got.Aside, "another total") {
-		t.Errorf("another total: %+v", got)
-	}
+	start(t).Given("1", event.OrderPlaced{TotalMinor: 500, Currency: "EUR"}).
+		WhenEvent(event.OrderEvents, "", "", []byte(`{"orderId":"1","total":5}`)).Then().
+		WhenEvent(event.OrderEvents, "", "", []byte(`{"orderId":"1","total":5.01}`)).ThenRefused("order 1 already exists with another total")
 }
 
 func TestIntakeElsewhere(t *testing.T) {
-	in := event.StoredEvent{Topic: event.OrderCommands, Foreign: true, ID: "place", Value: []byte(`{"orderId":"1","total":5}`)}
-	if got := order.Decide(catalogue, order.Order{}, in); !strings.Contains(got.Aside, "only /services/gateway writes order-commands") {
-		t.Errorf("got %+v", got)
+	value := []byte(`{"orderId":"1","total":5}`)
+	from := func(topic, eventType string) client.Record {
+		return client.Record{Topic: topic, Key: []byte("1"), Value: value, Headers: []client.Header{
+			{Name: event.HeaderType, Value: []byte(eventType)}, {Name: event.HeaderSource, Value: []byte("/services/other")},
+		}}
 	}
-	in = event.StoredEvent{Topic: event.OrderEvents, Foreign: true, Type: "order.placed", Source: "/services/evil", Value: []byte(`{"orderId":"1","total":5}`)}
-	if got := order.Decide(catalogue, order.Order{}, in); !strings.Contains(got.Aside, "/services/evil") {
-		t.Errorf("got %+v", got)
-	}
-	in = event.StoredEvent{Topic: event.PaymentEvents, Foreign: true, Value: []byte(`{"orderId":"1","total":5}`)}
-	if s := order.Stream(in); s != "" {
-		t.Errorf("a stranger's record of another topic concerns %q", s)
-	}
+	start(t).WhenEvent(event.OrderCommands, "", "", value).ThenRefused("only /services/gateway writes order-commands").
+		WhenRecord(from(event.OrderEvents, "order.placed")).ThenRefused("event order.placed of /services/other: only /services/order writes events here").
+		WhenRecord(from(event.PaymentEvents, "payment.captured")).Then()
 }
 
 func FuzzIntake(f *testing.F) {
@@ -227,15 +221,9 @@ func FuzzIntake(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, value []byte) {
 		in := event.StoredEvent{Topic: event.OrderEvents, Foreign: true, ID: "place", Value: value}
-		got := order.Decide(catalogue, order.Order{}, in)
-		if (got.Aside == "") == (len(got.Events) == 0) {
-			t.Fatalf("%q: neither accepted nor rejected, or both: %+v", value, got)
-		}
-		if len(got.Events) > 0 {
-			placed := got.Events[0].(event.OrderPlaced)
-			if !event.IsOrderID(placed.OrderID) || placed.OrderID != order.Stream(in) || placed.TotalMinor < 1 || placed.TotalMinor > event.MaxMinor {
-				t.Fatalf("%q became %+v", value, placed)
-			}
+		o, err := parseForeign(value)
+		if err == nil && (!event.IsOrderID(o.id) || o.id != foreignStream(in) || o.totalMinor < 1 || o.totalMinor > event.MaxMinor) {
+			t.Fatalf("%q became %+v", value, o)
 		}
 	})
 }
@@ -252,24 +240,20 @@ func TestSubmittedUnderATakenID(t *testing.T) {
 		return e
 	}
 	same := requested(func(*event.OrderSubmitted) {})
-	placed, err := order.Fold(order.Order{}, order.Decide(catalogue, order.Order{}, event.StoredEvent{Data: same}).Events[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got := order.Decide(catalogue, placed, event.StoredEvent{Data: same}); got.Aside != "" || len(got.Events) > 0 {
-		t.Errorf("retry: %+v", got)
-	}
+	placed := Price(catalogue, same)
+	same.ShipTo = json.RawMessage(`"encrypted once more"`)
+	start(t).Given("1", placed).WhenEvent(event.OrderCommands, "1", "order.submitted", same).Then()
 	for name, change := range map[string]func(*event.OrderSubmitted){
 		"customer": func(e *event.OrderSubmitted) { e.CustomerID = "d" },
 		"method":   func(e *event.OrderSubmitted) { e.PaymentMethod = "cash" },
-		"address":  func(e *event.OrderSubmitted) { e.ShipTo = nil },
 		"quantity": func(e *event.OrderSubmitted) { e.Lines[0].Quantity = 1 },
 		"article":  func(e *event.OrderSubmitted) { e.Lines[0].SKU = "B" },
 		"price":    func(e *event.OrderSubmitted) { e.Lines[1].UnitPriceMinor = price(1) },
 		"fewer":    func(e *event.OrderSubmitted) { e.Lines = e.Lines[:1] },
 	} {
-		if got := order.Decide(catalogue, placed, event.StoredEvent{Data: requested(change)}); got.Aside == "" || len(got.Events) > 0 {
-			t.Errorf("another %s: %+v", name, got)
-		}
+		t.Run(name, func(t *testing.T) {
+			start(t).Given("1", placed).WhenEvent(event.OrderCommands, "1", "order.submitted", requested(change)).
+				ThenRefused("order 1 already exists with other content")
+		})
 	}
 }

@@ -2,8 +2,6 @@
 //
 // It prepares a parcel when the payment is captured and dispatches it when the stock is reserved. It alone decides whether an order can
 // still be cancelled: the refund and the release of stock follow from shipment.cancelled, and a dispatched parcel is never cancelled.
-//
-// State: table "shipment", a row per order. Everything here is pure.
 package shipping
 
 import (
@@ -13,7 +11,6 @@ import (
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/state"
 )
 
 // Carrier is the carrier of all parcels.
@@ -21,90 +18,67 @@ const Carrier = "stela-post"
 
 // A Shipment is the row of one order's parcel.
 type Shipment struct {
-	Prepared      bool   `json:"prepared,omitempty"`
-	Dispatched    bool   `json:"dispatched,omitempty"`
-	Cancelled     bool   `json:"cancelled,omitempty"`
-	CancelRefused bool   `json:"cancelRefused,omitempty"`
-	ShipmentID    string `json:"shipmentId,omitempty"`
-	Carrier       string `json:"carrier,omitempty"`
-	TrackingNo    string `json:"trackingNo,omitempty"`
-	Reason        string `json:"reason,omitempty"`
+	Prepared      bool `json:"prepared,omitempty"`
+	Dispatched    bool `json:"dispatched,omitempty"`
+	Cancelled     bool `json:"cancelled,omitempty"`
+	CancelRefused bool `json:"cancelRefused,omitempty"`
 }
 
-var shipments = state.NewTable[Shipment]("shipment")
+// New returns the service.
+func New() *framework.Entity[Shipment] {
+	c := framework.NewEntity[Shipment](event.Shipping)
+	c.SetTopic(event.ShippingEvents, 6)
+	c.SetStateVersion(1)
+	c.Trust(event.OrderEvents, event.Order, event.Types()...)
+	c.Trust(event.PaymentEvents, event.Payment, event.Types()...)
+	c.Trust(event.InventoryEvents, event.Inventory, event.Types()...)
+	c.Unordered(event.InventoryEvents) // A warehouse is one stream, and its orders must not wait for each other.
 
-// Definition returns the service.
-func Definition() framework.Definition {
-	return framework.Definition{
-		Name:   event.Shipping,
-		Topic:  event.ShippingEvents,
-		Inputs: []string{event.PaymentEvents, event.InventoryEvents, event.OrderEvents},
-		// The stream of a warehouse has only one relevant event per order.
-		Unordered: []string{event.InventoryEvents},
-		Fold: func(tx *state.Tx, e event.StoredEvent) error {
-			row, _ := shipments.Get(tx, e.Stream)
-			row, err := Fold(row, e.Data)
-			if err == nil {
-				shipments.Put(tx, row, e.Stream)
-			}
-			return err
-		},
-		Erase:  func(tx *state.Tx, _, id string) { shipments.Delete(tx, id) },
-		Stream: Stream,
-		Decide: func(tx *state.Tx, in event.StoredEvent) framework.Decision {
-			row, _ := shipments.Get(tx, Stream(in))
-			return Decide(row, in)
-		},
-	}
+	framework.Event(c, "shipment.prepared", func(s *Shipment, _ event.ShipmentPrepared) { s.Prepared = true })
+	framework.Event(c, "shipment.dispatched", func(s *Shipment, _ event.ShipmentDispatched) { s.Dispatched = true })
+	framework.Event(c, "shipment.cancelled", func(s *Shipment, _ event.ShipmentCancelled) { s.Cancelled = true })
+	framework.Event(c, "shipment.cancel_refused", func(s *Shipment, _ event.ShipmentCancelRefused) { s.CancelRefused = true })
+
+	framework.On(c, event.PaymentEvents, "payment.captured", event.OrderOf, prepare)
+	framework.On(c, event.InventoryEvents, "stock.reserved", event.OrderOf, dispatch)
+	framework.On(c, event.InventoryEvents, "stock.rejected", event.OrderOf, giveUp)
+	framework.On(c, event.OrderEvents, "order.cancel_requested", event.OrderOf, cancel)
+	return c
 }
 
-// Stream returns the order that an input concerns.
-func Stream(in event.StoredEvent) string {
-	switch e := in.Data.(type) {
-	case event.PaymentCaptured:
-		return e.OrderID
-	case event.StockReserved:
-		return e.OrderID
-	case event.StockRejected:
-		return e.OrderID
-	case event.OrderCancelRequested:
-		return e.OrderID
+func prepare(d *framework.Decider, s Shipment, e event.PaymentCaptured) error {
+	if s.Prepared || s.Cancelled {
+		return nil
 	}
-	return ""
+	return d.Append(prepared(e.OrderID))
 }
 
-// Decide returns the decision on an input.
-func Decide(s Shipment, in event.StoredEvent) framework.Decision {
-	switch e := in.Data.(type) {
-	case event.PaymentCaptured:
-		if s.Prepared || s.Cancelled {
-			return framework.NoEvents()
-		}
-		return framework.Append(prepared(e.OrderID))
-	case event.StockReserved:
-		if s.Dispatched || s.Cancelled {
-			return framework.NoEvents()
-		}
-		dispatched := Dispatch(e.OrderID)
-		if s.Prepared {
-			return framework.Append(dispatched)
-		}
-		return framework.Append(prepared(e.OrderID), dispatched)
-	case event.StockRejected:
-		if s.Cancelled {
-			return framework.NoEvents()
-		}
-		return framework.Append(event.ShipmentCancelled{OrderID: e.OrderID, Reason: in.Type})
-	case event.OrderCancelRequested:
-		switch {
-		case s.Cancelled || s.CancelRefused:
-			return framework.NoEvents()
-		case s.Dispatched:
-			return framework.Append(event.ShipmentCancelRefused{OrderID: e.OrderID})
-		}
-		return framework.Append(event.ShipmentCancelled{OrderID: e.OrderID, Reason: in.Type})
+func dispatch(d *framework.Decider, s Shipment, e event.StockReserved) error {
+	switch {
+	case s.Dispatched || s.Cancelled:
+		return nil
+	case s.Prepared:
+		return d.Append(Dispatch(e.OrderID))
 	}
-	return framework.NoEvents()
+	// Only paid orders are reserved, so the reservation has overtaken payment.captured.
+	return d.Append(prepared(e.OrderID), Dispatch(e.OrderID))
+}
+
+func giveUp(d *framework.Decider, s Shipment, e event.StockRejected) error {
+	if s.Cancelled {
+		return nil
+	}
+	return d.Append(event.ShipmentCancelled{OrderID: e.OrderID, Reason: e.EventType()})
+}
+
+func cancel(d *framework.Decider, s Shipment, e event.OrderCancelRequested) error {
+	switch {
+	case s.Cancelled || s.CancelRefused:
+		return nil
+	case s.Dispatched:
+		return d.Append(event.ShipmentCancelRefused{OrderID: e.OrderID})
+	}
+	return d.Append(event.ShipmentCancelled{OrderID: e.OrderID, Reason: e.EventType()})
 }
 
 // Dispatch returns the event with which an order's parcel leaves.
@@ -122,21 +96,4 @@ func shipmentID(order string) string { return "shp-" + order }
 func trackingNo(order string) string {
 	sum := sha256.Sum256([]byte(shipmentID(order)))
 	return fmt.Sprintf("SP%012d", binary.BigEndian.Uint64(sum[:])%1_000_000_000_000)
-}
-
-// Fold returns the shipment after an event of its stream.
-func Fold(s Shipment, data event.Event) (Shipment, error) {
-	switch e := data.(type) {
-	case event.ShipmentPrepared:
-		s.Prepared, s.ShipmentID = true, e.ShipmentID
-	case event.ShipmentDispatched:
-		s.Dispatched, s.ShipmentID, s.Carrier, s.TrackingNo = true, e.ShipmentID, e.Carrier, e.TrackingNo
-	case event.ShipmentCancelled:
-		s.Cancelled, s.Reason = true, e.Reason
-	case event.ShipmentCancelRefused:
-		s.CancelRefused = true
-	default:
-		return s, fmt.Errorf("%s is not an event of a shipment", data.EventType())
-	}
-	return s, nil
 }

@@ -93,13 +93,26 @@ func (c *Case) When(stream, command string, body any) *Case {
 }
 
 // WhenEvent delivers an event of another topic. The type "" is a record without headers. The data
-// is encoded as JSON with its personal fields encrypted, unless it is a []byte.
+// is encoded as JSON with its personal fields encrypted, unless it is a []byte. In a trusted topic,
+// an event with a type comes from the topic's writer.
 func (c *Case) WhenEvent(topic, key, eventType string, data any) *Case {
 	c.t.Helper()
 	record := client.Record{Topic: topic, Key: []byte(key), Value: c.encrypt(key, data), Time: c.now}
 	if eventType != "" {
 		record.Headers = []client.Header{{Name: event.HeaderType, Value: []byte(eventType)}}
+		if writer := c.runs[0].definition.Decoders[topic].Writer; writer != "" {
+			record.Headers = append(record.Headers,
+				client.Header{Name: event.HeaderSource, Value: []byte(event.Source(writer))},
+				client.Header{Name: event.HeaderID, Value: []byte("event-" + strconv.Itoa(c.steps))},
+				client.Header{Name: event.HeaderTime, Value: []byte(c.now.Format(time.RFC3339Nano))})
+		}
 	}
+	return c.WhenRecord(record)
+}
+
+// WhenRecord delivers a record with exactly these headers, such as one of a foreign writer.
+func (c *Case) WhenRecord(record client.Record) *Case {
+	c.t.Helper()
 	return c.step(func(r *run) error { return r.deliver(record, c.now) })
 }
 

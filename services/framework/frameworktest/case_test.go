@@ -234,3 +234,16 @@ func TestTimerThatIsSetAgain(t *testing.T) {
 		When("book", "lend", lent).Then(lent).
 		WhenTimePasses(time.Minute).Then(Reminded{})
 }
+
+// One event sets both timeouts, and later events do not restart them.
+func TestTimeouts(t *testing.T) {
+	c, unpaid := orders(), func(s Order) bool { return !s.Paid }
+	framework.Timeout(c, "late", time.Hour, unpaid, func(d *framework.Decider, _ Order) error { return d.Append(Expired{}) })
+	framework.Timeout(c, "soon", time.Minute, unpaid, func(d *framework.Decider, _ Order) error { return d.Append(Reminded{}) })
+	frameworktest.For(t, c).Given("a", Placed{}).Given("b", Placed{}).
+		WhenTimePasses(time.Minute-1).Then().
+		Given("a", Placed{}).Given("b", Paid{}).
+		WhenTimePasses(1).Then(Reminded{}).
+		WhenTimePasses(59 * time.Minute).Then(Expired{}).
+		WhenTimePasses(time.Hour).Then()
+}

@@ -11,7 +11,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/state"
 )
@@ -194,7 +193,7 @@ func (r *run) fireTimers(now, until time.Time) error {
 		if in.Time.After(now) {
 			now = in.Time
 		}
-		fired[in.ID] = true
+		fired[in.ID+in.Type] = true
 		if err := r.submit(in, now); err != nil {
 			return err
 		}
@@ -206,7 +205,7 @@ func (r *run) nextTimer(fired map[string]bool) (framework.Input, bool, error) {
 	tx := r.core.Database().Begin()
 	defer tx.Discard()
 	for in := range r.core.Timers(tx) {
-		if !fired[in.ID] {
+		if !fired[in.ID+in.Type] {
 			return in, true, nil
 		}
 	}
@@ -223,11 +222,7 @@ func (r *run) call(ctx context.Context, now time.Time) error {
 			if err != nil {
 				return err
 			}
-			in := event.StoredEvent{
-				Partition: -1, Offset: -1, Version: -1, Stream: intent.Stream, Type: outcome.EventType(), Data: outcome,
-				ID: intent.Cause.ID, Correlation: intent.Cause.Correlation,
-			}
-			if err := r.submit(framework.Input{StoredEvent: in}, now); err != nil {
+			if err := r.submit(effect.Input(intent, outcome), now); err != nil {
 				return err
 			}
 		}
