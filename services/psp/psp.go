@@ -348,6 +348,9 @@ func (s *Server) serveLedger(r *web.Request) error {
 		return err
 	}
 	after := r.Query("after")
+	if r.Query("totals") == "false" {
+		return s.serveEntries(r, after, limit)
+	}
 	page := Ledger{Entries: []Entry{}}
 	tx := s.database.Begin()
 	defer tx.Discard()

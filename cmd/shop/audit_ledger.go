@@ -1,0 +1,107 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/audit"
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/state"
+	"github.com/stela-db/stela/services/web"
+)
+
+// providerTopic is where payment providers register.
+const providerTopic = "payment-provider"
+
+// A registeredProvider is the newest registration in a log. It is empty if there is none.
+type registeredProvider struct {
+	ID      string `json:"id"`
+	Address string `json:"address"`
+}
+
+// findProvider replays the registrations, because a node's files offer no stream reads.
+func findProvider(ctx context.Context, log audit.Log) (provider registeredProvider, err error) {
+	if d, ok := log.(*disk); ok && !slices.Contains(d.reader.Topics(), providerTopic) {
+		return provider, nil
+	}
+	end, err := log.EndOffsets(ctx, providerTopic)
+	if client.IsUnknownTopic(err) {
+		return provider, nil
+	}
+	if err != nil {
+		return provider, err
+	}
+	err = log.Replay(ctx, client.ReplayRequest{To: end, Visit: func(r client.Record) error {
+		if kind, _ := r.Header(event.HeaderType); string(kind) != "provider.registered" || r.Erased() {
+			return nil
+		}
+		return json.Unmarshal(r.Value, &provider)
+	}})
+	return provider, err
+}
+
+// checkIdentity rejects another shop's ledger, against which every payment would be a violation.
+func (p registeredProvider) checkIdentity(where, id string) error {
+	if p.ID != "" && id != "" && id != p.ID {
+		return fmt.Errorf("%s does not have the ledger that is registered in this log", where)
+	}
+	return nil
+}
+
+// readLedger reads the ledger of the log's provider from where the flags say.
+func (a *auditCommand) readLedger(ctx context.Context, log audit.Log) (audit.Ledger, error) {
+	provider, err := findProvider(ctx, log)
+	if err != nil {
+		return nil, err
+	}
+	ledger := audit.Ledger{}
+	add := func(e psp.Entry) {
+		ledger[e.Key] = audit.Entry{Currency: e.Currency, ChargedMinor: e.AmountMinor, RefundedMinor: e.RefundedMinor}
+	}
+	switch {
+	case a.ledger != "":
+		err = readStoppedProvider(a.ledger, provider, add)
+	case a.fromDisk != "" && a.provider == "":
+		if err = readStoppedProvider(a.config().StateOf(psp.Name).Dir, provider, add); errors.Is(err, state.ErrInUse) {
+			err = a.readRunningProvider(ctx, provider, add)
+		}
+	default:
+		err = a.readRunningProvider(ctx, provider, add)
+	}
+	if _, responded := errors.AsType[*web.Problem](err); err != nil && !responded {
+		err = command.WithHint(err, "name a running payment provider with --provider, or the directory of a stopped one with --ledger")
+	}
+	return ledger, err
+}
+
+func readStoppedProvider(dir string, provider registeredProvider, visit func(psp.Entry)) error {
+	if err := psp.ReadEntries(dir, visit); err != nil {
+		return err
+	}
+	id, err := state.Identity(state.Config{Dir: dir})
+	return cmp.Or(err, provider.checkIdentity(dir, id))
+}
+
+func (a *auditCommand) readRunningProvider(ctx context.Context, provider registeredProvider, visit func(psp.Entry)) error {
+	besideGateway, err := services.AddressOf(a.Gateway, psp.Name)
+	if err != nil {
+		return err
+	}
+	address := cmp.Or(a.provider, provider.Address, besideGateway)
+	calls := psp.NewClient(address, nil, a.security)
+	asking, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+	status, err := calls.Status(asking)
+	if err = cmp.Or(err, provider.checkIdentity(address, status.Ledger)); err != nil {
+		return err
+	}
+	return calls.Entries(ctx, visit)
+}
