@@ -31,6 +31,11 @@ type callState struct {
 	Done        bool            `json:"done,omitempty"`
 }
 
+func (c *callState) intent(stream string) Intent {
+	cause := event.StoredEvent{ID: c.Key, Correlation: c.Correlation, TraceParent: c.TraceParent}
+	return Intent{Stream: stream, Cause: cause, Row: c.Request}
+}
+
 // Call declares an external call. When request first returns true for a stream's state, send is
 // called with that request until it returns no error, and handle then decides on the response.
 // The call is repeated until handle appends an event or request returns false.
@@ -57,10 +62,13 @@ func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 			if len(intents) == limit {
 				break
 			}
-			cause := event.StoredEvent{ID: row.Key, Correlation: row.Correlation, TraceParent: row.TraceParent}
-			intents = append(intents, Intent{Stream: key[len(key)-1], Cause: cause, Row: row.Request})
+			intents = append(intents, row.intent(key[len(key)-1]))
 		}
 		return intents
+	}
+	effect.pendingOf = func(tx *state.Tx, stream string) (Intent, bool) {
+		row, found := pendingCalls.Get(tx, name, stream)
+		return row.intent(stream), found
 	}
 	attempt := func(ctx context.Context, keys *personal.Keys, intent Intent) (_ event.Event, err error) {
 		defer func() {

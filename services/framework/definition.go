@@ -54,6 +54,7 @@ type Definition struct {
 	sources   sources // the topics of On and Project, which need no Decoders
 	trusted   map[string]*trustedTopic
 	hasTimers bool
+	timersOf  func(tx *state.Tx, stream string) map[string]timerState
 	timers    []schedule
 
 	personal personalTypes
@@ -151,7 +152,8 @@ type Effect struct {
 	Call func(ctx context.Context, intent Intent) (event.Event, error)
 	// Concurrency bounds the concurrent calls. Default 16.
 	Concurrency int
-	// Rate bounds the calls per second, so that the backlog after an outage does not arrive at once. Default 200.
+	// Rate bounds the calls per second, so that the backlog after an outage does not arrive at once.
+	// It applies to each instance. Default: no limit.
 	Rate int
 	// Timeout bounds one call. Default 5 s.
 	Timeout time.Duration
@@ -163,6 +165,8 @@ type Effect struct {
 
 	// ownIDs says that each call's Cause has an id of its own, so its outcome is an ordinary input.
 	ownIDs bool
+	// pendingOf, if set, returns the intent of one stream, which only that stream's events change.
+	pendingOf func(tx *state.Tx, stream string) (Intent, bool)
 	// withKeys returns a Call that decrypts its request with the keys.
 	withKeys func(*personal.Keys) func(context.Context, Intent) (event.Event, error)
 }
@@ -170,9 +174,6 @@ type Effect struct {
 func (e Effect) withDefaults() Effect {
 	if e.Concurrency <= 0 {
 		e.Concurrency = 16
-	}
-	if e.Rate <= 0 {
-		e.Rate = 200
 	}
 	if e.Timeout <= 0 {
 		e.Timeout = 5 * time.Second

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	effectPage     = 256 // intents read in one transaction
+	effectPage     = 256 // intents read at once
 	minCallBackoff = 200 * time.Millisecond
 	maxCallBackoff = 30 * time.Second
 )
@@ -29,10 +29,11 @@ type worker struct {
 	longest bool         // the last retry was the longest overdue one; used by run's goroutine only
 	failing atomic.Int64 // retries in flight
 
-	mu      sync.Mutex // guards rounds, busy, retries
-	rounds  int64
-	busy    map[string]bool      // streams with a call in flight
-	retries map[string]retryTime // streams whose last call had no outcome
+	backlog  *backlog
+	wake     wakeup      // raised when a stream was touched or a slot is free
+	rescan   atomic.Bool // any stream may have changed
+	retryDue atomic.Bool // time has passed or a retry has ended, so another one may be possible
+	nextScan time.Time   // used by run's goroutine only
 }
 
 func newWorker(s *session, effect Effect) *worker {
@@ -40,7 +41,7 @@ func newWorker(s *session, effect Effect) *worker {
 	return &worker{
 		session: s, effect: effect, slots: make(chan struct{}, effect.Concurrency),
 		breaker: circuitBreaker{failures: effect.Failures, cooldown: effect.Cooldown},
-		limiter: newRateLimiter(effect.Rate, effect.Concurrency, s.now), busy: map[string]bool{}, retries: map[string]retryTime{},
+		limiter: newRateLimiter(effect.Rate, effect.Concurrency, s.now), backlog: newBacklog(), wake: make(wakeup, 1),
 	}
 }
 
@@ -54,135 +55,93 @@ func (w *worker) run(ctx context.Context) {
 	ticker := time.NewTicker(minCallBackoff)
 	defer ticker.Stop()
 	for {
-		_, changed := w.session.folded.current()
-		w.startPendingCalls(ctx)
+		if err := w.findCalls(); err != nil {
+			w.session.fail(err)
+			return
+		}
+		w.startCalls(ctx)
 		select {
 		case <-ctx.Done():
 			return
-		case <-changed:
+		case <-w.wake:
 		case <-ticker.C:
+			w.retryDue.Store(true)
 		}
 	}
 }
 
-// startPendingCalls starts a call for each pending intent that has none in flight, within the limits of rate and slots.
-// First calls go first, and the circuit breaker applies only to retries of failed calls, so that failures of some
-// streams do not delay others.
-func (w *worker) startPendingCalls(ctx context.Context) {
-	w.mu.Lock()
-	w.rounds++
-	w.mu.Unlock()
-	retries := repeats{limit: max(1, cap(w.slots)/2)}
-	complete := w.startPending(ctx, &retries)
-	w.repeat(ctx, retries)
-	if complete {
-		w.dropStaleRetries()
-	}
-}
-
-// startPending goes through all pending intents, makes the first calls and collects the retries that are due. It
-// reports whether it reached the end.
-func (w *worker) startPending(ctx context.Context, retries *repeats) bool {
-	for after := ""; ctx.Err() == nil; {
-		tx := w.session.core.Database().Begin()
-		page := w.effect.Pending(tx, after, effectPage)
-		err := tx.Err()
-		tx.Discard()
-		if err != nil {
-			w.session.fail(err)
-			return false
-		}
-		for _, intent := range page {
-			after = intent.Stream
-			retry, due := w.isDue(intent.Stream)
-			if !due {
-				continue
+// startCalls fills the free slots. First calls go first, and the circuit breaker applies only to
+// retries of failed calls, so that failures of some streams do not delay others.
+func (w *worker) startCalls(ctx context.Context) {
+	for range cap(w.slots) - len(w.slots) {
+		// The bound stops calls while the log does not take their outcomes.
+		stream, found := w.backlog.next(cap(w.slots) + maxOpenInputs)
+		if !found {
+			if w.retryDue.Swap(false) {
+				retries := w.backlog.due(w.session.now(), max(1, cap(w.slots)/2))
+				retries.trim()
+				w.repeat(ctx, retries)
 			}
-			if !w.session.core.mayCall(intent.Stream) {
-				continue
-			}
-			if retry.backoff > 0 {
-				retries.add(intent, retry)
-			} else if !w.begin(ctx, intent, false) {
-				return false
-			}
+			return
 		}
-		retries.trim()
-		if len(page) < effectPage {
-			return true
-		}
-	}
-	return false
-}
-
-// isDue reports whether a stream's call may be made now, and the state of its retries.
-func (w *worker) isDue(stream string) (retryTime, bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	retry, waiting := w.retries[stream]
-	if waiting {
-		retry.lastRound = w.rounds
-		w.retries[stream] = retry
-	}
-	return retry, !w.busy[stream] && (!waiting || !w.session.now().Before(retry.at))
-}
-
-// dropStaleRetries drops the backoffs of streams that a complete round did not find pending.
-func (w *worker) dropStaleRetries() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for stream, retry := range w.retries {
-		if retry.lastRound != w.rounds && !w.busy[stream] {
-			delete(w.retries, stream)
+		if !w.begin(ctx, stream, false) {
+			return
 		}
 	}
 }
 
-// begin waits for a slot and for the rate limiter, and starts a call. failed says that it is the retry of a failed one.
-// It returns false if ctx ended first.
-func (w *worker) begin(ctx context.Context, intent Intent, failed bool) bool {
-	select {
-	case w.slots <- struct{}{}:
-	case <-ctx.Done():
+// begin waits for the rate limiter, and starts a stream's call in a free slot if the call is still
+// pending. failed says that it is the retry of a failed one. It returns false if the session ends.
+func (w *worker) begin(ctx context.Context, stream string, failed bool) bool {
+	if ctx.Err() != nil || !w.limiter.wait(ctx) {
 		return false
 	}
-	if !w.limiter.wait(ctx) {
-		<-w.slots
+	tx := w.session.core.Database().Begin()
+	defer tx.Discard()
+	intent, pending := w.effect.intentOf(tx, stream)
+	if err := tx.Err(); err != nil {
+		w.session.fail(err)
 		return false
 	}
-	w.start(ctx, intent, failed)
-	return true
-}
-
-// start makes one call in a goroutine of its own, which ends with the call or with ctx.
-func (w *worker) start(ctx context.Context, intent Intent, failed bool) {
+	if !w.isToCall(stream, pending) {
+		w.backlog.set(stream, false, time.Time{})
+		w.wake.raise()
+		return true
+	}
 	if failed {
 		w.failing.Add(1)
 	}
-	w.mu.Lock()
-	w.busy[intent.Stream] = true
-	w.mu.Unlock()
-	w.wait.Go(func() {
-		defer func() { <-w.slots }()
-		callCtx, cancel := context.WithTimeout(ctx, w.effect.Timeout)
-		outcome, err := w.effect.Call(callCtx, intent)
-		cancel()
-		if failed {
-			w.failing.Add(-1)
-		}
-		outage := isOutage(err)
-		if !outage || failed {
-			w.breaker.report(!outage, w.session.now())
-		}
-		if err != nil {
-			w.session.counts.callsFailed.Add(1)
-			w.session.logger.Debug("call failed", "effect", w.effect.Name, "stream", intent.Stream, "error", err)
-			w.endCall(intent.Stream, true, outage)
-			return
-		}
-		w.session.counts.calls.Add(1)
-		w.submitOutcome(intent, outcome)
-	})
+	w.slots <- struct{}{}
+	isRetry := w.backlog.begin(stream)
+	w.wait.Go(func() { w.call(ctx, intent, isRetry, failed) })
+	return true
+}
+
+// call makes one call and frees its slot.
+func (w *worker) call(ctx context.Context, intent Intent, isRetry, failed bool) {
+	ctx, cancel := context.WithTimeout(ctx, w.effect.Timeout)
+	outcome, err := w.effect.Call(ctx, intent)
+	cancel()
+	if failed {
+		w.failing.Add(-1)
+	}
+	outage := isOutage(err)
+	if !outage || failed {
+		w.breaker.report(!outage, w.session.now())
+	}
+	<-w.slots
+	if err != nil {
+		w.session.counts.callsFailed.Add(1)
+		w.session.logger.Debug("call failed", "effect", w.effect.Name, "stream", intent.Stream, "error", err)
+		w.endCall(intent.Stream, true, outage)
+		return
+	}
+	if isRetry {
+		w.retryDue.Store(true)
+	}
+	w.wake.raise()
+	w.session.counts.calls.Add(1)
+	w.submitOutcome(intent, outcome)
 }
 
 // isOutage reports whether an error is a failure of the other side itself and not a rejection of this call. Only
@@ -192,51 +151,41 @@ func isOutage(err error) bool {
 	return err != nil && !errors.Is(err, ErrUndecided) && (!errors.As(err, &rejected) || rejected.Status >= http.StatusInternalServerError)
 }
 
-// submitOutcome queues the outcome for its stream and waits until it is in the state, so that the next round does not
-// find the call pending.
+// submitOutcome queues the outcome for its stream, which stays busy until the outcome is folded.
 func (w *worker) submitOutcome(intent Intent, outcome event.Event) {
-	in := intent.Cause
-	in.Topic, in.Partition, in.Offset, in.Version = "", -1, -1, -1
-	in.Stream, in.Type, in.Data = intent.Stream, outcome.EventType(), outcome
-	finished := make(chan bool, 1)
 	w.session.queues.enqueue(intent.Stream, task{
-		input:    Input{StoredEvent: in, Outcome: !w.effect.ownIDs},
-		callback: func(result Result, err error) { finished <- err != nil || !result.Wrote },
+		input: w.effect.Input(intent, outcome),
+		// An outcome without an event was overtaken by another event. If a call is pending now, it is
+		// made after a backoff.
+		callback: func(result Result, err error) { w.endCall(intent.Stream, err != nil || !result.Wrote, false) },
 	})
-	// An outcome without an event was overtaken by another event. If a call is pending now, it is made after a backoff.
-	w.endCall(intent.Stream, <-finished, false)
 }
 
 func (w *worker) endCall(stream string, retry, outage bool) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	delete(w.busy, stream)
-	if !retry {
-		delete(w.retries, stream)
-		return
-	}
-	next := w.retries[stream]
-	next.outage = outage
-	next.lastRound = w.rounds // the current round may have skipped the stream while it was busy
-	next.backoff = min(max(2*next.backoff, minCallBackoff), maxCallBackoff)
-	next.at = w.session.now().Add(next.backoff)
-	w.retries[stream] = next
+	w.backlog.end(stream, retry, outage, w.session.now())
+	w.wake.raise()
 }
 
 // A rateLimiter allows rate calls per second, and at most burst at once. Only one goroutine may call wait.
 type rateLimiter struct {
 	now   func() time.Time
-	each  time.Duration // time per call
+	each  time.Duration // time per call; 0 without a limit
 	burst int
 	free  time.Time // when the calls so far are within the rate
 }
 
 func newRateLimiter(rate, burst int, now func() time.Time) *rateLimiter {
+	if rate <= 0 {
+		return &rateLimiter{}
+	}
 	return &rateLimiter{now: now, each: time.Second / time.Duration(rate), burst: burst}
 }
 
 // wait blocks until a call is allowed, and returns false if ctx ended first.
 func (r *rateLimiter) wait(ctx context.Context) bool {
+	if r.each == 0 {
+		return true
+	}
 	now := r.now()
 	if earliest := now.Add(-time.Duration(r.burst) * r.each); r.free.Before(earliest) {
 		r.free = earliest

@@ -147,6 +147,10 @@ func (c *Entity[S]) Definition() Definition {
 		},
 		sources: c.sources, hasTimers: len(c.timers) > 0, personal: c.personal, decideWithKeys: c.decide,
 	}
+	d.timersOf = func(tx *state.Tx, stream string) map[string]timerState {
+		row, _ := c.rows.Get(tx, stream)
+		return row.Timers
+	}
 	c.addTrusted(&d)
 	for _, topic := range c.unordered {
 		if !slices.Contains(d.Inputs, topic) {

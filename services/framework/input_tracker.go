@@ -1,7 +1,9 @@
 package framework
 
 import (
+	"cmp"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -69,11 +71,9 @@ func (t *tracker) end(topic string, partition int32, offset int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.partitions[partitionKey{topic, partition}]
-	for i := range p.queue {
-		if p.queue[i].offset == offset {
-			p.queue[i].done = true
-			break
-		}
+	byOffset := func(in openInput, offset int64) int { return cmp.Compare(in.offset, offset) }
+	if i, found := slices.BinarySearchFunc(p.queue, offset, byOffset); found {
+		p.queue[i].done = true
 	}
 	for len(p.queue) > 0 && p.queue[0].done {
 		p.queue = p.queue[1:]

@@ -14,8 +14,11 @@ func (s *Service) serveMetrics(r *web.Request) error {
 	status := s.Status(ctx)
 	m := &web.Metrics{Service: s.definition.Name}
 	m.AddReady(s.Ready())
-	m.Add("gauge", "shop_lag_events", "Events in the log not processed yet; -1 when the log is not responding.", status.LagEvents)
-	m.Add("gauge", "shop_lag_seconds", "Age of the oldest input in progress, or time since the state last matched the log.", status.LagSeconds)
+	m.Add("gauge", "shop_lag_events", "Events in the log not processed yet, and pending calls; -1 when the log is not responding.", status.LagEvents)
+	m.Add("gauge", "shop_lag_seconds", "Age of the oldest input or call in progress, or time since the state last matched the log.", status.LagSeconds)
+	m.Add("gauge", "shop_pending_calls", "External calls that have no outcome yet.", status.PendingCalls)
+	m.Add("gauge", "shop_pending_call_seconds", "Age of the oldest pending call.", status.PendingSeconds)
+	m.Add("gauge", "shop_queued_call_seconds", "Longest current wait of a call for its first attempt.", status.QueuedSeconds)
 	m.Add("gauge", "shop_aside_records", "Rejected records.", status.Aside)
 	m.Add("gauge", "shop_parked_events", "Parked events and the events queued behind them.", status.Parked)
 	m.Add("gauge", "shop_foreign_events", "Records skipped because their source is not the writer of their topic.", status.Foreign)

@@ -47,8 +47,8 @@ type Status struct {
 	State      string  `json:"state"` // ready, catching up, stopped
 	Detail     string  `json:"detail,omitempty"`
 	Address    string  `json:"address"`
-	LagEvents  int64   `json:"lagEvents"`  // input and own events that are not processed yet
-	LagSeconds float64 `json:"lagSeconds"` // age of the oldest input in progress, or how long the state has lagged behind the log
+	LagEvents  int64   `json:"lagEvents"`  // input and own events that are not processed yet, and pending calls
+	LagSeconds float64 `json:"lagSeconds"` // age of the oldest input or call in progress, or how long the state has lagged behind the log
 	Folded     int64   `json:"folded"`     // events, since the process started
 	Appended   int64   `json:"appended"`
 	Conflicts  int64   `json:"conflicts"`
@@ -59,6 +59,13 @@ type Status struct {
 	// their topic. ForeignDetail says where they are.
 	Foreign       int64  `json:"foreign"`
 	ForeignDetail string `json:"foreignDetail,omitempty"`
+	// PendingCalls is the number of this instance's external calls without an outcome, and
+	// PendingSeconds the time since it found the oldest one. Both count towards the lag.
+	PendingCalls   int64   `json:"pendingCalls"`
+	PendingSeconds float64 `json:"pendingSeconds"`
+	// QueuedSeconds is how long the oldest call has waited for its first attempt. It measures
+	// overload, because a single call that keeps failing does not raise it.
+	QueuedSeconds float64 `json:"queuedSeconds"`
 }
 
 func (s *Service) serveStatus(r *web.Request) error {
@@ -95,12 +102,13 @@ func (s *Service) Status(ctx context.Context) Status {
 		status.Detail = fmt.Sprintf("%d events are parked; the service's 'parked' command lists them", status.Parked)
 	}
 	for _, w := range current.workers {
+		w.backlog.addTo(&status, s.config.Now())
 		if w.breaker.isOpen() {
 			status.Detail = fmt.Sprintf("calls of %s fail and are retried", w.effect.Name)
 		}
 	}
 	folded, _ := current.folded.current()
-	status.LagSeconds = current.monitor.lag(s.config.Now(), folded).Seconds()
+	status.LagSeconds = max(status.PendingSeconds, current.monitor.lag(s.config.Now(), folded).Seconds())
 	if oldest := current.inputs.oldest(); !oldest.IsZero() {
 		status.LagSeconds = max(status.LagSeconds, s.config.Now().Sub(oldest).Seconds())
 	}
@@ -109,7 +117,7 @@ func (s *Service) Status(ctx context.Context) Status {
 		status.LagEvents, status.Detail = -1, err.Error()
 		return status
 	}
-	status.LagEvents = lag
+	status.LagEvents = lag + status.PendingCalls
 	return status
 }
 

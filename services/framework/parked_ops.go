@@ -192,11 +192,9 @@ func (s *Service) dropParked(r *web.Request) error {
 // changeParked changes the parked records and then decides on released inputs. It repeats this while change reports
 // progress, since that may release more.
 func (s *Service) changeParked(r *web.Request, change func(*Core) (int, error)) error {
-	s.mu.RLock()
-	current := s.session
-	s.mu.RUnlock()
-	if current == nil || !current.ready.Load() {
-		return web.NewProblem(http.StatusServiceUnavailable, "%v", ErrNotReady).WithRetryAfter(1)
+	current, err := s.awaitSession(r.Context())
+	if err != nil {
+		return unavailableProblem(err)
 	}
 	before := current.core.countParked()
 	var dropped atomic.Int64
@@ -206,7 +204,7 @@ func (s *Service) changeParked(r *web.Request, change func(*Core) (int, error)) 
 			changed, err := change(current.core)
 			dropped.Add(int64(changed))
 			if err == nil {
-				current.folded.advance(nil) // wakes goroutines that wait for the state
+				current.touchAll()
 				current.releaseParked(current.queues.ctx)
 			}
 			if err != nil || changed == 0 || current.queues.ctx.Err() != nil {

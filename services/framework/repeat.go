@@ -9,15 +9,14 @@ import (
 
 // A retryTime says when a call without an outcome is made again.
 type retryTime struct {
-	at        time.Time
-	backoff   time.Duration
-	lastRound int64 // the last round that found it pending, or in which the call ended
-	outage    bool  // the last call got no response or a 5xx
+	at      time.Time
+	backoff time.Duration
+	outage  bool // the last call got no response or a 5xx
 }
 
 // A repeat is a call to retry.
 type repeat struct {
-	intent Intent
+	stream string
 	retryTime
 }
 
@@ -36,12 +35,12 @@ type repeats struct {
 	failed   []repeat
 }
 
-func (r *repeats) add(intent Intent, retry retryTime) {
+func (r *repeats) add(stream string, retry retryTime) {
 	if !retry.outage {
-		r.answered = append(r.answered, repeat{intent, retry})
+		r.answered = append(r.answered, repeat{stream, retry})
 		return
 	}
-	r.failed = append(r.failed, repeat{intent, retry})
+	r.failed = append(r.failed, repeat{stream, retry})
 }
 
 // trim drops calls that this round cannot retry. Of the failed ones it keeps those with the fewest failures and those
@@ -63,7 +62,7 @@ func (r *repeats) trim() {
 // failed for the first time.
 func (w *worker) repeat(ctx context.Context, r repeats) {
 	for _, next := range r.answered {
-		if len(w.slots) == cap(w.slots) || !w.begin(ctx, next.intent, false) {
+		if len(w.slots) == cap(w.slots) || !w.begin(ctx, next.stream, false) {
 			break
 		}
 	}
@@ -81,7 +80,7 @@ func (w *worker) repeat(ctx context.Context, r repeats) {
 				}
 			}
 		}
-		if !w.begin(ctx, r.failed[next].intent, true) {
+		if !w.begin(ctx, r.failed[next].stream, true) {
 			return
 		}
 		r.failed = slices.Delete(r.failed, next, next+1)

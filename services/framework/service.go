@@ -171,7 +171,7 @@ func (s *Service) newSession(core *Core) *session {
 	defer tx.Discard()
 	current := &session{
 		definition: &s.definition, client: s.config.Client, core: core,
-		logger: s.config.Logger, now: s.config.Now, counts: &s.counts,
+		logger: s.config.Logger, now: s.config.Now, counts: &s.counts, alarm: alarm{wake: make(wakeup, 1)},
 		initialCommands: s.config.First, monitor: logMonitor{lastResponse: s.config.Now()},
 		folded: newPosition(tx.Folded()), inputs: newTracker(tx.Inputs()), slots: make(chan struct{}, maxOpenInputs),
 	}
@@ -231,18 +231,36 @@ func (s *Service) Read(visit func(tx *state.Tx) error) error {
 // Command decides on an input that does not come from a topic, and returns when the resulting events are in the log and
 // in the state. A command takes effect once per in.ID and stream; without an ID it takes effect each
 // time. A rejection is not an error: see Result.Refusal.
+//
+// A command waits up to three seconds for a service that is starting, and then fails with ErrNotReady.
 func (s *Service) Command(ctx context.Context, in event.StoredEvent) (Result, error) {
-	s.mu.RLock()
-	current := s.session
-	s.mu.RUnlock()
-	if current == nil {
-		return Result{}, ErrNotReady
+	current, err := s.awaitSession(ctx)
+	if err != nil {
+		return Result{}, err
 	}
-	result, err := current.decideExternal(ctx, s.definition.Stream(in), in)
+	result, err := current.submit(ctx, s.definition.Stream(in), in)
 	if errors.Is(err, context.DeadlineExceeded) && current.keyFailure.Load() != nil {
 		err = fmt.Errorf("%w: the key topic %s does not exist: %w", personal.ErrUnavailable, s.definition.keys.Topic().Name, err)
 	}
 	return result, err
+}
+
+// startWait is shorter than the time that the gateway waits for a service's response.
+const startWait = 3 * time.Second
+
+// awaitSession returns the current session once it is ready.
+func (s *Service) awaitSession(ctx context.Context) (*session, error) {
+	for started := time.Now(); ; {
+		s.mu.RLock()
+		current := s.session
+		s.mu.RUnlock()
+		if current != nil && current.ready.Load() {
+			return current, nil
+		}
+		if time.Since(started) >= startWait || sleep(ctx, inputsPoll) != nil {
+			return nil, ErrNotReady
+		}
+	}
 }
 
 // Await returns when isDone does. It calls isDone again whenever something was folded.

@@ -48,6 +48,7 @@ type session struct {
 	inputs  *tracker
 	queues  *streamQueues
 	workers []*worker
+	alarm   alarm
 	// background has the rebuilds and replays, which end with the session.
 	background background
 	slots      chan struct{} // one per open input
@@ -291,6 +292,7 @@ func (s *session) runFold(ctx context.Context, reader *client.Reader) {
 		if err := s.core.Fold(records); err != nil {
 			return err
 		}
+		s.touch(records)
 		s.folded.advance(records)
 		s.counts.folded.Add(int64(len(records)))
 		if s.unsynced.Add(int64(len(records))) >= syncRecords {
@@ -300,6 +302,37 @@ func (s *session) runFold(ctx context.Context, reader *client.Reader) {
 	})
 	if err != nil && ctx.Err() == nil {
 		s.fail(err)
+	}
+}
+
+// touch tells the workers and the timers which streams a fold has changed.
+func (s *session) touch(records []client.Record) {
+	if !s.ready.Load() { // Both start with a full scan.
+		return
+	}
+	if s.definition.hasTimers {
+		s.touchTimers(records)
+	}
+	if len(s.workers) == 0 {
+		return
+	}
+	streams := make([]string, len(records))
+	for i := range records {
+		streams[i] = string(records[i].Key)
+	}
+	for _, w := range s.workers {
+		w.backlog.touch(streams...)
+		w.wake.raise()
+	}
+}
+
+// touchAll wakes everything that waits for the state, after a change that may concern any stream.
+func (s *session) touchAll() {
+	s.folded.advance(nil)
+	s.alarm.advance(time.Time{})
+	for _, w := range s.workers {
+		w.rescan.Store(true)
+		w.wake.raise()
 	}
 }
 
@@ -379,14 +412,6 @@ func (s *session) enqueueInput(ctx context.Context, r *client.Record) error {
 		}
 	}})
 	return nil
-}
-
-// decideExternal decides on an input from outside the log and waits for the result.
-func (s *session) decideExternal(ctx context.Context, stream string, in event.StoredEvent) (Result, error) {
-	if !s.ready.Load() {
-		return Result{}, ErrNotReady
-	}
-	return s.submit(ctx, stream, in)
 }
 
 // submit queues an input for its stream and waits for the result.

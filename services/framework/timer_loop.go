@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
@@ -19,30 +20,82 @@ const (
 // A timerLoop fires the timers of a session.
 type timerLoop struct {
 	session *session
-	// retries has the timers that were submitted and are still set, by the id of their input.
+	// retries has the timers that were submitted and are still set, by id and type of their input.
 	retries map[string]retryTime
+}
+
+// An alarm holds the time at which the timers must be scanned next.
+type alarm struct {
+	wake wakeup
+
+	mu sync.Mutex // guards at
+	at time.Time
+}
+
+// advance moves the alarm to an earlier time. The zero time asks for a scan at once.
+func (a *alarm) advance(to time.Time) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if to.Before(a.at) {
+		a.at = to
+		a.wake.raise()
+	}
+}
+
+// remaining returns the time until the alarm. If that is over, it sets the next one.
+func (a *alarm) remaining(now time.Time) time.Duration {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	wait := a.at.Sub(now)
+	if wait > fullScanPeriod { // The clock was set back.
+		wait = 0
+	}
+	if wait <= 0 {
+		a.at = now.Add(fullScanPeriod).Round(0) // Timers follow the wall clock.
+	}
+	return wait
+}
+
+// touchTimers advances the alarm to the timers that folded records have set.
+func (s *session) touchTimers(records []client.Record) {
+	tx := s.core.Database().Begin()
+	defer tx.Discard() // The next fold of an unreadable row reports it.
+	horizon := s.now().Add(fullScanPeriod)
+	for i := range records {
+		if r := &records[i]; s.definition.hasTimerWithin(max(fullScanPeriod, horizon.Sub(r.Time))) {
+			set := s.definition.timersOf(tx, string(r.Key))
+			for _, timer := range s.definition.timers {
+				if t, found := set[timer.name]; found && !t.Fired {
+					s.alarm.advance(t.At.Add(timer.delay))
+				}
+			}
+		}
+	}
 }
 
 // runTimers fires timers when they are due, until ctx ends. An error ends the session.
 func (s *session) runTimers(ctx context.Context) {
 	l := timerLoop{session: s}
+	s.alarm.advance(time.Time{})
 	for ctx.Err() == nil {
-		_, changed := s.folded.current()
-		due, wait, err := l.scan(s.now())
+		now := s.now()
+		if wait := s.alarm.remaining(now); wait > 0 {
+			select {
+			case <-ctx.Done():
+			case <-s.alarm.wake:
+			case <-time.After(min(wait, maxTimerSleep)):
+			}
+			continue
+		}
+		due, wait, err := l.scan(now)
 		if err == nil && len(due) > 0 {
-			err = l.fire(ctx, due)
+			wait, err = 0, l.fire(ctx, due)
 		}
 		if err != nil && ctx.Err() == nil {
 			s.fail(err)
 			return
 		}
-		if len(due) == 0 {
-			select {
-			case <-ctx.Done():
-			case <-changed:
-			case <-time.After(wait):
-			}
-		}
+		s.alarm.advance(now.Add(wait))
 	}
 }
 
@@ -50,7 +103,7 @@ func (s *session) runTimers(ctx context.Context) {
 func (l *timerLoop) scan(now time.Time) (due []event.StoredEvent, wait time.Duration, err error) {
 	tx := l.session.core.Database().Begin()
 	defer tx.Discard()
-	wait = maxTimerSleep
+	wait = fullScanPeriod
 	retries := map[string]retryTime{}
 	for in := range l.session.core.Timers(tx) {
 		if in.Time.After(now) {
@@ -61,9 +114,9 @@ func (l *timerLoop) scan(now time.Time) (due []event.StoredEvent, wait time.Dura
 			// The rest was not visited, so its delays must stay.
 			return due, 0, tx.Err()
 		}
-		retry, tried := l.retries[in.ID]
+		retry, tried := l.retries[in.ID+in.Type]
 		if tried {
-			retries[in.ID] = retry
+			retries[in.ID+in.Type] = retry
 		}
 		if retry.at.After(now) {
 			wait = min(wait, retry.at.Sub(now))
@@ -96,8 +149,8 @@ func (l *timerLoop) fire(ctx context.Context, due []event.StoredEvent) error {
 		l.retries = map[string]retryTime{}
 	}
 	for _, in := range due {
-		backoff := min(max(2*l.retries[in.ID].backoff, minCallBackoff), maxCallBackoff)
-		l.retries[in.ID] = retryTime{at: s.now().Add(backoff), backoff: backoff}
+		backoff := min(max(2*l.retries[in.ID+in.Type].backoff, minCallBackoff), maxCallBackoff)
+		l.retries[in.ID+in.Type] = retryTime{at: s.now().Add(backoff), backoff: backoff}
 	}
 	return nil
 }

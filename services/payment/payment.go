@@ -35,9 +35,6 @@ const CodeAmount = "charged_another_amount"
 // counts until it times out.
 const DefaultCalls = 64
 
-// callsPerSecond is so high that the limit of calls in flight is what protects the provider.
-const callsPerSecond = 100_000
-
 // New returns the service. Each instance has at most the given number of calls in flight.
 func New(provider Provider, calls int) *framework.Entity[Payment] {
 	c := framework.NewEntity[Payment](event.Payment)
@@ -61,7 +58,7 @@ func New(provider Provider, calls int) *framework.Entity[Payment] {
 	framework.On(c, event.InventoryEvents, "stock.rejected", event.OrderOf, refund[event.StockRejected])
 	framework.On(c, event.ShippingEvents, "shipment.cancelled", event.OrderOf, refund[event.ShipmentCancelled])
 	framework.Call(c, "psp", Payment.pending, provider.send, record, framework.KeyedByStream,
-		func(e *framework.Effect) { e.Concurrency, e.Rate = calls, callsPerSecond })
+		func(e *framework.Effect) { e.Concurrency = calls })
 	return c
 }
 
