@@ -3,6 +3,7 @@ package client
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -30,7 +31,12 @@ type appendRequest struct {
 
 // encode makes the body of these appends. A partition may occur several times: the server handles its batches in order.
 func (r *appendRequest) encode(appends []*pendingAppend) {
-	b := append(r.body[:0], 0) // no transactional id
+	const overhead = 32 // of a batch, roughly
+	size := 0
+	for _, a := range appends {
+		size += len(a.batch) + overhead
+	}
+	b := append(slices.Grow(r.body[:0], size), 0) // no transactional id
 	b = kbin.AppendInt16(b, -1)
 	b = kbin.AppendInt32(b, r.Timeout())
 	b = kbin.AppendCompactArrayLen(b, countTopics(appends))

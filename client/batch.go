@@ -75,7 +75,7 @@ func insertLength(b []byte, start int) []byte {
 
 // appendRecord appends one record without its length.
 func appendRecord(b []byte, timeDelta, offsetDelta int64, key string, e *Event) []byte {
-	headers := append(make([]Attribute, 0, 8), Attribute{"ce_id", e.ID}, Attribute{"ce_specversion", "1.0"},
+	headers := append(make([]Attribute, 0, 16), Attribute{"ce_id", e.ID}, Attribute{"ce_specversion", "1.0"},
 		Attribute{"ce_type", e.Type}, Attribute{"ce_source", e.Source})
 	if e.Subject != "" {
 		headers = append(headers, Attribute{"ce_subject", e.Subject})

@@ -1,6 +1,7 @@
 package event
 
 import (
+	"crypto/sha1"
 	"regexp"
 	"strconv"
 
@@ -32,13 +33,16 @@ func OrderID(customer, idempotencyKey string) string {
 
 // derive hashes the parts with their lengths, so that different lists have different hashes.
 func derive(parts ...string) string {
-	var name []byte
+	name := append(make([]byte, 0, 256), namespace[:]...)
 	for _, part := range parts {
 		name = strconv.AppendInt(name, int64(len(part)), 10)
 		name = append(name, ':')
 		name = append(name, part...)
 	}
-	return uuid.NewSHA1(namespace, name).String()
+	// This is uuid.NewSHA1 without its allocations.
+	sum := sha1.Sum(name)
+	sum[6], sum[8] = sum[6]&0x0f|0x50, sum[8]&0x3f|0x80
+	return uuid.UUID(sum[:16]).String()
 }
 
 var orderID = regexp.MustCompile(`^[A-Za-z0-9._-]{1,64}$`)

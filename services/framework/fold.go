@@ -118,6 +118,7 @@ func (c *Core) foldSome(records []client.Record) (int, error) {
 // that reason. It returns the number of records before the first that failed, and the change in
 // the number of parked events.
 func (c *Core) foldInto(tx *state.Tx, records []client.Record, lastErr error) (done int, parked int64, err error) {
+	tx.Reserve(3 * len(records)) // a version, a cause and a row
 	for run := range partitionRuns(records) {
 		topic, partition := run[0].Topic, run[0].Partition
 		before := tx.FoldedAt(topic, partition)

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -23,9 +24,10 @@ type Tx struct {
 	writes   map[string]write
 	err      error
 
-	versioned bool   // the database has a version other than 0
-	buffer    []byte // of key
-	after     uint64 // the snapshot has at least this commit; see recentValues
+	versioned   bool     // the database has a version other than 0
+	buffer      []byte   // of key
+	firstBuffer [96]byte // fits the usual keys
+	after       uint64   // the snapshot has at least this commit; see recentValues
 }
 
 // A write is the new value of a key. If both fields are nil, the key is deleted.
@@ -34,10 +36,25 @@ type write struct {
 	row   any // from Table.Update, until it is encoded
 }
 
+// fewWrites is the number of keys that fit a map before it first grows.
+const fewWrites = 8
+
+// smallWriteSets saves each decision the allocation of a map.
+var smallWriteSets = sync.Pool{New: func() any { return map[string]write{} }}
+
 // Begin starts a transaction.
 func (d *Database) Begin() *Tx {
 	after := d.recent.committed.Load()
-	return &Tx{database: d, after: after, snapshot: d.pebble.NewSnapshot(), versioned: d.Version() != 0}
+	t := &Tx{database: d, after: after, snapshot: d.pebble.NewSnapshot(), versioned: d.Version() != 0}
+	t.buffer = t.firstBuffer[:0]
+	return t
+}
+
+// Reserve makes room for a number of writes, before the first of them.
+func (t *Tx) Reserve(writes int) {
+	if t.writes == nil && writes > fewWrites {
+		t.writes = make(map[string]write, writes)
+	}
 }
 
 // Err returns the first error of a read or an encoding in this transaction.
@@ -57,6 +74,11 @@ func (t *Tx) Discard() {
 		}
 		t.snapshot = nil
 	}
+	if t.writes != nil && len(t.writes) <= fewWrites {
+		clear(t.writes)
+		smallWriteSets.Put(t.writes)
+	}
+	t.writes = nil
 }
 
 // Commit applies all writes atomically and ends the transaction. It does not wait for the disk: see Database.Sync. The
@@ -163,7 +185,7 @@ func (t *Tx) delete(key []byte) { t.write(key, write{}) }
 
 func (t *Tx) write(key []byte, w write) {
 	if t.writes == nil {
-		t.writes = map[string]write{}
+		t.writes = smallWriteSets.Get().(map[string]write)
 	}
 	t.writes[string(key)] = w
 }

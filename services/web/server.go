@@ -2,7 +2,6 @@ package web
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -13,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/internal/httpserver"
 )
 
@@ -174,7 +174,7 @@ func (r *Request) SetHeader(name, value string) { r.request.HTTP.Response.Header
 
 // JSON sends body as JSON.
 func (r *Request) JSON(status int, body any) error {
-	b, err := json.Marshal(body)
+	b, err := fastjson.Marshal(body)
 	if err != nil {
 		return fmt.Errorf("encode response: %w", err)
 	}
