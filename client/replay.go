@@ -1,15 +1,17 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"slices"
+	"sync"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
-
-	"github.com/stela-db/stela/internal/fetchgap"
 )
 
 // Progress is the progress of a Replay.
@@ -41,15 +43,14 @@ type ReplayRequest struct {
 // transactions instead, take To from StableOffsets.
 func (c *Client) Replay(ctx context.Context, request ReplayRequest) error {
 	r := &replay{request: request, progress: Progress{Cut: Offsets{}}}
-	partitions := map[string]map[int32]kgo.Offset{}
+	var spans []*span
 	for topic, offsets := range request.To {
-		partitions[topic] = map[int32]kgo.Offset{}
 		for partition, end := range offsets {
 			start := request.From.Offset(topic, int32(partition))
 			r.progress.Cut.Set(topic, int32(partition), start)
 			if start < end {
 				r.progress.Total += end - start
-				partitions[topic][int32(partition)] = kgo.NewOffset().At(start)
+				spans = append(spans, &span{topic: topic, partition: int32(partition), next: start, end: end})
 			}
 		}
 	}
@@ -64,19 +65,40 @@ func (c *Client) Replay(ctx context.Context, request ReplayRequest) error {
 	if !ends.Includes(request.To) {
 		return fmt.Errorf("replay: the log ends at %s, before %s", ends, request.To)
 	}
-	reader, err := c.reader(partitions, 0, isolation(true), kgo.FetchMaxWait(fetchgap.Idle),
-		kgo.KeepControlRecords()) // the last offset may be the marker of a transaction
+	k, err := c.kafka()
 	if err != nil {
 		return err
 	}
-	defer reader.Close()
-	for r.progress.Done < r.progress.Total {
-		if err := r.poll(ctx, reader.kafka); err != nil {
+	defer k.Close()
+	for unknown := 0; ; {
+		fetchErr, err := r.readFromLeaders(ctx, k, spans)
+		if err != nil || r.progress.Done == r.progress.Total {
 			return err
 		}
-		r.report()
+		spans = slices.DeleteFunc(spans, (*span).isDone)
+		if unknown++; !errors.Is(fetchErr, kerr.UnknownTopicOrPartition) && !errors.Is(fetchErr, kerr.UnknownTopicID) {
+			unknown = 0
+		}
+		if isPermanent(fetchErr) || unknown > maxUnknownTopic {
+			return fmt.Errorf("replay stopped at %s: %w", r.progress.Cut, fetchErr)
+		}
+		c.config.Logger.Debug("replay is retried", "error", fetchErr)
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("replay stopped at %s: %w", r.progress.Cut, ctx.Err())
+		case <-time.After(metadataMinAge):
+		}
 	}
-	return nil
+}
+
+// maxUnknownTopic is how often in a row a topic may be unknown before it counts as deleted. A node
+// that has just started may not know it yet.
+const maxUnknownTopic = 12
+
+// isPermanent reports whether a fetch would fail in the same way again.
+func isPermanent(err error) bool {
+	rejection, rejected := errors.AsType[*kerr.Error](err)
+	return rejected && !rejection.Retriable || errors.Is(err, errMalformed)
 }
 
 // A replay is the state of one call of Replay.
@@ -100,39 +122,43 @@ func (r *replay) advance(topic string, partition int32, next int64) {
 	}
 }
 
-// poll visits the records of one poll.
-func (r *replay) poll(ctx context.Context, k *kgo.Client) error {
-	polling, cancel := context.WithTimeout(ctx, fetchgap.Idle)
+// readFromLeaders visits the spans for as long as their current leaders serve them. Each leader's
+// next response is fetched meanwhile.
+func (r *replay) readFromLeaders(ctx context.Context, k *kgo.Client, spans []*span) (fetchErr, visitErr error) {
+	var wait sync.WaitGroup
+	defer wait.Wait()
+	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	fetches, err := pollFetches(polling, k, 0)
-	if err != nil && (ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded)) {
-		return fmt.Errorf("replay stopped at %s: %w", r.progress.Cut, err)
+	byLeader, fetchErr := spansByLeader(ctx, k, spans)
+	responses, ended := make(chan []fetched), make(chan error, len(byLeader))
+	for leader, spans := range byLeader {
+		wait.Go(func() { ended <- fetchSpans(ctx, k.Broker(int(leader)), spans, responses) })
 	}
-	for record := range fetches.RecordsAll() {
-		end := r.request.To.Offset(record.Topic, record.Partition)
-		if record.Offset < end && !record.Attrs.IsControl() {
-			if err := r.request.Visit(fromKafka(record)); err != nil {
-				return fmt.Errorf("replay %s partition %d offset %d: %w", record.Topic, record.Partition, record.Offset, err)
-			}
+	for running := len(byLeader); running > 0 && visitErr == nil && !isPermanent(fetchErr); {
+		select {
+		case parts := <-responses:
+			visitErr = r.visit(parts)
+		case err := <-ended:
+			running, fetchErr = running-1, cmp.Or(err, fetchErr)
 		}
-		if record.Offset >= end { // New records of a finished partition must not keep the reader busy.
-			k.PauseFetchPartitions(map[string][]int32{record.Topic: {record.Partition}})
-		}
-		r.advance(record.Topic, record.Partition, record.Offset+1)
 	}
-	if err != nil { // No record came in time.
-		r.skipGaps(ctx, k)
-	}
-	return nil
+	return fetchErr, visitErr
 }
 
-// skipGaps advances the partitions whose next offsets hold only aborted records.
-func (r *replay) skipGaps(ctx context.Context, k *kgo.Client) {
-	for topic, offsets := range r.request.To {
-		for partition, end := range offsets {
-			if at := r.progress.Cut.Offset(topic, int32(partition)); at < end {
-				r.advance(topic, int32(partition), fetchgap.End(ctx, k, topic, int32(partition), at, end))
+// visit visits the records of one response.
+func (r *replay) visit(parts []fetched) error {
+	for i := range parts {
+		err := parts[i].each(func(record *Record) error {
+			if err := r.request.Visit(*record); err != nil {
+				return fmt.Errorf("replay %s partition %d offset %d: %w", record.Topic, record.Partition, record.Offset, err)
 			}
+			return nil
+		})
+		if err != nil {
+			return err
 		}
+		r.advance(parts[i].topic, parts[i].partition, parts[i].end)
 	}
+	r.report()
+	return nil
 }

@@ -7,9 +7,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // beginTransaction writes a value to topic t in a new transaction, and returns the function that
@@ -64,5 +66,53 @@ func TestReplayVisitsCommittedRecords(t *testing.T) {
 	endLate := beginTransaction(t, c, "late")
 	if got := replay(must(c.EndOffsets(t.Context(), "t")), func() { endLate(kgo.TryAbort) }); got != "committed open" {
 		t.Errorf("beyond a transaction that aborts during the replay: got %q", got)
+	}
+}
+
+// A replay of plain and compressed batches goes on when a leader stops, and fails when its topic is
+// deleted.
+func TestReplayFollowsLeaders(t *testing.T) {
+	cluster := testcluster.Embedded(t, 3)
+	c := must(client.New(cluster.ClientConfig()))
+	defer c.Close()
+	if err := c.CreateTopics(t.Context(), client.Topic{Name: "t", Partitions: 1}); err != nil {
+		t.Fatal(err)
+	}
+	const count = 80 // several fetches
+	value := make([]byte, 512<<10)
+	var admin *kadm.Client
+	for _, codec := range []kgo.CompressionCodec{kgo.ZstdCompression(), kgo.NoCompression()} {
+		producer := must(kgo.NewClient(kgo.SeedBrokers(c.Brokers()...), kgo.ProducerBatchCompression(codec)))
+		t.Cleanup(producer.Close)
+		for range count / 2 {
+			must(producer.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Value: value}).First())
+		}
+		admin = kadm.NewClient(producer)
+	}
+	replay := func(atFirst func()) (visited int64, err error) {
+		err = c.Replay(t.Context(), client.ReplayRequest{To: client.Offsets{"t": {count}}, Visit: func(r client.Record) error {
+			if r.Offset != visited || len(r.Value) != len(value) {
+				t.Errorf("record %d has offset %d and %d bytes", visited, r.Offset, len(r.Value))
+			}
+			if visited++; visited == 1 {
+				atFirst()
+			}
+			return nil
+		}})
+		return visited, err
+	}
+	leader := must(admin.ListTopics(t.Context(), "t"))["t"].Partitions[0].Leader
+	if visited, err := replay(func() { cluster.Stop(int(leader)) }); visited != count || err != nil {
+		t.Errorf("while the leader stops: %d records, %v", visited, err)
+	}
+	cluster.Start(int(leader))
+	cluster.AwaitReady()
+	visited, err := replay(func() {
+		must(admin.DeleteTopic(t.Context(), "t"))
+		cluster.StopAll() // No node serves the topic after that.
+		cluster.StartAll()
+	})
+	if err == nil || !strings.Contains(err.Error(), "UNKNOWN_TOPIC") {
+		t.Errorf("while the topic is deleted: %d records, %v", visited, err)
 	}
 }

@@ -1,0 +1,137 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	replayFetchBytes = 4 << 20
+	// minReplayPartitionBytes is the least share of a fetch that a partition gets.
+	minReplayPartitionBytes = 256 << 10
+	// replayWaitMillis is how long a fetch waits for an open transaction.
+	replayWaitMillis = 500
+	readCommitted    = 1
+)
+
+// A span is the offsets of a partition that a replay has not fetched yet.
+type span struct {
+	topic     string
+	topicID   [16]byte // as of the first fetch, so that a recreated topic is an error
+	partition int32
+	next, end int64
+}
+
+func (s *span) isDone() bool { return s.next >= s.end }
+
+func (s *span) failed(err error) error {
+	if errors.Is(err, kerr.OffsetOutOfRange) {
+		err = fmt.Errorf("%w: %w", ErrOutOfRange, err)
+	}
+	return fmt.Errorf("fetch %s partition %d: %w", s.topic, s.partition, err)
+}
+
+// spansByLeader groups spans by the node that leads them. If some have no leader, it returns the
+// others and the reason.
+func spansByLeader(ctx context.Context, k *kgo.Client, spans []*span) (map[int32][]*span, error) {
+	request, wanted := kmsg.NewPtrMetadataRequest(), map[string]map[int32]*span{}
+	for _, s := range spans {
+		if wanted[s.topic] == nil {
+			wanted[s.topic] = map[int32]*span{}
+			request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &s.topic})
+		}
+		wanted[s.topic][s.partition] = s
+	}
+	response, err := request.RequestWith(ctx, k)
+	if err != nil {
+		return nil, err
+	}
+	byLeader := map[int32][]*span{}
+	for _, topic := range response.Topics {
+		if topic.Topic == nil {
+			continue
+		}
+		leaders := map[int32]int32{}
+		for _, p := range topic.Partitions {
+			leaders[p.Partition] = p.Leader
+		}
+		for _, s := range wanted[*topic.Topic] {
+			switch leader, exists := leaders[s.partition]; {
+			case !exists:
+				err = s.failed(cmp.Or[error](kerr.ErrorForCode(topic.ErrorCode), kerr.UnknownTopicOrPartition))
+			case leader < 0:
+				err = cmp.Or(err, s.failed(kerr.LeaderNotAvailable))
+			default:
+				s.topicID = cmp.Or(s.topicID, topic.TopicID)
+				byLeader[leader] = append(byLeader[leader], s)
+			}
+		}
+	}
+	return byLeader, err
+}
+
+// fetchSpans fetches spans from their leader until all are done or one fails.
+func fetchSpans(ctx context.Context, leader *kgo.Broker, spans []*span, out chan<- []fetched) error {
+	for len(spans) > 0 {
+		parts, err := fetchOnce(ctx, leader, spans)
+		select {
+		case out <- parts:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+		if err != nil {
+			return err
+		}
+		// Only the first partition with data may exceed its share, so each must get to be first.
+		spans = slices.DeleteFunc(append(spans[1:], spans[0]), (*span).isDone)
+	}
+	return nil
+}
+
+// fetchOnce sends one request and advances the spans. It may return data along with an error.
+func fetchOnce(ctx context.Context, leader *kgo.Broker, spans []*span) (parts []fetched, err error) {
+	type key struct {
+		topic     string // in older versions of the response
+		topicID   [16]byte
+		partition int32
+	}
+	request, asked := kmsg.NewPtrFetchRequest(), map[key]*span{}
+	request.MinBytes, request.MaxBytes, request.MaxWaitMillis, request.IsolationLevel = 1, replayFetchBytes, replayWaitMillis, readCommitted
+	for i, s := range spans {
+		if i == 0 || s.topic != spans[i-1].topic {
+			request.Topics = append(request.Topics, kmsg.FetchRequestTopic{Topic: s.topic, TopicID: s.topicID})
+		}
+		p := kmsg.NewFetchRequestTopicPartition()
+		p.Partition, p.FetchOffset, p.PartitionMaxBytes = s.partition, s.next, int32(max(replayFetchBytes/len(spans), minReplayPartitionBytes))
+		topic := &request.Topics[len(request.Topics)-1]
+		topic.Partitions = append(topic.Partitions, p)
+		asked[key{topic: s.topic, partition: s.partition}], asked[key{topicID: s.topicID, partition: s.partition}] = s, s
+	}
+	response, err := request.RequestWith(ctx, leader)
+	if err != nil {
+		return nil, err
+	}
+	err = kerr.ErrorForCode(response.ErrorCode)
+	for _, topic := range response.Topics {
+		for i := range topic.Partitions {
+			s := asked[key{topic.Topic, topic.TopicID, topic.Partitions[i].Partition}]
+			if s == nil {
+				continue
+			}
+			part, partErr := newFetched(*s, &topic.Partitions[i])
+			if partErr != nil {
+				err = cmp.Or(err, s.failed(partErr))
+			} else if part.end > s.next {
+				parts, s.next = append(parts, part), part.end
+			}
+		}
+	}
+	return parts, err
+}
