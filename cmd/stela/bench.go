@@ -12,7 +12,7 @@ const benchFolder = "stela-bench"
 
 func newBench(g *globalFlags) *cobra.Command {
 	cmd := newParentCommand("bench", "Compare this build with Kafka, NATS and PostgreSQL",
-		newBenchRun(g), newBenchList(g), newBenchReport(g))
+		newBenchRun(g), newBenchList(g), newBenchReport(g), newBenchMatrix(g))
 	cmd.Long = `Compare this build with Kafka, NATS and PostgreSQL: the same workloads, the
 same client, the same machine, in turn. 'make bench-peers' installs the peers.`
 	cmd.Example = `  stela bench list

@@ -72,6 +72,7 @@ var layers = map[string][]string{
 	"services":             {"client"},
 	"examples":             {"client", "services"},
 	"bench":                {"client"},
+	"bench/matrix":         {"bench", "services"},
 	"bench/peers":          {},
 	"cmd":                  {"server", "server/access", "client", "services", "bench", "log", "log/record", "log/segment", "log/index", "server/recovery"},
 	"internal":             {},

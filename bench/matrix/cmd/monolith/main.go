@@ -1,0 +1,22 @@
+// Command monolith runs all modules of the baseline shop with one database.
+package main
+
+import (
+	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/bench/matrix/baseline/orders"
+	"github.com/stela-db/stela/bench/matrix/baseline/parcels"
+	"github.com/stela-db/stela/bench/matrix/baseline/payments"
+	"github.com/stela-db/stela/bench/matrix/baseline/warehouse"
+)
+
+func main() {
+	baseline.Main(baseline.Front, func(p *baseline.Program) error {
+		return orders.Start(p, orders.Modules{
+			Charge:   payments.Charge(p),
+			Refund:   payments.Refund(p),
+			Reserve:  warehouse.Reserve(p),
+			Stock:    warehouse.Stock(p),
+			Dispatch: parcels.Dispatch(p),
+		})
+	})
+}

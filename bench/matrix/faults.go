@@ -1,0 +1,94 @@
+package matrix
+
+import (
+	"context"
+	"time"
+
+	"github.com/stela-db/stela/bench"
+	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/services/event"
+)
+
+// A fault breaks a system, and returns the function that repairs it.
+type fault func(context.Context, *system) (repair func() error, err error)
+
+func faults() []experiment {
+	return []experiment{
+		{"provider", "The provider hangs", `The provider gets SIGSTOP and later SIGCONT. It then executes the charges that reached its sockets,
+even if their callers have given up.`, fault(hangProvider).run},
+		{"payment", "Payment is killed", `The process that contains payment gets SIGKILL, and is started again at the end of the fault. In the
+monolith, that is the only process.`, fault(killPayment).run},
+		{"leader", "A broker leader is killed", `The node that leads the first partition of the submitted orders gets SIGKILL and stays down for the
+fault. The baselines have no broker. Their closest counterpart to a failover is that the process that
+stores the orders gets SIGKILL and is restarted at once, which assumes that its machine survives.`, fault(killLeader).run},
+		{"quorum", "The quorum is lost", `Two of the three nodes get SIGKILL and stay down for the fault. The baselines have no quorum. Their
+closest counterpart is that the process with the only copy of the orders stays down as long.`, fault(loseQuorum).run},
+	}
+}
+
+func hangProvider(_ context.Context, s *system) (func() error, error) {
+	provider := s.processes[baseline.Provider]
+	provider.Pause()
+	return func() error { provider.Resume(); return nil }, nil
+}
+
+func killPayment(_ context.Context, s *system) (func() error, error) {
+	return s.kill(s.processes[s.design.paymentRole]), nil
+}
+
+func killLeader(ctx context.Context, s *system) (func() error, error) {
+	if !s.design.onLog {
+		restart := s.kill(s.processes[baseline.Front])
+		return func() error { return nil }, restart()
+	}
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	leader, err := s.cluster.Leader(ctx, event.OrderCommands)
+	if err != nil {
+		return nil, err
+	}
+	return s.kill(leader), nil
+}
+
+func loseQuorum(_ context.Context, s *system) (func() error, error) {
+	if !s.design.onLog {
+		return s.kill(s.processes[baseline.Front]), nil
+	}
+	return s.kill(s.cluster.Nodes[:nodes/2+1]...), nil
+}
+
+func (s *system) kill(processes ...*bench.Node) (restart func() error) {
+	group(processes...).Kill()
+	return func() error { return group(processes...).Start(s.log) }
+}
+
+func (f fault) run(ctx context.Context, r *runner, s *system) (result, error) {
+	var from, to time.Time
+	t, err := s.load(ctx, "customer", r.Rate, wait(r.Phase/6), func(ctx context.Context) error {
+		repair, err := f(ctx, s)
+		if err != nil {
+			return err
+		}
+		from = time.Now()
+		if err := bench.Pause(ctx, r.Phase); err != nil {
+			return err
+		}
+		to = time.Now()
+		return repair()
+	}, wait(r.Phase/2))
+	if err == nil {
+		err = s.settle(ctx, t.orders)
+	}
+	if err != nil {
+		return result{}, err
+	}
+	return result{timeline: &timeline{t, from, to}, figures: []figure{
+		headline("orders accepted", percent, availability(t.submissions(), from, to)),
+		headline("stock reads answered", percent, availability(t.reads, from, to)),
+		headline("orders lost", counted, count(t.orders, (*order).lost)),
+		headline("orders wrongly charged", counted, count(t.orders, (*order).wronglyCharged)),
+		detail("orders shipped after an error", counted, count(t.orders, (*order).shippedAfterError)),
+		detail("requests failed, including the recovery", counted, t.failed()),
+		detail("p99 from submission to the last step, ms", amount, quantile(t.completions(), bench.FigureP99)),
+	}}, nil
+}

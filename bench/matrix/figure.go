@@ -1,0 +1,56 @@
+package matrix
+
+import (
+	"math"
+
+	"github.com/stela-db/stela/bench"
+)
+
+// A scale says how the values of a figure compare.
+type scale int
+
+const (
+	counted scale = iota // fewer is better, and only the same number is equal
+	percent              // more is better, and one point is within the noise
+	amount               // less is better, and a tenth is within the noise
+)
+
+// A figure is one cell of the matrix.
+type figure struct {
+	name     string
+	scale    scale
+	value    float64 // NaN if there was nothing to measure
+	headline bool    // it is in the overview
+}
+
+func headline(name string, s scale, value float64) figure { return figure{name, s, value, true} }
+func detail(name string, s scale, value float64) figure   { return figure{name, s, value, false} }
+
+func (f figure) String() string {
+	switch {
+	case math.IsNaN(f.value):
+		return "not measured"
+	case f.scale == percent:
+		return bench.Number(f.value) + " %"
+	}
+	return bench.Number(f.value)
+}
+
+// against formats a baseline's figure, and says so if it equals or beats ours.
+func (f figure) against(ours figure) string {
+	lead, noise := ours.value-f.value, 0.0
+	switch f.scale {
+	case percent:
+		lead, noise = -lead, 1
+	case amount:
+		noise = ours.value / 10
+	case counted:
+	}
+	switch {
+	case lead > noise:
+		return "**" + f.String() + " (better)**"
+	case lead >= -noise:
+		return f.String() + " (equal)"
+	}
+	return f.String()
+}

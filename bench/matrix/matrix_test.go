@@ -1,0 +1,141 @@
+package matrix
+
+import (
+	"go/format"
+	"math"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/query"
+)
+
+func TestMarksFollowTheData(t *testing.T) {
+	for _, c := range []struct {
+		scale          scale
+		baseline, ours float64
+		want           string
+	}{
+		{counted, 0, 0, "0 (equal)"},
+		{counted, 0, 1, "**0 (better)**"},
+		{counted, 101, 100, "101"},
+		{percent, 99.5, 100, "99.5 % (equal)"},
+		{percent, 98, 100, "98 %"},
+		{percent, 100, 98, "**100 % (better)**"},
+		{amount, 10.5, 10, "10.5 (equal)"},
+		{amount, 8, 10, "**8 (better)**"},
+		{amount, 12, 10, "12"},
+		{amount, math.NaN(), 10, "not measured"},
+		{amount, 10, math.NaN(), "10"},
+	} {
+		if got := detail("", c.scale, c.baseline).against(detail("", c.scale, c.ours)); got != c.want {
+			t.Errorf("%+v: got %q", c, got)
+		}
+	}
+}
+
+func TestOutcomes(t *testing.T) {
+	total := newOrder("c", 0).total()
+	for name, c := range map[string]struct {
+		accepted              bool
+		status                string
+		charged, refunded     int64
+		lost, wrong, surprise bool
+	}{
+		"shipped":              {accepted: true, status: query.Shipped, charged: total},
+		"charged twice":        {accepted: true, status: query.Shipped, charged: 2 * total, wrong: true},
+		"shipped for free":     {accepted: true, status: query.Shipped, wrong: true},
+		"forgotten":            {accepted: true, lost: true},
+		"stuck":                {accepted: true, status: query.Paid, charged: total, lost: true, wrong: true},
+		"rejected":             {},
+		"rejected but charged": {status: query.Placed, charged: total, wrong: true},
+		"rejected and voided":  {status: query.Refunded, charged: total, refunded: total},
+		"rejected but shipped": {status: query.Shipped, charged: total, surprise: true},
+	} {
+		o := newOrder("c", 0)
+		o.ok, o.view.Status, o.charge = c.accepted, c.status, psp.Entry{AmountMinor: c.charged, RefundedMinor: c.refunded}
+		if o.lost() != c.lost || o.wronglyCharged() != c.wrong || o.shippedAfterError() != c.surprise {
+			t.Errorf("%s: lost %v, wrongly charged %v, shipped after an error %v", name, o.lost(), o.wronglyCharged(), o.shippedAfterError())
+		}
+	}
+}
+
+func TestQuestionsNeedEvidence(t *testing.T) {
+	records := []record{{order: newOrder("c", 0)}, {order: newOrder("c", 1)}, {order: newOrder("c", 2)}}
+	if got := grade(records)[0].value; got != 0 {
+		t.Errorf("a system that knows nothing answered %v %%", got)
+	}
+	start := time.Unix(1000, 0)
+	records[0].due, records[0].view.Updated = start, new(start.Add(time.Minute))
+	for paid, want := range map[time.Duration]float64{time.Second: 10, -time.Second: 0, time.Hour: 0} {
+		records[0].history = []gateway.HistoryEvent{{Type: "payment.captured", Time: start.Add(paid)}}
+		if got := grade(records)[0].value; got != want {
+			t.Errorf("with a payment after %v: answered %v %%, want %v", paid, got, want)
+		}
+	}
+}
+
+// The compiler sees the patches only in a run, so an edit of a baseline could break them unnoticed.
+func TestChangesApplyToTheSource(t *testing.T) {
+	for _, d := range designs() {
+		for _, c := range []change{d.paymentChange, d.loyaltyChange} {
+			files, err := c.apply("../..")
+			if err != nil {
+				t.Fatal(err)
+			}
+			for file, text := range files {
+				if _, err := format.Source([]byte(text)); err != nil {
+					t.Errorf("%s: %v", file, err)
+				}
+			}
+		}
+		if _, added, err := d.loyaltyChange.size("../.."); err != nil || added == 0 {
+			t.Errorf("%s: loyalty has %d lines: %v", d.id, added, err)
+		}
+	}
+	if _, err := (change{insertions: []insertion{{"go.mod", "no such line", "x"}}}).apply("../.."); err == nil {
+		t.Error("a patch was applied without its context")
+	}
+}
+
+func TestPageAndTimeline(t *testing.T) {
+	start := time.Unix(1000, 0)
+	line := &timeline{&traffic{start: start, end: start.Add(3 * bucket)}, start.Add(bucket), start.Add(2 * bucket)}
+	for i, ok := range []bool{true, false, true} {
+		line.orders = append(line.orders, &order{request: request{due: start.Add(time.Duration(i) * bucket), ok: ok}})
+	}
+	line.orders[0].view = query.View{Status: query.Shipped, Updated: &line.from}
+	var got []float64
+	for _, point := range slices.Concat(line.successes(line.submissions()), line.backlog()) {
+		got = append(got, point.Y)
+	}
+	if want := []float64{100, 0, 100, 1, 0, 1}; !slices.Equal(got, want) {
+		t.Errorf("successes and backlog: got %v, want %v", got, want)
+	}
+
+	s := section{experiment: faults()[0]}
+	for _, lost := range []float64{0, 1, 2, 3, 4, 1} {
+		s.results = append(s.results, result{[]figure{headline("lost", counted, lost)}, line})
+	}
+	for row, report := range map[string]*Report{
+		"| lost | **0 (better)** | 1 (equal) | 2 | 3 | 4 | 1 |": {designs: designs(), sections: []section{s}},
+		"| lost | 0 | 1 |": {designs: designs()[:2], sections: []section{{s.experiment, s.results[:2]}}},
+	} {
+		dir := t.TempDir()
+		if err := report.Write(filepath.Join(dir, "m.md")); err != nil {
+			t.Fatal(err)
+		}
+		page, _ := os.ReadFile(filepath.Join(dir, "m.md"))
+		if !strings.Contains(string(page), row) || !strings.Contains(string(page), "(m-charts/provider.svg)") {
+			t.Errorf("the page lacks %q or its chart:\n%s", row, page)
+		}
+		if svg, err := os.ReadFile(filepath.Join(dir, "m-charts", "provider.svg")); !strings.Contains(string(svg), "monolith-queue") {
+			t.Errorf("the chart lacks a design: %v", err)
+		}
+	}
+}
