@@ -16,14 +16,13 @@ type memoryLog struct {
 	topics  map[string][][]client.Record
 	streams map[string][]client.Event // by topic and key
 	results map[string]client.AppendResult
-	ids     map[string]int // how often an event was stored, by topic and id
 	random  *rand.Rand
 }
 
 func newMemoryLog(random *rand.Rand) *memoryLog {
 	l := &memoryLog{
 		topics: map[string][][]client.Record{}, streams: map[string][]client.Event{},
-		results: map[string]client.AppendResult{}, ids: map[string]int{}, random: random,
+		results: map[string]client.AppendResult{}, random: random,
 	}
 	for _, topic := range event.Topics() {
 		l.topics[topic.Name] = make([][]client.Record, topic.Partitions)
@@ -59,7 +58,6 @@ func (l *memoryLog) append(topic, key string, expected client.Expected, events .
 	}
 	for i, e := range events {
 		e.Version = last + 1 + int64(i)
-		l.ids[topic+"/"+e.ID]++
 		l.streams[name] = append(l.streams[name], e)
 		l.produce(client.Record{Topic: topic, Partition: p, Key: []byte(key), Value: e.Data, Headers: headersOf(e)})
 	}

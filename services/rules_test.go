@@ -5,9 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"math/rand/v2"
-	"slices"
 	"testing"
 	"time"
 
@@ -15,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/inventory"
@@ -460,97 +459,23 @@ func (w *world) quiesce() {
 	}
 }
 
-// audit checks the invariants on the log alone.
+// audit checks the invariants, and that each shipped order cost what its customer expected.
 func (w *world) audit() {
-	bad := w.t.Errorf
-	counts := map[string]int{} // by order and type
-	available, reserved := map[string]int64{}, map[string]int64{}
-	for _, topic := range event.Topics() {
-		for _, records := range w.log.topics[topic.Name] {
-			for _, r := range records {
-				e := w.decode(&r)
-				if e.Foreign {
-					continue
-				}
-				counts[e.Stream+" "+e.Type]++
-				w.auditStock(e, available, reserved, counts)
-			}
-		}
+	ledger := audit.Ledger{}
+	for id, a := range w.provider {
+		ledger[id] = audit.Entry{Currency: event.DefaultCurrency, ChargedMinor: a.charged, RefundedMinor: a.refunded}
 	}
-	for id, n := range w.log.ids {
-		if n > 1 {
-			bad("event id %s was stored %d times", id, n)
-		}
+	report, err := audit.Run(w.t.Context(), audit.Request{Log: w.log, Ledger: func(context.Context) (audit.Ledger, error) { return ledger, nil }})
+	w.check(err)
+	for _, violation := range report.Violations {
+		w.t.Error(violation)
 	}
-	for key, n := range reserved {
-		if n != 0 {
-			bad("reservation left open: %s has %d", key, n)
-		}
-	}
-	outcomes := map[string]int{}
 	for id, total := range w.totals {
-		outcomes[w.auditOrder(id, total, counts)]++
-	}
-	w.t.Logf("outcomes %v, conflicts %d", outcomes, w.conflicts)
-}
-
-func (w *world) auditStock(e event.StoredEvent, available, reserved map[string]int64, counts map[string]int) {
-	if e.Topic != event.InventoryEvents {
-		return
-	}
-	for _, move := range event.StockMoves(e.Data) {
-		available[move.SKU] += move.Delta.Available
-		if available[move.SKU] < 0 {
-			w.t.Errorf("stock of %s is %d after %s", move.SKU, available[move.SKU], e.Type)
-		}
-		reserved[move.SKU] += move.Delta.Reserved
-	}
-	switch data := e.Data.(type) {
-	case event.StockReserved:
-		counts[data.OrderID+" "+e.Type]++
-	case event.StockRejected:
-		counts[data.OrderID+" "+e.Type]++
-	}
-}
-
-// auditOrder checks one order and returns its result.
-func (w *world) auditOrder(id string, total int64, counts map[string]int) string {
-	n := func(kind string) int { return counts[id+" "+kind] }
-	for _, kind := range []string{"payment.captured", "payment.refunded", "payment.declined", "shipment.dispatched", "stock.reserved", "order.shipped"} {
-		if n(kind) > 1 {
-			w.t.Errorf("%s: %s %d times", id, kind, n(kind))
+		if outcome := report.Orders[id]; outcome == "" || outcome == audit.Shipped && ledger[id].ChargedMinor != total {
+			w.t.Errorf("%s costs %d and has the outcome %q; %v", id, total, outcome, ledger[id])
 		}
 	}
-	if n("order.placed")+n("order.rejected") != 1 {
-		w.t.Errorf("%s: placed %d times, rejected %d times", id, n("order.placed"), n("order.rejected"))
-	}
-	net := int64(0)
-	if a := w.provider[id]; a != nil {
-		net = a.charged - a.refunded
-	}
-	shipped, cancelled := n("shipment.dispatched"), n("shipment.cancelled")
-	switch {
-	case shipped > 0 && cancelled > 0:
-		w.t.Errorf("%s: dispatched and cancelled", id)
-	case shipped > 0:
-		if net != total || n("order.shipped") != 1 {
-			w.t.Errorf("%s: shipped, the provider has %d of %d, order.shipped %d times", id, net, total, n("order.shipped"))
-		}
-		return query.Shipped
-	case net != 0:
-		w.t.Errorf("%s: not shipped, the provider keeps %d", id, net)
-	case n("order.rejected") == 1:
-		return query.Rejected
-	case n("payment.declined") == 1:
-		return query.Declined
-	case n("payment.refunded") == 1 && n("payment.captured") == 1:
-		return query.Refunded
-	case n("payment.refunded") == 1:
-		return query.Cancelled
-	default:
-		w.t.Errorf("%s: no end: %v", id, slices.Sorted(maps.Keys(counts)))
-	}
-	return "?"
+	w.t.Logf("outcomes %v, conflicts %d", report.Outcomes, w.conflicts)
 }
 
 // rebuild folds all topics twice, with different interleavings of the partitions, and compares the digests with the

@@ -146,6 +146,27 @@ func TestInFlightUntilStuck(t *testing.T) {
 	}
 }
 
+func TestSubmissionLosesItsID(t *testing.T) {
+	h := newHistory(t)
+	check := func(when string) {
+		t.Helper()
+		if report := h.audit(); !report.Passed || report.Orders["9827"] != audit.Shipped {
+			t.Errorf("%s: %+v", when, report)
+		}
+	}
+	h.add("9827", "", event.OrderSubmitted{Lines: []event.RequestedLine{{SKU: "A", Quantity: 7}}})
+	check("without a rejection, as in older releases")
+	h.add("9827", "order.submitted", event.OrderRejected{Code: "id_taken"})
+	h.add("9827", "", event.OrderCancel{})
+	check("rejected")
+	h.erase("9827/order.rejected")
+	check("erased")
+	h.add("shipped", "order.submitted", event.OrderRejected{Code: "id_taken"})
+	if h.audit().Passed {
+		t.Error("one submission was both placed and rejected")
+	}
+}
+
 func TestTimerAsCause(t *testing.T) {
 	h := newHistory(t)
 	maps.Copy(h.get("unpaid/order.cancel_requested").headers, map[string]string{event.HeaderCausation: "timer", "ce_causationorigin": "command"})

@@ -67,6 +67,10 @@ func (f *fact) setData(data event.Event) {
 		}
 	case event.OrderPlaced:
 		f.amount, f.currency, f.digits, f.items = e.TotalMinor, e.Currency, e.MinorDigits, event.Items(e.Lines)
+	case event.OrderRejected:
+		if e.Code == "id_taken" {
+			f.kind = idTaken
+		}
 	case event.OrderPaid:
 		f.amount = e.AmountMinor
 	case event.OrderShipped:

@@ -40,6 +40,9 @@ const (
 
 	// foreignOrder stands for a record that another program wrote to order-events.
 	foreignOrder = "foreign order"
+	// idTaken stands for an order.rejected that ends only a submission, because a foreign order
+	// was placed under its id first.
+	idTaken = "order.rejected (id_taken)"
 )
 
 // anyOf is a choice of event types.
@@ -67,7 +70,7 @@ var rules = map[string]rule{
 	orderCancel: {
 		topic:   event.OrderCommands,
 		repeats: true,
-		next:    []anyOf{{orderCancelRequested, orderRejected}},
+		next:    []anyOf{{orderCancelRequested, orderRejected, idTaken}},
 	},
 	foreignOrder: {topic: event.OrderEvents, next: []anyOf{{orderPlaced, orderRejected}}},
 	orderPlaced: {
@@ -76,6 +79,7 @@ var rules = map[string]rule{
 		notAfter: anyOf{orderRejected},
 		next:     []anyOf{{paymentRequested, paymentRefundRequested}},
 	},
+	idTaken:       {topic: event.OrderEvents, causes: anyOf{orderSubmitted}, after: orderPlaced},
 	orderRejected: {topic: event.OrderEvents, causes: anyOf{orderSubmitted}, notAfter: anyOf{orderPlaced}},
 	orderCancelRequested: {
 		topic:  event.OrderEvents,

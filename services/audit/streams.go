@@ -56,6 +56,9 @@ func (a *auditor) addErased(f *fact) {
 		return
 	}
 	f.order = f.stream
+	if f.kind == orderRejected && a.orders[f.order].has(orderPlaced) {
+		f.kind = idTaken
+	}
 	a.addToOrder(f)
 }
 
@@ -100,6 +103,9 @@ func (a *auditor) addToOrder(f *fact) {
 	}
 	if other := o.find(rule.notAfter...); other != nil {
 		a.blame(Streams, f, "follows %v", other)
+	}
+	if placed := o.find(orderPlaced); f.kind == idTaken && placed.hasData() && placed.cause == f.cause {
+		a.blame(Streams, f, "rejects the submission that was placed")
 	}
 	unknown := f.topic == event.InventoryEvents && a.warehouse(f.stream).incomplete
 	if rule.after != "" && !o.has(rule.after) && !unknown {
