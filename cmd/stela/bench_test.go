@@ -1,6 +1,7 @@
 package main
 
 import (
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -72,6 +73,47 @@ func TestBenchEventStore(t *testing.T) {
 	// Only Linux has the figure for idle subscribers.
 	if missing := regexp.MustCompile(`\| (B17 \| on|B18) .*not measured`).FindAll(text, -1); err != nil || missing != nil {
 		t.Errorf("%q, %v", missing, err)
+	}
+}
+
+// Tiny versions of the shop's workloads complete their orders and yield their figures.
+func TestBenchShop(t *testing.T) {
+	for id, want := range map[string][]string{
+		"B19": {bench.FigureOrderRate, bench.FigureRebuildRate},
+		"B20": {bench.FigureSpeedup, bench.FigureCalls, bench.FigureTakeover},
+		"B21": {bench.FigureAccepted, bench.FigureBacklog},
+	} {
+		t.Run(id, func(t *testing.T) {
+			if testing.Short() && id == "B20" {
+				t.Skip("takeovers take seconds")
+			}
+			workloads, err := bench.WorkloadsNamed([]string{id})
+			if err != nil {
+				t.Fatal(err)
+			}
+			w := &workloads[0]
+			w.Nodes, w.Records, w.Warm, w.Outstanding = 1, 200, 10, 8
+			w.Rate, w.Delay, w.Limit = 10, time.Millisecond, time.Second
+			folder, figures := t.TempDir(), bench.Figures{}
+			err = bench.Run(t.Context(), bench.Settings{
+				Workloads: workloads, Pairs: 1, Quick: true, Out: folder, Data: filepath.Join(folder, "data"), Port: testport.Reserve(t, 24),
+				Peers: []*bench.Peer{{Name: "stela", System: &bench.Stela{Path: binary(), Build: "test", Extra: []string{"--disk-hang", "1m"}}}},
+				Finished: func(r bench.Result) {
+					maps.Copy(figures, r.Figures)
+					if r.Failed != "" || r.Figures[bench.FigureErrors] > 0 {
+						t.Error(bench.Summary(r))
+					}
+				},
+			})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, name := range want {
+				if figures[name] <= 0 {
+					t.Errorf("no %s in %v", name, figures)
+				}
+			}
+		})
 	}
 }
 
