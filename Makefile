@@ -47,7 +47,7 @@ help: ## list the targets
 .PHONY: build
 build: ## build bin/stela and bin/shop
 	@mkdir -p bin
-	$(GO) build -o bin/ ./cmd/...
+	$(GO) build -o bin/ ./cmd/... ./services/cmd/...
 
 .PHONY: demo
 demo: build ## build, then run three nodes and the order services, kill a leader and rebuild a database

@@ -23,7 +23,6 @@ import (
 	"log/slog"
 	"net"
 	"slices"
-	"strconv"
 	"sync"
 	"time"
 
@@ -36,6 +35,7 @@ import (
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
+	"github.com/stela-db/stela/services/internal/roles"
 	"github.com/stela-db/stela/services/inventory"
 	"github.com/stela-db/stela/services/order"
 	"github.com/stela-db/stela/services/payment"
@@ -47,15 +47,13 @@ import (
 )
 
 // DefaultAddress is the default address of the gateway.
-const DefaultAddress = "127.0.0.1:8088"
+const DefaultAddress = roles.DefaultAddress
 
 // DefaultData is the default directory of the services' data.
-const DefaultData = "./shop-data"
+const DefaultData = roles.DefaultData
 
 // Roles returns all roles, in the order of their ports.
-func Roles() []string {
-	return []string{event.Gateway, event.Order, event.Payment, event.Inventory, event.Shipping, event.Query, psp.Name}
-}
+func Roles() []string { return roles.All() }
 
 // Stateful returns the roles whose state is folded from the log and can be rebuilt.
 func Stateful() []string {
@@ -181,19 +179,7 @@ func (c Config) Validate() error {
 
 // AddressOf returns a role's address, given that of the gateway.
 func AddressOf(gatewayAddress, role string) (string, error) {
-	host, port, err := net.SplitHostPort(gatewayAddress)
-	if err != nil {
-		return "", fmt.Errorf("address %q is not host:port: %w", gatewayAddress, err)
-	}
-	number, err := strconv.ParseUint(port, 10, 16)
-	if err != nil || number == 0 || int(number)+len(Roles()) > 1<<16 {
-		return "", fmt.Errorf("address %q: expected a port from 1 to %d", gatewayAddress, 1<<16-len(Roles()))
-	}
-	index := slices.Index(Roles(), role)
-	if index < 0 {
-		return "", fmt.Errorf("there is no role %q; roles are %v", role, Roles())
-	}
-	return net.JoinHostPort(host, strconv.Itoa(int(number)+index)), nil
+	return roles.AddressOf(gatewayAddress, role)
 }
 
 // StateOf returns the configuration of a role's database.
@@ -203,13 +189,7 @@ func (c Config) StateOf(role string) state.Config {
 }
 
 // Topics returns the topics to create: event stores without retention.
-func Topics() []client.Topic {
-	var topics []client.Topic
-	for _, t := range event.Topics() {
-		topics = append(topics, client.EventStoreTopic(t.Name, t.Partitions))
-	}
-	return topics
-}
+func Topics() []client.Topic { return roles.Topics() }
 
 // Definition returns the definition of a stateful role.
 func (c Config) Definition(role string) (framework.Definition, error) {
@@ -218,7 +198,7 @@ func (c Config) Definition(role string) (framework.Definition, error) {
 	case event.Order:
 		return order.New(order.Catalogue{Currency: c.Currency, Prices: c.Prices}, c.PaymentTimeout).Definition(), nil
 	case event.Payment:
-		return payment.New(c.provider(nil), c.PaymentCalls).Definition(), nil
+		return payment.New(payment.Remote(c.findProvider(nil)), c.PaymentCalls).Definition(), nil
 	case event.Inventory:
 		return inventory.New(inventory.DefaultRules()).Definition(), nil
 	case event.Shipping:
@@ -240,7 +220,7 @@ func Run(ctx context.Context, config Config) error {
 	if onDisk {
 		private.CheckDataDirectory(config.Data, config.Logger)
 	}
-	config.guard = gatekeeper.New(config.Client, permissions, config.Logger)
+	config.guard = gatekeeper.New(config.Client, roles.Permissions, config.Logger)
 	config, closeAll, err := config.listenAll()
 	if err != nil {
 		return err
@@ -356,7 +336,7 @@ func (c Config) newService(role string, log *client.Client, address string, logg
 		return nil, err
 	}
 	if role == event.Payment {
-		definition = payment.New(c.provider(log), c.PaymentCalls).Definition()
+		definition = payment.New(payment.Remote(c.findProvider(log)), c.PaymentCalls).Definition()
 	}
 	run := framework.Config{
 		Client: log, Topics: Topics(), State: c.StateOf(role), Address: address, AllowedHosts: c.AllowedHosts,

@@ -22,6 +22,7 @@ const (
 	Inventory = "inventory"
 	Shipping  = "shipping"
 	Query     = "query"
+	PSP       = "psp"
 )
 
 // DefaultWarehouse is the only warehouse unless others are configured.

@@ -39,10 +39,13 @@ const (
 //
 // The subcommands status, parked and rebuild call a running instance. A component with personal
 // fields also has forget. --help describes them.
-func Main(component Component) {
+func Main(component Component) { runProcess(newCommandLine(component)) }
+
+func runProcess(c *commandLine) {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
-	status := Program{Name: filepath.Base(os.Args[0]), Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv}.Run(ctx, component, os.Args[1:])
+	c.Program = Program{Name: filepath.Base(os.Args[0]), Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv}
+	status := c.report(c.run(ctx, os.Args[1:]))
 	stop()
 	os.Exit(status)
 }
@@ -59,7 +62,8 @@ type Program struct {
 // Run executes one command line, given without the program's name. It returns the exit status: 0,
 // 1 after a failure or 2 after wrong usage. A service stops when ctx ends.
 func (p Program) Run(ctx context.Context, component Component, args []string) int {
-	c := &commandLine{Program: p, component: component, definition: component.Definition()}
+	c := newCommandLine(component)
+	c.Program = p
 	return c.report(c.run(ctx, args))
 }
 
@@ -67,8 +71,15 @@ func (p Program) Run(ctx context.Context, component Component, args []string) in
 type commandLine struct {
 	Program
 	options
-	component  Component
+	app        App
+	component  Component // nil for an App
 	definition Definition
+}
+
+func newCommandLine(component Component) *commandLine {
+	c := &commandLine{component: component, definition: component.Definition()}
+	c.app = App{Address: defaultAddress, Data: "./" + c.definition.Name + "-data", Serve: c.serveComponent}
+	return c
 }
 
 // A usageError is a mistake in the command line.
@@ -128,15 +139,22 @@ func (c *commandLine) serve(ctx context.Context) error {
 	if err := c.checkKeyTopic(ctx, log, logger); err != nil {
 		return err
 	}
-	private.CheckDataDirectory(c.data, logger)
-	c.definition = c.definition.WithKeys(personal.NewKeys(log, c.keyTopic))
-	routes := newRoutes(c.component, c.definition)
-	routes.addTo(New(c.definition, Config{
-		Client: log, Topics: c.component.Topics(), State: state.Config{Dir: c.data, Logger: logger},
-		Address: c.address, AllowedHosts: hosts, Listen: func(string) (net.Listener, error) { return listener, nil },
-		Guard: gatekeeper.New(cluster, routes.permissions(), logger), Logger: logger,
-	}))
+	if c.data != "" {
+		private.CheckDataDirectory(c.data, logger)
+	}
 	logger.Info("serving", "service", c.definition.Name, "address", listener.Addr().String(), "data", c.data)
+	return c.app.Serve(ctx, Host{Cluster: cluster, Config: Config{
+		Client: log, State: state.Config{FS: state.OSFS(), Dir: c.data, Logger: logger},
+		Address: c.address, AllowedHosts: hosts, Listen: func(string) (net.Listener, error) { return listener, nil },
+		Guard: gatekeeper.New(cluster, nil, logger), Logger: logger,
+	}})
+}
+
+func (c *commandLine) serveComponent(ctx context.Context, host Host) error {
+	c.definition = c.definition.WithKeys(personal.NewKeys(host.Client, c.keyTopic))
+	routes := newRoutes(c.component, c.definition)
+	host.Topics, host.Guard = c.component.Topics(), gatekeeper.New(host.Cluster, routes.permissions(), host.Logger)
+	routes.addTo(New(c.definition, host.Config))
 	return routes.service.Run(ctx)
 }
 

@@ -54,6 +54,10 @@ func (c *commandLine) subcommands() []subcommand {
 		{"parked drop", "Skip parked events permanently", "--key 42", c.dropFlags, c.dropParked},
 		{"rebuild", "Rebuild an instance's state from the log and compare it with the live one", "--switch", c.rebuildFlags, c.calling(c.rebuild)},
 	}
+	if c.app.ServeOnly {
+		all[0].example = "--brokers 127.0.0.1:9093 --http 127.0.0.1:9645"
+		return all[:1]
+	}
 	if c.definition.personal.used {
 		all = append(all, subcommand{"forget", "Erase a person's key, which makes their personal data unreadable for good", "--person 42", c.forgetFlags, c.forget})
 	}
@@ -62,7 +66,7 @@ func (c *commandLine) subcommands() []subcommand {
 
 // run parses a command line and runs its subcommand.
 func (c *commandLine) run(ctx context.Context, args []string) error {
-	if err := c.definition.Validate(); err != nil {
+	if err := c.definition.Validate(); err != nil && c.component != nil {
 		return err
 	}
 	words := 0
@@ -83,11 +87,15 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet(chosen.name, flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	c.loginFlags(flags)
-	if c.address = defaultAddress; index > 0 && chosen.name != "forget" {
-		flags.StringVar(&c.address, "service", defaultAddress, "`address` of the running instance")
+	if c.address = c.app.Address; index > 0 && chosen.name != "forget" {
+		flags.StringVar(&c.address, "service", c.app.Address, "`address` of the running instance")
 	}
 	if chosen.flags != nil {
 		chosen.flags(flags)
+	}
+	var check func() error
+	if index == 0 && c.app.Flags != nil {
+		check = c.app.Flags(flags)
 	}
 	switch err := flags.Parse(args[words:]); {
 	case errors.Is(err, flag.ErrHelp):
@@ -100,6 +108,11 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	}
 	if err := c.checkFlags(flags); err != nil {
 		return err
+	}
+	if check != nil {
+		if err := check(); err != nil {
+			return usageError{err}
+		}
 	}
 	return chosen.run(ctx)
 }
@@ -122,10 +135,12 @@ func (c *commandLine) checkFlags(flags *flag.FlagSet) (err error) {
 }
 
 func (c *commandLine) serveFlags(flags *flag.FlagSet) {
-	flags.StringVar(&c.address, "listen", defaultAddress, "`address` of the service's HTTP API")
+	flags.StringVar(&c.address, "listen", c.app.Address, "`address` of the service's HTTP API")
 	flags.StringVar(&c.brokers, "brokers", client.DefaultBroker, "Kafka `addresses` of the log, comma separated")
 	c.logFlags(flags)
-	flags.StringVar(&c.data, "data", "./"+c.definition.Name+"-data", "`directory` with this instance's database")
+	if c.app.Data != "" {
+		flags.StringVar(&c.data, "data", c.app.Data, "`directory` with this instance's database")
+	}
 	flags.StringVar(&c.allowedHosts, "allowed-hosts", "", "further host `names` that requests may have in Host and Origin, comma separated")
 	flags.TextVar(&c.logLevel, "log-level", slog.LevelInfo, "`level` of the log: debug, info, warn or error")
 }
@@ -172,7 +187,7 @@ func (c *commandLine) help(subcommands []subcommand, flags *flag.FlagSet) error 
 	for _, s := range subcommands {
 		fmt.Fprintf(w, "  %s\t%s\n", s.name, s.summary)
 	}
-	if len(subcommands) > 1 {
+	if len(subcommands) > 1 && c.component != nil {
 		fmt.Fprintf(w, "\nRoutes (a POST takes JSON and needs the header Idempotency-Key):\n")
 		for _, r := range newRoutes(c.component, c.definition).all() {
 			fmt.Fprintf(w, "  %s %s\n", r.method, r.path)

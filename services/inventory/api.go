@@ -113,7 +113,7 @@ func (s server) parse(r *web.Request, body any, warehouse *string) (sku, key str
 func submit[E any](s server, r *web.Request, name, key string, body E, rows framework.Rows[E]) (stored E, wrote bool, err error) {
 	command, err := s.command(name, key, body)
 	if err != nil {
-		return stored, false, web.NewProblem(http.StatusBadRequest, "header Idempotency-Key: %v", err)
+		return stored, false, err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 	defer cancel()
@@ -143,8 +143,10 @@ func (w *Warehouses) command(name, reference string, body any) (event.StoredEven
 	if err != nil {
 		return event.StoredEvent{}, err
 	}
-	in, err := w.NewCommand(name, w.rules.Warehouse, reference, data)
-	in.Correlation = in.ID // The reference is free text, and the event has it already.
+	in, err := w.NewCommand(name, w.rules.Warehouse, "", data)
+	// A reference is free text, which NewCommand does not take as an id.
+	in.ID = event.StepID(event.Inventory, name+" "+reference, w.rules.Warehouse)
+	in.Correlation = in.ID
 	return in, err
 }
 

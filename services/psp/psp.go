@@ -37,20 +37,12 @@ import (
 )
 
 // Name is the provider's role.
-const Name = "psp"
+const Name = event.PSP
 
 // Modes of the provider.
 const (
 	ModeOK      = "ok"
 	ModeDecline = "decline"
-)
-
-// Statuses of an entry.
-const (
-	Charged  = "charged"
-	Declined = "declined"
-	Voided   = "voided"
-	Pending  = "pending"
 )
 
 // Payment methods that simulate failures.
@@ -65,10 +57,6 @@ const (
 	methodInvalid    = "invalid"
 )
 
-// TypeOtherCharge is the problem type of a 409 whose key was used for another charge. Any other 409 says that a request
-// with the same key is in progress.
-const TypeOtherCharge = "urn:stela:psp:other-charge"
-
 // pendingResponses is how many responses report a charge as pending.
 const pendingResponses = 2
 
@@ -77,36 +65,6 @@ const muteFor = 10 * time.Second
 
 // maxLedger bounds the entries of one page.
 const maxLedger = 1000
-
-// An Entry is the ledger entry of one key.
-type Entry struct {
-	Key              string `json:"key"`
-	Status           string `json:"status"` // charged, declined, voided, pending
-	Code             string `json:"code,omitempty"`
-	AmountMinor      int64  `json:"amountMinor"` // charged, also if it was refunded
-	RefundedMinor    int64  `json:"refundedMinor"`
-	Currency         string `json:"currency,omitempty"`
-	Reference        string `json:"reference"`
-	RequestedMinor   int64  `json:"askedMinor,omitempty"` // the requested amount, if another one was charged
-	PendingResponses int    `json:"answers,omitempty"`    // sent while the charge was pending
-}
-
-// A Charge is a request to charge an amount.
-type Charge struct {
-	Key         string `json:"key"`
-	AmountMinor int64  `json:"amountMinor"`
-	Currency    string `json:"currency"`
-	Method      string `json:"method,omitempty"`
-}
-
-// A Ledger is a page of entries ordered by key, with the totals of all.
-type Ledger struct {
-	ChargedMinor  int64   `json:"chargedMinor"`
-	RefundedMinor int64   `json:"refundedMinor"`
-	Count         int     `json:"count"`
-	Entries       []Entry `json:"entries"`
-	Next          string  `json:"next,omitempty"` // pass it as after to get the next page
-}
 
 // Rules say how the provider responds.
 type Rules struct {
@@ -228,7 +186,7 @@ func (s *Server) serveCharge(r *web.Request) error {
 	first := false
 	entry, err := s.updateEntry(c.Key, func(e Entry, known bool) (Entry, error) {
 		switch {
-		case known && e.Status == Charged && (e.requestedMinor() != c.AmountMinor || e.Currency != c.Currency):
+		case known && e.Status == Charged && (requestedMinor(e) != c.AmountMinor || e.Currency != c.Currency):
 			problem := web.NewProblem(http.StatusConflict, "key %q was charged with another amount", c.Key)
 			problem.Type = TypeOtherCharge
 			return e, problem
@@ -275,7 +233,7 @@ func (s *Server) recordCharge(c Charge) Entry {
 }
 
 // requestedMinor returns the requested amount of the entry's charge.
-func (e *Entry) requestedMinor() int64 {
+func requestedMinor(e Entry) int64 {
 	if e.RequestedMinor > 0 {
 		return e.RequestedMinor
 	}

@@ -1,13 +1,13 @@
-package services
+package roles
 
 import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 )
 
-// permissions are by route, whichever service serves it. What changes something needs Write on the topic that it leads to, and a query
+// Permissions are by route, whichever service serves it. What changes something needs Write on the topic that it leads to, and a query
 // Read. The gatekeeper adds the operations API, and rejects any other route once the log has access control.
-var permissions = map[string]gatekeeper.Permission{
+var Permissions = map[string]gatekeeper.Permission{
 	"GET /openapi.yaml": {},
 
 	"GET /v1/status":      gatekeeper.OnCluster("describe"),

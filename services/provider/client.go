@@ -1,9 +1,10 @@
-package psp
+package provider
 
 import (
 	"context"
 	"net/http"
 	"net/url"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework"
@@ -52,8 +53,30 @@ func (c *Client) Ledger(ctx context.Context, after string) (Ledger, error) {
 	return page, err
 }
 
-// SetMode sets the mode for new charges: ModeOK or ModeDecline.
+// SetMode sets the mode for new charges: "ok" or "decline".
 func (c *Client) SetMode(ctx context.Context, mode string) error {
 	_, err := c.web.Do(ctx, web.Call{Method: http.MethodPut, Path: "/v1/mode", Body: map[string]string{"mode": mode}})
 	return err
+}
+
+// pageTimeout bounds the request for one page of the ledger.
+const pageTimeout = 30 * time.Second
+
+// Entries visits all entries of the ledger in the order of their keys.
+func (c *Client) Entries(ctx context.Context, visit func(Entry)) error {
+	for after := ""; ; {
+		var page Ledger
+		request, cancel := context.WithTimeout(ctx, pageTimeout)
+		_, err := c.web.Do(request, web.Call{Path: "/v1/ledger?totals=false&after=" + url.QueryEscape(after), Into: &page})
+		cancel()
+		if err != nil {
+			return err
+		}
+		for _, entry := range page.Entries {
+			visit(entry)
+		}
+		if after = page.Next; after == "" {
+			return nil
+		}
+	}
 }

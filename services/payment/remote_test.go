@@ -1,16 +1,19 @@
-package services
+package payment_test
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
+	"log/slog"
+	"net"
 	"net/http"
 	"net/http/httptest"
-	"strconv"
-	"strings"
 	"testing"
+	"time"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/payment"
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/provider"
 )
 
 // A response that says that the key is in progress, or the provider is busy, does not decline the payment: it is
@@ -29,7 +32,7 @@ func TestAnswersOfProviders(t *testing.T) {
 		"too many requests":       {429, ``, nil},
 		"unauthorized":            {401, ``, nil},
 		"broken":                  {500, ``, nil},
-		"key of another charge":   {409, `{"title":"Conflict","type":"` + psp.TypeOtherCharge + `"}`, payment.GivenUp{Code: "http_409"}},
+		"key of another charge":   {409, `{"title":"Conflict","type":"` + provider.TypeOtherCharge + `"}`, payment.GivenUp{Code: "http_409"}},
 		"invalid":                 {422, ``, payment.GivenUp{Code: "http_422"}},
 		"no money":                {402, `{}`, payment.GivenUp{Code: "http_402"}},
 	} {
@@ -41,12 +44,12 @@ func TestAnswersOfProviders(t *testing.T) {
 					_, _ = w.Write([]byte(test.body))
 					return
 				}
-				_ = json.NewEncoder(w).Encode(psp.Entry{Status: psp.Charged, AmountMinor: 500, Currency: "EUR", Reference: "r"})
+				_ = json.NewEncoder(w).Encode(provider.Entry{Status: provider.Charged, AmountMinor: 500, Currency: "EUR", Reference: "r"})
 			}))
 			defer server.Close()
-			provider := providerAt(t, server.URL)
+			remote := payment.Remote(provider.NewFinder(nil, client.Config{}, server.Listener.Addr().String(), nil))
 			charge := func() (payment.Outcome, error) {
-				return provider.Charge(t.Context(), "1", payment.Request{AmountMinor: 500, Currency: "EUR"})
+				return remote.Charge(t.Context(), "1", payment.Request{AmountMinor: 500, Currency: "EUR"})
 			}
 			if outcome, err := charge(); outcome != test.final || (err == nil) != (test.final != nil) {
 				t.Fatalf("outcome %#v, %v", outcome, err)
@@ -61,13 +64,30 @@ func TestAnswersOfProviders(t *testing.T) {
 	}
 }
 
-// providerAt returns the calls to a provider at a URL.
-func providerAt(t *testing.T, url string) payment.Provider {
-	t.Helper()
-	host, port, found := strings.Cut(strings.TrimPrefix(url, "http://"), ":")
-	number, err := strconv.Atoi(port)
-	if !found || err != nil {
-		t.Fatal(errors.Join(err, errors.New(url)))
+// A call to the provider ends with its context, even if neither the provider nor the log responds. Otherwise the
+// service could not stop.
+func TestProviderCallsEnd(t *testing.T) {
+	away := func(context.Context, string, string) (net.Conn, error) { return nil, errors.New("no such host") }
+	config := client.Config{Brokers: []string{"log:9092"}, HTTP: []string{"log:9644"}, Dial: away}
+	log, err := client.New(config)
+	if err != nil {
+		t.Fatal(err)
 	}
-	return Config{Address: host + ":" + strconv.Itoa(number-len(Roles())+1)}.withDefaults().provider(nil)
+	defer log.Close()
+	remote := payment.Remote(provider.NewFinder(log, config, "psp:8094", slog.New(slog.DiscardHandler)))
+	ended := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
+		defer cancel()
+		_, err := remote.Charge(ctx, "1", payment.Request{AmountMinor: 1, Currency: "EUR"})
+		ended <- err
+	}()
+	select {
+	case err := <-ended:
+		if err == nil {
+			t.Error("charged without a provider")
+		}
+	case <-time.After(30 * time.Second):
+		t.Fatal("the call goes on after its context has ended")
+	}
 }

@@ -1,0 +1,40 @@
+package framework
+
+import (
+	"context"
+	"flag"
+
+	"github.com/stela-db/stela/client"
+)
+
+// An App is a program with the command line of Main that sets up its service itself, because it has
+// flags or routes of its own.
+type App struct {
+	// Name is the service's name.
+	Name string
+	// Address is the default of --listen and --service.
+	Address string
+	// Data is the default of --data. If it is empty, the program has no state and no such flag.
+	Data string
+	// ServeOnly leaves out status, parked and rebuild, for a program that runs no Service.
+	ServeOnly bool
+	// Flags declares further flags for serving. An error of check, which runs after parsing, is
+	// reported as wrong usage. Both functions may be nil.
+	Flags func(flags *flag.FlagSet) (check func() error)
+	// Serve runs the service until ctx ends. The listener is open and the log has responded.
+	Serve func(ctx context.Context, host Host) error
+}
+
+// A Host is what the common flags give an App.
+type Host struct {
+	// Config is ready for New, except for Topics. If the program logs in to the log, Guard admits
+	// only the operations API, so an App with further routes must replace it.
+	Config
+	// Cluster is the configuration of Config.Client.
+	Cluster client.Config
+}
+
+// Main runs the program and exits.
+func (a App) Main() {
+	runProcess(&commandLine{app: a, definition: Definition{Name: a.Name}})
+}
