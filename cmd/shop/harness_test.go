@@ -9,12 +9,14 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testcluster/testshop"
 	"github.com/stela-db/stela/internal/testport"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/gateway"
@@ -83,7 +85,7 @@ func (s *shop) common() []string {
 func (s *shop) up(roles ...string) {
 	s.t.Helper()
 	name := strings.Join(roles, ",")
-	p := s.start("shop", append([]string{"up", "--role", name, "--stock", "SCARCE=3,A=100000,B=100000", "--price", "SCARCE=5.00,A=10.00,B=25.50"}, s.common()...)...)
+	p := s.start("shop", slices.Concat([]string{"up", "--role", name}, testshop.Catalogue(), s.common())...)
 	s.roles[name] = p
 	for _, role := range roles {
 		s.ready(p, role)

@@ -20,10 +20,11 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testcluster/testshop"
+	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/inventory"
-	"github.com/stela-db/stela/services/psp"
 	"github.com/stela-db/stela/services/query"
 )
 
@@ -164,31 +165,28 @@ func (s *shop) waitUntilIdle() {
 	})
 }
 
-// checkMoney compares the provider's ledger with the orders.
+// checkMoney compares the read model with an audit of the log and the ledger.
 func (s *shop) checkMoney(wanted map[string][]string) {
 	s.t.Helper()
-	calls := psp.NewClient(s.address("psp"), nil)
-	ledger, err := calls.Ledger(s.t.Context(), "")
-	s.check(err)
-	entries := map[string]psp.Entry{}
-	for _, e := range ledger.Entries {
-		entries[e.Key] = e
-	}
+	report := testshop.Audit(s.t, s.common()...)
+	var shipped int64
 	scarce := 0
 	for id := range wanted {
 		view, err := s.order(id, gateway.GetOptions{})
 		s.check(err)
-		e := entries[id]
-		net := e.AmountMinor - e.RefundedMinor
-		switch {
-		case view.Status == query.Shipped && (net != view.Total.Minor || view.Payment.Captured.Minor != net):
-			s.t.Errorf("order %s of %d is shipped, the provider has %+v", id, view.Total.Minor, e)
-		case view.Status != query.Shipped && net != 0:
-			s.t.Errorf("order %s is %s, the provider keeps %+v", id, view.Status, e)
+		isShipped := view.Status == query.Shipped
+		if isShipped != (report.Orders[id] == audit.Shipped) || isShipped && view.Payment.Captured.Minor != view.Total.Minor {
+			s.t.Errorf("the audit says %q about %+v", report.Orders[id], view)
 		}
-		if view.Status == query.Shipped && len(view.Lines) > 0 && view.Lines[0].SKU == "SCARCE" {
+		if isShipped {
+			shipped += view.Total.Minor
+		}
+		if isShipped && len(view.Lines) > 0 && view.Lines[0].SKU == "SCARCE" {
 			scarce++
 		}
+	}
+	if money := report.Money["EUR"]; money.ChargedMinor-money.RefundedMinor != shipped {
+		s.t.Errorf("the shipped orders cost %d, and the ledger has %+v", shipped, money)
 	}
 	if scarce != 1 { // three pieces, orders of two
 		s.t.Errorf("%d orders of the scarce article were shipped", scarce)

@@ -79,7 +79,7 @@ var layers = map[string][]string{
 	"internal/directdisk":  {"log"},
 	"internal/simtest":     {"client", "log", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta", "server/recovery"},
 	"internal/clients":     {"client", "server"},
-	"internal/testcluster": {"client", "server"},
+	"internal/testcluster": {"client", "server", "services"},
 }
 
 // testOnly are the packages below internal that no other package may import.
