@@ -82,9 +82,10 @@ func (f fault) run(ctx context.Context, r *runner, s *system) (result, error) {
 	if err != nil {
 		return result{}, err
 	}
+	last := to.Add(-customerTimeout) // A later request can succeed by waiting for the repair.
 	return result{timeline: &timeline{t, from, to}, figures: []figure{
-		headline("orders accepted", percent, availability(t.submissions(), from, to)),
-		headline("stock reads answered", percent, availability(t.reads, from, to)),
+		headline("orders accepted", percent, availability(t.submissions(), from, last)),
+		headline("stock reads answered", percent, availability(t.reads, from, last)),
 		headline("orders lost", counted, count(t.orders, (*order).lost)),
 		headline("orders wrongly charged", counted, count(t.orders, (*order).wronglyCharged)),
 		detail("orders shipped after an error", counted, count(t.orders, (*order).shippedAfterError)),

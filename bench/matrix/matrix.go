@@ -18,6 +18,9 @@ import (
 	"github.com/stela-db/stela/bench"
 )
 
+// MinPhase is the shortest fault, which has to outlast the patience of customers.
+const MinPhase = customerTimeout + time.Second
+
 // Settings say what to measure. All fields are required.
 type Settings struct {
 	Designs     []string      // some of Designs

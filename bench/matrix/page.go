@@ -41,7 +41,8 @@ The machine has %d cores (%s) and %.0f GB of memory. Disk: %s.
 - **Load.** Customers send %d orders per second at fixed times, and one stock read per %d orders. They
   wait %v and do not retry. Of %d orders, one is declined and one is refunded for lack of stock.
 - **Faults.** Each lasts %v and is shaded in the charts. Percentages cover the requests that were sent
-  during the fault. A request from its last seconds succeeds if the repair comes before the timeout.
+  during the fault, except for the last ones, which can succeed by waiting for the repair. The charts
+  show all requests, at the time when they were sent.
 - **Outcomes.** An order is *accepted* if its response is a success. It is *lost* if it was accepted
   and does not end as it should within %v of the recovery. It is *wrongly charged* if the provider
   keeps money for an order that was not shipped, or not the total of one that was. An order that was

@@ -99,8 +99,8 @@ func (c *benchMatrix) check() error {
 	switch info, err := os.Stat(c.out); {
 	case s.Rate < minMatrixRate || s.Rate > maxMatrixRate:
 		return command.Usagef("--rate is %d; use %d to %d", s.Rate, minMatrixRate, maxMatrixRate)
-	case s.Phase < time.Second:
-		return command.Usagef("--phase is %v; use 1s or more", s.Phase)
+	case s.Phase < matrix.MinPhase:
+		return command.Usagef("--phase is %v; use %v or more", s.Phase, matrix.MinPhase)
 	case s.Port < 1 || s.Port > 65000:
 		return command.Usagef("--port is %d; use 1 to 65000", s.Port)
 	case c.out == "" || strings.HasSuffix(c.out, "/") || err == nil && info.IsDir():

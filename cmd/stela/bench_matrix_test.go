@@ -27,7 +27,7 @@ func TestBenchMatrixKillsTheMonolith(t *testing.T) {
 		t.Skip("it compiles programs")
 	}
 	data, page := t.TempDir(), filepath.Join(t.TempDir(), "matrix.md")
-	mustStela(t, "", "bench", "matrix", "--designs", "monolith-queue", "--rows", "payment", "--phase", "1s",
+	mustStela(t, "", "bench", "matrix", "--designs", "monolith-queue", "--rows", "payment", "--phase", "3s",
 		"--source", "../..", "--data", data, "--out", page, "--port", strconv.Itoa(testport.Reserve(t, 8)))
 	text, err := os.ReadFile(page)
 	if !strings.Contains(string(text), "| orders lost | 0 |") || strings.Contains(string(text), "| orders accepted | 100 % |") {
