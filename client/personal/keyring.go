@@ -59,6 +59,7 @@ type keyring struct {
 	foreign bool      // the stream has events other than keys and markers
 	erased  bool      // a marker has erased all events below the first readable one
 	asked   time.Time // taken before the read, so that a slow response does not extend CacheAge
+	forgets int       // Keys.forgets before the read
 }
 
 // read reads a person's stream and caches the result.
@@ -66,7 +67,7 @@ func (k *Keys) read(ctx context.Context, person string) (keyring, error) {
 	k.mu.Lock()
 	forgets := k.forgets
 	k.mu.Unlock()
-	ring := keyring{version: -1, asked: k.now()}
+	ring := keyring{version: -1, asked: k.now(), forgets: forgets}
 	events, err := k.stream(person).All(ctx)
 	if err != nil && !errors.Is(err, client.ErrStreamNotFound) {
 		return ring, classify(err)
@@ -86,18 +87,32 @@ func (k *Keys) read(ctx context.Context, person string) (keyring, error) {
 			}
 		}
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if forgets == k.forgets {
-		k.cache.Remove(person)
-		k.cache.Add(person, ring)
-	}
+	k.remember(person, ring)
 	return ring, nil
 }
 
-// currentKey returns the key to encrypt with. It does not use the cache: the new data of a person
-// who has just returned would be lost if it were encrypted with the erased key.
+func (k *Keys) remember(person string, ring keyring) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if ring.forgets == k.forgets {
+		k.cache.Remove(person)
+		k.cache.Add(person, ring)
+	}
+}
+
+func (k *Keys) evict(person string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.forgets++
+	k.cache.Remove(person)
+}
+
+// currentKey returns the key to encrypt with. It uses the cache only during Watch: the new data of a
+// person who has just returned would be lost if it were encrypted with the erased key.
 func (k *Keys) currentKey(ctx context.Context, person string) (*key, error) {
+	if cached := k.watchedKey(person); cached != nil {
+		return cached, nil
+	}
 	for {
 		ring, err := k.read(ctx, person)
 		if err != nil || ring.key != nil {
@@ -112,7 +127,11 @@ func (k *Keys) currentKey(ctx context.Context, person string) (*key, error) {
 		}
 		// The expected version lets one of several writers create the key. The others then read it.
 		if _, err = k.stream(person).Append(ctx, client.Expected(ring.version), e); err == nil {
-			return parseKey(&e)
+			if ring.key, err = parseKey(&e); err == nil {
+				ring.version = e.Version
+				k.remember(person, ring)
+			}
+			return ring.key, err
 		}
 		if _, conflict := errors.AsType[*client.ConflictError](err); !conflict {
 			return nil, classify(err)

@@ -51,9 +51,11 @@ type Keys struct {
 	nonce  func(plain []byte) []byte
 	now    func() time.Time
 
-	mu      sync.Mutex // guards cache and forgets
+	mu      sync.Mutex // guards the fields below
 	cache   *lru.Cache[string, keyring]
-	forgets int // counts calls of Forget, so that a read that overlaps with one is not cached
+	forgets int // counts evictions, so that a read that overlaps with one is not cached
+	// Watch has evicted every key that was erased between these times.
+	watchedSince, watchedUntil time.Time
 }
 
 // NewKeys returns the keys in a topic. It sends no request; see Topic.
@@ -177,10 +179,7 @@ func (k *Keys) Forget(ctx context.Context, person string, progress func(client.E
 	}
 	stream := k.stream(person)
 	_, err = stream.Erase(ctx, client.ExpectAny, client.End)
-	k.mu.Lock()
-	k.forgets++
-	k.cache.Remove(person) // The key may be gone even after an error.
-	k.mu.Unlock()
+	k.evict(person) // The key may be gone even after an error.
 	if err == nil {
 		err = stream.AwaitErasure(ctx, progress)
 	}
