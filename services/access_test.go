@@ -153,6 +153,8 @@ var routeNeeds = map[string]string{
 	"GET /v1/orders/{id}/positions": "read order-events",
 	"GET /v1/orders/{id}/events":    "read order-commands order-events payment-events inventory-events shipping-events",
 	"GET /v1/stock":                 "read inventory-events", "GET /v1/stock/{sku}": "read inventory-events",
+	"POST /v1/stock/{sku}/adjust":  "write inventory-events",
+	"POST /v1/orders/{id}/cancel":  "write order-commands",
 	"POST /v1/stock/{sku}/receive": "write inventory-events",
 	"POST /v1/charges":             "write payment-events", "POST /v1/voids": "write payment-events", "GET /v1/ledger": "read payment-events",
 }

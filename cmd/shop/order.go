@@ -1,7 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"net/http"
@@ -28,6 +30,7 @@ type submit struct {
 	id         string
 	key        string
 	method     string
+	shipTo     string
 	wait       bool
 }
 
@@ -41,7 +44,8 @@ log, before the services have processed it. Repeating the command with the same
 --key or --id places the order only once.`,
 		Example: `  shop submit --sku BOOK --qty 2
   shop submit --sku BOOK --sku LAMP --qty 1 --qty 3 --customer ada --wait
-  shop submit --id 9827 --sku A --method declined`,
+  shop submit --id 9827 --sku A --method declined
+  shop submit --sku BOOK --customer ada --ship-to "12 Mill Lane, Cork"`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return s.run(cmd) },
 	}
@@ -52,6 +56,7 @@ log, before the services have processed it. Repeating the command with the same
 	flags.StringVar(&s.id, "id", "", "the order's `id` (default derived from customer and key)")
 	flags.StringVar(&s.key, "key", "", "idempotency `key` (default a new one)")
 	flags.StringVar(&s.method, "method", "card", "`payment method`; a name that begins with \"declined\" makes the payment fail")
+	flags.StringVar(&s.shipTo, "ship-to", "", "delivery address, as `text` or a JSON object; it is stored encrypted")
 	flags.BoolVar(&s.wait, "wait", false, "wait up to 30 s until the order is final, and show it")
 	return cmd
 }
@@ -63,7 +68,11 @@ func (s *submit) run(cmd *cobra.Command) error {
 	if len(s.quantities) > len(s.skus) {
 		return command.Usagef("%d --qty for %d --sku; give one of each per line", len(s.quantities), len(s.skus))
 	}
-	order := gateway.NewOrder{OrderID: s.id, CustomerID: s.customer, PaymentMethod: s.method}
+	shipTo, err := parseAddress(s.shipTo)
+	if err != nil {
+		return err
+	}
+	order := gateway.NewOrder{OrderID: s.id, CustomerID: s.customer, PaymentMethod: s.method, ShipTo: shipTo}
 	for i, sku := range s.skus {
 		line := gateway.NewLine{SKU: sku, Quantity: 1}
 		if i < len(s.quantities) {
@@ -76,7 +85,7 @@ func (s *submit) run(cmd *cobra.Command) error {
 	}
 	var accepted gateway.Accepted
 	var token string
-	err := s.callGateway(cmd, func(ctx context.Context, c *gateway.Client) (err error) {
+	err = s.callGateway(cmd, func(ctx context.Context, c *gateway.Client) (err error) {
 		accepted, token, err = c.Submit(ctx, order, s.key)
 		return err
 	})
@@ -84,7 +93,8 @@ func (s *submit) run(cmd *cobra.Command) error {
 		return err
 	}
 	if s.wait {
-		return s.show(cmd, accepted.OrderID, gateway.GetOptions{Token: token, Until: query.Shipped, Wait: query.MaxWait})
+		_, err = s.show(cmd, accepted.OrderID, gateway.GetOptions{Token: token, Until: query.Shipped, Wait: query.MaxWait})
+		return err
 	}
 	t := &command.Table{Header: []string{"ORDER", "STATUS"}}
 	t.Add(accepted.OrderID, accepted.Status)
@@ -95,7 +105,7 @@ func (s *submit) run(cmd *cobra.Command) error {
 const unavailableRetryInterval = 250 * time.Millisecond
 
 // show prints an order. It returns an error if the order has not reached the requested status.
-func (g *globalFlags) show(cmd *cobra.Command, id string, look gateway.GetOptions) error {
+func (g *globalFlags) show(cmd *cobra.Command, id string, look gateway.GetOptions) (query.View, error) {
 	var view query.View
 	deadline := time.Now().Add(look.Wait)
 	err := g.callGatewayWithin(cmd, look.Wait+responseTimeout, func(ctx context.Context, c *gateway.Client) (err error) {
@@ -119,7 +129,33 @@ func (g *globalFlags) show(cmd *cobra.Command, id string, look gateway.GetOption
 		err = command.WithHint(fmt.Errorf("order %s is %s after %s", id, view.Status, look.Wait),
 			"continue to wait with 'shop get %s --until %s --wait %s'; 'shop status' says what is slow", id, look.Until, query.MaxWait)
 	}
-	return err
+	return view, err
+}
+
+// parseAddress returns the JSON object for the value of --ship-to.
+func parseAddress(text string) (json.RawMessage, error) {
+	switch text = strings.TrimSpace(text); {
+	case text != "" && text[0] != '{':
+		return json.Marshal(map[string]string{"address": text})
+	case text != "" && !json.Valid([]byte(text)):
+		return nil, command.Usagef("--ship-to starts with { but is not JSON; check its quotes, or give plain text")
+	}
+	return json.RawMessage(text), nil
+}
+
+func formatAddress(v query.View) string {
+	var fields map[string]string
+	switch {
+	case v.HasAddress && v.ShipTo == nil:
+		return "(hidden: needs Read on topic " + event.OrderKeys + ")"
+	case string(v.ShipTo) == gateway.AddressForgotten:
+		return "(forgotten)"
+	case string(v.ShipTo) == gateway.AddressUnavailable:
+		return "(unavailable: the gateway cannot read the address or its key)"
+	case json.Unmarshal(v.ShipTo, &fields) == nil && len(fields) == 1 && fields["address"] != "":
+		return fields["address"]
+	}
+	return string(v.ShipTo)
 }
 
 func orderTable(v query.View) *command.Table {
@@ -139,6 +175,7 @@ func orderTable(v query.View) *command.Table {
 	row("status", v.Status)
 	row("reason", v.Reason)
 	row("customer", v.CustomerID)
+	row("ship to", formatAddress(v))
 	for _, line := range v.Lines {
 		row("line", strings.TrimSpace(fmt.Sprintf("%d × %s  %s", line.Quantity, line.SKU, money(line.UnitPrice))))
 	}
@@ -169,6 +206,7 @@ func newGet(g *globalFlags) *cobra.Command {
 	var at string
 	var version int64
 	var until string
+	var outside bool
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "get ORDER",
@@ -179,7 +217,7 @@ func newGet(g *globalFlags) *cobra.Command {
   shop get 9827 --version 1`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			look := gateway.GetOptions{Until: until, Wait: wait, Version: version}
+			look := gateway.GetOptions{Until: until, Wait: wait, Version: version, Outside: outside}
 			if at != "" {
 				var err error
 				if look.At, err = command.ParseTime(at, time.Now()); err != nil {
@@ -192,13 +230,15 @@ func newGet(g *globalFlags) *cobra.Command {
 			if wait < 0 || wait > query.MaxWait {
 				return command.Usagef("--wait is %s; use at most %s", wait, query.MaxWait)
 			}
-			return g.show(cmd, args[0], look)
+			_, err := g.show(cmd, args[0], look)
+			return err
 		},
 	}
 	flags := cmd.Flags()
 	flags.StringVar(&at, "at", "", "show the order as of this `time`: "+command.TimeHelp)
 	flags.Int64Var(&version, "version", 0, "show the order as it was after its first `n` events in order-events")
 	flags.StringVar(&until, "until", "", "wait until the order reaches this `status` or a final one")
+	flags.BoolVar(&outside, "outside", false, "if a Kafka client's order took the id of a submitted one, show the Kafka client's")
 	flags.DurationVar(&wait, "wait", 2*time.Second, "how long to wait for --until, at most 30s")
 	return cmd
 }
@@ -225,7 +265,7 @@ are read directly from their streams in the log.`,
 			if warning != "" {
 				fmt.Fprintf(g.Err, "shop: %s; check 'shop status' and try again\n", command.OneLine(warning))
 			}
-			t := &command.Table{Header: []string{"TIME", "TOPIC", "VERSION", "EVENT", "CAUSED BY"}}
+			t := &command.Table{Header: []string{"TIME", "TOPIC", "VERSION", "EVENT", "CAUSED BY", "REASON"}}
 			types := map[string]string{}
 			for _, e := range events {
 				types[e.ID] = e.Type
@@ -233,7 +273,9 @@ are read directly from their streams in the log.`,
 				if e.Causation == e.ID {
 					cause = ""
 				}
-				t.Add(e.Time.Local().Format("15:04:05.000"), e.Topic, e.Sequence, e.Type, cause)
+				var why struct{ Reason, Code string }
+				_ = json.Unmarshal(e.Data, &why) // A foreign record may hold anything.
+				t.Add(e.Time.Local().Format("15:04:05.000"), e.Topic, e.Sequence, e.Type, cause, cmp.Or(why.Reason, why.Code))
 			}
 			return g.print(events, t)
 		},

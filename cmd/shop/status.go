@@ -35,6 +35,9 @@ func newStatus(g *globalFlags) *cobra.Command {
 			}
 			log := &command.Table{}
 			log.Add("log", status.Log)
+			for _, cause := range status.Causes {
+				log.Add(status.Status, cause)
+			}
 			return g.print(status, t, log)
 		},
 	}

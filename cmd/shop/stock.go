@@ -10,19 +10,19 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/inventory"
 	"github.com/stela-db/stela/services/query"
 )
 
 func newStock(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "stock",
-		Short: "Receive goods and show the stock",
+		Short: "Receive goods, and correct and show the stock",
 		Args:  cobra.NoArgs,
 		RunE:  func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
-	cmd.AddCommand(newStockReceive(g), newStockShow(g))
+	cmd.AddCommand(newStockReceive(g), newStockAdjust(g), newStockShow(g))
 	return cmd
 }
 
@@ -43,7 +43,7 @@ func newStockReceive(g *globalFlags) *cobra.Command {
 			if reference == "" {
 				reference = uuid.NewString()
 			}
-			var received inventory.Received
+			var received api.Received
 			err = g.callGateway(cmd, func(ctx context.Context, c *gateway.Client) (err error) {
 				received, err = c.Receive(ctx, args[0], parts, reference)
 				return err
@@ -57,6 +57,43 @@ func newStockReceive(g *globalFlags) *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&reference, "ref", "", "`reference` of the delivery (default a new one)")
+	return cmd
+}
+
+func newStockAdjust(g *globalFlags) *cobra.Command {
+	var reference string
+	var correction api.AdjustRequest
+	cmd := &cobra.Command{
+		Use:   "adjust ARTICLE --by PIECES --reason TEXT",
+		Short: "Correct the available stock of an article",
+		Long: `Add pieces to the available stock, or remove some with a negative number. The
+stock cannot fall below zero. A repeated --ref is counted only once.`,
+		Example: `  shop stock adjust BOOK --by -3 --reason "water damage"
+  shop stock adjust LAMP --by 2 --reason recount --ref count-17`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if correction.Delta == 0 || correction.Reason == "" {
+				return command.Usagef("a correction needs a number other than 0 and a reason; give both, as in --by -3 --reason damaged")
+			}
+			if reference == "" {
+				reference = uuid.NewString()
+			}
+			var adjusted api.Adjusted
+			err := g.callGateway(cmd, func(ctx context.Context, c *gateway.Client) (err error) {
+				adjusted, err = c.Adjust(ctx, args[0], correction, reference)
+				return err
+			})
+			if err != nil {
+				return err
+			}
+			t := &command.Table{Header: []string{"ARTICLE", "CHANGE", "REASON", "WAREHOUSE", "REFERENCE", "REPEATED"}}
+			t.Add(adjusted.SKU, adjusted.Delta, adjusted.Reason, adjusted.Warehouse, adjusted.Reference, map[bool]string{true: "yes", false: "no"}[adjusted.Duplicate])
+			return g.print(adjusted, t)
+		},
+	}
+	cmd.Flags().Int64Var(&correction.Delta, "by", 0, "`pieces` to add, or to remove if negative")
+	cmd.Flags().StringVar(&correction.Reason, "reason", "", "`text` that says why")
+	cmd.Flags().StringVar(&reference, "ref", "", "`reference` of the correction (default a new one)")
 	return cmd
 }
 

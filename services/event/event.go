@@ -50,9 +50,9 @@ type OrderSubmitted struct {
 	CustomerID    string          `json:"customerId"`
 	Lines         []RequestedLine `json:"lines"`
 	Currency      string          `json:"currency"`
-	ShipTo        json.RawMessage `json:"shipTo,omitempty"` // personal, and not encrypted: see services/DESIGN.md
+	ShipTo        json.RawMessage `json:"shipTo,omitempty"` // personal; see IsEncrypted
 	PaymentMethod string          `json:"paymentMethod,omitempty"`
-	RequestHash   string          `json:"requestHash"`           // SHA-256 of the request, to distinguish a retry from another order
+	RequestHash   string          `json:"requestHash"`           // SHA-256 of the request with ShipTo as it is stored
 	MinorDigits   *int            `json:"minorDigits,omitempty"` // of the amounts; see CurrencyDigits
 }
 
@@ -81,6 +81,15 @@ type OrderRejected struct {
 	OrderID string `json:"orderId"`
 	Code    string `json:"code"`
 	Detail  string `json:"detail,omitempty"`
+}
+
+// CodeIDTaken rejects a submission whose id another order has taken. The rejection follows that
+// order's order.placed in their common stream, and does not affect that order.
+const CodeIDTaken = "id_taken"
+
+// IDTaken returns the rejection with CodeIDTaken.
+func IDTaken(order string) OrderRejected {
+	return OrderRejected{OrderID: order, Code: CodeIDTaken, Detail: "an order from outside took this id first; submit the order again with another id"}
 }
 
 // OrderCancelRequested says that the customer wants to cancel. Whether that is still possible is decided in the

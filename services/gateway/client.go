@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/inventory"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
@@ -36,6 +36,15 @@ func (c *Client) Submit(ctx context.Context, order NewOrder, key string) (accept
 	return accepted, response.Headers["Consistency-Token"], err
 }
 
+// Cancel asks for an order to be cancelled, once. The order's final status says whether the request
+// came in time. The reason may be empty.
+func (c *Client) Cancel(ctx context.Context, id, reason string) (result Cancellation, token string, err error) {
+	response, err := c.web.Do(ctx, web.Call{
+		Method: http.MethodPost, Path: "/v1/orders/" + url.PathEscape(id) + "/cancel", Body: CancelRequest{Reason: reason}, Into: &result,
+	})
+	return result, response.Headers["Consistency-Token"], err
+}
+
 // GetOptions select the state of an order to return. The zero value is the current one.
 type GetOptions struct {
 	Token   string        // at least as fresh as this token
@@ -43,6 +52,7 @@ type GetOptions struct {
 	Wait    time.Duration // how long to wait for Token and Until; at most query.MaxWait
 	At      time.Time     // the state at this time
 	Version int64         // the state at this version, from 1; 0: the current one
+	Outside bool          // the order from outside, if it took the id of a submission
 }
 
 // Order returns an order.
@@ -50,6 +60,9 @@ func (c *Client) Order(ctx context.Context, id string, look GetOptions) (query.V
 	values := url.Values{}
 	if look.Wait > 0 {
 		values.Set("wait", fmt.Sprint(int((look.Wait+time.Second-1)/time.Second)))
+	}
+	if look.Outside {
+		values.Set("outside", "true")
 	}
 	if look.Until != "" {
 		values.Set("until", look.Until)
@@ -80,13 +93,23 @@ func (c *Client) History(ctx context.Context, id string) (list []HistoryEvent, w
 }
 
 // Receive records received goods, once per reference.
-func (c *Client) Receive(ctx context.Context, sku string, quantity int64, reference string) (inventory.Received, error) {
-	var received inventory.Received
+func (c *Client) Receive(ctx context.Context, sku string, quantity int64, reference string) (api.Received, error) {
+	var received api.Received
 	_, err := c.web.Do(ctx, web.Call{
 		Method: http.MethodPost, Path: "/v1/stock/" + url.PathEscape(sku) + "/receive",
-		Headers: map[string]string{"Idempotency-Key": reference}, Body: inventory.ReceiveRequest{Quantity: quantity}, Into: &received,
+		Headers: map[string]string{"Idempotency-Key": reference}, Body: api.ReceiveRequest{Quantity: quantity}, Into: &received,
 	})
 	return received, err
+}
+
+// Adjust corrects the available stock of an article, once per reference.
+func (c *Client) Adjust(ctx context.Context, sku string, correction api.AdjustRequest, reference string) (api.Adjusted, error) {
+	var adjusted api.Adjusted
+	_, err := c.web.Do(ctx, web.Call{
+		Method: http.MethodPost, Path: "/v1/stock/" + url.PathEscape(sku) + "/adjust",
+		Headers: map[string]string{"Idempotency-Key": reference}, Body: correction, Into: &adjusted,
+	})
+	return adjusted, err
 }
 
 // Stock returns the stock of all articles.

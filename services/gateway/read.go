@@ -23,9 +23,18 @@ import (
 // get responds with the current state of an order from the read model, or its state at a time or version of its stream
 // in order-events.
 func (g *Gateway) get(r *web.Request) error {
+	outside, err := parseOutside(r)
+	if err != nil {
+		return err
+	}
 	at, version := r.Query("at"), r.Query("version")
 	if at == "" && version == "" {
-		return g.proxy(r, event.Query, r.Path())
+		var view query.View
+		if _, err := g.proxy(r, event.Query, &view); err != nil {
+			return err
+		}
+		g.addAddress(r, &view)
+		return r.JSON(http.StatusOK, view)
 	}
 	until, last, err := parseTimeTravel(at, version)
 	if err != nil {
@@ -59,9 +68,43 @@ func (g *Gateway) get(r *web.Request) error {
 	if !found {
 		return web.NewProblem(http.StatusNotFound, "there was no order %q at that point", id)
 	}
+	if d.Contested() {
+		d = d.Select(outside)
+	}
 	view := d.View(id, until)
+	g.addAddress(r, &view)
 	view.Degraded = false // only a current order can be slow
 	return r.JSON(http.StatusOK, view)
+}
+
+// parseOutside reports whether the caller means the order from outside; see query.Document.Select.
+func parseOutside(r *web.Request) (bool, error) {
+	text := r.Query("outside")
+	if text != "" && text != "true" && text != "false" {
+		return false, web.NewProblem(http.StatusBadRequest, "outside=%.40s: expected true or false", text)
+	}
+	return text == "true", nil
+}
+
+func fold(events []event.StoredEvent) *query.Document {
+	var d query.Document
+	for _, e := range events {
+		if e.Data != nil {
+			d.Apply(e)
+		}
+	}
+	return &d
+}
+
+// selectEvents keeps the events of one order, if two orders have the same id.
+func selectEvents(events []event.StoredEvent, outside bool) []event.StoredEvent {
+	if !fold(events).Contested() {
+		return events
+	}
+	return slices.DeleteFunc(events, func(e event.StoredEvent) bool {
+		_, rejection := e.Data.(event.OrderRejected)
+		return outside == (rejection || e.Topic == event.OrderCommands)
+	})
 }
 
 func parseTimeTravel(at, version string) (until time.Time, last int64, err error) {
@@ -101,6 +144,10 @@ const missingText = "events of the warehouse are missing: the read model is not 
 
 // history responds with all events of an order in all topics, causes before effects.
 func (g *Gateway) history(r *web.Request) error {
+	outside, err := parseOutside(r)
+	if err != nil {
+		return err
+	}
 	id := r.Name("id")
 	events, missing, err := g.events(r.Context(), id)
 	if err != nil {
@@ -113,13 +160,13 @@ func (g *Gateway) history(r *web.Request) error {
 		r.SetHeader("Warning", `199 stela "`+missingText+`"`)
 	}
 	list := make([]HistoryEvent, 0, len(events))
-	for _, e := range events {
+	for _, e := range selectEvents(events, outside) {
 		h := HistoryEvent{
 			SpecVersion: "1.0", ID: e.ID, Type: e.Type, Source: e.Source, Subject: e.Stream, Time: e.Time, Topic: e.Topic,
 			Correlation: e.Correlation, Causation: e.Causation, Sequence: strconv.FormatInt(e.Version, 10),
 		}
 		if json.Valid(e.Value) {
-			h.Data = e.Value
+			h.Data = g.revealIn(r, e.Value)
 		}
 		list = append(list, h)
 	}
@@ -131,23 +178,28 @@ func (g *Gateway) history(r *web.Request) error {
 func (g *Gateway) events(ctx context.Context, id string) (events []event.StoredEvent, missing, err error) {
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
+	if events, err = g.ownEvents(ctx, id); err != nil {
+		return nil, nil, err
+	}
+	// The warehouse's stream is read last, so that it includes the causes of the events above.
+	warehouse, missing := g.warehouseEvents(ctx, id)
+	return sortCausally(append(events, warehouse...)), missing, nil
+}
+
+// ownEvents reads the streams that have an order's id as their key.
+func (g *Gateway) ownEvents(ctx context.Context, id string) ([]event.StoredEvent, error) {
 	topics := []string{event.OrderCommands, event.OrderEvents, event.PaymentEvents, event.ShippingEvents}
-	parts, errs := make([][]event.StoredEvent, len(topics)+1), make([]error, len(topics)+1)
+	parts, errs := make([][]event.StoredEvent, len(topics)), make([]error, len(topics))
 	var wait sync.WaitGroup
 	for i, topic := range topics {
 		wait.Go(func() { parts[i], errs[i] = g.readStream(ctx, topic, id) })
 	}
 	wait.Wait()
-	// The warehouse's stream is read last, so that it includes the causes of the events above.
-	parts[len(topics)], errs[len(topics)] = g.warehouseEvents(ctx, id)
-	missing = errs[len(topics)]
-	if err := errors.Join(errs[:len(topics)]...); err != nil {
-		if ctx.Err() != nil {
-			return nil, nil, web.NewProblem(http.StatusServiceUnavailable, "the log is not responding").WithRetryAfter(1)
-		}
-		return nil, nil, err
+	err := errors.Join(errs...)
+	if err != nil && ctx.Err() != nil {
+		err = web.NewProblem(http.StatusServiceUnavailable, "the log is not responding").WithRetryAfter(1)
 	}
-	return sortCausally(slices.Concat(parts...)), missing, nil
+	return slices.Concat(parts...), err
 }
 
 // readStream reads all events of a stream.
@@ -192,7 +244,7 @@ func (g *Gateway) warehouseEvents(ctx context.Context, id string) ([]event.Store
 	}
 	var positions []query.Position
 	path := "/v1/orders/" + url.PathEscape(id) + "/positions?cut=" + url.QueryEscape(end.String())
-	_, err = g.clients[event.Query].Do(ctx, web.Call{Path: path, Into: &positions})
+	_, err = g.services[event.Query].do(ctx, web.Call{Path: path, Into: &positions})
 	if err != nil {
 		return nil, err
 	}

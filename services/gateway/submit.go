@@ -3,10 +3,7 @@ package gateway
 import (
 	"bytes"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -16,9 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
@@ -82,6 +77,7 @@ func (g *Gateway) submit(r *web.Request) error {
 	r.SetHeader("Consistency-Token", token)
 	if wait > 0 {
 		if view, reached := g.awaitStatus(r, submitted.OrderID, token, wait, until); reached {
+			g.addAddress(r, &view)
 			return r.JSON(http.StatusCreated, view)
 		}
 	}
@@ -151,87 +147,8 @@ func (g *Gateway) parseOrder(r *web.Request) (event.OrderSubmitted, string, erro
 	if submitted.OrderID == "" {
 		submitted.OrderID = event.OrderID(body.CustomerID, key)
 	}
-	canonical, err := json.Marshal(submitted)
-	if err != nil {
-		return none, "", fmt.Errorf("encode order: %w", err)
-	}
-	sum := sha256.Sum256(canonical)
-	submitted.RequestHash = hex.EncodeToString(sum[:])
 	submitted.MinorDigits = event.CurrencyDigits(submitted.Currency) // not part of the request
 	return submitted, key, nil
-}
-
-// appendOrder appends the order to the log once and returns the token of its position.
-func (g *Gateway) appendOrder(r *web.Request, submitted event.OrderSubmitted, key string) (string, error) {
-	cause := submitted.OrderID + " " + key + " " + submitted.RequestHash
-	id := event.ID(event.Gateway, cause, 0)
-	wire, err := framework.Encode(&event.StoredEvent{
-		ID: id, Type: submitted.EventType(), Source: event.Source(event.Gateway), Stream: submitted.OrderID, Time: g.config.Now().UTC(),
-		Correlation: id, Causation: id, TraceParent: traceParent(r.Header("traceparent")), Data: submitted,
-	})
-	if err != nil {
-		return "", err
-	}
-	ctx, cancel := context.WithTimeout(r.Context(), appendTimeout)
-	defer cancel()
-	stream := g.config.Client.Stream(event.OrderCommands, submitted.OrderID)
-	var appended client.AppendResult
-	if err = g.checkExistingOrder(ctx, submitted, key); err == nil {
-		appended, err = stream.Append(ctx, client.ExpectNone, wire)
-	}
-	if _, ok := errors.AsType[*client.ConflictError](err); ok {
-		if wire.ID, err = matchIdempotentOrder(ctx, stream, submitted); err == nil {
-			appended, err = stream.Append(ctx, client.ExpectNone, wire) // a duplicate: returns its position
-		}
-	}
-	if err != nil && (ctx.Err() != nil || client.IsUnknownTopic(err)) {
-		return "", web.NewProblem(http.StatusServiceUnavailable, "the log is not responding; send the same request again, it is accepted once").WithRetryAfter(1)
-	}
-	return query.FormatToken(query.Token{Topic: event.OrderCommands, Partition: appended.Partition, Offset: appended.FirstOffset}), err
-}
-
-// checkExistingOrder rejects an order whose id was placed with other content. This also covers orders from outside,
-// which are not in order-commands. An id that was derived from customer and key is unique and is not checked.
-func (g *Gateway) checkExistingOrder(ctx context.Context, submitted event.OrderSubmitted, key string) error {
-	if submitted.OrderID == event.OrderID(submitted.CustomerID, key) {
-		return nil
-	}
-	events, _, err := g.config.Client.Stream(event.OrderEvents, submitted.OrderID).Read(ctx, client.ReadRequest{})
-	if errors.Is(err, client.ErrStreamNotFound) {
-		return nil
-	}
-	if err != nil {
-		return err
-	}
-	if slices.ContainsFunc(events, isErasure) {
-		return query.ErasedProblem(submitted.OrderID)
-	}
-	for _, e := range decode(event.OrderEvents, submitted.OrderID, events) {
-		if placed, ok := e.Data.(event.OrderPlaced); ok && (!placed.Matches(submitted) || string(placed.ShipTo) != string(submitted.ShipTo)) {
-			return conflictProblem(submitted.OrderID)
-		}
-	}
-	return nil
-}
-
-func conflictProblem(order string) error {
-	return web.NewProblem(http.StatusUnprocessableEntity, "order %s already exists with other content", order)
-}
-
-// matchIdempotentOrder compares a request with the one that created the order, and returns the id of its event.
-func matchIdempotentOrder(ctx context.Context, stream *client.Stream, submitted event.OrderSubmitted) (string, error) {
-	events, _, err := stream.Read(ctx, client.ReadRequest{Limit: 1})
-	if err != nil {
-		return "", err
-	}
-	if slices.ContainsFunc(events, isErasure) {
-		return "", query.ErasedProblem(submitted.OrderID)
-	}
-	var first event.OrderSubmitted
-	if len(events) == 0 || json.Unmarshal(events[0].Data, &first) != nil || first.RequestHash != submitted.RequestHash {
-		return "", conflictProblem(submitted.OrderID)
-	}
-	return events[0].ID, nil
 }
 
 // parsePrefer parses Prefer: wait=N (RFC 7240) and the status to wait for.
@@ -266,7 +183,7 @@ func (g *Gateway) awaitStatus(r *web.Request, id, token string, wait time.Durati
 		until = query.Shipped // or any final state
 	}
 	var view query.View
-	_, err := g.clients[event.Query].Do(ctx, web.Call{
+	_, err := g.services[event.Query].do(ctx, web.Call{
 		Path:    fmt.Sprintf("/v1/orders/%s?wait=%d&until=%s", url.PathEscape(id), int(math.Ceil(wait.Seconds())), until),
 		Headers: map[string]string{"Consistency-Token": token}, Into: &view,
 	})

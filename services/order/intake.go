@@ -53,6 +53,9 @@ func placeForeign(d *framework.Decider, o Order, in event.StoredEvent) error {
 	if o.Placed || o.Rejected {
 		total, exact := event.ToMinor(o.Content.TotalMinor, o.Content.Currency, o.Content.MinorDigits)
 		if o.Placed && exact && total == foreign.totalMinor && o.Content.Currency == foreign.currency {
+			if o.Content.CustomerID != foreign.customer {
+				return framework.Refuse(fmt.Sprintf("order %s already exists for another customer", foreign.id))
+			}
 			return nil
 		}
 		return framework.Refuse(fmt.Sprintf("order %s already exists with another total", foreign.id))

@@ -37,6 +37,10 @@ type Order struct {
 	StockConfirmed  bool `json:"stockConfirmed,omitempty"`
 	StockRejected   bool `json:"stockRejected,omitempty"`
 	Shipped         bool `json:"shipped,omitempty"`
+
+	// TookID says that a submission lost its id to this order. Commands with the id mean that
+	// submission, so they must not cancel this order.
+	TookID bool `json:"tookId,omitempty"`
 }
 
 // New returns the service for a price list.
@@ -54,7 +58,10 @@ func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Or
 		e.ShipTo = nil
 		o.Placed, o.Content = true, e
 	})
-	framework.Event(c, "order.rejected", func(o *Order, _ event.OrderRejected) { o.Rejected = true })
+	framework.Event(c, "order.rejected", func(o *Order, e event.OrderRejected) {
+		o.TookID = e.Code == event.CodeIDTaken
+		o.Rejected = !o.TookID
+	})
 	framework.Event(c, "order.cancel_requested", func(o *Order, _ event.OrderCancelRequested) { o.CancelRequested = true })
 	framework.Event(c, "order.cancel_refused", func(o *Order, _ event.OrderCancelRefused) { o.CancelRefused = true })
 	framework.Event(c, "order.cancelled", func(o *Order, _ event.OrderCancelled) { o.Cancelled = true })
@@ -67,7 +74,7 @@ func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Or
 
 	framework.On(c, event.OrderCommands, "order.submitted", event.OrderOf, catalogue.place)
 	framework.On(c, event.OrderCommands, "order.cancel", event.OrderOf, func(d *framework.Decider, o Order, e event.OrderCancel) error {
-		return once(d, o.CancelRequested || o.Rejected, event.OrderCancelRequested{OrderID: e.OrderID, Reason: e.Reason})
+		return once(d, o.CancelRequested || o.Rejected || o.TookID, event.OrderCancelRequested{OrderID: e.OrderID, Reason: e.Reason})
 	})
 	framework.Timeout(c, "unpaid", paymentTimeout, Order.awaitsPayment, func(d *framework.Decider, _ Order) error {
 		return d.Append(event.OrderCancelRequested{OrderID: d.Stream(), Reason: ReasonUnpaid})
@@ -83,7 +90,7 @@ func (c Catalogue) place(d *framework.Decider, o Order, e event.OrderSubmitted) 
 	case !event.IsOrderID(e.OrderID):
 		return framework.Refuse(fmt.Sprintf("order id %q: expected 1 to 64 letters, digits, dots, dashes and underscores", e.OrderID))
 	case o.Placed && !o.Content.Matches(e):
-		return framework.Refuse(fmt.Sprintf("order %s already exists with other content", e.OrderID))
+		return once(d, o.TookID, event.IDTaken(e.OrderID))
 	}
 	return once(d, o.Placed || o.Rejected, Price(c, e))
 }

@@ -198,9 +198,10 @@ func TestIntake(t *testing.T) {
 }
 
 func TestIntakeOfAnOrderThatIsThere(t *testing.T) {
-	start(t).Given("1", event.OrderPlaced{TotalMinor: 500, Currency: "EUR"}).
+	start(t).Given("1", event.OrderPlaced{CustomerID: "foreign", TotalMinor: 500, Currency: "EUR"}).
 		WhenEvent(event.OrderEvents, "", "", []byte(`{"orderId":"1","total":5}`)).Then().
-		WhenEvent(event.OrderEvents, "", "", []byte(`{"orderId":"1","total":5.01}`)).ThenRefused("order 1 already exists with another total")
+		WhenEvent(event.OrderEvents, "", "", []byte(`{"orderId":"1","total":5.01}`)).ThenRefused("order 1 already exists with another total").
+		WhenEvent(event.OrderEvents, "", "", []byte(`{"orderId":"1","total":5,"customerId":"bob"}`)).ThenRefused("order 1 already exists for another customer")
 }
 
 func TestIntakeElsewhere(t *testing.T) {
@@ -253,7 +254,7 @@ func TestSubmittedUnderATakenID(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			start(t).Given("1", placed).WhenEvent(event.OrderCommands, "1", "order.submitted", requested(change)).
-				ThenRefused("order 1 already exists with other content")
+				Then(event.IDTaken("1"))
 		})
 	}
 }

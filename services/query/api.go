@@ -90,6 +90,7 @@ func (a *api) get(r *web.Request) error {
 	err = a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
 		fresh = token.Offset < 0 || tx.Folded().Offset(token.Topic, token.Partition) > token.Offset
 		d, found = documents.Get(tx, id)
+		d = d.Select(r.Query("outside") == "true")
 		waits := until != "" && (!found || d.Status() != until && !IsFinal(d.Status()))
 		erased = framework.IsErased(tx, event.OrderEvents, id)
 		return erased || fresh && !waits, tx.Err()
@@ -175,8 +176,8 @@ func (a *api) list(r *web.Request) error {
 		}
 		last := ""
 		for key := range rows {
-			at, id := key[len(key)-2], key[len(key)-1]
-			d, _ := documents.Get(tx, id)
+			at, entry := key[len(key)-2], key[len(key)-1]
+			id, d := listed(tx, entry)
 			if customer != "" && status != "" && d.Status() != status {
 				continue
 			}
@@ -185,7 +186,7 @@ func (a *api) list(r *web.Request) error {
 				return nil
 			}
 			page.Orders = append(page.Orders, d.View(id, a.now()))
-			last = at + "." + id
+			last = at + "." + entry
 		}
 		return nil
 	})

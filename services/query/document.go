@@ -51,6 +51,7 @@ type Command struct {
 	Lines      []event.RequestedLine `json:"lines"`
 	Currency   string                `json:"currency"`
 	At         time.Time             `json:"at"`
+	HasAddress bool                  `json:"hasAddress,omitempty"`
 }
 
 // Order is folded from order-events.
@@ -67,6 +68,9 @@ type Order struct {
 	Version    int64        `json:"version"`
 	First      time.Time    `json:"first"`
 	Last       time.Time    `json:"last"`
+
+	TookID       bool   `json:"tookId,omitempty"` // see event.CodeIDTaken
+	CancelReason string `json:"cancelReason,omitempty"`
 }
 
 // Payment is folded from payment-events.
@@ -107,7 +111,7 @@ func (d *Document) Apply(e event.StoredEvent) {
 	switch e.Topic {
 	case event.OrderCommands:
 		if s, ok := e.Data.(event.OrderSubmitted); ok && d.Command == nil {
-			d.Command = &Command{CustomerID: s.CustomerID, Lines: s.Lines, Currency: s.Currency, At: e.Time}
+			d.Command = &Command{CustomerID: s.CustomerID, Lines: s.Lines, Currency: s.Currency, At: e.Time, HasAddress: len(s.ShipTo) > 0}
 		}
 	case event.OrderEvents:
 		d.applyOrder(e)
@@ -132,7 +136,11 @@ func (d *Document) applyOrder(e event.StoredEvent) {
 		o.CustomerID, o.Lines, o.TotalMinor, o.Currency = data.CustomerID, data.Lines, data.TotalMinor, data.Currency
 		o.Digits = data.MinorDigits
 	case event.OrderRejected:
-		o.Rejected, o.Code, o.Detail = true, data.Code, data.Detail
+		if o.TookID = data.Code == event.CodeIDTaken; !o.TookID {
+			o.Rejected, o.Code, o.Detail = true, data.Code, data.Detail
+		}
+	case event.OrderCancelRequested:
+		o.CancelReason = data.Reason
 	}
 }
 

@@ -27,7 +27,7 @@ func erase(tx *state.Tx, topic, stream string) {
 // removePart removes one topic's part of a document, and the document with its last part.
 func removePart(tx *state.Tx, topic, id string) {
 	d, _ := documents.Get(tx, id)
-	before := listingOf(&d)
+	before := listingsOf(&d)
 	switch topic {
 	case event.OrderCommands:
 		d.Command = nil
@@ -40,7 +40,7 @@ func removePart(tx *state.Tx, topic, id string) {
 	case event.ShippingEvents:
 		d.Shipment = nil
 	}
-	relist(tx, id, before, listingOf(&d))
+	relistBoth(tx, id, before, listingsOf(&d))
 	if d == (Document{}) {
 		documents.Delete(tx, id)
 		return

@@ -47,7 +47,7 @@ func Definition() framework.Definition {
 		topics = append(topics, topic.Name)
 	}
 	return framework.Definition{
-		Name: event.Query, Folds: topics, Fold: Fold, Erase: erase,
+		Name: event.Query, Folds: topics, Fold: Fold, Erase: erase, StateVersion: 1,
 		// In these topics an event changes only the rows of the order that is its stream.
 		Partitioned: []string{event.OrderCommands, event.OrderEvents, event.PaymentEvents, event.ShippingEvents},
 	}
@@ -64,9 +64,9 @@ func Fold(tx *state.Tx, e event.StoredEvent) error {
 		return nil
 	}
 	documents.Update(tx, func(d *Document, _ bool) {
-		before := listingOf(d)
+		before := listingsOf(d)
 		d.Apply(e)
-		relist(tx, id, before, listingOf(d))
+		relistBoth(tx, id, before, listingsOf(d))
 	}, id)
 	if e.Topic == event.InventoryEvents {
 		timeline.Put(tx, Position{Topic: e.Topic, Stream: e.Stream, Version: e.Version}, id, e.Topic, e.Stream, ascending(e.Version))

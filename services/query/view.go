@@ -1,6 +1,7 @@
 package query
 
 import (
+	"encoding/json"
 	"time"
 
 	"github.com/stela-db/stela/services/event"
@@ -43,6 +44,10 @@ type View struct {
 	Payment    *ViewPayment  `json:"payment,omitempty"`
 	Stock      *ViewStock    `json:"stock,omitempty"`
 	Shipment   *ViewShipment `json:"shipment,omitempty"`
+
+	HasAddress bool `json:"hasAddress,omitempty"`
+	// ShipTo is added by the gateway, to a single order and for a caller who may decrypt it.
+	ShipTo json.RawMessage `json:"shipTo,omitempty"`
 }
 
 // ViewPayment is a payment in the API.
@@ -80,7 +85,7 @@ func (d *Document) View(id string, now time.Time) View {
 	}
 	currency := ""
 	if d.Command != nil {
-		currency = d.Command.Currency
+		currency, v.HasAddress = d.Command.Currency, d.Command.HasAddress
 		for _, line := range d.Command.Lines {
 			v.Lines = append(v.Lines, ViewLine{SKU: line.SKU, Quantity: line.Quantity})
 		}
@@ -120,6 +125,11 @@ func (d *Document) reason() string {
 		return d.Order.Code + ": " + d.Order.Detail
 	case d.Payment != nil && d.Payment.Declined:
 		return "payment declined: " + d.Payment.Code
+	case d.Order != nil && d.Order.CancelReason != "":
+		if d.Status() == Shipped {
+			return "cancellation came too late: " + d.Order.CancelReason
+		}
+		return "cancellation requested: " + d.Order.CancelReason
 	case d.Shipment != nil:
 		return d.Shipment.Reason
 	}

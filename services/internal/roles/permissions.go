@@ -23,5 +23,7 @@ var Permissions = map[string]gatekeeper.Permission{
 	"GET /v1/orders/{id}/events": gatekeeper.OnTopics("read", // whole events, of all these
 		event.OrderCommands, event.OrderEvents, event.PaymentEvents, event.InventoryEvents, event.ShippingEvents),
 	"GET /v1/orders/{id}/positions": gatekeeper.OnTopics("read", event.OrderEvents),
+	"POST /v1/orders/{id}/cancel":   gatekeeper.OnTopics("write", event.OrderCommands),
+	"POST /v1/stock/{sku}/adjust":   gatekeeper.OnTopics("write", event.InventoryEvents),
 	"POST /v1/stock/{sku}/receive":  gatekeeper.OnTopics("write", event.InventoryEvents),
 }

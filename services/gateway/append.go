@@ -1,0 +1,126 @@
+package gateway
+
+import (
+	"context"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"slices"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/web"
+)
+
+// appendOrder appends the order to the log once and returns the token of its position.
+func (g *Gateway) appendOrder(r *web.Request, submitted event.OrderSubmitted, key string) (string, error) {
+	ctx, cancel := context.WithTimeout(r.Context(), appendTimeout)
+	defer cancel()
+	err := g.checkExistingOrder(ctx, submitted, key)
+	if err != nil {
+		return "", appendProblem(ctx, err)
+	}
+	stored := submitted
+	if stored.ShipTo, err = g.encrypt(ctx, submitted.ShipTo, submitted.CustomerID); err != nil {
+		return "", err
+	}
+	if stored.RequestHash, err = requestHash(submitted, stored.ShipTo); err != nil {
+		return "", err
+	}
+	wire, err := g.encode(r, stored.OrderID, event.ID(event.Gateway, stored.OrderID+" "+key+" "+stored.RequestHash, 0), stored)
+	if err != nil {
+		return "", err
+	}
+	stream := g.config.Client.Stream(event.OrderCommands, submitted.OrderID)
+	appended, err := stream.Append(ctx, client.ExpectNone, wire)
+	if _, ok := errors.AsType[*client.ConflictError](err); ok {
+		if wire.ID, err = g.matchIdempotentOrder(ctx, stream, submitted); err == nil {
+			appended, err = stream.Append(ctx, client.ExpectNone, wire) // a duplicate: returns its position
+		}
+	}
+	return tokenOf(appended), appendProblem(ctx, err)
+}
+
+// requestHash hashes a request with its address as the log stores it. A hash of the plaintext would
+// confirm a guessed address after the customer was forgotten. Gateways of all releases compare this
+// hash, so the encoding must not change.
+func requestHash(request event.OrderSubmitted, storedAddress json.RawMessage) (string, error) {
+	request.ShipTo, request.MinorDigits = storedAddress, nil
+	canonical, err := json.Marshal(request)
+	sum := sha256.Sum256(canonical)
+	return hex.EncodeToString(sum[:]), err
+}
+
+// encode returns a command for order-commands. It is its own cause.
+func (g *Gateway) encode(r *web.Request, order, id string, command event.Event) (client.Event, error) {
+	return framework.Encode(&event.StoredEvent{
+		ID: id, Type: command.EventType(), Source: event.Source(event.Gateway), Stream: order, Time: g.config.Now().UTC(),
+		Correlation: id, Causation: id, TraceParent: traceParent(r.Header("traceparent")), Data: command,
+	})
+}
+
+func tokenOf(appended client.AppendResult) string {
+	return query.FormatToken(query.Token{Topic: event.OrderCommands, Partition: appended.Partition, Offset: appended.FirstOffset})
+}
+
+// appendProblem asks the client to retry if err says that the log is unavailable.
+func appendProblem(ctx context.Context, err error) error {
+	if err != nil && (ctx.Err() != nil || client.IsUnknownTopic(err)) {
+		return web.NewProblem(http.StatusServiceUnavailable, "the log is not responding; send the same request again, it is accepted once").WithRetryAfter(1)
+	}
+	return err
+}
+
+// checkExistingOrder rejects an order whose id was placed with other content. This also covers orders from outside,
+// which are not in order-commands. An id that was derived from customer and key is unique and is not checked.
+func (g *Gateway) checkExistingOrder(ctx context.Context, submitted event.OrderSubmitted, key string) error {
+	if submitted.OrderID == event.OrderID(submitted.CustomerID, key) {
+		return nil
+	}
+	events, _, err := g.config.Client.Stream(event.OrderEvents, submitted.OrderID).Read(ctx, client.ReadRequest{})
+	if errors.Is(err, client.ErrStreamNotFound) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(events, isErasure) {
+		return query.ErasedProblem(submitted.OrderID)
+	}
+	for _, e := range decode(event.OrderEvents, submitted.OrderID, events) {
+		if placed, ok := e.Data.(event.OrderPlaced); ok {
+			if !placed.Matches(submitted) {
+				return conflictProblem(submitted.OrderID)
+			}
+			return g.checkAddress(ctx, placed.ShipTo, submitted)
+		}
+	}
+	return nil
+}
+
+func conflictProblem(order string) error {
+	return web.NewProblem(http.StatusUnprocessableEntity, "order %s already exists with other content", order)
+}
+
+// matchIdempotentOrder compares a request with the one that created the order, and returns the id of its event.
+func (g *Gateway) matchIdempotentOrder(ctx context.Context, stream *client.Stream, submitted event.OrderSubmitted) (string, error) {
+	events, _, err := stream.Read(ctx, client.ReadRequest{Limit: 1})
+	if err != nil {
+		return "", err
+	}
+	if slices.ContainsFunc(events, isErasure) {
+		return "", query.ErasedProblem(submitted.OrderID)
+	}
+	var first event.OrderSubmitted
+	if len(events) == 0 || json.Unmarshal(events[0].Data, &first) != nil {
+		return "", conflictProblem(submitted.OrderID)
+	}
+	if hash, err := requestHash(submitted, first.ShipTo); err != nil || hash != first.RequestHash {
+		return "", conflictProblem(submitted.OrderID)
+	}
+	return events[0].ID, g.checkAddress(ctx, first.ShipTo, submitted)
+}

@@ -1,0 +1,102 @@
+package gateway
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"net/http"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/web"
+)
+
+const (
+	maxReasonBytes = 256
+	defaultReason  = "customer_request"
+)
+
+// CancelRequest is the optional body of a cancellation.
+type CancelRequest struct {
+	Reason string `json:"reason,omitempty"`
+}
+
+// A Cancellation is the response to a request to cancel an order.
+type Cancellation struct {
+	OrderID   string `json:"orderId"`
+	Status    string `json:"status"`    // of the order when the request arrived
+	Duplicate bool   `json:"duplicate"` // the order was already cancelled, or that was already requested
+}
+
+// cancel appends order.cancel, once per order. It reads only the log, so it works while the services
+// are down. Shipping decides later whether the request has come in time.
+func (g *Gateway) cancel(r *web.Request) error {
+	var body CancelRequest
+	if len(r.Body()) > 0 {
+		if err := r.DecodeJSON(&body); err != nil {
+			return err
+		}
+	}
+	if len(body.Reason) > maxReasonBytes {
+		return web.NewProblem(http.StatusBadRequest, "reason: %d bytes, at most %d", len(body.Reason), maxReasonBytes)
+	}
+	request := event.OrderCancel{OrderID: r.Name("id"), Reason: cmp.Or(body.Reason, defaultReason)}
+	if !event.IsOrderID(request.OrderID) {
+		return web.NewProblem(http.StatusNotFound, "no such order: %.80q", request.OrderID)
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), appendTimeout)
+	defer cancel()
+	for {
+		err := g.tryCancel(ctx, r, request)
+		if _, conflict := errors.AsType[*client.ConflictError](err); !conflict || ctx.Err() != nil {
+			return appendProblem(ctx, err)
+		}
+	}
+}
+
+func (g *Gateway) tryCancel(ctx context.Context, r *web.Request, request event.OrderCancel) error {
+	id := request.OrderID
+	events, err := g.ownEvents(ctx, id)
+	if err != nil {
+		return err
+	}
+	d := fold(events)
+	if d.Contested() {
+		*d = d.Select(false)
+	}
+	if d.Command == nil && d.Order == nil {
+		return web.NewProblem(http.StatusNotFound, "no such order: %q", id)
+	}
+	view := d.View(id, g.config.Now())
+	response := Cancellation{OrderID: id, Status: view.Status}
+	switch view.Status {
+	case query.Shipped:
+		return web.NewProblem(http.StatusConflict, "order %s has already shipped and cannot be cancelled", id)
+	case query.Rejected, query.Declined:
+		return web.NewProblem(http.StatusConflict, "order %s is %s (%s), so there is nothing to cancel", id, view.Status, view.Reason)
+	case query.Cancelling, query.Cancelled, query.Refunded:
+		response.Duplicate = true
+		return r.JSON(http.StatusOK, response)
+	}
+	wire, err := g.encode(r, id, event.StepID(event.Gateway, "cancel", id), request)
+	if err != nil {
+		return err
+	}
+	expected := client.ExpectNone
+	for _, e := range events {
+		if _, response.Duplicate = e.Data.(event.OrderCancel); response.Duplicate {
+			wire.ID = e.ID // The log then responds with the position of that event.
+			break
+		}
+		if e.Topic == event.OrderCommands {
+			expected = client.Expected(e.Version)
+		}
+	}
+	appended, err := g.config.Client.Stream(event.OrderCommands, id).Append(ctx, expected, wire)
+	if err != nil {
+		return err
+	}
+	r.SetHeader("Consistency-Token", tokenOf(appended))
+	return r.JSON(http.StatusAccepted, response)
+}
