@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/base64"
 	"fmt"
 	"maps"
 	"os"
@@ -55,6 +56,17 @@ func (d *disk) EndOffsets(_ context.Context, topics ...string) (client.Offsets, 
 		}
 	}
 	return offsets, nil
+}
+
+// TopicIDs implements framework.TopicIDsSource, in the format of client.Client.TopicIDs.
+func (d *disk) TopicIDs(_ context.Context, topics ...string) (map[string]string, error) {
+	ids := map[string]string{}
+	for _, topic := range topics {
+		if id, exists := d.reader.TopicID(topic); exists {
+			ids[topic] = base64.StdEncoding.EncodeToString(id[:])
+		}
+	}
+	return ids, nil
 }
 
 // Replay implements framework.Source: one partition after another.

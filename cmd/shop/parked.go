@@ -129,8 +129,8 @@ func newParkedDrop(g *globalFlags) *cobra.Command {
 		Short: "Skip parked events permanently",
 		Long: `Skip parked events permanently, and process the events queued behind them. To
 drop an event that is only queued, select it with --offset. Dropped events stay
-in the log. The service must be running. Repeat the command for each other
-instance of the service, and after deleting its directory.`,
+in the log. The service must be running. The drop is recorded in the log, so it
+applies to all instances of the service and to rebuilds.`,
 		Example: `  shop parked drop order --key 9827
   shop parked drop order --topic order-events --partition 3 --offset 17
   shop parked drop payment --all`,

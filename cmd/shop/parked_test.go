@@ -1,6 +1,8 @@
 package main
 
 import (
+	"maps"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -64,5 +66,13 @@ func TestProcessParked(t *testing.T) {
 	s.runJSON(&parked, "parked", "list", "order")
 	if len(parked) != 1 || len(parked[0].Records) != 2 || parked[0].Records[0].Key != "future-2" {
 		t.Errorf("parked in the directory: %+v", parked)
+	}
+
+	// The drops are in the log, so they outlive the databases.
+	before := s.digests()
+	s.check(os.RemoveAll(s.data()))
+	s.runJSON(new([]rebuildResult), "rebuild", "--all", "--from-disk", s.cluster.Directory(1))
+	if after := s.digests(); !maps.Equal(before, after) {
+		t.Errorf("digests %v, after a rebuild without databases %v", before, after)
 	}
 }

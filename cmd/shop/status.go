@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -25,13 +26,13 @@ func newStatus(g *globalFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := &command.Table{Header: []string{"SERVICE", "STATE", "LAG", "SECONDS", "CALLS", "REJECTED", "PARKED", "FOREIGN", "DETAIL"}}
+			t := &command.Table{Header: []string{"SERVICE", "STATE", "LAG", "SECONDS", "REJECTED", "PARKED", "FOREIGN", "CALLS", "PARTITIONS", "DETAIL"}}
 			for _, s := range status.Services {
 				lag := fmt.Sprint(s.LagEvents)
 				if s.LagEvents < 0 {
 					lag = "?"
 				}
-				t.Add(s.Service, s.State, lag, fmt.Sprintf("%.1f", s.LagSeconds), s.PendingCalls, s.Aside, s.Parked, s.Foreign, s.Detail)
+				t.Add(s.Service, s.State, lag, fmt.Sprintf("%.1f", s.LagSeconds), s.Aside, s.Parked, s.Foreign, s.PendingCalls, cmp.Or(s.Partitions, "-"), s.Detail)
 			}
 			log := &command.Table{}
 			log.Add("log", status.Log)

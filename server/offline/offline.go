@@ -160,6 +160,15 @@ func (r *Reader) Topics() []string {
 	return names
 }
 
+// TopicID returns the id of a topic, and whether the topic exists.
+func (r *Reader) TopicID(topic string) (id record.TopicID, exists bool) {
+	found := r.broker.View().TopicByName(topic)
+	if found == nil {
+		return id, false
+	}
+	return found.ID, true
+}
+
 // Bounds returns, for each partition of a topic, the first stored offset and the
 // high watermark as far as the directory knows it.
 func (r *Reader) Bounds(topic string) (start, end []record.Offset, err error) {

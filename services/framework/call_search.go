@@ -40,13 +40,20 @@ func (w *worker) findCalls() error {
 	return tx.Err()
 }
 
-// isToCall reports whether this instance has to make a stream's call.
+// isToCall reports whether this instance has to make a stream's call, and notes if another has.
 func (w *worker) isToCall(stream string, pending bool) bool {
-	return pending && w.session.core.mayCall(stream)
+	pending = pending && w.session.core.mayCall(stream)
+	if pending && !w.session.term.Load().owns(stream) {
+		w.others[stream] = true
+		return false
+	}
+	delete(w.others, stream)
+	return pending
 }
 
 func (w *worker) scan(tx *state.Tx, now time.Time) {
 	started, found := time.Now(), map[string]bool{}
+	clear(w.others)
 	for after, more := "", true; more; {
 		page := w.effect.Pending(tx, after, effectPage)
 		for i := range page {

@@ -50,6 +50,9 @@ type Definition struct {
 	// Partitioned are those of the folded topics in which events of different streams never touch
 	// the same row. Their partitions are folded in parallel.
 	Partitioned []string
+	// CheckpointTopic is the compacted topic in which the instances share their checkpoints and
+	// dropped events. No other service may use it. Default: Name + "-checkpoints".
+	CheckpointTopic string
 
 	sources   sources // the topics of On and Project, which need no Decoders
 	trusted   map[string]*trustedTopic

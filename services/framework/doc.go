@@ -36,6 +36,9 @@
 // Truncating a stream changes no state. Erasing events ends their stream: see Definition.Erase and
 // [RefusalErased]. Markers and erased events in input topics are skipped.
 //
+// The instances of a service divide the partitions of its topic, and with them inputs, calls and
+// timers. They share checkpoints and dropped events through Definition.CheckpointTopic.
+//
 // Core is the same without goroutines, network and clock, for tests and simulations.
 //
 // # Entities and read models

@@ -34,6 +34,9 @@ type worker struct {
 	rescan   atomic.Bool // any stream may have changed
 	retryDue atomic.Bool // time has passed or a retry has ended, so another one may be possible
 	nextScan time.Time   // used by run's goroutine only
+
+	others      map[string]bool // streams with a call of another instance; used by run's goroutine only
+	othersCalls atomic.Bool     // others is not empty
 }
 
 func newWorker(s *session, effect Effect) *worker {
@@ -41,7 +44,7 @@ func newWorker(s *session, effect Effect) *worker {
 	return &worker{
 		session: s, effect: effect, slots: make(chan struct{}, effect.Concurrency),
 		breaker: circuitBreaker{failures: effect.Failures, cooldown: effect.Cooldown},
-		limiter: newRateLimiter(effect.Rate, effect.Concurrency, s.now), backlog: newBacklog(), wake: make(wakeup, 1),
+		limiter: newRateLimiter(effect.Rate, effect.Concurrency, s.now), backlog: newBacklog(), others: map[string]bool{}, wake: make(wakeup, 1),
 	}
 }
 
@@ -60,6 +63,7 @@ func (w *worker) run(ctx context.Context) {
 			return
 		}
 		w.startCalls(ctx)
+		w.othersCalls.Store(len(w.others) > 0)
 		select {
 		case <-ctx.Done():
 			return

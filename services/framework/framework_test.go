@@ -41,7 +41,7 @@ func TestTracker(t *testing.T) {
 	at := func(offset int64) time.Time { return time.Unix(offset, 0) }
 	want := func(offsets string, oldest int64) {
 		t.Helper()
-		got, _ := tr.checkpoint()
+		got := tr.checkpoints()
 		if got.String() != offsets {
 			t.Errorf("offsets %s, want %s", got, offsets)
 		}
@@ -62,9 +62,6 @@ func TestTracker(t *testing.T) {
 	want("t:10", 0)
 	tr.start("t", 2, 3, at(3))
 	want("t:10,0,3", 3)
-	if _, moved := tr.checkpoint(); moved {
-		t.Error("no input was processed since the last checkpoint")
-	}
 }
 
 func TestCircuit(t *testing.T) {

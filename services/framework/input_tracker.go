@@ -2,7 +2,6 @@ package framework
 
 import (
 	"cmp"
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -15,7 +14,6 @@ import (
 type tracker struct {
 	mu         sync.Mutex // guards all below
 	partitions map[partitionKey]*openInputs
-	changed    bool // since the last call of checkpoint
 }
 
 type partitionKey struct {
@@ -45,13 +43,6 @@ func newTracker(from client.Offsets) *tracker {
 	return t
 }
 
-// reset drops the checkpoints of a topic that has no input in progress.
-func (t *tracker) reset(topic string) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	maps.DeleteFunc(t.partitions, func(key partitionKey, _ *openInputs) bool { return key.topic == topic })
-}
-
 // start registers an input. Inputs of a partition start in order.
 func (t *tracker) start(topic string, partition int32, offset int64, at time.Time) {
 	t.mu.Lock()
@@ -78,19 +69,9 @@ func (t *tracker) end(topic string, partition int32, offset int64) {
 	for len(p.queue) > 0 && p.queue[0].done {
 		p.queue = p.queue[1:]
 	}
-	t.changed = true
 }
 
-// checkpoint returns the checkpoints, and whether they may have changed since the last call.
-func (t *tracker) checkpoint() (client.Offsets, bool) {
-	t.mu.Lock()
-	changed := t.changed
-	t.changed = false
-	t.mu.Unlock()
-	return t.checkpoints(), changed
-}
-
-// checkpoints returns the checkpoints without resetting changed.
+// checkpoints returns the offsets below which all inputs are processed.
 func (t *tracker) checkpoints() client.Offsets {
 	t.mu.Lock()
 	defer t.mu.Unlock()

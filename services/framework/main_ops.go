@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -53,8 +54,8 @@ func (c *commandLine) status(_ context.Context, _ *Client, s Status) error {
 		lag = "?"
 	}
 	w := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "SERVICE\tSTATE\tLAG\tSECONDS\tREJECTED\tPARKED\tDETAIL")
-	fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\t%d\t%d\t%s\n", s.Service, s.State, lag, s.LagSeconds, s.Aside, s.Parked, s.Detail)
+	fmt.Fprintln(w, "SERVICE\tSTATE\tLAG\tSECONDS\tREJECTED\tPARKED\tCALLS\tPARTITIONS\tDETAIL")
+	fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\t%d\t%d\t%d\t%s\t%s\n", s.Service, s.State, lag, s.LagSeconds, s.Aside, s.Parked, s.PendingCalls, cmp.Or(s.Partitions, "-"), s.Detail)
 	return w.Flush()
 }
 

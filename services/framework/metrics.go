@@ -19,6 +19,7 @@ func (s *Service) serveMetrics(r *web.Request) error {
 	m.Add("gauge", "shop_pending_calls", "External calls that have no outcome yet.", status.PendingCalls)
 	m.Add("gauge", "shop_pending_call_seconds", "Age of the oldest pending call.", status.PendingSeconds)
 	m.Add("gauge", "shop_queued_call_seconds", "Longest current wait of a call for its first attempt.", status.QueuedSeconds)
+	m.Add("gauge", "shop_owned_partitions", "Partitions of the own topic that this instance works on.", status.OwnedPartitions)
 	m.Add("gauge", "shop_aside_records", "Rejected records.", status.Aside)
 	m.Add("gauge", "shop_parked_events", "Parked events and the events queued behind them.", status.Parked)
 	m.Add("gauge", "shop_foreign_events", "Records skipped because their source is not the writer of their topic.", status.Foreign)

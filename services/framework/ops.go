@@ -66,6 +66,10 @@ type Status struct {
 	// QueuedSeconds is how long the oldest call has waited for its first attempt. It measures
 	// overload, because a single call that keeps failing does not raise it.
 	QueuedSeconds float64 `json:"queuedSeconds"`
+	// Partitions lists the partitions of the service's topic that this instance works on, as in
+	// "0,3". It is "none" for a standby and "" for a read model. OwnedPartitions is their number.
+	Partitions      string `json:"partitions,omitempty"`
+	OwnedPartitions int    `json:"ownedPartitions"`
 }
 
 func (s *Service) serveStatus(r *web.Request) error {
@@ -107,9 +111,14 @@ func (s *Service) Status(ctx context.Context) Status {
 			status.Detail = fmt.Sprintf("calls of %s fail and are retried", w.effect.Name)
 		}
 	}
+	if warning := current.warning.Load(); warning != nil && status.Detail == "" {
+		status.Detail = *warning
+	}
+	t := current.term.Load()
+	status.Partitions, status.OwnedPartitions = t.describe(), len(t.owned)
 	folded, _ := current.folded.current()
 	status.LagSeconds = max(status.PendingSeconds, current.monitor.lag(s.config.Now(), folded).Seconds())
-	if oldest := current.inputs.oldest(); !oldest.IsZero() {
+	if oldest := t.inputs.oldest(); !oldest.IsZero() {
 		status.LagSeconds = max(status.LagSeconds, s.config.Now().Sub(oldest).Seconds())
 	}
 	lag, err := current.lag(ctx)
@@ -129,7 +138,7 @@ func (s *session) lag(ctx context.Context) (lag int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 	folded, _ := s.folded.current()
-	processed := s.inputs.checkpoints()
+	processed := s.term.Load().inputs.checkpoints()
 	for _, side := range []struct {
 		topics []string
 		at     client.Offsets

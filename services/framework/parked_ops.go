@@ -172,8 +172,8 @@ func (s *Service) serveParked(r *web.Request) error {
 }
 
 func (s *Service) replayParked(r *web.Request) error {
-	return s.changeParked(r, func(core *Core) (int, error) {
-		_, err := core.Replay(nil)
+	return s.changeParked(r, func(current *session) (int, error) {
+		_, err := current.core.Replay(nil)
 		return 0, err
 	})
 }
@@ -186,12 +186,12 @@ func (s *Service) dropParked(r *web.Request) error {
 	if choice.isEmpty() != choice.All {
 		return web.NewProblem(http.StatusBadRequest, "name a key, a topic or an offset, or set all")
 	}
-	return s.changeParked(r, func(core *Core) (int, error) { return core.Drop(choice.Matches) })
+	return s.changeParked(r, func(current *session) (int, error) { return current.drop(current.queues.ctx, choice.Matches) })
 }
 
 // changeParked changes the parked records and then decides on released inputs. It repeats this while change reports
 // progress, since that may release more.
-func (s *Service) changeParked(r *web.Request, change func(*Core) (int, error)) error {
+func (s *Service) changeParked(r *web.Request, change func(*session) (int, error)) error {
 	current, err := s.awaitSession(r.Context())
 	if err != nil {
 		return unavailableProblem(err)
@@ -201,7 +201,7 @@ func (s *Service) changeParked(r *web.Request, change func(*Core) (int, error)) 
 	finished := make(chan error, 1)
 	if !current.background.start(func() {
 		for {
-			changed, err := change(current.core)
+			changed, err := change(current)
 			dropped.Add(int64(changed))
 			if err == nil {
 				current.touchAll()

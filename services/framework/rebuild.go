@@ -37,7 +37,8 @@ type RebuildRequest struct {
 	Source Source
 	// To is where to stop; nil: at the end of the topics.
 	To client.Offsets
-	// Dropped are the events that the live state has skipped.
+	// Dropped are the events that the live state has skipped. Without To, those that the log has as
+	// dropped are skipped too.
 	Dropped []state.RecordPosition
 	// Progress, if set, is called during the rebuild.
 	Progress func(client.Progress)
@@ -70,7 +71,11 @@ func Rebuild(ctx context.Context, request RebuildRequest) (*Rebuilt, error) {
 	}
 	to := request.To
 	if to == nil {
-		to = end
+		logged, err := loggedDrops(ctx, request.Source, &definition)
+		if err != nil {
+			return nil, fmt.Errorf("rebuild %s: read the dropped events: %w", definition.Name, err)
+		}
+		to, request.Dropped = end, append(logged, request.Dropped...)
 	}
 	if !end.Includes(to) {
 		return nil, fmt.Errorf("rebuild %s: %w: the state is at %s, the log ends at %s", definition.Name, ErrLogEnds, to, end)

@@ -20,7 +20,9 @@ func (s *session) awaitTopicIDs(ctx context.Context, topics []string) (map[strin
 		ids, err := s.client.TopicIDs(ctx, topics...)
 		if err == nil && !slices.ContainsFunc(topics, func(topic string) bool { return ids[topic] == "" }) {
 			for topic, id := range ids {
-				s.topicIDs.LoadOrStore(topic, id)
+				if known, _ := s.topicIDs.LoadOrStore(topic, id); known != id {
+					return nil, errTopicRecreated
+				}
 			}
 			return ids, nil
 		}
@@ -28,6 +30,13 @@ func (s *session) awaitTopicIDs(ctx context.Context, topics []string) (map[strin
 			return nil, err
 		}
 	}
+}
+
+// topicID returns the id of a topic that the session reads, "" if it is not known yet.
+func (s *session) topicID(topic string) string {
+	known, _ := s.topicIDs.Load(topic)
+	id, _ := known.(string)
+	return id
 }
 
 // bindFoldedTopics ties the state to the ids of the folded topics. It does not discard the state of
@@ -52,9 +61,6 @@ func (s *session) bindFoldedTopics(ctx context.Context) error {
 // bindInputs ties the checkpoints to the ids of the input topics, and starts over in a topic that
 // has a new id. It must run before any input is read.
 func (s *session) bindInputs(ctx context.Context) error {
-	if len(s.definition.Inputs) == 0 {
-		return nil
-	}
 	ids, err := s.awaitTopicIDs(ctx, s.definition.Inputs)
 	if err != nil {
 		return err
@@ -64,7 +70,6 @@ func (s *session) bindInputs(ctx context.Context) error {
 		if known := tx.InputTopicID(topic); known != "" && known != id {
 			s.logger.Warn("input topic was deleted and created again; reading it from its start", "service", s.definition.Name, "topic", topic)
 			tx.ResetInput(topic)
-			s.inputs.reset(topic)
 		}
 		tx.SetInputTopicID(topic, id)
 	}
@@ -76,7 +81,15 @@ func (s *session) hasRecreatedTopic(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, monitorTimeout)
 	defer cancel()
 	// The monitor reports a log that does not respond.
-	ids, _ := s.client.TopicIDs(ctx, slices.Concat(s.definition.foldedTopics(), s.definition.Inputs)...)
+	shared := s.definition.checkpointTopic()
+	topics := slices.Concat(s.definition.foldedTopics(), s.definition.Inputs)
+	if s.topicID(shared) != "" {
+		topics = append(topics, shared)
+	}
+	ids, err := s.client.TopicIDs(ctx, topics...)
+	if err == nil && len(ids) > 0 && ids[shared] != s.topicID(shared) {
+		return true // The next session creates the topic again if it is gone.
+	}
 	for topic, id := range ids {
 		if known, found := s.topicIDs.Load(topic); found && known != id {
 			return true

@@ -120,7 +120,7 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) sessions(ctx context.Context) error {
 	for {
 		err := s.runSession(ctx)
-		if err != nil && otherErrors(err, errTopicRecreated) == nil {
+		if err != nil && otherErrors(otherErrors(err, errTopicRecreated), errRefold) == nil {
 			continue
 		}
 		if !errors.Is(err, errStateReplaced) {
@@ -153,6 +153,9 @@ func (s *Service) runSession(outer context.Context) error {
 		return errors.Join(err, database.Close())
 	}
 	current := s.newSession(core)
+	if current.identity, err = state.Identity(config); err != nil {
+		return errors.Join(err, database.Close())
+	}
 	s.replace(current)
 	if err = EnsureTopics(ctx, s.config.Client, s.config.Topics, s.config.Logger); err == nil {
 		err = current.run(ctx)
@@ -173,8 +176,9 @@ func (s *Service) newSession(core *Core) *session {
 		definition: &s.definition, client: s.config.Client, core: core,
 		logger: s.config.Logger, now: s.config.Now, counts: &s.counts, alarm: alarm{wake: make(wakeup, 1)},
 		initialCommands: s.config.First, monitor: logMonitor{lastResponse: s.config.Now()},
-		folded: newPosition(tx.Folded()), inputs: newTracker(tx.Inputs()), slots: make(chan struct{}, maxOpenInputs),
+		folded: newPosition(tx.Folded()), shared: newCheckpointLog(), slots: make(chan struct{}, maxOpenInputs),
 	}
+	current.term.Store(&term{inputs: newTracker(tx.Inputs())})
 	for _, effect := range s.definition.Effects {
 		current.workers = append(current.workers, newWorker(current, effect))
 	}

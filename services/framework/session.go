@@ -9,8 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 )
@@ -45,7 +43,6 @@ type session struct {
 
 	folded  *foldPosition
 	monitor logMonitor
-	inputs  *tracker
 	queues  *streamQueues
 	workers []*worker
 	alarm   alarm
@@ -54,6 +51,13 @@ type session struct {
 	slots      chan struct{} // one per open input
 	ready      atomic.Bool   // the own topic was folded up to its end at the start; written by run
 	target     atomic.Int64  // number of events below that end; written by run
+
+	identity     string // of the instance's directory
+	term         atomic.Pointer[term]
+	shared       *checkpointLog
+	parkedInputs parkedPositions
+	othersTimers atomic.Bool            // a timer of another instance is due
+	warning      atomic.Pointer[string] // why the instances cannot share their work
 
 	topicIDs sync.Map // the id that each topic had when the session began to read it
 
@@ -104,11 +108,14 @@ func (s *session) run(outer context.Context) error {
 	s.fail(s.work(ctx))
 	s.queues.close()
 	s.background.close()
+	if s.shared.producer != nil {
+		s.shared.producer.Close()
+	}
 	cause := context.Cause(ctx) // the first error, or the end of outer
 	if outer.Err() != nil && errors.Is(cause, context.Cause(outer)) {
 		cause = nil
 	}
-	return errors.Join(cause, s.flushCheckpoints())
+	return errors.Join(cause, s.sync())
 }
 
 func (s *session) work(ctx context.Context) error {
@@ -126,6 +133,12 @@ func (s *session) work(ctx context.Context) error {
 		return err
 	}
 	s.target.Store(end.Events())
+	if err := s.openCheckpoints(ctx); err != nil {
+		return err
+	}
+	if err := s.exchangeDrops(ctx); err != nil {
+		return err
+	}
 	if err := s.recoverCauses(ctx); err != nil {
 		return err
 	}
@@ -141,73 +154,22 @@ func (s *session) work(ctx context.Context) error {
 	wait.Go(func() { s.runFold(ctx, reader) })
 	wait.Go(func() { s.runSync(ctx) })
 	wait.Go(func() { s.watchLog(ctx) })
+	if s.shared.producer != nil {
+		wait.Go(func() {
+			if err := s.followCheckpoints(ctx); ctx.Err() == nil {
+				s.fail(err)
+			}
+		})
+	}
 	if err := s.folded.awaitOffsets(ctx, end); err != nil {
 		return err
 	}
-	for _, in := range s.initialCommands {
-		result, err := s.submit(ctx, s.definition.Stream(in), in)
-		if result.Refusal != "" {
-			s.logger.Warn("start command rejected", "service", s.definition.Name, "type", in.Type, "reason", result.Refusal)
-		}
-		if errors.Is(err, ErrParked) || errors.Is(err, errUndecidable) || errors.Is(err, errRejected) { // the next start submits it again
-			s.logger.Warn("start command skipped", "service", s.definition.Name, "type", in.Type, "error", err)
-			continue
-		}
-		if err != nil {
-			return err
-		}
+	if err := s.submitInitial(ctx); err != nil {
+		return err
 	}
 	s.ready.Store(true)
-	s.background.start(func() { s.releaseParked(ctx) })
 	s.logger.Info("caught up", "service", s.definition.Name, "events", end.Events())
 	return s.runDecisions(ctx)
-}
-
-// runDecisions reads the inputs, if there are any, and makes the calls, until ctx ends.
-func (s *session) runDecisions(ctx context.Context) error {
-	var wait sync.WaitGroup
-	for _, w := range s.workers {
-		wait.Go(func() { w.run(ctx) })
-	}
-	// Timers wait for the checkpoints, so those of a deleted topic must be gone first.
-	err := s.bindInputs(ctx)
-	if err == nil {
-		if s.definition.hasTimers {
-			wait.Go(func() { s.runTimers(ctx) })
-		}
-		err = s.readInputs(ctx, s.inputs.checkpoints())
-	}
-	s.fail(err) // ends the workers and their appends
-	wait.Wait()
-	return err
-}
-
-func (s *session) readInputs(ctx context.Context, inputs client.Offsets) error {
-	if len(s.definition.Inputs) == 0 {
-		<-ctx.Done()
-		return context.Cause(ctx)
-	}
-	end, err := s.awaitEndOffsets(ctx, s.definition.Inputs, inputs)
-	if err != nil {
-		return err
-	}
-	from := atCheckpoints(end, inputs)
-	if err := s.skipExpired(ctx, from); err != nil {
-		return err
-	}
-	reader, err := s.reader(from)
-	if err != nil {
-		return err
-	}
-	defer reader.Close()
-	return s.poll(ctx, reader, inputPoll, func(records []client.Record) error {
-		for i := range records {
-			if err := s.enqueueInput(ctx, &records[i]); err != nil {
-				return err
-			}
-		}
-		return nil
-	})
 }
 
 // awaitEndOffsets returns the end offsets of topics. It retries while the log is unavailable, and returns an error if
@@ -283,157 +245,5 @@ func (s *session) poll(ctx context.Context, reader *client.Reader, limit int, vi
 		if err := visit(records); err != nil {
 			return err
 		}
-	}
-}
-
-// runFold folds new records until ctx ends. An error ends the session.
-func (s *session) runFold(ctx context.Context, reader *client.Reader) {
-	err := s.poll(ctx, reader, maxFoldRecords, func(records []client.Record) error {
-		if err := s.core.Fold(records); err != nil {
-			return err
-		}
-		s.touch(records)
-		s.folded.advance(records)
-		s.counts.folded.Add(int64(len(records)))
-		if s.unsynced.Add(int64(len(records))) >= syncRecords {
-			return s.sync()
-		}
-		return nil
-	})
-	if err != nil && ctx.Err() == nil {
-		s.fail(err)
-	}
-}
-
-// touch tells the workers and the timers which streams a fold has changed.
-func (s *session) touch(records []client.Record) {
-	if !s.ready.Load() { // Both start with a full scan.
-		return
-	}
-	if s.definition.hasTimers {
-		s.touchTimers(records)
-	}
-	if len(s.workers) == 0 {
-		return
-	}
-	streams := make([]string, len(records))
-	for i := range records {
-		streams[i] = string(records[i].Key)
-	}
-	for _, w := range s.workers {
-		w.backlog.touch(streams...)
-		w.wake.raise()
-	}
-}
-
-// touchAll wakes everything that waits for the state, after a change that may concern any stream.
-func (s *session) touchAll() {
-	s.folded.advance(nil)
-	s.alarm.advance(time.Time{})
-	for _, w := range s.workers {
-		w.rescan.Store(true)
-		w.wake.raise()
-	}
-}
-
-func (s *session) sync() error {
-	s.unsynced.Store(0)
-	return s.core.Database().Sync()
-}
-
-// runSync saves the checkpoints of the inputs and syncs the database every syncPeriod if something changed, until ctx
-// ends.
-func (s *session) runSync(ctx context.Context) {
-	ticker := time.NewTicker(syncPeriod)
-	defer ticker.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
-		offsets, moved := s.inputs.checkpoint()
-		if !moved && s.unsynced.Load() == 0 {
-			continue
-		}
-		var err error
-		if moved {
-			err = s.core.SaveCheckpoint(offsets, nil)
-		}
-		if err == nil {
-			err = s.sync()
-		}
-		if err != nil {
-			s.fail(err)
-			return
-		}
-	}
-}
-
-// flushCheckpoints saves the last checkpoints and syncs the database.
-func (s *session) flushCheckpoints() error {
-	offsets, _ := s.inputs.checkpoint()
-	return errors.Join(s.core.SaveCheckpoint(offsets, nil), s.core.Database().Sync())
-}
-
-// enqueueInput queues one input record for its stream. It blocks while too many inputs are in progress.
-func (s *session) enqueueInput(ctx context.Context, r *client.Record) error {
-	in, err := s.core.decode(r)
-	s.inputs.start(r.Topic, r.Partition, r.Offset, r.Time)
-	reason := parkReason(&in, err)
-	if err := s.core.countForeignInput(r, in); err != nil {
-		return err
-	}
-	parked, err := s.core.parkInput(s.definition.inputStream(r), r, reason)
-	if err != nil {
-		return err
-	}
-	if parked {
-		s.logger.Log(ctx, logLevel(reason), "input parked", "topic", r.Topic, "partition", r.Partition, "offset", r.Offset, "key", string(r.Key), "reason", reason)
-		s.inputs.end(r.Topic, r.Partition, r.Offset)
-		return nil
-	}
-	stream := s.definition.streamFor(in)
-	if stream == "" {
-		s.inputs.end(r.Topic, r.Partition, r.Offset)
-		return nil
-	}
-	select {
-	case s.slots <- struct{}{}:
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	s.queues.enqueue(stream, task{input: Input{StoredEvent: in}, record: r, callback: func(_ Result, err error) {
-		<-s.slots
-		// An input without a decision is read again after a restart.
-		if err == nil || errors.Is(err, errRejected) {
-			s.counts.decided.Add(1)
-			s.inputs.end(in.Topic, in.Partition, in.Offset)
-		}
-	}})
-	return nil
-}
-
-// submit queues an input for its stream and waits for the result.
-func (s *session) submit(ctx context.Context, stream string, in event.StoredEvent) (Result, error) {
-	type outcome struct {
-		result Result
-		err    error
-	}
-	if in.ID == "" {
-		// Otherwise the events of all such commands would have the same id, and the log could take
-		// one for a repetition of another.
-		in.ID = uuid.NewString()
-	}
-	finished := make(chan outcome, 1)
-	s.queues.enqueue(stream, task{
-		input:    Input{StoredEvent: in},
-		callback: func(result Result, err error) { finished <- outcome{result, err} },
-	})
-	select {
-	case o := <-finished:
-		return o.result, o.err
-	case <-ctx.Done():
-		return Result{}, context.Cause(ctx)
 	}
 }

@@ -19,9 +19,11 @@ func (s *session) reader(from client.Offsets) (*client.Reader, error) {
 	return s.client.Reader(config)
 }
 
-// skipExpired moves the partitions of On's topics that were never read to their oldest retained
-// record. A checkpoint that retention has overtaken stays an error, because inputs were missed.
-func (s *session) skipExpired(ctx context.Context, from client.Offsets) error {
+// skipExpired moves the partitions of On's topics that this database has never read to their oldest
+// retained record. If retention has overtaken the database's checkpoint, that stays an error,
+// because inputs were missed. The checkpoints have reached past parked inputs, so the expiry of one
+// of those does not stop the instance that takes over.
+func (s *session) skipExpired(ctx context.Context, from, reached, local client.Offsets) error {
 	if len(s.definition.sources) == 0 {
 		return nil
 	}
@@ -38,10 +40,12 @@ func (s *session) skipExpired(ctx context.Context, from client.Offsets) error {
 	}
 	for topic, offsets := range start {
 		for i, first := range offsets {
-			if partition := int32(i); first > 0 && from.Offset(topic, partition) == 0 {
+			partition := int32(i)
+			if at := from.Offset(topic, partition); at < first && (local.Offset(topic, partition) == 0 || reached.Offset(topic, partition) >= first) {
+				if at > 0 {
+					s.logger.Warn("inputs expired before they were decided on", "service", s.definition.Name, "topic", topic, "partition", partition, "from", at, "to", first)
+				}
 				from.Set(topic, partition, first)
-				s.inputs.start(topic, partition, first-1, s.now())
-				s.inputs.end(topic, partition, first-1)
 			}
 		}
 	}

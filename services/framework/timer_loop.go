@@ -105,10 +105,16 @@ func (l *timerLoop) scan(now time.Time) (due []event.StoredEvent, wait time.Dura
 	defer tx.Discard()
 	wait = fullScanPeriod
 	retries := map[string]retryTime{}
+	t, others := l.session.term.Load(), false
+	defer func() { l.session.othersTimers.Store(others) }()
 	for in := range l.session.core.Timers(tx) {
 		if in.Time.After(now) {
 			wait = min(wait, in.Time.Sub(now))
 			break
+		}
+		if !t.owns(in.Stream) {
+			others, wait = true, min(wait, maxTimerSleep)
+			continue
 		}
 		if len(due) == timerPage {
 			// The rest was not visited, so its delays must stay.
@@ -161,7 +167,7 @@ func (s *session) awaitInputs(ctx context.Context) error {
 		return nil
 	}
 	end, err := s.awaitEndOffsets(ctx, s.definition.Inputs, nil)
-	for err == nil && !s.inputs.checkpoints().Includes(end) {
+	for err == nil && !s.term.Load().inputs.checkpoints().Includes(end) {
 		err = sleep(ctx, inputsPoll)
 	}
 	return err

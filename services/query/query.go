@@ -48,6 +48,8 @@ func Definition() framework.Definition {
 	}
 	return framework.Definition{
 		Name: event.Query, Folds: topics, Fold: Fold, Erase: erase, StateVersion: 1,
+		// The ACLs of the services' user cover order-* but not query-*.
+		CheckpointTopic: "order-query-checkpoints",
 		// In these topics an event changes only the rows of the order that is its stream.
 		Partitioned: []string{event.OrderCommands, event.OrderEvents, event.PaymentEvents, event.ShippingEvents},
 	}

@@ -1,0 +1,209 @@
+package client
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	memberHeartbeat = 400 * time.Millisecond
+	// memberRebalance is how long a rebalance waits for a member. Unlike the session timeout it has
+	// no minimum, so a rebalance is the quickest way to remove a dead member.
+	memberRebalance = 1500 * time.Millisecond
+	// memberSession is the default of group.min.session.timeout.ms.
+	memberSession    = 6 * time.Second
+	maxMemberSession = 30 * time.Minute
+	memberTimeout    = 2 * time.Second  // of a request that does not wait for other members
+	joinTimeout      = 15 * time.Second // of one that does
+	memberProtocol   = "stela-share"
+)
+
+// A Membership describes a member of a consumer group that divides a topic's partitions without
+// reading them. A member keeps its partitions until it is told others, also while it cannot reach
+// the group, so two members may have the same one. Use it to divide work that is safe to do twice.
+type Membership struct {
+	Group      string
+	Topic      string
+	Partitions int32
+	// Instance identifies the member across restarts.
+	Instance string
+	// Assign is called with the member's partitions after each rebalance. A member that finds no
+	// other one at its start gets all partitions at once. Assign must not block.
+	Assign func(partitions []int32)
+	// RollCall, if set, is called before each heartbeat. If it returns true, the member starts a
+	// rebalance, which removes dead members within 1.5 s. It starts at most one in that time.
+	RollCall func() bool
+}
+
+// PartitionOf returns the partition of a stream in a topic with the given number of partitions.
+func PartitionOf(key string, partitions int32) int32 {
+	return int32(keyPartitioner.Partition(&kgo.Record{Key: []byte(key)}, int(partitions)))
+}
+
+// keyPartitioner has no state for records with a key.
+var keyPartitioner = kgo.StickyKeyPartitioner(nil).ForTopic("")
+
+// IsDenied reports whether an ACL or a policy of the cluster has rejected a Kafka request.
+func IsDenied(err error) bool {
+	return errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed) ||
+		errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.PolicyViolation)
+}
+
+type member struct {
+	Membership
+
+	kafka      *kgo.Client
+	session    time.Duration
+	id         string
+	generation int32
+	joins      int64
+}
+
+// Share takes part in a group until ctx ends, and then leaves it and returns nil. It retries while
+// the cluster is unavailable, and returns an error if the group rejects the member.
+func (c *Client) Share(ctx context.Context, membership Membership) error {
+	name := c.config.ClientID + "-" + membership.Instance
+	k, err := c.kafka(kgo.ClientID(name))
+	if err != nil {
+		return err
+	}
+	defer k.Close()
+	m := &member{Membership: membership, kafka: k, session: memberSession}
+	defer m.leave(context.WithoutCancel(ctx))
+	if !m.findsOthers(ctx, name) {
+		m.Assign(m.share(0, 1)) // The first rebalance of a group takes seconds.
+	}
+	for ctx.Err() == nil {
+		if err = m.join(ctx); err == nil {
+			err = m.stay(ctx)
+		}
+		switch {
+		case err == nil, errors.Is(err, kerr.MemberIDRequired), errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration):
+		case errors.Is(err, kerr.UnknownMemberID):
+			m.id = ""
+		case errors.Is(err, kerr.InvalidSessionTimeout) && m.session < maxMemberSession:
+			m.session += m.session / 2
+		case IsDenied(err), errors.Is(err, kerr.InvalidSessionTimeout), errors.Is(err, kerr.InconsistentGroupProtocol),
+			errors.Is(err, kerr.GroupMaxSizeReached), errors.Is(err, kerr.InvalidGroupID):
+			return fmt.Errorf("join group %s: %w", m.Group, err)
+		default:
+			c.config.Logger.Debug("group is not responding", "group", m.Group, "error", err)
+			awaitHeartbeat(ctx)
+		}
+	}
+	return nil
+}
+
+func awaitHeartbeat(ctx context.Context) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(memberHeartbeat):
+		return true
+	}
+}
+
+// findsOthers reports whether the group is known to have a member with another client id.
+func (m *member) findsOthers(ctx context.Context, name string) bool {
+	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
+	defer cancel()
+	groups, _ := kadm.NewClient(m.kafka).DescribeGroups(ctx, m.Group) // The join reports the error.
+	return slices.ContainsFunc(groups[m.Group].Members, func(other kadm.DescribedGroupMember) bool { return other.ClientID != name })
+}
+
+// share returns the partitions of the member with the given rank.
+func (m *member) share(rank, members int) (partitions []int32) {
+	for p := int32(rank); p < m.Partitions; p += int32(members) {
+		partitions = append(partitions, p)
+	}
+	return partitions
+}
+
+func (m *member) join(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
+	defer cancel()
+	m.joins++ // A join with unchanged metadata would not start a rebalance.
+	metadata := kmsg.ConsumerMemberMetadata{Topics: []string{m.Topic}, UserData: strconv.AppendInt(nil, m.joins, 10)}
+	request := kmsg.NewPtrJoinGroupRequest()
+	request.Group, request.MemberID, request.ProtocolType = m.Group, m.id, "consumer"
+	request.SessionTimeoutMillis, request.RebalanceTimeoutMillis = int32(m.session.Milliseconds()), int32(memberRebalance.Milliseconds())
+	request.Protocols = []kmsg.JoinGroupRequestProtocol{{Name: memberProtocol, Metadata: metadata.AppendTo(nil)}}
+	joined, err := request.RequestWith(ctx, m.kafka)
+	if err != nil {
+		return err
+	}
+	m.id, m.generation = cmp.Or(joined.MemberID, m.id), joined.Generation
+	if err := kerr.ErrorForCode(joined.ErrorCode); err != nil {
+		return err
+	}
+	return m.sync(ctx, joined.Members)
+}
+
+// sync gets the member's partitions. Only the group's leader is given the members, and assigns.
+func (m *member) sync(ctx context.Context, members []kmsg.JoinGroupResponseMember) error {
+	request := kmsg.NewPtrSyncGroupRequest()
+	request.Group, request.MemberID, request.Generation = m.Group, m.id, m.generation
+	request.ProtocolType, request.Protocol = new("consumer"), new(memberProtocol)
+	// A member's id starts with its client id, so a restart does not change the order.
+	slices.SortFunc(members, func(a, b kmsg.JoinGroupResponseMember) int { return cmp.Compare(a.MemberID, b.MemberID) })
+	for rank, other := range members {
+		share := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: m.Topic, Partitions: m.share(rank, len(members))}}}
+		request.GroupAssignment = append(request.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: other.MemberID, MemberAssignment: share.AppendTo(nil)})
+	}
+	synced, err := request.RequestWith(ctx, m.kafka)
+	if err != nil {
+		return err
+	}
+	var own kmsg.ConsumerMemberAssignment
+	if err := cmp.Or(kerr.ErrorForCode(synced.ErrorCode), own.ReadFrom(synced.MemberAssignment)); err != nil {
+		return err
+	}
+	var partitions []int32
+	for _, topic := range own.Topics {
+		partitions = append(partitions, topic.Partitions...)
+	}
+	m.Assign(slices.DeleteFunc(partitions, func(p int32) bool { return p < 0 || p >= m.Partitions }))
+	return nil
+}
+
+// stay sends heartbeats until the member has to join again.
+func (m *member) stay(ctx context.Context) error {
+	for joined := time.Now(); awaitHeartbeat(ctx); {
+		if m.RollCall != nil && time.Since(joined) >= memberRebalance && m.RollCall() {
+			break
+		}
+		request := kmsg.NewPtrHeartbeatRequest()
+		request.Group, request.MemberID, request.Generation = m.Group, m.id, m.generation
+		limited, cancel := context.WithTimeout(ctx, memberTimeout)
+		response, err := request.RequestWith(limited, m.kafka)
+		cancel()
+		if err == nil {
+			err = kerr.ErrorForCode(response.ErrorCode)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (m *member) leave(ctx context.Context) {
+	if m.id == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, memberHeartbeat)
+	defer cancel()
+	request := kmsg.NewPtrLeaveGroupRequest()
+	request.Group, request.MemberID, request.Members = m.Group, m.id, []kmsg.LeaveGroupRequestMember{{MemberID: m.id}}
+	_, _ = request.RequestWith(ctx, m.kafka) // If this fails, the member is removed as a dead one.
+}

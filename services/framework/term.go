@@ -1,0 +1,138 @@
+package framework
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
+)
+
+// A term is the time in which an instance owns one set of partitions of the service's topic.
+// Ownership only saves work: decisions of two owners are told apart by their expected versions.
+type term struct {
+	partitions int32                // of the topic; 0 before the first assignment
+	owned      map[int32]checkpoint // as of the term's start
+	topicIDs   map[string]string    // nil until the checkpoints are known
+	inputs     *tracker
+}
+
+// needs reports whether this instance has to look at an input for a stream. An input whose stream
+// is unknown, "", may concern any partition.
+func (t *term) needs(stream string, p state.RecordPosition) bool {
+	if stream != "" {
+		c, owned := t.owned[client.PartitionOf(stream, t.partitions)]
+		return owned && c.needs(p)
+	}
+	for _, c := range t.owned {
+		if c.needs(p) {
+			return true
+		}
+	}
+	return false
+}
+
+func (t *term) owns(stream string) bool {
+	if len(t.owned) == 0 || len(t.owned) == int(t.partitions) {
+		return len(t.owned) > 0
+	}
+	_, owned := t.owned[client.PartitionOf(stream, t.partitions)]
+	return owned
+}
+
+// describe returns the value of Status.Partitions.
+func (t *term) describe() string {
+	if t.partitions > 0 && len(t.owned) == 0 {
+		return "none"
+	}
+	var numbers []string
+	for _, partition := range slices.Sorted(maps.Keys(t.owned)) {
+		numbers = append(numbers, strconv.Itoa(int(partition)))
+	}
+	return strings.Join(numbers, ",")
+}
+
+// runTerm decides on inputs, and lets calls and timers run, for some partitions until ctx ends.
+func (s *session) runTerm(ctx context.Context, assigned []int32, partitions int32) error {
+	// The state must have the former owner's events, or its calls would be made again.
+	if err := s.awaitCheckpoints(ctx); err != nil {
+		return err
+	}
+	if err := s.catchUp(ctx); err != nil {
+		return err
+	}
+	// Calls need no inputs, so they start even if an input topic is missing.
+	former := s.term.Load()
+	calling := &term{partitions: partitions, owned: map[int32]checkpoint{}, inputs: former.inputs}
+	for _, partition := range assigned {
+		calling.owned[partition] = checkpoint{}
+	}
+	s.term.Store(calling)
+	s.touchAll()
+	s.logger.Info("partitions assigned", "service", s.definition.Name, "partitions", assigned)
+	t, err := s.withCheckpoints(ctx, calling)
+	if err == nil {
+		err = s.followDrops(s.queues.ctx)
+	}
+	if err != nil {
+		return err
+	}
+	s.term.Store(t)
+	s.background.start(func() { s.releaseParked(s.queues.ctx) })
+	var wait sync.WaitGroup
+	defer wait.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if s.definition.hasTimers {
+		wait.Go(func() { s.runTimers(ctx) })
+	}
+	return s.readInputs(ctx, t)
+}
+
+// withCheckpoints returns a term that starts from the checkpoints in the log and in the database.
+func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, error) {
+	d := s.definition
+	if len(d.Inputs) == 0 {
+		return assigned, nil
+	}
+	if err := s.bindInputs(ctx); err != nil {
+		return nil, err
+	}
+	local, err := s.localCheckpoint()
+	if err != nil {
+		return nil, err
+	}
+	t := &term{partitions: assigned.partitions, owned: maps.Clone(assigned.owned), topicIDs: map[string]string{}}
+	for _, topic := range slices.Concat(d.Inputs, []string{d.Topic}) {
+		t.topicIDs[topic] = s.topicID(topic)
+	}
+	for partition := range t.owned {
+		t.owned[partition], _ = s.logged(t, partition)
+	}
+	end, err := s.awaitEndOffsets(ctx, d.Inputs, local)
+	if err != nil {
+		return nil, err
+	}
+	local = atCheckpoints(end, local)
+	from, reached := end, end
+	if len(t.owned) == 0 { // A standby reads only to see whether the owners keep up.
+		logged, _ := s.logged(t, 0)
+		from = combine(end, combine(local, logged.Offsets, higher), lower)
+	}
+	for partition, c := range t.owned {
+		if !end.Includes(c.Offsets) { // The log has lost inputs, and others will take their offsets.
+			c.Offsets = nil
+		}
+		// Parked inputs below the database's checkpoint are in the database.
+		c = c.advance(local, nil)
+		t.owned[partition], from = c, combine(from, c.resume(nil), lower)
+		reached = combine(reached, c.Offsets, lower)
+	}
+	err = s.skipExpired(ctx, from, reached, local)
+	t.inputs = newTracker(from)
+	return t, err
+}
