@@ -48,13 +48,15 @@
 //
 //   - [Event] says how an event changes the state of its stream, also under an old type name.
 //   - [Command] decides on a request, and appends events or returns [Refuse].
-//   - [On] decides on an event of another topic, from any writer.
-//   - [Timer] decides at a time that is a function of the state.
+//   - [On] decides on an event of another topic, from any writer. [Entity.Trust] admits only
+//     the topic's owner, and [OnForeign] decides on the other records.
+//   - [Timer] decides at a time that is a function of the state, and [Timeout] when a state has
+//     lasted too long.
 //   - [Call] makes an external call that the state asks for, and decides on the response.
 //
 // [NewReadModel] and [Project] fold other topics into rows. Package frameworktest tests both kinds
 // without a server. An entity's state is one row per stream, read and written with each event, so
-// keep it small.
+// keep it small and put what grows into [Rows]. [Main] and [App] make a service a program.
 //
 // Fields of type personal.Value are encrypted when their event is appended, and stay encrypted in
 // the state. [Decider.Open], calls and the routes of [Main] decrypt them.
