@@ -21,10 +21,10 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/internal/testcluster/testshop"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/inventory"
 	"github.com/stela-db/stela/services/query"
 )
 
@@ -255,7 +255,7 @@ func (s *shop) checkIdempotency() {
 	}
 	ref := "delivery"
 	for n := range 2 {
-		received, requested := inventory.Received{}, 0
+		received, requested := api.Received{}, 0
 		err := s.persist(func() (err error) {
 			requested++
 			received, err = s.gateway.Receive(s.t.Context(), "A", 10, ref)

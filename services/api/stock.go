@@ -1,5 +1,9 @@
 package api
 
+import (
+	"github.com/stela-db/stela/services/event"
+)
+
 // Received is the response to a receipt.
 type Received struct {
 	SKU       string `json:"sku"`
@@ -30,4 +34,17 @@ type Adjusted struct {
 	Warehouse string `json:"warehouse"`
 	Reference string `json:"reference"`
 	Duplicate bool   `json:"duplicate"` // the correction was already made
+}
+
+// A StockRow is the stock of one article in one warehouse.
+type StockRow struct {
+	event.Stock
+	Version int64 `json:"version"` // last event of the warehouse's stream
+}
+
+// A StockView is the stock of an article in the API.
+type StockView struct {
+	SKU       string `json:"sku"`
+	Warehouse string `json:"warehouse"`
+	StockRow
 }

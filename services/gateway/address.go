@@ -10,9 +10,9 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -109,7 +109,7 @@ func (g *Gateway) reveal(ctx context.Context, r *web.Request, stored json.RawMes
 }
 
 // addAddress reads an order's address from the log, since the read model holds none.
-func (g *Gateway) addAddress(r *web.Request, view *query.View) {
+func (g *Gateway) addAddress(r *web.Request, view *api.View) {
 	if !view.HasAddress {
 		return
 	}

@@ -10,9 +10,9 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -64,7 +64,7 @@ func (g *Gateway) encode(r *web.Request, order, id string, command event.Event) 
 }
 
 func tokenOf(appended client.AppendResult) string {
-	return query.FormatToken(query.Token{Topic: event.OrderCommands, Partition: appended.Partition, Offset: appended.FirstOffset})
+	return api.FormatToken(api.Token{Topic: event.OrderCommands, Partition: appended.Partition, Offset: appended.FirstOffset})
 }
 
 // appendProblem asks the client to retry if err says that the log is unavailable.
@@ -89,7 +89,7 @@ func (g *Gateway) checkExistingOrder(ctx context.Context, submitted event.OrderS
 		return err
 	}
 	if slices.ContainsFunc(events, isErasure) {
-		return query.ErasedProblem(submitted.OrderID)
+		return api.ErasedProblem(submitted.OrderID)
 	}
 	for _, e := range decode(event.OrderEvents, submitted.OrderID, events) {
 		if placed, ok := e.Data.(event.OrderPlaced); ok {
@@ -113,7 +113,7 @@ func (g *Gateway) matchIdempotentOrder(ctx context.Context, stream *client.Strea
 		return "", err
 	}
 	if slices.ContainsFunc(events, isErasure) {
-		return "", query.ErasedProblem(submitted.OrderID)
+		return "", api.ErasedProblem(submitted.OrderID)
 	}
 	var first event.OrderSubmitted
 	if len(events) == 0 || json.Unmarshal(events[0].Data, &first) != nil {

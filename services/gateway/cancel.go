@@ -7,8 +7,8 @@ import (
 	"net/http"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -71,11 +71,11 @@ func (g *Gateway) tryCancel(ctx context.Context, r *web.Request, request event.O
 	view := d.View(id, g.config.Now())
 	response := Cancellation{OrderID: id, Status: view.Status}
 	switch view.Status {
-	case query.Shipped:
+	case api.Shipped:
 		return web.NewProblem(http.StatusConflict, "order %s has already shipped and cannot be cancelled", id)
-	case query.Rejected, query.Declined:
+	case api.Rejected, api.Declined:
 		return web.NewProblem(http.StatusConflict, "order %s is %s (%s), so there is nothing to cancel", id, view.Status, view.Reason)
-	case query.Cancelling, query.Cancelled, query.Refunded:
+	case api.Cancelling, api.Cancelled, api.Refunded:
 		response.Duplicate = true
 		return r.JSON(http.StatusOK, response)
 	}

@@ -10,7 +10,6 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/api"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -49,14 +48,14 @@ func (c *Client) Cancel(ctx context.Context, id, reason string) (result Cancella
 type GetOptions struct {
 	Token   string        // at least as fresh as this token
 	Until   string        // wait for this status, or a final one
-	Wait    time.Duration // how long to wait for Token and Until; at most query.MaxWait
+	Wait    time.Duration // how long to wait for Token and Until; at most api.MaxWait
 	At      time.Time     // the state at this time
 	Version int64         // the state at this version, from 1; 0: the current one
 	Outside bool          // the order from outside, if it took the id of a submission
 }
 
 // Order returns an order.
-func (c *Client) Order(ctx context.Context, id string, look GetOptions) (query.View, error) {
+func (c *Client) Order(ctx context.Context, id string, look GetOptions) (api.View, error) {
 	values := url.Values{}
 	if look.Wait > 0 {
 		values.Set("wait", fmt.Sprint(int((look.Wait+time.Second-1)/time.Second)))
@@ -77,7 +76,7 @@ func (c *Client) Order(ctx context.Context, id string, look GetOptions) (query.V
 	if look.Token != "" {
 		call.Headers["Consistency-Token"] = look.Token
 	}
-	var view query.View
+	var view api.View
 	call.Into = &view
 	_, err := c.web.Do(ctx, call)
 	return view, err
@@ -113,9 +112,9 @@ func (c *Client) Adjust(ctx context.Context, sku string, correction api.AdjustRe
 }
 
 // Stock returns the stock of all articles.
-func (c *Client) Stock(ctx context.Context) ([]query.StockView, error) {
+func (c *Client) Stock(ctx context.Context) ([]api.StockView, error) {
 	var body struct {
-		Stock []query.StockView `json:"stock"`
+		Stock []api.StockView `json:"stock"`
 	}
 	_, err := c.web.Do(ctx, web.Call{Path: "/v1/stock", Into: &body})
 	return body.Stock, err

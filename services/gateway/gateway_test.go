@@ -7,12 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"go.yaml.in/yaml/v3"
 	"pgregory.net/rapid"
 
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/query"
 )
 
 func types(events []event.StoredEvent) string {
@@ -146,7 +145,7 @@ func TestContract(t *testing.T) {
 			t.Errorf("%s: served\n%s\npromised\n%s", tag, strings.Join(routes, "\n"), strings.Join(promised[tag], "\n"))
 		}
 	}
-	if !slices.Equal(document.Components.Schemas["OrderStatus"].Enum, query.Statuses()) {
+	if !slices.Equal(document.Components.Schemas["OrderStatus"].Enum, api.Statuses()) {
 		t.Errorf("statuses %v", document.Components.Schemas["OrderStatus"].Enum)
 	}
 }

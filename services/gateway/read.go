@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -29,7 +29,7 @@ func (g *Gateway) get(r *web.Request) error {
 	}
 	at, version := r.Query("at"), r.Query("version")
 	if at == "" && version == "" {
-		var view query.View
+		var view api.View
 		if _, err := g.proxy(r, event.Query, &view); err != nil {
 			return err
 		}
@@ -56,7 +56,7 @@ func (g *Gateway) get(r *web.Request) error {
 		}
 		until = events[i].Time
 	}
-	var d query.Document
+	var d api.Document
 	found := false
 	for _, e := range events {
 		if e.Time.After(until) || e.Data == nil || (last >= 0 && e.Topic == event.OrderEvents && e.Version > last) {
@@ -77,7 +77,7 @@ func (g *Gateway) get(r *web.Request) error {
 	return r.JSON(http.StatusOK, view)
 }
 
-// parseOutside reports whether the caller means the order from outside; see query.Document.Select.
+// parseOutside reports whether the caller means the order from outside; see api.Document.Select.
 func parseOutside(r *web.Request) (bool, error) {
 	text := r.Query("outside")
 	if text != "" && text != "true" && text != "false" {
@@ -86,8 +86,8 @@ func parseOutside(r *web.Request) (bool, error) {
 	return text == "true", nil
 }
 
-func fold(events []event.StoredEvent) *query.Document {
-	var d query.Document
+func fold(events []event.StoredEvent) *api.Document {
+	var d api.Document
 	for _, e := range events {
 		if e.Data != nil {
 			d.Apply(e)
@@ -212,7 +212,7 @@ func (g *Gateway) readStream(ctx context.Context, topic, key string) ([]event.St
 		return nil, err
 	}
 	if topic == event.OrderEvents && slices.ContainsFunc(all, isErasure) {
-		return nil, query.ErasedProblem(key)
+		return nil, api.ErasedProblem(key)
 	}
 	return decode(topic, key, all), nil
 }
@@ -242,7 +242,7 @@ func (g *Gateway) warehouseEvents(ctx context.Context, id string) ([]event.Store
 	if err != nil {
 		return nil, err
 	}
-	var positions []query.Position
+	var positions []api.Position
 	path := "/v1/orders/" + url.PathEscape(id) + "/positions?cut=" + url.QueryEscape(end.String())
 	_, err = g.services[event.Query].do(ctx, web.Call{Path: path, Into: &positions})
 	if err != nil {

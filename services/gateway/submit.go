@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -25,7 +25,7 @@ const (
 	maxSKUBytes      = 64
 	maxMethodBytes   = 64
 	maxShipToBytes   = 8 << 10
-	maxForward       = query.MaxWait + 5*time.Second
+	maxForward       = api.MaxWait + 5*time.Second
 )
 
 // NewOrder is the body of a submission.
@@ -40,9 +40,9 @@ type NewOrder struct {
 
 // NewLine is a line of a submission. The price, if set, must be the current one.
 type NewLine struct {
-	SKU       string       `json:"sku"`
-	Quantity  int64        `json:"quantity"`
-	UnitPrice *query.Money `json:"unitPrice,omitempty"`
+	SKU       string     `json:"sku"`
+	Quantity  int64      `json:"quantity"`
+	UnitPrice *api.Money `json:"unitPrice,omitempty"`
 }
 
 // Accepted is the response to a submission whose order is in the log.
@@ -82,7 +82,7 @@ func (g *Gateway) submit(r *web.Request) error {
 		}
 	}
 	return r.JSON(http.StatusAccepted, Accepted{
-		OrderID: submitted.OrderID, Status: query.Submitted, Degraded: lag > degradedLag,
+		OrderID: submitted.OrderID, Status: api.Submitted, Degraded: lag > degradedLag,
 		Links: map[string]string{"self": self, "events": self + "/events"},
 	})
 }
@@ -163,31 +163,31 @@ func parsePrefer(r *web.Request) (time.Duration, string, error) {
 			if err != nil || math.IsNaN(seconds) || seconds < 0 {
 				return 0, "", web.NewProblem(http.StatusBadRequest, "header Prefer: wait=%.20s is not a number of seconds", value)
 			}
-			wait = min(time.Duration(min(seconds, 3600)*float64(time.Second)), query.MaxWait)
+			wait = min(time.Duration(min(seconds, 3600)*float64(time.Second)), api.MaxWait)
 		case "until":
 			until = value
 		}
 	}
-	if until != "" && !slices.Contains(query.Statuses(), until) {
-		return 0, "", web.NewProblem(http.StatusBadRequest, "until=%.40s: expected one of %s", until, strings.Join(query.Statuses(), ", "))
+	if until != "" && !slices.Contains(api.Statuses(), until) {
+		return 0, "", web.NewProblem(http.StatusBadRequest, "until=%.40s: expected one of %s", until, strings.Join(api.Statuses(), ", "))
 	}
 	return wait, until, nil
 }
 
 // awaitStatus waits until the read model has the order in a status (by default a final one), and reports whether it
 // has.
-func (g *Gateway) awaitStatus(r *web.Request, id, token string, wait time.Duration, until string) (query.View, bool) {
+func (g *Gateway) awaitStatus(r *web.Request, id, token string, wait time.Duration, until string) (api.View, bool) {
 	ctx, cancel := context.WithTimeout(r.Context(), wait+time.Second)
 	defer cancel()
 	if until == "" {
-		until = query.Shipped // or any final state
+		until = api.Shipped // or any final state
 	}
-	var view query.View
+	var view api.View
 	_, err := g.services[event.Query].do(ctx, web.Call{
 		Path:    fmt.Sprintf("/v1/orders/%s?wait=%d&until=%s", url.PathEscape(id), int(math.Ceil(wait.Seconds())), until),
 		Headers: map[string]string{"Consistency-Token": token}, Into: &view,
 	})
-	return view, err == nil && (view.Status == until || query.IsFinal(view.Status))
+	return view, err == nil && (view.Status == until || api.IsFinal(view.Status))
 }
 
 // traceParent returns a valid W3C trace context unchanged, and "" otherwise.

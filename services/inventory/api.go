@@ -26,12 +26,6 @@ const (
 	commandTimeout = 10 * time.Second
 )
 
-// The bodies of a receipt.
-type (
-	Received       = api.Received
-	ReceiveRequest = api.ReceiveRequest
-)
-
 // Serve adds the warehouse's routes to its service.
 func (w *Warehouses) Serve(service *framework.Service) {
 	s := server{w, service}

@@ -3,7 +3,6 @@ package query
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"slices"
 	"strconv"
@@ -19,45 +18,20 @@ import (
 
 // Limits of the API.
 const (
-	MaxWait    = 30 * time.Second
 	defaultSec = 2
 	maxPage    = 500
 	firstPage  = 50
 )
 
-// A Token is a position in the log that a view must have reached; see FormatToken.
-type Token struct {
-	Topic     string
-	Partition int32
-	Offset    int64
-}
-
-// FormatToken formats a token as topic:partition:offset. Callers must not depend on the format.
-func FormatToken(t Token) string { return fmt.Sprintf("%s:%d:%d", t.Topic, t.Partition, t.Offset) }
-
-// ParseToken parses the format of FormatToken.
-func ParseToken(text string) (Token, error) {
-	parts := strings.Split(text, ":")
-	if len(parts) != 3 {
-		return Token{}, fmt.Errorf("consistency token %.80q is invalid", text)
-	}
-	partition, err := strconv.ParseInt(parts[1], 10, 32)
-	offset, err2 := strconv.ParseInt(parts[2], 10, 64)
-	if err != nil || err2 != nil || partition < 0 || offset < 0 || event.Writer(parts[0]) == "" {
-		return Token{}, fmt.Errorf("consistency token %.80q is invalid", text)
-	}
-	return Token{Topic: parts[0], Partition: int32(partition), Offset: offset}, nil
-}
-
-// api serves the read model over HTTP.
-type api struct {
+// server serves the read model over HTTP.
+type server struct {
 	service *framework.Service
 	now     func() time.Time
 }
 
 // Serve adds the read model's routes to its service.
 func Serve(service *framework.Service, now func() time.Time) {
-	a := &api{service: service, now: now}
+	a := &server{service: service, now: now}
 	service.Handle(http.MethodGet, "/v1/orders", a.list)
 	service.Handle(http.MethodGet, "/v1/orders/{id}", a.get)
 	service.Handle(http.MethodGet, "/v1/orders/{id}/positions", a.positions)
@@ -67,7 +41,7 @@ func Serve(service *framework.Service, now func() time.Time) {
 
 // get responds with one order, at least as fresh as the token and, with until, in that status or a final one. It waits
 // up to wait seconds.
-func (a *api) get(r *web.Request) error {
+func (a *server) get(r *web.Request) error {
 	id := r.Name("id")
 	seconds, err := r.QueryInt("wait", defaultSec, 0, int(MaxWait/time.Second))
 	if err != nil {
@@ -110,14 +84,9 @@ func (a *api) get(r *web.Request) error {
 	return r.JSON(http.StatusOK, view)
 }
 
-// ErasedProblem is the response about an order whose events were erased.
-func ErasedProblem(id string) error {
-	return web.NewProblem(http.StatusGone, "order %q was erased", id)
-}
-
 // positions responds with the positions of an order's events in other streams, when the view has reached the requested
 // offsets.
-func (a *api) positions(r *web.Request) error {
+func (a *server) positions(r *web.Request) error {
 	target, err := client.ParseOffsets(r.Query("cut"))
 	if err != nil {
 		return web.NewProblem(http.StatusBadRequest, "%v", err)
@@ -148,7 +117,7 @@ type Page struct {
 }
 
 // list responds with orders, newest first, optionally of one customer and one status.
-func (a *api) list(r *web.Request) error {
+func (a *server) list(r *web.Request) error {
 	limit, err := r.QueryInt("limit", firstPage, 1, maxPage)
 	if err != nil {
 		return err
@@ -207,14 +176,7 @@ func parseCursor(text string) ([]string, error) {
 	return []string{at, id}, nil
 }
 
-// A StockView is the stock of an article in the API.
-type StockView struct {
-	SKU       string `json:"sku"`
-	Warehouse string `json:"warehouse"`
-	StockRow
-}
-
-func (a *api) stock(r *web.Request) error {
+func (a *server) stock(r *web.Request) error {
 	list, err := a.stockOf(r.Name("sku"))
 	switch {
 	case err != nil:
@@ -225,7 +187,7 @@ func (a *api) stock(r *web.Request) error {
 	return r.JSON(http.StatusOK, list[0])
 }
 
-func (a *api) allStock(r *web.Request) error {
+func (a *server) allStock(r *web.Request) error {
 	list, err := a.stockOf()
 	if err != nil {
 		return err
@@ -233,7 +195,7 @@ func (a *api) allStock(r *web.Request) error {
 	return r.JSON(http.StatusOK, map[string]any{"stock": list})
 }
 
-func (a *api) stockOf(sku ...string) ([]StockView, error) {
+func (a *server) stockOf(sku ...string) ([]StockView, error) {
 	list := []StockView{}
 	err := a.service.Read(func(tx *state.Tx) error {
 		for key, row := range stocks.Scan(tx, sku...) {

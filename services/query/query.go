@@ -18,19 +18,6 @@ import (
 	"github.com/stela-db/stela/services/state"
 )
 
-// A StockRow is the stock of one article in one warehouse.
-type StockRow struct {
-	event.Stock
-	Version int64 `json:"version"` // last event of the warehouse's stream
-}
-
-// A Position is the position of an order's event in another stream.
-type Position struct {
-	Topic   string `json:"topic"`
-	Stream  string `json:"stream"`
-	Version int64  `json:"version"`
-}
-
 var (
 	documents  = state.NewTable[Document]("document")
 	byTime     = state.NewTable[struct{}]("by-time")     // time, order
