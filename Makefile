@@ -95,8 +95,8 @@ cross: ## compile for every platform
 	for platform in $(PLATFORMS); do GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build ./...; done
 
 .PHONY: long
-long: build ## the simulation's saved seeds, a rolling upgrade (needs git) and full disks (needs root)
-	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m -run '^Test(Regressions|RollingUpgrade|FullDisks)$$' \
+long: build ## the simulation's saved seeds, upgrades of nodes and shop (need git) and full disks (needs root)
+	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m -run '^Test(Regressions|RollingUpgrade|ShopUpgrade|FullDisks)$$' \
 		./internal/simtest ./cmd/internal/compat ./cmd/stela
 
 .PHONY: smoke

@@ -13,43 +13,35 @@ import (
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
 
-// providerTopic is where payment providers register.
-const providerTopic = "payment-provider"
-
-// A registeredProvider is the newest registration in a log. It is empty if there is none.
-type registeredProvider struct {
-	ID      string `json:"id"`
-	Address string `json:"address"`
-}
-
-// findProvider replays the registrations, because a node's files offer no stream reads.
-func findProvider(ctx context.Context, log audit.Log) (provider registeredProvider, err error) {
-	if d, ok := log.(*disk); ok && !slices.Contains(d.reader.Topics(), providerTopic) {
-		return provider, nil
+// findProvider is like provider.Registered, but also reads the files of a stopped node.
+func findProvider(ctx context.Context, log audit.Log) (registered provider.Registration, err error) {
+	if d, ok := log.(*disk); ok && !slices.Contains(d.reader.Topics(), provider.Topic) {
+		return registered, nil
 	}
-	end, err := log.EndOffsets(ctx, providerTopic)
+	end, err := log.EndOffsets(ctx, provider.Topic)
 	if client.IsUnknownTopic(err) {
-		return provider, nil
+		return registered, nil
 	}
 	if err != nil {
-		return provider, err
+		return registered, err
 	}
 	err = log.Replay(ctx, client.ReplayRequest{To: end, Visit: func(r client.Record) error {
 		if kind, _ := r.Header(event.HeaderType); string(kind) != "provider.registered" || r.Erased() {
 			return nil
 		}
-		return json.Unmarshal(r.Value, &provider)
+		return json.Unmarshal(r.Value, &registered)
 	}})
-	return provider, err
+	return registered, err
 }
 
 // checkIdentity rejects another shop's ledger, against which every payment would be a violation.
-func (p registeredProvider) checkIdentity(where, id string) error {
+func checkIdentity(p provider.Registration, where, id string) error {
 	if p.ID != "" && id != "" && id != p.ID {
 		return fmt.Errorf("%s does not have the ledger that is registered in this log", where)
 	}
@@ -58,7 +50,7 @@ func (p registeredProvider) checkIdentity(where, id string) error {
 
 // readLedger reads the ledger of the log's provider from where the flags say.
 func (a *auditCommand) readLedger(ctx context.Context, log audit.Log) (audit.Ledger, error) {
-	provider, err := findProvider(ctx, log)
+	registered, err := findProvider(ctx, log)
 	if err != nil {
 		return nil, err
 	}
@@ -68,13 +60,13 @@ func (a *auditCommand) readLedger(ctx context.Context, log audit.Log) (audit.Led
 	}
 	switch {
 	case a.ledger != "":
-		err = readStoppedProvider(a.ledger, provider, add)
+		err = readStoppedProvider(a.ledger, registered, add)
 	case a.fromDisk != "" && a.provider == "":
-		if err = readStoppedProvider(a.config().StateOf(psp.Name).Dir, provider, add); errors.Is(err, state.ErrInUse) {
-			err = a.readRunningProvider(ctx, provider, add)
+		if err = readStoppedProvider(a.config().StateOf(psp.Name).Dir, registered, add); errors.Is(err, state.ErrInUse) {
+			err = a.readRunningProvider(ctx, registered, add)
 		}
 	default:
-		err = a.readRunningProvider(ctx, provider, add)
+		err = a.readRunningProvider(ctx, registered, add)
 	}
 	if _, responded := errors.AsType[*web.Problem](err); err != nil && !responded {
 		err = command.WithHint(err, "name a running payment provider with --provider, or the directory of a stopped one with --ledger")
@@ -82,25 +74,25 @@ func (a *auditCommand) readLedger(ctx context.Context, log audit.Log) (audit.Led
 	return ledger, err
 }
 
-func readStoppedProvider(dir string, provider registeredProvider, visit func(psp.Entry)) error {
+func readStoppedProvider(dir string, registered provider.Registration, visit func(psp.Entry)) error {
 	if err := psp.ReadEntries(dir, visit); err != nil {
 		return err
 	}
 	id, err := state.Identity(state.Config{Dir: dir})
-	return cmp.Or(err, provider.checkIdentity(dir, id))
+	return cmp.Or(err, checkIdentity(registered, dir, id))
 }
 
-func (a *auditCommand) readRunningProvider(ctx context.Context, provider registeredProvider, visit func(psp.Entry)) error {
+func (a *auditCommand) readRunningProvider(ctx context.Context, registered provider.Registration, visit func(psp.Entry)) error {
 	besideGateway, err := services.AddressOf(a.Gateway, psp.Name)
 	if err != nil {
 		return err
 	}
-	address := cmp.Or(a.provider, provider.Address, besideGateway)
+	address := cmp.Or(a.provider, registered.Address, besideGateway)
 	calls := psp.NewClient(address, nil, a.security)
 	asking, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	status, err := calls.Status(asking)
-	if err = cmp.Or(err, provider.checkIdentity(address, status.Ledger)); err != nil {
+	if err = cmp.Or(err, checkIdentity(registered, address, status.Ledger)); err != nil {
 		return err
 	}
 	return calls.Entries(ctx, visit)
