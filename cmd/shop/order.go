@@ -275,7 +275,7 @@ are read directly from their streams in the log.`,
 				}
 				var why struct{ Reason, Code string }
 				_ = json.Unmarshal(e.Data, &why) // A foreign record may hold anything.
-				t.Add(e.Time.Local().Format("15:04:05.000"), e.Topic, e.Sequence, e.Type, cause, cmp.Or(why.Reason, why.Code))
+				t.Add(e.Time.Local().Format("15:04:05.000"), e.Topic, e.Sequence, e.Type, cause, cmp.Or(why.Reason, why.Code, "-"))
 			}
 			return g.print(events, t)
 		},
