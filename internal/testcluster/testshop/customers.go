@@ -36,7 +36,7 @@ type Customers struct {
 
 	next atomic.Int64
 
-	mu       sync.Mutex
+	mu       sync.Mutex                 // guards accepted
 	accepted map[string][]audit.Outcome // the outcomes that each order may have
 }
 
