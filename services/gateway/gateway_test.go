@@ -9,6 +9,8 @@ import (
 
 	"pgregory.net/rapid"
 
+	"go.yaml.in/yaml/v3"
+
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
