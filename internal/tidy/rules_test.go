@@ -74,7 +74,7 @@ var layers = map[string][]string{
 	"bench":                {"client"},
 	"bench/matrix":         {"bench", "services"},
 	"bench/peers":          {},
-	"cmd":                  {"server", "server/access", "client", "services", "bench", "log", "log/record", "log/segment", "log/index", "server/recovery"},
+	"cmd":                  {"server", "server/access", "client", "services", "bench", "bench/matrix", "log", "log/record", "log/segment", "log/index", "server/recovery"},
 	"internal":             {},
 	"internal/directdisk":  {"log"},
 	"internal/simtest":     {"client", "log", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta", "server/recovery"},
