@@ -7,9 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"pgregory.net/rapid"
-
 	"go.yaml.in/yaml/v3"
+	"pgregory.net/rapid"
 
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
