@@ -22,7 +22,9 @@ monolith, that is the only process.`, fault(killPayment).run},
 fault. The baselines have no broker. Their closest counterpart to a failover is that the process that
 stores the orders gets SIGKILL and is restarted at once, which assumes that its machine survives.`, fault(killLeader).run},
 		{"quorum", "The quorum is lost", `Two of the three nodes get SIGKILL and stay down for the fault. The baselines have no quorum. Their
-closest counterpart is that the process with the only copy of the orders stays down as long.`, fault(loseQuorum).run},
+closest counterpart is that the process with the only copy of the orders stays down as long. That
+process also serves their public API; behind a separate gateway, the HTTP services could still answer
+stock reads.`, fault(loseQuorum).run},
 	}
 }
 
@@ -88,7 +90,7 @@ func (f fault) run(ctx context.Context, r *runner, s *system) (result, error) {
 		headline("stock reads answered", percent, availability(t.reads, from, last)),
 		headline("orders lost", counted, count(t.orders, (*order).lost)),
 		headline("orders wrongly charged", counted, count(t.orders, (*order).wronglyCharged)),
-		detail("orders shipped after an error", counted, count(t.orders, (*order).shippedAfterError)),
+		headline("orders shipped after an error", counted, count(t.orders, (*order).shippedAfterError)),
 		detail("requests failed, including the recovery", counted, t.failed()),
 		detail("p99 from submission to the last step, ms", amount, quantile(t.completions(), bench.FigureP99)),
 	}}, nil
