@@ -12,7 +12,9 @@ func cost() experiment {
 	return experiment{"cost", "Cost", `The load runs without faults. CPU and disk writes are the kernel's counters for all processes of a
 design, including the three nodes and excluding the provider. At a low rate, few orders share a sync,
 and each sync writes whole blocks. These figures therefore do not give a design's capacity or the size
-of its data. The run is too short for compactions.`, measureCost}
+of its data. The run is too short for compactions. A design with a queue or a log responds before the
+order has ended, so only the time to the last step compares the same work. That time comes from each
+design's own timestamps, and excludes the last sync and the delay of the event-driven read model.`, measureCost}
 }
 
 func measureCost(ctx context.Context, r *runner, s *system) (result, error) {

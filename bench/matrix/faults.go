@@ -15,7 +15,8 @@ type fault func(context.Context, *system) (repair func() error, err error)
 func faults() []experiment {
 	return []experiment{
 		{"provider", "The provider hangs", `The provider gets SIGSTOP and later SIGCONT. It then executes the charges that reached its sockets,
-even if their callers have given up.`, fault(hangProvider).run},
+even if their callers have given up. The event-driven gateway rejects orders once a payment has waited
+a minute for its first attempt, which a shorter fault does not show. The baselines' queues have no limit.`, fault(hangProvider).run},
 		{"payment", "Payment is killed", `The process that contains payment gets SIGKILL, and is started again at the end of the fault. In the
 monolith, that is the only process.`, fault(killPayment).run},
 		{"leader", "A broker leader is killed", `The node that leads the first partition of the submitted orders gets SIGKILL and stays down for the

@@ -21,7 +21,9 @@ the command under [Method](#method).
 `
 
 const marks = `A baseline is marked "equal" or "better" where it matches or beats the event-driven services. Counts
-are equal if they are the same, percentages within one point, and other figures within a tenth.
+are equal if they are the same, percentages within one point, and other figures within a tenth. The
+baselines have no broker, so in the rows on the leader and the quorum they get a different fault, which
+those sections describe.
 
 `
 
@@ -40,14 +42,17 @@ The machine has %d cores (%s) and %.0f GB of memory. Disk: %s.
   share one disk, so it pays for replication, and no row rewards it for surviving the loss of a disk.
 - **Load.** Customers send %d orders per second at fixed times, and one stock read per %d orders. They
   wait %v and do not retry. Of %d orders, one is declined and one is refunded for lack of stock.
+  Orders have no address, so no design pays for encryption.
 - **Faults.** Each lasts %v and is shaded in the charts. Percentages cover the requests that were sent
   during the fault, except for the last ones, which can succeed by waiting for the repair. The charts
-  show all requests, at the time when they were sent.
+  show all requests, at the time when they were sent. Of the baselines, only those with a queue resume
+  unfinished orders and voids after a restart.
 - **Outcomes.** An order is *accepted* if its response is a success. It is *lost* if it was accepted
   and does not end as it should within %v of the recovery. It is *wrongly charged* if the provider
   keeps money for an order that was not shipped, or not the total of one that was. An order that was
   *shipped after an error* is paid correctly, but its customer believes that it failed. Times to the
   last step cover only accepted orders, so they favor a design that rejects orders during a fault.
+  Orders that were not accepted are judged once the system has recovered and none has changed for %v.
 - **Limits.** Each cell comes from one run on new, small databases, which restart quickly. A
   difference of a few requests may be chance. No server has a fixed pool of threads that waiting
   requests could exhaust. All processes share one machine, so calls have no network delay.
@@ -89,7 +94,7 @@ func (r *Report) Write(file string) error {
 	e := r.settings.Environment
 	fmt.Fprintf(page, method, e.Command, r.duration.Round(time.Second), e.Commit, e.Go, e.Kernel,
 		e.Cores, e.CPU, float64(e.Memory)/1e9, e.Disk,
-		r.settings.Rate, ordersPerRead, customerTimeout, mix, r.settings.Phase, patience)
+		r.settings.Rate, ordersPerRead, customerTimeout, mix, r.settings.Phase, patience, quietTime)
 	return os.WriteFile(file, page.Bytes(), 0o644)
 }
 

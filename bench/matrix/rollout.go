@@ -16,13 +16,15 @@ import (
 func deployment() experiment {
 	return experiment{"deployment", "Payment is changed and redeployed", `The payment package gets a file that prints a line at startup. All programs are compiled again, and
 those whose binaries differ are replaced under load, with SIGTERM and a new start. Every program has one
-instance, so no design gets a rolling update.`, redeployPayment}
+instance, so no design gets a rolling update. The baselines import the services' packages for their
+rules and types, so their binaries are larger than they need to be.`, redeployPayment}
 }
 
 func integration() experiment {
 	return experiment{"integration", "A loyalty consumer is added", `A consumer that awards points for shipped orders is added under load, after some orders have ended.
 The baselines' order module is patched to call it and to send it the earlier orders from its table.
-The event-driven consumer reads the log from the start. Lines exclude comments and blank lines.`, addLoyalty}
+The event-driven consumer reads the log from the start. Lines exclude comments and blank lines. A
+baseline that already published a feed of its orders would need no patch either.`, addLoyalty}
 }
 
 // A rollout is the record of a change that was deployed under load.
