@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"sync"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kbin"
@@ -26,7 +25,7 @@ type fetched struct {
 }
 
 // newFetched returns the part of a span that a response covers.
-func newFetched(s span, p *kmsg.FetchResponseTopicPartition) (fetched, error) {
+func newFetched(s span, p *kmsg.FetchResponseTopicPartition, decompressor kgo.Decompressor) (fetched, error) {
 	if err := kerr.ErrorForCode(p.ErrorCode); err != nil {
 		return fetched{}, err
 	}
@@ -38,15 +37,13 @@ func newFetched(s span, p *kmsg.FetchResponseTopicPartition) (fetched, error) {
 	}
 	partition, next := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{
 		Offset: s.next, IsolationLevel: kgo.ReadCommitted(), Topic: s.topic, Partition: s.partition,
-	}, p, decompressor(), nil)
+	}, p, decompressor, nil)
 	if partition.Err != nil {
 		return f, fmt.Errorf("%w: %w", errMalformed, partition.Err)
 	}
 	f.decoded, f.end = partition.Records, min(s.end, next)
 	return f, nil
 }
-
-var decompressor = sync.OnceValue(func() kgo.Decompressor { return kgo.DefaultDecompressor() })
 
 // batchSize returns the size of the batch at the start of data, 0 unless data has all of it.
 func batchSize(data []byte) int {

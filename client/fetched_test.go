@@ -34,13 +34,13 @@ func FuzzFetched(f *testing.F) {
 		// A response may end with the start of another batch.
 		response := &kmsg.FetchResponseTopicPartition{RecordBatches: append(data, batch[:70]...)}
 		s := span{topic: "t", next: int64(from), end: 3}
-		part, err := newFetched(s, response)
+		part, err := newFetched(s, response, nil)
 		if err != nil || len(part.plain) != len(data) {
 			t.Fatalf("%d of %d bytes are plain: %v", len(part.plain), len(data), err)
 		}
 		var got, want []Record
 		err = part.each(func(r *Record) error { got = append(got, *r); return nil })
-		decoded, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Topic: "t"}, response, decompressor(), nil)
+		decoded, _ := kgo.ProcessFetchPartition(kgo.ProcessFetchPartitionOpts{Topic: "t"}, response, nil, nil)
 		if len(decoded.Records) < 3 {
 			return // Nodes reject such a batch; it must only not panic.
 		}
@@ -54,7 +54,7 @@ func FuzzFetched(f *testing.F) {
 			t.Fatalf("%v: %s", err, diff)
 		}
 		response.RecordBatches[len(data)-1]++
-		if _, err := newFetched(s, response); !errors.Is(err, errMalformed) {
+		if _, err := newFetched(s, response, nil); !errors.Is(err, errMalformed) {
 			t.Fatalf("a damaged batch: %v", err)
 		}
 	})

@@ -79,8 +79,9 @@ func spansByLeader(ctx context.Context, k *kgo.Client, spans []*span) (map[int32
 
 // fetchSpans fetches spans from their leader until all are done or one fails.
 func fetchSpans(ctx context.Context, leader *kgo.Broker, spans []*span, out chan<- []fetched) error {
+	decompressor := kgo.DefaultDecompressor()
 	for len(spans) > 0 {
-		parts, err := fetchOnce(ctx, leader, spans)
+		parts, err := fetchOnce(ctx, leader, spans, decompressor)
 		select {
 		case out <- parts:
 		case <-ctx.Done():
@@ -96,7 +97,7 @@ func fetchSpans(ctx context.Context, leader *kgo.Broker, spans []*span, out chan
 }
 
 // fetchOnce sends one request and advances the spans. It may return data along with an error.
-func fetchOnce(ctx context.Context, leader *kgo.Broker, spans []*span) (parts []fetched, err error) {
+func fetchOnce(ctx context.Context, leader *kgo.Broker, spans []*span, decompressor kgo.Decompressor) (parts []fetched, err error) {
 	type key struct {
 		topic     string // in older versions of the response
 		topicID   [16]byte
@@ -125,7 +126,7 @@ func fetchOnce(ctx context.Context, leader *kgo.Broker, spans []*span) (parts []
 			if s == nil {
 				continue
 			}
-			part, partErr := newFetched(*s, &topic.Partitions[i])
+			part, partErr := newFetched(*s, &topic.Partitions[i], decompressor)
 			if partErr != nil {
 				err = cmp.Or(err, s.failed(partErr))
 			} else if part.end > s.next {

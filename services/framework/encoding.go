@@ -68,8 +68,9 @@ func Encode(e *event.StoredEvent) (client.Event, error) {
 	}
 	wire := client.Event{
 		ID: e.ID, Type: e.Type, Source: e.Source, Subject: e.Stream, Time: e.Time,
-		Extensions: []client.Attribute{{Name: correlationAttribute, Value: e.Correlation}, {Name: causationAttribute, Value: e.Causation}},
-		Data:       data,
+		Extensions: append(make([]client.Attribute, 0, 4), // with room for the trace and the origin
+			client.Attribute{Name: correlationAttribute, Value: e.Correlation}, client.Attribute{Name: causationAttribute, Value: e.Causation}),
+		Data: data,
 		// The subject and the causes come from inputs, which may contain any characters. Rejecting
 		// them here would stall the service.
 		Unchecked: true,

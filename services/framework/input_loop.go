@@ -34,8 +34,12 @@ func (s *session) readInputs(ctx context.Context, t *term) error {
 
 // enqueueInput queues one input record for its stream. It blocks while too many inputs are in progress.
 func (s *session) enqueueInput(ctx context.Context, t *term, r *client.Record) error {
-	in, err := s.core.decode(r)
 	t.inputs.start(r.Topic, r.Partition, r.Offset, r.Time)
+	if s.core.ignores(r) {
+		t.inputs.end(r.Topic, r.Partition, r.Offset)
+		return nil
+	}
+	in, err := s.core.decode(r)
 	reason := parkReason(&in, err)
 	if err := s.core.countForeignInput(r, in); err != nil {
 		return err
@@ -71,7 +75,7 @@ func (s *session) enqueueInput(ctx context.Context, t *term, r *client.Record) e
 		// An input without a decision is read again after a restart.
 		if err == nil || errors.Is(err, errRejected) {
 			s.counts.decided.Add(1)
-			t.inputs.end(in.Topic, in.Partition, in.Offset)
+			t.inputs.end(r.Topic, r.Partition, r.Offset)
 		}
 	}})
 	return nil

@@ -76,7 +76,7 @@ func (l *logMonitor) check(now time.Time, folded client.Offsets) error {
 		return fmt.Errorf("%w: reads keep failing: %w", ErrNotReady, readErr)
 	}
 	if lag := l.lag(now, folded); lag > maxLag {
-		return fmt.Errorf("%w: %.0f s lag the log", ErrNotReady, lag.Seconds())
+		return fmt.Errorf("%w: %.0f s behind the log", ErrNotReady, lag.Seconds())
 	}
 	return nil
 }

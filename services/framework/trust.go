@@ -88,3 +88,15 @@ func (t *trustedTopic) skips(r *client.Record) bool {
 	eventType, _ := r.Header(event.HeaderType)
 	return t != nil && t.reactions != nil && t.reactions[string(eventType)] == nil
 }
+
+// ignores reports whether a record is of a known type without a reaction, as most inputs are. Such
+// a record need not be decoded.
+func (c *Core) ignores(r *client.Record) bool {
+	t := c.definition.trusted[r.Topic]
+	if t == nil || c.parkedEvents.Load()+c.parkedInputs.Load() > 0 {
+		return false
+	}
+	eventType, _ := r.Header(event.HeaderType)
+	source, _ := r.Header(event.HeaderSource)
+	return t.reactions[string(eventType)] == nil && c.decoders[r.Topic].Types[string(eventType)] != nil && string(source) == event.Source(t.writer)
+}

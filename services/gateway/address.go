@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
@@ -53,7 +54,7 @@ func (g *Gateway) encrypt(ctx context.Context, shipTo json.RawMessage, customer 
 		return nil, g.keyProblem(err)
 	}
 	var encrypted struct{ ShipTo json.RawMessage }
-	err = json.Unmarshal(data, &encrypted)
+	err = fastjson.Unmarshal(data, &encrypted)
 	return encrypted.ShipTo, err
 }
 

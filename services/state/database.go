@@ -83,9 +83,14 @@ type Database struct {
 
 	// rebuilding says that there is no write-ahead log, so only a flush makes commits durable. Recent
 	// values are not kept either, because a rebuild rarely reads them.
-	rebuilding bool
-	recent     recentValues
-	version    atomic.Int64 // see SetVersion
+	rebuilding     bool
+	recent         recentValues
+	version        atomic.Int64 // see SetVersion
+	filter         keyFilter
+	smallWriteSets sync.Pool // saves each decision the allocation of a map
+
+	mu     sync.Mutex // guards shared
+	shared *snapshot
 }
 
 // Open opens the live database of config.Dir, creating an empty one if there is none. It first completes a SwitchToNext
@@ -155,6 +160,8 @@ func open(config Config, name string) (*Database, error) {
 	}
 	opened.Store(true)
 	d := &Database{config: config, pebble: db, path: path, lock: lock, rebuilding: options.DisableWAL}
+	d.smallWriteSets.New = func() any { return map[string]write{} }
+	d.filter.load(d.Begin())
 	if err := d.loadVersion(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
@@ -164,12 +171,12 @@ func open(config Config, name string) (*Database, error) {
 // Path returns the database's directory.
 func (d *Database) Path() string { return d.path }
 
-// commit applies a batch, which has the entries. nil stands for any keys.
+// commit applies a batch, which has the entries. Nil entries clear the recent values.
 func (d *Database) commit(batch *pebble.Batch, entries []entry) error {
 	if d.rebuilding {
-		return batch.Commit(pebble.NoSync)
+		return errors.Join(batch.Commit(pebble.NoSync), d.retireSnapshot())
 	}
-	return d.recent.commit(entries, func() error { return batch.Commit(pebble.NoSync) })
+	return errors.Join(d.recent.commit(entries, func() error { return batch.Commit(pebble.NoSync) }), d.retireSnapshot())
 }
 
 // Sync makes all earlier commits durable.
@@ -215,11 +222,12 @@ func (d *Database) Reset() error {
 
 // Close closes the database. All its transactions must have ended.
 func (d *Database) Close() error {
+	d.filter.stop()
 	var flushErr error
 	if d.rebuilding {
 		flushErr = d.Sync()
 	}
-	if err := errors.Join(flushErr, d.pebble.Close(), d.lock.Close()); err != nil {
+	if err := errors.Join(flushErr, d.retireSnapshot(), d.pebble.Close(), d.lock.Close()); err != nil {
 		return fmt.Errorf("close state database %s: %w", d.path, err)
 	}
 	return nil

@@ -7,7 +7,7 @@ import (
 
 const (
 	// recentBytes bounds each half of the recent values.
-	recentBytes = 2 << 20
+	recentBytes = 4 << 20
 	// recentOverhead estimates the memory of a value beyond its own bytes and its key.
 	recentOverhead = 64
 )
@@ -66,7 +66,7 @@ func (r *recentValues) put(key string, value []byte) {
 	r.bytes += len(key) + len(value) + recentOverhead
 }
 
-// commit calls apply, which writes the entries to Pebble. Without entries, it may write any key.
+// commit calls apply, which writes the entries to Pebble. Nil entries clear all values.
 func (r *recentValues) commit(entries []entry, apply func() error) error {
 	r.commitMu.Lock()
 	defer r.commitMu.Unlock()

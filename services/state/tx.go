@@ -8,7 +8,6 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -20,14 +19,13 @@ import (
 // returns the first one, and Commit fails with it.
 type Tx struct {
 	database *Database
-	snapshot *pebble.Snapshot
+	snapshot *snapshot
 	writes   map[string]write
 	err      error
 
 	versioned   bool     // the database has a version other than 0
 	buffer      []byte   // of key
 	firstBuffer [96]byte // fits the usual keys
-	after       uint64   // the snapshot has at least this commit; see recentValues
 }
 
 // A write is the new value of a key. If both fields are nil, the key is deleted.
@@ -39,13 +37,9 @@ type write struct {
 // fewWrites is the number of keys that fit a map before it first grows.
 const fewWrites = 8
 
-// smallWriteSets saves each decision the allocation of a map.
-var smallWriteSets = sync.Pool{New: func() any { return map[string]write{} }}
-
 // Begin starts a transaction.
 func (d *Database) Begin() *Tx {
-	after := d.recent.committed.Load()
-	t := &Tx{database: d, after: after, snapshot: d.pebble.NewSnapshot(), versioned: d.Version() != 0}
+	t := &Tx{database: d, snapshot: d.acquireSnapshot(), versioned: d.Version() != 0}
 	t.buffer = t.firstBuffer[:0]
 	return t
 }
@@ -69,14 +63,14 @@ func (t *Tx) fail(err error) {
 // Discard ends the transaction without writing. After Commit it does nothing.
 func (t *Tx) Discard() {
 	if t.snapshot != nil {
-		if err := t.snapshot.Close(); err != nil {
+		if err := t.snapshot.release(); err != nil {
 			t.fail(err)
 		}
 		t.snapshot = nil
 	}
 	if t.writes != nil && len(t.writes) <= fewWrites {
 		clear(t.writes)
-		smallWriteSets.Put(t.writes)
+		t.database.smallWriteSets.Put(t.writes)
 	}
 	t.writes = nil
 }
@@ -103,6 +97,7 @@ func (t *Tx) Commit() error {
 		if t.buffer = append(t.buffer[:0], e.key...); e.value == nil {
 			err = batch.Delete(t.buffer, nil)
 		} else {
+			t.database.filter.add(t.buffer)
 			err = batch.Set(t.buffer, e.value, nil)
 		}
 		if err != nil {
@@ -148,15 +143,18 @@ func (t *Tx) get(key []byte) ([]byte, bool) {
 		value := t.encode(string(key), w)
 		return value, value != nil
 	}
+	if t.database.filter.excludes(key) {
+		return nil, false
+	}
 	if t.database.rebuilding {
 		return t.getStored(key)
 	}
-	if value, known := t.database.recent.get(key, t.after); known {
+	if value, known := t.database.recent.get(key, t.snapshot.after); known {
 		return value, value != nil
 	}
 	value, found := t.getStored(key)
 	if t.err == nil {
-		t.database.recent.remember(key, value, t.after)
+		t.database.recent.remember(key, value, t.snapshot.after)
 	}
 	return value, found
 }
@@ -185,7 +183,7 @@ func (t *Tx) delete(key []byte) { t.write(key, write{}) }
 
 func (t *Tx) write(key []byte, w write) {
 	if t.writes == nil {
-		t.writes = smallWriteSets.Get().(map[string]write)
+		t.writes = t.database.smallWriteSets.Get().(map[string]write)
 	}
 	t.writes[string(key)] = w
 }
