@@ -60,6 +60,8 @@ type Definition struct {
 	timersOf  func(tx *state.Tx, stream string) map[string]timerState
 	timers    []schedule
 
+	noCommands bool // only the owner of a stream appends to it
+
 	personal personalTypes
 	keys     *personal.Keys // nil unless personal.used
 	// decideWithKeys is used instead of DecideAt if there are keys.

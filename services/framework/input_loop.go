@@ -22,7 +22,15 @@ func (s *session) readInputs(ctx context.Context, t *term) error {
 		return err
 	}
 	defer reader.Close()
+	othersAppend := !s.definition.noCommands && len(t.owned) > 0 && len(t.owned) < int(t.partitions)
 	return s.poll(ctx, reader, inputPoll, func(records []client.Record) error {
+		// An input may follow from a command that another instance took. A decision to do nothing has
+		// no expected version that would reveal a state without that command's events.
+		if othersAppend {
+			if err := s.catchUp(ctx); err != nil {
+				return err
+			}
+		}
 		for i := range records {
 			if err := s.enqueueInput(ctx, t, &records[i]); err != nil {
 				return err

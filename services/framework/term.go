@@ -123,14 +123,23 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 		logged, _ := s.logged(t, 0)
 		from = combine(end, combine(local, logged.Offsets, higher), lower)
 	}
+	var resets []logEntry
 	for partition, c := range t.owned {
-		if !end.Includes(c.Offsets) { // The log has lost inputs, and others will take their offsets.
-			c.Offsets = nil
+		// The log has lost inputs. Others will take their offsets, and the checkpoint would then look
+		// valid again.
+		if !end.Includes(c.Offsets) {
+			c, resets = checkpoint{TopicIDs: t.topicIDs}, append(resets, logEntry{Partition: partition, Checkpoint: &checkpoint{}})
 		}
 		// Parked inputs below the database's checkpoint are in the database.
 		c = c.advance(local, nil)
 		t.owned[partition], from = c, combine(from, c.resume(nil), lower)
 		reached = combine(reached, c.Offsets, lower)
+	}
+	for err := s.publish(ctx, resets); err != nil; err = s.publish(ctx, resets) {
+		if err := sleep(ctx, publishPeriod); err != nil {
+			return nil, err
+		}
+		s.logger.Warn("checkpoints cannot be written yet", "service", d.Name, "error", err)
 	}
 	err = s.skipExpired(ctx, from, reached, local)
 	t.inputs = newTracker(from)
