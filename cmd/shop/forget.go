@@ -29,6 +29,7 @@ type forget struct {
 
 	customer string
 	waitOnly bool
+	logNamed bool // the user gave --brokers
 }
 
 type forgetResult struct {
@@ -52,7 +53,10 @@ orders and exits with status 1.`,
 		Example: "  shop forget ada\n  shop forget ada --wait-only",
 		Args:    cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			f.customer = args[0]
+			f.customer, f.logNamed = args[0], cmd.Flags().Changed("brokers")
+			if f.customer == "" {
+				return command.Usagef("the customer's id is empty; give the id that 'shop get' shows")
+			}
 			return f.run(cmd.Context())
 		},
 	}
@@ -105,6 +109,13 @@ func (f *forget) checkLog(ctx context.Context, log *client.Client) error {
 	}
 	c := gateway.NewClient(f.Gateway, nil, f.security)
 	defer c.Close()
+	if !f.logNamed {
+		// A gateway that is down, or that refuses the caller, confirms nothing.
+		if status, _ := c.Status(ctx); status.Cluster == "" {
+			return command.WithHint(fmt.Errorf("the gateway at %s does not say which cluster it uses, so nothing was erased", f.Gateway),
+				"name the cluster with --brokers and --http")
+		}
+	}
 	return f.compareClusters(ctx, c)
 }
 

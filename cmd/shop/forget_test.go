@@ -87,3 +87,24 @@ func TestForgetCustomer(t *testing.T) {
 		}
 	}
 }
+
+func TestForgetRefusesToGuess(t *testing.T) {
+	if testing.Short() {
+		t.Skip("starts processes")
+	}
+	s := newShop(t, 1)
+	s.cluster.StartAll()
+	s.up(event.Order)
+	if out, problem, status := s.run("forget", ""); status != 2 {
+		t.Errorf("without a customer: status %d: %s%s", status, out, problem)
+	}
+
+	// The test's cluster takes the place of the default one, and the named gateway is down.
+	f := forget{customer: "ada", globalFlags: &globalFlags{Brokers: s.cluster.Brokers(), HTTP: s.cluster.HTTPAddresses(), Gateway: s.base}}
+	if err := f.run(t.Context()); err == nil || !strings.Contains(err.Error(), "nothing was erased") {
+		t.Errorf("with --gateway alone: %v", err)
+	}
+	if _, problem, _ := s.run("forget", "ada"); !strings.Contains(problem, "no key and no orders") {
+		t.Errorf("with --brokers: %s", problem)
+	}
+}
