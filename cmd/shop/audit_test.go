@@ -6,6 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+
 	"github.com/stela-db/stela/internal/testcluster/testshop"
 	"github.com/stela-db/stela/services/psp"
 )
@@ -49,5 +51,13 @@ func TestProcessAudit(t *testing.T) {
 	expect(1, "does not have the ledger that is registered", "--from-disk", node, "--ledger", other)
 	if s.directory(node) != before {
 		t.Error("the audit changed the node's directory")
+	}
+}
+
+func TestDeniedTopicNamesTheNextStep(t *testing.T) {
+	var line strings.Builder
+	report(&line, nil, kerr.TopicAuthorizationFailed)
+	if !strings.Contains(line.String(), "stela acl allow") {
+		t.Error(line.String())
 	}
 }

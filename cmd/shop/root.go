@@ -211,6 +211,8 @@ func withHint(err error) error {
 		return command.WithHint(err, "the services create their topics when they start: run 'shop up', or name another log with --brokers")
 	case errors.Is(err, kerr.OffsetOutOfRange), errors.Is(err, client.ErrOutOfRange):
 		return command.WithHint(err, "the topic no longer has all its records; a state that needs them can only be restored from a backup of its directory")
+	case errors.Is(err, kerr.TopicAuthorizationFailed):
+		return command.WithHint(err, "an administrator can allow it with 'stela acl allow'")
 	case kerr.IsRetriable(err):
 		return command.WithHint(err, "the log has no leader or no quorum; check 'stela cluster status' and try again")
 	case errors.As(err, new(*kerr.Error)):
