@@ -281,3 +281,25 @@ func TestSecuredShop(t *testing.T) {
 		t.Errorf("status: %v", err)
 	}
 }
+
+func TestCancelTellsOnlyReadersWhyAnOrderFailed(t *testing.T) {
+	s := startSecuredShop(t)
+	s.addUser("writer")
+	s.allow(acl("write order-commands").Allow("User:writer").AllowHosts())
+	calls := gateway.NewClient(s.base, nil, s.as("shop"))
+	defer calls.Close()
+	order := gateway.NewOrder{OrderID: "1", CustomerID: "ada", PaymentMethod: "declined", Lines: []gateway.NewLine{{SKU: "A", Quantity: 1}}}
+	_, token, err := calls.Submit(t.Context(), order, "")
+	if err == nil {
+		_, err = calls.Order(t.Context(), "1", gateway.GetOptions{Token: token, Until: query.Declined, Wait: query.MaxWait})
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for user, told := range map[string]bool{"shop": true, "writer": false} {
+		err := s.call(event.Gateway, s.as(user), web.Call{Method: http.MethodPost, Path: "/v1/orders/1/cancel", Body: gateway.CancelRequest{}})
+		if p, ok := errors.AsType[*web.Problem](err); !ok || p.Status != http.StatusConflict || strings.Contains(strings.ToLower(p.Detail), "declined") != told {
+			t.Errorf("%s: %v", user, err)
+		}
+	}
+}

@@ -74,6 +74,9 @@ func (g *Gateway) tryCancel(ctx context.Context, r *web.Request, request event.O
 	case api.Shipped:
 		return web.NewProblem(http.StatusConflict, "order %s has already shipped and cannot be cancelled", id)
 	case api.Rejected, api.Declined:
+		if !r.MayRead(event.OrderEvents) {
+			return web.NewProblem(http.StatusConflict, "order %s has ended, so there is nothing to cancel", id)
+		}
 		return web.NewProblem(http.StatusConflict, "order %s is %s (%s), so there is nothing to cancel", id, view.Status, view.Reason)
 	case api.Cancelling, api.Cancelled, api.Refunded:
 		response.Duplicate = true
