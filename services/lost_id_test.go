@@ -1,6 +1,7 @@
 package services_test
 
 import (
+	"errors"
 	"net/http"
 	"strings"
 	"testing"
@@ -9,8 +10,10 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
@@ -96,4 +99,14 @@ func TestStatusNamesAStalledWarehouse(t *testing.T) {
 		return err == nil && status.Parked > 0
 	})
 	s.expect("/v1/status", "", 200, `"status":"degraded"`, "shop parked list inventory")
+
+	calls := gateway.NewClient(s.base, nil)
+	defer calls.Close()
+	_, receipt := calls.Receive(t.Context(), "A", 1, "1")
+	_, correction := calls.Adjust(t.Context(), "A", api.AdjustRequest{Delta: 1, Reason: "count"}, "2")
+	for _, err := range []error{receipt, correction} {
+		if p, ok := errors.AsType[*web.Problem](err); !ok || p.Status != http.StatusServiceUnavailable || !strings.Contains(p.Detail, "parked") {
+			t.Errorf("got %v, want 503 with the cause", err)
+		}
+	}
 }

@@ -121,6 +121,8 @@ func submit[E any](s server, r *web.Request, name, key string, body E, rows fram
 	switch {
 	case errors.Is(err, framework.ErrNotReady), errors.Is(err, context.DeadlineExceeded):
 		err = web.NewProblem(http.StatusServiceUnavailable, "%v; retry with the same Idempotency-Key", err).WithRetryAfter(1)
+	case errors.Is(err, framework.ErrParked):
+		err = web.NewProblem(http.StatusServiceUnavailable, "the warehouse has parked events; see 'shop parked list %s'", event.Inventory)
 	case result.Refusal == RefusalUnknownSKU:
 		err = web.NewProblem(http.StatusNotFound, "%q: %s", r.Name("sku"), result.Refusal)
 	case result.Refusal != "":
