@@ -87,6 +87,9 @@ func Run(ctx context.Context, request Request) (*Report, error) {
 		outcome := a.checkEnd(o)
 		a.report.Orders[id] = outcome
 		a.report.Outcomes[outcome]++
+		if o.has(idTaken) { // The submission that lost this id is an order too.
+			a.report.Outcomes[Rejected]++
+		}
 		a.checkAmounts(o)
 		a.checkPayment(id, o, outcome)
 		a.checkItems(o)

@@ -156,9 +156,13 @@ func TestSubmissionLosesItsID(t *testing.T) {
 	}
 	h.add("9827", "", event.OrderSubmitted{Lines: []event.RequestedLine{{SKU: "A", Quantity: 7}}})
 	check("without a rejection, as in older releases")
+	rejected := h.audit().Outcomes[audit.Rejected]
 	h.add("9827", "order.submitted", event.OrderRejected{Code: "id_taken"})
 	h.add("9827", "", event.OrderCancel{})
 	check("rejected")
+	if got := h.audit().Outcomes[audit.Rejected]; got != rejected+1 {
+		t.Errorf("%d orders count as rejected, want %d", got, rejected+1)
+	}
 	h.erase("9827/order.rejected")
 	check("erased")
 	h.add("shipped", "order.submitted", event.OrderRejected{Code: "id_taken"})
