@@ -200,3 +200,11 @@ func (s *session) publish(ctx context.Context, entries []logEntry) error {
 	}
 	return nil
 }
+
+// lossHint says how to make a service repeat the decisions that the log has lost.
+func (d *Definition) lossHint() string {
+	if len(d.Inputs) == 0 {
+		return ""
+	}
+	return ", and after a loss of events also the topic " + d.checkpointTopic()
+}

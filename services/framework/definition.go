@@ -60,7 +60,7 @@ type Definition struct {
 	timersOf  func(tx *state.Tx, stream string) map[string]timerState
 	timers    []schedule
 
-	noCommands bool // only the owner of a stream appends to it
+	hasCommands bool // of an Entity; any instance may take them
 
 	personal personalTypes
 	keys     *personal.Keys // nil unless personal.used

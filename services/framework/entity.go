@@ -141,7 +141,7 @@ func (c *Entity[S]) Definition() Definition {
 		Name: c.name, Topic: c.topic.Name, Inputs: c.sources.topics(), Unordered: c.unordered,
 		StateVersion: c.version, Partitioned: []string{c.topic.Name},
 		Decoders: map[string]event.Decoder{c.topic.Name: {Writer: c.name, Types: c.decoders}},
-		Fold:     c.fold, Stream: targetOf, Erase: c.erase, noCommands: len(c.commands) == 0,
+		Fold:     c.fold, Stream: targetOf, Erase: c.erase, hasCommands: len(c.commands) > 0,
 		DecideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 			return c.decide(context.Background(), nil, tx, in, now)
 		},

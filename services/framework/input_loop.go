@@ -22,15 +22,7 @@ func (s *session) readInputs(ctx context.Context, t *term) error {
 		return err
 	}
 	defer reader.Close()
-	othersAppend := !s.definition.noCommands && len(t.owned) > 0 && len(t.owned) < int(t.partitions)
 	return s.poll(ctx, reader, inputPoll, func(records []client.Record) error {
-		// An input may follow from a command that another instance took. A decision to do nothing has
-		// no expected version that would reveal a state without that command's events.
-		if othersAppend {
-			if err := s.catchUp(ctx); err != nil {
-				return err
-			}
-		}
 		for i := range records {
 			if err := s.enqueueInput(ctx, t, &records[i]); err != nil {
 				return err
@@ -43,7 +35,7 @@ func (s *session) readInputs(ctx context.Context, t *term) error {
 // enqueueInput queues one input record for its stream. It blocks while too many inputs are in progress.
 func (s *session) enqueueInput(ctx context.Context, t *term, r *client.Record) error {
 	t.inputs.start(r.Topic, r.Partition, r.Offset, r.Time)
-	if s.core.ignores(r) {
+	if r.Marker || s.core.ignores(r) {
 		t.inputs.end(r.Topic, r.Partition, r.Offset)
 		return nil
 	}

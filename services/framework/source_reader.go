@@ -12,7 +12,7 @@ import (
 func (s *session) reader(from client.Offsets) (*client.Reader, error) {
 	config := client.ReaderConfig{From: from, FetchBytes: prefetchBytes}
 	for topic := range from {
-		if s.definition.sources[topic] != nil {
+		if s.definition.sources[topic] != nil || s.definition.trusted[topic] != nil && topic != s.definition.Topic {
 			config.ReadCommitted, config.Markers = true, true
 		}
 	}

@@ -228,7 +228,7 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 		inputs[i] = tasks[i].input
 	}
 	draft, err := s.core.decide(ctx, stream, inputs, s.now())
-	if err == nil && needsConfirmation(&draft, tasks) {
+	if err == nil && s.needsConfirmation(&draft, tasks) {
 		if err = s.catchUp(ctx); err == nil {
 			draft, err = s.core.decide(ctx, stream, inputs, s.now())
 		}
@@ -263,13 +263,14 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 
 // needsConfirmation reports whether a draft has a result that a stale state could have caused, and
 // no append whose expected version would reveal that. Doing nothing about an input from a topic is
-// exempt, because that decision is based on an event that exists.
-func needsConfirmation(draft *Draft, tasks []task) bool {
+// exempt, because that decision is based on an event that exists, unless the input may follow
+// from a command that another instance of an Entity took.
+func (s *session) needsConfirmation(draft *Draft, tasks []task) bool {
 	if len(draft.Events) > 0 {
 		return false
 	}
 	for i, verdict := range draft.Verdicts {
-		if verdict.Refusal != "" || tasks[i].isCommand() && !verdict.Duplicate {
+		if verdict.Refusal != "" || (tasks[i].isCommand() || s.definition.hasCommands) && !verdict.Duplicate {
 			return true
 		}
 	}
@@ -293,7 +294,7 @@ func (s *session) appendDraft(ctx context.Context, draft *Draft, inputs []Input)
 	switch {
 	case errors.As(err, &conflict):
 		if conflict.Actual <= int64(draft.Expected) {
-			return appended, fmt.Errorf("%s: local state is ahead of the log: %w; delete its directory to rebuild it", s.definition.Name, err)
+			return appended, fmt.Errorf("%s: local state is ahead of the log: %w; delete its directory to rebuild it%s", s.definition.Name, err, s.definition.lossHint())
 		}
 		return appended, s.awaitVersion(ctx, draft.Stream, conflict.Actual)
 	case err != nil:
