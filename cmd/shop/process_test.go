@@ -150,7 +150,9 @@ func (s *shop) waitUntilIdle() {
 	before := ""
 	s.cluster.Eventually("idle services", func(ctx context.Context) error {
 		status, err := s.gateway.Status(ctx)
-		offsets, idle := "", err == nil && status.Status == "ok"
+		// Parked events degrade the status, but they are not work.
+		busy := slices.ContainsFunc(status.Causes, func(cause string) bool { return !strings.Contains(cause, "has parked events") })
+		offsets, idle := "", err == nil && (status.Status == "ok" || len(status.Causes) > 0 && !busy)
 		for _, service := range status.Services {
 			idle = idle && service.LagEvents == 0
 			offsets += service.Cut + "\n"

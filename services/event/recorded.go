@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -57,11 +58,18 @@ func (s *StoredEvent) Decode(headers Headers, value []byte) error {
 	return s.DecodeBy(decoder, headers, value)
 }
 
+// usualAttributeBytes fits three UUIDs, a type, a source and a time.
+const usualAttributeBytes = 192
+
 // DecodeBy is Decode with another decoder.
 func (s *StoredEvent) DecodeBy(decoder Decoder, headers Headers, value []byte) error {
+	// The attributes share one allocation.
+	var all strings.Builder
+	all.Grow(usualAttributeBytes)
 	text := func(name string) string {
 		v, _ := headers(name)
-		return string(v)
+		all.Write(v)
+		return all.String()[all.Len()-len(v):]
 	}
 	s.ID, s.Type, s.Source = text(HeaderID), text(HeaderType), text(HeaderSource)
 	s.Correlation, s.Causation, s.TraceParent = text(HeaderCorrelation), text(HeaderCausation), text(HeaderTraceParent)

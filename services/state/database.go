@@ -33,7 +33,7 @@ const (
 	readyName = "SWITCH"
 
 	defaultCacheBytes = 8 << 20
-	memTableBytes     = 8 << 20
+	memTableBytes     = 16 << 20
 	maxOpenFiles      = 256
 
 	// A rebuild has more memory, for as long as it runs.
