@@ -9,7 +9,7 @@ import (
 
 // All attempts of a call fit into the two seconds for which a customer waits.
 const (
-	attempts       = 3
+	retryWindow    = 1300 * time.Millisecond
 	attemptTimeout = 500 * time.Millisecond
 	retryPause     = 200 * time.Millisecond
 	failuresToOpen = 5
@@ -52,11 +52,11 @@ func resilient[In, Out any](call Call[In, Out]) Call[In, Out] {
 		if !b.allow() {
 			return out, errOpen
 		}
-		for attempt := 1; ; attempt++ {
+		for start := time.Now(); ; {
 			limited, cancel := context.WithTimeout(ctx, attemptTimeout)
 			out, err = call(limited, in)
 			cancel()
-			if err == nil || attempt == attempts {
+			if err == nil || time.Since(start) > retryWindow {
 				b.record(err)
 				return out, err
 			}

@@ -11,6 +11,7 @@ import (
 
 func TestBreakerOpensAndCloses(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
+		const attempts = 3 // of a call that hangs
 		made, hangs := 0, true
 		call := resilient(func(ctx context.Context, in int) (int, error) {
 			if made++; hangs {
