@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"runtime"
 	"slices"
 	"sync"
 	"time"
@@ -27,6 +28,7 @@ type nodeBatcher struct {
 
 	mu           sync.Mutex // guards the rest
 	queue        []*pendingAppend
+	starting     bool          // start has not taken the queue yet
 	inFlight     int           // appends
 	lingerTarget int           // linger ends when the queue is this long; 0 while nothing lingers
 	lingerDone   chan struct{} // signals that; capacity 1
@@ -97,11 +99,31 @@ func (b *nodeBatcher) enqueue(a *pendingAppend) {
 		b.lingerTarget = 0
 		b.lingerDone <- struct{}{}
 	}
-	appends := b.nextBatch()
-	b.mu.Unlock()
-	if appends != nil {
-		go b.sendLoop(appends) // ends when the queue is empty
+	if !b.starting && b.inFlight < maxUnbatchedAppends {
+		b.starting = true
+		go b.start() // ends when the queue is empty
 	}
+	b.mu.Unlock()
+}
+
+// start sends the queued appends after the other runnable goroutines had their turn. That takes no
+// time in an idle process, and in a busy one it puts a burst of appends into one request.
+func (b *nodeBatcher) start() {
+	runtime.Gosched()
+	b.mu.Lock()
+	b.starting = false
+	appends := b.nextBatches()
+	b.mu.Unlock()
+	b.sendLoop(appends)
+}
+
+// nextBatches is nextBatch, and also starts further requests for what does not fit into one.
+func (b *nodeBatcher) nextBatches() []*pendingAppend {
+	appends := b.nextBatch()
+	for more := b.nextBatch(); more != nil; more = b.nextBatch() {
+		go b.sendLoop(more)
+	}
+	return appends
 }
 
 // sendLoop sends these appends, and then queued ones until the queue is empty.
@@ -128,10 +150,7 @@ func (b *nodeBatcher) sendLoop(appends []*pendingAppend) {
 		b.mu.Lock()
 		b.inFlight -= len(appends)
 		clear(appends) // the queue shares the array and keeps it
-		appends = b.nextBatch()
-		for more := b.nextBatch(); more != nil; more = b.nextBatch() { // the rest, if it does not fit into one request
-			go b.sendLoop(more)
-		}
+		appends = b.nextBatches()
 		b.mu.Unlock()
 	}
 }

@@ -14,8 +14,8 @@ import (
 
 // Limits of the stream queues.
 const (
-	maxBatchInputs   = 256 // decided on and appended together
-	maxActiveStreams = 256 // processed concurrently; the client sends their appends in shared requests
+	maxBatchInputs   = 500 // decided on and appended together
+	maxActiveStreams = 512 // processed concurrently; the client sends their appends in shared requests
 )
 
 // A Result is the result of an input.

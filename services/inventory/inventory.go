@@ -1,7 +1,7 @@
 // Package inventory owns inventory-events: the available, reserved and dispatched stock.
 //
 // The unit of consistency is a warehouse, which is one stream: an order's lines are reserved completely or not at all, and nothing is
-// reserved twice. Up to 256 inputs are decided on one after another and appended together.
+// reserved twice. Up to 500 inputs are decided on one after another and appended together.
 //
 // An article that is made to order never runs out: the missing quantity is received in the same append as its reservation. So for
 // every article:
