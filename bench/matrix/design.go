@@ -84,7 +84,7 @@ func designs() []design {
 		{http, "http", "An order service calls payment, inventory and shipping, and then responds. Each has a database.", nil},
 		{
 			http, "http-resilient",
-			"The HTTP services with timeouts, two retries, circuit breakers and an audit table. They void a charge that timed out.",
+			"The HTTP services with timeouts, retries, circuit breakers and an audit table. They void a charge that timed out.",
 			[]string{"--resilient", "--history"},
 		},
 		{
