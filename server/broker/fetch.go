@@ -29,21 +29,21 @@ const (
 // wakes it once enough is applied. Meanwhile it holds no memory and nothing polls.
 func (b *Broker) Fetch(ctx context.Context, request *FetchRequest) *FetchResult {
 	if request.MaxWait <= 0 {
-		result, _ := b.readAvailable(ctx, request, notPaced, nil)
+		result, _ := b.readAvailable(ctx, request, false, nil)
 		return result
 	}
 	deadline := time.NewTimer(request.MaxWait)
 	defer deadline.Stop()
-	diskLimit := max(request.Pacer.wait(ctx, request.MaxWait), request.MinBytes)
-	result := b.readEnough(ctx, request, diskLimit, deadline.C)
+	memoryOnly := !request.Pacer.wait(ctx, request.MaxWait)
+	result := b.readEnough(ctx, request, memoryOnly, deadline.C)
 	request.Pacer.charge(result.diskBytes, b.catchUpRate)
 	return result
 }
 
 // readEnough reads when there is enough, or at the deadline.
-func (b *Broker) readEnough(ctx context.Context, request *FetchRequest, diskLimit int, deadline <-chan time.Time) *FetchResult {
+func (b *Broker) readEnough(ctx context.Context, request *FetchRequest, memoryOnly bool, deadline <-chan time.Time) *FetchResult {
 	for {
-		result, enough := b.readAvailable(ctx, request, diskLimit, nil)
+		result, enough := b.readAvailable(ctx, request, memoryOnly, nil)
 		if enough || ctx.Err() != nil {
 			return result
 		}
@@ -58,7 +58,7 @@ func (b *Broker) readEnough(ctx context.Context, request *FetchRequest, diskLimi
 			w.unregister(request)
 		case <-deadline:
 			w.unregister(request)
-			result, _ = b.readAvailable(ctx, request, diskLimit, result) // something, but not enough, may have arrived
+			result, _ = b.readAvailable(ctx, request, memoryOnly, result) // something, but not enough, may have arrived
 			return result
 		case <-ctx.Done():
 			w.unregister(request)
@@ -114,20 +114,16 @@ func (r *FetchResult) bytes() int {
 
 // readAvailable reads what is there. enough reports that the answer need not wait: there are MinBytes, or as much as
 // fits, or an error. The slices of a result that was released are reused.
-func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, diskLimit int, reuse *FetchResult) (result *FetchResult, enough bool) {
+func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, memoryOnly bool, reuse *FetchResult) (result *FetchResult, enough bool) {
 	result = reuse
 	if result == nil {
 		result = &FetchResult{Partitions: make([]FetchedPartition, len(request.Partitions))}
 	}
 	f := fetchPass{broker: b, result: result, memory: request.Memory, bytesLeft: request.MaxBytes, multiplePartitions: len(request.Partitions) > 1, committed: request.Committed}
-	f.diskLimit, result.diskBytes = diskLimit, 0
+	f.memoryOnly, result.diskBytes = memoryOnly, 0
 	failed := false
 	places := f.locatePartitions(request)
-	order := f.pacedOrder(request, places)
 	for i := range request.Partitions {
-		if order != nil {
-			i = order[i]
-		}
 		requested, got := &request.Partitions[i], &result.Partitions[i]
 		*got = FetchedPartition{HighWatermark: -1, LogStartOffset: -1, StableOffset: -1}
 		f.readPartition(ctx, requested, got, places != nil && f.isAhead(places[i]))
@@ -138,13 +134,13 @@ func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, diskL
 
 // A fetchPass is one pass over the partitions of a request.
 type fetchPass struct {
-	broker    *Broker
-	result    *FetchResult
-	memory    FetchMemory
-	bytesLeft int  // of MaxBytes
-	diskLimit int  // no more is read from the disk once the result has that many bytes from it
-	full      bool // there is more than the limits allow
-	committed bool // as in the request
+	broker     *Broker
+	result     *FetchResult
+	memory     FetchMemory
+	bytesLeft  int  // of MaxBytes
+	memoryOnly bool // the consumer is over its limit, so runs on the disk are left to a later fetch
+	full       bool // there is more than the limits allow
+	committed  bool // as in the request
 
 	leadership LeadershipChecks // nil until there is need
 
@@ -243,7 +239,7 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 		if first == 0 {
 			first = run.Position
 		}
-		if room <= 0 && f.bytes > 0 || f.exceedsSpan(first, run.Position, got) || f.exceedsDiskLimit(run) || !f.reserveMemory(run) {
+		if room <= 0 && f.bytes > 0 || f.exceedsSpan(first, run.Position, got) || f.memoryOnly && f.isOnDisk(run.Position) || !f.reserveMemory(run) {
 			f.full = true
 			return offset, nil
 		}
@@ -296,11 +292,6 @@ func (f *fetchPass) isOnDisk(at record.Position) bool {
 		f.tailStart = f.broker.config.Log.TailStart()
 	}
 	return at < f.tailStart
-}
-
-// exceedsDiskLimit reports whether pacing leaves a run to a later fetch.
-func (f *fetchPass) exceedsDiskLimit(run *index.Run) bool {
-	return f.result.diskBytes >= f.diskLimit && f.isOnDisk(run.Position)
 }
 
 // batchesBefore returns the batches of a run that lie before an offset, at which one begins.
