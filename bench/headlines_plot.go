@@ -16,7 +16,7 @@ const (
 	// summaryPlot names the chart of the headlines.
 	summaryPlot = "summary"
 
-	summaryWidth, summaryMargin, barHeight vg.Length = 640, 60, 11 // in points
+	summaryWidth, summaryMargin, barHeight vg.Length = 680, 80, 11 // in points
 )
 
 // plotHeadlines draws Stela's advantage over each peer as a bar, or returns nil if there are no
@@ -62,11 +62,18 @@ func plotHeadlines(rows []*row) ([]byte, error) {
 	p.X.Min, p.X.Max = math.Floor(min(p.X.Min, -1)), math.Ceil(p.X.Max+1)
 	var ticks plot.ConstantTicks
 	for power := p.X.Min; power <= p.X.Max; power++ {
-		ticks = append(ticks, plot.Tick{Value: power, Label: formatRatio(math.Exp2(power))})
+		text := formatRatio(math.Exp2(power))
+		if power < 0 {
+			text = "1/" + number(math.Exp2(-power))
+		}
+		ticks = append(ticks, plot.Tick{Value: power, Label: text})
 	}
 	p.X.Tick.Marker = ticks
 	canvas := vgsvg.New(summaryWidth, summaryMargin+vg.Length(-y)*barHeight)
-	p.Draw(draw.New(canvas))
+	whole := draw.New(canvas)
+	whole.SetColor(p.BackgroundColor)
+	whole.Fill(whole.Path())
+	p.Draw(draw.Crop(whole, gap, -gap, gap, -gap))
 	var svg bytes.Buffer
 	if _, err := canvas.WriteTo(&svg); err != nil {
 		return nil, fmt.Errorf("render SVG: %w", err)
