@@ -19,14 +19,21 @@ type memtable struct {
 	tags     Postings
 	number   uint64 // of all that were active
 	bytes    int64  // estimated memory
+
+	// stateKinds has the first bytes of the keys of the state machines' rows.
+	stateKinds [256]bool
+	runCount   int
+	// The first expectedPartitions partitions get room for expectedRuns runs each.
+	expectedPartitions, expectedRuns int
 }
 
 type memtableRow struct {
-	value   []byte
-	deleted bool // Pebble may still have an older value
+	value    []byte
+	deferred Deferred // replaces value, unless it is nil
+	deleted  bool     // Pebble may still have an older value
 }
 
-// A RowRef remembers where the active memtable has a row, so that Batch.PutWithRef needs no look-up. The zero value is ready
+// A RowRef remembers where the active memtable has a row, so that Batch.PutDeferred needs no look-up. The zero value is ready
 // to use.
 type RowRef struct {
 	memtable uint64
@@ -58,6 +65,29 @@ func newMemtable() *memtable {
 	return &memtable{rows: map[string]*memtableRow{}, runs: map[record.Partition][]Run{}, versions: map[string]*memtableStream{}}
 }
 
+// expectLoadOf prepares an empty memtable for the load of the previous one. Growing the runs of
+// thousands of partitions step by step would allocate three times their size.
+func (m *memtable) expectLoadOf(previous *memtable) {
+	if n := len(previous.runs); n > 0 {
+		m.runs = make(map[record.Partition][]Run, n)
+		m.expectedPartitions, m.expectedRuns = n, previous.runCount*5/4/n
+	}
+}
+
+// mayHave reports whether the memtable, which may be nil, can have rows with a key prefix.
+func (m *memtable) mayHave(prefix []byte) bool {
+	kind, ok := stateKind(prefix)
+	return m != nil && (!ok || m.stateKinds[kind])
+}
+
+// stateKind returns the first byte of a state machine's own key, if key contains one.
+func stateKind(key []byte) (kind byte, ok bool) {
+	if len(key) < 3 || key[0] != kindState {
+		return 0, false
+	}
+	return key[2], true
+}
+
 func (m *memtable) empty() bool {
 	return len(m.rows) == 0 && len(m.runs) == 0 && len(m.versions) == 0 && m.tags.Len() == 0
 }
@@ -66,7 +96,7 @@ func (m *memtable) empty() bool {
 func (m *memtable) set(key, value []byte, deleted bool, ref *RowRef) {
 	row := m.row(key, ref)
 	m.bytes += int64(len(value) - len(row.value))
-	row.value, row.deleted = append(row.value[:0], value...), deleted
+	row.value, row.deferred, row.deleted = append(row.value[:0], value...), nil, deleted
 }
 
 // row returns a row, making it when it is not there.
@@ -78,6 +108,9 @@ func (m *memtable) row(key []byte, ref *RowRef) *memtableRow {
 	if row == nil {
 		row = &memtableRow{}
 		m.rows[string(key)] = row
+		if kind, ok := stateKind(key); ok {
+			m.stateKinds[kind] = true
+		}
 		m.bytes += int64(len(key)) + rowMemory
 	}
 	if ref != nil {
@@ -87,7 +120,12 @@ func (m *memtable) row(key []byte, ref *RowRef) *memtableRow {
 }
 
 func (m *memtable) addRun(run *Run) {
-	m.runs[run.Partition] = append(m.runs[run.Partition], *run)
+	runs := m.runs[run.Partition]
+	if runs == nil && len(m.runs) < m.expectedPartitions {
+		runs = make([]Run, 0, m.expectedRuns)
+	}
+	m.runs[run.Partition] = append(runs, *run)
+	m.runCount++
 	m.bytes += runMemory
 }
 
@@ -122,7 +160,8 @@ func (m *memtable) write(to *pebble.Batch) error {
 		if row := m.rows[key]; row.deleted {
 			w.remove([]byte(key))
 		} else {
-			w.set([]byte(key), row.value)
+			w.key, w.value = append(w.key[:0], key...), row.appendValue(w.value[:0])
+			w.set(w.key, w.value)
 		}
 	}
 	partitions := make([]record.Partition, 0, len(m.runs))

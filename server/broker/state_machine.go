@@ -366,7 +366,7 @@ func (m *shardStateMachine) putRow(p *partitionState, entry record.Index, change
 	m.batch.Put(m.shard.id, layout.PartitionKey(p.id), m.rowBuffer)
 }
 
-// appendProducerBatch moves a producer's window. Its row is written once per Apply.
+// appendProducerBatch moves a producer's window. The index encodes its row when it is flushed.
 func (m *shardStateMachine) appendProducerBatch(a *appliedPartition, key producers.Key, epoch int16, b producers.Batch, now int64) error {
 	p, err := m.producers.Find(key, &a.producer)
 	if err != nil {
@@ -397,8 +397,8 @@ func (m *shardStateMachine) writeBatch() error {
 			m.rowBuffer = key.Append(m.rowBuffer[:0])
 			m.batch.Delete(m.shard.id, m.rowBuffer)
 		default:
-			m.rowBuffer = p.Append(key.Append(m.rowBuffer[:0]))
-			m.batch.PutWithRef(&p.Row, m.shard.id, m.rowBuffer[:producers.KeyBytes], m.rowBuffer[producers.KeyBytes:])
+			m.rowBuffer = key.Append(m.rowBuffer[:0])
+			m.batch.PutDeferred(&p.Row, m.shard.id, m.rowBuffer, p)
 		}
 	}
 	m.rowBuffer = binary.LittleEndian.AppendUint64(m.rowBuffer[:0], uint64(m.lastStamp.term))
