@@ -14,6 +14,8 @@ import (
 const (
 	// maxRunsPerLookup is how many runs are looked up in the index at once.
 	maxRunsPerLookup = 16
+	// maxSmallRunsPerLookup replaces it once a fetch has seen that the runs are small.
+	maxSmallRunsPerLookup = 512
 	// maxFetchSpanBytes is how far a fetch of several partitions reads on in the log for each of them, once it has found
 	// minFetchBytesPerPartition bytes. All partitions lie in the same log, side by side. If the first were read until the answer
 	// is full, the neighbouring data would have left the read cache before the others are read. It is half of what an answer
@@ -206,7 +208,7 @@ func (f *fetchPass) readPartition(ctx context.Context, requested *FetchPartition
 			got.Aborted, got.Err = f.broker.abortedBetween(p, transactions, requested.Offset, read)
 		}
 		if errors.Is(got.Err, errForgotten) { // the client asks again
-			got.Batches, got.Err, f.full = nil, nil, true
+			got.Batches, got.Records, got.Err, f.full = nil, 0, nil, true
 		}
 	}
 }
@@ -228,7 +230,7 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 	first := record.Position(0) // of the runs
 	for at := 0; offset < next; at++ {
 		if at == len(f.runs) {
-			if f.runs, err = f.broker.config.Index.Runs(p.id, offset, maxRunsPerLookup, f.runs[:0]); err != nil {
+			if f.runs, err = f.broker.config.Index.Runs(p.id, offset, runsToFill(room, f.runs), f.runs[:0]); err != nil {
 				return offset, fmt.Errorf("%w: %w", ErrStorage, err)
 			}
 			if at = 0; len(f.runs) == 0 {
@@ -275,10 +277,24 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 	return min(offset, next), nil
 }
 
+// runsToFill returns how many runs to look up for room bytes, judging by the previous ones. Each
+// lookup costs as much as serving dozens of small runs.
+func runsToFill(room int, previous []index.Run) int {
+	bytes := 0
+	for i := range previous {
+		bytes += int(previous[i].Bytes)
+	}
+	if bytes == 0 {
+		return maxRunsPerLookup
+	}
+	return min(max(room, 0)/max(bytes/len(previous), 1)+maxRunsPerLookup, maxSmallRunsPerLookup)
+}
+
 // add adds batches of a run to a partition's answer, and their frame to the result.
 func (f *fetchPass) add(got *FetchedPartition, run *index.Run, batches []byte, held *frame.Frame) {
 	f.result.frames = append(f.result.frames, held)
 	got.Batches = append(got.Batches, batches)
+	got.Records += countRecords(batches) // A later pass would miss the processor's cache for each batch.
 	f.bytes += len(batches)
 	f.bytesLeft -= len(batches)
 	if f.isOnDisk(run.Position) {
@@ -304,6 +320,18 @@ func batchesBefore(stored []byte, offset record.Offset) []byte {
 		rest = after
 	}
 	return stored
+}
+
+// countRecords sums the record counts in the headers of batches.
+func countRecords(batches []byte) (records int64) {
+	for len(batches) > 0 {
+		batch, rest, err := record.NextBatch(batches)
+		if err != nil {
+			break
+		}
+		records, batches = records+int64(batch.RecordCount()), rest
+	}
+	return records
 }
 
 // nextOffset returns the offset after the last of some batches.
