@@ -52,7 +52,7 @@ func (ix *Index) commit(b *Batch) error {
 func (m *memtables) rotate() *memtable {
 	m.flushing, m.active = m.active, newMemtable()
 	m.active.number = m.flushing.number + 1
-	m.active.expectLoadOf(m.flushing)
+	m.active.runs.expectLoadOf(&m.flushing.runs)
 	return m.flushing
 }
 
@@ -141,9 +141,9 @@ func (m *memtables) runs(partition record.Partition) [2][]Run {
 	defer m.mu.RUnlock()
 	var both [2][]Run
 	if m.flushing != nil {
-		both[0] = m.flushing.runs[partition]
+		both[0] = m.flushing.runs.of(partition)
 	}
-	both[1] = m.active.runs[partition]
+	both[1] = m.active.runs.of(partition)
 	return both
 }
 

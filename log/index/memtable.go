@@ -13,7 +13,7 @@ import (
 // therefore receives a fraction of the changes, in key order.
 type memtable struct {
 	rows     map[string]*memtableRow
-	runs     map[record.Partition][]Run // ascending; append-only
+	runs     runTable
 	versions map[string]*memtableStream // by streamPrefix
 	streams  []string                   // the keys of versions, which are much faster to pass over than the map
 	tags     Postings
@@ -22,9 +22,6 @@ type memtable struct {
 
 	// stateKinds has the first bytes of the keys of the state machines' rows.
 	stateKinds [256]bool
-	runCount   int
-	// The first expectedPartitions partitions get room for expectedRuns runs each.
-	expectedPartitions, expectedRuns int
 }
 
 type memtableRow struct {
@@ -62,16 +59,7 @@ const (
 )
 
 func newMemtable() *memtable {
-	return &memtable{rows: map[string]*memtableRow{}, runs: map[record.Partition][]Run{}, versions: map[string]*memtableStream{}}
-}
-
-// expectLoadOf prepares an empty memtable for the load of the previous one. Growing the runs of
-// thousands of partitions step by step would allocate three times their size.
-func (m *memtable) expectLoadOf(previous *memtable) {
-	if n := len(previous.runs); n > 0 {
-		m.runs = make(map[record.Partition][]Run, n)
-		m.expectedPartitions, m.expectedRuns = n, previous.runCount*5/4/n
-	}
+	return &memtable{rows: map[string]*memtableRow{}, runs: newRunTable(), versions: map[string]*memtableStream{}}
 }
 
 // mayHave reports whether the memtable, which may be nil, can have rows with a key prefix.
@@ -89,7 +77,7 @@ func stateKind(key []byte) (kind byte, ok bool) {
 }
 
 func (m *memtable) empty() bool {
-	return len(m.rows) == 0 && len(m.runs) == 0 && len(m.versions) == 0 && m.tags.Len() == 0
+	return len(m.rows) == 0 && m.runs.count == 0 && len(m.versions) == 0 && m.tags.Len() == 0
 }
 
 // set sets or deletes a row. ref may be nil.
@@ -120,12 +108,7 @@ func (m *memtable) row(key []byte, ref *RowRef) *memtableRow {
 }
 
 func (m *memtable) addRun(run *Run) {
-	runs := m.runs[run.Partition]
-	if runs == nil && len(m.runs) < m.expectedPartitions {
-		runs = make([]Run, 0, m.expectedRuns)
-	}
-	m.runs[run.Partition] = append(runs, *run)
-	m.runCount++
+	m.runs.add(run)
 	m.bytes += runMemory
 }
 
@@ -164,13 +147,10 @@ func (m *memtable) write(to *pebble.Batch) error {
 			w.set(w.key, w.value)
 		}
 	}
-	partitions := make([]record.Partition, 0, len(m.runs))
-	for partition := range m.runs {
-		partitions = append(partitions, partition)
-	}
+	partitions := slices.Clone(m.runs.partitions)
 	slices.Sort(partitions)
 	for _, partition := range partitions {
-		w.runs(m.runs[partition])
+		w.runs(m.runs.of(partition))
 	}
 	w.tags(&m.tags)
 	keys = append(keys[:0], m.streams...)
