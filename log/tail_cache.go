@@ -52,8 +52,7 @@ func newTailCache(limit int64) *tailCache {
 }
 
 // add caches queued records and retains their frames. durable is the log's durable position.
-// It returns the memory that they add.
-func (t *tailCache) add(items []queuedRecord, durable record.Position) (memory int64) {
+func (t *tailCache) add(items []queuedRecord, durable record.Position) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range items {
@@ -65,15 +64,13 @@ func (t *tailCache) add(items []queuedRecord, durable record.Position) (memory i
 		if it.frame != t.lastFrame || t.head == len(t.order) {
 			t.lastFrame = it.frame
 			ref.memory = int64(it.frame.Memory())
-			memory += ref.memory
+			t.bytes += ref.memory
 		}
 		it.frame.Retain()
 		t.entries[ref.position] = tailEntry{payload: it.data[segment.HeaderBytes:], frame: it.frame}
 		t.order = append(t.order, ref)
 	}
-	t.bytes += memory
 	t.evictLocked(durable)
-	return memory
 }
 
 // evictDurable evicts durable entries until the cache is within its limit.
