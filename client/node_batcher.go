@@ -121,7 +121,7 @@ func (b *nodeBatcher) start() {
 func (b *nodeBatcher) nextBatches() []*pendingAppend {
 	appends := b.nextBatch()
 	for more := b.nextBatch(); more != nil; more = b.nextBatch() {
-		go b.sendLoop(more)
+		go b.sendLoop(more) // ends when the queue is empty
 	}
 	return appends
 }
