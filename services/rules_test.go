@@ -346,12 +346,6 @@ func (w *world) decide(i *instance) bool {
 	return true
 }
 
-func (w *world) decode(r *client.Record) event.StoredEvent {
-	in := event.StoredEvent{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Stream: string(r.Key), Version: -1, Time: r.Time}
-	w.check(in.Decode(r.Header, r.Value))
-	return in
-}
-
 func (w *world) draft(i *instance, stream string, inputs []framework.Input, done func()) {
 	if len(inputs) == 0 {
 		done()

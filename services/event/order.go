@@ -32,7 +32,7 @@ func OrderOf[E interface{ order() string }](_ string, e E) string { return e.ord
 
 func (e OrderSubmitted) order() string        { return e.OrderID }
 func (e OrderCancel) order() string           { return e.OrderID }
-func (e OrderPlaced) order() string           { return e.OrderID }
+func (o OrderPlaced) order() string           { return o.OrderID }
 func (e OrderCancelRequested) order() string  { return e.OrderID }
 func (e PaymentCaptured) order() string       { return e.OrderID }
 func (e PaymentDeclined) order() string       { return e.OrderID }

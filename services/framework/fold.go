@@ -26,7 +26,8 @@ func (c *Core) Fold(records []client.Record) error {
 	if err == nil && len(records) >= minParallelFold && c.parkedEvents.Load() == 0 {
 		records = c.foldPartitioned(records)
 	}
-	for done := 0; err == nil && len(records) > 0; records = records[done:] {
+	var done int
+	for ; err == nil && len(records) > 0; records = records[done:] {
 		done, err = c.foldSome(records[:min(len(records), maxFoldRecords)])
 	}
 	if err != nil {
@@ -74,7 +75,8 @@ func (c *Core) foldPartitioned(records []client.Record) (left []client.Record) {
 // partitionRuns yields the longest runs of records that are in one partition.
 func partitionRuns(records []client.Record) iter.Seq[[]client.Record] {
 	return func(yield func([]client.Record) bool) {
-		for rest, n := records, 0; len(rest) > 0; rest = rest[n:] {
+		var n int
+		for rest := records; len(rest) > 0; rest = rest[n:] {
 			for n = 1; n < len(rest) && rest[n].Partition == rest[0].Partition && rest[n].Topic == rest[0].Topic; {
 				n++
 			}

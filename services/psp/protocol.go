@@ -6,12 +6,16 @@ import (
 	"github.com/stela-db/stela/services/web"
 )
 
-// The types of the protocol, which package provider describes.
 type (
+	// Charge is [provider.Charge].
 	Charge = provider.Charge
+	// Client is [provider.Client].
 	Client = provider.Client
-	Entry  = provider.Entry
+	// Entry is [provider.Entry].
+	Entry = provider.Entry
+	// Ledger is [provider.Ledger].
 	Ledger = provider.Ledger
+	// Status is [provider.Status].
 	Status = provider.Status
 )
 

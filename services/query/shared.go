@@ -1,27 +1,40 @@
 package query
 
-import (
-	"github.com/stela-db/stela/services/api"
-)
+import "github.com/stela-db/stela/services/api"
 
-// The types that the read model shares with the gateway. Package api describes them.
 type (
-	Document     = api.Document
-	Command      = api.Command
-	Order        = api.Order
-	Payment      = api.Payment
-	Stock        = api.Stock
-	Shipment     = api.Shipment
-	Money        = api.Money
-	ViewLine     = api.ViewLine
-	View         = api.View
-	ViewPayment  = api.ViewPayment
-	ViewStock    = api.ViewStock
+	// Document is [api.Document].
+	Document = api.Document
+	// Command is [api.Command].
+	Command = api.Command
+	// Order is [api.Order].
+	Order = api.Order
+	// Payment is [api.Payment].
+	Payment = api.Payment
+	// Stock is [api.Stock].
+	Stock = api.Stock
+	// Shipment is [api.Shipment].
+	Shipment = api.Shipment
+	// Money is [api.Money].
+	Money = api.Money
+	// ViewLine is [api.ViewLine].
+	ViewLine = api.ViewLine
+	// View is [api.View].
+	View = api.View
+	// ViewPayment is [api.ViewPayment].
+	ViewPayment = api.ViewPayment
+	// ViewStock is [api.ViewStock].
+	ViewStock = api.ViewStock
+	// ViewShipment is [api.ViewShipment].
 	ViewShipment = api.ViewShipment
-	Token        = api.Token
-	Position     = api.Position
-	StockRow     = api.StockRow
-	StockView    = api.StockView
+	// Token is [api.Token].
+	Token = api.Token
+	// Position is [api.Position].
+	Position = api.Position
+	// StockRow is [api.StockRow].
+	StockRow = api.StockRow
+	// StockView is [api.StockView].
+	StockView = api.StockView
 )
 
 // The statuses of an order, and the limit of a wait.
