@@ -249,6 +249,21 @@ func (c *testCluster) onlyVoters(shard record.Shard) {
 	})
 }
 
+// A client that has waited for readiness must not be told that the only node is not the leader.
+func TestLeaderIsReadyAfterItsTakeover(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		n := newCluster(t, 1, func(*Config) {}).nodes[1]
+		n.disk.machine(1).takeover.Store(int64(time.Second))
+		n.start()
+		for group := n.node.Group(1); group.Leader().Node < 0 || group.Ready() != nil; {
+			pass(time.Millisecond)
+		}
+		if n.disk.machine(1).leading() == 0 {
+			t.Error("the shard is ready before its state machine leads")
+		}
+	})
+}
+
 func TestNodesStartAtDifferentTimes(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, 3, func(config *Config) { config.DataShards = 2 })

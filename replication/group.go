@@ -264,9 +264,9 @@ func (g *Group) close() error {
 	return g.closeStable()
 }
 
-// Ready returns nil if the group is running, this incarnation of the node is a voter and, on a follower, the
-// leader's commit index is known. Otherwise it returns the reason. A node that is not a voter has not caught
-// up, so no other node may be stopped yet.
+// Ready returns nil if the group is running and this incarnation of the node is a voter. A follower
+// must also know the leader's commit index, and a leader must have taken over. Otherwise it returns
+// the reason. A node that is not a voter has not caught up, so no other node may be stopped yet.
 func (g *Group) Ready() error {
 	if in := g.currentInstance(); in != nil {
 		member, _ := findMember(in.raft.GetConfiguration().Configuration().Servers, g.node.self())
@@ -278,6 +278,9 @@ func (g *Group) Ready() error {
 		}
 		if _, known := in.transport.LeaderCommit(); !known && in.raft.State() == raft.Follower {
 			return fmt.Errorf("shard %d: replication lag unknown, no leader yet: %w", g.number, ErrNotReady)
+		}
+		if in.raft.State() == raft.Leader && in.servingTerm.Load() != in.raft.CurrentTerm() {
+			return fmt.Errorf("shard %d: this node is taking over as the leader: %w", g.number, ErrNotReady)
 		}
 		return nil
 	}

@@ -42,6 +42,7 @@ type listMachine struct {
 	visited    int          // number of entries passed to the last Restore
 	broken     error        // returned by Restore after it has read all entries
 	slow       atomic.Int64 // how long Applied takes, in nanoseconds
+	takeover   atomic.Int64 // how long BecomeLeader takes, in nanoseconds
 	ledger     *appliedLog
 	trimmed    bool // retention has removed entries, so Restore may find fewer texts than the snapshot had
 }
@@ -203,6 +204,7 @@ func (m *listMachine) damage(err error) {
 }
 
 func (m *listMachine) BecomeLeader(term record.Term) {
+	pass(time.Duration(m.takeover.Load()))
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.leaderTerm != 0 {

@@ -61,6 +61,7 @@ type raftInstance struct {
 	stop                 chan struct{} // closed when the instance is being closed
 	running              sync.WaitGroup
 	leaderTerm           atomic.Uint64               // the term in which this node leads and has applied all previous entries, or 0
+	servingTerm          atomic.Uint64               // the last term for which StateMachine.BecomeLeader has returned
 	slowestVote          slowestVote                 // since the last leader
 	transferBlockedSince atomic.Pointer[time.Time]   // when proposals began to fail because of a leadership transfer
 	commitWatch          atomic.Pointer[commitWatch] // the last request to a leader

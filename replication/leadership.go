@@ -94,6 +94,7 @@ func (in *raftInstance) notifyStateMachine() {
 				reportedTerm = term
 				g.logger.Info("leader", "term", term)
 				g.machine.BecomeLeader(record.Term(term))
+				in.servingTerm.Store(term)
 			}
 		}
 	}

@@ -304,10 +304,12 @@ func (b *Broker) Ready() error {
 	}
 	for id := range record.Shard(node.Shards() + 1) {
 		group := node.Group(id)
+		// The leader is read first. If this node wins an election in between, Ready sees the takeover.
+		leader := group.Leader()
 		if err := group.Ready(); err != nil {
 			return fmt.Errorf("shard %d: %w", id, err)
 		}
-		if group.Leader().Node < 0 {
+		if leader.Node < 0 {
 			return fmt.Errorf("shard %d has no leader", id)
 		}
 		status := group.Status()
