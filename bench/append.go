@@ -141,5 +141,5 @@ func (r *run) appendAndReplay(ctx context.Context, c *Cluster, topic string) err
 	if err != nil {
 		return err
 	}
-	return r.read(ctx, c, topic, partReplay)
+	return r.replay(ctx, c, topic)
 }

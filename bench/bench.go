@@ -17,10 +17,17 @@ type Settings struct {
 	Peers     []*Peer // in the order in which they take turns
 	Pairs     int     // number of turns of each peer
 	Quick     bool    // smaller workloads and a short warm-up, only to check that everything works
-	Cold      bool    // no warm-up of clusters, which would dominate a profile
+	Cold      bool    // no warm-up of clusters or measurement of the disk, which would dominate a profile
 	Out       string  // the directory for results and logs; new results are appended
 	Data      string  // the directory for the peers' data, which is removed afterwards
 	Port      int     // the first port to try
+
+	// Repeats is how often a turn may be repeated because the hypervisor stole too much CPU time.
+	Repeats int
+	// Preset measures the README's rows instead of Workloads.
+	Preset bool
+	// TimeLimit, if set, leaves out the later rounds and the repeats that would end after it.
+	TimeLimit time.Duration
 
 	// Environment is written before the results. Run adds the description of the machine.
 	Environment Environment
@@ -63,6 +70,7 @@ type line struct {
 type bench struct {
 	Settings
 	kernel   kernel
+	budget   *budget
 	disk     string
 	results  *os.File
 	versions map[string]string           // by peer; missing if the peer is not installed
@@ -74,7 +82,7 @@ type bench struct {
 // fails, for example if a directory cannot be created or ctx ends. The failure of a peer is a result.
 func Run(ctx context.Context, settings Settings) error {
 	b := &bench{
-		Settings: settings, kernel: kernel{root: "/proc"},
+		Settings: settings, kernel: kernel{root: "/proc"}, budget: newBudget(settings.TimeLimit),
 		versions: map[string]string{}, shared: map[string]*clusterInstance{},
 	}
 	if err := b.open(); err != nil {
@@ -85,22 +93,9 @@ func Run(ctx context.Context, settings Settings) error {
 	if err := b.recordVersions(ctx); err != nil {
 		return err
 	}
-	for _, config := range b.Workloads {
-		if config.Kind == KindElsewhere {
-			continue
-		}
-		if b.Quick {
-			config = config.Quick()
-		}
-		if config.NeedsOwnCluster() {
-			b.closeShared() // Their memory and threads would influence the measurement.
-		}
-		for pair := 1; pair <= config.turnsPerPeer(b.Pairs); pair++ {
-			for _, peer := range b.Peers {
-				if err := b.runPeer(ctx, &run{bench: b, config: config, peer: peer, pair: pair}); err != nil {
-					return err
-				}
-			}
+	for _, next := range b.rounds() {
+		if err := b.runRound(ctx, next); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -145,10 +140,7 @@ func (b *bench) runPeer(ctx context.Context, r *run) error {
 		if r.pair > 1 {
 			return nil // The result of the first turn has the reason.
 		}
-		return b.finish(Result{
-			Workload: r.config.ID, Peer: r.peer.Name, Version: b.versions[r.peer.Name], Pair: r.pair, Quick: b.Quick,
-			StartedAt: time.Now().UTC(), Config: r.config, Failed: reason,
-		})
+		return r.fail("", reason)
 	}
 	limited, cancel := context.WithTimeout(ctx, runTimeout+time.Duration(r.config.Streams)*fillTimeout)
 	defer cancel()
@@ -162,10 +154,7 @@ func (b *bench) runPeer(ctx context.Context, r *run) error {
 	if r.peer.System != nil {
 		b.stopShared(r.peer.System.Name()) // The next turn starts new processes.
 	}
-	return b.finish(Result{
-		Workload: r.config.ID, Peer: r.peer.Name, Version: b.versions[r.peer.Name], Pair: r.pair, Quick: b.Quick,
-		StartedAt: time.Now().UTC(), Config: r.config, Failed: err.Error(),
-	})
+	return r.fail("", err.Error())
 }
 
 // skipReason returns why a run is skipped, or "".
@@ -195,12 +184,14 @@ const (
 	sameProcesses = "the same processes as without its topics' settings"
 	// skippedTooSlow: the peer syncs each partition separately, and the workload has at least manyPartitions.
 	skippedTooSlow = "skipped: one sync per partition makes a run take many minutes"
+	// outOfTime: the round was left out for all of its peers.
+	outOfTime = "a round of this workload was left out; raise --time-limit to run it"
 	// notSupported: the peer cannot run the workload. Reports do not mention it.
 	notSupported = "does not do this"
 )
 
 // stelaKinds are the kinds of workloads that Kafka cannot run.
-var stelaKinds = []string{KindAppend, KindCleanerTurns, KindRelocation, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage}
+var stelaKinds = []string{KindAppend, KindRelocation, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage}
 
 const manyPartitions = 5000
 
@@ -228,6 +219,7 @@ func (b *bench) write(l line) error {
 
 // ReadResults reads the results that Run has written to a directory. For each workload it returns only those of the latest
 // benchmark that includes it. It also returns the environments of these benchmarks, oldest first.
+// Of a repeated turn it returns one attempt.
 func ReadResults(folder string) ([]Environment, []Result, error) {
 	file, err := os.Open(filepath.Join(folder, ResultsFile))
 	if err != nil {
@@ -267,5 +259,5 @@ func ReadResults(folder string) ([]Environment, []Result, error) {
 			usedEnvironments = append(usedEnvironments, environment)
 		}
 	}
-	return usedEnvironments, latest, nil
+	return usedEnvironments, calmestAttempts(latest), nil
 }

@@ -19,6 +19,8 @@ import (
 const (
 	partAppend    = ""
 	partReplay    = "replay"
+	partFranzGo   = "replay again, franz-go"
+	partGoClient  = "replay again, Go client"
 	partMemory    = "memory"
 	partCold      = "cold"
 	partProducing = "beside a producer"
@@ -37,7 +39,7 @@ const (
 	// To compare with the speed of the disk itself, readSample bytes of files are read in steps of readStep.
 	readStep   = 1 << 20
 	readSample = 1_000_000_000
-	// readerSeconds is how long the producer runs, first alone and then together with the reader.
+	// readerSeconds is how long the producer runs beside the reader.
 	readerSeconds = 10
 )
 
@@ -100,7 +102,7 @@ func (r *run) readFigures(ctx context.Context, c *Cluster, topic, part string) (
 	return f, err
 }
 
-// catchUp measures how fast an existing topic is read: from memory, from disk, and while a producer writes.
+// catchUp measures how fast an existing topic is read: from memory, while a producer writes, and from disk.
 func (r *run) catchUp(ctx context.Context) error {
 	instance, err := r.cluster(ctx)
 	if err != nil {
@@ -119,10 +121,11 @@ func (r *run) catchUp(ctx context.Context) error {
 	if err := r.read(ctx, instance.Cluster, topic, partMemory); err != nil {
 		return err
 	}
-	if err := r.readCold(ctx, instance, topic); err != nil {
+	err = r.withTopic(ctx, nil, func(c *Cluster, written string) error { return r.readWhileProducing(ctx, c, topic, written) })
+	if err != nil {
 		return err
 	}
-	if err := r.readWhileProducing(ctx, instance, topic); err != nil {
+	if err := r.readCold(ctx, instance, topic); err != nil {
 		return err
 	}
 	return deleteTopic(ctx, instance.Cluster, topic)
@@ -150,14 +153,27 @@ func (r *run) prefill(ctx context.Context, instance *clusterInstance, spec topic
 	return nil
 }
 
-// readCold measures how fast the topic is read with an empty page cache, and how fast the disk reads the files themselves.
+// readCold measures how fast the topic is read with empty caches, and how fast the disk reads the files themselves.
 func (r *run) readCold(ctx context.Context, instance *clusterInstance, topic string) error {
+	// Stela's nodes keep recent data in their own memory, which only a restart empties.
+	if stela, ok := r.peer.System.(*Stela); ok {
+		if stela.Profiles != "" {
+			return r.fail(partCold, "restarting the nodes would replace their profiles; run it without --profile")
+		}
+		instance.Stop()
+		if err := instance.Start(instance.log); err != nil {
+			return err
+		}
+		if err := nextAck(ctx, instance.Cluster, topic); err != nil {
+			return err
+		}
+		if _, err := instance.Leader(ctx, topic); err != nil {
+			return err
+		}
+	}
 	dropCaches := func() error { return errors.Join(r.waitForIdleDisk(ctx), r.kernel.DropCaches()) }
 	if err := dropCaches(); err != nil {
-		return r.finish(Result{
-			Workload: r.config.ID, Part: partCold, Peer: r.peer.Name, Version: r.versions[r.peer.Name], Pair: r.pair,
-			Quick: r.Quick, StartedAt: time.Now().UTC(), Config: r.config, Failed: err.Error(),
-		})
+		return r.fail(partCold, err.Error())
 	}
 	r.reportProgress("read the files", 0)
 	disk, err := readFiles(instance.Nodes[0].Data)
@@ -209,49 +225,44 @@ func readFiles(folder string) (float64, error) {
 	return float64(bytes) / megabyte / time.Since(start).Seconds(), err
 }
 
-// readWhileProducing measures a producer alone, and then together with a reader of the existing topic.
-func (r *run) readWhileProducing(ctx context.Context, instance *clusterInstance, topic string) error {
+// readWhileProducing reads a topic over and over for as long as a producer writes to another one.
+// The latencies and errors are the producer's, and all other figures refer to the records read.
+func (r *run) readWhileProducing(ctx context.Context, c *Cluster, topic, written string) error {
 	config := r.config
-	config.DataBytes, config.Records, config.Warm = 0, int64(config.Rate*readerSeconds), int64(config.Rate)
+	config.Records = int64(config.Rate * readerSeconds)
 	if r.Quick {
 		config.Records /= quickShare
 	}
-	quiet, err := r.produceOn(ctx, instance.Cluster, config)
+	p, err := newProducer(c, written, config)
 	if err != nil {
 		return err
 	}
-	reading, cancel := context.WithCancel(ctx)
-	reader := newMeter(r.kernel, r.subject(instance.Cluster))
-	if err := reader.start(ctx); err != nil {
+	defer p.Close()
+	if err := p.Warm(ctx, int64(config.Rate)); err != nil {
+		return err
+	}
+	produced := newMeter(r.kernel, subject{})
+	f, err := r.measure(ctx, c, func(m *meter) error {
+		reading, cancel := context.WithCancel(ctx)
+		var failure error
+		var reader sync.WaitGroup
+		reader.Go(func() { // cancel stops it
+			for reading.Err() == nil && failure == nil {
+				if err := consume(reading, c, topic, m, func(float64) {}); reading.Err() == nil {
+					failure = err
+				}
+			}
+		})
+		err := p.Run(ctx, produced, func(sent int64) { r.reportProgress("read "+partProducing, float64(sent)/float64(config.Records)) })
 		cancel()
-		return err
-	}
-	var failure error
-	var read sync.WaitGroup
-	read.Go(func() { // cancel stops it
-		for reading.Err() == nil && failure == nil {
-			failure = consume(reading, instance.Cluster, topic, reader, func(float64) {})
-		}
+		reader.Wait()
+		return errors.Join(err, failure)
 	})
-	beside, err := r.produceOn(ctx, instance.Cluster, config)
-	cancel()
-	read.Wait()
-	defer reader.abandon()
-	if err == nil && failure != nil && !errors.Is(failure, context.Canceled) {
-		err = failure
-	}
 	if err != nil {
 		return err
 	}
-	figures, err := reader.end(ctx)
-	if err != nil {
-		return err
-	}
-	beside.part = partProducing
-	beside.figures[FigureThroughput] = figures[FigureThroughput] // That of the reader, since the producer's rate is fixed.
-	beside.figures[FigureRate] = figures[FigureRate]
-	if p99 := quiet.figures[FigureP99]; p99 > 0 {
-		beside.figures[FigureDisturbed] = beside.figures[FigureP99] / p99
-	}
-	return r.report(beside)
+	f.part, f.latency = partProducing, produced.latency.Distribution()
+	f.figures[FigureErrors] = float64(produced.errors.Load())
+	latencyFigures(f.figures, f.latency)
+	return r.report(f)
 }

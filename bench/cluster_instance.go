@@ -63,6 +63,7 @@ func (instance *clusterInstance) startAll(ctx context.Context) (time.Duration, e
 
 // cluster returns the shared cluster of the peer's system, warmed up. It starts it if necessary.
 func (r *run) cluster(ctx context.Context) (*clusterInstance, error) {
+	defer func(start time.Time) { r.warming += time.Since(start) }(time.Now())
 	instance := r.shared[r.peer.System.Name()]
 	if instance == nil {
 		r.reportProgress("start", 0)

@@ -3,6 +3,7 @@ package bench
 import (
 	"context"
 	"fmt"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 )
@@ -18,60 +19,52 @@ const (
 )
 
 // compact writes many updates of few keys to a compacted topic. Then it measures how long the topic takes to shrink while a producer
-// goes on, and how much that producer is disturbed.
+// goes on, and that producer's latency.
 func (r *run) compact(ctx context.Context) error {
 	instance, err := r.cluster(ctx)
 	if err != nil {
 		return err
 	}
-	steady := r.config
-	steady.Records, steady.Warm, steady.DataBytes = int64(r.config.Rate*readerSeconds), int64(r.config.Rate), 0
-	quiet, err := r.produceOn(ctx, instance.Cluster, steady)
+	if err := r.waitForIdleDisk(ctx); err != nil {
+		return err
+	}
+	if err := r.checkSpace(r.config); err != nil {
+		return err
+	}
+	spec := r.spec(r.topicName(r.config.ID), r.config, len(instance.Nodes))
+	spec.configs["cleanup.policy"], spec.configs["segment.bytes"], spec.configs["min.cleanable.dirty.ratio"] = "compact", compactedSegmentBytes, dirtyRatio
+	cl, err := connect(instance.Cluster)
 	if err != nil {
 		return err
 	}
-	compacted, err := r.fillCompactedTopic(ctx, instance)
+	defer cl.Close()
+	sizeRatio := func(ctx context.Context) (float64, error) {
+		size, err := topicBytes(ctx, kadm.NewClient(cl), spec.name)
+		return float64(size) / float64(r.config.Keys*(r.config.RecordBytes+keyBytes)), err
+	}
+	start, cpu := time.Now(), r.kernel.ProcessCPU(instance.processes())
+	if err := r.prefill(ctx, instance, spec); err != nil {
+		return err
+	}
+	fill := time.Since(start)
+	f, err := r.produceUntilShrunk(ctx, instance.Cluster, shrinking{spec.name, sizeRatio})
 	if err != nil {
 		return err
 	}
-	f, err := r.produceUntilShrunk(ctx, instance.Cluster, compacted, nil)
-	if err != nil {
-		return err
-	}
-	if p99 := quiet.figures[FigureP99]; p99 > 0 {
-		f.figures[FigureDisturbed] = f.figures[FigureP99] / p99
+	// A slow fill gives the cleaner a head start, so the CPU time covers the fill as well.
+	f.figures[FigureFillTime] = fill.Seconds()
+	if used := r.kernel.ProcessCPU(instance.processes()) - cpu; used > 0 {
+		f.figures[FigureServerCPU] = used / (float64(r.config.DataBytes) / gigabyte)
 	}
 	if err := r.report(f); err != nil {
 		return err
 	}
-	return deleteTopic(ctx, instance.Cluster, compacted.topic)
-}
-
-// fillCompactedTopic creates a compacted topic and writes the workload's DataBytes to it.
-func (r *run) fillCompactedTopic(ctx context.Context, instance *clusterInstance) (shrinking, error) {
-	if err := r.waitForIdleDisk(ctx); err != nil {
-		return shrinking{}, err
-	}
-	if err := r.checkSpace(r.config); err != nil {
-		return shrinking{}, err
-	}
-	spec := r.spec(r.topicName(r.config.ID), r.config, len(instance.Nodes))
-	spec.configs["cleanup.policy"], spec.configs["segment.bytes"], spec.configs["min.cleanable.dirty.ratio"] = "compact", compactedSegmentBytes, dirtyRatio
-	sizeRatio := func(ctx context.Context) (float64, error) {
-		size, err := topicBytes(ctx, instance.Cluster, spec.name)
-		return float64(size) / float64(r.config.Keys*(r.config.RecordBytes+keyBytes)), err
-	}
-	return shrinking{spec.name, sizeRatio}, r.prefill(ctx, instance, spec)
+	return deleteTopic(ctx, instance.Cluster, spec.name)
 }
 
 // topicBytes returns the size of one replica of a topic as brokers report it: Kafka's files, but only the records in Stela's.
-func topicBytes(ctx context.Context, c *Cluster, topic string) (int64, error) {
-	cl, err := connect(c)
-	if err != nil {
-		return 0, err
-	}
-	defer cl.Close()
-	described, err := kadm.NewClient(cl).DescribeAllLogDirs(ctx, nil)
+func topicBytes(ctx context.Context, admin *kadm.Client, topic string) (int64, error) {
+	described, err := admin.DescribeAllLogDirs(ctx, nil)
 	if err != nil {
 		return 0, fmt.Errorf("read the size of topic %s: %w", topic, err)
 	}

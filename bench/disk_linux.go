@@ -26,3 +26,14 @@ func diskOf(folder string) string {
 	}
 	return filepath.Base(device)
 }
+
+// bypassCache turns on direct I/O for a file, and reports whether its file system supports that.
+func bypassCache(file *os.File) bool {
+	_, err := unix.FcntlInt(file.Fd(), unix.F_SETFL, unix.O_DIRECT)
+	return err == nil
+}
+
+// syncData syncs a file without its timestamps.
+func syncData(file *os.File) error {
+	return os.NewSyscallError("fdatasync", unix.Fdatasync(int(file.Fd())))
+}

@@ -2,5 +2,12 @@
 
 package bench
 
+import "os"
+
 // diskOf returns "": disks are measured only on Linux.
 func diskOf(string) string { return "" }
+
+// bypassCache returns false: direct I/O is used only on Linux.
+func bypassCache(*os.File) bool { return false }
+
+func syncData(file *os.File) error { return file.Sync() }

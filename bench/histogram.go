@@ -35,22 +35,6 @@ func (h *histogram) Record(latency time.Duration) {
 	_ = h.counted.RecordValue(micros) // It cannot fail for a value within the range.
 }
 
-// Merge adds the latencies of another histogram.
-func (h *histogram) Merge(other *histogram) {
-	other.mu.Lock()
-	defer other.mu.Unlock()
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	h.counted.Merge(other.counted)
-}
-
-// Count returns the number of latencies.
-func (h *histogram) Count() int64 {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return h.counted.TotalCount()
-}
-
 // Distribution returns the latencies at all quantiles, or nil if nothing was counted.
 func (h *histogram) Distribution() []Quantile {
 	h.mu.Lock()

@@ -87,6 +87,7 @@ func TestCompare(t *testing.T) {
 	figures := compare(before, after, 1000, 2e9)
 	for name, wanted := range (Figures{
 		FigureThroughput: 2000, FigureMachineCPU: 2, FigureServerCPU: 1, FigureClientCPU: 0.5, FigureClientShare: 0.25,
+		FigureServerRecordCPU: 2000, FigureClientRecordCPU: 1000, FigureRecordCPU: 3000,
 		FigureStolen: 0.25, FigureGarbage: 0.25, FigureSyncs: 2, FigureAllocations: 0.5, FigureDiskBytes: 3, FigureFlushes: 1,
 	}) {
 		if math.Abs(figures[name]-wanted) > 1e-9 {

@@ -37,7 +37,6 @@ type meter struct {
 	kernel  kernel
 	subject subject
 	latency *histogram
-	part    atomic.Pointer[histogram] // see alsoRecordIn
 
 	records atomic.Int64 // acknowledged, or read
 	bytes   atomic.Int64 // of their values
@@ -85,17 +84,10 @@ func (m *meter) acknowledged(due time.Time, size int, err error) {
 		m.errors.Add(1)
 		return
 	}
-	latency := time.Since(due)
-	m.latency.Record(latency)
-	if part := m.part.Load(); part != nil {
-		part.Record(latency)
-	}
+	m.latency.Record(time.Since(due))
 	m.records.Add(1)
 	m.bytes.Add(int64(size))
 }
-
-// alsoRecordIn makes the latencies from now on count in a second histogram, or in none if it is nil.
-func (m *meter) alsoRecordIn(part *histogram) { m.part.Store(part) }
 
 // sample records memory and progress until ctx ends.
 func (m *meter) sample(ctx context.Context) {
@@ -172,6 +164,11 @@ func compare(before, after reading, records, bytes int64) Figures {
 	perGB(FigureMachineCPU, busy)
 	perGB(FigureServerCPU, after.servers-before.servers)
 	perGB(FigureClientCPU, client)
+	if servers := after.servers - before.servers; servers > 0 && records > 0 {
+		figures[FigureServerRecordCPU] = 1e6 * servers / float64(records)
+		figures[FigureClientRecordCPU] = 1e6 * client / float64(records)
+		figures[FigureRecordCPU] = 1e6 * (servers + client) / float64(records)
+	}
 	counted := func(name, series string, per float64) {
 		if _, ok := after.metrics[series]; ok && per > 0 {
 			figures[name] = (after.metrics[series] - before.metrics[series]) / per
@@ -185,6 +182,13 @@ func compare(before, after reading, records, bytes int64) Figures {
 		figures[FigureFlushes] = float64(after.disk.flushes-before.disk.flushes) / (float64(bytes) / megabyte)
 	}
 	return figures
+}
+
+// dropCPU removes the CPU time per GB and per record.
+func (f Figures) dropCPU() {
+	for _, name := range []string{FigureMachineCPU, FigureServerCPU, FigureClientCPU, FigureServerRecordCPU, FigureClientRecordCPU, FigureRecordCPU} {
+		delete(f, name)
+	}
 }
 
 // Timeline returns at most maxMoments of the samples. It is called after end.

@@ -17,10 +17,7 @@ const (
 	seriesAllocations = "go_memstats_mallocs_total"
 	seriesGarbage     = "go_cpu_classes_gc_total_cpu_seconds_total"
 
-	seriesCleanerRead     = "stela_compaction_read_bytes_total"
-	seriesCleanerWritten  = "stela_compaction_written_bytes_total"
-	seriesSegmentsRemoved = "stela_log_segments_removed_total"
-	seriesSubscriptions   = "stela_http_subscriptions"
+	seriesSubscriptions = "stela_http_subscriptions"
 
 	seriesShopCalls     = "shop_calls_total"
 	seriesShopResponses = "shop_http_answers_total"

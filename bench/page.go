@@ -21,8 +21,9 @@ var columns = [][]column{
 	{
 		{head: "MB/s", figure: FigureThroughput},
 		{head: "records/s", figure: FigureRate},
-		{head: "CPU-s/GB", figure: FigureMachineCPU},
-		{head: "nodes' CPU-µs/append", figure: FigureAppendCPU},
+		{head: "% of the disk's limit", figure: FigureDiskShare, scale: 100},
+		{head: "disk writes, MB/s", figure: FigureDiskWrite},
+		{head: "disk reads, MB/s", figure: FigureDiskRead},
 		{head: "rate / version", figure: FigurePlainRatio},
 		{head: "rate / Kafka protocol", figure: FigureBatchedRatio},
 		{head: "ready, s", figure: FigureReady},
@@ -44,19 +45,28 @@ var columns = [][]column{
 		{head: "errors", figure: FigureErrors},
 	},
 	{
+		{head: "nodes' CPU-s/GB", figure: FigureServerCPU},
+		{head: "client's CPU-s/GB", figure: FigureClientCPU},
+		{head: "machine's CPU-s/GB", figure: FigureMachineCPU},
+		{head: "nodes' CPU-µs/record", figure: FigureServerRecordCPU},
+		{head: "client's CPU-µs/record", figure: FigureClientRecordCPU},
+		{head: "both, CPU-µs/record", figure: FigureRecordCPU},
+	},
+	{
 		{head: "p50 ms", figure: FigureP50},
 		{head: "p99 ms", figure: FigureP99},
 		{head: "p99.9 ms", figure: FigureP999},
 		{head: "max ms", figure: FigureMax},
+		{head: "bare syncs, p50 ms", figure: FigureSyncP50},
+		{head: "bare syncs, p99 ms", figure: FigureSyncP99},
+		{head: "their majority, p99 ms", figure: FigureMajorityP99},
 		{head: "end-to-end p50 ms", figure: FigureEndToEndP50},
 		{head: "end-to-end p99 ms", figure: FigureEndToEndP99},
 		{head: "p50 / few streams", figure: FigurePageRatio},
 		{head: "conflicts", figure: FigureConflicts},
-		{head: "p99 / quiet", figure: FigureDisturbed},
-		{head: "the same, under 2 % stolen", figure: FigureCalmRatio},
-		{head: "such turns %", figure: FigureCalmShare, scale: 100},
-		{head: "disk MB/s", figure: FigureColdDisk},
+		{head: "plain read of the files, MB/s", figure: FigureColdDisk},
 		{head: "size / live", figure: FigureSizeRatio},
+		{head: "filled, s", figure: FigureFillTime},
 		{head: "compacted, s", figure: FigureShrinkTime},
 	},
 	{
@@ -90,15 +100,16 @@ func renderPage(environments []Environment, rows []*row, plotted map[string]stri
 		page.WriteString("> **QUICK RUN: small workloads and cold peers, only to check that everything works. These are not measurements;\n> do not quote them.**\n\n")
 	}
 	page.WriteString("Each cell is the median of the runs, with the minimum and the maximum in brackets. The peers took turns within one\n" +
-		"benchmark (A B C, A B C). CPU time is that of the whole machine, including the client. Latency is measured from the time\n" +
+		"benchmark (A B C, A B C). Of a repeated turn, the attempt with the least stolen CPU time counts. Latency is measured from the time\n" +
 		"at which a record was scheduled to be sent. Memory is that of the largest node.\n\n")
+	renderHeadlines(&page, rows, plotted[summaryPlot])
 	renderMachine(&page, newest)
 	renderPeers(&page, environments)
 	renderTargets(&page, rows)
 	for _, config := range configsOf(rows) {
 		renderWorkload(&page, config, rows)
 		if plot, ok := plotted[config.ID]; ok {
-			fmt.Fprintf(&page, "![%s: latency, throughput and memory](%s)\n\n", config.ID, plot)
+			fmt.Fprintf(&page, "![%s: latency, throughput and memory](%s)\n\n", config.Name, plot)
 		}
 	}
 	page.WriteString("Every run with all its figures: [runs.csv](" + plotsFolder + "/runs.csv).\n")
@@ -143,11 +154,11 @@ func renderTargets(page *bytes.Buffer, rows []*row) {
 	for _, t := range targets() {
 		what := strings.TrimSpace(t.part + " " + t.what)
 		if t.peer != "" {
-			what += " against " + t.peer
+			what += " against " + label(&row{peer: t.peer, part: t.peerPart})
 		}
 		value, verdict := "", "not measured"
 		if s, ok := t.measure(rows); ok {
-			value, verdict = s.String(), t.verdict(s)
+			value, verdict = s.String(), t.verdict(s, rows)
 			if t.worst {
 				value = number(s.max)
 			}
@@ -155,14 +166,18 @@ func renderTargets(page *bytes.Buffer, rows []*row) {
 				value += " x"
 			}
 		}
-		cells = append(cells, []string{t.workload, what, value, t.formatLimit(t.limit), t.formatLimit(t.goal), verdict})
+		limit := t.formatLimit(t.limit)
+		if t.orDiskShare > 0 {
+			limit += ", or " + t.formatLimit(t.orDiskShare) + " of what the disk has left"
+		}
+		cells = append(cells, []string{t.workload, what, value, limit, t.formatLimit(t.goal), verdict})
 	}
 	writeTable(page, []string{"", "figure", "Stela", "target", "goal", "result"}, cells)
 }
 
 // renderWorkload writes the tables of one workload.
 func renderWorkload(page *bytes.Buffer, config Config, all []*row) {
-	fmt.Fprintf(page, "## %s: %s\n\n", config.ID, config.Title)
+	fmt.Fprintf(page, "## %s (%s): %s\n\n", config.Name, config.ID, config.Title)
 	var rows []*row
 	for _, r := range all {
 		if r.workload == config.ID {

@@ -20,6 +20,10 @@ import (
 // maxEventBytes is the maximum length of one line of a Program's output.
 const maxEventBytes = 1 << 20
 
+// minObserved is how much of a part the meter must have seen for its CPU time to count. A Program
+// does not wait for the meter, which may therefore miss most of a short part.
+const minObserved = 0.9
+
 // An externalRun is a run with a Program.
 type externalRun struct {
 	*run
@@ -128,6 +132,9 @@ func (e *externalRun) end(ctx context.Context, event Event) error {
 	figures, err := m.end(ctx)
 	if err != nil {
 		return err
+	}
+	if figures[FigureSeconds] < minObserved*event.Seconds {
+		figures.dropCPU()
 	}
 	if event.Seconds > 0 {
 		figures[FigureSeconds] = event.Seconds

@@ -20,14 +20,19 @@ const (
 	agingBytes = 9 * 64 << 20
 )
 
-// relocateInTurns measures what it costs a producer when live records and events are moved out of segments whose other topic was deleted.
-func (r *run) relocateInTurns(ctx context.Context) error {
+// relocate measures a producer while live records and events are moved out of segments whose other topic was deleted.
+func (r *run) relocate(ctx context.Context) error {
 	return r.withTopic(ctx, map[string]string{"eventstore.enable": "true"}, func(_ *Cluster, events string) error {
 		return r.withTopic(ctx, nil, func(c *Cluster, records string) error {
-			return r.inTurns(ctx, c, func() (shrinking, error) {
-				err := r.withTopic(ctx, nil, func(_ *Cluster, dead string) error { return r.fillSegments(ctx, c, dead, records, events) })
-				return shrinking{topic: records, sizeRatio: r.filesRatio(c)}, err
-			})
+			err := r.withTopic(ctx, nil, func(_ *Cluster, dead string) error { return r.fillSegments(ctx, c, dead, records, events) })
+			if err != nil {
+				return err
+			}
+			f, err := r.produceUntilShrunk(ctx, c, shrinking{topic: records, sizeRatio: r.filesRatio(c)})
+			if err != nil {
+				return err
+			}
+			return r.report(f)
 		})
 	})
 }

@@ -52,6 +52,16 @@ func Report(folder, page string) ([]string, error) {
 			return written, err
 		}
 	}
+	summary, err := plotHeadlines(rows)
+	if err != nil {
+		return written, err
+	}
+	if summary != nil {
+		plotted[summaryPlot] = plotsFolder + "/" + summaryPlot + ".svg"
+		if err := write(filepath.Join(plots, summaryPlot+".svg"), summary); err != nil {
+			return written, err
+		}
+	}
 	table, err := toCSV(results)
 	if err != nil {
 		return written, err
@@ -68,7 +78,9 @@ func configsOf(rows []*row) []Config {
 	for _, config := range Workloads() {
 		i := slices.IndexFunc(rows, func(r *row) bool { return r.workload == config.ID })
 		if i >= 0 {
-			all = append(all, rows[i].config)
+			measured := rows[i].config
+			measured.Name = config.Name // The results of earlier releases have only the ID.
+			all = append(all, measured)
 		}
 	}
 	return all
@@ -89,11 +101,11 @@ func toCSV(results []Result) ([]byte, error) {
 	slices.Sort(figures)
 	var text bytes.Buffer
 	table := csv.NewWriter(&text)
-	records := [][]string{slices.Concat([]string{"workload", "part", "peer", "version", "pair", "quick", "began", "failed"}, figures)}
+	records := [][]string{slices.Concat([]string{"workload", "part", "peer", "version", "pair", "quick", "began", "failed", "repeat"}, figures)}
 	for _, r := range results {
 		record := []string{
 			r.Workload, r.Part, r.Peer, r.Version, strconv.Itoa(r.Pair), strconv.FormatBool(r.Quick),
-			r.StartedAt.UTC().Format(time.RFC3339), r.Failed,
+			r.StartedAt.UTC().Format(time.RFC3339), r.Failed, strconv.Itoa(r.Repeat),
 		}
 		for _, name := range figures {
 			cell := ""

@@ -71,6 +71,22 @@ func TestPage(t *testing.T) {
 	}
 }
 
+func TestSummaryShowsLosses(t *testing.T) {
+	environments, _ := someResults()
+	rows := rowsOf([]Result{
+		{Workload: "B4", Peer: peerStela, Figures: Figures{FigureP99: 4}},
+		{Workload: "B4", Peer: peerKafka, Figures: Figures{FigureP99: 2}},
+		{Workload: "B4", Peer: peerKafkaSync, Figures: Figures{FigureP99: 12}},
+	})
+	if page := string(renderPage(environments, rows, nil)); !strings.Contains(page, "p99, ms | 4 | **2** | 12 |") {
+		t.Errorf("the page is %s", page)
+	}
+	svg, err := plotHeadlines(rows)
+	if text := string(svg); err != nil || !strings.Contains(text, ">0.5x Kafka<") || !strings.Contains(text, ">3x Kafka, sync<") {
+		t.Errorf("the chart is %s: %v", text, err)
+	}
+}
+
 func TestQuickIsSaidLoudly(t *testing.T) {
 	environments, results := someResults()
 	environments[0].Quick = true
@@ -116,8 +132,8 @@ func TestReport(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if len(written) != 3 {
-		t.Errorf("written: %v, want a plot, a table and the page", written)
+	if len(written) != 4 {
+		t.Errorf("written: %v, want two plots, a table and the page", written)
 	}
 	plot, err := os.ReadFile(filepath.Join(dir, plotsFolder, "B1.svg"))
 	if err != nil {
@@ -177,6 +193,10 @@ func TestTargetsNameWorkloads(t *testing.T) {
 		{Workload: "B10", Part: partKill, Peer: peerStela, Figures: Figures{FigureGap: 2}},
 		{Workload: "B10", Part: partKill, Peer: peerStela, Figures: Figures{FigureGap: 0.1}},
 		{Workload: "B1", Peer: peerStela, Pair: 1, Figures: Figures{FigureThroughput: 400}},
+		{Workload: "B12", Part: partProducing, Peer: peerStela, Figures: Figures{FigureThroughput: 50, FigureDiskShare: 0.85}},
+		{Workload: "B12", Part: partProducing, Peer: peerKafka, Figures: Figures{FigureThroughput: 100}},
+		{Workload: "B13", Part: partGoClient, Peer: peerStela, Figures: Figures{FigureRecordCPU: 1}},
+		{Workload: "B13", Part: partFranzGo, Peer: peerBaseline, Figures: Figures{FigureRecordCPU: 2}},
 		{Workload: "B7w", Peer: peerStela, Pair: 1, Figures: Figures{FigureThroughput: 200}},
 	})
 	for _, test := range []struct {
@@ -188,10 +208,14 @@ func TestTargetsNameWorkloads(t *testing.T) {
 		{target{workload: "B10", part: partKill, figure: FigureGap, smallerIsBetter: true, limit: 0.4, goal: 0.05}, "met"},
 		{target{workload: "B10", part: partKill, figure: FigureGap, smallerIsBetter: true, worst: true, limit: 1.6}, "**missed** by 25 %"},
 		{target{workload: "B10", part: partKill, figure: FigureGap, goal: 1}, "goal not reached"},
+		{target{workload: "catch-up", part: partProducing, figure: FigureThroughput, peer: peerKafka, limit: 1, orDiskShare: 0.8}, "met only by 0.85x of what the disk has left"},
+		{target{workload: "catch-up", part: partProducing, figure: FigureThroughput, peer: peerKafka, limit: 1, orDiskShare: 0.9}, "**missed** by 50 %"},
+		{target{workload: "appends", part: partGoClient, figure: FigureRecordCPU, peer: peerBaseline, peerPart: partFranzGo, smallerIsBetter: true, limit: 0.6}, "met"},
+		{target{workload: "bulk", figure: FigureThroughput}, "reported"},
 		{target{workload: "B7w", figure: FigureThroughput, base: "B1", limit: 0.4, goal: 0.5}, "goal reached"},
 	} {
 		s, ok := test.target.measure(rows)
-		if got := test.target.verdict(s); !ok || got != test.want {
+		if got := test.target.verdict(s, rows); !ok || got != test.want {
 			t.Errorf("%+v: %q (measured %v), want %q", test.target, got, ok, test.want)
 		}
 	}
@@ -208,7 +232,7 @@ func TestNumber(t *testing.T) {
 }
 
 func TestWorkloadsNamed(t *testing.T) {
-	got, err := WorkloadsNamed([]string{"b3", "B1", "b1", "B7"})
+	got, err := WorkloadsNamed([]string{"b3", "B1", "b1", "B7", "bulk", "appends", "B15d"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -216,7 +240,7 @@ func TestWorkloadsNamed(t *testing.T) {
 	for _, config := range got {
 		ids = append(ids, config.ID)
 	}
-	if diff := cmp.Diff([]string{"B1", "B3", "B7", "B7w"}, ids); diff != "" {
+	if diff := cmp.Diff([]string{"B1", "B3", "B13", "B15", "B7", "B7w"}, ids); diff != "" {
 		t.Error(diff)
 	}
 	if all, err := WorkloadsNamed([]string{"all"}); err != nil || len(all) != len(Workloads()) {

@@ -8,7 +8,8 @@ type Result struct {
 	Part      string    `json:"part,omitempty"` // for workloads with several parts, such as "kill"
 	Peer      string    `json:"peer"`
 	Version   string    `json:"version"`
-	Pair      int       `json:"pair"` // the number of the turn, from 1; ratios compare peers in the same turn
+	Pair      int       `json:"pair"`             // the number of the turn, from 1; ratios compare peers in the same turn
+	Repeat    int       `json:"repeat,omitempty"` // how many attempts at this turn came before
 	Quick     bool      `json:"quick,omitempty"`
 	StartedAt time.Time `json:"began"`
 	Config    Config    `json:"config"`
@@ -52,19 +53,34 @@ const (
 	FigureReady        = "ready_s"           // time until every partition of a new topic, or a restarted cluster, acknowledged a record
 	FigureGap          = "gap_s"             // longest time without an acknowledgement
 	FigureConflicts    = "conflicts"         // appends that were rejected because another client was faster
-	FigureDisturbed    = "disturbed_p99"     // p99 of a producer while a reader or the cleaner runs, divided by its p99 without one
-	FigureCalmRatio    = "calm_p99_ratio"    // FigureDisturbed of only the turns in which the hypervisor took next to no CPU time
-	FigureCalmShare    = "calm_share"        // share of those turns among the working or the quiet ones, whichever is less
 	FigureEndToEndP50  = "end_to_end_p50_ms" // latency from the producer to a tailing consumer
 	FigureEndToEndP99  = "end_to_end_p99_ms" //
 	FigureShrinkTime   = "shrink_s"          // time until a compacted topic was small
+	FigureFillTime     = "fill_s"            // time to write the updates, during which the cleaner works too
 	FigureSizeRatio    = "size_ratio"        // size of a compacted topic, or of all files, divided by that of the live records
 	FigureColdDisk     = "disk_mb_s"         // speed of the disk for plain sequential reads
 	FigureAddedMemory  = "rss_added_mb"      // growth of a node's resident memory with idle subscribers
 	FigurePageRatio    = "page_ratio"        // p50 of a page among many streams, divided by that among few
-	FigureAppendCPU    = "server_us_append"  // CPU-microseconds of all nodes per append
+	FigureAppendCPU    = "server_us_append"  // FigureServerRecordCPU of the appends of large-store
 	FigurePlainRatio   = "plain_ratio"       // rate with a tag condition, divided by that with an expected version over HTTP
 	FigureBatchedRatio = "batched_ratio"     // the same, divided by that over the Kafka protocol
+)
+
+// The names of the Figures for the CPU-microseconds per record, append or event.
+const (
+	FigureServerRecordCPU = "server_us_record" // of all nodes
+	FigureClientRecordCPU = "client_us_record" // of the client
+	FigureRecordCPU       = "cpu_us_record"    // of both
+)
+
+// The names of the Figures for the bare disk, with one file for each node in use at once.
+const (
+	FigureDiskWrite   = "disk_write_mb_s"      // large synced writes, all files together
+	FigureDiskRead    = "disk_read_mb_s"       // large reads, all files together
+	FigureDiskShare   = "disk_share"           // FigureThroughput divided by what these limits allow
+	FigureSyncP50     = "sync_p50_ms"          // time until all files have written and synced a page
+	FigureSyncP99     = "sync_p99_ms"          //
+	FigureMajorityP99 = "sync_majority_p99_ms" // the same until a majority of them has
 )
 
 // The names of the Figures of the order services.

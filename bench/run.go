@@ -15,6 +15,12 @@ type run struct {
 	config Config
 	peer   *Peer
 	pair   int
+	repeat int // how many attempts at this turn came before
+
+	diskLimits Figures       // shared by the turns of a round; empty until measureDisk
+	startCPU   machineCPU    // when the turn began
+	warming    time.Duration // spent on starting and warming up the shared cluster
+	measured   []Result      // the parts that were reported so far
 }
 
 // NeedsOwnCluster reports whether the workload starts and stops clusters of its own.
@@ -27,6 +33,10 @@ func (c Config) NeedsOwnCluster() bool {
 }
 
 func (r *run) run(ctx context.Context) error {
+	if err := r.measureDisk(ctx); err != nil {
+		return fmt.Errorf("measure the disk: %w", err)
+	}
+	r.startCPU = r.kernel.CPU()
 	if r.peer.Program != nil {
 		return r.program(ctx)
 	}
@@ -53,10 +63,8 @@ func (r *run) run(ctx context.Context) error {
 		return r.transactions(ctx)
 	case KindCompact:
 		return r.compact(ctx)
-	case KindCleanerTurns:
-		return r.compactInTurns(ctx)
 	case KindRelocation:
-		return r.relocateInTurns(ctx)
+		return r.relocate(ctx)
 	case KindMemory:
 		return r.memory(ctx)
 	case KindStart:
@@ -72,7 +80,7 @@ func (r *run) run(ctx context.Context) error {
 func (r *run) reportProgress(phase string, done float64) {
 	if r.Progress != nil {
 		r.Progress(Progress{
-			Workload: r.config.ID, Peer: r.peer.Name, Pair: r.pair, Pairs: r.config.turnsPerPeer(r.Pairs), Phase: phase, Done: min(done, 1),
+			Workload: r.config.Name, Peer: r.peer.Name, Pair: r.pair, Pairs: r.config.turnsPerPeer(r.Pairs), Phase: phase, Done: min(done, 1),
 		})
 	}
 }
@@ -106,11 +114,30 @@ type measurement struct {
 
 // report writes a measurement as a result.
 func (r *run) report(f measurement) error {
-	return r.finish(Result{
-		Workload: r.config.ID, Part: f.part, Peer: r.peer.Name, Version: r.versions[r.peer.Name], Pair: r.pair,
+	if _, ok := f.figures[FigureStolen]; !ok { // A part without a meter gets the share of the turn so far.
+		if now := r.kernel.CPU(); now.total > r.startCPU.total {
+			f.figures[FigureStolen] = (now.stolen - r.startCPU.stolen) / (now.total - r.startCPU.total)
+		}
+	}
+	r.addDiskLimits(f)
+	result := r.result(f)
+	r.measured = append(r.measured, result)
+	return r.finish(result)
+}
+
+// fail writes a result that says why a part has no figures.
+func (r *run) fail(part, reason string) error {
+	result := r.result(measurement{part: part, started: time.Now(), config: r.config})
+	result.Failed = reason
+	return r.finish(result)
+}
+
+func (r *run) result(f measurement) Result {
+	return Result{
+		Workload: r.config.ID, Part: f.part, Peer: r.peer.Name, Version: r.versions[r.peer.Name], Pair: r.pair, Repeat: r.repeat,
 		Quick: r.Quick, StartedAt: f.started.UTC().Truncate(time.Millisecond), Config: f.config,
 		Figures: f.figures, Latency: f.latency, Timeline: f.timeline,
-	})
+	}
 }
 
 // subject returns the processes to measure: the cluster's nodes, and this process as the client.

@@ -11,7 +11,7 @@ const (
 	// shrunkRatio is how large stored data may be, relative to its live records, for the workload to end.
 	shrunkRatio = 1.5
 	// sizeInterval is how often that size is read.
-	sizeInterval = time.Second
+	sizeInterval = 250 * time.Millisecond
 )
 
 // A shrinking is stored data that the cleaner makes smaller while a producer adds to it.
@@ -20,9 +20,8 @@ type shrinking struct {
 	sizeRatio func(context.Context) (float64, error) // returns its size divided by that of the live records
 }
 
-// produceUntilShrunk measures a producer that goes on until the data is small, or for the workload's Limit. Unless it is nil, meanwhile
-// runs beside it, with a context that ends when the producer does.
-func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, data shrinking, meanwhile func(context.Context, *meter) error) (measurement, error) {
+// produceUntilShrunk measures a producer that goes on until the data is small, or for the workload's Limit.
+func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, data shrinking) (measurement, error) {
 	config := r.config
 	config.Records = int64(config.Limit.Seconds()) * int64(config.Rate)
 	p, err := newProducer(c, data.topic, config)
@@ -50,25 +49,18 @@ func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, data shrinking
 		}
 	})
 	f, err := r.measure(ctx, c, func(m *meter) error {
-		var besideFailure error
-		if meanwhile != nil {
-			watch.Go(func() { // ends with watching
-				defer p.Stop()
-				besideFailure = meanwhile(watching, m)
-			})
-		}
 		err := p.Run(ctx, m, func(sent int64) { r.reportProgress("shrink", float64(sent)/float64(config.Records)) })
 		cancel()
 		watch.Wait()
-		return errors.Join(err, failure, besideFailure)
+		return errors.Join(err, failure)
 	})
 	if err != nil {
 		return f, err
 	}
-	for _, name := range []string{
-		FigureMachineCPU, FigureServerCPU, FigureClientCPU, FigureSyncs, FigureFlushes, FigureLogBytes, FigureDiskBytes, FigureAllocations,
-	} {
-		delete(f.figures, name) // the cleaner's work divided by the producer's bytes
+	// These figures would divide the cleaner's work by the producer's records.
+	f.figures.dropCPU()
+	for _, name := range []string{FigureSyncs, FigureFlushes, FigureLogBytes, FigureDiskBytes, FigureAllocations} {
+		delete(f.figures, name)
 	}
 	f.figures[FigureSizeRatio] = ratio
 	if ratio > 0 && ratio <= shrunkRatio {

@@ -36,6 +36,7 @@ func rowsOf(results []Result) []*row {
 }
 
 func findRow(rows []*row, workload, part, peer string) *row {
+	workload = workloadNamed(workload).ID
 	i := slices.IndexFunc(rows, func(r *row) bool { return r.workload == workload && r.part == part && r.peer == peer })
 	if i < 0 {
 		return nil

@@ -9,22 +9,24 @@ import (
 var summaryFigures = []struct{ name, format string }{
 	{FigureThroughput, "%.1f MB/s"},
 	{FigureRate, "%.0f rec/s"},
-	{FigureMachineCPU, "%.1f CPU-s/GB"},
+	{FigureDiskShare, "%.2f of the disk's limit"},
+	{FigureServerCPU, "CPU-s/GB: nodes %.2f"},
+	{FigureClientCPU, "client %.2f"},
+	{FigureServerRecordCPU, "CPU-µs/rec: nodes %.2f"},
+	{FigureClientRecordCPU, "client %.2f"},
 	{FigureP50, "p50 %.2f"},
 	{FigureP99, "p99 %.2f"},
 	{FigureP999, "p99.9 %.2f ms"},
+	{FigureSyncP99, "bare syncs p99 %.2f ms"},
 	{FigureEndToEndP99, "end-to-end p99 %.2f ms"},
 	{FigureSizeRatio, "%.2f times the live data"},
-	{FigureShrinkTime, "after %.0f s"},
-	{FigureDisturbed, "p99 %.2f times the quiet one"},
-	{FigureCalmRatio, "%.2f while the host was calm"},
+	{FigureShrinkTime, "after %.1f s"},
 	{FigureReady, "ready %.2f s"},
 	{FigureGap, "gap %.2f s"},
 	{FigureIdleMemory, "idle %.0f MB"},
 	{FigureLoadedMemory, "loaded %.0f MB"},
 	{FigureAddedMemory, "added %.0f MB"},
 	{FigurePageRatio, "p50 %.2f times that of few streams"},
-	{FigureAppendCPU, "nodes %.0f CPU-µs/append"},
 	{FigurePlainRatio, "%.2f of the rate with a version"},
 	{FigureBatchedRatio, "%.2f of the Kafka protocol's"},
 	{FigureOrderRate, "%.0f orders/s"},
@@ -45,7 +47,10 @@ var summaryFigures = []struct{ name, format string }{
 
 // Summary describes a run in one line.
 func Summary(r Result) string {
-	text := fmt.Sprintf("%-4s %-14s %d", r.Workload, r.Peer, r.Pair)
+	text := fmt.Sprintf("%-15s %-14s %d", workloadNamed(r.Workload).Name, r.Peer, r.Pair)
+	if r.Repeat > 0 {
+		text += fmt.Sprintf(" (repeat %d)", r.Repeat)
+	}
 	if r.Part != "" {
 		text += " " + r.Part
 	}
@@ -57,6 +62,9 @@ func Summary(r Result) string {
 		if value, ok := r.Figures[figure.name]; ok {
 			parts = append(parts, fmt.Sprintf(figure.format, value))
 		}
+	}
+	if stolen := r.Figures[FigureStolen]; stolen > maxStolen {
+		parts = append(parts, fmt.Sprintf("%.0f %% stolen", 100*stolen))
 	}
 	if failed := r.Figures[FigureErrors]; failed > 0 {
 		parts = append(parts, fmt.Sprintf("%.0f ERRORS", failed))

@@ -8,29 +8,29 @@ import (
 
 // The kinds of workloads. Each has a function that runs it.
 const (
-	KindProduce      = "produce"       // one producer on a new topic
-	KindMemory       = "memory"        // resident memory of new nodes, idle and after a load
-	KindStart        = "start"         // time from start to first acknowledgement
-	KindFault        = "fault"         // a leader is killed or stopped
-	KindRecovery     = "recovery"      // restart after all nodes were killed, with data on disk
-	KindCatchUp      = "catch-up"      // an existing topic is read
-	KindAppend       = "append"        // conditional appends to streams
-	KindTail         = "tail"          // one producer, and tailing consumers
-	KindTransaction  = "transaction"   // one producer that commits transactions
-	KindCompact      = "compact"       // a compacted topic shrinks while a producer goes on
-	KindCleanerTurns = "cleaner-turns" // the same while the cleaner works and pauses in turns; Kafka's starts over when its rate changes
-	KindRelocation   = "relocation"    // live records leave mostly dead segments while a producer goes on, also in turns
-	KindSubscribe    = "subscribe"     // memory of idle subscribers, and delivery to a live one
-	KindLargeStore   = "large-store"   // pages of streams and tag conditions, before and after a fill
-	KindOrders       = "orders"        // the order services at full load, and their rebuilds
-	KindScaling      = "scaling"       // one payment instance against three
-	KindOutage       = "outage"        // the payment service is down while orders arrive
-	KindElsewhere    = "elsewhere"     // not run by this package; only listed
+	KindProduce     = "produce"     // one producer on a new topic
+	KindMemory      = "memory"      // resident memory of new nodes, idle and after a load
+	KindStart       = "start"       // time from start to first acknowledgement
+	KindFault       = "fault"       // a leader is killed or stopped
+	KindRecovery    = "recovery"    // restart after all nodes were killed, with data on disk
+	KindCatchUp     = "catch-up"    // an existing topic is read
+	KindAppend      = "append"      // conditional appends to streams
+	KindTail        = "tail"        // one producer, and tailing consumers
+	KindTransaction = "transaction" // one producer that commits transactions
+	KindCompact     = "compact"     // a compacted topic shrinks while a producer goes on
+	KindRelocation  = "relocation"  // live records leave mostly dead segments while a producer goes on
+	KindSubscribe   = "subscribe"   // memory of idle subscribers, and delivery to a live one
+	KindLargeStore  = "large-store" // pages of streams and tag conditions, before and after a fill
+	KindOrders      = "orders"      // the order services at full load, and their rebuilds
+	KindScaling     = "scaling"     // one payment instance against three
+	KindOutage      = "outage"      // the payment service is down while orders arrive
+	KindElsewhere   = "elsewhere"   // not run by this package; only listed
 )
 
 // A Config describes a workload. Fields that it does not use are zero.
 type Config struct {
-	ID    string `json:"id"`    // "B1"
+	Name  string `json:"name"`  // "bulk"
+	ID    string `json:"id"`    // "B1": an alias of the name, and the key of stored results
 	Title string `json:"title"` // a few words for lists and tables
 	Kind  string `json:"kind"`
 
@@ -68,114 +68,124 @@ const (
 func Workloads() []Config {
 	return []Config{
 		{
-			ID: "B1", Title: "bulk, 1 KB, 12 partitions, linger 5 ms", Kind: KindProduce, Nodes: 3, Partitions: 12,
+			Name: "bulk", ID: "B1", Title: "bulk, 1 KB, 12 partitions, linger 5 ms", Kind: KindProduce, Nodes: 3, Partitions: 12,
 			Records: 2_000_000, Warm: 200_000, RecordBytes: kilobyteRecord, Linger: 5 * time.Millisecond, Limit: limit,
 		},
 		{
-			ID: "B1s", Title: "bulk, 100 B, 12 partitions, linger 5 ms", Kind: KindProduce, Nodes: 3, Partitions: 12,
+			Name: "bulk-small", ID: "B1s", Title: "bulk, 100 B, 12 partitions, linger 5 ms", Kind: KindProduce, Nodes: 3, Partitions: 12,
 			Records: 10_000_000, Warm: 1_000_000, RecordBytes: 100, Linger: 5 * time.Millisecond, Limit: limit,
 		},
 		{
-			ID: "B3", Title: "no linger, 64 outstanding, 1 KB", Kind: KindProduce, Nodes: 3, Partitions: 12,
+			Name: "no-linger", ID: "B3", Title: "no linger, 64 outstanding, 1 KB", Kind: KindProduce, Nodes: 3, Partitions: 12,
 			Records: 150_000, Warm: 20_000, RecordBytes: kilobyteRecord, Outstanding: 64, Limit: limit,
 		},
 		{
-			ID: "B4", Title: "one in flight, 1 KB", Kind: KindProduce, Nodes: 3, Partitions: 12,
+			Name: "one-in-flight", ID: "B4", Title: "one in flight, 1 KB", Kind: KindProduce, Nodes: 3, Partitions: 12,
 			Records: 10_000, Warm: 1_000, RecordBytes: kilobyteRecord, Outstanding: 1, Limit: limit,
 		},
 		{
-			ID: "B4d", Title: "one in flight, 1 KB, while another program writes to the disk", Kind: KindProduce, Nodes: 3, Partitions: 12,
+			Name: "busy-disk", ID: "B4d", Title: "one in flight, 1 KB, while another program writes to the disk", Kind: KindProduce, Nodes: 3, Partitions: 12,
 			Records: 5_000, Warm: 500, RecordBytes: kilobyteRecord, Outstanding: 1, Limit: limit / 2, BusyDisk: true,
 		},
 		{
-			ID: "B5", Title: "open loop at 20 MB/s, linger 5 ms", Kind: KindProduce, Nodes: 3, Partitions: 12,
+			Name: "steady", ID: "B5", Title: "open loop at 20 MB/s, linger 5 ms", Kind: KindProduce, Nodes: 3, Partitions: 12,
 			Records: 240_000, Warm: 40_000, RecordBytes: 1000, Linger: 5 * time.Millisecond, Rate: 20_000,
 		},
 		{
-			ID: "B5e", Title: "open loop at 20 MB/s with a tailing consumer", Kind: KindTail, Nodes: 3, Partitions: 12,
+			Name: "end-to-end", ID: "B5e", Title: "open loop at 20 MB/s with a tailing consumer", Kind: KindTail, Nodes: 3, Partitions: 12,
 			Records: 240_000, Warm: 40_000, RecordBytes: 1000, Linger: 5 * time.Millisecond, Rate: 20_000, Clients: 1,
 		},
 		{
-			ID: "B5f", Title: "open loop at 2 MB/s with 20 tailing consumers", Kind: KindTail, Nodes: 3, Partitions: 12,
+			Name: "fan-out", ID: "B5f", Title: "open loop at 2 MB/s with 20 tailing consumers", Kind: KindTail, Nodes: 3, Partitions: 12,
 			Records: 24_000, Warm: 4_000, RecordBytes: 1000, Linger: 5 * time.Millisecond, Rate: 2_000, Clients: 20,
 		},
 		{
-			ID: "B16", Title: "transactions of 100 records, 1 KB, one after the other; latency from begin to commit", Kind: KindTransaction, Nodes: 3, Partitions: 12,
+			Name: "transactions", ID: "B16", Title: "transactions of 100 records, 1 KB, one after the other; latency from begin to commit", Kind: KindTransaction, Nodes: 3, Partitions: 12,
 			Records: 200_000, Warm: 20_000, RecordBytes: kilobyteRecord, Transaction: 100, Limit: limit / 3,
 		},
 		{
-			ID: "B6", Title: "10 k keys over 100 partitions", Kind: KindProduce, Nodes: 3, Partitions: 100,
+			Name: "keyed", ID: "B6", Title: "10 k keys over 100 partitions", Kind: KindProduce, Nodes: 3, Partitions: 100,
 			Records: 1_000_000, Warm: 200_000, RecordBytes: kilobyteRecord, Keys: 10_000, Linger: 5 * time.Millisecond, Limit: limit,
 		},
 		{
-			ID: "B12", Title: "catch-up read of 4 GB: memory, disk, beside a producer", Kind: KindCatchUp, Nodes: 3, Partitions: 12,
+			Name: "catch-up", ID: "B12", Title: "catch-up read of 4 GB: memory, disk, beside a producer", Kind: KindCatchUp, Nodes: 3, Partitions: 12,
 			RecordBytes: kilobyteRecord, Linger: 5 * time.Millisecond, Rate: 20_000, DataBytes: 4e9,
 		},
 		{
-			ID: "B13", Title: "conditional appends, 64 clients, 100 k streams", Kind: KindAppend, Nodes: 3, Partitions: 12,
+			Name: "appends", ID: "B13", Title: "conditional appends, 64 clients, 100 k streams", Kind: KindAppend, Nodes: 3, Partitions: 12,
 			Records: 200_000, Warm: 20_000, RecordBytes: 300, Keys: 100_000, Clients: 64,
 		},
 		{
-			ID: "B15", Title: "10 M updates of 100 k keys are compacted beside a producer", Kind: KindCompact, Nodes: 3, Partitions: 12,
+			Name: "compaction", ID: "B15", Title: "10 M updates of 100 k keys are compacted beside a producer", Kind: KindCompact, Nodes: 3, Partitions: 12,
 			RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Rate: 1000, DataBytes: 10_240_000_000, Limit: 10 * limit,
-			Pairs: 1, // A turn takes minutes.
+			Pairs: 3, // A turn takes minutes.
 		},
 		{
-			ID: "B15d", Title: "a producer while the cleaner works and pauses in turns", Kind: KindCleanerTurns, Nodes: 3, Partitions: 12,
-			RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Rate: 1000, DataBytes: 10_240_000_000, Limit: 25 * limit,
-			Pairs: 1, // A turn takes minutes.
-		},
-		{
-			ID: "B15r", Title: "a producer while records and events leave mostly dead segments", Kind: KindRelocation, Nodes: 3, Partitions: 12,
+			Name: "relocation", ID: "B15r", Title: "a producer while records and events leave mostly dead segments", Kind: KindRelocation, Nodes: 3, Partitions: 12,
 			RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Rate: 1000, DataBytes: 1_024_000_000, Limit: 15 * limit,
 			Pairs: 1, // A turn takes minutes.
 		},
 		{
-			ID: "B7", Title: "100 k keys over 1,000 partitions", Kind: KindProduce, Nodes: 3, Partitions: 1000,
+			Name: "partitions-1000", ID: "B7", Title: "100 k keys over 1,000 partitions", Kind: KindProduce, Nodes: 3, Partitions: 1000,
 			Records: 1_000_000, RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Limit: limit / 3,
 		},
 		{
-			ID: "B7w", Title: "100 k keys over 5,000 partitions", Kind: KindProduce, Nodes: 3, Partitions: 5000,
+			Name: "partitions-5000", ID: "B7w", Title: "100 k keys over 5,000 partitions", Kind: KindProduce, Nodes: 3, Partitions: 5000,
 			Records: 1_000_000, RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Limit: limit / 3,
 		},
 		{
-			ID: "B8", Title: "memory: idle, after B1, 5,000 loaded partitions", Kind: KindMemory, Nodes: 3, Partitions: 5000,
+			Name: "memory", ID: "B8", Title: "memory: idle, after bulk, 5,000 loaded partitions", Kind: KindMemory, Nodes: 3, Partitions: 5000,
 			Records: 2_000_000, RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Limit: limit / 3,
 			Pairs: 2, // A turn takes minutes, and memory hardly differs between turns.
 		},
-		{ID: "B9", Title: "start to first acknowledgement, one node and three", Kind: KindStart, Nodes: 3, Partitions: 1, Trials: 1},
-		{ID: "B10", Title: "kill -9 and SIGSTOP of a leader", Kind: KindFault, Nodes: 3, Partitions: 12, Trials: 4, PeerTrials: 1},
+		{Name: "start", ID: "B9", Title: "start to first acknowledgement, one node and three", Kind: KindStart, Nodes: 3, Partitions: 1, Trials: 1},
+		{Name: "failover", ID: "B10", Title: "kill -9 and SIGSTOP of a leader", Kind: KindFault, Nodes: 3, Partitions: 12, Trials: 4, PeerTrials: 1},
 		{
-			ID: "B17", Title: "5,000 idle subscribers; delivery to a live one after the acknowledgement", Kind: KindSubscribe, Nodes: 3, Partitions: 1,
+			Name: "subscribers", ID: "B17", Title: "5,000 idle subscribers; delivery to a live one after the acknowledgement", Kind: KindSubscribe, Nodes: 3, Partitions: 1,
 			Records: 2_000, Warm: 20, RecordBytes: 300, Clients: 5_000, Limit: limit / 2,
 		},
 		{
-			ID: "B19", Title: "8,000 orders through the shop, then the rebuild of each service", Kind: KindOrders, Nodes: 3,
+			Name: "orders", ID: "B19", Title: "8,000 orders through the shop, then the rebuild of each service", Kind: KindOrders, Nodes: 3,
 			Records: 8_000, Warm: 200, Keys: 1_000, Outstanding: 1_024,
 		},
 		{
-			ID: "B20", Title: "1 and 3 payment instances with a slow provider; join and kill -9", Kind: KindScaling, Nodes: 3,
+			Name: "scaling", ID: "B20", Title: "1 and 3 payment instances with a slow provider; join and kill -9", Kind: KindScaling, Nodes: 3,
 			Records: 10 * paymentCalls, Warm: 30, Keys: 1_000, Outstanding: 1_024, Delay: time.Second, Rate: 40, Limit: 2 * time.Second,
 		},
 		{
-			ID: "B21", Title: "payment is down for 60 s at 100 orders/s", Kind: KindOutage, Nodes: 3,
+			Name: "outage", ID: "B21", Title: "payment is down for 60 s at 100 orders/s", Kind: KindOutage, Nodes: 3,
 			Warm: 100, Keys: 1_000, Outstanding: 1_024, Rate: 100, Limit: time.Minute,
 		},
 		{
-			ID: "B18", Title: "pages of streams and tag conditions, up to 10 M streams", Kind: KindLargeStore, Nodes: 3, Partitions: 1,
+			Name: "large-store", ID: "B18", Title: "pages of streams and tag conditions, up to 10 M streams", Kind: KindLargeStore, Nodes: 3, Partitions: 1,
 			Records: 10_000, Warm: 2_000, RecordBytes: 300, Keys: 100_000, Streams: 10_000_000, Clients: 64, Linger: 5 * time.Millisecond,
 			Trials: 6, Pairs: 1, // A turn takes minutes.
 		},
 		{
-			ID: "B11", Title: "all killed with much on disk, start to first acknowledgement", Kind: KindRecovery, Nodes: 3, Partitions: 12,
+			Name: "recovery", ID: "B11", Title: "all killed with much on disk, start to first acknowledgement", Kind: KindRecovery, Nodes: 3, Partitions: 12,
 			RecordBytes: kilobyteRecord, Linger: 5 * time.Millisecond, DataBytes: 20e9, Trials: 5, Pairs: 1,
 		},
-		{ID: "B14", Title: "counts that noise cannot touch; runs in make test", Kind: KindElsewhere},
+		{Name: "counts", ID: "B14", Title: "counts that noise cannot touch; runs in make test", Kind: KindElsewhere},
 	}
 }
 
-// WorkloadsNamed returns the workloads with these ids, in the order of Workloads. "all" selects all workloads, and
-// B7 also selects B7w.
+// isNamed reports whether name is the workload's name or an alias. B15d is a deprecated alias of B15.
+func (c Config) isNamed(name string) bool {
+	return strings.EqualFold(name, c.Name) || strings.EqualFold(name, c.ID) || c.ID == "B15" && strings.EqualFold(name, "B15d")
+}
+
+// workloadNamed returns the workload with a name or alias. An unknown workload has only that name.
+func workloadNamed(name string) Config {
+	for _, config := range Workloads() {
+		if config.isNamed(name) {
+			return config
+		}
+	}
+	return Config{Name: name, ID: name}
+}
+
+// WorkloadsNamed returns the workloads with these names or aliases, in the order of Workloads. "all"
+// selects all workloads, and B7 also selects B7w.
 func WorkloadsNamed(ids []string) ([]Config, error) {
 	known := Workloads()
 	chosen := make([]bool, len(known))
@@ -183,7 +193,7 @@ func WorkloadsNamed(ids []string) ([]Config, error) {
 		found := false
 		for i, config := range known {
 			wide := strings.EqualFold(id, "B7") && config.ID == "B7w"
-			if strings.EqualFold(id, config.ID) || strings.EqualFold(id, "all") || wide {
+			if config.isNamed(id) || strings.EqualFold(id, "all") || wide {
 				chosen[i], found = true, true
 			}
 		}

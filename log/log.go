@@ -51,6 +51,10 @@ type Config struct {
 	HangTimeout  time.Duration // timeout for calls to the disk, 0 for 2 s
 	Ballast      *Ballast      // space for required writes on a full disk; nil for none
 	AcceptLoss   bool          // the newest segments may be lost, with the markers that allowed the removal of older ones
+
+	// RecentLimit returns how much memory the entries of the last minutes may take, given what they
+	// hold now (see Shard.KeepRecent). One goroutine calls it a few times a second. nil keeps none.
+	RecentLimit func(held int64) int64
 }
 
 const (
@@ -93,6 +97,7 @@ type Log struct {
 	lock        io.Closer
 	readers     *fileCache
 	tail        *tailCache
+	recent      *recentCache
 	readAhead   *readAheadCache
 	repairer    *repairer
 	writer      *writer
@@ -130,6 +135,7 @@ func Open(config Config) (*Log, error) {
 		closing:    make(chan struct{}),
 	}
 	l.readAhead = newReadAheadCache(l, config.ReadBytes)
+	l.recent = newRecentCache(l)
 	l.repairer = newRepairer(l)
 	l.readers.onRepair = l.repairer.onHeaderCorrected
 	l.direct.Store(config.Direct)
@@ -195,6 +201,9 @@ func (l *Log) start(r *recovery, active *segmentOutput) {
 	w.scheduleDurableMarker()
 	w.mu.Unlock()
 	l.repairer.start()
+	if l.config.RecentLimit != nil {
+		l.recent.done.Go(l.recent.run) // until Close
+	}
 }
 
 // Shard returns a shard of the log. Calls with the same number return the same Shard; any number is
@@ -260,6 +269,7 @@ type Stats struct {
 	DiskReads        int64           // reads of single entries that were not in memory
 	Extents          ExtentStats     // read-ahead
 	TailBytes        int64           // gauge: memory used by the newest entries
+	RecentBytes      int64           // gauge: memory used by the entries of the last minutes
 	Segments         int             // gauge
 	End, DurableEnd  record.Position // gauge: end of the queued and of the synced records
 	QueuedRecords    int             // gauge
@@ -282,7 +292,7 @@ func (l *Log) Stats() Stats {
 		SyncTime:        time.Duration(c.syncNanos.Load()),
 		SegmentsCreated: c.created.Load(), SegmentsRemoved: c.removed.Load(), DiskReads: c.reads.Load(),
 		Damaged: c.damaged.Load(), Repaired: c.repaired.Load(), Unrepaired: l.repairer.unrepaired(), Checked: c.checked.Load(),
-		TailBytes: l.tail.memory(), SegmentsPurged: c.purged.Load(),
+		TailBytes: l.tail.memory(), RecentBytes: l.recent.pool.Bytes(), SegmentsPurged: c.purged.Load(),
 		BytesZeroed: c.zeroed.Load(), Direct: l.direct.Load(),
 		DurableEnd:       record.Position(w.durable.Load()),
 		NextSegmentError: w.preparer.err(),
@@ -317,6 +327,7 @@ func (l *Log) Close() error {
 	err := l.writer.close()
 	l.failure.set(ErrClosed)
 	l.wakeAll()
+	l.recent.done.Wait()
 	l.tail.close()
 	l.readAhead.close()
 	l.readers.close()

@@ -124,7 +124,7 @@ func (s *Shard) PinTail(i record.Index, term record.Term) (tail []byte, f *frame
 // ReadTail returns the footer of entry i, a command at position pos, which need not be in the Raft log. The
 // caller releases f.
 func (s *Shard) ReadTail(i record.Index, pos record.Position) (tail []byte, f *frame.Frame, err error) {
-	if payload, f, ok := s.log.tail.get(pos); ok {
+	if payload, f, ok := s.cached(pos); ok {
 		n, err := record.FooterSize(payload)
 		if err != nil {
 			f.Release()
@@ -175,7 +175,7 @@ func (s *Shard) ReadWithoutRepair(i record.Index, pos record.Position, start, by
 }
 
 func (s *Shard) readStored(i record.Index, pos record.Position, start, bytes uint32) ([]byte, *frame.Frame, error) {
-	if payload, f, ok := s.log.tail.get(pos); ok {
+	if payload, f, ok := s.cached(pos); ok {
 		return slicePayload(payload, f, i, start, bytes)
 	}
 	return s.readDisk(i, pos, start, bytes)
@@ -204,13 +204,21 @@ func (s *Shard) readRepaired(i record.Index, pos record.Position, start, bytes u
 // ReadSequential is Read for consumers, which continue with the entries that follow. Data that is not in memory
 // is read ahead, many entries at a time, and cached for other readers (Config.ReadBytes).
 func (s *Shard) ReadSequential(i record.Index, pos record.Position, start, bytes uint32) (b []byte, f *frame.Frame, err error) {
-	if payload, f, ok := s.log.tail.get(pos); ok {
+	if payload, f, ok := s.cached(pos); ok {
 		return slicePayload(payload, f, i, start, bytes)
 	}
 	if b, f := s.log.readAhead.get(s.number, i, pos, start, bytes); f != nil {
 		return b, f, nil
 	}
 	return s.Read(i, pos, start, bytes)
+}
+
+// cached returns a command's payload from memory and its frame, which the caller releases, or false.
+func (s *Shard) cached(pos record.Position) ([]byte, *frame.Frame, bool) {
+	if payload, f, ok := s.log.tail.get(pos); ok {
+		return payload, f, true
+	}
+	return s.log.recent.get(s.number, pos)
 }
 
 // slicePayload returns a part of a payload in memory. After an error it has released the frame.

@@ -19,6 +19,9 @@ const (
 // the kernel would fill its memory with them, and read the data of other partitions ahead while producers wait for the disk.
 // The segment may be removed and shrunk during such a read, which then fails its checks.
 func (s *Shard) ReadUncached(i record.Index, pos record.Position, start, bytes uint32) ([]byte, *frame.Frame, error) {
+	if payload, f, ok := s.cached(pos); ok {
+		return slicePayload(payload, f, i, start, bytes)
+	}
 	if l := s.log; bytes >= minUncachedBytes && l.direct.Load() && !l.closed.Load() && pos < l.tail.startPosition() {
 		number := SegmentOf(pos)
 		path := l.config.FS.PathJoin(l.config.Dir, segment.Name(number))

@@ -53,6 +53,7 @@ func (l *Log) replaceSegment(number int64, edits []purgeEdit) error {
 	}
 	l.readers.reopen(number)
 	l.readAhead.removeSegment(number)
+	l.recent.removeSegment(number)
 	for i := range edits {
 		l.tail.remove(edits[i].header.Position)
 		l.repairer.clearDamage(edits[i].header.Position)

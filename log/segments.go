@@ -74,6 +74,7 @@ func (l *Log) Remove(number int64) error {
 	}
 	l.writer.removePart(number)
 	l.readAhead.removeSegment(number)
+	l.recent.removeSegment(number)
 	l.repairer.removeSegment(number)
 	unread := l.readers.beginRemoval(number)
 	defer l.readers.endRemoval()

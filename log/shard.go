@@ -38,6 +38,7 @@ type Shard struct {
 	number       record.Shard
 	applied      atomic.Uint64
 	appliedKnown atomic.Bool // SetApplied was called since Open, so applied is exact and not a hint
+	keepRecent   atomic.Bool
 
 	backfills, repairs, repairing atomic.Int64 // see Imports
 
@@ -145,7 +146,8 @@ func (s *Shard) Append(entries []Entry) error {
 			tailBytes: h.TailBytes, tailCRC: h.TailCRC, kind: h.Kind,
 		})
 	}
-	s.log.tail.add(items, record.Position(s.log.writer.durable.Load()))
+	memory := s.log.tail.add(items, record.Position(s.log.writer.durable.Load()))
+	s.log.recent.add(items, memory, s.keepRecent.Load())
 	return nil
 }
 

@@ -52,7 +52,8 @@ func newTailCache(limit int64) *tailCache {
 }
 
 // add caches queued records and retains their frames. durable is the log's durable position.
-func (t *tailCache) add(items []queuedRecord, durable record.Position) {
+// It returns the memory that they add.
+func (t *tailCache) add(items []queuedRecord, durable record.Position) (memory int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for i := range items {
@@ -64,13 +65,15 @@ func (t *tailCache) add(items []queuedRecord, durable record.Position) {
 		if it.frame != t.lastFrame || t.head == len(t.order) {
 			t.lastFrame = it.frame
 			ref.memory = int64(it.frame.Memory())
-			t.bytes += ref.memory
+			memory += ref.memory
 		}
 		it.frame.Retain()
 		t.entries[ref.position] = tailEntry{payload: it.data[segment.HeaderBytes:], frame: it.frame}
 		t.order = append(t.order, ref)
 	}
+	t.bytes += memory
 	t.evictLocked(durable)
+	return memory
 }
 
 // evictDurable evicts durable entries until the cache is within its limit.

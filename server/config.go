@@ -72,6 +72,11 @@ type Config struct {
 	ScrubBytes   int64 // of the log that are read each second to find and repair damage; default 8 MiB; -1 for none
 	IndexBytes   int64 // of Pebble's block cache; default 16 MiB
 
+	// RecentBytes is the most memory for what the node wrote as a leader in the last minutes. On
+	// Linux the node stays within a share of the free memory too. Default and -1: none.
+	// FreeMemory sets no limit besides that share.
+	RecentBytes int64
+
 	MemtableBytes int64 // of the index, before it is written to the disk; default 8 MiB
 	// RelocationDistance is how many of the newest log files keep their live records although they are mostly dead; default 8.
 	RelocationDistance int64
@@ -230,6 +235,8 @@ func (c Config) Validate() error {
 		return fmt.Errorf("tail bytes %d: at least %d", c.TailBytes, 1<<20)
 	case c.ReadBytes < 1<<20 && c.ReadBytes != -1:
 		return fmt.Errorf("read cache bytes %d: at least %d, or -1 for none", c.ReadBytes, 1<<20)
+	case c.RecentBytes < -1 || c.RecentBytes > 0 && c.RecentBytes < log.RecentChunkBytes:
+		return fmt.Errorf("recent cache bytes %d: at least %d, or -1 for none", c.RecentBytes, log.RecentChunkBytes)
 	case c.ScrubBytes < 1<<10 && c.ScrubBytes != -1:
 		return fmt.Errorf("scrub rate %d bytes a second: at least %d, or -1 for none", c.ScrubBytes, 1<<10)
 	case c.Timing.DiskHang < 0:

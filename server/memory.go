@@ -1,9 +1,16 @@
 package server
 
 import (
+	"io/fs"
 	"math"
 	"runtime/debug"
+
+	"github.com/stela-db/stela/internal/freememory"
 )
+
+// FreeMemory is the Config.RecentBytes that only the free memory and an eighth of Go's memory limit
+// bound. Where the free memory is unknown, it means none.
+const FreeMemory = math.MaxInt64
 
 // minMemoryDefault is the smallest default, in bytes, however low the memory limit is.
 const minMemoryDefault = 1 << 20
@@ -20,3 +27,26 @@ func memoryDefault(bytes, parts int64) int64 {
 
 // pooledBufferBytes is how much free frame memory a node keeps for reuse.
 func pooledBufferBytes() int64 { return memoryDefault(32<<20, 16) }
+
+// recentLimit returns log.Config.RecentLimit for the system whose files are in root.
+func (c Config) recentLimit(root fs.FS) func(held int64) int64 {
+	if c.RecentBytes <= 0 {
+		return nil
+	}
+	most, fallback := c.RecentBytes, c.RecentBytes
+	if most == FreeMemory {
+		most, fallback = memoryDefault(most, 8), 0
+	}
+	logged := false
+	return func(held int64) int64 {
+		spare, err := freememory.Spare(root)
+		if err == nil {
+			return min(most, freememory.Share(spare, held))
+		}
+		if !logged {
+			logged = true
+			c.Logger.Info("free memory is unknown, so only --recent-cache-bytes sizes the recent cache", "bytes", fallback, "error", err)
+		}
+		return fallback
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"math"
 	"runtime/debug"
 	"testing"
+	"testing/fstest"
 )
 
 // Go's memory limit makes defaults smaller, never larger, and what was set stays.
@@ -32,5 +33,35 @@ func TestMemoryLimit(t *testing.T) {
 		if c.TailBytes != 200<<20 || c.ReadBytes != -1 {
 			t.Errorf("limit %d: what was set became %d and %d", test.limit, c.TailBytes, c.ReadBytes)
 		}
+	}
+}
+
+func TestRecentLimit(t *testing.T) {
+	before := debug.SetMemoryLimit(-1)
+	t.Cleanup(func() { debug.SetMemoryLimit(before) })
+	machine := func(available string) fstest.MapFS {
+		return fstest.MapFS{"proc/meminfo": {Data: []byte("MemTotal: 10485760 kB\nMemAvailable: " + available + " kB\n")}}
+	}
+	for name, test := range map[string]struct {
+		root                      fstest.MapFS
+		configured, goLimit, want int64
+	}{
+		"free memory":            {machine("10485760"), FreeMemory, math.MaxInt64, 1 << 30},
+		"Go's limit":             {machine("10485760"), FreeMemory, 1 << 30, 128 << 20},
+		"configured":             {machine("10485760"), 256 << 20, 1 << 30, 256 << 20},
+		"pressure":               {machine("1000"), 256 << 20, math.MaxInt64, 0},
+		"unknown":                {nil, FreeMemory, math.MaxInt64, 0},
+		"unknown and configured": {nil, 256 << 20, math.MaxInt64, 256 << 20},
+	} {
+		debug.SetMemoryLimit(test.goLimit)
+		if got := (Config{RecentBytes: test.configured}).withDefaults().recentLimit(test.root)(0); got != test.want {
+			t.Errorf("%s: %d bytes, want %d", name, got, test.want)
+		}
+	}
+	if (Config{}).withDefaults().recentLimit(machine("10485760")) != nil {
+		t.Error("an embedded node has a recent cache by default")
+	}
+	if (Config{RecentBytes: 1 << 20}).Validate() == nil {
+		t.Error("a cache that can hold nothing is accepted")
 	}
 }

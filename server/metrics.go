@@ -75,6 +75,7 @@ func (s *Server) observeLog() {
 		segments = metrics.NewDesc(metrics.KindGauge, "stela_log_segments", "Segments on disk.")
 		queued   = metrics.NewDesc(metrics.KindGauge, "stela_log_queued_records", "Entries waiting to be written.")
 		tail     = metrics.NewDesc(metrics.KindGauge, "stela_log_tail_bytes", "Memory of the tail cache, which holds the newest entries.")
+		recent   = metrics.NewDesc(metrics.KindGauge, "stela_log_recent_bytes", "Memory of the recent cache, which shrinks when free memory is low.")
 
 		checked    = metrics.NewDesc(metrics.KindCounter, "stela_log_checked_bytes_total", "Bytes read from segments to find damage.")
 		damaged    = metrics.NewDesc(metrics.KindCounter, "stela_log_damaged_total", "Damaged locations found in segments.")
@@ -104,6 +105,7 @@ func (s *Server) observeLog() {
 		tell(segments, float64(stats.Segments))
 		tell(queued, float64(stats.QueuedRecords))
 		tell(tail, float64(stats.TailBytes))
+		tell(recent, float64(stats.RecentBytes))
 		tell(checked, float64(stats.Checked))
 		tell(damaged, float64(stats.Damaged))
 		tell(repaired, float64(stats.Repaired))

@@ -16,7 +16,7 @@ func newBench(g *globalFlags) *cobra.Command {
 	cmd.Long = `Compare this build with Kafka, NATS and PostgreSQL: the same workloads, the
 same client, the same machine, in turn. 'make bench-peers' installs the peers.`
 	cmd.Example = `  stela bench list
-  stela bench run B1 B3 --peers stela,kafka,kafka-sync
+  stela bench run bulk no-linger --peers stela,kafka,kafka-sync
   stela bench report`
 	return cmd
 }
@@ -72,9 +72,9 @@ func newBenchList(g *globalFlags) *cobra.Command {
 		Example: "  stela bench list",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			workloads := &command.Table{Header: []string{"WORKLOAD", "WHAT IT DOES"}}
+			workloads := &command.Table{Header: []string{"WORKLOAD", "ALIAS", "WHAT IT DOES"}}
 			for _, config := range bench.Workloads() {
-				workloads.Add(config.ID, config.Title)
+				workloads.Add(config.Name, config.ID, config.Title)
 			}
 			peers := &command.Table{Header: []string{"PEER", "AN ACKNOWLEDGED RECORD IS", "VERSION"}}
 			listed := struct {

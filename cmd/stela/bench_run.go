@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -41,6 +42,9 @@ type benchRun struct {
 	size    byteCount
 	profile bool
 
+	preset    bool
+	timeLimit time.Duration
+
 	drawn   time.Time // last update of the progress line
 	columns int       // its length
 }
@@ -48,32 +52,72 @@ type benchRun struct {
 func newBenchRun(g *globalFlags) *cobra.Command {
 	c := &benchRun{globalFlags: g}
 	cmd := &cobra.Command{
-		Use:   "run WORKLOAD... | all",
+		Use:   "run WORKLOAD... | all | readme",
 		Short: "Run workloads against peers, in turn",
 		Long: `Run workloads against peers, in turn: A B C, A B C, and so on, --pairs times.
 Each result is appended to ` + bench.ResultsFile + ` in --out immediately, so
 Ctrl-C loses nothing. 'stela bench report' writes tables and plots. Each system
 is warmed up with 8 GB of records, because a cold JVM is two to three times
-slower.
+slower. A turn in which the hypervisor stole more than 5 % of the CPU time is
+repeated, at most twice.
+
+'readme' measures the README's rows with their peers. Every row gets one round,
+and the main comparisons get up to three while --time-limit allows.
 
 Keep the machine otherwise idle. Each row of the output is one run.`,
-		Example: `  stela bench run B1 B3 --peers stela,kafka,kafka-sync,nats,postgres
+		Example: `  stela bench run readme
+  stela bench run bulk no-linger --peers stela,kafka,kafka-sync,nats,postgres
   stela bench run all --peers all --pairs 5
-  stela bench run B4 --quick
-  stela bench run B13 --profile && go tool pprof -top stela-bench/profiles/node-*.cpu`,
+  stela bench run one-in-flight --quick
+  stela bench run appends --profile && go tool pprof -top stela-bench/profiles/node-*.cpu`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			names, err := c.applyPreset(args, cmd.Flags().Changed)
+			if err != nil {
+				return err
+			}
+			return c.run(cmd.Context(), names)
+		},
 	}
 	flags := cmd.Flags()
 	flags.StringSliceVar(&c.peers, "peers", []string{"stela"}, "peer `names` from 'stela bench list', or all")
-	flags.IntVar(&c.pairs, "pairs", 5, "number of runs per peer (with --quick: 1)")
+	flags.IntVar(&c.pairs, "pairs", 5, "number of runs per peer (for readme: 3; with --quick: 1)")
+	flags.DurationVar(&c.timeLimit, "time-limit", bench.PresetTimeLimit, "for readme: leave out later rounds that would end after this time; 0 for no limit")
 	flags.BoolVar(&c.quick, "quick", false, "run a tenth of each workload as a smoke test; the results are not meaningful")
 	flags.BoolVar(&c.profile, "profile", false, "skip the warm-up, and write CPU and blocking profiles and the results to <out>/profiles")
 	flags.StringVar(&c.out, "out", benchFolder, "the `directory` for results and logs")
 	flags.StringVar(&c.data, "data", "", "the `directory` for the peers' data, removed at the end (default data in --out)")
-	flags.Var(&c.size, "data-bytes", "how much data B11 has on disk; 0 for its default (20 GB, with --quick 2 GB)")
+	flags.Var(&c.size, "data-bytes", "how much data the recovery workload has on disk; 0 for its default (20 GB, with --quick 2 GB)")
 	flags.IntVar(&c.port, "port", benchPort, "first port to try when looking for free ports")
 	return cmd
+}
+
+// applyPreset sets the preset's defaults if args name it, and otherwise returns the workloads' names.
+func (c *benchRun) applyPreset(args []string, changed func(flag string) bool) ([]string, error) {
+	c.preset = slices.Contains(args, bench.PresetName)
+	switch {
+	case !c.preset && changed("time-limit"):
+		return nil, command.Usagef("--time-limit applies only to readme; use --pairs to shorten other runs")
+	case !c.preset:
+		c.timeLimit = 0
+		return args, nil
+	case len(args) > 1 || c.profile || c.size > 0:
+		return nil, command.Usagef("readme has fixed workloads; run it without other workloads, --profile and --data-bytes")
+	case c.timeLimit < 0:
+		return nil, command.Usagef("--time-limit is %v; use a positive time, or 0 for no limit", c.timeLimit)
+	}
+	if !changed("pairs") {
+		c.pairs = bench.PresetPairs
+	}
+	if !changed("peers") || slices.Equal(c.peers, []string{"all"}) {
+		c.peers = bench.PresetPeers()
+	}
+	for _, name := range c.peers {
+		if !slices.Contains(bench.PresetPeers(), name) {
+			return nil, command.Usagef("--peers: readme does not measure %q; choose from %s", name, strings.Join(bench.PresetPeers(), ", "))
+		}
+	}
+	return nil, nil
 }
 
 func (c *benchRun) run(ctx context.Context, ids []string) error {
@@ -104,7 +148,7 @@ func (c *benchRun) run(ctx context.Context, ids []string) error {
 	}
 	for i, config := range workloads {
 		if config.Kind == bench.KindElsewhere {
-			fmt.Fprintf(c.Err, "%s: %s\n", config.ID, config.Title)
+			fmt.Fprintf(c.Err, "%s: %s\n", config.Name, config.Title)
 		}
 		if c.size > 0 && config.Kind == bench.KindRecovery {
 			workloads[i] = config.WithPrefill(int64(c.size))
@@ -119,9 +163,14 @@ func (c *benchRun) run(ctx context.Context, ids []string) error {
 	}
 	// Collect the client's garbage rarely, so that its cost does not distort the results of the peers.
 	debug.SetGCPercent(clientGC)
+	repeats := bench.MaxRepeats
+	if c.quick || c.profile {
+		repeats = 0
+	}
 	info := currentVersion()
 	err = bench.Run(ctx, bench.Settings{
 		Workloads: workloads, Peers: peers, Pairs: c.pairs, Quick: c.quick, Cold: c.profile, Out: c.out, Data: data, Port: c.port,
+		Preset: c.preset, TimeLimit: c.timeLimit, Repeats: repeats,
 		Environment: bench.Environment{Command: commandLine(), Commit: commitOf(ctx, info), Version: info.Version},
 		Progress:    c.progress, Finished: c.finished,
 	})
@@ -146,7 +195,7 @@ func (c *benchRun) startProfiles(workloads []bench.Config, peers []*bench.Peer) 
 	for _, config := range workloads {
 		startsOnce := len(workloads) == 1 && config.Kind == bench.KindLargeStore
 		if config.NeedsOwnCluster() && !startsOnce {
-			return nil, command.Usagef("--profile: %s starts nodes again, which replaces their profiles; leave it out", config.ID)
+			return nil, command.Usagef("--profile: %s starts nodes again, which replaces their profiles; leave it out", config.Name)
 		}
 	}
 	if len(workloads) > 1 {

@@ -2,9 +2,11 @@ package main
 
 import (
 	"maps"
+	"math"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -71,8 +73,32 @@ func TestBenchEventStore(t *testing.T) {
 	mustStela(t, "", "bench", "report", "--out", folder, "--page", page)
 	text, err := os.ReadFile(page)
 	// Only Linux has the figure for idle subscribers.
-	if missing := regexp.MustCompile(`\| (B17 \| on|B18) .*not measured`).FindAll(text, -1); err != nil || missing != nil {
+	if missing := regexp.MustCompile(`\| (subscribers \| on|large-store) .*not measured`).FindAll(text, -1); err != nil || missing != nil {
 		t.Errorf("%q, %v", missing, err)
+	}
+}
+
+// Both clients replay the same events.
+func TestBenchReplay(t *testing.T) {
+	workloads, err := bench.WorkloadsNamed([]string{"appends"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &workloads[0]
+	w.Nodes, w.Records, w.Warm, w.Clients = 1, 200, 0, 1
+	folder := t.TempDir()
+	var events []int
+	err = bench.Run(t.Context(), bench.Settings{
+		Workloads: workloads, Pairs: 1, Quick: true, Cold: true, Out: folder, Data: filepath.Join(folder, "data"), Port: testport.Reserve(t, 3),
+		Peers: []*bench.Peer{{Name: "stela", System: &bench.Stela{Path: binary(), Build: "test", Extra: []string{"--disk-hang", "1m"}}}},
+		Finished: func(r bench.Result) {
+			t.Log(bench.Summary(r))
+			events = append(events, int(math.Round(r.Figures[bench.FigureRate]*r.Figures[bench.FigureSeconds])))
+		},
+	})
+	// Creating the topic writes a record to each of its 12 partitions.
+	if want := []int{20, 32, 5 * 32, 5 * 32}; err != nil || !slices.Equal(events, want) {
+		t.Errorf("the parts counted %v events, want %v: %v", events, want, err)
 	}
 }
 
@@ -136,6 +162,10 @@ func TestBenchRefusals(t *testing.T) {
 		{"bench", "run", "B1", "--pairs", "0"},
 		{"bench", "run", "B1", "--peers", "kafka", "--profile"},
 		{"bench", "run", "B1", "--peers", "", "--profile"},
+		{"bench", "run", "bulk", "--time-limit", "1m"},
+		{"bench", "run", "readme", "bulk"},
+		{"bench", "run", "readme", "--peers", "kafka-tls"},
+		{"bench", "run", "readme", "--time-limit", "-1s"},
 		{"bench", "run", "B9", "--profile"},
 	} {
 		if _, problems, status := stela(t, "", test...); status != 2 {

@@ -37,6 +37,7 @@ type serve struct {
 	segment     byteCount
 	tail        byteCount
 	readCache   byteCount
+	recentCache byteCount
 	indexCache  byteCount
 	scrubRate   byteCount
 	catchUp     byteCount
@@ -104,6 +105,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.Var(&c.segment, "segment-bytes", "size of a log segment file")
 	flags.Var(&c.tail, "tail-bytes", "memory for the newest part of the log, from which followers and consumers are served (default 32MiB, or an eighth of GOMEMLIMIT if that is less)")
 	flags.Var(&c.readCache, "read-cache-bytes", "memory for consumers that read older records, including read-ahead; -1 disables the cache (default 128MiB, or an eighth of GOMEMLIMIT if that is less)")
+	flags.Var(&c.recentCache, "recent-cache-bytes", "the most free memory to use for records of the last five minutes; -1 disables the cache (default a third of the free memory, or none with --tail-bytes, --read-cache-bytes or --direct-io=false)")
 	flags.BoolVar(&c.directIO, "direct-io", true, "bypass the page cache for the log, if the file system supports it")
 	flags.Var(&c.indexCache, "index-cache-bytes", "memory for the index's block cache")
 	flags.Var(&c.scrubRate, "scrub-rate", "how much of the log to check per second for damage, which is then repaired from other nodes; -1 disables the check")
@@ -126,6 +128,15 @@ func zeroDisables(size byteCount) int64 {
 	return int64(size)
 }
 
+// recentBytes returns the size of the recent cache. By default there is none if the operator has
+// sized the log's memory, or if the page cache holds the log anyway.
+func (c *serve) recentBytes() int64 {
+	if c.recentCache == 0 && c.tail == 0 && c.readCache == 0 && c.directIO {
+		return server.FreeMemory
+	}
+	return int64(c.recentCache)
+}
+
 // config returns the server's configuration.
 func (c *serve) config() (server.Config, error) {
 	logger, err := command.NewLogger(c.Err, c.diagnostics.level, c.diagnostics.format)
@@ -136,7 +147,7 @@ func (c *serve) config() (server.Config, error) {
 		Node: c.node, Data: c.data, HTTP: c.http, Cluster: c.raft, Certs: c.Certs, TLS: server.TLS(c.tls), ClientCerts: server.ClientCerts(c.clientCerts), Auth: server.Auth(c.auth),
 		DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts,
 		SegmentBytes: int64(c.segment), TailBytes: int64(c.tail), ReadBytes: int64(c.readCache), IndexBytes: int64(c.indexCache), CatchUpBytes: zeroDisables(c.catchUp),
-		ScrubBytes: zeroDisables(c.scrubRate), DirectIO: c.directIO,
+		ScrubBytes: zeroDisables(c.scrubRate), DirectIO: c.directIO, RecentBytes: c.recentBytes(),
 		Timing: server.Timing{Heartbeat: c.heartbeat, DiskHang: c.diskHang, Retention: c.retainEvery},
 		Logger: logger, Version: currentVersion().Version,
 		BrokerConfigs: map[string]string{},

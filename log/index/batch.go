@@ -28,7 +28,8 @@ type Batch struct {
 type rowChange struct {
 	kind            uint8
 	key, value, end int
-	ref             *RowRef // may be nil
+	ref             *RowRef  // may be nil
+	deferred        Deferred // replaces the value, unless it is nil
 }
 
 const (
@@ -91,6 +92,10 @@ func (b *Batch) deleteRange(start, end []byte) {
 // applyTo adds all changes to a memtable.
 func (b *Batch) applyTo(l *memtable) {
 	for _, c := range b.changes {
+		if c.deferred != nil {
+			l.setDeferred(b.bytes[c.key:c.value], c.deferred, c.ref)
+			continue
+		}
 		l.set(b.bytes[c.key:c.value], b.bytes[c.value:c.end], c.kind == changeDelete, c.ref)
 	}
 	b.applyRunsTo(l)
@@ -141,12 +146,6 @@ func (b *Batch) PutEpoch(shard record.Shard, partition record.Partition, term re
 func (b *Batch) Put(shard record.Shard, key, value []byte) {
 	b.key = append(append(b.key[:0], kindState, byte(shard)), key...)
 	b.set(b.key, value)
-}
-
-// PutWithRef is Put for a row that changes often. ref must always be used for the same row.
-func (b *Batch) PutWithRef(ref *RowRef, shard record.Shard, key, value []byte) {
-	b.Put(shard, key, value)
-	b.changes[len(b.changes)-1].ref = ref
 }
 
 // Delete removes a row of the shard's state machine.

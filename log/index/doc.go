@@ -24,7 +24,9 @@
 // Committed batches are first collected in a memtable of about 6 MiB and then written to Pebble as one
 // batch, in key order. Of a row that changes often only the last value is written, and the runs of
 // thousands of entries become one row per partition. Lookups consult the memtable and Pebble. Range
-// scans (Scan, EpochEnd), range deletions, ReplaceRuns and Snapshot flush the memtable first.
+// scans (Scan, EpochEnd), range deletions, ReplaceRuns and Snapshot flush the memtable first, except
+// for a Scan of a kind of row that the memtable does not hold. Producers' states are Deferred values,
+// which are encoded only when they are flushed or read.
 //
 // A shard that is rebuilt in steps has Applied 0 until SetApplied is called last. If the node restarts
 // in between, it sees that it must start over, whatever was flushed.

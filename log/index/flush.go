@@ -3,7 +3,6 @@ package index
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -53,6 +52,7 @@ func (ix *Index) commit(b *Batch) error {
 func (m *memtables) rotate() *memtable {
 	m.flushing, m.active = m.active, newMemtable()
 	m.active.number = m.flushing.number + 1
+	m.active.runs.expectLoadOf(&m.flushing.runs)
 	return m.flushing
 }
 
@@ -121,10 +121,18 @@ func (m *memtables) row(key []byte) (value []byte, found, deleted bool) {
 			continue
 		}
 		if row := l.rows[string(key)]; row != nil {
-			return slices.Clone(row.value), true, row.deleted
+			return row.appendValue(nil), true, row.deleted
 		}
 	}
 	return nil, false, false
+}
+
+// mayHave reports whether the memtables can have rows with a key prefix. It also returns true after a
+// failed flush, so that the caller gets the error.
+func (m *memtables) mayHave(prefix []byte) bool {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return m.err != nil || m.active.mayHave(prefix) || m.flushing.mayHave(prefix)
 }
 
 // runs returns the partition's runs in the memtables, oldest first. Some may be in Pebble as well.
@@ -133,9 +141,9 @@ func (m *memtables) runs(partition record.Partition) [2][]Run {
 	defer m.mu.RUnlock()
 	var both [2][]Run
 	if m.flushing != nil {
-		both[0] = m.flushing.runs[partition]
+		both[0] = m.flushing.runs.of(partition)
 	}
-	both[1] = m.active.runs[partition]
+	both[1] = m.active.runs.of(partition)
 	return both
 }
 
@@ -171,6 +179,9 @@ func (ix *Index) commitDirect(b *Batch) error {
 		key, value := b.bytes[c.key:c.value], b.bytes[c.value:c.end]
 		switch c.kind {
 		case changeSet:
+			if c.deferred != nil {
+				value = c.deferred.Append(nil)
+			}
 			err = errors.Join(err, rows.Set(key, value, nil))
 		case changeDelete:
 			err = errors.Join(err, rows.Delete(key, nil))

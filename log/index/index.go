@@ -241,10 +241,13 @@ func (ix *Index) partitionsOf(shard record.Shard) []record.Partition {
 }
 
 // scanPrefix calls visit for the rows with a key prefix, in order. The slices are valid during the
-// call. It flushes the memtables first, which is acceptable because scans are rare.
+// call. It first flushes the memtables if they may have such rows. Periodic scans of rows that
+// rarely change therefore do not force out the producers and runs of all partitions.
 func (ix *Index) scanPrefix(prefix []byte, visit func(key, value []byte) error) error {
-	if err := ix.flushMemtables(); err != nil {
-		return err
+	if ix.memtables.mayHave(prefix) {
+		if err := ix.flushMemtables(); err != nil {
+			return err
+		}
 	}
 	return scanReader(ix.db, prefix, visit)
 }

@@ -306,8 +306,8 @@ func BenchmarkCommit(b *testing.B) {
 	}
 }
 
-// PutWithRef writes the same row as Put, also after flushes and deletions.
-func TestPutWithRef(t *testing.T) {
+// PutDeferred writes the same row as Put, also after flushes and deletions.
+func TestPutDeferred(t *testing.T) {
 	fs := vfs.NewMem()
 	x := open(t, fs)
 	key, refs := []byte("often"), map[string]*index.RowRef{"a": {}, "b": {}}
@@ -315,7 +315,7 @@ func TestPutWithRef(t *testing.T) {
 	for i := range 12 {
 		for name, ref := range refs {
 			want := fmt.Appendf(nil, "%s%d", name, i)
-			commit(t, x, func(b *index.Batch) { b.PutWithRef(ref, 1, row(name), want) })
+			commit(t, x, func(b *index.Batch) { b.PutDeferred(ref, 1, row(name), &countedValue{string(want), new(int)}) })
 			if got, ok, err := x.Get(1, row(name)); err != nil || !ok || !bytes.Equal(got, want) {
 				t.Fatalf("step %d: %q %v %v, want %q", i, got, ok, err, want)
 			}

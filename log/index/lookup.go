@@ -80,7 +80,8 @@ func seekRun(it *pebble.Iterator, partition record.Partition, offset record.Offs
 	if !it.SeekLT(runKey(nil, partition, offset+1)) {
 		return it.First(), it.Error()
 	}
-	runs, err := parseRuns(it.Key(), it.Value(), nil)
+	var block [maxRunsPerRow]Run
+	runs, err := parseRuns(it.Key(), it.Value(), block[:0])
 	if err != nil || runs[len(runs)-1].Last >= offset {
 		return err == nil, err
 	}
@@ -105,9 +106,10 @@ func (ix *Index) Runs(partition record.Partition, from record.Offset, limit int,
 	}
 	if from < bound {
 		err := ix.withRuns(partition, func(it *pebble.Iterator) error {
-			ok, err := seekRun(it, partition, from)
-			for ok && err == nil {
-				var block [maxRunsPerRow]Run
+			var block [maxRunsPerRow]Run
+			// A row that ends before from adds nothing, so it need not be parsed first to skip it.
+			ok := it.SeekLT(runKey(nil, partition, from+1)) || it.Error() == nil && it.First()
+			for ok {
 				runs, err := parseRuns(it.Key(), it.Value(), block[:0])
 				if err != nil {
 					return err
@@ -115,7 +117,7 @@ func (ix *Index) Runs(partition record.Partition, from record.Offset, limit int,
 				dst = appendFrom(dst, runs, from, limit-(len(dst)-had))
 				ok = len(dst)-had < limit && it.Next() // the next row may lie behind thousands of deleted ones
 			}
-			return err
+			return nil
 		})
 		if err != nil {
 			return dst[:had], err

@@ -13,20 +13,24 @@ import (
 // therefore receives a fraction of the changes, in key order.
 type memtable struct {
 	rows     map[string]*memtableRow
-	runs     map[record.Partition][]Run // ascending; append-only
+	runs     runTable
 	versions map[string]*memtableStream // by streamPrefix
 	streams  []string                   // the keys of versions, which are much faster to pass over than the map
 	tags     Postings
 	number   uint64 // of all that were active
 	bytes    int64  // estimated memory
+
+	// stateKinds has the first bytes of the keys of the state machines' rows.
+	stateKinds [256]bool
 }
 
 type memtableRow struct {
-	value   []byte
-	deleted bool // Pebble may still have an older value
+	value    []byte
+	deferred Deferred // replaces value, unless it is nil
+	deleted  bool     // Pebble may still have an older value
 }
 
-// A RowRef remembers where the active memtable has a row, so that Batch.PutWithRef needs no look-up. The zero value is ready
+// A RowRef remembers where the active memtable has a row, so that Batch.PutDeferred needs no look-up. The zero value is ready
 // to use.
 type RowRef struct {
 	memtable uint64
@@ -55,18 +59,32 @@ const (
 )
 
 func newMemtable() *memtable {
-	return &memtable{rows: map[string]*memtableRow{}, runs: map[record.Partition][]Run{}, versions: map[string]*memtableStream{}}
+	return &memtable{rows: map[string]*memtableRow{}, runs: newRunTable(), versions: map[string]*memtableStream{}}
+}
+
+// mayHave reports whether the memtable, which may be nil, can have rows with a key prefix.
+func (m *memtable) mayHave(prefix []byte) bool {
+	kind, ok := stateKind(prefix)
+	return m != nil && (!ok || m.stateKinds[kind])
+}
+
+// stateKind returns the first byte of a state machine's own key, if key contains one.
+func stateKind(key []byte) (kind byte, ok bool) {
+	if len(key) < 3 || key[0] != kindState {
+		return 0, false
+	}
+	return key[2], true
 }
 
 func (m *memtable) empty() bool {
-	return len(m.rows) == 0 && len(m.runs) == 0 && len(m.versions) == 0 && m.tags.Len() == 0
+	return len(m.rows) == 0 && m.runs.count == 0 && len(m.versions) == 0 && m.tags.Len() == 0
 }
 
 // set sets or deletes a row. ref may be nil.
 func (m *memtable) set(key, value []byte, deleted bool, ref *RowRef) {
 	row := m.row(key, ref)
 	m.bytes += int64(len(value) - len(row.value))
-	row.value, row.deleted = append(row.value[:0], value...), deleted
+	row.value, row.deferred, row.deleted = append(row.value[:0], value...), nil, deleted
 }
 
 // row returns a row, making it when it is not there.
@@ -78,6 +96,9 @@ func (m *memtable) row(key []byte, ref *RowRef) *memtableRow {
 	if row == nil {
 		row = &memtableRow{}
 		m.rows[string(key)] = row
+		if kind, ok := stateKind(key); ok {
+			m.stateKinds[kind] = true
+		}
 		m.bytes += int64(len(key)) + rowMemory
 	}
 	if ref != nil {
@@ -87,7 +108,7 @@ func (m *memtable) row(key []byte, ref *RowRef) *memtableRow {
 }
 
 func (m *memtable) addRun(run *Run) {
-	m.runs[run.Partition] = append(m.runs[run.Partition], *run)
+	m.runs.add(run)
 	m.bytes += runMemory
 }
 
@@ -122,16 +143,14 @@ func (m *memtable) write(to *pebble.Batch) error {
 		if row := m.rows[key]; row.deleted {
 			w.remove([]byte(key))
 		} else {
-			w.set([]byte(key), row.value)
+			w.key, w.value = append(w.key[:0], key...), row.appendValue(w.value[:0])
+			w.set(w.key, w.value)
 		}
 	}
-	partitions := make([]record.Partition, 0, len(m.runs))
-	for partition := range m.runs {
-		partitions = append(partitions, partition)
-	}
+	partitions := slices.Clone(m.runs.partitions)
 	slices.Sort(partitions)
 	for _, partition := range partitions {
-		w.runs(m.runs[partition])
+		w.runs(m.runs.of(partition))
 	}
 	w.tags(&m.tags)
 	keys = append(keys[:0], m.streams...)

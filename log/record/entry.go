@@ -150,6 +150,11 @@ func (f Footer) BatchCount() int { return len(f.batches) / RowBytes }
 // Batch returns row i, from 0 to BatchCount-1.
 func (f Footer) Batch(i int) BatchInfo { return parseRow(f.batches[i*RowBytes:]) }
 
+// PartitionOf returns only the partition of row i.
+func (f Footer) PartitionOf(i int) Partition {
+	return Partition(binary.LittleEndian.Uint32(f.batches[i*RowBytes:]))
+}
+
 // Commands yields the commands in order. Their bodies alias the entry's bytes.
 func (f Footer) Commands() iter.Seq[Command] {
 	return func(yield func(Command) bool) {

@@ -14,6 +14,8 @@ import (
 const (
 	// maxRunsPerLookup is how many runs are looked up in the index at once.
 	maxRunsPerLookup = 16
+	// maxSmallRunsPerLookup replaces it once a fetch has seen that the runs are small.
+	maxSmallRunsPerLookup = 512
 	// maxFetchSpanBytes is how far a fetch of several partitions reads on in the log for each of them, once it has found
 	// minFetchBytesPerPartition bytes. All partitions lie in the same log, side by side. If the first were read until the answer
 	// is full, the neighbouring data would have left the read cache before the others are read. It is half of what an answer
@@ -29,21 +31,21 @@ const (
 // wakes it once enough is applied. Meanwhile it holds no memory and nothing polls.
 func (b *Broker) Fetch(ctx context.Context, request *FetchRequest) *FetchResult {
 	if request.MaxWait <= 0 {
-		result, _ := b.readAvailable(ctx, request, notPaced, nil)
+		result, _ := b.readAvailable(ctx, request, false, nil)
 		return result
 	}
 	deadline := time.NewTimer(request.MaxWait)
 	defer deadline.Stop()
-	diskLimit := max(request.Pacer.wait(ctx, request.MaxWait), request.MinBytes)
-	result := b.readEnough(ctx, request, diskLimit, deadline.C)
+	memoryOnly := !request.Pacer.wait(ctx, request.MaxWait)
+	result := b.readEnough(ctx, request, memoryOnly, deadline.C)
 	request.Pacer.charge(result.diskBytes, b.catchUpRate)
 	return result
 }
 
 // readEnough reads when there is enough, or at the deadline.
-func (b *Broker) readEnough(ctx context.Context, request *FetchRequest, diskLimit int, deadline <-chan time.Time) *FetchResult {
+func (b *Broker) readEnough(ctx context.Context, request *FetchRequest, memoryOnly bool, deadline <-chan time.Time) *FetchResult {
 	for {
-		result, enough := b.readAvailable(ctx, request, diskLimit, nil)
+		result, enough := b.readAvailable(ctx, request, memoryOnly, nil)
 		if enough || ctx.Err() != nil {
 			return result
 		}
@@ -58,7 +60,7 @@ func (b *Broker) readEnough(ctx context.Context, request *FetchRequest, diskLimi
 			w.unregister(request)
 		case <-deadline:
 			w.unregister(request)
-			result, _ = b.readAvailable(ctx, request, diskLimit, result) // something, but not enough, may have arrived
+			result, _ = b.readAvailable(ctx, request, memoryOnly, result) // something, but not enough, may have arrived
 			return result
 		case <-ctx.Done():
 			w.unregister(request)
@@ -114,20 +116,16 @@ func (r *FetchResult) bytes() int {
 
 // readAvailable reads what is there. enough reports that the answer need not wait: there are MinBytes, or as much as
 // fits, or an error. The slices of a result that was released are reused.
-func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, diskLimit int, reuse *FetchResult) (result *FetchResult, enough bool) {
+func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, memoryOnly bool, reuse *FetchResult) (result *FetchResult, enough bool) {
 	result = reuse
 	if result == nil {
 		result = &FetchResult{Partitions: make([]FetchedPartition, len(request.Partitions))}
 	}
 	f := fetchPass{broker: b, result: result, memory: request.Memory, bytesLeft: request.MaxBytes, multiplePartitions: len(request.Partitions) > 1, committed: request.Committed}
-	f.diskLimit, result.diskBytes = diskLimit, 0
+	f.memoryOnly, result.diskBytes = memoryOnly, 0
 	failed := false
 	places := f.locatePartitions(request)
-	order := f.pacedOrder(request, places)
 	for i := range request.Partitions {
-		if order != nil {
-			i = order[i]
-		}
 		requested, got := &request.Partitions[i], &result.Partitions[i]
 		*got = FetchedPartition{HighWatermark: -1, LogStartOffset: -1, StableOffset: -1}
 		f.readPartition(ctx, requested, got, places != nil && f.isAhead(places[i]))
@@ -138,13 +136,13 @@ func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, diskL
 
 // A fetchPass is one pass over the partitions of a request.
 type fetchPass struct {
-	broker    *Broker
-	result    *FetchResult
-	memory    FetchMemory
-	bytesLeft int  // of MaxBytes
-	diskLimit int  // no more is read from the disk once the result has that many bytes from it
-	full      bool // there is more than the limits allow
-	committed bool // as in the request
+	broker     *Broker
+	result     *FetchResult
+	memory     FetchMemory
+	bytesLeft  int  // of MaxBytes
+	memoryOnly bool // the consumer is over its limit, so runs on the disk are left to a later fetch
+	full       bool // there is more than the limits allow
+	committed  bool // as in the request
 
 	leadership LeadershipChecks // nil until there is need
 
@@ -210,7 +208,7 @@ func (f *fetchPass) readPartition(ctx context.Context, requested *FetchPartition
 			got.Aborted, got.Err = f.broker.abortedBetween(p, transactions, requested.Offset, read)
 		}
 		if errors.Is(got.Err, errForgotten) { // the client asks again
-			got.Batches, got.Err, f.full = nil, nil, true
+			got.Batches, got.Records, got.Err, f.full = nil, 0, nil, true
 		}
 	}
 }
@@ -232,7 +230,7 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 	first := record.Position(0) // of the runs
 	for at := 0; offset < next; at++ {
 		if at == len(f.runs) {
-			if f.runs, err = f.broker.config.Index.Runs(p.id, offset, maxRunsPerLookup, f.runs[:0]); err != nil {
+			if f.runs, err = f.broker.config.Index.Runs(p.id, offset, runsToFill(room, f.runs), f.runs[:0]); err != nil {
 				return offset, fmt.Errorf("%w: %w", ErrStorage, err)
 			}
 			if at = 0; len(f.runs) == 0 {
@@ -243,7 +241,7 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 		if first == 0 {
 			first = run.Position
 		}
-		if room <= 0 && f.bytes > 0 || f.exceedsSpan(first, run.Position, got) || f.exceedsDiskLimit(run) || !f.reserveMemory(run) {
+		if room <= 0 && f.bytes > 0 || f.exceedsSpan(first, run.Position, got) || f.memoryOnly && f.isOnDisk(run.Position) || !f.reserveMemory(run) {
 			f.full = true
 			return offset, nil
 		}
@@ -279,10 +277,24 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 	return min(offset, next), nil
 }
 
+// runsToFill returns how many runs to look up for room bytes, judging by the previous ones. Each
+// lookup costs as much as serving dozens of small runs.
+func runsToFill(room int, previous []index.Run) int {
+	bytes := 0
+	for i := range previous {
+		bytes += int(previous[i].Bytes)
+	}
+	if bytes == 0 {
+		return maxRunsPerLookup
+	}
+	return min(max(room, 0)/max(bytes/len(previous), 1)+maxRunsPerLookup, maxSmallRunsPerLookup)
+}
+
 // add adds batches of a run to a partition's answer, and their frame to the result.
 func (f *fetchPass) add(got *FetchedPartition, run *index.Run, batches []byte, held *frame.Frame) {
 	f.result.frames = append(f.result.frames, held)
 	got.Batches = append(got.Batches, batches)
+	got.Records += countRecords(batches) // A later pass would miss the processor's cache for each batch.
 	f.bytes += len(batches)
 	f.bytesLeft -= len(batches)
 	if f.isOnDisk(run.Position) {
@@ -298,11 +310,6 @@ func (f *fetchPass) isOnDisk(at record.Position) bool {
 	return at < f.tailStart
 }
 
-// exceedsDiskLimit reports whether pacing leaves a run to a later fetch.
-func (f *fetchPass) exceedsDiskLimit(run *index.Run) bool {
-	return f.result.diskBytes >= f.diskLimit && f.isOnDisk(run.Position)
-}
-
 // batchesBefore returns the batches of a run that lie before an offset, at which one begins.
 func batchesBefore(stored []byte, offset record.Offset) []byte {
 	for rest := stored; len(rest) > 0; {
@@ -313,6 +320,18 @@ func batchesBefore(stored []byte, offset record.Offset) []byte {
 		rest = after
 	}
 	return stored
+}
+
+// countRecords sums the record counts in the headers of batches.
+func countRecords(batches []byte) (records int64) {
+	for len(batches) > 0 {
+		batch, rest, err := record.NextBatch(batches)
+		if err != nil {
+			break
+		}
+		records, batches = records+int64(batch.RecordCount()), rest
+	}
+	return records
 }
 
 // nextOffset returns the offset after the last of some batches.

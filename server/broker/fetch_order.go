@@ -1,10 +1,6 @@
 package broker
 
-import (
-	"math/rand/v2"
-
-	"github.com/stela-db/stela/log/record"
-)
+import "github.com/stela-db/stela/log/record"
 
 const (
 	// A partition whose next record lies minAheadBytes to maxAheadBytes of the log beyond that of the partition that is furthest
@@ -50,40 +46,4 @@ func (f *fetchPass) isAhead(place record.Position) bool {
 	}
 	apart := f.broker.config.Log.Distance(f.furthestBehind, place)
 	return apart > minAheadBytes && apart <= maxAheadBytes
-}
-
-// pacedOrder returns the order in which a paced fetch reads its partitions, nil for other fetches. Those that compete for the disk swap
-// places at random: clients do not know about the disk limit, so they might never rotate them. Only the first that is read gets a
-// batch of any size (KIP-74), so an oversized batch on the disk waits for its turn. The other partitions keep their places.
-func (f *fetchPass) pacedOrder(request *FetchRequest, places []record.Position) []int {
-	if f.diskLimit == notPaced || !f.multiplePartitions {
-		return nil
-	}
-	order := make([]int, len(request.Partitions))
-	var onDisk []int
-	for i := range order {
-		order[i] = i
-		place := f.locateRecent(&request.Partitions[i])
-		if place == 0 && places != nil {
-			place = places[i]
-		}
-		if place != 0 && f.isOnDisk(place) {
-			onDisk = append(onDisk, i)
-		}
-	}
-	for from, to := range rand.Perm(len(onDisk)) {
-		order[onDisk[to]] = onDisk[from]
-	}
-	return order
-}
-
-// locateRecent returns where in the log a partition's next record is if it is in one of the newest runs, otherwise 0.
-func (f *fetchPass) locateRecent(requested *FetchPartition) record.Position {
-	p := requested.Partition.state
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if f.runs = recentFrom(p.recent, requested.Offset, f.runs[:0]); len(f.runs) == 0 {
-		return 0
-	}
-	return f.runs[0].Position
 }

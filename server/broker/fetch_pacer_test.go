@@ -28,8 +28,8 @@ func (n *testNode) produceSteadily(t *testing.T, p *Partition, mebibytes float64
 	}()
 }
 
-// TestFetchPacing reads 16 MiB, 4 MiB at a time, and compares the virtual time that the fetches take. The first two never wait, and
-// the last one is not paid for.
+// TestFetchPacing reads 16 MiB, 4 MiB at a time, and compares the virtual time that the fetches
+// take. The last response is not paid for.
 func TestFetchPacing(t *testing.T) {
 	const ms, batches = time.Millisecond, 64
 	for _, test := range []struct {
@@ -42,8 +42,8 @@ func TestFetchPacing(t *testing.T) {
 	}{
 		{name: "the configured rate", rate: "11534336", ingest: 2, maxWait: time.Second, least: 950 * ms, most: 1100 * ms},
 		{name: "four times the producers", rate: "1", ingest: 2, maxWait: time.Second, least: 1250 * ms, most: 1550 * ms},
-		{name: "the default", rate: "0", ingest: 2, maxWait: time.Second, least: 1, most: 200 * ms},
-		{name: "a short wait", rate: "1", ingest: 2, maxWait: ms, least: 10 * ms, most: 12 * ms},
+		{name: "the default", rate: "0", ingest: 2, maxWait: time.Second},
+		{name: "a short wait", rate: "1", ingest: 2, maxWait: 50 * ms, least: 1250 * ms, most: 1550 * ms},
 		{name: "no wait", rate: "1", ingest: 2},
 		{name: "no limit", rate: "-1", ingest: 2, maxWait: time.Second},
 		{name: "slow producers", rate: "1", ingest: 0.5, maxWait: time.Second},
@@ -67,12 +67,18 @@ func TestFetchPacing(t *testing.T) {
 
 				request := &FetchRequest{MaxWait: test.maxWait, MinBytes: 1, MaxBytes: 4<<20 + 4096, Pacer: new(FetchPacer)}
 				fetches, waited := 0, time.Duration(0)
-				for offset := record.Offset(0); offset < batches; fetches++ {
+				for offset := record.Offset(0); offset < batches && waited <= test.most; {
 					request.Partitions = []FetchPartition{{Partition: old, Offset: offset, MaxBytes: request.MaxBytes}}
 					start := time.Now()
 					result := n.Fetch(t.Context(), request)
-					waited += time.Since(start)
-					got := result.Partitions[0]
+					took, got := time.Since(start), result.Partitions[0]
+					if waited += took; took > test.maxWait {
+						t.Errorf("a fetch took %v", took)
+					}
+					if len(got.Batches) == 0 && got.Err == nil && took > 0 && took == test.maxWait {
+						continue
+					}
+					fetches++
 					if len(got.Batches) == 0 || record.Batch(got.Batches[0]).BaseOffset() != offset {
 						t.Fatalf("no batch at offset %d: %v", offset, got.Err)
 					}
@@ -80,7 +86,7 @@ func TestFetchPacing(t *testing.T) {
 					result.Release()
 					time.Sleep(test.pause)
 				}
-				if waited < test.least || waited > test.most || test.most == 0 && fetches != 4 {
+				if waited < test.least || waited > test.most || fetches != 4 {
 					t.Errorf("%d fetches waited for %v, want %v to %v", fetches, waited, test.least, test.most)
 				}
 			})
@@ -88,14 +94,36 @@ func TestFetchPacing(t *testing.T) {
 	}
 }
 
-// TestFetchPacerCountsTheTimeOfReads: answers grow until a consumer reaches its rate, also if each fetch has a high fixed cost.
+func TestFetchOverItsLimitGetsRecordsFromMemory(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, nil)
+		c.create("t", 2)
+		n := c.leader("t", 0)
+		old, recent := n.partition("t", 0), n.partition("t", 1)
+		n.fill(old, 4<<20)
+		n.mustProduce(recent, testBatch{values: []string{"in memory"}})
+		request := &FetchRequest{
+			MaxWait: time.Second, MinBytes: 1, MaxBytes: 16 << 20, Pacer: &FetchPacer{next: time.Now().Add(2 * time.Second)},
+			Partitions: []FetchPartition{{Partition: old, MaxBytes: 10}, {Partition: recent, MaxBytes: 1 << 20}},
+		}
+		for _, fromDisk := range []bool{false, true} {
+			result := n.Fetch(t.Context(), request)
+			if got := result.Partitions; (got[0].Bytes() > 0) != fromDisk || got[1].Bytes() == 0 {
+				t.Errorf("got %d bytes from the disk (wanted: %t) and %d from memory", got[0].Bytes(), fromDisk, got[1].Bytes())
+			}
+			result.Release()
+		}
+	})
+}
+
+// A consumer reaches its rate even if each fetch has a high fixed cost.
 func TestFetchPacerCountsTheTimeOfReads(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		const rate = 400 << 20
+		const rate, bytes = 400 << 20, 16 << 20
 		var pacer FetchPacer
 		total, start := 0, time.Now()
 		for range 1000 {
-			bytes := min(pacer.wait(t.Context(), time.Second), 16<<20)
+			pacer.wait(t.Context(), time.Second)
 			time.Sleep(10*time.Millisecond + time.Duration(bytes)) // 1 GB a second
 			pacer.charge(bytes, func() float64 { return rate })
 			total += bytes

@@ -17,6 +17,31 @@ func one(p *Partition, offset record.Offset) []FetchPartition {
 	return []FetchPartition{{Partition: p, Offset: offset, MaxBytes: 1 << 20, LeaderEpoch: -1}}
 }
 
+// A fetch that needs several lookups of growing size returns every batch once and in order.
+func TestFetchOfManySmallRuns(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, nil)
+		c.create("t", 1)
+		n := c.leader("t", 0)
+		p := n.partition("t", 0)
+		const runs = maxSmallRunsPerLookup + 2*maxRunsPerLookup
+		for range runs {
+			n.mustProduce(p, testBatch{values: []string{"a", "b"}})
+		}
+		result := n.Fetch(t.Context(), &FetchRequest{MaxBytes: 1 << 20, Partitions: one(p, 1)})
+		defer result.Release()
+		got := &result.Partitions[0]
+		if got.Err != nil || got.Records != 2*runs {
+			t.Fatalf("%d records, %v", got.Records, got.Err)
+		}
+		for i, batch := range got.Batches {
+			if offset := record.Batch(batch).BaseOffset(); offset != record.Offset(2*i) {
+				t.Fatalf("batch %d is at offset %d", i, offset)
+			}
+		}
+	})
+}
+
 func TestFetchWaitsForRecords(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)

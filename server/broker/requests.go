@@ -109,6 +109,7 @@ type FetchedPartition struct {
 	// Batches are whole stored batches, in order, the first of which contains the requested offset. Each slice holds one or
 	// more; they are valid until Release.
 	Batches [][]byte
+	Records int64 // in Batches, according to their headers
 }
 
 // Bytes returns how many bytes of batches the answer holds.
@@ -132,7 +133,7 @@ func (r *FetchResult) Release() {
 func (r *FetchResult) releaseBatches(request *FetchRequest) {
 	r.Release()
 	for i := range r.Partitions {
-		r.Partitions[i].Batches, r.Partitions[i].Aborted = nil, nil
+		r.Partitions[i].Batches, r.Partitions[i].Aborted, r.Partitions[i].Records = nil, nil, 0
 	}
 	if request.Memory != nil {
 		request.Memory.GiveBack()

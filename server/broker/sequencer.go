@@ -35,11 +35,20 @@ type sequencer struct {
 	streams   *streams.Sequencer
 
 	// of the entry that is being built
-	accepted []int // indexes in items, sorted by partition in the end
+	accepted []acceptedItem // sorted in the end
 	rows     []record.BatchInfo
 	commands []byte
 	scratch  []byte
 }
+
+// An acceptedItem has a batch's partition in its upper half and its index in sequencer.items in the
+// lower one. Sorting these numbers groups batches by partition and keeps their order, without
+// touching the state of thousands of partitions.
+type acceptedItem uint64
+
+func (a acceptedItem) partition() record.Partition { return record.Partition(a >> 32) }
+
+func (a acceptedItem) index() uint32 { return uint32(a) }
 
 // A sequencePartition is the sequencer's state of a partition.
 type sequencePartition struct {
@@ -225,7 +234,7 @@ func (sq *sequencer) fillEntry() int {
 		case err != nil:
 			it.setError(err)
 		case accepted:
-			sq.accepted = append(sq.accepted, sq.nextItem)
+			sq.accepted = append(sq.accepted, acceptedItem(it.state.id)<<32|acceptedItem(sq.nextItem))
 			sq.commands = append(sq.commands, it.commands...)
 			payload += len(it.batch)
 		}
@@ -363,15 +372,12 @@ func (sq *sequencer) loadPartition(p *partitionState) error {
 
 // propose puts the accepted batches, those of one partition beside each other, into a frame and hands it to Raft.
 func (sq *sequencer) propose(payload int) (*replication.Proposal, error) {
-	byPartition := func(a, b int) int { return int(sq.items[a].state.id) - int(sq.items[b].state.id) }
-	if !slices.IsSortedFunc(sq.accepted, byPartition) {
-		slices.SortStableFunc(sq.accepted, byPartition)
-	}
+	slices.Sort(sq.accepted)
 	f, filled := sq.entryFrame(payload + record.FooterBytes(len(sq.accepted), len(sq.commands)))
 	entry := f.Bytes()[:0]
 	sq.rows = sq.rows[:0]
-	for _, i := range sq.accepted {
-		it := &sq.items[i]
+	for _, accepted := range sq.accepted {
+		it := &sq.items[accepted.index()]
 		at := len(entry)
 		if at < filled { // the first batch is in place
 			entry = entry[:filled]
@@ -380,7 +386,7 @@ func (sq *sequencer) propose(payload int) (*replication.Proposal, error) {
 		}
 		stored := record.Batch(entry[at:])
 		stored.Stamp(it.result.BaseOffset, sq.term.Epoch())
-		sq.rows = append(sq.rows, batchInfo(it.state.id, stored, at))
+		sq.rows = append(sq.rows, batchInfo(accepted.partition(), stored, at))
 	}
 	entry = record.AppendFooter(entry, sq.rows, sq.commands, sq.term)
 	if len(entry) != len(f.Bytes()) {
@@ -393,7 +399,7 @@ func (sq *sequencer) propose(payload int) (*replication.Proposal, error) {
 // with enough room, the entry is built there: under load that batch is most of it.
 func (sq *sequencer) entryFrame(size int) (f *frame.Frame, filled int) {
 	if len(sq.accepted) > 0 {
-		first := &sq.items[sq.accepted[0]]
+		first := &sq.items[sq.accepted[0].index()]
 		if own := first.frame; own != nil && len(own.Bytes()) == len(first.batch) && own.TryGrow(BatchRoom, size) {
 			first.frame = nil // The reference passes to the entry.
 			return own, len(first.batch)

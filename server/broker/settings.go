@@ -32,7 +32,7 @@ type Settings struct {
 	RetentionInterval time.Duration
 	// ScrubBytesPerSecond is how much of the log is read each second to find damage and repair it. Default 0: nothing.
 	ScrubBytesPerSecond int64
-	// CompactionInterval is how often topics to compact, and segments to free, are looked for. Default 15 s.
+	// CompactionInterval is the longest time between two searches for topics to compact. Default 15 s.
 	CompactionInterval time.Duration
 	// RelocationDistance is how many of the newest segments keep their live records although they are mostly dead. Default 8.
 	RelocationDistance int64

@@ -177,6 +177,7 @@ func (s *shard) notifyRoleChange() {
 
 // becomeLeader is called when this node leads and everything before its term is applied.
 func (s *shard) becomeLeader(term record.Term) {
+	s.broker.config.Log.Shard(s.id).KeepRecent(true)
 	s.broker.clock.AwaitSync() // entries are stamped with the cluster's time
 	s.mu.Lock()
 	s.leading, s.term, s.generationFailed = true, term, false
@@ -191,6 +192,7 @@ func (s *shard) becomeLeader(term record.Term) {
 
 // becomeFollower is called when the leadership is over.
 func (s *shard) becomeFollower() {
+	s.broker.config.Log.Shard(s.id).KeepRecent(false)
 	s.mu.Lock()
 	s.leading = false
 	s.notifyRoleChange()

@@ -47,6 +47,8 @@ type shardStateMachine struct {
 	transactional     []*partitionState             // whose transactions changed
 	rowBuffer         []byte
 	outcomes          []error
+	rowPartitions     []*partitionState // of the rows of the present entry
+	prefetched        int64             // keeps the compiler from removing the reads of findPartitions
 }
 
 // A dirtyProducer has changed, but its row has not. The state is nil when its partition was dropped.
@@ -268,16 +270,33 @@ func (m *shardStateMachine) applyCommands(e *replication.Committed, footer recor
 	return nil
 }
 
+// findPartitions returns the partition of each of the entry's rows. With thousands of partitions,
+// their states are not in the processor's cache. Short loops over all of them let the processor
+// wait for many at once, which it cannot do while it applies them one by one.
+func (m *shardStateMachine) findPartitions(footer record.Footer) []*partitionState {
+	found := m.rowPartitions[:0]
+	for i := range footer.BatchCount() {
+		found = append(found, m.shard.broker.partitions.get(footer.PartitionOf(i), m.shard))
+	}
+	var sum int64
+	for _, p := range found {
+		a := &p.applying
+		sum += int64(a.endOffset) + int64(a.transactionsChanged) + a.producer.Prefetch()
+	}
+	m.rowPartitions, m.prefetched = found, sum
+	return found
+}
+
 // applyRows adds one run for each partition of the entry.
 func (m *shardStateMachine) applyRows(e *replication.Committed, footer record.Footer, now int64) error {
-	count := footer.BatchCount()
+	count, partitions := footer.BatchCount(), m.findPartitions(footer)
 	for i := 0; i < count; {
 		first := footer.Batch(i)
 		run := index.Run{
 			Partition: first.Partition, First: first.BaseOffset, Index: e.Index, Term: e.Term,
 			Position: e.Position, Start: first.Position,
 		}
-		p := m.shard.broker.partitions.get(first.Partition, m.shard)
+		p := partitions[i]
 		a, err := m.loadPartition(p)
 		if err != nil {
 			return err
@@ -366,7 +385,7 @@ func (m *shardStateMachine) putRow(p *partitionState, entry record.Index, change
 	m.batch.Put(m.shard.id, layout.PartitionKey(p.id), m.rowBuffer)
 }
 
-// appendProducerBatch moves a producer's window. Its row is written once per Apply.
+// appendProducerBatch moves a producer's window. The index encodes its row when it is flushed.
 func (m *shardStateMachine) appendProducerBatch(a *appliedPartition, key producers.Key, epoch int16, b producers.Batch, now int64) error {
 	p, err := m.producers.Find(key, &a.producer)
 	if err != nil {
@@ -397,8 +416,8 @@ func (m *shardStateMachine) writeBatch() error {
 			m.rowBuffer = key.Append(m.rowBuffer[:0])
 			m.batch.Delete(m.shard.id, m.rowBuffer)
 		default:
-			m.rowBuffer = p.Append(key.Append(m.rowBuffer[:0]))
-			m.batch.PutWithRef(&p.Row, m.shard.id, m.rowBuffer[:producers.KeyBytes], m.rowBuffer[producers.KeyBytes:])
+			m.rowBuffer = key.Append(m.rowBuffer[:0])
+			m.batch.PutDeferred(&p.Row, m.shard.id, m.rowBuffer, p)
 		}
 	}
 	m.rowBuffer = binary.LittleEndian.AppendUint64(m.rowBuffer[:0], uint64(m.lastStamp.term))

@@ -45,7 +45,7 @@ const (
 	// maxRemovalTime is for how long segments are removed before the other work has its turn: a large topic has thousands.
 	maxRemovalTime = 10 * time.Second
 	// retryDelay is how soon retention returns to a partition that another job was changing.
-	retryDelay = time.Second
+	retryDelay = 250 * time.Millisecond
 	// Idle producers are looked for every ProducerExpiry / expiryFraction.
 	expiryFraction = 24
 )

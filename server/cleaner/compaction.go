@@ -24,6 +24,7 @@ const (
 
 // compactTopics compacts the partitions that need it.
 func (c *Compactor) compactTopics() {
+	c.round = round{active: c.config.Log.Active()}
 	if c.config.Log.CheckSpace() != nil { // it takes room before it makes room
 		return
 	}
@@ -40,6 +41,7 @@ func (c *Compactor) compactTopics() {
 				continue
 			}
 			err := w.compact(partition, &topic.Options)
+			c.round.failed = c.round.failed || err != nil
 			c.logError("cannot compact partition", partition, err)
 			if last, ok := c.examined[partition]; ok && err == nil { // relocation does not wait for a compaction that fails
 				seen[partition] = last
@@ -51,6 +53,7 @@ func (c *Compactor) compactTopics() {
 
 // compact compacts a partition if enough of it is new. The runs before a dirty part are clean: no key has two records there.
 func (w *writer) compact(partition record.Partition, options *meta.TopicOptions) error {
+	began, active := time.Now(), w.config.Log.Active()
 	start, end, err := w.Offsets(partition)
 	if err != nil {
 		return err
@@ -60,7 +63,7 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 		delete(w.examined, partition)
 		return nil
 	}
-	if before := w.examined[partition]; before.end == end && now.Before(before.until) {
+	if w.examined[partition].holds(end, now, active) {
 		return nil
 	}
 	compacted, err := w.Compacted(partition)
@@ -72,15 +75,20 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 	if err != nil {
 		return err
 	}
-	plan := compactionPlan{options: options, now: now.UnixMilli(), active: w.config.Log.Active(), through: dirty, stable: stable}
+	plan := compactionPlan{options: options, now: now.UnixMilli(), active: active, through: dirty, stable: stable}
 	if err := EachRun(w.config.Index, partition, dirty, end, plan.addDirty); err != nil {
 		return err
 	}
 	if err := EachRun(w.config.Index, partition, start, dirty, plan.addClean); err != nil {
 		return err
 	}
+	w.round.planning += time.Since(began)
 	if !plan.isDue() {
-		w.examined[partition] = examined{end, now.Add(time.Duration(min(reexamineMs, options.MaxCompactionLagMs)) * time.Millisecond)}
+		last := examined{end: end, until: now.Add(time.Duration(min(reexamineMs, options.MaxCompactionLagMs)) * time.Millisecond)}
+		if plan.through < end {
+			last.active = active
+		}
+		w.examined[partition] = last
 		return nil
 	}
 	if err := w.confirm(partition, options); err != nil { // each entry is confirmed too, but only after much reading
@@ -97,7 +105,7 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 		return err
 	}
 	if pass.through < plan.through { // there were too many keys for one pass
-		end = pass.through
+		end, w.round.partial = pass.through, true
 	}
 	w.examined[partition] = examined{end: end}
 	w.partitions.Add(1)
@@ -118,25 +126,39 @@ type compactionPlan struct {
 	oldest     int64 // timestamp of the first dirty run
 	dirty      int64 // bytes
 	cleanBytes int64
+
+	// The newest runs stay as they are, like those in the active segment of a Kafka partition.
+	headBytes int64
+	headEnd   record.Offset
 }
 
 // addDirty adds a dirty run, unless that is too new.
 func (p *compactionPlan) addDirty(run *index.Run) (bool, error) {
-	isActive := log.SegmentOf(run.Position) >= p.active && run.MaxTimestamp >= p.now-min(p.options.SegmentMs, p.options.MaxCompactionLagMs)
-	if run.Last >= p.stable || isActive || p.options.MinCompactionLagMs > 0 && run.MaxTimestamp > p.now-p.options.MinCompactionLagMs {
+	if p.headBytes > 0 && p.headBytes+int64(run.Bytes) > p.options.SegmentBytes {
+		p.closeHead()
+	}
+	if run.Last >= p.stable || p.options.MinCompactionLagMs > 0 && run.MaxTimestamp > p.now-p.options.MinCompactionLagMs {
 		return false, nil
 	}
-	if p.dirty == 0 {
+	if p.dirty+p.headBytes == 0 {
 		p.oldest = run.MaxTimestamp
 	}
-	p.dirty += int64(run.Bytes)
-	p.through = run.Last + 1
+	p.headBytes, p.headEnd = p.headBytes+int64(run.Bytes), run.Last+1
+	if log.SegmentOf(run.Position) < p.active || run.MaxTimestamp < p.now-min(p.options.SegmentMs, p.options.MaxCompactionLagMs) {
+		p.closeHead()
+	}
 	return true, nil
 }
 
+// closeHead makes the runs that were added so far eligible.
+func (p *compactionPlan) closeHead() {
+	p.through, p.dirty, p.headBytes = p.headEnd, p.dirty+p.headBytes, 0
+}
+
+// addClean adds a clean run. It stops once there are too many for a compaction to be due.
 func (p *compactionPlan) addClean(run *index.Run) (bool, error) {
 	p.cleanBytes += int64(run.Bytes)
-	return true, nil
+	return p.isDue(), nil
 }
 
 func (p *compactionPlan) isDue() bool {

@@ -32,6 +32,9 @@ func TestCompaction(t *testing.T) {
 		{"not compacted", "segment.ms=100", twice, nil, untouched},
 		{"active segment", "cleanup.policy=compact", twice, nil, untouched},
 		{"sealed segment", "cleanup.policy=compact", twice, func(n *testNode) { n.roll() }, once},
+		{"within segment.bytes", "cleanup.policy=compact segment.bytes=2500", "a=1+ a=2+", nil, untouched},
+		{"beyond segment.bytes", "cleanup.policy=compact segment.bytes=2500", "a=1+ a=2+ a=3+ a=4+ a=5+ a=6+", nil, "3:a=4 4:a=5 5:a=6"},
+		{"segment.bytes before the minimum lag", "cleanup.policy=compact segment.bytes=14 min.compaction.lag.ms=5000", twice + " a=3", nil, untouched + " 2:a=3"},
 		{"before the maximum lag", "cleanup.policy=compact max.compaction.lag.ms=5000", twice, nil, untouched},
 		{"after the maximum lag", "cleanup.policy=compact max.compaction.lag.ms=500", twice, nil, once},
 		{"before the minimum lag", compacted + " min.compaction.lag.ms=5000", twice, nil, untouched},
@@ -207,6 +210,57 @@ func TestCompactionWork(t *testing.T) {
 	})
 }
 
+func TestCompactionSchedule(t *testing.T) {
+	after := func(d time.Duration) {
+		time.Sleep(d)
+		synctest.Wait()
+	}
+	withNode(t, "a sealed segment starts a round", func(_ *testing.T, n *testNode) {
+		p := n.create("t", "cleanup.policy=compact")
+		p.write("a=1 a=2")
+		n.compactor.Start()
+		after(n.compactor.config.Interval)
+		p.wantRecords("0:a=1 1:a=2")
+		n.roll()
+		after(time.Second)
+		p.wantRecords("1:a=2")
+	})
+	withNode(t, "a segment is sealed during a round", func(_ *testing.T, n *testNode) {
+		p := n.create("t", compacted)
+		p.write("a=1 a=2")
+		n.shard.before["SetCompacted"] = then(func() {
+			p.write("a=3")
+			n.filler.writeBatches(9, segmentBytes/8)
+		})
+		n.compactor.Start()
+		after(n.compactor.config.Interval + time.Second)
+		p.wantRecords("2:a=3")
+		p.write("a=4")
+		after(n.compactor.config.Interval / 2)
+		p.wantRecords("2:a=3 3:a=4")
+		after(n.compactor.config.Interval / 2)
+		p.wantRecords("3:a=4")
+	})
+	for name, prepare := range map[string]func(*fakeShard){
+		"a failure":     func(s *fakeShard) { s.before["SetCompacted"] = func() error { return errOutdated } },
+		"slow planning": func(s *fakeShard) { s.after["Offsets"] = then(func() { time.Sleep(time.Second) }) },
+	} {
+		withNode(t, "the compactor rests after "+name, func(_ *testing.T, n *testNode) {
+			p := n.create("t", compacted)
+			p.write("a=1 a=2")
+			prepare(n.shard)
+			n.compactor.Start()
+			after(n.compactor.config.Interval + time.Second)
+			p.write("a=3")
+			n.roll()
+			after(5 * time.Second)
+			p.wantRecords("1:a=2 2:a=3")
+			after(10 * time.Second)
+			p.wantRecords("2:a=3")
+		})
+	}
+}
+
 // TestRateLimit reads 50 kB twice and writes them once, or reads and writes them once to move them.
 func TestRateLimit(t *testing.T) {
 	for _, test := range []struct {
@@ -240,21 +294,6 @@ func TestRateLimit(t *testing.T) {
 			}
 		})
 	}
-	withNode(t, "a round with much work is soon followed by the next", func(_ *testing.T, n *testNode) {
-		p := n.create("t", compacted)
-		p.write("a=1 a=2")
-		n.shard.before["SetCompacted"] = then(func() {
-			n.compactor.read.Add(busyBytes)
-			p.write("a=3")
-		})
-		n.compactor.Start()
-		time.Sleep(n.compactor.config.Interval + busyInterval)
-		synctest.Wait()
-		p.wantRecords("2:a=3")
-		p.write("a=4")
-		time.Sleep(2 * busyInterval)
-		p.wantRecords("2:a=3 3:a=4")
-	})
 	withNode(t, "a new limit takes effect within a second", func(_ *testing.T, n *testNode) {
 		p := n.create("t", compacted)
 		p.write("a=1+ a=2+")

@@ -65,7 +65,7 @@ type CompactorConfig struct {
 	Records func(record.Batch) iter.Seq2[record.Record, error]
 	Codecs  *record.Codecs
 
-	Interval       time.Duration  // between two passes
+	Interval       time.Duration  // the longest time between two rounds
 	BytesPerSecond func() float64 // limits the sum of what is read and written; may be infinite
 	IngestedBytes  func() int64   // written to the log so far, without the rewrites of all shards
 	MaxEntryBytes  int            // about the size of the entries that it writes
@@ -90,6 +90,7 @@ type Compactor struct {
 	compacting atomic.Pointer[record.Partition] // see IsCompacting
 
 	// The fields below belong to the goroutine.
+	round          round // the present or last one
 	examined       map[record.Partition]examined
 	nextRelocation time.Time           // when segments are looked for next
 	rechecks       map[int64]recheck   // by segment
@@ -126,16 +127,34 @@ const (
 	minPause = 2 * time.Millisecond
 	// maxPause is how soon another rate takes effect.
 	maxPause = time.Second
-	// After a round of compaction that read busyBytes, more work has probably arrived, and the next
-	// round follows after busyInterval. That leaves retention time to return to the partitions.
-	busyBytes    = 64 << 20
-	busyInterval = 2 * retryDelay
+	// minRest is the shortest time between two rounds. It lets retention return to the partitions
+	// that it has skipped.
+	minRest = 2 * retryDelay
+	// restPerPlanning lengthens that time on nodes with much compacted data, so that they spend at
+	// most a tenth of their time on finding out what is due.
+	restPerPlanning = 9
 )
 
 // examined says up to where compaction last considered a partition.
 type examined struct {
 	end   record.Offset
 	until time.Time // with the same end, no compaction is due before
+	// active is the log segment that was being written if some records were too new, and otherwise
+	// 0. They may be due as soon as it is sealed.
+	active int64
+}
+
+// holds reports whether a partition cannot have become due since it was examined.
+func (e examined) holds(end record.Offset, now time.Time, active int64) bool {
+	return e.end == end && now.Before(e.until) && (e.active == 0 || e.active == active)
+}
+
+// A round is a turn of compaction over all partitions. Its course decides when the next one starts.
+type round struct {
+	active   int64         // the log segment that was being written at its start
+	planning time.Duration // spent on finding out what is due
+	partial  bool          // a partition had too many keys for one pass
+	failed   bool
 }
 
 // NewCompactor returns a compactor that does nothing before Start.
@@ -158,15 +177,27 @@ func (c *Compactor) Close() {
 
 func (c *Compactor) run() {
 	c.ingestRate() // the first measurement starts here
-	for pause := c.config.Interval; c.wait(pause) == nil; {
-		before := c.read.Load()
+	c.round, c.nextRelocation = round{active: c.config.Log.Active()}, time.Now().Add(c.config.Interval)
+	for c.awaitRound() == nil {
 		c.compactTopics()
-		if pause = c.config.Interval; c.read.Load()-before >= busyBytes {
-			pause = min(pause, busyInterval)
-		}
 		if now := time.Now(); !now.Before(c.nextRelocation) {
 			c.relocateSegments()
 			c.nextRelocation = now.Add(relocationInterval)
+		}
+	}
+}
+
+// awaitRound waits until a segment has been sealed since the last round began, which is what makes
+// records eligible under load. Records that become eligible with age are found after Interval.
+func (c *Compactor) awaitRound() error {
+	latest := time.Now().Add(c.config.Interval)
+	for rest := max(minRest, restPerPlanning*c.round.planning); ; rest = minRest {
+		if err := c.wait(min(rest, time.Until(latest))); err != nil {
+			return err
+		}
+		hasWork := c.round.partial || c.config.Log.Active() != c.round.active
+		if hasWork && !c.round.failed || !time.Now().Before(latest) {
+			return nil
 		}
 	}
 }

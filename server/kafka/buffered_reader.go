@@ -7,6 +7,7 @@ import (
 	"io"
 	"net"
 	"os"
+	"sync"
 	"time"
 )
 
@@ -22,15 +23,34 @@ var errMalformed = errors.New("malformed request")
 type connReader struct {
 	conn                net.Conn
 	timeout             time.Duration // for each readStep bytes of a request
-	buffer              []byte
-	start               int // buffer[start:end] was received and not yet consumed
+	largeBuffers        *sync.Pool    // of *[largeBufferBytes]byte, shared by all connections
+	own                 []byte        // the small buffer, which is all that an idle connection keeps
+	buffer              []byte        // own, or one of largeBuffers
+	start               int           // buffer[start:end] was received and not yet consumed
 	end                 int
 	remaining           int // bytes of the current request that were not yet consumed
 	bytesBeforeDeadline int // bytes that may still arrive before the deadline is extended
 }
 
-func newConnReader(conn net.Conn, timeout time.Duration) *connReader {
-	return &connReader{conn: conn, timeout: timeout, buffer: make([]byte, initialBufferBytes)}
+func newConnReader(conn net.Conn, timeout time.Duration, largeBuffers *sync.Pool) *connReader {
+	own := make([]byte, initialBufferBytes)
+	return &connReader{conn: conn, timeout: timeout, largeBuffers: largeBuffers, own: own, buffer: own}
+}
+
+// borrow returns a large buffer.
+func (r *connReader) borrow() []byte {
+	if b, ok := r.largeBuffers.Get().(*[largeBufferBytes]byte); ok {
+		return b[:]
+	}
+	return make([]byte, largeBufferBytes)
+}
+
+// shrink returns to the small buffer. Both start and end must be 0.
+func (r *connReader) shrink() {
+	if len(r.buffer) == largeBufferBytes {
+		r.largeBuffers.Put((*[largeBufferBytes]byte)(r.buffer))
+		r.buffer = r.own
+	}
 }
 
 // size waits until deadline for the four bytes that begin a request. If none of them has arrived by then, it
@@ -39,9 +59,7 @@ func (r *connReader) size(deadline time.Time) (uint32, error) {
 	for r.end-r.start < 4 {
 		if r.end == r.start {
 			r.start, r.end, r.bytesBeforeDeadline = 0, 0, 0
-			if len(r.buffer) > initialBufferBytes { // which idle connections do not keep
-				r.buffer = make([]byte, initialBufferBytes)
-			}
+			r.shrink()
 			if err := r.conn.SetReadDeadline(deadline); err != nil {
 				return 0, err
 			}
@@ -75,7 +93,7 @@ func (r *connReader) fill(want int) error {
 	if len(r.buffer)-r.start < want {
 		target := r.buffer
 		if want > len(target) {
-			target = make([]byte, max(want, largeBufferBytes))
+			target = r.borrow()
 		}
 		r.end = copy(target, r.buffer[r.start:r.end])
 		r.buffer, r.start = target, 0
@@ -124,6 +142,9 @@ func (r *connReader) read(dst []byte) error {
 	if len(dst) > r.remaining {
 		return fmt.Errorf("%d bytes of %d that are left: %w", len(dst), r.remaining, errMalformed)
 	}
+	// A request for many partitions has many small batches. With the small buffer, every few of
+	// them would cost a system call.
+	manySmall := len(dst) < initialBufferBytes && r.remaining > 4*initialBufferBytes
 	n := copy(dst, r.buffer[r.start:r.end])
 	r.start += n
 	r.remaining -= len(dst)
@@ -131,8 +152,11 @@ func (r *connReader) read(dst []byte) error {
 		if err := r.extendDeadline(); err != nil {
 			return err
 		}
+		r.start, r.end = 0, 0
 		if len(dst) < len(r.buffer) {
-			r.start, r.end = 0, 0
+			if manySmall && len(r.buffer) < largeBufferBytes {
+				r.buffer = r.borrow()
+			}
 			if err := r.fill(1); err != nil {
 				return err
 			}
@@ -141,6 +165,7 @@ func (r *connReader) read(dst []byte) error {
 			dst = dst[n:]
 			continue
 		}
+		r.shrink() // Otherwise much of the next large batch would be copied through the buffer.
 		step := min(len(dst), r.bytesBeforeDeadline)
 		if _, err := io.ReadFull(r.conn, dst[:step]); err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"io"
 	"math/rand/v2"
 	"net"
+	"sync"
 	"testing"
 	"time"
 
@@ -19,12 +20,14 @@ type chunkedConn struct {
 	random    *rand.Rand
 	maxBytes  int
 	remaining []byte
+	reads     int
 }
 
 func (c *chunkedConn) Read(b []byte) (int, error) {
 	if len(c.remaining) == 0 {
 		return 0, io.EOF
 	}
+	c.reads++
 	n := copy(b[:min(len(b), 1+c.random.IntN(c.maxBytes))], c.remaining)
 	c.remaining = c.remaining[n:]
 	return n, nil
@@ -46,7 +49,7 @@ func TestSourceReadsEveryByteOnce(t *testing.T) {
 			stream = append(stream, body...)
 		}
 		most := []int{1 + random.IntN(50), 100_000}[seed%2]
-		r := newConnReader(&chunkedConn{random: random, maxBytes: most, remaining: stream}, time.Second)
+		r := newConnReader(&chunkedConn{random: random, maxBytes: most, remaining: stream}, time.Second, new(sync.Pool))
 		for at := 0; at < len(stream); {
 			size, err := r.size(time.Time{})
 			if err != nil {
@@ -60,6 +63,29 @@ func TestSourceReadsEveryByteOnce(t *testing.T) {
 				t.Fatalf("beyond the request: %v", err)
 			}
 		}
+	}
+}
+
+// Small batches share reads from the socket, and the connection gives the memory back when idle.
+func TestSmallBatchesShareReads(t *testing.T) {
+	stream := make([]byte, 1000*1000)
+	for i := range stream {
+		stream[i] = byte(i % 251)
+	}
+	conn := &chunkedConn{random: rand.New(rand.NewPCG(1, 1)), maxBytes: 1 << 30, remaining: stream}
+	r := newConnReader(conn, time.Second, new(sync.Pool))
+	r.remaining = len(stream)
+	got := make([]byte, 1000)
+	for at := 0; at < len(stream); at += len(got) {
+		if err := r.read(got); err != nil || !bytes.HasPrefix(stream[at:], got) {
+			t.Fatalf("wrong batch at byte %d: %v", at, err)
+		}
+	}
+	if want := len(stream)/largeBufferBytes + 1; conn.reads > want {
+		t.Errorf("%d reads, want %d", conn.reads, want)
+	}
+	if _, err := r.size(time.Time{}); !errors.Is(err, io.EOF) || len(r.buffer) != initialBufferBytes {
+		t.Errorf("waiting with a buffer of %d bytes: %v", len(r.buffer), err)
 	}
 }
 

@@ -60,7 +60,7 @@ type connection struct {
 }
 
 func newConnection(s *Server, listener *BoundListener, conn net.Conn) *connection {
-	c := &connection{server: s, listener: listener, conn: conn, reader: newConnReader(conn, s.limits.Read)}
+	c := &connection{server: s, listener: listener, conn: conn, reader: newConnReader(conn, s.limits.Read, &s.readBuffers)}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	c.changed = sync.NewCond(&c.mu)
 	c.produceTimer.expire = c.expireProduces

@@ -467,28 +467,17 @@ func (f *fetchHandler) countFetched(t *fetchedTopic, p *broker.FetchedPartition)
 	if bytes := p.Bytes(); bytes > 0 {
 		counters := f.request.connection.server.metrics.Topic(t.name)
 		counters.FetchedBytes.Add(int64(bytes))
-		counters.FetchedRecords.Add(countRecords(p.Batches))
+		counters.FetchedRecords.Add(p.Records)
 	}
-}
-
-// countRecords sums the record counts in the headers of stored batches.
-func countRecords(parts [][]byte) (records int64) {
-	for _, rest := range parts {
-		for len(rest) > 0 {
-			batch, next, err := record.NextBatch(rest)
-			if err != nil {
-				return records
-			}
-			records += int64(batch.RecordCount())
-			rest = next
-		}
-	}
-	return records
 }
 
 // pieces returns the response as it is sent, and its size.
 func (r *fetchResponse) pieces() (net.Buffers, int) {
-	var out net.Buffers
+	count := len(r.batches) + 1
+	for _, batches := range r.batches {
+		count += len(batches)
+	}
+	out := make(net.Buffers, 0, count)
 	start := 0
 	for i, cut := range r.batchOffsets {
 		out = append(out, r.bytes[start:cut])

@@ -3,6 +3,7 @@ package kafka
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -35,6 +36,8 @@ type producedTopic struct {
 	name   string
 	chunks [][]producedPartition
 	count  int
+
+	acceptedBytes, acceptedRecords int64 // summed up for the metrics while the response is encoded
 }
 
 const (
@@ -44,6 +47,8 @@ const (
 	// number of those responses.
 	maxPooledPartitions = partitionChunk
 	maxPooledResponses  = 5
+	// acceptedPartitionBytes is the encoded size of a partition without an error or tagged fields.
+	acceptedPartitionBytes = 36
 )
 
 // producedPartition is the response for one partition.
@@ -82,12 +87,22 @@ func (t *producedTopic) add(response *produceResponse, index int32, remaining in
 		}
 		t.chunks = t.chunks[:last+1]
 		if t.chunks[last] == nil {
-			t.chunks[last] = make([]producedPartition, 0, min(remaining, partitionChunk))
+			t.chunks[last] = response.newChunk(remaining)
 		}
 	}
 	t.chunks[last] = append(t.chunks[last], producedPartition{response: response, index: index})
 	t.count++
 	return &t.chunks[last][len(t.chunks[last])-1]
+}
+
+// newChunk returns an empty chunk for the next of the remaining partitions.
+func (pr *produceResponse) newChunk(remaining int) []producedPartition {
+	if remaining >= partitionChunk {
+		if chunk, ok := pr.connection.server.resultChunks.Get().(*[partitionChunk]producedPartition); ok {
+			return chunk[:0]
+		}
+	}
+	return make([]producedPartition, 0, min(remaining, partitionChunk))
 }
 
 // clear prepares the response for reuse. It reports whether its capacity is small enough to keep it.
@@ -103,6 +118,10 @@ func (pr *produceResponse) clear() bool {
 		for i, part := range topic.chunks {
 			clear(part)
 			topic.chunks[i] = part[:0]
+			if cap(part) == partitionChunk { // Connections share these, so that idle ones hold none.
+				pr.connection.server.resultChunks.Put((*[partitionChunk]producedPartition)(part[:partitionChunk]))
+				topic.chunks[i] = nil
+			}
 		}
 		topic.name, topic.chunks, topic.count = "", topic.chunks[:0], 0
 	}
@@ -149,10 +168,17 @@ func (pr *produceResponse) append(dst []byte) ([]byte, error) {
 	for _, topic := range pr.topics {
 		out.string(topic.name)
 		out.arrayLength(topic.count)
+		out.bytes = slices.Grow(out.bytes, topic.count*acceptedPartitionBytes)
+		topic.acceptedBytes, topic.acceptedRecords = 0, 0
 		for _, part := range topic.chunks {
 			for i := range part {
 				pr.appendPartition(&out, r, topic, &part[i], &leaders)
 			}
+		}
+		if topic.acceptedBytes > 0 {
+			counters := pr.connection.server.metrics.Topic(topic.name)
+			counters.ProducedBytes.Add(topic.acceptedBytes)
+			counters.ProducedRecords.Add(topic.acceptedRecords)
 		}
 		out.emptyTags()
 	}
@@ -179,9 +205,8 @@ func (pr *produceResponse) appendPartition(out *responseWriter, r *request, topi
 	}
 	code := r.recordCode(result.Err, produceErrorCode(result.Err, pr.version))
 	if code == 0 && p.batchBytes > 0 {
-		counters := pr.connection.server.metrics.Topic(topic.name)
-		counters.ProducedBytes.Add(int64(p.batchBytes))
-		counters.ProducedRecords.Add(int64(p.records))
+		topic.acceptedBytes += int64(p.batchBytes)
+		topic.acceptedRecords += int64(p.records)
 	}
 	out.int32(p.index)
 	out.int16(code)

@@ -49,6 +49,8 @@ type Server struct {
 	requestMemory  *budget.Budget // for requests
 	responseMemory *budget.Budget // for responses
 	sessionMemory  *budget.Budget // for fetch sessions
+	readBuffers    sync.Pool      // of *[largeBufferBytes]byte
+	resultChunks   sync.Pool      // of *[partitionChunk]producedPartition
 	fetchSessions  atomic.Int64   // how many there are
 	clientLog      *rateLimitedLogger
 	quotas         func() *access.Quotas

@@ -33,6 +33,7 @@ type TopicOptions struct {
 	MaxCompactionLagMs int64   // after which a record is compacted whatever the dirty ratio
 	MinDirtyRatio      float64 // part of the bytes that must be new
 	SegmentMs          int64   // after which records in the newest segment can be compacted
+	SegmentBytes       int64   // of a partition in the newest segment, beyond which its records can be compacted
 }
 
 func (v *View) options(t *Topic) TopicOptions {
@@ -71,6 +72,7 @@ func (v *View) options(t *Topic) TopicOptions {
 		MaxCompactionLagMs: long(keyMaxCompactionLag),
 		MinDirtyRatio:      parseFraction(value(keyMinDirtyRatio)),
 		SegmentMs:          long(keySegmentMs),
+		SegmentBytes:       long(keySegmentBytes),
 	}
 }
 

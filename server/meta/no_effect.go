@@ -64,7 +64,7 @@ func (v *View) overridden(name string, configs map[string]string) string {
 		if !slices.Contains(policies, policyDelete) && parseLong(value(name), 0) >= 0 {
 			return NoEffectPrefix + "while cleanup.policy does not include delete."
 		}
-	case keyDeleteRetention, keyMinCompactionLag, keyMaxCompactionLag, keyMinDirtyRatio, keySegmentMs:
+	case keyDeleteRetention, keyMinCompactionLag, keyMaxCompactionLag, keyMinDirtyRatio, keySegmentMs, keySegmentBytes:
 		if !slices.Contains(policies, policyCompact) {
 			return NoEffectPrefix + "while the topic is not compacted."
 		}

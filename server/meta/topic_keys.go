@@ -23,6 +23,7 @@ const (
 	keyMaxCompactionLag    = "max.compaction.lag.ms"
 	keyMinDirtyRatio       = "min.cleanable.dirty.ratio"
 	keyDeleteRetention     = "delete.retention.ms"
+	keySegmentBytes        = "segment.bytes"
 	keySegmentMs           = "segment.ms"
 	keyTimestampDifference = "message.timestamp.difference.max.ms"
 	keyMaxRecordBytes      = "max.decompressed.message.bytes"
@@ -225,9 +226,8 @@ func topicKeys() []ConfigKey {
 			Documentation: "Minimum retention time of records; -1 for unlimited.",
 		},
 		{
-			Name: "segment.bytes", Type: TypeInt, Default: "1073741824", synonyms: same("log.segment.bytes"), check: atLeast(14),
-			Documentation: "The size at which a new segment is started.",
-			NoEffect:      "All partitions of a node share one log, which has its own segment size.",
+			Name: keySegmentBytes, Type: TypeInt, Default: "1073741824", synonyms: same("log.segment.bytes"), check: atLeast(14),
+			Documentation: "How many of a compacted partition's newest bytes may be exempt from compaction. It does not set the size of files: all partitions of a node share one log, which has its own segment size.",
 		},
 		{
 			Name: "segment.index.bytes", Type: TypeInt, Default: "10485760", synonyms: same("log.index.size.max.bytes"), check: atLeast(4),
@@ -243,7 +243,7 @@ func topicKeys() []ConfigKey {
 		{
 			Name: keySegmentMs, Type: TypeLong, Default: "604800000", check: atLeast(1),
 			synonyms:      []synonym{{"log.roll.ms", 1}, {"log.roll.hours", hour}},
-			Documentation: "The age at which the newest records of a compacted topic become eligible for compaction, unless max.compaction.lag.ms is shorter. Younger records are eligible only once their log segment is full.",
+			Documentation: "The age at which the newest records of a compacted topic become eligible for compaction, unless max.compaction.lag.ms is shorter. Younger records are eligible only once their log segment is full or they exceed segment.bytes.",
 		},
 		{
 			Name: "unclean.leader.election.enable", Type: TypeBoolean, Default: "false", synonyms: same("unclean.leader.election.enable"),

@@ -127,6 +127,16 @@ func (s *State) Fence(epoch int16) {
 	}
 }
 
+// Copy implements index.Deferred.
+func (s *State) Copy(previous index.Deferred) index.Deferred {
+	c, ok := previous.(*State)
+	if !ok {
+		c = new(State)
+	}
+	*c = *s
+	return c
+}
+
 // hasTransaction is the bit of a row's count that says that an open transaction follows the batches.
 const hasTransaction = 0x80
 

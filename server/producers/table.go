@@ -73,6 +73,16 @@ type LastFound struct {
 	removals uint64 // of the table's cache
 }
 
+// Prefetch reads from each cache line of the remembered state. The result has no meaning; the caller
+// stores it so that the compiler keeps the reads.
+func (l *LastFound) Prefetch() int64 {
+	s := l.state
+	if s == nil {
+		return 0
+	}
+	return s.Time + int64(s.count) + int64(s.batches[maxBatches-1].Base)
+}
+
 // Find is Get, and remembers the producer in last, which must always be used with the same partition and table.
 func (t *Table) Find(key Key, last *LastFound) (*State, error) {
 	if last.state != nil && last.id == key.ID && last.removals == t.cache.Removals() {

@@ -1,0 +1,55 @@
+package bench
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A turn is repeated, at most MaxRepeats times, if the hypervisor stole more than maxStolen of the
+// CPU time.
+const (
+	MaxRepeats = 2
+	maxStolen  = 0.05
+)
+
+// stolenShare returns the share of the CPU time that was stolen during the parts of one turn.
+func stolenShare(parts []Result) float64 {
+	var stolen, total float64
+	for _, part := range parts {
+		seconds := cmp.Or(part.Figures[FigureSeconds], 1)
+		stolen += seconds * part.Figures[FigureStolen]
+		total += seconds
+	}
+	return stolen / cmp.Or(total, 1)
+}
+
+// calmestAttempts keeps, of each turn, the complete attempt with the least stolen CPU time. It never
+// looks at how well a peer did, and it keeps every failure.
+func calmestAttempts(results []Result) []Result {
+	type turn struct {
+		workload, peer string
+		pair           int
+	}
+	type attempt struct {
+		turn
+		repeat int
+	}
+	attemptOf := func(r Result) attempt { return attempt{turn{r.Workload, r.Peer, r.Pair}, r.Repeat} }
+	parts := map[attempt][]Result{}
+	for _, r := range results {
+		if r.Failed == "" {
+			parts[attemptOf(r)] = append(parts[attemptOf(r)], r)
+		}
+	}
+	calmest := map[turn]int{}
+	for _, r := range results {
+		a := attemptOf(r)
+		own, best := parts[a], parts[attempt{a.turn, calmest[a.turn]}]
+		if len(own) > len(best) || len(own) == len(best) && stolenShare(own) < stolenShare(best) {
+			calmest[a.turn] = a.repeat
+		}
+	}
+	return slices.DeleteFunc(results, func(r Result) bool {
+		return r.Failed == "" && r.Repeat != calmest[attemptOf(r).turn]
+	})
+}

@@ -1,0 +1,129 @@
+// Package freememory tells how much memory a cache may use on Linux without putting the machine or
+// the process's control groups (version 1 or 2, mounted at /sys/fs/cgroup) under pressure.
+package freememory
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+const (
+	// A tenth of the machine and of each control group, and at least minReserve, stays free for
+	// what processes allocate between two measurements.
+	reserveDivisor = 10
+	minReserve     = 512 << 20
+
+	// A cache takes a third of what would be spare without it. Caches that share a machine then
+	// converge on equal sizes without knowing of each other.
+	shareDivisor = 3
+	// stepDivisor is how many caches can act on the same measurement without using the reserve.
+	stepDivisor = 9
+)
+
+// Share returns the size that a cache may have until the next measurement, given the bytes that it
+// holds and the result of Spare.
+func Share(spare, held int64) int64 {
+	return max(0, min((spare+held)/shareDivisor, held+spare/stepDivisor))
+}
+
+// Spare returns the available bytes beyond the reserve under the tightest limit. It is negative if
+// the reserve is in use. root is the root of the file system.
+func Spare(root fs.FS) (int64, error) {
+	total, totalErr := readNumber(root, "proc/meminfo", "MemTotal:")
+	available, availableErr := readNumber(root, "proc/meminfo", "MemAvailable:")
+	if err := errors.Join(totalErr, availableErr); err != nil {
+		return 0, err
+	}
+	total, available = total<<10, available<<10
+	spare := available - reserve(total)
+	groups, err := fs.ReadFile(root, "proc/self/cgroup")
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return 0, err
+	}
+	for line := range strings.Lines(string(groups)) {
+		h, group := parseMembership(line)
+		if h == nil {
+			continue
+		}
+		// Every ancestor's limit applies. A container may see only its own group, as the root.
+		for ; ; group = path.Dir(group) {
+			left, err := h.spare(root, group, total)
+			if err != nil {
+				return 0, err
+			}
+			if spare = min(spare, left); group == "/" {
+				break
+			}
+		}
+	}
+	return spare, nil
+}
+
+func reserve(total int64) int64 { return max(total/reserveDivisor, minReserve) }
+
+// A hierarchy names the files of one version of the memory controller.
+type hierarchy struct {
+	mount       string
+	limits      []string
+	usage       string
+	reclaimable string // the key in memory.stat of the page cache that the kernel drops first
+}
+
+// parseMembership parses a line of /proc/self/cgroup. It returns nil for other controllers.
+func parseMembership(line string) (h *hierarchy, group string) {
+	_, rest, _ := strings.Cut(strings.TrimSpace(line), ":")
+	controllers, group, _ := strings.Cut(rest, ":")
+	switch {
+	case controllers == "":
+		h = &hierarchy{"sys/fs/cgroup", []string{"memory.max", "memory.high"}, "memory.current", "inactive_file "}
+	case slices.Contains(strings.Split(controllers, ","), "memory"):
+		h = &hierarchy{"sys/fs/cgroup/memory", []string{"memory.limit_in_bytes"}, "memory.usage_in_bytes", "total_inactive_file "}
+	}
+	return h, path.Join("/", group)
+}
+
+// spare is Spare for one group. It returns the machine's memory if the group has no lower limit.
+func (h *hierarchy) spare(root fs.FS, group string, machine int64) (int64, error) {
+	dir, limit := path.Join(h.mount, group), machine
+	for _, name := range h.limits {
+		switch n, err := readNumber(root, path.Join(dir, name), ""); {
+		case err == nil:
+			limit = min(limit, n)
+		case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, errUnlimited):
+			return 0, err
+		}
+	}
+	if limit == machine {
+		return machine, nil
+	}
+	usage, err := readNumber(root, path.Join(dir, h.usage), "")
+	reclaimable, _ := readNumber(root, path.Join(dir, "memory.stat"), h.reclaimable) // 0 is the safe guess.
+	return limit - usage + reclaimable - reserve(limit), err
+}
+
+var errUnlimited = errors.New("no limit")
+
+// readNumber returns the number that follows a prefix at the start of a line.
+func readNumber(root fs.FS, name, prefix string) (int64, error) {
+	text, err := fs.ReadFile(root, name)
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(text)) {
+		if rest, ok := strings.CutPrefix(line, prefix); ok {
+			word, _, _ := strings.Cut(strings.TrimSpace(rest), " ")
+			if word == "max" {
+				return 0, errUnlimited
+			}
+			if n, err := strconv.ParseInt(word, 10, 64); err == nil {
+				return n, nil
+			}
+		}
+	}
+	return 0, fmt.Errorf("%s has no number after %q", name, prefix)
+}

@@ -1,0 +1,51 @@
+package index
+
+import "github.com/stela-db/stela/log/record"
+
+// runPageSize is the number of consecutive partitions that share an element of runTable.pages.
+const runPageSize = 16
+
+// A runTable holds a memtable's runs by partition. An entry's partitions ascend, so pages of
+// neighbours are visited in order, whereas a map of partitions would miss the processor's cache for
+// every run.
+type runTable struct {
+	pages      map[record.Partition]*[runPageSize][]Run // each slice is ascending and append-only
+	partitions []record.Partition                       // that have runs
+	count      int                                      // of runs
+	// The first expectedPartitions partitions get room for expectedRuns runs each.
+	expectedPartitions, expectedRuns int
+}
+
+func newRunTable() runTable { return runTable{pages: map[record.Partition]*[runPageSize][]Run{}} }
+
+// expectLoadOf prepares an empty table for the load of the previous one. Growing the runs of
+// thousands of partitions step by step would allocate three times their size.
+func (t *runTable) expectLoadOf(previous *runTable) {
+	if n := len(previous.partitions); n > 0 {
+		t.expectedPartitions, t.expectedRuns = n, previous.count*5/4/n
+	}
+}
+
+func (t *runTable) add(run *Run) {
+	page := t.pages[run.Partition/runPageSize]
+	if page == nil {
+		page = new([runPageSize][]Run)
+		t.pages[run.Partition/runPageSize] = page
+	}
+	runs := &page[run.Partition%runPageSize]
+	if *runs == nil {
+		if len(t.partitions) < t.expectedPartitions {
+			*runs = make([]Run, 0, t.expectedRuns)
+		}
+		t.partitions = append(t.partitions, run.Partition)
+	}
+	*runs = append(*runs, *run)
+	t.count++
+}
+
+func (t *runTable) of(partition record.Partition) []Run {
+	if page := t.pages[partition/runPageSize]; page != nil {
+		return page[partition%runPageSize]
+	}
+	return nil
+}

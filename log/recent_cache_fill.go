@@ -1,0 +1,181 @@
+package log
+
+import (
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/log/segment"
+)
+
+const (
+	// RecentChunkBytes is the unit in which the recent cache takes and returns memory.
+	RecentChunkBytes = 8 << 20
+	// recentAge is how long entries stay in the recent cache.
+	recentAge = 5 * time.Minute
+	// recentCheckInterval is how often a cache that is in use asks for its limit.
+	recentCheckInterval = 250 * time.Millisecond
+	// recentWakeBytes is how much is appended before the entries are copied together.
+	recentWakeBytes = 2 << 20
+
+	// The cache spends at most one part in growthDivisor of the time on first touches of memory,
+	// which are slow on some virtual machines. It can save up its share for growthWindow.
+	growthDivisor = 10
+	growthWindow  = 2 * time.Second
+	// A cache that cannot grow fast enough to hold minRecentSpan of the load would slow producers
+	// and help few consumers, so it copies nothing for recentPause.
+	minRecentSpan = 5 * time.Second
+	recentPause   = 10 * time.Second
+)
+
+// add notes records that a shard has added to the tail cache, and their memory there. Those of every
+// shard count towards waking the goroutine, because they push pending entries out of the tail cache.
+func (r *recentCache) add(items []queuedRecord, memory int64, keep bool) {
+	if r.log.config.RecentLimit == nil {
+		return
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := range items {
+		h := &items[i].header
+		if keep && h.Kind == segment.KindCommand && h.PayloadBytes > h.TailBytes {
+			r.pending = append(r.pending, recentEntry{position: h.Position, shard: h.Shard, bytes: h.PayloadBytes, tailBytes: h.TailBytes, tailCRC: h.TailCRC})
+		}
+	}
+	r.sinceWake += memory
+	if len(r.pending) > 0 && r.sinceWake >= min(recentWakeBytes, r.log.config.TailBytes/4) {
+		r.sinceWake = 0
+		select {
+		case r.wake <- struct{}{}:
+		default:
+		}
+	}
+}
+
+// run fills and shrinks the cache until the log closes. No timer runs while the cache is unused.
+func (r *recentCache) run() {
+	var check <-chan time.Time
+	for {
+		select {
+		case <-r.wake:
+			if check == nil {
+				r.resize(r.log.config.RecentLimit(r.pool.Bytes()))
+				check = time.After(recentCheckInterval)
+			}
+			r.copyPending()
+		case <-check:
+			r.resize(r.log.config.RecentLimit(r.pool.Bytes()))
+			if check = nil; r.pool.Bytes() > 0 {
+				check = time.After(recentCheckInterval)
+			}
+		case <-r.log.closing:
+			r.resize(0)
+			return
+		}
+	}
+}
+
+// resize sets the limit, and evicts the chunks that are empty, too old or beyond it.
+func (r *recentCache) resize(limit int64) {
+	r.filling.Lock()
+	defer r.filling.Unlock()
+	r.limit = limit
+	for i, c := range slices.Backward(r.chunks) {
+		if len(c.entries) == 0 || time.Since(c.written) > recentAge {
+			r.evict(i)
+		}
+	}
+	for len(r.chunks) > 0 && r.bytes > limit {
+		r.evict(0)
+	}
+	if r.pool.Bytes() > limit {
+		r.pool.Trim()
+	}
+}
+
+// evict evicts the chunk at an index. The caller holds r.filling.
+func (r *recentCache) evict(i int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	c := r.chunks[i]
+	r.chunks = slices.Delete(r.chunks, i, i+1)
+	r.chunksByShard[c.shard] = slices.DeleteFunc(r.chunksByShard[c.shard], func(other *chunk) bool { return other == c })
+	r.bytes -= int64(c.frame.Memory())
+	c.frame.Release()
+}
+
+// copyPending copies the pending entries, except those that have left the tail cache already.
+func (r *recentCache) copyPending() {
+	r.filling.Lock()
+	defer r.filling.Unlock()
+	r.mu.Lock()
+	pending := r.pending
+	r.pending = make([]recentEntry, 0, len(pending))
+	r.mu.Unlock()
+	now := time.Now()
+	for _, e := range pending {
+		if now.Before(r.pausedUntil) {
+			return
+		}
+		payload, f, ok := r.log.tail.get(e.position)
+		if !ok {
+			continue
+		}
+		if c := r.chunkFor(e); c != nil {
+			e.offset, c.written = uint32(c.used), now
+			c.used += copy(c.frame.Bytes()[c.used:], payload)
+			r.mu.Lock()
+			c.entries = append(c.entries, e)
+			r.mu.Unlock()
+		}
+		f.Release()
+	}
+}
+
+// chunkFor returns a chunk with room for an entry, or nil if there is no memory. The caller holds
+// r.filling.
+func (r *recentCache) chunkFor(e recentEntry) *chunk {
+	if chunks := r.chunksByShard[e.shard]; len(chunks) > 0 {
+		if c := chunks[len(chunks)-1]; c.used+int(e.bytes) <= len(c.frame.Bytes()) {
+			return c
+		}
+	}
+	memory := int64(max(RecentChunkBytes, frame.ClassSize(int(e.bytes))))
+	if memory > r.limit {
+		return nil
+	}
+	if len(r.chunks) > 0 && time.Now().Before(r.growAfter) && r.pool.Bytes()-r.bytes < memory {
+		if time.Since(r.chunks[0].written) < minRecentSpan {
+			r.pausedUntil = time.Now().Add(recentPause)
+			return nil
+		}
+		r.evict(0) // The pool has no spare chunk, and hands this one out again.
+	}
+	for r.bytes+memory > r.limit {
+		r.evict(0)
+	}
+	c := &chunk{frame: r.allocate(int(memory)), shard: e.shard, start: e.position}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.chunks, r.chunksByShard[e.shard] = append(r.chunks, c), append(r.chunksByShard[e.shard], c)
+	r.bytes += memory
+	return c
+}
+
+// allocate returns a frame for a chunk. If its memory is fresh, the time that the system takes to
+// provide it postpones further growth. The caller holds r.filling.
+func (r *recentCache) allocate(memory int) *frame.Frame {
+	start, before := time.Now(), r.pool.Bytes()
+	f := r.pool.Get(memory - frame.Prefix)
+	if r.pool.Bytes() <= before {
+		return f
+	}
+	for page := range slices.Chunk(f.Bytes(), frame.MinMemory) {
+		page[0] = 0
+	}
+	if earliest := start.Add(-growthWindow); r.growAfter.Before(earliest) {
+		r.growAfter = earliest
+	}
+	r.growAfter = r.growAfter.Add(growthDivisor * time.Since(start))
+	return f
+}
