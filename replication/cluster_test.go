@@ -252,8 +252,9 @@ func (c *testCluster) onlyVoters(shard record.Shard) {
 // A client that has waited for readiness must not be told that the only node is not the leader.
 func TestLeaderIsReadyAfterItsTakeover(t *testing.T) {
 	inBubble(t, func(t *testing.T) {
-		n := newCluster(t, 1, func(*Config) {}).nodes[1]
-		n.disk.machine(1).takeover.Store(int64(time.Second))
+		c := newCluster(t, 1, nil)
+		c.prepare = func(n *testNode) { n.disk.machine(1).takeover.Store(int64(time.Second)) }
+		n := c.nodes[1]
 		n.start()
 		for group := n.node.Group(1); group.Leader().Node < 0 || group.Ready() != nil; {
 			pass(time.Millisecond)

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/cockroachdb/pebble/v2"
+
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -18,7 +20,10 @@ type Batch struct {
 	versions          []versionChange
 	tags              []posting
 	droppedPartitions []record.Partition
-	bypassesMemtable  bool // it deletes a range or replaces runs, which a memtable cannot hold
+	shard             record.Shard // whose rows it changes, if hasShard is set
+	hasShard          bool
+	bypassesMemtable  bool // it has changes that the memtable of one shard cannot hold
+	packed            bool
 	key               []byte
 	value             []byte
 	err               error
@@ -89,6 +94,31 @@ func (b *Batch) deleteRange(start, end []byte) {
 	b.record(changeRange, start, end)
 }
 
+// changesShard notes that the batch changes rows of a shard.
+func (b *Batch) changesShard(shard record.Shard) {
+	b.bypassesMemtable = b.bypassesMemtable || b.hasShard && shard != b.shard
+	b.shard, b.hasShard = shard, true
+}
+
+// writeChanges adds the changed rows to a Pebble batch, without runs, tags and versions.
+func (b *Batch) writeChanges(rows *pebble.Batch) (err error) {
+	for _, c := range b.changes {
+		key, value := b.bytes[c.key:c.value], b.bytes[c.value:c.end]
+		switch c.kind {
+		case changeSet:
+			if c.deferred != nil {
+				value = c.deferred.Append(nil)
+			}
+			err = errors.Join(err, rows.Set(key, value, nil))
+		case changeDelete:
+			err = errors.Join(err, rows.Delete(key, nil))
+		case changeRange:
+			err = errors.Join(err, rows.DeleteRange(key, value, nil))
+		}
+	}
+	return err
+}
+
 // applyTo adds all changes to a memtable.
 func (b *Batch) applyTo(l *memtable) {
 	for _, c := range b.changes {
@@ -103,6 +133,7 @@ func (b *Batch) applyTo(l *memtable) {
 
 // applyRunsTo adds runs, tags and versions to a memtable.
 func (b *Batch) applyRunsTo(l *memtable) {
+	l.packed = l.packed || b.packed
 	for i := range b.runs {
 		l.addRun(&b.runs[i])
 	}
@@ -113,7 +144,7 @@ func (b *Batch) applyRunsTo(l *memtable) {
 	for i := range b.versions {
 		v := &b.versions[i]
 		prefix := b.bytes[v.prefix:v.end]
-		if !l.addVersion(prefix, v.version, v.value) { // versions may arrive out of order during a repair
+		if !l.addVersion(prefix, v.version, v.value) { // RestoreVersion takes any order.
 			l.set(order.AppendUint64(slices.Clip(prefix), uint64(v.version)), v.value.encode(nil), false, nil)
 		}
 	}
@@ -122,6 +153,7 @@ func (b *Batch) applyRunsTo(l *memtable) {
 func (b *Batch) deletePrefix(prefix []byte) { b.deleteRange(prefix, prefixEnd(prefix)) }
 
 func (b *Batch) putOwner(shard record.Shard, partition record.Partition) {
+	b.changesShard(shard)
 	if !b.index.claimOwner(shard, partition) {
 		b.set(ownerKey(shard, partition), nil)
 	}
@@ -144,16 +176,29 @@ func (b *Batch) PutEpoch(shard record.Shard, partition record.Partition, term re
 
 // Put sets a row of the shard's state machine.
 func (b *Batch) Put(shard record.Shard, key, value []byte) {
+	b.changesShard(shard)
 	b.key = append(append(b.key[:0], kindState, byte(shard)), key...)
 	b.set(b.key, value)
 }
 
 // Delete removes a row of the shard's state machine.
 func (b *Batch) Delete(shard record.Shard, key []byte) {
+	b.changesShard(shard)
 	b.delete(stateKey(shard, key))
 }
 
-// PutVersion adds a version of a stream.
+// PackVersions lets the versions of this and later batches of the shard share rows. Releases below
+// feature level 5 cannot read such rows. It must not be combined with RestoreVersion.
+func (b *Batch) PackVersions() { b.packed = true }
+
+// RestoreVersion is PutVersion for versions in any order, which may repeat. They bypass the
+// memtables, because lookups rely on those holding the newest versions of a stream.
+func (b *Batch) RestoreVersion(shard record.Shard, version StreamVersion) {
+	b.bypassesMemtable = true
+	b.PutVersion(shard, version)
+}
+
+// PutVersion adds the next version of a stream.
 func (b *Batch) PutVersion(shard record.Shard, version StreamVersion) {
 	b.putOwner(shard, version.Partition)
 	v := versionChange{prefix: len(b.bytes), version: version.Version, value: memtableVersion{version.Offset, version.EventID}}
@@ -164,6 +209,7 @@ func (b *Batch) PutVersion(shard record.Shard, version StreamVersion) {
 
 // SetApplied sets the last entry whose rows are in the index.
 func (b *Batch) SetApplied(shard record.Shard, index record.Index) {
+	b.changesShard(shard)
 	b.value = order.AppendUint64(b.value[:0], uint64(index))
 	b.set(appliedKey(shard), b.value)
 	b.index.addShard(shard)
@@ -171,6 +217,7 @@ func (b *Batch) SetApplied(shard record.Shard, index record.Index) {
 
 // PutSegment records what a segment holds of a shard. Without partitions it removes the row.
 func (b *Batch) PutSegment(shard record.Shard, segment int64, partitions []SegmentPartition) {
+	b.changesShard(shard)
 	b.index.addShard(shard)
 	if len(partitions) == 0 {
 		b.delete(segmentKey(segment, shard))
@@ -271,14 +318,17 @@ func (b *Batch) DropEpochsFrom(partition record.Partition, offset record.Offset)
 
 func (b *Batch) dropVersions(partition record.Partition, offset record.Offset) error {
 	return b.index.scanPrefix(partitionPrefix(kindVersion, partition), func(key, value []byte) error {
-		version, err := parseVersion(key, value)
-		if err != nil {
+		row, err := parseVersionRow(key, value)
+		if err != nil || row.offset(row.first) >= offset {
 			return err
 		}
-		if version.Offset >= offset {
-			return nil
-		}
 		b.delete(key)
+		for version := row.first + 1; version <= row.last(); version++ {
+			if row.offset(version) >= offset {
+				b.set(order.AppendUint64(slices.Clip(row.prefix), uint64(version)), row.from(version))
+				break
+			}
+		}
 		return nil
 	})
 }
@@ -309,14 +359,14 @@ func (b *Batch) Commit() error {
 		return fmt.Errorf("index batch: %w", b.err)
 	}
 	commit := b.index.commit
-	if b.bypassesMemtable {
+	if b.bypassesMemtable || !b.hasShard {
 		commit = b.index.commitDirect
 	}
 	if err := commit(b); err != nil {
 		return err
 	}
 	for _, partition := range b.droppedPartitions {
-		b.index.removeOwner(partition)
+		b.index.owners.Delete(partition)
 	}
 	return nil
 }

@@ -12,7 +12,8 @@
 //	'r' partition u32 first offset u64  -> 1 to 64 consecutive runs, each: uvarints last-first, index, term, position, start,
 //	                                       bytes; varint max timestamp
 //	'e' partition u32 term u64          -> first offset of the term u64
-//	'v' partition u32 len u32 key version u64 -> offset u64, event id 16 bytes
+//	'v' partition u32 len u32 key version u64 -> 1 to 64 consecutive versions, each: offset u64, event id
+//	                                       16 bytes. A stream's newest version has a row of its own.
 //	't' partition u32 hash offset u64   -> empty; the event has the tag with this hash of 16 bytes
 //	'g' segment u64 shard               -> per partition: uvarints partition, next offset, bytes; varint max timestamp
 //	'k' shard key                       -> a state machine's row
@@ -21,9 +22,10 @@
 // timestamp is the partition's maximum up to and including the run. It never decreases with the offset,
 // so a time can be found by binary search.
 //
-// Committed batches are first collected in a memtable of about 6 MiB and then written to Pebble as one
-// batch, in key order. Of a row that changes often only the last value is written, and the runs of
-// thousands of entries become one row per partition. Lookups consult the memtable and Pebble. Range
+// Committed batches are first collected in a memtable per shard. When those reach about 6 MiB together,
+// they are written to Pebble as one batch. Of a row that changes often only the last value is written,
+// the runs of thousands of entries become one row per partition, and a stream's versions share rows
+// too. Lookups consult the memtable and Pebble, unless a Bloom filter says that a stream is new. Range
 // scans (Scan, EpochEnd), range deletions, ReplaceRuns and Snapshot flush the memtable first, except
 // for a Scan of a kind of row that the memtable does not hold. Producers' states are Deferred values,
 // which are encoded only when they are flushed or read.

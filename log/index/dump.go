@@ -15,8 +15,8 @@ type Row struct {
 	Text string
 }
 
-// Dump visits the rows of the index in dir, in key order and with one Row per run. It is read-only. The
-// node must be stopped.
+// Dump visits the rows of the index in dir, in key order and with one Row per run and per
+// version. It is read-only. The node must be stopped.
 func Dump(fs vfs.FS, dir string, visit func(Row) error) error {
 	db, err := pebble.Open(dir, &pebble.Options{
 		FS: fs, ReadOnly: true, ErrorIfNotExists: true, FormatMajorVersion: pebble.FormatNewest, Logger: discardLogger{},
@@ -35,6 +35,10 @@ func Dump(fs vfs.FS, dir string, visit func(Row) error) error {
 	for ok := rows.First(); ok && err == nil; ok = rows.Next() {
 		if key := rows.Key(); len(key) > 0 && key[0] == kindRun {
 			err = describeRuns(key, rows.Value(), visit)
+			continue
+		}
+		if key := rows.Key(); len(key) > 0 && key[0] == kindVersion {
+			err = describeVersions(key, rows.Value(), visit)
 			continue
 		}
 		var row Row
@@ -65,9 +69,6 @@ func describeRow(key, value []byte) (Row, error) {
 			return Row{}, err
 		}
 		return Row{"epoch", fmt.Sprintf("partition %d term %d from offset %d", order.Uint32(key[1:]), term, first)}, nil
-	case kindVersion:
-		v, err := parseVersion(key, value)
-		return Row{"version", fmt.Sprintf("partition %d stream %q version %d offset %d event %x", v.Partition, v.Key, v.Version, v.Offset, v.EventID)}, err
 	case kindTag:
 		if len(key) != tagKeyBytes {
 			return Row{}, corrupt(key, value)
@@ -94,6 +95,16 @@ func describeRuns(key, value []byte, visit func(Row) error) error {
 			err = visit(Row{"run", fmt.Sprintf("partition %d offsets %d-%d index %d term %d position %d start %d bytes %d max timestamp %d",
 				run.Partition, run.First, run.Last, run.Index, run.Term, run.Position, run.Start, run.Bytes, run.MaxTimestamp)})
 		}
+	}
+	return err
+}
+
+// describeVersions is describeRuns for the versions of a stream.
+func describeVersions(key, value []byte, visit func(Row) error) error {
+	row, err := parseVersionRow(key, value)
+	for version := row.first; err == nil && version <= row.last(); version++ {
+		v := row.at(version)
+		err = visit(Row{"version", fmt.Sprintf("partition %d stream %q version %d offset %d event %x", v.Partition, v.Key, v.Version, v.Offset, v.EventID)})
 	}
 	return err
 }

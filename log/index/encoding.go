@@ -22,7 +22,6 @@ const (
 	epochKeyBytes   = 1 + 4 + 8
 	ownerKeyBytes   = 1 + 1 + 4
 	segmentKeyBytes = 1 + 8 + 1
-	versionBytes    = 8 + 16
 
 	// maxRunsPerRow is the maximum number of runs in a row.
 	maxRunsPerRow = 64
@@ -142,29 +141,6 @@ func parseEpoch(key, value []byte) (record.Term, record.Offset, error) {
 		return 0, 0, corrupt(key, value)
 	}
 	return record.Term(order.Uint64(key[5:])), record.Offset(order.Uint64(value)), nil
-}
-
-func streamPrefix(partition record.Partition, key []byte) []byte {
-	return appendStreamPrefix(make([]byte, 0, 1+4+4+len(key)+8), partition, key)
-}
-
-func appendStreamPrefix(dst []byte, partition record.Partition, key []byte) []byte {
-	dst = order.AppendUint32(append(dst, kindVersion), uint32(partition))
-	return append(order.AppendUint32(dst, uint32(len(key))), key...)
-}
-
-func parseVersion(key, value []byte) (StreamVersion, error) {
-	const fixedBytes = 1 + 4 + 4
-	if len(key) < fixedBytes+8 || len(value) != versionBytes || int(order.Uint32(key[5:])) != len(key)-fixedBytes-8 {
-		return StreamVersion{}, corrupt(key, value)
-	}
-	return StreamVersion{
-		Partition: record.Partition(order.Uint32(key[1:])),
-		Key:       append([]byte(nil), key[fixedBytes:len(key)-8]...),
-		Version:   int64(order.Uint64(key[len(key)-8:])),
-		Offset:    record.Offset(order.Uint64(value)),
-		EventID:   [16]byte(value[8:]),
-	}, nil
 }
 
 func segmentKey(segment int64, shard record.Shard) []byte {

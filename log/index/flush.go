@@ -3,83 +3,149 @@ package index
 import (
 	"errors"
 	"fmt"
+	"maps"
+	"math"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 
 	"github.com/stela-db/stela/log/record"
 )
 
-// memtables holds the committed changes that are not in Pebble yet.
+// memtables holds the committed changes that are not in Pebble yet. The shards share one limit and
+// are flushed together, so the memory does not grow with their number.
 type memtables struct {
-	mu       sync.RWMutex // guards the other fields; not held during writes to Pebble
-	flushed  *sync.Cond   // signals that flushing became nil
-	active   *memtable
-	flushing *memtable // being written to Pebble, or nil
-	err      error     // of a failed flush; no further commits are accepted
+	shards   [math.MaxUint8 + 1]shardMemtables
+	maxBytes int64                 // the size at which the active memtables are flushed to Pebble
+	bytes    atomic.Int64          // of the active memtables
+	failure  atomic.Pointer[error] // of a flush; no further commits are accepted
 
-	maxBytes int64 // the size at which a memtable is flushed to Pebble
+	mu       sync.Mutex // guards flushing; a commit takes it only when the memtables are full
+	flushed  sync.Cond  // signals that flushing became false
+	flushing bool
 }
 
 func newMemtables(maxBytes int64) *memtables {
-	p := &memtables{active: newMemtable(), maxBytes: maxBytes}
-	p.flushed = sync.NewCond(&p.mu)
-	return p
+	m := &memtables{maxBytes: maxBytes}
+	m.flushed.L = &m.mu
+	return m
 }
 
-// commit adds a batch to the active memtable. A full memtable is flushed in the
-// background; commit waits only if the one before is still being flushed.
-func (ix *Index) commit(b *Batch) error {
-	p := ix.memtables
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for p.err == nil && p.active.bytes > p.maxBytes {
-		if p.flushing == nil {
-			full := p.rotate()
-			ix.flushes.Go(func() { _ = ix.flushMemtable(full) }) // ends by itself; commit returns the error
-			break
-		}
-		p.flushed.Wait()
+func (m *memtables) err() error {
+	if err := m.failure.Load(); err != nil {
+		return *err
 	}
-	if p.err != nil {
-		return p.err
-	}
-	b.applyTo(p.active)
 	return nil
 }
 
-// rotate moves the active memtable to flushing, which must be nil. The caller holds p.mu.
-func (m *memtables) rotate() *memtable {
-	m.flushing, m.active = m.active, newMemtable()
-	m.active.number = m.flushing.number + 1
-	m.active.runs.expectLoadOf(&m.flushing.runs)
-	return m.flushing
+func (m *memtables) isFull() bool { return m.bytes.Load() > m.maxBytes }
+
+// commit adds a batch to its shard's active memtable.
+func (ix *Index) commit(b *Batch) error {
+	m := ix.memtables
+	if m.isFull() {
+		ix.makeRoom()
+	}
+	if err := m.err(); err != nil {
+		return err
+	}
+	m.bytes.Add(m.shards[b.shard].apply(b))
+	return nil
 }
 
-// flushMemtable writes the memtable that is being flushed to Pebble.
-func (ix *Index) flushMemtable(l *memtable) error {
-	err := ix.writeMemtable(l)
-	p := ix.memtables
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.flushing = nil
-	if err != nil && p.err == nil {
-		p.err = err
+// makeRoom flushes full memtables in the background. It waits only for the flush before.
+func (ix *Index) makeRoom() {
+	m := ix.memtables
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for m.flushing && m.isFull() {
+		m.flushed.Wait()
 	}
-	p.flushed.Broadcast()
+	if m.isFull() && m.err() == nil {
+		full := m.rotate()
+		ix.flushes.Go(func() { _ = ix.flush(full) }) // ends by itself; commit returns the error
+	}
+}
+
+// flushMemtables writes everything that was committed before the call to Pebble.
+func (ix *Index) flushMemtables() error {
+	m := ix.memtables
+	m.mu.Lock()
+	for m.flushing {
+		m.flushed.Wait()
+	}
+	if err := m.err(); err != nil {
+		m.mu.Unlock()
+		return err
+	}
+	full := m.rotate()
+	m.mu.Unlock()
+	return ix.flush(full)
+}
+
+// rotate begins a flush and returns its memtables. The caller holds m.mu.
+func (m *memtables) rotate() map[record.Shard]*memtable {
+	m.flushing = true
+	full := map[record.Shard]*memtable{}
+	for shard := range m.shards {
+		if table := m.shards[shard].rotate(); table != nil {
+			full[record.Shard(shard)] = table
+			m.bytes.Add(-table.bytes)
+		}
+	}
+	return full
+}
+
+// flush writes the memtables that rotate returned to Pebble, and ends the flush.
+func (ix *Index) flush(full map[record.Shard]*memtable) (err error) {
+	m := ix.memtables
+	if len(full) > 0 {
+		err = ix.writeRows(nil, slices.Collect(maps.Values(full))...)
+	}
+	if err != nil {
+		m.failure.CompareAndSwap(nil, &err)
+	}
+	for shard := range full {
+		m.shards[shard].finishFlush()
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.flushing = false
+	m.flushed.Broadcast()
 	return err
 }
 
-func (ix *Index) writeMemtable(l *memtable) error {
+// commitDirect flushes the memtables and then writes a batch that bypasses them to Pebble.
+func (ix *Index) commitDirect(b *Batch) error {
+	if err := ix.flushMemtables(); err != nil {
+		return err
+	}
+	table := newMemtable(memtableSeed{})
+	b.applyRunsTo(table)
+	return ix.writeRows(b, table)
+}
+
+// writeRows writes the changed rows of a batch, which may be nil, and then some memtables to Pebble,
+// all atomically.
+func (ix *Index) writeRows(b *Batch, tables ...*memtable) error {
 	rows := ix.db.NewBatch()
 	defer func() { _ = rows.Close() }() // it only frees memory
-	err := l.write(rows)
+	var err error
+	if b != nil {
+		err = b.writeChanges(rows)
+	}
+	for _, table := range tables {
+		err = errors.Join(err, table.write(rows))
+	}
 	if err == nil {
 		err = ix.commitRows(rows)
 	}
 	if err != nil {
 		return fmt.Errorf("commit index batch: %w", err)
 	}
+	ix.addToStreamFilter(tables)
 	return nil
 }
 
@@ -96,107 +162,9 @@ func (ix *Index) startFlush() (done <-chan struct{}, err error) {
 	return ix.db.AsyncFlush()
 }
 
-// flushMemtables writes everything that was committed before the call to Pebble.
-func (ix *Index) flushMemtables() error {
-	p := ix.memtables
-	p.mu.Lock()
-	for p.flushing != nil {
-		p.flushed.Wait()
-	}
-	if p.err != nil || p.active.empty() {
-		defer p.mu.Unlock()
-		return p.err
-	}
-	full := p.rotate()
-	p.mu.Unlock()
-	return ix.flushMemtable(full)
-}
-
-// row looks up a row. found is false if the memtables do not know it; deleted reports a deletion.
-func (m *memtables) row(key []byte) (value []byte, found, deleted bool) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	for _, l := range [...]*memtable{m.active, m.flushing} {
-		if l == nil {
-			continue
-		}
-		if row := l.rows[string(key)]; row != nil {
-			return row.appendValue(nil), true, row.deleted
-		}
-	}
-	return nil, false, false
-}
-
 // mayHave reports whether the memtables can have rows with a key prefix. It also returns true after a
 // failed flush, so that the caller gets the error.
 func (m *memtables) mayHave(prefix []byte) bool {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return m.err != nil || m.active.mayHave(prefix) || m.flushing.mayHave(prefix)
-}
-
-// runs returns the partition's runs in the memtables, oldest first. Some may be in Pebble as well.
-func (m *memtables) runs(partition record.Partition) [2][]Run {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	var both [2][]Run
-	if m.flushing != nil {
-		both[0] = m.flushing.runs.of(partition)
-	}
-	both[1] = m.active.runs.of(partition)
-	return both
-}
-
-// stream returns a stream's versions in the memtables, oldest first. Some may be in Pebble as well.
-// first is the number of the first one, or -1.
-func (m *memtables) stream(prefix []byte) (first int64, both [2][]memtableVersion) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	first = -1
-	for i, l := range [...]*memtable{m.flushing, m.active} {
-		if l == nil {
-			continue
-		}
-		if stream := l.versions[string(prefix)]; stream != nil {
-			both[i] = stream.versions
-			if first < 0 {
-				first = stream.first
-			}
-		}
-	}
-	return first, both
-}
-
-// commitDirect flushes the memtables and then writes a batch that bypasses them to Pebble.
-func (ix *Index) commitDirect(b *Batch) error {
-	if err := ix.flushMemtables(); err != nil {
-		return err
-	}
-	rows := ix.db.NewBatch()
-	defer func() { _ = rows.Close() }() // it only frees memory
-	var err error
-	for _, c := range b.changes {
-		key, value := b.bytes[c.key:c.value], b.bytes[c.value:c.end]
-		switch c.kind {
-		case changeSet:
-			if c.deferred != nil {
-				value = c.deferred.Append(nil)
-			}
-			err = errors.Join(err, rows.Set(key, value, nil))
-		case changeDelete:
-			err = errors.Join(err, rows.Delete(key, nil))
-		case changeRange:
-			err = errors.Join(err, rows.DeleteRange(key, value, nil))
-		}
-	}
-	l := newMemtable()
-	b.applyRunsTo(l)
-	err = errors.Join(err, l.write(rows))
-	if err == nil {
-		err = ix.commitRows(rows)
-	}
-	if err != nil {
-		return fmt.Errorf("commit index batch: %w", err)
-	}
-	return nil
+	kind, ok := stateKind(prefix)
+	return !ok || m.err() != nil || m.shards[prefix[1]].hasStateKind(kind)
 }

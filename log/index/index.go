@@ -4,9 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -42,7 +40,7 @@ var errFailed = errors.New("an earlier write to the index failed")
 type Config struct {
 	FS         vfs.FS
 	Dir        string
-	CacheBytes int64 // of Pebble's block cache; default 16 MiB
+	CacheBytes int64 // of Pebble's block cache; default 16 MiB. The filter of streams takes another half of that.
 	// MemtableBytes is how much Pebble collects before it writes to the disk; default 8 MiB. The index hands over three quarters
 	// of that at a time.
 	MemtableBytes int64
@@ -70,10 +68,9 @@ type Index struct {
 	// simulation's clock stands still while a goroutine waits for a mutex.
 	writer chan struct{}
 
-	mu     sync.RWMutex // guards owners, shards and closed
-	owners map[record.Partition]record.Shard
-	shards map[record.Shard]bool // shards with rows
-	closed bool
+	owners       sync.Map // of record.Partition to record.Shard; lookups take no lock
+	streamFilter streamFilter
+	closed       atomic.Bool
 }
 
 // Open opens the index and creates the directory if necessary.
@@ -91,8 +88,9 @@ func Open(config Config) (*Index, error) {
 	if fatal == nil {
 		fatal = func(err error) { config.Logger.Error("index failed", "error", err) }
 	}
-	x := &Index{logger: config.Logger, owners: map[record.Partition]record.Shard{}, shards: map[record.Shard]bool{}, memtables: newMemtables(config.MemtableBytes / 4 * 3), failed: make(chan struct{})}
+	x := &Index{logger: config.Logger, memtables: newMemtables(config.MemtableBytes / 4 * 3), failed: make(chan struct{})}
 	x.writer = make(chan struct{}, 1)
+	x.streamFilter.bytes = config.CacheBytes / 2
 	options := &pebble.Options{
 		FS:                          config.FS,
 		Comparer:                    newComparer(),
@@ -124,7 +122,7 @@ func Open(config Config) (*Index, error) {
 				})
 			},
 			BackgroundError: func(err error) {
-				if isFull(err) && !x.isClosed() {
+				if isFull(err) && !x.closed.Load() {
 					x.logDiskFull(err) // Pebble retries, and the missing rows are in the log
 					return
 				}
@@ -154,8 +152,6 @@ func Open(config Config) (*Index, error) {
 		if x.db, err = recreate(&config, options, err); err != nil {
 			return nil, fmt.Errorf("open index %s: %w", config.Dir, err)
 		}
-		clear(x.shards)
-		clear(x.owners)
 		err = x.loadOwners()
 	}
 	if err != nil {
@@ -163,81 +159,6 @@ func Open(config Config) (*Index, error) {
 	}
 	x.opened.Store(true)
 	return x, nil
-}
-
-// loadOwners loads the shards and the partitions that they own.
-func (ix *Index) loadOwners() error {
-	err := ix.scanPrefix([]byte{kindApplied}, func(key, value []byte) error {
-		if len(key) != 2 {
-			return corrupt(key, value)
-		}
-		ix.shards[record.Shard(key[1])] = true
-		return nil
-	})
-	if err != nil {
-		return err
-	}
-	return ix.scanPrefix([]byte{kindOwner}, func(key, _ []byte) error {
-		shard, partition, err := parseOwnerKey(key)
-		if err != nil {
-			return err
-		}
-		ix.owners[partition] = shard
-		return nil
-	})
-}
-
-// claimOwner reports whether the shard already owned the partition, and records it as the owner.
-func (ix *Index) claimOwner(shard record.Shard, partition record.Partition) bool {
-	ix.mu.RLock()
-	owner, ok := ix.owners[partition]
-	ix.mu.RUnlock()
-	if ok && owner == shard {
-		return true
-	}
-	ix.mu.Lock()
-	defer ix.mu.Unlock()
-	ix.owners[partition] = shard
-	return false
-}
-
-// addShard records that a shard has rows.
-func (ix *Index) addShard(shard record.Shard) {
-	ix.mu.RLock()
-	exists := ix.shards[shard]
-	ix.mu.RUnlock()
-	if exists {
-		return
-	}
-	ix.mu.Lock()
-	defer ix.mu.Unlock()
-	ix.shards[shard] = true
-}
-
-// knownShards returns the shards with rows.
-func (ix *Index) knownShards() []record.Shard {
-	ix.mu.RLock()
-	defer ix.mu.RUnlock()
-	return slices.Sorted(maps.Keys(ix.shards))
-}
-
-func (ix *Index) removeOwner(partition record.Partition) {
-	ix.mu.Lock()
-	defer ix.mu.Unlock()
-	delete(ix.owners, partition)
-}
-
-// partitionsOf returns the partitions that a shard owns.
-func (ix *Index) partitionsOf(shard record.Shard) []record.Partition {
-	ix.mu.RLock()
-	defer ix.mu.RUnlock()
-	var partitions []record.Partition
-	for partition, owner := range ix.owners {
-		if owner == shard {
-			partitions = append(partitions, partition)
-		}
-	}
-	return partitions
 }
 
 // scanPrefix calls visit for the rows with a key prefix, in order. The slices are valid during the
@@ -266,9 +187,9 @@ func scanReader(reader pebble.Reader, prefix []byte, visit func(key, value []byt
 	return it.Error()
 }
 
-// get returns a copy of a row's value.
-func (ix *Index) get(key []byte) ([]byte, bool, error) {
-	if value, found, deleted := ix.memtables.row(key); found {
+// get returns a copy of the value of one of a shard's rows.
+func (ix *Index) get(shard record.Shard, key []byte) ([]byte, bool, error) {
+	if value, found, deleted := ix.memtables.shards[shard].row(key); found {
 		return value, !deleted, nil
 	}
 	value, closer, err := ix.db.Get(key)
@@ -284,7 +205,7 @@ func (ix *Index) get(key []byte) ([]byte, bool, error) {
 
 // Applied returns the last entry whose rows are in the index, or 0.
 func (ix *Index) Applied(shard record.Shard) (record.Index, error) {
-	value, ok, err := ix.get(appliedKey(shard))
+	value, ok, err := ix.get(shard, appliedKey(shard))
 	if err != nil || !ok {
 		return 0, err
 	}
@@ -296,7 +217,7 @@ func (ix *Index) Applied(shard record.Shard) (record.Index, error) {
 
 // Get returns a copy of a row of the shard's state machine.
 func (ix *Index) Get(shard record.Shard, key []byte) (value []byte, ok bool, err error) {
-	return ix.get(stateKey(shard, key))
+	return ix.get(shard, stateKey(shard, key))
 }
 
 // Flush makes all committed batches durable.
@@ -338,22 +259,13 @@ func (ix *Index) logDiskFull(err error) {
 	}
 }
 
-func (ix *Index) isClosed() bool {
-	ix.mu.RLock()
-	defer ix.mu.RUnlock()
-	return ix.closed
-}
-
 // Close flushes and closes the index. If the disk is full, the missing rows are rebuilt from the log at
 // the next start. Further calls do nothing.
 func (ix *Index) Close() error {
-	ix.mu.Lock()
-	closed := ix.closed
-	ix.closed = true
-	ix.mu.Unlock()
-	if closed {
+	if ix.closed.Swap(true) {
 		return nil
 	}
+	ix.streamFilter.stop()
 	err := ix.Flush()
 	ix.flushes.Wait()
 	err = errors.Join(err, ix.db.Close())

@@ -96,7 +96,7 @@ func appendFrom(dst, runs []Run, offset record.Offset, limit int) []Run {
 
 // Runs appends up to limit runs to dst, from the one that contains from or the next one.
 func (ix *Index) Runs(partition record.Partition, from record.Offset, limit int, dst []Run) ([]Run, error) {
-	recent := ix.memtables.runs(partition) // read before Pebble: they may be flushed in the meantime
+	recent := ix.memtablesOf(partition).runs(partition) // read before Pebble: they may be flushed in the meantime
 	had, bound := len(dst), record.Offset(math.MaxInt64)
 	for _, runs := range recent {
 		if len(runs) > 0 {
@@ -137,7 +137,7 @@ func (ix *Index) Runs(partition record.Partition, from record.Offset, limit int,
 
 // LastRun returns the partition's last run.
 func (ix *Index) LastRun(partition record.Partition) (run Run, ok bool, err error) {
-	recent := ix.memtables.runs(partition)
+	recent := ix.memtablesOf(partition).runs(partition)
 	for _, runs := range slices.Backward(recent[:]) {
 		if n := len(runs); n > 0 {
 			return runs[n-1], true, nil
@@ -159,7 +159,7 @@ func (ix *Index) LastRun(partition record.Partition) (run Run, ok bool, err erro
 // RunAtTime returns the first run whose MaxTimestamp is at least timestamp (milliseconds). It contains
 // the first record that is at least that new.
 func (ix *Index) RunAtTime(partition record.Partition, timestamp int64) (found Run, ok bool, err error) {
-	recent := ix.memtables.runs(partition)
+	recent := ix.memtablesOf(partition).runs(partition)
 	err = ix.withRuns(partition, func(it *pebble.Iterator) error {
 		found, ok, err = runAtTime(it, partition, timestamp)
 		return err
@@ -269,136 +269,12 @@ func (ix *Index) Scan(shard record.Shard, prefix []byte) (iter.Seq2[[]byte, []by
 	return rows, func() error { return failed }
 }
 
-// StreamHead returns the newest version of a stream, or -1 if the stream is empty.
-func (ix *Index) StreamHead(partition record.Partition, key []byte) (int64, StreamVersion, error) {
-	versions, err := ix.Versions(partition, key, -1, 1, true)
-	if err != nil || len(versions) == 0 {
-		return -1, StreamVersion{}, err
-	}
-	return versions[0].Version, versions[0], nil
-}
-
-// IsNewestVersion reports whether version is the newest of a stream; -1 means that the stream is empty.
-// Versions are dense, so two point lookups suffice, which is much cheaper than StreamHead.
-func (ix *Index) IsNewestVersion(partition record.Partition, key []byte, version int64) (bool, error) {
-	prefix := streamPrefix(partition, key)
-	if first, recent := ix.memtables.stream(prefix); first >= 0 {
-		return version == first+int64(len(recent[0])+len(recent[1]))-1, nil
-	}
-	if version >= 0 {
-		if ok, err := ix.hasRow(order.AppendUint64(prefix, uint64(version))); err != nil || !ok {
-			return false, err
-		}
-	}
-	next, err := ix.hasRow(order.AppendUint64(prefix, uint64(version+1)))
-	return err == nil && !next, err
-}
-
-// hasRow reports whether a row is in Pebble.
-func (ix *Index) hasRow(key []byte) (bool, error) {
-	_, closer, err := ix.db.Get(key)
-	if errors.Is(err, pebble.ErrNotFound) {
-		return false, nil
-	}
-	if err != nil {
-		return false, fmt.Errorf("read index: %w", err)
-	}
-	return true, closer.Close()
-}
-
-// Versions returns up to limit versions of a stream, starting with from, in ascending or descending
-// order. A descending scan from -1 starts with the newest version.
-func (ix *Index) Versions(partition record.Partition, key []byte, from int64, limit int, backward bool) (versions []StreamVersion, err error) {
-	prefix := streamPrefix(partition, key)
-	first, buffers := ix.memtables.stream(prefix) // read before Pebble: they may be flushed in the meantime
-	recent := unflushedVersions{partition: partition, key: key, first: first, buffers: buffers}
-	if backward {
-		if first >= 0 && from < 0 {
-			from = recent.end() - 1
-		}
-		for first >= 0 && from >= first && len(versions) < limit {
-			if from < recent.end() {
-				versions = append(versions, recent.at(from))
-			}
-			from--
-		}
-		if first == 0 || len(versions) == limit {
-			return versions, nil
-		}
-		return ix.storedVersions(prefix, from, limit, true, versions)
-	}
-	from = max(from, 0)
-	if first < 0 || from < first {
-		if versions, err = ix.storedVersions(prefix, from, limit, false, versions); err != nil {
-			return nil, err
-		}
-		for n := len(versions); first >= 0 && n > 0 && versions[n-1].Version >= first; n = len(versions) {
-			versions = versions[:n-1]
-		}
-		from = max(from, first)
-	}
-	for ; first >= 0 && from < recent.end() && len(versions) < limit; from++ {
-		versions = append(versions, recent.at(from))
-	}
-	return versions, nil
-}
-
-// unflushedVersions are the versions of a stream in the memtables.
-type unflushedVersions struct {
-	partition record.Partition
-	key       []byte
-	first     int64
-	buffers   [2][]memtableVersion
-}
-
-func (u *unflushedVersions) end() int64 { return u.first + int64(len(u.buffers[0])+len(u.buffers[1])) }
-
-func (u *unflushedVersions) at(version int64) StreamVersion {
-	versions, i := u.buffers[0], version-u.first
-	if i >= int64(len(versions)) {
-		versions, i = u.buffers[1], i-int64(len(versions))
-	}
-	return StreamVersion{Partition: u.partition, Key: slices.Clone(u.key), Version: version, Offset: versions[i].offset, EventID: versions[i].id}
-}
-
-// storedVersions is Versions for what is in Pebble. It appends to versions up to a total length of
-// limit.
-func (ix *Index) storedVersions(prefix []byte, from int64, limit int, backward bool, versions []StreamVersion) (_ []StreamVersion, err error) {
-	it, err := ix.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
-	if err != nil {
-		return nil, fmt.Errorf("read index: %w", err)
-	}
-	defer func() { err = errors.Join(err, it.Close()) }()
-	var ok bool
-	switch {
-	case !backward:
-		ok = it.SeekGE(order.AppendUint64(prefix, uint64(from)))
-	case from < 0:
-		ok = it.Last()
-	default:
-		ok = it.SeekLT(order.AppendUint64(prefix, uint64(from)+1))
-	}
-	for ok && len(versions) < limit {
-		version, err := parseVersion(it.Key(), it.Value())
-		if err != nil {
-			return nil, err
-		}
-		versions = append(versions, version)
-		if backward {
-			ok = it.Prev()
-		} else {
-			ok = it.Next()
-		}
-	}
-	return versions, it.Error()
-}
-
 // Segment returns the recorded summary of a segment for each shard.
 func (ix *Index) Segment(segment int64) (map[record.Shard][]SegmentPartition, error) {
 	shards := map[record.Shard][]SegmentPartition{}
 	for _, shard := range ix.knownShards() {
 		key := segmentKey(segment, shard)
-		value, ok, err := ix.get(key)
+		value, ok, err := ix.get(shard, key)
 		if err != nil {
 			return nil, err
 		}

@@ -17,8 +17,9 @@ type memtable struct {
 	versions map[string]*memtableStream // by streamPrefix
 	streams  []string                   // the keys of versions, which are much faster to pass over than the map
 	tags     Postings
-	number   uint64 // of all that were active
+	number   uint64 // counts the shard's memtables
 	bytes    int64  // estimated memory
+	packed   bool   // Versions may share a row; see Batch.PackVersions.
 
 	// stateKinds has the first bytes of the keys of the state machines' rows.
 	stateKinds [256]bool
@@ -58,14 +59,23 @@ const (
 	tagMemory     = 72
 )
 
-func newMemtable() *memtable {
-	return &memtable{rows: map[string]*memtableRow{}, runs: newRunTable(), versions: map[string]*memtableStream{}}
+// A memtableSeed is what a memtable inherits from its predecessor.
+type memtableSeed struct {
+	number           uint64
+	partitions, runs int
+	streams          int
 }
 
-// mayHave reports whether the memtable, which may be nil, can have rows with a key prefix.
-func (m *memtable) mayHave(prefix []byte) bool {
-	kind, ok := stateKind(prefix)
-	return m != nil && (!ok || m.stateKinds[kind])
+func newMemtable(seed memtableSeed) *memtable {
+	return &memtable{
+		number: seed.number, rows: map[string]*memtableRow{}, runs: newRunTable(seed.partitions, seed.runs),
+		versions: make(map[string]*memtableStream, seed.streams), streams: make([]string, 0, seed.streams),
+	}
+}
+
+// successor returns the seed of the next memtable, which expects the same load.
+func (m *memtable) successor() memtableSeed {
+	return memtableSeed{number: m.number + 1, partitions: len(m.runs.partitions), runs: m.runs.count, streams: len(m.streams)}
 }
 
 // stateKind returns the first byte of a state machine's own key, if key contains one.
@@ -74,10 +84,6 @@ func stateKind(key []byte) (kind byte, ok bool) {
 		return 0, false
 	}
 	return key[2], true
-}
-
-func (m *memtable) empty() bool {
-	return len(m.rows) == 0 && m.runs.count == 0 && len(m.versions) == 0 && m.tags.Len() == 0
 }
 
 // set sets or deletes a row. ref may be nil.
@@ -155,8 +161,12 @@ func (m *memtable) write(to *pebble.Batch) error {
 	w.tags(&m.tags)
 	keys = append(keys[:0], m.streams...)
 	slices.Sort(keys)
+	perRow := 1
+	if m.packed {
+		perRow = maxVersionsPerRow
+	}
 	for _, key := range keys {
-		w.versions([]byte(key), m.versions[key])
+		w.versions(key, m.versions[key], perRow)
 	}
 	return w.err
 }
@@ -192,16 +202,4 @@ func (w *memtableWriter) runs(runs []Run) {
 		w.set(w.key, w.value)
 		runs = runs[n:]
 	}
-}
-
-func (w *memtableWriter) versions(prefix []byte, stream *memtableStream) {
-	for i := range stream.versions {
-		w.key = order.AppendUint64(append(w.key[:0], prefix...), uint64(stream.first+int64(i)))
-		w.value = stream.versions[i].encode(w.value[:0])
-		w.set(w.key, w.value)
-	}
-}
-
-func (v *memtableVersion) encode(dst []byte) []byte {
-	return append(order.AppendUint64(dst, uint64(v.offset)), v.id[:]...)
 }

@@ -16,13 +16,12 @@ type runTable struct {
 	expectedPartitions, expectedRuns int
 }
 
-func newRunTable() runTable { return runTable{pages: map[record.Partition]*[runPageSize][]Run{}} }
-
-// expectLoadOf prepares an empty table for the load of the previous one. Growing the runs of
+// newRunTable returns a table that expects that many partitions and runs. Growing the runs of
 // thousands of partitions step by step would allocate three times their size.
-func (t *runTable) expectLoadOf(previous *runTable) {
-	if n := len(previous.partitions); n > 0 {
-		t.expectedPartitions, t.expectedRuns = n, previous.count*5/4/n
+func newRunTable(partitions, runs int) runTable {
+	return runTable{
+		pages:              map[record.Partition]*[runPageSize][]Run{},
+		expectedPartitions: partitions, expectedRuns: runs * 5 / 4 / max(partitions, 1),
 	}
 }
 

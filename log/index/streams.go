@@ -13,9 +13,6 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
-// streamKeyAt is the position of a stream's key in its rows, after kind, partition and key length.
-const streamKeyAt = 1 + 4 + 4
-
 // A Stream is the key of a stream and its newest version.
 type Stream struct {
 	Key     string
@@ -34,7 +31,7 @@ func (ix *Index) Streams(partition record.Partition, prefix string, after *strin
 		start = prefixEnd(streamPrefix(partition, []byte(*after)))
 	}
 	// The memtables are read before Pebble, because they may be flushed in the meantime.
-	recent := ix.memtables.streams(string(start), string(end), prefix, limit)
+	recent := ix.memtablesOf(partition).streams(string(start), string(end), prefix, limit)
 	stored, err := ix.storedStreams(start, end, []byte(prefix), limit)
 	if err != nil {
 		return nil, err
@@ -54,12 +51,12 @@ func compareKeys(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), s
 
 // streams returns a superset of the first limit streams in the memtables whose rows lie between
 // start and end and whose keys start with prefix.
-func (m *memtables) streams(start, end, prefix string, limit int) []Stream {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
+func (s *shardMemtables) streams(start, end, prefix string, limit int) []Stream {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
 	var found []Stream
 	var last *string // Once limit streams are known, no key behind this one can be among the first.
-	for _, l := range [...]*memtable{m.flushing, m.active} {
+	for _, l := range s.tables() {
 		if l == nil {
 			continue
 		}
@@ -88,24 +85,25 @@ func (ix *Index) storedStreams(start, end, prefix []byte, limit int) (found []St
 	}
 	defer func() { err = errors.Join(err, it.Close()) }()
 	for it.First(); len(found) < limit && it.Valid(); {
-		row, err := parseVersion(it.Key(), it.Value())
+		row, err := parseVersionRow(it.Key(), it.Value())
 		if err != nil {
 			return nil, err
 		}
-		if !bytes.HasPrefix(row.Key, prefix) {
+		key := row.key()
+		if !bytes.HasPrefix(key, prefix) {
 			// Keys with the prefix are adjacent only among the keys of one length.
-			length := max(len(row.Key), len(prefix))
-			if length == len(row.Key) && bytes.Compare(row.Key, prefix) > 0 {
+			length := max(len(key), len(prefix))
+			if length == len(key) && bytes.Compare(key, prefix) > 0 {
 				length++
 			}
-			it.SeekGE(append(order.AppendUint32(partitionPrefix(kindVersion, row.Partition), uint32(length)), prefix...))
+			it.SeekGE(append(order.AppendUint32(partitionPrefix(kindVersion, row.partition()), uint32(length)), prefix...))
 			continue
 		}
-		version, err := passStream(it, streamPrefix(row.Partition, row.Key))
-		if err != nil {
+		stream := Stream{Key: string(key)}
+		if stream.Version, err = passStream(it, bytes.Clone(row.prefix)); err != nil {
 			return nil, err
 		}
-		found = append(found, Stream{Key: string(row.Key), Version: version})
+		found = append(found, stream)
 	}
 	return found, it.Error()
 }
@@ -121,7 +119,7 @@ func passStream(it *pebble.Iterator, prefix []byte) (version int64, _ error) {
 		if len(it.Key()) != len(prefix)+8 {
 			return 0, corrupt(it.Key(), nil)
 		}
-		version = int64(order.Uint64(it.Key()[len(prefix):]))
+		version = int64(order.Uint64(it.Key()[len(prefix):])) // The newest version has its own row.
 		it.Next()
 	}
 	return version, it.Error()

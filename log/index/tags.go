@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
@@ -74,7 +75,8 @@ func (w *memtableWriter) tags(p *Postings) {
 type TagCursor struct {
 	index     *Index
 	partition record.Partition
-	recent    [2]*memtable     // oldest first; the first may be nil
+	shard     *shardMemtables
+	recent    [2]*memtable     // oldest first; either may be nil
 	inMemory  record.Offset    // recent has all events from this offset on
 	stored    *pebble.Iterator // nil until a search reaches further back
 	key       []byte
@@ -82,12 +84,14 @@ type TagCursor struct {
 
 // Tags opens a cursor, which the caller must close.
 func (ix *Index) Tags(partition record.Partition) *TagCursor {
-	m := ix.memtables
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	c := &TagCursor{index: ix, partition: partition, recent: [2]*memtable{m.flushing, m.active}, inMemory: m.active.tags.First(partition)}
-	if m.flushing != nil {
-		c.inMemory = min(c.inMemory, m.flushing.tags.First(partition))
+	s := ix.memtablesOf(partition)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	c := &TagCursor{index: ix, partition: partition, shard: s, recent: s.tables(), inMemory: math.MaxInt64}
+	for _, table := range c.recent {
+		if table != nil {
+			c.inMemory = min(c.inMemory, table.tags.First(partition))
+		}
 	}
 	return c
 }
@@ -106,8 +110,8 @@ func (c *TagCursor) Seek(hash TagHash, from record.Offset, backward bool) (recor
 }
 
 func (c *TagCursor) seekRecent(hash TagHash, from record.Offset, backward bool) record.Offset {
-	c.index.memtables.mu.RLock()
-	defer c.index.memtables.mu.RUnlock()
+	c.shard.mu.RLock()
+	defer c.shard.mu.RUnlock()
 	tables := c.recent
 	if backward {
 		slices.Reverse(tables[:])

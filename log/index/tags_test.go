@@ -25,6 +25,7 @@ func taggedIndex(t testing.TB, config Config, events, distinct int) *Index {
 	t.Cleanup(func() { ix.Close() })
 	for offset := range events {
 		b := ix.NewBatch()
+		b.PutRun(1, Run{Partition: 1, First: record.Offset(offset), Last: record.Offset(offset)})
 		b.PutTag(1, numberedTag(-1), record.Offset(offset))
 		b.PutTag(1, numberedTag(offset%distinct), record.Offset(offset))
 		if err := b.Commit(); err != nil {

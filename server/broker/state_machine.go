@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/streams"
 )
@@ -425,6 +426,9 @@ func (m *shardStateMachine) writeBatch() error {
 	m.rowBuffer = binary.LittleEndian.AppendUint64(m.rowBuffer, m.lastStamp.number)
 	m.batch.Put(m.shard.id, []byte{kinds.RowLastStamp}, m.rowBuffer)
 	m.batch.SetApplied(m.shard.id, m.pendingApplied)
+	if m.supports(meta.PackedVersions) {
+		m.batch.PackVersions()
+	}
 	if err := m.batch.Commit(); err != nil {
 		return fmt.Errorf("write index: %w", err)
 	}

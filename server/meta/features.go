@@ -42,6 +42,9 @@ const (
 	AtomicAppends Feature = 5
 	// TruncatedStreams allows a stream's first events to be hidden and erased.
 	TruncatedStreams Feature = 5
+	// PackedVersions lets a node's index store several versions of a stream in one row. That is not
+	// replicated, but the node cannot return to an earlier release afterwards.
+	PackedVersions Feature = 5
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

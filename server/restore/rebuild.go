@@ -189,7 +189,7 @@ func (r *restorer) versions(body []byte) error {
 		if err != nil || p.row.Dropped {
 			return err
 		}
-		r.batch.PutVersion(r.ID, index.StreamVersion{Partition: partition, Key: key, Version: version, Offset: offset, EventID: id})
+		r.batch.RestoreVersion(r.ID, index.StreamVersion{Partition: partition, Key: key, Version: version, Offset: offset, EventID: id})
 		return nil
 	})
 }

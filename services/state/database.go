@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/internal/fsync"
+	"github.com/stela-db/stela/internal/keyfilter"
 	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/internal/privatefs"
 )
@@ -86,7 +87,7 @@ type Database struct {
 	rebuilding     bool
 	recent         recentValues
 	version        atomic.Int64 // see SetVersion
-	filter         keyFilter
+	filter         *keyfilter.Filter
 	smallWriteSets sync.Pool // saves each decision the allocation of a map
 
 	mu     sync.Mutex // guards shared
@@ -161,7 +162,7 @@ func open(config Config, name string) (*Database, error) {
 	opened.Store(true)
 	d := &Database{config: config, pebble: db, path: path, lock: lock, rebuilding: options.DisableWAL}
 	d.smallWriteSets.New = func() any { return map[string]write{} }
-	d.filter.load(d.Begin())
+	d.loadKeyFilter()
 	if err := d.loadVersion(); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
@@ -222,7 +223,7 @@ func (d *Database) Reset() error {
 
 // Close closes the database. All its transactions must have ended.
 func (d *Database) Close() error {
-	d.filter.stop()
+	d.filter.Stop()
 	var flushErr error
 	if d.rebuilding {
 		flushErr = d.Sync()

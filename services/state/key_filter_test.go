@@ -21,10 +21,10 @@ func TestKeyFilter(t *testing.T) {
 			rows.Put(tx, i, strconv.Itoa(run*perRun+i))
 		}
 		err = tx.Commit()
-		d.filter.loading.Wait()
+		d.filter.Wait()
 		passed := 0
 		for i := range 4 * perRun {
-			if !d.filter.excludes(tx.domainKey("t", strconv.Itoa(i))) {
+			if !d.filter.Excludes(tx.domainKey("t", strconv.Itoa(i))) {
 				passed++
 			} else if i < (run+1)*perRun {
 				t.Fatalf("run %d: row %d is excluded", run, i)

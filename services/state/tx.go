@@ -97,7 +97,7 @@ func (t *Tx) Commit() error {
 		if t.buffer = append(t.buffer[:0], e.key...); e.value == nil {
 			err = batch.Delete(t.buffer, nil)
 		} else {
-			t.database.filter.add(t.buffer)
+			t.database.filter.Add(t.buffer)
 			err = batch.Set(t.buffer, e.value, nil)
 		}
 		if err != nil {
@@ -143,7 +143,7 @@ func (t *Tx) get(key []byte) ([]byte, bool) {
 		value := t.encode(string(key), w)
 		return value, value != nil
 	}
-	if t.database.filter.excludes(key) {
+	if t.database.filter.Excludes(key) {
 		return nil, false
 	}
 	if t.database.rebuilding {

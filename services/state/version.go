@@ -50,7 +50,7 @@ func (d *Database) SetVersion(version int) error {
 	}
 	d.config.Logger.Info("the state has another version and is folded again from the log", "directory", d.path, "from", before, "to", version)
 	// The old rows may have personal data that the new version leaves out.
-	d.filter.loading.Wait() // Its snapshot would keep them.
+	d.filter.Wait() // Its snapshot would keep them.
 	if err := d.pebble.Compact(context.Background(), []byte{0}, []byte{0xff}, false); err != nil {
 		return fmt.Errorf("compact state database %s: %w", d.path, err)
 	}
