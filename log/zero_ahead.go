@@ -14,10 +14,13 @@ const (
 	// zeroAheadGroup is the largest group, in bytes, that is followed by zeros. For larger ones, the bytes that are written
 	// twice cost more than the metadata.
 	zeroAheadGroup = 128 << 10
-	// zeroAheadBytes is how many zeros are written at a time, and zeroAheadFactor how many for each byte of a larger group. More
-	// would delay groups noticeably.
+	// zeroAheadBytes is how many zeros a group writes itself, and zeroAheadFactor how many for each byte of a larger group. More
+	// would delay it noticeably.
 	zeroAheadBytes  = 64 << 10
 	zeroAheadFactor = 4
+	// zeroingBytes is how many zeros are written at a time in the background. The sync after them is several times as slow as
+	// the others, so it must be rarer than one in a hundred to stay out of the 99th percentile.
+	zeroingBytes = 512 << 10
 )
 
 // zeroAhead adds zeros to the buffered data if the group is small and goes beyond the space that was written before.
@@ -27,22 +30,19 @@ func (w *writer) zeroAhead() {
 	if end <= w.file.writtenTo {
 		return
 	}
-	if size := w.zerosAfter(end, g.bytes); size > 0 {
+	if size := w.zerosAfter(end, g.bytes, max(zeroAheadBytes, zeroAheadFactor*g.bytes)); size > 0 {
 		g.add(nil, size, w.file.alignment)
 		g.zeros = g.end() - end
 	}
 	w.file.writtenTo = g.end()
 }
 
-// zeroStep returns how many zeros are written at a time for groups of a size.
-func zeroStep(groupBytes int64) int64 { return max(zeroAheadBytes, zeroAheadFactor*groupBytes) }
-
-// zerosAfter returns how many zeros to write at an offset after a group. They end with a block.
-func (w *writer) zerosAfter(offset, groupBytes int64) int64 {
+// zerosAfter returns how many zeros, at most step, to write at an offset after a group. They end with a block.
+func (w *writer) zerosAfter(offset, groupBytes, step int64) int64 {
 	if groupBytes > zeroAheadGroup {
 		return 0
 	}
-	return max(0, min(offset+zeroStep(groupBytes), w.log.config.SegmentBytes)&^(blockBytes-1)-offset)
+	return max(0, min(offset+step, w.log.config.SegmentBytes)&^(blockBytes-1)-offset)
 }
 
 // canWriteDurably reports whether flushDurably may write the buffered data: it overwrites zeros, and nothing else waits

@@ -30,15 +30,15 @@ func (z *zeroing) isDone() bool {
 func (w *writer) startZeroing(end, groupBytes int64) {
 	file := w.file
 	from := file.writtenTo
-	if file.zeroing != nil || !file.direct || from-end > 2*zeroStep(groupBytes) {
+	if file.zeroing != nil || !file.direct || from-end > 2*max(zeroAheadBytes, zeroAheadFactor*groupBytes) {
 		return
 	}
-	bytes := w.zerosAfter(from, groupBytes)
+	bytes := w.zerosAfter(from, groupBytes, zeroingBytes)
 	if bytes == 0 {
 		return
 	}
-	if int64(len(w.zeros)) < bytes {
-		w.zeros = newAlignedBuffer(2 * int(bytes))
+	if w.zeros == nil {
+		w.zeros = newAlignedBuffer(zeroingBytes)
 	}
 	zeros := w.zeros[:bytes]
 	z := &zeroing{bytes: bytes, done: make(chan struct{})}
