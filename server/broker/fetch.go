@@ -149,6 +149,7 @@ type fetchPass struct {
 	multiplePartitions bool            // the request names several
 	furthestBehind     record.Position // of the next record of the partition that is furthest behind
 	tailStart          record.Position // of the log; 0 until there is need
+	hasGaps            bool            // The present partition may lack records between its offsets.
 	bytes              int
 	runs               []index.Run
 }
@@ -176,6 +177,7 @@ func (f *fetchPass) readPartition(ctx context.Context, requested *FetchPartition
 		return
 	}
 	start, next, stable := p.row.LogStart, p.highWatermark, p.stableOffset()
+	f.hasGaps = p.row.Rewritten
 	end, transactions := next, (*partitionTransactions)(nil)
 	if f.committed {
 		end, transactions = stable, p.transactions
@@ -294,7 +296,11 @@ func runsToFill(room int, previous []index.Run) int {
 func (f *fetchPass) add(got *FetchedPartition, run *index.Run, batches []byte, held *frame.Frame) {
 	f.result.frames = append(f.result.frames, held)
 	got.Batches = append(got.Batches, batches)
-	got.Records += countRecords(batches) // A later pass would miss the processor's cache for each batch.
+	if len(batches) == int(run.Bytes) && !f.hasGaps {
+		got.Records += int64(run.Last-run.First) + 1 // Reading the headers would miss the processor's cache for each batch.
+	} else {
+		got.Records += countRecords(batches)
+	}
 	f.bytes += len(batches)
 	f.bytesLeft -= len(batches)
 	if f.isOnDisk(run.Position) {

@@ -109,7 +109,7 @@ type FetchedPartition struct {
 	// Batches are whole stored batches, in order, the first of which contains the requested offset. Each slice holds one or
 	// more; they are valid until Release.
 	Batches [][]byte
-	Records int64 // in Batches, according to their headers
+	Records int64 // in Batches
 }
 
 // Bytes returns how many bytes of batches the answer holds.
