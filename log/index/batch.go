@@ -44,7 +44,8 @@ const (
 )
 
 type versionChange struct {
-	prefix, end int // in Batch.bytes
+	prefix, end int    // in Batch.bytes
+	hash        uint32 // of the prefix
 	version     int64
 	value       memtableVersion
 }
@@ -141,13 +142,7 @@ func (b *Batch) applyRunsTo(l *memtable) {
 		l.tags.Add(t.partition, t.hash, t.offset)
 		l.bytes += tagMemory
 	}
-	for i := range b.versions {
-		v := &b.versions[i]
-		prefix := b.bytes[v.prefix:v.end]
-		if !l.addVersion(prefix, v.version, v.value) { // RestoreVersion takes any order.
-			l.set(order.AppendUint64(slices.Clip(prefix), uint64(v.version)), v.value.encode(nil), false, nil)
-		}
-	}
+	l.addVersions(b.versions, b.bytes)
 }
 
 func (b *Batch) deletePrefix(prefix []byte) { b.deleteRange(prefix, prefixEnd(prefix)) }
@@ -203,7 +198,7 @@ func (b *Batch) PutVersion(shard record.Shard, version StreamVersion) {
 	b.putOwner(shard, version.Partition)
 	v := versionChange{prefix: len(b.bytes), version: version.Version, value: memtableVersion{version.Offset, version.EventID}}
 	b.bytes = appendStreamPrefix(b.bytes, version.Partition, version.Key)
-	v.end = len(b.bytes)
+	v.end, v.hash = len(b.bytes), hashStream(b.bytes[v.prefix:])
 	b.versions = append(b.versions, v)
 }
 

@@ -4,22 +4,19 @@ import (
 	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
-
-	"github.com/stela-db/stela/log/record"
 )
 
 // A memtable collects committed changes until they are flushed to Pebble. A row that changes often,
 // such as a producer's, is written once, and the runs of a partition are combined into rows. Pebble
 // therefore receives a fraction of the changes, in key order.
 type memtable struct {
-	rows     map[string]*memtableRow
-	runs     runTable
-	versions map[string]*memtableStream // by streamPrefix
-	streams  []string                   // the keys of versions, which are much faster to pass over than the map
-	tags     Postings
-	number   uint64 // counts the shard's memtables
-	bytes    int64  // estimated memory
-	packed   bool   // Versions may share a row; see Batch.PackVersions.
+	rows    map[string]*memtableRow
+	runs    runTable
+	streams streamTable
+	tags    Postings
+	number  uint64 // counts the shard's memtables
+	bytes   int64  // estimated memory
+	packed  bool   // Versions may share a row; see Batch.PackVersions.
 
 	// stateKinds has the first bytes of the keys of the state machines' rows.
 	stateKinds [256]bool
@@ -38,44 +35,31 @@ type RowRef struct {
 	row      *memtableRow
 }
 
-// A memtableStream holds consecutive versions of a stream.
-type memtableStream struct {
-	first    int64
-	versions []memtableVersion  // append-only
-	inline   [1]memtableVersion // storage for the single version that most streams have
-}
-
-type memtableVersion struct {
-	offset record.Offset
-	id     [16]byte
-}
-
 // Estimated memory per element in addition to its bytes.
 const (
-	rowMemory     = 112
-	runMemory     = 80
-	streamMemory  = 160
-	versionMemory = 32
-	tagMemory     = 72
+	rowMemory    = 112
+	runMemory    = 80
+	streamMemory = 48
+	tagMemory    = 72
 )
 
 // A memtableSeed is what a memtable inherits from its predecessor.
 type memtableSeed struct {
 	number           uint64
 	partitions, runs int
-	streams          int
+	streams          streamTableSize
 }
 
 func newMemtable(seed memtableSeed) *memtable {
 	return &memtable{
 		number: seed.number, rows: map[string]*memtableRow{}, runs: newRunTable(seed.partitions, seed.runs),
-		versions: make(map[string]*memtableStream, seed.streams), streams: make([]string, 0, seed.streams),
+		streams: newStreamTable(seed.streams),
 	}
 }
 
 // successor returns the seed of the next memtable, which expects the same load.
 func (m *memtable) successor() memtableSeed {
-	return memtableSeed{number: m.number + 1, partitions: len(m.runs.partitions), runs: m.runs.count, streams: len(m.streams)}
+	return memtableSeed{number: m.number + 1, partitions: len(m.runs.partitions), runs: m.runs.count, streams: m.streams.size()}
 }
 
 // stateKind returns the first byte of a state machine's own key, if key contains one.
@@ -118,23 +102,17 @@ func (m *memtable) addRun(run *Run) {
 	m.bytes += runMemory
 }
 
-// addVersion adds a version. It returns false if the version does not follow the stream's newest one in
-// the memtable.
-func (m *memtable) addVersion(prefix []byte, version int64, v memtableVersion) bool {
-	stream := m.versions[string(prefix)]
-	if stream == nil {
-		stream = &memtableStream{first: version}
-		stream.versions = stream.inline[:0]
-		key := string(prefix)
-		m.versions[key], m.streams = stream, append(m.streams, key)
-		m.bytes += int64(len(prefix)) + streamMemory
+// addVersions adds versions whose prefixes are in a buffer.
+func (m *memtable) addVersions(changes []versionChange, buffer []byte) {
+	m.bytes -= m.streams.memory()
+	m.streams.prefetch(changes)
+	for i := range changes {
+		v := &changes[i]
+		if prefix := buffer[v.prefix:v.end:v.end]; !m.streams.add(prefix, v) { // RestoreVersion takes any order.
+			m.set(order.AppendUint64(prefix, uint64(v.version)), v.value.encode(nil), false, nil)
+		}
 	}
-	if version != stream.first+int64(len(stream.versions)) {
-		return false
-	}
-	stream.versions = append(stream.versions, v)
-	m.bytes += versionMemory
-	return true
+	m.bytes += m.streams.memory()
 }
 
 // write adds all changes to a Pebble batch, in key order.
@@ -159,14 +137,12 @@ func (m *memtable) write(to *pebble.Batch) error {
 		w.runs(m.runs.of(partition))
 	}
 	w.tags(&m.tags)
-	keys = append(keys[:0], m.streams...)
-	slices.Sort(keys)
 	perRow := 1
 	if m.packed {
 		perRow = maxVersionsPerRow
 	}
-	for _, key := range keys {
-		w.versions(key, m.versions[key], perRow)
+	for _, stream := range m.streams.sorted() {
+		w.versions(m.streams.prefix(&stream), stream.first, m.streams.versionsOf(&stream), perRow)
 	}
 	return w.err
 }

@@ -93,8 +93,8 @@ func (s *shardMemtables) stream(prefix []byte) unflushedVersions {
 		if m == nil {
 			continue
 		}
-		if stream := m.versions[string(prefix)]; stream != nil {
-			found.buffers[i] = stream.versions
+		if stream := m.streams.find(prefix); stream != nil {
+			found.buffers[i] = m.streams.versionsOf(stream)
 			if found.first < 0 {
 				found.first = stream.first
 			}

@@ -38,11 +38,9 @@ func (ix *Index) addToStreamFilter(tables []*memtable) {
 	if filter == nil {
 		return
 	}
-	var prefix []byte
 	for _, table := range tables {
-		for _, stream := range table.streams {
-			prefix = append(prefix[:0], stream...)
-			filter.Add(prefix)
+		for i := range table.streams.streams {
+			filter.Add(table.streams.prefix(&table.streams.streams[i]))
 		}
 	}
 }

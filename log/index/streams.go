@@ -31,7 +31,7 @@ func (ix *Index) Streams(partition record.Partition, prefix string, after *strin
 		start = prefixEnd(streamPrefix(partition, []byte(*after)))
 	}
 	// The memtables are read before Pebble, because they may be flushed in the meantime.
-	recent := ix.memtablesOf(partition).streams(string(start), string(end), prefix, limit)
+	recent := ix.memtablesOf(partition).streams(partition, start, end, []byte(prefix), limit)
 	stored, err := ix.storedStreams(start, end, []byte(prefix), limit)
 	if err != nil {
 		return nil, err
@@ -51,25 +51,26 @@ func compareKeys(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), s
 
 // streams returns a superset of the first limit streams in the memtables whose rows lie between
 // start and end and whose keys start with prefix.
-func (s *shardMemtables) streams(start, end, prefix string, limit int) []Stream {
+func (s *shardMemtables) streams(partition record.Partition, start, end, prefix []byte, limit int) []Stream {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	var found []Stream
-	var last *string // Once limit streams are known, no key behind this one can be among the first.
 	for _, l := range s.tables() {
 		if l == nil {
 			continue
 		}
-		for _, row := range l.streams {
+		for i := range l.streams.streams {
+			stream := &l.streams.streams[i]
+			row := l.streams.prefix(stream)
 			key := row[streamKeyAt:]
-			if !strings.HasPrefix(key, prefix) || row < start || row >= end || last != nil && compareKeys(key, *last) > 0 {
+			if !bytes.HasPrefix(key, prefix) || bytes.Compare(row, start) < 0 || bytes.Compare(row, end) >= 0 {
 				continue
 			}
-			stream := l.versions[row]
-			found = append(found, Stream{Key: key, Version: stream.first + int64(len(stream.versions)) - 1})
+			found = append(found, Stream{Key: string(key), Version: stream.newest()})
 			if len(found) > 2*limit {
 				if found = firstStreams(found, limit); len(found) == limit && limit > 0 {
-					last = new(found[limit-1].Key)
+					// No key behind the last of these can be among the first.
+					end = prefixEnd(streamPrefix(partition, []byte(found[limit-1].Key)))
 				}
 			}
 		}

@@ -1,10 +1,6 @@
 package index
 
-import (
-	"slices"
-
-	"github.com/stela-db/stela/log/record"
-)
+import "github.com/stela-db/stela/log/record"
 
 const (
 	// streamKeyAt is the position of a stream's key in its rows, after kind, partition and key length.
@@ -67,18 +63,14 @@ func (r *versionRow) at(version int64) StreamVersion {
 
 // versions writes a stream's versions, up to perRow in each row. The newest one gets a row of its
 // own, so that IsNewestVersion finds it with a point lookup, for which Pebble has Bloom filters.
-func (w *memtableWriter) versions(prefix string, stream *memtableStream, perRow int) {
-	first, newest := stream.first, len(stream.versions)-1
-	write := func(versions []memtableVersion) {
+func (w *memtableWriter) versions(prefix []byte, first int64, versions []memtableVersion, perRow int) {
+	for len(versions) > 0 {
+		n := max(min(len(versions)-1, perRow), 1)
 		w.key, w.value = order.AppendUint64(append(w.key[:0], prefix...), uint64(first)), w.value[:0]
-		for i := range versions {
+		for i := range n {
 			w.value = versions[i].encode(w.value)
 		}
 		w.set(w.key, w.value)
-		first += int64(len(versions))
+		first, versions = first+int64(n), versions[n:]
 	}
-	for versions := range slices.Chunk(stream.versions[:newest], perRow) {
-		write(versions)
-	}
-	write(stream.versions[newest:])
 }

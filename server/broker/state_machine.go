@@ -409,6 +409,9 @@ func (m *shardStateMachine) markProducerDirty(key producers.Key, p *producers.St
 
 // writeBatch puts what changed once per Apply into the batch and applies it.
 func (m *shardStateMachine) writeBatch() error {
+	if err := m.streamHeads.Check(); err != nil {
+		return fmt.Errorf("entries %d to %d: %w", m.Applied()+1, m.pendingApplied, err)
+	}
 	for i := range m.dirty {
 		key := m.dirty[i].key
 		switch p := m.dirty[i].state; {

@@ -86,7 +86,7 @@ func (m *shardStateMachine) applyCommand(e *replication.Committed, command recor
 	return fmt.Errorf("unknown command kind %d, written by a newer release", command.Kind)
 }
 
-// applyVersions adds the versions of one batch's records, asserting that they are dense.
+// applyVersions adds the versions of one batch's records. writeBatch asserts that they are dense.
 func (m *shardStateMachine) applyVersions(body []byte) error {
 	return streams.VisitVersions(body, func(partition record.Partition, key []byte, version int64, offset record.Offset, id streams.EventID) error {
 		p := m.shard.broker.partitions.get(partition, m.shard)
@@ -96,9 +96,7 @@ func (m *shardStateMachine) applyVersions(body []byte) error {
 		if p.row.Dropped {
 			return nil
 		}
-		if err := m.streamHeads.Advance(partition, key, version); err != nil {
-			return err
-		}
+		m.streamHeads.Add(partition, key, version)
 		m.batch.PutVersion(m.shard.id, index.StreamVersion{Partition: partition, Key: key, Version: version, Offset: offset, EventID: id})
 		return nil
 	})

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/server/streams"
 )
 
@@ -33,11 +34,25 @@ func TestVersionsAreDense(t *testing.T) {
 		} {
 			m.beginBatch()
 			for _, a := range apply {
-				if err := m.applyVersions(streams.AppendVersion(streams.AppendVersionsHeader(nil, p.ID(), 9), []byte(a.key), a.version, 0, streams.EventID{})); err != nil != a.refused {
+				// A rejected version stops the node, so it must not get into the batch here.
+				m.streamHeads.Add(p.ID(), []byte(a.key), a.version)
+				err := m.streamHeads.Check()
+				if err == nil {
+					m.batch.PutVersion(m.shard.id, index.StreamVersion{Partition: p.ID(), Key: []byte(a.key), Version: a.version})
+				}
+				if err != nil != a.refused {
 					t.Errorf("stream %s, version %d: %v", a.key, a.version, err)
 				}
 			}
 			m.commitBatch()
+		}
+		m.beginBatch()
+		gap := streams.AppendVersion(streams.AppendVersionsHeader(nil, p.ID(), 9), []byte("new"), 3, 0, streams.EventID{})
+		if err := errors.Join(m.applyVersions(gap), m.writeBatch()); err == nil {
+			t.Error("a batch with a gap in its versions was written")
+		}
+		if head, _, err := n.index.StreamHead(p.ID(), []byte("new")); head != 1 || err != nil {
+			t.Errorf("the stream is at version %d after the rejected batch: %v", head, err)
 		}
 		if err := errors.Join(n.index.Close(), n.log.Close()); err != nil {
 			t.Error(err)

@@ -20,6 +20,17 @@ type Heads struct {
 	slots   []headSlot       // none before the first stream
 	round   uint64           // the present batch of entries, whose versions are not in the index yet
 	evicted map[uint64]int64 // by hash: what the present round set and replaced
+	pending []pendingVersion
+
+	prefetched uint64 // keeps the compiler from removing the first loop of Check
+}
+
+// A pendingVersion was added but not checked yet.
+type pendingVersion struct {
+	hash      uint64
+	partition record.Partition
+	key       []byte
+	version   int64
 }
 
 type headSlot struct {
@@ -42,12 +53,41 @@ func (h *Heads) Clear() {
 // BeginRound begins another batch of entries, numbered from 1: what came before is in the index.
 func (h *Heads) BeginRound(round uint64) {
 	h.round = round
+	h.dropPending()
 	clear(h.evicted)
 }
 
-// Advance moves a stream's newest version to the given one. It is an error when that is not the next.
-func (h *Heads) Advance(partition record.Partition, key []byte, version int64) error {
-	hash := h.hash(partition, key)
+// Add notes a stream's next version. The key must not change before Check.
+func (h *Heads) Add(partition record.Partition, key []byte, version int64) {
+	if h.slots == nil {
+		h.slots = make([]headSlot, headSlots)
+	}
+	h.pending = append(h.pending, pendingVersion{h.hash(partition, key), partition, key, version})
+}
+
+// Check returns an error unless each version that was added follows its stream's newest one. It
+// must be called before the index gets the versions.
+func (h *Heads) Check() error {
+	defer h.dropPending()
+	// The slots are rarely in the processor's cache. In a short loop it waits for many at once.
+	for i := range h.pending {
+		h.prefetched += h.slots[h.pending[i].hash%headSlots].hash
+	}
+	for _, v := range h.pending {
+		if err := h.advance(v.hash, v.partition, v.key, v.version); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *Heads) dropPending() {
+	clear(h.pending)
+	h.pending = h.pending[:0]
+}
+
+// advance moves a stream's newest version to the given one. It is an error when that is not the next.
+func (h *Heads) advance(hash uint64, partition record.Partition, key []byte, version int64) error {
 	head, known, fromThisRound := h.get(hash)
 	// The index has to confirm a mismatch, since two streams may have the same hash.
 	if !known || head != version-1 && !fromThisRound {
@@ -71,9 +111,6 @@ func (h *Heads) hash(partition record.Partition, key []byte) uint64 {
 // get returns a stream's newest version, if it is remembered, and whether the present round set it: then the index does not
 // have it yet.
 func (h *Heads) get(hash uint64) (version int64, known, fromThisRound bool) {
-	if h.slots == nil {
-		return 0, false, false
-	}
 	if slot := &h.slots[hash%headSlots]; slot.hash == hash && slot.round != 0 {
 		return slot.version, true, slot.round == h.round
 	}
@@ -82,9 +119,6 @@ func (h *Heads) get(hash uint64) (version int64, known, fromThisRound bool) {
 }
 
 func (h *Heads) set(hash uint64, version int64) {
-	if h.slots == nil {
-		h.slots = make([]headSlot, headSlots)
-	}
 	slot := &h.slots[hash%headSlots]
 	if slot.hash != hash && slot.round == h.round {
 		h.evicted[slot.hash] = slot.version

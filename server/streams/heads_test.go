@@ -9,9 +9,10 @@ import (
 func TestHeads(t *testing.T) {
 	const streams = 3 * headSlots
 	h := NewHeads(nil)
-	if _, known, _ := h.get(h.hash(1, []byte("a"))); known || h.slots != nil {
-		t.Fatal("something is known, or room was taken, before the first stream")
+	if err := h.Check(); err != nil || h.slots != nil {
+		t.Fatalf("room was taken before the first stream: %v", err)
 	}
+	h.Add(7, nil, 0) // BeginRound drops it.
 	hashes := make([]uint64, streams)
 	for i := range hashes {
 		hashes[i] = h.hash(7, []byte(strconv.Itoa(i)))
