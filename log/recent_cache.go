@@ -22,10 +22,9 @@ type recentCache struct {
 
 	// filling is held while the cache is changed, so that a segment cannot be purged between the
 	// copying of an entry and its publication. It is locked before mu, and guards the next fields.
-	filling     sync.Mutex
-	limit       int64
-	growAfter   time.Time
-	pausedUntil time.Time
+	filling   sync.Mutex
+	limit     int64
+	fillAfter time.Time
 
 	mu            sync.Mutex // guards the fields below and the entries of all chunks
 	pending       []recentEntry

@@ -18,14 +18,10 @@ const (
 	// recentWakeBytes is how much is appended before the entries are copied together.
 	recentWakeBytes = 2 << 20
 
-	// The cache spends at most one part in growthDivisor of the time on first touches of memory,
-	// which are slow on some virtual machines. It can save up its share for growthWindow.
-	growthDivisor = 10
-	growthWindow  = 2 * time.Second
-	// A cache that cannot grow fast enough to hold minRecentSpan of the load would slow producers
-	// and help few consumers, so it copies nothing for recentPause.
-	minRecentSpan = 5 * time.Second
-	recentPause   = 10 * time.Second
+	// Filling takes at most one part in fillDivisor of the time, and can save up its share for
+	// fillWindow. The limit matters on virtual machines whose host provides fresh memory slowly.
+	fillDivisor = 3
+	fillWindow  = 2 * time.Second
 )
 
 // add notes records that a shard has added to the tail cache, and their memory there. Those of every
@@ -104,7 +100,8 @@ func (r *recentCache) evict(i int) {
 	c.frame.Release()
 }
 
-// copyPending copies the pending entries, except those that have left the tail cache already.
+// copyPending copies the pending entries, except those that have left the tail cache already. It
+// skips them all if filling has used up its time.
 func (r *recentCache) copyPending() {
 	r.filling.Lock()
 	defer r.filling.Unlock()
@@ -113,10 +110,14 @@ func (r *recentCache) copyPending() {
 	r.pending = make([]recentEntry, 0, len(pending))
 	r.mu.Unlock()
 	now := time.Now()
+	if now.Before(r.fillAfter) {
+		return
+	}
+	if earliest := now.Add(-fillWindow); r.fillAfter.Before(earliest) {
+		r.fillAfter = earliest
+	}
+	defer func() { r.fillAfter = r.fillAfter.Add(fillDivisor * time.Since(now)) }()
 	for _, e := range pending {
-		if now.Before(r.pausedUntil) {
-			return
-		}
 		payload, f, ok := r.log.tail.get(e.position)
 		if !ok {
 			continue
@@ -144,38 +145,13 @@ func (r *recentCache) chunkFor(e recentEntry) *chunk {
 	if memory > r.limit {
 		return nil
 	}
-	if len(r.chunks) > 0 && time.Now().Before(r.growAfter) && r.pool.Bytes()-r.bytes < memory {
-		if time.Since(r.chunks[0].written) < minRecentSpan {
-			r.pausedUntil = time.Now().Add(recentPause)
-			return nil
-		}
-		r.evict(0) // The pool has no spare chunk, and hands this one out again.
-	}
 	for r.bytes+memory > r.limit {
 		r.evict(0)
 	}
-	c := &chunk{frame: r.allocate(int(memory)), shard: e.shard, start: e.position}
+	c := &chunk{frame: r.pool.Get(int(memory) - frame.Prefix), shard: e.shard, start: e.position}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.chunks, r.chunksByShard[e.shard] = append(r.chunks, c), append(r.chunksByShard[e.shard], c)
 	r.bytes += memory
 	return c
-}
-
-// allocate returns a frame for a chunk. If its memory is fresh, the time that the system takes to
-// provide it postpones further growth. The caller holds r.filling.
-func (r *recentCache) allocate(memory int) *frame.Frame {
-	start, before := time.Now(), r.pool.Bytes()
-	f := r.pool.Get(memory - frame.Prefix)
-	if r.pool.Bytes() <= before {
-		return f
-	}
-	for page := range slices.Chunk(f.Bytes(), frame.MinMemory) {
-		page[0] = 0
-	}
-	if earliest := start.Add(-growthWindow); r.growAfter.Before(earliest) {
-		r.growAfter = earliest
-	}
-	r.growAfter = r.growAfter.Add(growthDivisor * time.Since(start))
-	return f
 }

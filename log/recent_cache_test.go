@@ -82,18 +82,18 @@ func TestRecentCacheFollowsItsLimit(t *testing.T) {
 	})
 }
 
-func TestRecentCacheWhileGrowthIsSlow(t *testing.T) {
+func TestRecentCacheWhileFillingIsSlow(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l, _ := openWithRecent(t)
-		l.recent.growAfter = time.Now().Add(time.Minute)
-		burst := appendLarge(t, l.Shard(1), 20)
-		wantDiskReads(t, l, burst[:16], 0)
-		wantDiskReads(t, l, burst[16:18], 2) // The cache has paused.
-		time.Sleep(recentPause)
-		runs := appendLarge(t, l.Shard(1), 4)
-		wantDiskReads(t, l, burst, 20) // It has reused the chunk.
-		time.Sleep(time.Minute)
-		wantDiskReads(t, l, append(runs, appendLarge(t, l.Shard(1), 16)...), 0) // It has grown.
+		kept := appendLarge(t, l.Shard(1), 4)
+		l.recent.filling.Lock()
+		l.recent.fillAfter = time.Now().Add(time.Second)
+		l.recent.filling.Unlock()
+		skipped := appendLarge(t, l.Shard(1), 4)
+		time.Sleep(time.Second)
+		kept = append(kept, appendLarge(t, l.Shard(1), 4)...)
+		wantDiskReads(t, l, skipped, 4)
+		wantDiskReads(t, l, kept, 0)
 	})
 }
 
