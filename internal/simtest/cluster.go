@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/server"
 )
 
@@ -37,6 +38,7 @@ type Cluster struct {
 	shards             int
 	tight              bool
 	relocationDistance int64
+	recentBytes        int64
 	logger             *slog.Logger
 
 	mu       sync.Mutex // guards the fields below
@@ -55,6 +57,10 @@ const (
 // SnapshotOften makes Raft take snapshots frequently and keep few entries, so that nodes install snapshots
 // within minutes. It must be called before the first Boot. (Segments always have the minimum size.)
 func (c *Cluster) SnapshotOften() { c.tight = true }
+
+// KeepRecent gives the nodes a recent cache, which then serves most of a leader's reads. It must be
+// called before the first Boot.
+func (c *Cluster) KeepRecent() { c.recentBytes = 3 * log.RecentChunkBytes }
 
 // RelocateSoon makes the cleaners move live records out of all sealed segments that are mostly dead. A seed does not write
 // enough segments for the default. It must be called before the first Boot.
@@ -183,7 +189,7 @@ func (c *Cluster) Boot(id int32) error {
 		HTTP:    fmt.Sprintf("%s:%d", host, httpPort),
 		Storage: storage, Network: c.Pipes.Host(host), Logger: c.logger.With("node", id),
 		SegmentBytes: simSegment, TailBytes: simTail, DirectIO: m.disk.direct, RelocationDistance: c.relocationDistance,
-		Clock: m.now,
+		RecentBytes: c.recentBytes, Clock: m.now,
 		Fatal: func(err error) {
 			if !m.expectFailure.Load() && !process.hasExited() {
 				c.problem("node %d ended itself: %v", id, err)

@@ -187,6 +187,18 @@ var mutants = []mutant{
 		to:     "return report{purged: 1 << 62}",
 		faults: "power,partition", seeds: 4,
 	},
+	{
+		name: "the filter of streams misses those that are flushed", file: "log/index/flush.go",
+		from:   "ix.addToStreamFilter(tables)",
+		to:     "",
+		faults: "kill,restart", seeds: 4,
+	},
+	{
+		name: "shared rows hide a stream's newest version", file: "log/index/version_rows.go",
+		from: "n := max(min(len(versions)-1, perRow), 1)",
+		to:   "n := min(len(versions), perRow)",
+		test: "./log/index TestVersionsMatchModel",
+	},
 }
 
 // overlay writes the modified file and the overlay's JSON file, and returns the path of the latter.

@@ -71,6 +71,9 @@ func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, 
 	if seed%4 != 3 {
 		r.cluster.RelocateSoon()
 	}
+	if seed%5 < 2 {
+		r.cluster.KeepRecent()
+	}
 	if seed%3 == 0 {
 		r.cluster.Direct()
 	}
