@@ -1,6 +1,7 @@
 package log
 
 import (
+	"math"
 	"slices"
 	"sort"
 	"sync"
@@ -22,9 +23,10 @@ type recentCache struct {
 
 	// filling is held while the cache is changed, so that a segment cannot be purged between the
 	// copying of an entry and its publication. It is locked before mu, and guards the next fields.
-	filling   sync.Mutex
-	limit     int64
-	fillAfter time.Time
+	filling    sync.Mutex
+	limit      int64     // the latest result of Config.RecentLimit
+	growAfter  time.Time // when the cache may next touch fresh memory
+	spareSince time.Time // when the pool last had no spare chunk
 
 	mu            sync.Mutex // guards the fields below and the entries of all chunks
 	pending       []recentEntry
@@ -54,7 +56,7 @@ type recentEntry struct {
 
 func newRecentCache(l *Log) *recentCache {
 	return &recentCache{
-		log: l, pool: l.config.Pool.NewSibling(0), wake: make(chan struct{}, 1),
+		log: l, pool: l.config.Pool.NewSibling(math.MaxInt64), wake: make(chan struct{}, 1),
 		chunksByShard: map[record.Shard][]*chunk{},
 	}
 }

@@ -18,10 +18,14 @@ const (
 	// recentWakeBytes is how much is appended before the entries are copied together.
 	recentWakeBytes = 2 << 20
 
-	// Filling takes at most one part in fillDivisor of the time, and can save up its share for
-	// fillWindow. The limit matters on virtual machines whose host provides fresh memory slowly.
-	fillDivisor = 3
-	fillWindow  = 2 * time.Second
+	// The cache spends at most one part in growthDivisor of the time on first touches of memory. On
+	// virtual machines that return free pages to their host, those cost several times as much as
+	// the copy. Unused time accumulates for at most growthWindow.
+	growthDivisor = 50
+	growthWindow  = 2 * time.Second
+	// A cache that may not grow reuses its oldest chunk, unless that is newer than minRecentSpan.
+	// Copying everything for so short a time would slow producers and help few consumers.
+	minRecentSpan = 5 * time.Second
 )
 
 // add notes records that a shard has added to the tail cache, and their memory there. Those of every
@@ -84,7 +88,11 @@ func (r *recentCache) resize(limit int64) {
 	for len(r.chunks) > 0 && r.bytes > limit {
 		r.evict(0)
 	}
-	if r.pool.Bytes() > limit {
+	// Spare chunks stay for a while, so that the next load reuses those of deleted records.
+	if r.pool.Bytes() == r.bytes {
+		r.spareSince = time.Now()
+	}
+	if r.pool.Bytes() > limit || time.Since(r.spareSince) > recentAge {
 		r.pool.Trim()
 	}
 }
@@ -96,12 +104,11 @@ func (r *recentCache) evict(i int) {
 	c := r.chunks[i]
 	r.chunks = slices.Delete(r.chunks, i, i+1)
 	r.chunksByShard[c.shard] = slices.DeleteFunc(r.chunksByShard[c.shard], func(other *chunk) bool { return other == c })
-	r.bytes -= int64(c.frame.Memory())
+	r.bytes -= RecentChunkBytes
 	c.frame.Release()
 }
 
-// copyPending copies the pending entries, except those that have left the tail cache already. It
-// skips them all if filling has used up its time.
+// copyPending copies the pending entries, except those that have left the tail cache already.
 func (r *recentCache) copyPending() {
 	r.filling.Lock()
 	defer r.filling.Unlock()
@@ -110,13 +117,6 @@ func (r *recentCache) copyPending() {
 	r.pending = make([]recentEntry, 0, len(pending))
 	r.mu.Unlock()
 	now := time.Now()
-	if now.Before(r.fillAfter) {
-		return
-	}
-	if earliest := now.Add(-fillWindow); r.fillAfter.Before(earliest) {
-		r.fillAfter = earliest
-	}
-	defer func() { r.fillAfter = r.fillAfter.Add(fillDivisor * time.Since(now)) }()
 	for _, e := range pending {
 		payload, f, ok := r.log.tail.get(e.position)
 		if !ok {
@@ -141,17 +141,48 @@ func (r *recentCache) chunkFor(e recentEntry) *chunk {
 			return c
 		}
 	}
-	memory := int64(max(RecentChunkBytes, frame.ClassSize(int(e.bytes))))
-	if memory > r.limit {
+	if e.bytes > RecentChunkBytes-frame.Prefix { // One read from disk serves so large an entry well.
 		return nil
 	}
-	for r.bytes+memory > r.limit {
+	if !r.canAllocate() && len(r.chunks) > 0 && (!r.hasRoom() || time.Since(r.chunks[0].written) >= minRecentSpan) {
 		r.evict(0)
 	}
-	c := &chunk{frame: r.pool.Get(int(memory) - frame.Prefix), shard: e.shard, start: e.position}
+	if !r.canAllocate() {
+		return nil
+	}
+	c := &chunk{frame: r.allocate(), shard: e.shard, start: e.position}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.chunks, r.chunksByShard[e.shard] = append(r.chunks, c), append(r.chunksByShard[e.shard], c)
-	r.bytes += memory
+	r.bytes += RecentChunkBytes
 	return c
+}
+
+// hasRoom reports whether another chunk fits the limit. It counts evicted chunks that responses still
+// refer to, so slow consumers cannot push the cache beyond its limit. The caller holds r.filling.
+func (r *recentCache) hasRoom() bool { return r.pool.Bytes()+RecentChunkBytes <= r.limit }
+
+// canAllocate reports whether there is a spare chunk, or the cache may grow by one. The caller holds
+// r.filling.
+func (r *recentCache) canAllocate() bool {
+	return r.pool.IdleBytes() > 0 || r.hasRoom() && !time.Now().Before(r.growAfter)
+}
+
+// allocate returns a frame for a chunk. If its memory is fresh, the time that the system takes to
+// provide it postpones further growth. The caller holds r.filling.
+func (r *recentCache) allocate() *frame.Frame {
+	start, before := time.Now(), r.pool.Bytes()
+	f := r.pool.Get(RecentChunkBytes - frame.Prefix)
+	if r.pool.Bytes() <= before {
+		return f
+	}
+	r.spareSince = start
+	for page := range slices.Chunk(f.Bytes(), frame.MinMemory) {
+		page[0] = 0
+	}
+	if earliest := start.Add(-growthWindow); r.growAfter.Before(earliest) {
+		r.growAfter = earliest
+	}
+	r.growAfter = r.growAfter.Add(growthDivisor * time.Since(start))
+	return f
 }

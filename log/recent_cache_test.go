@@ -11,6 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/log/segment"
 )
 
 // openWithRecent opens a log that keeps the recent entries of shard 1, up to the returned limit.
@@ -74,6 +76,8 @@ func TestRecentCacheFollowsItsLimit(t *testing.T) {
 		f.Release()
 		wantChunks(time.Second, 1)
 		wantDiskReads(t, l, runs, 32)
+		wantChunks(recentAge, 1) // It is spare now.
+		wantDiskReads(t, l, runs[:34], 34)
 		wantChunks(recentAge, 0)
 
 		limit.Store(0)
@@ -82,18 +86,19 @@ func TestRecentCacheFollowsItsLimit(t *testing.T) {
 	})
 }
 
-func TestRecentCacheWhileFillingIsSlow(t *testing.T) {
+func TestRecentCacheWhileGrowthIsSlow(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		l, _ := openWithRecent(t)
-		kept := appendLarge(t, l.Shard(1), 4)
-		l.recent.filling.Lock()
-		l.recent.fillAfter = time.Now().Add(time.Second)
-		l.recent.filling.Unlock()
-		skipped := appendLarge(t, l.Shard(1), 4)
-		time.Sleep(time.Second)
-		kept = append(kept, appendLarge(t, l.Shard(1), 4)...)
-		wantDiskReads(t, l, skipped, 4)
-		wantDiskReads(t, l, kept, 0)
+		burst := appendLarge(t, l.Shard(1), 1)
+		l.recent.growAfter = time.Now().Add(time.Minute)
+		burst = append(burst, appendLarge(t, l.Shard(1), 19)...)
+		wantDiskReads(t, l, burst[:16], 0)
+		wantDiskReads(t, l, burst[16:18], 2) // The only chunk is too new to be reused.
+		time.Sleep(minRecentSpan)
+		runs := appendLarge(t, l.Shard(1), 4)
+		wantDiskReads(t, l, burst, 20) // It has reused the chunk.
+		time.Sleep(time.Minute)
+		wantDiskReads(t, l, append(runs, appendLarge(t, l.Shard(1), 16)...), 0) // It has grown.
 	})
 }
 
@@ -135,10 +140,54 @@ func TestRecentCacheForgetsErasedEntries(t *testing.T) {
 					noError(t, l.Remove(info.Number))
 				}
 			}
-			time.Sleep(time.Second)
+			time.Sleep(recentAge + time.Second)
 			if held := l.Stats().RecentBytes; held != 0 {
 				t.Errorf("%d bytes are held for removed segments", held)
 			}
 		})
 	}
+}
+
+// Each small run in an unsent response keeps its whole chunk in memory.
+func TestRecentCacheCountsChunksThatReadersHold(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		l, limit := openWithRecent(t)
+		s := l.Shard(1)
+		for range 4 {
+			small := appendExpected(t, s, 100)
+			appendLarge(t, s, 16)
+			_, f, err := small.read()
+			noError(t, err)
+			t.Cleanup(f.Release)
+			if got := l.Stats().RecentBytes; got > limit.Load() {
+				t.Fatalf("the cache has %d bytes, limit %d", got, limit.Load())
+			}
+		}
+	})
+}
+
+// A repair takes the copy of a node that has purged the entry, so this node's purge finds nothing.
+func TestRecentCacheForgetsEntriesThatARepairPurged(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		shared, _, _ := sharedEntry()
+		peer, _ := openWithRecent(t)
+		appendAll(t, peer.Shard(2), shared)
+		info, err := peer.Shard(2).Info(1)
+		noError(t, err)
+		purgeAll(t, peer.Shard(2))
+		payload, f, err := peer.Shard(2).PinInfo(info)
+		noError(t, err)
+		defer f.Release()
+
+		l, _ := openWithRecent(t)
+		s := l.Shard(1)
+		appendAll(t, s, shared, entry(2, 1, 100))
+		appendLarge(t, s, 4)
+		noError(t, s.Compact(2))
+		l.SetRepairSource(&copies{entries: map[record.Index]Entry{1: {Index: 1, Term: 1, Payload: payload}}})
+		damage(t, l.config.FS, firstPosition, func(b []byte) { clear(b[segment.HeaderBytes+len(payload)-40:][:30]) })
+		noError(t, l.CheckSegment(t.Context(), 1, func(int) error { return nil }))
+		purgeAll(t, s)
+		wantPurged(t, s)
+	})
 }

@@ -189,7 +189,9 @@ func (rp *repairer) rebuildAndWrite(pending *pendingRepair, s *Shard, info Entry
 		defer rp.running.Done()
 		pending.failure = rp.write(restored, info.Position, wait)
 		if restored.imported {
-			rp.log.tail.remove(info.Position) // A purge goes by the footer on disk.
+			// A purge goes by the footer on disk, so no cache may keep the old one.
+			rp.log.tail.remove(info.Position)
+			rp.log.recent.removeSegment(SegmentOf(info.Position))
 			s.repairs.Add(1)
 		}
 		s.repairing.Add(-1)

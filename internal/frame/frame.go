@@ -85,6 +85,13 @@ func (p *Pool) NewSibling(keepBytes int64) *Pool {
 // Bytes returns the size of the pool's slabs, with used and free frames.
 func (p *Pool) Bytes() int64 { return p.total.Load() }
 
+// IdleBytes returns the size of the slabs without used frames.
+func (p *Pool) IdleBytes() int64 {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.idle
+}
+
 // A Frame is one buffer with a reference count.
 type Frame struct {
 	slab  *slab
