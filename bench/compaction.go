@@ -9,8 +9,8 @@ import (
 )
 
 const (
-	// compactedSegmentBytes is the size of Kafka's segments. Kafka never compacts the newest one of a partition, so they must be
-	// small beside the live data.
+	// compactedSegmentBytes is segment.bytes. Kafka and Stela leave that much of a partition's end
+	// uncompacted, so it must be small beside the live data.
 	compactedSegmentBytes = "4194304"
 	// dirtyRatio is min.cleanable.dirty.ratio. With its default of 0.5 a topic may stay twice as large as its live data.
 	dirtyRatio = "0.2"
@@ -42,7 +42,7 @@ func (r *run) compact(ctx context.Context) error {
 		size, err := topicBytes(ctx, kadm.NewClient(cl), spec.name)
 		return float64(size) / float64(r.config.Keys*(r.config.RecordBytes+keyBytes)), err
 	}
-	start, cpu := time.Now(), r.kernel.ProcessCPU(instance.processes())
+	start, cpu, machine := time.Now(), r.kernel.ProcessCPU(instance.processes()), r.kernel.CPU()
 	if err := r.prefill(ctx, instance, spec); err != nil {
 		return err
 	}
@@ -51,7 +51,8 @@ func (r *run) compact(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	// A slow fill gives the cleaner a head start, so the CPU time covers the fill as well.
+	// A slow fill gives the cleaner a head start, so the used and the stolen CPU time cover the fill as well.
+	r.addStolen(f.figures, machine)
 	f.figures[FigureFillTime] = fill.Seconds()
 	if used := r.kernel.ProcessCPU(instance.processes()) - cpu; used > 0 {
 		f.figures[FigureServerCPU] = used / (float64(r.config.DataBytes) / gigabyte)

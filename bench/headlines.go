@@ -46,19 +46,63 @@ var headlinePeers = []struct{ name, title string }{
 	{peerPostgres, "PostgreSQL"},
 }
 
-// medians returns the figure of each of headlinePeers, or 0 for a peer without one.
-func (h headline) medians(rows []*row) []float64 {
-	medians := make([]float64, len(headlinePeers))
-	for i, peer := range headlinePeers {
-		part := h.part
-		if peer.name != peerStela {
-			part = cmp.Or(h.peerPart, part)
+// row returns the runs of a peer, or nil.
+func (h headline) row(rows []*row, peer string) *row {
+	if peer == peerStela {
+		return findRow(rows, h.workload, h.part, peer)
+	}
+	return findRow(rows, h.workload, cmp.Or(h.peerPart, h.part), peer)
+}
+
+// stats returns the figure of a peer. Its count is 0 if the peer has none.
+func (h headline) stats(rows []*row, peer string) summaryStats {
+	if r := h.row(rows, peer); r != nil {
+		return newSummaryStats(r.values(h.figure))
+	}
+	return summaryStats{}
+}
+
+// factor returns how many times better Stela is than a peer, or 0. Like a target, it compares turns
+// of the same round, because the machine's speed drifts.
+func (h headline) factor(rows []*row, peer string) float64 {
+	own, other := h.row(rows, peerStela), h.row(rows, peer)
+	if own == nil || other == nil {
+		return 0
+	}
+	ratio := newSummaryStats(own.ratios(h.figure, other)).median
+	if ratio == 0 {
+		return 0
+	}
+	return h.advantage(ratio, 1)
+}
+
+// cell returns a peer's cell of the summary.
+func (h headline) cell(rows []*row, peer string) string {
+	own := h.stats(rows, peer)
+	if own.count == 0 {
+		for _, r := range []*row{h.row(rows, peer), findRow(rows, h.workload, "", peer)} {
+			if r != nil && r.hasFailed() {
+				return "failed"
+			}
 		}
-		if r := findRow(rows, h.workload, part, peer.name); r != nil {
-			medians[i] = newSummaryStats(r.values(h.figure)).median
+		return ""
+	}
+	text, best := number(own.median), true
+	for _, other := range headlinePeers {
+		if s := h.stats(rows, other.name); s.count > 0 && h.advantage(own.median, s.median) < 1 {
+			best = false
 		}
 	}
-	return medians
+	if best {
+		text = "**" + text + "**"
+	}
+	if own.count == 1 {
+		text += " ¹"
+	}
+	if newSummaryStats(h.row(rows, peer).values(FigureErrors)).max > 0 {
+		text += ", with errors"
+	}
+	return text
 }
 
 // advantage returns how many times better one figure is than another.
@@ -73,27 +117,18 @@ func (h headline) advantage(own, other float64) float64 {
 func renderHeadlines(page *bytes.Buffer, rows []*row, chart string) {
 	var cells [][]string
 	for _, h := range headlines {
-		medians := h.medians(rows)
-		if slices.Max(medians[1:]) == 0 {
-			continue
-		}
 		line := []string{h.what}
-		for _, own := range medians {
-			switch {
-			case own == 0:
-				line = append(line, "")
-			case slices.ContainsFunc(medians, func(other float64) bool { return other > 0 && h.advantage(own, other) < 1 }):
-				line = append(line, number(own))
-			default:
-				line = append(line, "**"+number(own)+"**")
-			}
+		for _, peer := range headlinePeers {
+			line = append(line, h.cell(rows, peer.name))
 		}
-		cells = append(cells, line)
+		if slices.Max(line[2:]) != "" {
+			cells = append(cells, line)
+		}
 	}
 	if len(cells) == 0 {
 		return
 	}
-	page.WriteString("## Summary\n\nThe best median is bold. The workloads' tables give the number of runs behind each figure.\n\n")
+	page.WriteString("## Summary\n\nThe best median is bold, and ¹ marks a single run. The chart compares turns of the same round.\n\n")
 	if chart != "" {
 		page.WriteString("![Stela relative to each peer](" + chart + ")\n\n")
 	}

@@ -27,12 +27,12 @@ func plotHeadlines(rows []*row) ([]byte, error) {
 	var factors plotter.XYLabels
 	y := 0.0
 	for _, h := range headlines {
-		medians, top := h.medians(rows), y
-		for i, other := range medians[1:] {
-			if medians[0] == 0 || other == 0 {
+		top := y
+		for i, peer := range headlinePeers[1:] {
+			factor := h.factor(rows, peer.name)
+			if factor == 0 {
 				continue
 			}
-			factor := h.advantage(medians[0], other)
 			bar, err := plotter.NewBarChart(plotter.Values{math.Log2(factor)}, barHeight-1)
 			if err != nil {
 				return nil, fmt.Errorf("plot %s: %w", h.what, err)
@@ -40,7 +40,7 @@ func plotHeadlines(rows []*row) ([]byte, error) {
 			bar.Horizontal, bar.XMin, bar.Color, bar.LineStyle.Width = true, y, lineColors[i], 0
 			p.Add(bar)
 			factors.XYs = append(factors.XYs, plotter.XY{X: max(math.Log2(factor), 0), Y: y})
-			factors.Labels = append(factors.Labels, formatRatio(factor)+" "+headlinePeers[i+1].title)
+			factors.Labels = append(factors.Labels, formatRatio(factor)+" "+peer.title)
 			y--
 		}
 		if y < top {

@@ -100,7 +100,7 @@ func renderPage(environments []Environment, rows []*row, plotted map[string]stri
 		page.WriteString("> **QUICK RUN: small workloads and cold peers, only to check that everything works. These are not measurements;\n> do not quote them.**\n\n")
 	}
 	page.WriteString("Each cell is the median of the runs, with the minimum and the maximum in brackets. The peers took turns within one\n" +
-		"benchmark (A B C, A B C). Of a repeated turn, the attempt with the least stolen CPU time counts. Latency is measured from the time\n" +
+		"benchmark (A B C, A B C). Of a repeated turn, a later attempt counts only if clearly less CPU time was stolen. Latency is measured from the time\n" +
 		"at which a record was scheduled to be sent. Memory is that of the largest node.\n\n")
 	renderHeadlines(&page, rows, plotted[summaryPlot])
 	renderMachine(&page, newest)
@@ -152,6 +152,9 @@ func renderTargets(page *bytes.Buffer, rows []*row) {
 	page.WriteString("## Targets\n\nA ratio compares Stela with the peer in the same turn.\n\n")
 	var cells [][]string
 	for _, t := range targets() {
+		if !slices.ContainsFunc(rows, func(r *row) bool { return r.workload == workloadNamed(t.workload).ID }) {
+			continue
+		}
 		what := strings.TrimSpace(t.part + " " + t.what)
 		if t.peer != "" {
 			what += " against " + label(&row{peer: t.peer, part: t.peerPart})
@@ -231,7 +234,11 @@ func renderFailures(page *bytes.Buffer, rows []*row) {
 		if r.failed == "" || r.failed == notSupported {
 			continue
 		}
-		fmt.Fprintf(page, "- %s: %d successful runs; %s\n", label(r), len(r.results), strings.Join(strings.Fields(r.failed), " "))
+		if r.failed == outOfTime { // It concerns all peers.
+			fmt.Fprintf(page, "- %s\n", r.failed)
+		} else {
+			fmt.Fprintf(page, "- %s: %d successful runs; %s\n", label(r), len(r.results), strings.Join(strings.Fields(r.failed), " "))
+		}
 		listed = true
 	}
 	if listed {

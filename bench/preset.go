@@ -22,7 +22,7 @@ var preset = []struct {
 	// A workload with its own clusters stops the shared ones, so it runs before their warm-up.
 	{"failover", nil, []string{peerStela, peerKafka}},
 	{"bulk", []string{peerStela, peerBaseline, peerKafka}, []string{peerKafkaSync}},
-	{"no-linger", []string{peerStela, peerBaseline, peerKafka}, []string{peerKafkaSync}},
+	{"no-linger", []string{peerStela, peerBaseline, peerKafka}, []string{peerKafkaSync, peerNATSSync}},
 	{"one-in-flight", []string{peerStela, peerKafka}, []string{peerBaseline, peerKafkaSync}},
 	{"busy-disk", nil, []string{peerStela, peerKafka, peerKafkaSync}},
 	{"steady", nil, []string{peerStela, peerKafka, peerKafkaSync}},

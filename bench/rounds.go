@@ -39,6 +39,7 @@ func (b *bench) runRound(ctx context.Context, next round) error {
 	}
 	limits := Figures{}
 	for _, peer := range next.peers {
+		var previous []Result
 		for repeat := 0; ; repeat++ {
 			r := &run{bench: b, config: next.config, peer: peer, pair: next.pair, repeat: repeat, diskLimits: limits}
 			start := time.Now()
@@ -47,9 +48,11 @@ func (b *bench) runRound(ctx context.Context, next round) error {
 			}
 			took := time.Since(start) - r.warming
 			b.budget.turns[[2]string{r.config.ID, peer.Name}] = took
-			if repeat >= b.Repeats || stolenShare(r.measured) <= maxStolen || !b.budget.spendOnRepeat(took) {
+			mayHelp := stolenShare(r.measured) > maxStolen && (repeat == 0 || isCalmer(r.measured, previous))
+			if repeat >= b.Repeats || !mayHelp || !b.budget.spendOnRepeat(took) {
 				break
 			}
+			previous = r.measured
 		}
 	}
 	return nil

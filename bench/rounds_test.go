@@ -18,6 +18,7 @@ func TestStolenTurnsAreRepeated(t *testing.T) {
 		{"0.05 0", 1, 0, 0},
 		{"0.06 0.01 0", 2, 1, 0},
 		{"0.3 0.1 0.2 0", 3, 1, 0},
+		{"0.07 0.06 0", 2, 0, 0},
 		{"0.3 x 0", 2, 0, 1},
 	} {
 		program := script(t, `[ $1 = version ] && exit 0

@@ -115,9 +115,7 @@ type measurement struct {
 // report writes a measurement as a result.
 func (r *run) report(f measurement) error {
 	if _, ok := f.figures[FigureStolen]; !ok { // A part without a meter gets the share of the turn so far.
-		if now := r.kernel.CPU(); now.total > r.startCPU.total {
-			f.figures[FigureStolen] = (now.stolen - r.startCPU.stolen) / (now.total - r.startCPU.total)
-		}
+		r.addStolen(f.figures, r.startCPU)
 	}
 	r.addDiskLimits(f)
 	result := r.result(f)

@@ -62,9 +62,7 @@ func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, data shrinking
 	for _, name := range []string{FigureSyncs, FigureFlushes, FigureLogBytes, FigureDiskBytes, FigureAllocations} {
 		delete(f.figures, name)
 	}
-	f.figures[FigureSizeRatio] = ratio
-	if ratio > 0 && ratio <= shrunkRatio {
-		f.figures[FigureShrinkTime] = f.figures[FigureSeconds]
-	}
+	// A run that reaches its limit counts with that time, or the median would ignore the worst runs.
+	f.figures[FigureSizeRatio], f.figures[FigureShrinkTime] = ratio, f.figures[FigureSeconds]
 	return f, nil
 }

@@ -89,12 +89,22 @@ func (r *run) memory(ctx context.Context) error {
 	return r.recordMemory(ctx, instance, partMany, r.config)
 }
 
-// recordMemory runs a load and reports the memory at its end.
+// recordMemory runs a load and reports the memory at its end. Like Kafka's page cache, Stela's recent
+// cache does not count, because it only uses memory that is free.
 func (r *run) recordMemory(ctx context.Context, instance *clusterInstance, part string, config Config) error {
 	f, err := r.produceOn(ctx, instance.Cluster, config)
 	if err != nil {
 		return err
 	}
-	f.part, f.config = part, config
+	var largest float64
+	for _, node := range instance.Nodes {
+		series, err := scrape(ctx, []*Node{node})
+		if err != nil {
+			return err
+		}
+		resident := r.kernel.LargestMemory((&Cluster{Nodes: []*Node{node}}).processes())
+		largest = max(largest, float64(resident)-series[seriesRecentBytes])
+	}
+	f.part, f.config, f.figures[FigureLoadedMemory] = part, config, largest/megabyte
 	return r.report(f)
 }

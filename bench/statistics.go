@@ -44,6 +44,11 @@ func findRow(rows []*row, workload, part, peer string) *row {
 	return rows[i]
 }
 
+// hasFailed reports whether a run failed, as opposed to being skipped.
+func (r *row) hasFailed() bool {
+	return !slices.Contains([]string{"", notSupported, sameProcesses, skippedTooSlow, outOfTime}, r.failed)
+}
+
 // values returns the values of a figure in all runs that have it.
 func (r *row) values(figure string) []float64 {
 	var all []float64

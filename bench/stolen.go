@@ -10,6 +10,9 @@ import (
 const (
 	MaxRepeats = 2
 	maxStolen  = 0.05
+	// calmerShare is how far the stolen time has to fall for a repeat to count as calmer. A host
+	// that limits the machine's CPU time steals the same share from every attempt.
+	calmerShare = 2.0 / 3
 )
 
 // stolenShare returns the share of the CPU time that was stolen during the parts of one turn.
@@ -23,8 +26,13 @@ func stolenShare(parts []Result) float64 {
 	return stolen / cmp.Or(total, 1)
 }
 
-// calmestAttempts keeps, of each turn, the complete attempt with the least stolen CPU time. It never
-// looks at how well a peer did, and it keeps every failure.
+// isCalmer reports whether clearly less CPU time was stolen from one attempt than from another.
+func isCalmer(attempt, other []Result) bool {
+	return stolenShare(attempt) < calmerShare*stolenShare(other)
+}
+
+// calmestAttempts keeps, of each turn, the first complete attempt, unless a later one is calmer. It
+// never looks at how well a peer did, and it keeps every failure.
 func calmestAttempts(results []Result) []Result {
 	type turn struct {
 		workload, peer string
@@ -45,11 +53,18 @@ func calmestAttempts(results []Result) []Result {
 	for _, r := range results {
 		a := attemptOf(r)
 		own, best := parts[a], parts[attempt{a.turn, calmest[a.turn]}]
-		if len(own) > len(best) || len(own) == len(best) && stolenShare(own) < stolenShare(best) {
+		if len(own) > len(best) || len(own) == len(best) && isCalmer(own, best) {
 			calmest[a.turn] = a.repeat
 		}
 	}
 	return slices.DeleteFunc(results, func(r Result) bool {
 		return r.Failed == "" && r.Repeat != calmest[attemptOf(r).turn]
 	})
+}
+
+// addStolen sets the share of the CPU time that was stolen since an earlier reading.
+func (r *run) addStolen(figures Figures, since machineCPU) {
+	if now := r.kernel.CPU(); now.total > since.total {
+		figures[FigureStolen] = (now.stolen - since.stolen) / (now.total - since.total)
+	}
 }

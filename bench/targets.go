@@ -81,7 +81,6 @@ func targets() []target {
 		{workload: "appends", part: partReplay, figure: FigureRate, what: "events/s", peer: peerPostgres, goal: 1},
 		{workload: "appends", part: partGoClient, figure: FigureRecordCPU, what: "CPU/event of nodes and client", peer: peerBaseline, peerPart: partFranzGo, smallerIsBetter: true, limit: 0.6},
 		{workload: "appends", part: partFranzGo, figure: FigureRecordCPU, what: "CPU/event of nodes and client", peer: peerBaseline},
-		{workload: "appends", part: partGoClient, figure: FigureRate, what: "events/s", peer: peerPostgres, peerPart: partReplay, goal: 1},
 		{workload: "appends", part: partGoClient, figure: FigureRate, what: "events/s", peer: peerPostgres, peerPart: partReplay, goal: 2},
 		{workload: "compaction", figure: FigureShrinkTime, what: "time", peer: peerKafka, smallerIsBetter: true, limit: 3, goal: 1},
 		{workload: "compaction", figure: FigureP99, what: "producer's p99", peer: peerKafka, smallerIsBetter: true, limit: 1},

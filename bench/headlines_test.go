@@ -1,0 +1,28 @@
+package bench
+
+import "testing"
+
+func TestHeadlinesCompareTurnsAndShowFailures(t *testing.T) {
+	bulk := func(peer string, pair int, figures Figures) Result {
+		return Result{Workload: "B1", Peer: peer, Pair: pair, Figures: figures}
+	}
+	rows := rowsOf([]Result{
+		bulk(peerStela, 1, Figures{FigureThroughput: 200}),
+		bulk(peerStela, 2, Figures{FigureThroughput: 400}),
+		bulk(peerStela, 3, Figures{FigureThroughput: 400, FigureErrors: 1}),
+		bulk(peerKafkaSync, 1, Figures{FigureThroughput: 100}),
+		{Workload: "B1", Peer: peerKafka, Pair: 1, Failed: "a node exited"},
+		{Workload: "B1", Peer: peerPostgres, Pair: 1, Failed: notSupported},
+	})
+	h := headlines[0]
+	if factor := h.factor(rows, peerKafkaSync); factor != 2 {
+		t.Errorf("Stela is %v times better than a peer that reached half of it in their only round", factor)
+	}
+	for peer, want := range map[string]string{
+		peerStela: "**400**, with errors", peerKafkaSync: "100 ¹", peerKafka: "failed", peerPostgres: "", peerNATSSync: "",
+	} {
+		if got := h.cell(rows, peer); got != want {
+			t.Errorf("%s: %q, want %q", peer, got, want)
+		}
+	}
+}
