@@ -318,7 +318,7 @@ func (b *Batch) dropVersions(partition record.Partition, offset record.Offset) e
 			return err
 		}
 		b.delete(key)
-		for version := row.first + 1; version <= row.last(); version++ {
+		for version := row.first + 1; version <= row.newest(); version++ {
 			if row.offset(version) >= offset {
 				b.set(order.AppendUint64(slices.Clip(row.prefix), uint64(version)), row.from(version))
 				break

@@ -102,7 +102,7 @@ func describeRuns(key, value []byte, visit func(Row) error) error {
 // describeVersions is describeRuns for the versions of a stream.
 func describeVersions(key, value []byte, visit func(Row) error) error {
 	row, err := parseVersionRow(key, value)
-	for version := row.first; err == nil && version <= row.last(); version++ {
+	for version := row.first; err == nil && version <= row.newest(); version++ {
 		v := row.at(version)
 		err = visit(Row{"version", fmt.Sprintf("partition %d stream %q version %d offset %d event %x", v.Partition, v.Key, v.Version, v.Offset, v.EventID)})
 	}

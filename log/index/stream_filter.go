@@ -12,15 +12,15 @@ import (
 )
 
 // A streamFilter is a Bloom filter of the streams in Pebble, which saves the search for a new stream
-// on every replica. The first lookup of a stream creates it, so other nodes do not pay for it.
+// on every replica. The first lookup of a stream creates it, so nodes without streams allocate nothing.
 type streamFilter struct {
 	bytes  int64
 	create sync.Once
 	filter atomic.Pointer[keyfilter.Filter]
 }
 
-// mayBeStored reports whether Pebble can have rows of a stream. The caller has to read the memtables
-// first, because a stream enters the filter only before it leaves them.
+// mayBeStored reports whether Pebble can have rows of a stream. A flush adds a stream to the filter
+// before it drops the memtable, so the caller has to check the memtables first.
 func (ix *Index) mayBeStored(prefix []byte) bool {
 	s := &ix.streamFilter
 	s.create.Do(func() {

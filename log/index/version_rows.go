@@ -44,7 +44,7 @@ func (r *versionRow) partition() record.Partition {
 
 func (r *versionRow) key() []byte { return r.prefix[streamKeyAt:] }
 
-func (r *versionRow) last() int64 { return r.first + int64(len(r.values)/versionBytes) - 1 }
+func (r *versionRow) newest() int64 { return r.first + int64(len(r.values)/versionBytes) - 1 }
 
 // from returns the values from a version on.
 func (r *versionRow) from(version int64) []byte { return r.values[(version-r.first)*versionBytes:] }

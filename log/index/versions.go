@@ -123,12 +123,12 @@ func (ix *Index) storedVersions(prefix []byte, from int64, limit int, backward b
 		}
 		version, direction := max(from, row.first), int64(1)
 		if backward {
-			version, direction = row.last(), -1
+			version, direction = row.newest(), -1
 			if from >= 0 {
 				version = min(version, from)
 			}
 		}
-		for ; row.first <= version && version <= row.last() && len(versions) < limit; version += direction {
+		for ; row.first <= version && version <= row.newest() && len(versions) < limit; version += direction {
 			versions = append(versions, row.at(version))
 		}
 	}

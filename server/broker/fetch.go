@@ -149,7 +149,7 @@ type fetchPass struct {
 	multiplePartitions bool            // the request names several
 	furthestBehind     record.Position // of the next record of the partition that is furthest behind
 	tailStart          record.Position // of the log; 0 until there is need
-	hasGaps            bool            // The present partition may lack records between its offsets.
+	hasGaps            bool            // The current partition may lack records between its offsets.
 	bytes              int
 	runs               []index.Run
 }

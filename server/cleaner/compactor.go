@@ -149,7 +149,7 @@ func (e examined) holds(end record.Offset, now time.Time, active int64) bool {
 	return e.end == end && now.Before(e.until) && (e.active == 0 || e.active == active)
 }
 
-// A round is a turn of compaction over all partitions. Its course decides when the next one starts.
+// A round is a turn of compaction over all partitions. Its outcome determines when the next one starts.
 type round struct {
 	active   int64         // the log segment that was being written at its start
 	planning time.Duration // spent on finding out what is due

@@ -107,7 +107,7 @@ func brokerKeys() []ConfigKey {
 		{Name: KeyEventStoreTopics, Type: TypeList, Default: "", check: validatePatterns, Documentation: "Patterns of topic names, in which * matches any text. New topics that match one get eventstore.enable."},
 		{
 			Name: KeyFetchCatchUpRate, Type: TypeLong, Default: "0", Dynamic: true, check: atLeast(-1),
-			Documentation: "An optional limit on the rate at which each connection may fetch from a node's disk while the node's log grows by at least 1 MiB/s. The limit is never less than four times that growth, and no fetch is delayed beyond its maximum wait. 0 and -1 mean no limit.",
+			Documentation: "An optional limit on the rate at which each connection may fetch records that are older than --tail-bytes while the node's log grows by at least 1 MiB/s. The limit is never less than four times that growth, and no fetch is delayed beyond its maximum wait. 0 and -1 mean no limit.",
 		},
 		{
 			Name: KeyConsumerHeartbeatMs, Type: TypeInt, Default: "5000", check: atLeast(1),
