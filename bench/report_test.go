@@ -78,7 +78,7 @@ func TestSummaryShowsLosses(t *testing.T) {
 		{Workload: "B4", Peer: peerKafka, Figures: Figures{FigureP99: 2}},
 		{Workload: "B4", Peer: peerKafkaSync, Figures: Figures{FigureP99: 12}},
 	})
-	if page := string(renderPage(environments, rows, nil)); !strings.Contains(page, "p99, ms | 4 | **2** | 12 |") {
+	if page := string(renderPage(environments, rows, nil)); !strings.Contains(page, "p99, ms | 4 ¹ | **2** ¹ | 12 ¹ |") {
 		t.Errorf("the page is %s", page)
 	}
 	svg, err := plotHeadlines(rows)
