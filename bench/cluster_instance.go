@@ -82,7 +82,8 @@ func (r *run) cluster(ctx context.Context) (*clusterInstance, error) {
 
 const (
 	// warmBytes are produced to a system before the first measurement, and at least warmPeerBytes of
-	// them with the peer's topic configs. A JVM needs this; all systems get the same.
+	// them with the peer's topic configs. A JVM needs this. Stela compiles nothing at run time, and
+	// gets only the latter.
 	warmBytes     = 8_000_000_000
 	warmPeerBytes = 1_000_000_000
 	// warmSlice is how much is produced to one topic, which is then deleted.
@@ -99,6 +100,9 @@ func (r *run) warmUp(ctx context.Context, instance *clusterInstance) error {
 	total, ofPeer, slice := int64(warmBytes), int64(warmPeerBytes), int64(warmSlice)
 	if r.Quick {
 		total, ofPeer, slice = quickWarmBytes, quickWarmBytes/2, quickWarmBytes/2
+	}
+	if isStela(r.peer.System) {
+		total = ofPeer
 	}
 	config := Config{Partitions: 12, RecordBytes: kilobyteRecord, Linger: 5 * time.Millisecond}
 	for instance.warmBytes < total || instance.warmPeers[r.peer.Name] < ofPeer {

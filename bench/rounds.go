@@ -60,7 +60,7 @@ func (b *bench) runRound(ctx context.Context, next round) error {
 
 const (
 	// Repeated turns may use 1/repeatPart of a time limit, which leaves room for all first rounds.
-	repeatPart = 10
+	repeatPart = 15
 	// 1/reservePart of a time limit is kept for a slow last round and for stopping the clusters.
 	reservePart = 30
 )

@@ -44,7 +44,7 @@ func TestBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBudget(30 * time.Minute)
 		if !b.spendOnRepeat(2*time.Minute) || b.spendOnRepeat(2*time.Minute) {
-			t.Error("repeats do not get a tenth of the time")
+			t.Error("repeats do not get a fifteenth of the time")
 		}
 		next := round{Config{ID: "B1"}, 2, []*Peer{{Name: "a"}, {Name: "b"}}}
 		b.turns[[2]string{"B1", "a"}], b.turns[[2]string{"B1", "b"}] = time.Minute, 2*time.Minute

@@ -56,10 +56,10 @@ func newBenchRun(g *globalFlags) *cobra.Command {
 		Short: "Run workloads against peers, in turn",
 		Long: `Run workloads against peers, in turn: A B C, A B C, and so on, --pairs times.
 Each result is appended to ` + bench.ResultsFile + ` in --out immediately, so
-Ctrl-C loses nothing. 'stela bench report' writes tables and plots. Each system
-is warmed up with 8 GB of records, because a cold JVM is two to three times
-slower. A turn in which the hypervisor stole more than 5 % of the CPU time is
-repeated, at most twice.
+Ctrl-C loses nothing. 'stela bench report' writes tables and plots. Kafka is
+warmed up with 8 GB of records, because a cold JVM is two to three times slower,
+and Stela with 1 GB. A turn in which the hypervisor stole more than 5 % of the
+CPU time is repeated, at most twice.
 
 'readme' measures the README's rows with their peers. Every row gets one round,
 and the main comparisons get up to three while --time-limit allows.
