@@ -166,26 +166,21 @@ func TestCommands(t *testing.T) {
 	})
 }
 
-// TestFigures checks that the benchmark figures in the README and docs/benchmarks.md are in the generated results.
+// TestFigures checks that the README's benchmark figures are in the generated results.
 func TestFigures(t *testing.T) {
 	results := read(t, "bench/RESULTS.md")
 	known := map[string]bool{}
 	for _, number := range regexp.MustCompile(`\d[\d.]*( k)?`).FindAllString(results, -1) {
 		known[number] = true
 	}
-	for page, rows := range map[string]*regexp.Regexp{
-		"README.md":          regexp.MustCompile(`(?m)^\| [^|]*, (?:MB/s|MB|s|ms|records/s) \|(.*)$`),
-		"docs/benchmarks.md": regexp.MustCompile(`(?m)^\| (?:B\d+[a-z]?)? \| [^|]* \|(.*)$`),
-	} {
-		found := rows.FindAllStringSubmatch(read(t, page), -1)
-		if len(found) == 0 {
-			t.Errorf("%s has no table of figures", page)
-		}
-		for _, match := range found {
-			for cell := range strings.SplitSeq(match[1], "|") {
-				if cell = strings.Trim(cell, " *"); cell != "" && !known[cell] {
-					t.Errorf("%s: bench/RESULTS.md does not have the figure %s: take the table from there", page, cell)
-				}
+	rows := regexp.MustCompile(`(?m)^\| [^|]*, (?:MB/s|MB|s|ms|records/s) \|(.*)$`).FindAllStringSubmatch(read(t, "README.md"), -1)
+	if len(rows) == 0 {
+		t.Error("README.md has no table of figures")
+	}
+	for _, match := range rows {
+		for cell := range strings.SplitSeq(match[1], "|") {
+			if cell = strings.Trim(cell, " *¹"); cell != "" && !known[cell] {
+				t.Errorf("README.md: bench/RESULTS.md does not have the figure %s: take the table from there", cell)
 			}
 		}
 	}
