@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"os/exec"
 	"time"
 )
 
@@ -236,41 +235,6 @@ func (r *run) produceOn(ctx context.Context, c *Cluster, config Config) (measure
 		f.figures[FigureLoadedMemory] = float64(memory) / megabyte
 	}
 	return f, deleteTopic(ctx, c, topic)
-}
-
-const (
-	// maxUnwrittenBytes is the maximum size of dirty pages in the page cache when a run starts.
-	maxUnwrittenBytes = 32_000_000
-	// maxIdleWait is the maximum time that a run waits for an idle disk.
-	maxIdleWait = time.Minute
-	// idlePollInterval is how often it checks the disk.
-	idlePollInterval = 100 * time.Millisecond
-	// minQuietTime is for how long the free space must not have changed by more than maxQuietChange. A system may delete the files of a
-	// topic at any later time, which delays syncs.
-	minQuietTime   = 1500 * time.Millisecond
-	maxQuietChange = 16_000_000 // bytes
-)
-
-// waitForIdleDisk waits until the data of the previous run is written to disk and its deleted files are gone, so that
-// they do not slow down the next run. Quick runs do not wait.
-func (r *run) waitForIdleDisk(ctx context.Context) error {
-	if r.Quick {
-		return ctx.Err()
-	}
-	r.reportProgress("settle", 0)
-	// Without this command the kernel writes the data later.
-	_ = exec.CommandContext(ctx, "sync").Run()
-	deadline := time.Now().Add(maxIdleWait)
-	free, since := freeBytes(r.Data), time.Now()
-	for time.Now().Before(deadline) && (r.kernel.Unwritten() > maxUnwrittenBytes || time.Since(since) < minQuietTime) {
-		if err := pause(ctx, idlePollInterval); err != nil {
-			return err
-		}
-		if now := freeBytes(r.Data); max(now-free, free-now) > maxQuietChange {
-			free, since = now, time.Now()
-		}
-	}
-	return ctx.Err()
 }
 
 const (
