@@ -101,6 +101,10 @@ func (r *run) warmUp(ctx context.Context, instance *clusterInstance) error {
 	if r.Quick {
 		total, ofPeer, slice = quickWarmBytes, quickWarmBytes/2, quickWarmBytes/2
 	}
+	// Compaction's own fill is larger than a warm-up, and it precedes the measurement.
+	if r.config.Kind == KindCompact {
+		instance.warmBytes += r.config.DataBytes
+	}
 	if isStela(r.peer.System) {
 		total = ofPeer
 	}

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"slices"
 	"time"
 )
@@ -21,6 +22,8 @@ var preset = []struct {
 }{
 	// A workload with its own clusters stops the shared ones, so it runs before their warm-up.
 	{"failover", nil, []string{peerStela, peerKafka}},
+	// Compaction's fill also warms up Kafka for the workloads after it.
+	{"compaction", []string{peerStela, peerKafka}, nil},
 	{"bulk", []string{peerStela, peerBaseline, peerKafka}, []string{peerKafkaSync}},
 	{"no-linger", []string{peerStela, peerBaseline, peerKafka}, []string{peerKafkaSync, peerNATSSync}},
 	{"one-in-flight", []string{peerStela, peerKafka}, []string{peerBaseline, peerKafkaSync}},
@@ -29,7 +32,6 @@ var preset = []struct {
 	{"appends", []string{peerStela, peerBaseline}, []string{peerNATSSync, peerPostgres}},
 	{"partitions-5000", []string{peerStela, peerBaseline}, nil},
 	{"catch-up", []string{peerStela, peerKafka}, nil},
-	{"compaction", []string{peerStela, peerKafka}, nil},
 	{"partitions-1000", nil, []string{peerStela, peerKafka, peerKafkaSync}},
 }
 
@@ -54,5 +56,7 @@ func presetRounds(peers []*Peer, pairs int) []round {
 			later = append(later, round{config, pair, named(entry.always)})
 		}
 	}
+	// Workloads that first have to fill the disk take longest.
+	slices.SortStableFunc(later, func(a, b round) int { return cmp.Compare(a.config.DataBytes, b.config.DataBytes) })
 	return slices.DeleteFunc(slices.Concat(first, later), func(r round) bool { return len(r.peers) == 0 })
 }

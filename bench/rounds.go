@@ -59,7 +59,8 @@ func (b *bench) runRound(ctx context.Context, next round) error {
 }
 
 const (
-	// Repeated turns may use 1/repeatPart of a time limit, which leaves room for all first rounds.
+	// Repeated turns may use 1/repeatPart of the time so far, if there is a time limit. The first
+	// rounds thus take equally long under any limit.
 	repeatPart = 15
 	// 1/reservePart of a time limit is kept for a slow last round and for stopping the clusters.
 	reservePart = 30
@@ -92,7 +93,7 @@ func (b *budget) admits(next round) bool {
 
 // spendOnRepeat takes the time to repeat a turn from the budget, or returns false.
 func (b *budget) spendOnRepeat(turn time.Duration) bool {
-	if !b.fits(turn) || b.limit > 0 && b.repeated+turn > b.limit/repeatPart {
+	if !b.fits(turn) || b.limit > 0 && b.repeated+turn > time.Since(b.start)/repeatPart {
 		return false
 	}
 	b.repeated += turn

@@ -43,12 +43,13 @@ echo '{"event":"end","seconds":1,"figures":{"stolen_share":'$1'}}'`)
 func TestBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBudget(30 * time.Minute)
-		if !b.spendOnRepeat(2*time.Minute) || b.spendOnRepeat(2*time.Minute) {
-			t.Error("repeats do not get a fifteenth of the time")
+		time.Sleep(15 * time.Minute)
+		if !b.spendOnRepeat(time.Minute) || b.spendOnRepeat(time.Second) {
+			t.Error("repeats do not get a fifteenth of the time so far")
 		}
 		next := round{Config{ID: "B1"}, 2, []*Peer{{Name: "a"}, {Name: "b"}}}
 		b.turns[[2]string{"B1", "a"}], b.turns[[2]string{"B1", "b"}] = time.Minute, 2*time.Minute
-		time.Sleep(26 * time.Minute)
+		time.Sleep(11 * time.Minute)
 		if !b.admits(next) {
 			t.Error("a round that fits was left out")
 		}
