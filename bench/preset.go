@@ -14,25 +14,26 @@ const (
 )
 
 // preset lists the preset's workloads, which keep their full size. Three turns of every peer would
-// take an hour, so only the main comparisons have later rounds, and the cheap ones come first.
+// take over an hour, so the first round has only the README's columns, and only the main comparisons
+// have later rounds.
 var preset = []struct {
 	workload string
-	always   []string // the peers of every round
-	once     []string // further peers of the first round
+	first    []string // the peers besides Stela in the first round
+	later    []string // and in later ones
 }{
 	// A workload with its own clusters stops the shared ones, so it runs before their warm-up.
-	{"failover", nil, []string{peerStela, peerKafka}},
+	{"failover", []string{peerKafka}, nil},
 	// Compaction's fill also warms up Kafka for the workloads after it.
-	{"compaction", []string{peerStela, peerKafka}, nil},
-	{"bulk", []string{peerStela, peerBaseline, peerKafka}, []string{peerKafkaSync}},
-	{"no-linger", []string{peerStela, peerBaseline, peerKafka}, []string{peerKafkaSync, peerNATSSync}},
-	{"one-in-flight", []string{peerStela, peerKafka}, []string{peerBaseline, peerKafkaSync}},
-	{"busy-disk", nil, []string{peerStela, peerKafka, peerKafkaSync}},
-	{"steady", nil, []string{peerStela, peerKafka, peerKafkaSync}},
-	{"appends", []string{peerStela, peerBaseline}, []string{peerNATSSync, peerPostgres}},
-	{"partitions-5000", []string{peerStela, peerBaseline}, nil},
-	{"catch-up", []string{peerStela, peerKafka}, nil},
-	{"partitions-1000", nil, []string{peerStela, peerKafka, peerKafkaSync}},
+	{"compaction", []string{peerKafka}, []string{peerKafka}},
+	{"bulk", []string{peerKafka, peerKafkaSync}, []string{peerBaseline, peerKafka}},
+	{"no-linger", []string{peerKafka, peerKafkaSync}, []string{peerBaseline, peerKafka}},
+	{"one-in-flight", []string{peerKafka, peerKafkaSync}, []string{peerKafka}},
+	{"busy-disk", []string{peerKafka, peerKafkaSync}, nil},
+	{"steady", []string{peerKafka, peerKafkaSync}, nil},
+	{"appends", []string{peerNATSSync, peerPostgres}, []string{peerBaseline}},
+	{"partitions-5000", nil, []string{peerBaseline}},
+	{"catch-up", []string{peerKafka}, []string{peerKafka}},
+	{"partitions-1000", []string{peerKafka, peerKafkaSync}, nil},
 }
 
 // PresetPeers returns the names of the peers that the preset measures.
@@ -42,19 +43,25 @@ func PresetPeers() []string {
 
 // presetRounds returns the first round of every workload, followed by the later rounds.
 func presetRounds(peers []*Peer, pairs int) []round {
-	named := func(names []string) []*Peer {
-		return slices.DeleteFunc(slices.Clone(peers), func(p *Peer) bool { return !slices.Contains(names, p.Name) })
+	withStela := func(names []string) []*Peer {
+		return slices.DeleteFunc(slices.Clone(peers), func(p *Peer) bool {
+			return len(names) == 0 || p.Name != peerStela && !slices.Contains(names, p.Name)
+		})
 	}
 	var first, later []round
 	for _, entry := range preset {
 		config := workloadNamed(entry.workload)
-		if entry.always == nil {
+		if entry.later == nil {
 			config.Pairs = 1
 		}
-		first = append(first, round{config, 1, named(slices.Concat(entry.always, entry.once))})
-		for pair := 2; pair <= config.turnsPerPeer(pairs); pair++ {
-			later = append(later, round{config, pair, named(entry.always)})
+		first = append(first, round{config, 1, withStela(entry.first)})
+		// A peer that has missed the first round gets its last turn in an extra one.
+		extra := slices.DeleteFunc(slices.Clone(entry.later), func(name string) bool { return slices.Contains(entry.first, name) })
+		turns := config.turnsPerPeer(pairs)
+		for pair := 2; pair <= turns; pair++ {
+			later = append(later, round{config, pair, withStela(entry.later)})
 		}
+		later = append(later, round{config, turns + 1, withStela(extra)})
 	}
 	// Workloads that first have to fill the disk take longest.
 	slices.SortStableFunc(later, func(a, b round) int { return cmp.Compare(a.config.DataBytes, b.config.DataBytes) })

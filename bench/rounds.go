@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -61,9 +62,11 @@ func (b *bench) runRound(ctx context.Context, next round) error {
 const (
 	// Repeated turns may use 1/repeatPart of the time so far, if there is a time limit. The first
 	// rounds thus take equally long under any limit.
-	repeatPart = 15
+	repeatPart = 30
 	// 1/reservePart of a time limit is kept for a slow last round and for stopping the clusters.
 	reservePart = 30
+	// unknownTurn is the estimate for a peer that has had no turn at a workload yet.
+	unknownTurn = time.Minute
 )
 
 // A budget decides which optional work fits into the time limit.
@@ -86,7 +89,7 @@ func (b *budget) fits(work time.Duration) bool {
 func (b *budget) admits(next round) bool {
 	var expected time.Duration
 	for _, peer := range next.peers {
-		expected += b.turns[[2]string{next.config.ID, peer.Name}]
+		expected += cmp.Or(b.turns[[2]string{next.config.ID, peer.Name}], unknownTurn)
 	}
 	return next.pair == 1 || b.fits(expected)
 }

@@ -44,8 +44,8 @@ func TestBudget(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		b := newBudget(30 * time.Minute)
 		time.Sleep(15 * time.Minute)
-		if !b.spendOnRepeat(time.Minute) || b.spendOnRepeat(time.Second) {
-			t.Error("repeats do not get a fifteenth of the time so far")
+		if !b.spendOnRepeat(30*time.Second) || b.spendOnRepeat(time.Second) {
+			t.Error("repeats do not get a thirtieth of the time so far")
 		}
 		next := round{Config{ID: "B1"}, 2, []*Peer{{Name: "a"}, {Name: "b"}}}
 		b.turns[[2]string{"B1", "a"}], b.turns[[2]string{"B1", "b"}] = time.Minute, 2*time.Minute
@@ -74,13 +74,25 @@ func TestPresetMeasuresEveryHeadlineFirst(t *testing.T) {
 	}
 	rounds := presetRounds(peers, PresetPairs)
 	for _, h := range headlines {
-		if !slices.ContainsFunc(rounds[:len(preset)], func(r round) bool { return r.config.Name == h.workload }) {
+		if !slices.ContainsFunc(rounds, func(r round) bool { return r.pair == 1 && r.config.Name == h.workload }) {
 			t.Errorf("no first round measures %q", h.what)
 		}
 	}
+	baseline := map[string]int{}
 	for i, r := range rounds {
+		if slices.ContainsFunc(r.peers, func(p *Peer) bool { return p.Name == peerBaseline }) {
+			baseline[r.config.Name]++
+		}
+		if i > 0 && r.pair == 1 && rounds[i-1].pair > 1 {
+			t.Errorf("a first round follows a later one: %+v", r)
+		}
 		if r.config.Kind == "" || len(r.peers) < 2 || i > 0 && r.config.NeedsOwnCluster() {
 			t.Errorf("round %d is unknown, compares nothing or stops warm clusters: %+v", i, r)
+		}
+	}
+	for _, workload := range []string{"bulk", "no-linger", "appends", "partitions-5000"} {
+		if baseline[workload] != PresetPairs {
+			t.Errorf("the baseline has %d turns at %s", baseline[workload], workload)
 		}
 	}
 }
