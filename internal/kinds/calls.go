@@ -54,6 +54,19 @@ const (
 	CallDiskSpace uint8 = 24
 	// CallQuorum asks the leader of the metadata about its followers (server/replicas).
 	CallQuorum uint8 = 25
+
+	// CallAppendRecords forwards a batch of an HTTP client to its partition's leader (server/broker).
+	CallAppendRecords uint8 = 26
+	// CallInspectGroups asks a shard's leader for its groups and their offsets (server/admin).
+	CallInspectGroups uint8 = 27
+	// CallSetOffsets asks a group's coordinator to store offsets for an operator (server/admin).
+	CallSetOffsets uint8 = 28
+	// CallDeleteGroup asks a group's coordinator to delete the group (server/admin).
+	CallDeleteGroup uint8 = 29
+	// CallOpenTransactions asks a shard's leader for its open transactions (server/admin).
+	CallOpenTransactions uint8 = 30
+	// CallNodeReport asks a node for its readiness, disk space and traffic (server/admin).
+	CallNodeReport uint8 = 31
 )
 
 // Calls that package replication handles itself. It reserves the numbers from

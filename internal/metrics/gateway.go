@@ -2,6 +2,8 @@ package metrics
 
 // Gateway has the metrics of the HTTP server.
 type Gateway struct {
+	ReceivedBytes, SentBytes *Counter // of events and records
+
 	registry *Registry
 }
 
@@ -13,7 +15,13 @@ type GatewayRoute struct {
 }
 
 // NewGateway returns the metrics of an HTTP server; the registry may be nil.
-func NewGateway(registry *Registry) *Gateway { return &Gateway{registry: registry} }
+func NewGateway(registry *Registry) *Gateway {
+	return &Gateway{
+		ReceivedBytes: registry.Counter("stela_http_received_bytes_total", "Bytes of HTTP requests that write events or records."),
+		SentBytes:     registry.Counter("stela_http_sent_bytes_total", "Bytes of HTTP responses and subscriptions with events or records."),
+		registry:      registry,
+	}
+}
 
 // Route registers the series of one route, named in lower case, such as
 // "stream_append". It must be called once per name.

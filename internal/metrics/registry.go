@@ -59,6 +59,7 @@ type series struct {
 	labels string // names and values, to detect duplicates
 	desc   *prometheus.Desc
 	read   func(desc *prometheus.Desc) prometheus.Metric
+	source any // the *Counter, *Gauge or *Histogram
 }
 
 // NewRegistry returns a registry that holds the Go runtime's and the process's own series.
@@ -78,7 +79,7 @@ func NewRegistry() *Registry {
 // With a nil registry it returns a counter that is not registered; so do Gauge and Histogram.
 func (r *Registry) Counter(name, help string, labels ...string) *Counter {
 	counter := &Counter{}
-	r.add(name, help, labels, func(desc *prometheus.Desc) prometheus.Metric {
+	r.add(name, help, labels, counter, func(desc *prometheus.Desc) prometheus.Metric {
 		return prometheus.MustNewConstMetric(desc, prometheus.CounterValue, float64(counter.Value()))
 	})
 	return counter
@@ -87,7 +88,7 @@ func (r *Registry) Counter(name, help string, labels ...string) *Counter {
 // Gauge registers and returns a gauge. labels are alternating names and values.
 func (r *Registry) Gauge(name, help string, labels ...string) *Gauge {
 	gauge := &Gauge{}
-	r.add(name, help, labels, func(desc *prometheus.Desc) prometheus.Metric {
+	r.add(name, help, labels, gauge, func(desc *prometheus.Desc) prometheus.Metric {
 		return prometheus.MustNewConstMetric(desc, prometheus.GaugeValue, float64(gauge.Value()))
 	})
 	return gauge
@@ -96,7 +97,7 @@ func (r *Registry) Gauge(name, help string, labels ...string) *Gauge {
 // Histogram registers and returns a histogram of durations in seconds. labels are alternating names and values.
 func (r *Registry) Histogram(name, help string, labels ...string) *Histogram {
 	histogram := &Histogram{}
-	r.add(name, help, labels, func(desc *prometheus.Desc) prometheus.Metric {
+	r.add(name, help, labels, histogram, func(desc *prometheus.Desc) prometheus.Metric {
 		sum := time.Duration(histogram.sum.Load()).Seconds()
 		count, buckets := histogram.read()
 		return prometheus.MustNewConstHistogram(desc, count, sum, buckets)
@@ -130,7 +131,7 @@ func (r *Registry) Write(w io.Writer) error {
 	return nil
 }
 
-func (r *Registry) add(name, help string, labels []string, read func(*prometheus.Desc) prometheus.Metric) {
+func (r *Registry) add(name, help string, labels []string, source any, read func(*prometheus.Desc) prometheus.Metric) {
 	if r == nil {
 		return
 	}
@@ -146,6 +147,7 @@ func (r *Registry) add(name, help string, labels []string, read func(*prometheus
 		labels: fmt.Sprint(constant),
 		desc:   prometheus.NewDesc(name, help, nil, constant),
 		read:   read,
+		source: source,
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()

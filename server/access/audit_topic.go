@@ -8,10 +8,15 @@ func (c *Control) Converted(client *Client, via, topic string, err error) {
 
 // ChangedTopic records an operation on a topic, and its outcome.
 func (c *Control) ChangedTopic(client *Client, via string, o Operation, topic string, details map[string]any, err error) {
+	c.Changed(client, via, o, Resource{Type: Topic, Name: topic}, details, err)
+}
+
+// Changed records an operation on any resource, and its outcome.
+func (c *Control) Changed(client *Client, via string, o Operation, resource Resource, details map[string]any, err error) {
 	if c == nil || c.Auditor == nil {
 		return
 	}
-	change := Change{Operation: o, Resource: Resource{Type: Topic, Name: topic}, Details: details}
+	change := Change{Operation: o, Resource: resource, Details: details}
 	if err != nil {
 		change.Error = err.Error()
 	}

@@ -2,10 +2,13 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/browse"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/subscription"
@@ -24,7 +27,16 @@ func (b *Broker) AppliedTopic(name string) (subscription.Topic, error) {
 	return appliedTopic{b, topic}, nil
 }
 
-// An appliedTopic implements subscription.Topic.
+// AppliedRecords is like AppliedTopic for any topic.
+func (b *Broker) AppliedRecords(name string) (browse.Topic, error) {
+	topic, err := replicaFinder{b}.Topic(name)
+	if err != nil {
+		return nil, fmt.Errorf("topic %q: %w", name, err)
+	}
+	return appliedTopic{b, topic}, nil
+}
+
+// An appliedTopic implements subscription.Topic and browse.Topic.
 type appliedTopic struct {
 	broker *Broker
 	topic  *meta.Topic
@@ -111,6 +123,7 @@ func (t appliedTopic) scan(p *partitionState, partition int32, from, to record.O
 		if batch.LastOffset() < from || batch.IsControl() {
 			return true, nil
 		}
+		e.Transactional, e.Producer = batch.IsTransactional(), batch.ProducerID()
 		for rec, err := range t.broker.decompressor.records(batch) {
 			if err != nil {
 				return false, fmt.Errorf("%w: %w", ErrStorage, err)
@@ -129,6 +142,9 @@ func (t appliedTopic) scan(p *partitionState, partition int32, from, to record.O
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrStorage, err)
 		}
+		if len(runs) == 0 && !t.topic.Options.EventStore {
+			return nil // Retention or compaction has removed the rest.
+		}
 		if len(runs) == 0 {
 			// The topic is being deleted. Without an error, the reader would skip these offsets.
 			return fmt.Errorf("partition %d has no batch at offset %d: %w", p.id, from, ErrStorage)
@@ -141,6 +157,41 @@ func (t appliedTopic) scan(p *partitionState, partition int32, from, to record.O
 		}
 	}
 	return nil
+}
+
+func (t appliedTopic) OffsetAt(ctx context.Context, partition int32, timestamp int64) (record.Offset, error) {
+	start, offset, err := t.Offsets(partition)
+	if err != nil {
+		return 0, err
+	}
+	err = t.read(partition, func(p *partitionState) error {
+		found, err := p.offsetAtTime(ctx, start, timestamp)
+		if found.Offset >= 0 {
+			offset = found.Offset
+		}
+		return err
+	})
+	return offset, err
+}
+
+func (t appliedTopic) Outcome(partition int32, producer int64, offset record.Offset) (outcome browse.Outcome, err error) {
+	err = t.read(partition, func(p *partitionState) error {
+		known := p.knownTransactions()
+		if first, open := known.openAt(producer); open && first <= offset {
+			outcome = browse.Open
+			return nil
+		}
+		aborted, err := t.broker.abortedBetween(p, known, offset, offset+1)
+		if errors.Is(err, errForgotten) {
+			return fmt.Errorf("%w: %w", ErrStorage, err)
+		}
+		outcome = browse.Committed
+		if slices.ContainsFunc(aborted, func(a AbortedTransaction) bool { return a.ProducerID == producer }) {
+			outcome = browse.Aborted
+		}
+		return err
+	})
+	return outcome, err
 }
 
 func (t appliedTopic) Await(ctx context.Context, ends []subscription.End) {

@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/group"
+	"github.com/stela-db/stela/server/transaction"
 )
 
 // Coordinator returns the node that coordinates a group.
@@ -34,6 +35,50 @@ func (b *Broker) groupShard(groupID string) *shard {
 		hash = (hash ^ uint64(groupID[i])) * 1099511628211
 	}
 	return b.shard(record.Shard(hash%uint64(count)) + 1)
+}
+
+// A CoordinatorShard is a data shard as the home of groups and transactional ids. It implements
+// rpc.Shard.
+type CoordinatorShard struct{ shard *shard }
+
+// CoordinatorShards returns all data shards, in order.
+func (b *Broker) CoordinatorShards() ([]CoordinatorShard, error) {
+	var all []CoordinatorShard
+	for _, s := range b.dataShards() {
+		all = append(all, CoordinatorShard{s})
+	}
+	if len(all) == 0 || len(all) < b.config.Replication.Shards() {
+		return nil, ErrCoordinatorNotAvailable
+	}
+	return all, nil
+}
+
+// CoordinatorShardOf returns the shard of a group.
+func (b *Broker) CoordinatorShardOf(groupID string) (CoordinatorShard, error) {
+	s := b.groupShard(groupID)
+	if s == nil {
+		return CoordinatorShard{}, ErrCoordinatorNotAvailable
+	}
+	return CoordinatorShard{s}, nil
+}
+
+// ID returns the number of the shard.
+func (c CoordinatorShard) ID() record.Shard { return c.shard.id }
+
+// Leader returns the node that coordinates, or -1.
+func (c CoordinatorShard) Leader() int32 { return c.shard.group.Leader().Node }
+
+// Closed reports whether this node is shutting down.
+func (c CoordinatorShard) Closed() bool { return c.shard.isClosed() }
+
+// Group is like Broker.Group, for the groups of this shard.
+func (c CoordinatorShard) Group(ctx context.Context, request group.Request) (group.Response, error) {
+	return c.shard.coordinator.Handle(ctx, request)
+}
+
+// Transactions returns the shard's transactional ids, sorted, if this node coordinates them.
+func (c CoordinatorShard) Transactions() ([]transaction.Listed, error) {
+	return c.shard.transactions.List()
 }
 
 // Group asks the coordinator of a group. If that is another node, the error is ErrNotCoordinator. The response is of the

@@ -37,9 +37,10 @@ func (p *partitionState) measure(ctx context.Context) (int64, error) {
 
 	size := *known
 	var runs []index.Run
+	var interrupted error
 	for size.end < next {
-		if err := ctx.Err(); err != nil {
-			return 0, err
+		if interrupted = ctx.Err(); interrupted != nil {
+			break // The next call continues from here.
 		}
 		var err error
 		if runs, err = p.shard.broker.config.Index.Runs(p.id, size.end, runsPerSum, runs[:0]); err != nil {
@@ -57,6 +58,9 @@ func (p *partitionState) measure(ctx context.Context) (int64, error) {
 	defer p.mu.Unlock()
 	if isInIndex && p.size == known {
 		p.size = &size
+	}
+	if interrupted != nil {
+		return 0, interrupted
 	}
 	return size.bytes, nil
 }

@@ -50,6 +50,31 @@ func (p *partitionState) stableOffset() record.Offset {
 	return p.highWatermark
 }
 
+// knownTransactions returns what a loaded partition knows of transactions, or nil.
+func (p *partitionState) knownTransactions() *partitionTransactions {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.transactions
+}
+
+// openAt returns the first offset of a producer's open transaction. t may be nil.
+func (t *partitionTransactions) openAt(producer int64) (first record.Offset, open bool) {
+	if t != nil {
+		for _, o := range t.open {
+			if o.producer == producer {
+				return o.first, true
+			}
+		}
+	}
+	return -1, false
+}
+
+// OpenTransaction returns the first offset of a producer's open transaction, as this node knows it.
+// The partition must have been loaded, for example by HighWatermark.
+func (p *Partition) OpenTransaction(producer int64) (first record.Offset, open bool) {
+	return p.state.knownTransactions().openAt(producer)
+}
+
 // applyTransaction applies the beginning or the end of a transaction in a partition.
 func (m *shardStateMachine) applyTransaction(e *replication.Committed, command record.Command, now int64) error {
 	b, err := producers.ParseBoundary(command.Kind, command.Body)

@@ -49,15 +49,19 @@ func (g *group) state() (State, string) {
 	}
 }
 
+func (g *group) listed(id string) ListedGroup {
+	listed := ListedGroup{Group: id, Type: "classic"}
+	if g.consumerState() != nil {
+		listed.Type = "consumer"
+	}
+	listed.State, listed.ProtocolType = g.state()
+	return listed
+}
+
 func (m *StateMachine) list(r *List) *ListResult {
 	listing := &ListResult{}
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
-		listed := ListedGroup{Group: id, Type: "classic"}
-		if m.groups[id].consumerState() != nil {
-			listed.Type = "consumer"
-		}
-		listed.State, listed.ProtocolType = m.groups[id].state()
-		if isWanted(r.States, listed.State.String()) && isWanted(r.Types, listed.Type) {
+		if listed := m.groups[id].listed(id); isWanted(r.States, listed.State.String()) && isWanted(r.Types, listed.Type) {
 			listing.Groups = append(listing.Groups, listed)
 		}
 	}

@@ -147,6 +147,8 @@ func (m *StateMachine) Handle(now time.Time, token uint64, request Request) Effe
 		m.respond(token, m.describe(r), nil)
 	case *List:
 		m.respond(token, m.list(r), nil)
+	case *Inspect:
+		m.respond(token, m.inspect(r), nil)
 	case *Delete:
 		m.respond(token, nil, m.deleteGroup(r))
 	case *DeletePartitionOffsets:

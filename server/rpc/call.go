@@ -12,6 +12,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/replication/transport"
 	"github.com/stela-db/stela/server/apierr"
 )
 
@@ -42,6 +43,16 @@ func Call(ctx context.Context, transport Transport, node int32, kind uint8, requ
 		return nil, err
 	}
 	return NewReader(response[1:]), nil
+}
+
+// CallNew is Call for a kind that earlier releases do not know. If the node runs one of them, the
+// error wraps apierr.ErrUnsupported, and the call had no effect.
+func CallNew(ctx context.Context, via Transport, node int32, kind uint8, request Writer) (*Reader, error) {
+	r, err := Call(ctx, via, node, kind, request)
+	if errors.Is(err, transport.ErrNoCall) {
+		return nil, fmt.Errorf("node %d runs an older release; upgrade it first: %w", node, apierr.ErrUnsupported)
+	}
+	return r, err
 }
 
 // A Handler reads a request and appends the result to response. If it returns an error, the caller

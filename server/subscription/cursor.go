@@ -31,27 +31,33 @@ func FormatCursor(id record.TopicID, offsets []int64) string {
 
 // ParseCursor returns the offsets of a cursor, by partition.
 func ParseCursor(topic Topic, text string) ([]int64, error) {
-	damaged := fmt.Errorf("%w: pass a cursor exactly as the server sent it, or end", ErrInvalidCursor)
-	id := topic.ID()
+	offsets, err := DecodeCursor(topic.ID(), text)
+	if err == nil && len(offsets) != topic.Partitions() {
+		return nil, errDamagedCursor
+	}
+	return offsets, err
+}
+
+var errDamagedCursor = fmt.Errorf("%w: pass a cursor exactly as the server sent it, or end", ErrInvalidCursor)
+
+// DecodeCursor is the inverse of FormatCursor, for any number of offsets.
+func DecodeCursor(id record.TopicID, text string) ([]int64, error) {
 	b, err := base64.RawURLEncoding.DecodeString(text)
 	body := len(b) - crc32.Size
 	if err != nil || body < 1+len(id) || b[0] != cursorFormat || crc32.ChecksumIEEE(b[:body]) != binary.BigEndian.Uint32(b[body:]) {
-		return nil, damaged
+		return nil, errDamagedCursor
 	}
 	b, ok := bytes.CutPrefix(b[1:body], id[:])
 	if !ok {
 		return nil, fmt.Errorf("%w: it belongs to another topic, or to a deleted one of this name; start again without it", ErrInvalidCursor)
 	}
-	offsets := make([]int64, topic.Partitions())
-	for i := range offsets {
+	var offsets []int64
+	for len(b) > 0 {
 		offset, n := binary.Uvarint(b)
 		if n <= 0 || offset > math.MaxInt64 {
-			return nil, damaged
+			return nil, errDamagedCursor
 		}
-		offsets[i], b = int64(offset), b[n:]
-	}
-	if len(b) > 0 {
-		return nil, damaged
+		offsets, b = append(offsets, int64(offset)), b[n:]
 	}
 	return offsets, nil
 }

@@ -72,7 +72,7 @@ func (r *StreamReader) Read(limits Limits) (Page, error) {
 			if left.selects(r.filter, e) {
 				left.take(e)
 				e.Version = versions[0].Version
-				page.Events = append(page.Events, e.clone())
+				page.Events = append(page.Events, e.Clone())
 			}
 			next, versions = versions[0].Version+1, versions[1:]
 			return !left.spent()

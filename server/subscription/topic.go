@@ -52,9 +52,13 @@ type End struct {
 type Event struct {
 	streams.StoredEvent
 	Key []byte // nil for a record that belongs to no stream
+	// Transactional says that the record is part of a transaction of Producer. Events never are.
+	Transactional bool
+	Producer      int64
 }
 
-func (e *Event) clone() Event {
+// Clone returns a copy that stays valid after a scan.
+func (e *Event) Clone() Event {
 	c := *e
 	c.Key, c.Value, c.Headers = bytes.Clone(e.Key), bytes.Clone(e.Value), make([]record.Header, len(e.Headers))
 	for i, h := range e.Headers {

@@ -120,7 +120,7 @@ func (r *TopicReader) scanForward(page *Page, left *allowance, p int32, from, en
 	err := r.topic.Scan(p, from, end, func(e *Event) bool {
 		if left.selects(r.filter, e) {
 			left.take(e)
-			page.Events = append(page.Events, e.clone())
+			page.Events = append(page.Events, e.Clone())
 		}
 		if left.spent() {
 			next = e.Offset + 1
@@ -141,7 +141,7 @@ func (r *TopicReader) scanBackward(page *Page, left *allowance, p int32, start, 
 			if !left.selects(r.filter, e) {
 				return true
 			}
-			window, size = append(window, e.clone()), size+e.size()
+			window, size = append(window, e.Clone()), size+e.size()
 			for len(window) > left.Events || size-window[0].size() >= left.Bytes {
 				from, size = window[0].Offset+1, size-window[0].size()
 				window = slices.Delete(window, 0, 1)

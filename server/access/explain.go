@@ -1,0 +1,40 @@
+package access
+
+// An Explanation says whether a client may do something, and why.
+type Explanation struct {
+	Allowed bool
+	Reason  string // a sentence
+	ACLs    []ACL  // that are about this client, operation and resource
+}
+
+// Explain is Allows with the reason. The authorizer may be nil.
+func (a *Authorizer) Explain(c *Client, o Operation, resource Resource) Explanation {
+	if a == nil {
+		return Explanation{Allowed: true, Reason: "Authentication is off, so everybody may do everything."}
+	}
+	e, denied := Explanation{Allowed: a.Allows(c, o, resource)}, false
+	for acls := range a.Rules().about(resource) {
+		for _, acl := range acls {
+			if acl.covers(o) && acl.matches(c.Principal, c.Host) {
+				e.ACLs, denied = append(e.ACLs, acl), denied || acl.Permission == Deny
+			}
+		}
+	}
+	switch {
+	case e.Allowed && c.Principal == Anonymous && a.AllowAnonymous:
+		e.Reason = "Authentication is optional, so clients that do not log in may do everything."
+	case e.Allowed && a.isSuper(c.Principal):
+		e.Reason = "Super users may do everything, whatever the ACLs say."
+	case e.Allowed && len(e.ACLs) == 0:
+		e.Reason = "No ACL is about this resource, and allow.everyone.if.no.acl.found is set."
+	case e.Allowed:
+		e.Reason = "An ACL allows it, and none denies it."
+	case denied:
+		e.Reason = "An ACL denies it, which takes precedence over any that allows it."
+	case resource.isAuditLog():
+		e.Reason = "The audit log needs an ACL with exactly its name."
+	default:
+		e.Reason = "No ACL allows it."
+	}
+	return e
+}

@@ -1,0 +1,145 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/stela-db/stela/log/record"
+)
+
+// The statuses of a cluster.
+const (
+	Healthy     = "healthy"
+	Degraded    = "degraded"    // It serves clients, and needs attention.
+	Unavailable = "unavailable" // Some writes fail.
+)
+
+// These thresholds are also those of the alerts in cmd/internal/monitoring.
+const (
+	minFreeShare = 0.15
+	maxClockSkew = 5 * time.Second
+)
+
+// Health is the state of the cluster, as one node sees it.
+type Health struct {
+	Diagnosis
+	Nodes  []Report
+	Shards []ShardHealth // The metadata comes first.
+}
+
+// A Diagnosis names the most serious problem.
+type Diagnosis struct {
+	Status   string
+	Summary  string // one sentence
+	NextStep string // "" if the cluster is healthy
+}
+
+// ShardHealth is the state of a shard.
+type ShardHealth struct {
+	Shard      record.Shard
+	Leader     int32 // -1 for none
+	Term       record.Term
+	InSync     []int32
+	Partitions int
+}
+
+// Health asks all nodes how they are. It needs no leader, and takes about a second at most.
+func (a *Admin) Health(ctx context.Context) Health {
+	replicas := a.broker.Replicas(ctx)
+	h := Health{Nodes: a.reports(ctx, replicas.Nodes())}
+	partitions := map[record.Shard]int{}
+	for topic := range a.broker.View().Topics() {
+		for _, p := range topic.Partitions {
+			partitions[p.Shard]++
+		}
+	}
+	for _, s := range a.broker.Status().Shards {
+		h.Shards = append(h.Shards, ShardHealth{Shard: s.Shard, Leader: s.Leader, Term: s.Term, InSync: replicas.InSync(s.Shard), Partitions: partitions[s.Shard]})
+	}
+	h.Diagnosis = diagnose(h.Nodes, h.Shards)
+	return h
+}
+
+// diagnose checks for problems in the order of their gravity.
+func diagnose(nodes []Report, shards []ShardHealth) Diagnosis {
+	var down []string
+	for _, n := range nodes {
+		if n.State == NodeUnreachable {
+			down = append(down, strconv.Itoa(int(n.Node)))
+		}
+	}
+	gone, restart := "Node "+strings.Join(down, "")+" is", "Start it again, or check the network between the nodes."
+	if last := len(down) - 1; last > 0 {
+		gone, restart = "Nodes "+strings.Join(down[:last], ", ")+" and "+down[last]+" are", "Start them again, or check the network between the nodes."
+	}
+	if 2*len(down) >= len(nodes) {
+		return Diagnosis{Unavailable, gone + " unreachable, so this node has no majority and takes no writes.", restart}
+	}
+	for _, s := range shards {
+		if s.Leader < 0 {
+			return Diagnosis{
+				Unavailable, fmt.Sprintf("Shard %d has no leader, so its writes wait.", s.Shard),
+				"An election takes about a second. If this lasts, read the logs of the nodes.",
+			}
+		}
+	}
+	for _, n := range nodes {
+		if strings.HasPrefix(n.Problem, "log is not writable") {
+			return Diagnosis{Unavailable, fmt.Sprintf("Node %d rejects writes: %s.", n.Node, n.Problem), freeSpace}
+		}
+	}
+	if len(down) > 0 {
+		return Diagnosis{Degraded, gone + " unreachable, and the other nodes serve all partitions.", restart}
+	}
+	for _, check := range nodeChecks {
+		for _, n := range nodes {
+			if problem := check.problem(&n, shards); problem != "" {
+				return Diagnosis{Degraded, fmt.Sprintf("Node %d %s.", n.Node, problem), check.nextStep}
+			}
+		}
+	}
+	if len(nodes) == 1 {
+		return Diagnosis{Status: Healthy, Summary: "The node is ready."}
+	}
+	return Diagnosis{Status: Healthy, Summary: fmt.Sprintf("All %d nodes are ready and in sync.", len(nodes))}
+}
+
+const freeSpace = "Delete topics, shorten their retention, or enlarge the disk."
+
+// nodeChecks find the problems with which a cluster still serves its clients, the most serious first.
+var nodeChecks = []struct {
+	problem  func(*Report, []ShardHealth) string
+	nextStep string
+}{
+	{func(n *Report, _ []ShardHealth) string {
+		return when(n.Unrepaired > 0, "has damaged data that it could not repair yet")
+	}, "Check that the other nodes run, and replace this node's disk."},
+	{func(n *Report, _ []ShardHealth) string {
+		return when(n.State == NodeNotReady, "is not ready: "+n.Problem)
+	}, "A node that has just started catches up by itself. If this lasts, read its log."},
+	{func(n *Report, shards []ShardHealth) string {
+		behind := slices.ContainsFunc(shards, func(s ShardHealth) bool { return !slices.Contains(s.InSync, n.Node) })
+		return when(behind, "is far behind its leaders")
+	}, "Check its disk and its network if it does not catch up."},
+	{func(n *Report, _ []ShardHealth) string {
+		share := float64(n.FreeBytes) / float64(max(n.DiskBytes, 1))
+		return when(n.DiskBytes > 0 && share < minFreeShare, fmt.Sprintf("has only %d %% of its disk left", int(100*share)))
+	}, freeSpace},
+	{func(n *Report, _ []ShardHealth) string {
+		return when(n.ClockAhead.Abs() > maxClockSkew, "has a clock that is off by "+n.ClockAhead.Abs().Round(time.Second).String())
+	}, "Check its time synchronization."},
+	{func(n *Report, _ []ShardHealth) string {
+		return when(n.State == NodeOlder, "runs an older release")
+	}, "Finish the rolling upgrade."},
+}
+
+func when(condition bool, problem string) string {
+	if condition {
+		return problem
+	}
+	return ""
+}

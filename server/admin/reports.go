@@ -1,0 +1,100 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/metrics"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/rpc"
+)
+
+// reportTimeout bounds the wait for a node's report, so that a node that hangs delays no page.
+const reportTimeout = 800 * time.Millisecond
+
+// The states of a node.
+const (
+	NodeReady       = "ready"
+	NodeNotReady    = "not-ready"
+	NodeUnreachable = "unreachable"
+	NodeOlder       = "older-release" // It responds, but knows no reports.
+)
+
+// A Report is what a node says about itself. The fields after Problem are set only if it is ready or
+// not ready.
+type Report struct {
+	Node    int32
+	State   string
+	Problem string // why the node is not ready, or cannot be reached
+
+	Version              string
+	DiskBytes, FreeBytes int64 // -1 if the node cannot tell
+	Unrepaired           int64
+	ClockAhead           time.Duration
+	metrics.Traffic
+}
+
+// reports asks all nodes at once.
+//
+//	response: problem, version, disk bytes, free bytes, unrepaired, clock ahead (ms), received bytes,
+//	          sent bytes, list of writes by latency
+func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
+	defer cancel()
+	reports := make([]Report, len(nodes))
+	var wait sync.WaitGroup
+	for i, node := range nodes {
+		wait.Go(func() { reports[i] = a.report(ctx, node) })
+	}
+	wait.Wait()
+	return reports
+}
+
+func (a *Admin) report(ctx context.Context, node int32) Report {
+	r, err := rpc.CallNew(ctx, a.config.Transport, node, kinds.CallNodeReport, nil)
+	if errors.Is(err, broker.ErrUnsupported) {
+		return Report{Node: node, State: NodeOlder}
+	}
+	if err != nil {
+		problem := "it does not respond"
+		for _, peer := range a.broker.Status().Peers {
+			if peer.Node == node && peer.Problem != "" {
+				problem = peer.Problem
+			}
+		}
+		return Report{Node: node, State: NodeUnreachable, Problem: problem}
+	}
+	report := Report{
+		Node: node, State: NodeReady, Problem: readText(r), Version: readText(r), DiskBytes: r.Int(), FreeBytes: r.Int(),
+		Unrepaired: r.Int(), ClockAhead: time.Duration(r.Int()) * time.Millisecond,
+	}
+	report.ReceivedBytes, report.SentBytes = r.Int(), r.Int()
+	for range r.Count() {
+		report.Writes = append(report.Writes, r.Int())
+	}
+	if report.Problem != "" {
+		report.State = NodeNotReady
+	}
+	return report
+}
+
+func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) error {
+	problem := ""
+	if err := a.broker.Ready(); err != nil {
+		problem = err.Error()
+	}
+	writeTexts(w, problem, a.config.Version)
+	total, free := a.broker.DiskSize()
+	traffic := a.config.Metrics.Traffic()
+	numbers := []int64{
+		total, free, int64(a.config.Unrepaired()), a.broker.ClockOffset().Milliseconds(),
+		traffic.ReceivedBytes, traffic.SentBytes, int64(len(traffic.Writes)),
+	}
+	for _, n := range append(numbers, traffic.Writes...) {
+		w.Int(n)
+	}
+	return nil
+}

@@ -1,0 +1,112 @@
+package broker
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/rpc"
+)
+
+// AppendInternal appends a batch to a partition of an internal topic, on whichever node leads it, and creates the topic if it is not
+// there. Only the node itself writes to these topics: fronts refuse to. A batch may be there twice after a leader change.
+func (b *Broker) AppendInternal(ctx context.Context, name string, partition int32, builder *record.Builder) error {
+	if !meta.IsInternal(name) {
+		return fmt.Errorf("topic %q is not internal: %w", name, ErrInvalidRequest)
+	}
+	topic, err := b.controller.AutoCreate(ctx, name)
+	if err != nil {
+		return err
+	}
+	p, err := b.PartitionOf(topic, partition%int32(len(topic.Partitions))) // it may have been there with fewer, as a topic like any other
+	if err != nil {
+		return err
+	}
+	_, err = b.appendOnLeader(ctx, p, builder, kinds.CallAppendInternal)
+	return err
+}
+
+// Append appends a batch to a partition, on whichever node leads it, and returns its first offset.
+// After ErrTimedOut the batch may be stored, and a repetition would store it again.
+func (b *Broker) Append(ctx context.Context, p *Partition, builder *record.Builder) (record.Offset, error) {
+	return b.appendOnLeader(ctx, p, builder, kinds.CallAppendRecords)
+}
+
+// MaxAppendBytes returns the largest batch that Append takes, which must fit into a call.
+func (p *Partition) MaxAppendBytes() int {
+	return min(p.MaxBatchBytes(), rpc.MaxBytes-2*binary.MaxVarintLen64)
+}
+
+// appendOnLeader forwards with a call of the given kind if another node leads.
+//
+//	request:  partition, timeout, batch
+//	response: first offset (earlier releases send none for CallAppendInternal)
+func (b *Broker) appendOnLeader(ctx context.Context, p *Partition, builder *record.Builder, kind uint8) (first record.Offset, err error) {
+	f := b.config.Pool.Get(builder.Bytes())
+	defer f.Release()
+	if _, err := builder.AppendBatch(f.Bytes()[:0], nil); err != nil {
+		return -1, err
+	}
+	mayRepeat := kind == kinds.CallAppendInternal
+	err = rpc.CallLeader(ctx, replica{p}, mayRepeat, func(node int32) (err error) {
+		if node == b.config.Node {
+			first, err = b.appendLocal(ctx, p, f)
+			return err
+		}
+		request := make(rpc.Writer, 0, builder.Bytes()+2*binary.MaxVarintLen64)
+		request.Int(int64(p.state.id))
+		request.Timeout(ctx)
+		request.Rest(f.Bytes())
+		r, err := rpc.CallNew(ctx, b.config.Replication, node, kind, request)
+		if err == nil {
+			first = record.Offset(r.Int())
+		}
+		return err
+	})
+	return first, err
+}
+
+// appendLocal appends the batch in f to a partition that this node leads. The caller keeps f.
+func (b *Broker) appendLocal(ctx context.Context, p *Partition, f *frame.Frame) (record.Offset, error) {
+	f.Retain()
+	outcome := make(chan ProduceResult, 1)
+	b.Produce([]ProduceBatch{{
+		Partition: p, Batch: record.Batch(f.Bytes()), Frame: f, Receiver: ReceiverFunc(func(r ProduceResult) { outcome <- r }),
+	}})
+	select {
+	case result := <-outcome:
+		return result.BaseOffset, result.Err
+	case <-ctx.Done():
+		return -1, errors.Join(ErrTimedOut, ctx.Err())
+	}
+}
+
+// appendHandler returns the handler of forwarded batches, either for internal topics or for all others.
+func (b *Broker) appendHandler(internal bool) rpc.Handler {
+	return func(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
+		id, wait := record.Partition(r.Int()), r.Timeout()
+		if r.Invalid || record.CheckBatch(r.Buf) != nil {
+			return fmt.Errorf("malformed append request: %w", ErrInvalidRequest)
+		}
+		p, err := b.lookupPartition(id)
+		if err == nil && meta.IsInternal(p.topic.Name) != internal {
+			err = fmt.Errorf("topic %q does not take this kind of append: %w", p.topic.Name, ErrInvalidRequest)
+		}
+		if err != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(ctx, wait)
+		defer cancel()
+		f := b.config.Pool.Get(len(r.Buf))
+		defer f.Release()
+		copy(f.Bytes(), r.Buf)
+		first, err := b.appendLocal(ctx, p, f)
+		w.Int(int64(first))
+		return err
+	}
+}

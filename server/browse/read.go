@@ -1,0 +1,136 @@
+package browse
+
+import (
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+// A Position lies before an offset of each of some consecutive partitions, so it serves both
+// directions.
+type Position struct {
+	First   int32 // the number of the first partition
+	Offsets []int64
+}
+
+// NewPosition returns the position that offsetOf gives for one partition, or with -1 for all.
+func NewPosition(topic Topic, partition int32, offsetOf func(partition int32) (record.Offset, error)) (Position, error) {
+	p := Position{First: partition, Offsets: make([]int64, 1)}
+	if partition < 0 {
+		p = Position{Offsets: make([]int64, topic.Partitions())}
+	}
+	for i := range p.Offsets {
+		offset, err := offsetOf(p.First + int32(i))
+		if err != nil {
+			return Position{}, err
+		}
+		p.Offsets[i] = int64(offset)
+	}
+	return p, nil
+}
+
+// End returns the position after the newest records of one partition, or with -1 of all.
+func End(topic Topic, partition int32) (Position, error) {
+	return NewPosition(topic, partition, func(partition int32) (record.Offset, error) {
+		_, end, err := topic.Offsets(partition)
+		return end, err
+	})
+}
+
+// A Request is one read of a topic.
+type Request struct {
+	From     Position
+	Backward bool
+	Filter   subscription.Filter // nil selects all records
+	Limits
+}
+
+// A Page is the result of a read. It may be short or empty although offsets remain.
+type Page struct {
+	Records      []Record
+	Next         Position
+	Remaining    int64 // offsets beyond Next, in the direction of the read
+	Scanned      int64 // offsets that the read has passed
+	ScannedBytes int
+}
+
+// Read returns the next records. Each partition's are in the order of their offsets, and the
+// partitions are merged by time. A search is merged only within a page, because it would otherwise
+// have to withhold its first match until it had searched all other partitions.
+//
+// It notes only where the matches are, and reads those of the page again. Keeping them would take a
+// page of memory for each partition.
+func Read(topic Topic, request Request) (Page, error) {
+	lanes, err := openLanes(topic, &request)
+	if err != nil {
+		return Page{}, err
+	}
+	unfinished := slices.DeleteFunc(slices.Clone(lanes), func(l *lane) bool { return l.remaining(l.from) == 0 })
+	page := Page{Next: Position{First: request.From.First}}
+	for i, l := range unfinished {
+		if i > 0 && time.Now().After(request.Deadline) {
+			break
+		}
+		if err := l.scan(max(1, request.ScanBytes/len(unfinished))); err != nil {
+			return Page{}, err
+		}
+	}
+	page.Records = make([]Record, merge(unfinished, &request))
+	for _, l := range lanes {
+		if err := l.load(page.Records); err != nil {
+			return Page{}, err
+		}
+		next := l.next()
+		page.Next.Offsets = append(page.Next.Offsets, int64(next))
+		page.Remaining += l.remaining(next)
+		page.Scanned += l.remaining(l.from) - l.remaining(next)
+		page.ScannedBytes += l.scannedBytes
+	}
+	// Retention or compaction may have removed a record between the two scans.
+	page.Records = slices.DeleteFunc(page.Records, func(r Record) bool { return r.Offset < 0 })
+	return page, nil
+}
+
+func openLanes(topic Topic, request *Request) ([]*lane, error) {
+	lanes := make([]*lane, len(request.From.Offsets))
+	for i, offset := range request.From.Offsets {
+		l := &lane{topic: topic, request: request, partition: request.From.First + int32(i)}
+		var err error
+		if l.start, l.end, err = topic.Offsets(l.partition); err != nil {
+			return nil, err
+		}
+		// A forward position beyond the end stays there, since it may come from a node that is ahead.
+		if l.from = max(record.Offset(offset), l.start); request.Backward {
+			l.from = min(l.from, l.end)
+		}
+		l.scanned, lanes[i] = l.from, l
+	}
+	return lanes, nil
+}
+
+// merge gives the matches that make up the page their places in it, and returns how many there are.
+func merge(lanes []*lane, request *Request) (count int) {
+	lanes = slices.DeleteFunc(slices.Clone(lanes), func(l *lane) bool { return len(l.matches) == 0 })
+	for bytes := 0; count < request.Records && bytes < request.Bytes && len(lanes) > 0; {
+		first := 0
+		for i, l := range lanes {
+			at, best := l.matches[l.taken].timestamp, lanes[first].matches[lanes[first].taken].timestamp
+			if request.Backward && at >= best || !request.Backward && at < best {
+				first = i
+			}
+		}
+		l := lanes[first]
+		l.matches[l.taken].place = count
+		count, bytes = count+1, bytes+l.matches[l.taken].cost
+		if l.taken++; l.taken < len(l.matches) {
+			continue
+		}
+		if request.Filter == nil && l.remaining(l.scanned) > 0 {
+			break // This partition's next record may precede those of the others.
+		}
+		lanes = slices.Delete(lanes, first, first+1)
+	}
+	return count
+}
