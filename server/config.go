@@ -62,6 +62,8 @@ type Config struct {
 	// AllowedHosts are further host names under which HTTP clients reach the node, and whose web
 	// pages may send requests. Without a required login, a loopback listener rejects other names.
 	AllowedHosts []string
+	// Console is what the web console at /console offers. Default: ConsoleOn.
+	Console Console
 
 	// BrokerConfigs are settings under Kafka's names, such as num.partitions, message.max.bytes, log.retention.ms.
 	BrokerConfigs map[string]string
@@ -143,6 +145,9 @@ func (c Config) withDefaults() Config {
 			c.TLS = TLSRequired
 		}
 	}
+	if c.Console == "" {
+		c.Console = ConsoleOn
+	}
 	if c.Auth == "" {
 		c.Auth = AuthOff
 	}
@@ -217,6 +222,9 @@ func (c Config) Validate() error {
 		return err
 	}
 	if err := httpserver.CheckAllowedHosts(c.AllowedHosts); err != nil {
+		return err
+	}
+	if err := c.Console.validate(); err != nil {
 		return err
 	}
 	if err := c.validatePeers(); err != nil {

@@ -25,6 +25,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/admin"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/gateway"
 	"github.com/stela-db/stela/server/kafka"
@@ -46,6 +47,7 @@ type Server struct {
 	index       *index.Index
 	replication *replication.Node
 	broker      *broker.Broker
+	admin       *admin.Admin
 	kafka       *kafka.Server
 	gateway     *gateway.Server
 	addresses   Addresses
@@ -263,6 +265,10 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 		return err
 	}
 	s.addCloser("broker", s.broker.Close)
+	s.admin = admin.New(admin.Config{
+		Broker: s.broker, Transport: s.replication, Metrics: s.registry, Version: s.config.Version,
+		Unrepaired: func() int { return s.log.Stats().Unrepaired },
+	})
 	return s.broker.Start()
 }
 
@@ -304,7 +310,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	opened := network.Network{Listen: func(string) (net.Listener, error) { return web, nil }, Dial: s.config.Network.Dial}
 	s.gateway, err = gateway.New(gateway.Config{
 		Broker: s.broker, Network: opened, Address: s.config.HTTP, Metrics: s.registry, Version: s.config.Version, Logger: s.logger,
-		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts,
+		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Extend: s.config.Console.mount(),
 	})
 	if err != nil {
 		return err

@@ -192,6 +192,9 @@ func (l *localCluster) up(ctx context.Context, g *globalFlags) error {
 		if l.waitReady(watching) == nil {
 			formed.Store(true)
 			fmt.Fprintf(out, "cluster is ready: kafka %s, http %s\n", joinAddresses(l.brokers()), l.http(1))
+			if url := l.consoleURL(watching); url != "" {
+				fmt.Fprintf(out, "console: %s\n", url)
+			}
 			if l.secure {
 				printFirstCommands(g.Out, l.certs, l.kafka(1))
 			}

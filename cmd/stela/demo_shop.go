@@ -261,6 +261,8 @@ func (d *demo) printNextSteps() {
 	fmt.Fprintln(s.out)
 	s.printLine("Everything worked. The cluster and the services run until Ctrl-C. Try:")
 	for _, try := range []struct{ what, command string }{
+		{"open the console", fmt.Sprintf("http://%s/console", c.http(1))},
+		{"place an order in the shop, and watch it", fmt.Sprintf("http://%s/", d.shop.gateway)},
 		{"read the orders with a Kafka client", fmt.Sprintf("kcat -b %s -t %s -C -e -q", c.kafka(1), articleTopic)},
 		{"read the events of an order", fmt.Sprintf("curl http://%s/v1/orders/%s/events", d.shop.gateway, articleOrder)},
 		{"place an order", fmt.Sprintf(`curl http://%s/v1/orders -H 'Idempotency-Key: 1' \`, d.shop.gateway)},

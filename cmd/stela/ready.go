@@ -73,4 +73,25 @@ func readiness(ctx context.Context, address string, security client.Security) er
 	return nil
 }
 
+// consoleURL returns the address of the first node's console, or "" if it serves none. It asks the
+// node, since a flag, the environment or a file may have turned the console off.
+func (l *localCluster) consoleURL(ctx context.Context) string {
+	web, scheme := client.Config{Security: l.Security}.HTTPClient()
+	defer web.CloseIdleConnections()
+	url := scheme + "://" + l.http(1) + "/console"
+	request, err := http.NewRequestWithContext(ctx, http.MethodHead, url, http.NoBody)
+	if err != nil {
+		return ""
+	}
+	response, err := web.Do(request)
+	if err != nil {
+		return ""
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusOK {
+		return ""
+	}
+	return url
+}
+
 func joinAddresses(addresses []string) string { return strings.Join(addresses, ",") }

@@ -24,6 +24,7 @@ type serve struct {
 	kafka       []string
 	http        string
 	hosts       []string
+	console     string
 	raft        string
 	peers       []string
 	tls         string
@@ -90,7 +91,8 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.Int32Var(&c.node, "node", server.DefaultNode, "this node's number, starting at 1")
 	flags.StringVar(&c.data, "data", server.DefaultData, "the data `directory`")
 	flags.StringArrayVar(&c.kafka, "kafka", []string{server.DefaultKafkaAddress}, "a `listener` for Kafka clients; may be repeated")
-	flags.StringVar(&c.http, "http", server.DefaultHTTPAddress, "the `address` for health, metrics and streams")
+	flags.StringVar(&c.http, "http", server.DefaultHTTPAddress, "the `address` for the console, the HTTP API, health and metrics")
+	flags.StringVar(&c.console, "console", string(server.ConsoleOn), "the web console at /console: on, read-only or off")
 	flags.StringSliceVar(&c.hosts, "allowed-hosts", nil, "further host `names` that HTTP requests may have in Host and Origin, such as a proxy's")
 	flags.StringVar(&c.raft, "raft", "", "the `address` to listen on for other nodes (default this node's address in --peers)")
 	flags.StringArrayVar(&c.peers, "peers", nil, "all nodes as `1=host:port,2=host:port,...`, including this one; omit for a single node")
@@ -145,7 +147,7 @@ func (c *serve) config() (server.Config, error) {
 	}
 	config := server.Config{
 		Node: c.node, Data: c.data, HTTP: c.http, Cluster: c.raft, Certs: c.Certs, TLS: server.TLS(c.tls), ClientCerts: server.ClientCerts(c.clientCerts), Auth: server.Auth(c.auth),
-		DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts,
+		DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts, Console: server.Console(c.console),
 		SegmentBytes: int64(c.segment), TailBytes: int64(c.tail), ReadBytes: int64(c.readCache), IndexBytes: int64(c.indexCache), CatchUpBytes: zeroDisables(c.catchUp),
 		ScrubBytes: zeroDisables(c.scrubRate), DirectIO: c.directIO, RecentBytes: c.recentBytes(),
 		Timing: server.Timing{Heartbeat: c.heartbeat, DiskHang: c.diskHang, Retention: c.retainEvery},
@@ -226,6 +228,9 @@ func (c *serve) run(ctx context.Context) error {
 	addresses := node.Addresses()
 	logger.Info("node is up", "node", config.Node, "data", config.Data, "kafka", addresses.Kafka, "http", addresses.HTTP,
 		"version", config.Version)
+	if url := node.ConsoleURL(); url != "" {
+		logger.Info("console is up", "url", url)
+	}
 	if c.secure {
 		printFirstCommands(c.Out, config.Certs, firstAddress(addresses.Kafka))
 	}

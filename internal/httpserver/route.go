@@ -21,6 +21,9 @@ type Handler func(*Request) error
 
 // A Route is a method and a path, such as /v1/orders/{id}/events. {name} matches any segment, {name+} any that is not
 // empty. GET routes serve HEAD as well.
+//
+// ~{name} matches a segment that begins with a tilde, which is not part of the value. Browsers need
+// that to send the values "." and "..", which they remove from paths however they are encoded.
 type Route struct {
 	Method  string
 	Path    string
@@ -37,12 +40,16 @@ type Route struct {
 type segment struct {
 	text               string
 	variable, nonEmpty bool
+	prefix             string // precedes the value of a variable
 }
 
 // A Request is valid until its handler returns, and belongs to the handler's goroutine.
 type Request struct {
 	HTTP    *fasthttp.RequestCtx
 	Context context.Context // ends when the server closes, or after Config.RequestTimeout
+	// OwnLogin says that the client has a login form. A response with status 401 must then have no
+	// challenge, which would open the browser's dialog.
+	OwnLogin bool
 
 	server   *Server
 	route    *Route
@@ -54,29 +61,42 @@ type Request struct {
 
 // Route returns the method and the path of the route that serves the request, as in "GET /v1/orders/{id}".
 func (r *Request) Route() string {
-	return r.route.Method + " " + strings.ReplaceAll(r.route.Path, "+}", "}")
+	return r.route.Method + " " + strings.ReplaceAll(strings.ReplaceAll(r.route.Path, "~{", "{"), "+}", "}")
 }
 
 // Variable returns the segment of the path at {name}.
 func (r *Request) Variable(name string) string {
 	for i, s := range r.route.segments {
 		if s.variable && s.text == name {
-			return r.segments[i]
+			return r.segments[i][len(s.prefix):]
 		}
 	}
 	return ""
+}
+
+// Header returns a header of the request, or "".
+func (r *Request) Header(name string) string { return string(r.HTTP.Request.Header.Peek(name)) }
+
+// SetHeader sets a header of the response.
+func (r *Request) SetHeader(name, value string) { r.HTTP.Response.Header.Set(name, value) }
+
+// Bytes responds with a copy of body.
+func (r *Request) Bytes(status int, contentType string, body []byte) {
+	r.HTTP.SetStatusCode(status)
+	r.HTTP.SetContentType(contentType)
+	r.HTTP.SetBody(body)
 }
 
 // Handle adds a route. Of several that match a request, the first one serves it.
 func (s *Server) Handle(route Route) {
 	route.segments = nil
 	for text := range strings.SplitSeq(strings.TrimPrefix(route.Path, "/"), "/") {
-		name, variable := strings.CutPrefix(text, "{")
-		name, nonEmpty := strings.CutSuffix(strings.TrimSuffix(name, "}"), "+")
-		if !variable {
-			name, nonEmpty = text, false
+		parsed := segment{text: text}
+		if prefix, name, variable := strings.Cut(text, "{"); variable {
+			parsed = segment{variable: true, prefix: prefix}
+			parsed.text, parsed.nonEmpty = strings.CutSuffix(strings.TrimSuffix(name, "}"), "+")
 		}
-		route.segments = append(route.segments, segment{name, variable, nonEmpty})
+		route.segments = append(route.segments, parsed)
 	}
 	s.routes = append(s.routes, route)
 }
@@ -89,7 +109,8 @@ func (route *Route) matches(path []string) bool {
 		return false
 	}
 	for i, s := range route.segments {
-		if s.variable && s.nonEmpty && path[i] == "" || !s.variable && path[i] != s.text {
+		value, prefixed := strings.CutPrefix(path[i], s.prefix)
+		if !prefixed || s.nonEmpty && value == "" || !s.variable && value != s.text {
 			return false
 		}
 	}

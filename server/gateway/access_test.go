@@ -180,7 +180,9 @@ type routeAccess struct {
 	target    string // default: the route's path
 	body      string // default: an event that is stored already
 	topic     string // that the operation is about; "": the cluster
+	group     string // instead of topic
 	operation kadm.ACLOperation
+	status    int  // of a request that is allowed; default 200
 	loggedIn  bool // is enough
 	everybody bool
 }
@@ -204,6 +206,47 @@ var routeAccesses = map[string]routeAccess{
 	"POST /v1/topics/{topic}/append": {
 		target: "/v1/topics/orders/append", body: `{"events":[` + tagged("e0", "1", "order.placed", "") + `]}`, topic: "orders", operation: kadm.OpWrite,
 	},
+
+	"GET /v1/topics/{topic}/records":  {target: "/v1/topics/orders/records", topic: "orders", operation: kadm.OpRead},
+	"POST /v1/topics/{topic}/records": {target: "/v1/topics/public/records", topic: "public", operation: kadm.OpWrite, status: 201},
+	"GET /v1/story":                   {target: "/v1/story?id=1", loggedIn: true},
+
+	"POST /v1/topics":           {body: `{"name":"new"}`, topic: "new", operation: kadm.OpCreate, status: 201},
+	"GET /v1/topics/{topic}":    {target: "/v1/topics/orders", topic: "orders", operation: kadm.OpDescribe},
+	"PATCH /v1/topics/{topic}":  {target: "/v1/topics/old", body: `{"configs":{"retention.ms":1}}`, topic: "old", operation: kadm.OpAlterConfigs},
+	"DELETE /v1/topics/{topic}": {target: "/v1/topics/old", topic: "old", operation: kadm.OpDelete, status: 204},
+
+	"GET /v1/groups":                 {loggedIn: true},
+	"GET /v1/groups/{group}":         {target: "/v1/groups/g", group: "g", operation: kadm.OpDescribe},
+	"DELETE /v1/groups/{group}":      {target: "/v1/groups/g", group: "g", operation: kadm.OpDelete, status: 204},
+	"GET /v1/groups/{group}/reset":   {target: "/v1/groups/g/reset?topic=public&to=earliest", group: "g", operation: kadm.OpDescribe},
+	"PUT /v1/groups/{group}/offsets": {target: "/v1/groups/g/offsets", body: toStart, group: "g", operation: kadm.OpRead, status: 204},
+	"GET /v1/transactions":           {loggedIn: true},
+
+	"GET /v1/cluster/health":     {operation: kadm.OpDescribe},
+	"GET /v1/access/self":        {loggedIn: true},
+	"GET /v1/access/rules":       {operation: kadm.OpDescribe},
+	"GET /v1/access/explanation": {target: "/v1/access/explanation?principal=bob&operation=read&resource=topic:orders", operation: kadm.OpDescribe},
+}
+
+// toStart sets a group's offset in the topic public, which alice may always read.
+const toStart = `{"topic":"public","partitions":[{"partition":0,"to":0}]}`
+
+func (a routeAccess) acl(user string) *kadm.ACLBuilder {
+	if a.group == "" {
+		return acl(user, a.topic, a.operation)
+	}
+	return kadm.NewACLs().Allow("User:" + user).AllowHosts().Operations(a.operation).ResourcePatternType(kadm.ACLPatternLiteral).Groups(a.group)
+}
+
+// restore undoes what the requests of routeAccesses create and delete. Most of the time there is
+// nothing to undo, so it ignores the responses.
+func (n *securedNode) restore() {
+	admin := who{certificate: true}
+	n.request(admin, "DELETE", "/v1/topics/new", "")
+	n.request(admin, "POST", "/v1/topics", `{"name":"old"}`)
+	n.request(admin, "POST", "/v1/topics", `{"name":"public","partitions":1}`)
+	n.request(admin, "PUT", "/v1/groups/g/offsets", toStart)
 }
 
 // TestAccessToEveryRoute tries each route without credentials, with wrong ones, without permission, with permission, and after that was
@@ -223,6 +266,7 @@ func TestAccessToEveryRoute(t *testing.T) {
 		if status, _, text := n.request(admin, "DELETE", "/v1/topics/orders/streams/1?before=1&erase=true", ""); status != 202 {
 			t.Fatalf("erase as admin: %d %s", status, text)
 		}
+		n.allow(acl("alice", "public", kadm.OpRead))
 		for _, route := range gateway.Routes() {
 			a, known := routeAccesses[route]
 			if !known {
@@ -235,8 +279,11 @@ func TestAccessToEveryRoute(t *testing.T) {
 			}
 			try := func(situation string, as who, allowed bool, refusal int) {
 				t.Helper()
+				if allowed {
+					n.restore()
+				}
 				status, header, text := n.request(as, method, target, cmp.Or(a.body, body), "Content-Type", "application/json")
-				if allowed && status != 200 || !allowed && status != refusal {
+				if allowed && status != cmp.Or(a.status, 200) || !allowed && status != refusal {
 					t.Errorf("%s %s: %d %s", route, situation, status, text)
 				}
 				gateway.CheckResponse(t, route, status, header, text)
@@ -247,9 +294,9 @@ func TestAccessToEveryRoute(t *testing.T) {
 			try("as a user that there is not", who{user: "bob", password: "secret"}, a.everybody, 401)
 			try("without permission", alice, free, 403)
 			if !free {
-				n.allow(acl("alice", a.topic, a.operation))
+				n.allow(a.acl("alice"))
 				try("with permission", alice, true, 0)
-				n.revoke(acl("alice", a.topic, a.operation))
+				n.revoke(a.acl("alice"))
 				try("with permission revoked", alice, false, 403)
 			}
 			try("as admin", admin, true, 0)

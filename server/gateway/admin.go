@@ -79,9 +79,15 @@ type (
 
 // topics returns all topics that the client may describe, or the one that the query names.
 func (s *Server) topics(r *httpserver.Request) error {
-	query, err := parseQuery(r.HTTP.URI().QueryString(), "name")
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "name", "view")
 	if err != nil {
 		return badRequest("%v", err)
+	}
+	if view, ok := query["view"]; ok {
+		if view != "summary" || len(query) > 1 {
+			return badRequest("view %q: the only one is summary, which takes no name", truncate(view))
+		}
+		return s.summarizeTopics(r)
 	}
 	view, replicas := s.config.Broker.View(), s.config.Broker.Replicas(r.Context)
 	list := topicList{Topics: []topicBody{}}
@@ -107,7 +113,7 @@ func (s *Server) topics(r *httpserver.Request) error {
 
 func (s *Server) describe(r *httpserver.Request, topic *meta.Topic, replicas *broker.Replicas) topicBody {
 	body := topicBody{
-		Name: topic.Name, ID: hex.EncodeToString(topic.ID[:]), CreatedAt: topic.Created.UTC().Format("2006-01-02T15:04:05.000Z07:00"),
+		Name: topic.Name, ID: hex.EncodeToString(topic.ID[:]), CreatedAt: topic.Created.UTC().Format(timeLayout),
 		EventStore: topic.Options.EventStore, Configs: topic.EffectiveConfigs(), Partitions: make([]partitionBody, 0, len(topic.Partitions)),
 	}
 	if body.Configs == nil || !s.allows(r, access.DescribeConfigs, access.Resource{Type: access.Topic, Name: topic.Name}) {

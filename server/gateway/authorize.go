@@ -36,12 +36,35 @@ var permissions = map[string]permission{
 	"topic_read":      {operation: access.Read, resource: topicOf},
 	"stream_read":     {operation: access.Read, resource: topicOf},
 	"stream_list":     {operation: access.Read, resource: topicOf},
+
+	"records_read":  {operation: access.Read, resource: topicOf},
+	"records_write": {operation: access.Write, resource: topicOf},
+	"story":         {}, // It reads the topics that the client may read.
+
+	"topic_create":        {}, // The name is in the body.
+	"topic_describe":      {operation: access.Describe, resource: topicOf},
+	"topic_alter":         {}, // What it needs depends on the body.
+	"topic_delete":        {operation: access.Delete, resource: topicOf},
+	"groups":              {}, // It lists those that the client may describe.
+	"group_describe":      {operation: access.Describe, resource: groupOf},
+	"group_delete":        {operation: access.Delete, resource: groupOf},
+	"group_reset_preview": {operation: access.Describe, resource: groupOf}, // and Describe on the topic
+	"group_offsets":       {operation: access.Read, resource: groupOf},     // and Read on the topic
+	"transactions":        {},                                              // It lists those that the client may describe.
+	"cluster_health":      {operation: access.Describe, resource: theCluster},
+	"access_self":         {},
+	"access_rules":        {operation: access.Describe, resource: theCluster},
+	"access_explanation":  {operation: access.Describe, resource: theCluster},
 }
 
 func theCluster(*httpserver.Request) access.Resource { return access.TheCluster }
 
-func topicOf(r *httpserver.Request) access.Resource {
-	return access.Resource{Type: access.Topic, Name: r.Variable("topic")}
+func topicOf(r *httpserver.Request) access.Resource { return topicNamed(r.Variable("topic")) }
+
+func topicNamed(name string) access.Resource { return access.Resource{Type: access.Topic, Name: name} }
+
+func groupOf(r *httpserver.Request) access.Resource {
+	return access.Resource{Type: access.Group, Name: r.Variable("group")}
 }
 
 // clientKey is the key of a request's *access.Client among its user values.
@@ -69,7 +92,7 @@ func (s *Server) guard(name string, next httpserver.Handler) httpserver.Handler 
 		}
 		err := next(r)
 		// A read may have waited for events, which a client must not get after it has lost its access.
-		if needed.operation == access.Read && (s.config.Access.Authorizer.Rules() != rules || s.checkLease(r) != nil) {
+		if needed.operation == access.Read && !r.HTTP.IsPut() && (s.config.Access.Authorizer.Rules() != rules || s.checkLease(r) != nil) {
 			if revoked := s.authorize(r, needed); revoked != nil {
 				discardEvents(&r.HTTP.Response)
 				return revoked
@@ -161,10 +184,31 @@ func (s *Server) allows(r *httpserver.Request, o access.Operation, resource acce
 	return s.config.Access == nil || s.config.Access.Authorizer.Allows(clientOf(r), o, resource)
 }
 
+// operationsOn returns the names of the operations that the client may carry out on a resource.
+func (s *Server) operationsOn(r *httpserver.Request, resource access.Resource) []string {
+	names := []string{}
+	for _, o := range access.Operations(resource.Type) {
+		if s.allows(r, o, resource) {
+			names = append(names, o.String())
+		}
+	}
+	return names
+}
+
+// recordChange records an administrative action in the audit log. A node without access control has
+// none, and uses its own log.
+func (s *Server) recordChange(r *httpserver.Request, o access.Operation, resource access.Resource, details map[string]any, err error) {
+	if s.config.Access != nil {
+		s.config.Access.Changed(clientOf(r), r.Route(), o, resource, details, err)
+	} else if err == nil {
+		s.logger.Info("http: administrative change", "route", r.Route(), "name", truncate(resource.Name), "remote", r.RemoteHost())
+	}
+}
+
 // toResponse returns the response to an error, with the header that 401 needs.
 func (s *Server) toResponse(r *httpserver.Request, err error) *problem {
 	p := s.toProblem(err)
-	if p.Status == fasthttp.StatusUnauthorized {
+	if p.Status == fasthttp.StatusUnauthorized && !r.OwnLogin {
 		s.challenge(r)
 	}
 	return p

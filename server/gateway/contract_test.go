@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"regexp"
 	"slices"
 	"strconv"
@@ -147,6 +148,9 @@ func (d *document) checkReply(path, method string, got reply) {
 	response := d.at(d.root, "paths", path, method, "responses", strconv.Itoa(got.status))
 	if response == nil {
 		d.t.Errorf("%s %s: status %d is not in the contract", method, path, got.status)
+		return
+	}
+	if got.status == http.StatusNoContent {
 		return
 	}
 	media, _, _ := strings.Cut(got.header.Get("Content-Type"), ";")

@@ -1,5 +1,5 @@
-// Package gateway is the HTTP server of a node: it reads and appends streams of events, and serves health, metrics and
-// information for operators. openapi.yaml specifies its routes and bodies; the server returns it at /openapi.yaml.
+// Package gateway is the HTTP server of a node: it reads and writes streams of events and plain records, administers topics and
+// groups, and serves health, metrics and information for operators. openapi.yaml specifies its routes and bodies; the server returns it at /openapi.yaml.
 //
 // The gateway handles HTTP and JSON and calls server/broker. It does not know the log, replication or Kafka's protocol.
 // Events are stored as Kafka records with CloudEvents headers, so that any Kafka client can read them.

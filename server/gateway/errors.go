@@ -9,8 +9,10 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/admin"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -75,6 +77,14 @@ func errorMappings() []errorMapping {
 		{meta.ErrPolicyViolation, invalid, "policy-violation", "not allowed by the cluster's configuration", false},
 		{broker.ErrOffsetOutOfRange, notFound, "events-gone", "the requested events have been deleted", false},
 		{broker.ErrUnsupported, missing, "not-supported", "not supported by this release", false},
+		{meta.ErrTopicExists, conflict, "topic-exists", "the topic already exists", false},
+		{meta.ErrInvalidPartitions, badRequest, "bad-request", "invalid number of partitions", false},
+		{meta.ErrInvalidConfig, badRequest, "bad-request", "invalid config", false},
+		{broker.ErrCoordinatorNotAvailable, unavailable, "no-leader", "the group has no coordinator", true},
+		{group.ErrGroupNotFound, notFound, "unknown-group", "no such group", false},
+		{group.ErrNonEmptyGroup, conflict, "group-active", "the group has members; stop its consumers first", false},
+		{group.ErrTooManyGroups, invalid, "policy-violation", "the cluster has too many groups; delete some", false},
+		{admin.ErrOffsetsMoved, conflict, "offsets-moved", "the group has other offsets; preview the reset again", false},
 
 		// The following errors concern Kafka's protocol, its producers, and admin requests without a route
 		// here. It would be a bug if a handler returned one, but it would still get a response.
@@ -93,12 +103,8 @@ func errorMappings() []errorMapping {
 		{broker.ErrUnknownLeaderEpoch, unavailable, "no-leader", "the leader has just changed", true},
 		{broker.ErrNotCoordinator, unavailable, "no-leader", "the group's coordinator has just changed", true},
 		{broker.ErrCoordinatorLoading, unavailable, "no-leader", "the group's coordinator is not ready", true},
-		{broker.ErrCoordinatorNotAvailable, unavailable, "no-leader", "the group has no coordinator", true},
-		{meta.ErrTopicExists, conflict, "topic-exists", "the topic already exists", false},
-		{meta.ErrInvalidPartitions, badRequest, "bad-request", "invalid number of partitions", false},
 		{meta.ErrInvalidReplicationFactor, badRequest, "bad-request", "invalid replication factor", false},
 		{meta.ErrInvalidReplicaAssignment, badRequest, "bad-request", "invalid replica assignment", false},
-		{meta.ErrInvalidConfig, badRequest, "bad-request", "invalid config", false},
 		{meta.ErrUnknownBroker, notFound, "unknown-node", "no such node", false},
 		{context.DeadlineExceeded, unavailable, "no-leader", "request timed out", true},
 		{context.Canceled, unavailable, "shutting-down", "the node is shutting down; use another", true},

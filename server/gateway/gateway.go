@@ -14,12 +14,14 @@ import (
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/admin"
 	"github.com/stela-db/stela/server/broker"
 )
 
-// Config is the configuration of a Server. Broker, Network and Address are required.
+// Config is the configuration of a Server. Broker, Admin, Network and Address are required.
 type Config struct {
 	Broker  *broker.Broker
+	Admin   *admin.Admin
 	Network network.Network
 	// Address is the "host:port" to listen on; port 0 picks a free one.
 	Address string
@@ -36,6 +38,9 @@ type Config struct {
 	Quotas func() *access.Quotas
 	// Meters count what clients have used of them. Default: new ones.
 	Meters *access.Meters
+	// Extend, if not nil, is called with the HTTP server once it has the routes of the API. Its own
+	// routes get their metrics from the second argument.
+	Extend func(*httpserver.Server, *metrics.Gateway)
 
 	// MaxBodyBytes bounds the body of a request. Default 4 MiB.
 	MaxBodyBytes int
@@ -123,6 +128,8 @@ type Server struct {
 	scrape         chan struct{}  // a semaphore: one scrape runs at a time
 	http           *httpserver.Server
 	subscriptions  subscriptions
+	scans          scans
+	counted        *metrics.Gateway
 	unrouted       *metrics.Counter
 	throttled      *metrics.Counter
 
@@ -158,6 +165,8 @@ func newServer(config Config, api brokerAPI) *Server {
 		responseMemory: budget.New(int64(config.MaxBytesInFlight)),
 		scrape:         make(chan struct{}, 1),
 		subscriptions:  newSubscriptions(&config),
+		scans:          newScans(registry),
+		counted:        metrics.NewGateway(registry),
 		unrouted:       registry.Counter("stela_http_unrouted_requests_total", "HTTP requests with an unknown path or method."),
 		throttled:      registry.Counter("stela_http_throttled_requests_total", "HTTP requests rejected because their client had exceeded a quota."),
 	}
@@ -192,6 +201,9 @@ func newServer(config Config, api brokerAPI) *Server {
 		Address: config.Address, Allowed: config.AllowedHosts, LoginRequired: config.Access != nil && config.Access.Required,
 	})
 	s.addRoutes()
+	if config.Extend != nil {
+		config.Extend(s.http, s.counted)
+	}
 	return s
 }
 

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/stela-db/stela/internal/httpserver"
 )
@@ -56,11 +57,35 @@ func checkParameters(values url.Values, allowed []string) error {
 
 // parseLimit parses the parameter limit.
 func parseLimit(text string, most int) (int, error) {
-	limit, err := strconv.Atoi(text)
-	if err != nil || limit < 1 || limit > most {
-		return 0, fmt.Errorf("limit %q: wanted 1 to %d", truncate(text), most)
+	limit, err := parseNumber(map[string]string{"limit": text}, "limit", 0, 1, int64(most))
+	return int(limit), err
+}
+
+// parseTime parses a time of RFC 3339, or a date, which means its start in UTC.
+func parseTime(text string) (time.Time, error) {
+	zoned := text
+	if i := len(text) - len("+00:00"); i > 0 && text[i] == ' ' { // In a query, a plus sign that is not encoded means a space.
+		zoned = text[:i] + "+" + text[i+1:]
 	}
-	return limit, nil
+	for _, layout := range []string{time.RFC3339Nano, time.DateOnly} {
+		if at, err := time.Parse(layout, zoned); err == nil {
+			return at, nil
+		}
+	}
+	return time.Time{}, fmt.Errorf("time %q: write it like 2026-11-22 or 2026-11-22T10:00:00Z", truncate(text))
+}
+
+// parseNumber parses a parameter that must lie between two numbers. If it is missing, the result is fallback.
+func parseNumber(query map[string]string, name string, fallback, least, most int64) (int64, error) {
+	text, given := query[name]
+	if !given {
+		return fallback, nil
+	}
+	n, err := strconv.ParseInt(text, 10, 64)
+	if err != nil || n < least || n > most {
+		return 0, fmt.Errorf("%s %q: wanted %d to %d", name, truncate(text), least, most)
+	}
+	return n, nil
 }
 
 // isBackward parses the parameter direction.

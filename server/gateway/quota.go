@@ -32,15 +32,13 @@ func quotaOf(r *httpserver.Request) *quotaUse {
 
 // throttle returns a handler that refuses clients above their quota, for bytes of the given type or for time.
 func (s *Server) throttle(t access.QuotaType, next httpserver.Handler) httpserver.Handler {
+	next = s.countBytes(t, next)
 	return func(r *httpserver.Request) error {
 		quotas := s.config.Quotas()
 		if quotas == nil {
 			return next(r)
 		}
-		user := access.Anonymous.Name()
-		if s.config.Access != nil {
-			user = clientOf(r).Principal.Name()
-		}
+		user := s.quotaUser(r)
 		const clientID = "" // HTTP has none
 		u := &quotaUse{
 			meters: s.config.Meters,
@@ -55,11 +53,7 @@ func (s *Server) throttle(t access.QuotaType, next httpserver.Handler) httpserve
 			limit, wait = &u.bytes, u.meters.Reserve(&u.bytes, float64(u.reserved))
 		}
 		if wait > 0 {
-			s.throttled.Add(1)
-			p := newProblem(fasthttp.StatusTooManyRequests, "quota-exceeded", "the client has exceeded its quota",
-				"%s of user %s is %g", limit.Type, truncate(user), limit.Value)
-			p.RetryAfter = int((wait + time.Second - 1) / time.Second)
-			return p
+			return s.quotaExceeded(user, limit, wait)
 		}
 		r.HTTP.SetUserValue(quotaKey{}, u)
 		u.started = time.Now()
@@ -71,6 +65,49 @@ func (s *Server) throttle(t access.QuotaType, next httpserver.Handler) httpserve
 			}
 		}()
 		return next(r)
+	}
+}
+
+func (s *Server) quotaUser(r *httpserver.Request) string {
+	if s.config.Access == nil {
+		return access.Anonymous.Name()
+	}
+	return clientOf(r).Principal.Name()
+}
+
+func (s *Server) quotaExceeded(user string, limit *access.Limit, wait time.Duration) *problem {
+	s.throttled.Add(1)
+	p := newProblem(fasthttp.StatusTooManyRequests, "quota-exceeded", "the client has exceeded its quota",
+		"%s of user %s is %g", limit.Type, truncate(user), limit.Value)
+	p.RetryAfter = int((wait + time.Second - 1) / time.Second)
+	return p
+}
+
+// countMutations counts the partitions that a request creates or deletes, or rejects it because the
+// client has exceeded that quota.
+func (s *Server) countMutations(r *httpserver.Request, partitions int) error {
+	quotas := s.config.Quotas()
+	if quotas == nil || partitions <= 0 {
+		return nil
+	}
+	user := s.quotaUser(r)
+	limit := quotas.ForClient(access.ControllerMutationRate, user, "")
+	if wait := s.config.Meters.Reserve(&limit, float64(partitions)); wait > 0 {
+		return s.quotaExceeded(user, &limit, wait)
+	}
+	return nil
+}
+
+// countBytes returns a handler that adds what it has received or sent to the node's traffic.
+func (s *Server) countBytes(t access.QuotaType, next httpserver.Handler) httpserver.Handler {
+	return func(r *httpserver.Request) error {
+		err := next(r)
+		if t == access.ProducerByteRate {
+			s.counted.ReceivedBytes.Add(int64(max(0, r.HTTP.Request.Header.ContentLength())))
+		} else {
+			s.counted.SentBytes.Add(int64(max(0, r.HTTP.Response.Header.ContentLength())))
+		}
+		return err
 	}
 }
 

@@ -7,20 +7,19 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
-	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/server/access"
 )
 
 // addRoutes adds all routes.
 func (s *Server) addRoutes() {
-	registered := metrics.NewGateway(s.config.Metrics)
 	serve := func(method, path, name string, handler httpserver.Handler) {
 		handler = s.keepBrowsersTrying(s.forThisCluster(s.guard(name, handler)))
-		s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: registered.Route(name)})
+		s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: s.counted.Route(name)})
 	}
 	hint := func(method, path, hint string) {
 		s.http.Handle(httpserver.Route{Method: method, Path: path, Hint: hint})
 	}
+	const topic, group = "/v1/topics/{topic+}", "/v1/groups/{group}"
 	const stream = "/v1/topics/{topic+}/streams/{stream}" // a stream's name is the key of its records, which may be empty
 	serve("GET", "/health/live", "live", s.live)
 	serve("GET", "/health/ready", "ready", s.ready)
@@ -36,6 +35,25 @@ func (s *Server) addRoutes() {
 	serve("POST", "/v1/topics/{topic+}/append", "topic_append", s.throttle(access.ProducerByteRate, s.appendAtomic))
 	serve("DELETE", stream, "stream_truncate", s.throttle(access.ProducerByteRate, s.truncateStream))
 	serve("GET", stream+"/erasure", "stream_erasure", s.throttle(access.ConsumerByteRate, s.erasureStatus))
+	serve("GET", topic+"/records", "records_read", s.throttle(access.ConsumerByteRate, s.readRecords))
+	serve("POST", topic+"/records", "records_write", s.throttle(access.ProducerByteRate, s.writeRecords))
+	serve("GET", "/v1/story", "story", s.throttle(access.ConsumerByteRate, s.story))
+
+	serve("POST", "/v1/topics", "topic_create", s.createTopic)
+	serve("GET", topic, "topic_describe", s.describeTopic)
+	serve("PATCH", topic, "topic_alter", s.alterTopic)
+	serve("DELETE", topic, "topic_delete", s.deleteTopic)
+	serve("GET", "/v1/groups", "groups", s.groups)
+	serve("GET", group, "group_describe", s.describeGroup)
+	serve("DELETE", group, "group_delete", s.deleteGroup)
+	serve("GET", group+"/reset", "group_reset_preview", s.previewReset)
+	serve("PUT", group+"/offsets", "group_offsets", s.setOffsets)
+	serve("GET", "/v1/transactions", "transactions", s.transactions)
+	serve("GET", "/v1/cluster/health", "cluster_health", s.clusterHealth)
+	serve("GET", "/v1/access/self", "access_self", s.self)
+	serve("GET", "/v1/access/rules", "access_rules", s.rules)
+	serve("GET", "/v1/access/explanation", "access_explanation", s.explain)
+
 	hint("PUT", stream, "append with POST and Expected-Version")
 	hint("PATCH", stream, "append with POST and Expected-Version")
 }

@@ -88,6 +88,7 @@ func (u *subscriber) Send(ctx context.Context, page *subscription.Page) (bool, e
 		u.squeezed = false
 		u.unmetered += len(flush)
 		u.server.subscriptions.events.Add(int64(count))
+		u.server.counted.SentBytes.Add(int64(len(flush)))
 	}
 	return true, nil
 }

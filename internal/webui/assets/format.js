@@ -1,0 +1,52 @@
+// Formats numbers and times for people.
+
+const whole = new Intl.NumberFormat('en-US');
+const rounded = new Intl.NumberFormat('en-US', { maximumSignificantDigits: 3 });
+
+/** @param {number} n */
+export function count(n) {
+  return whole.format(n);
+}
+
+/**
+ * @param {number} n
+ * @param {string} noun in the singular
+ */
+export function plural(n, noun) {
+  return `${count(n)} ${noun}${n === 1 ? '' : 's'}`;
+}
+
+/** @param {number} n */
+export function bytes(n) {
+  const units = ['B', 'kB', 'MB', 'GB', 'TB', 'PB'];
+  const power = Math.min(units.length - 1, Math.floor(Math.log10(Math.max(1, n * 1.0005)) / 3));
+  return `${rounded.format(power === 0 ? Math.round(n) : n / 1000 ** power)} ${units[power]}`;
+}
+
+/** @param {number} ms */
+export function duration(ms) {
+  if (ms < 1000) return `${rounded.format(ms)} ms`;
+  if (ms < 10_000) return `${(ms / 1000).toFixed(1)} s`;
+  if (ms < 120_000) return `${Math.round(ms / 1000)} s`;
+  if (ms < 7_200_000) return `${Math.round(ms / 60_000)} min`;
+  if (ms < 172_800_000) return `${Math.round(ms / 3_600_000)} h`;
+  return `${count(Math.round(ms / 86_400_000))} days`;
+}
+
+/**
+ * Returns a time in the browser's zone, to the millisecond.
+ * @param {string} text RFC 3339
+ */
+export function localTime(text) {
+  const at = new Date(text);
+  if (Number.isNaN(at.getTime())) return text;
+  return new Date(at.getTime() - at.getTimezoneOffset() * 60_000).toISOString().replace('T', ' ').replace('Z', '');
+}
+
+/**
+ * @param {string} text
+ * @param {number} length
+ */
+export function shorten(text, length = 120) {
+  return text.length > length ? `${text.slice(0, length)}…` : text;
+}

@@ -1,0 +1,87 @@
+// Calls HTTP APIs whose errors are problem documents.
+
+/** A Problem is a request that failed. The status 0 means that there was no response. */
+export class Problem extends Error {
+  /**
+   * @param {number} status
+   * @param {{ type?: string, title?: string, detail?: string }} body
+   * @param {number} retryAfter in seconds
+   */
+  constructor(status, body, retryAfter = 0) {
+    super(body.detail ?? '');
+    this.status = status;
+    this.kind = body.type?.split(':').pop() ?? '';
+    this.title = body.title ?? `status ${status}`;
+    this.retryAfter = retryAfter;
+  }
+
+  /** Whether the same request may succeed later. */
+  get temporary() {
+    return this.status === 0 || this.status === 429 || this.status >= 500;
+  }
+}
+
+// A server that hangs keeps its connections open. This is longer than any request may take.
+const timeout = 20_000;
+
+/**
+ * Sends a request, and throws a Problem unless it succeeds.
+ * @param {string} url
+ * @param {RequestInit} options
+ */
+export async function request(url, options = {}) {
+  const signals = [AbortSignal.timeout(timeout), ...(options.signal ? [options.signal] : [])];
+  let response;
+  try {
+    response = await fetch(url, { ...options, signal: AbortSignal.any(signals) });
+  } catch {
+    options.signal?.throwIfAborted();
+    throw new Problem(0, { title: 'the server is not responding' });
+  }
+  if (response.ok) return response;
+  const body = await response.json().catch(() => ({}));
+  throw new Problem(response.status, body, Number(response.headers.get('Retry-After')));
+}
+
+/**
+ * Waits for a time, or until the signal aborts.
+ * @param {number} ms
+ * @param {AbortSignal} [signal]
+ * @returns {Promise<void>}
+ */
+export function sleep(ms, signal) {
+  return new Promise((resolve) => {
+    const end = () => {
+      signal?.removeEventListener('abort', end);
+      clearTimeout(timer);
+      resolve();
+    };
+    const timer = setTimeout(end, signal?.aborted ? 0 : ms);
+    signal?.addEventListener('abort', end);
+  });
+}
+
+/**
+ * Calls refresh at an interval until the signal aborts. A hidden page asks for nothing.
+ * @param {number} ms
+ * @param {AbortSignal} signal
+ * @param {() => Promise<unknown>} refresh
+ * @param {(error: unknown) => void} report gets the error of each call, or undefined
+ */
+export async function poll(ms, signal, refresh, report) {
+  while (!signal.aborted) {
+    let wait = ms;
+    try {
+      await refresh();
+      if (!signal.aborted) report(undefined);
+    } catch (error) {
+      if (signal.aborted) return;
+      report(error);
+      // The audit log records each refusal, so a page that was left open must not repeat it.
+      if (error instanceof Problem && [400, 401, 403].includes(error.status)) return;
+      wait = Math.max(ms, 1000, error instanceof Problem ? 1000 * error.retryAfter : 0);
+    }
+    do await sleep(wait, signal);
+    while (document.hidden && !signal.aborted);
+  }
+}

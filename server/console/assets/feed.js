@@ -1,0 +1,139 @@
+// A list of a topic's records that loads more on request, searches with progress, and follows new ones.
+
+import { get, path, persist } from './api.js';
+import { h, patch, show } from './dom.js';
+import { count, plural } from './format.js';
+import { emptyState, progress } from './parts.js';
+import { poll } from './request.js';
+import { button } from './widgets.js';
+
+/** @import { Query } from './api.js' */
+/** @import { Page } from './page.js' */
+/** @import { RecordsPage, StoredRecord } from './types.js' */
+
+const pageSize = 50;
+// The list shows this much of each key and value. A row loads the rest when it is opened.
+const clip = 2048;
+const tailInterval = 500;
+const maxTailRows = 500;
+
+export class Feed {
+  #page;
+  #route;
+  #query;
+  #rowOf;
+  #empty;
+  #isSearch;
+  #list = h('div', { class: 'records' });
+  #status = h('div');
+  #tailStatus = h('div', { class: 'muted' });
+  #tail = new AbortController();
+  #loading = new AbortController();
+  /** The cursors before the first row and after the last one. */
+  #newest = '';
+  #next = '';
+  #scanned = 0;
+  #remaining = Infinity;
+  #skipped = 0;
+
+  /**
+   * @param {Page} page
+   * @param {string} topic
+   * @param {Query} query
+   * @param {(record: StoredRecord) => HTMLElement} rowOf
+   * @param {Node} empty is shown if there are no records at all
+   */
+  constructor(page, topic, query, rowOf, empty) {
+    this.#page = page;
+    this.#route = path`/topics/${topic}/records`;
+    this.#query = { ...query, clip };
+    this.#rowOf = rowOf;
+    this.#isSearch = Boolean(query.text || query.key || query.header);
+    this.#empty = query.offset || query.time || query.partition ? emptyState('There are no messages from this place on.') : empty;
+    // A search reports above its matches, where the progress stays in sight.
+    const parts = this.#isSearch ? [this.#status, this.#list] : [this.#list, this.#status];
+    this.element = h('div', { class: 'stack tight' }, this.#tailStatus, parts);
+    void this.#load();
+  }
+
+  /**
+   * @param {Query} query
+   * @param {AbortSignal} signal
+   * @returns {Promise<RecordsPage>}
+   */
+  #read(query, signal) {
+    return get(this.#route, { ...this.#query, ...query }, signal);
+  }
+
+  /** Reads until it has another page of records, the topic ends or the user cancels. */
+  async #load() {
+    this.#loading = new AbortController();
+    const signal = AbortSignal.any([this.#page.signal, this.#loading.signal]);
+    try {
+      for (let wanted = pageSize; wanted > 0 && this.#remaining > 0; ) {
+        this.#showProgress();
+        const place = this.#next ? { after: this.#next, offset: '', time: '' } : {};
+        const page = await persist(signal, this.#page.report, () => this.#read({ ...place, limit: wanted }, signal));
+        this.#newest ||= page.start;
+        [this.#next, this.#remaining] = [page.next, page.remaining];
+        this.#scanned += page.scanned;
+        this.#list.append(...page.records.map(this.#rowOf));
+        wanted -= page.records.length;
+      }
+    } catch (error) {
+      if (!signal.aborted) this.#page.report(error);
+    }
+    this.#loading.abort();
+    this.#showResult();
+  }
+
+  #showProgress() {
+    const total = this.#scanned + this.#remaining;
+    const label = Number.isFinite(total) ? `Searched ${count(this.#scanned)} of ${plural(total, 'record')}` : 'Searching';
+    const bar = progress(label, Number.isFinite(total) ? this.#scanned / total : undefined, () => this.#loading.abort());
+    patch(this.#status, this.#isSearch ? bar : h('span', { class: 'muted' }, 'Loading…'));
+  }
+
+  #showResult() {
+    const rows = this.#list.childElementCount;
+    const more = this.#remaining > 0 && button(this.#isSearch ? 'Continue the search' : 'Load more', () => this.#load());
+    if (this.#isSearch) {
+      const extent = this.#remaining === Infinity ? 'no records so far' : this.#remaining > 0 ? `${count(this.#scanned)} of ${plural(this.#scanned + this.#remaining, 'record')}` : `all ${plural(this.#scanned, 'record')}`;
+      show(this.#status, h('div', { class: 'row', role: 'status' }, `${count(rows)} ${rows === 1 ? 'match' : 'matches'} in ${extent}.`, more));
+    } else {
+      show(this.#status, more || (rows === 0 && this.#empty));
+    }
+  }
+
+  /**
+   * Starts or stops adding new records at the top. The feed must be read backward from the end.
+   * @param {boolean} on
+   */
+  follow(on) {
+    this.#tail.abort();
+    this.#tail = new AbortController();
+    const signal = AbortSignal.any([this.#page.signal, this.#tail.signal]);
+    if (on) void poll(tailInterval, signal, () => this.#readNewest(signal), this.#page.report);
+  }
+
+  /** @param {AbortSignal} signal */
+  async #readNewest(signal) {
+    if (!this.#newest) return;
+    const page = await this.#read({ direction: 'forward', after: this.#newest, limit: 4 * pageSize, wait: 5 }, signal);
+    let { records } = page;
+    this.#newest = page.next;
+    // Nobody can read thousands of rows a second, so the tail stays at the end and says what it left out.
+    if (!this.#isSearch && page.remaining > maxTailRows) {
+      const end = await this.#read({ limit: pageSize }, signal);
+      this.#skipped += page.remaining - end.records.length;
+      [records, this.#newest] = [[...records, ...end.records.reverse()], end.start];
+      show(this.#tailStatus, `The topic grows too fast to show everything: about ${plural(this.#skipped, 'record')} were skipped.`);
+    }
+    this.#list.prepend(...records.map(this.#rowOf).reverse());
+    if (this.#list.childElementCount > maxTailRows && records.length > 0) {
+      for (const row of [...this.#list.children].slice(maxTailRows)) row.remove();
+      this.#remaining = 0; // Older records would follow a gap.
+    }
+    if (this.#loading.signal.aborted && records.length > 0) this.#showResult();
+  }
+}

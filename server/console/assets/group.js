@@ -1,0 +1,87 @@
+// One consumer group: its lag in each partition, and its members.
+
+import { change, get, path } from './api.js';
+import { openDialog } from './dialog.js';
+import { h, patch } from './dom.js';
+import { count, shorten } from './format.js';
+import { stateBadge } from './groups.js';
+import { href, link, navigate } from './page.js';
+import { emptyState, figures, listing } from './parts.js';
+import { resetOffsets } from './reset.js';
+import { Trends } from './trend.js';
+import { button, notice, section } from './widgets.js';
+
+/** @import { Page } from './page.js' */
+/** @import { Group, GroupPartition } from './types.js' */
+/** @import { Column } from './widgets.js' */
+
+/** @param {GroupPartition} p */
+const idOf = (p) => `${p.topic} ${p.partition}`;
+
+/** @param {Page} page */
+export function groupView(page) {
+  const name = page.parameter('name');
+  const parent = link('groups', {}, 'Groups');
+  page.setTitle(name, { parent });
+  const trends = new Trends();
+  const totals = h('div');
+  /** @type {Map<string | undefined, string>} */
+  let clients = new Map();
+  /** @type {Column<GroupPartition>[]} */
+  const columns = [
+    {
+      title: 'Partition',
+      cell: (p) => link('topic', { name: p.topic, partition: p.partition, at: Math.max(0, p.offset), order: 'oldest' }, `${shorten(p.topic, 60)} / ${p.partition}`),
+    },
+    { title: 'Client', minor: true, cell: (p) => shorten(clients.get(p.member) ?? '', 40) },
+    { title: 'Offset', numeric: true, minor: true, cell: (p) => (p.offset < 0 ? 'none' : count(p.offset)) },
+    { title: 'End', numeric: true, minor: true, cell: (p) => count(p.nextOffset) },
+    { title: 'Lag', numeric: true, sort: (p) => p.lag, cell: (p) => (p.lag < 0 ? '–' : count(p.lag)) },
+    { title: 'Trend', minor: true, cell: (p) => trends.sparkline(idOf(p)) },
+    { title: 'Catches up', cell: (p) => trends.outlook(idOf(p)) },
+  ];
+  const partitions = listing(page, columns, { empty: emptyState('The group has no offsets in topics that you may see.') });
+  /** @type {Column<Group['members'][number] & { partitions: number }>[]} */
+  const memberColumns = [
+    { title: 'Client', cell: (m) => h('bdi', {}, shorten(m.clientId)) },
+    { title: 'Member', minor: true, cell: (m) => h('code', {}, shorten(m.instanceId ?? m.id)) },
+    { title: 'Host', cell: (m) => m.host },
+    { title: 'Partitions', numeric: true, cell: (m) => m.partitions },
+  ];
+  const members = listing(page, memberColumns, { empty: emptyState('No consumer is running.') });
+
+  page.poll(2000, async () => {
+    /** @type {Group} */
+    const group = await get(path`/groups/${name}`, {}, page.signal);
+    const lag = group.partitions.reduce((sum, p) => sum + Math.max(0, p.lag), 0);
+    trends.record([['', lag], ...group.partitions.map((p) => /** @type {[string, number]} */ ([idOf(p), p.lag]))]);
+    clients = new Map(group.members.map((m) => [m.id, m.clientId]));
+    page.setTitle(name || '(empty name)', {
+      parent,
+      badges: stateBadge(group.state),
+      actions: [
+        page.mayChange(group, 'Read') && group.partitions.length > 0 && button('Reset offsets', () => resetOffsets(group)),
+        page.mayChange(group, 'Delete') && button('Delete', () => deleteGroup(name), 'danger'),
+      ],
+    });
+    patch(totals, figures(['Lag', [count(lag), trends.sparkline('')]], ['Catches up', trends.outlook('')], ['Members', group.members.length]));
+    partitions.update(group.partitions);
+    const owned = Map.groupBy(group.partitions, (p) => p.member);
+    members.update(group.members.map((m) => ({ ...m, partitions: owned.get(m.id)?.length ?? 0 })));
+    if (!totals.isConnected) page.show(totals, section('Partitions', partitions.element), section('Members', members.element));
+  });
+}
+
+/** @param {string} name */
+function deleteGroup(name) {
+  openDialog({
+    title: `Delete ${name}`,
+    content: h('p', {}, 'This deletes the group with its offsets. A consumer that joins it again starts where its auto.offset.reset says.'),
+    confirm: name,
+    action: 'Delete group',
+    async submit() {
+      await change('DELETE', path`/groups/${name}`);
+      navigate(href('groups'), notice('good', `The group ${shorten(name)} is deleted.`));
+    },
+  });
+}

@@ -1,0 +1,153 @@
+// A topic's messages: the form that selects them, and their download.
+
+import { path, persist, urlOf } from './api.js';
+import { h, patch, show } from './dom.js';
+import { Feed } from './feed.js';
+import { bytes, shorten } from './format.js';
+import { href, navigate } from './page.js';
+import { emptyState, progress, save } from './parts.js';
+import { recordRow } from './record.js';
+import { request } from './request.js';
+import { parseStart, timeExamples } from './start.js';
+import { button, errorNotice, field, form, notice, select } from './widgets.js';
+
+/** @import { Query } from './api.js' */
+/** @import { Page } from './page.js' */
+/** @import { Topic } from './types.js' */
+
+// The browser assembles a download in its memory.
+const maxDownloadBytes = 500_000_000;
+// A search must fit into a URL.
+const maxSearchLength = 1000;
+
+/**
+ * @param {Page} page
+ * @param {Topic} topic
+ */
+export function messagesTab(page, topic) {
+  const { name } = topic;
+  if (!topic.operations.includes('Read')) {
+    return { element: emptyState("A topic's messages need the permission Read on it. An administrator grants that with:", `stela acl allow USER read --topic ${name}`) };
+  }
+  const [toolbar, status] = [searchForm(page, topic), h('div')];
+  /** @type {Query} */
+  let query;
+  try {
+    query = queryOf(page, topic);
+  } catch (error) {
+    return { element: h('div', { class: 'stack tight' }, toolbar, errorNotice(error)) };
+  }
+  const empty = emptyState('The topic has no messages. Write one:', `echo hello | stela produce ${name}${page.connectionFlags}`);
+  const feed = new Feed(page, name, query, (record) => recordRow(page, name, record), empty);
+  const live = button('Live tail', () => setLive(!page.parameter('live')));
+
+  /** @param {boolean} on */
+  function setLive(on) {
+    page.remember('live', on ? 'on' : '');
+    live.setAttribute('aria-pressed', String(on));
+    feed.follow(on);
+  }
+
+  const isNewestFirst = query.direction === 'backward' && !page.parameter('at');
+  if (isNewestFirst) setLive(page.parameter('live') !== '');
+  const actions = h(
+    'div',
+    { class: 'row' },
+    isNewestFirst && live,
+    button('Download', () => download(page, name, query, status)),
+    topic.summary.eventStore && h('a', { href: href('streams', { topic: name }) }, 'Show as streams'),
+  );
+  return { element: h('div', { class: 'stack tight' }, toolbar, actions, status, feed.element) };
+}
+
+/**
+ * Returns the API's query for the messages that the URL selects.
+ * @param {Page} page
+ * @param {Topic} topic
+ */
+function queryOf(page, topic) {
+  const [text, key, header, partition, at, order] = ['text', 'key', 'header', 'partition', 'at', 'order'].map((name) => page.parameter(name));
+  const start = parseStart(at ?? '');
+  if (start.offset && !partition && topic.partitions.length > 1) throw new Error('Each partition has its own offsets, so choose a partition too');
+  return { text, key, header, partition, ...start, direction: order === 'oldest' ? 'forward' : 'backward' };
+}
+
+/**
+ * @param {Page} page
+ * @param {Topic} topic
+ */
+function searchForm(page, topic) {
+  /** @type {(name: string, hint: string, type?: string) => HTMLInputElement} */
+  const input = (name, hint, type) => h('input', { type, placeholder: hint, value: page.parameter(name), autocapitalize: 'none', spellcheck: 'false' });
+  const fields = {
+    text: input('text', 'In key, value or headers', 'search'),
+    key: input('key', 'Exactly'),
+    header: input('header', 'name=value'),
+    partition: input('partition', 'All', 'number'),
+    at: input('at', 'Offset or time'),
+    order: select([['', 'Newest first'], ['oldest', 'Oldest first']], page.parameter('order')),
+  };
+  Object.assign(fields.partition, { min: 0, max: topic.partitions.length - 1 });
+  fields.at.title = `An offset, or a time such as ${timeExamples}`;
+  // Somebody who jumps to a place usually wants to read on from there.
+  fields.at.oninput = () => (fields.order.value = fields.at.value ? 'oldest' : '');
+  const problem = h('div');
+
+  function submit() {
+    const values = Object.entries(fields).map(([name, { value }]) => [name, name === 'at' ? value.trim() : value]);
+    if (values.map(([, value]) => value).join('').length > maxSearchLength) {
+      show(problem, errorNotice(`A search has at most ${maxSearchLength} characters; search for a part of the text`));
+    } else {
+      navigate(href('topic', { name: topic.name, ...Object.fromEntries(values) }));
+    }
+  }
+
+  const toolbar = form(
+    'card toolbar',
+    submit,
+    field('Text', fields.text),
+    field('Key', fields.key),
+    field('Header', fields.header),
+    field('Partition', fields.partition),
+    field('Jump to', fields.at),
+    field('Order', fields.order),
+    h('button', {}, 'Search'),
+  );
+  return h('div', { class: 'stack tight' }, toolbar, problem);
+}
+
+/**
+ * Saves the selected messages as JSON Lines, oldest first, so that they can be produced again.
+ * @param {Page} page
+ * @param {string} topic
+ * @param {Query} query
+ * @param {Element} status
+ */
+async function download(page, topic, query, status) {
+  if (status.querySelector('progress')) return;
+  const cancel = new AbortController();
+  const signal = AbortSignal.any([page.signal, cancel.signal]);
+  // Reading backward from a place has to stay backward, since the API has no other end for a read.
+  const isBefore = query.direction === 'backward' && Boolean(query.offset ?? query.time);
+  /** @type {Query} */
+  let next = { ...query, direction: isBefore ? 'backward' : 'forward', limit: 10_000 };
+  const parts = [];
+  let [size, total, remaining] = [0, 0, Infinity];
+  try {
+    while (remaining > 0 && size < maxDownloadBytes) {
+      patch(status, progress(`Downloading: ${bytes(size)}`, total ? 1 - remaining / total : undefined, () => cancel.abort()));
+      const url = urlOf(path`/topics/${topic}/records`, next);
+      const response = await persist(signal, page.report, () => request(url, { signal, headers: { Accept: 'application/jsonl' } }));
+      const part = await response.blob();
+      parts.push(part);
+      remaining = Number(response.headers.get('Remaining'));
+      [size, total] = [size + part.size, Math.max(total, remaining)];
+      next = { ...next, offset: '', time: '', after: response.headers.get('Cursor') };
+    }
+    save(parts, `${shorten(topic, 200)}.jsonl`);
+    const rest = ['Narrow the search, or run ', h('code', {}, `stela consume ${topic} --from-beginning --exit -o json`)];
+    show(status, remaining > 0 && notice('warn', `The download has only the first ${bytes(size)}.`, rest));
+  } catch (error) {
+    show(status, !signal.aborted && errorNotice(error));
+  }
+}

@@ -1,0 +1,104 @@
+// The dialog that resets a group's offsets. It sends back the very plan that it has shown.
+
+import { change, get, path } from './api.js';
+import { openDialog } from './dialog.js';
+import { h, show } from './dom.js';
+import { count, plural } from './format.js';
+import { reload } from './page.js';
+import { parseTime, timeExamples } from './start.js';
+import { errorNotice, field, notice, select, table } from './widgets.js';
+
+/** @import { Group, ResetPlan } from './types.js' */
+
+const maxPreviewRows = 200;
+
+/** @type {Record<string, string>} The targets that need a value, with an example of it. */
+const examples = { time: timeExamples, offset: '1200', shift: '-100' };
+
+/** @param {Group} group */
+export function resetOffsets(group) {
+  const topic = select([...new Set(group.partitions.map((p) => p.topic))]);
+  const partition = h('input', { type: 'number', min: 0, placeholder: 'All' });
+  const target = select([['earliest', 'The earliest record'], ['latest', 'The end'], ['time', 'A time'], ['offset', 'An offset'], ['shift', 'Shift by']]);
+  const value = h('input', { disabled: true });
+  const preview = h('div', { class: 'stack tight' });
+  /** @type {ResetPlan | undefined} */
+  let plan;
+  let asking = new AbortController();
+
+  function targetQuery() {
+    const text = value.value.trim();
+    if (target.value === 'time') return { to: parseTime(text) };
+    if (value.disabled) return { to: target.value };
+    if (!/^[-+]?\d[\d,]*$/.test(text)) throw new Error(`Write a whole number, such as ${value.placeholder}`);
+    return { [target.value === 'shift' ? 'shift' : 'to']: text.replaceAll(',', '') };
+  }
+
+  async function refresh() {
+    asking.abort();
+    asking = new AbortController();
+    const { signal } = asking;
+    plan = undefined;
+    value.placeholder = examples[target.value] ?? '';
+    value.disabled = !value.placeholder;
+    update();
+    try {
+      if (value.disabled || value.value) {
+        plan = await get(path`/groups/${group.name}/reset`, { topic: topic.value, partition: partition.value, ...targetQuery() }, signal);
+      }
+      show(preview, plan && describe(plan));
+    } catch (error) {
+      if (!signal.aborted) show(preview, errorNotice(error));
+    }
+    update();
+  }
+
+  const isActive = group.members.length > 0;
+  const update = openDialog({
+    title: `Reset the offsets of ${group.name}`,
+    content: [
+      isActive && notice('warn', 'The group has members.', 'Stop its consumers first, or they would overwrite the new offsets.'),
+      h('div', { class: 'pair', oninput: refresh }, field('Topic', topic), field('Partition', partition), field('Reset to', target), field('Value', value)),
+      preview,
+    ],
+    confirm: group.name,
+    action: 'Reset offsets',
+    isReady: () => plan !== undefined,
+    async submit() {
+      try {
+        await change('PUT', path`/groups/${group.name}/offsets`, plan);
+      } catch (error) {
+        void refresh();
+        throw error;
+      }
+      reload(notice('good', 'The offsets are reset.'));
+    },
+  });
+  void refresh();
+}
+
+/**
+ * Returns how many records a move skips, or as a negative number repeats.
+ * @param {ResetPlan['partitions'][number]} move
+ */
+function distanceOf({ from, to, firstOffset }) {
+  return to - Math.max(from, firstOffset);
+}
+
+/** @param {ResetPlan} plan */
+function describe({ partitions }) {
+  const distances = partitions.map(distanceOf);
+  const skipped = distances.reduce((sum, n) => sum + Math.max(0, n), 0);
+  const repeated = distances.reduce((sum, n) => sum + Math.max(0, -n), 0);
+  const effects = [repeated > 0 && `read ${plural(repeated, 'record')} again`, skipped > 0 && `skip ${plural(skipped, 'record')}`].filter(Boolean);
+  return [
+    notice(skipped > 0 ? 'warn' : 'info', effects.length > 0 ? `The group will ${effects.join(' and ')}.` : 'The group will neither repeat nor skip a record.'),
+    table([
+      { title: 'Partition', cell: (move) => move.partition },
+      { title: 'From', numeric: true, cell: (move) => (move.from < 0 ? 'none' : count(move.from)) },
+      { title: 'To', numeric: true, cell: (move) => count(move.to) },
+      { title: 'Change', numeric: true, cell: (move) => `${distanceOf(move) > 0 ? '+' : ''}${count(distanceOf(move))}` },
+    ], partitions.slice(0, maxPreviewRows)),
+    partitions.length > maxPreviewRows && h('small', {}, `The sums include all ${count(partitions.length)} partitions.`),
+  ];
+}

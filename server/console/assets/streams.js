@@ -1,0 +1,49 @@
+// The streams of an event store.
+
+import { get, path } from './api.js';
+import { h, show } from './dom.js';
+import { count } from './format.js';
+import { href, link, navigate } from './page.js';
+import { emptyState } from './parts.js';
+import { storyForm } from './story.js';
+import { listTopics } from './topics.js';
+import { button, field, form, section, select, table } from './widgets.js';
+
+/** @import { Page } from './page.js' */
+/** @import { Stream } from './types.js' */
+
+/** @param {Page} page */
+export async function streamsView(page) {
+  page.setTitle('Streams');
+  const content = h('div', { class: 'stack tight' });
+  page.show(storyForm(''), section('Streams of a topic', content));
+  const stores = (await listTopics(page)).filter((topic) => topic.eventStore).map((topic) => topic.name);
+  const topic = page.parameter('topic') || stores[0];
+  if (!topic) {
+    show(content, emptyState('In an event store, the records of each key form a stream. Create one:', `stela topic create ledger -c eventstore.enable=true${page.connectionFlags}`));
+    return;
+  }
+  const choice = select(stores, topic);
+  const prefix = h('input', { value: page.parameter('prefix'), maxlength: 1000, autocapitalize: 'none', spellcheck: 'false' });
+  const search = () => navigate(href('streams', { topic: choice.value, prefix: prefix.value }));
+  choice.onchange = search;
+  const list = h('div', { class: 'stack tight' });
+  show(content, form('card toolbar', search, field('Topic', choice), field('Key starts with', prefix), h('button', {}, 'List')), list);
+
+  /** @type {Stream[]} */
+  const streams = [];
+  /** @param {string} after */
+  const load = async (after) => {
+    /** @type {{ streams: Stream[], next?: string }} */
+    const { streams: more, next } = await get(path`/topics/${topic}/streams`, { prefix: page.parameter('prefix'), after }, page.signal);
+    streams.push(...more);
+    const command = `stela stream append ${topic} order-1 --type order.placed --data '{"total":12900}'`;
+    const none = page.parameter('prefix') ? emptyState('No key starts with this.') : emptyState('The topic has no streams. Append an event:', command);
+    show(list, streams.length === 0 ? none : table([
+      { title: 'Key', cell: (s) => link('stream', s.keyBase64 ? { topic, key64: s.keyBase64 } : { topic, key: s.key }, s.key) },
+      { title: 'Version', numeric: true, cell: (s) => count(s.version) },
+      { title: '', numeric: true, cell: (s) => !s.keyBase64 && s.key !== '' && link('story', { id: s.key }, 'Story') },
+    ], streams), next && h('div', {}, button('Load more', () => load(next).catch(page.report))));
+  };
+  await load('');
+}

@@ -1,0 +1,143 @@
+// One topic: its messages, partitions and configs.
+
+import { change, get, path } from './api.js';
+import { openDialog } from './dialog.js';
+import { h, show } from './dom.js';
+import { count, plural, shorten } from './format.js';
+import { messagesTab } from './messages.js';
+import { href, link, navigate, reload } from './page.js';
+import { emptyState, listing, tabs } from './parts.js';
+import { produce } from './produce.js';
+import { changeNotice, recordCount, topicBadges, topicSize } from './topics.js';
+import { badge, button, field, notice } from './widgets.js';
+
+/** @import { Page } from './page.js' */
+/** @import { Partition, Setting, Topic } from './types.js' */
+/** @import { Column } from './widgets.js' */
+/** @typedef {{ element: Node, update?: (topic: Topic) => void }} Tab */
+
+/** @param {Page} page */
+export function topicView(page) {
+  const name = page.parameter('name');
+  const current = page.parameter('tab') || 'messages';
+  const parent = link('topics', {}, 'Topics');
+  page.setTitle(name, { parent });
+  /** @type {Tab | undefined} */
+  let tab;
+  page.poll(3000, async () => {
+    /** @type {Topic} */
+    const topic = await get(path`/topics/${name}`, {}, page.signal);
+    const { summary } = topic;
+    const facts = `${plural(summary.partitions, 'partition')} · ${recordCount(summary)} record${summary.records === 1 ? '' : 's'} · ${topicSize(summary)}`;
+    page.setTitle(name, {
+      parent,
+      badges: [topicBadges(summary), h('span', { class: 'muted' }, facts)],
+      actions: !summary.internal && [
+        page.mayChange(topic, 'Write') && button('Produce', () => produce(topic), 'primary'),
+        page.mayChange(topic, 'Delete') && button('Delete', () => deleteTopic(topic), 'danger'),
+      ],
+    });
+    if (!tab) {
+      tab = (current === 'partitions' ? partitionsTab : current === 'configs' ? configsTab : messagesTab)(page, topic);
+      page.show(tabs('topic', { name }, ['Messages', 'Partitions', 'Configs'], current), tab.element);
+    }
+    tab.update?.(topic);
+  });
+}
+
+/** @param {Topic} topic */
+function deleteTopic({ name, summary }) {
+  openDialog({
+    title: `Delete ${name}`,
+    content: h('p', {}, `This deletes the topic, its ${plural(summary.records, 'record')} and the offsets of its groups. It cannot be undone.`),
+    confirm: name,
+    action: 'Delete topic',
+    async submit() {
+      await change('DELETE', path`/topics/${name}`);
+      navigate(href('topics'), notice('good', `The topic ${name} is deleted.`));
+    },
+  });
+}
+
+/**
+ * @param {Page} page
+ * @param {Topic} topic
+ * @returns {Tab}
+ */
+function partitionsTab(page, topic) {
+  /** @type {Column<Partition>[]} */
+  const columns = [
+    { title: 'Partition', sort: (p) => p.partition, cell: (p) => link('topic', { name: topic.name, partition: p.partition }, String(p.partition)) },
+    { title: 'Leader', cell: (p) => (p.leader < 0 ? badge('none', 'bad') : `node ${p.leader}`) },
+    { title: 'In sync', cell: (p) => badge(`${p.inSync.length} of ${p.replicas.length}`, p.inSync.length < p.replicas.length ? 'warn' : 'good') },
+    { title: 'Shard', numeric: true, minor: true, cell: (p) => p.shard },
+    { title: 'First offset', numeric: true, minor: true, sort: (p) => p.firstOffset, cell: (p) => count(p.firstOffset) },
+    { title: 'Next offset', numeric: true, sort: (p) => p.nextOffset, cell: (p) => count(p.nextOffset) },
+  ];
+  const list = listing(page, columns, {});
+  const mayAdd = page.mayChange(topic, 'Alter') && !topic.summary.eventStore && !topic.summary.internal;
+  return {
+    element: h('div', { class: 'stack tight' }, list.element, mayAdd && h('div', {}, button('Add partitions', () => addPartitions(topic)))),
+    update: ({ partitions }) => list.update(partitions),
+  };
+}
+
+/** @param {Topic} topic */
+function addPartitions({ name, partitions }) {
+  const total = h('input', { type: 'number', min: partitions.length + 1, value: partitions.length + 1, required: true });
+  openDialog({
+    title: `Add partitions to ${name}`,
+    content: [
+      field('Total number of partitions', total),
+      h('p', {}, "Most keys then move to another partition, so a key's new records may overtake its old ones. Partitions cannot be removed."),
+    ],
+    confirm: name,
+    action: 'Add partitions',
+    submit: async () => reload(changeNotice('The partitions are added.', await change('PATCH', path`/topics/${name}`, { partitions: Number(total.value) }))),
+  });
+}
+
+/**
+ * @param {Page} page
+ * @param {Topic} topic
+ * @returns {Tab}
+ */
+function configsTab(page, topic) {
+  /** @type {Column<Setting>[]} */
+  const columns = [
+    { title: 'Config', cell: (s) => [h('code', {}, s.name), h('div', { class: 'muted minor' }, s.documentation)] },
+    { title: 'Value', cell: (s) => h('div', { class: 'setting' }, h('code', {}, shorten(s.value ?? '')), ' ', s.set && badge('set', 'info')) },
+  ];
+  if (page.mayChange(topic, 'AlterConfigs')) {
+    const edit = (/** @type {Setting} */ s) => h('button', { class: 'small', 'aria-label': `Edit ${s.name}`, onclick: () => editConfig(topic, s) }, 'Edit');
+    columns.push({ title: '', numeric: true, cell: (s) => !s.readOnly && edit(s) });
+  }
+  const list = listing(page, columns, {
+    empty: emptyState("A topic's configs need the permission DescribeConfigs on it."),
+    search: { label: 'Filter configs', textOf: (s) => s.name },
+  });
+  return { element: list.element, update: ({ settings }) => list.update(settings.sort((a, b) => Number(b.set) - Number(a.set))) };
+}
+
+/**
+ * @param {Topic} topic
+ * @param {Setting} setting
+ */
+function editConfig({ name }, setting) {
+  const value = h('input', { value: setting.value ?? '', spellcheck: 'false' });
+  const useDefault = h('input', { type: 'checkbox' });
+  useDefault.onchange = () => (value.disabled = useDefault.checked);
+  const isDestructive = /retention|cleanup|compaction|eventstore/.test(setting.name);
+  const warning = h('div');
+  if (isDestructive) show(warning, notice('warn', 'This config can delete records, or cannot be changed back.'));
+  openDialog({
+    title: `Change ${setting.name}`,
+    content: [field('Value', value, setting.documentation), setting.set && h('label', { class: 'row' }, useDefault, 'Use the default'), warning],
+    confirm: isDestructive ? name : undefined,
+    action: 'Save',
+    async submit() {
+      const configs = { [setting.name]: useDefault.checked ? null : value.value.trim() };
+      reload(changeNotice(`${setting.name} is changed.`, await change('PATCH', path`/topics/${name}`, { configs })));
+    },
+  });
+}

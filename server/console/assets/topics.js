@@ -1,0 +1,93 @@
+// The list of topics, and the dialog that creates one.
+
+import { change, get } from './api.js';
+import { openDialog, parsePairs } from './dialog.js';
+import { h } from './dom.js';
+import { bytes, count } from './format.js';
+import { href, link, navigate } from './page.js';
+import { emptyState, listing } from './parts.js';
+import { badge, button, field, notice, select } from './widgets.js';
+
+/** @import { Page } from './page.js' */
+/** @import { TopicSummary } from './types.js' */
+/** @import { Column } from './widgets.js' */
+
+/** @type {Column<TopicSummary>[]} */
+const columns = [
+  { title: 'Name', sort: (t) => t.name, cell: (t) => [link('topic', { name: t.name }, t.name), ' ', topicBadges(t)] },
+  { title: 'Partitions', numeric: true, minor: true, sort: (t) => t.partitions, cell: (t) => count(t.partitions) },
+  { title: 'Records', numeric: true, sort: (t) => t.records, cell: recordCount },
+  { title: 'Size', numeric: true, sort: (t) => t.bytes ?? -1, cell: topicSize },
+];
+
+/** @param {Page} page */
+export function topicsView(page) {
+  page.setTitle('Topics', { actions: !page.viewer.readOnly && page.viewer.createsTopics && button('Create topic', createTopic, 'primary') });
+  const list = listing(page, columns, {
+    empty: emptyState('There are no topics that you may see. Create the first one:', `stela topic create orders${page.connectionFlags}`),
+    search: { label: 'Filter topics', textOf: (t) => t.name },
+  });
+  page.show(list.element);
+  page.poll(5000, async () => list.update(await listTopics(page)));
+}
+
+/**
+ * Returns the topics, the internal ones last.
+ * @param {Page} page
+ */
+export async function listTopics(page) {
+  /** @type {{ topics: TopicSummary[] }} */
+  const { topics } = await get('/topics', { view: 'summary' }, page.signal);
+  return topics.sort((a, b) => Number(a.internal ?? false) - Number(b.internal ?? false));
+}
+
+/** @param {TopicSummary} topic */
+export function topicBadges(topic) {
+  return topic.internal ? badge('internal') : topic.eventStore ? badge('event store', 'info') : topic.compacted && badge('compacted');
+}
+
+/**
+ * The count is that of offsets, and compaction leaves gaps in them.
+ * @param {TopicSummary} topic
+ */
+export function recordCount(topic) {
+  return `${topic.compacted && topic.records > 0 ? '≤ ' : ''}${count(topic.records)}`;
+}
+
+/** @param {TopicSummary} topic */
+export function topicSize(topic) {
+  return topic.bytes === undefined ? '…' : bytes(topic.bytes);
+}
+
+/**
+ * @param {string} done
+ * @param {string[]} warnings
+ */
+export function changeNotice(done, warnings) {
+  return notice(warnings.length > 0 ? 'warn' : 'good', done, warnings.map((warning) => h('p', {}, warning)));
+}
+
+function createTopic() {
+  const name = h('input', { required: true, autocapitalize: 'none', spellcheck: 'false' });
+  const partitions = h('input', { type: 'number', min: 1, placeholder: "The cluster's default" });
+  const kind = select([
+    ['', 'Log: keeps records for the retention time'],
+    ['cleanup.policy=compact', 'Compacted: keeps the newest record of each key'],
+    ['eventstore.enable=true', 'Event store: keeps a versioned stream for each key'],
+  ]);
+  const configs = h('textarea', { rows: 3, placeholder: 'retention.ms=86400000' });
+  openDialog({
+    title: 'Create a topic',
+    content: [field('Name', name), field('Partitions', partitions), field('Kind', kind), field('Configs', configs, 'One name=value on each line.')],
+    action: 'Create',
+    async submit() {
+      const topic = {
+        name: name.value.trim(),
+        partitions: partitions.value ? Number(partitions.value) : undefined,
+        configs: Object.fromEntries(parsePairs(`${kind.value}\n${configs.value}`)),
+      };
+      const warnings = await change('POST', '/topics', topic);
+      navigate(href('topic', { name: topic.name }), changeNotice('The topic is created.', warnings));
+    },
+  });
+}

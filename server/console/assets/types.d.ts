@@ -1,0 +1,200 @@
+// The bodies of the HTTP API that the console reads, as server/gateway/openapi.yaml specifies them.
+
+export interface Self {
+  principal: string;
+  authentication: boolean;
+  operations: string[];
+  createsTopics: boolean;
+  readsAuditLog: boolean;
+  cluster: string;
+  node: number;
+  kafka?: string;
+  otherNodes: string[];
+}
+
+export interface NodeHealth {
+  node: number;
+  state: 'ready' | 'not-ready' | 'unreachable' | 'older-release';
+  problem?: string;
+  http?: string;
+  version?: string;
+  diskBytes: number;
+  freeBytes: number;
+  receivedBytes: number;
+  sentBytes: number;
+  writes?: number[];
+}
+
+export interface Health {
+  status: 'healthy' | 'degraded' | 'unavailable';
+  summary: string;
+  nextStep?: string;
+  topics: number;
+  partitions: number;
+  latencyBounds: number[];
+  nodes: NodeHealth[];
+  shards: { shard: number; leader: number; term: number; inSync: number[]; partitions: number }[];
+}
+
+export interface TopicSummary {
+  name: string;
+  partitions: number;
+  records: number;
+  bytes?: number;
+  eventStore?: boolean;
+  compacted?: boolean;
+  internal?: boolean;
+}
+
+export interface Setting {
+  name: string;
+  value: string | null;
+  set: boolean;
+  readOnly: boolean;
+  documentation: string;
+}
+
+export interface Partition {
+  partition: number;
+  shard: number;
+  leader: number;
+  replicas: number[];
+  inSync: number[];
+  firstOffset: number;
+  nextOffset: number;
+}
+
+export interface Topic {
+  name: string;
+  summary: TopicSummary;
+  partitions: Partition[];
+  settings: Setting[];
+  operations: string[];
+}
+
+export interface Header {
+  name?: string;
+  nameBase64?: string;
+  value?: string | null;
+  valueBase64?: string;
+}
+
+/** What a record has, apart from its position. */
+export interface Contents {
+  key?: string | null;
+  keyBase64?: string;
+  value?: string | null;
+  valueBase64?: string;
+  headers: Header[];
+}
+
+export interface StoredRecord extends Contents {
+  partition: number;
+  offset: number;
+  time?: string;
+  transaction?: 'open' | 'committed' | 'aborted';
+  clippedFrom?: number;
+}
+
+export interface RecordsPage {
+  records: StoredRecord[];
+  start: string;
+  next: string;
+  scanned: number;
+  remaining: number;
+}
+
+export interface StoryRecord extends StoredRecord {
+  topic: string;
+}
+
+export interface StoryPage {
+  records: StoryRecord[];
+  next?: string;
+  scanned: number;
+  topics: number;
+  topicsLeft: number;
+  partial: boolean;
+}
+
+export interface Stream {
+  key: string;
+  keyBase64?: string;
+  version: number;
+}
+
+export interface StreamEvent {
+  sequence: string;
+  type?: string;
+  time?: string;
+  data?: unknown;
+  data_base64?: string;
+  [attribute: string]: unknown;
+}
+
+export interface Span {
+  topic: string;
+  partition: number;
+  firstOffset: number;
+  nextOffset: number;
+}
+
+export interface GroupSummary {
+  name: string;
+  state: string;
+  members?: number;
+  topics?: string[];
+  lag?: number;
+}
+
+export interface GroupPartition extends Span {
+  offset: number;
+  lag: number;
+  member?: string;
+}
+
+export interface Group {
+  name: string;
+  type: string;
+  state: string;
+  members: { id: string; instanceId?: string; clientId: string; host: string }[];
+  partitions: GroupPartition[];
+  operations: string[];
+}
+
+export interface ResetPlan {
+  topic: string;
+  partitions: { partition: number; from: number; to: number; firstOffset: number; nextOffset: number }[];
+}
+
+export interface Transaction {
+  id: string;
+  state: string;
+  producerId: number;
+  ageMs: number;
+  timeoutMs: number;
+  partitions: (Span & { openOffset: number })[];
+}
+
+export interface User {
+  name: string;
+  mechanisms: string[];
+  super: boolean;
+}
+
+export interface ACL {
+  principal: string;
+  host: string;
+  permission: string;
+  operation: string;
+  resourceType: string;
+  pattern: string;
+  name: string;
+}
+
+export interface Explanation {
+  principal: string;
+  allowed: boolean;
+  reason: string;
+  acls: ACL[];
+}

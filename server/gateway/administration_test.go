@@ -1,0 +1,138 @@
+package gateway_test
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/testcluster"
+)
+
+func TestTopicAdministration(t *testing.T) {
+	withNode(t, func(n *node) {
+		const topic = "/v1/topics/orders"
+		n.call(201, "POST", "/v1/topics", `{"name":"orders","partitions":2,"configs":{"retention.ms":3600000}}`)
+		n.says("topic-exists", 409, "POST", "/v1/topics", `{"name":"orders"}`)
+		for _, body := range []string{``, `{"name":"a b"}`, `{"name":"a","partitions":0}`, `{"name":"a","partitons":1}`, `{"name":"a","configs":{"x":1}}`} {
+			n.call(400, "POST", "/v1/topics", body)
+		}
+		n.produce(&kgo.Record{Topic: "orders", Value: []byte("v")})
+		n.says(`{"name":"orders","partitions":2,"records":1,"bytes":`, 200, "GET", "/v1/topics?view=summary", "")
+		n.says(`{"name":"retention.ms","value":"3600000","set":true`, 200, "GET", topic, "")
+
+		// Neither half of a change is made if the other is invalid.
+		n.call(400, "PATCH", topic, `{"partitions":1,"configs":{"retention.ms":5000}}`)
+		n.call(400, "PATCH", topic, `{"partitions":9,"configs":{"retention.ms":"soon"}}`)
+		n.says(`"retention.ms":"3600000"`, 200, "GET", topic, "")
+		n.says(`"partitions":2,`, 200, "GET", topic, "")
+		n.call(200, "PATCH", topic, `{"partitions":3,"configs":{"retention.ms":null}}`)
+		n.says(`{"name":"retention.ms","value":"604800000","set":false`, 200, "GET", topic, "")
+		n.says(`"partitions":3,`, 200, "GET", topic, "")
+
+		n.call(204, "DELETE", topic, "")
+		n.call(404, "DELETE", topic, "")
+		n.call(404, "GET", topic, "")
+		n.call(400, "DELETE", "/v1/topics/__consumer_offsets", "")
+	})
+}
+
+func TestOffsetReset(t *testing.T) {
+	withNode(t, func(n *node) {
+		const group = "/v1/groups/a%2Fb"
+		n.createTopic("jobs", 1, nil)
+		for i := range 10 {
+			n.produce(&kgo.Record{Topic: "jobs", Value: fmt.Append(nil, i)})
+		}
+		commit := func(want, to int) {
+			t.Helper()
+			n.call(want, "PUT", group+"/offsets", fmt.Sprintf(`{"topic":"jobs","partitions":[{"partition":0,"to":%d}]}`, to))
+		}
+		n.says("unknown-group", 404, "GET", group, "")
+		commit(400, 11)
+		commit(204, 4)
+		n.says(`"topics":["jobs"],"lag":6`, 200, "GET", "/v1/groups", "")
+		for target, to := range map[string]int{"to=earliest": 0, "to=latest": 10, "to=7": 7, "to=99": 10, "shift=-1": 3, "shift=-9": 0, "to=2999-01-01T00:00:00Z": 10} {
+			n.says(fmt.Sprintf(`"from":4,"to":%d,`, to), 200, "GET", group+"/reset?topic=jobs&"+target, "")
+		}
+		for _, query := range []string{"topic=jobs", "to=0", "topic=jobs&to=soon", "topic=jobs&to=0&shift=1", "topic=jobs&to=0&partition=1"} {
+			n.call(400, "GET", group+"/reset?"+query, "")
+		}
+
+		stale := n.call(200, "GET", group+"/reset?topic=jobs&shift=1", "")
+		commit(204, 8)
+		n.says("offsets-moved", 409, "PUT", group+"/offsets", stale)
+		plan := n.call(200, "GET", group+"/reset?topic=jobs&to=earliest", "")
+		n.call(204, "PUT", group+"/offsets", plan)
+		offsets, err := n.admin.FetchOffsets(n.t.Context(), "a/b")
+		if at, found := offsets.Lookup("jobs", 0); err != nil || !found || at.At != 0 {
+			t.Errorf("Kafka's clients see %v, %v", offsets, err)
+		}
+
+		n.call(204, "DELETE", group, "")
+		n.call(404, "DELETE", group, "")
+	})
+}
+
+// Each node answers for all coordinators and leaders, and goes on without one of them.
+func TestAdministrationOnEveryNode(t *testing.T) {
+	c := testcluster.Embedded(t, 3)
+	web := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
+	says := func(node int, method, target, body, want string) {
+		t.Helper()
+		c.Eventually(method+" "+target, func(ctx context.Context) error {
+			request, err := http.NewRequestWithContext(ctx, method, "http://"+c.HTTP(node)+target, strings.NewReader(body))
+			if err != nil {
+				return err
+			}
+			response, err := web.Do(request)
+			if err != nil {
+				return err
+			}
+			defer response.Body.Close()
+			text, err := io.ReadAll(response.Body)
+			if got := fmt.Sprint(response.StatusCode, " ", string(text)); err == nil && !strings.Contains(got, want) {
+				return fmt.Errorf("node %d: %s, wanted %s", node, got, want)
+			}
+			return err
+		})
+	}
+	says(1, "POST", "/v1/topics", `{"name":"jobs","partitions":1}`, "201")
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(c.Brokers()...), kgo.TransactionalID("open"), kgo.ConsumerGroup("workers"), kgo.ConsumeTopics("jobs"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kafka.Close()
+	for node := 1; node <= 3; node++ {
+		says(node, "POST", "/v1/topics/jobs/records", "v", fmt.Sprintf(`"offset":%d`, node-1))
+		says(node, "PUT", fmt.Sprintf("/v1/groups/g%d/offsets", node), `{"topic":"jobs","partitions":[{"partition":0,"to":1}]}`, "204")
+	}
+	if err := kafka.BeginTransaction(); err != nil {
+		t.Fatal(err)
+	}
+	if err := kafka.ProduceSync(t.Context(), &kgo.Record{Topic: "jobs"}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	for node := 1; node <= 3; node++ {
+		says(node, "GET", "/v1/cluster/health", "", `"status":"`)
+		says(node, "GET", "/v1/groups/g1", "", `"offset":1,"lag":3`)
+		says(node, "GET", "/v1/groups/workers", "", `"member":"`)
+		says(node, "PUT", "/v1/groups/workers/offsets", `{"topic":"jobs","partitions":[{"partition":0,"to":1}]}`, "group-active")
+		says(node, "DELETE", "/v1/groups/workers", "", "group-active")
+		says(node, "GET", "/v1/transactions", "", `"openOffset":3`)
+		says(node, "GET", "/v1/topics/jobs/records", "", `"transaction":"open"`)
+	}
+	if err := kafka.EndTransaction(t.Context(), kgo.TryAbort); err != nil {
+		t.Fatal(err)
+	}
+	kafka.Close()
+	c.Stop(1)
+	says(2, "GET", "/v1/cluster/health", "", "Node 1 is unreachable")
+	says(2, "GET", "/v1/groups", "", `"name":"g3"`)
+	says(2, "GET", "/v1/transactions", "", `{"transactions":[]}`)
+	says(3, "GET", "/v1/topics/jobs/records", "", `"transaction":"aborted"`)
+}

@@ -1,0 +1,169 @@
+package gateway
+
+import (
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/admin"
+	"github.com/stela-db/stela/server/browse"
+)
+
+const (
+	// maxAuditedMoves keeps the details of a reset within a record of the audit log.
+	maxAuditedMoves = 500
+)
+
+// A resetPlan is the preview of a reset, and also the request that carries it out. What the operator
+// has seen is therefore exactly what happens.
+type resetPlan struct {
+	Topic      string     `json:"topic"`
+	TopicID    string     `json:"topicId"`
+	Partitions []moveBody `json:"partitions"`
+}
+
+type moveBody struct {
+	Partition   *int32         `json:"partition"`
+	From        *record.Offset `json:"from"`
+	To          *record.Offset `json:"to"`
+	FirstOffset record.Offset  `json:"firstOffset"`
+	NextOffset  record.Offset  `json:"nextOffset"`
+}
+
+// A resetTarget returns the new offset in a partition, given the committed one.
+type resetTarget func(partition int32, from record.Offset) (record.Offset, error)
+
+// previewReset returns the offsets that a reset would store, and changes nothing.
+func (s *Server) previewReset(r *httpserver.Request) error {
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "topic", "partition", "to", "shift")
+	if err == nil && query["topic"] == "" {
+		err = errors.New("name a topic and a target, as in ?topic=orders&to=earliest")
+	}
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	if err := s.checkClient(r, access.Describe, topicNamed(query["topic"])); err != nil {
+		return err
+	}
+	topic, err := s.config.Broker.AppliedRecords(query["topic"])
+	if err != nil {
+		return err
+	}
+	only, err := parseNumber(query, "partition", -1, 0, int64(topic.Partitions()-1))
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	target, err := parseResetTarget(r, query, topic)
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	g, err := s.config.Admin.Group(r.Context, r.Variable("group"))
+	if err != nil {
+		return err
+	}
+	committed := map[int32]record.Offset{}
+	for _, p := range g.Partitions {
+		if p.Topic == query["topic"] {
+			committed[p.Partition] = p.Offset
+		}
+	}
+	id := topic.ID()
+	plan := resetPlan{Topic: query["topic"], TopicID: hex.EncodeToString(id[:])}
+	for partition := range int32(topic.Partitions()) {
+		if only >= 0 && partition != int32(only) {
+			continue
+		}
+		from, has := committed[partition]
+		if !has {
+			from = -1
+		}
+		to, err := target(partition, from)
+		if err != nil {
+			return definite(err)
+		}
+		first, next, err := topic.Offsets(partition)
+		if err != nil {
+			return err
+		}
+		plan.Partitions = append(plan.Partitions, moveBody{&partition, &from, new(min(max(to, first), next)), first, next})
+	}
+	return respondValue(r, plan)
+}
+
+func parseResetTarget(r *httpserver.Request, query map[string]string, topic browse.Topic) (resetTarget, error) {
+	always := func(offset record.Offset) (resetTarget, error) {
+		return func(int32, record.Offset) (record.Offset, error) { return offset, nil }, nil
+	}
+	to, hasTarget := query["to"]
+	if _, hasShift := query["shift"]; hasShift == hasTarget {
+		return nil, errors.New("give either to (earliest, latest, an offset or a time) or shift (a number of offsets)")
+	}
+	switch offset, err := strconv.ParseUint(to, 10, 63); {
+	case !hasTarget:
+		shift, err := parseNumber(query, "shift", 0, math.MinInt64/2, math.MaxInt64/2)
+		return func(partition int32, from record.Offset) (record.Offset, error) {
+			if from < 0 {
+				return 0, badRequest("partition %d has no offset to shift; choose another partition or target", partition)
+			}
+			return from + record.Offset(shift), nil
+		}, err
+	case to == "earliest":
+		return always(0)
+	case to == "latest":
+		return always(math.MaxInt64)
+	case err == nil:
+		return always(record.Offset(offset))
+	}
+	at, err := parseTime(to)
+	if err != nil {
+		return nil, fmt.Errorf("to is not earliest, latest, an offset or a %w", err)
+	}
+	return func(partition int32, _ record.Offset) (record.Offset, error) {
+		return topic.OffsetAt(r.Context, partition, max(0, at.UnixMilli()))
+	}, nil
+}
+
+// setOffsets stores the offsets of a plan, unless the group or the topic has changed since its preview.
+func (s *Server) setOffsets(r *httpserver.Request) error {
+	var plan resetPlan
+	const example = `{"topic":"orders","partitions":[{"partition":0,"to":120}]}`
+	if err := s.decodeBody(r, &plan, example); err != nil {
+		return err
+	}
+	name := r.Variable("group")
+	if name == "" || plan.Topic == "" || len(plan.Partitions) == 0 {
+		return badRequest("name a group in the path, and send a preview or JSON such as %s", example)
+	}
+	if err := s.checkClient(r, access.Read, topicNamed(plan.Topic)); err != nil {
+		return err
+	}
+	topic, err := s.findTopic(plan.Topic, true)
+	if err != nil {
+		return err
+	}
+	if plan.TopicID != "" && plan.TopicID != hex.EncodeToString(topic.ID[:]) {
+		return fmt.Errorf("topic %q was deleted and created again: %w", plan.Topic, admin.ErrOffsetsMoved)
+	}
+	moves, audited := make([]admin.Move, len(plan.Partitions)), map[string]any{}
+	for i, m := range plan.Partitions {
+		if m.Partition == nil || m.To == nil {
+			return badRequest("each element of partitions needs partition and to, as in %s", example)
+		}
+		if moves[i] = (admin.Move{Partition: *m.Partition, From: m.From, To: *m.To}); i < maxAuditedMoves {
+			audited[number(*m.Partition)] = map[string]any{"from": m.From, "to": m.To}
+		}
+	}
+	err = s.config.Admin.SetOffsets(r.Context, name, topic, moves)
+	if s.recordChange(r, access.Read, groupOf(r), map[string]any{"topic": plan.Topic, "offsets": audited}, err); err != nil {
+		return changeProblem(err)
+	}
+	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
+	return nil
+}

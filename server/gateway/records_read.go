@@ -1,0 +1,226 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/browse"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+const (
+	contentLines = "application/jsonl"
+	// recordsCursorKind starts the cursors of records.
+	recordsCursorKind = "r."
+	// maxWaitSeconds leaves time for the read itself within Config.RequestTimeout.
+	maxWaitSeconds = 8
+)
+
+// A recordsRead is a request for the records of a topic.
+type recordsRead struct {
+	browse.Request
+	query     map[string]string
+	topic     browse.Topic
+	partition int32 // -1 for all
+	wait      time.Duration
+}
+
+// readRecords returns a page of any topic's records, or of those that a search finds.
+func (s *Server) readRecords(r *httpserver.Request) error {
+	topic, err := s.config.Broker.AppliedRecords(r.Variable("topic"))
+	if err != nil {
+		return err
+	}
+	read, err := parseRecordsRead(r, topic)
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	if read.From, err = s.startOf(r.Context, read); err != nil {
+		return cursorProblem(definite(err))
+	}
+	if read.wait > 0 {
+		resume := quotaOf(r).pause()
+		read.await(r.Context)
+		resume()
+	}
+	contentType := contentJSON
+	if isLines(r.Header("Accept")) {
+		contentType = contentLines
+	}
+	return s.respondWithScan(r, contentType, read.Limits, func(limits browse.Limits) (scanResult, error) {
+		read.Limits = limits
+		page, err := browse.Read(topic, read.Request)
+		if err != nil {
+			return scanResult{}, err
+		}
+		next := s.recordsCursor(read, page.Next)
+		r.SetHeader(cursorHeader, next)
+		if page.Remaining > 0 {
+			r.SetHeader("Link", "<"+string(r.HTTP.URI().PathOriginal())+"?"+read.queryAfter(next)+`>; rel="next"`)
+		}
+		result := scanResult{scanned: page.ScannedBytes, searched: read.Filter != nil}
+		if contentType == contentLines {
+			r.SetHeader("Remaining", strconv.FormatInt(page.Remaining, 10))
+			result.body = appendRecordLines(nil, page.Records)
+		} else {
+			result.body = appendRecordsPage(nil, &page, s.recordsCursor(read, read.From), next)
+		}
+		return result, nil
+	})
+}
+
+// isLines reports whether a header names JSON Lines, by any of its usual media types.
+func isLines(media string) bool {
+	media = strings.ToLower(media)
+	return strings.Contains(media, "jsonl") || strings.Contains(media, "ndjson")
+}
+
+func parseRecordsRead(r *httpserver.Request, topic browse.Topic) (*recordsRead, error) {
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "partition", "offset", "time", "after", "direction", "key", "header", "text", "limit", "clip", "wait")
+	if err != nil {
+		return nil, err
+	}
+	read := &recordsRead{query: query, topic: topic}
+	search := browse.Search{Header: query["header"], Text: query["text"]}
+	if key, ok := query["key"]; ok {
+		search.Key = &key
+	}
+	read.Filter = search.Filter()
+	if read.Backward, err = isBackward(query["direction"]); err != nil {
+		return nil, err
+	}
+	if read.Limits, err = parsePageLimits(query); err != nil {
+		return nil, err
+	}
+	partition, err := parseNumber(query, "partition", -1, 0, int64(topic.Partitions()-1))
+	if err != nil {
+		return nil, err
+	}
+	seconds, err := parseNumber(query, "wait", 0, 0, maxWaitSeconds)
+	read.partition, read.wait = int32(partition), time.Duration(seconds)*time.Second
+	starts := 0
+	for _, name := range []string{"offset", "time", "after"} {
+		if _, given := query[name]; given {
+			starts++
+		}
+	}
+	_, hasOffset := query["offset"]
+	switch {
+	case starts > 1:
+		return nil, errors.New("offset, time and after exclude each other")
+	case hasOffset && partition < 0 && topic.Partitions() > 1:
+		return nil, fmt.Errorf("an offset needs a partition: add partition=0 to %d", topic.Partitions()-1)
+	case read.Backward && read.wait > 0:
+		return nil, errors.New("only a forward read can wait")
+	}
+	return read, err
+}
+
+// startOf returns the position at which a read starts.
+func (s *Server) startOf(ctx context.Context, read *recordsRead) (browse.Position, error) {
+	at := func(offsetOf func(int32) (record.Offset, error)) (browse.Position, error) {
+		return browse.NewPosition(read.topic, read.partition, offsetOf)
+	}
+	if text, given := read.query["time"]; given {
+		when, err := parseTime(text)
+		if err != nil {
+			return browse.Position{}, badRequest("%v", err)
+		}
+		return at(func(partition int32) (record.Offset, error) {
+			return read.topic.OffsetAt(ctx, partition, max(0, when.UnixMilli()))
+		})
+	}
+	offset, err := parseNumber(read.query, "offset", -1, 0, math.MaxInt64-1)
+	switch after := read.query["after"]; {
+	case err != nil:
+		return browse.Position{}, badRequest("%v", err)
+	case offset >= 0 && read.Backward:
+		offset++ // The record at the offset comes first in both directions.
+	case after == subscription.AtEnd, after == "" && read.Backward:
+		return browse.End(read.topic, read.partition)
+	case after != "":
+		return s.parseRecordsCursor(read, after)
+	}
+	return at(func(int32) (record.Offset, error) { return record.Offset(max(0, offset)), nil })
+}
+
+// recordsCursor encodes a position after the partition that was asked for, so that a request for other
+// partitions cannot misread it.
+func (s *Server) recordsCursor(read *recordsRead, p browse.Position) string {
+	numbers := append([]int64{int64(read.partition) + 1}, p.Offsets...)
+	return s.scans.cursors.shorten(recordsCursorKind + subscription.FormatCursor(read.topic.ID(), numbers))
+}
+
+func (s *Server) parseRecordsCursor(read *recordsRead, cursor string) (browse.Position, error) {
+	cursor, err := s.scans.cursors.expand(cursor, recordsCursorKind)
+	if err != nil {
+		return browse.Position{}, err
+	}
+	numbers, err := subscription.DecodeCursor(read.topic.ID(), cursor)
+	if err != nil {
+		return browse.Position{}, err
+	}
+	// Partitions that were added since the cursor was made start at 0.
+	p, _ := browse.NewPosition(read.topic, read.partition, func(int32) (record.Offset, error) { return 0, nil })
+	if len(numbers) == 0 || numbers[0] != int64(read.partition)+1 || len(numbers)-1 > len(p.Offsets) {
+		return p, fmt.Errorf("%w: it was made for other partitions; keep the parameter partition as it was", subscription.ErrInvalidCursor)
+	}
+	copy(p.Offsets, numbers[1:])
+	return p, nil
+}
+
+// await waits until the node has a record after the read's position, or the time is up.
+func (read *recordsRead) await(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, read.wait)
+	defer cancel()
+	for ctx.Err() == nil {
+		var ends []subscription.End
+		for i, offset := range read.From.Offsets {
+			partition := read.From.First + int32(i)
+			start, end, err := read.topic.Offsets(partition)
+			if err != nil || end > max(start, record.Offset(offset)) {
+				return // The read reports an error.
+			}
+			ends = append(ends, subscription.End{Partition: partition, Offset: end})
+		}
+		read.topic.Await(ctx, ends)
+	}
+}
+
+// queryAfter returns the query of the same read from a cursor on.
+func (read *recordsRead) queryAfter(cursor string) string {
+	values := url.Values{"after": {cursor}}
+	for name, value := range read.query {
+		if name != "offset" && name != "time" && name != "after" {
+			values.Set(name, value)
+		}
+	}
+	return values.Encode()
+}
+
+func appendRecordLines(b []byte, records []browse.Record) []byte {
+	for i := range records {
+		b = append(appendRecord(b, &records[i]), '\n')
+	}
+	return b
+}
+
+func appendRecordsPage(b []byte, page *browse.Page, start, next string) []byte {
+	b = append(b, `{"records":[`...)
+	for i := range page.Records {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendRecord(b, &page.Records[i])
+	}
+	b = appendMember(appendMember(append(b, ']'), "start", start), "next", next)
+	return fmt.Appendf(b, `,"scanned":%d,"remaining":%d}`+"\n", page.Scanned, page.Remaining)
+}

@@ -1,0 +1,84 @@
+package gateway
+
+import (
+	"encoding/base64"
+	"encoding/json"
+	"fmt"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/browse"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+// storyCursorKind starts the cursors of stories.
+const storyCursorKind = "y."
+
+// story returns a page of the records that concern one key or correlation id, from all topics that
+// the client may read.
+func (s *Server) story(r *httpserver.Request) error {
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "id", "after", "limit", "clip")
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	if query["id"] == "" {
+		return badRequest("name a key or a correlation id, as in ?id=order-17")
+	}
+	limits, err := parsePageLimits(query)
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	from, err := s.parseStoryCursor(query["after"])
+	if err != nil {
+		return cursorProblem(err)
+	}
+	return s.respondWithScan(r, contentJSON, limits, func(limits browse.Limits) (scanResult, error) {
+		story := browse.Story{ID: query["id"], Open: s.config.Broker.AppliedRecords}
+		for topic := range s.config.Broker.View().Topics() {
+			if !meta.IsInternal(topic.Name) && s.allows(r, access.Read, topicNamed(topic.Name)) {
+				story.Topics = append(story.Topics, browse.StoryTopic{Name: topic.Name, EventStore: topic.Options.EventStore})
+			}
+		}
+		page, err := story.Read(from, limits)
+		if err != nil {
+			return scanResult{}, err
+		}
+		body, err := s.encodeStory(&page, len(story.Topics))
+		return scanResult{body: body, scanned: page.ScannedBytes, searched: true}, err
+	})
+}
+
+func (s *Server) encodeStory(page *browse.StoryPage, topics int) ([]byte, error) {
+	b := []byte(`{"records":[`)
+	for i := range page.Records {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendRecord(b, &page.Records[i].Record)
+		b = append(appendMember(b[:len(b)-1], "topic", page.Records[i].Topic), '}')
+	}
+	b = fmt.Appendf(b, `],"scanned":%d,"topics":%d,"topicsLeft":%d,"partial":%t`, page.Scanned, topics, page.TopicsLeft, page.Next.Partial)
+	if !page.Next.Done() {
+		position, err := json.Marshal(page.Next)
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", errInternal, err)
+		}
+		b = appendMember(b, "next", s.scans.cursors.shorten(storyCursorKind+base64.RawURLEncoding.EncodeToString(position)))
+	}
+	return append(b, '}', '\n'), nil
+}
+
+func (s *Server) parseStoryCursor(cursor string) (from browse.StoryPosition, err error) {
+	if cursor == "" {
+		return from, nil
+	}
+	if cursor, err = s.scans.cursors.expand(cursor, storyCursorKind); err != nil {
+		return from, err
+	}
+	position, err := base64.RawURLEncoding.DecodeString(cursor)
+	if err != nil || json.Unmarshal(position, &from) != nil || !from.Valid() {
+		return from, fmt.Errorf("%w: pass the member next of the previous page", subscription.ErrInvalidCursor)
+	}
+	return from, nil
+}

@@ -1,0 +1,227 @@
+package gateway
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"maps"
+	"net/url"
+	"slices"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// findTopic returns a topic, or the response to a request for one that is missing, or that is internal
+// when the request would change it.
+func (s *Server) findTopic(name string, readOnly bool) (*meta.Topic, error) {
+	if !readOnly && meta.IsInternal(name) {
+		return nil, fmt.Errorf("topic %q is internal: %w", name, meta.ErrInvalidTopic)
+	}
+	topic := s.config.Broker.View().TopicByName(name)
+	if topic == nil {
+		return nil, fmt.Errorf("topic %q: %w", truncate(name), s.config.Broker.Metadata().NotFoundError(meta.ErrUnknownTopic))
+	}
+	return topic, nil
+}
+
+// A topicChange is the body of a request that creates or alters a topic.
+type topicChange struct {
+	Partitions *int32
+	Configs    map[string]jsonText // null removes a config
+}
+
+// auditedConfigs returns the configs of a change, without values that may be secret.
+func (s *Server) auditedConfigs(change *topicChange) map[string]any {
+	configs := map[string]any{}
+	for name, value := range change.Configs {
+		switch {
+		case value.bytes == nil:
+			configs[truncate(name)] = nil
+		case s.config.Broker.View().IsPublicConfig(meta.ResourceTopic, name):
+			configs[truncate(name)] = truncate(string(value.bytes))
+		default:
+			configs[truncate(name)] = "(hidden)"
+		}
+	}
+	return configs
+}
+
+func (s *Server) createTopic(r *httpserver.Request) error {
+	var body struct {
+		Name string
+		topicChange
+	}
+	if err := s.decodeBody(r, &body, `{"name":"orders","partitions":6,"configs":{"retention.ms":86400000}}`); err != nil {
+		return err
+	}
+	if err := meta.CheckTopicName(body.Name); err != nil {
+		return err
+	}
+	if !s.allows(r, access.Create, access.TheCluster) {
+		if err := s.checkClient(r, access.Create, topicNamed(body.Name)); err != nil {
+			return err
+		}
+	}
+	if meta.IsInternal(body.Name) {
+		return fmt.Errorf("topic %q is internal and always there: %w", body.Name, meta.ErrTopicExists)
+	}
+	wanted := meta.CreateTopic{Name: body.Name, Partitions: *cmp.Or(body.Partitions, new(int32(-1))), ReplicationFactor: -1}
+	for _, name := range slices.Sorted(maps.Keys(body.Configs)) {
+		wanted.Configs = append(wanted.Configs, meta.Setting{Name: name, Value: body.Configs[name].pointer()})
+	}
+	if err := s.admitChange(r, max(1, int(wanted.Partitions))); err != nil {
+		return err
+	}
+	result, err := s.config.Broker.Metadata().CreateTopics(r.Context, &meta.CreateTopics{Topics: []meta.CreateTopic{wanted}})
+	if err == nil {
+		err = result.Topics[0].Err
+	}
+	s.recordChange(r, access.Create, topicNamed(body.Name), map[string]any{"partitions": wanted.Partitions, "configs": s.auditedConfigs(&body.topicChange)}, err)
+	if err != nil {
+		return changeProblem(err)
+	}
+	r.SetHeader("Location", "/v1/topics/"+url.PathEscape(body.Name))
+	return s.respondChanged(r, fasthttp.StatusCreated, body.Name)
+}
+
+// alterTopic changes configs and adds partitions. It validates both before it does either.
+func (s *Server) alterTopic(r *httpserver.Request) error {
+	var body topicChange
+	const example = `{"partitions":12,"configs":{"retention.ms":null}}`
+	if err := s.decodeBody(r, &body, example); err != nil {
+		return err
+	}
+	if body.Partitions == nil && len(body.Configs) == 0 {
+		return badRequest("there is nothing to change; send JSON such as %s", example)
+	}
+	var steps []func(validateOnly bool) error
+	added, name := 0, r.Variable("topic")
+	if len(body.Configs) > 0 {
+		if err := s.checkClient(r, access.AlterConfigs, topicOf(r)); err != nil {
+			return err
+		}
+		steps = append(steps, func(validateOnly bool) error { return s.alterConfigs(r, &body, validateOnly) })
+	}
+	if body.Partitions != nil {
+		if err := s.checkClient(r, access.Alter, topicOf(r)); err != nil {
+			return err
+		}
+		topic, err := s.findTopic(name, false)
+		if err != nil {
+			return err
+		}
+		if added = int(*body.Partitions) - len(topic.Partitions); added != 0 {
+			// Partitions come first, because a topic takes no more of them once it is an event store.
+			steps = slices.Insert(steps, 0, func(validateOnly bool) error { return s.addPartitions(r, *body.Partitions, validateOnly) })
+		}
+	}
+	if _, err := s.findTopic(name, true); err != nil {
+		return err
+	}
+	if err := s.admitChange(r, added); err != nil {
+		return err
+	}
+	if len(steps) > 1 {
+		if err := cmp.Or(steps[0](true), steps[1](true)); err != nil {
+			return changeProblem(err)
+		}
+	}
+	for _, step := range steps {
+		if err := step(false); err != nil {
+			return changeProblem(err)
+		}
+	}
+	return s.respondChanged(r, fasthttp.StatusOK, name)
+}
+
+func (s *Server) alterConfigs(r *httpserver.Request, body *topicChange, validateOnly bool) error {
+	wanted := meta.ChangeConfigs{Resource: meta.Resource{Type: meta.ResourceTopic, Name: r.Variable("topic")}}
+	for _, name := range slices.Sorted(maps.Keys(body.Configs)) {
+		change := meta.ConfigChange{Name: name, Value: body.Configs[name].pointer()}
+		if change.Value == nil {
+			change.Operation = meta.ConfigDelete
+		}
+		wanted.Changes = append(wanted.Changes, change)
+	}
+	request := &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{wanted}, ValidateOnly: validateOnly}
+	result, err := s.config.Broker.Metadata().IncrementalAlterConfigs(r.Context, request)
+	if err == nil {
+		err = result.Resources[0].Err
+	}
+	if !validateOnly {
+		s.recordChange(r, access.AlterConfigs, topicOf(r), map[string]any{"configs": s.auditedConfigs(body)}, err)
+	}
+	return err
+}
+
+func (s *Server) addPartitions(r *httpserver.Request, count int32, validateOnly bool) error {
+	request := &meta.CreatePartitions{Topics: []meta.AddPartitions{{Name: r.Variable("topic"), Count: count}}, ValidateOnly: validateOnly}
+	result, err := s.config.Broker.Metadata().CreatePartitions(r.Context, request)
+	if err == nil {
+		err = result.Topics[0].Err
+	}
+	if !validateOnly {
+		s.recordChange(r, access.Alter, topicOf(r), map[string]any{"partitions": count}, err)
+	}
+	return err
+}
+
+func (s *Server) deleteTopic(r *httpserver.Request) error {
+	topic, err := s.findTopic(r.Variable("topic"), false)
+	if err = cmp.Or(noQuery(r), err); err != nil {
+		return err
+	}
+	if err := s.admitChange(r, len(topic.Partitions)); err != nil {
+		return err
+	}
+	result, err := s.config.Broker.Metadata().DeleteTopics(r.Context, &meta.DeleteTopics{Topics: []meta.TopicRef{{ID: topic.ID}}})
+	if err == nil {
+		err = result.Topics[0].Err
+	}
+	if s.recordChange(r, access.Delete, topicOf(r), nil, err); err != nil {
+		return changeProblem(err)
+	}
+	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
+	return nil
+}
+
+// admitChange rejects a change of so many partitions at once if it could not be carried out now.
+func (s *Server) admitChange(r *httpserver.Request, partitions int) error {
+	if err := s.config.Broker.CheckQuorum(); err != nil {
+		return err
+	}
+	return s.countMutations(r, partitions)
+}
+
+// changeProblem replaces the advice for appends, which is to retry with the same event ids.
+func changeProblem(err error) error {
+	if !errors.Is(err, broker.ErrTimedOut) {
+		return err
+	}
+	p := newProblem(fasthttp.StatusGatewayTimeout, "outcome-unknown", "the outcome is unknown; check whether the change was made", "%v", err)
+	p.RetryAfter = 1
+	return p
+}
+
+// respondChanged responds with the configs that a topic accepts and ignores, which Kafka's protocol
+// has no place for.
+func (s *Server) respondChanged(r *httpserver.Request, status int, name string) error {
+	body := struct {
+		Name     string   `json:"name"`
+		Warnings []string `json:"warnings"`
+	}{name, []string{}}
+	if s.allows(r, access.DescribeConfigs, topicNamed(name)) {
+		ignored := s.config.Broker.View().ConfigsWithoutEffect(meta.Resource{Type: meta.ResourceTopic, Name: name})
+		for _, config := range slices.Sorted(maps.Keys(ignored)) {
+			body.Warnings = append(body.Warnings, config+": "+ignored[config])
+		}
+	}
+	err := respondValue(r, body)
+	r.HTTP.SetStatusCode(status)
+	return err
+}
