@@ -14,6 +14,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"go.opentelemetry.io/otel/trace"
+
+	"github.com/stela-db/stela/internal/spans"
 )
 
 // Defaults of Config.
@@ -57,6 +60,10 @@ type Config struct {
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
 	// Logger gets errors that cannot be returned. Default: nothing is logged.
 	Logger *slog.Logger
+	// TracerProvider gets spans for appends, produced records, and a Consumer's polls and commits.
+	// Records and events then carry their trace context. Package tracing makes a provider from the
+	// OTEL_* variables. Default: no spans.
+	TracerProvider trace.TracerProvider
 }
 
 // Validate reports the first setting that cannot work.
@@ -123,6 +130,7 @@ func (c Config) withDefaults() Config {
 // A Client accesses one cluster. It connects when a call first needs it.
 type Client struct {
 	config        Config
+	tracer        spans.Tracer
 	httpClient    *http.Client
 	scheme        string         // of the nodes' URLs
 	kafkaAppender *kafkaAppender // nil when only HTTP addresses were given
@@ -140,7 +148,7 @@ func New(config Config) (*Client, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
-	c := &Client{config: config.withDefaults()}
+	c := &Client{config: config.withDefaults(), tracer: spans.New(config.TracerProvider)}
 	if len(config.Brokers) > 0 || len(config.HTTP) == 0 {
 		c.kafkaAppender = &kafkaAppender{client: c}
 	}

@@ -8,6 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/spans"
 )
 
 // ConsumerConfig configures a member of a consumer group.
@@ -29,7 +31,11 @@ type ConsumerConfig struct {
 }
 
 // A Consumer is one member of a consumer group. It commits only with Commit.
-type Consumer struct{ kafka *kgo.Client }
+type Consumer struct {
+	client *Client
+	kafka  *kgo.Client
+	group  string
+}
 
 // Consumer joins a group. Close leaves it.
 func (c *Client) Consumer(config ConsumerConfig) (*Consumer, error) {
@@ -55,7 +61,7 @@ func (c *Client) Consumer(config ConsumerConfig) (*Consumer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Consumer{kafka: k}, nil
+	return &Consumer{client: c, kafka: k, group: config.Group}, nil
 }
 
 // Poll waits for records and returns at most limit of them (0: no limit). The partitions remain assigned to this member
@@ -63,11 +69,20 @@ func (c *Client) Consumer(config ConsumerConfig) (*Consumer, error) {
 // its group.
 func (c *Consumer) Poll(ctx context.Context, limit int) ([]Record, error) {
 	c.kafka.AllowRebalance()
-	return poll(ctx, c.kafka, limit)
+	records, err := poll(ctx, c.kafka, limit)
+	// The span leaves out the wait, which says only how long nobody has written.
+	if len(records) > 0 && c.client.tracer.On(ctx) {
+		c.startSpan(ctx, spans.Poll, records).End()
+	}
+	return records, err
 }
 
 // Commit commits the offsets after the given records.
-func (c *Consumer) Commit(ctx context.Context, records ...Record) error {
+func (c *Consumer) Commit(ctx context.Context, records ...Record) (err error) {
+	if len(records) > 0 && c.client.tracer.On(ctx) {
+		span := c.startSpan(ctx, spans.Commit, records)
+		defer func() { spans.End(span, err) }()
+	}
 	last := make([]*kgo.Record, 0, len(records))
 	for i := range records {
 		r := &records[i]

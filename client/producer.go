@@ -21,7 +21,10 @@ type ProducerConfig struct {
 
 // A Producer writes records. It is idempotent, waits for a majority, and picks partitions by the murmur2 hash of the
 // key, as Kafka clients do by default.
-type Producer struct{ kafka *kgo.Client }
+type Producer struct {
+	client *Client
+	kafka  *kgo.Client
+}
 
 // Producer opens a producer. The caller closes it.
 func (c *Client) Producer(config ProducerConfig) (*Producer, error) {
@@ -39,7 +42,7 @@ func (c *Client) Producer(config ProducerConfig) (*Producer, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Producer{kafka: k}, nil
+	return &Producer{client: c, kafka: k}, nil
 }
 
 // Produce stores the records and sets their Partition, Offset and LeaderEpoch. It returns when all are stored, or with
@@ -72,7 +75,15 @@ func (p *Producer) Produce(ctx context.Context, records ...*Record) error {
 // ProduceAsync queues one record, blocking while the buffer is full, and calls done once, from another goroutine and in
 // order per partition. done must not block.
 func (p *Producer) ProduceAsync(ctx context.Context, r *Record, done func(*Record, error)) {
-	p.kafka.Produce(ctx, r.toKafka(), func(k *kgo.Record, err error) {
+	if p.client.tracer.On(ctx) {
+		p.produceTraced(ctx, r, done)
+	} else {
+		p.produce(ctx, r.toKafka(), r, done)
+	}
+}
+
+func (p *Producer) produce(ctx context.Context, wire *kgo.Record, r *Record, done func(*Record, error)) {
+	p.kafka.Produce(ctx, wire, func(k *kgo.Record, err error) {
 		if err != nil {
 			err = fmt.Errorf("produce to %s: %w", r.Topic, err)
 		} else {

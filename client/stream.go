@@ -127,6 +127,13 @@ func (s *Stream) Append(ctx context.Context, expected Expected, events ...Event)
 	if len(events) == 0 {
 		return AppendResult{}, errors.New("append needs at least one event")
 	}
+	if s.client.tracer.On(ctx) {
+		return s.appendTraced(ctx, expected, events)
+	}
+	return s.append(ctx, expected, events)
+}
+
+func (s *Stream) append(ctx context.Context, expected Expected, events []Event) (AppendResult, error) {
 	if s.client.kafkaAppender != nil {
 		if at, conflict, ok := s.client.kafkaAppender.append(ctx, s, expected, events); ok && conflict != nil {
 			return AppendResult{}, conflict

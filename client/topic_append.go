@@ -73,6 +73,13 @@ type TopicAppendResult struct {
 // recognizes repeated events by their ids, so the caller may also repeat a call that timed out.
 // Until all nodes run a release that has atomic appends, the error wraps ErrOldNode.
 func (c *Client) Append(ctx context.Context, topic string, request TopicAppend) (TopicAppendResult, error) {
+	if c.tracer.On(ctx) {
+		return c.appendTraced(ctx, topic, request)
+	}
+	return c.append(ctx, topic, request)
+}
+
+func (c *Client) append(ctx context.Context, topic string, request TopicAppend) (TopicAppendResult, error) {
 	document, err := request.encode()
 	if err != nil {
 		return TopicAppendResult{}, fmt.Errorf("append to %s: %w", topic, err)

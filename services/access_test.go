@@ -147,7 +147,8 @@ func refusal(err error) int {
 var routeNeeds = map[string]string{
 	"GET /healthz": "nothing", "GET /readyz": "nothing", "GET /openapi.yaml": "login", "GET /metrics": "describe",
 	"GET /ops/status": "describe", "GET /ops/aside": "describe", "GET /ops/parked": "describe", "GET /ops/state/digest": "describe",
-	"GET /ops/rebuild": "describe", "GET /v1/status": "describe",
+	"GET /ops/rebuild": "describe", "GET /v1/status": "describe", "GET /": "login", "GET /assets/{file}": "login",
+	"GET /v1/services/{name}/rebuild": "describe", "POST /v1/services/{name}/rebuild": "alter",
 	"POST /ops/parked/replay": "alter", "POST /ops/parked/drop": "alter", "POST /ops/rebuild": "alter", "PUT /v1/mode": "alter",
 	"POST /v1/orders": "write order-commands", "GET /v1/orders": "read order-events", "GET /v1/orders/{id}": "read order-events",
 	"GET /v1/orders/{id}/positions": "read order-events",
@@ -205,7 +206,7 @@ func TestAccessToEveryRoute(t *testing.T) {
 	}
 	s.addUser("somebody")
 	try := func(r route, as client.Security, wanted int) error {
-		path := strings.NewReplacer("{id}", "x", "{sku}", "x").Replace(r.path)
+		path := strings.NewReplacer("{id}", "x", "{sku}", "x", "{name}", "x", "{file}", "x").Replace(r.path)
 		call := web.Call{Method: r.method, Path: path}
 		if r.method != http.MethodGet {
 			call.Body = []byte("not json")

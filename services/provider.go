@@ -55,6 +55,7 @@ func (c Config) runProxy(ctx context.Context, log *client.Client, address string
 	found := c.findProvider(log)
 	server := web.NewServer("stela-"+psp.Name, logger)
 	server.Protect(c.guard)
+	server.Trace(log.TracerProvider())
 	server.AllowHosts(address, c.AllowedHosts)
 	forward := func(r *web.Request) error {
 		call := web.Call{Method: r.Method(), Path: r.Path()}

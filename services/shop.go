@@ -27,6 +27,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/tracing"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
@@ -64,7 +65,7 @@ func Stateful() []string {
 // stock for trying things out.
 type Config struct {
 	// Client configures the connections to the log. Its Dial and Security are also used between the roles. With Security, the log's ACLs
-	// decide what callers of the roles may do.
+	// decide what callers of the roles may do. Without a TracerProvider, each role has one as the OTEL_* variables say.
 	Client client.Config
 	// Certs is a folder with certificates for the roles' own listeners, see client.ReadCertificates; "": they do not speak TLS.
 	Certs string
@@ -299,10 +300,18 @@ func (c Config) run(ctx context.Context, role string) error {
 		return err
 	}
 	logger := c.Logger.With("role", role)
+	if c.Client.TracerProvider == nil {
+		var stop func()
+		if c.Client.TracerProvider, stop, err = tracing.FromEnv(ctx, role, logger); err != nil {
+			return err
+		}
+		defer stop()
+	}
 	if role == psp.Name && !c.otherProvider {
 		return psp.New(psp.Config{
 			State: c.StateOf(role), Address: address, AllowedHosts: c.AllowedHosts, Listen: c.Listen,
 			Rules: psp.Rules{LimitMinor: c.PSPLimitMinor, Delay: c.PSPDelay}, Guard: c.guard, Logger: logger,
+			TracerProvider: c.Client.TracerProvider,
 		}).Run(ctx)
 	}
 	clientConfig := c.Client

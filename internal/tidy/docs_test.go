@@ -93,7 +93,10 @@ func anchors(text string) []string {
 
 // TestModule checks that all modules that go.mod requires are in homes.
 func TestModule(t *testing.T) {
-	inTests := []string{"go.uber.org/goleak", "github.com/google/go-cmp", "pgregory.net/rapid", "github.com/IBM/sarama"}
+	inTests := []string{
+		"go.uber.org/goleak", "github.com/google/go-cmp", "pgregory.net/rapid", "github.com/IBM/sarama",
+		"go.opentelemetry.io/proto/otlp", "google.golang.org/protobuf", "google.golang.org/genproto",
+	}
 	for line := range strings.Lines(read(t, "go.mod")) {
 		fields := strings.Fields(line)
 		if len(fields) < 2 || !strings.HasPrefix(line, "\t") || strings.Contains(line, "// indirect") {
@@ -112,6 +115,8 @@ func TestModule(t *testing.T) {
 
 // TestScripts looks for announcements of unfinished work in files other than Go code.
 func TestScripts(t *testing.T) {
+	// HTML has an attribute whose name is one of the words.
+	attribute := regexp.MustCompile(`[{,] placeholder: |\w\.placeholder\b`)
 	walk(t, func(file string) {
 		switch path.Ext(file) {
 		case ".sh", ".js", ".mjs", ".py", ".yml", ".yaml", "":
@@ -121,7 +126,7 @@ func TestScripts(t *testing.T) {
 		if path.Base(file) == "LICENSE" || path.Base(file) == "package-lock.json" {
 			return
 		}
-		if word := unfinishedWords.FindString(read(t, file)); word != "" {
+		if word := unfinishedWords.FindString(attribute.ReplaceAllString(read(t, file), "")); word != "" {
 			t.Errorf("%s: it says %q", file, word)
 		}
 	})

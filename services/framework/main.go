@@ -17,6 +17,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/client/tracing"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
@@ -115,10 +116,15 @@ func (c *commandLine) serve(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	provider, stopTracing, err := tracing.FromEnv(ctx, c.definition.Name, logger)
+	if err != nil {
+		return err
+	}
+	defer stopTracing()
 	hosts := splitList(c.allowedHosts)
 	cluster := client.Config{
 		Brokers: splitList(c.brokers), HTTP: splitList(c.http), SameCluster: true,
-		ClientID: c.definition.Name, Security: security, Logger: logger,
+		ClientID: c.definition.Name, Security: security, Logger: logger, TracerProvider: provider,
 	}
 	if err := errors.Join(cluster.Validate(), httpserver.CheckAllowedHosts(hosts)); err != nil {
 		return usageError{err}

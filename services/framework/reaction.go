@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"maps"
@@ -8,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
 )
 
@@ -119,7 +121,7 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 	if correlation := text(event.HeaderCorrelation); isText(correlation) {
 		e.Correlation = correlation
 	}
-	if trace := text(event.HeaderTraceParent); isText(trace) {
+	if trace := cmp.Or(text(event.HeaderTraceParent), text(spans.Header)); isText(trace) {
 		e.TraceParent = trace
 	}
 	if at, err := time.Parse(time.RFC3339Nano, text(event.HeaderTime)); err == nil {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
@@ -25,7 +26,7 @@ var errStateReplaced = errors.New("switching to the rebuilt database")
 
 // Config configures a service. Only State and Address differ between the services of a process.
 type Config struct {
-	// Client accesses the log. The service does not close it.
+	// Client accesses the log, and its TracerProvider gets the service's spans. The service does not close it.
 	Client *client.Client
 	// Topics are created at the start if they do not exist.
 	Topics []client.Topic
@@ -86,6 +87,7 @@ func New(definition Definition, config Config) *Service {
 	s := &Service{definition: definition, config: config.withDefaults()}
 	s.web = web.NewServer("stela-"+definition.Name, s.config.Logger)
 	s.web.Protect(config.Guard)
+	s.web.Trace(config.Client.TracerProvider())
 	s.web.AllowHosts(config.Address, config.AllowedHosts)
 	s.handleOperations()
 	return s
@@ -173,7 +175,7 @@ func (s *Service) newSession(core *Core) *session {
 	tx := core.Database().Begin()
 	defer tx.Discard()
 	current := &session{
-		definition: &s.definition, client: s.config.Client, core: core,
+		definition: &s.definition, client: s.config.Client, core: core, tracer: spans.New(s.config.Client.TracerProvider()),
 		logger: s.config.Logger, now: s.config.Now, counts: &s.counts, alarm: alarm{wake: make(wakeup, 1)},
 		initialCommands: s.config.First, monitor: logMonitor{lastResponse: s.config.Now()},
 		folded: newPosition(tx.Folded()), shared: newCheckpointLog(), slots: make(chan struct{}, maxOpenInputs),
@@ -241,6 +243,9 @@ func (s *Service) Command(ctx context.Context, in event.StoredEvent) (Result, er
 	current, err := s.awaitSession(ctx)
 	if err != nil {
 		return Result{}, err
+	}
+	if in.TraceParent == "" {
+		in.TraceParent = spans.TraceParent(ctx)
 	}
 	result, err := current.submit(ctx, s.definition.Stream(in), in)
 	if errors.Is(err, context.DeadlineExceeded) && current.keyFailure.Load() != nil {

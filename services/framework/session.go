@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
 )
 
@@ -37,6 +38,7 @@ type session struct {
 	client          *client.Client
 	core            *Core
 	logger          *slog.Logger
+	tracer          spans.Tracer
 	now             func() time.Time
 	counts          *counts
 	initialCommands []event.StoredEvent // submitted before the inputs
@@ -101,10 +103,10 @@ func (s *session) fail(err error) { s.failOnce.Do(func() { s.cancel(err) }) }
 // run runs the session until ctx ends, and then returns nil, or until an error. All goroutines have ended when it
 // returns; the database is synced and open.
 func (s *session) run(outer context.Context) error {
-	ctx, cancel := context.WithCancelCause(outer)
+	ctx, cancel := context.WithCancelCause(spans.Housekeeping(outer))
 	defer cancel(nil)
 	s.cancel = cancel
-	s.queues = newStreamQueues(ctx, s.decide)
+	s.queues = newStreamQueues(ctx, s.decideTraced)
 	s.fail(s.work(ctx))
 	s.queues.close()
 	s.background.close()

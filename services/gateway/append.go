@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -10,6 +11,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
@@ -59,7 +61,8 @@ func requestHash(request event.OrderSubmitted, storedAddress json.RawMessage) (s
 func (g *Gateway) encode(r *web.Request, order, id string, command event.Event) (client.Event, error) {
 	return framework.Encode(&event.StoredEvent{
 		ID: id, Type: command.EventType(), Source: event.Source(event.Gateway), Stream: order, Time: g.config.Now().UTC(),
-		Correlation: id, Causation: id, TraceParent: traceParent(r.Header("traceparent")), Data: command,
+		Correlation: id, Causation: id, Data: command,
+		TraceParent: cmp.Or(spans.TraceParent(r.Context()), traceParent(r.Header(spans.Header))),
 	})
 }
 

@@ -123,6 +123,7 @@ func New(config Config) (*Gateway, error) {
 		}
 	}
 	g.web.Protect(config.Guard)
+	g.web.Trace(config.Client.TracerProvider())
 	g.web.AllowHosts(config.Address, config.AllowedHosts)
 	g.routes()
 	return g, nil
@@ -148,6 +149,10 @@ func (g *Gateway) routes() {
 	g.web.Handle(http.MethodPost, "/v1/stock/{sku}/receive", g.forward(event.Inventory))
 	g.web.Handle(http.MethodPost, "/v1/stock/{sku}/adjust", g.forward(event.Inventory))
 	g.web.Handle(http.MethodGet, "/v1/status", g.status)
+	g.web.Handle(http.MethodGet, "/v1/services/{name}/rebuild", g.rebuild)
+	g.web.Handle(http.MethodPost, "/v1/services/{name}/rebuild", g.rebuild)
+	g.web.Handle(http.MethodGet, "/", func(r *web.Request) error { return serveFile(r, "index.html") })
+	g.web.Handle(http.MethodGet, "/assets/{file}", func(r *web.Request) error { return serveFile(r, r.Name("file")) })
 	g.web.Handle(http.MethodGet, "/healthz", func(r *web.Request) error {
 		return r.JSON(http.StatusOK, map[string]string{"status": "ok"})
 	})

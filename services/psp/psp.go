@@ -30,6 +30,8 @@ import (
 	"sync"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/state"
@@ -83,6 +85,8 @@ type Config struct {
 	Logger  *slog.Logger
 	// AllowedHosts are further host names of the server; see web.Server.AllowHosts.
 	AllowedHosts []string
+	// TracerProvider gets a span for each request; nil: none.
+	TracerProvider trace.TracerProvider
 }
 
 var ledger = state.NewTable[Entry]("ledger")
@@ -105,6 +109,7 @@ func New(config Config) *Server {
 	}
 	s := &Server{config: config, mode: ModeOK, web: web.NewServer("stela-"+Name, config.Logger)}
 	s.web.Protect(config.Guard)
+	s.web.Trace(config.TracerProvider)
 	s.web.AllowHosts(config.Address, config.AllowedHosts)
 	ok := func(r *web.Request) error { return r.JSON(http.StatusOK, map[string]string{"status": "ok"}) }
 	s.web.Handle(http.MethodGet, "/healthz", ok)

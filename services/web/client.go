@@ -18,6 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/spans"
 )
 
 // defaultTimeout bounds a call whose context has no deadline.
@@ -120,15 +121,25 @@ type Response struct {
 	Headers map[string]string // by canonical name, such as Retry-After
 }
 
-// Do makes a call. The error is a *Problem when the status is 400 or more.
+// Do makes a call, which continues the trace of ctx. The error is a *Problem when the status is 400 or more.
 func (c *Client) Do(ctx context.Context, call Call) (Response, error) {
-	request, response := fasthttp.AcquireRequest(), fasthttp.AcquireResponse()
-	defer fasthttp.ReleaseRequest(request)
-	defer fasthttp.ReleaseResponse(response)
 	if call.Method == "" {
 		call.Method = http.MethodGet
 	}
+	if tracer := spans.Of(ctx); tracer.On(ctx) {
+		return c.doTraced(ctx, tracer, call)
+	}
+	return c.do(ctx, call)
+}
+
+func (c *Client) do(ctx context.Context, call Call) (Response, error) {
+	request, response := fasthttp.AcquireRequest(), fasthttp.AcquireResponse()
+	defer fasthttp.ReleaseRequest(request)
+	defer fasthttp.ReleaseResponse(response)
 	request.Header.SetMethod(call.Method)
+	if parent := spans.TraceParent(ctx); parent != "" {
+		request.Header.Set(spans.Header, parent)
+	}
 	request.SetRequestURI("http://" + c.address + call.Path)
 	for name, value := range call.Headers {
 		request.Header.Set(name, value)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/spans"
 )
 
 const (
@@ -33,6 +34,7 @@ type Handler func(*Request) error
 type Server struct {
 	http      *httpserver.Server
 	guard     Guard // nil: none
+	tracer    spans.Tracer
 	hosts     httpserver.Hosts
 	responses [6]atomic.Int64 // by the class of the status; the first is unused
 }
@@ -88,7 +90,7 @@ func NewServer(name string, logger *slog.Logger) *Server {
 func (s *Server) Handle(method, path string, handler Handler) {
 	path = "/" + strings.Trim(path, "/")
 	s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: func(r *httpserver.Request) error {
-		return s.call(&Request{request: r}, handler)
+		return s.callTraced(&Request{request: r}, path, handler)
 	}})
 }
 
@@ -129,11 +131,17 @@ func (s *Server) Close(ctx context.Context) error {
 // A Request is a request and its response. It is valid until the handler returns.
 type Request struct {
 	request *httpserver.Request
-	reads   *readCheck // nil: the caller may read every topic
+	reads   *readCheck      // nil: the caller may read every topic
+	traced  context.Context // with the request's span; nil if it has none
 }
 
 // Context returns a context that ends when the server closes.
-func (r *Request) Context() context.Context { return r.request.Context }
+func (r *Request) Context() context.Context {
+	if r.traced != nil {
+		return r.traced
+	}
+	return r.request.Context
+}
 
 // Method returns the request's method.
 func (r *Request) Method() string { return string(r.request.HTTP.Method()) }
@@ -151,7 +159,7 @@ func (r *Request) Query(name string) string { return string(r.request.HTTP.Query
 func (r *Request) RawQuery() string { return string(r.request.HTTP.URI().QueryString()) }
 
 // Header returns a request header, or "" when it is absent.
-func (r *Request) Header(name string) string { return string(r.request.HTTP.Request.Header.Peek(name)) }
+func (r *Request) Header(name string) string { return r.request.Header(name) }
 
 // Body returns the request's body, which is valid until the handler returns.
 func (r *Request) Body() []byte { return r.request.HTTP.PostBody() }
@@ -170,7 +178,7 @@ func (r *Request) QueryInt(name string, fallback, low, high int) (int, error) {
 }
 
 // SetHeader sets a header of the response.
-func (r *Request) SetHeader(name, value string) { r.request.HTTP.Response.Header.Set(name, value) }
+func (r *Request) SetHeader(name, value string) { r.request.SetHeader(name, value) }
 
 // JSON sends body as JSON.
 func (r *Request) JSON(status int, body any) error {
@@ -184,7 +192,5 @@ func (r *Request) JSON(status int, body any) error {
 
 // Bytes sends a body of any type.
 func (r *Request) Bytes(status int, contentType string, body []byte) {
-	r.request.HTTP.SetStatusCode(status)
-	r.request.HTTP.SetContentType(contentType)
-	r.request.HTTP.SetBody(body)
+	r.request.Bytes(status, contentType, body)
 }

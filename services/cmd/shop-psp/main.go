@@ -55,6 +55,6 @@ func (s *settings) serve(ctx context.Context, host framework.Host) error {
 	}
 	return psp.New(psp.Config{
 		State: host.State, Address: host.Address, AllowedHosts: host.AllowedHosts, Listen: host.Listen,
-		Rules: s.rules, Guard: host.Guard, Logger: host.Logger,
+		Rules: s.rules, Guard: host.Guard, Logger: host.Logger, TracerProvider: host.Cluster.TracerProvider,
 	}).Run(ctx)
 }

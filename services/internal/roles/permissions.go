@@ -8,7 +8,12 @@ import (
 // Permissions are by route, whichever service serves it. What changes something needs Write on the topic that it leads to, and a query
 // Read. The gatekeeper adds the operations API, and rejects any other route once the log has access control.
 var Permissions = map[string]gatekeeper.Permission{
-	"GET /openapi.yaml": {},
+	"GET /openapi.yaml":  {},
+	"GET /":              {},
+	"GET /assets/{file}": {},
+
+	"GET /v1/services/{name}/rebuild":  gatekeeper.OnCluster("describe"),
+	"POST /v1/services/{name}/rebuild": gatekeeper.OnCluster("alter"),
 
 	"GET /v1/status":      gatekeeper.OnCluster("describe"),
 	"PUT /v1/mode":        gatekeeper.OnCluster("alter"),

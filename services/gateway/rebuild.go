@@ -1,0 +1,55 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"strings"
+
+	"github.com/stela-db/stela/services/web"
+)
+
+// rebuild starts the rebuild of an instance, or reports on it. The instance decides with the
+// gateway's login, after the guard has decided with the caller's.
+func (g *Gateway) rebuild(r *web.Request) error {
+	instance, err := g.findInstance(r.Name("name"), r.Query("address"))
+	if err != nil {
+		return err
+	}
+	call := web.Call{Path: "/ops/rebuild"}
+	if r.Method() == http.MethodPost {
+		if len(r.Body()) > 0 {
+			return web.NewProblem(http.StatusBadRequest, "this route takes no body; the service's own /ops/rebuild has options")
+		}
+		call.Method, call.Body = http.MethodPost, map[string]string{"switch": "when-equal"}
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), readTimeout)
+	defer cancel()
+	response, err := instance.Do(ctx, call)
+	switch problem, answered := errors.AsType[*web.Problem](err); {
+	case err == nil:
+		r.Bytes(response.Status, response.Headers["Content-Type"], response.Body)
+		return nil
+	case !answered:
+		return web.NewProblem(http.StatusServiceUnavailable, "the %s service is not responding", r.Name("name")).WithRetryAfter(1)
+	case problem.Status == http.StatusForbidden:
+		return web.NewProblem(http.StatusForbidden, "the gateway's own user needs a permission for this: %v", err)
+	}
+	return err
+}
+
+// findInstance returns the instance of a service at an address, which may be "" if there is only one.
+func (g *Gateway) findInstance(name, address string) (*web.Client, error) {
+	service := g.services[name]
+	if service == nil {
+		return nil, web.NewProblem(http.StatusNotFound, "no such service: %.80q; there are %s", name, strings.Join(g.names, ", "))
+	}
+	var addresses []string
+	for _, c := range service.clients {
+		if c.Address() == address || address == "" && len(service.clients) == 1 {
+			return c, nil
+		}
+		addresses = append(addresses, c.Address())
+	}
+	return nil, web.NewProblem(http.StatusBadRequest, "choose an instance of %s with ?address=, one of %s", name, strings.Join(addresses, ", "))
+}
