@@ -95,7 +95,7 @@ environment overrides the file.`,
 	}
 	root.AddCommand(
 		newServe(g), newCluster(g), newBench(g), newDemo(g), newDemoRole(g), newTopic(g), newProduce(g), newConsume(g), newGroup(g),
-		newStream(g), newReplay(g), newDump(g), newRecover(g), newCert(g), newUser(g), newACL(g), newQuota(g), newKafkaScripts(g), newVersion(g),
+		newStream(g), newReplay(g), newDump(g), newRecover(g), newCert(g), newUser(g), newACL(g), newQuota(g), newGenerate(g), newKafkaScripts(g), newVersion(g),
 	)
 	// These names mean something else to 'serve' and 'cluster up'. A stray host would make a deny rule match nothing,
 	// and hide all rules from the list.

@@ -1,0 +1,80 @@
+package monitoring
+
+import "fmt"
+
+// A row is a group of panels.
+type row struct {
+	title  string
+	panels []panel
+}
+
+// A panel is a chart, or a single number if it has no unit.
+type panel struct {
+	title, unit string
+	queries     []query
+}
+
+// In an expression, {} stands for the selector of the chosen cluster, and [] for Grafana's interval.
+type query struct{ legend, expression string }
+
+func figure(title, expression string) panel { return panel{title, "", []query{{title, expression}}} }
+
+func perNode(title, unit, expression string) panel {
+	return panel{title, unit, []query{{"{{instance}}", expression}}}
+}
+
+func quantiles(title, histogram, labels string) panel {
+	p := panel{title: title, unit: "s"}
+	for _, percent := range []int{50, 99} {
+		expression := fmt.Sprintf("histogram_quantile(0.%d, sum by (le) (rate(%s_bucket{%s}[])))", percent, histogram, labels)
+		p.queries = append(p.queries, query{fmt.Sprint("p", percent), expression})
+	}
+	return p
+}
+
+func rows() []row {
+	return []row{
+		{"Cluster", []panel{
+			figure("Nodes ready", "sum(stela_application_ready{})"),
+			figure("Topics", "max(stela_cluster_topics{})"),
+			figure("Partitions", "max(stela_cluster_partitions{})"),
+			figure("Without a leader", "sum(stela_cluster_unavailable_partitions{})"),
+			figure("Under-replicated", "sum(kafka_topic_partition_under_replicated_partition{})"),
+			figure("Kafka connections", "sum(stela_kafka_connections{})"),
+		}},
+		{"Traffic", []panel{
+			{"Throughput", "Bps", []query{
+				{"Kafka in", "sum(rate(stela_kafka_received_bytes_total{}[]))"}, {"Kafka out", "sum(rate(stela_kafka_sent_bytes_total{}[]))"},
+				{"HTTP in", "sum(rate(stela_http_received_bytes_total{}[]))"}, {"HTTP out", "sum(rate(stela_http_sent_bytes_total{}[]))"},
+			}},
+			{"Records produced, top 10 topics", "cps", []query{{"{{topic}}", "topk(10, sum by (topic) (rate(stela_kafka_records_produced_total{}[])))"}}},
+			{"Records fetched, top 10 topics", "cps", []query{{"{{topic}}", "topk(10, sum by (topic) (rate(stela_kafka_records_fetched_total{}[])))"}}},
+			quantiles("Produce latency", "stela_kafka_request_latency_seconds", `request="produce"`),
+			{"Kafka errors", "reqps", []query{{"errors", "sum(rate(stela_kafka_request_errors_total{}[]))"}}},
+			{"HTTP responses", "reqps", []query{{"{{status}}", "sum by (status) (rate(stela_http_responses_total{}[]))"}}},
+		}},
+		{"Consumers", []panel{
+			{"Lag, top 10", "short", []query{{"{{group}} on {{topic}}", "topk(10, max by (group, topic) (stela_kafka_consumer_group_lag{}))"}}},
+			{"Members, top 10", "short", []query{{"{{group}}", "topk(10, max by (group) (stela_kafka_consumer_group_consumers{}))"}}},
+			perNode("HTTP subscriptions", "short", "stela_http_subscriptions{}"),
+		}},
+		{"Storage", []panel{
+			perNode("Disk used", "percentunit", "1 - stela_storage_disk_free_bytes{} / stela_storage_disk_total_bytes{}"),
+			perNode("Time per sync", "s", "rate(stela_log_sync_seconds_total{}[]) / rate(stela_log_syncs_total{}[])"),
+			perNode("Syncs", "ops", "rate(stela_log_syncs_total{}[])"),
+			perNode("Written", "Bps", "rate(stela_log_written_bytes_total{}[])"),
+			perNode("Read for consumers that are behind", "Bps", "rate(stela_log_extent_read_bytes_total{}[])"),
+			perNode("Read by the cleaner", "Bps", "rate(stela_compaction_read_bytes_total{}[])"),
+		}},
+		{"Replication", []panel{
+			perNode("Shards led", "short", "sum by (instance) (stela_raft_leader{})"),
+			{"Follower lag in entries", "short", []query{{"node {{node}}", "max by (node) (stela_raft_follower_lag_entries{})"}}},
+			perNode("Leadership changes", "short", "sum by (instance) (increase(stela_raft_leadership_changes_total{}[]))"),
+		}},
+		{"Processes", []panel{
+			perNode("CPU cores", "short", "rate(process_cpu_seconds_total{}[])"),
+			perNode("Memory", "bytes", "process_resident_memory_bytes{}"),
+			perNode("Clock ahead", "s", "stela_node_clock_ahead_seconds{}"),
+		}},
+	}
+}

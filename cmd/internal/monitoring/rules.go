@@ -1,0 +1,106 @@
+// Package monitoring has the alerts for Prometheus and the dashboard for Grafana that 'stela generate'
+// prints. Both tell clusters apart by the label job.
+package monitoring
+
+import (
+	"fmt"
+	"io"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// An Alert is a condition that needs an operator.
+type Alert struct {
+	Name, Expression string
+	For              string // how long the condition must hold
+	Critical         bool   // Clients are affected, or data is at risk.
+	Summary          string // a template of Prometheus
+	NextStep         string
+}
+
+// Alerts returns all alerts. The thresholds for disks and clocks are also those of the console.
+func Alerts() []Alert {
+	const instance = "{{ $labels.instance }}"
+	return []Alert{
+		{
+			"StelaNoController", "absent(stela_cluster_brokers)", "1m", true,
+			"No node leads the metadata, or Prometheus reaches none.", "Start the missing nodes, and check the scrape config.",
+		},
+		{
+			"StelaPartitionsUnavailable", "sum by (job) (stela_cluster_unavailable_partitions) > 0", "1m", true,
+			"{{ $value }} partitions have no leader.", "Start the missing nodes.",
+		},
+		{
+			"StelaNodeNotReady", "stela_application_ready == 0", "1m", true,
+			instance + " cannot serve requests.", "Its /health/ready has the reason.",
+		},
+		{
+			"StelaNodeUnreachable", "min by (job, node) (stela_raft_peer_connected) == 0", "2m", false,
+			"Node {{ $labels.node }} is unreachable for another node.", "Start it, or check the network between the nodes.",
+		},
+		{
+			"StelaUnderReplicated", "sum by (job) (kafka_topic_partition_under_replicated_partition) > 0", "5m", false,
+			"{{ $value }} partitions have a replica that is offline or far behind.", "Find the node with 'stela cluster status'.",
+		},
+		{
+			"StelaDiskFilling", "stela_storage_disk_free_bytes / stela_storage_disk_total_bytes < 0.15", "5m", false,
+			instance + " has {{ $value | humanizePercentage }} of its disk left.", "Delete topics, shorten their retention, or enlarge the disk.",
+		},
+		{
+			"StelaDiskDamaged", "increase(stela_log_damaged_total[1h]) > 0", "0m", false,
+			"The disk of " + instance + " has returned damaged data.", "The node repairs it from the others. Check the disk.",
+		},
+		{
+			"StelaDamageUnrepaired", "stela_log_unrepaired > 0", "5m", true,
+			instance + " has damaged data that it could not repair yet.", "Check that the other nodes run, and replace the disk.",
+		},
+		{
+			"StelaSlowSyncs", "rate(stela_log_sync_seconds_total[5m]) / rate(stela_log_syncs_total[5m]) > 0.1", "5m", false,
+			"Syncs on " + instance + " take {{ $value | humanizeDuration }}.", "Check the disk, since writes wait for it.",
+		},
+		{
+			"StelaClockWrong", "abs(stela_node_clock_ahead_seconds) > 5", "5m", false,
+			"The clock of " + instance + " is off by {{ $value | humanizeDuration }}.", "Check its time synchronization.",
+		},
+		{
+			"StelaLeadershipFlapping", "increase(stela_raft_leadership_changes_total[10m]) > 5", "0m", false,
+			instance + " keeps gaining and losing shard {{ $labels.shard }}.", "Check the network and the sync times.",
+		},
+		{
+			"StelaCertificateExpiring", "stela_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400", "0m", false,
+			"The certificate of " + instance + " expires in {{ $value | humanizeDuration }}.", "Renew it; see 'stela cert --help'.",
+		},
+		{
+			"StelaConsumerLagging", "stela_kafka_consumer_group_lag_max > 100000", "10m", false,
+			"Group {{ $labels.group }} is {{ $value | humanize }} records behind in {{ $labels.topic }}.", "Check its consumers, or adjust this threshold to the topic.",
+		},
+	}
+}
+
+// WriteRules writes the alerts as a rule file of Prometheus.
+func WriteRules(w io.Writer) error {
+	type rule struct {
+		Alert, Expr, For    string
+		Labels, Annotations map[string]string
+	}
+	type group struct {
+		Name  string
+		Rules []rule
+	}
+	all := group{Name: "stela"}
+	for _, a := range Alerts() {
+		severity := "warning"
+		if a.Critical {
+			severity = "critical"
+		}
+		all.Rules = append(all.Rules, rule{
+			a.Name, a.Expression, a.For, map[string]string{"severity": severity}, map[string]string{"summary": a.Summary, "description": a.NextStep},
+		})
+	}
+	encoder := yaml.NewEncoder(w)
+	encoder.SetIndent(2)
+	if err := encoder.Encode(map[string][]group{"groups": {all}}); err != nil {
+		return fmt.Errorf("write the rules: %w", err)
+	}
+	return encoder.Close()
+}
