@@ -16,6 +16,7 @@ export GO          ?= go
 PLATFORMS := linux/amd64 linux/arm64 darwin/arm64
 MODULES   := . examples internal/clients bench/peers
 SCRIPTS   := $(wildcard .ci/*) internal/clients/install
+WEB       := internal/browser
 LINT      := $(GO) tool -modfile='$(CURDIR)/internal/tools/go.mod' golangci-lint
 CONFIG    := --config '$(CURDIR)/.golangci.yml'
 
@@ -29,6 +30,9 @@ QUIET  := grep --line-buffered -v '^=== '
 
 # The seed of the property tests in the gate. `make soak` draws new seeds.
 SEED ?= 1
+
+# The files of browser tests to run, without .test.js.
+PAGES ?= *
 
 # How long each fuzz target runs, and how many run at once.
 FUZZTIME ?= 10s
@@ -65,7 +69,7 @@ test: build ## run the tests
 
 .PHONY: ci
 ci: ## what must pass before a change lands; stops at the first failure
-	@MAKE='$(MAKE)' .ci/steps module vet lint cross test long smoke
+	@MAKE='$(MAKE)' PAGES='restricted shop' .ci/steps module vet lint lint-web cross test long smoke browser
 
 .PHONY: check
 check: ## the static checks: modules, vet, linters and house rules
@@ -85,6 +89,14 @@ lint: ## run golangci-lint and shellcheck
 	for module in $(MODULES); do (cd $$module && $(LINT) run $(CONFIG) --allow-serial-runners ./...); done
 	shellcheck $(SCRIPTS)
 
+$(WEB)/node_modules: $(WEB)/package-lock.json
+	npm --prefix $(WEB) ci --ignore-scripts --no-audit --no-fund && touch $@
+
+.PHONY: lint-web
+lint-web: $(WEB)/node_modules ## run ESLint and TypeScript's checker on the pages and their tests (needs Node.js)
+	$(WEB)/node_modules/.bin/eslint --config $(WEB)/eslint.config.js $(WEB) internal/webui server/console services/gateway
+	$(WEB)/node_modules/.bin/tsc --project $(WEB)
+
 .PHONY: tidy
 tidy: ## check the house rules: layers, wording and docs
 	$(GO) test -count=1 ./internal/tidy
@@ -95,19 +107,23 @@ cross: ## compile for every platform
 	for platform in $(PLATFORMS); do GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build ./...; done
 
 .PHONY: long
-long: build ## the simulation's saved seeds, upgrades of nodes and shop (need git) and full disks (needs root)
-	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m -run '^Test(Regressions|RollingUpgrade|ShopUpgrade|FullDisks)$$' \
-		./internal/simtest ./cmd/internal/compat ./cmd/stela
+long: build ## the simulation's saved seeds, upgrades (need git), full disks (needs root) and the alerts (need Prometheus)
+	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m -run '^Test(Regressions|RollingUpgrade|ShopUpgrade|FullDisks|Prometheus)$$' \
+		./internal/simtest ./cmd/internal/compat ./cmd/internal/monitoring ./cmd/stela
 
 .PHONY: smoke
 smoke: build ## run franz-go, sarama and kafka-go against three processes
 	@cd internal/clients && $(GOTEST) smoke -short -timeout 10m ./...
 
+.PHONY: browser
+browser: build $(WEB)/node_modules ## test the console and the shop's page (needs Node.js and Chromium); PAGES=shop for one file
+	cd $(WEB) && node --test --test-concurrency=1 --test-reporter=spec $(addsuffix .test.js,$(PAGES))
+
 # Exploration: these targets search for new bugs, so their results vary from run to run.
 
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing and all clients
-	@MAKE='$(MAKE)' .ci/steps --keep-going setup full race sim cuts fuzz clients
+	@MAKE='$(MAKE)' .ci/steps --keep-going setup full browser race sim cuts fuzz clients
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages
@@ -150,6 +166,10 @@ mutants: ## plant bugs one at a time and check that the simulation finds them; M
 docs: ## write the tables in docs/ that are generated from the code
 	$(GO) test -count=1 -run TestPages ./cmd/stela -update
 
+.PHONY: screenshots
+screenshots: build $(WEB)/node_modules ## retake the pictures in docs/images; SHOTS=directory takes every page in every look
+	node $(WEB)/screenshots.js $(SHOTS)
+
 .PHONY: fmt
 fmt: ## format the code and modernize it as the linter asks
 	$(LINT) run --allow-serial-runners --fix --issues-exit-code 0 --enable-only modernize,misspell ./...
@@ -158,6 +178,10 @@ fmt: ## format the code and modernize it as the linter asks
 .PHONY: bench
 bench: ## run the benchmarks of all packages six times, for benchstat
 	$(GO) test -run '^$$' -bench . -benchmem -count 6 $$($(GO) list ./... | grep -v -e /cmd/ -e /internal/simtest)
+
+.PHONY: bench-web
+bench-web: build $(WEB)/node_modules ## time the console's pages with 10,000 topics, 1,000 groups and 10 million records
+	node $(WEB)/scale.js
 
 .PHONY: bench-peers
 bench-peers: ## install the benchmark's peers: Kafka, NATS, PostgreSQL and an earlier Stela

@@ -1,0 +1,210 @@
+// Runs the programs in bin/ as processes on this machine's loopback.
+
+import { execFile, spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { createServer } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
+import { promisify } from 'node:util';
+
+import { Kafka, logLevel } from 'kafkajs';
+import { request } from 'playwright-core';
+
+/** @import { ChildProcess } from 'node:child_process' */
+
+const programs = process.env.STELA_TEST_PROGRAMS ?? fileURLToPath(new URL('../../bin', import.meta.url));
+// Linux takes the ports of outgoing connections from 32768 on.
+const firstPort = Number(process.env.STELA_TEST_PORT ?? 21000);
+const portsPerCluster = 20;
+export const password = 'correct horse';
+
+/**
+ * Calls check until it does not throw.
+ * @template Result
+ * @param {() => Promise<Result>} check
+ */
+export async function eventually(check, timeout = 60_000) {
+  for (const end = Date.now() + timeout; ; await setTimeout(100)) {
+    try {
+      return await check();
+    } catch (error) {
+      if (Date.now() > end) throw error;
+    }
+  }
+}
+
+/** @param {number} port */
+async function isFree(port) {
+  const server = createServer().listen(port, '127.0.0.1');
+  const free = await once(server, 'listening').then(() => true, () => false);
+  await new Promise((resolve) => server.close(resolve));
+  return free;
+}
+
+async function freePorts() {
+  for (let first = firstPort; first < 32000; first += portsPerCluster) {
+    const free = await Promise.all(Array.from({ length: portsPerCluster }, (_, i) => isFree(first + i)));
+    if (free.every(Boolean)) return first;
+  }
+  throw new Error('there are no free ports');
+}
+
+export class Cluster {
+  #directory = mkdtempSync(join(tmpdir(), 'stela-browser-'));
+  #certs = join(this.#directory, 'certs');
+  /** @type {Map<number | string, ChildProcess>} */
+  #processes = new Map();
+  #port;
+  #secure;
+
+  /**
+   * Starts three nodes. A secure cluster requires TLS and a login, and has the super user admin.
+   * @param {{ secure?: boolean }} options
+   */
+  static async start({ secure = false } = {}) {
+    const cluster = new Cluster(await freePorts(), secure);
+    process.once('exit', () => cluster.#processes.forEach((child) => child.kill('SIGKILL')));
+    if (secure) await cluster.stela(['cert', ...[1, 2, 3].flatMap((node) => ['--node', `${node}=127.0.0.1`])]);
+    await Promise.all([1, 2, 3].map((node) => cluster.startNode(node)));
+    if (secure) await cluster.addUser('admin');
+    return cluster;
+  }
+
+  /**
+   * @param {number} port
+   * @param {boolean} secure
+   */
+  constructor(port, secure) {
+    this.#port = port;
+    this.#secure = secure;
+  }
+
+  /** @type {(offset: number) => string} */
+  #address = (offset) => `127.0.0.1:${this.#port + offset}`;
+
+  get brokers() {
+    return [1, 2, 3].map(this.#address);
+  }
+
+  get #login() {
+    return this.#secure ? ['--certs', this.#certs] : [];
+  }
+
+  /** @param {number} node */
+  url(node = 1) {
+    return `${this.#secure ? 'https' : 'http'}://${this.#address(3 + node)}`;
+  }
+
+  /**
+   * @param {number | string} name
+   * @param {string} program
+   * @param {string[]} args
+   * @param {string} readyURL
+   */
+  async #run(name, program, args, readyURL) {
+    const child = spawn(join(programs, program), [...args, ...this.#login], { stdio: ['ignore', 'ignore', 'pipe'] });
+    let output = '';
+    child.stderr.on('data', (data) => (output = (output + String(data)).slice(-4000)));
+    this.#processes.set(name, child);
+    const web = await request.newContext({ ignoreHTTPSErrors: true });
+    await eventually(() => web.get(readyURL, { failOnStatusCode: true })).catch((/** @type {unknown} */ cause) => {
+      throw new Error(`${program} ${name} is not ready:\n${output}`, { cause });
+    }).finally(() => web.dispose());
+  }
+
+  /**
+   * @param {number} node
+   * @param {string[]} flags
+   */
+  startNode(node, flags = []) {
+    return this.#run(node, 'stela', [
+      'serve', '--node', String(node), '--data', join(this.#directory, `node${node}`), '--disk-hang', '1m',
+      '--kafka', this.#address(node), '--http', this.#address(3 + node),
+      '--peers', [1, 2, 3].map((peer) => `${peer}=${this.#address(6 + peer)}`).join(),
+      ...(this.#secure ? ['--auth', 'required'] : []), ...flags,
+    ], `${this.url(node)}/health/ready`);
+  }
+
+  /**
+   * Starts all order services on an open cluster, and returns the gateway's URL.
+   * @param {string[]} flags
+   */
+  async startShop(flags = []) {
+    const [gateway, http] = [this.#address(10), [4, 5, 6].map(this.#address).join()];
+    const args = ['up', '-b', this.brokers.join(), '--http', http, '--gateway', gateway, '--data', join(this.#directory, 'shop'), ...flags];
+    await this.#run('shop', 'shop', args, `http://${gateway}/readyz`);
+    await eventually(async () => {
+      const { stock } = await (await fetch(`http://${gateway}/v1/stock`)).json();
+      const { status } = await (await fetch(`http://${gateway}/v1/status`)).json();
+      if (status !== 'ok' || !stock?.length) throw new Error('the shop has not opened');
+    });
+    return `http://${gateway}`;
+  }
+
+  /** @param {number | string} name a node's number, or shop */
+  async kill(name) {
+    const child = this.#processes.get(name);
+    this.#processes.delete(name);
+    if (child?.exitCode === null && child.kill('SIGKILL')) await once(child, 'exit');
+  }
+
+  async stop() {
+    await Promise.all([...this.#processes.keys()].map((name) => this.kill(name)));
+    rmSync(this.#directory, { recursive: true, force: true });
+  }
+
+  /**
+   * Runs a command as the administrator, and returns its output.
+   * @param {string[]} args
+   * @param {string} input
+   */
+  async stela(args, input = '') {
+    const address = args[0] === 'cert' ? [] : ['-b', this.brokers.join(), '--http', this.#address(4)];
+    const running = promisify(execFile)(join(programs, 'stela'), [...args, ...address, ...this.#login]);
+    running.child.stdin?.end(input);
+    return (await running).stdout;
+  }
+
+  /** @param {string} name */
+  addUser(name) {
+    return this.stela(['user', 'set', name], password);
+  }
+
+  /**
+   * Calls the HTTP API as the administrator, and returns the JSON of its response.
+   * @param {string} method
+   * @param {string} path below /v1
+   * @param {unknown} [body] An array is sent as JSON Lines.
+   */
+  async api(method, path, body) {
+    const isLines = Array.isArray(body) && path.endsWith('/records');
+    const headers = {
+      'Content-Type': isLines ? 'application/jsonl' : 'application/json',
+      ...(this.#secure && { Authorization: `Basic ${btoa(`admin:${password}`)}` }),
+    };
+    const text = isLines ? body.map((line) => JSON.stringify(line)).join('\n') : JSON.stringify(body);
+    const web = await request.newContext({ ignoreHTTPSErrors: true });
+    try {
+      const response = await web.fetch(`${this.url()}/v1${path}`, { method, headers, data: text && Buffer.from(text), failOnStatusCode: true });
+      return response.status() === 204 ? undefined : await response.json();
+    } finally {
+      await web.dispose();
+    }
+  }
+
+  /**
+   * Returns a Kafka client of the administrator.
+   * @param {string} clientId
+   */
+  kafka(clientId) {
+    process.env.KAFKAJS_NO_PARTITIONER_WARNING = '1';
+    const login = this.#secure && {
+      ssl: { ca: readFileSync(join(this.#certs, 'ca.pem')) },
+      sasl: /** @type {const} */ ({ mechanism: 'scram-sha-256', username: 'admin', password }),
+    };
+    return new Kafka({ clientId, brokers: this.brokers, logLevel: logLevel.NOTHING, connectionTimeout: 10_000, ...login });
+  }
+}

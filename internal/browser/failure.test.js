@@ -1,0 +1,91 @@
+// The console while nodes are killed.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { eventually } from './cluster.js';
+import { event, setUp } from './setup.js';
+
+const { cluster, open } = await setUp({});
+await cluster.api('POST', '/topics', { name: 'orders', partitions: 6 });
+await cluster.api('POST', '/topics', { name: 'ledger', configs: { 'eventstore.enable': true } });
+await cluster.api('POST', '/topics/ledger/streams/ada', [event('e1', 'opened')]);
+await cluster.api('PUT', '/groups/billing/offsets', { topic: 'orders', partitions: [{ partition: 0, to: 0 }] });
+
+test('every page and action works without the leader', async (t) => {
+  const { controller } = await cluster.api('GET', '/cluster');
+  const origin = cluster.url(controller === 2 ? 3 : 2);
+  const [overview, tail, tab] = [await open(t, { origin }), await open(t, { origin }), await open(t, { origin })];
+  await overview.page.goto('/');
+  await overview.sees('All 3 nodes are ready');
+  await tail.visit('topic', { name: 'orders', live: 'on' });
+  await tail.sees('The topic has no messages.');
+
+  await cluster.kill(controller);
+  await overview.sees(`Node ${controller} is unreachable, and the other nodes serve all partitions.`, 'Start it again', '2 of 3');
+  for (let partition = 0; partition < 6; partition++) {
+    await tab.visit('topic', { name: 'orders' });
+    await tab.press('Produce');
+    await tab.fill({ Value: `written-${partition}`, Partition: String(partition) });
+    await tab.press('Produce');
+    await tail.sees(`written-${partition}`);
+  }
+  await tab.follow('Topics');
+  await tab.press('Create topic');
+  await tab.fill({ Name: 'meanwhile' });
+  await tab.press('Create');
+  await tab.sees('The topic is created.');
+  await tab.press('Delete');
+  await tab.confirm('meanwhile', 'Delete topic');
+  await tab.sees('is deleted');
+  await tab.follow('Groups');
+  await tab.follow('billing');
+  await tab.press('Reset offsets');
+  await tab.fill({ 'Reset to': 'latest' });
+  await tab.sees('The group will skip 6 records.');
+  await tab.confirm('billing', 'Reset offsets');
+  await tab.sees('The offsets are reset.');
+  await tab.follow('Streams');
+  await tab.follow('ada');
+  await tab.follow('Story across all topics');
+  await tab.sees('1 record in 1 topic.');
+  await tab.follow('Transactions');
+  await tab.sees('No transaction is open');
+  await tab.follow('Access');
+  await tab.sees('Authentication is off');
+
+  await cluster.startNode(controller);
+  await overview.sees('All 3 nodes are ready');
+});
+
+test('a page whose node is killed points to the others, and carries on after its return', async (t) => {
+  const tab = await open(t, { origin: cluster.url(3) });
+  await tab.visit('stream', { topic: 'ledger', key: 'ada' });
+  await tab.sees(/^live$/);
+  const topics = await open(t, { origin: cluster.url(3) });
+  await topics.visit('topics');
+  await topics.sees('ledger');
+  await cluster.kill(3);
+  await topics.sees('The server is not responding.', 'The same page on other nodes:');
+  await eventually(() => cluster.api('POST', '/topics/ledger/streams/ada', [event('e2', 'deposited')]));
+  await cluster.startNode(3);
+  await tab.sees('deposited');
+  assert.equal(await tab.page.locator('.record').count(), 2);
+  await topics.page.getByRole('alert').waitFor({ state: 'detached' });
+});
+
+test('without a majority, the overview says so and a change fails with the cause', async (t) => {
+  const tab = await open(t);
+  await Promise.all([cluster.kill(2), cluster.kill(3)]);
+  await tab.page.goto('/');
+  await tab.sees('Nodes 2 and 3 are unreachable, so this node has no majority and takes no writes.');
+  await tab.visit('topic', { name: 'orders' });
+  await tab.press('Produce');
+  await tab.press('Produce');
+  await tab.waitFor(tab.page.getByRole('dialog').getByRole('alert'));
+});
+
+test('an open node refuses a foreign name that resolves to it', async (t) => {
+  const tab = await open(t, { origin: cluster.url().replace('127.0.0.1', 'rebound.test') });
+  for (const url of ['/console', '/console/v1/topics']) assert.equal((await tab.page.goto(url))?.status(), 403, url);
+});

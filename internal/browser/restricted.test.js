@@ -1,0 +1,129 @@
+// What the console keeps from users, from other sites, and in its restricted modes.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+
+import { eventually } from './cluster.js';
+import { event, setUp } from './setup.js';
+
+/** @import { Tab } from './browser.js' */
+
+const { cluster, open } = await setUp({ secure: true });
+for (const name of ['orders', 'salaries']) {
+  await cluster.api('POST', '/topics', { name, partitions: 1, configs: { 'eventstore.enable': true } });
+  await cluster.api('POST', `/topics/${name}/streams/ada`, [event('e1', `${name}.changed`)]);
+  await cluster.api('PUT', `/groups/${name}-readers/offsets`, { topic: name, partitions: [{ partition: 0, to: 0 }] });
+}
+await cluster.addUser('alice');
+await cluster.stela(['acl', 'allow', 'alice', 'read', '--topic', 'orders']);
+await cluster.stela(['acl', 'allow', 'alice', 'describe', '--group', 'orders-readers']);
+
+/**
+ * Sends a request with the tab's session, as a user could from the developer tools.
+ * @param {Tab} tab
+ * @param {string} method
+ * @param {string} url
+ */
+function statusOf(tab, method, url) {
+  return tab.page.evaluate(async ([method, url]) => (await fetch(url ?? '', { method })).status, [method, url]);
+}
+
+/** @param {Tab} tab */
+async function assertNoActions(tab) {
+  assert.equal(await tab.page.getByRole('button', { name: /^(Create topic|Produce|Delete|Edit|Add partitions|Reset offsets)/ }).count(), 0);
+}
+
+test('the login leads to the page that was asked for, and a logout ends the session', async (t) => {
+  const tab = await open(t);
+  await tab.visit('topic', { name: 'orders' });
+  await tab.logIn('alice', 'guess');
+  await tab.sees(/invalid credentials/i);
+  await tab.logIn('alice');
+  await tab.sees('{"id":"e1"}');
+  const cookies = await tab.page.context().cookies();
+  assert.deepEqual(cookies.map((c) => [c.httpOnly, c.secure, c.sameSite, c.path]), [[true, true, 'Strict', '/console']]);
+  await tab.press('Log out');
+  await tab.sees('Log in to Stela');
+  await tab.page.context().addCookies(cookies);
+  assert.equal(await statusOf(tab, 'GET', '/console/v1/topics'), 401);
+});
+
+test('a restricted user sees and does only what the ACLs allow, on every page', async (t) => {
+  const producer = cluster.kafka('payroll').producer({ transactionalId: 'salaries-run' });
+  t.after(() => producer.disconnect());
+  await producer.connect();
+  await (await producer.transaction()).send({ topic: 'salaries', messages: [{ key: 'bob', value: '1' }] }).catch(() => undefined);
+  const tab = await open(t, { user: 'alice' });
+  for (const [view, query, shown] of /** @type {[string, Record<string, string>, string | RegExp][]} */ ([
+    ['overview', {}, 'needs the permission Describe'],
+    ['topics', {}, /^orders$/],
+    ['topic', { name: 'orders' }, '{"id":"e1"}'],
+    ['topic', { name: 'orders', tab: 'partitions' }, 'Next offset'],
+    ['topic', { name: 'orders', tab: 'configs' }, 'DescribeConfigs'],
+    ['groups', {}, 'orders-readers'],
+    ['group', { name: 'orders-readers' }, 'orders / 0'],
+    ['streams', {}, /^ada$/],
+    ['stream', { topic: 'orders', key: 'ada' }, 'orders.changed'],
+    ['story', { id: 'ada' }, '1 record in 1 topic.'],
+    ['transactions', {}, 'No transaction is open'],
+    ['access', {}, 'need the permission Describe'],
+    ['access', { tab: 'audit' }, 'needs an ACL of its own'],
+  ])) {
+    await tab.visit(view, query);
+    await tab.sees(shown);
+    assert.doesNotMatch(await tab.text(), /salaries/, view);
+    await assertNoActions(tab);
+  }
+  await tab.visit('topic', { name: 'salaries' });
+  await tab.sees(/may not Describe/);
+  for (const request of ['GET topics/~salaries/records', 'POST topics/~orders/records', 'DELETE topics/~orders', 'DELETE groups/~orders-readers', 'GET access/rules']) {
+    const [method = '', route] = request.split(' ');
+    assert.equal(await statusOf(tab, method, `/console/v1/${route}`), 403, request);
+  }
+  const administrator = await open(t, { user: 'admin' });
+  await administrator.visit('access', { tab: 'audit', text: 'alice' });
+  await administrator.waitFor(administrator.row(/Delete Topic orders/).getByText('refused'));
+});
+
+test('a revocation and a deleted user apply to a page that is open', async (t) => {
+  await cluster.addUser('carol');
+  await cluster.stela(['acl', 'allow', 'carol', 'read', '--topic', 'orders']);
+  const tab = await open(t, { user: 'carol' });
+  await tab.visit('topic', { name: 'orders', live: 'on' });
+  await tab.sees('{"id":"e1"}');
+  await cluster.stela(['acl', 'delete', 'carol', '--topic', 'orders']);
+  await eventually(async () => assert.equal(await statusOf(tab, 'GET', '/console/v1/topics/~orders/records'), 403));
+  await cluster.api('POST', '/topics/orders/streams/bea', [event('too-late', 'orders.changed')]);
+  await tab.sees(/may not (Read|Describe)/);
+  assert.doesNotMatch(await tab.text(), /too-late/);
+  await cluster.stela(['user', 'delete', 'carol']);
+  await eventually(async () => assert.equal(await statusOf(tab, 'GET', '/console/v1/topics'), 401));
+  await tab.follow('Groups');
+  await tab.sees('Log in to Stela');
+});
+
+test('a page of another origin cannot use the session', async (t) => {
+  const tab = await open(t, { user: 'admin' });
+  // Another port of the same host is the same site, so the browser sends the cookie along.
+  await tab.page.goto(`${cluster.url(2)}/health/live`);
+  const url = `${cluster.url(1)}/console/v1/topics`;
+  const [response] = await Promise.all([
+    tab.page.waitForResponse(url),
+    tab.page.evaluate((url) => fetch(url, { method: 'POST', mode: 'no-cors', credentials: 'include', body: '{"name":"forged"}' }).catch(() => undefined), url),
+  ]);
+  assert.equal(response.status(), 403);
+  await assert.rejects(cluster.api('GET', '/topics/forged'), /404/);
+});
+
+test('--console=read-only and --console=off', async (t) => {
+  await cluster.kill(3);
+  await cluster.startNode(3, ['--console=read-only']);
+  const tab = await open(t, { user: 'admin', origin: cluster.url(3) });
+  await tab.visit('topic', { name: 'orders' });
+  await tab.sees('read-only', '{"id":"e1"}');
+  await assertNoActions(tab);
+  assert.equal(await statusOf(tab, 'DELETE', '/console/v1/topics/~orders'), 403);
+  await cluster.kill(3);
+  await cluster.startNode(3, ['--console=off']);
+  for (const url of ['/', '/console', '/console/assets/main.js', '/console/v1/topics']) assert.equal((await tab.page.goto(url))?.status(), 404, url);
+});
