@@ -79,7 +79,7 @@ func (r *run) run(ctx context.Context) error {
 func (r *run) reportProgress(phase string, done float64) {
 	if r.Progress != nil {
 		r.Progress(Progress{
-			Workload: r.config.Name, Peer: r.peer.Name, Pair: r.pair, Pairs: r.config.turnsPerPeer(r.Pairs), Phase: phase, Done: min(done, 1),
+			Workload: r.config.Name, Peer: r.peer.Name, Pair: r.pair, Pairs: max(r.pair, r.config.turnsPerPeer(r.Pairs)), Phase: phase, Done: min(done, 1),
 		})
 	}
 }
