@@ -30,11 +30,11 @@ func (e *Event) TraceContext(ctx context.Context) context.Context {
 	return spans.Extract(ctx, e.Extension(spans.Header))
 }
 
-// traceParent prefers the header of Kafka's instrumentations to that of an event.
+// traceParent prefers the attribute of an event to the header of Kafka's instrumentations, as services do.
 func (r *Record) traceParent() string {
-	value, found := r.Header(spans.Header)
+	value, found := r.Header("ce_" + spans.Header)
 	if !found {
-		value, _ = r.Header("ce_" + spans.Header)
+		value, _ = r.Header(spans.Header)
 	}
 	return string(value)
 }

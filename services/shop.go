@@ -303,7 +303,7 @@ func (c Config) run(ctx context.Context, role string) error {
 	if c.Client.TracerProvider == nil {
 		var stop func()
 		if c.Client.TracerProvider, stop, err = tracing.FromEnv(ctx, role, logger); err != nil {
-			return err
+			logger.Warn("tracing is off", "error", err)
 		}
 		defer stop()
 	}

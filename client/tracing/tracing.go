@@ -33,7 +33,8 @@ const flushTimeout = 3 * time.Second
 // FromEnv returns a provider for client.Config, and a function that exports the remaining spans.
 //
 // The provider is nil, which means off, unless OTEL_TRACES_EXPORTER is otlp or console, or an OTLP
-// endpoint is set. service is the default of OTEL_SERVICE_NAME. logger may be nil.
+// endpoint is set. service is the default of OTEL_SERVICE_NAME. logger may be nil. After an error,
+// the provider is nil and stop does nothing, so a program can warn and carry on.
 func FromEnv(ctx context.Context, service string, logger *slog.Logger) (provider trace.TracerProvider, stop func(), err error) {
 	exporter, err := newExporter(ctx)
 	if exporter == nil || err != nil {

@@ -117,8 +117,8 @@ func (c *commandLine) serve(ctx context.Context) error {
 		return err
 	}
 	provider, stopTracing, err := tracing.FromEnv(ctx, c.definition.Name, logger)
-	if err != nil {
-		return err
+	if err != nil { // Platforms set these variables for all programs, so they must not stop one.
+		logger.Warn("tracing is off", "error", err)
 	}
 	defer stopTracing()
 	hosts := splitList(c.allowedHosts)

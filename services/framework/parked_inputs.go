@@ -26,6 +26,7 @@ func (s *session) parkBehind(stream string, tasks []task) []task {
 				t.callback(Result{}, ErrParked)
 			}
 		} else if parked, err = s.core.parkInput(state.Stream{Topic: s.definition.Topic, Key: stream}, t.record, ""); parked {
+			t.markParked()
 			t.callback(Result{}, nil)
 		}
 		if err != nil {
@@ -62,6 +63,7 @@ func (s *session) parkUndecidable(ctx context.Context, stream string, tasks []ta
 	if err != nil {
 		s.fail(err)
 	}
+	t.markParked()
 	t.callback(Result{}, err)
 }
 

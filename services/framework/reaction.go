@@ -1,7 +1,7 @@
 package framework
 
 import (
-	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"maps"
@@ -121,8 +121,11 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 	if correlation := text(event.HeaderCorrelation); isText(correlation) {
 		e.Correlation = correlation
 	}
-	if trace := cmp.Or(text(event.HeaderTraceParent), text(spans.Header)); isText(trace) {
+	if trace := text(event.HeaderTraceParent); trace != "" && isText(trace) {
 		e.TraceParent = trace
+	} else if plain, found := r.Header(spans.Header); found {
+		// Any Kafka producer may have written this header, so only a valid one is passed on.
+		e.TraceParent = spans.TraceParent(spans.Extract(context.Background(), string(plain)))
 	}
 	if at, err := time.Parse(time.RFC3339Nano, text(event.HeaderTime)); err == nil {
 		e.Time = at.UTC()

@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"sync"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/state"
@@ -39,6 +41,8 @@ type task struct {
 	wasParked bool
 	// callback is called once, with the result or the reason why no decision was taken.
 	callback func(Result, error)
+	// span is that of the decision; nil without tracing.
+	span trace.Span
 }
 
 func (t *task) isCommand() bool { return t.record == nil && !t.input.Outcome }
@@ -235,7 +239,7 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 	}
 	var appended client.AppendResult
 	if err == nil && len(draft.Events) > 0 {
-		appended, err = s.appendDraft(ctx, &draft, inputs)
+		appended, err = s.appendDraft(appendContext(ctx, &draft, tasks), &draft, inputs)
 	}
 	if err != nil {
 		return nil, err

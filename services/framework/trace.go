@@ -3,6 +3,7 @@ package framework
 import (
 	"cmp"
 	"context"
+	"errors"
 
 	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/trace"
@@ -13,8 +14,7 @@ import (
 
 // Only decisions and calls have spans. Folds have none, since every rebuild would repeat them.
 
-// decideTraced is decide with a span for each input, which the resulting events continue. The inputs
-// may belong to different traces; their one append is in that of the first, and links to the others.
+// decideTraced is decide with a span for each input, which the resulting events continue.
 func (s *session) decideTraced(ctx context.Context, stream string, tasks []task) {
 	if !s.tracer.On(context.Background()) {
 		s.decide(ctx, stream, tasks)
@@ -23,40 +23,75 @@ func (s *session) decideTraced(ctx context.Context, stream string, tasks []task)
 	started := make([]trace.Span, len(tasks))
 	for i := range tasks {
 		t, callback := &tasks[i], tasks[i].callback
-		traced, span := s.startDecision(&t.input.StoredEvent, t.record != nil)
-		started[i], t.input.TraceParent = span, cmp.Or(spans.TraceParent(traced), t.input.TraceParent)
+		traced, span := s.startDecision(t)
+		started[i], t.span, t.input.TraceParent = span, span, cmp.Or(spans.TraceParent(traced), t.input.TraceParent)
 		t.callback = func(result Result, err error) {
 			span.SetAttributes(attribute.Bool("stela.decision.duplicate", result.Duplicate), attribute.Bool("stela.decision.refused", result.Refusal != ""))
 			spans.Fail(span, err)
 			callback(result, err)
 		}
 	}
-	s.decide(trace.ContextWithSpan(ctx, started[0]), stream, tasks)
+	s.decide(ctx, stream, tasks)
 	for _, span := range started {
 		span.End()
 	}
 }
 
 // startDecision starts the span of a record that was read, or of a command, a timer or the outcome of a call.
-func (s *session) startDecision(in *event.StoredEvent, read bool) (context.Context, trace.Span) {
+func (s *session) startDecision(t *task) (context.Context, trace.Span) {
+	in := &t.input
 	ctx := spans.Extract(context.Background(), in.TraceParent)
-	if !read {
+	if t.record != nil {
+		ctx, span := s.tracer.StartMessaging(ctx, spans.Process, in.Topic, append(spans.Position(in.Partition, in.Offset),
+			attribute.String("messaging.consumer.group.name", s.definition.Name+"."+s.definition.Topic))...)
+		if id, _ := t.record.Header(event.HeaderID); isText(string(id)) && len(id) > 0 {
+			span.SetAttributes(attribute.String("messaging.message.id", string(id)), attribute.String("cloudevents.event_type", in.Type))
+		}
+		return ctx, span
+	}
+	data, _ := in.Data.(named)
+	if _, isTimer := data.value.(dueTimer); !isTimer {
 		return s.tracer.Start(ctx, "decide "+in.Type, trace.SpanKindInternal)
 	}
-	return s.tracer.StartMessaging(ctx, spans.Process, in.Topic, append(spans.Position(in.Partition, in.Offset),
-		attribute.String("messaging.consumer.group.name", s.definition.Name), attribute.String("messaging.message.id", in.ID),
-		attribute.String("messaging.message.conversation_id", in.Correlation), attribute.String("cloudevents.event_type", in.Type))...)
+	// A timer that sets itself again would otherwise extend one trace forever.
+	ctx, span := s.tracer.Start(context.Background(), "decide "+in.Type, trace.SpanKindInternal)
+	spans.Link(span, in.TraceParent)
+	return ctx, span
+}
+
+// appendContext puts an append into the trace of the first input that has led to events. The append
+// links to the traces of the others.
+func appendContext(ctx context.Context, draft *Draft, tasks []task) context.Context {
+	for i, verdict := range draft.Verdicts {
+		if span := tasks[i].span; span != nil && verdict.Events > 0 && span.IsRecording() {
+			return trace.ContextWithSpan(ctx, span)
+		}
+	}
+	return ctx
+}
+
+// markParked makes the span of an input fail, although its callback gets no error.
+func (t *task) markParked() {
+	if t.span != nil {
+		t.span.SetAttributes(attribute.Bool("stela.decision.parked", true))
+		spans.Fail(t.span, ErrParked)
+	}
 }
 
 // attempt makes a call once, in the trace of its cause. The outcome continues from the call's span.
 func (w *worker) attempt(ctx context.Context, intent *Intent) (event.Event, error) {
 	tracer := w.session.tracer
-	if !tracer.On(context.Background()) {
+	if ctx = spans.Extract(ctx, intent.Cause.TraceParent); !tracer.On(context.Background()) {
 		return w.effect.Call(ctx, *intent)
 	}
-	ctx, span := tracer.Start(spans.Extract(ctx, intent.Cause.TraceParent), "call "+w.effect.Name, trace.SpanKindInternal)
+	ctx, span := tracer.Start(ctx, "call "+w.effect.Name, trace.SpanKindInternal)
+	defer span.End()
 	intent.Cause.TraceParent = cmp.Or(spans.TraceParent(ctx), intent.Cause.TraceParent)
 	outcome, err := w.effect.Call(ctx, *intent)
-	spans.End(span, err)
+	if errors.Is(err, ErrUndecided) {
+		span.SetAttributes(attribute.Bool("stela.call.undecided", true))
+	} else {
+		spans.Fail(span, err)
+	}
 	return outcome, err
 }

@@ -9,14 +9,17 @@ import (
 	"github.com/stela-db/stela/services/web"
 )
 
-// rebuild starts the rebuild of an instance, or reports on it. The instance decides with the
-// gateway's login, after the guard has decided with the caller's.
+// rebuild starts the rebuild of an instance, or reports on it. It passes on the caller's password or
+// token, so that the public gateway needs no permission to alter the cluster.
 func (g *Gateway) rebuild(r *web.Request) error {
 	instance, err := g.findInstance(r.Name("name"), r.Query("address"))
 	if err != nil {
 		return err
 	}
 	call := web.Call{Path: "/ops/rebuild"}
+	if call.OnBehalf, err = r.Authorization(); err != nil {
+		return err
+	}
 	if r.Method() == http.MethodPost {
 		if len(r.Body()) > 0 {
 			return web.NewProblem(http.StatusBadRequest, "this route takes no body; the service's own /ops/rebuild has options")
@@ -32,8 +35,8 @@ func (g *Gateway) rebuild(r *web.Request) error {
 		return nil
 	case !answered:
 		return web.NewProblem(http.StatusServiceUnavailable, "the %s service is not responding", r.Name("name")).WithRetryAfter(1)
-	case problem.Status == http.StatusForbidden:
-		return web.NewProblem(http.StatusForbidden, "the gateway's own user needs a permission for this: %v", err)
+	case problem.Status == http.StatusForbidden && call.OnBehalf == "":
+		return web.NewProblem(http.StatusForbidden, "log in with a password or a token, since the gateway cannot pass on a certificate: %v", err)
 	}
 	return err
 }

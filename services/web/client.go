@@ -78,13 +78,17 @@ func encrypted(dial Dial, config *tls.Config) Dial {
 	}
 }
 
-// logIn adds the user, or a token, to a request.
-func (c *Client) logIn(ctx context.Context, request *fasthttp.Request) error {
-	if c.security.User == "" && c.security.Token == nil {
+// logIn adds the user, or a token, to a request, unless the call has the credentials of another.
+func (c *Client) logIn(ctx context.Context, request *fasthttp.Request, call *Call) error {
+	if call.OnBehalf == "" && c.security.User == "" && c.security.Token == nil {
 		return nil
 	}
 	if host, _, err := net.SplitHostPort(c.address); c.security.TLS == nil && (err != nil || !httpserver.IsLocalHost(host)) {
 		return fmt.Errorf("log in at %s: %w", c.address, httpserver.ErrClearCredentials)
+	}
+	if call.OnBehalf != "" {
+		request.Header.Set("Authorization", call.OnBehalf)
+		return nil
 	}
 	if c.security.Token != nil {
 		token, err := c.security.Token(ctx)
@@ -112,6 +116,8 @@ type Call struct {
 	Headers map[string]string //
 	Body    any               // sent as JSON; []byte as it is; nil: none
 	Into    any               // decoded from the JSON of a response with a status below 300; may be nil
+	// OnBehalf is a caller's Authorization header, which replaces the client's own login.
+	OnBehalf string
 }
 
 // A Response is the response to a Call.
@@ -144,7 +150,7 @@ func (c *Client) do(ctx context.Context, call Call) (Response, error) {
 	for name, value := range call.Headers {
 		request.Header.Set(name, value)
 	}
-	if err := c.logIn(ctx, request); err != nil {
+	if err := c.logIn(ctx, request, &call); err != nil {
 		return Response{}, err
 	}
 	if err := setBody(request, call.Body); err != nil {

@@ -132,7 +132,7 @@ func (s *Server) Close(ctx context.Context) error {
 type Request struct {
 	request *httpserver.Request
 	reads   *readCheck      // nil: the caller may read every topic
-	traced  context.Context // with the request's span; nil if it has none
+	traced  context.Context // with the request's span, or else its caller's
 }
 
 // Context returns a context that ends when the server closes.
