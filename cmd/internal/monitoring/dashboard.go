@@ -56,12 +56,15 @@ func (p panel) object() object {
 	expand := strings.NewReplacer("{}", `{job="$job"}`, "{", `{job="$job", `, "[]", "[$__rate_interval]")
 	var targets []object
 	for i, q := range p.queries {
-		targets = append(targets, object{"refId": string(rune('A' + i)), "expr": expand.Replace(q.expression), "legendFormat": q.legend})
+		// A number from a range would keep its last value when the nodes stop reporting.
+		targets = append(targets, object{
+			"refId": string(rune('A' + i)), "expr": expand.Replace(q.expression), "legendFormat": q.legend, "instant": p.unit == "", "range": p.unit != "",
+		})
 	}
 	kind, defaults := "timeseries", object{"unit": p.unit, "custom": object{"fillOpacity": 10, "showPoints": "never"}}
 	if p.unit == "" {
 		// Grafana's default thresholds would turn any number above 80 red.
-		kind, defaults = "stat", object{"decimals": 0, "color": object{"mode": "fixed", "fixedColor": "text"}}
+		kind, defaults = "stat", object{"decimals": 0, "noValue": "unknown", "color": object{"mode": "fixed", "fixedColor": "text"}}
 	}
 	return object{"type": kind, "title": p.title, "datasource": dataSource(), "targets": targets, "fieldConfig": object{"defaults": defaults}}
 }

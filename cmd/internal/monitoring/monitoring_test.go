@@ -87,7 +87,7 @@ func (p prometheus) hasData(ctx context.Context, query string) error {
 	return nil
 }
 
-func startPrometheus(t *testing.T, c *testcluster.Cluster) prometheus {
+func startPrometheus(t *testing.T, c, other *testcluster.Cluster) prometheus {
 	t.Helper()
 	dir, address := t.TempDir(), testport.Address(t)
 	rules, config := filepath.Join(dir, "rules.yml"), filepath.Join(dir, "prometheus.yml")
@@ -95,8 +95,10 @@ func startPrometheus(t *testing.T, c *testcluster.Cluster) prometheus {
 	must(t, os.WriteFile(config, fmt.Appendf(nil, `
 global: {scrape_interval: 500ms, evaluation_interval: 500ms}
 rule_files: [rules.yml]
-scrape_configs: [{job_name: orders, static_configs: [{targets: ['%s']}]}]
-`, strings.Join(c.HTTPAddresses(), "', '")), 0o600))
+scrape_configs:
+  - {job_name: orders, static_configs: [{targets: ['%s']}]}
+  - {job_name: other, static_configs: [{targets: ['%s']}]}
+`, strings.Join(c.HTTPAddresses(), "', '"), other.HTTP(1)), 0o600))
 	if text, err := exec.CommandContext(t.Context(), "promtool", "check", "rules", "--lint-fatal", rules).CombinedOutput(); err != nil {
 		t.Fatalf("promtool (Debian's package prometheus has it): %v\n%s", err, text)
 	}
@@ -108,13 +110,13 @@ scrape_configs: [{job_name: orders, static_configs: [{targets: ['%s']}]}]
 	return prometheus(address)
 }
 
-// startTraffic returns a function that produces, consumes and commits a record.
+// startTraffic returns a function that appends an event over HTTP, and produces, consumes and commits a record.
 func startTraffic(t *testing.T, c *testcluster.Cluster) func(context.Context) error {
 	t.Helper()
 	log, err := client.New(c.ClientConfig())
 	must(t, err)
 	t.Cleanup(log.Close)
-	must(t, log.CreateTopics(t.Context(), client.Topic{Name: "orders", Partitions: 3}))
+	must(t, log.CreateTopics(t.Context(), client.Topic{Name: "orders", Partitions: 3}, client.EventStoreTopic("ledger", 1)))
 	producer, err := log.Producer(client.ProducerConfig{})
 	must(t, err)
 	t.Cleanup(producer.Close)
@@ -123,6 +125,10 @@ func startTraffic(t *testing.T, c *testcluster.Cluster) func(context.Context) er
 	t.Cleanup(consumer.Close)
 	return func(ctx context.Context) error {
 		if err := producer.Produce(ctx, &client.Record{Topic: "orders", Value: []byte("x")}); err != nil {
+			return err
+		}
+		event := client.TopicEvent{Key: "a", Event: client.Event{ID: "1", Type: "t", Source: "/test"}}
+		if _, err := log.Append(ctx, "ledger", client.TopicAppend{Events: []client.TopicEvent{event}}); err != nil {
 			return err
 		}
 		records, err := consumer.Poll(ctx, 0)
@@ -139,9 +145,10 @@ func TestPrometheus(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs Prometheus")
 	}
-	c := testcluster.New(t, 3)
+	c, other := testcluster.New(t, 3), testcluster.New(t, 1) // A healthy cluster must not hide one that is down.
 	c.StartAll()
-	p, work := startPrometheus(t, c), startTraffic(t, c)
+	other.StartAll()
+	p, work := startPrometheus(t, c, other), startTraffic(t, c)
 
 	var d dashboard
 	must(t, json.Unmarshal(generate(t, "grafana-dashboard"), &d))
@@ -181,5 +188,7 @@ func TestPrometheus(t *testing.T) {
 	c.Kill(3)
 	expect("a lost node raises an alert", `ALERTS{alertname="StelaNodeUnreachable", node="3"} and on() ALERTS{alertname="StelaUnderReplicated"}`)
 	c.Kill(2)
-	expect("a lost majority raises an alert", `ALERTS{alertname="StelaNoController"} and on() ALERTS{alertname="StelaNodeNotReady"}`)
+	expect("a lost majority raises an alert", `ALERTS{alertname="StelaNodeNotReady"}`)
+	c.Kill(1)
+	expect("a lost cluster raises an alert", `ALERTS{alertname="StelaNoController", job="orders"} and on() count(ALERTS{alertname="StelaNodeDown"}) == 3`)
 }

@@ -35,7 +35,7 @@ func quantiles(title, histogram, labels string) panel {
 func rows() []row {
 	return []row{
 		{"Cluster", []panel{
-			figure("Nodes ready", "sum(stela_application_ready{})"),
+			figure("Nodes ready", "sum(stela_application_ready{}) or vector(0)"),
 			figure("Topics", "max(stela_cluster_topics{})"),
 			figure("Partitions", "max(stela_cluster_partitions{})"),
 			figure("Without a leader", "sum(stela_cluster_unavailable_partitions{})"),
@@ -47,11 +47,14 @@ func rows() []row {
 				{"Kafka in", "sum(rate(stela_kafka_received_bytes_total{}[]))"}, {"Kafka out", "sum(rate(stela_kafka_sent_bytes_total{}[]))"},
 				{"HTTP in", "sum(rate(stela_http_received_bytes_total{}[]))"}, {"HTTP out", "sum(rate(stela_http_sent_bytes_total{}[]))"},
 			}},
-			{"Records produced, top 10 topics", "cps", []query{{"{{topic}}", "topk(10, sum by (topic) (rate(stela_kafka_records_produced_total{}[])))"}}},
-			{"Records fetched, top 10 topics", "cps", []query{{"{{topic}}", "topk(10, sum by (topic) (rate(stela_kafka_records_fetched_total{}[])))"}}},
-			quantiles("Produce latency", "stela_kafka_request_latency_seconds", `request="produce"`),
+			{"Kafka records produced, top 10 topics", "cps", []query{{"{{topic}}", "topk(10, sum by (topic) (rate(stela_kafka_records_produced_total{}[])))"}}},
+			{"Kafka records fetched, top 10 topics", "cps", []query{{"{{topic}}", "topk(10, sum by (topic) (rate(stela_kafka_records_fetched_total{}[])))"}}},
+			quantiles("Kafka produce latency", "stela_kafka_request_latency_seconds", `request="produce"`),
 			{"Kafka errors", "reqps", []query{{"errors", "sum(rate(stela_kafka_request_errors_total{}[]))"}}},
+			perNode("Kafka connections per node", "short", "stela_kafka_connections{}"),
+			quantiles("HTTP write latency", "stela_http_request_latency_seconds", `route=~"stream_append|topic_append|records_write"`),
 			{"HTTP responses", "reqps", []query{{"{{status}}", "sum by (status) (rate(stela_http_responses_total{}[]))"}}},
+			perNode("Examined by HTTP reads and searches", "Bps", "rate(stela_http_scanned_bytes_total{}[])"),
 		}},
 		{"Consumers", []panel{
 			{"Lag, top 10", "short", []query{{"{{group}} on {{topic}}", "topk(10, max by (group, topic) (stela_kafka_consumer_group_lag{}))"}}},

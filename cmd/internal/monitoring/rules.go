@@ -21,10 +21,16 @@ type Alert struct {
 // Alerts returns all alerts. The thresholds for disks and clocks are also those of the console.
 func Alerts() []Alert {
 	const instance = "{{ $labels.instance }}"
+	// A cluster that is down reports nothing, so its job is known only from the past.
+	const clusters = "group by (job) (max_over_time(stela_application_ready[1d]))"
 	return []Alert{
 		{
-			"StelaNoController", "absent(stela_cluster_brokers)", "1m", true,
+			"StelaNoController", "(" + clusters + " unless on (job) stela_cluster_brokers) or absent(stela_cluster_brokers)", "1m", true,
 			"No node leads the metadata, or Prometheus reaches none.", "Start the missing nodes, and check the scrape config.",
+		},
+		{
+			"StelaNodeDown", "up == 0 and on (job) " + clusters, "2m", false,
+			"Prometheus cannot scrape " + instance + ".", "Start it, or check its --http address and the login of Prometheus.",
 		},
 		{
 			"StelaPartitionsUnavailable", "sum by (job) (stela_cluster_unavailable_partitions) > 0", "1m", true,
