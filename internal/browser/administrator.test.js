@@ -96,9 +96,13 @@ test('messages are listed, found, followed and downloaded', async (t) => {
   await search({ 'Jump to': new Date(start + 500_000).toISOString() }, ['user-500', 'user-501']);
   await search({ Header: 'batch=12' }, ['user-129', 'user-128']);
 
-  const [download] = await Promise.all([tab.page.waitForEvent('download'), tab.press('Download')]);
-  const lines = readFileSync(await download.path(), 'utf8').trim().split('\n').map((line) => JSON.parse(line));
-  assert.deepEqual(lines.map((line) => line.key), Array.from({ length: 10 }, (_, i) => `user-${120 + i}`));
+  async function download() {
+    const [file] = await Promise.all([tab.page.waitForEvent('download'), tab.press('Download')]);
+    return readFileSync(await file.path(), 'utf8').trim().split('\n').map((line) => JSON.parse(line).key);
+  }
+  assert.deepEqual(await download(), Array.from({ length: 10 }, (_, i) => `user-${120 + i}`));
+  await search({ Partition: '0', 'Jump to': '2', Order: 'Newest first' }, ['user-6']);
+  assert.deepEqual(await download(), ['user-0', 'user-3', 'user-6']);
 
   await search({}, ['user-2999']);
   await tab.press('Live tail');

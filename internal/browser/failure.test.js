@@ -42,7 +42,7 @@ test('every page and action works without the leader', async (t) => {
   await tab.follow('billing');
   await tab.press('Reset offsets');
   await tab.fill({ 'Reset to': 'latest' });
-  await tab.sees('The group will skip 6 records.');
+  await tab.sees('The group will skip 1 record and start with 0 records to read in 5 partitions without an offset.');
   await tab.confirm('billing', 'Reset offsets');
   await tab.sees('The offsets are reset.');
   await tab.follow('Streams');

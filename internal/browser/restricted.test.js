@@ -82,7 +82,7 @@ test('a restricted user sees and does only what the ACLs allow, on every page', 
   }
   const administrator = await open(t, { user: 'admin' });
   await administrator.visit('access', { tab: 'audit', text: 'alice' });
-  await administrator.waitFor(administrator.row(/Delete Topic orders/).getByText('refused'));
+  await administrator.waitFor(administrator.row(/Delete Topic orders/).getByText('denied'));
 });
 
 test('a revocation and a deleted user apply to a page that is open', async (t) => {
@@ -99,6 +99,15 @@ test('a revocation and a deleted user apply to a page that is open', async (t) =
   await cluster.stela(['user', 'delete', 'carol']);
   await eventually(async () => assert.equal(await statusOf(tab, 'GET', '/console/v1/topics'), 401));
   await tab.follow('Groups');
+  await tab.sees('Log in to Stela');
+});
+
+test('a logout in another tab ends a live stream', async (t) => {
+  const tab = await open(t, { user: 'alice' });
+  await tab.visit('stream', { topic: 'orders', key: 'ada' });
+  await tab.sees(/^live$/);
+  assert.equal(await statusOf(tab, 'DELETE', '/console/session'), 204);
+  await cluster.api('POST', '/topics/orders/streams/ada', [event('e2', 'orders.hidden')]);
   await tab.sees('Log in to Stela');
 });
 

@@ -50,6 +50,8 @@ type Request struct {
 	// OwnLogin says that the client has a login form. A response with status 401 must then have no
 	// challenge, which would open the browser's dialog.
 	OwnLogin bool
+	// LoggedOut, if set, reports whether that login has ended. A response that outlives the request must ask it.
+	LoggedOut func() bool
 
 	server   *Server
 	route    *Route

@@ -14,12 +14,9 @@ import (
 	"github.com/stela-db/stela/server/rpc"
 )
 
-// ErrOffsetsMoved means that a group has committed other offsets than the operator has seen.
-var ErrOffsetsMoved = errors.New("the group's offsets have changed since the preview")
-
 // rejections are the reasons for which a coordinator changes nothing. The response to a change is the
 // index of one, so the order is part of the protocol.
-var rejections = []error{nil, group.ErrGroupNotFound, group.ErrNonEmptyGroup, ErrOffsetsMoved, group.ErrTooManyGroups}
+var rejections = []error{nil, group.ErrGroupNotFound, group.ErrNonEmptyGroup, group.ErrOffsetsMoved, group.ErrTooManyGroups}
 
 func writeOutcome(w *rpc.Writer, err error) error {
 	i := slices.IndexFunc(rejections, func(known error) bool { return errors.Is(err, known) })
@@ -110,7 +107,7 @@ func (a *Admin) SetOffsets(ctx context.Context, name string, topic *meta.Topic, 
 func (a *Admin) handleSetOffsets(ctx context.Context, shard broker.CoordinatorShard, r *rpc.Reader, w *rpc.Writer) error {
 	commit := &group.OffsetCommit{Group: readText(r), Generation: group.NoGeneration, Retention: -1, Topics: make([]group.CommitTopic, 1)}
 	view, committed := a.broker.View(), &commit.Topics[0]
-	expected := map[record.Partition]record.Offset{}
+	commit.Expected = map[record.Partition]record.Offset{}
 	for range r.Count() {
 		id, conditional, from, to := record.Partition(r.Int()), r.Bool(), record.Offset(r.Int()), record.Offset(r.Int())
 		topic, number := view.Partition(id)
@@ -118,7 +115,7 @@ func (a *Admin) handleSetOffsets(ctx context.Context, shard broker.CoordinatorSh
 			return broker.ErrUnknownTopicOrPartition
 		}
 		if conditional {
-			expected[id] = from
+			commit.Expected[id] = from
 		}
 		committed.Name = topic.Name
 		committed.Partitions = append(committed.Partitions, group.CommitPartition{Index: number, Offset: to, LeaderEpoch: -1})
@@ -126,28 +123,12 @@ func (a *Admin) handleSetOffsets(ctx context.Context, shard broker.CoordinatorSh
 	if err := checkMessage(r); err != nil {
 		return err
 	}
-	return writeOutcome(w, setOffsets(ctx, shard, commit, expected))
+	return writeOutcome(w, setOffsets(ctx, shard, commit))
 }
 
-func setOffsets(ctx context.Context, shard broker.CoordinatorShard, commit *group.OffsetCommit, expected map[record.Partition]record.Offset) error {
-	response, err := shard.Group(ctx, &group.Inspect{From: commit.Group, Only: true})
-	if err != nil {
-		return err
-	}
-	var current group.InspectedGroup
-	if found := response.(*group.Inspection).Groups; len(found) > 0 {
-		current = found[0]
-	}
-	if len(current.Members) > 0 {
-		return group.ErrNonEmptyGroup
-	}
-	for id, want := range expected {
-		if got, committed := current.Offsets[id]; committed && got != want || !committed && want != -1 {
-			return ErrOffsetsMoved
-		}
-	}
-	response, err = shard.Group(ctx, commit)
-	if errors.Is(err, group.ErrUnknownMember) { // A member has joined since the inspection.
+func setOffsets(ctx context.Context, shard broker.CoordinatorShard, commit *group.OffsetCommit) error {
+	response, err := shard.Group(ctx, commit)
+	if errors.Is(err, group.ErrUnknownMember) { // Only members may commit for a group that has any.
 		return group.ErrNonEmptyGroup
 	}
 	if err != nil {

@@ -32,6 +32,7 @@ func (b *Broker) AppendInternal(ctx context.Context, name string, partition int3
 }
 
 // Append appends a batch to a partition, on whichever node leads it, and returns its first offset.
+// That is -1 if the records have no consecutive offsets, because an event store had some of them before.
 // After ErrTimedOut the batch may be stored, and a repetition would store it again.
 func (b *Broker) Append(ctx context.Context, p *Partition, builder *record.Builder) (record.Offset, error) {
 	return b.appendOnLeader(ctx, p, builder, kinds.CallAppendRecords)
@@ -58,6 +59,13 @@ func (b *Broker) appendOnLeader(ctx context.Context, p *Partition, builder *reco
 			first, err = b.appendLocal(ctx, p, f)
 			return err
 		}
+		slots := b.forwardingSlots(node)
+		select {
+		case slots <- struct{}{}:
+			defer func() { <-slots }()
+		case <-ctx.Done():
+			return fmt.Errorf("node %d has too many appends in flight: %w", node, ErrLeaderNotAvailable)
+		}
 		request := make(rpc.Writer, 0, builder.Bytes()+2*binary.MaxVarintLen64)
 		request.Int(int64(p.state.id))
 		request.Timeout(ctx)
@@ -71,6 +79,19 @@ func (b *Broker) appendOnLeader(ctx context.Context, p *Partition, builder *reco
 	return first, err
 }
 
+// maxForwardedAppends keeps a write to many partitions well below the 64 calls that a node takes from
+// another at once.
+const maxForwardedAppends = 24
+
+// forwardingSlots returns the channel that has an element for each append on its way to a node.
+func (b *Broker) forwardingSlots(node int32) chan struct{} {
+	slots, found := b.forwarding.Load(node)
+	if !found {
+		slots, _ = b.forwarding.LoadOrStore(node, make(chan struct{}, maxForwardedAppends))
+	}
+	return slots.(chan struct{})
+}
+
 // appendLocal appends the batch in f to a partition that this node leads. The caller keeps f.
 func (b *Broker) appendLocal(ctx context.Context, p *Partition, f *frame.Frame) (record.Offset, error) {
 	f.Retain()
@@ -80,6 +101,9 @@ func (b *Broker) appendLocal(ctx context.Context, p *Partition, f *frame.Frame) 
 	}})
 	select {
 	case result := <-outcome:
+		if result.Shortened || result.Duplicate && record.Batch(f.Bytes()).LastOffsetDelta() > 0 {
+			return -1, result.Err
+		}
 		return result.BaseOffset, result.Err
 	case <-ctx.Done():
 		return -1, errors.Join(ErrTimedOut, ctx.Err())

@@ -52,6 +52,7 @@ type Broker struct {
 	logger        *slog.Logger
 	nodes         []int32 // of the cluster, sorted
 	decompressor  decompressor
+	forwarding    sync.Map // see forwardingSlots
 	partitions    partitionTable
 	controller    *controller.Controller
 	cleaner       *cleaner.Cleaner

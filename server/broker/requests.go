@@ -60,6 +60,7 @@ type ProduceResult struct {
 	// Of a Conditional batch:
 	FirstVersion int64 // of its first record
 	Duplicate    bool  // its records were there already, from FirstVersion on
+	Shortened    bool  // some were there already, and only the others start at BaseOffset
 }
 
 // A FetchRequest asks for batches of several partitions.

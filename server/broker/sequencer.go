@@ -304,7 +304,7 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 			it.streams.Unpin()
 			return false, err
 		}
-		it.result.FirstVersion, it.result.Duplicate = it.streams.FirstVersion, it.streams.Duplicate
+		it.result.FirstVersion, it.result.Duplicate, it.result.Shortened = it.streams.FirstVersion, it.streams.Duplicate, shortened
 	}
 	it.result.BaseOffset = sequence.Base
 	if producer != nil {

@@ -49,10 +49,11 @@ type Record struct {
 type Limits struct {
 	Records int
 	Bytes   int // of the records of a page, which may exceed it by one record
-	// ScanBytes is roughly how much a read examines, and Deadline when it starts no further partition.
+	// ScanBytes is roughly how much a read examines, and Deadline when it starts no further scan.
+	// A read without a filter examines at least one record of each partition.
 	ScanBytes int
 	Deadline  time.Time
-	// Clip, unless 0, cuts keys, values and headers to so many bytes, and keeps maxClippedHeaders headers.
+	// Clip, unless 0, cuts keys, values and headers to at most this many bytes, and keeps maxClippedHeaders headers.
 	Clip int
 }
 

@@ -12,7 +12,7 @@ const (
 	windowGrowth = 8
 	// minWindowBytes is how large a window may turn out before it is abandoned, however small the
 	// partition's share is.
-	minWindowBytes = 4 << 20
+	minWindowBytes = 256 << 10
 )
 
 // A lane is one partition's part of a read.
@@ -24,6 +24,8 @@ type lane struct {
 
 	from, scanned record.Offset // The lane has examined the offsets between these.
 	scannedBytes  int
+	matchBytes    int
+	width         int64   // of the next window of a backward scan
 	matches       []match // in the direction of the read
 	taken         int     // how many of the matches are in the page
 }
@@ -63,14 +65,26 @@ func (l *lane) examine(e *subscription.Event, matches []match) []match {
 	return append(matches, match{offset: e.Offset, timestamp: e.Timestamp, cost: costOf(l.request.clipped(e))})
 }
 
-// scan looks for a page of matches within about share bytes. It always advances.
-func (l *lane) scan(share int) error {
-	if l.request.Backward {
-		return l.scanBackward(share)
+// scan looks for a number of further matches within about share bytes, and stops early once they fill a
+// page. It always advances. Without a filter, it finds at least one unless the partition ends.
+func (l *lane) scan(records, share int) error {
+	had, limit, counted := len(l.matches), l.scannedBytes+share, len(l.matches)
+	isDone := func() bool {
+		for ; counted < len(l.matches); counted++ {
+			l.matchBytes += l.matches[counted].cost
+		}
+		if len(l.matches) == had {
+			return l.request.Filter != nil && l.scannedBytes >= limit
+		}
+		return len(l.matches) >= had+records || l.scannedBytes >= limit || l.matchBytes >= l.request.Bytes
 	}
+	if l.request.Backward {
+		return l.scanBackward(share, isDone)
+	}
+	from := l.scanned
 	l.scanned = l.end
-	return l.topic.Scan(l.partition, l.from, l.end, func(e *subscription.Event) bool {
-		if l.matches = l.examine(e, l.matches); len(l.matches) < l.request.Records && l.scannedBytes < share {
+	return l.topic.Scan(l.partition, from, l.end, func(e *subscription.Event) bool {
+		if l.matches = l.examine(e, l.matches); !isDone() {
 			return true
 		}
 		l.scanned = e.Offset + 1
@@ -79,11 +93,11 @@ func (l *lane) scan(share int) error {
 }
 
 // scanBackward reads windows of offsets, because the log can only be read forward. A window counts
-// only when it is complete, so its width follows the size of the records in the one before.
-func (l *lane) scanBackward(share int) error {
-	width := int64(max(1, min(l.request.Records, share/recordOverhead)))
-	for l.scanned == l.from || l.scanned > l.start && len(l.matches) < l.request.Records && l.scannedBytes < share {
-		width = min(width, l.remaining(l.scanned))
+// only when it is complete, so it starts with one record and grows as far as their size allows.
+func (l *lane) scanBackward(share int, isDone func() bool) error {
+	limit := l.scannedBytes + share
+	for from := l.scanned; l.scanned > l.start && (l.scanned == from || !isDone()); {
+		width := min(max(1, l.width), l.remaining(l.scanned))
 		before, tooWide := l.scannedBytes, false
 		var found []match
 		err := l.topic.Scan(l.partition, l.scanned-record.Offset(width), l.scanned, func(e *subscription.Event) bool {
@@ -95,13 +109,20 @@ func (l *lane) scanBackward(share int) error {
 			return err
 		}
 		if tooWide {
-			width = max(1, width/windowGrowth)
+			l.width = width / windowGrowth
 			continue
 		}
 		slices.Reverse(found)
 		l.matches, l.scanned = append(l.matches, found...), l.scanned-record.Offset(width)
-		affordable := float64(width) * float64(share-l.scannedBytes) / float64(max(1, l.scannedBytes-before))
-		width = int64(max(1, min(affordable, float64(width)*windowGrowth)))
+		left := limit - l.scannedBytes
+		if len(found) > 0 { // The next window may be all matches, and more than a page of them is wasted.
+			left = min(left, l.request.Bytes)
+		}
+		affordable := float64(width) * float64(left) / float64(max(1, l.scannedBytes-before))
+		if l.scannedBytes == before { // Compaction has left a gap.
+			affordable = float64(width) * windowGrowth
+		}
+		l.width = int64(min(affordable, float64(width)*windowGrowth))
 	}
 	return nil
 }

@@ -68,16 +68,15 @@ func Read(topic Topic, request Request) (Page, error) {
 		return Page{}, err
 	}
 	unfinished := slices.DeleteFunc(slices.Clone(lanes), func(l *lane) bool { return l.remaining(l.from) == 0 })
-	page := Page{Next: Position{First: request.From.First}}
-	for i, l := range unfinished {
-		if i > 0 && time.Now().After(request.Deadline) {
-			break
-		}
-		if err := l.scan(max(1, request.ScanBytes/len(unfinished))); err != nil {
-			return Page{}, err
-		}
+	scanned, err := scanAll(unfinished, &request)
+	if err != nil {
+		return Page{}, err
 	}
-	page.Records = make([]Record, merge(unfinished, &request))
+	count, err := merge(unfinished, &request, scanned)
+	if err != nil {
+		return Page{}, err
+	}
+	page := Page{Records: make([]Record, count), Next: Position{First: request.From.First}}
 	for _, l := range lanes {
 		if err := l.load(page.Records); err != nil {
 			return Page{}, err
@@ -110,10 +109,37 @@ func openLanes(topic Topic, request *Request) ([]*lane, error) {
 	return lanes, nil
 }
 
+// scanAll gives each lane its first scan. Without a filter, that finds the lane's part of an even page,
+// and no lane is left out, because each may have the page's first record. It returns the bytes examined.
+func scanAll(lanes []*lane, request *Request) (scanned int, err error) {
+	// The first lane varies with the position, so that a search that runs out of time starves none.
+	first := 0
+	for _, l := range lanes {
+		first = (31*first + int(l.from%record.Offset(len(lanes)))) % len(lanes)
+	}
+	for i := range lanes {
+		l, records, bytes := lanes[(first+i)%len(lanes)], request.Records, request.ScanBytes
+		if request.Filter == nil {
+			records, bytes = records/len(lanes), min(bytes, request.Bytes)
+		} else if i > 0 && request.isSpent(scanned) {
+			break
+		}
+		if err := l.scan(records, bytes/len(lanes)); err != nil {
+			return 0, err
+		}
+		scanned += l.scannedBytes
+	}
+	return scanned, nil
+}
+
+func (l *Limits) isSpent(scanned int) bool {
+	return scanned >= l.ScanBytes || time.Now().After(l.Deadline)
+}
+
 // merge gives the matches that make up the page their places in it, and returns how many there are.
-func merge(lanes []*lane, request *Request) (count int) {
+func merge(lanes []*lane, request *Request, scanned int) (count int, err error) {
 	lanes = slices.DeleteFunc(slices.Clone(lanes), func(l *lane) bool { return len(l.matches) == 0 })
-	for bytes := 0; count < request.Records && bytes < request.Bytes && len(lanes) > 0; {
+	for bytes := 0; len(lanes) > 0; {
 		first := 0
 		for i, l := range lanes {
 			at, best := l.matches[l.taken].timestamp, lanes[first].matches[lanes[first].taken].timestamp
@@ -123,14 +149,25 @@ func merge(lanes []*lane, request *Request) (count int) {
 		}
 		l := lanes[first]
 		l.matches[l.taken].place = count
-		count, bytes = count+1, bytes+l.matches[l.taken].cost
-		if l.taken++; l.taken < len(l.matches) {
-			continue
+		count, bytes, l.taken = count+1, bytes+l.matches[l.taken].cost, l.taken+1
+		if count >= request.Records || bytes >= request.Bytes {
+			break
 		}
-		if request.Filter == nil && l.remaining(l.scanned) > 0 {
-			break // This partition's next record may precede those of the others.
+		// This partition's next record may precede those of the others. Doubling its scans bounds both
+		// their number and what is read in vain.
+		if l.taken == len(l.matches) && request.Filter == nil && l.remaining(l.scanned) > 0 {
+			if request.isSpent(scanned) {
+				break
+			}
+			before := l.scannedBytes
+			if err := l.scan(min(l.taken, request.Records-count), min(before, request.ScanBytes-scanned)); err != nil {
+				return 0, err
+			}
+			scanned += l.scannedBytes - before
 		}
-		lanes = slices.Delete(lanes, first, first+1)
+		if l.taken == len(l.matches) {
+			lanes = slices.Delete(lanes, first, first+1)
+		}
 	}
-	return count
+	return count, nil
 }

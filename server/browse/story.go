@@ -13,7 +13,7 @@ import (
 	"github.com/stela-db/stela/server/subscription"
 )
 
-// A story follows so many correlation ids, of so many bytes each. An entity that takes part in more
+// These limit the correlation ids that a story follows. An entity that takes part in more
 // conversations, such as a warehouse, would otherwise pull in the whole log.
 const (
 	maxCorrelations     = 32

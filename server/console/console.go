@@ -8,6 +8,8 @@ package console
 
 import (
 	"embed"
+	"encoding/json"
+	"fmt"
 	"net/http"
 	"strconv"
 	"strings"
@@ -93,6 +95,10 @@ func (c *Console) withSession(api httpserver.Handler) httpserver.Handler {
 				return problem(http.StatusUnauthorized, "not-authenticated", "the session has ended", "log in again")
 			}
 			r.HTTP.Request.Header.Set("Authorization", authorization)
+			r.LoggedOut = func() bool {
+				_, valid := c.sessions.find(token)
+				return !valid
+			}
 			r.SetHeader("Stela-Session", "true")
 		}
 		return api(r)
@@ -110,8 +116,12 @@ func (c *Console) logIn(self httpserver.Handler) httpserver.Handler {
 		if err := self(r); err != nil {
 			return err
 		}
+		var client struct{ Principal string }
+		if err := json.Unmarshal(r.HTTP.Response.Body(), &client); err != nil {
+			return fmt.Errorf("parse the response of %s: %w", selfRoute, err)
+		}
 		c.sessions.end(tokenOf(r))
-		setCookie(r, c.sessions.start(authorization))
+		setCookie(r, c.sessions.start(client.Principal, authorization))
 		return nil
 	}
 }

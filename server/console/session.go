@@ -12,9 +12,9 @@ import (
 
 const (
 	sessionLifetime = 12 * time.Hour
-	// A login beyond these limits ends the oldest session: that of the same credentials, or of the node.
-	maxSessionsPerLogin = 32
-	maxSessions         = 4096
+	// A login beyond these limits ends the oldest session: that of the same user, or of the node.
+	maxSessionsPerUser = 32
+	maxSessions        = 4096
 )
 
 // sessions are the logins at this node. They exist only in its memory.
@@ -25,21 +25,22 @@ type sessions struct {
 
 // A session keeps the credentials themselves, so that the API can verify them for each request.
 type session struct {
+	principal     string
 	authorization string
 	expires       time.Time
 }
 
 // start returns the token of a new session.
-func (s *sessions) start(authorization string) string {
+func (s *sessions) start(principal, authorization string) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.byToken == nil {
 		s.byToken = map[string]session{}
 	}
-	s.makeRoom(maxSessionsPerLogin, func(other session) bool { return other.authorization == authorization })
+	s.makeRoom(maxSessionsPerUser, func(other session) bool { return other.principal == principal })
 	s.makeRoom(maxSessions, func(session) bool { return true })
 	token := rand.Text()
-	s.byToken[token] = session{authorization, time.Now().Add(sessionLifetime)}
+	s.byToken[token] = session{principal, authorization, time.Now().Add(sessionLifetime)}
 	return token
 }
 

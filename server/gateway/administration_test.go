@@ -111,6 +111,19 @@ func TestAdministrationOnEveryNode(t *testing.T) {
 		says(node, "POST", "/v1/topics/jobs/records", "v", fmt.Sprintf(`"offset":%d`, node-1))
 		says(node, "PUT", fmt.Sprintf("/v1/groups/g%d/offsets", node), `{"topic":"jobs","partitions":[{"partition":0,"to":1}]}`, "204")
 	}
+	// A write to many partitions must stay within what a leader takes from another node at once.
+	says(1, "POST", "/v1/topics", `{"name":"wide","partitions":600}`, "201")
+	var wide strings.Builder
+	for partition := range 600 {
+		fmt.Fprintf(&wide, `{"partition":%d,"value":""}`+"\n", partition)
+	}
+	for node := 1; node <= 3; node++ {
+		says(node, "GET", "/v1/topics/wide/records?limit=1", "", "200")
+		response, err := web.Post("http://"+c.HTTP(node)+"/v1/topics/wide/records", lines, strings.NewReader(wide.String()))
+		if err != nil || response.Body.Close() != nil || response.StatusCode != http.StatusCreated {
+			t.Fatalf("a write to 600 partitions through node %d: %v, %v", node, response, err)
+		}
+	}
 	if err := kafka.BeginTransaction(); err != nil {
 		t.Fatal(err)
 	}

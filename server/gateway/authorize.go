@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -92,7 +93,7 @@ func (s *Server) guard(name string, next httpserver.Handler) httpserver.Handler 
 		}
 		err := next(r)
 		// A read may have waited for events, which a client must not get after it has lost its access.
-		if needed.operation == access.Read && !r.HTTP.IsPut() && (s.config.Access.Authorizer.Rules() != rules || s.checkLease(r) != nil) {
+		if isRead := needed.operation == access.Read && !r.HTTP.IsPut() || name == "story"; isRead && (s.config.Access.Authorizer.Rules() != rules || s.checkLease(r) != nil) {
 			if revoked := s.authorize(r, needed); revoked != nil {
 				discardEvents(&r.HTTP.Response)
 				return revoked
@@ -132,7 +133,7 @@ func (s *Server) checkLease(r *httpserver.Request) error {
 // discardEvents removes everything that a response says about a stream.
 func discardEvents(response *fasthttp.Response) {
 	response.ResetBody()
-	for _, name := range []string{"ETag", "Stream-Version", streamStartHeader, "Link", cursorHeader, positionHeader} {
+	for _, name := range []string{"ETag", "Stream-Version", streamStartHeader, "Link", "Remaining", cursorHeader, positionHeader} {
 		response.Header.Del(name)
 	}
 }
@@ -200,8 +201,8 @@ func (s *Server) operationsOn(r *httpserver.Request, resource access.Resource) [
 func (s *Server) recordChange(r *httpserver.Request, o access.Operation, resource access.Resource, details map[string]any, err error) {
 	if s.config.Access != nil {
 		s.config.Access.Changed(clientOf(r), r.Route(), o, resource, details, err)
-	} else if err == nil {
-		s.logger.Info("http: administrative change", "route", r.Route(), "name", truncate(resource.Name), "remote", r.RemoteHost())
+	} else if err == nil || errors.Is(err, broker.ErrTimedOut) {
+		s.logger.Info("http: administrative change", "route", r.Route(), "name", truncate(resource.Name), "remote", r.RemoteHost(), "confirmed", err == nil)
 	}
 }
 

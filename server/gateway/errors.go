@@ -9,7 +9,6 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/admin"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/group"
@@ -84,7 +83,7 @@ func errorMappings() []errorMapping {
 		{group.ErrGroupNotFound, notFound, "unknown-group", "no such group", false},
 		{group.ErrNonEmptyGroup, conflict, "group-active", "the group has members; stop its consumers first", false},
 		{group.ErrTooManyGroups, invalid, "policy-violation", "the cluster has too many groups; delete some", false},
-		{admin.ErrOffsetsMoved, conflict, "offsets-moved", "the group has other offsets; preview the reset again", false},
+		{group.ErrOffsetsMoved, conflict, "offsets-moved", "the group has other offsets; preview the reset again", false},
 
 		// The following errors concern Kafka's protocol, its producers, and admin requests without a route
 		// here. It would be a bug if a handler returned one, but it would still get a response.

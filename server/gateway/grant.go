@@ -15,7 +15,8 @@ import (
 // permission is checked again before everything that is sent.
 type grant struct {
 	client        *access.Client
-	authorization string // the request's header
+	authorization string      // the request's header
+	loggedOut     func() bool // nil without a session
 	route         string
 	topic         access.Resource
 
@@ -29,13 +30,16 @@ func (s *Server) grantOf(r *httpserver.Request) *grant {
 	if s.config.Access == nil {
 		return nil
 	}
-	return &grant{client: clientOf(r), authorization: string(r.HTTP.Request.Header.Peek("Authorization")), route: r.Route(), topic: topicOf(r)}
+	return &grant{client: clientOf(r), authorization: r.Header("Authorization"), loggedOut: r.LoggedOut, route: r.Route(), topic: topicOf(r)}
 }
 
 // renew returns an error if a grant no longer holds.
 func (s *Server) renew(ctx context.Context, g *grant) error {
 	if g == nil {
 		return nil
+	}
+	if g.loggedOut != nil && g.loggedOut() {
+		return fmt.Errorf("%w: the session has ended", errNotAuthenticated)
 	}
 	control, leaseFor := s.config.Access, g.client.Principal
 	if g.authorization != "" {

@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/admin"
 	"github.com/stela-db/stela/server/browse"
+	"github.com/stela-db/stela/server/group"
 )
 
 const (
@@ -149,7 +150,7 @@ func (s *Server) setOffsets(r *httpserver.Request) error {
 		return err
 	}
 	if plan.TopicID != "" && plan.TopicID != hex.EncodeToString(topic.ID[:]) {
-		return fmt.Errorf("topic %q was deleted and created again: %w", plan.Topic, admin.ErrOffsetsMoved)
+		return fmt.Errorf("topic %q was deleted and created again: %w", plan.Topic, group.ErrOffsetsMoved)
 	}
 	moves, audited := make([]admin.Move, len(plan.Partitions)), map[string]any{}
 	for i, m := range plan.Partitions {
@@ -161,7 +162,7 @@ func (s *Server) setOffsets(r *httpserver.Request) error {
 		}
 	}
 	err = s.config.Admin.SetOffsets(r.Context, name, topic, moves)
-	if s.recordChange(r, access.Read, groupOf(r), map[string]any{"topic": plan.Topic, "offsets": audited}, err); err != nil {
+	if s.recordChange(r, access.Read, groupOf(r), map[string]any{"topic": plan.Topic, "partitions": len(moves), "offsets": audited}, err); err != nil {
 		return changeProblem(err)
 	}
 	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)

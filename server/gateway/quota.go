@@ -31,6 +31,7 @@ func quotaOf(r *httpserver.Request) *quotaUse {
 }
 
 // throttle returns a handler that refuses clients above their quota, for bytes of the given type or for time.
+// With the type RequestPercentage, only time counts.
 func (s *Server) throttle(t access.QuotaType, next httpserver.Handler) httpserver.Handler {
 	next = s.countBytes(t, next)
 	return func(r *httpserver.Request) error {
@@ -104,7 +105,7 @@ func (s *Server) countBytes(t access.QuotaType, next httpserver.Handler) httpser
 		err := next(r)
 		if t == access.ProducerByteRate {
 			s.counted.ReceivedBytes.Add(int64(max(0, r.HTTP.Request.Header.ContentLength())))
-		} else {
+		} else if t == access.ConsumerByteRate {
 			s.counted.SentBytes.Add(int64(max(0, r.HTTP.Response.Header.ContentLength())))
 		}
 		return err

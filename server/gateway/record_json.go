@@ -44,22 +44,34 @@ func appendRecord(b []byte, r *browse.Record) []byte {
 	return append(b, '}')
 }
 
-// appendBytes appends a member whose value is null or a string. For bytes that are not UTF-8, the
+// appendBytes appends a member whose value is null or a string. For bytes that are not text, the
 // name gets the suffix Base64.
 func appendBytes(b []byte, name string, value []byte) []byte {
 	b = append(append(b, '"'), name...)
 	switch {
 	case value == nil:
 		return append(b, `":null`...)
-	case utf8.Valid(value):
+	case isText(value):
 		return httpserver.AppendString(append(b, `":`...), value)
 	}
 	return append(base64.StdEncoding.AppendEncode(append(b, `Base64":"`...), value), '"')
 }
 
+// isText reports whether bytes are UTF-8 with few control characters, each of which takes six bytes in JSON.
+func isText(b []byte) bool {
+	controls := 0
+	for _, c := range b {
+		if c < ' ' && c != '\n' && c != '\r' && c != '\t' || c == 0x7f {
+			controls++
+		}
+	}
+	return controls <= 8+len(b)/8 && utf8.Valid(b)
+}
+
 // A newRecord is a record to write.
 type newRecord struct {
 	partition  *int32    // nil: by the key
+	copied     bool      // It was read from a topic, whose partitions may differ.
 	time       time.Time // zero: now
 	key, value []byte
 	headers    []record.Header
@@ -78,7 +90,7 @@ type recordLine struct {
 		Name, Value             jsonText
 		NameBase64, ValueBase64 []byte
 	}
-	Offset      int64
+	Offset      *int64
 	Transaction browse.Outcome
 	ClippedFrom int64
 }
@@ -109,6 +121,7 @@ func parseRecordLine(text []byte) (r newRecord, err error) {
 		}
 		return binary
 	}
+	r.copied = line.Offset != nil
 	r.partition, r.key, r.value = line.Partition, either("key", line.Key, line.KeyBase64), either("value", line.Value, line.ValueBase64)
 	for _, h := range line.Headers {
 		header := record.Header{Key: either("name", h.Name, h.NameBase64), Value: either("value", h.Value, h.ValueBase64)}

@@ -66,7 +66,7 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 		if page.Remaining > 0 {
 			r.SetHeader("Link", "<"+string(r.HTTP.URI().PathOriginal())+"?"+read.queryAfter(next)+`>; rel="next"`)
 		}
-		result := scanResult{scanned: page.ScannedBytes, searched: read.Filter != nil}
+		result := scanResult{scanned: page.ScannedBytes}
 		if contentType == contentLines {
 			r.SetHeader("Remaining", strconv.FormatInt(page.Remaining, 10))
 			result.body = appendRecordLines(nil, page.Records)
@@ -147,7 +147,11 @@ func (s *Server) startOf(ctx context.Context, read *recordsRead) (browse.Positio
 	case after == subscription.AtEnd, after == "" && read.Backward:
 		return browse.End(read.topic, read.partition)
 	case after != "":
-		return s.parseRecordsCursor(read, after)
+		from, err := s.parseRecordsCursor(read, after)
+		if err == nil && read.Backward {
+			err = read.catchUp(ctx, from)
+		}
+		return from, err
 	}
 	return at(func(int32) (record.Offset, error) { return record.Offset(max(0, offset)), nil })
 }
@@ -175,6 +179,19 @@ func (s *Server) parseRecordsCursor(read *recordsRead, cursor string) (browse.Po
 	}
 	copy(p.Offsets, numbers[1:])
 	return p, nil
+}
+
+// catchUp waits until the node has the records before a position that may come from another node. A
+// backward read would skip them.
+func (read *recordsRead) catchUp(ctx context.Context, to browse.Position) error {
+	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+	defer cancel()
+	for i, offset := range to.Offsets {
+		if err := subscription.AwaitOffset(ctx, read.topic, to.First+int32(i), record.Offset(offset)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // await waits until the node has a record after the read's position, or the time is up.

@@ -77,7 +77,7 @@ func (n *node) keys(target string) (keys []string, pages int) {
 	}
 }
 
-// Whatever the size of a page and the direction, a search returns each match once and in the order of time.
+// Whatever the size of a page and the direction, a small search returns each match once and in the order of time.
 func TestRecordsArePagedWithoutGaps(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.createTopic("clicks", 5, nil)
@@ -134,6 +134,9 @@ func TestSearchOfALargeTopicTakesSeveralRequests(t *testing.T) {
 		if keys, pages := n.keys("/v1/topics/large/records?direction=backward&key=oldest"); len(keys) != 1 || pages < 2 {
 			t.Errorf("%v in %d pages", keys, pages)
 		}
+		if text := n.call(200, "GET", "/v1/topics/large/records?direction=backward&limit=1", ""); len(text) > 1_300_000 {
+			t.Errorf("900,000 zeros take %d bytes", len(text))
+		}
 		n.says(`"clippedFrom":900000`, 200, "GET", "/v1/topics/large/records?direction=backward&limit=1&clip=10", "")
 	})
 }
@@ -165,6 +168,36 @@ func TestRecordsSurviveADownloadAndAnUpload(t *testing.T) {
 		if keys, _ := n.keys(fmt.Sprint("/v1/topics/a/records?key=k&partition=", same.Partition)); len(keys) != 2 {
 			t.Errorf("HTTP and Kafka choose different partitions for a key: %v", keys)
 		}
+	})
+}
+
+func TestCopiesGoToThePartitionsOfTheirKeys(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createTopic("copy", 7, nil)
+		original := &kgo.Record{Topic: "copy", Key: []byte("k")}
+		n.produce(original)
+		n.says(fmt.Sprintf(`[{"partition":%d,"offset":1},{"partition":%d,`, original.Partition, (original.Partition+1)%7), 201, "POST", "/v1/topics/copy/records",
+			fmt.Sprintf(`{"partition":9,"offset":0,"key":"k","value":""}`+"\n"+`{"partition":%d,"offset":0,"value":""}`, original.Partition+8), "Content-Type", lines)
+	})
+}
+
+func TestRepeatedEventsGetNoWrongOffsets(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createTopic("ledger", 1, map[string]*string{"eventstore.enable": new("true")})
+		post := func(want string, ids ...string) {
+			t.Helper()
+			body := ""
+			for _, id := range ids {
+				body += `{"key":"k","value":"{}","headers":[{"name":"ce_specversion","value":"1.0"},{"name":"ce_type","value":"t"},` +
+					`{"name":"ce_source","value":"/s"},{"name":"ce_id","value":"` + id + `"}]}` + "\n"
+			}
+			n.says(want, 201, "POST", "/v1/topics/ledger/records", body, "Content-Type", lines)
+		}
+		post(`"offset":0}]`, "e1")
+		post(`"offset":-1},{"partition":0,"offset":-1}]`, "e1", "e2")
+		post(`"offset":-1},{"partition":0,"offset":-1}]`, "e2", "e1")
+		post(`"offset":1}]`, "e2")
+		post(`"offset":2},{"partition":0,"offset":3}]`, "e3", "e4")
 	})
 }
 

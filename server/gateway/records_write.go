@@ -24,13 +24,13 @@ import (
 	"github.com/stela-db/stela/server/subscription"
 )
 
-// catchUpTimeout bounds the wait for a write to arrive at the node that forwarded it.
+// catchUpTimeout bounds the wait for records that another node has already.
 const catchUpTimeout = time.Second
 
 // A storedAt is the position of a record that was written.
 type storedAt struct {
 	Partition int32 `json:"partition"`
-	Offset    int64 `json:"offset"`
+	Offset    int64 `json:"offset"` // -1 if it is unknown
 }
 
 // writeRecords writes the body as the value of one record, or each of its JSON Lines as a record.
@@ -172,8 +172,10 @@ func partitionFor(topic *meta.Topic, r *newRecord, keyless int32) (int32, error)
 	switch {
 	case r.key == nil && topic.Options.Compact:
 		return 0, errors.New("a compacted topic needs a key")
-	case r.partition == nil:
+	case r.partition == nil, r.copied && r.key != nil:
 		return number, nil
+	case r.copied && *r.partition >= 0:
+		return *r.partition % int32(len(topic.Partitions)), nil
 	case *r.partition < 0 || int(*r.partition) >= len(topic.Partitions):
 		return 0, fmt.Errorf("partition %d: the topic has 0 to %d", *r.partition, len(topic.Partitions)-1)
 	case r.key != nil && topic.Options.EventStore && *r.partition != number:
@@ -186,13 +188,14 @@ func partitionFor(topic *meta.Topic, r *newRecord, keyless int32) (int32, error)
 func (w *partitionWrite) run(ctx context.Context, b *broker.Broker, stored []*storedAt) error {
 	left, next := w.records, record.Offset(0)
 	for _, batch := range w.batches {
-		var err error
-		if next, err = b.Append(ctx, w.partition, batch); err != nil {
+		first, err := b.Append(ctx, w.partition, batch)
+		if err != nil {
 			return err
 		}
-		for _, i := range left[:batch.Count()] {
-			stored[i] = &storedAt{w.partition.Number(), int64(next)}
-			next++
+		for n, i := range left[:batch.Count()] {
+			if stored[i] = (&storedAt{w.partition.Number(), -1}); first >= 0 {
+				stored[i].Offset, next = int64(first)+int64(n), first+record.Offset(n)+1
+			}
 		}
 		left = left[batch.Count():]
 	}
@@ -227,7 +230,7 @@ func respondStored(r *httpserver.Request, stored []*storedAt, failures []error) 
 		p.RetryAfter = 1
 	case count > 0:
 		p = newProblem(fasthttp.StatusConflict, "partly-stored", "only some records are stored",
-			"%d of %d; send those again that have null in records: %v", count, len(stored), cause)
+			"%d of %d; those that have null in records are not stored: %v", count, len(stored), cause)
 	default:
 		return cause
 	}

@@ -27,8 +27,8 @@ const (
 
 	// A cursor above maxCursorBytes might not fit into a request's headers. The node keeps the latest
 	// keptCursors of those, and gives the client a name that starts with keptCursorKind.
-	maxCursorBytes = 4 << 10
-	keptCursors    = 128
+	maxCursorBytes = 6 << 10
+	keptCursors    = 2048
 	keptCursorKind = "k."
 )
 
@@ -47,23 +47,17 @@ func newScans(registry *metrics.Registry) scans {
 	}
 }
 
-// A scanResult is a response, and what it took to find.
+// A scanResult is a response, and the bytes that were examined for it.
 type scanResult struct {
-	body     []byte
-	scanned  int  // bytes
-	searched bool // The scanned bytes count towards the client's quota, and not only those of the body.
+	body    []byte
+	scanned int
 }
 
-// respondWithScan waits for memory and for a turn, calls scan with the limits of a request, and
-// responds with its result.
+// respondWithScan calls scan with the limits of a request, and responds with its result.
 func (s *Server) respondWithScan(r *httpserver.Request, contentType string, limits browse.Limits, scan func(browse.Limits) (scanResult, error)) error {
 	use := quotaOf(r)
 	resume := use.pause()
-	held := int64(s.config.MaxResponseBytes)
-	if err := s.responseMemory.Acquire(r.Context, held, s.config.RequestTimeout); err != nil {
-		return outOfMemory("no memory for a response")
-	}
-	defer func() { s.responseMemory.Release(held) }()
+	// The turns bound the memory of running scans. Those that wait take none from the reads of streams.
 	select {
 	case s.scans.turns <- struct{}{}:
 		defer func() { <-s.scans.turns }()
@@ -79,15 +73,14 @@ func (s *Server) respondWithScan(r *httpserver.Request, contentType string, limi
 		return err
 	}
 	s.scans.scanned.Add(int64(result.scanned))
-	if result.searched {
-		use.add(max(result.scanned, len(result.body)))
-	} else {
-		use.add(len(result.body))
+	use.add(max(result.scanned, len(result.body)))
+	use.pause()
+	held := int64(min(len(result.body), s.config.MaxBytesInFlight)) // One record may be larger than any budget.
+	if err := s.responseMemory.Acquire(r.Context, held, s.config.RequestTimeout); err != nil {
+		return outOfMemory("no memory for a response")
 	}
-	needed := min(held, int64(len(result.body)))
-	held -= needed
 	r.HTTP.Response.Header.SetContentType(contentType)
-	httpserver.SetBody(&r.HTTP.Response, result.body, func() { s.responseMemory.Release(needed) })
+	httpserver.SetBody(&r.HTTP.Response, result.body, func() { s.responseMemory.Release(held) })
 	return nil
 }
 
@@ -101,7 +94,7 @@ func parsePageLimits(query map[string]string) (browse.Limits, error) {
 	return browse.Limits{Records: int(records), Clip: int(clip)}, err
 }
 
-// A cursorStore keeps the cursors of topics with thousands of partitions.
+// A cursorStore keeps the cursors of topics with very many partitions.
 type cursorStore struct {
 	mu   sync.Mutex // guards kept
 	kept *lru.Cache[string, string]

@@ -45,7 +45,7 @@ func (s *Server) story(r *httpserver.Request) error {
 			return scanResult{}, err
 		}
 		body, err := s.encodeStory(&page, len(story.Topics))
-		return scanResult{body: body, scanned: page.ScannedBytes, searched: true}, err
+		return scanResult{body: body, scanned: page.ScannedBytes}, err
 	})
 }
 

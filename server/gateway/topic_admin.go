@@ -131,8 +131,10 @@ func (s *Server) alterTopic(r *httpserver.Request) error {
 			return changeProblem(err)
 		}
 	}
-	for _, step := range steps {
-		if err := step(false); err != nil {
+	for i, step := range steps {
+		if err := step(false); err != nil && i > 0 && !errors.Is(err, broker.ErrTimedOut) {
+			return newProblem(fasthttp.StatusConflict, "partly-stored", "the partitions were added, but the configs were not changed", "%v", err)
+		} else if err != nil {
 			return changeProblem(err)
 		}
 	}
@@ -172,22 +174,30 @@ func (s *Server) addPartitions(r *httpserver.Request, count int32, validateOnly 
 }
 
 func (s *Server) deleteTopic(r *httpserver.Request) error {
+	if err := noQuery(r); err != nil {
+		return err
+	}
+	err := s.removeTopic(r)
+	if s.recordChange(r, access.Delete, topicOf(r), nil, err); err != nil {
+		return changeProblem(err)
+	}
+	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
+	return nil
+}
+
+func (s *Server) removeTopic(r *httpserver.Request) error {
 	topic, err := s.findTopic(r.Variable("topic"), false)
-	if err = cmp.Or(noQuery(r), err); err != nil {
+	if err != nil {
 		return err
 	}
 	if err := s.admitChange(r, len(topic.Partitions)); err != nil {
 		return err
 	}
 	result, err := s.config.Broker.Metadata().DeleteTopics(r.Context, &meta.DeleteTopics{Topics: []meta.TopicRef{{ID: topic.ID}}})
-	if err == nil {
-		err = result.Topics[0].Err
+	if err != nil {
+		return err
 	}
-	if s.recordChange(r, access.Delete, topicOf(r), nil, err); err != nil {
-		return changeProblem(err)
-	}
-	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
-	return nil
+	return result.Topics[0].Err
 }
 
 // admitChange rejects a change of so many partitions at once if it could not be carried out now.

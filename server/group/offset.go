@@ -1,6 +1,7 @@
 package group
 
 import (
+	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -63,6 +64,9 @@ func (m *StateMachine) commitOffsets(now time.Time, r *OffsetCommit) (*CommitRes
 	if err := m.checkCommit(r); err != nil {
 		return nil, err
 	}
+	if len(r.Expected) > 0 && m.hasMoved(r) {
+		return nil, ErrOffsetsMoved
+	}
 	if e := m.groups[r.Group]; e != nil && e.active != nil {
 		if member := e.active.members[r.MemberID]; member != nil {
 			m.timers.schedule(member.session, now.Add(member.sessionTimeout))
@@ -82,6 +86,29 @@ func (m *StateMachine) commitOffsets(now time.Time, r *OffsetCommit) (*CommitRes
 	}
 	m.addRecords(entry)
 	return result, nil
+}
+
+// ErrOffsetsMoved means that a group has other offsets than an operator has seen. Kafka's protocol
+// has no request that returns it.
+var ErrOffsetsMoved = errors.New("the group's offsets have changed since the preview")
+
+// hasMoved reports whether an offset is neither the expected one nor already the new one, as it is
+// when a commit is repeated after a change of the coordinator.
+func (m *StateMachine) hasMoved(r *OffsetCommit) bool {
+	for _, topic := range r.Topics {
+		for _, p := range topic.Partitions {
+			current := record.Offset(-1)
+			if e := m.groups[r.Group]; e != nil {
+				if stored := e.offsets[topic.Name][p.Index]; stored != nil && stored.number == p.Number {
+					current = stored.offset
+				}
+			}
+			if expected, conditional := r.Expected[p.Number]; conditional && current != expected && current != p.Offset {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // checkOffsets returns the offsets that can be stored, and a result that refuses the others.

@@ -128,6 +128,8 @@ type OffsetCommit struct {
 	Retention            time.Duration // negative: the configured one; only versions 2 to 4 can set it
 	ReportsGroupNotFound bool          // version 9 and above: an unknown group is ErrGroupNotFound, below ErrIllegalGeneration
 	Topics               []CommitTopic
+	// Expected has offsets that the commit must replace, -1 for none. Otherwise it fails with ErrOffsetsMoved.
+	Expected map[record.Partition]record.Offset
 }
 
 // A CommitTopic is the offsets of one topic.

@@ -77,7 +77,7 @@ export async function poll(ms, signal, refresh, report) {
     } catch (error) {
       if (signal.aborted) return;
       report(error);
-      // The audit log records each refusal, so a page that was left open must not repeat it.
+      // The audit log records each denial, so a page that was left open must not repeat it.
       if (error instanceof Problem && [400, 401, 403].includes(error.status)) return;
       wait = Math.max(ms, 1000, error instanceof Problem ? 1000 * error.retryAfter : 0);
     }

@@ -52,6 +52,18 @@ export function button(label, onclick, kind = '') {
 }
 
 /**
+ * Returns a button that ignores clicks while it loads.
+ * @param {() => Promise<unknown>} load
+ */
+export function moreButton(load) {
+  const element = button('Load more', () => {
+    element.disabled = true;
+    void load().finally(() => (element.disabled = false));
+  });
+  return element;
+}
+
+/**
  * @param {string} label
  * @param {HTMLElement} control
  * @param {string} [hint]

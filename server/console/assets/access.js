@@ -67,7 +67,7 @@ function usersTab(page) {
   const columns = [
     { title: 'User', sort: (u) => u.name, cell: (u) => [h('bdi', {}, shorten(u.name)), ' ', u.super && badge('super user', 'info')] },
     { title: 'Logs in with', minor: true, cell: (u) => (u.mechanisms.length > 0 ? `a password (${u.mechanisms.join(', ')})` : 'a certificate or a token') },
-    { title: 'ACLs', numeric: true, sort: (u) => u.acls, cell: (u) => link('access', { tab: 'acls', q: `User:${u.name} ` }, String(u.acls)) },
+    { title: 'ACLs', numeric: true, sort: (u) => u.acls, cell: (u) => link('access', { tab: 'acls', principal: `User:${u.name}` }, String(u.acls)) },
     { title: '', numeric: true, cell: (u) => link('access', { tab: 'check', principal: u.name }, 'Check') },
   ];
   const list = listing(page, columns, {
@@ -83,11 +83,12 @@ function usersTab(page) {
 
 /** @param {Page} page */
 function aclsTab(page) {
+  const only = page.parameter('principal');
   const list = listing(page, aclColumns, {
-    empty: emptyState('There are no ACLs. Add one:', `stela acl allow alice read --topic orders --group billing${page.connectionFlags}`),
+    empty: emptyState(`There are no ACLs${only && ` for ${shorten(only)}`}. Add one:`, `stela acl allow alice read --topic orders --group billing${page.connectionFlags}`),
     search: { label: 'Filter ACLs', textOf: (a) => `${a.principal} ${a.permission} ${a.operation} ${a.resourceType} ${a.name} ${a.host}` },
   });
-  pollRules(page, ({ acls }) => list.update(acls));
+  pollRules(page, ({ acls }) => list.update(acls.filter((acl) => !only || acl.principal === only)));
   return list.element;
 }
 

@@ -20,7 +20,7 @@ export function auditTab(page) {
   if (!page.viewer.authentication) return emptyState('Only a node with authentication keeps an audit log. Without it, changes from here are in the output of the node.');
   if (!page.viewer.readsAuditLog) return emptyState('The audit log needs an ACL of its own. An administrator grants that with:', `stela acl allow USER read --topic ${topic}`);
   const text = h('input', { type: 'search', value: page.parameter('text'), maxlength: 1000, placeholder: 'A user, a topic or an address' });
-  const kind = select([['', 'Changes and refusals'], ['0', 'Changes'], ['1', 'Refusals']], page.parameter('partition'));
+  const kind = select([['', 'Changes and denials'], ['0', 'Changes'], ['1', 'Denials']], page.parameter('partition'));
   const search = () => navigate(href('access', { tab: 'audit', text: text.value, partition: kind.value }));
   kind.onchange = search;
   const [content, empty] = [h('div'), emptyState('Nothing has been recorded yet.')];
@@ -28,7 +28,7 @@ export function auditTab(page) {
   get(path`/topics/${topic}`, {}, page.signal).then(
     () => {
       const feed = new Feed(page, topic, { text: text.value, partition: kind.value, direction: 'backward' }, (record) => entryRow(page, record), empty);
-      feed.follow(true);
+      void feed.follow();
       show(content, feed.element);
     },
     (error) => (error instanceof Problem && error.status === 404 ? show(content, empty) : page.report(error)),
@@ -56,7 +56,7 @@ function parseEntry({ value, clippedFrom }) {
 function entryRow(page, record) {
   const entry = parseEntry(record);
   if (!entry?.operation) return recordRow(page, topic, record);
-  const outcome = !entry.allowed ? badge('refused', 'bad') : entry.error ? badge('failed', 'warn') : badge('changed', 'good');
+  const outcome = !entry.allowed ? badge('denied', 'bad') : entry.error ? badge('failed', 'warn') : badge('changed', 'good');
   // Committing offsets needs Read, which would be a misleading name for a reset.
   const action = entry.via?.endsWith('/offsets') ? 'Reset offsets of' : entry.operation;
   // Many different changes are an Alter of the cluster, and only their request tells them apart.

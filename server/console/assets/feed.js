@@ -35,6 +35,11 @@ export class Feed {
   #scanned = 0;
   #remaining = Infinity;
   #skipped = 0;
+  #rowsToKeep = maxTailRows;
+  #trimmed = false;
+  #problem = h('div');
+  /** @param {unknown} error The page's own polls would remove it from the page's place for errors. */
+  #report = (error) => this.#page.report(error, this.#problem);
 
   /**
    * @param {Page} page
@@ -52,7 +57,7 @@ export class Feed {
     this.#empty = query.offset || query.time || query.partition ? emptyState('There are no messages from this place on.') : empty;
     // A search reports above its matches, where the progress stays in sight.
     const parts = this.#isSearch ? [this.#status, this.#list] : [this.#list, this.#status];
-    this.element = h('div', { class: 'stack tight' }, this.#tailStatus, parts);
+    this.element = h('div', { class: 'stack tight' }, this.#problem, this.#tailStatus, parts);
     void this.#load();
   }
 
@@ -67,13 +72,14 @@ export class Feed {
 
   /** Reads until it has another page of records, the topic ends or the user cancels. */
   async #load() {
+    this.#rowsToKeep = this.#list.childElementCount + maxTailRows;
     this.#loading = new AbortController();
     const signal = AbortSignal.any([this.#page.signal, this.#loading.signal]);
     try {
       for (let wanted = pageSize; wanted > 0 && this.#remaining > 0; ) {
         this.#showProgress();
         const place = this.#next ? { after: this.#next, offset: '', time: '' } : {};
-        const page = await persist(signal, this.#page.report, () => this.#read({ ...place, limit: wanted }, signal));
+        const page = await persist(signal, this.#report, () => this.#read({ ...place, limit: wanted }, signal));
         this.#newest ||= page.start;
         [this.#next, this.#remaining] = [page.next, page.remaining];
         this.#scanned += page.scanned;
@@ -81,7 +87,7 @@ export class Feed {
         wanted -= page.records.length;
       }
     } catch (error) {
-      if (!signal.aborted) this.#page.report(error);
+      if (!signal.aborted) this.#report(error);
     }
     this.#loading.abort();
     this.#showResult();
@@ -96,6 +102,10 @@ export class Feed {
 
   #showResult() {
     const rows = this.#list.childElementCount;
+    if (this.#trimmed) {
+      show(this.#status, h('p', { class: 'muted', role: 'status' }, `Only the newest ${count(rows)} are shown. Reload the page to reach older ones.`));
+      return;
+    }
     const more = this.#remaining > 0 && button(this.#isSearch ? 'Continue the search' : 'Load more', () => this.#load());
     if (this.#isSearch) {
       const extent = this.#remaining === Infinity ? 'no records so far' : this.#remaining > 0 ? `${count(this.#scanned)} of ${plural(this.#scanned + this.#remaining, 'record')}` : `all ${plural(this.#scanned, 'record')}`;
@@ -106,14 +116,19 @@ export class Feed {
   }
 
   /**
-   * Starts or stops adding new records at the top. The feed must be read backward from the end.
-   * @param {boolean} on
+   * Adds new records at the top, until it is stopped or an error ends it. It reports whether an error
+   * did. The feed must be read backward from the end.
    */
-  follow(on) {
+  async follow() {
+    this.stopFollowing();
+    const signal = AbortSignal.any([this.#page.signal, this.#tail.signal]);
+    await poll(tailInterval, signal, () => this.#readNewest(signal), this.#report);
+    return !signal.aborted;
+  }
+
+  stopFollowing() {
     this.#tail.abort();
     this.#tail = new AbortController();
-    const signal = AbortSignal.any([this.#page.signal, this.#tail.signal]);
-    if (on) void poll(tailInterval, signal, () => this.#readNewest(signal), this.#page.report);
   }
 
   /** @param {AbortSignal} signal */
@@ -122,7 +137,7 @@ export class Feed {
     const page = await this.#read({ direction: 'forward', after: this.#newest, limit: 4 * pageSize, wait: 5 }, signal);
     let { records } = page;
     this.#newest = page.next;
-    // Nobody can read thousands of rows a second, so the tail stays at the end and says what it left out.
+    // Thousands of rows a second are too many to read, so the tail stays at the end and says what it left out.
     if (!this.#isSearch && page.remaining > maxTailRows) {
       const end = await this.#read({ limit: pageSize }, signal);
       this.#skipped += page.remaining - end.records.length;
@@ -130,9 +145,10 @@ export class Feed {
       show(this.#tailStatus, `The topic grows too fast to show everything: about ${plural(this.#skipped, 'record')} were skipped.`);
     }
     this.#list.prepend(...records.map(this.#rowOf).reverse());
-    if (this.#list.childElementCount > maxTailRows && records.length > 0) {
-      for (const row of [...this.#list.children].slice(maxTailRows)) row.remove();
-      this.#remaining = 0; // Older records would follow a gap.
+    if (this.#list.childElementCount > this.#rowsToKeep && records.length > 0) {
+      for (const row of [...this.#list.children].slice(this.#rowsToKeep)) row.remove();
+      this.#trimmed = true; // Older records would follow a gap.
+      this.#loading.abort();
     }
     if (this.#loading.signal.aborted && records.length > 0) this.#showResult();
   }

@@ -45,7 +45,8 @@ export function messagesTab(page, topic) {
   function setLive(on) {
     page.remember('live', on ? 'on' : '');
     live.setAttribute('aria-pressed', String(on));
-    feed.follow(on);
+    if (on) void feed.follow().then((failed) => failed && setLive(false));
+    else feed.stopFollowing();
   }
 
   const isNewestFirst = query.direction === 'backward' && !page.parameter('at');
@@ -89,7 +90,7 @@ function searchForm(page, topic) {
   };
   Object.assign(fields.partition, { min: 0, max: topic.partitions.length - 1 });
   fields.at.title = `An offset, or a time such as ${timeExamples}`;
-  // Somebody who jumps to a place usually wants to read on from there.
+  // A user who jumps to a place usually wants to read on from there.
   fields.at.oninput = () => (fields.order.value = fields.at.value ? 'oldest' : '');
   const problem = h('div');
 
@@ -131,6 +132,7 @@ async function download(page, topic, query, status) {
   const isBefore = query.direction === 'backward' && Boolean(query.offset ?? query.time);
   /** @type {Query} */
   let next = { ...query, direction: isBefore ? 'backward' : 'forward', limit: 10_000 };
+  /** @type {Blob[]} */
   const parts = [];
   let [size, total, remaining] = [0, 0, Infinity];
   try {
@@ -138,15 +140,16 @@ async function download(page, topic, query, status) {
       patch(status, progress(`Downloading: ${bytes(size)}`, total ? 1 - remaining / total : undefined, () => cancel.abort()));
       const url = urlOf(path`/topics/${topic}/records`, next);
       const response = await persist(signal, page.report, () => request(url, { signal, headers: { Accept: 'application/jsonl' } }));
-      const part = await response.blob();
-      parts.push(part);
+      let part = await response.blob();
+      if (isBefore) part = new Blob((await part.text()).split(/(?<=\n)/).reverse());
+      parts.splice(isBefore ? 0 : parts.length, 0, part);
       remaining = Number(response.headers.get('Remaining'));
       [size, total] = [size + part.size, Math.max(total, remaining)];
       next = { ...next, offset: '', time: '', after: response.headers.get('Cursor') };
     }
     save(parts, `${shorten(topic, 200)}.jsonl`);
     const rest = ['Narrow the search, or run ', h('code', {}, `stela consume ${topic} --from-beginning --exit -o json`)];
-    show(status, remaining > 0 && notice('warn', `The download has only the first ${bytes(size)}.`, rest));
+    show(status, remaining > 0 && notice('warn', `The download has only ${bytes(size)} of the messages.`, rest));
   } catch (error) {
     show(status, !signal.aborted && errorNotice(error));
   }

@@ -84,7 +84,7 @@ export class Page {
   setTitle(title, { parent, badges, actions } = {}) {
     document.title = `${visible(shorten(title, 60))} · Stela`;
     const heading = h('div', { class: 'row' }, h('h1', {}, h('bdi', {}, shorten(title, 200))), badges);
-    patch(this.header, h('div', { class: 'grow' }, parent && h('div', { class: 'parent' }, parent), heading), h('div', { class: 'row' }, actions));
+    patch(this.header, h('div', { class: 'grow' }, parent && h('div', { class: 'parent' }, parent.cloneNode(true)), heading), h('div', { class: 'row' }, actions));
   }
 
   /** @param {...Child} children */
@@ -110,13 +110,14 @@ export class Page {
   /**
    * Shows an error above the content, or with undefined removes it.
    * @param {unknown} error
+   * @param {Element} place
    */
-  report = (error) => {
+  report = (error, place = this.problem) => {
     if (this.signal.aborted) return;
     if (error instanceof Problem && error.status === 401) {
       dispatchEvent(new Event('loggedout'));
     } else {
-      patch(this.problem, error !== undefined && errorNotice(error, this.#otherNodes(error)));
+      patch(place, error !== undefined && errorNotice(error, this.#otherNodes(error)));
     }
   };
 

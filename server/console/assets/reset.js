@@ -82,7 +82,7 @@ export function resetOffsets(group) {
  * @param {ResetPlan['partitions'][number]} move
  */
 function distanceOf({ from, to, firstOffset }) {
-  return to - Math.max(from, firstOffset);
+  return from < 0 ? 0 : to - Math.max(from, firstOffset);
 }
 
 /** @param {ResetPlan} plan */
@@ -91,13 +91,17 @@ function describe({ partitions }) {
   const skipped = distances.reduce((sum, n) => sum + Math.max(0, n), 0);
   const repeated = distances.reduce((sum, n) => sum + Math.max(0, -n), 0);
   const effects = [repeated > 0 && `read ${plural(repeated, 'record')} again`, skipped > 0 && `skip ${plural(skipped, 'record')}`].filter(Boolean);
+  // Where a consumer without an offset would have started depends on its own configuration.
+  const fresh = partitions.filter((move) => move.from < 0);
+  const waiting = fresh.reduce((sum, move) => sum + move.nextOffset - move.to, 0);
+  if (fresh.length > 0) effects.push(`start with ${plural(waiting, 'record')} to read in ${plural(fresh.length, 'partition')} without an offset`);
   return [
     notice(skipped > 0 ? 'warn' : 'info', effects.length > 0 ? `The group will ${effects.join(' and ')}.` : 'The group will neither repeat nor skip a record.'),
     table([
       { title: 'Partition', cell: (move) => move.partition },
       { title: 'From', numeric: true, cell: (move) => (move.from < 0 ? 'none' : count(move.from)) },
       { title: 'To', numeric: true, cell: (move) => count(move.to) },
-      { title: 'Change', numeric: true, cell: (move) => `${distanceOf(move) > 0 ? '+' : ''}${count(distanceOf(move))}` },
+      { title: 'Change', numeric: true, cell: (move) => (move.from < 0 ? '–' : `${distanceOf(move) > 0 ? '+' : ''}${count(distanceOf(move))}`) },
     ], partitions.slice(0, maxPreviewRows)),
     partitions.length > maxPreviewRows && h('small', {}, `The sums include all ${count(partitions.length)} partitions.`),
   ];

@@ -1,6 +1,7 @@
 // Reads the places in a topic that people type.
 
-const units = { s: 1000, m: 60_000, h: 3_600_000, d: 86_400_000 };
+/** @type {[name: RegExp, ms: number][]} */
+const units = [[/^ms$/, 1], [/^(s|secs?|seconds?)$/, 1000], [/^(m|mins?|minutes?)$/, 60_000], [/^(h|hours?)$/, 3_600_000], [/^(d|days?)$/, 86_400_000]];
 
 export const timeExamples = '15m, 2026-11-22 10:00';
 
@@ -9,10 +10,10 @@ export const timeExamples = '15m, 2026-11-22 10:00';
  * @param {string} text
  */
 export function parseTime(text) {
-  const age = /^-?(\d+(?:\.\d+)?) ?(s|m|h|d)(?:ec|in|our|ay)?s?(?: ago)?$/.exec(text);
+  const age = /^-?(\d+(?:\.\d+)?) ?([a-z]+)(?: ago)?$/.exec(text);
   const date = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d.*))?$/.exec(text);
   let at = NaN;
-  if (age) at = Date.now() - Number(age[1]) * units[/** @type {keyof units} */ (age[2])];
+  if (age) at = Date.now() - Number(age[1]) * (units.find(([name]) => name.test(age[2] ?? ''))?.[1] ?? NaN);
   if (date) at = Date.parse(`${date[1]}T${date[2]?.replace(' ', '') ?? '00:00'}`);
   if (Number.isNaN(new Date(at).getTime())) throw new Error(`"${text.slice(0, 40)}" is not a time; write it like ${timeExamples}`);
   return new Date(at).toISOString();

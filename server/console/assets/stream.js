@@ -8,7 +8,7 @@ import { emptyState } from './parts.js';
 import { contents, expandable, timeCell } from './record.js';
 import { Problem, request } from './request.js';
 import { decode, preview } from './value.js';
-import { badge, button } from './widgets.js';
+import { badge, moreButton } from './widgets.js';
 
 /** @import { Page } from './page.js' */
 /** @import { StreamEvent } from './types.js' */
@@ -49,7 +49,7 @@ export async function streamView(page) {
   /** @type {(oldest: number, start: number) => void} */
   function offerOlder(oldest, start) {
     const truncated = start > 0 && h('small', {}, `The events before version ${start} are truncated.`);
-    show(footer, oldest > start ? button('Load more', () => loadOlder(oldest - 1).catch(page.report)) : truncated);
+    show(footer, oldest > start ? moreButton(() => loadOlder(oldest - 1).catch(page.report)) : truncated);
   }
 
   const version = await loadOlder('end').catch((/** @type {unknown} */ error) => {

@@ -7,7 +7,7 @@ import { href, link, navigate } from './page.js';
 import { emptyState } from './parts.js';
 import { storyForm } from './story.js';
 import { listTopics } from './topics.js';
-import { button, field, form, section, select, table } from './widgets.js';
+import { field, form, moreButton, section, select, table } from './widgets.js';
 
 /** @import { Page } from './page.js' */
 /** @import { Stream } from './types.js' */
@@ -43,7 +43,7 @@ export async function streamsView(page) {
       { title: 'Key', cell: (s) => link('stream', s.keyBase64 ? { topic, key64: s.keyBase64 } : { topic, key: s.key }, s.key) },
       { title: 'Version', numeric: true, cell: (s) => count(s.version) },
       { title: '', numeric: true, cell: (s) => !s.keyBase64 && s.key !== '' && link('story', { id: s.key }, 'Story') },
-    ], streams), next && h('div', {}, button('Load more', () => load(next).catch(page.report))));
+    ], streams), next && h('div', {}, moreButton(() => load(next).catch(page.report))));
   };
   await load('');
 }

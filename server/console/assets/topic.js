@@ -127,9 +127,9 @@ function editConfig({ name }, setting) {
   const value = h('input', { value: setting.value ?? '', spellcheck: 'false' });
   const useDefault = h('input', { type: 'checkbox' });
   useDefault.onchange = () => (value.disabled = useDefault.checked);
-  const isDestructive = /retention|cleanup|compaction|eventstore/.test(setting.name);
+  const isDestructive = /retention|cleanup|compaction/.test(setting.name);
   const warning = h('div');
-  if (isDestructive) show(warning, notice('warn', 'This config can delete records, or cannot be changed back.'));
+  if (isDestructive) show(warning, notice('warn', 'This config can delete records.'));
   openDialog({
     title: `Change ${setting.name}`,
     content: [field('Value', value, setting.documentation), setting.set && h('label', { class: 'row' }, useDefault, 'Use the default'), warning],
