@@ -17,6 +17,7 @@
 //   - every acknowledged record exists at its acknowledged offset;
 //   - all readers have read the same value at an offset;
 //   - the records of a producer are in order and without duplicates;
+//   - a record that is written over HTTP is stored at most once, and not after status 503 (http_records.go);
 //   - readers and committed offsets have never moved backwards;
 //   - each version of a stream has one event, acknowledged conditional appends have kept their versions, and
 //     there are no gaps;

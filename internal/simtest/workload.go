@@ -136,6 +136,7 @@ func (w *Workload) Start(producers, appenders int) {
 	for i := range appenders {
 		w.run(func() { w.append(ctx, fmt.Sprint("a", i)) })
 	}
+	w.run(func() { w.postRecords(ctx) })
 	w.run(func() { w.update(ctx) })
 	w.run(func() { w.decide(ctx) })
 	for i := range 2 {

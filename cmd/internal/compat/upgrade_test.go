@@ -44,6 +44,7 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 	}
 	n.checkEventStoreWaits(person)
+	n.checkConsoleBesideOldNode()
 	replace(2, old)
 	replace(2, built)
 	replace(3, built)
