@@ -43,6 +43,14 @@ type segment struct {
 	prefix             string // precedes the value of a variable
 }
 
+// A Session is a login that spans requests.
+type Session interface {
+	// Ended must be asked by a response that has waited, or that outlives its request.
+	Ended() bool
+	// End is for when its credentials are no longer valid.
+	End()
+}
+
 // A Request is valid until its handler returns, and belongs to the handler's goroutine.
 type Request struct {
 	HTTP    *fasthttp.RequestCtx
@@ -50,8 +58,8 @@ type Request struct {
 	// OwnLogin says that the client has a login form. A response with status 401 must then have no
 	// challenge, which would open the browser's dialog.
 	OwnLogin bool
-	// LoggedOut, if set, reports whether that login has ended. A response that outlives the request must ask it.
-	LoggedOut func() bool
+	// Session is that login, or nil.
+	Session Session
 
 	server   *Server
 	route    *Route

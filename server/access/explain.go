@@ -7,16 +7,22 @@ type Explanation struct {
 	ACLs    []ACL  // that are about this client, operation and resource
 }
 
-// Explain is Allows with the reason. The authorizer may be nil.
+// Explain is Allows with the reason. The authorizer may be nil. A client without a host stands for
+// one on a host that no ACL names.
 func (a *Authorizer) Explain(c *Client, o Operation, resource Resource) Explanation {
 	if a == nil {
 		return Explanation{Allowed: true, Reason: "Authentication is off, so everybody may do everything."}
 	}
 	e, denied := Explanation{Allowed: a.Allows(c, o, resource)}, false
+	var forHosts []ACL
 	for acls := range a.Rules().about(resource) {
 		for _, acl := range acls {
-			if acl.covers(o) && acl.matches(c.Principal, c.Host) {
+			switch {
+			case !acl.covers(o):
+			case acl.matches(c.Principal, c.Host):
 				e.ACLs, denied = append(e.ACLs, acl), denied || acl.Permission == Deny
+			case c.Host == "" && acl.matches(c.Principal, acl.Host):
+				forHosts = append(forHosts, acl)
 			}
 		}
 	}
@@ -35,6 +41,9 @@ func (a *Authorizer) Explain(c *Client, o Operation, resource Resource) Explanat
 		e.Reason = "The audit log needs an ACL with exactly its name."
 	default:
 		e.Reason = "No ACL allows it."
+	}
+	if len(forHosts) > 0 && !a.isSuper(c.Principal) {
+		e.ACLs, e.Reason = append(e.ACLs, forHosts...), e.Reason+" Some ACLs name a host, and the answer may differ there."
 	}
 	return e
 }

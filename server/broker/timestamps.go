@@ -27,6 +27,12 @@ func (p *Partition) newTimestampValidator(now time.Time) timestampValidator {
 	}
 }
 
+// AcceptsTime reports whether a record may have a time, in milliseconds since 1970.
+func (p *Partition) AcceptsTime(at int64, now time.Time) bool {
+	times := p.newTimestampValidator(now)
+	return times.check(0, at) == nil
+}
+
 // check checks the time of record i. Times before 1970 mean none.
 func (t *timestampValidator) check(i int, at int64) *apierr.Rejection {
 	if at < 0 || t.logAppendTime {

@@ -2,6 +2,8 @@ package browse
 
 import (
 	"bytes"
+	"encoding/json"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -35,7 +37,7 @@ func (s Search) Filter() subscription.Filter {
 
 // A finder looks for a text in any case.
 type finder struct {
-	lower    []byte
+	upper    []byte // Upper case has one form of the Greek sigma, and lower case two.
 	ascii    bool
 	caseless bool   // The text has no letters, as with a number.
 	buffer   []byte // Reusing it saves an allocation for each record.
@@ -43,24 +45,36 @@ type finder struct {
 
 func newFinder(text string) *finder {
 	return &finder{
-		lower: []byte(strings.ToLower(text)), ascii: utf8.RuneCountInString(text) == len(text),
+		upper: []byte(strings.ToUpper(text)), ascii: utf8.RuneCountInString(text) == len(text),
 		caseless: strings.ToLower(text) == strings.ToUpper(text),
 	}
 }
 
 func (f *finder) in(b []byte) bool {
 	switch {
-	case f.caseless:
 	case !f.ascii:
-		b = bytes.ToLower(b)
-	default:
+		// Many encoders of JSON escape everything beyond ASCII.
+		if bytes.Contains(b, []byte(`\u`)) {
+			b = escapes.ReplaceAllFunc(b, unescape)
+		}
+		b = bytes.ToUpper(b)
+	case !f.caseless:
 		f.buffer = append(f.buffer[:0], b...)
 		b = f.buffer
 		for i, c := range b {
-			if c-'A' <= 'Z'-'A' {
-				b[i] = c + 'a' - 'A'
+			if c-'a' <= 'z'-'a' {
+				b[i] = c - ('a' - 'A')
 			}
 		}
 	}
-	return bytes.Contains(b, f.lower)
+	return bytes.Contains(b, f.upper)
+}
+
+// escapes matches them in runs, because some characters take two.
+var escapes = regexp.MustCompile(`(\\u[0-9a-fA-F]{4})+`)
+
+func unescape(run []byte) []byte {
+	var text string
+	_ = json.Unmarshal(slices.Concat([]byte(`"`), run, []byte(`"`)), &text) // A run of escapes is a valid string.
+	return []byte(text)
 }

@@ -109,6 +109,16 @@ func TestReadReturnsEachRecordOnce(t *testing.T) {
 	})
 }
 
+func TestTextIsFoundInAnyCaseAndSpelling(t *testing.T) {
+	for text, value := range map[string]string{"zeBRA": "a Zebra", "josé": `{"n":"JOS\u00c9"}`, "😀": `"\ud83d\ude00"`, "οδος": "ΟΔΟΣ", "42": "1421"} {
+		var match, other subscription.Event
+		match.Value, other.Value = []byte(value), []byte(`\u00e8 \ud83d \u12`)
+		if filter := (browse.Search{Text: text}).Filter(); !filter(&match) || filter(&other) {
+			t.Errorf("%s is not found in %s alone", text, value)
+		}
+	}
+}
+
 func TestPagingReadsLittleInVain(t *testing.T) {
 	const records, size = 3000, 10_000
 	value := make([]byte, size)

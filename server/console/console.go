@@ -95,10 +95,7 @@ func (c *Console) withSession(api httpserver.Handler) httpserver.Handler {
 				return problem(http.StatusUnauthorized, "not-authenticated", "the session has ended", "log in again")
 			}
 			r.HTTP.Request.Header.Set("Authorization", authorization)
-			r.LoggedOut = func() bool {
-				_, valid := c.sessions.find(token)
-				return !valid
-			}
+			r.Session = sessionHandle{&c.sessions, token}
 			r.SetHeader("Stela-Session", "true")
 		}
 		return api(r)

@@ -76,6 +76,19 @@ func (s *sessions) end(token string) {
 	delete(s.byToken, token)
 }
 
+// A sessionHandle implements httpserver.Session.
+type sessionHandle struct {
+	sessions *sessions
+	token    string
+}
+
+func (h sessionHandle) Ended() bool {
+	_, valid := h.sessions.find(h.token)
+	return !valid
+}
+
+func (h sessionHandle) End() { h.sessions.end(h.token) }
+
 // cookieName includes the port, because browsers share cookies between the nodes on one machine.
 func cookieName(r *httpserver.Request) string {
 	_, port, _ := net.SplitHostPort(string(r.HTTP.Host())) // The default port of the scheme is "".

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/internal/testcluster"
@@ -56,10 +57,10 @@ func TestOffsetReset(t *testing.T) {
 		commit(400, 11)
 		commit(204, 4)
 		n.says(`"topics":["jobs"],"lag":6`, 200, "GET", "/v1/groups", "")
-		for target, to := range map[string]int{"to=earliest": 0, "to=latest": 10, "to=7": 7, "to=99": 10, "shift=-1": 3, "shift=-9": 0, "to=2999-01-01T00:00:00Z": 10} {
+		for target, to := range map[string]int{"to=earliest": 0, "to=latest": 10, "to=7": 7, "shift=-1": 3, "shift=-9": 0, "to=2999-01-01T00:00:00Z": 10} {
 			n.says(fmt.Sprintf(`"from":4,"to":%d,`, to), 200, "GET", group+"/reset?topic=jobs&"+target, "")
 		}
-		for _, query := range []string{"topic=jobs", "to=0", "topic=jobs&to=soon", "topic=jobs&to=0&shift=1", "topic=jobs&to=0&partition=1"} {
+		for _, query := range []string{"topic=jobs", "to=0", "topic=jobs&to=soon", "topic=jobs&to=1700000000000", "topic=jobs&to=0&shift=1", "topic=jobs&to=0&partition=1"} {
 			n.call(400, "GET", group+"/reset?"+query, "")
 		}
 
@@ -75,6 +76,39 @@ func TestOffsetReset(t *testing.T) {
 
 		n.call(204, "DELETE", group, "")
 		n.call(404, "DELETE", group, "")
+	})
+}
+
+func TestConsumersCannotFloodTheAuditLog(t *testing.T) {
+	withSecuredNode(t, func(n *securedNode) {
+		n.restore()
+		n.addUser("alice", "secret")
+		n.allow(acl("alice", "public", kadm.OpRead))
+		n.allow(routeAccess{group: "g", operation: kadm.OpRead}.acl("alice"))
+		statuses := map[int]int{}
+		for range 30 {
+			status, _, _ := n.request(who{user: "alice", password: "secret"}, "PUT", "/v1/groups/g/offsets", toStart)
+			statuses[status]++
+		}
+		if statuses[204] < 10 || statuses[429] < 10 {
+			t.Errorf("statuses %v", statuses)
+		}
+	})
+}
+
+func TestExplanationNamesACLsForSingleHosts(t *testing.T) {
+	withSecuredNode(t, func(n *securedNode) {
+		n.allow(kadm.NewACLs().Topics("t").Allow("User:bob").AllowHosts("10.0.0.7").Operations(kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral))
+		for host, want := range map[string]string{
+			"":         `"allowed":false,"reason":"No ACL allows it. Some ACLs name a host`,
+			"10.0.0.7": `"allowed":true`,
+			"10.0.0.8": `"allowed":false,"reason":"No ACL allows it.","acls":[]`,
+		} {
+			_, _, text := n.request(who{certificate: true}, "GET", "/v1/access/explanation?principal=bob&operation=read&resource=topic:t&host="+host, "")
+			if !strings.Contains(text, want) {
+				t.Errorf("from %q: %s", host, text)
+			}
+		}
 	})
 }
 

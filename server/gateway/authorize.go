@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -93,11 +94,16 @@ func (s *Server) guard(name string, next httpserver.Handler) httpserver.Handler 
 		}
 		err := next(r)
 		// A read may have waited for events, which a client must not get after it has lost its access.
-		if isRead := needed.operation == access.Read && !r.HTTP.IsPut() || name == "story"; isRead && (s.config.Access.Authorizer.Rules() != rules || s.checkLease(r) != nil) {
-			if revoked := s.authorize(r, needed); revoked != nil {
-				discardEvents(&r.HTTP.Response)
-				return revoked
-			}
+		if isRead := needed.operation == access.Read && !r.HTTP.IsPut() || name == "story"; !isRead {
+			return err
+		}
+		revoked := checkSession(r.Session)
+		if revoked == nil && (s.config.Access.Authorizer.Rules() != rules || s.checkLease(r) != nil) {
+			revoked = s.authorize(r, needed)
+		}
+		if revoked != nil {
+			discardEvents(&r.HTTP.Response)
+			return revoked
 		}
 		return err
 	}
@@ -116,6 +122,13 @@ func (s *Server) authorize(r *httpserver.Request, needed permission) error {
 		r.HTTP.SetUserValue(clientKey{}, client)
 	}
 	return err
+}
+
+func checkSession(session httpserver.Session) error {
+	if session != nil && session.Ended() {
+		return fmt.Errorf("%w: the session has ended", errNotAuthenticated)
+	}
+	return nil
 }
 
 // checkLease returns an error if a request depends on users and ACLs that may be out of date. It
@@ -202,8 +215,14 @@ func (s *Server) recordChange(r *httpserver.Request, o access.Operation, resourc
 	if s.config.Access != nil {
 		s.config.Access.Changed(clientOf(r), r.Route(), o, resource, details, err)
 	} else if err == nil || errors.Is(err, broker.ErrTimedOut) {
-		s.logger.Info("http: administrative change", "route", r.Route(), "name", truncate(resource.Name), "remote", r.RemoteHost(), "confirmed", err == nil)
+		s.logger.Info("http: administrative change", "route", r.Route(), "name", truncate(resource.Name), "remote", r.RemoteHost(),
+			"details", jsonOf(details), "confirmed", err == nil)
 	}
+}
+
+func jsonOf(details map[string]any) string {
+	text, _ := json.Marshal(details) // They have only strings and numbers.
+	return string(text)
 }
 
 // toResponse returns the response to an error, with the header that 401 needs.
@@ -211,6 +230,9 @@ func (s *Server) toResponse(r *httpserver.Request, err error) *problem {
 	p := s.toProblem(err)
 	if p.Status == fasthttp.StatusUnauthorized && !r.OwnLogin {
 		s.challenge(r)
+	}
+	if p.Status == fasthttp.StatusUnauthorized && r.Session != nil {
+		r.Session.End()
 	}
 	return p
 }

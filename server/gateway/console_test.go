@@ -74,8 +74,9 @@ func TestConsoleSession(t *testing.T) {
 		session = n.logIn(alice)
 		n.addUser("alice", "changed")
 		expect("after a change of the password", 401, self, session)
+		n.addUser("alice", "secret")
+		expect("after the old password is set again", 401, self, session)
 
-		alice.password = "changed"
 		session = n.logIn(alice)
 		for range 32 {
 			time.Sleep(time.Millisecond)

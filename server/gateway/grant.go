@@ -15,8 +15,8 @@ import (
 // permission is checked again before everything that is sent.
 type grant struct {
 	client        *access.Client
-	authorization string      // the request's header
-	loggedOut     func() bool // nil without a session
+	authorization string             // the request's header
+	session       httpserver.Session // may be nil
 	route         string
 	topic         access.Resource
 
@@ -30,7 +30,7 @@ func (s *Server) grantOf(r *httpserver.Request) *grant {
 	if s.config.Access == nil {
 		return nil
 	}
-	return &grant{client: clientOf(r), authorization: r.Header("Authorization"), loggedOut: r.LoggedOut, route: r.Route(), topic: topicOf(r)}
+	return &grant{client: clientOf(r), authorization: r.Header("Authorization"), session: r.Session, route: r.Route(), topic: topicOf(r)}
 }
 
 // renew returns an error if a grant no longer holds.
@@ -38,8 +38,8 @@ func (s *Server) renew(ctx context.Context, g *grant) error {
 	if g == nil {
 		return nil
 	}
-	if g.loggedOut != nil && g.loggedOut() {
-		return fmt.Errorf("%w: the session has ended", errNotAuthenticated)
+	if err := checkSession(g.session); err != nil {
+		return err
 	}
 	control, leaseFor := s.config.Access, g.client.Principal
 	if g.authorization != "" {

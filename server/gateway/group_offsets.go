@@ -20,6 +20,9 @@ import (
 const (
 	// maxAuditedMoves keeps the details of a reset within a record of the audit log.
 	maxAuditedMoves = 500
+	// A reset needs only a consumer's permissions, and must not push other changes out of the audit
+	// log. A user may therefore carry out one per second, and it counts again for each movesPerReset.
+	movesPerReset = 25
 )
 
 // A resetPlan is the preview of a reset, and also the request that carries it out. What the operator
@@ -120,7 +123,13 @@ func parseResetTarget(r *httpserver.Request, query map[string]string, topic brow
 	case to == "latest":
 		return always(math.MaxInt64)
 	case err == nil:
-		return always(record.Offset(offset))
+		// A time in seconds or milliseconds would otherwise pass for an offset, and skip everything.
+		for partition := range int32(topic.Partitions()) {
+			if _, next, err := topic.Offsets(partition); err != nil || record.Offset(offset) <= next {
+				return always(record.Offset(offset))
+			}
+		}
+		return nil, fmt.Errorf("no partition has reached offset %d; use latest, or a time such as 2026-11-22T10:00:00Z", offset)
 	}
 	at, err := parseTime(to)
 	if err != nil {
@@ -161,10 +170,27 @@ func (s *Server) setOffsets(r *httpserver.Request) error {
 			audited[number(*m.Partition)] = map[string]any{"from": m.From, "to": m.To}
 		}
 	}
+	if err := s.admitReset(r, len(audited)); err != nil {
+		return err
+	}
 	err = s.config.Admin.SetOffsets(r.Context, name, topic, moves)
 	if s.recordChange(r, access.Read, groupOf(r), map[string]any{"topic": plan.Topic, "partitions": len(moves), "offsets": audited}, err); err != nil {
 		return changeProblem(err)
 	}
 	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
 	return nil
+}
+
+func (s *Server) admitReset(r *httpserver.Request, moves int) error {
+	if s.allows(r, access.Alter, access.TheCluster) {
+		return nil
+	}
+	limit := access.Limit{Type: access.ControllerMutationRate, Value: 1, User: s.quotaUser(r), ClientID: r.Route()}
+	wait := s.config.Meters.Reserve(&limit, float64(1+moves/movesPerReset))
+	if wait == 0 {
+		return nil
+	}
+	p := s.quotaExceeded(limit.User, &limit, wait)
+	p.Detail = "too many resets; consumers commit their offsets over Kafka's protocol"
+	return p
 }

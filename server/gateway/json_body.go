@@ -49,7 +49,7 @@ func decodeStrictly(text []byte, into any) error {
 	decoder.DisallowUnknownFields()
 	err := decoder.Decode(into)
 	if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return fmt.Errorf("%s cannot be this %s", cmp.Or(wrong.Field, "the value"), truncate(wrong.Value))
+		return fmt.Errorf("%s cannot be this %s", cmp.Or(strings.ToLower(strings.TrimPrefix(wrong.Field, "topicChange.")), "the value"), truncate(wrong.Value))
 	}
 	switch {
 	case errors.Is(err, io.EOF):

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -79,8 +80,9 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 
 // isLines reports whether a header names JSON Lines, by any of its usual media types.
 func isLines(media string) bool {
-	media = strings.ToLower(media)
-	return strings.Contains(media, "jsonl") || strings.Contains(media, "ndjson")
+	return slices.ContainsFunc(strings.FieldsFunc(strings.ToLower(media), func(c rune) bool { return strings.ContainsRune("/,; ", c) }), func(word string) bool {
+		return slices.Contains([]string{"jsonl", "jsonlines", "json-lines", "ndjson"}, strings.TrimPrefix(word, "x-"))
+	})
 }
 
 func parseRecordsRead(r *httpserver.Request, topic browse.Topic) (*recordsRead, error) {
@@ -133,6 +135,9 @@ func (s *Server) startOf(ctx context.Context, read *recordsRead) (browse.Positio
 		when, err := parseTime(text)
 		if err != nil {
 			return browse.Position{}, badRequest("%v", err)
+		}
+		if read.Backward {
+			when = when.Add(time.Millisecond) // The records of that very time come first in both directions.
 		}
 		return at(func(partition int32) (record.Offset, error) {
 			return read.topic.OffsetAt(ctx, partition, max(0, when.UnixMilli()))

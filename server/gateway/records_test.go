@@ -117,7 +117,7 @@ func TestRecordsArePagedWithoutGaps(t *testing.T) {
 		}
 		at := url.QueryEscape(records[100].Timestamp.Format(time.RFC3339Nano))
 		n.says(`"key":"100"`, 200, "GET", "/v1/topics/clicks/records?limit=1&time="+at, "")
-		n.says(`"key":"99"`, 200, "GET", "/v1/topics/clicks/records?limit=1&direction=backward&time="+at, "")
+		n.says(`"key":"100"`, 200, "GET", "/v1/topics/clicks/records?limit=1&direction=backward&time="+at, "")
 		place := fmt.Sprintf("/v1/topics/clicks/records?limit=1&partition=%d&offset=%d", records[200].Partition, records[200].Offset)
 		n.says(`"key":"200"`, 200, "GET", place, "")
 		n.says(`"key":"200"`, 200, "GET", place+"&direction=backward", "")
@@ -231,6 +231,7 @@ func TestInvalidRecordsStoreNothing(t *testing.T) {
 			n.says(says, 400, "POST", "/v1/topics/t/records", good+line, "Content-Type", lines)
 		}
 		n.call(413, "POST", "/v1/topics/t/records", good+`{"key":"k","value":"`+strings.Repeat("x", 2<<20)+`"}`, "Content-Type", lines)
+		n.says("record 2: its time", 422, "POST", "/v1/topics/t/records", good+`{"key":"other","value":"v","time":"2999-01-01T00:00:00Z"}`, "Content-Type", lines)
 		n.call(415, "POST", "/v1/topics/t/records", `{"records":[]}`, "Content-Type", "application/vnd.kafka.json.v2+json")
 		n.call(400, "POST", "/v1/topics/t/records?key=k", good, "Content-Type", lines)
 		n.call(404, "POST", "/v1/topics/nonesuch/records", "v")

@@ -88,7 +88,7 @@ func parseRecords(r *httpserver.Request, body []byte) ([]newRecord, error) {
 		}
 		one, err := parseRecordLine(line)
 		if err != nil {
-			return nil, fmt.Errorf(`line %d: %w; a line is like {"key":"k","value":"v"}`, number, err)
+			return nil, fmt.Errorf(`line %d: %w; a line is like {"key":"k","value":"v","headers":[{"name":"n","value":"v"}]}`, number, err)
 		}
 		if records = append(records, one); len(records) > maxPageRecords {
 			return nil, fmt.Errorf("more than %d records; send them in several requests", maxPageRecords)
@@ -149,6 +149,9 @@ func (s *Server) planWrites(topic *meta.Topic, records []newRecord) ([]*partitio
 			byNumber[number], writes = w, append(writes, w)
 		}
 		at, limit := cmp.Or(r.time, now).UnixMilli(), w.partition.MaxAppendBytes()
+		if !w.partition.AcceptsTime(at, now) {
+			return nil, fmt.Errorf("record %d: its time is too far from now for this topic; leave it out: %w", i+1, broker.ErrInvalidTimestamp)
+		}
 		alone.Reset()
 		if alone.Add(at, r.key, r.value, r.headers); alone.Bytes() > limit {
 			return nil, fmt.Errorf("record %d has %d bytes, limit %d: %w", i+1, alone.Bytes(), limit, broker.ErrMessageTooLarge)

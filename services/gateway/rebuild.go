@@ -31,6 +31,10 @@ func (g *Gateway) rebuild(r *web.Request) error {
 	response, err := instance.Do(ctx, call)
 	switch problem, answered := errors.AsType[*web.Problem](err); {
 	case err == nil:
+		if call.Method == http.MethodPost {
+			user, _, _ := (&http.Request{Header: http.Header{"Authorization": {call.OnBehalf}}}).BasicAuth()
+			g.config.Logger.Info("rebuild started", "service", r.Name("name"), "address", instance.Address(), "remote", r.RemoteHost(), "user", user)
+		}
 		r.Bytes(response.Status, response.Headers["Content-Type"], response.Body)
 		return nil
 	case !answered:

@@ -44,8 +44,10 @@ func rows() []row {
 		}},
 		{"Traffic", []panel{
 			{"Throughput", "Bps", []query{
-				{"Kafka in", "sum(rate(stela_kafka_received_bytes_total{}[]))"}, {"Kafka out", "sum(rate(stela_kafka_sent_bytes_total{}[]))"},
-				{"HTTP in", "sum(rate(stela_http_received_bytes_total{}[]))"}, {"HTTP out", "sum(rate(stela_http_sent_bytes_total{}[]))"},
+				{"Kafka in", "sum(rate(stela_kafka_received_bytes_total{}[]))"},
+				{"Kafka out", "sum(rate(stela_kafka_sent_bytes_total{}[]))"},
+				{"HTTP in", "sum(rate(stela_http_received_bytes_total{}[]))"},
+				{"HTTP out", "sum(rate(stela_http_sent_bytes_total{}[]))"},
 			}},
 			{"Kafka records produced, top 10 topics", "cps", []query{{"{{topic}}", "topk(10, sum by (topic) (rate(stela_kafka_records_produced_total{}[])))"}}},
 			{"Kafka records fetched, top 10 topics", "cps", []query{{"{{topic}}", "topk(10, sum by (topic) (rate(stela_kafka_records_fetched_total{}[])))"}}},

@@ -99,7 +99,7 @@ function aclsTab(page) {
 async function checkTab(page, content) {
   /** @type {(name: string, hint?: string) => HTMLInputElement} */
   const input = (name, hint) => h('input', { value: page.parameter(name), placeholder: hint, required: !hint, maxlength: 1024, autocapitalize: 'none' });
-  const [principal, name, host] = [input('principal'), input('name'), input('host', 'Any IP address')];
+  const [principal, name, host] = [input('principal'), input('name'), input('host', 'Optional')];
   const type = select(Object.keys(operations), page.parameter('type'));
   const operation = select([]);
   const onType = () => {

@@ -14,7 +14,8 @@ export function parseTime(text) {
   const date = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d.*))?$/.exec(text);
   let at = NaN;
   if (age) at = Date.now() - Number(age[1]) * (units.find(([name]) => name.test(age[2] ?? ''))?.[1] ?? NaN);
-  if (date) at = Date.parse(`${date[1]}T${date[2]?.replace(' ', '') ?? '00:00'}`);
+  // Date.parse would take the 30th of February for a day in March.
+  if (date && new Date(date[1] ?? '').getUTCDate() === Number(date[1]?.slice(-2))) at = Date.parse(`${date[1]}T${date[2]?.replace(' ', '') ?? '00:00'}`);
   if (Number.isNaN(new Date(at).getTime())) throw new Error(`"${text.slice(0, 40)}" is not a time; write it like ${timeExamples}`);
   return new Date(at).toISOString();
 }
