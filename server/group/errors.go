@@ -38,6 +38,8 @@ var (
 	ErrTooManyGroups = errors.New("too many groups")
 	// ErrGroupTooLarge says that members' metadata or assignments exceed the limit in bytes (-1, as Kafka answers then).
 	ErrGroupTooLarge = errors.New("group too large")
+	// ErrOffsetsMoved says that a group has other offsets than an operator has seen. No request of Kafka's protocol gets it.
+	ErrOffsetsMoved = errors.New("the group's offsets have changed since the preview")
 	// ErrNameTooLong says that a member's id, instance id or rack is too long (42).
 	ErrNameTooLong = errors.New("ids, instance ids and racks of members may have at most 255 bytes")
 	// ErrInvalidHeartbeat says that a ConsumerHeartbeat lacks something or contradicts itself (42).

@@ -1,7 +1,6 @@
 package group
 
 import (
-	"errors"
 	"maps"
 	"slices"
 	"time"
@@ -87,10 +86,6 @@ func (m *StateMachine) commitOffsets(now time.Time, r *OffsetCommit) (*CommitRes
 	m.addRecords(entry)
 	return result, nil
 }
-
-// ErrOffsetsMoved means that a group has other offsets than an operator has seen. Kafka's protocol
-// has no request that returns it.
-var ErrOffsetsMoved = errors.New("the group's offsets have changed since the preview")
 
 // hasMoved reports whether an offset is neither the expected one nor already the new one, as it is
 // when a commit is repeated after a change of the coordinator.
