@@ -70,6 +70,7 @@ export class Cluster {
     if (secure) await cluster.stela(['cert', ...[1, 2, 3].flatMap((node) => ['--node', `${node}=127.0.0.1`])]);
     await Promise.all([1, 2, 3].map((node) => cluster.startNode(node)));
     if (secure) await cluster.addUser('admin');
+    await eventually(() => cluster.api('GET', '/groups')); // It needs the user on this node, and every coordinator.
     return cluster;
   }
 

@@ -14,6 +14,7 @@ for (const name of ['orders', 'salaries']) {
   await cluster.api('POST', `/topics/${name}/streams/ada`, [event('e1', `${name}.changed`)]);
   await cluster.api('PUT', `/groups/${name}-readers/offsets`, { topic: name, partitions: [{ partition: 0, to: 0 }] });
 }
+await cluster.api('POST', '/topics', { name: 'salaries-paid' });
 await cluster.addUser('alice');
 await cluster.stela(['acl', 'allow', 'alice', 'read', '--topic', 'orders']);
 await cluster.stela(['acl', 'allow', 'alice', 'describe', '--group', 'orders-readers']);
@@ -52,7 +53,8 @@ test('a restricted user sees and does only what the ACLs allow, on every page', 
   const producer = cluster.kafka('payroll').producer({ transactionalId: 'salaries-run' });
   t.after(() => producer.disconnect());
   await producer.connect();
-  await (await producer.transaction()).send({ topic: 'salaries', messages: [{ key: 'bob', value: '1' }] }).catch(() => undefined);
+  await (await producer.transaction()).send({ topic: 'salaries-paid', messages: [{ key: 'ada', value: '1' }] });
+  assert.equal((await cluster.api('GET', '/transactions')).transactions.length, 1);
   const tab = await open(t, { user: 'alice' });
   for (const [view, query, shown] of /** @type {[string, Record<string, string>, string | RegExp][]} */ ([
     ['overview', {}, 'needs the permission Describe'],
