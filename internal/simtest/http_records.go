@@ -54,6 +54,9 @@ func (w *Workload) postRecords(ctx context.Context) {
 		if status != http.StatusServiceUnavailable {
 			number++
 		}
+		if random.IntN(5) > 0 { // A read costs the simulation more than a write.
+			continue
+		}
 		_, newest := send(http.MethodGet, "direction=backward&limit=3", "")
 		for _, r := range newest.Records {
 			w.history.Saw(r.Partition, r.Offset, r.Value)
