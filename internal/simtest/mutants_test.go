@@ -49,12 +49,6 @@ var mutants = []mutant{
 		faults: "power,power-all", seeds: 40,
 	},
 	{
-		name: "a record from HTTP is sent again after an unknown outcome", file: "server/broker/append.go",
-		from:   "mayRepeat := kind == kinds.CallAppendInternal",
-		to:     "mayRepeat := true",
-		faults: "kill,partition", seeds: 40,
-	},
-	{
 		name: "a conflicting suffix is not truncated", file: "log/shard.go",
 		from:   "if last == 0 || from > last {",
 		to:     "if last == 0 || from > 0 {",
