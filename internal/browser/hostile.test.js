@@ -166,3 +166,37 @@ test('groups, clients, transactions, users and the audit log', async (t) => {
   await assertHarmless(tab);
   await assertHarmless(await open(t, { user: markup }), markup.slice(0, 30));
 });
+
+test('1 MB in the remaining fields, and the longest names of Kafka', async (t) => {
+  const longest = `${hostile}${'W'.repeat(32_000)}`;
+  await cluster.api('POST', '/topics', { name: 'rest', partitions: 1, configs: { 'eventstore.enable': true } });
+  await cluster.api('PUT', '/groups/rest/offsets', { topic: 'rest', partitions: [{ partition: 0, to: 0 }] });
+  const consumer = cluster.kafka(long).consumer({ groupId: longest, maxWaitTimeInMs: 100 });
+  t.after(() => consumer.disconnect());
+  await consumer.subscribe({ topic: 'rest' });
+  await consumer.run({ eachMessage: () => Promise.resolve() });
+  const tab = await open(t);
+  await tab.visit('groups');
+  await tab.fill({ User: huge, Password: huge });
+  await tab.press('Log in');
+  await tab.waitFor(tab.page.getByRole('alert'));
+  await tab.logIn('admin');
+  await assertHarmless(tab);
+  for (const [view, query, labels, action, answer] of /** @type {[string, Record<string, string>, string[], string, string | RegExp][]} */ ([
+    ['streams', { topic: 'rest' }, ['Key starts with'], 'List', 'No key starts with this.'],
+    ['story', {}, ['Follow a key or correlation id across all topics'], 'Show story', 'has this key or correlation id'],
+    ['access', { tab: 'audit' }, ['Text'], 'Search', /\d+ match/],
+    ['access', { tab: 'check' }, ['May this user', 'Name', 'From host'], 'Check', 'is not an IP address'],
+    ['topic', { name: 'rest' }, ['Key', 'Header'], 'Search', 'A search has at most'],
+  ])) {
+    await tab.visit(view, query);
+    await tab.fill(Object.fromEntries(labels.map((label) => [label, huge])));
+    await tab.press(action);
+    await tab.sees(answer);
+    await assertHarmless(tab, 'Stela');
+  }
+  await tab.visit('group', { name: 'rest' });
+  await tab.press('Reset offsets');
+  await tab.fill({ 'Reset to': 'time', Value: huge });
+  await assertHarmless(tab, 'is not a time');
+});

@@ -143,7 +143,7 @@ func startTraffic(t *testing.T, c *testcluster.Cluster) func(context.Context) er
 // data, every metric of an alert must exist, and lost nodes must raise their alerts.
 func TestPrometheus(t *testing.T) {
 	if testing.Short() {
-		t.Skip("needs Prometheus")
+		t.Skip("needs Prometheus; runs in `make ci`, and fails there without it")
 	}
 	c, other := testcluster.New(t, 3), testcluster.New(t, 1) // A healthy cluster must not hide one that is down.
 	c.StartAll()
