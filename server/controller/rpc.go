@@ -26,6 +26,7 @@ type wireRequest struct {
 	Register    *meta.RegisterBroker          `json:",omitempty"`
 	ProducerIDs *meta.AllocateProducerIDs     `json:",omitempty"`
 	Access      *meta.AlterAccess             `json:",omitempty"`
+	Queue       *meta.AlterQueue              `json:",omitempty"`
 }
 
 func encodeRequest(request meta.Request) ([]byte, error) {
@@ -47,6 +48,8 @@ func encodeRequest(request meta.Request) ([]byte, error) {
 		wire.ProducerIDs = r
 	case *meta.AlterAccess:
 		wire.Access = r
+	case *meta.AlterQueue:
+		wire.Queue = r
 	default:
 		panic(fmt.Sprintf("BUG: metadata request %T", request))
 	}
@@ -82,6 +85,8 @@ func decodeRequest(b []byte) (meta.Request, error) {
 		return wire.ProducerIDs, nil
 	case wire.Access != nil:
 		return wire.Access, nil
+	case wire.Queue != nil:
+		return wire.Queue, nil
 	}
 	return nil, fmt.Errorf("metadata request of unknown kind: %w", apierr.ErrInvalidRequest)
 }

@@ -48,6 +48,7 @@ func (c *Controller) AlterConfigs(ctx context.Context, request *meta.AlterConfig
 	defer cancel()
 	request.Conversions = map[string]meta.ConversionCheck{}
 	for i := range request.Resources {
+		c.awaitResourceSupport(wait, request.Resources[i].Resource)
 		resource := &request.Resources[i]
 		c.awaitSettingSupport(wait, resource.Configs)
 		for _, setting := range resource.Configs {
@@ -66,6 +67,7 @@ func (c *Controller) IncrementalAlterConfigs(ctx context.Context, request *meta.
 	defer cancel()
 	request.Conversions = map[string]meta.ConversionCheck{}
 	for i := range request.Resources {
+		c.awaitResourceSupport(wait, request.Resources[i].Resource)
 		for _, change := range request.Resources[i].Changes {
 			setting := meta.Setting{Name: change.Name, Value: change.Value}
 			c.awaitSettingSupport(wait, []meta.Setting{setting})
@@ -83,6 +85,13 @@ func (c *Controller) AlterAccess(ctx context.Context, changed ...access.Row) err
 	c.AwaitFeature(ctx, meta.AccessControl) // Without it, the active controller rejects the request.
 	_, err := c.Submit(ctx, &meta.AlterAccess{Rows: changed})
 	return err
+}
+
+// awaitResourceSupport waits for the feature that the configs of a resource need.
+func (c *Controller) awaitResourceSupport(ctx context.Context, r meta.Resource) {
+	if r.Type == meta.ResourceGroup {
+		c.awaitSupport(ctx, meta.Queues)
+	}
 }
 
 // awaitSettingSupport waits for the features that settings need.

@@ -108,6 +108,11 @@ func (c *Coordinator) newMachine() *group.StateMachine {
 	config := groupConfig(c.config.BrokerConfigs)
 	config.Date = func(now time.Time) int64 { return c.config.Clock.FromLocal(now).UnixMilli() }
 	config.Topics = func() group.Topics { return c.topics() }
+	config.IsQueue = func(name string) bool { return c.config.Metadata.View().Group(name).IsQueue }
+	config.Timeouts = func(name string) (session, heartbeat time.Duration) {
+		options := &c.config.Metadata.View().Group(name).Options
+		return options.ConsumerSession, options.ConsumerHeartbeat
+	}
 	config.ReplicatesSilence = func() bool { return c.config.Supports(meta.MemberSilence) }
 	config.OffsetsInLogOrder = func() bool { return c.config.Supports(meta.OffsetsInLogOrder) }
 	config.ExpiryDate = func(time.Time) (int64, bool) {

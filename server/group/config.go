@@ -26,6 +26,10 @@ type Config struct {
 	ConsumerMaxMembers        int           // group.consumer.max.size, default 10,000
 	ConsumerAssignmentPause   time.Duration // for each member and partition of a group before the next assignment, default 20 µs
 	Topics                    func() Topics // the topics as they are now; default: none
+	// Timeouts returns the session timeout and heartbeat interval that a group sets for itself, or 0 for those above.
+	Timeouts func(group string) (session, heartbeat time.Duration)
+	// IsQueue reports whether a share group has the name. Default: false.
+	IsQueue func(group string) bool
 	// ReplicatesSilence reports whether all replicas know records that say for how long a member has been silent. Default: true.
 	ReplicatesSilence func() bool
 	// OffsetsInLogOrder reports whether the record that is being replayed belongs to a feature level
@@ -70,6 +74,12 @@ func (c Config) withDefaults() Config {
 	setCount(&c.ConsumerMaxMembers, 10_000)
 	if c.Topics == nil {
 		c.Topics = func() Topics { return noTopics{} }
+	}
+	if c.Timeouts == nil {
+		c.Timeouts = func(string) (_, _ time.Duration) { return 0, 0 }
+	}
+	if c.IsQueue == nil {
+		c.IsQueue = func(string) bool { return false }
 	}
 	if c.ReplicatesSilence == nil {
 		c.ReplicatesSilence = func() bool { return true }

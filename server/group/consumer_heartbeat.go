@@ -36,7 +36,7 @@ func (m *StateMachine) consumerHeartbeat(now time.Time, r *ConsumerHeartbeat) (*
 	member = cr.reconcile(cr.group.members[r.MemberID], owned, r.Owned != nil && !r.OwnsUnknown)
 	cr.renewSession(member)
 	cr.awaitRevocation(member)
-	result := &ConsumerHeartbeatResult{MemberID: member.id, Epoch: member.epoch, Interval: m.config.ConsumerHeartbeatInterval}
+	result := &ConsumerHeartbeatResult{MemberID: member.id, Epoch: member.epoch, Interval: cr.heartbeatInterval()}
 	// A member that sends everything may not have got the last response.
 	complete := r.RebalanceTimeout >= 0 && (r.Topics != nil || r.Expression != nil) && r.Owned != nil
 	if r.Epoch == epochJoin || complete || !slices.EqualFunc(before, member.assigned, func(a, b ownedPartition) bool { return a.number == b.number }) {
@@ -82,8 +82,9 @@ func (m *StateMachine) consumerForHeartbeat(now time.Time, r *ConsumerHeartbeat)
 		return consumerRequest{}, ErrGroupNotFound
 	case e != nil:
 		return m.upgrade(now, r.Group, e)
-	case len(m.groups) >= m.config.MaxGroups:
-		return consumerRequest{}, ErrTooManyGroups
+	}
+	if err := m.checkNewGroup(r.Group); err != nil {
+		return consumerRequest{}, err
 	}
 	e = &group{}
 	m.groups[r.Group] = e

@@ -1,6 +1,9 @@
 package group
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 // A new coordinator does not know when a member last sent a heartbeat. If each began the session anew, a member that is gone would keep
 // its partitions for as long as coordinators change faster than sessions end. So a member's silence is replicated in a few steps, and
@@ -16,17 +19,27 @@ func (cr consumerRequest) startSession(member *consumerMember) {
 		cr.timers.schedule(timers.session, cr.now.Add(member.classic.sessionTimeout))
 		return
 	}
-	timers.silence = max(0, min(member.silence, cr.config.ConsumerSessionTimeout-cr.minSilenceStep()))
+	timers.silence = max(0, min(member.silence, cr.sessionTimeout()-cr.minSilenceStep()))
 	cr.scheduleStep(timers)
 }
 
+func (cr consumerRequest) sessionTimeout() time.Duration {
+	own, _ := cr.config.Timeouts(cr.group.id)
+	return cmp.Or(own, cr.config.ConsumerSessionTimeout)
+}
+
+func (cr consumerRequest) heartbeatInterval() time.Duration {
+	_, own := cr.config.Timeouts(cr.group.id)
+	return cmp.Or(own, cr.config.ConsumerHeartbeatInterval)
+}
+
 func (cr consumerRequest) minSilenceStep() time.Duration {
-	return 2 * cr.config.ConsumerHeartbeatInterval
+	return 2 * cr.heartbeatInterval()
 }
 
 // scheduleStep sets the session timer to the end of the next step of silence.
 func (cr consumerRequest) scheduleStep(timers *consumerTimers) {
-	timeout := cr.config.ConsumerSessionTimeout
+	timeout := cr.sessionTimeout()
 	step := min(max(timeout/silenceSteps, cr.minSilenceStep()), timeout-timers.silence)
 	timers.silence += step
 	cr.timers.schedule(timers.session, cr.now.Add(step))
@@ -41,7 +54,7 @@ func (cr consumerRequest) renewSession(member *consumerMember) {
 // continueSession handles the session timer of a member. It reports whether the session goes on.
 func (cr consumerRequest) continueSession(member *consumerMember) bool {
 	timers := cr.group.timers[member.id]
-	if member.classic != nil || timers.silence >= cr.config.ConsumerSessionTimeout {
+	if member.classic != nil || timers.silence >= cr.sessionTimeout() {
 		return false
 	}
 	// If no other member is heard either, the fault may be this coordinator's, and nobody waits for the partitions.

@@ -61,11 +61,16 @@ func (g *group) listed(id string) ListedGroup {
 func (m *StateMachine) list(r *List) *ListResult {
 	listing := &ListResult{}
 	for _, id := range slices.Sorted(maps.Keys(m.groups)) {
-		if listed := m.groups[id].listed(id); isWanted(r.States, listed.State.String()) && isWanted(r.Types, listed.Type) {
+		if listed := m.groups[id].listed(id); r.Wants(&listed) {
 			listing.Groups = append(listing.Groups, listed)
 		}
 	}
 	return listing
+}
+
+// Wants reports whether a group passes the filters.
+func (l *List) Wants(g *ListedGroup) bool {
+	return isWanted(l.States, g.State.String()) && isWanted(l.Types, g.Type)
 }
 
 // isWanted reports whether a filter is empty or has a name, in any case.

@@ -25,6 +25,8 @@ var (
 	ErrFencedInstance = errors.New("fenced instance id")
 	// ErrGroupNotFound says that there is no such group (69).
 	ErrGroupNotFound = errors.New("group not found")
+	// ErrShareGroup says that a consumer group cannot have the name of a queue (69; 23 for JoinGroup).
+	ErrShareGroup = errors.New("the group is a queue (share group); choose another name for the consumer group")
 	// ErrNonEmptyGroup says that the group still has members (68).
 	ErrNonEmptyGroup = errors.New("group is not empty")
 	// ErrSubscribedToTopic says that members of the group still consume the topic (86).

@@ -24,10 +24,7 @@ func (m *StateMachine) checkCommit(r *OffsetCommit) error {
 	if e == nil {
 		switch {
 		case r.Generation < 0:
-			if len(m.groups) >= m.config.MaxGroups {
-				return ErrTooManyGroups
-			}
-			return nil // The client assigns partitions itself: the group will have nothing but offsets.
+			return m.checkNewGroup(r.Group) // The client assigns partitions itself: the group will have nothing but offsets.
 		case r.ReportsGroupNotFound:
 			return ErrGroupNotFound
 		default:

@@ -232,13 +232,24 @@ func (m *StateMachine) find(id string, now time.Time) *activeGroup {
 	return e.active
 }
 
+// checkNewGroup returns an error if a group that does not exist yet cannot be created.
+func (m *StateMachine) checkNewGroup(id string) error {
+	switch {
+	case m.config.IsQueue(id):
+		return ErrShareGroup
+	case len(m.groups) >= m.config.MaxGroups:
+		return ErrTooManyGroups
+	}
+	return nil
+}
+
 // findOrCreate is find for a request that may create the group.
 func (m *StateMachine) findOrCreate(id string, now time.Time) (*activeGroup, error) {
 	if g := m.find(id, now); g != nil {
 		return g, nil
 	}
-	if len(m.groups) >= m.config.MaxGroups {
-		return nil, ErrTooManyGroups
+	if err := m.checkNewGroup(id); err != nil {
+		return nil, err
 	}
 	e := &group{active: newActiveGroup(id, m.config.Date(now), &m.bytes)}
 	m.groups[id] = e

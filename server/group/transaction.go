@@ -66,8 +66,10 @@ func (m *StateMachine) commitPending(now time.Time, r *TransactionalCommit) (*Co
 		if err := m.checkCommit(&r.OffsetCommit); err != nil && !errors.Is(err, ErrRebalanceInProgress) {
 			return nil, err
 		}
-	} else if m.groups[r.Group] == nil && len(m.groups) >= m.config.MaxGroups {
-		return nil, ErrTooManyGroups
+	} else if m.groups[r.Group] == nil {
+		if err := m.checkNewGroup(r.Group); err != nil {
+			return nil, err
+		}
 	}
 	result, accepted := m.checkOffsets(&r.OffsetCommit)
 	if len(accepted) == 0 {

@@ -9,10 +9,10 @@ import (
 	"strings"
 )
 
-// An alterTarget is the topic or broker whose configs are altered.
+// An alterTarget is the topic, broker or group whose configs are altered.
 type alterTarget struct {
 	resource Resource
-	topic    *Topic // nil for a broker
+	topic    *Topic // nil for a broker or group
 	node     int32  // of a broker; allNodes for all
 	configs  map[string]string
 	marks    ConfigMarks // of configs
@@ -44,6 +44,8 @@ func (v *View) resolveResource(r Resource) (*alterTarget, error) {
 			return nil, fmt.Errorf("broker %d: %w", node, ErrUnknownBroker)
 		}
 		return &alterTarget{resource: r, node: int32(node), configs: v.settings[int32(node)], marks: v.settingMarks[int32(node)]}, nil
+	case ResourceGroup:
+		return &alterTarget{resource: r, configs: v.Group(r.Name).Configs}, v.checkGroup(r.Name)
 	default:
 		return nil, fmt.Errorf("resource type %d has no configs: %w", r.Type, ErrInvalidRequest)
 	}
@@ -200,6 +202,9 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 	if err := m.checkConfigs(r.Type, configs, t.configs); err != nil {
 		return nil, err
 	}
+	if r.Type == ResourceGroup {
+		return m.alterGroupConfigs(r.Name, configs)
+	}
 	_, setsMinInsync := t.requested[KeyMinInsyncReplicas]
 	marks := m.view.marksOf(configs, t.marks, setsMinInsync)
 	if t.converts {
@@ -215,10 +220,8 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 }
 
 func unknownConfig(t ResourceType, name string) error {
-	if t == ResourceTopic {
-		return fmt.Errorf("unknown topic config name: %s: %w", name, ErrInvalidConfig)
-	}
-	return fmt.Errorf("unknown broker config name: %s: %w", name, ErrInvalidConfig)
+	kind := map[ResourceType]string{ResourceTopic: "topic", ResourceBroker: "broker", ResourceGroup: "group"}[t]
+	return fmt.Errorf("unknown %s config name: %s: %w", kind, name, ErrInvalidConfig)
 }
 
 // RequiredFeature returns the feature that a setting needs, or 0 if every release knows it. Older

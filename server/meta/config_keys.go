@@ -38,9 +38,11 @@ const (
 	SourceDynamicCluster ConfigSource = 3
 	SourceStaticBroker   ConfigSource = 4
 	SourceDefault        ConfigSource = 5
+
+	SourceGroup ConfigSource = 8 // is to a group what SourceTopic is to a topic
 )
 
-// A ConfigKey describes one config of topics or brokers.
+// A ConfigKey describes one config of topics, brokers or groups.
 type ConfigKey struct {
 	Name          string
 	Type          ConfigType
@@ -229,14 +231,15 @@ func validatePatterns(value string) error {
 	return nil
 }
 
-// A configCatalog has all configs of topics and brokers.
+// A configCatalog has all configs of topics, brokers and groups.
 type configCatalog struct {
 	topic  []ConfigKey // sorted by name
 	broker []ConfigKey
+	group  []ConfigKey
 }
 
 func newConfigCatalog() *configCatalog {
-	return &configCatalog{topic: TopicKeys(), broker: BrokerKeys()}
+	return &configCatalog{topic: TopicKeys(), broker: BrokerKeys(), group: GroupKeys()}
 }
 
 func findKey(keys []ConfigKey, name string) *ConfigKey {
@@ -268,8 +271,12 @@ func selectKeys(keys []ConfigKey, names []string) []*ConfigKey {
 
 // keysFor returns the configs of a type of resource.
 func (c *configCatalog) keysFor(t ResourceType) []ConfigKey {
-	if t == ResourceTopic {
+	switch t {
+	case ResourceTopic:
 		return c.topic
+	case ResourceGroup:
+		return c.group
+	default:
+		return c.broker
 	}
-	return c.broker
 }

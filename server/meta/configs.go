@@ -23,6 +23,8 @@ type TopicOptions struct {
 	Delete            bool
 	EventStore        bool
 	Tags              bool // the types and tags of events are indexed
+	TakesDeadLetters  bool
+	Delays            bool // a queue of the topic obeys the header deliver-at
 
 	MinInsyncReplicas int  // writes need that many replicas; 0: a majority, which is enough for the topic's value
 	MinInsyncEnforced bool // else the value is older than its meaning, and only a majority is needed
@@ -64,6 +66,8 @@ func (v *View) options(t *Topic) TopicOptions {
 		Delete:            slices.Contains(policies, policyDelete),
 		EventStore:        eventStore,
 		Tags:              hasTags(t.Configs),
+		TakesDeadLetters:  strings.EqualFold(value(KeyTakesDeadLetters), "true"),
+		Delays:            v.hasDelays(t.ID),
 		MinInsyncReplicas: minInsync,
 		MinInsyncEnforced: enforced,
 

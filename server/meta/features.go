@@ -45,6 +45,8 @@ const (
 	// PackedVersions lets a node's index store several versions of a stream in one row. That is not
 	// replicated, but the node cannot return to an earlier release afterwards.
 	PackedVersions Feature = 5
+	// Queues allows share groups, their delivery state, and the configs of groups.
+	Queues Feature = 5
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

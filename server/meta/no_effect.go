@@ -30,9 +30,12 @@ func (v *View) ConfigsWithoutEffect(r Resource) map[string]string {
 		return nil
 	}
 	var entries []ConfigEntry
-	if target.topic != nil {
-		entries = v.DescribeTopic(target.topic, slices.Collect(maps.Keys(target.configs))...)
-	} else {
+	switch names := slices.Collect(maps.Keys(target.configs)); r.Type {
+	case ResourceTopic:
+		entries = v.DescribeTopic(target.topic, names...)
+	case ResourceGroup:
+		entries = v.DescribeGroup(r.Name, names...)
+	default:
 		for name, value := range target.configs {
 			if key := findKey(v.config.catalog.broker, name); key != nil {
 				entries = append(entries, key.describe(&value, SourceDynamicBroker))

@@ -10,15 +10,16 @@ import (
 
 // The kinds of records. A record starts with its kind. Numbers are varints, strings are prefixed with their length.
 const (
-	recordTopic         = 1 // creates a topic: see appendTopic
-	recordAddPartitions = 2 // adds partitions: topic id, count, first partition number, shards
-	recordDelete        = 3 // deletes a topic: topic id
-	recordConfigs       = 4 // replaces all configs of a topic: topic id, configs, marks if any
-	recordSettings      = 5 // replaces all configs of a broker: node (allNodes for all), configs, marks if any
-	recordBroker        = 6 // registers a broker: see appendBroker
-	recordProducerIDs   = 7 // allocates producer ids: the next one that is free
-	recordLevel         = 8 // raises the feature level: the new one
-	recordAccess        = 9 // changes rows of access.Rules
+	recordTopic         = 1  // creates a topic: see appendTopic
+	recordAddPartitions = 2  // adds partitions: topic id, count, first partition number, shards
+	recordDelete        = 3  // deletes a topic: topic id
+	recordConfigs       = 4  // replaces all configs of a topic: topic id, configs, marks if any
+	recordSettings      = 5  // replaces all configs of a broker: node (allNodes for all), configs, marks if any
+	recordBroker        = 6  // registers a broker: see appendBroker
+	recordProducerIDs   = 7  // allocates producer ids: the next one that is free
+	recordLevel         = 8  // raises the feature level: the new one
+	recordAccess        = 9  // changes rows of access.Rules
+	recordGroup         = 10 // replaces a group: its name, then see appendGroup
 )
 
 // The kinds of rows, which make up the state. A key starts with its kind.
@@ -28,6 +29,7 @@ const (
 	rowBroker   = 'b' // + node, big-endian
 	rowSettings = 's' // + node, big-endian
 	rowLevel    = 'f' // feature level; absent at level 0
+	rowGroup    = 'g' // + name
 	rowAccess   = 'a' // + the key of a row of access.Rules
 )
 
@@ -80,6 +82,8 @@ func (m *StateMachine) Replay(entry []byte, changed func(key, value []byte)) err
 		if err = next.setLevel(d); err == nil {
 			changed([]byte{rowLevel}, next.appendLevel(nil))
 		}
+	case recordGroup:
+		err = next.replayGroup(d, changed)
 	case recordAccess:
 		err = next.replayAccess(d, changed)
 	default:

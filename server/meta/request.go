@@ -109,9 +109,10 @@ type ResourceType int8
 const (
 	ResourceTopic  ResourceType = 2
 	ResourceBroker ResourceType = 4
+	ResourceGroup  ResourceType = 32
 )
 
-// A Resource is what a config belongs to: a topic by its name, a broker by its number in decimal, or all
+// A Resource is what a config belongs to: a topic or group by its name, a broker by its number in decimal, or all
 // brokers by an empty name.
 type Resource struct {
 	Type ResourceType

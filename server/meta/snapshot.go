@@ -31,6 +31,11 @@ func (v *View) Rows(visit func(key, value []byte) error) error {
 			return err
 		}
 	}
+	for name, g := range v.groups.all() {
+		if err := visit(groupKey(name), appendGroup(nil, g)); err != nil {
+			return err
+		}
+	}
 	for _, node := range slices.SortedFunc(maps.Keys(v.settings), func(a, b int32) int { return int(int64(uint32(a)) - int64(uint32(b))) }) {
 		if err := visit(nodeKey(rowSettings, node), v.settingMarks[node].append(appendConfigs(nil, v.settings[node]))); err != nil {
 			return err
@@ -76,6 +81,10 @@ func (m *StateMachine) Load(key, value []byte) error {
 		node := k.Bytes(4)
 		if configs, marks := d.configs(), d.marks(); d.Err() == nil && k.Err() == nil {
 			next.setSettings(int32(binary.BigEndian.Uint32(node)), configs, marks)
+		}
+	case rowGroup:
+		if g := d.group(string(k.Bytes(len(key) - 1))); d.Err() == nil {
+			next.setGroup(g)
 		}
 	case rowLevel:
 		if err := next.setLevel(d); err != nil {

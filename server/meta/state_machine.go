@@ -58,6 +58,8 @@ func (m *StateMachine) Handle(now time.Time, request Request) (records [][]byte,
 		return [][]byte{entry}, &ProducerIDBlock{First: first, Count: producerIDBlock}, nil
 	case *RaiseLevel:
 		return m.raiseLevel(r)
+	case *AlterQueue:
+		return m.alterQueue(r)
 	case *AlterAccess:
 		return m.alterAccess(r)
 	default:

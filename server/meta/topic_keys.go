@@ -85,9 +85,8 @@ func topicKeys() []ConfigKey {
 			Documentation: "How long a compacted topic keeps a tombstone, so that consumers can see the deletion. The next compaction after that removes it; compaction runs only when there are new records.",
 		},
 		{
-			Name: "errors.deadletterqueue.group.enable", Type: TypeBoolean, Default: "false",
-			Documentation: "Whether share groups may store undeliverable records in this topic.",
-			NoEffect:      "There are no share groups.",
+			Name: KeyTakesDeadLetters, Type: TypeBoolean, Default: "false",
+			Documentation: "Whether queues may store their dead letters in this topic.",
 		},
 		{
 			Name: KeyEventStore, Type: TypeBoolean, Default: "false",

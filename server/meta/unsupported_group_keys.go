@@ -123,33 +123,26 @@ func groupKeys() []unsupportedKeys {
 			},
 		},
 		{
-			reason: "There are no share groups.",
+			reason: allPartitions,
 			keys: []ConfigKey{
-				{
-					Name: "errors.deadletterqueue.auto.create.topics.enable", Type: TypeBoolean, Default: "false", Dynamic: true,
-					Documentation: "Whether topics for undeliverable records are created automatically.",
-				},
-				{
-					Name: "errors.deadletterqueue.topic.name.prefix", Type: TypeString, Default: "dlq.", Dynamic: true,
-					Documentation: "How the names of these topics must begin.",
-				},
 				{
 					Name: "group.share.assignment.interval.ms", Type: TypeInt, Default: "1000", Dynamic: true, check: atLeast(0),
 					Documentation: "The least time between two assignments of a share group.",
 				},
 				{Name: "group.share.assignors", Type: TypeList, Default: "simple", Documentation: "The assignors that share groups can use."},
 				{
-					Name: "group.share.delivery.count.limit", Type: TypeInt, Default: "5", check: validateRange(2, 10),
-					Documentation: "How often a record is delivered before it is given up.",
-				},
-				{
-					Name: "group.share.heartbeat.interval.ms", Type: TypeInt, Default: "5000", check: atLeast(1),
-					Documentation: "How often members of share groups send heartbeats.",
-				},
-				{
 					Name: "group.share.max.assignment.interval.ms", Type: TypeInt, Default: "15000", check: atLeast(0),
 					Documentation: "The highest assignment interval that a share group may set.",
 				},
+				{
+					Name: "group.share.min.assignment.interval.ms", Type: TypeInt, Default: "0", check: atLeast(0),
+					Documentation: "The lowest assignment interval that a share group may set.",
+				},
+			},
+		},
+		{
+			reason: "Groups may set any value that their config allows.",
+			keys: []ConfigKey{
 				{
 					Name: "group.share.max.delivery.count.limit", Type: TypeInt, Default: "10", check: validateRange(5, 25),
 					Documentation: "The highest number of deliveries that a share group may set.",
@@ -169,15 +162,6 @@ func groupKeys() []unsupportedKeys {
 				{
 					Name: "group.share.max.session.timeout.ms", Type: TypeInt, Default: "60000", check: atLeast(1),
 					Documentation: "The highest session timeout that a share group may set.",
-				},
-				{Name: "group.share.max.share.sessions", Type: TypeInt, Default: "2000", check: atLeast(1), Documentation: "How many share sessions a broker keeps."},
-				{
-					Name: "group.share.max.size", Type: TypeInt, Default: "200", check: validateRange(1, 1000),
-					Documentation: "How many members a share group may have.",
-				},
-				{
-					Name: "group.share.min.assignment.interval.ms", Type: TypeInt, Default: "0", check: atLeast(0),
-					Documentation: "The lowest assignment interval that a share group may set.",
 				},
 				{
 					Name: "group.share.min.delivery.count.limit", Type: TypeInt, Default: "2", check: validateRange(2, 5),
@@ -199,18 +183,11 @@ func groupKeys() []unsupportedKeys {
 					Name: "group.share.min.session.timeout.ms", Type: TypeInt, Default: "45000", check: atLeast(1),
 					Documentation: "The lowest session timeout that a share group may set.",
 				},
-				{
-					Name: "group.share.partition.max.record.locks", Type: TypeInt, Default: "2000", check: validateRange(100, 10000),
-					Documentation: "How many records of a partition may be locked.",
-				},
-				{
-					Name: "group.share.record.lock.duration.ms", Type: TypeInt, Default: "30000", check: validateRange(1000, 3600000),
-					Documentation: "How long a delivered record is locked.",
-				},
-				{
-					Name: "group.share.session.timeout.ms", Type: TypeInt, Default: "45000", check: atLeast(1),
-					Documentation: "After what silence a member leaves its share group.",
-				},
+			},
+		},
+		{
+			reason: "The state of queues is stored in each shard's log, not in a topic.",
+			keys: []ConfigKey{
 				{
 					Name: "share.coordinator.append.linger.ms", Type: TypeInt, Default: "-1", check: atLeast(-1),
 					Documentation: "How long the share coordinator collects records before it writes them.",

@@ -25,7 +25,7 @@ func TopicKeys() []ConfigKey {
 
 // BrokerKeys returns all configs of a broker, sorted by name.
 func BrokerKeys() []ConfigKey {
-	keys := brokerKeys()
+	keys := append(brokerKeys(), queueBrokerKeys()...)
 	for _, group := range slices.Concat(clusterKeys(), groupKeys(), networkKeys()) {
 		for _, key := range group.keys {
 			key.NoEffect, key.Guards = group.reason, group.guards

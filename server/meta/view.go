@@ -27,6 +27,11 @@ type View struct {
 
 	settingMarks map[int32]ConfigMarks // of settings, likewise
 
+	groups          sortedMap[string, *Group]
+	defaultGroup    *Group
+	delaying        sortedMap[string, struct{}] // the topic id and name of each subscription with delays
+	queuePartitions int
+
 	nextPartition      uint32
 	nextProducerID     int64
 	version            uint64
@@ -43,7 +48,11 @@ type partitionRange struct {
 	count int32
 }
 
-func newView(config *Config) *View { return &View{config: config, access: &access.Rules{}} }
+func newView(config *Config) *View {
+	v := &View{config: config, access: &access.Rules{}}
+	v.defaultGroup = &Group{Options: v.groupOptions(nil)}
+	return v
+}
 
 // TopicByName returns the topic of this name, or nil.
 func (v *View) TopicByName(name string) *Topic {

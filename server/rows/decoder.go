@@ -14,6 +14,14 @@ func AppendString[T string | []byte](dst []byte, s T) []byte {
 	return append(dst, s...)
 }
 
+// AppendBool appends a byte that is 1 or 0.
+func AppendBool(dst []byte, b bool) []byte {
+	if b {
+		return append(dst, 1)
+	}
+	return append(dst, 0)
+}
+
 // A Decoder reads numbers and strings from the start of a slice. After the first error, which it keeps, all values
 // are zero.
 type Decoder struct {

@@ -1,0 +1,138 @@
+package meta
+
+import (
+	"fmt"
+	"strings"
+	"time"
+)
+
+// GroupOptions are a group's effective configs.
+type GroupOptions struct {
+	ConsumerSession, ConsumerHeartbeat time.Duration // 0 unless the group sets them
+
+	ShareSession, ShareHeartbeat time.Duration
+	Reset                        Reset
+	LockDuration                 time.Duration
+	MaxLocks, DeliveryLimit      int
+	Backoff, MaxBackoff          time.Duration
+	ReadCommitted, Renew         bool
+	Delays, KeyOrder             bool
+	DeadLetterTopic              string // empty for none
+	CopyDeadLetters              bool
+}
+
+// groupOptions needs no update when a broker's configs are altered: the defaults that it takes from
+// them can only be set at the start.
+func (v *View) groupOptions(configs map[string]string) GroupOptions {
+	value := func(name string) string {
+		key := findKey(v.config.catalog.group, name)
+		value, _ := v.topicValue(key, configs)
+		if key.Check(value) != nil {
+			return key.Default
+		}
+		return strings.TrimSpace(value)
+	}
+	milliseconds := func(value string) time.Duration { return time.Duration(parseLong(value, 0)) * time.Millisecond }
+	isOn := func(name string) bool { return strings.EqualFold(value(name), "true") }
+	reset, _ := ParseReset(value(KeyOffsetReset)) // It was checked.
+	return GroupOptions{
+		ConsumerSession: milliseconds(configs[keyConsumerSession]), ConsumerHeartbeat: milliseconds(configs[keyConsumerHeartbeat]),
+		ShareSession: milliseconds(value(keyShareSession)), ShareHeartbeat: milliseconds(value(keyShareHeartbeat)),
+		Reset: reset, LockDuration: milliseconds(value(keyLockDuration)),
+		MaxLocks: int(parseLong(value(keyMaxLocks), 0)), DeliveryLimit: int(parseLong(value(keyDeliveryLimit), 0)),
+		Backoff: milliseconds(value(keyBackoff)), MaxBackoff: milliseconds(value(keyMaxBackoff)),
+		ReadCommitted: value(keyIsolation) == "read_committed", Renew: isOn(keyRenew), Delays: isOn(keyDelays), KeyOrder: isOn(keyKeyOrder),
+		DeadLetterTopic: value(KeyDeadLetterTopic), CopyDeadLetters: isOn(KeyDeadLetterCopy),
+	}
+}
+
+// DescribeGroup returns the configs of a group that have these names, or all without names, sorted by name.
+func (v *View) DescribeGroup(name string, names ...string) []ConfigEntry {
+	g := v.Group(name)
+	var entries []ConfigEntry
+	for _, key := range selectKeys(v.config.catalog.group, names) {
+		value, source := v.topicValue(key, g.Configs)
+		synonyms := v.topicSynonyms(key, g.Configs)
+		if source == SourceTopic {
+			source, synonyms[0].Source = SourceGroup, SourceGroup
+		}
+		entry := key.describe(&value, source)
+		entry.Synonyms = synonyms
+		if source == SourceGroup {
+			entry.addNoEffect(g.Options.overridden(key.Name))
+		}
+		entries = append(entries, entry)
+	}
+	return entries
+}
+
+// overridden returns why a config has no effect with the group's other configs, or "" if it has one.
+func (o *GroupOptions) overridden(name string) string {
+	switch {
+	case name == keyMaxBackoff && o.Backoff == 0:
+		return NoEffectPrefix + "while " + keyBackoff + " is 0."
+	case name == KeyDeadLetterCopy && o.DeadLetterTopic == "":
+		return NoEffectPrefix + "without " + KeyDeadLetterTopic + "."
+	}
+	return ""
+}
+
+// alterGroupConfigs checks a group's new configs in combination, and returns the record that sets them.
+func (m *StateMachine) alterGroupConfigs(name string, configs map[string]string) ([]byte, error) {
+	v, g := m.view, *m.view.Group(name)
+	number := func(name string) int64 {
+		value, _ := v.topicValue(findKey(v.config.catalog.group, name), configs)
+		return parseLong(value, 0)
+	}
+	for _, pair := range [][2]string{{keyConsumerHeartbeat, keyConsumerSession}, {keyShareHeartbeat, keyShareSession}} {
+		if number(pair[0]) >= number(pair[1]) {
+			return nil, fmt.Errorf("%s (%d) must be less than %s (%d): %w", pair[0], number(pair[0]), pair[1], number(pair[1]), ErrInvalidConfig)
+		}
+	}
+	if number(keyBackoff) > number(keyMaxBackoff) {
+		return nil, fmt.Errorf("%s is more than %s (%d); raise that too: %w", keyBackoff, keyMaxBackoff, number(keyMaxBackoff), ErrInvalidConfig)
+	}
+	if target := strings.TrimSpace(configs[KeyDeadLetterTopic]); target != "" && target != g.Options.DeadLetterTopic {
+		if err := v.CheckDeadLetterTopic(target); err != nil {
+			return nil, err
+		}
+		if t := v.TopicByName(target); t != nil {
+			if s := g.Subscription(t.ID); s != nil && !s.Redrive {
+				return nil, fmt.Errorf("the queue consumes topic %s; choose another one for its dead letters: %w", target, ErrInvalidConfig)
+			}
+		}
+	}
+	g.Name, g.Configs = name, configs
+	return m.groupRecord(&g)
+}
+
+// MissingDeadLetterTopic is in the text of the error for a dead-letter topic that does not exist. The
+// error itself loses its identity on the way from the active controller.
+const MissingDeadLetterTopic = "does not exist; create it with " + KeyTakesDeadLetters + "=true"
+
+// CheckDeadLetterTopic returns an error unless the topic takes dead letters, or will be created for
+// them. The nodes write dead letters with their own rights, so the topic has to opt in.
+func (v *View) CheckDeadLetterTopic(name string) error {
+	if err := CheckTopicName(name); err != nil {
+		return fmt.Errorf("dead-letter topic: %s: %w", err.Error(), ErrInvalidConfig)
+	}
+	creates, _ := parseBool(v.BrokerValue(KeyCreateDeadLetters))
+	problem := ""
+	switch t, prefix := v.TopicByName(name), v.BrokerValue(KeyDeadLetterPrefix); {
+	case strings.HasPrefix(name, "__"):
+		problem = "must not begin with __"
+	case !strings.HasPrefix(name, prefix):
+		problem = fmt.Sprintf("must begin with %q, the value of %s", prefix, KeyDeadLetterPrefix)
+	case t == nil && !creates:
+		return fmt.Errorf("dead-letter topic %s %s: %w", name, MissingDeadLetterTopic, ErrInvalidConfig)
+	case t == nil:
+	case !t.Options.TakesDeadLetters:
+		problem = "does not take dead letters; set its config " + KeyTakesDeadLetters + "=true"
+	case t.Options.EventStore || t.Options.Compact:
+		problem = "is an event store or compacted; choose an ordinary topic"
+	}
+	if problem != "" {
+		return fmt.Errorf("dead-letter topic %s %s: %w", name, problem, ErrInvalidConfig)
+	}
+	return nil
+}
