@@ -67,6 +67,19 @@ const (
 	CallOpenTransactions uint8 = 30
 	// CallNodeReport asks a node for its readiness, disk space and traffic (server/admin).
 	CallNodeReport uint8 = 31
+
+	// CallQueueReceive asks a shard's leader to lock records for an HTTP worker (server/queue).
+	CallQueueReceive uint8 = 32
+	// CallQueueAcknowledge forwards acknowledgements to a shard's leader (server/queue).
+	CallQueueAcknowledge uint8 = 33
+	// CallQueueStatus asks a shard's leader for the backlog of queues (server/queue).
+	CallQueueStatus uint8 = 34
+	// CallQueueLocate asks a shard's leader for the offsets at a time (server/queue).
+	CallQueueLocate uint8 = 35
+	// CallQueueRevive asks a shard's leader to deliver settled records again (server/queue).
+	CallQueueRevive uint8 = 36
+	// CallQueueMembers asks a group's coordinator who uses the name (server/queue).
+	CallQueueMembers uint8 = 37
 )
 
 // Calls that package replication handles itself. It reserves the numbers from

@@ -55,4 +55,9 @@ const (
 	// CommandErasure is a step of a stream's erasure: partition u32, first version that stays u64,
 	// step u8 (1 the events are redacted, 2 done), key. Version 0 only orders a purge.
 	CommandErasure uint8 = 19
+	// CommandQueue changes a queue's delivery state in a partition: the key of its RowQueue without
+	// the kind, wake waiting workers u8, length uvarint and value of that row (empty deletes it), a
+	// count and the first offsets of the RowPending to delete (uvarints), then for each RowPending to
+	// write its first offset uvarint, length uvarint and value.
+	CommandQueue uint8 = 20
 )

@@ -47,6 +47,19 @@ const (
 	//	       while it is being indexed: the next offset to index u64;
 	//	       after a rewrite: the body of CommandCompacted without the partition
 	RowPartition byte = 'p'
+	// RowQueue holds a queue's cursor in a partition. Offsets below it are settled, unless a
+	// RowPending lists them.
+	//
+	//	key:   partition u32, length of the queue's name uvarint, name
+	//	value: uvarints: epoch, records that wait for their dead letters, cursor, then the totals
+	//	       of accepted, retried, failed and expired records
+	RowQueue byte = 'q'
+	// RowPending holds a range of offsets that a queue has not settled.
+	//
+	//	key:   as of RowQueue, then first offset u64
+	//	value: uvarints: last minus first offset, failed deliveries, due time or 0,
+	//	       why the records wait for their dead letters (0 they do not, 1 rejected, 2 over the limit)
+	RowPending byte = 'r'
 	// RowSegment marks a segment whose summary is not in the index yet. It describes this node's
 	// log, so a restore discards the rows that come with another node's snapshot.
 	//

@@ -67,7 +67,8 @@ type Broker struct {
 	replicas      *replicas.Tracker
 	diskSpace     *diskspace.Monitor
 	unenforced    unenforcedTopics
-	itemPool      sync.Pool // of *[]sequencerItem, for Produce
+	itemPool      sync.Pool     // of *[]sequencerItem, for Produce
+	changes       chan struct{} // see Changes
 
 	rewrittenBytes atomic.Int64        // of the rewrites that were applied since the start
 	ingest         cleaner.IngestMeter // for pacing fetches
@@ -80,7 +81,7 @@ type Broker struct {
 // New returns a broker that does not run yet.
 func New(config Config) (*Broker, error) {
 	config.Limits = config.Limits.withDefaults()
-	b := &Broker{config: config, logger: config.Logger, nodes: slices.Sorted(slices.Values(config.Peers))}
+	b := &Broker{config: config, logger: config.Logger, nodes: slices.Sorted(slices.Values(config.Peers)), changes: make(chan struct{}, 1)}
 	if len(b.nodes) == 0 {
 		b.nodes = []int32{config.Node}
 	}
@@ -245,6 +246,7 @@ func (b *Broker) onMetadataChange() {
 		s.raiseLevel()
 	}
 	b.cleaner.OnMetadataChange()
+	b.signalChange()
 }
 
 // Status returns the state of replication as of now.

@@ -204,13 +204,12 @@ func (f *fetchPass) readPartition(ctx context.Context, requested *FetchPartition
 	case requested.Offset < end && ahead:
 		f.full = true
 	case requested.Offset < end:
-		var read record.Offset
-		read, got.Err = f.read(p, requested, end, got)
+		got.Next, got.Err = f.read(p, requested, end, got)
 		if transactions != nil && got.Err == nil {
-			got.Aborted, got.Err = f.broker.abortedBetween(p, transactions, requested.Offset, read)
+			got.Aborted, got.Err = f.broker.abortedBetween(p, transactions, requested.Offset, got.Next)
 		}
 		if errors.Is(got.Err, errForgotten) { // the client asks again
-			got.Batches, got.Records, got.Err, f.full = nil, 0, nil, true
+			got.Batches, got.Records, got.Next, got.Err, f.full = nil, 0, 0, nil, true
 		}
 	}
 }

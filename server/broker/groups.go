@@ -37,7 +37,7 @@ func (b *Broker) groupShard(groupID string) *shard {
 	return b.shard(record.Shard(hash%uint64(count)) + 1)
 }
 
-// A CoordinatorShard is a data shard as the home of groups and transactional ids. It implements
+// A CoordinatorShard is a data shard as the home of groups, transactional ids and queues. It implements
 // rpc.Shard.
 type CoordinatorShard struct{ shard *shard }
 

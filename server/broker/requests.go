@@ -111,6 +111,8 @@ type FetchedPartition struct {
 	// more; they are valid until Release.
 	Batches [][]byte
 	Records int64 // in Batches
+	// Next is the offset up to which Batches has all records from the requested one on; 0 if nothing was read.
+	Next record.Offset
 }
 
 // Bytes returns how many bytes of batches the answer holds.

@@ -106,6 +106,7 @@ func (sq *sequencer) awaitWork() bool {
 			if s.proposalsInFlight == 0 { // every outcome is known: begin a new generation in the same term
 				s.generationFailed = false
 				s.generation++
+				s.broker.signalChange()
 				continue
 			}
 		case s.generation != sq.generation:
@@ -170,7 +171,8 @@ func (sq *sequencer) buildEntry() *proposal {
 	sq.beginEntry()
 	payload, rewrite := 0, sq.items[first].rewrite
 	if rewrite {
-		sq.addRewrite(&sq.items[first])
+		sq.addCommands(&sq.items[first]) // A rewrite has an entry of its own.
+		sq.nextItem++
 	} else {
 		payload = sq.fillEntry()
 	}
@@ -227,7 +229,7 @@ func (sq *sequencer) fillEntry() int {
 			break
 		}
 		if it.onCommit != nil {
-			sq.commands = append(sq.commands, it.commands...)
+			sq.addCommands(it)
 			continue
 		}
 		switch accepted, err := sq.check(it); {
@@ -408,10 +410,9 @@ func (sq *sequencer) entryFrame(size int) (f *frame.Frame, filled int) {
 	return sq.shard.broker.config.Pool.GetWithPrefix(BatchRoom, size), 0
 }
 
-// addRewrite adds the commands of a rewrite, which has an entry of its own.
-func (sq *sequencer) addRewrite(it *sequencerItem) {
-	sq.nextItem++
-	if it.generation == sq.generation {
+// addCommands adds an item's commands to the entry, unless they were decided in an earlier generation.
+func (sq *sequencer) addCommands(it *sequencerItem) {
+	if it.generation == 0 || it.generation == sq.generation {
 		sq.commands = append(sq.commands, it.commands...)
 		return
 	}

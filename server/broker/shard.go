@@ -68,12 +68,10 @@ type sequencerItem struct {
 	marker *producers.Boundary
 
 	// of commands; those of a batch have no onCommit, and are proposed only if it is accepted
-	commands []byte
-	onCommit func(error)
-
-	// of commands that come with rewritten batches, in frame
-	rewrite    bool
-	generation uint64 // in which the batches were read
+	commands   []byte
+	onCommit   func(error)
+	generation uint64 // in which the commands were decided; 0 if they hold in any
+	rewrite    bool   // the commands come with rewritten batches, in frame
 
 	bytes int64 // counted in shard.inFlightBytes
 }
@@ -170,6 +168,7 @@ func (s *shard) notifyRoleChange() {
 	s.workAvailable.Broadcast()
 	s.spaceAvailable.Broadcast()
 	s.replicaWaits.onRoleChange()
+	s.broker.signalChange()
 	for w := range s.delayedFetches {
 		w.complete()
 	}
@@ -228,7 +227,10 @@ func (s *shard) enqueue(items []sequencerItem) {
 // propose puts commands (made with record.AppendCommand) into one entry of the shard, all or none. done is called once,
 // from any goroutine, and must not block: nil when they are committed and applied here, ErrNotLeader when they never will
 // be, ErrTimedOut when nobody knows. Calls of one goroutine keep their order.
-func (s *shard) propose(commands []byte, done func(error)) {
+func (s *shard) propose(commands []byte, done func(error)) { s.proposeIn(0, commands, done) }
+
+// proposeIn is propose for commands that hold only in one generation of the sequencer.
+func (s *shard) proposeIn(generation uint64, commands []byte, done func(error)) {
 	s.mu.Lock()
 	if !s.leading || s.closed {
 		s.mu.Unlock()
@@ -237,7 +239,7 @@ func (s *shard) propose(commands []byte, done func(error)) {
 	}
 	bytes := int64(len(commands))
 	s.inFlightBytes += bytes
-	s.queue = append(s.queue, sequencerItem{commands: commands, onCommit: done, bytes: bytes})
+	s.queue = append(s.queue, sequencerItem{commands: commands, onCommit: done, generation: generation, bytes: bytes})
 	s.workAvailable.Signal()
 	s.mu.Unlock()
 }

@@ -50,6 +50,8 @@ func (m *shardStateMachine) applyCommand(e *replication.Committed, command recor
 		return nil
 	case kinds.CommandGroup:
 		return m.shard.coordinator.Replay(m.batch, command.Body)
+	case kinds.CommandQueue:
+		return m.applyQueue(command.Body)
 	case kinds.CommandVersions:
 		return m.applyVersions(command.Body)
 	case kinds.CommandTags:

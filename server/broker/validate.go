@@ -74,6 +74,12 @@ func (p *Partition) validateRecords(batch record.Batch, now time.Time, reader *r
 			rejected = rejected.Merge(wrong)
 			continue
 		}
+		if options.Delays {
+			if err := p.checkDelay(r, base+r.TimestampDelta, now); err != nil {
+				rejected = rejected.Merge(apierr.RejectRecord(i, err.Error(), ErrInvalidRecord))
+				continue
+			}
+		}
 		if r.Key == nil {
 			if options.Compact {
 				rejected = rejected.Merge(apierr.RejectRecord(i, "a compacted topic needs keys", ErrInvalidRecord))

@@ -1,0 +1,137 @@
+package broker
+
+import (
+	"context"
+	"iter"
+	"time"
+
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/delivery"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+// This file is what package queue needs of the broker.
+
+// applyQueue stores the delivery state that a partition's leader has decided.
+func (m *shardStateMachine) applyQueue(body []byte) error {
+	partition, wake, err := delivery.Apply(body, func(key, value []byte) {
+		if value == nil {
+			m.batch.Delete(m.shard.id, key)
+		} else {
+			m.batch.Put(m.shard.id, key, value)
+		}
+	})
+	if wake && err == nil {
+		m.shard.broker.partitions.wake(partition)
+	}
+	return err
+}
+
+// wake ends the waits for a partition.
+func (t *partitionTable) wake(id record.Partition) {
+	t.mu.RLock()
+	p := t.table[id]
+	t.mu.RUnlock()
+	if p != nil {
+		p.mu.Lock()
+		p.waiters.completeAll()
+		p.mu.Unlock()
+	}
+}
+
+// checkDelay checks the header deliver-at of a record with the producer's timestamp.
+func (p *Partition) checkDelay(r *record.Record, timestamp int64, now time.Time) error {
+	options := &p.topic.Options
+	retention := options.RetentionMs
+	if !options.Delete || options.EventStore {
+		retention = -1
+	}
+	if options.LogAppendTime || timestamp < 0 {
+		timestamp = now.UnixMilli()
+	}
+	return delivery.CheckDelay(r, timestamp, retention)
+}
+
+// Changes gets a value after the metadata has changed, and after this node has begun or ceased to
+// lead a shard. It is for one receiver.
+func (b *Broker) Changes() <-chan struct{} { return b.changes }
+
+func (b *Broker) signalChange() {
+	select {
+	case b.changes <- struct{}{}:
+	default:
+	}
+}
+
+// Scan calls visit for the records of this node's replica from one offset to before another, until
+// it returns false.
+func (p *Partition) Scan(from, to record.Offset, visit func(*subscription.Event) bool) error {
+	return appliedTopic{p.state.shard.broker, p.topic}.Scan(p.number, from, to, visit)
+}
+
+// Shard returns the shard that holds the partition.
+func (p *Partition) Shard() CoordinatorShard { return CoordinatorShard{p.state.shard} }
+
+// PartitionByNumber returns a partition by its cluster-wide number.
+func (b *Broker) PartitionByNumber(id record.Partition) (*Partition, error) {
+	return b.lookupPartition(id)
+}
+
+// Generation identifies a time in which this node leads the shard and none of its proposals has
+// failed. All that was proposed in earlier generations is applied by then, or never will be. The
+// error is ErrNotLeader.
+func (c CoordinatorShard) Generation() (uint64, error) {
+	generation, leading := c.shard.Generation()
+	if !leading {
+		return 0, ErrNotLeader
+	}
+	return generation, nil
+}
+
+// Supports reports whether all replicas of the shard know a feature.
+func (c CoordinatorShard) Supports(f meta.Feature) bool { return c.shard.supports(f) }
+
+// VerifyLeadership returns nil if this node still led in a generation after the call began.
+func (c CoordinatorShard) VerifyLeadership(ctx context.Context, generation uint64) error {
+	return c.shard.verifyLeadership(ctx, generation)
+}
+
+// Propose replicates commands, unless the generation is over. If it fails, so do all later proposals
+// of the generation. done must not block; shard.propose describes its errors.
+func (c CoordinatorShard) Propose(generation uint64, commands []byte, done func(error)) {
+	c.shard.proposeIn(generation, commands, done)
+}
+
+// Rows implements delivery.Scanner.
+func (c CoordinatorShard) Rows(prefix []byte) (iter.Seq2[[]byte, []byte], func() error) {
+	return c.shard.broker.config.Index.Scan(c.shard.id, prefix)
+}
+
+// Records yields the records of a batch. The loop must not wait for the records of another batch.
+func (b *Broker) Records(batch record.Batch) iter.Seq2[record.Record, error] {
+	return b.decompressor.records(batch)
+}
+
+// Watch returns a channel that gets a value when this node's replica of one of the partitions has
+// new records, or a queue has other records for its workers, or this node's role changes. The caller
+// must call stop.
+func (b *Broker) Watch(partitions []*Partition) (changed <-chan struct{}, stop func()) {
+	w := newDelayedFetch(len(partitions), 1)
+	shards := map[*shard]bool{}
+	for _, p := range partitions {
+		if s := p.state.shard; !shards[s] {
+			if shards[s] = true; !w.watchLeadership(s) {
+				s.group.WatchCommits()
+			}
+		}
+		p.state.mu.Lock()
+		w.watchPartition(p.state)
+		p.state.mu.Unlock()
+	}
+	return w.signal, func() {
+		for s := range shards {
+			w.unwatchAll(s)
+		}
+	}
+}

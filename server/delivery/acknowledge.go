@@ -1,0 +1,109 @@
+package delivery
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/stela-db/stela/log/record"
+)
+
+// An Outcome is what a worker says about records. The first five have Kafka's numbers.
+type Outcome uint8
+
+// The outcomes.
+const (
+	Gap     Outcome = iota // there is no record at these offsets
+	Accept                 // the work is done
+	Release                // the work failed, and is to be tried again
+	Reject                 // the work can never succeed
+	Renew                  // the work goes on
+	Unsent                 // the records never reached the worker, so the delivery does not count
+)
+
+// An Ack gives the outcome for a range of offsets.
+type Ack struct {
+	First, Last record.Offset
+	Outcome     Outcome
+}
+
+// The errors of Acknowledge.
+var (
+	// ErrNotHeld says that the worker does not have the lock of a record (121).
+	ErrNotHeld = errors.New("the lock has ended: it timed out, the record was acknowledged before, or the leader changed")
+	// ErrNoRenewal says that the queue does not let workers renew their locks (121).
+	ErrNoRenewal = errors.New("the queue has share.renew.acknowledge.enable=false")
+)
+
+// Acknowledge applies an outcome to those of the records whose locks the holder has. It returns
+// ErrNotHeld if there are others.
+func (st *State) Acknowledge(holder Holder, ack Ack) error {
+	if ack.Outcome == Renew && !st.options.Renew {
+		return ErrNoRenewal
+	}
+	isHeld := func(s *span) bool { return s.phase == locked && s.holder == holder }
+	held := st.each(ack.First, ack.Last, isHeld, func(s *span) {
+		switch ack.Outcome {
+		case Gap:
+			st.finish(s)
+		case Accept:
+			st.totals.Accepted += int64(s.size())
+			st.finish(s)
+		case Release:
+			st.fail(s, false)
+		case Reject:
+			s.failures++
+			st.giveUp(s, Rejected)
+		case Renew:
+			st.lock(s, holder)
+		case Unsent:
+			st.retry(s)
+		}
+	})
+	if ack.Outcome != Gap && int64(held) <= int64(ack.Last-ack.First) {
+		return fmt.Errorf("offsets %d to %d: %w", ack.First, ack.Last, ErrNotHeld)
+	}
+	return nil
+}
+
+func (st *State) lock(s *span, holder Holder) {
+	st.leave(s)
+	s.holder = holder
+	st.enter(s, locked, st.now.Uptime+st.options.LockDuration.Milliseconds())
+}
+
+// finish settles a span for good.
+func (st *State) finish(s *span) {
+	st.settle(s)
+	st.changed, st.wake, st.starved = true, st.wake || st.starved, false
+}
+
+// fail counts a delivery that did not succeed.
+func (st *State) fail(s *span, lostLock bool) {
+	s.failures++
+	if s.lostLock = lostLock; int(s.failures) >= st.options.DeliveryLimit {
+		st.giveUp(s, OverLimit)
+		return
+	}
+	st.totals.Retried += int64(s.size())
+	if wait := st.backoff(s.failures); wait > 0 {
+		s.due = st.now.Date + wait.Milliseconds() + 1 // The date is rounded down.
+	}
+	st.retry(s)
+}
+
+func (st *State) backoff(failures int32) time.Duration {
+	wait := st.options.Backoff
+	for i := int32(1); i < failures && 0 < wait && wait < st.options.MaxBackoff; i++ {
+		wait *= 2
+	}
+	return min(wait, st.options.MaxBackoff)
+}
+
+// retry ends a span's lock and schedules it again.
+func (st *State) retry(s *span) {
+	st.leave(s)
+	st.schedule(s)
+	st.touch(s)
+	st.changed, st.wake = true, true
+}

@@ -1,0 +1,207 @@
+package delivery
+
+import (
+	"iter"
+
+	"github.com/stela-db/stela/log/record"
+)
+
+const (
+	// maxScanBytes bounds what one Acquire reads of records that it cannot deliver.
+	maxScanBytes = 8 << 20
+	// maxDirty is how many spans may change without an acknowledgement before a command stores them.
+	maxDirty = 4096
+)
+
+// A Log reads the partition.
+type Log interface {
+	// Read returns the first batch that ends at or after an offset. It is valid until the next Read.
+	Read(offset record.Offset) (Stored, error)
+	// Keep makes the last batch valid for as long as the Log is.
+	Keep()
+	Records(batch record.Batch) iter.Seq2[record.Record, error]
+}
+
+// Stored is what Log.Read has found.
+type Stored struct {
+	// First is the requested offset, or a later one if there are no records before that.
+	First   record.Offset
+	Batch   record.Batch // nil if nothing can be read at the moment
+	Aborted bool         // its transaction was aborted, and the queue reads only committed records
+}
+
+// A Request asks for records.
+type Request struct {
+	Holder     Holder
+	MaxRecords int
+	MaxBytes   int
+	// WholeBatches allows more than MaxRecords, up to the end of a batch.
+	WholeBatches bool
+	// Continued says that the response has records of other partitions. Otherwise one batch is
+	// delivered even if it exceeds MaxBytes.
+	Continued bool
+	// Crowded says that the shard has too many pending records, so the cursor moves only as far as
+	// the limit of locks requires.
+	Crowded bool
+}
+
+// A Range is offsets with the same number of deliveries.
+type Range struct {
+	First, Last record.Offset
+	Deliveries  int32
+}
+
+// A Delivery is records that are now locked, in the order of their offsets.
+type Delivery struct {
+	Ranges  []Range
+	Batches []record.Batch // they may contain other records too
+	Records int
+	Bytes   int
+	Full    bool // the response must not get further records
+	More    bool // the search stopped early, so the next one may find records
+}
+
+// Acquire locks the first records that are ready. The delivery is valid even with an error.
+func (st *State) Acquire(log Log, r *Request) (d Delivery, err error) {
+	if ok, err := st.buildChains(log); !ok {
+		return d, err
+	}
+	defer func() { st.changed = st.changed || len(st.dirty) > maxDirty }()
+	var previous *span
+	for scanned := 0; d.Records < r.MaxRecords && !d.Full; {
+		s, offset, room := st.top(ready), st.cursor, st.room(r)
+		if s != nil {
+			offset = s.first
+		}
+		if st.counts[locked] >= st.options.MaxLocks || s == nil && room <= 0 {
+			st.starved = true
+			break
+		}
+		if d.More = s == nil && scanned-d.Bytes > maxScanBytes; d.More {
+			break
+		}
+		switch stored, err := log.Read(offset); {
+		case err != nil || stored.Batch == nil && stored.First == offset:
+			return d, err
+		case stored.First > offset && s != nil: // Compaction has removed them.
+			st.finish(st.clip(s, offset, stored.First-1))
+		case stored.First > offset:
+			st.cursor = stored.First
+		case s == nil:
+			scanned += len(stored.Batch)
+			if err := st.scan(log, &stored, room); err != nil {
+				return d, err
+			}
+		case d.addBatch(stored.Batch, r):
+			log.Keep()
+			previous = st.deliver(s, previous, stored.Batch, r, &d)
+		default:
+			return d, nil
+		}
+	}
+	return d, nil
+}
+
+// room returns by how many records the cursor may move.
+func (st *State) room(r *Request) int {
+	if r.Crowded {
+		return st.options.MaxLocks - st.Pending()
+	}
+	return MaxPending - st.Pending()
+}
+
+// addBatch adds a batch unless the delivery has it. It reports false if there is no room for it.
+func (d *Delivery) addBatch(batch record.Batch, r *Request) bool {
+	if n := len(d.Batches); n > 0 && d.Batches[n-1].BaseOffset() == batch.BaseOffset() {
+		return true
+	}
+	if d.Full = d.Bytes+len(batch) > r.MaxBytes && (d.Records > 0 || r.Continued); !d.Full {
+		d.Batches, d.Bytes = append(d.Batches, batch), d.Bytes+len(batch)
+	}
+	return !d.Full
+}
+
+// deliver locks the records of s in a batch, and returns their span. It may join them to the previous one.
+func (st *State) deliver(s, previous *span, batch record.Batch, r *Request, d *Delivery) *span {
+	count := st.options.MaxLocks - st.counts[locked]
+	if !r.WholeBatches {
+		count = min(count, r.MaxRecords-d.Records)
+	}
+	if s.lostLock && int(s.failures)+1 >= st.options.DeliveryLimit {
+		// The last attempt is made alone, so that a record that crashes workers does not take its
+		// neighbours along to the dead letters.
+		if d.Full, count = true, 1; d.Records > 0 || r.Continued {
+			return previous
+		}
+	}
+	s = st.clip(s, s.first, min(batch.LastOffset(), s.first+record.Offset(count)-1))
+	d.Records += s.size()
+	n := len(d.Ranges)
+	adjacent := n > 0 && d.Ranges[n-1].Last+1 == s.first && d.Ranges[n-1].Deliveries == s.failures+1
+	if adjacent {
+		d.Ranges[n-1].Last = s.last
+	} else {
+		d.Ranges = append(d.Ranges, Range{s.first, s.last, s.failures + 1})
+	}
+	if !adjacent || s.key != 0 || previous.key != 0 {
+		st.lock(s, r.Holder)
+		return s
+	}
+	st.settle(s)
+	previous.last = s.last
+	st.counts[locked] += s.size()
+	st.touch(previous)
+	return previous
+}
+
+// scan moves the cursor through a batch, past at most room records.
+func (st *State) scan(log Log, stored *Stored, room int) error {
+	batch := stored.Batch
+	if batch.IsControl() || stored.Aborted {
+		st.cursor = batch.LastOffset() + 1
+		return nil
+	}
+	end := min(batch.LastOffset()+1, st.cursor+record.Offset(room))
+	if !st.options.Delays && !st.options.KeyOrder && batch.RecordCount() == batch.LastOffsetDelta()+1 {
+		st.add(&span{first: st.cursor, last: end - 1}, nil)
+		st.cursor = end
+		return nil
+	}
+	var previous *span
+	for r, err := range log.Records(batch) {
+		if err != nil {
+			return err
+		}
+		offset := batch.Offset(&r)
+		if offset < st.cursor || offset >= end {
+			continue
+		}
+		due, keyed := st.dueTime(&r), r.Key != nil && st.chains != nil
+		if previous != nil && previous.last+1 == offset && previous.due == due && previous.key == 0 && !keyed {
+			previous.last++
+			st.counts[previous.phase]++
+		} else {
+			previous = &span{first: offset, last: offset, due: due}
+			st.add(previous, r.Key)
+		}
+		st.cursor = offset + 1
+	}
+	st.cursor = end
+	return nil
+}
+
+// add adds a span that was not pending. With a key, it must be a single record.
+func (st *State) add(s *span, key []byte) {
+	st.insert(s)
+	st.chain(s, key)
+	st.schedule(s)
+}
+
+// dueTime returns when a record is due, or 0 if it is now. A malformed header was stored before the
+// topic had a queue with delays, and delays nothing.
+func (st *State) dueTime(r *record.Record) int64 {
+	if due, err := DeliverAt(r); st.options.Delays && err == nil && due > st.now.Date {
+		return due
+	}
+	return 0
+}

@@ -1,0 +1,159 @@
+package delivery
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"iter"
+	"math"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/rows"
+)
+
+// Package internal/kinds describes the command and the rows.
+
+// An ID names a queue's state in a partition.
+type ID struct {
+	Partition record.Partition
+	Group     string
+}
+
+func (id ID) append(dst []byte) []byte {
+	return rows.AppendString(binary.BigEndian.AppendUint32(dst, uint32(id.Partition)), id.Group)
+}
+
+func readID(d *rows.Decoder) (id ID) {
+	if b := d.Bytes(4); b != nil {
+		id.Partition = record.Partition(binary.BigEndian.Uint32(b))
+	}
+	id.Group = d.String()
+	return id
+}
+
+func readOffset(d *rows.Decoder) record.Offset { return record.Offset(d.Number(math.MaxInt64 >> 1)) }
+
+func appendNumbers(dst []byte, numbers ...int64) []byte {
+	for _, n := range numbers {
+		dst = binary.AppendUvarint(dst, uint64(n))
+	}
+	return dst
+}
+
+// Flush returns a kinds.CommandQueue with all that has changed since the last one, or nil if nothing
+// needs to be stored yet.
+func (st *State) Flush() []byte {
+	if !st.changed {
+		return nil
+	}
+	var buffer [64]byte
+	header := buffer[:0]
+	if st.epoch != 0 {
+		header = appendNumbers(header, int64(st.epoch), int64(st.counts[dead]), int64(st.cursor))
+		header = appendNumbers(header, st.totals.Accepted, st.totals.Retried, st.totals.Failed, st.totals.Expired)
+	}
+	body := st.id.append(make([]byte, 0, 128))
+	body = rows.AppendString(rows.AppendBool(body, st.wake), header)
+	body = appendNumbers(body, int64(len(st.deleted)))
+	for _, first := range st.deleted {
+		body = appendNumbers(body, int64(first))
+	}
+	for _, s := range st.dirty {
+		if s.dirty = false; s.phase != settled {
+			s.stored = true
+			value := appendNumbers(buffer[:0], int64(s.last-s.first), int64(s.failures), s.due, int64(s.cause))
+			body = rows.AppendString(appendNumbers(body, int64(s.first)), value)
+		}
+	}
+	clear(st.dirty)
+	st.dirty, st.deleted, st.changed, st.wake = st.dirty[:0], st.deleted[:0], false, false
+	return record.AppendCommand(nil, kinds.CommandQueue, body)
+}
+
+// Apply calls write for each row that the body of a kinds.CommandQueue changes. A nil value deletes
+// the row, and write must not keep its arguments. Apply reports whether workers that wait for the
+// partition should look again.
+func Apply(body []byte, write func(key, value []byte)) (partition record.Partition, wake bool, err error) {
+	d := rows.NewDecoder("queue command", body)
+	id, wake, header := readID(&d), d.Byte() != 0, d.Bytes(d.Count(1))
+	if len(header) == 0 {
+		header = nil
+	}
+	key := id.append(append(make([]byte, 0, len(id.Group)+16), kinds.RowQueue))
+	write(key, header)
+	key[0] = kinds.RowPending
+	for range d.Count(1) {
+		write(binary.BigEndian.AppendUint64(key, uint64(readOffset(&d))), nil)
+	}
+	for len(d.Remaining()) > 0 {
+		write(binary.BigEndian.AppendUint64(key, uint64(readOffset(&d))), d.Bytes(d.Count(1)))
+	}
+	return id.Partition, wake, d.Finish()
+}
+
+// A Scanner yields a shard's rows that have a prefix, in order. Its function returns the error afterwards.
+type Scanner func(prefix []byte) (iter.Seq2[[]byte, []byte], func() error)
+
+// A Summary is what Summaries knows of a stored state.
+type Summary struct {
+	ID
+	Epoch   uint64
+	HasDead bool
+}
+
+// Summaries lists the states that a shard has stored.
+func Summaries(scan Scanner) (list []Summary, err error) {
+	found, scanError := scan([]byte{kinds.RowQueue})
+	for key, value := range found {
+		k, v := rows.NewDecoder("queue key", key[1:]), rows.NewDecoder("queue row", value)
+		list = append(list, Summary{readID(&k), v.Uint(), v.Uint() > 0})
+		err = errors.Join(err, k.Finish(), v.Err())
+	}
+	return list, errors.Join(err, scanError())
+}
+
+// Load reads a state from its rows. Without any, it has epoch 0.
+func Load(id ID, scan Scanner) (*State, error) {
+	st := &State{id: id}
+	var err error
+	found, scanError := scan(id.append([]byte{kinds.RowQueue}))
+	for _, value := range found {
+		d := rows.NewDecoder("queue row", value)
+		st.epoch, _, st.cursor = d.Uint(), d.Uint(), readOffset(&d)
+		st.totals = Totals{int64(d.Uint()), int64(d.Uint()), int64(d.Uint()), int64(d.Uint())}
+		err = d.Finish()
+	}
+	err = errors.Join(err, scanError())
+	prefix := id.append([]byte{kinds.RowPending})
+	found, scanError = scan(prefix)
+	for key, value := range found {
+		if err == nil {
+			err = st.loadSpan(bytes.TrimPrefix(key, prefix), value)
+		}
+	}
+	if err = errors.Join(err, scanError()); err != nil {
+		return nil, fmt.Errorf("queue %q in partition %d: %w", id.Group, id.Partition, err)
+	}
+	return st, nil
+}
+
+func (st *State) loadSpan(first, value []byte) error {
+	if len(first) != 8 {
+		return fmt.Errorf("key of a pending range: %w", record.ErrCorrupt)
+	}
+	d := rows.NewDecoder("pending range", value)
+	s := &span{first: record.Offset(binary.BigEndian.Uint64(first)), stored: true}
+	s.last, s.failures = s.first+readOffset(&d), int32(d.Number(math.MaxInt32))
+	s.due, s.cause = int64(d.Number(math.MaxInt64)), Cause(d.Number(uint64(OverLimit)))
+	if err := d.Finish(); err != nil {
+		return err
+	}
+	if s.first < 0 || s.last >= st.cursor || st.search(s.first) < len(st.spans) {
+		return fmt.Errorf("pending range %d to %d overlaps another or the cursor %d: %w", s.first, s.last, st.cursor, record.ErrCorrupt)
+	}
+	st.spans = append(st.spans, s)
+	st.schedule(s)
+	return nil
+}

@@ -1,0 +1,153 @@
+package delivery
+
+import (
+	"hash/maphash"
+	"math"
+	"slices"
+
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// MaxPending is how many unsettled records may lie below the cursor. The cursor stops there, since
+// these records cost memory and rows.
+const MaxPending = 100_000
+
+// A Holder identifies the worker that has a lock. It is never 0.
+type Holder uint64
+
+// Now is a moment on two clocks, in milliseconds.
+type Now struct {
+	Date   int64 // the cluster's time since 1970, for due times
+	Uptime int64 // monotonic, for locks
+}
+
+// Totals count what has happened to records since the queue began or was reset.
+type Totals struct {
+	Accepted int64
+	Retried  int64 // deliveries that failed and were followed by another
+	Failed   int64 // rejected, or over the delivery limit
+	Expired  int64 // removed by retention before they were settled
+}
+
+// A State is the delivery state of one queue in one partition.
+type State struct {
+	id     ID
+	epoch  uint64 // of the meta.Start that it began with; 0 once the queue is deleted
+	cursor record.Offset
+	totals Totals
+
+	spans  []*span // sorted by offset
+	heaps  [blocked]spanHeap
+	counts [settled]int // records, by phase
+
+	chains map[uint64][]*span // the unsettled records of each key, in order; nil without order per key
+	seed   maphash.Seed
+
+	options *meta.GroupOptions
+	now     Now
+	starved bool // a worker found the limit of locks or of pending records reached
+
+	// For the next command:
+	dirty   []*span
+	deleted []record.Offset
+	changed bool
+	wake    bool
+}
+
+// Epoch returns the epoch of the start that the state began with, or 0 if it has none.
+func (st *State) Epoch() uint64 { return st.epoch }
+
+// Pending returns how many records below the cursor are not settled.
+func (st *State) Pending() (records int) {
+	for _, count := range st.counts {
+		records += count
+	}
+	return records
+}
+
+// Reset forgets all deliveries and begins at a new start. With the zero Start it deletes all rows.
+func (st *State) Reset(start meta.Start) {
+	st.changed, st.wake = st.epoch != 0, true // A state that has never been stored can be derived again.
+	st.chains = nil
+	for len(st.spans) > 0 {
+		st.settle(st.spans[len(st.spans)-1])
+	}
+	st.epoch, st.cursor, st.totals = start.Epoch, start.Offset, Totals{}
+}
+
+// Advance brings the state up to date with the time, the configs and the partition, whose records
+// lie from start to before end. It must precede each use of the state.
+func (st *State) Advance(now Now, options *meta.GroupOptions, start, end record.Offset) {
+	st.now, st.options = now, options
+	if !options.KeyOrder {
+		st.dropChains()
+	}
+	// The dead still get their letters, if only without a copy.
+	expired := st.each(0, start-1, func(s *span) bool { return s.phase != dead }, st.finish)
+	if st.cursor < start {
+		expired += int(start - st.cursor)
+		st.cursor, st.changed = start, true
+	}
+	st.totals.Expired += int64(expired)
+	if st.cursor > end { // `stela recover` has shortened the partition.
+		st.each(end, math.MaxInt64-1, func(*span) bool { return true }, st.finish)
+		st.cursor, st.changed = end, true
+	}
+	for s := st.top(locked); s != nil && s.rank <= now.Uptime; s = st.top(locked) {
+		st.fail(s, true)
+	}
+	for s := st.top(delayed); s != nil && s.due <= now.Date; s = st.top(delayed) {
+		st.leave(s)
+		st.schedule(s)
+	}
+}
+
+// NextExpiry returns the uptime at which the next lock ends, or 0.
+func (st *State) NextExpiry() int64 {
+	if s := st.top(locked); s != nil {
+		return s.rank
+	}
+	return 0
+}
+
+// NextDue returns the date at which the next delayed record is due, or 0.
+func (st *State) NextDue() int64 {
+	if s := st.top(delayed); s != nil {
+		return s.due
+	}
+	return 0
+}
+
+// A Status describes a state to an operator.
+type Status struct {
+	Totals
+
+	Oldest  record.Offset // the first offset that is not settled
+	Backlog int64         // offsets that are not settled, including the three kinds below
+	Locked  int64
+	Delayed int64
+	Dead    int64 // their dead letters are not stored yet
+}
+
+// Status describes the state of a partition that ends before an offset.
+func (st *State) Status(end record.Offset) Status {
+	status := Status{
+		Totals: st.totals, Oldest: st.cursor, Backlog: int64(end-st.cursor) + int64(st.Pending()),
+		Locked: int64(st.counts[locked]), Delayed: int64(st.counts[delayed]), Dead: int64(st.counts[dead]),
+	}
+	if len(st.spans) > 0 {
+		status.Oldest = st.spans[0].first
+	}
+	return status
+}
+
+// ReleaseAll ends the locks of a worker that is gone. The deliveries count as failed, or a record
+// that crashes its workers would never reach the delivery limit.
+func (st *State) ReleaseAll(holder Holder) {
+	for _, s := range slices.Clone(st.heaps[locked]) {
+		if s.holder == holder {
+			st.fail(s, true)
+		}
+	}
+}
