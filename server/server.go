@@ -30,6 +30,7 @@ import (
 	"github.com/stela-db/stela/server/gateway"
 	"github.com/stela-db/stela/server/kafka"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/queue"
 )
 
 // segmentReserve is the part of a segment that the largest batch leaves free: for headers, and for the commands beside it.
@@ -48,6 +49,7 @@ type Server struct {
 	replication *replication.Node
 	broker      *broker.Broker
 	admin       *admin.Admin
+	queues      *queue.Service
 	kafka       *kafka.Server
 	gateway     *gateway.Server
 	addresses   Addresses
@@ -269,6 +271,8 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 		Broker: s.broker, Transport: s.replication, Metrics: s.registry, Version: s.config.Version,
 		Unrepaired: func() int { return s.log.Stats().Unrepaired },
 	})
+	s.queues = queue.New(queue.Config{Broker: s.broker, Transport: s.replication, Logger: s.logger})
+	s.addCloser("queues", s.queues.Close)
 	return s.broker.Start()
 }
 
@@ -296,10 +300,11 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	s.openAudit(control)
 	meters := access.NewMeters() // a user has one quota, whichever way its requests come
 	s.kafka, err = kafka.NewServer(kafka.Config{
-		Broker: s.broker, Listeners: bound, Pool: s.pool, Logger: s.logger, Metrics: counted, Access: control, Meters: meters,
+		Broker: s.broker, Queues: s.queues, Listeners: bound, Pool: s.pool, Logger: s.logger, Metrics: counted, Access: control, Meters: meters,
 		Limits: kafka.Limits{
 			Connections: s.config.brokerNumber(meta.KeyMaxConnections), PerAddress: s.config.brokerNumber(meta.KeyMaxConnectionsPerIP),
 			FetchSessions: cmp.Or(s.config.brokerNumber(meta.KeyMaxFetchSessions), -1),
+			ShareSessions: s.config.brokerNumber(meta.KeyMaxShareSessions),
 			Idle:          s.config.idleTimeout(),
 		},
 	})
@@ -310,7 +315,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	opened := network.Network{Listen: func(string) (net.Listener, error) { return web, nil }, Dial: s.config.Network.Dial}
 	s.gateway, err = gateway.New(gateway.Config{
 		Broker: s.broker, Network: opened, Address: s.config.HTTP, Metrics: s.registry, Version: s.config.Version, Logger: s.logger,
-		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Extend: s.config.Console.mount(),
+		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Queues: s.queues, Extend: s.config.Console.mount(),
 	})
 	if err != nil {
 		return err

@@ -43,6 +43,15 @@ var permissions = map[string]permission{
 	"records_write": {operation: access.Write, resource: topicOf},
 	"story":         {}, // It reads the topics that the client may read.
 
+	"queue_receive":     {operation: access.Read, resource: topicOf}, // and Read on the group
+	"queue_acknowledge": {operation: access.Read, resource: topicOf}, // and Read on the group
+	"queues":            {},                                          // It lists those that the client may describe.
+	"queue_describe":    {operation: access.Describe, resource: groupOf},
+	"queue_declare":     {operation: access.Read, resource: groupOf}, // and Read on the topics; AlterConfigs for configs
+	"queue_delete":      {operation: access.Delete, resource: groupOf},
+	"queue_reset":       {operation: access.Read, resource: groupOf}, // and Read on the topic
+	"queue_redrive":     {operation: access.Read, resource: groupOf}, // and Read on the dead letters, Write on the topics
+
 	"topic_create":        {}, // The name is in the body.
 	"topic_describe":      {operation: access.Describe, resource: topicOf},
 	"topic_alter":         {}, // What it needs depends on the body.
@@ -94,7 +103,7 @@ func (s *Server) guard(name string, next httpserver.Handler) httpserver.Handler 
 		}
 		err := next(r)
 		// A read may have waited for events, which a client must not get after it has lost its access.
-		if isRead := needed.operation == access.Read && !r.HTTP.IsPut() || name == "story"; !isRead {
+		if isRead := needed.operation == access.Read && (r.HTTP.IsGet() || r.HTTP.IsHead()) || name == "story" || name == "queue_receive"; !isRead {
 			return err
 		}
 		revoked := checkSession(r.Session)

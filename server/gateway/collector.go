@@ -26,6 +26,7 @@ func (s *Server) registerCollector() {
 	s.config.Metrics.Observe(c.cluster)
 	s.config.Metrics.Observe(c.partitions)
 	s.config.Metrics.Observe(c.groups)
+	s.config.Metrics.Observe(newQueueCollector(&s.config))
 }
 
 // A collector emits metrics that it reads from the broker.

@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/queue"
 )
 
 // errInternal is wrapped by errors that should not happen.
@@ -81,6 +82,8 @@ func errorMappings() []errorMapping {
 		{meta.ErrInvalidConfig, badRequest, "bad-request", "invalid config", false},
 		{broker.ErrCoordinatorNotAvailable, unavailable, "no-leader", "the group has no coordinator", true},
 		{group.ErrGroupNotFound, notFound, "unknown-group", "no such group", false},
+		{group.ErrShareGroup, conflict, "name-taken", "a queue has this name", false},
+		{queue.ErrConsumerGroup, conflict, "name-taken", "a consumer group has this name", false},
 		{group.ErrNonEmptyGroup, conflict, "group-active", "the group has members; stop its consumers first", false},
 		{group.ErrTooManyGroups, invalid, "policy-violation", "the cluster has too many groups; delete some", false},
 		{group.ErrOffsetsMoved, conflict, "offsets-moved", "the group has other offsets; preview the reset again", false},

@@ -16,12 +16,14 @@ import (
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/admin"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/queue"
 )
 
-// Config is the configuration of a Server. Broker, Admin, Network and Address are required.
+// Config is the configuration of a Server. Broker, Admin, Queues, Network and Address are required.
 type Config struct {
 	Broker  *broker.Broker
 	Admin   *admin.Admin
+	Queues  *queue.Service
 	Network network.Network
 	// Address is the "host:port" to listen on; port 0 picks a free one.
 	Address string

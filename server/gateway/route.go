@@ -19,7 +19,7 @@ func (s *Server) addRoutes() {
 	hint := func(method, path, hint string) {
 		s.http.Handle(httpserver.Route{Method: method, Path: path, Hint: hint})
 	}
-	const topic, group = "/v1/topics/{topic+}", "/v1/groups/{group}"
+	const topic, group, queue = "/v1/topics/{topic+}", "/v1/groups/{group}", "/v1/queues/{group}"
 	const stream = "/v1/topics/{topic+}/streams/{stream}" // a stream's name is the key of its records, which may be empty
 	serve("GET", "/health/live", "live", s.live)
 	serve("GET", "/health/ready", "ready", s.ready)
@@ -38,6 +38,15 @@ func (s *Server) addRoutes() {
 	serve("GET", topic+"/records", "records_read", s.throttle(access.ConsumerByteRate, s.readRecords))
 	serve("POST", topic+"/records", "records_write", s.throttle(access.ProducerByteRate, s.writeRecords))
 	serve("GET", "/v1/story", "story", s.throttle(access.ConsumerByteRate, s.story))
+
+	serve("POST", topic+"/queues/{group}/receive", "queue_receive", s.throttle(access.ConsumerByteRate, s.receive))
+	serve("POST", topic+"/queues/{group}/acknowledge", "queue_acknowledge", s.throttle(access.RequestPercentage, s.acknowledge))
+	serve("GET", "/v1/queues", "queues", s.throttle(access.RequestPercentage, s.queues))
+	serve("GET", queue, "queue_describe", s.throttle(access.RequestPercentage, s.describeQueue))
+	serve("PUT", queue, "queue_declare", s.throttle(access.RequestPercentage, s.declareQueue))
+	serve("DELETE", queue, "queue_delete", s.deleteQueue)
+	serve("POST", queue+"/reset", "queue_reset", s.resetQueue)
+	serve("POST", queue+"/redrive", "queue_redrive", s.throttle(access.RequestPercentage, s.redrive))
 
 	serve("POST", "/v1/topics", "topic_create", s.createTopic)
 	serve("GET", topic, "topic_describe", s.throttle(access.RequestPercentage, s.describeTopic))

@@ -36,13 +36,13 @@ type topicChange struct {
 }
 
 // auditedConfigs returns the configs of a change, without values that may be secret.
-func (s *Server) auditedConfigs(change *topicChange) map[string]any {
+func (s *Server) auditedConfigs(kind meta.ResourceType, changes map[string]jsonText) map[string]any {
 	configs := map[string]any{}
-	for name, value := range change.Configs {
+	for name, value := range changes {
 		switch {
 		case value.bytes == nil:
 			configs[truncate(name)] = nil
-		case s.config.Broker.View().IsPublicConfig(meta.ResourceTopic, name):
+		case s.config.Broker.View().IsPublicConfig(kind, name):
 			configs[truncate(name)] = truncate(string(value.bytes))
 		default:
 			configs[truncate(name)] = "(hidden)"
@@ -81,12 +81,12 @@ func (s *Server) createTopic(r *httpserver.Request) error {
 	if err == nil {
 		err = result.Topics[0].Err
 	}
-	s.recordChange(r, access.Create, topicNamed(body.Name), map[string]any{"partitions": wanted.Partitions, "configs": s.auditedConfigs(&body.topicChange)}, err)
+	s.recordChange(r, access.Create, topicNamed(body.Name), map[string]any{"partitions": wanted.Partitions, "configs": s.auditedConfigs(meta.ResourceTopic, body.Configs)}, err)
 	if err != nil {
 		return changeProblem(err)
 	}
 	r.SetHeader("Location", "/v1/topics/"+url.PathEscape(body.Name))
-	return s.respondChanged(r, fasthttp.StatusCreated, body.Name)
+	return s.respondChanged(r, fasthttp.StatusCreated, meta.ResourceTopic, topicNamed(body.Name))
 }
 
 // alterTopic changes configs and adds partitions. It validates both before it does either.
@@ -105,7 +105,9 @@ func (s *Server) alterTopic(r *httpserver.Request) error {
 		if err := s.checkClient(r, access.AlterConfigs, topicOf(r)); err != nil {
 			return err
 		}
-		steps = append(steps, func(validateOnly bool) error { return s.alterConfigs(r, &body, validateOnly) })
+		steps = append(steps, func(validateOnly bool) error {
+			return s.alterConfigs(r, meta.ResourceTopic, topicOf(r), body.Configs, validateOnly)
+		})
 	}
 	if body.Partitions != nil {
 		if err := s.checkClient(r, access.Alter, topicOf(r)); err != nil {
@@ -138,13 +140,13 @@ func (s *Server) alterTopic(r *httpserver.Request) error {
 			return changeProblem(err)
 		}
 	}
-	return s.respondChanged(r, fasthttp.StatusOK, name)
+	return s.respondChanged(r, fasthttp.StatusOK, meta.ResourceTopic, topicOf(r))
 }
 
-func (s *Server) alterConfigs(r *httpserver.Request, body *topicChange, validateOnly bool) error {
-	wanted := meta.ChangeConfigs{Resource: meta.Resource{Type: meta.ResourceTopic, Name: r.Variable("topic")}}
-	for _, name := range slices.Sorted(maps.Keys(body.Configs)) {
-		change := meta.ConfigChange{Name: name, Value: body.Configs[name].pointer()}
+func (s *Server) alterConfigs(r *httpserver.Request, kind meta.ResourceType, of access.Resource, configs map[string]jsonText, validateOnly bool) error {
+	wanted := meta.ChangeConfigs{Resource: meta.Resource{Type: kind, Name: of.Name}}
+	for _, name := range slices.Sorted(maps.Keys(configs)) {
+		change := meta.ConfigChange{Name: name, Value: configs[name].pointer()}
 		if change.Value == nil {
 			change.Operation = meta.ConfigDelete
 		}
@@ -156,7 +158,7 @@ func (s *Server) alterConfigs(r *httpserver.Request, body *topicChange, validate
 		err = result.Resources[0].Err
 	}
 	if !validateOnly {
-		s.recordChange(r, access.AlterConfigs, topicOf(r), map[string]any{"configs": s.auditedConfigs(body)}, err)
+		s.recordChange(r, access.AlterConfigs, of, map[string]any{"configs": s.auditedConfigs(kind, configs)}, err)
 	}
 	return err
 }
@@ -218,15 +220,15 @@ func changeProblem(err error) error {
 	return p
 }
 
-// respondChanged responds with the configs that a topic accepts and ignores, which Kafka's protocol
+// respondChanged responds with the configs that a topic or queue accepts and ignores, which Kafka's protocol
 // has no place for.
-func (s *Server) respondChanged(r *httpserver.Request, status int, name string) error {
+func (s *Server) respondChanged(r *httpserver.Request, status int, kind meta.ResourceType, changed access.Resource) error {
 	body := struct {
 		Name     string   `json:"name"`
 		Warnings []string `json:"warnings"`
-	}{name, []string{}}
-	if s.allows(r, access.DescribeConfigs, topicNamed(name)) {
-		ignored := s.config.Broker.View().ConfigsWithoutEffect(meta.Resource{Type: meta.ResourceTopic, Name: name})
+	}{changed.Name, []string{}}
+	if s.allows(r, access.DescribeConfigs, changed) {
+		ignored := s.config.Broker.View().ConfigsWithoutEffect(meta.Resource{Type: kind, Name: changed.Name})
 		for _, config := range slices.Sorted(maps.Keys(ignored)) {
 			body.Warnings = append(body.Warnings, config+": "+ignored[config])
 		}

@@ -10,7 +10,7 @@ import (
 
 // AlterConfigs (key 33), versions 0 to 2.
 //
-// Behaviour: replaces all configs that are set for a topic, a broker, or (with an empty broker name) the
+// Behaviour: replaces all configs that are set for a topic, a group, a broker, or (with an empty broker name) the
 // cluster. Each resource succeeds or fails on its own. validate_only checks the request and changes nothing.
 //
 // Versions: 2 is flexible.
@@ -45,7 +45,7 @@ func alterConfigs(r *request, in *kmsg.AlterConfigsRequest) kmsg.Response {
 
 // hasConfigs reports whether configs of resources of that type can be altered here.
 func hasConfigs(kind kmsg.ConfigResourceType) bool {
-	return kind == kmsg.ConfigResourceTypeTopic || kind == kmsg.ConfigResourceTypeBroker
+	return kind == kmsg.ConfigResourceTypeTopic || kind == kmsg.ConfigResourceTypeBroker || kind == kmsg.ConfigResourceTypeGroupConfig
 }
 
 // alterResult returns the error for a resource. index is its place in the result, or -1 when its type has no

@@ -105,6 +105,13 @@ var apiTable = []api{
 	{key: 69, name: "consumer_group_describe", min: 0, max: 1, flexible: 0, feature: meta.ConsumerProtocol, schema: consumerGroupDescribeSchema(), handle: typedHandler(consumerGroupDescribe), guard: typedGuard(guardConsumerGroupDescribe)},
 	{key: 74, name: "list_config_resources", min: 0, max: 1, flexible: 0, schema: listConfigResourcesSchema(), handle: typedHandler(listConfigResources), guard: typedGuard(guardListConfigResources)},
 	{key: 75, name: "describe_topic_partitions", min: 0, max: 0, flexible: 0, schema: describeTopicPartitionsSchema(), handle: typedHandler(describeTopicPartitions), guard: typedGuard(guardDescribeTopicPartitions)},
+	{key: 76, name: "share_group_heartbeat", min: 1, max: 1, flexible: 0, feature: meta.Queues, schema: shareGroupHeartbeatSchema(), handle: typedHandler(shareGroupHeartbeat), guard: typedGuard(guardShareGroupHeartbeat)},
+	{key: 77, name: "share_group_describe", min: 1, max: 1, flexible: 0, feature: meta.Queues, schema: consumerGroupDescribeSchema(), handle: typedHandler(shareGroupDescribe), guard: typedGuard(guardShareGroupDescribe)},
+	{key: 78, name: "share_fetch", min: 1, max: 2, flexible: 0, feature: meta.Queues, schema: shareFetchSchema()},
+	{key: 79, name: "share_acknowledge", min: 1, max: 2, flexible: 0, feature: meta.Queues, schema: shareAcknowledgeSchema(), handle: typedHandler(shareAcknowledge), guard: unguarded},
+	{key: 90, name: "describe_share_group_offsets", min: 0, max: 1, flexible: 0, feature: meta.Queues, schema: describeShareOffsetsSchema(), handle: typedHandler(describeShareOffsets), guard: typedGuard(guardDescribeShareOffsets)},
+	{key: 91, name: "alter_share_group_offsets", min: 0, max: 0, flexible: 0, feature: meta.Queues, schema: alterShareOffsetsSchema(), handle: typedHandler(alterShareOffsets), guard: typedGuard(guardAlterShareOffsets)},
+	{key: 92, name: "delete_share_group_offsets", min: 0, max: 0, flexible: 0, feature: meta.Queues, schema: deleteShareOffsetsSchema(), handle: typedHandler(deleteShareOffsets), guard: typedGuard(guardDeleteShareOffsets)},
 }
 
 // typedHandler turns a function that takes its own request type into a handler.

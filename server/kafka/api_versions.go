@@ -54,6 +54,7 @@ var kafkaFeatures = []struct {
 	feature meta.Feature
 }{
 	{name: "group.version", version: 1, feature: meta.ConsumerProtocol},
+	{name: "share.version", version: 2, feature: meta.Queues},
 	{name: "transaction.version", version: 2, feature: meta.Transactions},
 }
 

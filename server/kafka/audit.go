@@ -47,6 +47,9 @@ var auditedAPIs = map[int16]changesOf{
 	50: nil,
 	51: typedChanges(alteredSCRAM),
 	55: nil, 57: nil, 60: nil, 61: nil, 65: nil, 66: nil, 68: nil, 69: nil, 74: nil, 75: nil,
+	76: nil, 77: nil, 78: nil, 79: nil, 90: nil,
+	91: typedChanges(alteredShareOffsets),
+	92: typedChanges(deletedShareOffsets),
 }
 
 // typedChanges makes a changesOf of a function that takes its own types of request and response. The response is empty when the
@@ -243,7 +246,9 @@ func (c configResource) change(result string, configs map[string]any) access.Cha
 		Operation: access.AlterConfigs, Resource: access.Resource{Type: access.Topic, Name: c.name},
 		Error: result, Details: map[string]any{"configs": configs},
 	}
-	if c.kind != kmsg.ConfigResourceTypeTopic {
+	if c.kind == kmsg.ConfigResourceTypeGroupConfig {
+		change.Resource.Type = access.Group
+	} else if c.kind != kmsg.ConfigResourceTypeTopic {
 		change.Resource = access.TheCluster
 		change.Details["type"], change.Details["name"] = c.kind.String(), c.name
 	}

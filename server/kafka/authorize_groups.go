@@ -96,12 +96,20 @@ func guardDescribeGroups(r *request, in *kmsg.DescribeGroupsRequest, next func()
 	return out
 }
 
-// guardConsumerGroupHeartbeat refuses a member that names topics which it may not describe.
+// checkSubscription refuses a member that may not read its group, or names topics which it may not describe.
+func (r *request) checkSubscription(group string, topics []string) error {
+	switch {
+	case !r.allowsGroup(access.Read, group):
+		return errGroupAccess
+	case slices.ContainsFunc(topics, func(topic string) bool { return !r.allows(access.Describe, access.Topic, topic) }):
+		return errTopicAccess
+	}
+	return nil
+}
+
 func guardConsumerGroupHeartbeat(r *request, in *kmsg.ConsumerGroupHeartbeatRequest, next func() *kmsg.ConsumerGroupHeartbeatResponse) *kmsg.ConsumerGroupHeartbeatResponse {
-	err := errTopicAccess
-	if !r.allowsGroup(access.Read, in.Group) {
-		err = errGroupAccess
-	} else if !slices.ContainsFunc(in.SubscribedTopicNames, func(topic string) bool { return !r.allows(access.Describe, access.Topic, topic) }) {
+	err := r.checkSubscription(in.Group, in.SubscribedTopicNames)
+	if err == nil {
 		return next()
 	}
 	out, _ := in.ResponseKind().(*kmsg.ConsumerGroupHeartbeatResponse)

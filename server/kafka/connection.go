@@ -38,15 +38,16 @@ type connection struct {
 	workers  sync.WaitGroup // the writer, and the goroutine that handles a request
 	producer *produceState  // nil before the first Produce; used by the reader only
 
-	client         access.Client // with access control only
-	authentication authentication
-	session        atomic.Pointer[access.Session] // nil before a SASL login
-	quota          *quotaUse                      // nil before the first request under quotas
-	fetchSession   *fetchSession                  // nil: there is none; used by whoever handles a request
-	fetchPacer     broker.FetchPacer              // likewise
-	writing        atomic.Int64                   // since when a part of a response is being written, as Server.uptime; 0: none is
-	holdsMemory    atomic.Bool                    // the response holds some of Server.responseMemory
-	known          atomic.Bool                    // the client has said who it is
+	client           access.Client // with access control only
+	authentication   authentication
+	session          atomic.Pointer[access.Session] // nil before a SASL login
+	quota            *quotaUse                      // nil before the first request under quotas
+	fetchSession     *fetchSession                  // nil: there is none; used by whoever handles a request
+	fetchPacer       broker.FetchPacer              // likewise
+	hasShareSessions bool                           // likewise: it has opened one
+	writing          atomic.Int64                   // since when a part of a response is being written, as Server.uptime; 0: none is
+	holdsMemory      atomic.Bool                    // the response holds some of Server.responseMemory
+	known            atomic.Bool                    // the client has said who it is
 
 	mu           sync.Mutex // guards what follows
 	changed      *sync.Cond
@@ -97,6 +98,7 @@ func (c *connection) run() {
 	c.close()
 	c.workers.Wait()
 	c.endFetchSession()
+	c.endShareSessions()
 }
 
 // close closes the connection; run returns soon after.
@@ -284,6 +286,9 @@ func (c *connection) decodeAndHandle(api *api, r *request) error {
 		return fmt.Errorf("%s version %d: %w: %w", api.name, r.version, err, errMalformed)
 	}
 	in.buf = nil
+	if api.key == keyShareFetch {
+		return shareFetch(r, decoded.(*kmsg.ShareFetchRequest))
+	}
 	response := api.answer(r, decoded)
 	if r.responseMemory.err != nil {
 		return fmt.Errorf("%s version %d: %w", api.name, r.version, r.responseMemory.err)

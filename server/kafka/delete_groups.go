@@ -21,7 +21,12 @@ func deleteGroups(r *request, in *kmsg.DeleteGroupsRequest) kmsg.Response {
 		}
 		g := kmsg.NewDeleteGroupsResponseGroup()
 		g.Group = id
-		_, err := r.broker().Group(r.ctx, id, &group.Delete{Group: id})
+		var err error
+		if r.broker().View().Group(id).IsQueue {
+			err = r.queues().Delete(r.ctx, id, false)
+		} else {
+			_, err = r.broker().Group(r.ctx, id, &group.Delete{Group: id})
+		}
 		g.ErrorCode, g.ErrorMessage = r.groupCode(err), errorMessage(err)
 		out.Groups = append(out.Groups, g)
 	}

@@ -12,7 +12,7 @@ import (
 
 // DescribeConfigs (key 32), versions 1 to 4.
 //
-// Behaviour: returns all configs, including those with default values, of topics, of this broker, or (with an
+// Behaviour: returns all configs, including those with default values, of topics, of groups, of this broker, or (with an
 // empty broker name) of the cluster. Only a broker itself knows what it was started with, so clients ask each
 // one. A missing or empty list of names means all configs.
 //
@@ -66,6 +66,11 @@ func configEntries(r *request, in *kmsg.DescribeConfigsRequestResource) ([]meta.
 			return nil, fmt.Errorf("this is broker %d, not %q: %w", r.broker().Node(), in.ResourceName, errOtherBroker)
 		}
 		return view.DescribeBroker(in.ConfigNames...), nil
+	case kmsg.ConfigResourceTypeGroupConfig:
+		if err := meta.CheckGroupName(in.ResourceName); err != nil {
+			return nil, err
+		}
+		return view.DescribeGroup(in.ResourceName, in.ConfigNames...), nil
 	default:
 		return nil, fmt.Errorf("%s: %w", in.ResourceType, errResourceType)
 	}

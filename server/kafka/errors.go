@@ -10,8 +10,10 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/queue"
 )
 
 // Errors of requests that this package rejects without asking the broker.
@@ -20,7 +22,7 @@ var (
 	errEmptyTransaction     = errors.New("a transactional id must not be empty, and a producer has an id and an epoch or neither")
 	errTransactionalStreams = errors.New("the topic has streams, whose versions have no gaps: write to it without transactions")
 	errNotAttempted         = errors.New("another partition of the request is refused, so this one was not added")
-	errNoShareGroups        = errors.New("share groups are not supported")
+	errShareCoordinator     = errors.New("there are no share coordinators: the leader of each partition keeps its state")
 	errResourceType         = errors.New("configs of this resource type are not supported")
 	errOtherBroker          = errors.New("only the broker itself returns its configs")
 	errListedType           = errors.New("there are no configs of this type")
@@ -61,7 +63,10 @@ var kafkaCodes = []struct {
 	{errEmptyTransaction, kerr.InvalidRequest},
 	{errTransactionalStreams, kerr.PolicyViolation},
 	{errNotAttempted, kerr.OperationNotAttempted},
-	{errNoShareGroups, kerr.UnsupportedVersion},
+	{errShareCoordinator, kerr.UnsupportedVersion},
+	{errNoShareSession, kerr.ShareSessionNotFound},
+	{errShareSessionEpoch, kerr.InvalidShareSessionEpoch},
+	{errShareSessionLimit, kerr.ShareSessionLimitReached},
 	{errResourceType, kerr.InvalidRequest},
 	{errOtherBroker, kerr.InvalidRequest},
 	{errListedType, kerr.UnsupportedVersion},
@@ -182,6 +187,11 @@ var kafkaCodes = []struct {
 	{group.ErrInvalidExpression, kerr.InvalidRegularExpression},
 	{group.ErrNotReady, kerr.CoordinatorLoadInProgress},
 	{group.ErrLeadershipLost, kerr.NotCoordinator},
+	{group.ErrShareGroup, kerr.GroupIDNotFound},
+
+	{queue.ErrConsumerGroup, kerr.GroupIDNotFound},
+	{delivery.ErrNotHeld, kerr.InvalidRecordState},
+	{delivery.ErrNoRenewal, kerr.InvalidRecordState},
 
 	{record.ErrTooLarge, kerr.MessageTooLarge},
 	{record.ErrCorrupt, kerr.CorruptMessage},
@@ -225,6 +235,14 @@ func groupErrorCode(err error) int16 {
 // The functions below choose the code for one kind of request. A consumer fails on a code that Kafka's
 // brokers never return for the request, and old clients stay in use for years, so each function returns what
 // Kafka's brokers return.
+
+// joinGroupErrorCode is for JoinGroup, whose clients do not know GROUP_ID_NOT_FOUND.
+func joinGroupErrorCode(err error) int16 {
+	if errors.Is(err, group.ErrShareGroup) {
+		return kerr.InconsistentGroupProtocol.Code
+	}
+	return groupErrorCode(err)
+}
 
 // syncGroupErrorCode is for SyncGroup: a coordinator that is loading has lost the rebalance, so members must
 // rejoin.

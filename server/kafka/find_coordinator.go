@@ -9,8 +9,8 @@ import (
 // FindCoordinator (key 10), versions 0 to 6.
 //
 // Behaviour: returns the node that coordinates a group or a transactional id. The group with the empty name has a
-// coordinator too: old consumers that assign partitions themselves commit their offsets there. Share groups are not
-// supported.
+// coordinator too: old consumers that assign partitions themselves commit their offsets there. Share groups have the same
+// coordinators. Type 2, the coordinator of their state, is only for Kafka's brokers.
 //
 // Versions: 1 adds the type; 3 is flexible; 4 can ask for many keys at once.
 
@@ -52,7 +52,7 @@ func coordinator(r *request, kind int8, key string) (endpoint, error) {
 			return none, err
 		}
 	case kindShare:
-		return none, errNoShareGroups
+		return none, errShareCoordinator
 	default:
 		return none, errCoordinatorType
 	}

@@ -22,7 +22,7 @@ func joinGroup(r *request, in *kmsg.JoinGroupRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.JoinGroupResponse)
 	response, err := r.broker().Group(r.ctx, in.Group, toJoin(r, in))
 	out.Generation = group.NoGeneration
-	out.ErrorCode = r.groupCode(err)
+	out.ErrorCode = r.recordCode(err, joinGroupErrorCode(err))
 	out.MemberID = in.MemberID
 	out.Members = []kmsg.JoinGroupResponseMember{}
 	result, ok := response.(*group.JoinResult)

@@ -14,6 +14,7 @@ type Limits struct {
 	ProduceBytes       int           // of a Produce request, whose batches are not all in memory at once; default 128 MiB
 	FetchResponseBytes int           // of the batches in a Fetch response; default 16 MiB
 	FetchSessions      int           // at once; default 1,000, negative: none
+	ShareSessions      int           // at once; default 2,000
 	InFlight           int           // Produce requests of one connection without a response; default 64
 	TotalRequestBytes  int64         // of all requests that are being read or handled; default 256 MiB
 	TotalResponseBytes int64         // of the batches in Fetch responses, and of other large responses, on all connections; default 256 MiB
@@ -30,6 +31,7 @@ func (l Limits) withDefaults() Limits {
 	l.ProduceBytes = cmp.Or(l.ProduceBytes, 128<<20)
 	l.FetchResponseBytes = cmp.Or(l.FetchResponseBytes, 16<<20)
 	l.FetchSessions = cmp.Or(l.FetchSessions, 1000)
+	l.ShareSessions = cmp.Or(l.ShareSessions, 2000)
 	l.InFlight = cmp.Or(l.InFlight, 64)
 	l.TotalRequestBytes = cmp.Or(l.TotalRequestBytes, 256<<20)
 	l.TotalResponseBytes = cmp.Or(l.TotalResponseBytes, 256<<20)

@@ -9,8 +9,8 @@ import (
 
 // ListConfigResources (key 74), versions 0 and 1.
 //
-// Behaviour: lists what can have configs: topics and brokers. There are no broker loggers, client metrics or groups with
-// configs, so nothing is listed of them.
+// Behaviour: lists what can have configs: topics, brokers, and the groups that have any. There are no broker
+// loggers or client metrics, so nothing is listed of them.
 //
 // Versions: 0 asks for client metrics only; 1 names the types, none of which means all.
 
@@ -20,14 +20,16 @@ func listConfigResources(r *request, in *kmsg.ListConfigResourcesRequest) kmsg.R
 	if in.Version == 0 {
 		return out
 	}
-	var topics, brokers bool
+	var topics, brokers, groups bool
 	for _, kind := range in.ResourceTypes {
 		switch kmsg.ConfigResourceType(kind) {
 		case kmsg.ConfigResourceTypeTopic:
 			topics = true
 		case kmsg.ConfigResourceTypeBroker:
 			brokers = true
-		case kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics, kmsg.ConfigResourceTypeGroupConfig:
+		case kmsg.ConfigResourceTypeGroupConfig:
+			groups = true
+		case kmsg.ConfigResourceTypeBrokerLogger, kmsg.ConfigResourceTypeClientMetrics:
 		default:
 			out.ErrorCode = r.code(fmt.Errorf("type %d: %w", kind, errListedType))
 			return out
@@ -43,6 +45,11 @@ func listConfigResources(r *request, in *kmsg.ListConfigResourcesRequest) kmsg.R
 	if brokers || all {
 		for _, e := range r.connection.reachableEndpoints(r.broker().Replicas(r.ctx)) {
 			add(kmsg.ConfigResourceTypeBroker, strconv.Itoa(int(e.node)))
+		}
+	}
+	for g := range r.broker().View().Groups() {
+		if (groups || all) && len(g.Configs) > 0 && !add(kmsg.ConfigResourceTypeGroupConfig, g.Name) {
+			return nil
 		}
 	}
 	if topics || all {

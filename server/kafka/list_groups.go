@@ -10,18 +10,24 @@ import (
 //
 // Behaviour: returns the groups that this node coordinates; clients ask every broker.
 //
-// Versions: 3 is flexible; 4 can filter by state; 5 can filter by type, which is "classic" or "consumer".
+// Versions: 3 is flexible; 4 can filter by state; 5 can filter by type, which is "classic", "consumer" or "share".
 
 func listGroups(r *request, in *kmsg.ListGroupsRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.ListGroupsResponse)
 	out.Groups = []kmsg.ListGroupsResponseGroup{}
-	response, err := r.broker().Group(r.ctx, "", &group.List{States: in.StatesFilter, Types: in.TypesFilter})
+	filter := &group.List{States: in.StatesFilter, Types: in.TypesFilter}
+	response, err := r.broker().Group(r.ctx, "", filter)
 	if out.ErrorCode = r.groupCode(err); err != nil {
 		return out
 	}
 	listing, ok := response.(*group.ListResult)
 	if !ok || listing == nil {
 		return out
+	}
+	for name, members := range r.queues().Coordinated() {
+		if listed := (group.ListedGroup{Group: name, Type: "share", ProtocolType: "share", State: shareGroupState(members)}); filter.Wants(&listed) {
+			listing.Groups = append(listing.Groups, listed)
+		}
 	}
 	for _, listed := range listing.Groups {
 		if !r.reserveResponse(len(listed.Group) + len(listed.ProtocolType)) {

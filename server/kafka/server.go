@@ -18,11 +18,13 @@ import (
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/queue"
 )
 
 // Config is the configuration of a Server. Close closes the listeners and leaves the rest open.
 type Config struct {
 	Broker    *broker.Broker
+	Queues    *queue.Service
 	Listeners []BoundListener // from Listen
 	Pool      *frame.Pool
 	Limits    Limits
@@ -48,10 +50,11 @@ type Server struct {
 	apis           []api
 	requestMemory  *budget.Budget // for requests
 	responseMemory *budget.Budget // for responses
-	sessionMemory  *budget.Budget // for fetch sessions
-	readBuffers    sync.Pool      // of *[largeBufferBytes]byte
-	resultChunks   sync.Pool      // of *[partitionChunk]producedPartition
-	fetchSessions  atomic.Int64   // how many there are
+	sessionMemory  *budget.Budget // for fetch sessions and share sessions
+	shareSessions  shareSessions
+	readBuffers    sync.Pool    // of *[largeBufferBytes]byte
+	resultChunks   sync.Pool    // of *[partitionChunk]producedPartition
+	fetchSessions  atomic.Int64 // how many there are
 	clientLog      *rateLimitedLogger
 	quotas         func() *access.Quotas
 	supports       func(meta.Feature) bool
@@ -92,6 +95,7 @@ func NewServer(config Config) (*Server, error) {
 	s.requestMemory = budget.New(s.limits.TotalRequestBytes)
 	s.responseMemory = budget.New(s.limits.TotalResponseBytes)
 	s.sessionMemory = budget.New(maxSessionMemory)
+	s.shareSessions.byKey = map[shareSessionKey]*shareSession{}
 	s.clientLog = &rateLimitedLogger{logger: s.logger}
 	s.quotas, s.meters = config.Quotas, config.Meters
 	if s.meters == nil {

@@ -1,0 +1,178 @@
+package gateway
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// declareQueue creates a queue, or adds topics and configs to one. Workers call it when they start, so
+// it succeeds if there is nothing to change.
+func (s *Server) declareQueue(r *httpserver.Request) error {
+	var body struct {
+		Topics  []string
+		From    string
+		Configs map[string]jsonText
+	}
+	const example = `{"topics":["mail"],"from":"earliest","configs":{"share.delivery.count.limit":8}}`
+	if err := s.decodeBody(r, &body, example); err != nil {
+		return err
+	}
+	name := r.Variable("group")
+	g := s.config.Broker.View().Group(name)
+	if len(body.Topics) == 0 && (!g.IsQueue || body.From != "") {
+		return badRequest("a new queue and from need topics; send JSON such as %s", example)
+	}
+	topics, err := s.readableTopics(r, body.Topics...)
+	if err == nil && len(body.Configs) > 0 {
+		err = s.checkClient(r, access.AlterConfigs, groupOf(r))
+	}
+	if err = cmp.Or(err, s.config.Broker.CheckQuorum()); err != nil {
+		return err
+	}
+	// Unlike a Kafka client, a queue that is created on purpose starts with the records that are there.
+	from, err := parseStart(cmp.Or(body.From, string(body.Configs[meta.KeyOffsetReset].bytes), g.Configs[meta.KeyOffsetReset], "earliest"))
+	if err != nil {
+		return err
+	}
+	if err := s.config.Queues.CheckName(r.Context, name); err != nil {
+		return definite(err)
+	}
+	if len(body.Configs) > 0 {
+		if err := s.alterConfigs(r, meta.ResourceGroup, groupOf(r), body.Configs, false); err != nil && strings.Contains(err.Error(), meta.MissingDeadLetterTopic) {
+			return newProblem(fasthttp.StatusUnprocessableEntity, "no-dead-letter-topic", "the dead-letter topic does not exist", "%v", err)
+		} else if err != nil {
+			return changeProblem(err)
+		}
+	}
+	err = s.config.Queues.Subscribe(r.Context, name, topics, from)
+	if slices.ContainsFunc(topics, func(t *meta.Topic) bool { return g.Subscription(t.ID) == nil }) {
+		s.recordChange(r, access.Read, groupOf(r), map[string]any{"topics": body.Topics[:min(len(body.Topics), maxAuditedMoves)]}, err)
+	}
+	if err != nil {
+		return changeProblem(err)
+	}
+	status := fasthttp.StatusCreated
+	if g.IsQueue {
+		status = fasthttp.StatusOK
+	}
+	return s.respondChanged(r, status, meta.ResourceGroup, groupOf(r))
+}
+
+// readableTopics finds topics, each once, that the client must be allowed to read.
+func (s *Server) readableTopics(r *httpserver.Request, names ...string) (topics []*meta.Topic, err error) {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+		if err := s.checkClient(r, access.Read, topicNamed(name)); err != nil {
+			return nil, err
+		}
+		topic, err := s.findTopic(name, true)
+		if err != nil {
+			return nil, err
+		}
+		topics = append(topics, topic)
+	}
+	return topics, nil
+}
+
+// parseStart parses a value of share.auto.offset.reset, or a time.
+func parseStart(text string) (meta.Reset, error) {
+	if from, err := meta.ParseReset(text); err == nil {
+		return from, nil
+	}
+	at, err := parseTime(text)
+	if err != nil {
+		return meta.Reset{}, badRequest("start %q: use earliest, latest, by_duration:PT1H or a time like 2026-11-22T10:00:00Z", truncate(text))
+	}
+	return meta.Reset{At: max(at.UnixMilli(), 1)}, nil
+}
+
+// resetQueue makes a queue start again in one of its topics.
+func (s *Server) resetQueue(r *httpserver.Request) error {
+	var body struct{ Topic, From string }
+	const example = `{"topic":"mail","from":"latest"}`
+	if err := s.decodeBody(r, &body, example); err != nil {
+		return err
+	}
+	if body.Topic == "" || body.From == "" {
+		return badRequest("name a topic and a start, as in %s", example)
+	}
+	from, badStart := parseStart(body.From)
+	topics, err := s.readableTopics(r, body.Topic)
+	if err = cmp.Or(badStart, err, s.config.Broker.CheckQuorum()); err != nil {
+		return err
+	}
+	name := r.Variable("group")
+	if _, err := s.config.Queues.FindWith(name, topics[0]); err != nil {
+		return err
+	}
+	if err := s.admitReset(r, 1); err != nil {
+		return err
+	}
+	offsets, err := s.config.Queues.Locate(r.Context, topics[0], from)
+	if err != nil {
+		return definite(err)
+	}
+	starts := map[int32]record.Offset{}
+	for partition, offset := range offsets {
+		starts[int32(partition)] = offset
+	}
+	err = s.config.Queues.Reset(r.Context, name, map[*meta.Topic]map[int32]record.Offset{topics[0]: starts})
+	if s.recordChange(r, access.Read, groupOf(r), map[string]any{"topic": body.Topic, "resetTo": truncate(body.From)}, err); err != nil {
+		return changeProblem(err)
+	}
+	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
+	return nil
+}
+
+// deleteQueue deletes a queue with its configs, which a later queue of the same name would inherit.
+func (s *Server) deleteQueue(r *httpserver.Request) error {
+	if err := cmp.Or(noQuery(r), s.config.Broker.CheckQuorum()); err != nil {
+		return err
+	}
+	err := s.config.Queues.Delete(r.Context, r.Variable("group"), s.allows(r, access.AlterConfigs, groupOf(r)))
+	if s.recordChange(r, access.Delete, groupOf(r), nil, err); err != nil {
+		return changeProblem(err)
+	}
+	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
+	return nil
+}
+
+// redrive returns dead letters to their queue. Since it may produce copies, it needs Write on the queue's topics.
+func (s *Server) redrive(r *httpserver.Request) error {
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "limit")
+	limit, badLimit := parseNumber(query, "limit", maxMessages, 1, maxMessages)
+	if err = cmp.Or(err, badLimit); err != nil {
+		return badRequest("%v", err)
+	}
+	g, err := s.config.Queues.Find(r.Variable("group"))
+	if err != nil {
+		return err
+	}
+	if topic := g.Options.DeadLetterTopic; topic != "" {
+		err = s.checkClient(r, access.Read, topicNamed(topic))
+	}
+	for _, topic := range s.config.Broker.View().TopicsOf(g) {
+		if err == nil {
+			err = s.checkClient(r, access.Write, topicNamed(topic.Name))
+		}
+	}
+	if err = cmp.Or(err, s.config.Broker.CheckQuorum()); err != nil {
+		return err
+	}
+	result, err := s.config.Queues.Redrive(r.Context, g, int(limit))
+	counts := map[string]any{"returned": result.Returned, "skipped": result.Skipped, "lost": result.Lost, "postponed": result.Postponed}
+	if result.Returned+result.Skipped+result.Lost > 0 {
+		s.recordChange(r, access.Read, groupOf(r), map[string]any{"redrive": counts}, err)
+	}
+	if err != nil {
+		return changeProblem(err)
+	}
+	return respondValue(r, counts)
+}

@@ -1,0 +1,209 @@
+package queue
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/delivery"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+// The headers of a dead letter, as in Kafka (KIP-1191). All values are text.
+const (
+	headerPrefix     = "__dlq.errors."
+	headerTopic      = headerPrefix + "topic"
+	headerPartition  = headerPrefix + "partition"
+	headerOffset     = headerPrefix + "offset"
+	headerGroup      = headerPrefix + "group"
+	headerDeliveries = headerPrefix + "delivery.count"
+	headerMessage    = headerPrefix + "message"
+)
+
+const (
+	// maxLetters is how many dead letters are stored at once.
+	maxLetters = 1000
+	// batchOverhead is more than a batch and one record need besides keys, values and headers.
+	batchOverhead = 128
+)
+
+// runBurials stores the dead letters of a state, until none is left or the leadership ends. A record
+// is committed as dead, then its letter is stored, and only then is it settled. After a failure
+// between the last two steps, the letter is stored a second time.
+func (s *Service) runBurials(a *active) {
+	var stored []delivery.Dead
+	var epoch uint64
+	for problem := ""; ; {
+		var dead []delivery.Dead
+		var source *broker.Partition
+		var options *meta.GroupOptions
+		owned := false
+		last, err := s.useIn(a.leadership, a.id, func(current *active) error {
+			if owned = current == a; !owned {
+				return nil
+			}
+			for _, d := range stored {
+				if a.state.Epoch() == epoch {
+					a.state.Bury(d.First, d.Last)
+				}
+			}
+			stored, dead, epoch, source, options = nil, a.state.Dead(maxLetters), a.state.Epoch(), a.partition, a.options
+			if a.problem != problem && problem != "" {
+				s.config.Logger.Warn("cannot store dead letters; the records wait", "queue", a.id.Group, "error", problem)
+			}
+			if a.problem, a.burying = problem, len(dead) > 0; !a.burying {
+				a.problem = ""
+			}
+			return nil
+		})
+		if errors.Is(err, errNotSubscribed) && s.stopBurying(a) || errors.Is(err, broker.ErrNotLeader) || err == nil && len(dead) == 0 {
+			return
+		}
+		if err == nil {
+			err = last.wait(s.ctx)
+		}
+		if err == nil {
+			stored, err = s.storeLetters(a.id.Group, options, source, dead)
+		}
+		if problem = ""; err != nil {
+			if problem = err.Error(); !s.pause() {
+				return
+			}
+		}
+	}
+}
+
+// stopBurying ends the burials of a state, unless it has dead records again.
+func (s *Service) stopBurying(a *active) bool {
+	a.turn <- struct{}{}
+	defer a.yield()
+	a.burying, a.problem = a.state.HasDead(), ""
+	return !a.burying
+}
+
+// storeLetters stores one batch of dead letters, and returns which records they are for.
+func (s *Service) storeLetters(name string, options *meta.GroupOptions, source *broker.Partition, dead []delivery.Dead) ([]delivery.Dead, error) {
+	if options.DeadLetterTopic == "" { // An operator has removed the config since.
+		return dead, nil
+	}
+	ctx, cancel := context.WithTimeout(s.ctx, 2*callTimeout)
+	defer cancel()
+	target, err := s.deadLetterPartition(ctx, options.DeadLetterTopic, source.Number())
+	if err != nil {
+		return nil, err
+	}
+	limit, copies := target.MaxAppendBytes(), map[record.Offset]subscription.Event{}
+	if options.CopyDeadLetters {
+		if dead, err = s.readCopies(ctx, source, dead, limit, copies); err != nil {
+			return nil, err
+		}
+	}
+	builder, now := record.NewBuilder(), s.broker.Now().UnixMilli()
+	for i, d := range dead {
+		for offset := d.First; offset <= d.Last; offset++ {
+			letter := newLetter(name, source, offset, d, copies[offset])
+			if batchOverhead+sizeOf(&letter) > limit { // Redrive needs only the headers.
+				letter = newLetter(name, source, offset, d, subscription.Event{})
+			}
+			if builder.Count() > 0 && builder.Bytes()+batchOverhead+sizeOf(&letter) > limit {
+				_, err = s.broker.Append(ctx, target, builder)
+				return storedUnless(err, before(dead[:i+1], offset))
+			}
+			builder.Add(now, letter.Key, letter.Value, letter.Headers)
+		}
+	}
+	_, err = s.broker.Append(ctx, target, builder)
+	return storedUnless(err, dead)
+}
+
+func storedUnless(err error, dead []delivery.Dead) ([]delivery.Dead, error) {
+	if err != nil {
+		return nil, err
+	}
+	return dead, nil
+}
+
+// before returns the part of ascending ranges that lies before an offset.
+func before(dead []delivery.Dead, offset record.Offset) []delivery.Dead {
+	dead = slices.DeleteFunc(dead, func(d delivery.Dead) bool { return d.First >= offset })
+	if n := len(dead); n > 0 {
+		dead[n-1].Last = min(dead[n-1].Last, offset-1)
+	}
+	return dead
+}
+
+// readCopies reads dead records until they fill a batch, and returns the ranges that it has covered.
+func (s *Service) readCopies(ctx context.Context, source *broker.Partition, dead []delivery.Dead, limit int, copies map[record.Offset]subscription.Event) ([]delivery.Dead, error) {
+	ranges := make([]delivery.Range, len(dead))
+	for i := range dead {
+		ranges[i] = dead[i].Range
+	}
+	err := s.readRanges(ctx, source, ranges, func(e *subscription.Event, _ int32) bool {
+		if limit <= 0 {
+			dead = before(dead, e.Offset)
+			return false
+		}
+		copies[e.Offset], limit = clone(e), limit-sizeOf(e)
+		return true
+	})
+	return dead, err
+}
+
+// sizeOf returns at least the bytes that a record takes in a batch.
+func sizeOf(e *subscription.Event) int {
+	size := len(e.Key) + len(e.Value)
+	for _, h := range e.Headers {
+		size += len(h.Key) + len(h.Value) + 10
+	}
+	return size
+}
+
+// newLetter adds the headers of a dead letter to the copy of a record, which may be empty.
+func newLetter(name string, source *broker.Partition, offset record.Offset, d delivery.Dead, letter subscription.Event) subscription.Event {
+	message := "a worker rejected the record"
+	if d.Cause == delivery.OverLimit {
+		message = "the record reached its delivery limit"
+	}
+	letter.Headers = withoutLetterHeaders(letter.Headers)
+	for _, h := range [][2]string{
+		{headerTopic, source.Topic().Name}, {headerPartition, strconv.Itoa(int(source.Number()))}, {headerOffset, strconv.FormatInt(int64(offset), 10)},
+		{headerGroup, name}, {headerDeliveries, strconv.Itoa(int(d.Deliveries))}, {headerMessage, message},
+	} {
+		letter.Headers = append(letter.Headers, record.Header{Key: []byte(h[0]), Value: []byte(h[1])})
+	}
+	return letter
+}
+
+func withoutLetterHeaders(headers []record.Header) []record.Header {
+	return slices.DeleteFunc(slices.Clone(headers), func(h record.Header) bool { return strings.HasPrefix(string(h.Key), headerPrefix) })
+}
+
+// deadLetterPartition returns where the letters of a partition go. It creates the topic if the
+// cluster allows that.
+func (s *Service) deadLetterPartition(ctx context.Context, name string, source int32) (*broker.Partition, error) {
+	if err := s.broker.View().CheckDeadLetterTopic(name); err != nil {
+		return nil, err
+	}
+	if s.broker.View().TopicByName(name) == nil {
+		created, err := s.broker.Metadata().CreateTopics(ctx, &meta.CreateTopics{Topics: []meta.CreateTopic{{
+			Name: name, Partitions: -1, ReplicationFactor: -1, Configs: []meta.Setting{{Name: meta.KeyTakesDeadLetters, Value: new("true")}},
+		}}})
+		if err == nil && !errors.Is(created.Topics[0].Err, meta.ErrTopicExists) {
+			err = created.Topics[0].Err
+		}
+		if err != nil {
+			return nil, fmt.Errorf("create dead-letter topic %s: %w", name, err)
+		}
+	}
+	topic := s.broker.View().TopicByName(name)
+	if topic == nil || !topic.Options.TakesDeadLetters {
+		return nil, fmt.Errorf("dead-letter topic %s: %w", name, broker.ErrUnknownTopicOrPartition)
+	}
+	return s.broker.PartitionOf(topic, source%int32(len(topic.Partitions)))
+}

@@ -1,0 +1,152 @@
+package queue
+
+import (
+	"cmp"
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"errors"
+	"fmt"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/delivery"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/rpc"
+)
+
+// A Receipt identifies one delivery of a record.
+type Receipt struct {
+	Partition record.Partition
+	Offset    record.Offset
+	Holder    delivery.Holder
+}
+
+const receiptBytes = 20
+
+// String returns the receipt as clients see it.
+func (r Receipt) String() string {
+	b := binary.BigEndian.AppendUint64(make([]byte, 0, receiptBytes), uint64(r.Holder))
+	b = binary.BigEndian.AppendUint32(b, uint32(r.Partition))
+	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint64(b, uint64(r.Offset)))
+}
+
+// ParseReceipt reverses Receipt.String.
+func ParseReceipt(text string) (Receipt, error) {
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	if err != nil || len(b) != receiptBytes || binary.BigEndian.Uint64(b[12:]) >= 1<<62 {
+		return Receipt{}, fmt.Errorf("%.40q is not a receipt; send the one that came with the message: %w", text, broker.ErrInvalidRequest)
+	}
+	return Receipt{
+		Holder: delivery.Holder(binary.BigEndian.Uint64(b)), Partition: record.Partition(binary.BigEndian.Uint32(b[8:])),
+		Offset: record.Offset(binary.BigEndian.Uint64(b[12:])),
+	}, nil
+}
+
+// An Acknowledgement is the outcome for one message.
+type Acknowledgement struct {
+	Receipt Receipt
+	Outcome delivery.Outcome
+	// Err is set by Acknowledge: nil if the outcome is confirmed, delivery.ErrNotHeld or
+	// delivery.ErrNoRenewal if it was refused, or else one that wraps broker.ErrTimedOut.
+	Err error
+
+	partition *broker.Partition
+	answered  bool
+}
+
+// refusals are the results of an acknowledgement. Nodes exchange their indexes.
+var refusals = []error{nil, delivery.ErrNotHeld, delivery.ErrNoRenewal}
+
+// Acknowledge applies outcomes to messages of a queue's topic. An error means that it applied none.
+func (s *Service) Acknowledge(ctx context.Context, group string, topic *meta.Topic, acks []Acknowledgement) error {
+	if _, err := s.FindWith(group, topic); err != nil {
+		return err
+	}
+	for i := range acks {
+		if owner, _ := s.broker.View().Partition(acks[i].Receipt.Partition); owner == nil || owner.ID != topic.ID {
+			return fmt.Errorf("receipt %s is not from topic %s: %w", acks[i].Receipt, topic.Name, broker.ErrInvalidRequest)
+		}
+	}
+	return s.acknowledgeAll(ctx, group, acks)
+}
+
+// Return gives back messages that have not reached their worker. The deliveries do not count.
+func (s *Service) Return(ctx context.Context, group string, messages []Message) {
+	acks := make([]Acknowledgement, len(messages))
+	for i := range messages {
+		acks[i] = Acknowledgement{Receipt: messages[i].Receipt, Outcome: delivery.Unsent}
+	}
+	_ = s.acknowledgeAll(ctx, group, acks) // After an error, their locks time out.
+}
+
+// acknowledgeAll forwards acknowledgements to their leaders.
+//
+//	item:   queue, holder, offset, outcome
+//	result: index in refusals
+func (s *Service) acknowledgeAll(ctx context.Context, group string, acks []Acknowledgement) (err error) {
+	items := make([]*Acknowledgement, len(acks))
+	for i := range acks {
+		items[i] = &acks[i]
+		if acks[i].partition, err = s.broker.PartitionByNumber(acks[i].Receipt.Partition); err != nil {
+			return err
+		}
+	}
+	err = callEach(ctx, s, kinds.CallQueueAcknowledge, items,
+		func(a *Acknowledgement) *broker.Partition { return a.partition },
+		func(w *rpc.Writer, a *Acknowledgement) {
+			writeText(w, group)
+			writeNumbers(w, int64(a.Receipt.Holder), int64(a.Receipt.Offset), int64(a.Outcome))
+		},
+		func(r *rpc.Reader, a *Acknowledgement) {
+			if i := r.Int(); !r.Invalid && 0 <= i && i < int64(len(refusals)) {
+				a.Err, a.answered = refusals[i], true
+			}
+		})
+	for _, a := range items {
+		if !a.answered {
+			a.Err = fmt.Errorf("%w: %w", broker.ErrTimedOut, cmp.Or(err, errMalformed))
+		}
+	}
+	return nil
+}
+
+func (s *Service) handleAcknowledge(ctx context.Context, l *leadership, r *rpc.Reader, w *rpc.Writer) error {
+	type item struct {
+		holder delivery.Holder
+		ack    delivery.Ack
+		result int64
+	}
+	var all []*item
+	byState := map[delivery.ID][]*item{}
+	err := s.handleEach(r, func(p *broker.Partition) error {
+		id := delivery.ID{Partition: p.ID(), Group: readText(r)}
+		holder, offset, outcome := delivery.Holder(r.Int()), record.Offset(r.Int()), delivery.Outcome(r.Int())
+		it := &item{holder: holder, ack: delivery.Ack{First: offset, Last: offset, Outcome: outcome}}
+		all, byState[id] = append(all, it), append(byState[id], it)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	var commits []*commit
+	for id, items := range byState {
+		last, failure := s.useIn(l, id, func(a *active) error {
+			for _, it := range items {
+				for err := a.state.Acknowledge(it.holder, it.ack); !errors.Is(err, refusals[it.result]); {
+					it.result++
+				}
+			}
+			return nil
+		})
+		commits, err = append(commits, last), errors.Join(err, failure)
+	}
+	for _, c := range commits {
+		err = errors.Join(err, c.wait(ctx))
+	}
+	for _, it := range all {
+		w.Int(it.result)
+	}
+	return err
+}

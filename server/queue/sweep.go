@@ -1,0 +1,96 @@
+package queue
+
+import (
+	"errors"
+
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/delivery"
+)
+
+// runSweeps sweeps after each change of the metadata or of a leader, at most once per retryPause.
+func (s *Service) runSweeps() {
+	for failed := false; ; {
+		if !failed {
+			select {
+			case <-s.broker.Changes():
+			case <-s.ctx.Done():
+				return
+			}
+		}
+		if !s.pause() {
+			return
+		}
+		shards, err := s.broker.CoordinatorShards()
+		for _, shard := range shards {
+			if sweepError := s.sweep(shard); !errors.Is(sweepError, broker.ErrNotLeader) {
+				err = errors.Join(err, sweepError)
+			}
+		}
+		if failed = err != nil; errors.Is(err, broker.ErrStorage) {
+			s.config.Logger.Error("cannot read the state of queues", "error", err)
+		}
+	}
+}
+
+// sweep does the work of a shard that no request causes: it resumes the dead letters of an earlier
+// leader, and removes the states of queues that were reset or deleted, and of deleted topics.
+func (s *Service) sweep(shard broker.CoordinatorShard) error {
+	l, err := s.current(shard)
+	if err != nil {
+		return err
+	}
+	states, err := delivery.Summaries(shard.Rows)
+	if err != nil {
+		return errors.Join(broker.ErrStorage, err)
+	}
+	l.mu.Lock()
+	loaded := len(l.states)
+	for id := range l.states {
+		states = append(states, delivery.Summary{ID: id})
+	}
+	l.mu.Unlock()
+	if len(states) == 0 {
+		return nil
+	}
+	if l, err = s.lead(s.ctx, shard); err != nil {
+		return err
+	}
+	view, unused := s.broker.View(), map[delivery.ID]*commit{}
+	for i, state := range states {
+		start, _ := subscriptionOf(view, state.ID)
+		if isStored := i < len(states)-loaded; start.Epoch != 0 && (!isStored || state.Epoch == start.Epoch && !state.HasDead) {
+			continue
+		}
+		if last, err := s.useIn(l, state.ID, func(*active) error { return nil }); errors.Is(err, errNotSubscribed) {
+			unused[state.ID] = last
+		} else if err != nil {
+			return err
+		}
+	}
+	for id, last := range unused {
+		if err := last.wait(s.ctx); err != nil {
+			return err
+		}
+		if err := s.retire(l, id, last); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// retire frees a state whose rows were deleted by a commit, unless it has been used since. Its
+// successor will load the rows, so none of its commands may be under way.
+func (s *Service) retire(l *leadership, id delivery.ID, last *commit) error {
+	a, err := s.take(l, id)
+	if err != nil {
+		return err
+	}
+	defer a.yield()
+	if a.retired = a.last == last && a.state.Epoch() == 0; a.retired {
+		a.timer.Stop()
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		delete(l.states, id)
+	}
+	return nil
+}
