@@ -14,6 +14,9 @@
 // Client.Append writes to several streams atomically. Its Condition guards a decision that rests on
 // the events of a Query, which selects by type and tag across streams; ReadQuery reads those events.
 //
+// A Queue hands the records of a topic to many workers, one record at a time. Queue.Work runs a handler
+// for each, and retries those that fail.
+//
 // Guarantees:
 //
 //   - Durability: Produce and Append return nil only after the server has synced the records to disk on a majority of the nodes.

@@ -34,7 +34,7 @@ const (
 	// maxResponseBytes bounds the size of a response.
 	maxResponseBytes = 256 << 20
 
-	// unknownTopicTimeout is how long a request for an unknown topic is retried: a topic that was just created may not
+	// unknownTopicTimeout is how long a request for an unknown topic or queue is retried: one that was just created may not
 	// have reached every node.
 	unknownTopicTimeout = time.Second
 	// minUnknownTopicAttempts is the minimum number of those attempts, for machines that stall for longer than the
@@ -299,6 +299,7 @@ const (
 	problemPrefix = "urn:stela:problem:"
 	noStream      = "no-stream"
 	unknownTopic  = "unknown-topic"
+	unknownGroup  = "unknown-group"
 )
 
 // isRetriable reports whether another attempt may succeed.
@@ -307,7 +308,7 @@ func (e *StatusError) isRetriable(attempts int, waited time.Duration) bool {
 	case http.StatusServiceUnavailable, http.StatusGatewayTimeout, http.StatusBadGateway, http.StatusTooManyRequests:
 		return true
 	}
-	return e.Kind == unknownTopic && (waited < unknownTopicTimeout || attempts < minUnknownTopicAttempts)
+	return (e.Kind == unknownTopic || e.Kind == unknownGroup) && (waited < unknownTopicTimeout || attempts < minUnknownTopicAttempts)
 }
 
 // statusError returns the problem document (RFC 9457) of the response, or else its status.

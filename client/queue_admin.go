@@ -1,0 +1,155 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+)
+
+// IsUnknownQueue reports whether err says that there is no such queue, or that it lacks the topic.
+func IsUnknownQueue(err error) bool {
+	rejection, ok := errors.AsType[*StatusError](err)
+	return ok && rejection.Kind == unknownGroup
+}
+
+// QueueConfig describes a queue to Declare. What it leaves out stays as it is.
+type QueueConfig struct {
+	Topics []string // which must exist
+	// From is where the queue starts in the topics that are new to it: "earliest", "latest" or a time
+	// of RFC 3339. Default: its share.auto.offset.reset if that is set, otherwise "earliest".
+	From string
+	// Configs are set, for example "share.retry.backoff.ms": "1000". Unset are removed.
+	Configs map[string]string
+	Unset   []string
+	// DeadLetters names the topic that gets a copy of each message that is rejected or reaches the
+	// delivery limit. Declare creates it if necessary. By default its name must begin with "dlq.".
+	DeadLetters string
+}
+
+// Declare creates the queue, or adds topics and configs to it. It returns warnings about configs that
+// have no effect.
+func (q *Queue) Declare(ctx context.Context, config QueueConfig) (warnings []string, err error) {
+	configs := map[string]any{}
+	if config.DeadLetters != "" {
+		configs["errors.deadletterqueue.topic.name"], configs["errors.deadletterqueue.copy.record.enable"] = config.DeadLetters, "true"
+	}
+	for name, value := range config.Configs {
+		configs[name] = value
+	}
+	for _, name := range config.Unset {
+		configs[name] = nil
+	}
+	var body struct{ Warnings []string }
+	request := map[string]any{"topics": config.Topics, "from": config.From, "configs": configs}
+	_, err = q.client.callQueue(ctx, http.MethodPut, q.path(), request, &body)
+	// The topic is created only once it is known to be what the queue lacks.
+	if rejection, ok := errors.AsType[*StatusError](err); ok && rejection.Kind == "no-dead-letter-topic" && config.DeadLetters != "" {
+		topic := map[string]any{"name": config.DeadLetters, "configs": map[string]string{"errors.deadletterqueue.group.enable": "true"}}
+		_, err = q.client.callQueue(ctx, http.MethodPost, "/v1/topics", topic, nil)
+		if rejection, ok := errors.AsType[*StatusError](err); err == nil || ok && rejection.Kind == "topic-exists" {
+			_, err = q.client.callQueue(ctx, http.MethodPut, q.path(), request, &body)
+		}
+	}
+	if err != nil {
+		return nil, fmt.Errorf("declare queue %s: %w", q.name, err)
+	}
+	return body.Warnings, nil
+}
+
+// QueueCounts are the numbers of a queue, or of one of its partitions.
+type QueueCounts struct {
+	Backlog     int64  `json:"backlog"` // not settled, including the next three
+	InFlight    int64  `json:"inFlight"`
+	Delayed     int64  `json:"delayed"` // waiting for their due time or their next retry
+	Dying       int64  `json:"dying"`   // given up, but their dead letters are not stored yet
+	OldestAgeMs int64  `json:"oldestAgeMs"`
+	Accepted    int64  `json:"accepted"` // since the queue was created or reset, like the next three
+	Retried     int64  `json:"retried"`
+	Failed      int64  `json:"failed"`            // rejected, or over the delivery limit
+	Expired     int64  `json:"expired"`           // removed by retention before they were settled
+	Problem     string `json:"problem,omitempty"` // why dead letters cannot be stored
+}
+
+// A QueueStatus describes a queue, as far as the client may describe its topics.
+type QueueStatus struct {
+	Name   string   `json:"name"`
+	Topics []string `json:"topics"`
+	QueueCounts
+	DeadLetterTopic string `json:"deadLetterTopic,omitempty"`
+	DeadLetters     int64  `json:"deadLetters"` // that no redrive has looked at
+
+	// Only Describe returns these.
+	Partitions []QueuePartition `json:"partitions,omitempty"`
+	Members    []QueueMember    `json:"members,omitempty"`
+	Configs    []QueueSetting   `json:"configs,omitempty"`
+}
+
+// A QueuePartition is the state of a queue in one partition.
+type QueuePartition struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Offset    int64  `json:"offset"` // the first that is not settled
+	QueueCounts
+}
+
+// A QueueMember is a Kafka client that consumes a queue. Workers of this package are not members.
+type QueueMember struct {
+	ID       string `json:"id"`
+	ClientID string `json:"clientId"`
+	Host     string `json:"host"`
+}
+
+// A QueueSetting is the value of one of a queue's configs.
+type QueueSetting struct {
+	Name    string `json:"name"`
+	Value   string `json:"value"`
+	Default bool   `json:"default"`
+}
+
+// Queues returns all queues that the client may describe, sorted by name.
+func (c *Client) Queues(ctx context.Context) ([]QueueStatus, error) {
+	var body struct{ Queues []QueueStatus }
+	if _, err := c.callQueue(ctx, http.MethodGet, "/v1/queues", nil, &body); err != nil {
+		return nil, fmt.Errorf("list queues: %w", err)
+	}
+	return body.Queues, nil
+}
+
+// Describe returns the state of the queue.
+func (q *Queue) Describe(ctx context.Context) (status QueueStatus, err error) {
+	err = q.call(ctx, "describe", http.MethodGet, "", nil, &status)
+	return status, err
+}
+
+// Reset makes the queue forget its deliveries in a topic, and start again as QueueConfig.From says.
+func (q *Queue) Reset(ctx context.Context, topic, from string) error {
+	return q.call(ctx, "reset", http.MethodPost, "/reset", map[string]string{"topic": topic, "from": from}, nil)
+}
+
+// Delete deletes the queue with its configs. Its topics stay.
+func (q *Queue) Delete(ctx context.Context) error {
+	return q.call(ctx, "delete", http.MethodDelete, "", nil, nil)
+}
+
+// Redriven counts the dead letters of a Redrive.
+type Redriven struct {
+	Returned  int `json:"returned"`  // Their records will be delivered again.
+	Skipped   int `json:"skipped"`   // They belong to another queue, or repeat an earlier letter.
+	Lost      int `json:"lost"`      // The queue no longer has the record, and no copy can replace it.
+	Postponed int `json:"postponed"` // The queue has no room now, so the next redrive takes them.
+}
+
+// Redrive returns the next dead letters to the queue, at most limit (up to 1000). It may take fewer
+// although there are more; all counts are 0 once none is left.
+func (q *Queue) Redrive(ctx context.Context, limit int) (result Redriven, err error) {
+	err = q.call(ctx, "redrive", http.MethodPost, fmt.Sprintf("/redrive?limit=%d", limit), nil, &result)
+	return result, err
+}
+
+func (q *Queue) call(ctx context.Context, action, method, suffix string, request, response any) error {
+	if _, err := q.client.callQueue(ctx, method, q.path()+suffix, request, response); err != nil {
+		return fmt.Errorf("%s queue %s: %w", action, q.name, err)
+	}
+	return nil
+}
