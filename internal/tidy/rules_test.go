@@ -105,7 +105,7 @@ var homes = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kmsg":       {"server/kafka", "client", "cmd", "internal/fetchgap", "internal/simtest"},
 	"github.com/twmb/franz-go/pkg/kbin":       {"client"},
 	"github.com/twmb/franz-go/pkg/kerr":       {"server/kafka", "client", "cmd", "bench", "internal/simtest"},
-	"github.com/twmb/franz-go/pkg/kgo":        {"client", "cmd", "bench", "internal/fetchgap", "internal/simtest"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"client", "cmd", "internal/fetchgap", "internal/simtest"},
 	"github.com/twmb/franz-go/pkg/kadm":       {"client", "cmd", "bench", "internal/simtest"},
 	"github.com/twmb/franz-go/pkg/sasl":       {"client"},
 	"github.com/prometheus":                   {"internal/metrics", "server/gateway"},
@@ -128,6 +128,7 @@ var homes = map[string][]string{
 	"gonum.org/v1/plot":                       {"bench"},
 	"github.com/nats-io/nats.go":              {"bench/peers"},
 	"github.com/jackc/pgx/v5":                 {"bench/peers"},
+	"github.com/rabbitmq/amqp091-go":          {"bench/peers"},
 	// Of the standard library: log has the same name as our package, and slog replaces it.
 	"log":    {},
 	"unsafe": {},

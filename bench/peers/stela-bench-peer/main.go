@@ -11,8 +11,8 @@ import (
 	"syscall"
 )
 
-const usage = `usage: stela-bench-peer nats|postgresql [flags] version
-       stela-bench-peer nats|postgresql [flags] run WORKLOAD DIR [CONFIG]
+const usage = `usage: stela-bench-peer nats|postgresql|rabbitmq [flags] version
+       stela-bench-peer nats|postgresql|rabbitmq [flags] run WORKLOAD DIR [CONFIG]
 `
 
 func main() {
@@ -38,6 +38,10 @@ type peer interface {
 	// processes returns the servers' process ids, one for each node.
 	processes() []int
 	stop()
+}
+
+// A logPeer is a peer that runs the workloads with records and streams.
+type logPeer interface {
 	// store writes one record of the workload and waits for the acknowledgement. In the workload with streams
 	// it appends an event with the condition that the stream's last event is the last one that the clients of
 	// this process know; otherwise there is a conflict.
@@ -66,8 +70,15 @@ func command(ctx context.Context, args []string, in io.Reader, out io.Writer) er
 		s := &postgres{}
 		flags.StringVar(&s.bin, "bin", "", "directory of initdb and postgres (default: Debian's, or that on PATH)")
 		p = s
+	case "rabbitmq":
+		r := &rabbit{}
+		flags.StringVar(&r.bin, "bin", "", "directory of rabbitmq-server (default: that on PATH, or Debian's)")
+		flags.IntVar(&r.queues, "queues", 6, "number of quorum queues")
+		flags.IntVar(&r.prefetch, "prefetch", 500, "unacknowledged messages per worker")
+		flags.IntVar(&r.window, "window", 1000, "unconfirmed messages per queue")
+		p = r
 	default:
-		return fmt.Errorf("no peer %q: use nats or postgresql", args[0])
+		return fmt.Errorf("no peer %q: use nats, postgresql or rabbitmq", args[0])
 	}
 	if err := flags.Parse(args[1:]); err != nil {
 		return err

@@ -190,7 +190,7 @@ func (n *natsPeer) stop() {
 	n.servers.stop(syscall.SIGTERM)
 }
 
-// store implements peer.
+// store implements logPeer.
 func (n *natsPeer) store(ctx context.Context, to int, value []byte) (conflict bool, err error) {
 	if n.workload.ID != stream {
 		if _, err := n.jetstream.PublishMsg(ctx, &nats.Msg{Subject: "bench", Data: value}); err != nil {
@@ -222,7 +222,7 @@ func isConflict(err error) bool {
 	return ok && slices.Contains(wrongLastSequence, refused.ErrorCode)
 }
 
-// replay implements peer. It uses an ordered consumer, which the client library has for this purpose.
+// replay implements logPeer. It uses an ordered consumer, which the client library has for this purpose.
 func (n *natsPeer) replay(ctx context.Context) (events, bytes int64, err error) {
 	stored, err := n.jetstream.Stream(ctx, natsStream)
 	if err != nil {

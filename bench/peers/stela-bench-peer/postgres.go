@@ -205,7 +205,7 @@ func (p *postgres) stop() {
 	p.servers.stop(syscall.SIGINT) // PostgreSQL's fast shutdown, which does not wait for clients
 }
 
-// store implements peer.
+// store implements logPeer.
 func (p *postgres) store(ctx context.Context, to int, value []byte) (conflict bool, err error) {
 	version := p.versions[to].Load()
 	done, err := p.pool.Exec(ctx, insertEvent, "stream-"+strconv.Itoa(to), version, value)
@@ -219,7 +219,7 @@ func (p *postgres) store(ctx context.Context, to int, value []byte) (conflict bo
 	return false, nil
 }
 
-// replay implements peer. It does not decode the rows.
+// replay implements logPeer. It does not decode the rows.
 func (p *postgres) replay(ctx context.Context) (events, bytes int64, err error) {
 	rows, err := p.pool.Query(ctx, readEvents)
 	if err != nil {

@@ -30,6 +30,7 @@ func TestRealPeers(t *testing.T) {
 		{"NATS", []string{"nats", "--server", server}, bulk, 1},
 		{"NATS synced", []string{"nats", "--server", server, "--sync", "always"}, stream, 2},
 		{"PostgreSQL", []string{"postgresql"}, stream, 2},
+		{"RabbitMQ", []string{"rabbitmq"}, queue, 1},
 	} {
 		t.Run(run.name, func(t *testing.T) {
 			if err := command(t.Context(), append(run.args, "version"), strings.NewReader(""), io.Discard); err != nil {
@@ -39,7 +40,11 @@ func TestRealPeers(t *testing.T) {
 			dir := folderForAll(t)
 			input, closing := io.Pipe()
 			defer closing.Close()
-			err := command(t.Context(), append(run.args, "run", run.id, dir, `{"records":300,"warm":50}`), input, &out)
+			config := `{"records":300,"warm":50}`
+			if run.id == queue {
+				config = `{"records":300,"warm":50,"nodes":1}` // Each node takes seconds to start.
+			}
+			err := command(t.Context(), append(run.args, "run", run.id, dir, config), input, &out)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -109,6 +114,7 @@ func TestUsage(t *testing.T) {
 	for args, why := range map[string]string{
 		"": "help", "kafka version": "no peer", "nats": "help", "nats --sync never version": "--sync", "nats run B1 d": "B1",
 		"postgresql --bin /nowhere version": "/nowhere", "nats --server /nowhere version": "/nowhere",
+		"rabbitmq --bin /nowhere version": "/nowhere", "rabbitmq --queues 0 version": "positive",
 	} {
 		if err := command(context.Background(), strings.Fields(args), strings.NewReader(""), io.Discard); err == nil || !strings.Contains(err.Error(), why) {
 			t.Errorf("%q: %v", args, err)

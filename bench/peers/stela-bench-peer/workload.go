@@ -16,6 +16,7 @@ const (
 	bulk   = "B3"  // many records in flight
 	single = "B4"  // one record in flight
 	stream = "B13" // conditional appends to streams, and a replay of all
+	queue  = "B22" // messages are sent, delivered to workers and acknowledged
 )
 
 // The parameters of the Zipf distribution of streams, the same as in package bench.
@@ -36,13 +37,13 @@ const tolerated = 100
 // A workload has the fields of package bench's Config that are used here.
 type workload struct {
 	ID          string `json:"id"`
-	Nodes       int    `json:"nodes"`        // of NATS; PostgreSQL always has one
+	Nodes       int    `json:"nodes"`        // of NATS and RabbitMQ; PostgreSQL always has one
 	Records     int64  `json:"records"`      // measured: acknowledged or failed
 	Warm        int64  `json:"warm"`         // records that are sent before the measured ones
 	RecordBytes int    `json:"record_bytes"` // of a value
 	Keys        int    `json:"keys"`         // streams
 	Outstanding int    `json:"outstanding"`  // records in flight
-	Clients     int    `json:"clients"`      // concurrent clients that append
+	Clients     int    `json:"clients"`      // concurrent clients that append, or workers
 
 	Limit time.Duration `json:"limit_ns"` // no records are sent after this time; 0: no limit
 }
@@ -57,8 +58,10 @@ func parseWorkload(id string, config []string) (workload, error) {
 		w.Outstanding, w.Records, w.Warm = 1, 20_000, 2_000
 	case stream:
 		w.Clients, w.Keys, w.RecordBytes = 64, 100_000, 300
+	case queue:
+		w.Clients = 16
 	default:
-		return w, fmt.Errorf("no workload %q: use %s, %s or %s", id, bulk, single, stream)
+		return w, fmt.Errorf("no workload %q: use %s, %s, %s or %s", id, bulk, single, stream, queue)
 	}
 	for _, text := range config {
 		if err := json.Unmarshal([]byte(text), &w); err != nil {
@@ -66,7 +69,7 @@ func parseWorkload(id string, config []string) (workload, error) {
 		}
 	}
 	w.ID = id
-	if id != stream {
+	if id == bulk || id == single {
 		w.Clients = w.Outstanding
 	}
 	switch {
@@ -76,6 +79,8 @@ func parseWorkload(id string, config []string) (workload, error) {
 		return w, fmt.Errorf("%d records after %d of %d bytes by %d clients: they must be positive", w.Records, w.Warm, w.RecordBytes, w.Clients)
 	case id == stream && w.Keys < 2:
 		return w, fmt.Errorf("%d streams: use 2 or more", w.Keys)
+	case id == queue && w.RecordBytes < numberBytes:
+		return w, fmt.Errorf("messages of %d bytes: use %d or more", w.RecordBytes, numberBytes)
 	}
 	return w, nil
 }
@@ -91,6 +96,16 @@ func run(ctx context.Context, p peer, dir string, w workload, output *events) er
 	}
 	if err := output.write(event{Event: eventReady, Processes: p.processes()}); err != nil {
 		return err
+	}
+	if log, ok := p.(logPeer); ok {
+		return measureLog(ctx, log, w, output)
+	}
+	return p.(*rabbit).measure(ctx, w, output)
+}
+
+func measureLog(ctx context.Context, p logPeer, w workload, output *events) error {
+	if w.ID == queue {
+		return fmt.Errorf("only RabbitMQ is measured with %s", queue)
 	}
 	warm, err := drive(ctx, p, w, w.Warm, 1)
 	if err != nil {
@@ -112,7 +127,7 @@ func run(ctx context.Context, p peer, dir string, w workload, output *events) er
 	return replay(ctx, p, warm.acknowledged.Load()+measured.acknowledged.Load(), output)
 }
 
-func replay(ctx context.Context, p peer, stored int64, output *events) error {
+func replay(ctx context.Context, p logPeer, stored int64, output *events) error {
 	const part = "replay"
 	if err := output.write(event{Event: eventBegin, Part: part}); err != nil {
 		return err
@@ -159,7 +174,7 @@ func (m *measurement) event(w workload) event {
 
 // drive lets the workload's clients, each with one request in flight, store the given number of
 // records. A conflict does not count: the client tries again with another stream.
-func drive(ctx context.Context, p peer, w workload, records int64, seed uint64) (*measurement, error) {
+func drive(ctx context.Context, p logPeer, w workload, records int64, seed uint64) (*measurement, error) {
 	m := &measurement{latency: hdrhistogram.New(1, maxLatency, digits)}
 	m.left.Store(records)
 	histograms := make([]*hdrhistogram.Histogram, w.Clients)
@@ -186,7 +201,7 @@ func drive(ctx context.Context, p peer, w workload, records int64, seed uint64) 
 
 // A client has one request in flight.
 type client struct {
-	peer     peer
+	peer     logPeer
 	workload workload
 	latency  *hdrhistogram.Histogram
 	random   *rand.Rand
