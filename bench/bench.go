@@ -191,7 +191,7 @@ const (
 )
 
 // stelaKinds are the kinds of workloads that Kafka cannot run.
-var stelaKinds = []string{KindAppend, KindRelocation, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage}
+var stelaKinds = []string{KindAppend, KindRelocation, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage, KindBacklog}
 
 const manyPartitions = 5000
 

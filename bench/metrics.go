@@ -15,6 +15,8 @@ const (
 	seriesSyncs       = "stela_log_syncs_total"
 	seriesLogBytes    = "stela_log_written_bytes_total"
 	seriesRecentBytes = "stela_log_recent_bytes"
+	seriesReadCache   = "stela_log_extent_bytes"
+	seriesFramePool   = "stela_frame_pool_bytes"
 	seriesAllocations = "go_memstats_mallocs_total"
 	seriesGarbage     = "go_cpu_classes_gc_total_cpu_seconds_total"
 

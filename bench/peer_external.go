@@ -8,6 +8,9 @@ import (
 // driver is the program of bench/peers for peers without Kafka's protocol.
 const driver = "stela-bench-peer"
 
+// flushMessages is the topic config that makes Kafka sync.
+const flushMessages = "flush.messages"
+
 // OtherPeers returns all peers except Stela, installed below dir, in the
 // order in which they take turns. Peer.Version says whether a peer is installed.
 func OtherPeers(dir string) []*Peer {
@@ -20,7 +23,7 @@ func OtherPeers(dir string) []*Peer {
 		{Name: "kafka", Durability: "in the page cache of all replicas in sync", System: kafka},
 		{
 			Name: "kafka-sync", Durability: "synced by all replicas in sync", System: kafka,
-			TopicConfigs: map[string]string{"flush.messages": "1"},
+			TopicConfigs: map[string]string{flushMessages: "1"},
 		},
 		{
 			Name: "kafka-tls", Durability: "in the page cache of all replicas in sync, with TLS",
@@ -29,6 +32,7 @@ func OtherPeers(dir string) []*Peer {
 		{Name: "nats", Durability: "in the page cache of a majority", Program: program(publish, "nats")},
 		{Name: "nats-sync", Durability: "synced by a majority", Program: program(publish, "nats", "--sync", "always")},
 		{Name: "postgres", Durability: "synced by one node, the only one", Program: program([]string{"B13"}, "postgresql")},
+		{Name: "rabbitmq", Durability: "synced by a majority", Program: program([]string{"B22"}, "rabbitmq")},
 	}
 }
 

@@ -59,7 +59,7 @@ const (
 	FigureFillTime     = "fill_s"            // time to write the updates, during which the cleaner works too
 	FigureSizeRatio    = "size_ratio"        // size of a compacted topic, or of all files, divided by that of the live records
 	FigureColdDisk     = "disk_mb_s"         // speed of the disk for plain sequential reads
-	FigureAddedMemory  = "rss_added_mb"      // growth of a node's resident memory with idle subscribers
+	FigureAddedMemory  = "rss_added_mb"      // growth of a node's resident memory with idle subscribers or a backlog
 	FigurePageRatio    = "page_ratio"        // p50 of a page among many streams, divided by that among few
 	FigureAppendCPU    = "server_us_append"  // FigureServerRecordCPU of the appends of large-store
 	FigurePlainRatio   = "plain_ratio"       // rate with a tag condition, divided by that with an expected version over HTTP
@@ -81,6 +81,12 @@ const (
 	FigureSyncP50     = "sync_p50_ms"          // time until all files have written and synced a page
 	FigureSyncP99     = "sync_p99_ms"          //
 	FigureMajorityP99 = "sync_majority_p99_ms" // the same until a majority of them has
+)
+
+// The names of the Figures of a queue's backlog.
+const (
+	FigureDrainRatio = "drain_ratio"   // rate with the large backlog, divided by that with the small one
+	FigureFramePool  = "frame_pool_mb" // the largest frame pool of a node after a drain
 )
 
 // The names of the Figures of the order services.

@@ -25,7 +25,7 @@ type run struct {
 // NeedsOwnCluster reports whether the workload starts and stops clusters of its own.
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
-	case KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage:
+	case KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage, KindBacklog:
 		return true
 	}
 	return false
@@ -56,6 +56,10 @@ func (r *run) run(ctx context.Context) error {
 		return r.withShop(ctx, (*shop).scaling)
 	case KindOutage:
 		return r.withShop(ctx, (*shop).outage)
+	case KindQueue:
+		return r.workQueue(ctx)
+	case KindBacklog:
+		return r.backlog(ctx)
 	case KindTail:
 		return r.tail(ctx)
 	case KindTransaction:

@@ -26,6 +26,8 @@ var summaryFigures = []struct{ name, format string }{
 	{FigureIdleMemory, "idle %.0f MB"},
 	{FigureLoadedMemory, "loaded %.0f MB"},
 	{FigureAddedMemory, "added %.0f MB"},
+	{FigureFramePool, "frame pool %.0f MB"},
+	{FigureDrainRatio, "%.2f of the rate with a small backlog"},
 	{FigurePageRatio, "p50 %.2f times that of few streams"},
 	{FigurePlainRatio, "%.2f of the rate with a version"},
 	{FigureBatchedRatio, "%.2f of the Kafka protocol's"},

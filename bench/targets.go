@@ -31,6 +31,7 @@ const (
 	peerNATS      = "nats"
 	peerNATSSync  = "nats-sync"
 	peerPostgres  = "postgres"
+	peerRabbitMQ  = "rabbitmq"
 )
 
 // targets returns all targets.
@@ -107,6 +108,11 @@ func targets() []target {
 		{workload: "scaling", part: partKill, figure: FigureTakeover, what: "worst, s", worst: true, smallerIsBetter: true, limit: 5},
 		{workload: "outage", figure: FigureSent, what: "orders sent / accepted, worst", of: FigureAccepted, worst: true, smallerIsBetter: true, limit: 1},
 		{workload: "outage", figure: FigureBacklog, what: "backlog gone, s", smallerIsBetter: true, limit: 15},
+		{workload: "queue", figure: FigureRate, what: "messages/s", peer: peerRabbitMQ, limit: 3, goal: 10},
+		{workload: "queue", figure: FigureRate, what: "messages/s", peer: peerKafkaSync, limit: 1.5},
+		{workload: "queue", figure: FigureRate, what: "messages/s", peer: peerKafka, goal: 1.5},
+		{workload: "queue-backlog", part: partLargeBacklog, figure: FigureAddedMemory, what: "MB added", smallerIsBetter: true, limit: 50},
+		{workload: "queue-backlog", part: partLargeBacklog, figure: FigureDrainRatio, what: "rate / small backlog", limit: 0.8},
 	}
 }
 

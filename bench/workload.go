@@ -24,6 +24,8 @@ const (
 	KindOrders      = "orders"      // the order services at full load, and their rebuilds
 	KindScaling     = "scaling"     // one payment instance against three
 	KindOutage      = "outage"      // the payment service is down while orders arrive
+	KindQueue       = "queue"       // a producer and the workers of a share group at the same time
+	KindBacklog     = "backlog"     // workers drain a small and a large backlog
 	KindElsewhere   = "elsewhere"   // not run by this package; only listed
 )
 
@@ -46,7 +48,7 @@ type Config struct {
 	Rate        int           `json:"rate,omitempty"`        // records a second, on a fixed schedule; 0: as fast as possible
 	Limit       time.Duration `json:"limit_ns,omitempty"`    // no records are sent after this time; subscribers idle, or a fault is observed, for this long
 	Delay       time.Duration `json:"delay_ns,omitempty"`    // of each response of the payment provider
-	Clients     int           `json:"clients,omitempty"`     // concurrent clients that append, tailing consumers or idle subscribers
+	Clients     int           `json:"clients,omitempty"`     // concurrent clients that append, tailing consumers, workers or idle subscribers
 	Transaction int           `json:"transaction,omitempty"` // records of a transaction
 	BusyDisk    bool          `json:"busy_disk,omitempty"`   // another program writes to the disk meanwhile
 	Trials      int           `json:"trials,omitempty"`      // number of faults of each kind, of restarts or of rounds in one run
@@ -108,6 +110,10 @@ func Workloads() []Config {
 			Records: 1_000_000, Warm: 200_000, RecordBytes: kilobyteRecord, Keys: 10_000, Linger: 5 * time.Millisecond, Limit: limit,
 		},
 		{
+			Name: "queue", ID: "B22", Title: "1 KB messages are sent, delivered to 16 workers and acknowledged", Kind: KindQueue, Nodes: 3, Partitions: 12,
+			Records: 1_000_000, Warm: 500_000, RecordBytes: kilobyteRecord, Linger: 5 * time.Millisecond, Clients: 16, Limit: limit / 3,
+		},
+		{
 			Name: "catch-up", ID: "B12", Title: "catch-up read of 4 GB: memory, disk, beside a producer", Kind: KindCatchUp, Nodes: 3, Partitions: 12,
 			RecordBytes: kilobyteRecord, Linger: 5 * time.Millisecond, Rate: 20_000, DataBytes: 4e9,
 		},
@@ -160,6 +166,11 @@ func Workloads() []Config {
 			Name: "large-store", ID: "B18", Title: "pages of streams and tag conditions, up to 10 M streams", Kind: KindLargeStore, Nodes: 3, Partitions: 1,
 			Records: 10_000, Warm: 2_000, RecordBytes: 300, Keys: 100_000, Streams: 10_000_000, Clients: 64, Linger: 5 * time.Millisecond,
 			Trials: 6, Pairs: 1, // A turn takes minutes.
+		},
+		{
+			Name: "queue-backlog", ID: "B23", Title: "16 workers drain a queue before and after it grows by 10 M messages", Kind: KindBacklog, Nodes: 3, Partitions: 12,
+			Records: 500_000, Warm: 100_000, RecordBytes: kilobyteRecord, Linger: 5 * time.Millisecond, Clients: 16, DataBytes: 10_240_000_000,
+			Pairs: 3, // A turn takes minutes.
 		},
 		{
 			Name: "recovery", ID: "B11", Title: "all killed with much on disk, start to first acknowledgement", Kind: KindRecovery, Nodes: 3, Partitions: 12,

@@ -11,10 +11,11 @@ import (
 const benchFolder = "stela-bench"
 
 func newBench(g *globalFlags) *cobra.Command {
-	cmd := newParentCommand("bench", "Compare this build with Kafka, NATS and PostgreSQL",
+	cmd := newParentCommand("bench", "Compare this build with Kafka, NATS, PostgreSQL and RabbitMQ",
 		newBenchRun(g), newBenchList(g), newBenchReport(g), newBenchMatrix(g))
-	cmd.Long = `Compare this build with Kafka, NATS and PostgreSQL: the same workloads, the
-same client, the same machine, in turn. 'make bench-peers' installs the peers.`
+	cmd.Long = `Compare this build with Kafka, NATS, PostgreSQL and RabbitMQ: the same
+workloads, the same client, the same machine, in turn. 'make bench-peers'
+installs the peers.`
 	cmd.Example = `  stela bench list
   stela bench run bulk no-linger --peers stela,kafka,kafka-sync
   stela bench report`

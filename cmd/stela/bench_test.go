@@ -78,6 +78,34 @@ func TestBenchEventStore(t *testing.T) {
 	}
 }
 
+// Tiny versions of the queue workloads deliver their messages and yield their figures.
+func TestBenchQueues(t *testing.T) {
+	workloads, err := bench.WorkloadsNamed([]string{"queue", "queue-backlog"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range workloads {
+		w := &workloads[i]
+		w.Nodes, w.Records, w.Warm, w.Clients, w.RecordBytes, w.DataBytes, w.Limit = 1, 20_000, 100, 1, 100, 10_000_000, 0
+	}
+	folder := t.TempDir()
+	var results []bench.Result
+	err = bench.Run(t.Context(), bench.Settings{
+		Workloads: workloads, Pairs: 1, Quick: true, Cold: true, Out: folder, Data: filepath.Join(folder, "data"), Port: testport.Reserve(t, 3),
+		Peers:    []*bench.Peer{{Name: "stela", System: &bench.Stela{Path: binary(), Build: "test", Extra: []string{"--disk-hang", "1m"}}}},
+		Finished: func(r bench.Result) { results = append(results, r) },
+	})
+	if err != nil || len(results) != 3 {
+		t.Fatalf("results %+v: %v", results, err)
+	}
+	if done := math.Round(results[0].Figures[bench.FigureRate] * results[0].Figures[bench.FigureSeconds]); done != 2000 {
+		t.Errorf("%v of 2000 messages: %s", done, bench.Summary(results[0]))
+	}
+	if results[2].Figures[bench.FigureDrainRatio] <= 0 {
+		t.Errorf("no ratio of the drains: %s", bench.Summary(results[2]))
+	}
+}
+
 // Both clients replay the same events.
 func TestBenchReplay(t *testing.T) {
 	workloads, err := bench.WorkloadsNamed([]string{"appends"})
