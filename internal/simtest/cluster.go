@@ -388,7 +388,7 @@ func (c *Cluster) StopAll() error {
 
 // NewWorkload returns a workload for this cluster.
 func (c *Cluster) NewWorkload(history *History, seed uint64) *Workload {
-	w := &Workload{history: history, network: c.Pipes.Host(clientHost)}
+	w := &Workload{history: history, seed: seed, network: c.Pipes.Host(clientHost)}
 	for _, m := range c.machines {
 		w.brokers = append(w.brokers, fmt.Sprintf("%s:%d", hostOf(m.id), kafkaPort))
 		w.httpAddresses = append(w.httpAddresses, fmt.Sprintf("%s:%d", hostOf(m.id), httpPort))

@@ -27,6 +27,9 @@
 //   - erased data is on no disk once its erasure is done, and no later fault brings it back (erasure.go);
 //   - topics that were converted to event stores during the faults have every acknowledged record
 //     in its stream, once and in order (converted.go);
+//   - each job of a queue was accepted or has a dead letter, and was not delivered after that, before
+//     it was due or before its key's previous job; it had one holder at a time, its delivery count never
+//     fell, and all nodes store the same state (queues_check.go);
 //   - the replicas are identical up to the commit index, apart from purged entries, and no damage is left,
 //     except for a flipped bit in a dead entry that all other nodes have removed.
 //

@@ -32,6 +32,7 @@ type History struct {
 	transfers     map[string]transfer       // transactions, by their value
 	seenTransfers map[transferCopy]bool
 	decisions     map[string]verdict // by ID
+	deliveries    map[job][]*jobDelivery
 	violations    []string
 	acks          int
 	reads         int
@@ -44,6 +45,7 @@ func NewHistory() *History {
 		start: time.Now(), acked: map[recordPosition]string{}, seen: map[recordPosition]string{}, next: map[string]int64{},
 		committed: map[string]int64{}, appended: map[string]string{}, keys: map[string]*keyHistory{},
 		transfers: map[string]transfer{}, seenTransfers: map[transferCopy]bool{}, decisions: map[string]verdict{},
+		deliveries: map[job][]*jobDelivery{},
 	}
 }
 
@@ -139,6 +141,7 @@ type Final struct {
 	Decisions  []client.TopicEvent    // all events of the tagged topic
 
 	transferOffsets map[transferCopy]record.Offset
+	queues          finalQueues
 }
 
 // Check compares the history with the final content and returns all violations.
@@ -190,6 +193,7 @@ func (h *History) Check(final Final) []string {
 	h.checkKeys(final.Keys)
 	h.checkTransfers(final.Transfers)
 	h.checkDecisions(final.Decisions)
+	h.checkQueues(&final.queues)
 	sort.Strings(h.violations)
 	return h.violations
 }

@@ -199,6 +199,66 @@ var mutants = []mutant{
 		to:   "n := min(len(versions), perRow)",
 		test: "./log/index TestVersionsMatchModel",
 	},
+	{
+		name: "queue: an accepted record keeps its row", file: "server/delivery/span.go",
+		from:   "\tif s.stored {",
+		to:     "\tif s.stored && s.failures == 0 {",
+		faults: "kill,restart", seeds: 4,
+	},
+	{
+		name: "queue: the cursor passes locked records without listing them", file: "server/delivery/rows.go",
+		from:   "s.phase != settled {",
+		to:     "s.phase != settled && s.phase != locked {",
+		faults: "kill,restart", seeds: 4,
+	},
+	{
+		name: "queue: a dead letter that was not stored is given up", file: "server/queue/dead_letters.go",
+		from:   "\tif err != nil {\n\t\treturn nil, err\n\t}\n\treturn dead, nil",
+		to:     "\treturn dead, nil",
+		faults: "kill,restart", seeds: 4,
+	},
+	{
+		name: "queue: expired records are not counted", file: "server/delivery/state.go",
+		from:   "st.totals.Expired += int64(expired)",
+		to:     "_ = expired",
+		faults: "restart", seeds: 6,
+	},
+	{
+		name: "queue: a locked record is handed to a second worker", file: "server/delivery/acknowledge.go",
+		from:   "st.options.LockDuration.Milliseconds())",
+		to:     "st.options.LockDuration.Milliseconds()/20)",
+		faults: "restart", seeds: 4,
+	},
+	{
+		name: "queue: any receipt is taken", file: "server/delivery/acknowledge.go",
+		from:   "s.phase == locked && s.holder == holder",
+		to:     "s.phase == locked",
+		faults: "restart", seeds: 4,
+	},
+	{
+		name: "queue: delivery counts are not stored", file: "server/delivery/rows.go",
+		from:   "int64(s.failures), s.due",
+		to:     "0, s.due",
+		faults: "kill,restart", seeds: 4,
+	},
+	{
+		name: "queue: due times are not stored", file: "server/delivery/rows.go",
+		from:   "int64(s.failures), s.due",
+		to:     "int64(s.failures), 0",
+		faults: "kill,restart", seeds: 4,
+	},
+	{
+		name: "queue: a new leader does not read the pending keys", file: "server/delivery/order.go",
+		from:   "s == nil || s.key != 0 || r.Key == nil",
+		to:     "s == nil || s.key == 0",
+		faults: "kill,restart", seeds: 4,
+	},
+	{
+		name: "queue: one node stores other rows", file: "server/broker/queues.go",
+		from:   "\t\tif value == nil {",
+		to:     "\t\tif value == nil && m.shard.broker.Node() == 3 {\n\t\t\tm.batch.Delete(m.shard.id, key)\n\t\t\tm.batch.Put(m.shard.id, []byte(\"r\"), key)\n\t\t} else if value == nil {",
+		faults: "restart", seeds: 2,
+	},
 }
 
 // overlay writes the modified file and the overlay's JSON file, and returns the path of the latter.

@@ -36,6 +36,7 @@ type Result struct {
 	Acks       int            `json:"acks"`
 	Reads      int            `json:"reads"`
 	Appends    int            `json:"appends"`
+	Deliveries int            `json:"deliveries"` // by queues
 	Violations []string       `json:"violations"`
 	Events     []string       `json:"events"`
 }
@@ -129,6 +130,7 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 	unsubscribe()
 	r.subscribers = nil
 	r.Acks, r.Reads, r.Appends = history.Counts()
+	r.Deliveries = history.DeliveryCount()
 	if r.Acks == 0 || r.Reads == 0 {
 		return fmt.Errorf("the workload did nothing: %d acks, %d reads, %d appends", r.Acks, r.Reads, r.Appends)
 	}
@@ -179,6 +181,9 @@ func (r *run) checkReplicas(ctx context.Context, history *History) error {
 	}
 	if err := r.cluster.StopAll(); err != nil {
 		return fmt.Errorf("stop: %w", err)
+	}
+	if err := r.cluster.CompareQueueRows(); err != nil {
+		r.Violations = append(r.Violations, err.Error())
 	}
 	differences, lastCopies, err := r.cluster.CompareReplicas()
 	r.Violations = append(r.Violations, differences...)

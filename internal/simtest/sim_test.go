@@ -245,6 +245,7 @@ func (t *totals) add(r *Result) {
 	t.Acks += r.Acks
 	t.Reads += r.Reads
 	t.Appends += r.Appends
+	t.Deliveries += r.Deliveries
 	for name, n := range r.Faults {
 		t.Faults[name] += n
 	}
@@ -255,7 +256,7 @@ func (t *totals) add(r *Result) {
 
 func (t *totals) text(elapsed time.Duration) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "simulation: %.1f cluster-hours in %.0f s, %d seeds, %d acks, %d reads, %d conditional appends\nfaults:", t.Virtual.Hours(), elapsed.Seconds(), t.seeds, t.Acks, t.Reads, t.Appends)
+	fmt.Fprintf(&b, "simulation: %.1f cluster-hours in %.0f s, %d seeds, %d acks, %d reads, %d conditional appends, %d deliveries by queues\nfaults:", t.Virtual.Hours(), elapsed.Seconds(), t.seeds, t.Acks, t.Reads, t.Appends, t.Deliveries)
 	for _, name := range slices.Sorted(maps.Keys(t.Faults)) {
 		fmt.Fprintf(&b, " %s %d,", name, t.Faults[name])
 	}

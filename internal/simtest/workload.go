@@ -48,6 +48,7 @@ type Workload struct {
 	stop          context.CancelFunc
 	group         sync.WaitGroup
 	random        func() *rand.Rand
+	seed          uint64
 	busy          atomic.Bool
 }
 
@@ -100,11 +101,17 @@ func (w *Workload) Create(ctx context.Context) error {
 		{trimmedTopic, map[string]*string{"retention.bytes": &bytes}},
 		{compactedTopic, compactedConfigs()},
 		{transferTopic, nil},
+		{jobTopic, nil},
+		// Dead letters have to wait while a node is down, so that leaders change in the meantime.
+		{letterTopic, map[string]*string{"errors.deadletterqueue.group.enable": &enabled, "min.insync.replicas": new("3")}},
 		{taggedTopic, map[string]*string{"eventstore.tags": &enabled}},
 	} {
 		name, configs, partitions := topic.name, topic.configs, int32(workPartitions)
-		if name == taggedTopic {
+		switch name {
+		case taggedTopic, letterTopic:
 			partitions = 1
+		case jobTopic:
+			partitions = jobPartitions
 		}
 		for {
 			response, err := admin.CreateTopic(ctx, partitions, -1, configs, name)
@@ -118,7 +125,7 @@ func (w *Workload) Create(ctx context.Context) error {
 			}
 		}
 	}
-	return nil
+	return w.createQueues(ctx)
 }
 
 // Start starts the clients. It returns when each producer has its ID: kgo holds a mutex while it requests
@@ -145,6 +152,7 @@ func (w *Workload) Start(producers, appenders int) {
 	w.run(func() { w.followTransfers(ctx) })
 	w.run(func() { w.follow(ctx, "follower") })
 	w.run(func() { w.consume(ctx) })
+	w.startQueues(ctx)
 }
 
 func (w *Workload) run(f func()) {
@@ -457,6 +465,9 @@ func (w *Workload) ReadAll(ctx context.Context) (Final, error) {
 		return final, err
 	}
 	if err := w.readDecisions(ctx, &final); err != nil {
+		return final, err
+	}
+	if final.queues, err = w.drainQueues(ctx); err != nil {
 		return final, err
 	}
 	return final, w.readStreams(ctx, streamTopic, final.Streams)

@@ -83,7 +83,7 @@ var layers = map[string][]string{
 	"cmd":                  {"server", "server/access", "client", "services", "bench", "bench/matrix", "log", "log/record", "log/segment", "log/index", "server/recovery"},
 	"internal":             {},
 	"internal/directdisk":  {"log"},
-	"internal/simtest":     {"client", "log", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta", "server/recovery"},
+	"internal/simtest":     {"client", "log", "log/index", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta", "server/recovery"},
 	"internal/clients":     {"client", "server"},
 	"internal/testcluster": {"client", "server", "services"},
 }
