@@ -10,6 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"go.opentelemetry.io/otel/trace"
+
 	"github.com/stela-db/stela/internal/spans"
 )
 
@@ -172,12 +174,16 @@ func (w *worker) start(ctx context.Context, m *Message) {
 
 func (w *worker) handle(ctx context.Context, m *Message) (err error) {
 	c := w.queue.client
-	ctx, span := c.startSpan(m.TraceContext(ctx), spans.Process, m.Topic, 1)
+	if ctx = m.TraceContext(ctx); c.tracer.On(ctx) {
+		var span trace.Span
+		ctx, span = c.startSpan(ctx, spans.Process, m.Topic, 1)
+		defer func() { spans.End(span, err) }()
+	}
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("the handler panicked: %v\n%s", cause, debug.Stack())
 		}
-		if spans.End(span, err); err != nil {
+		if err != nil {
 			c.config.Logger.Warn("a message failed", "queue", w.queue.name, "partition", m.Partition, "offset", m.Offset, "deliveries", m.Deliveries, "error", err)
 		}
 	}()
