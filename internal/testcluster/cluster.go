@@ -1,13 +1,13 @@
-// Package testcluster runs the clusters of tests that need real TCP connections. The nodes are
-// either processes or servers inside the test with their disks in memory. Each node keeps its
-// ports and its data across restarts.
+// Package testcluster runs the clusters of tests. The nodes are either processes or servers inside
+// the test with their disks in memory. Each node keeps its ports and its data across restarts.
 //
-// Tests in virtual time use internal/simtest, or the pipes of internal/network.
+// The connections are real ones, except in a Virtual cluster, which runs in virtual time.
 package testcluster
 
 import (
 	"context"
 	"fmt"
+	"net"
 	"path/filepath"
 	"testing"
 
@@ -32,11 +32,12 @@ type Cluster struct {
 	// Security is used to ask processes whether they are ready.
 	Security client.Security
 
-	t         testing.TB
-	firstPort int // Each node has three ports: Kafka, HTTP and Raft.
-	launch    func(number int) (node, error)
-	nodes     []node    // An element is nil until the node starts, and again after Stop or Kill.
-	outputs   []*Output // The output of a node is kept across its restarts.
+	t       testing.TB
+	address func(number, offset int) string                                      // Each node has three ports: Kafka, HTTP and Raft.
+	dial    func(ctx context.Context, network, address string) (net.Conn, error) // nil for TCP
+	launch  func(number int) (node, error)
+	nodes   []node    // An element is nil until the node starts, and again after Stop or Kill.
+	outputs []*Output // The output of a node is kept across its restarts.
 }
 
 // A node is one run of a process or an embedded server.
@@ -51,7 +52,12 @@ type node interface {
 
 func newCluster(t testing.TB, size int) *Cluster {
 	t.Helper()
-	c := &Cluster{Size: size, t: t, firstPort: testport.Reserve(t, 3*size), nodes: make([]node, size)}
+	first := testport.Reserve(t, 3*size)
+	return newClusterAt(t, size, func(number, offset int) string { return testport.Loopback(first + 3*(number-1) + offset) })
+}
+
+func newClusterAt(t testing.TB, size int, address func(number, offset int) string) *Cluster {
+	c := &Cluster{Size: size, t: t, address: address, nodes: make([]node, size)}
 	for range size {
 		c.outputs = append(c.outputs, &Output{})
 	}
@@ -64,10 +70,6 @@ func newCluster(t testing.TB, size int) *Cluster {
 		}
 	})
 	return c
-}
-
-func (c *Cluster) address(number, offset int) string {
-	return testport.Loopback(c.firstPort + 3*(number-1) + offset)
 }
 
 // Kafka returns a node's Kafka address.
@@ -95,7 +97,7 @@ func (c *Cluster) all(address func(int) string) []string {
 
 // ClientConfig returns the configuration of a Go client for this cluster.
 func (c *Cluster) ClientConfig() client.Config {
-	return client.Config{Brokers: c.Brokers(), HTTP: c.HTTPAddresses(), Security: c.Security}
+	return client.Config{Brokers: c.Brokers(), HTTP: c.HTTPAddresses(), Security: c.Security, Dial: c.dial}
 }
 
 // Directory returns the data directory of a node that is a process.

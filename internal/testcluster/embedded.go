@@ -16,7 +16,13 @@ import (
 func Embedded(t testing.TB, size int, adjust ...func(*server.Config)) *Cluster {
 	t.Helper()
 	c := newCluster(t, size)
-	disks := make([]vfs.FS, size)
+	c.embed(adjust)
+	return c
+}
+
+func (c *Cluster) embed(adjust []func(*server.Config)) {
+	c.t.Helper()
+	disks := make([]vfs.FS, c.Size)
 	for i := range disks {
 		disks[i] = vfs.NewMem()
 	}
@@ -26,10 +32,9 @@ func Embedded(t testing.TB, size int, adjust ...func(*server.Config)) *Cluster {
 			f(&config)
 		}
 		s, err := server.New(config)
-		return &embeddedNode{server: s, t: t}, err
+		return &embeddedNode{server: s, t: c.t}, err
 	}
 	c.StartAll()
-	return c
 }
 
 func (c *Cluster) serverConfig(number int, disk vfs.FS) server.Config {
