@@ -223,6 +223,17 @@ var routeAccesses = map[string]routeAccess{
 	"PUT /v1/groups/{group}/offsets": {target: "/v1/groups/g/offsets", body: toStart, group: "g", operation: kadm.OpRead, status: 204},
 	"GET /v1/transactions":           {loggedIn: true},
 
+	"GET /v1/queues":                  {loggedIn: true},
+	"GET /v1/queues/{group}":          {target: "/v1/queues/q", group: "q", operation: kadm.OpDescribe},
+	"PUT /v1/queues/{group}":          {target: "/v1/queues/q", body: `{"topics":["public"]}`, group: "q", operation: kadm.OpRead},
+	"DELETE /v1/queues/{group}":       {target: "/v1/queues/q", group: "q", operation: kadm.OpDelete, status: 204},
+	"POST /v1/queues/{group}/reset":   {target: "/v1/queues/q/reset", body: `{"topic":"public","from":"latest"}`, group: "q", operation: kadm.OpRead, status: 204},
+	"POST /v1/queues/{group}/redrive": {target: "/v1/queues/idle/redrive", group: "idle", operation: kadm.OpRead, status: 400},
+
+	// TestQueueAccess tries the second permission that these need.
+	"POST /v1/topics/{topic}/queues/{group}/receive":     {target: "/v1/topics/public/queues/q/receive", body: "{}", group: "q", operation: kadm.OpRead},
+	"POST /v1/topics/{topic}/queues/{group}/acknowledge": {target: "/v1/topics/public/queues/q/acknowledge", body: someReceipt, group: "q", operation: kadm.OpRead, status: 400},
+
 	"GET /v1/cluster/health":     {operation: kadm.OpDescribe},
 	"GET /v1/access/self":        {loggedIn: true},
 	"GET /v1/access/rules":       {operation: kadm.OpDescribe},
@@ -231,6 +242,9 @@ var routeAccesses = map[string]routeAccess{
 
 // toStart sets a group's offset in the topic public, which alice may always read.
 const toStart = `{"topic":"public","partitions":[{"partition":0,"to":0}]}`
+
+// someReceipt is well-formed, but belongs to no topic.
+const someReceipt = `{"accept":["AAAAAAAAAAAAAAAAAAAAAAAAAAA"]}`
 
 func (a routeAccess) acl(user string) *kadm.ACLBuilder {
 	if a.group == "" {
@@ -247,6 +261,8 @@ func (n *securedNode) restore() {
 	n.request(admin, "POST", "/v1/topics", `{"name":"old"}`)
 	n.request(admin, "POST", "/v1/topics", `{"name":"public","partitions":1}`)
 	n.request(admin, "PUT", "/v1/groups/g/offsets", toStart)
+	n.request(admin, "PUT", "/v1/queues/q", `{"topics":["public"]}`)
+	n.request(admin, "PUT", "/v1/queues/idle", `{"topics":["old"]}`)
 }
 
 // TestAccessToEveryRoute tries each route without credentials, with wrong ones, without permission, with permission, and after that was
@@ -267,6 +283,7 @@ func TestAccessToEveryRoute(t *testing.T) {
 			t.Fatalf("erase as admin: %d %s", status, text)
 		}
 		n.allow(acl("alice", "public", kadm.OpRead))
+		n.allow(acl("alice", "old", kadm.OpWrite)) // for the redrive
 		for _, route := range gateway.Routes() {
 			a, known := routeAccesses[route]
 			if !known {

@@ -26,8 +26,10 @@ func (n *node) call(want int, method, target, body string, header ...string) str
 	}
 	path, _, _ := strings.Cut(target, "?")
 	parts := strings.Split(path, "/")
-	if len(parts) > 3 && (parts[2] == "topics" || parts[2] == "groups") {
-		parts[3] = "{" + strings.TrimSuffix(parts[2], "s") + "}"
+	for i := 3; i < len(parts); i += 2 {
+		if variable := map[string]string{"topics": "{topic}", "groups": "{group}", "queues": "{group}"}[parts[i-1]]; variable != "" {
+			parts[i] = variable
+		}
 	}
 	gateway.CheckResponse(n.t, method+" "+strings.Join(parts, "/"), status, headers, text)
 	return text

@@ -22,7 +22,9 @@ func recordsOf(t testing.TB, m *StateMachine, r Request) [][]byte {
 func FuzzReplay(f *testing.F) {
 	base := newMachine(f, nil)
 	mustCreate(f, base, CreateTopic{Name: "t", Partitions: 3, ReplicationFactor: -1})
+	raiseLevel(f, base)
 	for _, r := range []Request{
+		&AlterQueue{Name: "q", Start: []QueueStart{{Topic: base.View().TopicByName("t").ID, Offsets: []record.Offset{7}}}},
 		&CreateTopics{Topics: []CreateTopic{{Name: "u", Partitions: 2, ReplicationFactor: -1, Configs: []Setting{{KeyRetentionMs, new("5")}}}}},
 		&CreatePartitions{Topics: []AddPartitions{{Name: "t", Count: 5}}}, &DeleteTopics{Topics: []TopicRef{{Name: "t"}}}, &AllocateProducerIDs{},
 		&RegisterBroker{Broker: Broker{Node: 9, Rack: "r", Listeners: []Listener{{"a", "b", 1}}}},

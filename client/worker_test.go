@@ -1,0 +1,115 @@
+package client_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testcluster"
+)
+
+// A workshop is a queue with jobs, which have the values 0, 1 and so on.
+type workshop struct {
+	t     *testing.T
+	queue *client.Queue
+}
+
+func withJobs(t *testing.T, jobs int, test func(*workshop)) {
+	t.Helper()
+	bubble.Test(t, func(t *testing.T) {
+		c := must(client.New(testcluster.NewVirtual(t, 1).ClientConfig()))
+		defer c.Close()
+		producer := must(c.Producer(client.ProducerConfig{}))
+		defer producer.Close()
+		err := c.CreateTopics(t.Context(), client.Topic{Name: "jobs", Partitions: 2})
+		for i := range jobs {
+			err = errors.Join(err, producer.Produce(t.Context(), &client.Record{Topic: "jobs", Value: fmt.Append(nil, i)}))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		test(&workshop{t, c.Queue("q")})
+	})
+}
+
+// work runs a worker for some time, and compares the queue's counts after it has returned.
+func (w *workshop) work(d time.Duration, config client.WorkerConfig, want client.QueueCounts, handler client.Handler) {
+	w.t.Helper()
+	ctx, cancel := context.WithTimeout(w.t.Context(), d)
+	defer cancel()
+	config.Topic = "jobs"
+	if err := w.queue.Work(ctx, config, handler); err != nil {
+		w.t.Fatal(err)
+	}
+	got := must(w.queue.Describe(w.t.Context())).QueueCounts
+	if got.OldestAgeMs = 0; got != want {
+		w.t.Errorf("got %+v, want %+v", got, want)
+	}
+}
+
+func TestWorkerOutcomes(t *testing.T) {
+	withJobs(t, 4, func(w *workshop) {
+		w.work(5*time.Second, client.WorkerConfig{}, client.QueueCounts{Accepted: 2, Retried: 5, Failed: 2}, func(_ context.Context, m *client.Message) error {
+			switch value := string(m.Value); {
+			case value == "0":
+				return fmt.Errorf("wrapped: %w", client.Reject(nil))
+			case value == "1":
+				return errors.New("always")
+			case value == "2" && m.Deliveries == 1:
+				panic("once")
+			}
+			return nil
+		})
+	})
+}
+
+// The handlers take four times as long as a lock, and the shutdown begins during the second round.
+func TestWorkerLimitsRenewsAndDrains(t *testing.T) {
+	withJobs(t, 10, func(w *workshop) {
+		var running atomic.Int32
+		config := client.WorkerConfig{Concurrency: 3, DrainTimeout: time.Hour}
+		w.work(3*time.Minute, config, client.QueueCounts{Accepted: 6, Backlog: 4}, func(ctx context.Context, _ *client.Message) error {
+			if running.Add(1) > 3 {
+				t.Error("too many handlers")
+			}
+			defer running.Add(-1)
+			time.Sleep(2 * time.Minute)
+			return ctx.Err()
+		})
+	})
+}
+
+func TestWorkerEndsHandlersAfterTheDrainTimeout(t *testing.T) {
+	withJobs(t, 1, func(w *workshop) {
+		w.work(time.Second, client.WorkerConfig{DrainTimeout: time.Minute}, client.QueueCounts{Backlog: 1, Retried: 1}, func(ctx context.Context, _ *client.Message) error {
+			<-ctx.Done()
+			return ctx.Err()
+		})
+	})
+}
+
+func TestWorkerLearnsOfALostLock(t *testing.T) {
+	withJobs(t, 1, func(w *workshop) {
+		w.work(time.Minute, client.WorkerConfig{}, client.QueueCounts{}, func(ctx context.Context, _ *client.Message) error {
+			err := w.queue.Reset(ctx, "jobs", "latest")
+			if <-ctx.Done(); err != nil || !errors.Is(context.Cause(ctx), client.ErrLockLost) {
+				t.Errorf("the handler ended with %v: %v", context.Cause(ctx), err)
+			}
+			return nil
+		})
+	})
+}
+
+func TestWorkerReturnsARejection(t *testing.T) {
+	withJobs(t, 0, func(w *workshop) {
+		err := w.queue.Work(w.t.Context(), client.WorkerConfig{Topic: "missing"}, func(context.Context, *client.Message) error { return nil })
+		if rejection, ok := errors.AsType[*client.StatusError](err); !ok || rejection.Kind != "unknown-topic" {
+			t.Errorf("got %v", err)
+		}
+	})
+}

@@ -1,0 +1,120 @@
+package gateway_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+const (
+	queuePath       = "/v1/queues/q"
+	receivePath     = "/v1/topics/jobs/queues/q/receive"
+	acknowledgePath = "/v1/topics/jobs/queues/q/acknowledge"
+)
+
+func TestQueueOverHTTP(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createTopic("jobs", 1, nil)
+		n.call(201, "POST", "/v1/topics/jobs/records", `{"key":"k","value":"a"}`+"\n"+`{"value":"b"}`, "Content-Type", "application/jsonl")
+		n.says("create it first", 404, "POST", receivePath, "")
+		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{"share.delays.enable":true}}`)
+		n.call(200, "PUT", queuePath, `{"topics":["jobs"]}`)
+		var got struct{ Messages []struct{ Receipt string } }
+		if err := json.Unmarshal([]byte(n.call(200, "POST", receivePath+"?limit=5", "")), &got); err != nil || len(got.Messages) != 2 {
+			n.t.Fatalf("%+v, %v", got, err)
+		}
+		n.says(`"backlog":2,"inFlight":2`, 200, "GET", "/v1/queues", "")
+		a, b := got.Messages[0].Receipt, got.Messages[1].Receipt
+		n.call(400, "POST", acknowledgePath, fmt.Sprintf(`{"accept":[%q],"release":[%[1]q]}`, a))
+		n.call(200, "POST", acknowledgePath, fmt.Sprintf(`{"accept":[%q]}`, a))
+		n.says(fmt.Sprintf(`"stale":[%q]`, a), 409, "POST", acknowledgePath, fmt.Sprintf(`{"accept":[%q],"release":[%q]}`, a, b))
+		n.says(`"deliveries":2`, 200, "POST", receivePath, "")
+		n.says(`"accepted":1,"retried":1`, 200, "GET", queuePath, "")
+		n.says(`stela_queue_in_flight_records{queue="q"} 1`, 200, "GET", "/metrics", "")
+		begin := time.Now()
+		if n.says(`"messages":[]`, 200, "POST", receivePath+"?wait=3", ""); time.Since(begin).Round(time.Second) != 3*time.Second {
+			t.Errorf("waited for %v", time.Since(begin))
+		}
+	})
+}
+
+func TestWrongRequestsToQueues(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createTopic("jobs", 1, map[string]*string{"retention.ms": new("3600000")})
+		n.call(204, "PUT", "/v1/groups/g/offsets", `{"topic":"jobs","partitions":[{"partition":0,"to":0}]}`)
+		n.says("name-taken", 409, "PUT", "/v1/queues/g", `{"topics":["jobs"]}`)
+		n.says("no-dead-letter-topic", 422, "PUT", queuePath, `{"topics":["jobs"],"configs":{"errors.deadletterqueue.topic.name":"dlq.jobs"}}`)
+		n.call(404, "PUT", queuePath, `{"topics":["missing"]}`)
+		for _, body := range []string{``, `{}`, `{"topic":"jobs"}`, `{"topics":["jobs"],"from":"soon"}`, `{"topics":["jobs"],"configs":{"share.x":1}}`} {
+			n.call(400, "PUT", queuePath, body)
+		}
+		n.call(404, "GET", queuePath, "")
+
+		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{"share.delays.enable":true}}`)
+		const delayed = "/v1/topics/jobs/records?header=deliver-at="
+		n.says("raise retention.ms", 422, "POST", delayed+time.Now().Add(2*time.Hour).UTC().Format(time.RFC3339), "a")
+		n.says("use a time like", 422, "POST", delayed+"5m", "a")
+		for _, query := range []string{"?limit=0", "?limit=1001", "?wait=9", "?max=1"} {
+			n.call(400, "POST", receivePath+query, "")
+		}
+		n.says("use the query", 400, "POST", receivePath, `{"limit":5}`)
+		for _, body := range []string{`{}`, `{"accept":["x"]}`, `{"ack":["x"]}`, someReceipt} {
+			n.call(400, "POST", acknowledgePath, body)
+		}
+		n.says("has no dead-letter topic", 400, "POST", queuePath+"/redrive", "")
+	})
+}
+
+// TestQueueAccess grants one permission after another. Each request must fail until it has its last one.
+func TestQueueAccess(t *testing.T) {
+	withSecuredNode(t, func(n *securedNode) {
+		admin, alice := who{certificate: true}, who{user: "alice", password: "secret"}
+		n.addUser(alice.user, alice.password)
+		call := func(as who, want int, method, target, body string) string {
+			n.t.Helper()
+			status, _, text := n.request(as, method, target, body, "Content-Type", "application/json")
+			if status != want {
+				n.t.Errorf("%s %s: %d %s", method, target, status, text)
+			}
+			return text
+		}
+		call(admin, 201, "POST", "/v1/topics", `{"name":"jobs"}`)
+		call(admin, 201, "POST", "/v1/topics", `{"name":"dlq.jobs","configs":{"errors.deadletterqueue.group.enable":true}}`)
+		call(admin, 201, "PUT", queuePath, `{"topics":["jobs"],"configs":{"errors.deadletterqueue.topic.name":"dlq.jobs"}}`)
+		if text := call(alice, 200, "GET", "/v1/queues", ""); strings.Contains(text, `"q"`) {
+			t.Errorf("without any permission: %s", text)
+		}
+		n.allow(routeAccess{group: "q", operation: kadm.OpRead}.acl("alice"))
+		if text := call(alice, 200, "GET", queuePath, ""); strings.Contains(text, "jobs") {
+			t.Errorf("without a permission for the topics: %s", text)
+		}
+		call(alice, 403, "POST", receivePath, "")
+		call(alice, 403, "POST", acknowledgePath, someReceipt)
+		call(alice, 403, "PUT", queuePath, `{"topics":["jobs"]}`)
+		call(alice, 403, "POST", queuePath+"/reset", `{"topic":"jobs","from":"latest"}`)
+		n.allow(acl("alice", "jobs", kadm.OpRead))
+		call(alice, 403, "PUT", queuePath, `{"configs":{"share.delivery.count.limit":1}}`)
+		call(alice, 403, "POST", queuePath+"/redrive", "")
+		n.allow(acl("alice", "dlq.jobs", kadm.OpRead))
+		call(alice, 403, "POST", queuePath+"/redrive", "")
+		n.allow(acl("alice", "jobs", kadm.OpWrite))
+		call(alice, 200, "POST", queuePath+"/redrive", "")
+
+		// A permission that is revoked during a long poll counts, and the message stays in the queue.
+		revoked := make(chan struct{})
+		time.AfterFunc(time.Second, func() {
+			defer close(revoked)
+			n.revoke(acl("alice", "jobs", kadm.OpRead))
+			call(admin, 201, "POST", "/v1/topics/jobs/records", `"secret"`)
+		})
+		call(alice, 403, "POST", receivePath+"?wait=5", "")
+		<-revoked
+		if text := call(admin, 200, "POST", receivePath, ""); !strings.Contains(text, `"deliveries":1`) {
+			t.Errorf("after the refusal: %s", text)
+		}
+	})
+}

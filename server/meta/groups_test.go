@@ -1,0 +1,102 @@
+package meta
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"github.com/stela-db/stela/log/record"
+)
+
+func raiseLevel(t testing.TB, m *StateMachine) {
+	t.Helper()
+	if err := m.Replay(binary.AppendUvarint([]byte{recordLevel}, uint64(NewestLevel)), nil); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// configureGroup sets configs, given as name=value, of the group q.
+func configureGroup(t *testing.T, m *StateMachine, configs ...string) error {
+	t.Helper()
+	change := ChangeConfigs{Resource: Resource{ResourceGroup, "q"}}
+	for _, config := range configs {
+		name, value, _ := strings.Cut(config, "=")
+		change.Changes = append(change.Changes, ConfigChange{name, ConfigSet, &value})
+	}
+	return do(t, m, &IncrementalAlterConfigs{Resources: []ChangeConfigs{change}}).(*AlterConfigsResult).Resources[0].Err
+}
+
+func TestQueuesWaitForTheirLevel(t *testing.T) {
+	m := newMachine(t, nil)
+	_, _, err := m.Handle(time.Time{}, &AlterQueue{Name: "q"})
+	if configured := configureGroup(t, m, keyDelays+"=true"); !errors.Is(err, ErrInvalidRequest) || !errors.Is(configured, ErrInvalidRequest) {
+		t.Errorf("create: %v; configure: %v", err, configured)
+	}
+}
+
+func TestQueueStarts(t *testing.T) {
+	m := newMachine(t, nil)
+	raiseLevel(t, m)
+	mustCreate(t, m, CreateTopic{Name: "t", Partitions: 2, ReplicationFactor: -1})
+	id := m.View().TopicByName("t").ID
+	start := func(partition int32) Start { return m.View().Group("q").Subscription(id).Start(partition) }
+	do(t, m, &AlterQueue{Name: "q", Start: []QueueStart{{Topic: id, Offsets: []record.Offset{5, 6}}}})
+	epoch := start(0).Epoch
+	do(t, m, &AlterQueue{Name: "q", Start: []QueueStart{{Topic: id, Offsets: []record.Offset{8, 9}}}}) // A second worker starts.
+	do(t, m, &CreatePartitions{Topics: []AddPartitions{{Name: "t", Count: 3}}})
+	do(t, m, &AlterQueue{Name: "q", Start: []QueueStart{{Topic: id, Reset: map[int32]record.Offset{1: 2}}}})
+	if start(0) != (Start{epoch, 5}) || start(1).Epoch <= epoch || start(1).Offset != 2 || start(2) != (Start{epoch, 0}) {
+		t.Errorf("the starts are %v, %v and %v after epoch %d", start(0), start(1), start(2), epoch)
+	}
+
+	if err := configureGroup(t, m, keyDelays+"=true"); err != nil || !m.View().TopicByID(id).Options.Delays {
+		t.Errorf("the topic does not know of the delays: %v", err)
+	}
+	var exported bytes.Buffer
+	imported := m.reset()
+	if err := errors.Join(m.Export(&exported), imported.Import(&exported)); err != nil {
+		t.Fatal(err)
+	}
+	same(t, m.View(), imported.View())
+	if diff := cmp.Diff(m.View().Group("q"), imported.View().Group("q"), cmp.AllowUnexported(Subscription{})); diff != "" {
+		t.Error(diff)
+	}
+
+	do(t, m, &AlterQueue{Name: "q", Delete: true})
+	if g := m.View().Group("q"); g.IsQueue || !g.Options.Delays || m.View().TopicByID(id).Options.Delays || m.View().queuePartitions != 0 {
+		t.Errorf("the deleted queue is %+v", g)
+	}
+}
+
+func TestGroupConfigsAreChecked(t *testing.T) {
+	m := newMachine(t, nil)
+	raiseLevel(t, m)
+	takes := Setting{KeyTakesDeadLetters, new("true")}
+	for name, configs := range map[string][]Setting{"dlq.a": {takes}, "other": {takes}, "dlq.plain": nil, "dlq.store": {takes, {KeyEventStore, new("true")}}} {
+		mustCreate(t, m, CreateTopic{Name: name, Partitions: 1, ReplicationFactor: -1, Configs: configs})
+	}
+	for config, want := range map[string]string{
+		KeyDeadLetterTopic + "=dlq.missing": "does not exist; create it",
+		KeyDeadLetterTopic + "=other":       `must begin with "dlq."`,
+		KeyDeadLetterTopic + "=dlq.plain":   "does not take dead letters",
+		KeyDeadLetterTopic + "=dlq.store":   "is an event store",
+		keyBackoff + "=400000":              "raise that too",
+		keyShareHeartbeat + "=45000":        "must be less than",
+		keyLockDuration + "=30":             keyLockDuration,
+		KeyOffsetReset + "=by_duration:1h":  "such as by_duration:PT1H",
+		"share.priority=1":                  "share.priority",
+	} {
+		if err := configureGroup(t, m, config); !errors.Is(err, ErrInvalidConfig) || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", config, err)
+		}
+	}
+	err := configureGroup(t, m, KeyDeadLetterTopic+"=dlq.a", KeyOffsetReset+"=by_duration:P1DT1.5S")
+	if got := m.View().Group("q").Options; err != nil || got.DeadLetterTopic != "dlq.a" || got.Reset.Age != 24*time.Hour+1500*time.Millisecond {
+		t.Errorf("%+v, %v", got, err)
+	}
+}

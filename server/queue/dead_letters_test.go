@@ -1,0 +1,97 @@
+package queue_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/client"
+)
+
+func (f *fixture) redrive(want client.Redriven) {
+	f.t.Helper()
+	time.Sleep(3 * time.Second)
+	if got, err := f.queue.Redrive(f.t.Context(), 100); err != nil || got != want {
+		f.t.Fatalf("got %+v, want %+v: %v", got, want, err)
+	}
+}
+
+func TestDeadLettersAndRedrive(t *testing.T) {
+	withQueue(t, 1, []string{"share.delivery.count.limit=2"}, func(f *fixture) {
+		f.send("a", "b")
+		first := f.expect("a", "b")
+		f.acknowledge(client.Outcomes{Reject: first[:1], Release: first[1:]})
+		f.acknowledge(client.Outcomes{Release: f.expect("b")})
+		var got string
+		for _, letter := range f.letters() {
+			for _, h := range letter.Headers {
+				got += fmt.Sprintf("%s=%s ", strings.TrimPrefix(h.Name, "__dlq.errors."), h.Value)
+			}
+			got += string(letter.Value) + "\n"
+		}
+		if got != "topic=jobs partition=0 offset=0 group=q delivery.count=1 message=a worker rejected the record a\n"+
+			"topic=jobs partition=0 offset=1 group=q delivery.count=2 message=the record reached its delivery limit b\n" {
+			t.Errorf("the letters are\n%s", got)
+		}
+		if status := f.status(); status.DeadLetters != 2 || status.Failed != 2 || status.Backlog != 0 {
+			t.Errorf("%+v", status)
+		}
+
+		f.trim(1) // The first record has to come back as a copy.
+		f.redrive(client.Redriven{Returned: 2})
+		f.acknowledge(client.Outcomes{Release: f.expect("b", "a")})
+		f.acknowledge(client.Outcomes{Accept: f.expect("b", "a")})
+		f.redrive(client.Redriven{})
+		if end, err := f.client.EndOffsets(f.t.Context(), topic); err != nil || end[topic][0] != 3 || f.status().DeadLetters != 0 {
+			t.Errorf("the topic ends at %v: %v", end, err)
+		}
+	})
+}
+
+func TestRecordsWaitForAMissingDeadLetterTopic(t *testing.T) {
+	withQueue(t, 3, nil, func(f *fixture) {
+		f.send("a", "b")
+		_, err := f.admin.DeleteTopic(f.t.Context(), deadTopic)
+		f.check(err)
+		f.acknowledge(client.Outcomes{Reject: f.expect("a", "b")})
+		if status := f.status(); status.Dying != 2 || !strings.Contains(status.Problem, "dlq.jobs does not exist") {
+			t.Errorf("%+v", status.QueueCounts)
+		}
+		f.Stop(f.leader()) // No request makes the next leader look at the queue.
+		time.Sleep(5 * time.Second)
+		f.StartAll()
+		f.check(f.client.CreateTopics(f.t.Context(), client.Topic{Name: deadTopic, Partitions: 1, Configs: map[string]string{"errors.deadletterqueue.group.enable": "true"}}))
+		if letters, status := f.letters(), f.status(); len(letters) != 2 || status.Backlog != 0 || status.Problem != "" {
+			t.Errorf("%d letters; %+v", len(letters), status.QueueCounts)
+		}
+	})
+}
+
+func TestRecordTooLargeForTheDeadLetterTopic(t *testing.T) {
+	withQueue(t, 1, nil, func(f *fixture) {
+		small := client.Topic{Name: deadTopic, Partitions: 1, Configs: map[string]string{"errors.deadletterqueue.group.enable": "true", "max.message.bytes": "2000"}}
+		_, err := f.admin.DeleteTopic(f.t.Context(), deadTopic)
+		f.check(err)
+		f.check(f.client.CreateTopics(f.t.Context(), small))
+		values := []string{strings.Repeat("a", 1000), strings.Repeat("b", 5000), strings.Repeat("c", 1000)}
+		f.send(values...)
+		f.acknowledge(client.Outcomes{Reject: f.expect(values...)})
+		if letters := f.letters(); len(letters) != 3 || len(letters[0].Value) != 1000 || letters[1].Value != nil || len(letters[2].Value) != 1000 {
+			f.t.Fatalf("%d letters, or wrong copies", len(letters))
+		}
+		f.redrive(client.Redriven{Returned: 3})
+		f.expect(values...)
+	})
+}
+
+func TestRedriveOfWhatIsGone(t *testing.T) {
+	withQueue(t, 1, []string{"errors.deadletterqueue.copy.record.enable=false"}, func(f *fixture) {
+		f.send("a")
+		f.acknowledge(client.Outcomes{Reject: f.expect("a")})
+		f.check(f.producer.Produce(f.t.Context(), &client.Record{Topic: deadTopic, Value: []byte("no letter")}))
+		f.trim(1)
+		f.redrive(client.Redriven{Lost: 1, Skipped: 1})
+		f.expect()
+	})
+}
