@@ -32,6 +32,9 @@ func TestMain(m *testing.M) {
 	if os.Getenv(serveSlowly) != "" {
 		os.Exit(runSlowly(os.Args[2:]))
 	}
+	if os.Getenv(queueWorker) != "" {
+		os.Exit(runQueueWorker(os.Args[1], os.Args[2], os.Args[3:]))
+	}
 	os.Exit(testcluster.WithPrograms(m.Run))
 }
 

@@ -45,6 +45,7 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 	n.checkEventStoreWaits(person)
 	n.checkConsoleBesideOldNode()
+	n.checkQueuesWait()
 	replace(2, old)
 	replace(2, built)
 	replace(3, built)
@@ -58,8 +59,15 @@ func TestRollingUpgrade(t *testing.T) {
 	})
 	n.eraseSecret(person)
 	l.goOn()
+	worked := n.work("load")
 	replace(1, built) // By now all clients have used the new release.
 	l.check()
+	n.Eventually("a queue has delivered the records of both releases", func(context.Context) error {
+		if count := worked(); count != l.sent {
+			return fmt.Errorf("%d of %d records", count, l.sent)
+		}
+		return nil
+	})
 }
 
 // A load runs clients until check is called.
