@@ -92,6 +92,8 @@ func (st *State) Acquire(log Log, r *Request) (d Delivery, err error) {
 			if err := st.scan(log, &stored, room); err != nil {
 				return d, err
 			}
+		case st.goesAlone(s) && (d.Records > 0 || r.Continued):
+			d.Full = true
 		case d.addBatch(stored.Batch, r):
 			log.Keep()
 			previous = st.deliver(s, previous, stored.Batch, r, &d)
@@ -121,18 +123,21 @@ func (d *Delivery) addBatch(batch record.Batch, r *Request) bool {
 	return !d.Full
 }
 
+// goesAlone reports whether each record of a span needs a response of its own. The last attempt
+// after a lost lock does, so that a record that crashes workers does not take its neighbours along
+// to the dead letters.
+func (st *State) goesAlone(s *span) bool {
+	return s.lostLock && int(s.failures)+1 >= st.options.DeliveryLimit
+}
+
 // deliver locks the records of s in a batch, and returns their span. It may join them to the previous one.
 func (st *State) deliver(s, previous *span, batch record.Batch, r *Request, d *Delivery) *span {
 	count := st.options.MaxLocks - st.counts[locked]
 	if !r.WholeBatches {
 		count = min(count, r.MaxRecords-d.Records)
 	}
-	if s.lostLock && int(s.failures)+1 >= st.options.DeliveryLimit {
-		// The last attempt is made alone, so that a record that crashes workers does not take its
-		// neighbours along to the dead letters.
-		if d.Full, count = true, 1; d.Records > 0 || r.Continued {
-			return previous
-		}
+	if st.goesAlone(s) {
+		d.Full, count = true, 1
 	}
 	s = st.clip(s, s.first, min(batch.LastOffset(), s.first+record.Offset(count)-1))
 	d.Records += s.size()
