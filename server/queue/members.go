@@ -152,7 +152,7 @@ func (s *Service) Heartbeat(ctx context.Context, name string, beat *Member) (Ass
 	l.members.lock()
 	defer l.members.mu.Unlock()
 	if err != nil {
-		if beat.Epoch == 0 {
+		if beat.Epoch == 0 || !s.broker.View().Group(name).IsQueue {
 			l.members.remove(name, beat.ID)
 		}
 		return Assignment{}, coordinatorError(err)
