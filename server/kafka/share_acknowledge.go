@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 )
 
@@ -113,13 +114,18 @@ func (x *shareExchange) resultOf(p *broker.Partition) *shareResult {
 	return x.result(sharePartition{p.Topic().ID, p.Number()})
 }
 
-// partition finds a partition that the client may read.
+// partition finds a partition that the client may read. The permission comes first, so that a client
+// without it does not learn which partitions a topic has.
 func (x *shareExchange) partition(p sharePartition) (*broker.Partition, error) {
-	found, err := x.request.broker().PartitionByID(p.topic, p.index)
-	if err == nil {
-		err = x.reads.check(x.request.connection, x.request.apiName(), access.Read, found.Topic().Name)
+	r := x.request
+	topic := r.broker().View().TopicByID(p.topic)
+	if topic == nil {
+		return nil, r.broker().Metadata().NotFoundError(meta.ErrUnknownTopicID)
 	}
-	return found, err
+	if err := x.reads.check(r.connection, r.apiName(), access.Read, topic.Name); err != nil {
+		return nil, err
+	}
+	return r.broker().PartitionOf(topic, p.index)
 }
 
 func (x *shareExchange) addAcks(p sharePartition, batches []ackBatch) {
