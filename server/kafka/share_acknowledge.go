@@ -138,7 +138,22 @@ func (x *shareExchange) addAcks(p sharePartition, batches []ackBatch) {
 		result.ackErr = err
 		return
 	}
+	acks.List = withoutDeleted(acks.List, found)
 	x.fetch.Acks = append(x.fetch.Acks, acks)
+}
+
+// withoutDeleted drops the acknowledgements of records that the partition no longer has. Their locks
+// ended with them, and like Kafka this does not report that as the worker's error.
+func withoutDeleted(acks []delivery.Ack, p *broker.Partition) []delivery.Ack {
+	start, err := p.LogStart()
+	if err != nil {
+		return acks // The queue meets the same error, and reports it.
+	}
+	acks = slices.DeleteFunc(acks, func(ack delivery.Ack) bool { return ack.Last < start })
+	if len(acks) > 0 {
+		acks[0].First = max(acks[0].First, start)
+	}
+	return acks
 }
 
 // decodeAcks checks batches, which have either one type or one for each offset.
