@@ -141,11 +141,15 @@ func (x *shareExchange) addDelivered(fetched *queue.Fetched) error {
 		all = broker.ErrNotLeader
 	}
 	rulesChanged := c.server.accessRules() != r.rules
-	if rulesChanged {
-		all = cmp.Or(all, x.checkGroup())
-	}
+	lostGroup := rulesChanged && x.checkGroup() != nil
 	for i := range fetched.Partitions {
 		d, reason := &fetched.Partitions[i], all
+		if lostGroup {
+			// Java's consumer fails on a group's error in a partition, and an error of the whole response
+			// would disown the committed acknowledgements. The next request reports the revocation.
+			r.queues().Withdraw(&x.fetch, d, errGroupAccess)
+			continue
+		}
 		if reason == nil && rulesChanged {
 			reason = x.reads.check(c, r.apiName(), access.Read, d.Partition.Topic().Name)
 		}
