@@ -657,7 +657,7 @@ func configsRules(o access.Operation, request func(kind kmsg.ConfigResourceType,
 	return []accessRule{
 		{name: "of a topic", request: of(kmsg.ConfigResourceTypeTopic, ""), needs: allOf(permission{o, access.Topic, noTopic}), code: code},
 		{name: "of a broker", request: of(kmsg.ConfigResourceTypeBroker, "1"), needs: allOf(permission{o, access.Cluster, noCluster}), code: code},
-		{name: "of a group", request: of(group, ""), needs: allOf(permission{o, access.Group, noGroup}), code: code, passes: []int16{42}},
+		{name: "of a group", request: of(group, ""), needs: allOf(permission{o, access.Group, noGroup}), code: code},
 		{name: "of something else", request: of(77, ""), code: code, passes: []int16{42}},
 	}
 }

@@ -24,6 +24,8 @@ type accessRule struct {
 	request func(a *apiTest, name string) kmsg.Request
 	// prepare makes the request possible again, as an administrator, when it has changed something.
 	prepare func(a *apiTest, name string)
+	// before returns a request that the user sends first, to open a session. Its response is ignored.
+	before func(a *apiTest, name string) kmsg.Request
 	// needs are the permissions that the request needs, all of them. More lists are alternatives to the first. The refusal is of the
 	// first one that is missing.
 	needs [][]permission
@@ -82,7 +84,7 @@ func hiddenUnless(shown bool) int16 {
 func TestAccessMatrix(t *testing.T) {
 	n := newSecuredNode(t)
 	told := roundTrip(t, n.dial(t, false), kmsg.NewPtrApiVersionsRequest()).(*kmsg.ApiVersionsResponse)
-	rules := transactionRules(accessRules())
+	rules := shareRules(transactionRules(accessRules()))
 	if len(told.ApiKeys) < 33 {
 		t.Errorf("%d keys are reported", len(told.ApiKeys))
 	}
@@ -242,7 +244,11 @@ func (c *accessCase) reconnect() {
 // try sends the request and compares the code in the answer.
 func (c *accessCase) try(how string, want int16) {
 	c.Helper()
-	c.expect(how, roundTrip(c, c.conn, c.request()), want)
+	in := c.request()
+	if c.rule.before != nil {
+		roundTrip(c, c.conn, c.rule.before(c.admin, c.name))
+	}
+	c.expect(how, roundTrip(c, c.conn, in), want)
 }
 
 func (c *accessCase) expect(how string, out kmsg.Response, want int16) {

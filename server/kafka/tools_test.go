@@ -64,7 +64,9 @@ func walkUpdateFeatures(a *apiTest) {
 		{"transaction.version", 1, kerr.InvalidUpdateVersion.Code},
 		{"group.version", 2, kerr.InvalidUpdateVersion.Code},
 		{"metadata.version", 20, kerr.InvalidUpdateVersion.Code},
-		{"share.version", 0, 0},
+		{"share.version", 2, 0},
+		{"share.version", 0, kerr.InvalidUpdateVersion.Code},
+		{"streams.version", 0, 0},
 	} {
 		in := kmsg.NewPtrUpdateFeaturesRequest()
 		in.FeatureUpdates = []kmsg.UpdateFeaturesRequestFeatureUpdate{{Feature: c.feature, MaxVersionLevel: c.level, UpgradeType: 1}}

@@ -10,7 +10,7 @@ func walkAPIVersions(a *apiTest) {
 	in := kmsg.NewPtrApiVersionsRequest()
 	in.ClientSoftwareName, in.ClientSoftwareVersion = "test", "1.0"
 	out := a.roundTrip(in).(*kmsg.ApiVersionsResponse)
-	a.check("keys", out.ErrorCode == 0 && len(out.ApiKeys) == 58, out)
+	a.check("keys", out.ErrorCode == 0 && len(out.ApiKeys) == 65, out)
 }
 
 func walkSASL(a *apiTest) {

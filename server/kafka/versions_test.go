@@ -155,6 +155,8 @@ func TestEveryKeyInEveryVersion(t *testing.T) {
 		74: walkListConfigResources, 75: walkDescribeTopicPartitions,
 		24: walkAddPartitionsToTxn, 25: walkAddOffsetsToTxn, 26: walkEndTxn, 27: walkWriteTxnMarkers, 28: walkTxnOffsetCommit,
 		61: walkDescribeProducers, 65: walkDescribeTransactions, 66: walkListTransactions,
+		76: walkShareGroupHeartbeat, 77: walkShareGroupDescribe, 78: walkShareFetch, 79: walkShareAcknowledge,
+		90: walkDescribeShareOffsets, 91: walkAlterShareOffsets, 92: walkDeleteShareOffsets,
 	}
 	address := node(t)
 	first := kmsg.NewPtrApiVersionsRequest()
