@@ -55,6 +55,8 @@ func withHint(err error) error {
 		return command.WithHint(err, "the records at that offset have been removed; start at the first record with --from-beginning")
 	case errors.Is(err, kerr.GroupIDNotFound):
 		return command.WithHint(err, "list groups with 'stela group list'")
+	case errors.Is(err, kerr.InconsistentGroupProtocol):
+		return command.WithHint(err, "choose another group, or use 'stela queue receive' if this one is a queue")
 	case errors.Is(err, kerr.NonEmptyGroup):
 		return command.WithHint(err, "stop its members first; 'stela group describe' lists them")
 	case errors.Is(err, os.ErrPermission):

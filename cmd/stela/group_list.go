@@ -1,6 +1,8 @@
 package main
 
 import (
+	"fmt"
+
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -25,9 +27,12 @@ func newGroupList(g *globalFlags) *cobra.Command {
 				return err
 			}
 			defer adm.Close()
-			groups, err := command.ListGroups(cmd.Context(), adm)
+			groups, err := command.ListConsumerGroups(cmd.Context(), adm)
 			if err != nil {
 				return err
+			}
+			if queues, _ := command.ListQueues(cmd.Context(), adm); len(queues) > 0 { // A failure only costs the advice.
+				defer fmt.Fprintln(g.Err, "there are also queues; see 'stela queue list'")
 			}
 			listed := []listedGroup{}
 			t := &command.Table{Header: []string{"GROUP", "STATE", "PROTOCOL", "COORDINATOR"}}

@@ -65,6 +65,9 @@ func (c *groupSeek) run(ctx context.Context, group string) error {
 		return err
 	}
 	defer done()
+	if err := command.RejectQueues(ctx, adm, group); err != nil {
+		return err
+	}
 	if err := c.checkNoMembers(ctx, group); err != nil {
 		return err
 	}

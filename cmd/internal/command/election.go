@@ -55,7 +55,7 @@ func RetryElection(ctx context.Context, do func() error) error {
 }
 
 // GroupAdmin connects again until the coordinators of the groups answer: a client remembers
-// the address of one that is dead. Other errors are left to the requests of the caller, who closes the client.
+// the address of one that is dead. It rejects queues. Other errors are left to the requests of the caller, who closes the client.
 func GroupAdmin(ctx context.Context, connect func(context.Context) (*kadm.Client, error), groups ...string) (adm *kadm.Client, err error) {
 	_ = RetryElection(ctx, func() error {
 		if adm != nil {
@@ -67,7 +67,14 @@ func GroupAdmin(ctx context.Context, connect func(context.Context) (*kadm.Client
 		described, err := adm.DescribeGroups(ctx, groups...)
 		return cmp.Or(err, described.Error())
 	})
-	return adm, err
+	if err != nil {
+		return nil, err
+	}
+	if err := RejectQueues(ctx, adm, groups...); err != nil {
+		adm.Close()
+		return nil, err
+	}
+	return adm, nil
 }
 
 // ListGroups lists the groups of some types, or of all. It asks every broker, and for a moment the metadata of some nodes names a

@@ -70,7 +70,7 @@ func runGroups(ctx context.Context, c *call) error {
 	}
 	defer adm.Close()
 	if c.has("all-groups") {
-		listed, err := command.ListGroups(ctx, adm)
+		listed, err := command.ListConsumerGroups(ctx, adm)
 		if err != nil {
 			return err
 		}
@@ -105,6 +105,9 @@ func (c *call) listGroups(ctx context.Context, adm *kadm.Client) error {
 		return strings.FieldsFunc(strings.ToLower(text), func(r rune) bool { return r == ',' || r == ' ' })
 	}
 	types, states := split(c.text("type")), split(c.text("state"))
+	if slices.Contains(types, "share") {
+		return command.Usagef("share groups are queues, not consumer groups; list them with 'stela queue list'")
+	}
 	typeOf := map[string]string{}
 	if c.has("type") {
 		for _, name := range []string{"Classic", "Consumer"} {
@@ -117,7 +120,7 @@ func (c *call) listGroups(ctx context.Context, adm *kadm.Client) error {
 			}
 		}
 	}
-	listed, err := command.ListGroups(ctx, adm)
+	listed, err := command.ListConsumerGroups(ctx, adm)
 	if err != nil {
 		return err
 	}
