@@ -15,7 +15,7 @@ import (
 // noEffectPrefix begins the sentence by which a config's documentation says that a node ignores it.
 const noEffectPrefix = "It has no effect "
 
-// ConfigsWithoutEffect returns, by resource and config, why configs that are set for topics or
+// ConfigsWithoutEffect returns, by resource and config, why configs that are set for topics, groups or
 // brokers have no effect. That is only advice, so resources that cannot be described are left out.
 func ConfigsWithoutEffect(ctx context.Context, cl *kgo.Client, kind kmsg.ConfigResourceType, names ...string) map[string]map[string]string {
 	request := kmsg.NewPtrDescribeConfigsRequest() // kadm does not return the documentation of configs.
@@ -60,6 +60,8 @@ func describeResource(kind kmsg.ConfigResourceType, name string) (string, kmsg.C
 	switch {
 	case kind == kmsg.ConfigResourceTypeTopic:
 		return "topic " + name, kmsg.ConfigSourceDynamicTopicConfig
+	case kind == kmsg.ConfigResourceTypeGroupConfig:
+		return "group " + Escape(name), kmsg.ConfigSourceGroupConfig
 	case name == "":
 		return "all brokers", kmsg.ConfigSourceDynamicDefaultBrokerConfig
 	}

@@ -17,12 +17,12 @@ import (
 )
 
 var configsScript = script{
-	name: "kafka-configs", summary: "describe and alter configs of topics and brokers, quotas, and passwords",
+	name: "kafka-configs", summary: "describe and alter configs of topics, brokers and groups, quotas, and passwords",
 	options: slices.Concat(connectionOptions, []option{
 		{name: "describe", help: "show configs"},
 		{name: "alter", help: "change configs"},
 		{name: "all", help: "show also defaults"},
-		{name: "entity-type", value: "TYPE", repeatable: true, help: "topics, brokers, users, clients or ips; users and clients can be used together"},
+		{name: "entity-type", value: "TYPE", repeatable: true, help: "topics, brokers, groups, users, clients or ips; users and clients can be used together"},
 		{name: "entity-name", value: "NAME", repeatable: true, help: "the name of the entity, in the order of the types"},
 		{name: "entity-default", help: "the default of the type instead of a name"},
 		{name: "topic", value: "TOPIC", help: "short for --entity-type topics --entity-name TOPIC"},
@@ -34,7 +34,7 @@ var configsScript = script{
 		{name: "client-defaults", help: "all client ids without quotas of their own"},
 		{name: "ip", value: "ADDRESS", help: "an IP address"},
 		{name: "ip-defaults", help: "all addresses without quotas of their own"},
-		{name: "group", value: "GROUP", refusal: "groups have no configs here"},
+		{name: "group", value: "GROUP", help: "a consumer group or a queue"},
 		{name: "client-metrics", value: "NAME", refusal: "clients send no metrics here"},
 		{name: "broker-logger", value: "ID", refusal: "start the node with --log-level"},
 		{name: "add-config", value: "NAME=VALUE,...", help: "configs to set; a value with commas is in brackets: a=1,b=[2,3]"},
@@ -57,6 +57,7 @@ type entity struct {
 const (
 	topicEntity  = "topics"
 	brokerEntity = "brokers"
+	groupEntity  = "groups"
 	userEntity   = "users"
 	clientEntity = "clients"
 	ipEntity     = "ips"
@@ -126,7 +127,7 @@ func runConfigs(ctx context.Context, c *call) error {
 
 // entities returns what the options name.
 func (c *call) entities() ([]entity, error) {
-	short := map[string]string{"topic": topicEntity, "broker": brokerEntity, "user": userEntity, "client": clientEntity, "ip": ipEntity}
+	short := map[string]string{"topic": topicEntity, "broker": brokerEntity, "group": groupEntity, "user": userEntity, "client": clientEntity, "ip": ipEntity}
 	var all []entity
 	named := 0 // of all, by --entity-name and --entity-default
 	for _, o := range c.given {
@@ -134,8 +135,8 @@ func (c *call) entities() ([]entity, error) {
 		switch {
 		case o.name == "entity-type":
 			kind := strings.ToLower(o.value)
-			if !slices.Contains([]string{topicEntity, brokerEntity, userEntity, clientEntity, ipEntity}, kind) {
-				return nil, command.Usagef("--entity-type is %q; use topics, brokers, users, clients or ips", o.value)
+			if !slices.Contains([]string{topicEntity, brokerEntity, groupEntity, userEntity, clientEntity, ipEntity}, kind) {
+				return nil, command.Usagef("--entity-type is %q; use topics, brokers, groups, users, clients or ips", o.value)
 			}
 			all = append(all, entity{kind: kind})
 		case short[kind] != "":
@@ -157,6 +158,8 @@ func (c *call) entities() ([]entity, error) {
 		return nil, command.Usagef("say what the configs are for, as --topic, --broker or --entity-type")
 	case len(all) > 2 || len(all) == 2 && (all[0].kind == all[1].kind || all[0].kind != userEntity && all[0].kind != clientEntity || all[1].kind != userEntity && all[1].kind != clientEntity):
 		return nil, command.Usagef("only users and clients can be used together")
+	case all[0].kind == groupEntity && (all[0].isDefault || all[0].isNamed && all[0].name == ""):
+		return nil, command.Usagef("groups take their defaults from the broker configs group.*; name a group")
 	case all[0].kind == brokerEntity && all[0].isNamed:
 		if _, err := strconv.ParseInt(all[0].name, 10, 32); err != nil {
 			return nil, command.Usagef("%q is not the number of a broker; list them with 'stela cluster status'", all[0].name)
@@ -207,6 +210,11 @@ func (c *call) describeConfigs(ctx context.Context, adm *kadm.Client, e entity) 
 		for _, t := range topics {
 			names = append(names, t.Topic)
 		}
+	case e.kind == groupEntity:
+		var err error
+		if names, err = c.configurableGroups(ctx, adm); err != nil {
+			return err
+		}
 	default:
 		brokers, err := adm.ListBrokers(ctx)
 		if err != nil {
@@ -220,14 +228,14 @@ func (c *call) describeConfigs(ctx context.Context, adm *kadm.Client, e entity) 
 	}
 	which := map[bool]string{true: "All", false: "Dynamic"}[c.has("all")]
 	for _, name := range names {
-		configs, own, err := readConfigs(ctx, adm, e.kind, name)
+		configs, own, err := c.readConfigs(ctx, adm, e.kind, name)
 		if err != nil {
 			return err
 		}
 		if name == "" {
 			fmt.Fprintf(c.out, "Default configs for %s in the cluster are:\n", e.kind)
 		} else {
-			fmt.Fprintf(c.out, "%s configs for %s %s are:\n", which, strings.TrimSuffix(e.kind, "s"), name)
+			fmt.Fprintf(c.out, "%s configs for %s %s are:\n", which, strings.TrimSuffix(e.kind, "s"), command.Escape(name))
 		}
 		for _, config := range configs {
 			if !c.has("all") && config.Source != own {
@@ -250,13 +258,17 @@ func textOrNull(text *string) string {
 	return *text
 }
 
-// readConfigs returns the configs of a topic or broker, or the defaults of brokers, and the source of those that were set for it.
-func readConfigs(ctx context.Context, adm *kadm.Client, kind, name string) (configs []kadm.Config, own kmsg.ConfigSource, err error) {
+// readConfigs returns the configs of a topic, group or broker, or the defaults of brokers, and the source of those that were set for it.
+func (c *call) readConfigs(ctx context.Context, adm *kadm.Client, kind, name string) (configs []kadm.Config, own kmsg.ConfigSource, err error) {
 	var described kadm.ResourceConfigs
 	switch {
 	case kind == topicEntity:
 		own = kmsg.ConfigSourceDynamicTopicConfig
 		described, err = adm.DescribeTopicConfigs(ctx, name)
+	case kind == groupEntity:
+		own = kmsg.ConfigSourceGroupConfig
+		configs, err = command.GroupConfigs(ctx, c.kafka, name)
+		described = kadm.ResourceConfigs{{Name: name, Configs: configs}}
 	case name == "":
 		own = kmsg.ConfigSourceDynamicDefaultBrokerConfig
 		described, err = adm.DescribeBrokerConfigs(ctx)
@@ -274,7 +286,7 @@ func readConfigs(ctx context.Context, adm *kadm.Client, kind, name string) (conf
 }
 
 func (c *call) alterConfigs(ctx context.Context, adm *kadm.Client, e entity, set map[string]string, remove []string) error {
-	configs, own, err := readConfigs(ctx, adm, e.kind, e.name)
+	configs, own, err := c.readConfigs(ctx, adm, e.kind, e.name)
 	if err != nil {
 		return err
 	}
@@ -289,8 +301,13 @@ func (c *call) alterConfigs(ctx context.Context, adm *kadm.Client, e entity, set
 		changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: new(set[name])})
 	}
 	var altered kadm.AlterConfigsResponses
+	kind := kmsg.ConfigResourceTypeBroker
 	switch {
+	case e.kind == groupEntity:
+		kind = kmsg.ConfigResourceTypeGroupConfig
+		err = c.alterGroupConfigs(ctx, e.name, changes)
 	case e.kind == topicEntity:
+		kind = kmsg.ConfigResourceTypeTopic
 		altered, err = adm.AlterTopicConfigs(ctx, changes, e.name)
 	case e.isDefault:
 		altered, err = adm.AlterBrokerConfigs(ctx, changes)
@@ -303,10 +320,6 @@ func (c *call) alterConfigs(ctx context.Context, adm *kadm.Client, e entity, set
 	}
 	if err != nil {
 		return fmt.Errorf("alter configs: %w", err)
-	}
-	kind := kmsg.ConfigResourceTypeBroker
-	if e.kind == topicEntity {
-		kind = kmsg.ConfigResourceTypeTopic
 	}
 	command.WarnNoEffect(ctx, c.kafka, c.err, "WARN:", kind, e.name)
 	return nil
