@@ -127,10 +127,12 @@ type printedRecord struct {
 	Key       any            `json:"key"`
 	Value     any            `json:"value"`
 	Headers   map[string]any `json:"headers,omitempty"` // a list if the name is repeated
+
+	Deliveries int `json:"deliveries,omitempty"` // only for a message of a queue
 }
 
-// appendJSON prints one record as one line. Bytes that are not UTF-8 become {"base64": ...}.
-func appendJSON(dst []byte, r *kgo.Record) []byte {
+// printRecord returns the JSON output of a record. Bytes that are not UTF-8 become {"base64": ...}.
+func printRecord(r *kgo.Record) printedRecord {
 	printed := printedRecord{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Time: r.Timestamp.UTC(), Key: textOrBytes(r.Key), Value: textOrBytes(r.Value)}
 	for _, header := range r.Headers {
 		if printed.Headers == nil {
@@ -146,7 +148,12 @@ func appendJSON(dst []byte, r *kgo.Record) []byte {
 			}
 		}
 	}
-	line, err := json.Marshal(printed)
+	return printed
+}
+
+// appendJSON prints one record as one line.
+func appendJSON(dst []byte, r *kgo.Record) []byte {
+	line, err := json.Marshal(printRecord(r))
 	if err != nil {
 		return fmt.Appendf(dst, "{\"error\": %q}\n", err)
 	}

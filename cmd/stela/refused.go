@@ -7,6 +7,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -69,6 +70,9 @@ func explainRefusal(cmd *cobra.Command, err error) error {
 	return nil
 }
 
+// deniedOnGroup matches a denial over HTTP that concerns a group. Only its text names the resource.
+var deniedOnGroup = regexp.MustCompile(`(?i)may not \w+ group`)
+
 // explainPermission explains that ACLs do not allow something.
 func explainPermission(cmd *cobra.Command, err error, user string) error {
 	const next = "an administrator can allow it with 'stela acl allow "
@@ -90,6 +94,9 @@ func explainPermission(cmd *cobra.Command, err error, user string) error {
 		}
 	}
 	if status, ok := errors.AsType[*client.StatusError](err); ok && status.Status == http.StatusForbidden && status.Kind != "foreign-site" {
+		if deniedOnGroup.MatchString(status.Detail) {
+			return command.WithHint(err, next+"%s OPERATION --group GROUP'", user)
+		}
 		return command.WithHint(err, next+"%s OPERATION --topic TOPIC'", user)
 	}
 	return nil

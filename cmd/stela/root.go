@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io/fs"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -35,6 +36,8 @@ const (
 	responseTimeout = command.ResponseTimeout
 	// dialTimeout bounds one attempt to reach a broker.
 	dialTimeout = command.DialTimeout
+	// progressAfter is how long a command may work or wait without saying so.
+	progressAfter = 2 * time.Second
 )
 
 func newRoot(t *terminal) *cobra.Command {
@@ -94,12 +97,14 @@ environment overrides the file.`,
 		return command.CheckFormat(g.Output)
 	}
 	root.AddCommand(
-		newServe(g), newCluster(g), newBench(g), newDemo(g), newDemoRole(g), newTopic(g), newProduce(g), newConsume(g), newGroup(g),
+		newServe(g), newCluster(g), newBench(g), newDemo(g), newDemoRole(g), newTopic(g), newProduce(g), newConsume(g), newGroup(g), newQueue(g),
 		newStream(g), newReplay(g), newDump(g), newRecover(g), newCert(g), newUser(g), newACL(g), newQuota(g), newGenerate(g), newKafkaScripts(g), newVersion(g),
 	)
 	// These names mean something else to 'serve' and 'cluster up'. A stray host would make a deny rule match nothing,
 	// and hide all rules from the list.
 	command.KeepOnCommandLine(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host", "acl list --host")
+	// A position or a topic that is meant for reading must not change a queue.
+	command.KeepOnCommandLine(root, "queue create --from", "queue alter --from", "queue alter --topic", "queue reset --to")
 	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)

@@ -86,7 +86,7 @@ func (c *streamCommit) run(ctx context.Context, topic string, files []string) er
 	}()
 	select {
 	case <-done:
-	case <-time.After(2 * time.Second):
+	case <-time.After(progressAfter):
 		fmt.Fprintf(c.Err, "waiting for the cluster, for up to %v\n", c.timeout)
 		<-done
 	}

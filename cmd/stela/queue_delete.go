@@ -1,0 +1,29 @@
+package main
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+)
+
+func newQueueDelete(g *globalFlags) *cobra.Command {
+	c := &queueCommand{globalFlags: g}
+	return c.complete(&cobra.Command{
+		Use:   "delete QUEUE...",
+		Short: "Delete queues without members, but not their topics",
+		Long: `Delete queues without members, with their configs and what they know about
+deliveries. Their topics and dead letters stay.`,
+		Example: "  stela queue delete mailer",
+		Args:    cobra.MinimumNArgs(1),
+	}, func(ctx context.Context, names []string) error {
+		var deleted []string
+		failed := eachQueue(names, func(name string) error {
+			err := c.call(ctx, c.cl.Queue(name).Delete)
+			if err == nil {
+				deleted = append(deleted, name)
+			}
+			return err
+		})
+		return c.printQueues("deleted", failed, deleted...)
+	})
+}

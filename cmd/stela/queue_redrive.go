@@ -1,0 +1,92 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/cmd/internal/command"
+)
+
+// lettersPerRequest is the most dead letters that a node examines at once.
+const lettersPerRequest = 1000
+
+type queueRedrive struct {
+	queueCommand
+	limit int64
+}
+
+func newQueueRedrive(g *globalFlags) *cobra.Command {
+	c := &queueRedrive{queueCommand: queueCommand{globalFlags: g}}
+	cmd := &cobra.Command{
+		Use:   "redrive QUEUE",
+		Short: "Return dead letters to their queue",
+		Long: `Return dead letters to their queue, which delivers their messages again. The
+command examines as many as existed when it started, so it ends even if the
+messages keep failing. The dead-letter topic keeps its records.
+
+A letter is skipped if it belongs to another queue or repeats an earlier one. It
+is lost if neither the topic nor the letter can supply the message, and postponed
+if the queue has no room for it yet.`,
+		Example: "  stela queue redrive mailer\n  stela queue redrive mailer --limit 1",
+		Args:    cobra.ExactArgs(1),
+	}
+	cmd.Flags().Int64VarP(&c.limit, "limit", "n", 0, "maximum number of dead letters to examine; 0 for all")
+	return c.complete(cmd, func(ctx context.Context, args []string) error { return c.run(ctx, args[0]) })
+}
+
+func (c *queueRedrive) run(ctx context.Context, name string) error {
+	if c.limit < 0 {
+		return command.Usagef("--limit is %d; use a positive number, or 0 for all", c.limit)
+	}
+	status, err := c.describe(ctx, name)
+	if err != nil {
+		return err
+	}
+	if status.DeadLetterTopic == "" {
+		return command.WithHint(fmt.Errorf("queue %s has no dead-letter topic that you may see", name), "name one with 'stela queue alter --dead-letters'")
+	}
+	letters := status.DeadLetters
+	if c.limit > 0 {
+		letters = min(letters, c.limit)
+	}
+	total, err := c.redrive(ctx, c.cl.Queue(name).Redrive, letters)
+	if err != nil {
+		if total.Returned > 0 {
+			err = fmt.Errorf("after returning %d dead letters: %w", total.Returned, err)
+		}
+		return err
+	}
+	t := &command.Table{Header: []string{"RETURNED", "SKIPPED", "LOST", "POSTPONED"}}
+	t.Add(total.Returned, total.Skipped, total.Lost, total.Postponed)
+	if err := c.print(total, t); err != nil || total.Postponed == 0 {
+		return err
+	}
+	return command.WithHint(fmt.Errorf("queue %s has no room for more dead letters", name), "repeat the command when its workers have caught up")
+}
+
+// redrive calls step until it has examined that many letters, or makes no progress.
+func (c *queueRedrive) redrive(ctx context.Context, step func(context.Context, int) (client.Redriven, error), letters int64) (total client.Redriven, err error) {
+	for examined, reported := int64(0), time.Now(); examined < letters; {
+		if time.Since(reported) >= progressAfter {
+			fmt.Fprintf(c.Err, "examined %d of %d dead letters\n", examined, letters)
+			reported = time.Now()
+		}
+		var got client.Redriven
+		err = c.call(ctx, func(ctx context.Context) (err error) {
+			got, err = step(ctx, int(min(letters-examined, lettersPerRequest)))
+			return err
+		})
+		// The next request gets the postponed letters again, so only their last count holds.
+		total = client.Redriven{Returned: total.Returned + got.Returned, Skipped: total.Skipped + got.Skipped, Lost: total.Lost + got.Lost, Postponed: got.Postponed}
+		done := got.Returned + got.Skipped + got.Lost
+		if err != nil || done == 0 {
+			break
+		}
+		examined += int64(done)
+	}
+	return total, err
+}
