@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -29,6 +30,10 @@ type produce struct {
 	tombstones  bool
 	raw         bool
 	verbose     bool
+	delay       time.Duration
+	deliverAt   string
+
+	due func() time.Time // when a queue may deliver the next record; nil without a delay
 
 	warned bool // about a line that is not UTF-8
 
@@ -47,12 +52,19 @@ acknowledged, that is, synced to disk on a majority of the nodes. Text that begi
 with a byte-order mark is converted to UTF-8 without one; --raw sends all bytes
 unchanged. With --key-separator, empty lines are skipped. A line may be as large
 as the topic's max.message.bytes. After a failure, the error lists the lines that
-were stored.`,
+were stored.
+
+--delay and --deliver-at set the header deliver-at. Queues that were created with
+--delays obey it; all other consumers get the records at once.`,
 		Example: `  echo '{"total": 129}' | stela produce orders -v
-  printf 'k1:v1\nk2:v2\n' | stela produce orders -k : --compression zstd`,
+  printf 'k1:v1\nk2:v2\n' | stela produce orders -k : --compression zstd
+  echo 'your trial ends soon' | stela produce mail --delay 72h`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.topic = args[0]
+			if err := c.parseDelay(cmd); err != nil {
+				return err
+			}
 			return c.run(cmd.Context())
 		},
 	}
@@ -64,6 +76,8 @@ were stored.`,
 	flags.BoolVar(&c.tombstones, "tombstones", false, "send empty values as null")
 	flags.BoolVar(&c.raw, "raw", false, "send the bytes of each line unchanged and unchecked")
 	flags.BoolVarP(&c.verbose, "verbose", "v", false, "print the partition and offset of each record")
+	flags.DurationVar(&c.delay, "delay", 0, "have queues deliver each record this long after it is sent")
+	flags.StringVar(&c.deliverAt, "deliver-at", "", "have queues deliver the records at this `time`: a date, a date and time (local unless it has a zone), or a Unix time")
 	return cmd
 }
 
@@ -136,7 +150,9 @@ func (c *produce) run(ctx context.Context) error {
 			return sending.Err()
 		}
 		record := c.record(text)
-		record.Headers = headers
+		if record.Headers = headers; c.due != nil {
+			record.Headers = append(slices.Clip(headers), c.dueHeader())
+		}
 		c.begin(number, text)
 		s.send(sending, record, func(record *kgo.Record, err error) {
 			if c.acknowledged(number, record, err) {
@@ -331,7 +347,9 @@ func (c *produce) acknowledged(number int, record *kgo.Record, err error) bool {
 		if errors.Is(err, kerr.MessageTooLarge) {
 			err = command.WithHint(err, "increase the topic's max.message.bytes or send smaller records")
 		}
-		if errors.Is(err, kerr.InvalidRecord) && record.Key == nil {
+		if errors.Is(err, kerr.InvalidRecord) && slices.ContainsFunc(record.Headers, isDueHeader) {
+			err = command.WithHint(err, "deliver-at must be a time within the topic's retention.ms, and a compacted topic needs keys")
+		} else if errors.Is(err, kerr.InvalidRecord) && record.Key == nil {
 			err = command.WithHint(err, "a compacted topic needs keys; see --key-separator")
 		}
 		if c.failed == nil {

@@ -38,6 +38,11 @@ func (c *produce) newSender(ctx context.Context, options []kgo.Opt) (*sender, er
 		return nil, err
 	}
 	defer cl.Close()
+	if c.due != nil {
+		if err := c.checkDelays(ctx, cl); err != nil {
+			return nil, err
+		}
+	}
 	s := &sender{batchBytes: batchBytesOf(ctx, cl, c.topic), connect: func(ctx context.Context, batchBytes int) (*kgo.Client, error) {
 		return c.connect(ctx, append(options, kgo.ProducerBatchMaxBytes(int32(batchBytes)))...)
 	}}
