@@ -1,6 +1,8 @@
 package main
 
 import (
+	"context"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -57,6 +59,7 @@ func TestRefused(t *testing.T) {
 		{cluster: secured, line: "stream read orders k --certs " + public, wanted: []string{"requires a login", "--user"}},
 		{cluster: secured, line: "stream read orders k " + alice + wrong, wanted: []string{"SASL_AUTHENTICATION_FAILED", "stela user set alice"}},
 		{cluster: secured, line: "stream read orders k " + alice + password, wanted: []string{"http 403", "stela acl allow alice"}},
+		{cluster: secured, line: "queue describe other " + alice + password, wanted: []string{"http 403", "stela acl allow alice OPERATION --group"}},
 		{cluster: open, line: "topic list --certs " + folder, wanted: []string{"has no TLS", "leave out --certs"}},
 		{cluster: open, line: "topic list --user alice --password-file " + password, wanted: []string{"leave out --user"}},
 	} {
@@ -71,6 +74,15 @@ func TestRefused(t *testing.T) {
 			}
 		}
 	}
+	// A user who cannot see the queues of a topic may still send delayed records to it.
+	mustStela(t, "", append([]string{"acl", "allow", "alice", "write", "--topic", "orders"}, admin...)...)
+	secured.Eventually("alice may write", func(context.Context) error {
+		_, problems, status := stela(t, "k:x\n", strings.Fields("produce orders -k : --delay 1h -b "+secured.Kafka(1)+" "+alice+password)...)
+		if status != 0 || !strings.Contains(problems, "warning: cannot check") {
+			return fmt.Errorf("status %d, %q", status, problems)
+		}
+		return nil
+	})
 	elsewhere := strings.Replace(secured.Kafka(1), "127.0.0.1", "localhost", 1)
 	checkCommandFails(t, []string{"topic", "list", "--certs", folder, "-b", elsewhere}, "localhost", "stela cert --node")
 }
