@@ -13,7 +13,7 @@ const admin = { user: 'admin' };
 test('an empty cluster shows how to start', async (t) => {
   const tab = await open(t, admin);
   await tab.sees('All 3 nodes are ready and in sync.', 'Throughput', 'Write latency', 'Disk used', '0 (metadata)');
-  for (const [section, command] of Object.entries({ Groups: 'stela consume', Streams: 'eventstore.enable=true', Transactions: 'kafka-transactions.sh' })) {
+  for (const [section, command] of Object.entries({ Groups: 'stela consume', Queues: 'stela queue create', Streams: 'eventstore.enable=true', Transactions: 'kafka-transactions.sh' })) {
     await tab.follow(section);
     await tab.sees(command);
   }
@@ -255,4 +255,33 @@ test('users, ACLs and the answer to "may this user do that?"', async (t) => {
   await tab.fill({ Name: 'shop-cards' });
   await tab.press('Check');
   await tab.sees('No: User:bob may not Read Topic shop-cards.', 'An ACL denies it');
+});
+
+test('a queue shows its backlog and its problems, gets its dead letters back, and is deleted', async (t) => {
+  await cluster.api('POST', '/topics', { name: 'mail', partitions: 1 });
+  await cluster.stela(['queue', 'create', 'mailer', '--topic', 'mail', '--dead-letters', 'dlq.mail']);
+  await cluster.api('POST', '/topics/mail/records', Array.from({ length: 1005 }, (_, n) => ({ value: `letter ${n}` })));
+  const tab = await open(t, admin);
+  await tab.follow('Queues');
+  await tab.waitFor(tab.row('mailer').getByText('1,005'));
+  await tab.follow('mailer');
+  await tab.sees('mail / 0', 'No Kafka client is running.');
+  await tab.waitFor(tab.row('errors.deadletterqueue.topic.name').getByText('dlq.mail'));
+  assert.equal(await tab.button('Redrive').count(), 0);
+
+  await cluster.stela(['queue', 'receive', 'mailer', '-n', '1002', '--reject']); // One request cannot return that many.
+  await tab.sees(/^1,002Browse$/);
+  await tab.follow('Browse');
+  await tab.sees('letter 1001');
+  await tab.page.goBack();
+  await tab.press('Redrive');
+  await tab.press('Return dead letters');
+  await tab.sees('Dead letters returned: 1,002.', /^0Browse$/);
+
+  await cluster.api('DELETE', '/topics/dlq.mail');
+  await cluster.stela(['queue', 'receive', 'mailer', '-n', '1', '--reject']);
+  await tab.sees('Dead letters cannot be stored (1 waiting).');
+  await tab.press('Delete');
+  await tab.confirm('mailer', 'Delete queue');
+  await tab.sees('The queue mailer is deleted.', 'There are no queues');
 });

@@ -98,7 +98,7 @@ test('what is typed into forms', async (t) => {
   }
   const { records } = await cluster.api('GET', '/topics/typed/records');
   assert.ok(records[0].value === hostile && records[1].value === huge, 'the values were stored as they were typed');
-  for (const view of ['topic', 'group', 'stream', 'streams', 'story', 'access']) {
+  for (const view of ['topic', 'group', 'queue', 'stream', 'streams', 'story', 'access']) {
     const names = ['name', 'topic', 'key', 'id', 'prefix', 'principal', 'operation'];
     await tab.visit(view, { tab: 'check', ...Object.fromEntries(names.map((name) => [name, hostile])) });
     await tab.waitFor(tab.page.locator('[role=alert], [role=status], .empty'));
@@ -124,6 +124,27 @@ test('streams and their events', async (t) => {
   await tab.expand('version 1');
   await tab.expand('version 0');
   await tab.sees('1 MB');
+  await assertHarmless(tab);
+});
+
+test('queues', async (t) => {
+  const [name, topic, letters] = [`q${long}`, 'q'.repeat(249), `dlq.${'q'.repeat(245)}`];
+  await cluster.api('POST', '/topics', { name: topic, partitions: 1 });
+  await cluster.api('POST', `/topics/${topic}/records`, [{ value: hostile }]);
+  await cluster.stela(['queue', 'create', name, '--topic', topic, '--dead-letters', letters]);
+  await cluster.stela(['queue', 'receive', name, '-n', '1', '--reject']);
+  const tab = await open(t, { user: 'admin' });
+  await tab.follow('Queues');
+  await assertHarmless(tab);
+  await tab.follow(/injected/);
+  await tab.press('Redrive');
+  await assertHarmless(tab);
+  await tab.press('Return dead letters');
+  await tab.sees('Dead letters returned: 1.', 'share.delivery.count.limit');
+  await assertHarmless(tab);
+  await tab.press('Delete');
+  await tab.confirm('confirm', 'Delete queue');
+  await tab.sees('There are no queues');
   await assertHarmless(tab);
 });
 

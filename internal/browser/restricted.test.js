@@ -13,11 +13,14 @@ for (const name of ['orders', 'salaries']) {
   await cluster.api('POST', '/topics', { name, partitions: 1, configs: { 'eventstore.enable': true } });
   await cluster.api('POST', `/topics/${name}/streams/ada`, [event('e1', `${name}.changed`)]);
   await cluster.api('PUT', `/groups/${name}-readers/offsets`, { topic: name, partitions: [{ partition: 0, to: 0 }] });
+  await cluster.api('PUT', `/queues/${name}-workers`, { topics: [name] });
 }
+await cluster.stela(['queue', 'alter', 'orders-workers', '--topic', 'salaries', '--dead-letters', 'dlq.orders']);
+await cluster.stela(['queue', 'receive', 'orders-workers', '--topic', 'orders', '-n', '1', '--reject']);
 await cluster.api('POST', '/topics', { name: 'salaries-paid' });
 await cluster.addUser('alice');
 await cluster.stela(['acl', 'allow', 'alice', 'read', '--topic', 'orders']);
-await cluster.stela(['acl', 'allow', 'alice', 'describe', '--group', 'orders-readers']);
+await cluster.stela(['acl', 'allow', 'alice', 'describe', '--group', 'orders-readers', '--group', 'orders-workers', '--topic', 'dlq.orders']);
 
 /**
  * Sends a request with the tab's session, as a user could from the developer tools.
@@ -31,7 +34,7 @@ function statusOf(tab, method, url) {
 
 /** @param {Tab} tab */
 async function assertNoActions(tab) {
-  assert.equal(await tab.page.getByRole('button', { name: /^(Create topic|Produce|Delete|Edit|Add partitions|Reset offsets)/ }).count(), 0);
+  assert.equal(await tab.page.getByRole('button', { name: /^(Create topic|Produce|Delete|Edit|Add partitions|Reset offsets|Redrive)/ }).count(), 0);
 }
 
 test('the login leads to the page that was asked for, and a logout ends the session', async (t) => {
@@ -64,6 +67,8 @@ test('a restricted user sees and does only what the ACLs allow, on every page', 
     ['topic', { name: 'orders', tab: 'configs' }, 'DescribeConfigs'],
     ['groups', {}, 'orders-readers'],
     ['group', { name: 'orders-readers' }, 'orders / 0'],
+    ['queues', {}, 'orders-workers'],
+    ['queue', { name: 'orders-workers' }, /^1Browse$/],
     ['streams', {}, /^ada$/],
     ['stream', { topic: 'orders', key: 'ada' }, 'orders.changed'],
     ['story', { id: 'ada' }, '1 record in 1 topic.'],
@@ -78,7 +83,8 @@ test('a restricted user sees and does only what the ACLs allow, on every page', 
   }
   await tab.visit('topic', { name: 'salaries' });
   await tab.sees(/may not Describe/);
-  for (const request of ['GET topics/~salaries/records', 'POST topics/~orders/records', 'DELETE topics/~orders', 'DELETE groups/~orders-readers', 'GET access/rules']) {
+  for (const request of ['GET topics/~salaries/records', 'POST topics/~orders/records', 'DELETE topics/~orders', 'DELETE groups/~orders-readers', 'GET access/rules',
+    'GET queues/~salaries-workers', 'POST queues/~orders-workers/redrive', 'DELETE queues/~orders-workers']) {
     const [method = '', route] = request.split(' ');
     assert.equal(await statusOf(tab, method, `/console/v1/${route}`), 403, request);
   }
@@ -134,6 +140,9 @@ test('--console=read-only and --console=off', async (t) => {
   await tab.sees('read-only', '{"id":"e1"}');
   await assertNoActions(tab);
   assert.equal(await statusOf(tab, 'DELETE', '/console/v1/topics/~orders'), 403);
+  await tab.visit('queue', { name: 'orders-workers' });
+  await tab.sees(/^1Browse$/);
+  await assertNoActions(tab);
   await cluster.kill(3);
   await cluster.startNode(3, ['--console=off']);
   for (const url of ['/', '/console', '/console/assets/main.js', '/console/v1/topics']) assert.equal((await tab.page.goto(url))?.status(), 404, url);

@@ -46,6 +46,9 @@ async function work(sku, signal) {
     await Promise.all(Array.from({ length: Math.round(4 + 3 * Math.sin(n / 9)) }, (_, i) => order(`order-${2000 + 10 * n + i}`, sku)));
     const partitions = [0, 1, 2].map((partition) => ({ partition, to: Math.min(3000, n * (2 + 2 * partition)) }));
     await cluster.api('PUT', '/groups/analytics/offsets', { topic: 'page-views', partitions });
+    const { messages } = await cluster.api('POST', `/topics/page-views/queues/thumbnails/receive?limit=${8 + (n % 5)}`);
+    const [first, ...accept] = messages.map((/** @type {{ receipt: string }} */ m) => m.receipt);
+    if (first) await cluster.api('POST', '/topics/page-views/queues/thumbnails/acknowledge', { accept, [n % 10 ? 'release' : 'reject']: [first] });
     await setTimeout(400);
   }
 }
@@ -57,6 +60,8 @@ async function fill() {
     headers: [{ name: 'region', value: 'eu-west' }], time: new Date(Date.now() - 137 * (9000 - n)).toISOString(),
   })));
   await cluster.api('PUT', '/groups/archive/offsets', { topic: 'page-views', partitions: [0, 1, 2].map((partition) => ({ partition, to: 3000 })) });
+  await cluster.stela(['queue', 'create', 'thumbnails', '--topic', 'page-views', '--dead-letters', 'dlq.thumbnails', '--backoff', '1m']);
+  await cluster.stela(['queue', 'create', 'fraud-checks', '--topic', 'page-views', '--from', 'end']);
   for (const user of ['alice', 'billing']) await secured.addUser(user);
   await secured.api('POST', '/topics', { name: 'invoices' });
   await secured.stela(['acl', 'allow', 'billing', 'read', '--topic', 'invoices', '--group', 'billing']);
@@ -83,6 +88,9 @@ const shots = [
     await tab.press('Reset offsets');
     await tab.fill({ 'Reset to': 'time', Value: '15m' });
   } },
+  { name: 'queues', url: `${open}/queues`, seconds: 7 },
+  { name: 'queue', url: `${open}/queue?name=thumbnails`, height: 1200, seconds: 7 },
+  { name: 'redrive', url: `${open}/queue?name=thumbnails`, prepare: (tab) => tab.press('Redrive') },
   { name: 'streams', url: `${open}/streams?topic=order-events` },
   { name: 'stream', url: `${open}/stream?topic=order-events&key=order-1042`, published: ['dark'], prepare: (tab) => tab.expand('order.placed') },
   { name: 'story', url: `${open}/story?id=order-1042`, published: ['light'], height: 960 },

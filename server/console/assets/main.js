@@ -10,6 +10,8 @@ import { loginForm, logOut } from './login.js';
 import { overviewView } from './overview.js';
 import { Page, href, link, navigate, reload } from './page.js';
 import { emptyState } from './parts.js';
+import { queueView } from './queue.js';
+import { queuesView } from './queues.js';
 import { Problem, sleep } from './request.js';
 import { storyView } from './story.js';
 import { streamView } from './stream.js';
@@ -27,6 +29,7 @@ const sections = [
   { title: 'Overview', shortcut: 'o', views: { overview: overviewView } },
   { title: 'Topics', shortcut: 't', views: { topics: topicsView, topic: topicView } },
   { title: 'Groups', shortcut: 'g', views: { groups: groupsView, group: groupView } },
+  { title: 'Queues', shortcut: 'q', views: { queues: queuesView, queue: queueView } },
   { title: 'Streams', shortcut: 's', views: { streams: streamsView, stream: streamView, story: storyView } },
   { title: 'Transactions', shortcut: 'x', views: { transactions: transactionsView } },
   { title: 'Access', shortcut: 'a', views: { access: accessView } },

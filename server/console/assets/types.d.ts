@@ -162,6 +162,47 @@ export interface Group {
   operations: string[];
 }
 
+export interface QueueCounts {
+  backlog: number;
+  inFlight: number;
+  delayed: number;
+  dying: number;
+  oldestAgeMs: number;
+  accepted: number;
+  retried: number;
+  failed: number;
+  expired: number;
+  problem?: string;
+}
+
+export interface QueueSummary extends QueueCounts {
+  name: string;
+  topics: string[];
+  deadLetterTopic?: string;
+  deadLetters: number;
+}
+
+export interface QueueConfig {
+  name: string;
+  value: string;
+  default: boolean;
+  documentation: string;
+}
+
+export interface Queue extends QueueSummary {
+  partitions: (QueueCounts & { topic: string; partition: number; offset: number })[];
+  members: { id: string; clientId: string; host: string }[];
+  configs?: QueueConfig[];
+  operations: string[];
+}
+
+export interface Redriven {
+  returned: number;
+  skipped: number;
+  lost: number;
+  postponed: number;
+}
+
 export interface ResetPlan {
   topic: string;
   partitions: { partition: number; from: number; to: number; firstOffset: number; nextOffset: number }[];

@@ -1,0 +1,114 @@
+// One queue: its backlog in each partition, its dead letters, members and configs.
+
+import { change, get, path } from './api.js';
+import { chart } from './chart.js';
+import { openDialog } from './dialog.js';
+import { h, patch } from './dom.js';
+import { count, shorten } from './format.js';
+import { href, link, navigate } from './page.js';
+import { emptyState, figures, listing } from './parts.js';
+import { oldestAge } from './queues.js';
+import { redrive } from './redrive.js';
+import { Trends } from './trend.js';
+import { badge, button, notice, section } from './widgets.js';
+
+/** @import { Page } from './page.js' */
+/** @import { Queue, QueueConfig } from './types.js' */
+/** @import { Column } from './widgets.js' */
+
+/** @type {Column<Queue['partitions'][number]>[]} */
+const partitionColumns = [
+  { title: 'Partition', cell: (p) => link('topic', { name: p.topic, partition: p.partition, at: p.offset, order: 'oldest' }, `${shorten(p.topic, 60)} / ${p.partition}`) },
+  { title: 'Offset', numeric: true, minor: true, cell: (p) => count(p.offset) },
+  { title: 'Backlog', numeric: true, sort: (p) => p.backlog, cell: (p) => count(p.backlog) },
+  { title: 'In flight', numeric: true, minor: true, cell: (p) => count(p.inFlight) },
+  { title: 'Delayed', numeric: true, minor: true, cell: (p) => count(p.delayed) },
+  { title: 'Oldest', numeric: true, sort: (p) => p.oldestAgeMs, cell: oldestAge },
+];
+
+/** @type {Column<Queue['members'][number]>[]} */
+const memberColumns = [
+  { title: 'Client', cell: (m) => h('bdi', {}, shorten(m.clientId)) },
+  { title: 'Member', minor: true, cell: (m) => h('code', {}, shorten(m.id)) },
+  { title: 'Host', cell: (m) => m.host },
+];
+
+/** @type {Column<QueueConfig>[]} */
+const configColumns = [
+  { title: 'Name', cell: (c) => [h('code', {}, c.name), h('div', { class: 'muted minor' }, c.documentation)] },
+  { title: 'Value', cell: (c) => [h('code', {}, shorten(c.value)), ' ', !c.default && badge('set', 'info')] },
+];
+
+/** @param {Page} page */
+export function queueView(page) {
+  const name = page.parameter('name');
+  const parent = link('queues', {}, 'Queues');
+  page.setTitle(name, { parent });
+  const trends = new Trends();
+  const summary = h('div', { class: 'stack' });
+  const partitions = listing(page, partitionColumns, { empty: emptyState('The queue has no topics that you may see.') });
+  const members = listing(page, memberColumns, { empty: emptyState('No Kafka client is running. Workers that use HTTP are not listed.') });
+  const configs = listing(page, configColumns, { empty: emptyState('The configs need the permission DescribeConfigs on the group.') });
+
+  page.poll(2000, async () => {
+    /** @type {Queue} */
+    const queue = await get(path`/queues/${name}`, {}, page.signal);
+    trends.record([['Backlog', queue.backlog], ['In flight', queue.inFlight], ['Delayed', queue.delayed]]);
+    page.setTitle(name, {
+      parent,
+      actions: [
+        page.mayChange(queue, 'Read') && queue.deadLetters > 0 && button('Redrive', () => redrive(page, name)),
+        page.mayChange(queue, 'Delete') && button('Delete', () => deleteQueue(name), 'danger'),
+      ],
+    });
+    const series = ['Backlog', 'In flight', 'Delayed'].map((name) => ({ name, points: trends.points(name) }));
+    patch(summary, warningsOf(queue), totalsOf(queue, trends), chart('Messages', series, count), outcomesOf(queue));
+    partitions.update(queue.partitions);
+    members.update(queue.members);
+    configs.update(queue.configs?.toSorted((a, b) => Number(a.default) - Number(b.default)) ?? []);
+    if (!summary.isConnected) page.show(summary, section('Partitions', partitions.element), section('Members', members.element), section('Configs', configs.element));
+  });
+}
+
+/** @param {Queue} queue */
+function warningsOf({ problem, dying, expired }) {
+  return [
+    problem && notice('bad', `Dead letters cannot be stored (${count(dying)} waiting).`, shorten(problem, 600)),
+    expired > 0 && notice('warn', `Retention has removed records before they were settled (${count(expired)}).`, 'Add workers, or raise the retention of the topic.'),
+  ];
+}
+
+/**
+ * @param {Queue} queue
+ * @param {Trends} trends
+ */
+function totalsOf(queue, trends) {
+  const topic = queue.deadLetterTopic;
+  return figures(
+    ['Backlog', count(queue.backlog)],
+    ['In flight', count(queue.inFlight)],
+    ['Delayed', count(queue.delayed)],
+    ['Oldest', oldestAge(queue)],
+    ['Catches up', trends.outlook('Backlog')],
+    ['Dead letters', topic ? [count(queue.deadLetters), h('span', { class: 'muted' }, link('topic', { name: topic }, 'Browse'))] : '–'],
+  );
+}
+
+/** @param {Queue} queue */
+function outcomesOf({ accepted, retried, failed }) {
+  return h('div', { class: 'muted' }, `Since the queue was created or reset: ${count(accepted)} accepted, ${count(retried)} retried, ${count(failed)} given up.`);
+}
+
+/** @param {string} name */
+function deleteQueue(name) {
+  openDialog({
+    title: `Delete ${name}`,
+    content: h('p', {}, 'This deletes the queue with its configs and what it knows about deliveries. Its topics and dead letters stay.'),
+    confirm: name,
+    action: 'Delete queue',
+    async submit() {
+      await change('DELETE', path`/queues/${name}`);
+      navigate(href('queues'), notice('good', `The queue ${shorten(name)} is deleted.`));
+    },
+  });
+}

@@ -1,0 +1,51 @@
+// The list of queues.
+
+import { get } from './api.js';
+import { count, duration, shorten } from './format.js';
+import { link } from './page.js';
+import { emptyState, listing } from './parts.js';
+import { Trends } from './trend.js';
+import { badge } from './widgets.js';
+
+/** @import { Page } from './page.js' */
+/** @import { QueueCounts, QueueSummary } from './types.js' */
+/** @import { Column } from './widgets.js' */
+
+/** @param {QueueCounts} counts */
+export function oldestAge(counts) {
+  return counts.backlog > 0 ? duration(counts.oldestAgeMs) : '–';
+}
+
+/** @param {QueueSummary} queue */
+function nameOf(queue) {
+  const warning = queue.problem ? badge('stuck', 'bad') : queue.expired > 0 && badge('expired', 'warn');
+  return [link('queue', { name: queue.name }, queue.name), ' ', warning];
+}
+
+/** @param {Page} page */
+export function queuesView(page) {
+  page.setTitle('Queues');
+  const trends = new Trends();
+  /** @type {Column<QueueSummary>[]} */
+  const columns = [
+    { title: 'Name', sort: (q) => q.name, cell: nameOf },
+    { title: 'Topics', minor: true, cell: (q) => shorten(q.topics.join(', '), 80) },
+    { title: 'Backlog', numeric: true, sort: (q) => q.backlog, cell: (q) => count(q.backlog) },
+    { title: 'Trend', minor: true, cell: (q) => trends.sparkline(q.name) },
+    { title: 'In flight', numeric: true, minor: true, sort: (q) => q.inFlight, cell: (q) => count(q.inFlight) },
+    { title: 'Delayed', numeric: true, minor: true, sort: (q) => q.delayed, cell: (q) => count(q.delayed) },
+    { title: 'Oldest', numeric: true, minor: true, sort: (q) => q.oldestAgeMs, cell: oldestAge },
+    { title: 'Dead letters', numeric: true, sort: (q) => q.deadLetters, cell: (q) => (q.deadLetterTopic ? count(q.deadLetters) : '–') },
+  ];
+  const list = listing(page, columns, {
+    empty: emptyState('There are no queues that you may see. Create one:', `stela queue create mailer --topic mail --http ${location.host}${page.connectionFlags}`),
+    search: { label: 'Filter by queue or topic', textOf: (q) => `${q.name} ${q.topics.join(' ')}` },
+  });
+  page.show(list.element);
+  page.poll(3000, async () => {
+    /** @type {{ queues: QueueSummary[] }} */
+    const { queues } = await get('/queues', {}, page.signal);
+    trends.record(queues.map((q) => [q.name, q.backlog]));
+    list.update(queues);
+  });
+}
