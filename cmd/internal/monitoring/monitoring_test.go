@@ -117,6 +117,8 @@ func startTraffic(t *testing.T, c *testcluster.Cluster) func(context.Context) er
 	must(t, err)
 	t.Cleanup(log.Close)
 	must(t, log.CreateTopics(t.Context(), client.Topic{Name: "orders", Partitions: 3}, client.EventStoreTopic("ledger", 1)))
+	_, err = log.Queue("shipping").Declare(t.Context(), client.QueueConfig{Topics: []string{"orders"}})
+	must(t, err)
 	producer, err := log.Producer(client.ProducerConfig{})
 	must(t, err)
 	t.Cleanup(producer.Close)

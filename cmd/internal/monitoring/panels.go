@@ -23,6 +23,11 @@ func perNode(title, unit, expression string) panel {
 	return panel{title, unit, []query{{"{{instance}}", expression}}}
 }
 
+// perQueue takes the maximum because two nodes may report a queue while it changes its coordinator.
+func perQueue(title, unit, expression string) panel {
+	return panel{title + ", top 10", unit, []query{{"{{queue}}", "topk(10, max by (queue) (" + expression + "))"}}}
+}
+
 func quantiles(title, histogram, labels string) panel {
 	p := panel{title: title, unit: "s"}
 	for _, percent := range []int{50, 99} {
@@ -62,6 +67,19 @@ func rows() []row {
 			{"Lag, top 10", "short", []query{{"{{group}} on {{topic}}", "topk(10, max by (group, topic) (stela_kafka_consumer_group_lag{}))"}}},
 			{"Members, top 10", "short", []query{{"{{group}}", "topk(10, max by (group) (stela_kafka_consumer_group_consumers{}))"}}},
 			perNode("HTTP subscriptions", "short", "stela_http_subscriptions{}"),
+		}},
+		{"Queues", []panel{
+			perQueue("Backlog", "short", "stela_queue_backlog_records{}"),
+			perQueue("Age of the oldest record", "s", "stela_queue_oldest_age_seconds{}"),
+			perQueue("In flight", "short", "stela_queue_in_flight_records{}"),
+			perQueue("Delayed", "short", "stela_queue_delayed_records{}"),
+			{"Outcomes", "cps", []query{
+				{"accepted", "sum(rate(stela_queue_accepted_records_total{}[]))"},
+				{"retried", "sum(rate(stela_queue_retried_records_total{}[]))"},
+				{"given up", "sum(rate(stela_queue_failed_records_total{}[]))"},
+				{"expired", "sum(rate(stela_queue_expired_records_total{}[]))"},
+			}},
+			perQueue("Dead letters", "short", "stela_queue_dead_letters{}"),
 		}},
 		{"Storage", []panel{
 			perNode("Disk used", "percentunit", "1 - stela_storage_disk_free_bytes{} / stela_storage_disk_total_bytes{}"),

@@ -80,6 +80,21 @@ func Alerts() []Alert {
 			"StelaConsumerLagging", "stela_kafka_consumer_group_lag_max > 100000", "10m", false,
 			"Group {{ $labels.group }} is {{ $value | humanize }} records behind in {{ $labels.topic }}.", "Check its consumers, or adjust this threshold to the topic.",
 		},
+		{
+			// A busy queue often has a few letters on their way, so only a queue that stores none is stuck.
+			"StelaDeadLettersStuck", "max by (job, queue) (stela_queue_dying_records > 0 and changes(stela_queue_dead_letters[5m]) == 0)", "5m", false,
+			"Queue {{ $labels.queue }} cannot store {{ $value }} dead letters.", "'stela queue describe' has the reason.",
+		},
+		{
+			// A queue's series moves with its coordinator, so the subquery first joins those of all nodes.
+			"StelaQueueRecordsExpired", "increase(max by (job, queue) (stela_queue_expired_records_total)[1h:1m]) > 0", "0m", true,
+			"Retention has removed records that queue {{ $labels.queue }} had not settled.", "Add workers, or raise the retention of its topics.",
+		},
+		{
+			// Delayed records are old on purpose, and the oldest record may be one of them.
+			"StelaQueueBacklogOld", "max by (job, queue) (stela_queue_oldest_age_seconds > 3600 and stela_queue_backlog_records - stela_queue_in_flight_records > stela_queue_delayed_records)", "10m", false,
+			"The oldest record of queue {{ $labels.queue }} is {{ $value | humanizeDuration }} old.", "Check its workers, or adjust this threshold to the queue.",
+		},
 	}
 }
 
