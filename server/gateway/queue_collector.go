@@ -15,21 +15,18 @@ const maxQueueMetrics = 2000
 // newQueueCollector returns the function that emits the metrics of the queues that this node
 // coordinates. It asks the leaders of their partitions, so that each series covers a whole queue.
 func newQueueCollector(config *Config) func(metrics.Emit) {
-	desc := func(kind metrics.Kind, name, help string) *metrics.Desc {
-		return metrics.NewDesc(kind, "stela_queue_"+name, help, "queue")
-	}
 	descs := []*metrics.Desc{
-		desc(metrics.KindGauge, "backlog_records", "Records that the queue has not settled, including those in flight and delayed."),
-		desc(metrics.KindGauge, "in_flight_records", "Records that workers have locked."),
-		desc(metrics.KindGauge, "delayed_records", "Records that wait for their due time or their next retry."),
-		desc(metrics.KindGauge, "dying_records", "Records that were given up, and whose dead letters are not stored yet."),
-		desc(metrics.KindGauge, "dead_letters", "Records of the dead-letter topic that no redrive has looked at."),
-		desc(metrics.KindGauge, "oldest_age_seconds", "The age of the oldest record that is not settled, by its timestamp."),
-		desc(metrics.KindGauge, "members", "Kafka clients that consume the queue. HTTP workers are not members."),
-		desc(metrics.KindCounter, "accepted_records_total", "Records that workers have accepted."),
-		desc(metrics.KindCounter, "retried_records_total", "Deliveries that were released or timed out, and will be repeated."),
-		desc(metrics.KindCounter, "failed_records_total", "Records that were rejected or reached the delivery limit."),
-		desc(metrics.KindCounter, "expired_records_total", "Records that retention removed before they were settled."),
+		metrics.NewDesc(metrics.KindGauge, "stela_queue_backlog_records", "Records that the queue has not settled, including those in flight and delayed.", "queue"),
+		metrics.NewDesc(metrics.KindGauge, "stela_queue_in_flight_records", "Records that workers have locked.", "queue"),
+		metrics.NewDesc(metrics.KindGauge, "stela_queue_delayed_records", "Records that wait for their due time or their next retry.", "queue"),
+		metrics.NewDesc(metrics.KindGauge, "stela_queue_dying_records", "Records that were given up, and whose dead letters are not stored yet.", "queue"),
+		metrics.NewDesc(metrics.KindGauge, "stela_queue_dead_letters", "Records of the dead-letter topic that no redrive has looked at.", "queue"),
+		metrics.NewDesc(metrics.KindGauge, "stela_queue_oldest_age_seconds", "The age of the oldest record that is due and not settled, from its timestamp or its due time.", "queue"),
+		metrics.NewDesc(metrics.KindGauge, "stela_queue_members", "Kafka clients that consume the queue. HTTP workers are not members.", "queue"),
+		metrics.NewDesc(metrics.KindCounter, "stela_queue_accepted_records_total", "Records that workers have accepted.", "queue"),
+		metrics.NewDesc(metrics.KindCounter, "stela_queue_retried_records_total", "Deliveries that were released or timed out, and will be repeated.", "queue"),
+		metrics.NewDesc(metrics.KindCounter, "stela_queue_failed_records_total", "Records that were rejected or reached the delivery limit.", "queue"),
+		metrics.NewDesc(metrics.KindCounter, "stela_queue_expired_records_total", "Records that retention removed before they were settled.", "queue"),
 	}
 	return func(emit metrics.Emit) {
 		ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)

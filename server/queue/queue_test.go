@@ -49,6 +49,22 @@ func TestDelayedDelivery(t *testing.T) {
 	})
 }
 
+func TestAgeCountsFromTheDueTime(t *testing.T) {
+	withQueue(t, 1, []string{"share.delays.enable=true"}, func(f *fixture) {
+		for _, delay := range []time.Duration{2 * time.Hour, time.Hour} {
+			f.check(f.producer.Produce(f.t.Context(), &client.Record{Topic: topic, Headers: []client.Header{client.DeliverAt(time.Now().Add(delay))}}))
+		}
+		f.expect()
+		if got := f.status(); got.Delayed != 2 || got.OldestAgeMs != 0 {
+			t.Errorf("before the due time: %+v", got.QueueCounts)
+		}
+		time.Sleep(time.Hour)
+		if got := f.status(); got.Delayed != 1 || got.OldestAgeMs/1000 != 7 {
+			t.Errorf("seven seconds after it: %+v", got.QueueCounts)
+		}
+	})
+}
+
 func TestOrderPerKeySurvivesTheLeader(t *testing.T) {
 	withQueue(t, 3, []string{"share.key.order.enable=true"}, func(f *fixture) {
 		f.send("a1", "a2", "b1", "b2", "a3")

@@ -17,7 +17,7 @@ import (
 type Status struct {
 	delivery.Status
 
-	OldestTime int64  // the timestamp of the oldest unsettled record; 0 if there is none
+	OldestTime int64  // since when the oldest unsettled record has been due; 0 if there is none
 	Problem    string // why dead letters cannot be stored
 }
 
@@ -109,7 +109,7 @@ func (s *Service) handleStatus(ctx context.Context, _ *leadership, r *rpc.Reader
 		var status Status
 		_, err := s.use(ctx, readText(r), p, func(a *active) error {
 			if status.Status = a.state.Status(a.end); status.Backlog > 0 {
-				status.OldestTime = a.oldestTime(status.Oldest)
+				status.OldestTime = a.oldestTime(a.state.FirstDue())
 			}
 			status.Problem = a.problem
 			return nil
@@ -130,18 +130,22 @@ func (s *Service) handleStatus(ctx context.Context, _ *leadership, r *rpc.Reader
 	})
 }
 
-// dated is the timestamp of the first record from an offset on.
+// dated is a result of oldestTime.
 type dated struct {
 	offset    record.Offset
 	timestamp int64
 }
 
-// oldestTime returns the timestamp of the first record from an offset on, or 0 if it cannot be read.
+// oldestTime returns the timestamp of the first record from an offset on, or its due time if that is
+// later. It returns 0 if no record can be read.
 func (a *active) oldestTime(offset record.Offset) int64 {
 	if a.oldest.offset != offset || a.oldest.timestamp == 0 {
 		a.oldest = dated{offset: offset}
 		_ = a.partition.Scan(offset, a.end, func(e *subscription.Event) bool { // The rest of the status is still useful.
-			a.oldest.timestamp = max(e.Timestamp, 0)
+			due, _ := delivery.DeliverAt(&record.Record{Headers: e.Headers}) // A malformed header delays nothing.
+			if a.oldest.timestamp = max(e.Timestamp, 0); a.options.Delays {
+				a.oldest.timestamp = max(a.oldest.timestamp, due)
+			}
 			return false
 		})
 	}

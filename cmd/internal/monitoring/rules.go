@@ -91,7 +91,7 @@ func Alerts() []Alert {
 			"Retention has removed records that queue {{ $labels.queue }} had not settled.", "Add workers, or raise the retention of its topics.",
 		},
 		{
-			// Delayed records are old on purpose, and the oldest record may be one of them.
+			// A record that waits for a retry or is in flight may be old although the workers keep up.
 			"StelaQueueBacklogOld", "max by (job, queue) (stela_queue_oldest_age_seconds > 3600 and stela_queue_backlog_records - stela_queue_in_flight_records > stela_queue_delayed_records)", "10m", false,
 			"The oldest record of queue {{ $labels.queue }} is {{ $value | humanizeDuration }} old.", "Check its workers, or adjust this threshold to the queue.",
 		},
