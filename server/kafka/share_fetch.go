@@ -104,7 +104,7 @@ func (x *shareExchange) prepareFetch(in *kmsg.ShareFetchRequest) (err error) {
 	x.fetch.Wait = min(milliseconds(in.MaxWaitMillis), maxTimeout)
 	for _, p := range partitions {
 		if found, err := x.partition(p); err != nil {
-			x.result(p).err, x.fetch.Wait = err, 0
+			x.result(p).err = err
 		} else {
 			x.fetch.Partitions = append(x.fetch.Partitions, found)
 		}
