@@ -244,7 +244,7 @@ var routeAccesses = map[string]routeAccess{
 const toStart = `{"topic":"public","partitions":[{"partition":0,"to":0}]}`
 
 // someReceipt is well-formed, but belongs to no topic.
-const someReceipt = `{"accept":["AAAAAAAAAAAAAAAAAAAAAAAAAAA"]}`
+const someReceipt = `{"accept":["AAAAAAAAAAAAf___AAAAAAAAAAA"]}`
 
 func (a routeAccess) acl(user string) *kadm.ACLBuilder {
 	if a.group == "" {
