@@ -51,6 +51,12 @@ func TestPages(t *testing.T) {
 	configuration.part("metrics", seriesTable(series))
 	configuration.check()
 
+	queues := newPage(t, "queues.md")
+	effective, ignored = configTables(meta.GroupKeys(), false)
+	queues.part("group configs", effective)
+	queues.part("group configs without effect", ignored)
+	queues.check()
+
 	clients := newPage(t, "kafka-clients.md")
 	clients.part("api keys", apiTable(t, node.Kafka["PLAINTEXT"]))
 	clients.check()
