@@ -23,7 +23,14 @@ const (
 	Shipping  = "shipping"
 	Query     = "query"
 	PSP       = "psp"
+
+	Notification = "notification"
+	Mail         = "mail"
 )
+
+// OrderMails is the outbox of the test mail server. It is not among Topics, because no service
+// folds it.
+const OrderMails = "order-mails"
 
 // DefaultWarehouse is the only warehouse unless others are configured.
 const DefaultWarehouse = "wh-1"
