@@ -67,6 +67,8 @@ func startSecuredShop(t *testing.T) *securedShop {
 		s.allow(kadm.NewACLs().Topics(prefix).Allow("User:shop").AllowHosts().Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternPrefixed))
 	}
 	s.allow(kadm.NewACLs().Clusters().Allow("User:shop").AllowHosts().Operations(kadm.OpDescribe).ResourcePatternType(kadm.ACLPatternLiteral))
+	s.allow(kadm.NewACLs().Groups("notification").Allow("User:shop").AllowHosts().Operations(kadm.OpRead, kadm.OpAlterConfigs).ResourcePatternType(kadm.ACLPatternLiteral))
+	s.allow(kadm.NewACLs().Topics("dlq.notification").Allow("User:shop").AllowHosts().Operations(kadm.OpCreate, kadm.OpDescribe).ResourcePatternType(kadm.ACLPatternLiteral))
 	log.Security = s.as("shop")
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
@@ -158,6 +160,7 @@ var routeNeeds = map[string]string{
 	"POST /v1/orders/{id}/cancel":  "write order-commands",
 	"POST /v1/stock/{sku}/receive": "write inventory-events",
 	"POST /v1/charges":             "write payment-events", "POST /v1/voids": "write payment-events", "GET /v1/ledger": "read payment-events",
+	"POST /v1/mails": "write order-mails", "GET /v1/mails": "read order-mails",
 }
 
 // acl is about one need: all of its topics, or the cluster.

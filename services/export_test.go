@@ -4,6 +4,8 @@ import (
 	"log/slog"
 
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/mail"
+	"github.com/stela-db/stela/services/notification"
 	"github.com/stela-db/stela/services/psp"
 )
 
@@ -19,6 +21,10 @@ func RoutesOf(role string) ([]string, error) {
 		return g.Routes(), nil
 	case psp.Name:
 		return psp.New(psp.Config{}).Routes(), nil
+	case event.Notification:
+		return notification.New(notification.Config{}).Routes(), nil
+	case event.Mail:
+		return mail.New(mail.Config{}).Routes(), nil
 	default:
 		service, err := c.newService(role, nil, c.Address, logger)
 		if err != nil {

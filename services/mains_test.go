@@ -11,9 +11,11 @@ import (
 	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/stela-db/stela/internal/testport"
 	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/web"
 )
 
 func TestEachProgramBuildsAlone(t *testing.T) {
@@ -33,7 +35,7 @@ func TestEachProgramBuildsAlone(t *testing.T) {
 
 func TestShopOfSeparatePrograms(t *testing.T) {
 	if testing.Short() {
-		t.Skip("links seven programs")
+		t.Skip("links nine programs")
 	}
 	dir := t.TempDir()
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", dir, "./cmd/...").CombinedOutput(); err != nil {
@@ -44,13 +46,13 @@ func TestShopOfSeparatePrograms(t *testing.T) {
 	defer s.calls.Close()
 	elsewhere, closed := testport.Loopback(testport.Reserve(t, 1)), testport.Loopback(testport.Reserve(t, 1))
 	arguments := func(role string, more ...string) []string {
-		// Only the gateway needs the log's HTTP API.
+		// The event-sourced services do not need the log's HTTP API.
 		return append([]string{"--brokers", s.log.Brokers[0], "--http", closed, "--listen", s.address(role)}, more...)
 	}
 	for _, line := range []string{
 		"order --payment-timeout 0s", "order --price A=x", "order --price A=1,A=2", "order --currency euro",
 		"payment --payment-calls 0", "inventory --stock A=0", "psp --psp-delay -1s", "psp --payment-limit x",
-		"gateway --services query=1", "gateway --data x",
+		"gateway --services query=1", "gateway --data x", "notification --mail x",
 	} {
 		words := strings.Fields(line)
 		cmd := exec.CommandContext(t.Context(), filepath.Join(dir, "shop-"+words[0]), arguments(words[0], words[1:]...)...)
@@ -63,6 +65,9 @@ func TestShopOfSeparatePrograms(t *testing.T) {
 		event.Gateway: {"--http", s.log.HTTP[0], "--services", "query=" + elsewhere},
 		event.Query:   {"--listen", elsewhere},
 		event.Order:   {"--price", "A=4.50"},
+
+		event.Notification: {"--http", s.log.HTTP[0], "--mail", s.address(event.Mail)},
+		event.Mail:         {"--http", s.log.HTTP[0]},
 	}
 	for _, role := range services.Roles() {
 		p, _ := testcluster.Run(t, process.Config{Path: filepath.Join(dir, "shop-"+role), Args: arguments(role, flags[role]...), Dir: dir})
@@ -72,4 +77,11 @@ func TestShopOfSeparatePrograms(t *testing.T) {
 	if ledger, err := psp.NewClient(s.address(psp.Name), nil).Ledger(t.Context(), ""); err != nil || ledger.ChargedMinor != 3*450 {
 		t.Errorf("ledger %+v, %v", ledger, err)
 	}
+	outbox := web.NewClient(s.address(event.Mail), nil)
+	defer outbox.Close()
+	s.until("three mails", func() bool {
+		var mails []api.SentMail
+		_, err := outbox.Do(t.Context(), web.Call{Path: "/v1/mails", Into: &mails})
+		return err == nil && len(mails) == 3
+	})
 }

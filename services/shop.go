@@ -3,16 +3,18 @@
 // It has the roles, their addresses, directories and default configuration, and connects each to the log and to the services that it
 // calls. What a role does is in the package of its name; services/framework runs the event-sourced ones.
 //
-//	gateway    +0  HTTP API for customers       no state
-//	order      +1  owns order-events
-//	payment    +2  owns payment-events          calls psp
-//	inventory  +3  owns inventory-events
-//	shipping   +4  owns shipping-events
-//	query      +5  read model
-//	psp        +6  payment provider (a test double)
+//	gateway       +0  HTTP API for customers       no state
+//	order         +1  owns order-events
+//	payment       +2  owns payment-events          calls psp
+//	inventory     +3  owns inventory-events
+//	shipping      +4  owns shipping-events
+//	query         +5  read model
+//	psp           +6  payment provider (a test double)
+//	notification  +7  confirms shipped orders      no state; calls mail
+//	mail          +8  mail server (a test double)  no state
 //
-// +N is the port, relative to that of the gateway. Each role has its own directory below Config.Data. Roles share state only through the
-// log and HTTP, so each of them can run in a process of its own.
+// +N is the port, relative to that of the gateway. Each role with a state has its own directory below Config.Data. Roles share state only
+// through the log and HTTP, so each of them can run in a process of its own.
 package services
 
 import (
@@ -56,6 +58,9 @@ const DefaultData = roles.DefaultData
 // Roles returns all roles, in the order of their ports.
 func Roles() []string { return roles.All() }
 
+// CoreRoles returns the roles that orders need: all but notification and mail.
+func CoreRoles() []string { return roles.Core() }
+
 // Stateful returns the roles whose state is folded from the log and can be rebuilt.
 func Stateful() []string {
 	return []string{event.Order, event.Payment, event.Inventory, event.Shipping, event.Query}
@@ -78,7 +83,7 @@ type Config struct {
 	// AllowedHosts are further host names under which HTTP clients reach the roles, and whose web
 	// pages may send requests. Without a required login, a loopback listener rejects other names.
 	AllowedHosts []string
-	// Roles are the roles to run. Default: all.
+	// Roles are the roles to run. Default: all, or CoreRoles if the ports of the others cannot be used.
 	Roles []string
 	// Currency of the price list. Default: EUR.
 	Currency string
@@ -213,7 +218,7 @@ func (c Config) Definition(role string) (framework.Definition, error) {
 // Run runs the roles until ctx ends, and then returns nil. If one of them fails, it stops the others and returns the
 // error.
 func Run(ctx context.Context, config Config) error {
-	onDisk := config.FS == nil
+	onDisk, allRoles := config.FS == nil, len(config.Roles) == 0
 	config = config.withDefaults()
 	if err := config.Validate(); err != nil {
 		return err
@@ -222,7 +227,7 @@ func Run(ctx context.Context, config Config) error {
 		private.CheckDataDirectory(config.Data, config.Logger)
 	}
 	config.guard = gatekeeper.New(config.Client, roles.Permissions, config.Logger)
-	config, closeAll, err := config.listenAll()
+	config, closeAll, err := config.listenAll(allRoles)
 	if err != nil {
 		return err
 	}
@@ -252,8 +257,9 @@ func Run(ctx context.Context, config Config) error {
 }
 
 // listenAll opens the listeners of all roles. This happens first, so that a shop whose ports are in use changes nothing
-// that others see.
-func (c Config) listenAll() (_ Config, closeAll func(), err error) {
+// that others see. With mayOmit, it leaves out the optional roles if one of them has no port, since
+// a shop that was set up for an earlier release has not reserved theirs.
+func (c Config) listenAll(mayOmit bool) (_ Config, closeAll func(), err error) {
 	listen := c.Listen
 	if listen == nil {
 		listen = func(address string) (net.Listener, error) { return net.Listen("tcp", address) }
@@ -285,6 +291,16 @@ func (c Config) listenAll() (_ Config, closeAll func(), err error) {
 		}
 		if err != nil {
 			delete(open, address)
+			if mayOmit && slices.Contains(roles.Optional(), role) {
+				c.Logger.Warn("notification and mail do not run, so no confirmations are sent from here", "error", err)
+				for _, omitted := range roles.Optional() {
+					if address, _ := AddressOf(c.Address, omitted); open[address] != nil {
+						_ = open[address].Close() // Its callers would wait for a response.
+					}
+				}
+				c.Roles = CoreRoles()
+				break
+			}
 			closeAll()
 			return c, nil, fmt.Errorf("%s: listen on %s: %w", role, address, err)
 		}
@@ -321,10 +337,14 @@ func (c Config) run(ctx context.Context, role string) error {
 		return fmt.Errorf("%s: %w", role, err)
 	}
 	defer log.Close()
-	if role == psp.Name {
+	switch role {
+	case psp.Name:
 		return c.runProxy(ctx, log, address, logger)
-	}
-	if role == event.Gateway {
+	case event.Notification:
+		return c.runNotification(ctx, log, address, logger)
+	case event.Mail:
+		return c.runMail(ctx, log, address, logger)
+	case event.Gateway:
 		g, err := c.newGateway(log, address, logger)
 		if err != nil {
 			return err
@@ -369,12 +389,13 @@ func (c Config) newService(role string, log *client.Client, address string, logg
 
 func (c Config) newGateway(log *client.Client, address string, logger *slog.Logger) (*gateway.Gateway, error) {
 	var others []gateway.Service
-	for _, role := range append(Stateful(), psp.Name) {
-		roleAddress, err := AddressOf(c.Address, role)
-		if err != nil {
+	for _, role := range Roles()[1:] {
+		optional := slices.Contains(roles.Optional(), role)
+		if roleAddress, err := AddressOf(c.Address, role); err == nil {
+			others = append(others, gateway.Service{Name: role, Address: roleAddress, Optional: optional})
+		} else if !optional {
 			return nil, err
 		}
-		others = append(others, gateway.Service{Name: role, Address: roleAddress})
 	}
 	return gateway.New(gateway.Config{
 		Client: log, Topics: Topics(), Services: others, Currency: c.Currency, AllowedHosts: c.AllowedHosts,

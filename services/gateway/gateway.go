@@ -47,6 +47,9 @@ const (
 type Service struct {
 	Name    string
 	Address string // HTTP address, "host:port"
+	// Optional says that orders do not depend on the service. The status lists it only while it
+	// responds, and is never degraded because of it.
+	Optional bool
 }
 
 // Config configures the gateway.
@@ -112,7 +115,7 @@ func New(config Config) (*Gateway, error) {
 	for _, service := range config.Services {
 		s := g.services[service.Name]
 		if s == nil {
-			s = &instances{name: service.Name}
+			s = &instances{name: service.Name, optional: service.Optional}
 			g.services[s.name], g.names = s, append(g.names, s.name)
 		}
 		s.clients = append(s.clients, web.NewClient(service.Address, config.Dial, config.Security))

@@ -15,6 +15,7 @@ import (
 // consecutive reads do not go back in time.
 type instances struct {
 	name      string
+	optional  bool
 	clients   []*web.Client
 	preferred atomic.Int64 // an index of clients
 }
@@ -44,6 +45,10 @@ func (s *instances) check(ctx context.Context) []framework.Status {
 			if _, err := c.Do(ctx, web.Call{Path: "/ops/status", Into: &statuses[i]}); err != nil {
 				statuses[i] = framework.Status{State: "unreachable", Detail: err.Error(), LagEvents: -1}
 			}
+			if s.optional && statuses[i].Service != s.name { // It does not run, or something else has its port.
+				statuses[i] = framework.Status{}
+				return
+			}
 			statuses[i].Service, statuses[i].Address = s.name, c.Address()
 		})
 	}
@@ -51,7 +56,7 @@ func (s *instances) check(ctx context.Context) []framework.Status {
 	if ready := slices.IndexFunc(statuses, isReady); ready >= 0 && !isReady(statuses[s.preferred.Load()]) {
 		s.preferred.Store(int64(ready))
 	}
-	return statuses
+	return slices.DeleteFunc(statuses, func(status framework.Status) bool { return status.Service == "" })
 }
 
 func isReady(s framework.Status) bool { return s.State == "ready" }

@@ -45,7 +45,7 @@ func (g *Gateway) status(r *web.Request) error {
 	wait.Wait()
 	status.Services = slices.Concat(parts...)
 	for _, s := range status.Services {
-		if cause := trouble(s); cause != "" {
+		if cause := trouble(s); cause != "" && !g.services[s.Service].optional {
 			status.Causes = append(status.Causes, fmt.Sprintf("%s at %s %s", s.Service, s.Address, strings.TrimSuffix(cause, ": ")))
 		}
 	}

@@ -314,7 +314,7 @@ func (s *shop) while(do func()) {
 	p, _ := testcluster.Run(t, process.Config{Path: filepath.Join(s.programs, "shop"), Args: s.args("up")})
 	s.nodes.Eventually("services", func(context.Context) error {
 		must(t, "the services", testcluster.Exited(p))
-		for i := range services.Roles() {
+		for i := range services.CoreRoles() {
 			if _, err := get(testport.Loopback(s.port+i) + "/readyz"); err != nil {
 				return err
 			}

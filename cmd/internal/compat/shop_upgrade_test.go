@@ -103,7 +103,7 @@ func (s *shopProcess) start(programs string) {
 	s.t.Helper()
 	s.program = filepath.Join(programs, "shop")
 	s.process, _ = testcluster.Run(s.t, process.Config{Path: s.program, Args: slices.Concat([]string{"up"}, testshop.Catalogue(), s.flags())})
-	s.await(services.Roles(), "is ready", func(ctx context.Context, address string) error {
+	s.await(services.CoreRoles(), "is ready", func(ctx context.Context, address string) error {
 		_, err := testcluster.Get(ctx, client.Security{}, address+"/readyz")
 		return err
 	})

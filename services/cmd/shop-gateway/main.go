@@ -34,11 +34,11 @@ func (s *settings) flags(flags *flag.FlagSet) (check func() error) {
 			if slices.ContainsFunc(s.services, func(named gateway.Service) bool { return named.Name == name }) {
 				continue
 			}
-			address, err := roles.AddressOf(flags.Lookup("listen").Value.String(), name)
-			if err != nil {
+			if address, err := roles.AddressOf(flags.Lookup("listen").Value.String(), name); err == nil {
+				s.add(name, address)
+			} else if slices.Contains(roles.Core(), name) {
 				return err
 			}
-			s.services = append(s.services, gateway.Service{Name: name, Address: address})
 		}
 		return nil
 	}
@@ -52,9 +52,13 @@ func (s *settings) addServices(list string) error {
 		if _, err := strconv.ParseUint(port, 10, 16); err != nil || !slices.Contains(others, name) {
 			return fmt.Errorf("expected NAME=HOST:PORT, where NAME is one of %s", strings.Join(others, ", "))
 		}
-		s.services = append(s.services, gateway.Service{Name: name, Address: address})
+		s.add(name, address)
 	}
 	return nil
+}
+
+func (s *settings) add(name, address string) {
+	s.services = append(s.services, gateway.Service{Name: name, Address: address, Optional: slices.Contains(roles.Optional(), name)})
 }
 
 func (s *settings) serve(ctx context.Context, host framework.Host) error {

@@ -15,9 +15,10 @@ import (
 // Main runs one role as a program, by default with the port and directory that 'shop up' gives it.
 // flags and serve are those of framework.App.
 func Main(role string, flags func(*flag.FlagSet) (check func() error), serve func(context.Context, framework.Host) error) {
-	app := framework.App{Name: role, Flags: flags, ServeOnly: role == event.Gateway || role == event.PSP}
+	stateless := role == event.Gateway || role == event.Notification || role == event.Mail
+	app := framework.App{Name: role, Flags: flags, ServeOnly: stateless || role == event.PSP}
 	app.Address, _ = AddressOf(DefaultAddress, role) // Every role has a default address.
-	if role != event.Gateway {
+	if !stateless {
 		app.Data = DefaultData + "/" + role
 	}
 	app.Serve = func(ctx context.Context, host framework.Host) error {

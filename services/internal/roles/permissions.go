@@ -25,6 +25,8 @@ var Permissions = map[string]gatekeeper.Permission{
 	"POST /v1/charges":    gatekeeper.OnTopics("write", event.PaymentEvents),
 	"POST /v1/voids":      gatekeeper.OnTopics("write", event.PaymentEvents),
 	"GET /v1/ledger":      gatekeeper.OnTopics("read", event.PaymentEvents),
+	"POST /v1/mails":      gatekeeper.OnTopics("write", event.OrderMails),
+	"GET /v1/mails":       gatekeeper.OnTopics("read", event.OrderMails),
 	"GET /v1/orders/{id}/events": gatekeeper.OnTopics("read", // whole events, of all these
 		event.OrderCommands, event.OrderEvents, event.PaymentEvents, event.InventoryEvents, event.ShippingEvents),
 	"GET /v1/orders/{id}/positions": gatekeeper.OnTopics("read", event.OrderEvents),

@@ -19,7 +19,13 @@ const (
 )
 
 // All returns all roles, in the order of their ports.
-func All() []string {
+func All() []string { return append(Core(), Optional()...) }
+
+// Optional returns the roles that no order depends on. A shop without them is healthy.
+func Optional() []string { return []string{event.Notification, event.Mail} }
+
+// Core returns the roles that orders need.
+func Core() []string {
 	return []string{event.Gateway, event.Order, event.Payment, event.Inventory, event.Shipping, event.Query, event.PSP}
 }
 
@@ -29,11 +35,12 @@ func AddressOf(gatewayAddress, role string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("address %q is not host:port: %w", gatewayAddress, err)
 	}
-	number, err := strconv.ParseUint(port, 10, 16)
-	if err != nil || number == 0 || int(number)+len(All()) > 1<<16 {
-		return "", fmt.Errorf("address %q: expected a port from 1 to %d", gatewayAddress, 1<<16-len(All()))
-	}
 	index := slices.Index(All(), role)
+	ports := max(len(Core()), index+1)
+	number, err := strconv.ParseUint(port, 10, 16)
+	if err != nil || number == 0 || int(number)+ports > 1<<16 {
+		return "", fmt.Errorf("address %q: expected a port from 1 to %d", gatewayAddress, 1<<16-ports)
+	}
 	if index < 0 {
 		return "", fmt.Errorf("there is no role %q; roles are %v", role, All())
 	}
