@@ -51,9 +51,9 @@ func newRoot(t terminal) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "shop",
 		Short: "Order services on a Stela event log",
-		Long: `Shop runs the order, payment, inventory, shipping, query and gateway services on
-a Stela event log. Each service has a private database, which it rebuilds from
-the log if you delete it.
+		Long: `Shop runs the order, payment, inventory, shipping, query, notification and
+gateway services on a Stela event log. A service with a private database
+rebuilds it from the log if you delete it.
 
 Every flag can also be set in the environment (--data is SHOP_DATA) or in the
 YAML file given by --config. The command line overrides the environment, and the
@@ -97,7 +97,7 @@ environment overrides the file.`,
 		return command.CheckFormat(g.Output)
 	}
 	root.AddCommand(newUp(g), newSubmit(g), newGet(g), newHistory(g), newStock(g), newStatus(g), newParked(g), newDigest(g), newRebuild(g), newAudit(g))
-	root.AddCommand(newCancel(g), newForget(g))
+	root.AddCommand(newCancel(g), newForget(g), newMail(g))
 	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)

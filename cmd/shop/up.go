@@ -51,7 +51,7 @@ func newUp(g *globalFlags) *cobra.Command {
 ` + strings.Join(services.Roles(), ", ") + `.
 By default all services run in one process; use --role to run only some of them.
 The gateway listens on --gateway, and the other services use the ports after it,
-in the order above. Each service has its own directory under --data.
+in the order above. Each service with a database has a directory under --data.
 
 All services on the same log share one payment provider, so services that start
 later use the one that is already running.
@@ -95,13 +95,13 @@ func (u *up) run(ctx context.Context) error {
 	for _, role := range roles {
 		address, err := services.AddressOf(u.Gateway, role)
 		if err != nil {
-			return command.Usage(err)
+			continue // The role's port would be above 65535, which Run reports.
 		}
 		scheme := "http"
 		if config.Certs != "" {
 			scheme = "https"
 		}
-		fmt.Fprintf(u.Out, "%-9s  %s://%s\n", role, scheme, address)
+		fmt.Fprintf(u.Out, "%-12s  %s://%s\n", role, scheme, address)
 	}
 	return services.Run(ctx, config)
 }
