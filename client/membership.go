@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"time"
@@ -53,8 +54,11 @@ func PartitionOf(key string, partitions int32) int32 {
 // keyPartitioner has no state for records with a key.
 var keyPartitioner = kgo.StickyKeyPartitioner(nil).ForTopic("")
 
-// IsDenied reports whether an ACL or a policy of the cluster has rejected a Kafka request.
+// IsDenied reports whether an ACL or a policy of the cluster has rejected a request.
 func IsDenied(err error) bool {
+	if rejection, ok := errors.AsType[*StatusError](err); ok {
+		return rejection.Status == http.StatusForbidden
+	}
 	return errors.Is(err, kerr.TopicAuthorizationFailed) || errors.Is(err, kerr.GroupAuthorizationFailed) ||
 		errors.Is(err, kerr.ClusterAuthorizationFailed) || errors.Is(err, kerr.PolicyViolation)
 }

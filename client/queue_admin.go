@@ -16,8 +16,9 @@ func IsUnknownQueue(err error) bool {
 // QueueConfig describes a queue to Declare. What it leaves out stays as it is.
 type QueueConfig struct {
 	Topics []string // which must exist
-	// From is where the queue starts in the topics that are new to it: "earliest", "latest" or a time
-	// of RFC 3339. Default: its share.auto.offset.reset if that is set, otherwise "earliest".
+	// From is where the queue starts in the topics that are new to it: "earliest", "latest", a time of
+	// RFC 3339, or an age as in "by_duration:PT1H". Default: its share.auto.offset.reset if that is
+	// set, otherwise "earliest".
 	From string
 	// Configs are set, for example "share.retry.backoff.ms": "1000". Unset are removed.
 	Configs map[string]string

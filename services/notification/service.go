@@ -100,11 +100,10 @@ func (s *Service) keepWorking(ctx context.Context) {
 }
 
 func reasonOf(err error) string {
-	rejection, rejected := errors.AsType[*client.StatusError](err)
 	switch {
 	case errors.Is(err, client.ErrOldNode):
 		return waitsForUpgrade
-	case rejected && rejection.Status == http.StatusForbidden:
+	case client.IsDenied(err):
 		return waitsForAccess
 	case client.IsUnknownTopic(err), client.IsUnknownQueue(err): // The other services create the topic.
 		return waitsForStart
