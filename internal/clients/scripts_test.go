@@ -113,3 +113,16 @@ func TestJava(t *testing.T) {
 		})
 	}
 }
+
+// TestJavaShareConsumer runs java/Share.java.
+func TestJavaShareConsumer(t *testing.T) {
+	covers(t, "Java client "+newestKafka, "share groups: accept, release, reject, renew, expired locks, delivery counts")
+	classes := javaClient(t, newestKafka, "Share")
+	t.Log(command(t, []string{"BROKERS=" + brokers, "TOPIC=" + unique("java-share")}, "", "java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", classes, "Share"))
+}
+
+// TestLibrdkafkaShareConsumer runs librdkafka/share.py. This client cannot renew locks.
+func TestLibrdkafkaShareConsumer(t *testing.T) {
+	covers(t, "confluent-kafka (librdkafka)", "share groups: accept, release, reject, delivery counts and their limit")
+	t.Log(command(t, []string{"BROKERS=" + brokers, "TOPIC=" + unique("librdkafka-share")}, "", librdkafka(t), "librdkafka/share.py"))
+}
