@@ -23,8 +23,12 @@ func kafkaTools(t *testing.T) string {
 // runTool runs one of Kafka's tools, which its scripts name by their classes, and returns what it prints.
 func runTool(t *testing.T, libraries, class, brokers string, args ...string) string {
 	t.Helper()
-	args = append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", libraries, class, "--bootstrap-server", brokers}, args...)
-	return command(t, nil, "", "java", args...)
+	return command(t, nil, "", "java", toolArguments(libraries, class, brokers, args)...)
+}
+
+// toolArguments returns the arguments with which java runs one of Kafka's tools.
+func toolArguments(libraries, class, brokers string, args []string) []string {
+	return append([]string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", libraries, class, "--bootstrap-server", brokers}, args...)
 }
 
 // TestAdminTools runs the tools that describe and move replicas. All partitions are on all nodes, so they have little to move.
