@@ -5,12 +5,14 @@ import (
 	"context"
 	wire "encoding/binary"
 	"errors"
+	"flag"
 	"fmt"
 	"io"
 	"net"
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -28,6 +30,8 @@ const answerTimeout = 15 * time.Second
 // mostMemory is for requests and answers, 256 MiB each, and as much again until the garbage is collected.
 const mostMemory = 1 << 30
 
+var badAPIs = flag.String("bad-apis", "", "send wrong requests only for the APIs whose names match this regular expression")
+
 // TestBadRequests sends requests in which one field is wrong to Stela and to Kafka, for every API that both have, and compares the error codes.
 // Each difference needs a reason in differences.
 func TestBadRequests(t *testing.T) {
@@ -36,14 +40,14 @@ func TestBadRequests(t *testing.T) {
 	node := testcluster.New(t, 1, patient...)
 	node.StartAll()
 	stela := &server{name: "Stela", address: node.Kafka(1), ids: map[string][16]byte{}}
-	kafka := &server{name: "Kafka", address: kafkaBroker(t, "group.initial.rebalance.delay.ms=300",
+	kafka := &server{name: "Kafka", address: kafkaBroker(t, "group.initial.rebalance.delay.ms=300", "group.share.assignment.interval.ms=0", "share.coordinator.state.topic.num.partitions=1",
 		"authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer", "super.users=User:ANONYMOUS"), ids: map[string][16]byte{}}
 	stela.learnVersions(t)
 	kafka.learnVersions(t)
 	sent, used := 0, map[int]bool{}
 	for key := range int16(100) {
 		version := min(stela.version(key), kafka.version(key))
-		if version < 0 {
+		if version < 0 || !regexp.MustCompile(*badAPIs).MatchString(kmsg.NameForKey(key)) {
 			continue
 		}
 		example := plausible(key, version, known{topic: "topic", group: "group", txn: "txn"})
@@ -86,7 +90,7 @@ func TestBadRequests(t *testing.T) {
 		}
 	}
 	for i, d := range differences {
-		if !used[i] {
+		if !used[i] && *badAPIs == "" {
 			t.Errorf("no answer differs as the list says: %+v", d)
 		}
 	}
@@ -278,7 +282,7 @@ func (s *server) prepare(t *testing.T, key int16, name string) known {
 	}
 	if id, ok := s.ids[k.topic]; ok {
 		k.topicID = id
-		return k
+		return s.prepareShareGroup(t, key, k)
 	}
 	create := kmsg.NewPtrCreateTopicsRequest()
 	create.Version, create.TimeoutMillis = 7, 10_000
@@ -297,6 +301,45 @@ func (s *server) prepare(t *testing.T, key int16, name string) known {
 	s.eventually(t, "leads the new topic", func() error {
 		return kerr.ErrorForCode(s.must(t, list).(*kmsg.ListOffsetsResponse).Topics[0].Partitions[0].ErrorCode)
 	})
+	return s.prepareShareGroup(t, key, k)
+}
+
+// prepareShareGroup brings a share group as far as a request needs it: it has state in the
+// topic, and a member unless the request needs an empty group.
+func (s *server) prepareShareGroup(t *testing.T, key int16, k known) known {
+	t.Helper()
+	if !strings.Contains(kmsg.NameForKey(key), "Share") {
+		return k
+	}
+	k.member = "c2hhcmUtZ3JvdXAtdGVzdA" // Kafka's share sessions expect a UUID in base64.
+	s.findCoordinator(t, 0, k.group)
+	if kmsg.Key(key) == kmsg.ShareGroupHeartbeat {
+		describe := &kmsg.ShareGroupDescribeRequest{Version: 1, GroupIDs: []string{k.group}}
+		s.eventually(t, "has loaded its groups", func() error {
+			if err := kerr.ErrorForCode(s.must(t, describe).(*kmsg.ShareGroupDescribeResponse).Groups[0].ErrorCode); kerr.IsRetriable(err) {
+				return err
+			}
+			return nil
+		})
+		return k
+	}
+	heartbeat := kmsg.NewPtrShareGroupHeartbeatRequest()
+	heartbeat.Version, heartbeat.GroupID, heartbeat.MemberID, heartbeat.SubscribedTopicNames = 1, k.group, k.member, []string{k.topic}
+	s.eventually(t, "assigns a partition to a share group", func() error {
+		response := s.must(t, heartbeat).(*kmsg.ShareGroupHeartbeatResponse)
+		if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
+			return err
+		}
+		heartbeat.MemberEpoch = response.MemberEpoch
+		if response.Assignment == nil || len(response.Assignment.TopicPartitions) == 0 {
+			return errors.New("the assignment is empty")
+		}
+		return nil
+	})
+	if kmsg.Key(key) == kmsg.AlterShareGroupOffsets || kmsg.Key(key) == kmsg.DeleteShareGroupOffsets {
+		heartbeat.MemberEpoch = -1
+		s.must(t, heartbeat)
+	}
 	return k
 }
 

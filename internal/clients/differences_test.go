@@ -39,6 +39,13 @@ var differences = []difference{
 	{`(DeleteGroups|OffsetDelete) Groups? .*`, `NONE`, `GROUP_ID_NOT_FOUND`, "a group that only has offsets of an open transaction does not exist yet"},
 	{`DescribeClientQuotas Components.EntityType .*`, `UNSUPPORTED_VERSION`, `INVALID_REQUEST`, "no version has such a type"},
 	{`DescribeClientQuotas Components.Match empty`, `NONE`, `INVALID_REQUEST`, "no user has an empty name"},
+	{`ShareGroupHeartbeat MemberEpoch (7|highest)`, `GROUP_ID_NOT_FOUND`, `NONE`, "members are not stored, so a heartbeat that names topics joins with any epoch"},
+	{`ShareGroupHeartbeat RackID empty`, `INVALID_REQUEST`, `NONE`, "an empty name is none"},
+	{`.*Share.* (GroupID|RackID) long`, `NONE|GROUP_ID_NOT_FOUND|SHARE_SESSION_NOT_FOUND|UNKNOWN_TOPIC_OR_PARTITION`, `INVALID_REQUEST|GROUP_ID_NOT_FOUND`, "at most 255 bytes"},
+	{`.*Share.* GroupIDs? empty( name)?`, `INVALID_GROUP_ID|SHARE_SESSION_NOT_FOUND`, `INVALID_REQUEST|GROUP_ID_NOT_FOUND`, "no share group has an empty name"},
+	{`ShareFetch GroupID (unknown|illegal)`, `NONE`, `UNKNOWN_TOPIC_OR_PARTITION`, "the group has no state in the partition"},
+	{`ShareFetch MaxWaitMillis highest`, `NONE`, `nothing`, "a share fetch waits for one record, even if MinBytes is 0"},
+	{`AlterShareGroupOffsets Topics.Partitions.StartOffset (-5|lowest)`, `NONE`, `OFFSET_OUT_OF_RANGE`, "a queue cannot start at a negative offset"},
 }
 
 func (d difference) covers(request, kafka, stela string) bool {
@@ -50,7 +57,9 @@ func (d difference) covers(request, kafka, stela string) bool {
 }
 
 // alwaysRefused are APIs that refuse even correct requests of these tests: there is nothing to log in to, to move or to elect, and no such user.
+// A share session ends with its connection, so ShareAcknowledge finds none.
 var alwaysRefused = map[kmsg.Key]bool{
 	kmsg.SASLHandshake: true, kmsg.SASLAuthenticate: true, kmsg.AlterReplicaLogDirs: true, kmsg.ElectLeaders: true, kmsg.DescribeUserSCRAMCredentials: true,
 	kmsg.CreateDelegationToken: true, kmsg.RenewDelegationToken: true, kmsg.ExpireDelegationToken: true, kmsg.DescribeDelegationToken: true,
+	kmsg.ShareAcknowledge: true,
 }

@@ -29,6 +29,7 @@ type known struct {
 func (k known) values() map[string]any {
 	return map[string]any{
 		"Topic": k.topic, "TopicNames": k.topic, "TopicID": k.topicID, "ResourceName": k.topic, "SubscribedTopicNames": k.topic,
+		"GroupID": k.group, "GroupIDs": k.group,
 		"Group": k.group, "Groups": k.group, "CoordinatorKey": k.group, "CoordinatorKeys": k.group, "MemberID": k.member, "Groups.MemberID": nil, "ProducerEpoch": k.producerEpoch, "Generation": k.epoch,
 		"TransactionalID": k.txn, "TransactionalIDs": k.txn, "ProducerID": k.producer,
 		"ProtocolType": "consumer", "Protocols.Name": "range", "Protocol": "range", "ClientSoftwareName": "test", "ClientSoftwareVersion": "1", "Principal": "User:alice", "Host": "*",
@@ -57,6 +58,14 @@ func plausible(key, version int16, k known) kmsg.Request {
 	fill(reflect.ValueOf(request).Elem(), "", k.values())
 	if leave, ok := request.(*kmsg.ConsumerGroupHeartbeatRequest); ok {
 		leave.Topics, leave.MemberEpoch = []kmsg.ConsumerGroupHeartbeatRequestTopic{}, 0
+	}
+	if fetch, ok := request.(*kmsg.ShareFetchRequest); ok {
+		fetch.MaxRecords, fetch.BatchSize, fetch.ForgottenTopicsData = 100, 100, nil
+		fetch.Topics[0].Partitions[0].AcknowledgementBatches = nil // A new session has no records yet.
+	}
+	if acknowledge, ok := request.(*kmsg.ShareAcknowledgeRequest); ok {
+		acknowledge.ShareSessionEpoch = 1
+		acknowledge.Topics[0].Partitions[0].AcknowledgementBatches[0].AcknowledgeTypes[0] = 1 // This accepts the record.
 	}
 	if remove, ok := request.(*kmsg.DeleteTopicsRequest); ok {
 		remove.Topics[0].TopicID = [16]byte{} // either the name or the id
