@@ -35,7 +35,8 @@ var layers = map[string][]string{
 	"server/rpc":     {"log/record", "replication", "server/apierr", "server/streams", "server/tags", "server/transaction"},
 	"server/recovery": {
 		"log/index", "log/record", "log/segment", "replication",
-		"server/cleaner", "server/group", "server/layout", "server/meta", "server/producers", "server/restore", "server/transaction",
+		"server/cleaner", "server/delivery", "server/group", "server/layout", "server/meta", "server/producers", "server/restore",
+		"server/transaction",
 	},
 	"server/eventstore": {
 		"log/index", "log/record", "server/apierr", "server/layout", "server/meta", "server/rpc", "server/streams",

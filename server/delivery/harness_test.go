@@ -114,7 +114,7 @@ func (p *partition) failOver() {
 
 // use returns the state after bringing it up to date.
 func (p *partition) use() *State {
-	p.state.Advance(p.now, &p.options, p.start, p.end)
+	p.state.Advance(p.now, new(p.options), p.start)
 	return p.state
 }
 

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rows"
 )
 
@@ -48,6 +49,10 @@ func (st *State) Flush() []byte {
 	if !st.changed {
 		return nil
 	}
+	return record.AppendCommand(nil, kinds.CommandQueue, st.takeChanges())
+}
+
+func (st *State) takeChanges() []byte {
 	var buffer [64]byte
 	header := buffer[:0]
 	if st.epoch != 0 {
@@ -69,7 +74,7 @@ func (st *State) Flush() []byte {
 	}
 	clear(st.dirty)
 	st.dirty, st.deleted, st.changed, st.wake = st.dirty[:0], st.deleted[:0], false, false
-	return record.AppendCommand(nil, kinds.CommandQueue, body)
+	return body
 }
 
 // Apply calls write for each row that the body of a kinds.CommandQueue changes. A nil value deletes
@@ -137,6 +142,26 @@ func Load(id ID, scan Scanner) (*State, error) {
 		return nil, fmt.Errorf("queue %q in partition %d: %w", id.Group, id.Partition, err)
 	}
 	return st, nil
+}
+
+// Repair makes the rows of a stopped node agree with the queue's start and with a partition that
+// ends before an offset. It calls write as Apply does.
+func Repair(id ID, scan Scanner, start meta.Start, end record.Offset, write func(key, value []byte)) error {
+	st, err := Load(id, scan)
+	if err != nil {
+		return err
+	}
+	if st.epoch != start.Epoch {
+		st.Reset(start)
+	}
+	if st.cursor > end {
+		st.each(end, st.cursor, func(*span) bool { return true }, st.finish)
+		st.cursor, st.changed = end, true
+	}
+	if st.changed {
+		_, _, err = Apply(st.takeChanges(), write)
+	}
+	return err
 }
 
 func (st *State) loadSpan(first, value []byte) error {

@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"hash/maphash"
-	"math"
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
@@ -68,7 +67,7 @@ func (st *State) Pending() (records int) {
 
 // Reset forgets all deliveries and begins at a new start. With the zero Start it deletes all rows.
 func (st *State) Reset(start meta.Start) {
-	st.changed, st.wake = st.epoch != 0, true // A state that has never been stored can be derived again.
+	st.changed, st.wake = st.epoch != 0, true // A new state needs no command: the next leader derives it from the metadata.
 	st.chains = nil
 	for len(st.spans) > 0 {
 		st.settle(st.spans[len(st.spans)-1])
@@ -76,9 +75,12 @@ func (st *State) Reset(start meta.Start) {
 	st.epoch, st.cursor, st.totals = start.Epoch, start.Offset, Totals{}
 }
 
-// Advance brings the state up to date with the time, the configs and the partition, whose records
-// lie from start to before end. It must precede each use of the state.
-func (st *State) Advance(now Now, options *meta.GroupOptions, start, end record.Offset) {
+// Advance brings the state up to date with the time, the configs and the first offset that the
+// partition retains. It must precede each use of the state.
+func (st *State) Advance(now Now, options *meta.GroupOptions, start record.Offset) {
+	if !options.Delays && (st.options == nil || st.options.Delays) {
+		st.dropDelays()
+	}
 	st.now, st.options = now, options
 	if !options.KeyOrder {
 		st.dropChains()
@@ -90,16 +92,24 @@ func (st *State) Advance(now Now, options *meta.GroupOptions, start, end record.
 		st.cursor, st.changed = start, true
 	}
 	st.totals.Expired += int64(expired)
-	if st.cursor > end { // `stela recover` has shortened the partition.
-		st.each(end, math.MaxInt64-1, func(*span) bool { return true }, st.finish)
-		st.cursor, st.changed = end, true
-	}
 	for s := st.top(locked); s != nil && s.rank <= now.Uptime; s = st.top(locked) {
 		st.fail(s, true)
 	}
 	for s := st.top(delayed); s != nil && s.due <= now.Date; s = st.top(delayed) {
 		st.leave(s)
 		st.schedule(s)
+	}
+}
+
+// dropDelays ends the waits that come from headers. Those of retries go on.
+func (st *State) dropDelays() {
+	for _, s := range st.spans {
+		if s.failures == 0 && s.due != 0 {
+			if s.due = 0; s.phase == delayed {
+				st.leave(s)
+				st.schedule(s)
+			}
+		}
 	}
 }
 

@@ -169,7 +169,7 @@ func (s *Service) advance(a *active) (err error) {
 		a.end, err = a.partition.HighWatermark()
 	}
 	if err == nil {
-		a.state.Advance(s.now(), a.options, first, a.end)
+		a.state.Advance(s.now(), a.options, first)
 	}
 	return err
 }

@@ -3,9 +3,9 @@
 //
 // Each shard's log is a prefix of what the cluster wrote, but the prefixes can end at different
 // moments: a backup may come from a node that lagged in one shard. The index may also be ahead of a
-// log that lost its end. Repair cuts partitions back to the records that exist, keeps the metadata
-// from reusing numbers that the data shards already know, and ends the transactions that no
-// coordinator would end.
+// log that lost its end. Repair cuts partitions and queues back to the records that exist, keeps
+// the metadata from reusing numbers that the data shards already know, and ends the transactions
+// that no coordinator would end.
 //
 // The package only changes rows of the index, in formats that need no feature level. Its caller
 // takes a snapshot of every shard afterwards. An interrupted Repair can be repeated.
@@ -62,13 +62,14 @@ type repair struct {
 	metadata *meta.StateMachine
 	view     *meta.View // before the repair
 
-	truncated map[record.Partition]bool // partitions that lost their newest records
-	used      meta.Usage                // what the data shards know
+	truncated map[record.Partition]bool          // partitions that lost their newest records
+	ends      map[record.Partition]record.Offset // after the repair
+	used      meta.Usage                         // what the data shards know
 }
 
 // Repair changes the index so that its shards agree with the log and with each other.
 func Repair(config Config) (*Report, error) {
-	r := &repair{Config: config, metadata: meta.New(meta.Config{}), truncated: map[record.Partition]bool{}}
+	r := &repair{Config: config, metadata: meta.New(meta.Config{}), truncated: map[record.Partition]bool{}, ends: map[record.Partition]record.Offset{}}
 	if err := r.scan(record.Metadata, nil, r.metadata.Load); err != nil {
 		return nil, err
 	}
@@ -86,18 +87,23 @@ func Repair(config Config) (*Report, error) {
 		r.used.SkipProducerIDs = skippedProducerIDs
 	}
 	err := r.update(func(batch *index.Batch) error {
-		return r.metadata.Reconcile(r.used, func(key, value []byte) {
-			if value == nil {
-				batch.Delete(record.Metadata, key)
-			} else {
-				batch.Put(record.Metadata, key, value)
-			}
-		})
+		return r.metadata.Reconcile(r.used, rowWriter(batch, record.Metadata))
 	})
 	if err != nil {
 		return nil, fmt.Errorf("reconcile metadata: %w", err)
 	}
 	return &r.Report, nil
+}
+
+// rowWriter returns a function that writes a row, or deletes it if the value is nil.
+func rowWriter(batch *index.Batch, shard record.Shard) func(key, value []byte) {
+	return func(key, value []byte) {
+		if value == nil {
+			batch.Delete(shard, key)
+		} else {
+			batch.Put(shard, key, value)
+		}
+	}
 }
 
 // shards yields the data shards.

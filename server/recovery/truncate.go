@@ -43,6 +43,9 @@ func (r *repair) truncateLost(shard record.Shard) error {
 			}
 			return r.truncatePartition(batch, shard, id, &row, retained[id])
 		})
+		if err == nil {
+			err = r.reconcileQueues(batch, shard)
+		}
 		if err != nil {
 			return err
 		}
@@ -75,7 +78,7 @@ func (r *repair) truncatePartition(batch *index.Batch, shard record.Shard, id re
 		row.Compacted = cleaner.Compacted{}
 		batch.Put(shard, layout.PartitionKey(id), row.Append(nil))
 	}
-	if end >= next {
+	if r.ends[id] = end; end >= next {
 		return nil
 	}
 	r.addLoss(id, end, next)
@@ -84,6 +87,7 @@ func (r *repair) truncatePartition(batch *index.Batch, shard record.Shard, id re
 		row.LogStart, row.HighWatermark, row.TimestampFloor = next, next, max(row.TimestampFloor, last.MaxTimestamp)
 	}
 	batch.Put(shard, layout.PartitionKey(id), row.Append(nil))
+	r.ends[id] = row.HighWatermark
 	batch.DropEpochsFrom(id, row.HighWatermark)
 	if !row.Transactional {
 		return nil
