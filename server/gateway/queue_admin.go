@@ -32,7 +32,7 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 	}
 	topics, err := s.readableTopics(r, body.Topics...)
 	if err == nil && len(body.Configs) > 0 {
-		err = s.checkClient(r, access.AlterConfigs, groupOf(r))
+		err = s.checkQueueConfigs(r, body.Topics, body.Configs)
 	}
 	if err = cmp.Or(err, s.config.Broker.CheckQuorum()); err != nil {
 		return err
@@ -64,6 +64,24 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 		status = fasthttp.StatusOK
 	}
 	return s.respondChanged(r, status, meta.ResourceGroup, groupOf(r))
+}
+
+// checkQueueConfigs checks the permissions for configs, and what would fail only after they are stored.
+func (s *Server) checkQueueConfigs(r *httpserver.Request, topics []string, configs map[string]jsonText) error {
+	if err := s.checkClient(r, access.AlterConfigs, groupOf(r)); err != nil {
+		return err
+	}
+	for name, value := range configs {
+		for _, topic := range s.config.Broker.View().ExposedBy(r.Variable("group"), name, value.pointer()) {
+			if err := s.checkClient(r, access.Read, topicNamed(topic)); err != nil {
+				return err
+			}
+		}
+	}
+	if target := string(configs[meta.KeyDeadLetterTopic].bytes); slices.Contains(topics, target) {
+		return badRequest("the queue consumes topic %s; choose another one for its dead letters", target)
+	}
+	return nil
 }
 
 // readableTopics finds topics, each once, that the client must be allowed to read.

@@ -8,6 +8,10 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/client"
 )
 
 const (
@@ -53,6 +57,8 @@ func TestWrongRequestsToQueues(t *testing.T) {
 			n.call(400, "PUT", queuePath, body)
 		}
 		n.call(404, "GET", queuePath, "")
+		n.createTopic("dlq.own", 1, map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
+		n.says("choose another one", 400, "PUT", queuePath, `{"topics":["dlq.own"],"configs":{"errors.deadletterqueue.topic.name":"dlq.own"}}`)
 
 		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{"share.delays.enable":true}}`)
 		const delayed = "/v1/topics/jobs/records?header=deliver-at="
@@ -67,6 +73,21 @@ func TestWrongRequestsToQueues(t *testing.T) {
 		}
 		n.says("has no dead-letter topic", 400, "POST", queuePath+"/redrive", "")
 	})
+}
+
+// kafkaAs returns a Kafka client that logs in with a password. The caller closes it.
+func (n *securedNode) kafkaAs(as who) *kgo.Client {
+	security := client.Security{TLS: n.tls.Clone(), User: as.user, Password: as.password}
+	security.TLS.GetClientCertificate = nil
+	options, err := client.Config{Brokers: []string{"n1:9092"}, Dial: n.dial, Security: security}.KafkaOptions()
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	kafka, err := kgo.NewClient(options...)
+	if err != nil {
+		n.t.Fatal(err)
+	}
+	return kafka
 }
 
 // TestQueueAccess grants one permission after another. Each request must fail until it has its last one.
@@ -103,6 +124,29 @@ func TestQueueAccess(t *testing.T) {
 		call(alice, 403, "POST", queuePath+"/redrive", "")
 		n.allow(acl("alice", "jobs", kadm.OpWrite))
 		call(alice, 200, "POST", queuePath+"/redrive", "")
+
+		// Dead letters must not carry records out of a topic, or into one, that a user may not read.
+		n.allow(routeAccess{group: "q", operation: kadm.OpAlterConfigs}.acl("alice"))
+		kafka := n.kafkaAs(alice)
+		for _, topic := range []string{"jobs", "dlq.jobs", ""} {
+			want := 200
+			if topic != "" {
+				want = 403
+				n.revoke(acl("alice", topic, kadm.OpRead))
+			}
+			call(alice, want, "PUT", queuePath, `{"configs":{"errors.deadletterqueue.topic.name":"dlq.jobs"}}`)
+			request := kmsg.IncrementalAlterConfigsRequest{Resources: []kmsg.IncrementalAlterConfigsRequestResource{{
+				ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "q",
+				Configs: []kmsg.IncrementalAlterConfigsRequestResourceConfig{{Name: "errors.deadletterqueue.topic.name", Value: new("dlq.jobs")}},
+			}}}
+			if response, err := request.RequestWith(n.t.Context(), kafka); err != nil || (response.Resources[0].ErrorCode == 0) != (want == 200) {
+				t.Errorf("over Kafka, without Read on %q: %+v, %v", topic, response, err)
+			}
+			if topic != "" {
+				n.allow(acl("alice", topic, kadm.OpRead))
+			}
+		}
+		kafka.Close()
 
 		// A permission that is revoked during a long poll counts, and the message stays in the queue.
 		revoked := make(chan struct{})

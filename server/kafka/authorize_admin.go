@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"slices"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/access"
@@ -126,7 +128,10 @@ func guardDescribeConfigs(r *request, in *kmsg.DescribeConfigsRequest, next func
 
 func guardAlterConfigs(r *request, in *kmsg.AlterConfigsRequest, next func() *kmsg.AlterConfigsResponse) *kmsg.AlterConfigsResponse {
 	denied := split(&in.Resources, func(resource *kmsg.AlterConfigsRequestResource) bool {
-		return r.allowsConfigs(access.AlterConfigs, resource.ResourceType, resource.ResourceName)
+		return r.allowsConfigs(access.AlterConfigs, resource.ResourceType, resource.ResourceName) &&
+			!slices.ContainsFunc(resource.Configs, func(c kmsg.AlterConfigsRequestResourceConfig) bool {
+				return r.exposesTopic(resource.ResourceType, resource.ResourceName, c.Name, c.Value)
+			})
 	})
 	out := next()
 	for i := range denied {
@@ -141,7 +146,10 @@ func guardAlterConfigs(r *request, in *kmsg.AlterConfigsRequest, next func() *km
 
 func guardIncrementalAlterConfigs(r *request, in *kmsg.IncrementalAlterConfigsRequest, next func() *kmsg.IncrementalAlterConfigsResponse) *kmsg.IncrementalAlterConfigsResponse {
 	denied := split(&in.Resources, func(resource *kmsg.IncrementalAlterConfigsRequestResource) bool {
-		return r.allowsConfigs(access.AlterConfigs, resource.ResourceType, resource.ResourceName)
+		return r.allowsConfigs(access.AlterConfigs, resource.ResourceType, resource.ResourceName) &&
+			!slices.ContainsFunc(resource.Configs, func(c kmsg.IncrementalAlterConfigsRequestResourceConfig) bool {
+				return r.exposesTopic(resource.ResourceType, resource.ResourceName, c.Name, c.Value)
+			})
 	})
 	out := next()
 	for i := range denied {

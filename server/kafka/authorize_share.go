@@ -10,6 +10,13 @@ import (
 
 // ShareFetch and ShareAcknowledge have no guards; see shareExchange.
 
+// exposesTopic reports whether setting a config concerns the records of a topic that the client may not read.
+func (r *request) exposesTopic(kind kmsg.ConfigResourceType, group, config string, value *string) bool {
+	return kind == kmsg.ConfigResourceTypeGroupConfig && slices.ContainsFunc(r.broker().View().ExposedBy(group, config, value), func(topic string) bool {
+		return !r.allows(access.Read, access.Topic, topic)
+	})
+}
+
 func guardShareGroupHeartbeat(r *request, in *kmsg.ShareGroupHeartbeatRequest, next func() *kmsg.ShareGroupHeartbeatResponse) *kmsg.ShareGroupHeartbeatResponse {
 	err := r.checkSubscription(in.GroupID, in.SubscribedTopicNames)
 	if err == nil {

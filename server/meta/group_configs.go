@@ -106,6 +106,21 @@ func (m *StateMachine) alterGroupConfigs(name string, configs map[string]string)
 	return m.groupRecord(&g)
 }
 
+// ExposedBy returns the topics that a client must be allowed to read if it sets a config of a group.
+// Dead letters would otherwise let it copy records out of topics, or into one, that are not its own.
+func (v *View) ExposedBy(group, config string, value *string) (topics []string) {
+	if value == nil || config != KeyDeadLetterTopic && config != KeyDeadLetterCopy {
+		return nil
+	}
+	for _, t := range v.TopicsOf(v.Group(group)) {
+		topics = append(topics, t.Name)
+	}
+	if target := strings.TrimSpace(*value); config == KeyDeadLetterTopic && target != "" {
+		topics = append(topics, target)
+	}
+	return topics
+}
+
 // MissingDeadLetterTopic is in the text of the error for a dead-letter topic that does not exist. The
 // error itself loses its identity on the way from the active controller.
 const MissingDeadLetterTopic = "does not exist; create it with " + KeyTakesDeadLetters + "=true"

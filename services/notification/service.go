@@ -28,7 +28,7 @@ const (
 	waitsForStart   = "the queue is not declared yet"
 	waitsForUpgrade = "queues need a newer release on every node; finish the upgrade"
 	waitsForAccess  = "the service's user needs Read and AlterConfigs on group " + Queue + ", Read on topic " + event.OrderEvents +
-		" and Create and Describe on topic " + DeadLetters + "; see 'stela acl allow'"
+		" and Create and Read on topic " + DeadLetters + "; see 'stela acl allow'"
 	waitsForOther = "the cluster rejects the queue; see the service's log"
 )
 
