@@ -213,8 +213,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "queue: a dead letter that was not stored is given up", file: "server/queue/dead_letters.go",
-		from:   "\tif err != nil {\n\t\treturn nil, err\n\t}\n\treturn dead, nil",
-		to:     "\treturn dead, nil",
+		from:   "\t\tcase !isBadRecord(err) || len(copies) == 0:\n\t\t\treturn nil, err",
+		to:     "\t\tcase !isBadRecord(err) || len(copies) == 0:\n\t\t\treturn included, nil",
 		faults: "kill,restart", seeds: 4,
 	},
 	{

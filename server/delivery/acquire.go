@@ -58,6 +58,7 @@ type Delivery struct {
 	Records int
 	Bytes   int
 	Full    bool // the response must not get further records
+	Alone   bool // it is the last attempt of a record that may crash its worker
 	More    bool // the search stopped early, so the next one may find records
 }
 
@@ -72,6 +73,9 @@ func (st *State) Acquire(log Log, r *Request) (d Delivery, err error) {
 		s, offset, room := st.top(ready), st.cursor, st.room(r)
 		if s != nil {
 			offset = s.first
+		}
+		if previous != nil && offset < previous.first { // Compaction has unblocked it, but the ranges must ascend.
+			break
 		}
 		if st.counts[locked] >= st.options.MaxLocks || s == nil && room <= 0 {
 			st.starved = true
@@ -137,7 +141,7 @@ func (st *State) deliver(s, previous *span, batch record.Batch, r *Request, d *D
 		count = min(count, r.MaxRecords-d.Records)
 	}
 	if st.goesAlone(s) {
-		d.Full, count = true, 1
+		d.Full, d.Alone, count = true, true, 1
 	}
 	s = st.clip(s, s.first, min(batch.LastOffset(), s.first+record.Offset(count)-1))
 	d.Records += s.size()

@@ -149,3 +149,38 @@ func TestCheckDelay(t *testing.T) {
 		}
 	}
 }
+
+// Compaction settles the head of a key's chain, which unblocks a redriven record with a lower offset.
+func TestRangesAscend(t *testing.T) {
+	keyed := func(key string) record.Record { return record.Record{Key: []byte(key), Value: []byte("v")} }
+	p := newPartition(t)
+	p.options.KeyOrder = true
+	p.append(keyed("k"))
+	p.expect(1, 10, Range{0, 0, 1})
+	p.acknowledge(1, 0, 0, Reject)
+	p.append(keyed("y"))
+	p.append(keyed("k"))
+	p.expect(1, 10, Range{1, 2, 1})
+	p.acknowledge(1, 1, 2, Release)
+	if revival, err := p.use().Revive(p, 0); revival != Revived || err != nil {
+		t.Fatal(revival, err)
+	}
+	p.batches = p.batches[:2]
+	p.expect(1, 10, Range{1, 1, 2})
+	p.expect(1, 10, Range{0, 0, 1})
+}
+
+func TestTurningDelaysOffReleasesDelayedRecords(t *testing.T) {
+	for _, failsOver := range []bool{false, true} {
+		p := newPartition(t)
+		p.options.Delays, p.options.Backoff = true, time.Second
+		p.append(record.Record{Value: []byte("v"), Headers: []record.Header{{Key: []byte(DeliverAtHeader), Value: []byte("2000000001000")}}}, plain(1)[0])
+		p.expect(1, 10, Range{1, 1, 1})
+		p.acknowledge(1, 1, 1, Release)
+		if p.commit(); failsOver {
+			p.failOver()
+		}
+		p.options.Delays = false
+		p.expect(1, 10, Range{0, 0, 1})
+	}
+}

@@ -101,6 +101,9 @@ func appendMessages(b []byte, messages []queue.Message, lockMillis int64) []byte
 		}
 		b = appendRecord(b, &browse.Record{Event: m.Event})
 		b = appendMember(b[:len(b)-1], "receipt", m.Receipt.String())
+		if m.Alone {
+			b = append(b, `,"alone":true`...)
+		}
 		b = append(strconv.AppendInt(append(b, `,"deliveries":`...), int64(m.Deliveries), 10), '}')
 	}
 	return append(strconv.AppendInt(append(b, `],"lockMs":`...), lockMillis, 10), '}')
@@ -139,7 +142,7 @@ func (s *Server) acknowledge(r *httpserver.Request) error {
 	default:
 		return respondValue(r, map[string]int64{"lockMs": s.lockMillis(r)})
 	}
-	p.Members = append(p.Members, receiptsMember("stale", stale))
+	p.Members = append(p.Members, receiptsMember("stale", stale), httpserver.Member{Name: "lockMs", Value: strconv.AppendInt(nil, s.lockMillis(r), 10)})
 	return p
 }
 

@@ -33,43 +33,31 @@ const (
 	batchOverhead = 128
 )
 
+// A burial is records whose dead letters are to be stored.
+type burial struct {
+	dead    []delivery.Dead
+	epoch   uint64
+	source  *broker.Partition
+	options *meta.GroupOptions
+}
+
 // runBurials stores the dead letters of a state, until none is left or the leadership ends. A record
 // is committed as dead, then its letter is stored, and only then is it settled. After a failure
 // between the last two steps, the letter is stored a second time.
 func (s *Service) runBurials(a *active) {
-	var stored []delivery.Dead
-	var epoch uint64
+	var stored burial
 	for problem := ""; ; {
-		var dead []delivery.Dead
-		var source *broker.Partition
-		var options *meta.GroupOptions
-		owned := false
-		last, err := s.useIn(a.leadership, a.id, func(current *active) error {
-			if owned = current == a; !owned {
-				return nil
-			}
-			for _, d := range stored {
-				if a.state.Epoch() == epoch {
-					a.state.Bury(d.First, d.Last)
-				}
-			}
-			stored, dead, epoch, source, options = nil, a.state.Dead(maxLetters), a.state.Epoch(), a.partition, a.options
-			if a.problem != problem && problem != "" {
-				s.config.Logger.Warn("cannot store dead letters; the records wait", "queue", a.id.Group, "error", problem)
-			}
-			if a.problem, a.burying = problem, len(dead) > 0; !a.burying {
-				a.problem = ""
-			}
-			return nil
-		})
-		if errors.Is(err, errNotSubscribed) && s.stopBurying(a) || errors.Is(err, broker.ErrNotLeader) || err == nil && len(dead) == 0 {
+		next, err := s.nextBurial(a, stored, problem)
+		switch {
+		case err == nil && len(next.dead) == 0, errors.Is(err, broker.ErrNotLeader):
 			return
-		}
-		if err == nil {
-			err = last.wait(s.ctx)
-		}
-		if err == nil {
-			stored, err = s.storeLetters(a.id.Group, options, source, dead)
+		case errors.Is(err, errNotSubscribed):
+			if s.stopBurying(a) {
+				return
+			}
+		case err == nil:
+			next.dead, err = s.storeLetters(a.id.Group, next.options, next.source, next.dead)
+			stored = next
 		}
 		if problem = ""; err != nil {
 			if problem = err.Error(); !s.pause() {
@@ -77,6 +65,33 @@ func (s *Service) runBurials(a *active) {
 			}
 		}
 	}
+}
+
+// nextBurial settles the records whose letters are stored, and returns the next ones once their
+// death is committed.
+func (s *Service) nextBurial(a *active, stored burial, problem string) (next burial, err error) {
+	last, err := s.useIn(a.leadership, a.id, func(current *active) error {
+		if current != a { // The queue was deleted and created again.
+			return nil
+		}
+		for _, d := range stored.dead {
+			if a.state.Epoch() == stored.epoch {
+				a.state.Bury(d.First, d.Last)
+			}
+		}
+		next = burial{a.state.Dead(maxLetters), a.state.Epoch(), a.partition, a.options}
+		if a.problem != problem && problem != "" {
+			s.config.Logger.Warn("cannot store dead letters; the records wait", "queue", a.id.Group, "error", problem)
+		}
+		if a.problem, a.burying = problem, len(next.dead) > 0; !a.burying {
+			a.problem = ""
+		}
+		return nil
+	})
+	if err != nil || len(next.dead) == 0 {
+		return next, err
+	}
+	return next, last.wait(s.ctx)
 }
 
 // stopBurying ends the burials of a state, unless it has dead records again.
@@ -104,34 +119,48 @@ func (s *Service) storeLetters(name string, options *meta.GroupOptions, source *
 			return nil, err
 		}
 	}
+	// If the topic rejects a copy, the batch is halved until that letter is alone, and goes without it.
+	for most := maxLetters; ; {
+		builder, included := s.buildLetters(name, source, dead, copies, most, limit)
+		_, err := s.broker.Append(ctx, target, builder)
+		switch {
+		case err == nil:
+			return included, nil
+		case !isBadRecord(err) || len(copies) == 0:
+			return nil, err
+		case builder.Count() == 1:
+			clear(copies)
+		}
+		most = max(builder.Count()/2, 1)
+	}
+}
+
+// isBadRecord reports whether a topic has rejected a batch for its contents.
+func isBadRecord(err error) bool {
+	return errors.Is(err, broker.ErrInvalidRecord) || errors.Is(err, broker.ErrMessageTooLarge)
+}
+
+// buildLetters returns a batch of at most so many letters and bytes, and the records that they are for.
+func (s *Service) buildLetters(name string, source *broker.Partition, dead []delivery.Dead, copies map[record.Offset]subscription.Event, most, limit int) (*record.Builder, []delivery.Dead) {
 	builder, now := record.NewBuilder(), s.broker.Now().UnixMilli()
-	for i, d := range dead {
+	for _, d := range dead {
 		for offset := d.First; offset <= d.Last; offset++ {
 			letter := newLetter(name, source, offset, d, copies[offset])
 			if batchOverhead+sizeOf(&letter) > limit { // Redrive needs only the headers.
 				letter = newLetter(name, source, offset, d, subscription.Event{})
 			}
-			if builder.Count() > 0 && builder.Bytes()+batchOverhead+sizeOf(&letter) > limit {
-				_, err = s.broker.Append(ctx, target, builder)
-				return storedUnless(err, before(dead[:i+1], offset))
+			if builder.Count() == most || builder.Count() > 0 && builder.Bytes()+batchOverhead+sizeOf(&letter) > limit {
+				return builder, before(dead, offset)
 			}
 			builder.Add(now, letter.Key, letter.Value, letter.Headers)
 		}
 	}
-	_, err = s.broker.Append(ctx, target, builder)
-	return storedUnless(err, dead)
-}
-
-func storedUnless(err error, dead []delivery.Dead) ([]delivery.Dead, error) {
-	if err != nil {
-		return nil, err
-	}
-	return dead, nil
+	return builder, dead
 }
 
 // before returns the part of ascending ranges that lies before an offset.
 func before(dead []delivery.Dead, offset record.Offset) []delivery.Dead {
-	dead = slices.DeleteFunc(dead, func(d delivery.Dead) bool { return d.First >= offset })
+	dead = slices.DeleteFunc(slices.Clone(dead), func(d delivery.Dead) bool { return d.First >= offset })
 	if n := len(dead); n > 0 {
 		dead[n-1].Last = min(dead[n-1].Last, offset-1)
 	}

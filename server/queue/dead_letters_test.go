@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+
 	"github.com/stela-db/stela/client"
 )
 
@@ -93,5 +95,38 @@ func TestRedriveOfWhatIsGone(t *testing.T) {
 		f.trim(1)
 		f.redrive(client.Redriven{Lost: 1, Skipped: 1})
 		f.expect()
+	})
+}
+
+// A queue with delays makes the dead-letter topic reject the copy of one record.
+func TestInvalidCopyBlocksNoLetters(t *testing.T) {
+	withQueue(t, 1, nil, func(f *fixture) {
+		_, err := f.client.Queue("other").Declare(f.t.Context(), client.QueueConfig{Topics: []string{deadTopic}, Configs: map[string]string{"share.delays.enable": "true"}})
+		f.check(err)
+		f.send("a", "b")
+		f.check(f.producer.Produce(f.t.Context(), &client.Record{Topic: topic, Value: []byte("c"), Headers: []client.Header{{Name: "deliver-at", Value: []byte("tomorrow")}}}))
+		f.send("d", "e")
+		f.acknowledge(client.Outcomes{Reject: f.expect("a", "b", "c", "d", "e")})
+		var copies []string
+		for _, letter := range f.letters() {
+			copies = append(copies, string(letter.Value))
+		}
+		if got := strings.Join(copies, ","); got != "a,b,,d,e" {
+			t.Errorf("the copies are %s", got)
+		}
+	})
+}
+
+func TestRejectedCopyBlocksNoRedrive(t *testing.T) {
+	withQueue(t, 1, nil, func(f *fixture) {
+		large := strings.Repeat("a", 5000)
+		f.send(large, "b")
+		f.acknowledge(client.Outcomes{Reject: f.expect(large, "b")})
+		f.letters()
+		f.trim(2)
+		_, err := f.admin.AlterTopicConfigs(f.t.Context(), []kadm.AlterConfig{{Name: "max.message.bytes", Value: new("2000")}}, topic)
+		f.check(err)
+		f.redrive(client.Redriven{Returned: 1, Lost: 1})
+		f.expect("b")
 	})
 }

@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
@@ -134,9 +135,8 @@ func (s *Service) handleAcknowledge(ctx context.Context, l *leadership, r *rpc.R
 	for id, items := range byState {
 		last, failure := s.useIn(l, id, func(a *active) error {
 			for _, it := range items {
-				for err := a.state.Acknowledge(it.holder, it.ack); !errors.Is(err, refusals[it.result]); {
-					it.result++
-				}
+				err := a.state.Acknowledge(it.holder, it.ack)
+				it.result = int64(slices.IndexFunc(refusals, func(known error) bool { return errors.Is(err, known) }))
 			}
 			return nil
 		})

@@ -27,6 +27,7 @@ type Message struct {
 
 	Receipt    Receipt
 	Deliveries int32 // including this one
+	Alone      bool  // as in delivery.Delivery
 }
 
 // A Receive asks for messages of one of a queue's topics.
@@ -101,7 +102,7 @@ func (s *Service) receive(ctx context.Context, request *Receive) ([]Message, err
 // receiveFrom makes one attempt with a shard's leader. It returns when a delayed record is due there, or 0.
 //
 //	request:  queue, topic id, holder, records, bytes, whether the receiver has messages
-//	response: milliseconds until a record is due, full, list of (partition, list of (first, last, deliveries))
+//	response: milliseconds until a record is due, full, alone, list of (partition, list of (first, last, deliveries))
 func (s *Service) receiveFrom(ctx context.Context, shard broker.CoordinatorShard, r *receiver) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()
@@ -114,7 +115,7 @@ func (s *Service) receiveFrom(ctx context.Context, shard broker.CoordinatorShard
 	if err != nil {
 		return 0, unavailable(shard, err)
 	}
-	due, full := time.Duration(response.Int())*time.Millisecond, response.Bool()
+	due, full, alone := time.Duration(response.Int())*time.Millisecond, response.Bool(), response.Bool()
 	var unused []Acknowledgement
 	for range response.Count() {
 		partition := record.Partition(response.Int())
@@ -130,6 +131,9 @@ func (s *Service) receiveFrom(ctx context.Context, shard broker.CoordinatorShard
 	}
 	if len(unused) > 0 {
 		_ = s.acknowledgeAll(context.WithoutCancel(ctx), r.Group, unused) // After an error, their locks time out.
+	}
+	if alone && len(r.messages) > 0 {
+		r.messages[0].Alone = true
 	}
 	r.full = r.full || full || len(r.messages) >= r.Limit
 	return due, err
@@ -164,6 +168,7 @@ func (s *Service) handleReceive(ctx context.Context, l *leadership, r *rpc.Reade
 	}
 	w.Int(result.retry.Milliseconds())
 	w.Bool(full)
+	w.Bool(len(found) > 0 && found[0].Alone)
 	w.Int(int64(len(found)))
 	for _, d := range found {
 		writeNumbers(w, int64(d.Partition.ID()), int64(len(d.Ranges)))
@@ -183,7 +188,7 @@ func (s *Service) collect(ctx context.Context, r *receiver, id record.Partition,
 		err = s.readRanges(ctx, p, ranges, func(e *subscription.Event, deliveries int32) bool {
 			size := sizeOf(e)
 			if r.full = len(r.messages) > 0 && r.bytes+size > r.Bytes; !r.full {
-				r.messages = append(r.messages, Message{clone(e), Receipt{id, e.Offset, r.holder}, deliveries})
+				r.messages = append(r.messages, Message{Event: clone(e), Receipt: Receipt{id, e.Offset, r.holder}, Deliveries: deliveries})
 				r.bytes, used[e.Offset] = r.bytes+size, true
 			}
 			return !r.full

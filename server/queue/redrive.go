@@ -175,10 +175,12 @@ func (s *Service) produceCopy(ctx context.Context, l *letter) error {
 	}
 	builder := record.NewBuilder()
 	builder.Add(s.broker.Now().UnixMilli(), l.Key, l.Value, headers)
-	if _, err := s.broker.Append(ctx, l.source, builder); err != nil {
+	_, err := s.broker.Append(ctx, l.source, builder)
+	if err == nil {
+		l.revival = delivery.Revived
+	} else if !isBadRecord(err) { // Otherwise this letter would hold up all later ones.
 		return err
 	}
-	l.revival = delivery.Revived
 	return nil
 }
 

@@ -2,6 +2,8 @@ package queue
 
 import (
 	"errors"
+	"maps"
+	"slices"
 
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
@@ -44,25 +46,27 @@ func (s *Service) sweep(shard broker.CoordinatorShard) error {
 		return errors.Join(broker.ErrStorage, err)
 	}
 	l.mu.Lock()
-	loaded := len(l.states)
-	for id := range l.states {
-		states = append(states, delivery.Summary{ID: id})
-	}
+	loaded := slices.Collect(maps.Keys(l.states))
 	l.mu.Unlock()
-	if len(states) == 0 {
+	if len(states) == 0 && len(loaded) == 0 {
 		return nil
 	}
 	if l, err = s.lead(s.ctx, shard); err != nil {
 		return err
 	}
 	view, unused := s.broker.View(), map[delivery.ID]*commit{}
-	for i, state := range states {
-		start, _ := subscriptionOf(view, state.ID)
-		if isStored := i < len(states)-loaded; start.Epoch != 0 && (!isStored || state.Epoch == start.Epoch && !state.HasDead) {
-			continue
+	due := slices.DeleteFunc(loaded, func(id delivery.ID) bool {
+		start, _ := subscriptionOf(view, id)
+		return start.Epoch != 0
+	})
+	for _, state := range states {
+		if start, _ := subscriptionOf(view, state.ID); state.Epoch != start.Epoch || state.HasDead {
+			due = append(due, state.ID)
 		}
-		if last, err := s.useIn(l, state.ID, func(*active) error { return nil }); errors.Is(err, errNotSubscribed) {
-			unused[state.ID] = last
+	}
+	for _, id := range due {
+		if last, err := s.useIn(l, id, func(*active) error { return nil }); errors.Is(err, errNotSubscribed) {
+			unused[id] = last
 		} else if err != nil {
 			return err
 		}
