@@ -34,6 +34,9 @@ type Message struct {
 	Deliveries int           // including this one
 	Lock       time.Duration // how long it stays locked unless it is renewed
 	Receipt    string
+	// Alone marks the last attempt of a message that may have crashed a worker. If other messages
+	// are processed beside it, they may fail with it.
+	Alone bool
 }
 
 // Receive locks up to limit (at most 1000) messages of one of the queue's topics. It waits up to the
@@ -44,6 +47,7 @@ func (q *Queue) Receive(ctx context.Context, topic string, limit int, wait time.
 			wireRecord
 			Receipt    string
 			Deliveries int
+			Alone      bool
 		}
 		LockMs int64
 	}
@@ -54,7 +58,7 @@ func (q *Queue) Receive(ctx context.Context, topic string, limit int, wait time.
 	messages := make([]Message, len(body.Messages))
 	for i := range messages {
 		m := &body.Messages[i]
-		messages[i] = Message{m.record(topic), m.Deliveries, time.Duration(body.LockMs) * time.Millisecond, m.Receipt}
+		messages[i] = Message{m.record(topic), m.Deliveries, time.Duration(body.LockMs) * time.Millisecond, m.Receipt, m.Alone}
 	}
 	return messages, nil
 }
@@ -97,16 +101,24 @@ type Outcomes struct {
 // Acknowledge applies outcomes to messages of a topic. Without an error, all are synced on a majority
 // of the nodes, except those that it returns: their locks had ended, or a retry found them applied.
 func (q *Queue) Acknowledge(ctx context.Context, topic string, outcomes Outcomes) (stale []string, err error) {
-	got, err := q.client.callQueue(ctx, http.MethodPost, q.topicPath(topic)+"/acknowledge", outcomes, nil)
+	stale, _, err = q.acknowledge(ctx, topic, outcomes)
+	return stale, err
+}
+
+// acknowledge also returns how long the renewed locks last.
+func (q *Queue) acknowledge(ctx context.Context, topic string, outcomes Outcomes) (stale []string, lock time.Duration, err error) {
+	var body struct {
+		Stale  []string
+		LockMs int64
+	}
+	got, err := q.client.callQueue(ctx, http.MethodPost, q.topicPath(topic)+"/acknowledge", outcomes, &body)
 	if rejection, ok := errors.AsType[*StatusError](err); ok && rejection.Kind == "stale-receipt" {
-		var body struct{ Stale []string }
 		err = json.Unmarshal(got.body, &body)
-		stale = body.Stale
 	}
 	if err != nil {
-		return nil, fmt.Errorf("acknowledge in queue %s: %w", q.name, err)
+		return nil, 0, fmt.Errorf("acknowledge in queue %s: %w", q.name, err)
 	}
-	return stale, nil
+	return body.Stale, time.Duration(body.LockMs) * time.Millisecond, nil
 }
 
 func (q *Queue) path() string { return "/v1/queues/" + url.PathEscape(q.name) }

@@ -24,7 +24,8 @@ type QueueConfig struct {
 	Configs map[string]string
 	Unset   []string
 	// DeadLetters names the topic that gets a copy of each message that is rejected or reaches the
-	// delivery limit. Declare creates it if necessary. By default its name must begin with "dlq.".
+	// delivery limit. Declare creates it if necessary, with unlimited retention. By default its name
+	// must begin with "dlq.".
 	DeadLetters string
 }
 
@@ -46,7 +47,7 @@ func (q *Queue) Declare(ctx context.Context, config QueueConfig) (warnings []str
 	_, err = q.client.callQueue(ctx, http.MethodPut, q.path(), request, &body)
 	// The topic is created only once it is known to be what the queue lacks.
 	if rejection, ok := errors.AsType[*StatusError](err); ok && rejection.Kind == "no-dead-letter-topic" && config.DeadLetters != "" {
-		topic := map[string]any{"name": config.DeadLetters, "configs": map[string]string{"errors.deadletterqueue.group.enable": "true"}}
+		topic := map[string]any{"name": config.DeadLetters, "configs": map[string]string{"errors.deadletterqueue.group.enable": "true", "retention.ms": "-1"}}
 		_, err = q.client.callQueue(ctx, http.MethodPost, "/v1/topics", topic, nil)
 		if rejection, ok := errors.AsType[*StatusError](err); err == nil || ok && rejection.Kind == "topic-exists" {
 			_, err = q.client.callQueue(ctx, http.MethodPut, q.path(), request, &body)

@@ -82,7 +82,7 @@ func (q *Queue) Work(ctx context.Context, config WorkerConfig, handler Handler) 
 	background.Go(func() { w.renew(handling) })            // ends with the handlers
 	err := unlessEnded(ctx, w.receive(ctx, handling))
 	stop()
-	w.handlers.Wait()
+	w.open.Wait()
 	endHandling()
 	close(w.results)
 	background.Wait()
@@ -113,12 +113,12 @@ func outlive(parent context.Context, by time.Duration) (context.Context, context
 }
 
 type worker struct {
-	queue    *Queue
-	config   WorkerConfig
-	handler  Handler
-	slots    chan struct{} // has an element for each handler that runs or is about to
-	results  chan result
-	handlers sync.WaitGroup
+	queue   *Queue
+	config  WorkerConfig
+	handler Handler
+	slots   chan struct{} // has an element for each handler that runs or is about to
+	results chan result
+	open    sync.WaitGroup // counts the messages from the start of their handlers until their acknowledgements end
 
 	mu      sync.Mutex // guards running and its jobs
 	running map[string]*job
@@ -127,8 +127,8 @@ type worker struct {
 // A job is a message whose handler runs.
 type job struct {
 	lock    time.Duration
-	renewed time.Time
-	cancel  context.CancelCauseFunc
+	renewed time.Time   // when that was last tried
+	expiry  *time.Timer // ends the handler's context when the last confirmed lock ends
 }
 
 type result struct {
@@ -158,18 +158,25 @@ func (w *worker) receive(ctx, handling context.Context) error {
 	return nil
 }
 
+// start runs the handler for a message. If that must be alone, start waits before and after it.
 func (w *worker) start(ctx context.Context, m *Message) {
 	ctx, cancel := context.WithCancelCause(ctx)
-	receipt := m.Receipt
+	receipt, expiry := m.Receipt, time.AfterFunc(m.Lock, func() { cancel(ErrLockLost) })
 	w.slots <- struct{}{}
 	w.mu.Lock()
-	w.running[receipt] = &job{lock: m.Lock, renewed: time.Now(), cancel: cancel}
+	w.running[receipt] = &job{lock: m.Lock, renewed: time.Now(), expiry: expiry}
 	w.mu.Unlock()
-	w.handlers.Go(func() { // ends with the handler
+	if m.Alone {
+		w.open.Wait()
+		defer w.open.Wait()
+	}
+	w.open.Add(1)
+	go func() { // ends with the handler
 		defer cancel(nil)
+		defer expiry.Stop()
 		w.results <- result{receipt, w.handle(ctx, m)}
 		<-w.slots
-	})
+	}()
 }
 
 func (w *worker) handle(ctx context.Context, m *Message) (err error) {
@@ -215,6 +222,7 @@ func (w *worker) acknowledge(ctx context.Context) {
 			delete(w.running, r.receipt)
 		}
 		w.mu.Unlock()
+		w.open.Add(-len(results))
 	}
 }
 
@@ -229,18 +237,32 @@ func (w *worker) renew(ctx context.Context) {
 			return
 		}
 		for receipts := range slices.Chunk(w.dueRenewals(), maxReceipts) {
-			stale, err := w.queue.Acknowledge(ctx, w.config.Topic, Outcomes{Renew: receipts})
-			if err != nil && ctx.Err() == nil {
-				w.queue.client.config.Logger.Warn("cannot renew locks", "queue", w.queue.name, "error", err)
-			}
-			w.mu.Lock()
-			for _, receipt := range stale {
-				if j := w.running[receipt]; j != nil {
-					j.cancel(ErrLockLost)
-					delete(w.running, receipt)
-				}
-			}
-			w.mu.Unlock()
+			w.renewAll(ctx, receipts)
+		}
+	}
+}
+
+func (w *worker) renewAll(ctx context.Context, receipts []string) {
+	sent := time.Now()
+	stale, lock, err := w.queue.acknowledge(ctx, w.config.Topic, Outcomes{Renew: receipts})
+	if err != nil {
+		if ctx.Err() == nil {
+			w.queue.client.config.Logger.Warn("cannot renew locks", "queue", w.queue.name, "error", err)
+		}
+		return
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, receipt := range stale {
+		if j := w.running[receipt]; j != nil {
+			j.expiry.Reset(0)
+			delete(w.running, receipt)
+		}
+	}
+	for _, receipt := range receipts {
+		if j := w.running[receipt]; j != nil {
+			j.lock = lock
+			j.expiry.Reset(lock - time.Since(sent))
 		}
 	}
 }

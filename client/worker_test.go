@@ -15,14 +15,16 @@ import (
 
 // A workshop is a queue with jobs, which have the values 0, 1 and so on.
 type workshop struct {
-	t     *testing.T
-	queue *client.Queue
+	t       *testing.T
+	cluster *testcluster.Virtual
+	queue   *client.Queue
 }
 
 func withJobs(t *testing.T, jobs int, test func(*workshop)) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		c := must(client.New(testcluster.NewVirtual(t, 1).ClientConfig()))
+		cluster := testcluster.NewVirtual(t, 1)
+		c := must(client.New(cluster.ClientConfig()))
 		defer c.Close()
 		producer := must(c.Producer(client.ProducerConfig{}))
 		defer producer.Close()
@@ -33,7 +35,7 @@ func withJobs(t *testing.T, jobs int, test func(*workshop)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		test(&workshop{t, c.Queue("q")})
+		test(&workshop{t, cluster, c.Queue("q")})
 	})
 }
 
@@ -111,5 +113,50 @@ func TestWorkerReturnsARejection(t *testing.T) {
 		if rejection, ok := errors.AsType[*client.StatusError](err); !ok || rejection.Kind != "unknown-topic" {
 			t.Errorf("got %v", err)
 		}
+	})
+}
+
+func TestWorkerEndsAHandlerThatItCannotRenew(t *testing.T) {
+	withJobs(t, 1, func(w *workshop) {
+		ctx, cancel := context.WithCancel(w.t.Context())
+		defer cancel()
+		err := w.queue.Work(ctx, client.WorkerConfig{Topic: "jobs"}, func(ctx context.Context, m *client.Message) error {
+			defer cancel()
+			time.Sleep(time.Minute)
+			w.cluster.Stop(1)
+			begin := time.Now()
+			if <-ctx.Done(); !errors.Is(context.Cause(ctx), client.ErrLockLost) || time.Since(begin) > m.Lock {
+				t.Errorf("the handler ended after %v with %v", time.Since(begin), context.Cause(ctx))
+			}
+			return nil
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// Each job's lock is lost once, as when one of them crashes the worker.
+func TestWorkerRunsLastAttemptsAlone(t *testing.T) {
+	withJobs(t, 4, func(w *workshop) {
+		must(w.queue.Declare(w.t.Context(), client.QueueConfig{Topics: []string{"jobs"}, Configs: map[string]string{"share.delivery.count.limit": "2"}}))
+		time.Sleep(must(w.queue.Receive(w.t.Context(), "jobs", 10, 0))[0].Lock)
+		w.work(time.Hour/10, client.WorkerConfig{}, client.QueueCounts{Accepted: 4, Retried: 4}, func(ctx context.Context, m *client.Message) error {
+			time.Sleep(time.Minute)
+			if status, err := w.queue.Describe(ctx); err != nil || status.InFlight != 1 || !m.Alone {
+				t.Errorf("job %s runs with %d in flight: %v", m.Value, status.InFlight, err)
+			}
+			return nil
+		})
+	})
+}
+
+func TestWorkerFollowsAShorterLock(t *testing.T) {
+	withJobs(t, 1, func(w *workshop) {
+		w.work(time.Minute, client.WorkerConfig{}, client.QueueCounts{Accepted: 1}, func(ctx context.Context, _ *client.Message) error {
+			must(w.queue.Declare(ctx, client.QueueConfig{Configs: map[string]string{"share.record.lock.duration.ms": "2000"}}))
+			time.Sleep(45 * time.Second)
+			return ctx.Err()
+		})
 	})
 }

@@ -348,7 +348,7 @@ func (c *produce) acknowledged(number int, record *kgo.Record, err error) bool {
 			err = command.WithHint(err, "increase the topic's max.message.bytes or send smaller records")
 		}
 		if errors.Is(err, kerr.InvalidRecord) && slices.ContainsFunc(record.Headers, isDueHeader) {
-			err = command.WithHint(err, "deliver-at must be a time within the topic's retention.ms, and a compacted topic needs keys")
+			err = command.WithHint(err, "deliver-at must be a time of RFC 3339 or milliseconds since 1970, within the topic's retention.ms")
 		} else if errors.Is(err, kerr.InvalidRecord) && record.Key == nil {
 			err = command.WithHint(err, "a compacted topic needs keys; see --key-separator")
 		}

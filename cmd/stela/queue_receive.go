@@ -36,7 +36,8 @@ func newQueueReceive(g *globalFlags) *cobra.Command {
 		Use:   "receive QUEUE",
 		Short: "Print the messages of a queue and accept them",
 		Long: `Print the messages of a queue and accept them, so that no worker gets them. To
-look at records without taking them, use 'stela consume' on the topic.
+look at records without taking them, use 'stela consume' on the topic. To take
+only some, use --count: in a pipe to 'head', more are accepted than it shows.
 
 --release and --reject act as a worker that fails, to try out retries and dead
 letters. They need --count, because they would otherwise fail every message.
