@@ -90,10 +90,10 @@ func (q *Queue) Work(ctx context.Context, config WorkerConfig, handler Handler) 
 }
 
 func unlessEnded(ctx context.Context, err error) error {
-	if ctx.Err() != nil {
-		return nil
+	if ctx.Err() == nil {
+		return err
 	}
-	return err
+	return nil
 }
 
 // outlive returns a context that ends some time after its parent.

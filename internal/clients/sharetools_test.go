@@ -11,11 +11,10 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/stela-db/stela/internal/testcluster"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
-
-	"github.com/stela-db/stela/internal/testcluster"
 )
 
 // These are the classes that kafka-console-share-consumer.sh, kafka-share-groups.sh,

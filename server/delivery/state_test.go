@@ -30,12 +30,12 @@ func TestBackoffDoublesUpToItsMaximum(t *testing.T) {
 	p := newPartition(t)
 	p.options.Backoff, p.options.MaxBackoff, p.options.DeliveryLimit = 100*time.Millisecond, 300*time.Millisecond, 10
 	p.append(plain(1)...)
-	for i, wait := range []time.Duration{100, 200, 300, 300} {
+	for i, wait := range []int{100, 200, 300, 300} {
 		p.expect(1, 1, Range{0, 0, int32(i + 1)})
 		p.acknowledge(1, 0, 0, Release)
 		p.commit()
 		p.failOver()
-		p.pass(wait * time.Millisecond)
+		p.pass(time.Duration(wait) * time.Millisecond)
 		p.expect(1, 1)
 		p.pass(time.Millisecond)
 	}

@@ -56,7 +56,7 @@ func (v *View) minInsyncReplicas(t *Topic) (count int, enforced bool) {
 		return count, v.settingMarks[v.config.Node]&markMinInsync != 0
 	case SourceDynamicCluster:
 		return count, v.settingMarks[allNodes]&markMinInsync != 0
-	case SourceUnknown, SourceStaticBroker, SourceDefault:
+	case SourceUnknown, SourceStaticBroker, SourceDefault, SourceGroup:
 	}
 	return count, true
 }

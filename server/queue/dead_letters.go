@@ -201,8 +201,12 @@ func newLetter(name string, source *broker.Partition, offset record.Offset, d de
 	}
 	letter.Headers = withoutLetterHeaders(letter.Headers)
 	for _, h := range [][2]string{
-		{headerTopic, source.Topic().Name}, {headerPartition, strconv.Itoa(int(source.Number()))}, {headerOffset, strconv.FormatInt(int64(offset), 10)},
-		{headerGroup, name}, {headerDeliveries, strconv.Itoa(int(d.Deliveries))}, {headerMessage, message},
+		{headerTopic, source.Topic().Name},
+		{headerPartition, strconv.Itoa(int(source.Number()))},
+		{headerOffset, strconv.FormatInt(int64(offset), 10)},
+		{headerGroup, name},
+		{headerDeliveries, strconv.Itoa(int(d.Deliveries))},
+		{headerMessage, message},
 	} {
 		letter.Headers = append(letter.Headers, record.Header{Key: []byte(h[0]), Value: []byte(h[1])})
 	}
