@@ -133,7 +133,8 @@ func (e *externalRun) end(ctx context.Context, event Event) error {
 	if err != nil {
 		return err
 	}
-	if figures[FigureSeconds] < minObserved*event.Seconds {
+	isGone := func(pid int) bool { return len(e.kernel.processStat(pid)) == 0 } // Its CPU time can no longer be read.
+	if figures[FigureSeconds] < minObserved*event.Seconds || slices.ContainsFunc(e.servers, isGone) {
 		figures.dropCPU()
 	}
 	if event.Seconds > 0 {

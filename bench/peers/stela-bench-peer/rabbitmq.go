@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 	"github.com/stela-db/stela/internal/process"
@@ -188,6 +189,7 @@ func (r *rabbit) processes() []int { return r.servers.processes() }
 
 // stop implements peer. The data is not needed again, and an orderly stop takes many seconds.
 func (r *rabbit) stop() {
+	time.Sleep(time.Second) // The benchmark reads the nodes' CPU time after the end of the measurement.
 	r.servers.stop(syscall.SIGKILL)
 	r.mapper.stop(syscall.SIGKILL)
 }
