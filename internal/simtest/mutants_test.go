@@ -200,9 +200,9 @@ var mutants = []mutant{
 		test: "./log/index TestVersionsMatchModel",
 	},
 	{
-		name: "queue: an accepted record keeps its row", file: "server/delivery/span.go",
-		from:   "\tif s.stored {",
-		to:     "\tif s.stored && s.failures == 0 {",
+		name: "queue: an acceptance is confirmed before it is stored", file: "server/delivery/acknowledge.go",
+		from:   "st.starved = true, st.wake || st.starved, false",
+		to:     "st.starved = st.changed, st.wake || st.starved, false",
 		faults: "kill,restart", seeds: 4,
 	},
 	{
