@@ -158,7 +158,7 @@ func TestKafkaAdminScripts(t *testing.T) {
 		{line: configs + "--alter --user alice --client-defaults --add-config producer_byte_rate=20000000", out: "Completed updating config for user alice.\n"},
 		{line: configs + "--describe --entity-type users", out: "SCRAM credential configs for user-principal 'alice' are SCRAM-SHA-512=iterations=8192\n"},
 		{line: configs + "--describe --entity-type users --entity-type clients", out: "Quota configs for user-principal 'alice', the default client-id are producer_byte_rate=2.0E7\n"},
-		{line: configs + "--describe --entity-type things", fails: "use topics, brokers, users, clients or ips"},
+		{line: configs + "--describe --entity-type things", fails: "use topics, brokers, groups, users, clients or ips"},
 
 		{line: acls + "--add --allow-principal User:bob --producer --topic orders", out: "Adding " + resource("LITERAL") + entry("WRITE") + `\n` + entry("CREATE") + `\n` + entry("DESCRIBE") + "\n\n"},
 		{line: acls + "--add --allow-principal User:bob --operation Read --topic orders --resource-pattern-type prefixed", out: "Adding " + resource("PREFIXED") + entry("READ") + "\n\n"},

@@ -48,11 +48,11 @@ func GroupKeys() []ConfigKey {
 		{Name: "consumer.assignment.interval.ms", Type: TypeInt, Default: "1000", check: atLeast(0), NoEffect: fixed, Documentation: "The least time between two assignments."},
 		{Name: "consumer.assignor.offload.enable", Type: TypeBoolean, Default: "true", NoEffect: fixed, Documentation: "Whether assignments are computed in the background."},
 		{
-			Name: keyConsumerHeartbeat, Type: TypeInt, Default: "5000", check: validateRange(100, hour), synonyms: groupDefault(keyConsumerHeartbeat),
+			Name: keyConsumerHeartbeat, Type: TypeInt, Default: "5000", check: validateRange(100, hour), synonyms: groupDefault("group.consumer.heartbeat.interval.ms"),
 			Documentation: "How often the members of a consumer group send heartbeats. Members that use the classic protocol choose that themselves.",
 		},
 		{
-			Name: keyConsumerSession, Type: TypeInt, Default: "45000", check: validateRange(1000, hour), synonyms: groupDefault(keyConsumerSession),
+			Name: keyConsumerSession, Type: TypeInt, Default: "45000", check: validateRange(1000, hour), synonyms: groupDefault("group.consumer.session.timeout.ms"),
 			Documentation: "After what silence a member leaves a consumer group. Members that use the classic protocol choose that themselves.",
 		},
 		{
@@ -71,11 +71,11 @@ func GroupKeys() []ConfigKey {
 		},
 		{Name: keyDelays, Type: TypeBoolean, Default: "false", Documentation: "Whether a record with the header deliver-at waits until that time."},
 		{
-			Name: keyDeliveryLimit, Type: TypeInt, Default: "5", check: validateRange(1, 10_000), synonyms: groupDefault(keyDeliveryLimit),
+			Name: keyDeliveryLimit, Type: TypeInt, Default: "5", check: validateRange(1, 10_000), synonyms: groupDefault("group.share.delivery.count.limit"),
 			Documentation: "How often a record is delivered before the queue gives it up.",
 		},
 		{
-			Name: keyShareHeartbeat, Type: TypeInt, Default: "5000", check: validateRange(100, hour), synonyms: groupDefault(keyShareHeartbeat),
+			Name: keyShareHeartbeat, Type: TypeInt, Default: "5000", check: validateRange(100, hour), synonyms: groupDefault("group.share.heartbeat.interval.ms"),
 			Documentation: "How often the members of a share group send heartbeats.",
 		},
 		{
@@ -84,11 +84,11 @@ func GroupKeys() []ConfigKey {
 		},
 		{Name: keyKeyOrder, Type: TypeBoolean, Default: "false", Documentation: "Whether a record waits until the previous one of its key is settled."},
 		{
-			Name: keyMaxLocks, Type: TypeInt, Default: "2000", check: validateRange(1, 50_000), synonyms: groupDefault(keyMaxLocks),
+			Name: keyMaxLocks, Type: TypeInt, Default: "2000", check: validateRange(1, 50_000), synonyms: groupDefault("group.share.partition.max.record.locks"),
 			Documentation: "How many records of a partition may be in flight.",
 		},
 		{
-			Name: keyLockDuration, Type: TypeInt, Default: "30000", check: validateRange(1000, 12*hour), synonyms: groupDefault(keyLockDuration),
+			Name: keyLockDuration, Type: TypeInt, Default: "30000", check: validateRange(1000, 12*hour), synonyms: groupDefault("group.share.record.lock.duration.ms"),
 			Documentation: "How long a worker may keep a record without acknowledging it or renewing its lock.",
 		},
 		{Name: keyRenew, Type: TypeBoolean, Default: "true", Documentation: "Whether workers may renew their locks."},
@@ -98,7 +98,7 @@ func GroupKeys() []ConfigKey {
 			Documentation: "How long a record waits after its first failed delivery. The wait doubles with each further one. With 0 it is delivered again at once.",
 		},
 		{
-			Name: keyShareSession, Type: TypeInt, Default: "45000", check: validateRange(1000, hour), synonyms: groupDefault(keyShareSession),
+			Name: keyShareSession, Type: TypeInt, Default: "45000", check: validateRange(1000, hour), synonyms: groupDefault("group.share.session.timeout.ms"),
 			Documentation: "After what silence a member leaves a share group.",
 		},
 	}
@@ -109,7 +109,7 @@ func GroupKeys() []ConfigKey {
 const allPartitions = "Every member of a share group gets all partitions of its topics."
 
 // groupDefault names the broker config from which a group's config takes its default.
-func groupDefault(name string) []synonym { return []synonym{{name: "group." + name, unit: 1}} }
+func groupDefault(name string) []synonym { return []synonym{{name: name, unit: 1}} }
 
 // queueBrokerKeys returns the broker configs that concern queues.
 func queueBrokerKeys() []ConfigKey {

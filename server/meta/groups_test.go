@@ -100,3 +100,16 @@ func TestGroupConfigsAreChecked(t *testing.T) {
 		t.Errorf("%+v, %v", got, err)
 	}
 }
+
+func TestQueuesTakeTheirDefaultsFromTheBroker(t *testing.T) {
+	m := newMachine(t, func(c *Config) {
+		c.BrokerConfigs = map[string]string{"group.share.delivery.count.limit": "7", "group.share.record.lock.duration.ms": "9000"}
+	})
+	raiseLevel(t, m)
+	if err := configureGroup(t, m, keyDeliveryLimit+"=2"); err != nil {
+		t.Fatal(err)
+	}
+	if own, other := m.View().Group("q").Options, m.View().Group("other").Options; own.DeliveryLimit != 2 || own.LockDuration != 9*time.Second || other.DeliveryLimit != 7 {
+		t.Errorf("the group has %+v, and another one %+v", own, other)
+	}
+}
