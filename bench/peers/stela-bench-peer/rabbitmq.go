@@ -106,12 +106,13 @@ func (r *rabbit) start(ctx context.Context, dir string, w workload) error {
 
 // rabbitConfig returns the configuration of a node, which joins the nodes before it.
 func rabbitConfig(node, port int) string {
-	config := fmt.Sprintf("listeners.tcp.1 = %s:%d\nlog.console = true\nlog.file = false\n", host, port)
-	config += "cluster_formation.peer_discovery_backend = classic_config\n"
+	var config strings.Builder
+	fmt.Fprintf(&config, "listeners.tcp.1 = %s:%d\nlog.console = true\nlog.file = false\n", host, port)
+	config.WriteString("cluster_formation.peer_discovery_backend = classic_config\n")
 	for other := range node + 1 {
-		config += fmt.Sprintf("cluster_formation.classic_config.nodes.%d = %s\n", other+1, rabbitName(other))
+		fmt.Fprintf(&config, "cluster_formation.classic_config.nodes.%d = %s\n", other+1, rabbitName(other))
 	}
-	return config
+	return config.String()
 }
 
 func rabbitName(node int) string { return fmt.Sprintf("node-%d@localhost", node) }
@@ -152,7 +153,7 @@ func (r *rabbit) withChannel(node int, use func(*amqp.Channel) error) error {
 	if err != nil {
 		return fmt.Errorf("connect to node %d: %w", node, err)
 	}
-	defer connection.Close()
+	defer func() { _ = connection.Close() }() // The work on it has ended, and has its own result.
 	channel, err := connection.Channel()
 	if err != nil {
 		return fmt.Errorf("open a channel to node %d: %w", node, err)
@@ -189,7 +190,7 @@ func (r *rabbit) processes() []int { return r.servers.processes() }
 
 // stop implements peer. The data is not needed again, and an orderly stop takes many seconds.
 func (r *rabbit) stop() {
-	time.Sleep(time.Second) // The benchmark reads the nodes' CPU time after the end of the measurement.
+	<-time.After(time.Second) // The benchmark reads the nodes' CPU time after the measurement, and does not say when.
 	r.servers.stop(syscall.SIGKILL)
 	r.mapper.stop(syscall.SIGKILL)
 }

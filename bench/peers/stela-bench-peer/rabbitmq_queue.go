@@ -76,7 +76,9 @@ func (r *rabbit) runPass(ctx context.Context, w workload, messages int64, limit 
 		start(&publishers, i, p.publish)
 	}
 	publishers.Wait()
-	for last, since := int64(0), time.Now(); ctx.Err() == nil && last < p.confirmed.Load(); time.Sleep(time.Millisecond) {
+	poll := time.NewTicker(time.Millisecond)
+	defer poll.Stop()
+	for last, since := int64(0), time.Now(); ctx.Err() == nil && last < p.confirmed.Load(); <-poll.C {
 		if count := p.delivered.Load(); count > last {
 			last, since = count, time.Now()
 		} else if time.Since(since) > stallTimeout {
