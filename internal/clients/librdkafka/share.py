@@ -6,8 +6,21 @@ import os
 import sys
 import time
 
-from confluent_kafka import AcknowledgeType, Message, Producer, ShareConsumer, libversion
-from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic, ResourceType
+from confluent_kafka import (
+    AcknowledgeType,
+    Message,
+    Producer,
+    ShareConsumer,
+    libversion,
+)
+from confluent_kafka.admin import (
+    AdminClient,
+    AlterConfigOpType,
+    ConfigEntry,
+    ConfigResource,
+    NewTopic,
+    ResourceType,
+)
 
 BROKERS = os.environ["BROKERS"]
 TOPIC = os.environ["TOPIC"]
