@@ -286,3 +286,52 @@ func TestShopStartsWithoutThePortsForMail(t *testing.T) {
 		}
 	})
 }
+
+func TestDeletedDeadLetterTopicIsReportedAndCreatedAgain(t *testing.T) {
+	withMailShop(t, func(t *testing.T, s *mailShop) {
+		stop := s.runPost()
+		s.ship("ada")
+		s.expect(0, "ada")
+		node := web.NewClient("n:9644", s.dial("test", new(atomic.Bool)))
+		defer node.Close()
+		_, err := node.Do(t.Context(), web.Call{Method: http.MethodDelete, Path: "/v1/topics/" + notification.DeadLetters})
+		succeed(t, err)
+		s.ship("bounce")
+		s.awaitDetail(notification.DeadLetters)
+		stop()
+		defer s.runPost()()
+		s.expect(1, "ada")
+	})
+}
+
+func TestStatusNamesAFailingMailServer(t *testing.T) {
+	withMailShop(t, func(_ *testing.T, s *mailShop) {
+		defer s.runPost()()
+		s.setMode(mail.ModeDown)
+		s.ship("ada")
+		s.awaitDetail("its last mail failed")
+	})
+}
+
+func (s *mailShop) awaitDetail(text string) {
+	s.t.Helper()
+	s.until("a status with "+text, func(context.Context) error {
+		var status struct{ Detail string }
+		if s.call("post", event.Notification, web.Call{Path: "/ops/status", Into: &status}); !strings.Contains(status.Detail, text) {
+			return fmt.Errorf("the detail is %q", status.Detail)
+		}
+		return nil
+	})
+}
+
+func TestUnreadableEventOfAnotherTypeIsNoDeadLetter(t *testing.T) {
+	withMailShop(t, func(t *testing.T, s *mailShop) {
+		s.ship("ada")
+		s.stopCore()
+		_, err := s.log.Stream(event.OrderEvents, "bob").Append(t.Context(), client.ExpectAny,
+			client.Event{ID: "1", Type: "order.paid", Source: event.Source(event.Order), Time: time.Now(), Data: []byte(`"no object"`)})
+		succeed(t, err)
+		defer s.runPost()()
+		s.expect(0, "ada")
+	})
+}

@@ -46,11 +46,12 @@ func newDemo(g *globalFlags) *cobra.Command {
 		Short: "Run a demo with a cluster, order services, a crash and a rebuild",
 		Long: `A demonstration with real processes on this machine:
 
-1. Three nodes form a cluster, and the order services start on it.
-2. An unmodified kafkajs client places an order (franz-go without node or npm).
-3. 200 more orders arrive. Meanwhile the leader is killed with kill -9.
-4. Every order is accounted for.
-5. The payment service's database is deleted, and rebuilt from the log with the
+1. Three nodes form a cluster.
+2. The order services start on it.
+3. An unmodified kafkajs client places an order (franz-go without node or npm).
+4. 200 more orders arrive. Meanwhile the leader is killed with kill -9.
+5. Every order is accounted for.
+6. The payment service's database is deleted, and rebuilt from the log with the
    same digest.
 
 Everything then keeps running until Ctrl-C. If the default ports are in use, the

@@ -46,7 +46,12 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 		return definite(err)
 	}
 	if len(body.Configs) > 0 {
-		if err := s.alterConfigs(r, meta.ResourceGroup, groupOf(r), body.Configs, false); err != nil && strings.Contains(err.Error(), meta.MissingDeadLetterTopic) {
+		err := s.alterConfigs(r, meta.ResourceGroup, groupOf(r), body.Configs, false)
+		if target := strings.TrimSpace(string(body.Configs[meta.KeyDeadLetterTopic].bytes)); err == nil && target != "" {
+			// The metadata checks the topic only when its name changes, but it may have been deleted since.
+			err = s.config.Broker.View().CheckDeadLetterTopic(target)
+		}
+		if err != nil && strings.Contains(err.Error(), meta.MissingDeadLetterTopic) {
 			return newProblem(fasthttp.StatusUnprocessableEntity, "no-dead-letter-topic", "the dead-letter topic does not exist", "%v", err)
 		} else if err != nil {
 			return changeProblem(err)

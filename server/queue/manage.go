@@ -22,10 +22,14 @@ func isTransient(err error) bool {
 
 // Find returns a queue, or an error that wraps group.ErrGroupNotFound.
 func (s *Service) Find(name string) (*meta.Group, error) {
+	// A node that has just started may know a queue of that name whose topics are long gone.
+	if err := s.broker.Metadata().NotFoundError(nil); err != nil {
+		return nil, err
+	}
 	if g := s.broker.View().Group(name); g.IsQueue {
 		return g, nil
 	}
-	return nil, s.broker.Metadata().NotFoundError(fmt.Errorf("there is no queue %.100q; create it first: %w", name, group.ErrGroupNotFound))
+	return nil, fmt.Errorf("there is no queue %.100q; create it first: %w", name, group.ErrGroupNotFound)
 }
 
 // FindWith returns a queue that delivers the records of a topic.

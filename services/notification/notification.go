@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/api"
@@ -21,15 +22,18 @@ const (
 	DeadLetters = "dlq.notification"
 )
 
+// maxAge is the age up to which the service's first start confirms orders that had shipped before.
+const maxAge = 10 * time.Minute
+
 // work sends confirmations until ctx ends.
 func (s *Service) work(ctx context.Context) error {
 	queue := s.config.Client.Queue(Queue)
 	_, err := queue.Declare(ctx, client.QueueConfig{
 		Topics:      []string{event.OrderEvents},
+		From:        s.started.Add(-maxAge).Format(time.RFC3339), // Old orders get no mail.
 		DeadLetters: DeadLetters,
 		Configs: map[string]string{
-			"share.auto.offset.reset":    "by_duration:PT10M", // Old orders get no mail.
-			"share.retry.backoff.ms":     "1000",              // 1 s, 2 s, 4 s, ...
+			"share.retry.backoff.ms":     "1000", // 1 s, 2 s, 4 s, ...
 			"share.delivery.count.limit": "10",
 			// A copy would outlive the erasure of its order.
 			"errors.deadletterqueue.copy.record.enable": "false",
@@ -39,6 +43,7 @@ func (s *Service) work(ctx context.Context) error {
 		return err
 	}
 	s.setWaiting("")
+	defer func() { s.started = time.Now() }() // The queue may have been deleted.
 	return queue.Work(ctx, client.WorkerConfig{Topic: event.OrderEvents}, s.confirm)
 }
 
@@ -56,13 +61,14 @@ func (s *Service) confirm(ctx context.Context, m *client.Message) error {
 	if problem, ok := errors.AsType[*web.Problem](err); ok && problem.Status == http.StatusUnprocessableEntity {
 		return client.Reject(err) // Another attempt would bounce too.
 	}
+	s.failing.Store(err != nil)
 	return err
 }
 
-// decode returns a message's event. It is nil if the event is erased, is of an unknown type, or was
+// decode returns a message's event. It is nil if the event is erased, is of another type, or was
 // not written by the order service.
 func decode(m *client.Message) (event.Event, error) {
-	if m.Erased() {
+	if kind, _ := m.Header(event.HeaderType); m.Erased() || string(kind) != (event.OrderShipped{}).EventType() {
 		return nil, nil
 	}
 	stored := event.StoredEvent{Topic: m.Topic, Partition: m.Partition, Offset: m.Offset}

@@ -51,6 +51,8 @@ type Service struct {
 	config  Config
 	web     *web.Server
 	waiting atomic.Pointer[string] // why the workers do not run; "" if they do
+	failing atomic.Bool            // the last mail could not be sent
+	started time.Time              // since when the workers have been waiting
 }
 
 // New returns a service.
@@ -58,7 +60,7 @@ func New(config Config) *Service {
 	if config.Logger == nil {
 		config.Logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Service{config: config, web: web.NewServer("stela-"+event.Notification, config.Logger)}
+	s := &Service{config: config, started: time.Now(), web: web.NewServer("stela-"+event.Notification, config.Logger)}
 	s.setWaiting(waitsForStart)
 	s.web.Protect(config.Guard)
 	s.web.Trace(config.Client.TracerProvider())

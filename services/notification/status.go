@@ -52,7 +52,12 @@ func (s *Service) status(ctx context.Context) framework.Status {
 		return status
 	}
 	status.State, status.LagEvents, status.LagSeconds = "ready", queue.Backlog, float64(queue.OldestAgeMs)/1000
-	if queue.DeadLetters > 0 {
+	switch {
+	case queue.Problem != "":
+		status.Detail = queue.Problem
+	case s.failing.Load() && queue.Backlog > 0:
+		status.Detail = "its last mail failed and will be retried; check the mail server"
+	case queue.DeadLetters > 0:
 		status.Detail = fmt.Sprintf("has dead letters (%d); see 'stela queue redrive %s'", queue.DeadLetters, Queue)
 	}
 	return status
