@@ -72,6 +72,9 @@ func parseClusterInfo(b []byte) (*clusterInfo, error) {
 // registerHandlers registers the handlers of the reserved call kinds.
 func (n *Node) registerHandlers() {
 	n.endpoint.Handle(kinds.CallClusterInfo, true, n.handleClusterInfo)
+	n.endpoint.Handle(kinds.CallPause, false, n.handlePause)
+	n.endpoint.Handle(kinds.CallResume, false, n.handleResume)
+	n.endpoint.Handle(kinds.CallRegistry, false, n.handleRegistry)
 	n.endpoint.Handle(kinds.CallInstallSnapshot, false, n.handleInstallSnapshot)
 	n.endpoint.Handle(kinds.CallFetchSnapshot, false, n.handleFetchSnapshot)
 	n.endpoint.Handle(kinds.CallAcknowledged, false, n.handleAcknowledged)
@@ -85,9 +88,7 @@ func (n *Node) registerHandlers() {
 // clusterInfo returns this node's information for other nodes.
 func (n *Node) clusterInfo() *clusterInfo {
 	identity := n.currentIdentity()
-	peers := append(n.otherNodes(), n.config.Node)
-	slices.Sort(peers)
-	return &clusterInfo{identity.Cluster, identity.DataShards, identity.members, peers}
+	return &clusterInfo{identity.Cluster, identity.DataShards, identity.members, n.Nodes()}
 }
 
 // handleClusterInfo returns this node's cluster information. If the caller belongs to a cluster and this node
@@ -116,10 +117,9 @@ func (n *Node) exchangeClusterInfo(node int32, timeout time.Duration) (*clusterI
 	return parseClusterInfo(b)
 }
 
-// exchangeClusterInfoWithAll exchanges cluster information with all peers in parallel. The result is nil for
+// exchangeClusterInfoWithAll exchanges cluster information with peers in parallel. The result is nil for
 // peers that did not answer.
-func (n *Node) exchangeClusterInfoWithAll(timeout time.Duration) ([]*clusterInfo, []error) {
-	others := n.otherNodes()
+func (n *Node) exchangeClusterInfoWithAll(others []int32, timeout time.Duration) ([]*clusterInfo, []error) {
 	infos, errs := make([]*clusterInfo, len(others)), make([]error, len(others))
 	var all sync.WaitGroup
 	for i, node := range others {
@@ -153,11 +153,15 @@ func (n *Node) runBootstrap() {
 
 // tryBootstrap returns the reason why there is no cluster yet, or nil.
 func (n *Node) tryBootstrap() error {
-	infos, errs := n.exchangeClusterInfoWithAll(bootstrapCallTimeout)
+	others := n.otherNodes()
+	infos, errs := n.exchangeClusterInfoWithAll(others, bootstrapCallTimeout)
 	for i, info := range infos {
 		if info != nil && info.isFormed() {
-			return n.joinCluster(n.ctx, info, n.otherNodes()[i])
+			return n.joinCluster(n.ctx, info, others[i])
 		}
+	}
+	if n.isJoining() {
+		return errors.New("waiting for a node of the cluster")
 	}
 	if err := errors.Join(errs...); err != nil {
 		return fmt.Errorf("waiting for all peers: %w", err)
@@ -165,7 +169,7 @@ func (n *Node) tryBootstrap() error {
 	self := n.clusterInfo()
 	for i, info := range infos {
 		if !slices.Equal(info.peers, self.peers) {
-			return fmt.Errorf("node %d is configured with the peers %v, this node with %v", n.otherNodes()[i], info.peers, self.peers)
+			return fmt.Errorf("node %d is configured with the peers %v, this node with %v", others[i], info.peers, self.peers)
 		}
 	}
 	if n.config.Node != self.peers[0] {
@@ -209,7 +213,7 @@ func (n *Node) createCluster(others []transport.Peer) error {
 // electInitialLeaders announces the new cluster to the other members, and starts one election per shard. The
 // members take turns, so that each of them leads some shards.
 func (n *Node) electInitialLeaders(info *clusterInfo) {
-	_, errs := n.exchangeClusterInfoWithAll(joinTimeout)
+	_, errs := n.exchangeClusterInfoWithAll(n.otherNodes(), joinTimeout)
 	for _, err := range errs {
 		if err != nil {
 			n.config.Logger.Info("a node has not joined the new cluster yet", "error", err)

@@ -108,7 +108,7 @@ func (g *Group) findLoss(isEmpty, wasWritten bool) (string, error) {
 		return "", err
 	}
 	if !started {
-		if g.node.currentIdentity().started {
+		if g.node.currentIdentity().hasStarted(g.number) {
 			return "raft term and vote are missing", nil
 		}
 		return "", nil

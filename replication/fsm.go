@@ -35,8 +35,9 @@ type fsm struct {
 	snapshotEntries uint64
 	snapshotBytes   int64
 	// awaitRepair pauses before the next attempt to read a damaged entry, and returns false when the instance
-	// is closed. It is nil on a single node, which has nobody to fetch the entry from.
+	// is closed. A single node has no other to fetch the entry from.
 	awaitRepair func(error) bool
+	hasPeers    func() bool
 	applied     atomic.Uint64 // last index passed to the state machine, initially its own applied index
 	replayed    atomic.Uint64 // last index passed on by this instance, initially that of the newest snapshot
 	applying    atomic.Bool   // ApplyBatch is running
@@ -131,7 +132,7 @@ func (f *fsm) loadCommitted(l *raft.Log) (Committed, error) {
 	}
 	c.Bytes = info.Bytes
 	tail, frame, err := f.shard.PinTail(c.Index, c.Term)
-	for err != nil && f.awaitRepair != nil && log.IsDamage(err) {
+	for err != nil && log.IsDamage(err) && f.hasPeers() {
 		if !f.awaitRepair(err) {
 			return c, errInstanceClosing
 		}

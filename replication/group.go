@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"sync/atomic"
 	"time"
 
@@ -35,6 +36,9 @@ type Group struct {
 	snapshots *snapshotStore
 	installer *snapshotInstaller
 
+	proposeGate  chan struct{} // used as a mutex; held during a proposal and during the pause of a cut; guards lastProposal
+	lastProposal *Proposal
+
 	verifier  verifier
 	retention retentionHolds
 
@@ -45,7 +49,8 @@ type Group struct {
 func newGroup(n *Node, number record.Shard) *Group {
 	g := &Group{
 		node: n, number: number, logger: n.config.Logger.With("shard", number), lifecycleLock: make(chan struct{}, 1),
-		fetchLock: make(chan struct{}, 1), fetchCursors: map[int32]*fetchCursor{}, retention: retentionHolds{holds: map[int32]retentionHold{}},
+		proposeGate: make(chan struct{}, 1),
+		fetchLock:   make(chan struct{}, 1), fetchCursors: map[int32]*fetchCursor{}, retention: retentionHolds{holds: map[int32]retentionHold{}},
 	}
 	g.installer = newSnapshotInstaller(g)
 	return g
@@ -345,18 +350,19 @@ const (
 )
 
 // mostCaughtUpVoter returns the connected voter with the highest match index, or "". (Raft might choose one
-// that has not answered in this term.)
+// that has not answered in this term.) Nodes that are draining or leaving come last.
 func (in *raftInstance) mostCaughtUpVoter() raft.ServerID {
 	var best raft.ServerID
-	most := record.Index(0)
+	most, least := record.Index(0), math.MaxInt
 	servers := in.raft.GetConfiguration().Configuration().Servers
 	for _, p := range in.group.node.endpoint.Peers() {
 		member, _ := findMember(servers, p.Peer)
 		if !p.Connected || member == nil || member.Suffrage != raft.Voter {
 			continue
 		}
-		if match := in.transport.Match(member.ID); match > most {
-			best, most = member.ID, match
+		match, reluctance := in.transport.Match(member.ID), in.group.node.reluctance(p.Node)
+		if match > 0 && (reluctance < least || reluctance == least && match > most) {
+			best, most, least = member.ID, match, reluctance
 		}
 	}
 	return best

@@ -34,21 +34,31 @@ type Identity struct {
 	Node        int32
 	Incarnation [16]byte // random; a new data directory gets a new one
 	Cluster     [16]byte // zero until the node belongs to a cluster
-	DataShards  int      // 0 until then
+	DataShards  int      // with which the cluster was formed; 0 until then
+	AddedShards int      // that the cluster has added since, as far as this node has opened them
 }
+
+func (i *Identity) shards() int { return i.DataShards + i.AddedShards }
 
 // identityFile is the content of the identity file, little-endian:
 //
 //	 0 magic "STELAID1"     8 node i32   12 data shards u32
 //	16 incarnation [16]    32 cluster [16]
-//	48 flags u32           52 member count u32
+//	48 flags u8            49 added shards u8, started added shards u8, zero u8
+//	52 member count u32
 //	56 members: node i32, incarnation [16] each; then crc u32 of everything before
 //
 // The members are the nodes that formed the cluster. Nodes that joined later are not included.
 type identityFile struct {
 	Identity
-	started bool
-	members []transport.Peer
+	started      bool
+	addedStarted int // how many of the added shards have Raft state
+	members      []transport.Peer
+}
+
+// hasStarted reports whether this incarnation has created the Raft state of a shard.
+func (f *identityFile) hasStarted(shard record.Shard) bool {
+	return f.started && int(shard) <= f.DataShards+f.addedStarted
 }
 
 func (f *identityFile) peer() transport.Peer {
@@ -140,11 +150,11 @@ func (f *identityFile) bytes() []byte {
 	b = binary.LittleEndian.AppendUint32(b, uint32(f.DataShards))
 	b = append(b, f.Incarnation[:]...)
 	b = append(b, f.Cluster[:]...)
-	flags := uint32(0)
+	flags := byte(0)
 	if f.started {
 		flags |= identityStarted
 	}
-	b = binary.LittleEndian.AppendUint32(b, flags)
+	b = append(b, flags, byte(f.AddedShards), byte(f.addedStarted), 0)
 	b = appendMembers(b, f.members)
 	return binary.LittleEndian.AppendUint32(b, record.Castagnoli(0, b))
 }
@@ -163,7 +173,7 @@ func parseIdentity(b []byte) (*identityFile, error) {
 		Incarnation: [16]byte(b[16:32]),
 		Cluster:     [16]byte(b[32:48]),
 	}}
-	f.started = binary.LittleEndian.Uint32(b[48:])&identityStarted != 0
+	f.started, f.AddedShards, f.addedStarted = b[48]&identityStarted != 0, int(b[49]), int(b[50])
 	members, rest, err := parseMembers(body[52:])
 	if err != nil || len(rest) > 0 {
 		return nil, fmt.Errorf("identity with %d extra bytes: %w", len(rest), record.ErrCorrupt)

@@ -117,9 +117,7 @@ func (g *Group) newInstance(bootstrap raft.Configuration) (*raftInstance, error)
 		onApplied: in.onApplied, onSnapshot: g.node.tryRecordLogEnd, snapshotDue: make(chan struct{}, 1),
 		snapshotEntries: g.node.config.SnapshotEntries, snapshotBytes: g.node.config.SnapshotBytes,
 	}
-	if len(g.node.otherNodes()) > 0 {
-		in.fsm.awaitRepair = in.awaitRepair
-	}
+	in.fsm.awaitRepair, in.fsm.hasPeers = in.awaitRepair, func() bool { return len(g.node.Nodes()) > 1 }
 	in.fsm.applied.Store(uint64(g.machine.Applied()))
 	in.fsm.replayed.Store(uint64(g.SnapshotIndex()))
 	g.log.SetApplied(g.machine.Applied())

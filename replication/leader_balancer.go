@@ -59,7 +59,7 @@ func (b *balancer) transferCandidate() (*Group, transport.Peer) {
 		}
 	}
 	for _, p := range b.node.endpoint.Peers() {
-		if !p.Connected || leads[p.Node]+2 > len(own) {
+		if !p.Connected || b.node.reluctance(p.Node) > 0 || leads[p.Node]+2 > len(own) {
 			continue
 		}
 		for _, g := range own {

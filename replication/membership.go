@@ -25,9 +25,9 @@ func (n *Node) wakeMembership() {
 	}
 }
 
-// runMembership keeps the members of the groups that this node leads equal to the configured peers and their
-// current incarnations. It also runs the leader balancer and logs missing leaders. It runs until the node is
-// closed.
+// runMembership adopts new registries, and keeps the members of the groups that this node leads equal to the
+// cluster's nodes and their current incarnations. It also runs the leader balancer and logs missing leaders.
+// It runs until the node is closed.
 func (n *Node) runMembership() {
 	balance := balancer{node: n}
 	leaderless := leaderlessMonitor{node: n}
@@ -40,12 +40,23 @@ func (n *Node) runMembership() {
 		case <-n.ctx.Done():
 			return
 		}
+		if err := n.adoptRegistry(); err != nil && n.ctx.Err() == nil {
+			n.config.Fatal(err)
+			return
+		}
+		if n.config.Listen == "" { // No node can join, so only a recovery offers a registry.
+			continue
+		}
 		timer.Reset(membershipInterval)
 		if !n.currentIdentity().isFormed() {
 			continue
 		}
+		if n.Group(record.Metadata).Leader().Node < 0 { // The leader may be a node that this one does not know.
+			n.exchangeRegistryWithAll()
+		}
 		for _, g := range n.allGroups() {
-			if in := g.currentInstance(); in != nil && in.leaderTerm.Load() != 0 {
+			if in := g.currentInstance(); in != nil && in.leaderTerm.Load() != 0 && !g.handOver(in) {
+				g.removeLeaving(in)
 				g.reconcileMembers(in)
 			}
 		}
@@ -58,7 +69,7 @@ func (n *Node) runMembership() {
 // non-voter, catches up, replaces the old incarnation, and becomes a voter.
 func (g *Group) reconcileMembers(in *raftInstance) {
 	for _, p := range g.node.endpoint.Peers() {
-		if !p.Connected || p.Incarnation == [16]byte{} {
+		if !p.Connected || p.Incarnation == [16]byte{} || g.node.Registry().State(p.Node).IsGoing() {
 			continue
 		}
 		configuration := in.raft.GetConfiguration()

@@ -10,10 +10,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/hashicorp/raft"
-
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication/transport"
@@ -38,9 +37,12 @@ const (
 // Config configures a Node.
 type Config struct {
 	Identity
-	// Peers maps node numbers to cluster addresses ("host:port"), including this node. A node without other
-	// peers does not listen.
+	// Peers maps node numbers to cluster addresses ("host:port"), including this node. The registry adds
+	// and removes others.
 	Peers   map[int32]string
+	Listen  string   // default: this node's address in Peers if there are others; else it does not listen
+	Join    []string // cluster addresses of nodes that are asked to admit this one, which then forms no cluster
+	Level   uint32   // the newest feature level that this node knows, for those nodes
 	Network network.Network
 	FS      log.FS
 	Dir     string // the data directory, as passed to OpenIdentity
@@ -62,9 +64,12 @@ func (c *Config) setDefaults() error {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
+	if c.Listen == "" && len(c.Peers) > 1 {
+		c.Listen = c.Peers[c.Node]
+	}
 	if c.HeartbeatTimeout == 0 {
 		c.HeartbeatTimeout = defaultHeartbeat
-		if len(c.Peers) < 2 {
+		if c.Listen == "" {
 			c.HeartbeatTimeout = singleHeartbeat
 		}
 	}
@@ -108,7 +113,9 @@ type Node struct {
 	recordedLogEnd   record.Position
 	disabledGates    disabledGates // only set by tests
 	leaderWatch      *leaderWatch
-	running          sync.WaitGroup // goroutines started by spawn
+	running          sync.WaitGroup          // goroutines started by spawn
+	nodeSet          atomic.Pointer[nodeSet] // replaced by runMembership
+	admit            func(context.Context, registry.Applicant) (*registry.Registry, error)
 
 	rejoining       atomic.Bool // this incarnation replaces one that lost data, and has not caught up
 	repairsCanceled atomic.Bool // set by CancelRepairs
@@ -117,6 +124,8 @@ type Node struct {
 	identity *identityFile
 	groups   map[record.Shard]*Group
 	machines func(record.Shard) StateMachine
+	offered  *registry.Registry        // the newest one, which may not be adopted yet
+	pauses   map[uint64]*proposalPause // by the id of their cut
 	closed   bool
 	// Peers that belong to another cluster according to their last connection.
 	foreignPeers map[int32]bool
@@ -134,18 +143,27 @@ func New(config Config) (*Node, error) {
 	if identity.Incarnation != config.Incarnation {
 		return nil, fmt.Errorf("data directory %s has incarnation %x, want %x", config.Dir, identity.Incarnation, config.Incarnation)
 	}
+	known, err := ReadRegistry(config.FS, config.Dir)
+	if err != nil {
+		return nil, err
+	}
 	n := &Node{
-		config: config, identity: identity, groups: map[record.Shard]*Group{}, foreignPeers: map[int32]bool{},
+		config: config, offered: known, pauses: map[uint64]*proposalPause{},
+		identity: identity, groups: map[record.Shard]*Group{}, foreignPeers: map[int32]bool{},
 		joinLock: make(chan struct{}, 1), logEndLock: make(chan struct{}, 1), membershipSignal: make(chan struct{}, 1),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
+	n.nodeSet.Store(newNodeSet(known, &config))
 	n.endpoint = transport.New(transport.Config{
-		Self: identity.peer(), Peers: config.Peers, Network: config.Network, Pool: config.Pool, Logger: config.Logger,
+		Self: identity.peer(), Peers: n.Addresses(), Listen: config.Listen, Network: config.Network, Pool: config.Pool, Logger: config.Logger,
 		Timeout:         max(2*config.HeartbeatTimeout, 500*time.Millisecond),
 		DiskHang:        config.Log.HangTimeout(),
 		OnPeerGone:      n.onPeerGone,
 		OnPeerConnected: n.onPeerConnected,
 		OnForeignPeer:   n.onForeignPeer,
+		IsRemoved:       func(node int32) bool { return n.Registry().State(node) == registry.Removed },
+		OnRemoved:       func() { n.config.Fatal(ErrRemoved) },
+		OnJoin:          n.handleJoin,
 	}, identity.Cluster)
 	n.leaderWatch = newLeaderWatch(n)
 	n.registerHandlers()
@@ -180,6 +198,10 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 	n.mu.Lock()
 	n.machines = machines
 	n.mu.Unlock()
+	if others := n.otherNodes(); len(others) > 0 && n.config.Listen == "" {
+		return fmt.Errorf("the node of %s is in a cluster with the nodes %s, but has no cluster address: pass --raft %s",
+			n.config.Dir, formatNodes(others), n.Addresses()[n.config.Node])
+	}
 	if err := n.endpoint.Start(); err != nil {
 		return fmt.Errorf("start the cluster listener: %w", err)
 	}
@@ -191,7 +213,7 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 		if err != nil {
 			return err
 		}
-	case len(n.otherNodes()) == 0:
+	case len(n.otherNodes()) == 0 && !n.isJoining():
 		if err := n.createCluster(nil); err != nil {
 			return err
 		}
@@ -200,9 +222,14 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 	}
 	if len(n.otherNodes()) == 0 {
 		n.startElections()
-		return nil
 	}
 	n.spawn(n.runMembership)
+	if n.config.Listen == "" {
+		return nil
+	}
+	if len(n.config.Join) > 0 {
+		n.spawn(n.runJoin)
+	}
 	n.spawn(n.leaderWatch.run)
 	return n.watchBackups()
 }
@@ -212,11 +239,7 @@ func (n *Node) startGroups() error {
 	n.mu.Lock()
 	identity, machines := *n.identity, n.machines
 	n.mu.Unlock()
-	var bootstrap raft.Configuration
-	if !identity.started {
-		bootstrap = initialConfiguration(&identity)
-	}
-	shards := record.Shard(identity.DataShards + 1)
+	shards := record.Shard(identity.shards() + 1)
 	for number := range shards {
 		if err := n.Group(number).open(machines(number)); err != nil {
 			return fmt.Errorf("open shard %d: %w", number, err)
@@ -226,14 +249,14 @@ func (n *Node) startGroups() error {
 		return err
 	}
 	for number := range shards {
-		if err := n.Group(number).start(bootstrap); err != nil {
+		if err := n.Group(number).start(n.initialConfiguration(&identity, number)); err != nil {
 			return n.rejoinIfIncomplete(fmt.Errorf("start shard %d: %w", number, err))
 		}
 	}
-	if identity.started {
+	if identity.hasStarted(shards - 1) {
 		return nil
 	}
-	identity.started = true
+	identity.started, identity.addedStarted = true, identity.AddedShards
 	return n.setIdentity(&identity)
 }
 
@@ -258,30 +281,8 @@ func (n *Node) currentIdentity() *identityFile {
 	return n.identity
 }
 
-// initialConfiguration returns the Raft configuration of a new cluster. It is empty on nodes that joined
-// later.
-func initialConfiguration(identity *identityFile) raft.Configuration {
-	var c raft.Configuration
-	if !slices.Contains(identity.members, identity.peer()) {
-		return c
-	}
-	for _, m := range identity.members {
-		c.Servers = append(c.Servers, raft.Server{ID: m.ServerID(), Address: raft.ServerAddress(m.ServerID())})
-	}
-	return c
-}
-
-// otherNodes returns the numbers of the other configured nodes in ascending order.
-func (n *Node) otherNodes() []int32 {
-	var others []int32
-	for node := range n.config.Peers {
-		if node != n.config.Node {
-			others = append(others, node)
-		}
-	}
-	slices.Sort(others)
-	return others
-}
+// isJoining reports whether this node is meant for a cluster that exists, so that it must not form one.
+func (n *Node) isJoining() bool { return len(n.config.Join) > 0 || n.Registry().Revision > 0 }
 
 // Group returns the group of a shard. It can be called for any shard at any time; Group.Ready reports whether
 // the group is running.
@@ -324,7 +325,7 @@ func (n *Node) Cluster() (id string, formed bool) {
 func (n *Node) Shards() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.identity.DataShards
+	return n.identity.shards()
 }
 
 // Call calls the handler of the given kind on another node, or on this one. Requests and responses are
@@ -374,8 +375,7 @@ func (n *Node) Peers() []PeerStatus {
 // candidacyOrder returns this node's position among the candidates that take turns after a node has failed. 0
 // is first.
 func (n *Node) candidacyOrder(failed int32) int {
-	nodes := append(n.otherNodes(), n.config.Node)
-	slices.Sort(nodes)
+	nodes := n.Nodes()
 	selfIndex, failedIndex := slices.Index(nodes, n.config.Node), slices.Index(nodes, failed)
 	return (selfIndex - failedIndex - 1 + len(nodes)) % len(nodes)
 }
@@ -403,7 +403,7 @@ func (n *Node) onForeignPeer(node int32, cluster [16]byte) {
 	n.foreignPeers[node] = true
 	own, count := n.identity.Cluster, len(n.foreignPeers)
 	n.mu.Unlock()
-	if total := len(n.config.Peers); count > total/2 || count == total-1 {
+	if total := len(n.Nodes()); count > total/2 || count == total-1 {
 		n.fatal(fmt.Errorf("data directory %s belongs to cluster %x, the other nodes to cluster %x: use a data directory of that cluster or an empty one",
 			n.config.Dir, own, cluster))
 	}

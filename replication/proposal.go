@@ -33,6 +33,15 @@ func (p *Proposal) Wait() (record.Index, error) {
 	return p.index, p.err
 }
 
+func (p *Proposal) isDone() bool {
+	select {
+	case <-p.done:
+		return true
+	default:
+		return false
+	}
+}
+
 func (p *Proposal) finish(index uint64, err error) {
 	p.once.Do(func() {
 		p.index, p.err = record.Index(index), err
@@ -126,6 +135,8 @@ func (g *Group) Propose(f *frame.Frame, term record.Term) (*Proposal, error) {
 		f.Release()
 		return nil, fmt.Errorf("propose %d bytes to shard %d, limit %d: %w", n, g.number, limit, record.ErrTooLarge)
 	}
+	g.proposeGate <- struct{}{}
+	defer func() { <-g.proposeGate }()
 	in := g.currentInstance()
 	if in == nil || in.leaderTerm.Load() != uint64(term) || !in.addPending() {
 		f.Release()
@@ -135,5 +146,6 @@ func (g *Group) Propose(f *frame.Frame, term record.Term) (*Proposal, error) {
 	in.proposals.add(p)
 	p.future = in.raft.ApplyLog(raft.Log{Data: f.Bytes(), Extensions: f.Handle()}, 0)
 	in.proposals.awaitingRaft <- p
+	g.lastProposal = p
 	return p, nil
 }

@@ -47,7 +47,7 @@ func (n *Node) Recover(machines func(record.Shard) StateMachine, repair RepairFu
 	if err != nil {
 		return nil, err
 	}
-	shards := record.Shard(identity.DataShards + 1)
+	shards := record.Shard(identity.shards() + 1)
 	for number := range shards {
 		if err := n.Group(number).open(machines(number)); err != nil {
 			return nil, fmt.Errorf("open shard %d: %w", number, err)
@@ -94,7 +94,7 @@ func (n *Node) Recover(machines func(record.Shard) StateMachine, repair RepairFu
 		}
 		identity.members = nil
 	}
-	identity.started = true
+	identity.started, identity.addedStarted = true, identity.AddedShards
 	if err := n.setIdentity(&identity); err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (n *Node) wasClustered(identity *identityFile, hasLosses bool) (bool, error
 	if hasLosses && !isSoleFounder(identity) {
 		return true, nil // The configurations that had the peers may be lost.
 	}
-	for number := range record.Shard(identity.DataShards + 1) {
+	for number := range record.Shard(identity.shards() + 1) {
 		if alone, err := n.Group(number).isAlone(identity); err != nil || !alone {
 			return true, err
 		}

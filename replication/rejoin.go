@@ -64,7 +64,7 @@ func (n *Node) rejoinIfIncomplete(cause error) error {
 	if !errors.Is(cause, record.ErrCorrupt) || len(n.otherNodes()) == 0 {
 		return cause
 	}
-	if waiting := awaitStableLeaders(n.ctx, n.endpoint, n.config.Node, n.config.Peers, n.config.HeartbeatTimeout); waiting != "" {
+	if waiting := awaitStableLeaders(n.ctx, n.endpoint, n.config.HeartbeatTimeout); waiting != "" {
 		return &VoteNeededError{Cause: cause, WaitingFor: waiting}
 	}
 	return n.rejoin([]string{cause.Error()})
@@ -90,7 +90,7 @@ func RejoinAfterDamage(config *Config, cause error) error {
 }
 
 func rejoin(fs log.FS, dir string, next identityFile, logger *slog.Logger, lost []string) error {
-	next.started = false
+	next.started, next.addedStarted = false, 0
 	if _, err := rand.Read(next.Incarnation[:]); err != nil {
 		return fmt.Errorf("generate an incarnation: %w", err)
 	}

@@ -30,7 +30,7 @@ func (n *Node) Replay(machines func(record.Shard) StateMachine) error {
 	if !identity.isFormed() {
 		return fmt.Errorf("data directory %s belongs to a node that has not joined a cluster", n.config.Dir)
 	}
-	for number := range record.Shard(identity.DataShards + 1) {
+	for number := range record.Shard(identity.shards() + 1) {
 		if err := n.Group(number).replay(machines(number), identity); err != nil {
 			return fmt.Errorf("replay shard %d: %w", number, err)
 		}

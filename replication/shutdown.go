@@ -38,7 +38,7 @@ func (n *Node) handOverLeadership() {
 			continue
 		}
 		all.Go(func() {
-			last := in.lastUnapplied()
+			last := in.lastUnappliedUpTo(g.log.Last())
 			if err := in.transferOnShutdown(ctx); err != nil {
 				g.logger.Debug("leadership was not transferred", "error", err)
 			}
@@ -88,11 +88,11 @@ func (in *raftInstance) mayStillApply(last record.Index) bool {
 	}) || node.hasQuorum(in.raft.GetConfiguration().Configuration().Servers)
 }
 
-// lastUnapplied returns the last entry that Raft will still pass to the state machine, or 0. Raft only passes
-// on commands and configurations.
-func (in *raftInstance) lastUnapplied() record.Index {
+// lastUnappliedUpTo returns the last entry up to an index that Raft will still pass to the state machine, or 0.
+// Raft only passes on commands and configurations.
+func (in *raftInstance) lastUnappliedUpTo(last record.Index) record.Index {
 	shard, applied := in.group.log, record.Index(in.fsm.applied.Load())
-	for i := shard.Last(); i > applied; i-- {
+	for i := last; i > applied; i-- {
 		info, err := shard.Info(i)
 		if err != nil { // compacted in the meantime, so it was applied
 			return 0

@@ -46,23 +46,23 @@ func awaitOtherLeaders(config *Config, identity *identityFile) (waiting string) 
 		heartbeat = defaultHeartbeat
 	}
 	endpoint := transport.New(transport.Config{
-		Self: identity.peer(), Peers: config.Peers, Network: network, Pool: config.Pool, Logger: config.Logger, Timeout: max(2*heartbeat, defaultHeartbeat),
+		Self: identity.peer(), Peers: config.Peers, Listen: config.Listen, Network: network, Pool: config.Pool, Logger: config.Logger, Timeout: max(2*heartbeat, defaultHeartbeat),
 	}, identity.Cluster)
 	defer func() { _ = endpoint.Close() }()
 	if err := endpoint.Start(); err != nil {
 		return err.Error()
 	}
-	return awaitStableLeaders(context.Background(), endpoint, identity.Node, config.Peers, heartbeat)
+	return awaitStableLeaders(context.Background(), endpoint, heartbeat)
 }
 
 // awaitStableLeaders waits until every shard has had a leader on another node for a while. It returns "", or a
 // description of the nodes that are missing. A shard that is not running on this node then has a majority without it.
-func awaitStableLeaders(ctx context.Context, endpoint *transport.Endpoint, self int32, peers map[int32]string, heartbeat time.Duration) (waiting string) {
+func awaitStableLeaders(ctx context.Context, endpoint *transport.Endpoint, heartbeat time.Duration) (waiting string) {
 	ctx, cancel := context.WithTimeout(ctx, voteCheckTimeout)
 	defer cancel()
 	var since time.Time
 	for {
-		hasLeaders, silent := queryOtherLeaders(ctx, endpoint, self, peers)
+		hasLeaders, silent := queryOtherLeaders(ctx, endpoint)
 		switch {
 		case !hasLeaders:
 			since = time.Time{}
@@ -82,17 +82,14 @@ func awaitStableLeaders(ctx context.Context, endpoint *transport.Endpoint, self 
 
 // queryOtherLeaders asks the other nodes whether every shard has a leader, and returns the nodes that do not
 // respond.
-func queryOtherLeaders(ctx context.Context, endpoint *transport.Endpoint, self int32, peers map[int32]string) (hasLeaders bool, silent []int32) {
+func queryOtherLeaders(ctx context.Context, endpoint *transport.Endpoint) (hasLeaders bool, silent []int32) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	var mu sync.Mutex // guards led and silent
 	var calls sync.WaitGroup
-	for node := range peers {
-		if node == self {
-			continue
-		}
+	for _, peer := range endpoint.Peers() {
 		calls.Go(func() {
-			response, err := endpoint.Call(ctx, node, kinds.CallHasLeader, nil)
+			response, err := endpoint.Call(ctx, peer.Node, kinds.CallHasLeader, nil)
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
@@ -101,7 +98,7 @@ func queryOtherLeaders(ctx context.Context, endpoint *transport.Endpoint, self i
 			case errors.Is(err, transport.ErrNoCall): // nodes with feature level 0 do not support this call
 				hasLeaders = true
 			default:
-				silent = append(silent, node)
+				silent = append(silent, peer.Node)
 			}
 		})
 	}

@@ -144,7 +144,7 @@ func (s *Server) openAccess() (*access.Control, error) {
 		PrincipalOf: mapping.Principal,
 		MaxSession:  time.Duration(s.config.brokerNumber(meta.KeyConnectionsMaxReauthMs)) * time.Millisecond,
 	}
-	if len(s.config.Peers) > 1 { // A single node is its own controller.
+	if s.replication.Listens() { // A single node is its own controller.
 		term := max(minRulesLease, rulesLeaseHeartbeats*s.config.Timing.Heartbeat)
 		control.Lease = access.StartLease(term, s.broker.ConfirmMetadata, s.logger)
 		s.addCloser("lease of the access rules", control.Lease.Close)

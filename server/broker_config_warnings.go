@@ -64,7 +64,7 @@ func needsAuth(name string) bool {
 // warnAboutBrokerConfigs logs each of the given configs that does not apply as it was written.
 func (s *Server) warnAboutBrokerConfigs(given map[string]string) {
 	c := &s.config
-	keys := meta.BrokerKeys()
+	keys, nodes := meta.BrokerKeys(), max(len(c.Peers), 1)
 	for i := range keys {
 		name := keys[i].Name
 		value, set := given[name]
@@ -77,8 +77,8 @@ func (s *Server) warnAboutBrokerConfigs(given map[string]string) {
 			warning = "it has no effect without --auth"
 		case value != c.BrokerConfigs[name]:
 			warning = fmt.Sprintf("%s is above this node's limit, so %s is used", value, c.BrokerConfigs[name])
-		case name == meta.KeyDefaultReplication && c.brokerNumber(name) != c.nodes():
-			warning = fmt.Sprintf("every node has a replica of every partition, so %d is used", c.nodes())
+		case name == meta.KeyDefaultReplication && len(c.Join) == 0 && c.brokerNumber(name) != nodes:
+			warning = fmt.Sprintf("every node has a replica of every partition, so %d is used", nodes)
 		}
 		if warning != "" {
 			s.logger.Warn("broker config " + name + ": " + warning)

@@ -21,9 +21,6 @@ func (c Config) autoCreateTopics() bool {
 
 func isTrue(text string) bool { return strings.EqualFold(strings.TrimSpace(text), "true") }
 
-// nodes returns how many nodes the cluster has.
-func (c Config) nodes() int { return max(len(c.Peers), 1) }
-
 // BrokerConfigNames returns the names that BrokerConfigs may have, sorted.
 func BrokerConfigNames() []string {
 	keys := meta.BrokerKeys()
@@ -131,7 +128,7 @@ func (s *Server) metaConfigs(bound []kafka.BoundListener) map[string]string {
 		meta.KeyAutoCreateTopics:   strconv.FormatBool(c.autoCreateTopics()),
 		meta.KeyBrokerID:           strconv.Itoa(int(c.Node)),
 		meta.KeyDataShards:         strconv.Itoa(shards),
-		meta.KeyDefaultReplication: strconv.Itoa(c.nodes()),
+		meta.KeyDefaultReplication: strconv.Itoa(len(s.replication.Nodes())),
 		meta.KeyListeners:          strings.Join(listening, ","),
 		meta.KeyLogDirs:            c.Data,
 		meta.KeyNodeID:             strconv.Itoa(int(c.Node)),

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log"
 )
 
@@ -31,7 +32,7 @@ const (
 )
 
 // MaxNodes is how many nodes a cluster may have.
-const MaxNodes = 9
+const MaxNodes = registry.MaxNodes
 
 // A Listener is one address that Kafka clients connect to.
 type Listener struct {
@@ -47,7 +48,8 @@ type Config struct {
 	Data         string           // directory; default DefaultData
 	Kafka        []Listener       // default: one on DefaultKafkaAddress
 	HTTP         string           // host:port; default DefaultHTTPAddress
-	Cluster      string           // host:port that other nodes connect to; needed with Peers
+	Cluster      string           // host:port to listen on for other nodes; with it, a single node lets others join
+	Join         []string         // cluster addresses of nodes whose cluster this node joins
 	Peers        map[int32]string // node to cluster address of every node, this one included; empty: a single node
 	DataShards   int              // of a new cluster; default: one for each machine that Peers name
 	NoAutoCreate bool             // clients must create topics before they use them
@@ -88,6 +90,8 @@ type Config struct {
 	// DirectIO has the log written, and read for consumers that are behind, past the system's page cache, where the file system
 	// supports it.
 	DirectIO bool
+
+	Backup Backup
 
 	Timing  Timing
 	Storage log.FS          // default: the operating system's
@@ -230,6 +234,9 @@ func (c Config) Validate() error {
 	if err := c.validatePeers(); err != nil {
 		return err
 	}
+	if _, err := c.Backup.open(); err != nil {
+		return err
+	}
 	if err := c.validateTLS(); err != nil {
 		return err
 	}
@@ -267,7 +274,7 @@ func (c Config) checkAdvertisedAddress(l Listener) error {
 	switch {
 	case l.Advertised != "" && isWildcard(l.Advertised):
 		return fmt.Errorf("kafka listener %s: clients cannot connect to %q: advertise a host that they can reach", l.Name, l.Advertised)
-	case l.Advertised == "" && isWildcard(l.Bind) && len(c.Peers) > 0:
+	case l.Advertised == "" && isWildcard(l.Bind) && c.ClusterAddress() != "":
 		return fmt.Errorf("kafka listener %s binds to all addresses (%s) and has no advertised address: "+
 			"advertise an address that they can reach, as in %s,HOST:PORT", l.Name, l.Bind, l.Bind)
 	}
@@ -293,35 +300,6 @@ func isWildcard(address string) bool {
 	host, _, err := net.SplitHostPort(address)
 	ip := net.ParseIP(host)
 	return err == nil && (host == "" || ip != nil && ip.IsUnspecified())
-}
-
-func (c Config) validatePeers() error {
-	if len(c.Peers) == 0 {
-		return nil
-	}
-	if len(c.Peers) > MaxNodes {
-		return fmt.Errorf("%d peers: at most %d", len(c.Peers), MaxNodes)
-	}
-	if _, ok := c.Peers[c.Node]; !ok {
-		return fmt.Errorf("the peers do not name node %d: list every node of the cluster, this one included", c.Node)
-	}
-	for node, address := range c.Peers {
-		if node < 1 {
-			return fmt.Errorf("peer %d: a node's number is 1 or more", node)
-		}
-		if err := checkAddress(fmt.Sprintf("peer %d", node), address); err != nil {
-			return err
-		}
-		if isWildcard(address) {
-			return fmt.Errorf("nodes cannot connect to peer %d at %q: name its host, and what it listens on with --raft", node, address)
-		}
-	}
-	if c.Cluster != "" {
-		if err := checkAddress("cluster", c.Cluster); err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 func checkAddress(what, address string) error {

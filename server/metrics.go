@@ -1,6 +1,9 @@
 package server
 
-import "github.com/stela-db/stela/internal/metrics"
+import (
+	"github.com/stela-db/stela/internal/metrics"
+	"github.com/stela-db/stela/internal/registry"
+)
 
 // observe registers the metrics of disk, log, index and memory that are read at each scrape. A scrape also removes the
 // Kafka front's counters of deleted topics.
@@ -8,6 +11,8 @@ func (s *Server) observe(kafka *metrics.Kafka) {
 	s.observeLog()
 	s.observeCompaction()
 	s.observeErasure()
+	s.observeBackup()
+	s.observeNodes()
 	var (
 		diskFree    = metrics.NewDesc(metrics.KindGauge, "stela_storage_disk_free_bytes", "Free bytes of the data directory's file system.")
 		diskTotal   = metrics.NewDesc(metrics.KindGauge, "stela_storage_disk_total_bytes", "Size of the data directory's file system.")
@@ -26,6 +31,29 @@ func (s *Server) observe(kafka *metrics.Kafka) {
 		tell(frameBytes, float64(s.pool.Bytes()))
 		view := s.broker.View()
 		kafka.DeleteMissingTopics(func(topic string) bool { return view.TopicByName(topic) != nil })
+	})
+}
+
+func (s *Server) observeNodes() {
+	var (
+		shards   = metrics.NewDesc(metrics.KindGauge, "stela_cluster_data_shards", "Data shards that this node runs.")
+		changing = metrics.NewDesc(metrics.KindGauge, "stela_cluster_nodes_changing", "Nodes that are joining, draining or leaving.")
+		paused   = metrics.NewDesc(metrics.KindGauge, "stela_retention_paused", "1 while log.retention.paused keeps records from expiring, otherwise 0.")
+	)
+	s.registry.Observe(func(tell metrics.Emit) {
+		count := 0
+		for _, node := range s.replication.Nodes() {
+			if s.replication.Registry().State(node) != registry.Active {
+				count++
+			}
+		}
+		tell(changing, float64(count))
+		tell(shards, float64(s.replication.Shards()))
+		if s.broker.View().IsRetentionPaused() {
+			tell(paused, 1)
+		} else {
+			tell(paused, 0)
+		}
 	})
 }
 

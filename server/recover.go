@@ -1,27 +1,21 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	iofs "io/fs"
 	"log/slog"
-	"slices"
 
-	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
-	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/recovery"
 )
 
-const (
-	// recoverBufferBytes is how much free frame memory a recovery keeps for reuse.
-	recoverBufferBytes = 16 << 20
-	// maxTruncations bounds how often the log is truncated: each time, damage was found before the last place.
-	maxTruncations = 100
-)
+// maxTruncations bounds how often the log is truncated: each time, damage was found before the last place.
+const maxTruncations = 100
 
 // LostError is returned by a single node whose directory has lost something. It does not start.
 type LostError = replication.LostError
@@ -70,9 +64,11 @@ func Recover(config RecoverConfig) (*Recovery, error) {
 		config.Logger = slog.New(slog.DiscardHandler)
 	}
 	fs := config.Storage
-	if _, err := replication.ReadIdentity(fs, config.Data); errors.Is(err, iofs.ErrNotExist) {
+	identity, err := replication.ReadIdentity(fs, config.Data)
+	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, fmt.Errorf("%s holds no identity, so it is not a node's data directory", config.Data)
-	} else if err != nil {
+	}
+	if err = cmp.Or(err, replication.CheckRestored(fs, config.Data)); err != nil {
 		return nil, err
 	}
 	lock, err := fs.Lock(fs.PathJoin(config.Data, "LOCK"))
@@ -82,69 +78,38 @@ func Recover(config RecoverConfig) (*Recovery, error) {
 	if !config.Accept {
 		config.Storage = log.ReadOnlyOverlay(fs)
 	}
-	r := &recoveringNode{config: config}
+	r := &recoveringNode{newStoppedNode(config.Storage, config.Data, identity, config.Logger), config}
 	done, err := r.run()
 	return done, errors.Join(err, r.close(), lock.Close())
 }
 
 // A recoveringNode is a node that is opened for Recover.
 type recoveringNode struct {
-	config  RecoverConfig
-	closers []func() error // in the order of opening
-	fatal   chan error     // of capacity 1: the first failure that no call returned
+	*stoppedNode
+	config RecoverConfig
 }
 
 func (r *recoveringNode) run() (*Recovery, error) {
-	r.fatal = make(chan error, 1)
-	fail := func(err error) {
-		select {
-		case r.fatal <- err:
-		default:
-		}
-	}
-	fs, dir, logger := r.config.Storage, r.config.Data, r.config.Logger
-	identity, err := replication.ReadIdentity(fs, dir)
+	config := r.logConfig()
+	config.AcceptLoss = true
+	l, cuts, err := r.openLog(config)
 	if err != nil {
 		return nil, err
 	}
-	pool := frame.NewPool(recoverBufferBytes)
-	l, cuts, err := r.openLog(log.Config{
-		FS: fs, Dir: fs.PathJoin(dir, "log"), Incarnation: identity.Incarnation, Pool: pool, Logger: logger, Fatal: fail, AcceptLoss: true,
-	})
+	b, err := r.openBroker(l, broker.Settings{})
 	if err != nil {
 		return nil, err
 	}
-	r.closers = append(r.closers, l.Close)
 	damaged, err := r.findDamage(l)
 	if err != nil {
 		return nil, err
 	}
-	x, err := index.Open(index.Config{FS: fs, Dir: fs.PathJoin(dir, "index"), Logger: logger, Fatal: fail})
-	if err != nil {
-		return nil, err
-	}
-	r.closers = append(r.closers, x.Close)
-	node, err := replication.New(replication.Config{Identity: *identity, FS: fs, Dir: dir, Log: l, Pool: pool, Logger: logger, Fatal: fail})
-	if err != nil {
-		return nil, err
-	}
-	r.closers = append(r.closers, node.Close)
-	b, err := broker.New(broker.Config{Node: identity.Node, Replication: node, Log: l, Index: x, Pool: pool, Logger: logger, Fatal: fail})
-	if err != nil {
-		return nil, err
-	}
-	r.closers = append(r.closers, b.Close)
 	found, report, err := broker.Recover(b, cuts)
-	select {
-	case failed := <-r.fatal:
-		return nil, errors.Join(failed, err)
-	default:
-	}
-	if err != nil {
+	if err = r.failure(err); err != nil {
 		return nil, err
 	}
 	return &Recovery{
-		Node: identity.Node, Recovery: *found, Damaged: damaged,
+		Node: r.identity.Node, Recovery: *found, Damaged: damaged,
 		Records: report.Records, Transactions: report.Transactions, UnknownPartitions: report.UnknownPartitions,
 	}, nil
 }
@@ -190,12 +155,4 @@ func (r *recoveringNode) findDamage(l *log.Log) ([]string, error) {
 		damaged = append(damaged, places...)
 	}
 	return damaged, nil
-}
-
-func (r *recoveringNode) close() error {
-	var errs []error
-	for _, c := range slices.Backward(r.closers) {
-		errs = append(errs, c())
-	}
-	return errors.Join(errs...)
 }

@@ -7,13 +7,13 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
-	"maps"
 	"net"
 	"os"
 	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/frame"
@@ -26,9 +26,11 @@ import (
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/admin"
+	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/gateway"
 	"github.com/stela-db/stela/server/kafka"
+	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 )
@@ -41,18 +43,21 @@ type Server struct {
 	config Config
 	logger *slog.Logger
 
-	registry    *metrics.Registry
-	pool        *frame.Pool
-	ballast     *log.Ballast // room for what must be written on a full disk
-	log         *log.Log
-	index       *index.Index
-	replication *replication.Node
-	broker      *broker.Broker
-	admin       *admin.Admin
-	queues      *queue.Service
-	kafka       *kafka.Server
-	gateway     *gateway.Server
-	addresses   Addresses
+	registry     *metrics.Registry
+	pool         *frame.Pool
+	ballast      *log.Ballast // room for what must be written on a full disk
+	log          *log.Log
+	index        *index.Index
+	replication  *replication.Node
+	broker       *broker.Broker
+	admin        *admin.Admin
+	membership   *membership.Service
+	backupSource *backup.Source
+	archiver     *backup.Archiver // nil without a continuous backup
+	queues       *queue.Service
+	kafka        *kafka.Server
+	gateway      *gateway.Server
+	addresses    Addresses
 
 	certificates *certs.Certificates // nil without TLS
 
@@ -108,8 +113,15 @@ func start(config Config) (*Server, error) {
 	return s, nil
 }
 
+// ErrRemoved is returned by Run after the node was removed from its cluster. It is not passed to Config.Fatal.
+var ErrRemoved = replication.ErrRemoved
+
 // fatal is called by every part that cannot continue. The first error counts.
 func (s *Server) fatal(err error) {
+	if errors.Is(err, ErrRemoved) { // The node can shut down in an orderly way.
+		s.failing.Do(func() { s.failed <- err })
+		return
+	}
 	s.failing.Do(func() {
 		s.fatalCalled.Store(true)
 		s.failed <- err
@@ -179,10 +191,18 @@ func (s *Server) listenKafka() ([]kafka.BoundListener, error) {
 func (s *Server) openStorage() error {
 	c := &s.config
 	fs := c.Storage
+	if err := replication.CheckRestored(fs, c.Data); err != nil {
+		return err
+	}
 	identity, err := replication.OpenIdentity(fs, c.Data, c.Node)
 	if err != nil {
 		return err
 	}
+	known, err := replication.ReadRegistry(fs, c.Data)
+	if err != nil {
+		return err
+	}
+	peers := known.Addresses(c.peers())
 	s.ballast = log.OpenBallast(fs, fs.PathJoin(c.Data, "ballast"), s.logger)
 	stored := log.Config{
 		FS: fs, Dir: fs.PathJoin(c.Data, "log"), Incarnation: identity.Incarnation, SegmentBytes: c.SegmentBytes,
@@ -190,15 +210,15 @@ func (s *Server) openStorage() error {
 		Pool: s.pool, Logger: s.logger, Fatal: s.fatal, HangTimeout: c.Timing.DiskHang, Ballast: s.ballast,
 	}
 	s.log, err = log.Open(stored)
-	if foreign, ok := errors.AsType[*log.ForeignError](err); ok && len(c.Peers) > 1 {
+	if foreign, ok := errors.AsType[*log.ForeignError](err); ok && len(peers) > 1 {
 		if err := replication.SetAsideEarlier(fs, c.Data, s.logger, foreign); err != nil {
 			return err
 		}
 		s.log, err = log.Open(stored)
 	}
-	if log.IsDamage(err) && len(c.Peers) > 1 {
+	if log.IsDamage(err) && len(peers) > 1 {
 		return replication.RejoinAfterDamage(&replication.Config{
-			Peers: s.peers(), Network: s.nodeNetwork, FS: fs, Dir: c.Data, Pool: s.pool, Logger: s.logger, HeartbeatTimeout: c.Timing.Heartbeat,
+			Peers: peers, Listen: c.ClusterAddress(), Network: s.nodeNetwork, FS: fs, Dir: c.Data, Pool: s.pool, Logger: s.logger, HeartbeatTimeout: c.Timing.Heartbeat,
 		}, err)
 	}
 	if err != nil {
@@ -213,7 +233,8 @@ func (s *Server) openStorage() error {
 	}
 	s.addCloser("index", s.index.Close)
 	s.replication, err = replication.New(replication.Config{
-		Identity: *identity, Peers: s.peers(), Network: s.nodeNetwork, FS: s.ballast.FS(false), Dir: c.Data,
+		Identity: *identity, Peers: c.peers(), Listen: c.ClusterAddress(), Join: c.Join, Level: meta.NewestLevel,
+		Network: s.nodeNetwork, FS: s.ballast.FS(false), Dir: c.Data,
 		Log: s.log, Pool: s.pool, Logger: s.logger, Fatal: s.fatal,
 		HeartbeatTimeout: c.Timing.Heartbeat, DataShards: c.DataShards,
 		SnapshotEntries: c.Timing.Raft.SnapshotEntries, TrailingEntries: c.Timing.Raft.TrailingEntries,
@@ -230,16 +251,6 @@ func (s *Server) openStorage() error {
 	return nil
 }
 
-// peers returns the cluster addresses, the own one replaced by what to listen on.
-func (s *Server) peers() map[int32]string {
-	peers := map[int32]string{}
-	maps.Copy(peers, s.config.Peers)
-	if s.config.Cluster != "" && len(peers) > 0 {
-		peers[s.config.Node] = s.config.Cluster
-	}
-	return peers
-}
-
 func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 	advertised := make([]meta.Listener, len(bound))
 	for i := range bound {
@@ -248,7 +259,7 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 	s.addresses.HTTP = advertisedHTTP(web, advertised)
 	var err error
 	s.broker, err = broker.New(broker.Config{
-		Node: s.config.Node, Peers: slices.Collect(maps.Keys(s.config.Peers)), Replication: s.replication, Log: s.log, Index: s.index, Pool: s.pool,
+		Node: s.config.Node, Replication: s.replication, Log: s.log, Index: s.index, Pool: s.pool,
 		Limits: broker.Settings{
 			AutoCreate:            s.config.autoCreateTopics(),
 			MaxBatchBytes:         int(s.config.SegmentBytes) - segmentReserve,
@@ -267,13 +278,32 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 		return err
 	}
 	s.addCloser("broker", s.broker.Close)
+	s.membership = membership.New(membership.Config{
+		Node: s.config.Node, Address: s.config.peers()[s.config.Node], MaxShards: maxDataShards,
+		Replication: s.replication, Metadata: s.broker.Metadata(), Logger: s.logger,
+	})
+	s.addCloser("membership", s.membership.Close)
 	s.admin = admin.New(admin.Config{
 		Broker: s.broker, Transport: s.replication, Metrics: s.registry, Version: s.config.Version,
-		Unrepaired: func() int { return s.log.Stats().Unrepaired },
+		Unrepaired: func() int { return s.log.Stats().Unrepaired }, Nodes: s.membership.Status,
+		Backup: func() (time.Duration, string) {
+			stats := s.backupStats()
+			return stats.Age, stats.Problem
+		},
 	})
 	s.queues = queue.New(queue.Config{Broker: s.broker, Transport: s.replication, Logger: s.logger})
 	s.addCloser("queues", s.queues.Close)
-	return s.broker.Start()
+	if err := s.openBackup(); err != nil {
+		return err
+	}
+	if err := s.broker.Start(); err != nil {
+		return err
+	}
+	if s.archiver != nil {
+		s.archiver.Start()
+		s.addCloser("backup", s.archiver.Close)
+	}
+	return nil
 }
 
 // advertisedHTTP returns the address under which others reach the HTTP front. A node that listens on all addresses is reached
@@ -315,7 +345,8 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	opened := network.Network{Listen: func(string) (net.Listener, error) { return web, nil }, Dial: s.config.Network.Dial}
 	s.gateway, err = gateway.New(gateway.Config{
 		Broker: s.broker, Network: opened, Address: s.config.HTTP, Metrics: s.registry, Version: s.config.Version, Logger: s.logger,
-		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Queues: s.queues, Extend: s.config.Console.mount(),
+		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Queues: s.queues,
+		Membership: s.membership, Backup: s.backupSource, Extend: s.config.Console.mount(),
 	})
 	if err != nil {
 		return err

@@ -72,7 +72,7 @@ func join[S ~string](all []S) string {
 
 // advertisedHosts returns the hosts that clients and other nodes are told to connect to.
 func (c Config) advertisedHosts() []string {
-	addresses := []string{c.Peers[c.Node]}
+	addresses := []string{c.peers()[c.Node]}
 	for _, listener := range c.Kafka {
 		addresses = append(addresses, cmp.Or(listener.Advertised, listener.Bind))
 	}
@@ -88,7 +88,7 @@ func (c Config) advertisedHosts() []string {
 // secure puts TLS between the node and its network, as the configuration says.
 func (s *Server) secure() error {
 	s.clientNetwork, s.nodeNetwork = s.config.Network, s.config.Network
-	if s.config.Auth != AuthOff && s.config.TLS != TLSRequired && len(s.config.Peers) > 1 {
+	if s.config.Auth != AuthOff && s.config.TLS != TLSRequired && s.config.ClusterAddress() != "" {
 		s.logger.Warn("clients log in, but whoever reaches this node's cluster address can pass for a node: require TLS", "tls", string(s.config.TLS))
 	}
 	if s.config.TLS == TLSOff {
@@ -110,7 +110,7 @@ func (s *Server) secure() error {
 		}
 		return network.ListenTLS(listener, config, optional), nil
 	}
-	if len(s.config.Peers) == 0 {
+	if s.config.ClusterAddress() == "" {
 		return nil
 	}
 	if err := own.CheckNode(s.config.Node); err != nil {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -32,6 +33,7 @@ type nodeStatus struct {
 	Leads     int    `json:"leads"`
 	Copies    int    `json:"copies"`
 	InSync    int    `json:"inSync"`
+	Role      string `json:"role,omitempty"` // with its progress; only while some node is not active
 }
 
 func newClusterStatus(g *globalFlags) *cobra.Command {
@@ -40,7 +42,8 @@ func newClusterStatus(g *globalFlags) *cobra.Command {
 		Short: "Show the nodes of a cluster and whether all partitions are served",
 		Long: `Show the nodes of a cluster, and whether every partition has a leader and all of
 its replicas. The exit status is 1 if a partition has no leader. If the node at
---http is not ready, the output says what it is waiting for.`,
+--http is not ready, the output says what it is waiting for. That node also tells
+the progress of nodes that are joining, draining or leaving.`,
 		Example: "  stela cluster status -b 127.0.0.1:9093",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -79,6 +82,7 @@ func (g *globalFlags) clusterStatus(ctx context.Context, adm *kadm.Client, askNo
 			status.Healthy, status.WaitsFor = false, reason
 		}
 	}
+	g.addRoles(ctx, &status, askNode)
 	if err := g.print(status, status.tables()...); err != nil {
 		return err
 	}
@@ -86,6 +90,25 @@ func (g *globalFlags) clusterStatus(ctx context.Context, adm *kadm.Client, askNo
 		return command.WithHint(fmt.Errorf("%d of %d partitions have no leader", status.Leaderless, status.Partitions), "start the missing nodes")
 	}
 	return nil
+}
+
+// addRoles adds the progress of nodes that are joining, draining or leaving. Only the HTTP API knows it,
+// so it is left out if that cannot be reached.
+func (g *globalFlags) addRoles(ctx context.Context, status *clusterStatus, askNode bool) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	var members clusterMembers
+	if !askNode || g.callNodeJSON(ctx, http.MethodGet, nodesPath, &members) != nil ||
+		!slices.ContainsFunc(members.Nodes, func(n clusterMember) bool { return n.Role != "active" }) {
+		return
+	}
+	for _, member := range members.Nodes {
+		i, listed := slices.BinarySearchFunc(status.Nodes, member.Node, func(n nodeStatus, node int32) int { return int(n.Node - node) })
+		if !listed {
+			status.Nodes = slices.Insert(status.Nodes, i, nodeStatus{Node: member.Node})
+		}
+		status.Nodes[i].Role = members.describe(member.Node)
+	}
 }
 
 func summarize(metadata kadm.Metadata, reachable map[int32]bool) clusterStatus {
@@ -160,8 +183,12 @@ func (s clusterStatus) tables() []*command.Table {
 		head.Add("waits for", s.WaitsFor)
 	}
 	rows := &command.Table{Header: []string{"NODE", "KAFKA", "REACHABLE", "LEADS", "COPIES", "IN-SYNC"}}
+	columns := len(rows.Header)
+	if slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Role != "" }) {
+		rows.Header, columns = append(rows.Header, "ROLE"), columns+1
+	}
 	for _, n := range s.Nodes {
-		rows.Add(n.Node, n.Kafka, n.Reachable, n.Leads, n.Copies, n.InSync)
+		rows.Add([]any{n.Node, n.Kafka, n.Reachable, n.Leads, n.Copies, n.InSync, n.Role}[:columns]...)
 	}
 	return []*command.Table{head, rows}
 }

@@ -33,8 +33,8 @@ func (c *serve) checkExposure(config server.Config) error {
 	advice := "add " + flags
 	switch {
 	case config.Certs != "":
-	case len(config.Peers) > 0:
-		advice = certCommand(config.Peers) + ", copy the files as it says, and add --certs certs --auth required"
+	case len(config.Peers) > 0 || len(config.Join) > 0:
+		advice = certAdvice(config, "") + ", copy the files as it says, and add --certs certs --auth required"
 	default:
 		advice = "add --secure, which sets up both"
 	}
@@ -65,8 +65,8 @@ func reachableListeners(config server.Config) []string {
 		add("kafka", listener.Bind)
 	}
 	add("http", config.HTTP)
-	if len(config.Peers) > 0 {
-		add("raft", cmp.Or(config.Cluster, config.Peers[config.Node]))
+	if address := config.ClusterAddress(); address != "" {
+		add("raft", address)
 	}
 	return all
 }
@@ -91,12 +91,17 @@ func isNewDirectory(folder string) bool {
 	return true
 }
 
-// certCommand returns the command that creates the certificates of a cluster.
-func certCommand(peers map[int32]string) string {
+// certAdvice returns the command that creates the certificates of a cluster, followed by where, or that
+// of a node that joins one.
+func certAdvice(config server.Config, where string) string {
+	if len(config.Join) > 0 {
+		return fmt.Sprintf("run 'stela cert --node %d=HOST' where the cluster's certificates were created", config.Node)
+	}
+	peers := config.Peers
 	var nodes []string
 	for _, node := range slices.Sorted(maps.Keys(peers)) {
 		host, _, _ := net.SplitHostPort(peers[node])
 		nodes = append(nodes, fmt.Sprintf("--node %d=%s", node, host))
 	}
-	return "run 'stela cert " + strings.Join(nodes, " ") + "'"
+	return "run 'stela cert " + strings.Join(nodes, " ") + "'" + where
 }

@@ -61,14 +61,14 @@ func certsBelow(data string) string { return filepath.Join(data, defaultCerts) }
 // createCertificates creates what a node with --secure lacks. The nodes of a cluster need certificates of one CA, which none of
 // them can create alone.
 func createCertificates(config server.Config) error {
-	if len(config.Peers) == 0 {
+	if len(config.Peers) == 0 && len(config.Join) == 0 {
 		private.AdoptEmpty(config.Data) // With the certificates, it is no longer empty.
 		return ensureCertificates(config.Certs, map[int32][]string{config.Node: hostsOf(config)})
 	}
 	_, err := certs.NodeCertificate(config.Certs, config.Node)
 	if errors.Is(err, fs.ErrNotExist) {
 		return command.WithHint(fmt.Errorf("%s has no certificate of node %d", config.Certs, config.Node),
-			"%s on one machine, copy the files as it says, and name their folder with --certs", certCommand(config.Peers))
+			"%s, copy the files as it says, and name their folder with --certs", certAdvice(config, " on one machine"))
 	}
 	return err
 }

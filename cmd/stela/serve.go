@@ -27,6 +27,8 @@ type serve struct {
 	console     string
 	raft        string
 	peers       []string
+	join        []string
+	backup      server.Backup
 	tls         string
 	clientCerts string
 	auth        string
@@ -62,7 +64,9 @@ func newServe(g *globalFlags) *cobra.Command {
 		Short: "Run one node",
 		Long: `Run one node in the foreground until SIGTERM or Ctrl-C. Without flags, this
 starts a single node that creates topics on first use. For a cluster, start
-every node with the same --peers and its own --node.
+every node with the same --peers and its own --node. A node with an empty
+directory and a new number joins a running cluster with --join. A single node
+lets others join if it runs with --raft.
 
 A Kafka listener is [name://]host:port[,advertised-host:port]: the address to
 listen on and, if clients need a different one, the address to advertise.
@@ -78,6 +82,8 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
   stela serve --secure --kafka 0.0.0.0:9092,broker1.example.com:9092
   stela serve --certs certs --auth required --node 1 --kafka 10.0.0.1:9092 \
     --peers 1=10.0.0.1:33145,2=10.0.0.2:33145,3=10.0.0.3:33145
+  stela serve --certs certs --auth required --node 4 --kafka 10.0.0.4:9092 \
+    --join 10.0.0.1:33145 --backup s3://backups/stela
   STELA_DATA=/srv/stela stela serve --config /etc/stela.yaml`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -94,7 +100,10 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.StringVar(&c.http, "http", server.DefaultHTTPAddress, "the `address` for the console, the HTTP API, health and metrics")
 	flags.StringVar(&c.console, "console", string(server.ConsoleOn), "the web console at /console: on, read-only or off")
 	flags.StringSliceVar(&c.hosts, "allowed-hosts", nil, "further host `names` that HTTP requests may have in Host and Origin, such as a proxy's")
-	flags.StringVar(&c.raft, "raft", "", "the `address` to listen on for other nodes (default this node's address in --peers)")
+	flags.StringVar(&c.raft, "raft", "", "the `address` to listen on for other nodes (default this node's address in --peers, or with --join the host of --kafka and port "+server.DefaultClusterPort+")")
+	flags.StringSliceVar(&c.join, "join", nil, "the --raft `addresses` of nodes whose running cluster this node joins")
+	flags.StringVar(&c.backup.Location, "backup", "", "back up continuously to this `location`, a directory or s3://BUCKET/PREFIX; give all nodes the same one")
+	flags.DurationVar(&c.backup.Retention, "backup-retention", 0, "how far back the continuous backup can restore (default 168h)")
 	flags.StringArrayVar(&c.peers, "peers", nil, "all nodes as `1=host:port,2=host:port,...`, including this one; omit for a single node")
 	flags.StringVar(&c.tls, "tls", "", "whether connections use TLS: off, optional (TLS and plaintext on the same ports) or required (default required with --certs, else off)")
 	flags.StringVar(&c.clientCerts, "client-certs", "", "whether clients must present a certificate: none, requested or required (default requested with --certs and --auth, else none)")
@@ -112,7 +121,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.Var(&c.indexCache, "index-cache-bytes", "memory for the index's block cache")
 	flags.Var(&c.scrubRate, "scrub-rate", "how much of the log to check per second for damage, which is then repaired from other nodes; -1 disables the check")
 	flags.Var(&c.catchUp, "catch-up-bytes", "how much expired data to keep for a node that is catching up; -1 for none")
-	flags.DurationVar(&c.heartbeat, "heartbeat", 0, "heartbeat and election timeout (default 500ms, 50ms for a single node)")
+	flags.DurationVar(&c.heartbeat, "heartbeat", 0, "heartbeat and election timeout (default 500ms, 50ms for a single node without --raft)")
 	flags.DurationVar(&c.diskHang, "disk-hang", server.DefaultDiskHang, "exit if a write or sync takes longer than this")
 	flags.DurationVar(&c.retainEvery, "retention-check", time.Minute, "how often to check for expired data")
 	flags.StringVar(&c.diagnostics.level, "log-level", "info", "debug, info, warn or error")
@@ -147,7 +156,7 @@ func (c *serve) config() (server.Config, error) {
 	}
 	config := server.Config{
 		Node: c.node, Data: c.data, HTTP: c.http, Cluster: c.raft, Certs: c.Certs, TLS: server.TLS(c.tls), ClientCerts: server.ClientCerts(c.clientCerts), Auth: server.Auth(c.auth),
-		DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts, Console: server.Console(c.console),
+		Join: c.join, Backup: c.backup, DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts, Console: server.Console(c.console),
 		SegmentBytes: int64(c.segment), TailBytes: int64(c.tail), ReadBytes: int64(c.readCache), IndexBytes: int64(c.indexCache), CatchUpBytes: zeroDisables(c.catchUp),
 		ScrubBytes: zeroDisables(c.scrubRate), DirectIO: c.directIO, RecentBytes: c.recentBytes(),
 		Timing: server.Timing{Heartbeat: c.heartbeat, DiskHang: c.diskHang, Retention: c.retainEvery},
@@ -235,6 +244,10 @@ func (c *serve) run(ctx context.Context) error {
 		printFirstCommands(c.Out, config.Certs, firstAddress(addresses.Kafka))
 	}
 	err = node.Run(ctx)
+	if errors.Is(err, server.ErrRemoved) { // Success keeps a supervisor from starting it again.
+		logger.Warn("this node was removed from its cluster: delete its data, or let it join with a new --node and an empty directory", "node", config.Node)
+		return nil
+	}
 	if err == nil {
 		logger.Info("node has stopped", "node", config.Node)
 	}

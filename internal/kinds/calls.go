@@ -80,6 +80,9 @@ const (
 	CallQueueRevive uint8 = 36
 	// CallQueueMembers asks a group's coordinator who uses the name (server/queue).
 	CallQueueMembers uint8 = 37
+
+	// CallBackupStatus asks a node how far its continuous backup is (server/backup).
+	CallBackupStatus uint8 = 38
 )
 
 // Calls that package replication handles itself. It reserves the numbers from
@@ -103,4 +106,10 @@ const (
 	CallHasLeader uint8 = 207
 	// CallWatchCommits asks a leader to announce its commits at once, because readers wait for them.
 	CallWatchCommits uint8 = 208
+	// CallRegistry exchanges two nodes' registries, so that both have the newer one.
+	CallRegistry uint8 = 209
+	// CallPause makes a node hold back the proposals of the shards that it leads, for a cut.
+	CallPause uint8 = 210
+	// CallResume ends that pause, and asks for the last entry of each shard before it.
+	CallResume uint8 = 211
 )

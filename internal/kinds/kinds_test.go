@@ -50,6 +50,7 @@ var released = map[string]int64{
 	"CallQueueLocate":        35,
 	"CallQueueRevive":        36,
 	"CallQueueMembers":       37,
+	"CallBackupStatus":       38,
 	"CallClusterInfo":        200,
 	"CallInstallSnapshot":    201,
 	"CallFetchSnapshot":      202,
@@ -59,6 +60,9 @@ var released = map[string]int64{
 	"CallAcknowledged":       206,
 	"CallHasLeader":          207,
 	"CallWatchCommits":       208,
+	"CallRegistry":           209,
+	"CallPause":              210,
+	"CallResume":             211,
 
 	"CommandStamp":            1,
 	"CommandLogStart":         2,

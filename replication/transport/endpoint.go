@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
@@ -27,7 +27,8 @@ var (
 // Config configures an Endpoint.
 type Config struct {
 	Self    Peer
-	Peers   map[int32]string // addresses of all nodes, including this one; a node without peers does not listen
+	Peers   map[int32]string // the first addresses of all nodes; see SetPeers
+	Listen  string           // default: this node's address in Peers, if there are others
 	Network network.Network
 	Pool    *frame.Pool
 	Logger  *slog.Logger
@@ -42,6 +43,12 @@ type Config struct {
 	OnPeerConnected func(peer Peer)
 	// OnForeignPeer is called when a node belongs to another cluster. It must not block.
 	OnForeignPeer func(node int32, cluster [16]byte)
+	// IsRemoved reports whether a node that is no peer once was one, and OnRemoved is called when a peer
+	// says so of this node. They must not block.
+	IsRemoved func(node int32) bool
+	OnRemoved func()
+	// OnJoin responds to a node that calls Join.
+	OnJoin func(ctx context.Context, from Peer, request []byte) []byte
 }
 
 // Handler handles a call. ctx ends with the caller's deadline or the connection.
@@ -58,8 +65,8 @@ type Endpoint struct {
 	ctx      context.Context // ends when the endpoint is closed
 	cancel   context.CancelFunc
 	handlers [256]handler
-	peers    map[int32]*peer // the other nodes; not modified after New
-	running  sync.WaitGroup  // all goroutines; Close waits for them
+	peers    atomic.Pointer[map[int32]*peer] // the other nodes; replaced under mu
+	running  sync.WaitGroup                  // all goroutines; Close waits for them
 
 	mu          sync.Mutex // guards the fields below
 	cluster     [16]byte
@@ -69,21 +76,6 @@ type Endpoint struct {
 	closed      bool
 }
 
-// peer is another node with the connections to it.
-type peer struct {
-	node        int32
-	address     string
-	connections [classes]*peerConn
-}
-
-// PeerStatus is the state of another node.
-type PeerStatus struct {
-	Peer
-	Address   string
-	Connected bool
-	Err       error // why it is not connected
-}
-
 // New returns an endpoint that does nothing until Start is called.
 func New(config Config, cluster [16]byte) *Endpoint {
 	if config.Logger == nil {
@@ -91,21 +83,15 @@ func New(config Config, cluster [16]byte) *Endpoint {
 	}
 	e := &Endpoint{
 		config:      config,
-		peers:       map[int32]*peer{},
 		cluster:     cluster,
 		serverConns: map[*serverConn]struct{}{},
 		shards:      map[record.Shard]*Shard{},
 	}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
-	for node, address := range config.Peers {
-		if node == config.Self.Node {
-			continue
-		}
-		remote := &peer{node: node, address: address}
-		for c := range classes {
-			remote.connections[c] = newPeerConn(e, remote, c)
-		}
-		e.peers[node] = remote
+	e.peers.Store(new(map[int32]*peer))
+	e.SetPeers(config.Peers)
+	if config.Listen == "" && len(e.peerMap()) > 0 {
+		e.config.Listen = config.Peers[config.Self.Node]
 	}
 	return e
 }
@@ -118,10 +104,10 @@ func (e *Endpoint) Handle(kind uint8, allowUnjoined bool, response Handler) {
 
 // Start listens on this node's address and connects to the other nodes.
 func (e *Endpoint) Start() error {
-	if len(e.peers) == 0 {
+	if e.config.Listen == "" {
 		return nil
 	}
-	listener, err := e.config.Network.Listen(e.config.Peers[e.config.Self.Node])
+	listener, err := e.config.Network.Listen(e.config.Listen)
 	if err != nil {
 		return err
 	}
@@ -133,10 +119,8 @@ func (e *Endpoint) Start() error {
 	}
 	e.listener = listener
 	e.run(func() { e.accept(listener) })
-	for _, remote := range e.peers {
-		for _, p := range remote.connections {
-			e.run(p.run)
-		}
+	for _, remote := range e.peerMap() {
+		e.connect(remote)
 	}
 	return nil
 }
@@ -161,10 +145,8 @@ func (e *Endpoint) SetCluster(cluster [16]byte) {
 	for _, c := range stale {
 		c.closeOnIdle()
 	}
-	for _, remote := range e.peers {
-		for _, p := range remote.connections {
-			p.reconnect()
-		}
+	for _, remote := range e.peerMap() {
+		remote.reconnect()
 	}
 }
 
@@ -175,28 +157,15 @@ func (e *Endpoint) newHandshake(to int32, c class) handshake {
 	return handshake{class: c, cluster: e.cluster, node: e.config.Self.Node, incarnation: e.config.Self.Incarnation, target: to}
 }
 
-// Peers returns the other nodes in ascending order.
-func (e *Endpoint) Peers() []PeerStatus {
-	peers := make([]PeerStatus, 0, len(e.peers))
-	for _, remote := range e.peers {
-		peers = append(peers, remote.connections[classControl].status())
-	}
-	slices.SortFunc(peers, func(a, b PeerStatus) int { return int(a.Node) - int(b.Node) })
-	return peers
-}
-
-// Reconnect retries all lost connections immediately.
-func (e *Endpoint) Reconnect() {
-	for _, remote := range e.peers {
-		for _, p := range remote.connections {
-			p.redial()
-		}
-	}
-}
-
 // checkPeer returns whether the node at the other end of a connection is the one that it says, or why not.
-func (e *Endpoint) checkPeer(conn net.Conn, node int32) rejectReason {
-	if _, ok := e.peers[node]; !ok {
+func (e *Endpoint) checkPeer(conn net.Conn, remote *handshake) rejectReason {
+	node := remote.node
+	switch {
+	case remote.class == classJoin && e.config.OnJoin != nil:
+	case remote.class != classJoin && e.peerMap()[node] != nil:
+	case e.config.IsRemoved != nil && e.config.IsRemoved(node):
+		return removedNode
+	default:
 		return unknownNode
 	}
 	if err := e.verifyPeer(conn, node); err != nil {
@@ -259,17 +228,21 @@ func (e *Endpoint) serveConn(conn net.Conn) {
 	if err == nil {
 		remote, unjoined, err = serverHandshake(conn, e.newHandshake(0, 0), e.checkPeer)
 	}
-	if err != nil {
-		if e.ctx.Err() == nil {
-			e.config.Logger.Warn("rejected cluster connection", "from", conn.RemoteAddr().String(), "error", err)
-		}
+	if err == nil && remote.class == classJoin {
+		err = e.serveJoin(conn, remote.peer())
+	}
+	if err != nil && e.ctx.Err() == nil && !isEarly(err, e.newHandshake(0, 0).cluster) {
+		e.config.Logger.Warn("rejected cluster connection", "from", conn.RemoteAddr().String(), "error", err)
+	}
+	if err != nil || remote.class == classJoin {
 		return
 	}
 	e.mu.Lock()
 	c.peer, c.unjoined = remote.peer(), unjoined
 	stale := unjoined && e.cluster != [16]byte{} && remote.cluster != [16]byte{}
+	stale = stale || e.peerMap()[remote.node] == nil
 	e.mu.Unlock()
-	if stale { // this node has joined a cluster since the handshake
+	if stale { // Since the handshake, this node has joined a cluster or the other one was removed.
 		return
 	}
 	c.serve()
@@ -306,10 +279,8 @@ func (e *Endpoint) Close() error {
 	for _, c := range conns {
 		c.close()
 	}
-	for _, remote := range e.peers {
-		for _, p := range remote.connections {
-			p.reconnect()
-		}
+	for _, remote := range e.peerMap() {
+		remote.reconnect()
 	}
 	e.running.Wait()
 	if err != nil {

@@ -3,6 +3,7 @@ package transport
 import (
 	"encoding/binary"
 	"encoding/hex"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -53,7 +54,9 @@ type class uint8
 const (
 	classBulk class = iota
 	classControl
-	classes
+	classes // the number of lasting connections to each peer
+
+	classJoin = classes // see Endpoint.Join
 )
 
 func (c class) String() string {
@@ -74,6 +77,7 @@ const (
 	unknownNode
 	sameFolder
 	otherCertificate
+	removedNode
 )
 
 func (r rejectReason) String() string {
@@ -90,6 +94,8 @@ func (r rejectReason) String() string {
 		return "both nodes use the same data directory"
 	case otherCertificate:
 		return "the certificate is not that node's"
+	case removedNode:
+		return "node was removed from the cluster"
 	default:
 		return fmt.Sprintf("reason %d", uint8(r))
 	}
@@ -108,6 +114,12 @@ func (e *HandshakeError) Error() string {
 		return fmt.Sprintf("node %d of cluster %x rejected the connection: %s", e.Node, e.Cluster, e.reason)
 	}
 	return fmt.Sprintf("rejected node %d of cluster %x: %s", e.Node, e.Cluster, e.reason)
+}
+
+// isEarly reports whether an error only says that one node has not heard of the other's join yet.
+func isEarly(err error, own [16]byte) bool {
+	rejected, ok := errors.AsType[*HandshakeError](err)
+	return ok && rejected.reason == unknownNode && (own == [16]byte{}) != (rejected.Cluster == [16]byte{})
 }
 
 // handshake is the first message in each direction.
@@ -156,7 +168,7 @@ func parseHandshake(b []byte) (handshake, error) {
 	if h.reason == accepted && (first > transportVersion || last < transportVersion) {
 		h.reason = otherVersion
 	}
-	if h.class >= classes {
+	if h.class > classJoin {
 		return handshake{}, fmt.Errorf("handshake for connection class %d: %w", h.class, errProtocol)
 	}
 	return h, nil
@@ -177,7 +189,7 @@ func checkHandshake(self, other *handshake) (unjoined bool, reason rejectReason)
 	switch {
 	case other.reason != accepted:
 		return false, other.reason
-	case other.target != self.node:
+	case other.target != self.node && other.class != classJoin:
 		return false, otherNode
 	case other.incarnation == self.incarnation:
 		return false, sameFolder
@@ -215,7 +227,7 @@ func clientHandshake(conn net.Conn, self handshake) (peer handshake, unjoined bo
 }
 
 // serverHandshake performs the handshake on the listening side.
-func serverHandshake(conn net.Conn, self handshake, check func(net.Conn, int32) rejectReason) (peer handshake, unjoined bool, err error) {
+func serverHandshake(conn net.Conn, self handshake, check func(net.Conn, *handshake) rejectReason) (peer handshake, unjoined bool, err error) {
 	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return handshake{}, false, err
 	}
@@ -225,7 +237,7 @@ func serverHandshake(conn net.Conn, self handshake, check func(net.Conn, int32) 
 	}
 	unjoined, reason := checkHandshake(&self, &peer)
 	if reason == accepted {
-		reason = check(conn, peer.node)
+		reason = check(conn, &peer)
 	}
 	self.class, self.reason, self.target = peer.class, reason, peer.node
 	if _, err := conn.Write(self.bytes()); err != nil {

@@ -53,7 +53,7 @@ func (p *peerConn) status() PeerStatus {
 
 // awaitConn waits for a connection to a node, see peerConn.awaitConn.
 func (e *Endpoint) awaitConn(node int32, c class, timeout time.Duration, allowUnjoined bool, stop <-chan struct{}) (*clientConn, error) {
-	remote := e.peers[node]
+	remote := e.peerMap()[node]
 	if remote == nil {
 		return nil, fmt.Errorf("node %d is not among the peers: %w", node, ErrUnreachable)
 	}
@@ -80,8 +80,11 @@ func (p *peerConn) awaitConn(timeout time.Duration, allowUnjoined bool, stop <-c
 			return nil, p.dialError()
 		case <-stop:
 			return nil, ErrClosed
-		case <-p.endpoint.ctx.Done():
-			return nil, ErrClosed
+		case <-p.remote.ctx.Done():
+			if p.endpoint.ctx.Err() != nil {
+				return nil, ErrClosed
+			}
+			return nil, p.dialError()
 		}
 	}
 	return c, nil
@@ -120,22 +123,22 @@ func (p *peerConn) redial() {
 
 // reconnect replaces a connection that was established without a cluster.
 func (p *peerConn) reconnect() {
-	if c := p.current(); c != nil && (c.unjoined || p.endpoint.ctx.Err() != nil) {
+	if c := p.current(); c != nil && (c.unjoined || p.remote.ctx.Err() != nil) {
 		c.closeWithError(ErrClosed)
 	}
 	p.redial()
 }
 
-// run keeps the connection established until the endpoint is closed.
+// run keeps the connection established until the peer is removed or the endpoint is closed.
 func (p *peerConn) run() {
 	pause := minRedialBackoff
 	wasUp := false
-	for p.endpoint.ctx.Err() == nil {
+	for p.remote.ctx.Err() == nil {
 		c, err := p.dial()
 		if err == nil {
 			p.setConn(c, nil)
-			if c.unjoined && p.endpoint.newHandshake(0, 0).cluster != c.cluster {
-				c.closeWithError(ErrClosed) // this node has joined a cluster in the meantime
+			if c.unjoined && p.endpoint.newHandshake(0, 0).cluster != c.cluster || p.remote.ctx.Err() != nil {
+				c.closeWithError(ErrClosed) // In the meantime, this node has joined a cluster or the peer was removed.
 			}
 			if p.class == classControl && p.endpoint.config.OnPeerConnected != nil {
 				p.endpoint.config.OnPeerConnected(c.peer)
@@ -154,7 +157,7 @@ func (p *peerConn) run() {
 		select {
 		case <-timer.C:
 		case <-p.redialSignal:
-		case <-p.endpoint.ctx.Done():
+		case <-p.remote.ctx.Done():
 		}
 		timer.Stop()
 		pause = min(2*pause, maxRedialBackoff)
@@ -182,12 +185,16 @@ func (p *peerConn) logDialError(err error) {
 	same := p.err != nil && p.err.Error() == err.Error()
 	p.err = err
 	p.mu.Unlock()
-	if same || p.endpoint.ctx.Err() != nil {
+	if same || p.remote.ctx.Err() != nil {
 		return
 	}
-	if rejected, ok := errors.AsType[*HandshakeError](err); ok {
+	if rejected, ok := errors.AsType[*HandshakeError](err); ok && !isEarly(err, p.endpoint.newHandshake(0, 0).cluster) {
 		if onForeignPeer := p.endpoint.config.OnForeignPeer; rejected.reason == otherCluster && onForeignPeer != nil {
 			onForeignPeer(p.remote.node, rejected.Cluster)
+		}
+		if onRemoved := p.endpoint.config.OnRemoved; rejected.reason == removedNode && onRemoved != nil {
+			onRemoved()
+			return
 		}
 		p.endpoint.config.Logger.Warn("no cluster connection", "node", p.remote.node, "address", p.remote.address, "error", err)
 		return
@@ -196,7 +203,7 @@ func (p *peerConn) logDialError(err error) {
 }
 
 func (p *peerConn) dial() (*clientConn, error) {
-	ctx, cancel := context.WithTimeout(p.endpoint.ctx, dialTimeout)
+	ctx, cancel := context.WithTimeout(p.remote.ctx, dialTimeout)
 	defer cancel()
 	conn, err := p.endpoint.config.Network.Dial(ctx, p.remote.address)
 	if err != nil {
@@ -207,7 +214,7 @@ func (p *peerConn) dial() (*clientConn, error) {
 		return nil, err
 	}
 	// Closing the endpoint must interrupt the handshake.
-	stop := context.AfterFunc(p.endpoint.ctx, func() { _ = conn.Close() })
+	stop := context.AfterFunc(p.remote.ctx, func() { _ = conn.Close() })
 	self := p.endpoint.newHandshake(p.remote.node, p.class)
 	var peer handshake
 	var unjoined bool

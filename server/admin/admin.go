@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/rpc"
 )
 
@@ -28,6 +29,8 @@ type Config struct {
 	Metrics    *metrics.Registry
 	Version    string
 	Unrepaired func() int // the number of damaged places in the log that are not repaired yet
+	Nodes      func() []membership.NodeStatus
+	Backup     func() (age time.Duration, problem string) // of the continuous backup; zeros without one
 }
 
 // An Admin serves operators.

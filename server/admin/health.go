@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -22,6 +23,7 @@ const (
 const (
 	minFreeShare = 0.15
 	maxClockSkew = 5 * time.Second
+	maxBackupAge = time.Minute
 )
 
 // Health is the state of the cluster, as one node sees it.
@@ -61,13 +63,22 @@ func (a *Admin) Health(ctx context.Context) Health {
 		h.Shards = append(h.Shards, ShardHealth{Shard: s.Shard, Leader: s.Leader, Term: s.Term, InSync: replicas.InSync(s.Shard), Partitions: partitions[s.Shard]})
 	}
 	h.Diagnosis = diagnose(h.Nodes, h.Shards)
+	if h.Status == Healthy && a.broker.View().IsRetentionPaused() {
+		h.Diagnosis = Diagnosis{Degraded, "Retention is paused, so no records expire.", "Run 'stela cluster config set log.retention.paused=false'."}
+	}
 	return h
 }
 
 // diagnose checks for problems in the order of their gravity.
 func diagnose(nodes []Report, shards []ShardHealth) Diagnosis {
 	var down []string
+	voters, missing := 0, 0
 	for _, n := range nodes {
+		if n.Change.State != registry.Joining && n.Change.State != registry.Leaving {
+			if voters++; n.State == NodeUnreachable {
+				missing++
+			}
+		}
 		if n.State == NodeUnreachable {
 			down = append(down, strconv.Itoa(int(n.Node)))
 		}
@@ -76,7 +87,7 @@ func diagnose(nodes []Report, shards []ShardHealth) Diagnosis {
 	if last := len(down) - 1; last > 0 {
 		gone, restart = "Nodes "+strings.Join(down[:last], ", ")+" and "+down[last]+" are", "Start them again, or check the network between the nodes."
 	}
-	if 2*len(down) >= len(nodes) {
+	if 2*missing >= voters {
 		return Diagnosis{Unavailable, gone + " unreachable, so this node has no majority and takes no writes.", restart}
 	}
 	for _, s := range shards {
@@ -118,6 +129,12 @@ var nodeChecks = []struct {
 	{func(n *Report, _ []ShardHealth) string {
 		return when(n.Unrepaired > 0, "has damaged data that it could not repair yet")
 	}, "Check that the other nodes run, and replace this node's disk."},
+	{func(n *Report, shards []ShardHealth) string {
+		return when(n.Change.State == registry.Joining, fmt.Sprintf("is joining, and has caught up in %d of %d shards", n.Change.Votes, len(shards)))
+	}, "Wait until it has copied the data before you stop another node."},
+	{func(n *Report, shards []ShardHealth) string {
+		return when(n.Change.State == registry.Leaving, fmt.Sprintf("is leaving, and still votes in %d of %d shards", n.Change.Votes, len(shards)))
+	}, "Keep it running until it exits by itself."},
 	{func(n *Report, _ []ShardHealth) string {
 		return when(n.State == NodeNotReady, "is not ready: "+n.Problem)
 	}, "A node that has just started catches up by itself. If this lasts, read its log."},
@@ -132,6 +149,15 @@ var nodeChecks = []struct {
 	{func(n *Report, _ []ShardHealth) string {
 		return when(n.ClockAhead.Abs() > maxClockSkew, "has a clock that is off by "+n.ClockAhead.Abs().Round(time.Second).String())
 	}, "Check its time synchronization."},
+	{func(n *Report, _ []ShardHealth) string {
+		return when(n.BackupAge > maxBackupAge && n.BackupProblem != "", "cannot back up: "+strings.TrimSuffix(n.BackupProblem, "."))
+	}, "Check the backup's location and credentials. The backup catches up by itself."},
+	{func(n *Report, _ []ShardHealth) string {
+		return when(n.BackupAge > maxBackupAge, "has a backup that is "+n.BackupAge.Round(time.Second).String()+" behind")
+	}, "The first upload takes a while. If this lasts, the store is too slow."},
+	{func(n *Report, _ []ShardHealth) string {
+		return when(n.Change.State == registry.Draining, fmt.Sprintf("is drained, and leads %d shards", n.Change.Leads))
+	}, "After the maintenance, run 'stela cluster resume'."},
 	{func(n *Report, _ []ShardHealth) string {
 		return when(n.State == NodeOlder, "runs an older release")
 	}, "Finish the rolling upgrade."},

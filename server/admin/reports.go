@@ -3,12 +3,14 @@ package admin
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/rpc"
 )
 
@@ -28,19 +30,22 @@ const (
 type Report struct {
 	Node    int32
 	State   string
-	Problem string // why the node is not ready, or cannot be reached
+	Problem string                // why the node is not ready, or cannot be reached
+	Change  membership.NodeStatus // as the asking node sees it
 
 	Version              string
 	DiskBytes, FreeBytes int64 // -1 if the node cannot tell
 	Unrepaired           int64
 	ClockAhead           time.Duration
+	BackupAge            time.Duration // 0 without a continuous backup
+	BackupProblem        string
 	metrics.Traffic
 }
 
 // reports asks all nodes at once.
 //
 //	response: problem, version, disk bytes, free bytes, unrepaired, clock ahead (ms), received bytes,
-//	          sent bytes, list of writes by latency
+//	          sent bytes, list of writes by latency, backup's age (ms), its problem
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -50,6 +55,11 @@ func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 		wait.Go(func() { reports[i] = a.report(ctx, node) })
 	}
 	wait.Wait()
+	for _, change := range a.config.Nodes() {
+		if i := slices.Index(nodes, change.Node.Node); i >= 0 {
+			reports[i].Change = change
+		}
+	}
 	return reports
 }
 
@@ -75,6 +85,7 @@ func (a *Admin) report(ctx context.Context, node int32) Report {
 	for range r.Count() {
 		report.Writes = append(report.Writes, r.Int())
 	}
+	report.BackupAge, report.BackupProblem = time.Duration(r.Int())*time.Millisecond, readText(r)
 	if report.Problem != "" {
 		report.State = NodeNotReady
 	}
@@ -96,5 +107,8 @@ func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) er
 	for _, n := range append(numbers, traffic.Writes...) {
 		w.Int(n)
 	}
+	age, problem := a.config.Backup()
+	w.Int(age.Milliseconds())
+	writeTexts(w, problem)
 	return nil
 }

@@ -33,7 +33,6 @@ import (
 // Config is what a broker works with. Nothing of it is closed by the broker.
 type Config struct {
 	Node        int32
-	Peers       []int32           // all nodes of the cluster; empty: this one alone
 	Replication *replication.Node // made, not started
 	Log         *log.Log
 	Index       *index.Index
@@ -50,7 +49,6 @@ type Config struct {
 type Broker struct {
 	config        Config
 	logger        *slog.Logger
-	nodes         []int32 // of the cluster, sorted
 	decompressor  decompressor
 	forwarding    sync.Map // see forwardingSlots
 	partitions    partitionTable
@@ -81,13 +79,7 @@ type Broker struct {
 // New returns a broker that does not run yet.
 func New(config Config) (*Broker, error) {
 	config.Limits = config.Limits.withDefaults()
-	b := &Broker{config: config, logger: config.Logger, nodes: slices.Sorted(slices.Values(config.Peers)), changes: make(chan struct{}, 1)}
-	if len(b.nodes) == 0 {
-		b.nodes = []int32{config.Node}
-	}
-	if !slices.Contains(b.nodes, config.Node) {
-		return nil, fmt.Errorf("node %d is not among the nodes %v", config.Node, b.nodes)
-	}
+	b := &Broker{config: config, logger: config.Logger, changes: make(chan struct{}, 1)}
 	if b.logger == nil {
 		b.logger = slog.New(slog.DiscardHandler)
 	}
@@ -96,7 +88,7 @@ func New(config Config) (*Broker, error) {
 	b.partitions.table = map[record.Partition]*partitionState{}
 	b.shards.Store(new([]*shard))
 	b.clock = clock.New(clock.Config{
-		Node: config.Node, Nodes: b.nodes, Local: config.Clock, Transport: config.Replication, Logger: b.logger,
+		Node: config.Node, Nodes: config.Replication.Nodes, Local: config.Clock, Transport: config.Replication, Logger: b.logger,
 		AllAnswer: func() bool { return b.View().Level() > 0 },
 	})
 	b.cleaner = b.newCleaner()
@@ -105,13 +97,13 @@ func New(config Config) (*Broker, error) {
 	b.repartitioner = newRepartitioner(b)
 	b.converter = conversion.New(b.converterConfig())
 	b.controller = controller.New(controller.Config{
-		Node: config.Node, Nodes: b.nodes, Replication: config.Replication, Log: config.Log, Index: config.Index, Pool: config.Pool,
+		Node: config.Node, Replication: config.Replication, Log: config.Log, Index: config.Index, Pool: config.Pool,
 		Converter: b.converter, Clock: b.clock, Listeners: config.Listeners, HTTPAddress: config.HTTPAddress, BrokerConfigs: config.Limits.BrokerConfigs,
 		AutoCreate: config.Limits.AutoCreate, Level: config.Limits.featureLevel(), OnChange: b.onMetadataChange, Fatal: b.fatal, Logger: b.logger,
 	})
-	b.replicas = replicas.NewTracker(replicas.Config{Node: config.Node, Nodes: b.nodes, Replication: config.Replication, Logger: b.logger})
+	b.replicas = replicas.NewTracker(replicas.Config{Node: config.Node, Replication: config.Replication, Logger: b.logger})
 	b.diskSpace = diskspace.New(diskspace.Config{
-		Node: config.Node, Nodes: len(b.nodes), Log: config.Log, Replication: config.Replication, Logger: b.logger,
+		Node: config.Node, Log: config.Log, Replication: config.Replication, Logger: b.logger,
 	})
 	b.streams = b.newEventStore()
 	rpc.Handle(config.Replication, kinds.CallReadBatch, replicaSource{b}.handleBatch)
@@ -122,7 +114,7 @@ func New(config Config) (*Broker, error) {
 	rpc.Handle(config.Replication, kinds.CallTransferLeadership, b.handleTransfer)
 	rpc.Handle(config.Replication, kinds.CallErasureStatus, b.handleErasureStatus)
 	erasure.HandleReports(config.Replication, b.eraser)
-	if len(b.nodes) > 1 {
+	if config.Replication.Listens() {
 		b.config.Log.SetRepairSource(replicaSource{b})
 	}
 	return b, nil
@@ -134,7 +126,9 @@ func (b *Broker) Start() error {
 	if err := b.config.Replication.Start(b.newStateMachine); err != nil {
 		return err
 	}
-	b.clock.Start()
+	if b.config.Replication.Listens() {
+		b.clock.Start()
+	}
 	b.controller.Start()
 	b.cleaner.Start()
 	b.compactor.Start()
@@ -321,7 +315,7 @@ func (b *Broker) Ready() error {
 			return fmt.Errorf("shard %d is %d entries behind", id, committed-status.Applied)
 		}
 	}
-	if len(b.dataShards()) < node.Shards() {
+	if len(b.dataShards()) < max(node.Shards(), b.View().Registry().LastShard()) {
 		return errors.New("the shards are being loaded")
 	}
 	if err := b.config.Log.CheckSpace(); err != nil {

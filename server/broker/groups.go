@@ -25,11 +25,11 @@ func (b *Broker) Coordinator(groupID string) (node int32, ok bool) {
 
 // groupShard returns the shard that a group lives in; nil before the cluster is formed and the shard is there.
 func (b *Broker) groupShard(groupID string) *shard {
-	count := b.config.Replication.Shards()
+	count := b.config.Replication.FirstShards()
 	if count == 0 {
 		return nil
 	}
-	// FNV-1a. A group never moves to another shard, so neither this hash nor the number of shards may change.
+	// FNV-1a. A group never moves to another shard, so this hash must not change, and added shards get none.
 	hash := uint64(14695981039346656037)
 	for i := range len(groupID) {
 		hash = (hash ^ uint64(groupID[i])) * 1099511628211

@@ -190,12 +190,8 @@ func (n *testNode) startOnce() error {
 	}
 	n.replication, err = replication.New(rc)
 	check(err)
-	var peers []int32
-	for id := range n.cluster.peers() {
-		peers = append(peers, id)
-	}
 	n.Broker, err = New(Config{
-		Node: n.id, Peers: peers, Replication: n.replication, Log: n.log, Index: n.index, Pool: n.pool, Limits: config.settings,
+		Node: n.id, Replication: n.replication, Log: n.log, Index: n.index, Pool: n.pool, Limits: config.settings,
 		Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: fmt.Sprintf("n%d", n.id), Port: 9092}}, Logger: logger, Fatal: fatal, Clock: config.clock,
 	})
 	check(err)

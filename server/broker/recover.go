@@ -19,10 +19,15 @@ type LostRange = recovery.LostRange
 func Recover(b *Broker, cuts []string) (*replication.Recovery, *recovery.Report, error) {
 	b.acceptsLoss = true
 	var report *recovery.Report
-	found, err := b.config.Replication.Recover(b.newStateMachine, func(found *replication.Recovery, entries func(record.Shard) restore.Entries) (err error) {
+	found, err := b.config.Replication.Recover(b.newStateMachine, func(found *replication.Recovery, entries func(record.Shard) restore.Entries) error {
 		found.Lost = slices.Concat(cuts, found.Lost)
+		nodes, err := b.config.Replication.ResetRegistry(b.View().Registry())
+		if err != nil {
+			return err
+		}
 		report, err = recovery.Repair(recovery.Config{
-			Index: b.config.Index, DataShards: len(b.dataShards()), Entries: entries,
+			Registry: nodes,
+			Index:    b.config.Index, DataShards: len(b.dataShards()), Entries: entries,
 			CoordinatorShard: func(name string) record.Shard { return b.groupShard(name).id },
 			Intact:           !found.Cluster && len(found.Lost) == 0,
 		})

@@ -130,7 +130,7 @@ func (n *testNode) makeCleaners() {
 		}
 		return shards
 	}
-	timeOfDay := clock.New(clock.Config{Node: 1, Nodes: []int32{1}, Local: n.now, Transport: noPeers{}})
+	timeOfDay := clock.New(clock.Config{Node: 1, Nodes: func() []int32 { return []int32{1} }, Local: n.now, Transport: noPeers{}})
 	logger, codecs, start := slog.New(&n.logged), &record.Codecs{}, time.Now()
 	n.setLimit(math.Inf(1))
 	n.cleaner = New(Config{
@@ -163,7 +163,7 @@ func (n *testNode) skip(d time.Duration) { n.skipped.Add(int64(d)) }
 
 // loseTime gives the node a clock that no majority has confirmed.
 func (n *testNode) loseTime() {
-	unconfirmed := clock.New(clock.Config{Node: 1, Nodes: []int32{1, 2, 3}, Local: n.now, Transport: noPeers{}})
+	unconfirmed := clock.New(clock.Config{Node: 1, Nodes: func() []int32 { return []int32{1, 2, 3} }, Local: n.now, Transport: noPeers{}})
 	n.cleaner.config.Clock, n.compactor.config.Clock = unconfirmed, unconfirmed
 }
 

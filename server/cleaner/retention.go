@@ -58,7 +58,7 @@ func (c *Cleaner) retain(isChosen func(record.Partition) bool) map[record.Partit
 	for _, s := range c.ledShards() {
 		led[s.ID()] = s
 	}
-	if len(led) == 0 {
+	if len(led) == 0 || c.config.View().IsRetentionPaused() {
 		return states
 	}
 	var now int64 // as long as nobody knows the time, nothing is too old
@@ -108,7 +108,7 @@ func (c *Cleaner) expire(s Shard, expiries []expiry) bool {
 	}
 	var starts []LogStart
 	for _, e := range expiries {
-		if hasOptions(view, e.Partition, e.options) {
+		if hasOptions(view, e.Partition, e.options) && !view.IsRetentionPaused() {
 			starts = append(starts, e.LogStart)
 		}
 	}

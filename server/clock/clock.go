@@ -31,7 +31,7 @@ type Transport interface {
 // Config is what a clock works with.
 type Config struct {
 	Node      int32
-	Nodes     []int32          // of the cluster, this one included
+	Nodes     func() []int32   // of the cluster, this one included
 	Local     func() time.Time // this node's time of day, which may be wrong; default time.Now
 	Transport Transport
 	// AllAnswer reports whether all nodes run releases that answer the question for the time. An error of one that
@@ -59,9 +59,8 @@ const (
 
 // A Clock is one node's view of the cluster's time of day.
 type Clock struct {
-	config     Config
-	singleNode bool
-	last       atomic.Pointer[sample]
+	config Config
+	last   atomic.Pointer[sample]
 
 	noMajority bool // of run's goroutine: clocks differ and no majority agrees
 
@@ -85,19 +84,19 @@ func New(config Config) *Clock {
 	if config.Local == nil {
 		config.Local = time.Now
 	}
-	c := &Clock{config: config, singleNode: len(config.Nodes) == 1, synced: make(chan struct{})}
+	c := &Clock{config: config, synced: make(chan struct{})}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.last.Store(&sample{at: time.Now(), local: config.Local()})
 	config.Transport.Handle(kinds.CallClock, c.handleClock)
 	return c
 }
 
-// Start begins to compare the nodes' clocks, until Close.
+// Start begins to compare the nodes' clocks, until Close. A node that can never have peers need not call it.
 func (c *Clock) Start() {
-	if !c.singleNode {
-		c.running.Go(c.run) // ends at Close
-	}
+	c.running.Go(c.run) // ends at Close
 }
+
+func (c *Clock) isAlone() bool { return len(c.config.Nodes()) == 1 }
 
 // Close ends the comparisons. The clock goes on by the last one.
 func (c *Clock) Close() {
@@ -107,7 +106,7 @@ func (c *Clock) Close() {
 
 // Now returns the time by which what is written is dated.
 func (c *Clock) Now() time.Time {
-	if c.singleNode {
+	if c.isAlone() {
 		return c.config.Local()
 	}
 	b := c.last.Load()
@@ -120,7 +119,7 @@ func (c *Clock) FromLocal(moment time.Time) time.Time { return c.Now().Add(-time
 // LowerBound returns a time of day that the clocks of a majority of the nodes have reached. It is false while too few nodes
 // have answered.
 func (c *Clock) LowerBound() (time.Time, bool) {
-	if c.singleNode {
+	if c.isAlone() {
 		return c.config.Local(), true
 	}
 	b := c.last.Load()
@@ -129,7 +128,7 @@ func (c *Clock) LowerBound() (time.Time, bool) {
 
 // Skew returns by how much this node's own clock is ahead of the cluster's.
 func (c *Clock) Skew() time.Duration {
-	if c.singleNode {
+	if c.isAlone() {
 		return 0
 	}
 	return c.config.Local().Sub(c.Now())
@@ -137,7 +136,7 @@ func (c *Clock) Skew() time.Duration {
 
 // AwaitSync waits for the first comparison, but not for long.
 func (c *Clock) AwaitSync() {
-	if c.singleNode || c.last.Load().hasMajority {
+	if c.isAlone() || c.last.Load().hasMajority {
 		return
 	}
 	timer := time.NewTimer(firstSyncTimeout)
@@ -158,6 +157,10 @@ func (c *Clock) run() {
 		case <-timer.C:
 		case <-c.ctx.Done():
 			return
+		}
+		if c.isAlone() {
+			timer.Reset(stepInterval)
+			continue
 		}
 		if b := c.last.Load(); !b.hasMajority || time.Since(last) >= syncInterval || c.localClockStepped(b) {
 			last = time.Now()
@@ -182,7 +185,7 @@ func (c *Clock) synchronize() {
 	ctx, cancel := context.WithTimeout(c.ctx, callTimeout)
 	defer cancel()
 	before := c.last.Load()
-	nodes := c.config.Nodes
+	nodes := c.config.Nodes()
 	responses := make(chan peerClock, len(nodes))
 	for _, node := range nodes {
 		if node != c.config.Node {

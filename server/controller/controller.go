@@ -29,7 +29,6 @@ import (
 // Config is what a controller works with. Nothing of it is closed by the controller.
 type Config struct {
 	Node          int32
-	Nodes         []int32 // of the cluster, this one included
 	Replication   *replication.Node
 	Log           *log.Log
 	Index         *index.Index
@@ -101,7 +100,7 @@ func (c *Controller) Close() {
 
 // newMachine returns a machine without metadata.
 func (c *Controller) newMachine() *meta.StateMachine {
-	return meta.New(meta.Config{Node: c.config.Node, Nodes: len(c.config.Nodes), BrokerConfigs: c.config.BrokerConfigs})
+	return meta.New(meta.Config{Node: c.config.Node, Nodes: len(c.config.Replication.Nodes()), BrokerConfigs: c.config.BrokerConfigs})
 }
 
 // publish makes the state visible to readers and wakes those who wait for a change.
@@ -110,6 +109,7 @@ func (c *Controller) publish() {
 	c.published.Store(c.state.View())
 	c.notifyWatchers()
 	c.mu.Unlock()
+	c.config.Replication.OfferRegistry(c.View().Registry())
 }
 
 // notifyWatchers wakes all who watch. The caller holds mu.

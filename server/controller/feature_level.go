@@ -22,7 +22,7 @@ const (
 
 // AgreedLevel returns the level that data shards may be raised to. A node that is alone has nobody to agree with.
 func (c *Controller) AgreedLevel() uint32 {
-	if len(c.config.Nodes) == 1 {
+	if len(c.config.Replication.Nodes()) == 1 {
 		return max(c.View().Level(), c.config.Level)
 	}
 	return c.View().Level()
@@ -66,7 +66,7 @@ func (c *Controller) isLeading() bool {
 	return c.leading
 }
 
-// commonLevel returns the newest level that all configured nodes know, and the nodes that know less than this one. A node that
+// commonLevel returns the newest level that all nodes know, and the nodes that know less than this one. A node that
 // does not answer counts as level 0, since it may come back with any release.
 func (c *Controller) commonLevel() (level uint32, outdated []int32) {
 	ctx, cancel := context.WithTimeout(c.ctx, levelTimeout)
@@ -75,8 +75,9 @@ func (c *Controller) commonLevel() (level uint32, outdated []int32) {
 		node  int32
 		level uint32
 	}
-	responses := make(chan answer, len(c.config.Nodes))
-	for _, node := range c.config.Nodes {
+	nodes := c.config.Replication.Nodes()
+	responses := make(chan answer, len(nodes))
+	for _, node := range nodes {
 		if node == c.config.Node {
 			responses <- answer{node, c.config.Level}
 			continue
@@ -90,7 +91,7 @@ func (c *Controller) commonLevel() (level uint32, outdated []int32) {
 		})
 	}
 	level = c.config.Level
-	for range c.config.Nodes {
+	for range nodes {
 		a := <-responses
 		if a.level < c.config.Level {
 			outdated = append(outdated, a.node)

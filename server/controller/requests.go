@@ -73,6 +73,7 @@ func (c *Controller) handleRequests(calls []*pendingRequest) int {
 		}
 		return len(calls)
 	}
+	fork.SetDataShards(c.config.Replication.Shards())
 	var commands []byte
 	responses := make([]outcome, 0, len(calls))
 	for _, call := range calls {

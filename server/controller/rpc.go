@@ -26,6 +26,7 @@ type wireRequest struct {
 	Register    *meta.RegisterBroker          `json:",omitempty"`
 	ProducerIDs *meta.AllocateProducerIDs     `json:",omitempty"`
 	Access      *meta.AlterAccess             `json:",omitempty"`
+	Registry    *meta.ReplaceRegistry         `json:",omitempty"`
 	Queue       *meta.AlterQueue              `json:",omitempty"`
 }
 
@@ -48,6 +49,8 @@ func encodeRequest(request meta.Request) ([]byte, error) {
 		wire.ProducerIDs = r
 	case *meta.AlterAccess:
 		wire.Access = r
+	case *meta.ReplaceRegistry:
+		wire.Registry = r
 	case *meta.AlterQueue:
 		wire.Queue = r
 	default:
@@ -85,6 +88,8 @@ func decodeRequest(b []byte) (meta.Request, error) {
 		return wire.ProducerIDs, nil
 	case wire.Access != nil:
 		return wire.Access, nil
+	case wire.Registry != nil:
+		return wire.Registry, nil
 	case wire.Queue != nil:
 		return wire.Queue, nil
 	}

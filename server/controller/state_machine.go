@@ -60,7 +60,6 @@ func (m *stateMachine) BecomeLeader(term record.Term) {
 	m.controller.mu.Lock()
 	defer m.controller.mu.Unlock()
 	m.controller.leading, m.controller.term = true, term
-	m.controller.state.SetDataShards(m.controller.config.Replication.Shards())
 	m.controller.notifyWatchers()
 }
 

@@ -43,7 +43,7 @@ func newFakeShard(t *testing.T) *fakeShard {
 	f.coordinator = New(Config{
 		Shard: 1, Index: db, Group: f, Metadata: f, CheckSpace: func() error { return nil }, Supports: func(meta.Feature) bool { return true },
 		Propose:       func(commands []byte, done func(error)) { f.proposals <- proposal{commands, done} },
-		Clock:         clock.New(clock.Config{Node: 1, Nodes: []int32{1}, Transport: f}),
+		Clock:         clock.New(clock.Config{Node: 1, Nodes: func() []int32 { return []int32{1} }, Transport: f}),
 		BrokerConfigs: map[string]string{meta.KeyGroupInitialDelayMs: "3000"},
 	})
 	ctx, cancel := context.WithCancel(context.Background())

@@ -42,7 +42,6 @@ const (
 // Config is what a monitor works with.
 type Config struct {
 	Node        int32
-	Nodes       int // how many the cluster has
 	Log         *log.Log
 	Replication *replication.Node
 	Logger      *slog.Logger
@@ -99,7 +98,7 @@ func (m *Monitor) Reserve(now time.Time, bytes int) error {
 	if err := m.config.Log.CheckSpace(); err != nil {
 		return err
 	}
-	if m.config.Nodes == 1 {
+	if len(m.config.Replication.Nodes()) == 1 {
 		return nil
 	}
 	size := int64(max(1, bytes))
@@ -176,7 +175,7 @@ func (m *Monitor) refreshAll() {
 			least, fullest = space.bytes, node
 		}
 	}
-	granted := least / reserveDivisor / int64(m.config.Nodes) // each node may lead shards, and accept as much
+	granted := least / reserveDivisor / int64(len(m.config.Replication.Nodes())) // each node may lead shards, and accept as much
 	m.granted.Store(granted)
 	m.limit.Store(accepted + granted)
 	m.fullestNode, m.lastRefresh = fullest, time.Now()

@@ -51,7 +51,6 @@ type Shard interface {
 // Config is what an eraser works with. The eraser closes none of it.
 type Config struct {
 	Node        int32
-	Nodes       []int32 // of the cluster, sorted
 	Shard       Shard
 	Log         *log.Log
 	Index       *index.Index

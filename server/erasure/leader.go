@@ -31,7 +31,8 @@ type leader struct {
 	pending, completed, redactions atomic.Int64 // see Stats
 
 	mu      sync.Mutex // guards the fields below
-	reports []report   // of the last poll, in the order of Nodes
+	polled  []int32    // the nodes of the last poll
+	reports []report   // of these nodes
 	problem string     // why the last round failed
 }
 
@@ -73,7 +74,11 @@ func (l *leader) finish(ctx context.Context, erasures []layout.Erasure) error {
 	if len(erasures) == 0 {
 		return nil
 	}
-	purged := purgedEverywhere(l.poll(ctx), l.poll(ctx))
+	nodes := l.Replication.Nodes()
+	purged := purgedEverywhere(l.poll(ctx, nodes), l.poll(ctx, nodes))
+	if !slices.Equal(nodes, l.Replication.Nodes()) { // A node that has just joined may have copied the old batches.
+		return nil
+	}
 	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Redacted > purged })
 	if err := l.commit(ctx, erasures, layout.ErasureDone); err != nil {
 		return err
@@ -97,10 +102,10 @@ func purgedEverywhere(first, second []report) record.Index {
 }
 
 // poll asks all nodes how far they have purged.
-func (l *leader) poll(ctx context.Context) []report {
-	reports := make([]report, len(l.Nodes))
+func (l *leader) poll(ctx context.Context, nodes []int32) []report {
+	reports := make([]report, len(nodes))
 	var asking sync.WaitGroup
-	for i, node := range l.Nodes {
+	for i, node := range nodes {
 		if node == l.Node {
 			reports[i] = l.local.report()
 			continue
@@ -110,7 +115,7 @@ func (l *leader) poll(ctx context.Context) []report {
 	asking.Wait()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.reports = reports
+	l.polled, l.reports = nodes, reports
 	return reports
 }
 

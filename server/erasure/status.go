@@ -42,19 +42,19 @@ func (l *leader) describe(e *layout.Erasure) (nodes []int32, detail string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if e.Redacted == 0 {
-		return slices.Clone(l.Nodes), cmp.Or(l.problem, "rewriting the events without their data")
+		return slices.Clone(l.Replication.Nodes()), cmp.Or(l.problem, "rewriting the events without their data")
 	}
 	var problems []string
 	for i, r := range l.reports {
 		if r.purged >= e.Redacted {
 			continue
 		}
-		if nodes = append(nodes, l.Nodes[i]); r.problem != "" {
-			problems = append(problems, fmt.Sprintf("node %d: %s", l.Nodes[i], r.problem))
+		if nodes = append(nodes, l.polled[i]); r.problem != "" {
+			problems = append(problems, fmt.Sprintf("node %d: %s", l.polled[i], r.problem))
 		}
 	}
 	if nodes == nil { // There are no reports yet, or they have to be confirmed.
-		nodes = slices.Clone(l.Nodes)
+		nodes = slices.Clone(l.Replication.Nodes())
 	}
 	return nodes, cmp.Or(strings.Join(problems, "; "), "removing the old copies from the log")
 }

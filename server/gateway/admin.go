@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"strconv"
+	"time"
 
 	"github.com/valyala/fasthttp"
 
@@ -40,13 +41,18 @@ type (
 		NextOffset  int64   `json:"nextOffset"`
 	}
 	clusterBody struct {
-		Cluster    string      `json:"cluster"`
-		Node       int32       `json:"node"`
-		Version    string      `json:"version"`
-		Controller int32       `json:"controller"`
-		Level      uint32      `json:"featureLevel"`
-		Nodes      []nodeBody  `json:"nodes"`
-		Shards     []shardBody `json:"shards"`
+		Cluster    string        `json:"cluster"`
+		Node       int32         `json:"node"`
+		Version    string        `json:"version"`
+		Controller int32         `json:"controller"`
+		Level      uint32        `json:"featureLevel"`
+		Nodes      []nodeBody    `json:"nodes"`
+		Shards     []shardBody   `json:"shards"`
+		Restores   []restoreBody `json:"restores,omitempty"`
+	}
+	restoreBody struct {
+		Point time.Time `json:"point"`
+		At    time.Time `json:"at"`
 	}
 	nodeBody struct {
 		Node      int32          `json:"node"`
@@ -164,6 +170,9 @@ func (s *Server) cluster(r *httpserver.Request) error {
 	body := clusterBody{
 		Cluster: b.ClusterID(), Node: b.Node(), Version: s.config.Version, Controller: b.Controller(), Level: b.View().Level(),
 		Nodes: []nodeBody{}, Shards: make([]shardBody, 0, len(status.Shards)),
+	}
+	for _, restore := range b.View().Restores() {
+		body.Restores = append(body.Restores, restoreBody(restore))
 	}
 	for _, node := range b.View().Brokers() {
 		one := nodeBody{Node: node.Node, HTTP: node.HTTPAddress, Connected: node.Node == b.Node(), Listeners: []listenerBody{}}

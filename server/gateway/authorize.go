@@ -63,6 +63,11 @@ var permissions = map[string]permission{
 	"group_offsets":       {operation: access.Read, resource: groupOf},     // and Read on the topic
 	"transactions":        {},                                              // It lists those that the client may describe.
 	"cluster_health":      {operation: access.Describe, resource: theCluster},
+	"nodes":               {operation: access.Describe, resource: theCluster},
+	"node_remove":         {operation: access.Alter, resource: theCluster},
+	"node_drain":          {operation: access.Alter, resource: theCluster},
+	"node_resume":         {operation: access.Alter, resource: theCluster},
+	"backup":              {operation: access.Alter, resource: theCluster},
 	"access_self":         {},
 	"access_rules":        {operation: access.Describe, resource: theCluster},
 	"access_explanation":  {operation: access.Describe, resource: theCluster},

@@ -3,6 +3,7 @@ package gateway
 import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/metrics"
+	"github.com/stela-db/stela/internal/registry"
 )
 
 type (
@@ -20,6 +21,8 @@ type (
 		Node          int32   `json:"node"`
 		State         string  `json:"state"`
 		Problem       string  `json:"problem,omitempty"`
+		Role          string  `json:"role,omitempty"` // unless it is active
+		Votes         int     `json:"votes"`
 		HTTP          string  `json:"http,omitempty"`
 		Version       string  `json:"version,omitempty"`
 		DiskBytes     int64   `json:"diskBytes"`
@@ -54,6 +57,9 @@ func (s *Server) clusterHealth(r *httpserver.Request) error {
 		node := nodeHealthBody{
 			Node: n.Node, State: n.State, Problem: n.Problem, Version: n.Version, DiskBytes: max(0, n.DiskBytes), FreeBytes: max(0, n.FreeBytes),
 			ReceivedBytes: n.ReceivedBytes, SentBytes: n.SentBytes, Writes: n.Writes,
+		}
+		if node.Votes = n.Change.Votes; n.Change.State != registry.Active {
+			node.Role = string(n.Change.State)
 		}
 		if registered := view.Broker(n.Node); registered != nil {
 			node.HTTP = registered.HTTPAddress

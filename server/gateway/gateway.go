@@ -15,16 +15,20 @@ import (
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/admin"
+	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/queue"
 )
 
 // Config is the configuration of a Server. Broker, Admin, Queues, Network and Address are required.
 type Config struct {
-	Broker  *broker.Broker
-	Admin   *admin.Admin
-	Queues  *queue.Service
-	Network network.Network
+	Broker     *broker.Broker
+	Admin      *admin.Admin
+	Queues     *queue.Service
+	Membership *membership.Service
+	Backup     *backup.Source
+	Network    network.Network
 	// Address is the "host:port" to listen on; port 0 picks a free one.
 	Address string
 	// AllowedHosts are further names of the server; see httpserver.Hosts.
@@ -133,6 +137,7 @@ type Server struct {
 	scans          scans
 	counted        *metrics.Gateway
 	unrouted       *metrics.Counter
+	backups        atomic.Int32 // that are being sent
 	throttled      *metrics.Counter
 
 	loginFailureLogged atomic.Int64 // when, in nanoseconds of Unix time

@@ -11,14 +11,15 @@ import (
 	"github.com/stela-db/stela/server/access"
 )
 
-// A grant is a subscriber's permission to read a topic. A subscription outlives its request, so the
+// A grant is the permission for a subscription or a backup. These outlive their requests, so the
 // permission is checked again before everything that is sent.
 type grant struct {
 	client        *access.Client
 	authorization string             // the request's header
 	session       httpserver.Session // may be nil
 	route         string
-	topic         access.Resource
+	operation     access.Operation
+	resource      access.Resource
 
 	verified bool          // whether rules and expires are set
 	rules    *access.Rules // under which the credentials were last verified
@@ -26,11 +27,11 @@ type grant struct {
 }
 
 // grantOf returns the grant of a request that went through guard, or nil without access control.
-func (s *Server) grantOf(r *httpserver.Request) *grant {
+func (s *Server) grantOf(r *httpserver.Request, o access.Operation, resource access.Resource) *grant {
 	if s.config.Access == nil {
 		return nil
 	}
-	return &grant{client: clientOf(r), authorization: r.Header("Authorization"), session: r.Session, route: r.Route(), topic: topicOf(r)}
+	return &grant{client: clientOf(r), authorization: r.Header("Authorization"), session: r.Session, route: r.Route(), operation: o, resource: resource}
 }
 
 // renew returns an error if a grant no longer holds.
@@ -66,9 +67,9 @@ func (s *Server) renew(ctx context.Context, g *grant) error {
 	if !g.expires.IsZero() && !time.Now().Before(g.expires) {
 		return fmt.Errorf("%w: the token has expired; subscribe again with a new one", errNotAuthenticated)
 	}
-	err := control.Authorizer.Check(g.client, access.Read, g.topic)
+	err := control.Authorizer.Check(g.client, g.operation, g.resource)
 	if err != nil {
-		control.Denied(g.client, g.route, access.Read, g.topic)
+		control.Denied(g.client, g.route, g.operation, g.resource)
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/membership"
 )
 
 // addRoutes adds all routes.
@@ -20,6 +21,7 @@ func (s *Server) addRoutes() {
 		s.http.Handle(httpserver.Route{Method: method, Path: path, Hint: hint})
 	}
 	const topic, group, queue = "/v1/topics/{topic+}", "/v1/groups/{group}", "/v1/queues/{group}"
+	const node = "/v1/cluster/nodes/{node}"
 	const stream = "/v1/topics/{topic+}/streams/{stream}" // a stream's name is the key of its records, which may be empty
 	serve("GET", "/health/live", "live", s.live)
 	serve("GET", "/health/ready", "ready", s.ready)
@@ -59,6 +61,11 @@ func (s *Server) addRoutes() {
 	serve("PUT", group+"/offsets", "group_offsets", s.setOffsets)
 	serve("GET", "/v1/transactions", "transactions", s.throttle(access.RequestPercentage, s.transactions))
 	serve("GET", "/v1/cluster/health", "cluster_health", s.throttle(access.RequestPercentage, s.clusterHealth))
+	serve("GET", "/v1/cluster/nodes", "nodes", s.nodes)
+	serve("DELETE", node, "node_remove", s.changeNode((*membership.Service).Remove))
+	serve("PUT", node+"/drain", "node_drain", s.changeNode((*membership.Service).Drain))
+	serve("DELETE", node+"/drain", "node_resume", s.changeNode((*membership.Service).Resume))
+	serve("GET", "/v1/backup", "backup", s.backup)
 	serve("GET", "/v1/access/self", "access_self", s.self)
 	serve("GET", "/v1/access/rules", "access_rules", s.throttle(access.RequestPercentage, s.rules))
 	serve("GET", "/v1/access/explanation", "access_explanation", s.explain)

@@ -117,7 +117,7 @@ func (s *Server) subscribeToStream(r *httpserver.Request) error {
 
 // subscribe turns the response into server-sent events from a reader.
 func (s *Server) subscribe(r *httpserver.Request, reader subscription.Reader) error {
-	to := &subscriber{server: s, topic: r.Variable("topic"), user: access.Anonymous.Name(), grant: s.grantOf(r)}
+	to := &subscriber{server: s, topic: r.Variable("topic"), user: access.Anonymous.Name(), grant: s.grantOf(r, access.Read, topicOf(r))}
 	_, to.oneStream = reader.(*subscription.StreamReader)
 	if to.grant != nil {
 		to.user = to.grant.client.Principal.Name()

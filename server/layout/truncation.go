@@ -70,12 +70,20 @@ func StreamStartKey(partition record.Partition, key []byte) []byte {
 
 // ReadStreamStart returns the start of a stream.
 func ReadStreamStart(db *index.Index, shard record.Shard, partition record.Partition, key []byte) (StreamStart, error) {
-	b, ok, err := db.Get(shard, StreamStartKey(partition, key))
+	row := StreamStartKey(partition, key)
+	b, ok, err := db.Get(shard, row)
 	if err != nil || !ok {
 		return StreamStart{}, err
 	}
-	if len(b) != 16 {
-		return StreamStart{}, sizeError("stream start row", len(b))
+	_, _, start, err := ParseStreamStart(row, b)
+	return start, err
+}
+
+// ParseStreamStart decodes a kinds.RowStreamStart. The stream's key refers to row.
+func ParseStreamStart(row, value []byte) (_ record.Partition, key []byte, _ StreamStart, _ error) {
+	if len(row) < 5 || len(value) != 16 {
+		return 0, nil, StreamStart{}, sizeError("stream start row", len(value))
 	}
-	return StreamStart{Start: int64(binary.LittleEndian.Uint64(b)), Erased: int64(binary.LittleEndian.Uint64(b[8:]))}, nil
+	start := StreamStart{Start: int64(binary.LittleEndian.Uint64(value)), Erased: int64(binary.LittleEndian.Uint64(value[8:]))}
+	return record.Partition(binary.BigEndian.Uint32(row[1:])), row[5:], start, nil
 }

@@ -44,6 +44,7 @@ const (
 	KeyOAuthSubjectClaim       = "sasl.oauthbearer.sub.claim.name"
 	KeyPrincipalMappingRules   = "ssl.principal.mapping.rules"
 	KeyProducerExpirationMs    = "producer.id.expiration.ms"
+	KeyRetentionPaused         = "log.retention.paused"
 	KeySuperUsers              = "super.users"
 	KeyTransactionMaxTimeoutMs = "transaction.max.timeout.ms"
 	KeyTransactionalIDExpiryMs = "transactional.id.expiration.ms"
@@ -98,7 +99,7 @@ func brokerKeys() []ConfigKey {
 			Name: KeyConnectionsMaxReauthMs, Type: TypeLong, Default: "0", check: atLeast(0),
 			Documentation: "How often SASL clients must reauthenticate; 0 for never.",
 		},
-		{Name: KeyDataShards, Type: TypeInt, Default: "1", Documentation: "How many shards hold the cluster's partitions; fixed when the cluster is formed."},
+		{Name: KeyDataShards, Type: TypeInt, Default: "1", Documentation: "How many shards held the cluster's partitions when this node started."},
 		{Name: KeyDefaultReplication, Type: TypeInt, Default: "1", Documentation: "The replication factor of every topic: one replica on each node."},
 		{Name: KeyDelegationTokenCheckMs, Type: TypeLong, Default: "3600000", check: atLeast(1), Documentation: "How often expired delegation tokens are removed."},
 		{Name: KeyDelegationTokenExpiryMs, Type: TypeLong, Default: "86400000", check: atLeast(1), Documentation: "How long a delegation token is valid without being renewed."},
@@ -173,6 +174,10 @@ func brokerKeys() []ConfigKey {
 		{Name: brokerRetentionHours, Type: TypeInt, Default: "168", Documentation: "The default for the topic config retention.ms, in hours. log.retention.minutes and log.retention.ms take precedence."},
 		{Name: brokerRetentionMinutes, Type: TypeInt, Null: true, Documentation: "The default for the topic config retention.ms, in minutes. log.retention.ms takes precedence."},
 		{Name: brokerRetentionMs, Type: TypeLong, Null: true, Dynamic: true, check: atLeast(-1), Documentation: "The default for the topic config retention.ms."},
+		{
+			Name: KeyRetentionPaused, Type: TypeBoolean, Default: "false", Dynamic: true,
+			Documentation: "Whether retention.ms and retention.bytes are suspended in all topics. A restore sets it, so that old records do not expire at once.",
+		},
 		{Name: "log.roll.hours", Type: TypeInt, Default: "168", check: atLeast(1)},
 		{Name: "log.roll.jitter.hours", Type: TypeInt, Default: "0", check: atLeast(0)},
 		{Name: "log.roll.jitter.ms", Type: TypeLong, Null: true, Dynamic: true, check: atLeast(0)},

@@ -9,7 +9,7 @@ import (
 // Config holds the limits and defaults of a StateMachine. Fields that are zero get their default.
 type Config struct {
 	Node               int32 // of this node, for its own settings
-	Nodes              int   // of the cluster, as configured; default 1
+	Nodes              int   // of the cluster, as configured, until the registry lists them; default 1
 	MaxPartitions      int   // of all topics, default 100,000
 	MaxTopicPartitions int   // of one topic, default 10,000
 	MaxConfigBytes     int   // names and values of the configs of one resource, default 64 KiB
@@ -41,6 +41,3 @@ func (c Config) withDefaults() *Config {
 	c.catalog = newConfigCatalog()
 	return &c
 }
-
-// replicas returns the replication factor of every topic: each node has a replica of every shard.
-func (c *Config) replicas() int16 { return int16(c.Nodes) }

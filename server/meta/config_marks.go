@@ -41,14 +41,26 @@ func (v *View) marksOf(configs map[string]string, before ConfigMarks, set bool) 
 	return before
 }
 
+// RequiredReplicas returns how many replicas must be in sync for a topic to accept writes, whether or not they are a majority.
+func (v *View) RequiredReplicas(t *Topic) int {
+	if count, enforced := v.configuredReplicas(t); enforced {
+		return count
+	}
+	return 1
+}
+
 // minInsyncReplicas returns how many replicas writes to a topic require, or 0 if a majority is enough, and whether this is
 // enforced.
 func (v *View) minInsyncReplicas(t *Topic) (count int, enforced bool) {
-	value, source := v.topicValue(findKey(v.config.catalog.topic, KeyMinInsyncReplicas), t.Configs)
-	count = int(parseLong(value, 0))
-	if count <= v.config.Nodes/2+1 {
+	if count, enforced = v.configuredReplicas(t); count <= v.NodeCount()/2+1 {
 		return 0, false
 	}
+	return count, enforced
+}
+
+func (v *View) configuredReplicas(t *Topic) (count int, enforced bool) {
+	value, source := v.topicValue(findKey(v.config.catalog.topic, KeyMinInsyncReplicas), t.Configs)
+	count = int(parseLong(value, 0))
 	switch source {
 	case SourceTopic:
 		return count, t.Marks&markMinInsync != 0

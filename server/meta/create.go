@@ -49,7 +49,7 @@ func (m *StateMachine) createTopics(now time.Time, r *CreateTopics) ([][]byte, R
 		pending.apply(appendTopic([]byte{recordTopic}, topic))
 		response.ID = topic.ID
 		response.Partitions = int32(len(topic.Partitions))
-		response.ReplicationFactor = m.config.replicas()
+		response.ReplicationFactor = int16(m.view.NodeCount())
 		response.Set = topic.Configs
 	}
 	if r.ValidateOnly {
@@ -113,8 +113,8 @@ func (m *StateMachine) partitionCount(r *CreateTopic) (int, error) {
 	if r.ReplicationFactor < -1 || r.ReplicationFactor == 0 {
 		return 0, fmt.Errorf("replication factor %d, it must be larger than 0, or -1 for the default: %w", r.ReplicationFactor, ErrInvalidReplicationFactor)
 	}
-	if int(r.ReplicationFactor) > m.config.Nodes {
-		return 0, fmt.Errorf("replication factor %d, the cluster has %d nodes: %w", r.ReplicationFactor, m.config.Nodes, ErrInvalidReplicationFactor)
+	if int(r.ReplicationFactor) > m.view.NodeCount() {
+		return 0, fmt.Errorf("replication factor %d, the cluster has %d nodes: %w", r.ReplicationFactor, m.view.NodeCount(), ErrInvalidReplicationFactor)
 	}
 	if r.Partitions < -1 || r.Partitions == 0 {
 		return 0, fmt.Errorf("%d partitions, there must be at least 1, or -1 for the default: %w", r.Partitions, ErrInvalidPartitions)

@@ -47,6 +47,8 @@ const (
 	PackedVersions Feature = 5
 	// Queues allows share groups, their delivery state, and the configs of groups.
 	Queues Feature = 5
+	// NodeRegistry allows nodes to join and leave at run time, and shards to be added.
+	NodeRegistry Feature = 5
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

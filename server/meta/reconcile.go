@@ -1,8 +1,11 @@
 package meta
 
 import (
+	"encoding/binary"
 	"maps"
+	"slices"
 
+	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -13,6 +16,9 @@ type Usage struct {
 	SkipProducerIDs int64              // how many more ids to leave unused
 	Dropped         []record.Partition // whose topics were deleted
 	Converted       []record.Partition // whose topics became event stores
+
+	Registry *registry.Registry // replaces the registry of nodes, unless it is nil
+	Restore  *Restore           // is recorded and pauses retention, unless it is nil
 }
 
 // Reconcile makes the metadata of a stopped node agree with its data shards, and calls changed as
@@ -34,7 +40,21 @@ func (m *StateMachine) Reconcile(used Usage, changed func(key, value []byte)) er
 			}
 		}
 	}
+	if used.Registry != nil {
+		if err := m.Replay(registryRecord(used.Registry), changed); err != nil {
+			return err
+		}
+	}
+	if used.Restore != nil {
+		if err := m.Replay(m.view.pauseRetentionRecord(), changed); err != nil {
+			return err
+		}
+	}
 	next := *m.view
+	if used.Restore != nil {
+		next.restores = append(slices.Clip(next.restores), *used.Restore)
+		changed([]byte{rowRestores}, appendRestores(nil, next.restores))
+	}
 	next.nextPartition = max(next.nextPartition, uint32(used.NextPartition))
 	next.nextProducerID = max(next.nextProducerID, used.NextProducerID) + used.SkipProducerIDs
 	changed([]byte{rowCounters}, next.appendCounters(nil))
@@ -50,4 +70,12 @@ func conversionRecord(topic *Topic) []byte {
 	configs[KeyEventStore], configs[KeyCleanupPolicy] = "true", policyDelete
 	marks := topic.Marks | markConverted
 	return marks.append(appendConfigs(append([]byte{recordConfigs}, topic.ID[:]...), withoutRetention(configs)))
+}
+
+// pauseRetentionRecord returns the record that keeps the records of an old backup from expiring at once.
+func (v *View) pauseRetentionRecord() []byte {
+	configs := map[string]string{}
+	maps.Copy(configs, v.settings[allNodes])
+	configs[KeyRetentionPaused] = "true"
+	return v.settingMarks[allNodes].append(appendConfigs(binary.AppendVarint([]byte{recordSettings}, int64(allNodes)), configs))
 }

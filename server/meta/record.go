@@ -20,6 +20,7 @@ const (
 	recordLevel         = 8  // raises the feature level: the new one
 	recordAccess        = 9  // changes rows of access.Rules
 	recordGroup         = 10 // replaces a group: its name, then see appendGroup
+	recordRegistry      = 11 // replaces the registry of nodes: its JSON
 )
 
 // The kinds of rows, which make up the state. A key starts with its kind.
@@ -31,6 +32,8 @@ const (
 	rowLevel    = 'f' // feature level; absent at level 0
 	rowGroup    = 'g' // + name
 	rowAccess   = 'a' // + the key of a row of access.Rules
+	rowRegistry = 'n' // the registry of nodes; absent while it is empty
+	rowRestores = 'r' // see appendRestores; absent if there was none
 )
 
 // allNodes is the node number for the configs of all brokers.
@@ -84,6 +87,8 @@ func (m *StateMachine) Replay(entry []byte, changed func(key, value []byte)) err
 		}
 	case recordGroup:
 		err = next.replayGroup(d, changed)
+	case recordRegistry:
+		err = next.replayRegistry(d, changed)
 	case recordAccess:
 		err = next.replayAccess(d, changed)
 	default:

@@ -36,6 +36,16 @@ func (v *View) Rows(visit func(key, value []byte) error) error {
 			return err
 		}
 	}
+	if v.registry.Revision > 0 {
+		if err := visit([]byte{rowRegistry}, v.registry.Encode()); err != nil {
+			return err
+		}
+	}
+	if len(v.restores) > 0 {
+		if err := visit([]byte{rowRestores}, appendRestores(nil, v.restores)); err != nil {
+			return err
+		}
+	}
 	for _, node := range slices.SortedFunc(maps.Keys(v.settings), func(a, b int32) int { return int(int64(uint32(a)) - int64(uint32(b))) }) {
 		if err := visit(nodeKey(rowSettings, node), v.settingMarks[node].append(appendConfigs(nil, v.settings[node]))); err != nil {
 			return err
@@ -90,6 +100,13 @@ func (m *StateMachine) Load(key, value []byte) error {
 		if err := next.setLevel(d); err != nil {
 			return err
 		}
+	case rowRegistry:
+		if err := next.loadRegistry(d); err != nil {
+			return err
+		}
+		next.recomputeOptions()
+	case rowRestores:
+		next.restores = d.restores()
 	case rowAccess:
 		if err := next.access.Load(access.Row{Key: k.Remaining(), Value: d.Remaining()}); err != nil {
 			return err

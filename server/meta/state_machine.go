@@ -4,6 +4,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"time"
+
+	"github.com/stela-db/stela/internal/registry"
 )
 
 // producerIDBlock is how many producer ids a broker allocates at once.
@@ -58,6 +60,8 @@ func (m *StateMachine) Handle(now time.Time, request Request) (records [][]byte,
 		return [][]byte{entry}, &ProducerIDBlock{First: first, Count: producerIDBlock}, nil
 	case *RaiseLevel:
 		return m.raiseLevel(r)
+	case *ReplaceRegistry:
+		return m.replaceRegistry(r)
 	case *AlterQueue:
 		return m.alterQueue(r)
 	case *AlterAccess:
@@ -77,7 +81,7 @@ func (m *StateMachine) checkRequestSize(count int, what string) error {
 
 func (m *StateMachine) registerBroker(r *RegisterBroker) ([][]byte, Response, error) {
 	b := &r.Broker
-	if b.Node < 0 {
+	if b.Node < 0 || m.view.registry.State(b.Node) == registry.Removed {
 		return nil, nil, fmt.Errorf("broker number %d: %w", b.Node, ErrInvalidRequest)
 	}
 	for _, l := range b.Listeners {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 )
@@ -24,6 +25,9 @@ type View struct {
 	access   *access.Rules
 	brokers  []*Broker                   // sorted by number
 	settings map[int32]map[string]string // of brokers, by node; allNodes for all
+
+	registry *registry.Registry
+	restores []Restore
 
 	settingMarks map[int32]ConfigMarks // of settings, likewise
 
@@ -49,7 +53,7 @@ type partitionRange struct {
 }
 
 func newView(config *Config) *View {
-	v := &View{config: config, access: &access.Rules{}}
+	v := &View{config: config, access: &access.Rules{}, registry: &registry.Registry{}}
 	v.defaultGroup = &Group{Options: v.groupOptions(nil)}
 	return v
 }

@@ -19,6 +19,7 @@
 package offline
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,6 +34,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/meta"
 )
 
 const (
@@ -85,7 +87,7 @@ func (r *Reader) open(config Config) error {
 	if errors.Is(err, iofs.ErrNotExist) {
 		return errors.New("it holds no identity, so it is not a node's data directory")
 	}
-	if err != nil {
+	if err = cmp.Or(err, replication.CheckRestored(fs, config.Dir)); err != nil {
 		return err
 	}
 	// The lock needs write permission. Without it, or on a read-only file system, the directory is read without a lock.
@@ -159,6 +161,9 @@ func (r *Reader) Topics() []string {
 	}
 	return names
 }
+
+// Restores returns the restores from a backup that the directory's data has gone through, the oldest first.
+func (r *Reader) Restores() []meta.Restore { return r.broker.View().Restores() }
 
 // TopicID returns the id of a topic, and whether the topic exists.
 func (r *Reader) TopicID(topic string) (id record.TopicID, exists bool) {

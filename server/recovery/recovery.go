@@ -15,6 +15,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
@@ -35,6 +36,8 @@ type Config struct {
 	CoordinatorShard func(id string) record.Shard
 	// Intact says that the node was alone and that no file is missing.
 	Intact bool
+	// Registry replaces the registry of nodes, unless it is nil.
+	Registry *registry.Registry
 }
 
 // A Report lists what Repair found.
@@ -86,6 +89,7 @@ func Repair(config Config) (*Report, error) {
 	if !r.Intact {
 		r.used.SkipProducerIDs = skippedProducerIDs
 	}
+	r.used.Registry = r.Registry
 	err := r.update(func(batch *index.Batch) error {
 		return r.metadata.Reconcile(r.used, rowWriter(batch, record.Metadata))
 	})

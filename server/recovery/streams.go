@@ -1,7 +1,6 @@
 package recovery
 
 import (
-	"encoding/binary"
 	"slices"
 
 	"github.com/stela-db/stela/internal/kinds"
@@ -18,9 +17,8 @@ const versionsPerLookup = 64
 // events, or new events would be hidden and erased. After a loss it also repeats all erasures,
 // since an older log may have the events with their data.
 func (r *repair) reconcileStreams(batch *index.Batch, shard record.Shard, retained map[record.Partition]restore.Ranges) error {
-	return r.scan(shard, []byte{kinds.RowStreamStart}, func(row, _ []byte) error {
-		partition, key := record.Partition(binary.BigEndian.Uint32(row[1:])), row[5:]
-		start, err := layout.ReadStreamStart(r.Index, shard, partition, key)
+	return r.scan(shard, []byte{kinds.RowStreamStart}, func(row, value []byte) error {
+		partition, key, start, err := layout.ParseStreamStart(row, value)
 		if err != nil {
 			return err
 		}

@@ -81,7 +81,6 @@ func (s *State) Unreachable() []int32 {
 // Config is what a tracker works with.
 type Config struct {
 	Node        int32
-	Nodes       []int32 // of the cluster, sorted
 	Replication *replication.Node
 	Logger      *slog.Logger
 }
@@ -203,7 +202,7 @@ func (t *Tracker) queryLeader(ctx context.Context, node int32) [][]int32 {
 	r := varint.Reader{Buf: response}
 	for len(r.Buf) > 0 {
 		id, count := r.Int(), r.Int()
-		if id < 0 || id >= int64(len(inSync)) || count < 0 || count > int64(len(t.config.Nodes)) {
+		if id < 0 || id >= int64(len(inSync)) || count < 0 || count > int64(len(r.Buf)) {
 			return nil
 		}
 		inSync[id] = make([]int32, 0, count)
@@ -239,7 +238,7 @@ func (t *Tracker) handleInSync(context.Context, int32, []byte) ([]byte, error) {
 func (t *Tracker) merge(reported [][]int32) *State {
 	connected := t.connected()
 	led := t.inSyncOfLedShards(maxInSyncLag)
-	s := &State{tracker: t, nodes: t.config.Nodes, assigned: make([][]int32, len(led)), inSync: make([][]int32, len(led)), offline: make([][]int32, len(led))}
+	s := &State{tracker: t, nodes: t.config.Replication.Nodes(), assigned: make([][]int32, len(led)), inSync: make([][]int32, len(led)), offline: make([][]int32, len(led))}
 	for id := range led {
 		s.assigned[id] = Assignment(s.nodes, record.Shard(id))
 		s.inSync[id] = led[id]
@@ -316,6 +315,9 @@ func (t *Tracker) inSyncOfLedShards(maxLag uint64) [][]int32 {
 		slices.Sort(led[id])
 	}
 	for key := range t.goals { // of leaderships that have ended
+		if int(key.shard) >= len(status.Shards) { // It was added after the status was read.
+			continue
+		}
 		if shard := &status.Shards[key.shard]; shard.Leader != status.Node || shard.Term != key.term {
 			delete(t.goals, key)
 		}

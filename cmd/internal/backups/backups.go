@@ -1,0 +1,105 @@
+// Package backups has what the commands of stela and shop share for reading and writing backups.
+package backups
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"os"
+	"time"
+
+	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/backup"
+)
+
+// LocationHelp describes the location of a backup, for help texts.
+const LocationHelp = `A location is a directory or s3://BUCKET/PREFIX. For a bucket, set
+AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION as for other tools, and
+for another vendor than AWS also AWS_ENDPOINT_URL, or add ?endpoint=URL.`
+
+// Open returns the store at a location.
+func Open(location string, getenv func(string) (string, bool)) (blob.Store, error) {
+	store, err := blob.Open(location, func(name string) string {
+		value, _ := getenv(name)
+		return value
+	})
+	return store, command.Usage(err)
+}
+
+// A Request names a point of a backup.
+type Request struct {
+	Location string
+	At       string // as command.ParseTime reads it; "" for the newest point
+	Getenv   func(string) (string, bool)
+	Progress io.Writer
+}
+
+// Restore restores the point into an empty directory.
+func (r Request) Restore(ctx context.Context, config server.RestoreConfig) (*backup.Reader, *server.Restored, error) {
+	store, err := Open(r.Location, r.Getenv)
+	if err != nil {
+		return nil, nil, err
+	}
+	var at time.Time
+	if r.At != "" {
+		if at, err = command.ParseTime(r.At, time.Now()); err != nil {
+			return nil, nil, command.Usagef("--at: %w", err)
+		}
+	}
+	progress := StartProgress(r.Progress, "reading "+r.Location)
+	defer progress.Stop()
+	from, err := backup.Open(ctx, store, at)
+	if err != nil {
+		return nil, nil, r.explain(err)
+	}
+	from.Progress = func(done, total int64) {
+		if done < total {
+			progress.Set("restoring "+backup.FormatTime(from.Time), done, total)
+		} else {
+			progress.Set("building the index and applying erasures", 0, 0)
+		}
+	}
+	restored, err := server.Restore(ctx, from, config)
+	return from, restored, r.explain(err)
+}
+
+// RestoreScratch restores the point into a new directory below parent, or below the temporary directory
+// if parent is "". The caller removes it with the function.
+func (r Request) RestoreScratch(ctx context.Context, parent string) (dir string, point *backup.Point, remove func(), err error) {
+	if dir, err = os.MkdirTemp(parent, "stela-restore-"); err != nil {
+		return "", nil, nil, fmt.Errorf("create a directory for the restore: %w", err)
+	}
+	remove = func() {
+		if err := os.RemoveAll(dir); err != nil {
+			fmt.Fprintf(r.Progress, "warning: delete %s by hand: %v\n", dir, err)
+		}
+	}
+	from, _, err := r.Restore(ctx, server.RestoreConfig{Data: dir})
+	if err != nil {
+		remove()
+		return "", nil, nil, err
+	}
+	return dir, &from.Point, remove, nil
+}
+
+func (r Request) explain(err error) error {
+	switch {
+	case errors.Is(err, backup.ErrDamaged):
+		return command.WithHint(err, "'stela backup verify' lists all damage, and an earlier --at may not need this object")
+	case errors.Is(err, backup.ErrNoPoint):
+		return command.WithHint(fmt.Errorf("%s: %w", r.Location, err), "'stela backup list' shows what a location has")
+	}
+	return Explain(err)
+}
+
+// Explain adds the next step to an error of a store, which would otherwise be taken for one of a node.
+func Explain(err error) error {
+	if _, unreachable := errors.AsType[*url.Error](err); unreachable {
+		return command.WithHint(err, "check the bucket's endpoint in ?endpoint= or AWS_ENDPOINT_URL")
+	}
+	return err
+}

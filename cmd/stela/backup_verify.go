@@ -1,0 +1,91 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/stela-db/stela/cmd/internal/backups"
+	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/server/backup"
+)
+
+type backupVerify struct {
+	*globalFlags
+	at, scratch string
+	noRestore   bool
+}
+
+type backupVerification struct {
+	Chains   int      `json:"chains"`
+	Points   int      `json:"points"`
+	Objects  int      `json:"objects"`
+	Bytes    int64    `json:"bytes"`
+	Problems []string `json:"problems"`
+	Restored string   `json:"restored,omitempty"` // the point of the trial restore
+}
+
+func newBackupVerify(g *globalFlags) *cobra.Command {
+	v := &backupVerify{globalFlags: g}
+	cmd := &cobra.Command{
+		Use:   "verify LOCATION",
+		Short: "Check every object of a backup, and restore it on trial",
+		Long: `Read every object at a location, check its checksum and those of its batches,
+and check that each restore point has all its objects. Then restore the newest
+point into a scratch directory, which needs room for the data and is deleted
+afterwards. The exit status is 1 if anything is damaged or missing.
+
+` + backups.LocationHelp,
+		Example: `  stela backup verify s3://backups/stela --scratch /mnt/large
+  stela backup verify /var/backups/stela --no-restore`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if err := cmp.Or(onlyOne(cmd, "no-restore", "at"), onlyOne(cmd, "no-restore", "scratch")); err != nil {
+				return err
+			}
+			return v.run(cmd.Context(), args[0])
+		},
+	}
+	cmd.Flags().StringVar(&v.at, "at", "", "restore the last point at or before this `time`: "+command.TimeHelp)
+	cmd.Flags().StringVar(&v.scratch, "scratch", "", "the `directory` below which to restore (default the temporary directory)")
+	cmd.Flags().BoolVar(&v.noRestore, "no-restore", false, "only check the objects")
+	return cmd
+}
+
+func (v *backupVerify) run(ctx context.Context, location string) error {
+	store, err := backups.Open(location, v.Getenv)
+	if err != nil {
+		return err
+	}
+	progress := backups.StartProgress(v.Err, "checking")
+	found, err := backup.Verify(ctx, store, func(done, total int64) { progress.Set("checking", done, total) })
+	if progress.Stop(); err != nil {
+		return backups.Explain(err)
+	}
+	if found.Chains == 0 {
+		return noBackup(location)
+	}
+	result := backupVerification{Chains: found.Chains, Points: found.Points, Objects: found.Objects, Bytes: found.Bytes, Problems: append([]string{}, found.Problems...)}
+	t := &command.Table{}
+	t.Add("chains", result.Chains)
+	t.Add("points", result.Points)
+	t.Add("objects", fmt.Sprintf("%d, %s", result.Objects, backups.Bytes(result.Bytes)))
+	for _, problem := range result.Problems {
+		t.Add("problem", problem)
+	}
+	if len(result.Problems) == 0 && !v.noRestore {
+		_, point, remove, err := backups.Request{Location: location, At: v.at, Getenv: v.Getenv, Progress: v.Err}.RestoreScratch(ctx, v.scratch)
+		if err != nil {
+			return fmt.Errorf("trial restore: %w", err)
+		}
+		remove()
+		result.Restored = backup.FormatTime(point.Time)
+		t.Add("trial restore", result.Restored+" works")
+	}
+	if err := v.print(result, t); err != nil || len(result.Problems) == 0 {
+		return err
+	}
+	return command.WithHint(backup.ErrDamaged, "put the objects back, or delete their chain so that the nodes start a new one")
+}

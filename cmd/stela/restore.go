@@ -1,0 +1,86 @@
+package main
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/stela-db/stela/cmd/internal/backups"
+	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/backup"
+)
+
+type restoreReport struct {
+	Point         string `json:"point"`
+	Cluster       string `json:"cluster"` // that was backed up
+	Data          string `json:"data"`
+	Node          int32  `json:"node"`
+	Topics        int    `json:"topics"`
+	Partitions    int    `json:"partitions"`
+	Bytes         int64  `json:"bytes"`
+	LaterErasures int    `json:"laterErasures"`
+}
+
+func newRestore(g *globalFlags) *cobra.Command {
+	var request backups.Request
+	var config server.RestoreConfig
+	cmd := &cobra.Command{
+		Use:   "restore --from LOCATION --data DIRECTORY",
+		Short: "Restore a backup, as of now or of an earlier time",
+		Long: `Restore the newest point of a backup, or the last one at or before --at, into an
+empty directory. It has all that was acknowledged before the printed time, and
+whole transactions. Events that were erased since then are erased again.
+
+The directory becomes the only node of a new cluster, which other nodes join with
+empty directories. Retention is paused, so that old records do not expire before
+you have seen them.
+
+` + backups.LocationHelp,
+		Example: `  stela restore --from s3://backups/stela --data /var/lib/stela
+  stela restore --from /var/backups/stela --at '2026-11-22 10:00' --data old`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			switch {
+			case request.Location == "" || config.Data == "":
+				return command.Usagef("name the backup with --from, and an empty directory with --data")
+			case cmd.Flag("at").Changed && request.At == "": // It may come from a variable that is not set.
+				return command.Usagef("--at is empty; leave it out to restore the newest point")
+			case config.Node < 1:
+				return command.Usagef("--node is %d; a node's number is 1 or more", config.Node)
+			}
+			request.Getenv, request.Progress = g.Getenv, g.Err
+			return g.restore(cmd.Context(), request, config)
+		},
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&request.Location, "from", "", "the backup's `location`")
+	flags.StringVar(&request.At, "at", "", "restore the last point at or before this `time`: "+command.TimeHelp)
+	flags.StringVar(&config.Data, "data", "", "the data `directory`, which must be empty or new")
+	flags.Int32Var(&config.Node, "node", server.DefaultNode, "the number of the node that will use the directory")
+	return cmd
+}
+
+func (g *globalFlags) restore(ctx context.Context, request backups.Request, config server.RestoreConfig) (err error) {
+	if config.Logger, err = command.NewLogger(g.Err, "warn", "text"); err != nil {
+		return err
+	}
+	from, restored, err := request.Restore(ctx, config)
+	if err != nil {
+		return err
+	}
+	r := restoreReport{
+		Point: backup.FormatTime(from.Time), Cluster: from.Cluster, Data: config.Data, Node: config.Node,
+		Topics: restored.Topics, Partitions: restored.Partitions, Bytes: from.Size(), LaterErasures: restored.LaterErasures,
+	}
+	t := &command.Table{}
+	t.Add("point", r.Point)
+	t.Add("of cluster", r.Cluster)
+	t.Add("topics", r.Topics)
+	t.Add("size", backups.Bytes(r.Bytes))
+	t.Add("later erasures", r.LaterErasures)
+	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s", r.Node, r.Data))
+	t.Add("then", "stela cluster config set log.retention.paused=false")
+	return g.print(r, t)
+}

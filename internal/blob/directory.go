@@ -1,0 +1,136 @@
+package blob
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/stela-db/stela/internal/private"
+)
+
+// partialPrefix begins the names of files that are being written, or whose writer has crashed.
+const partialPrefix = ".partial-"
+
+// A Directory is a store with one file for each object. Only its owner can read the files.
+type Directory string
+
+func (d Directory) path(key string) string { return filepath.Join(string(d), filepath.FromSlash(key)) }
+
+// Put implements Store.
+func (d Directory) Put(_ context.Context, key string, data []byte) error {
+	if !fs.ValidPath(key) {
+		return fmt.Errorf("object %q: %w", key, fs.ErrInvalid)
+	}
+	dir := filepath.Dir(d.path(key))
+	if err := makeDirectory(dir); err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(dir, partialPrefix)
+	if err != nil {
+		return err
+	}
+	if _, err = f.Write(data); err == nil {
+		err = f.Sync()
+	}
+	if err = errors.Join(err, f.Close()); err == nil {
+		err = os.Rename(f.Name(), d.path(key))
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(f.Name()))
+	}
+	return syncDirectory(dir)
+}
+
+// makeDirectory durably creates a directory and its parents.
+func makeDirectory(dir string) error {
+	err := os.Mkdir(dir, private.DirMode)
+	if parent := filepath.Dir(dir); errors.Is(err, fs.ErrNotExist) && parent != dir {
+		if err = makeDirectory(parent); err == nil {
+			err = os.Mkdir(dir, private.DirMode)
+		}
+	}
+	if errors.Is(err, fs.ErrExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return syncDirectory(filepath.Dir(dir))
+}
+
+func syncDirectory(dir string) error {
+	f, err := os.Open(dir)
+	if err != nil {
+		return err
+	}
+	return errors.Join(f.Sync(), f.Close())
+}
+
+// Get implements Store.
+func (d Directory) Get(_ context.Context, key string, buffer []byte) ([]byte, error) {
+	f, err := os.Open(d.path(key))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%s: %w", key, ErrNotFound)
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil {
+		return nil, err
+	}
+	return readAll(f, info.Size(), buffer)
+}
+
+// maxObjectBytes keeps a foreign object from exhausting the memory.
+const maxObjectBytes = 1 << 30
+
+func readAll(r io.Reader, size int64, buffer []byte) ([]byte, error) {
+	if size < 0 || size > maxObjectBytes {
+		return nil, fmt.Errorf("an object of %d bytes is not part of a backup", size)
+	}
+	buffer = slices.Grow(buffer[:0], int(size))[:size]
+	_, err := io.ReadFull(r, buffer)
+	return buffer, err
+}
+
+// List implements Store. It includes partial files, so that they are deleted with their neighbours.
+func (d Directory) List(_ context.Context, dir string) ([]Entry, error) {
+	files, err := os.ReadDir(d.path(dir))
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	var entries []Entry
+	for _, file := range files {
+		switch info, err := os.Stat(d.path(dir + file.Name())); {
+		case errors.Is(err, fs.ErrNotExist): // It was just renamed or deleted.
+		case err != nil:
+			return nil, err
+		case info.IsDir():
+			entries = append(entries, Entry{Name: file.Name() + "/"})
+		default:
+			entries = append(entries, Entry{file.Name(), info.Size()})
+		}
+	}
+	slices.SortFunc(entries, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
+	return entries, nil
+}
+
+// Delete implements Store. It also removes the directories that become empty, as a bucket does.
+func (d Directory) Delete(_ context.Context, key string) error {
+	if err := os.Remove(d.path(key)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	for dir := path.Dir(key); dir != "." && os.Remove(d.path(dir)) == nil; {
+		dir = path.Dir(dir)
+	}
+	return nil
+}

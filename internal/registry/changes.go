@@ -1,0 +1,108 @@
+package registry
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+)
+
+// MaxNodes is how many nodes a cluster may have at a time.
+const MaxNodes = 9
+
+// ErrRefused matches the errors for changes that would fail again if they were repeated.
+var ErrRefused = errors.New("the change of nodes is refused")
+
+type refusal string
+
+func (r refusal) Error() string        { return string(r) }
+func (r refusal) Is(target error) bool { return target == ErrRefused }
+
+// Refuse returns an error that matches ErrRefused and has only the given text.
+func Refuse(format string, arguments ...any) error { return refusal(fmt.Sprintf(format, arguments...)) }
+
+// An Applicant is a node that asks to join.
+type Applicant struct {
+	Node        int32    `json:"-"` // The handshake gives the number and the incarnation.
+	Incarnation [16]byte `json:"-"`
+	Address     string   `json:"address"`
+	Level       uint32   `json:"level"` // the newest feature level that it knows
+}
+
+// Next returns a copy with the next revision, which the caller may change until it shares it.
+func (r *Registry) Next() *Registry {
+	return &Registry{Revision: r.Revision + 1, Nodes: slices.Clone(r.Nodes), Shards: slices.Clone(r.Shards)}
+}
+
+// Equal reports whether two registries differ at most in their revision.
+func (r *Registry) Equal(other *Registry) bool {
+	return slices.Equal(r.Nodes, other.Nodes) && slices.EqualFunc(r.Shards, other.Shards, func(a, b Shard) bool {
+		return a.Number == b.Number && slices.Equal(a.Founders, b.Founders)
+	})
+}
+
+// Put adds or replaces a node.
+func (r *Registry) Put(n Node) {
+	i, found := slices.BinarySearchFunc(r.Nodes, n, func(a, b Node) int { return cmp.Compare(a.Node, b.Node) })
+	if found {
+		r.Nodes[i] = n
+	} else {
+		r.Nodes = slices.Insert(r.Nodes, i, n)
+	}
+}
+
+// SetState changes the state of a node.
+func (r *Registry) SetState(node int32, state State) {
+	n := r.Find(node)
+	if n.State = state; state == Removed {
+		n.Address = ""
+	}
+	r.Put(n)
+}
+
+// Admit adds an applicant. A node that is listed already may come back at its address with any data
+// directory, and at another address with its own, which is what hasItsData reports.
+func (r *Registry) Admit(a Applicant, hasItsData bool) error {
+	known, addresses := r.Find(a.Node), r.Addresses(nil)
+	switch {
+	case known.State == Leaving && hasItsData:
+		return nil // Its vote may be needed until the removal is complete.
+	case known.State.IsGoing():
+		return Refuse("node %d was removed, and its number is never used again; pass --node %d and an empty directory", a.Node, r.freeNumber())
+	case known.State != "" && known.Address != a.Address && !hasItsData:
+		return Refuse("the cluster has a node %d already, at %s; pass --node %d", a.Node, known.Address, r.freeNumber())
+	case known.State == "" && len(addresses) >= MaxNodes:
+		return Refuse("the cluster has %d nodes, which is the limit; remove one first", MaxNodes)
+	}
+	for _, n := range r.Nodes {
+		switch {
+		case n.Node == a.Node || n.Address == "":
+		case n.Address == a.Address:
+			return Refuse("node %d has the address %s; pass another --raft, or remove that node first", n.Node, a.Address)
+		case known.State == "" && isLoopback(n.Address) != isLoopback(a.Address):
+			return Refuse("node %d at %s and a node at %s could not reach each other; give each an address of its machine with --raft",
+				n.Node, n.Address, a.Address)
+		}
+	}
+	r.Put(Node{Node: a.Node, Address: a.Address, State: cmp.Or(known.State, Joining)})
+	return nil
+}
+
+// freeNumber returns a number that no node has had.
+func (r *Registry) freeNumber() int32 { return r.Nodes[len(r.Nodes)-1].Node + 1 }
+
+func isLoopback(address string) bool {
+	host, _, _ := net.SplitHostPort(address) // A malformed address has no host.
+	return host == "localhost" || net.ParseIP(host).IsLoopback()
+}
+
+// Alone returns the registry of a node that continues without the others. It has the data shards from
+// first through last, which the node must found itself if it lacks them.
+func (r *Registry) Alone(self Founder, first, last int) *Registry {
+	next := &Registry{Revision: r.Revision + 1}
+	for number := first; number <= max(last, r.LastShard()); number++ {
+		next.Shards = append(next.Shards, Shard{Number: number, Founders: []Founder{self}})
+	}
+	return next
+}

@@ -1,0 +1,260 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/server/rpc"
+)
+
+const (
+	// pointInterval is the time between two points. A disaster loses that much and the time of an upload,
+	// and a few seconds more if the uploading node has just failed.
+	pointInterval = 10 * time.Second
+	// pollInterval is how often a node checks whether it has to take over, and the pause after a failure.
+	pollInterval = 2 * time.Second
+	// A chain that has not advanced for this long is read from the store again, since another node may
+	// have continued or deleted it.
+	reopenAfter = time.Minute
+	// minRenewalBytes keeps a small cluster from starting new chains all the time.
+	minRenewalBytes = 1 << 30
+	// expiriesPerRetention is how often within the retention the old chains are looked at.
+	expiriesPerRetention = 24
+)
+
+// DefaultRetention is how far back a continuous backup reaches by default.
+const DefaultRetention = 7 * 24 * time.Hour
+
+// Config configures an Archiver.
+type Config struct {
+	Node      int32
+	Location  string // Nodes with the same one take turns.
+	Store     blob.Store
+	Retention time.Duration
+	Source    *Source
+	Ready     func() error // whether the node has caught up
+	Logger    *slog.Logger
+}
+
+// An Archiver backs the cluster up continuously, whenever no other node does.
+type Archiver struct {
+	config  Config
+	store   *meteredStore
+	stop    context.CancelFunc
+	running sync.WaitGroup
+
+	mu     sync.Mutex // guards status
+	status status
+
+	// The fields below belong to the goroutine of run.
+	current    *chain
+	advanced   time.Time // when current last did
+	renewal    *job[*chain]
+	expiry     *job[error]
+	nextExpiry time.Time
+}
+
+// A job runs in the background while the archiver adds points.
+type job[T any] struct {
+	result chan T // of capacity 1
+	cancel context.CancelFunc
+}
+
+func startJob[T any](ctx context.Context, running *sync.WaitGroup, work func(context.Context) T) *job[T] {
+	ctx, cancel := context.WithCancel(ctx)
+	j := &job[T]{make(chan T, 1), cancel}
+	running.Go(func() { // ends with ctx
+		defer cancel()
+		j.result <- work(ctx)
+	})
+	return j
+}
+
+// poll returns the result if the job exists and has ended.
+func (j *job[T]) poll() (result T, done bool) {
+	if done = j != nil && len(j.result) > 0; done {
+		result = <-j.result
+	}
+	return result, done
+}
+
+// NewArchiver returns an archiver that responds to the other nodes. It must be called before
+// replication starts.
+func NewArchiver(config Config) *Archiver {
+	a := &Archiver{config: config, status: status{location: config.Location}}
+	a.store = &meteredStore{Store: config.Store, onFailure: a.noteFailure}
+	rpc.Handle(config.Source.Replication, kinds.CallBackupStatus, a.handleStatus)
+	return a
+}
+
+// Start begins to work, until Close.
+func (a *Archiver) Start() {
+	ctx, stop := context.WithCancel(context.Background())
+	a.stop = stop
+	a.update(func(s *status) { s.started = time.Now() })
+	a.running.Go(func() { a.run(ctx) }) // ends at Close
+}
+
+// Close abandons the uploads that are under way.
+func (a *Archiver) Close() error {
+	a.stop()
+	a.running.Wait()
+	return nil
+}
+
+func (a *Archiver) run(ctx context.Context) {
+	for wait := time.Duration(0); sleep(ctx, wait); {
+		began := time.Now()
+		if wait = pollInterval; !a.takeTurn(ctx) {
+			a.standBy()
+			continue
+		}
+		if err := a.round(ctx); err != nil {
+			a.noteFailure(ctx, err)
+			continue
+		}
+		wait = pointInterval - time.Since(began)
+	}
+}
+
+func (a *Archiver) standBy() {
+	if a.renewal != nil {
+		a.renewal.cancel()
+	}
+	a.renewal, a.current = nil, nil
+}
+
+// round adds a point, and looks after the chains.
+func (a *Archiver) round(ctx context.Context) error {
+	if next, done := a.renewal.poll(); done {
+		a.renewal, a.current, a.advanced = nil, next, time.Now()
+	}
+	if !a.isCurrentUsable() {
+		if err := a.open(ctx); err != nil {
+			return err
+		}
+	}
+	covered, err := a.current.advance(ctx)
+	if err != nil {
+		return err
+	}
+	a.advanced = time.Now()
+	a.noteSuccess(covered)
+	if a.renewal == nil && a.needsRenewal() {
+		a.config.Logger.Info("backup: starting a new chain", "after", a.current.dir)
+		a.renewal = startJob(ctx, &a.running, a.completeChain)
+	}
+	a.expireOld(ctx)
+	return nil
+}
+
+func (a *Archiver) isCurrentUsable() bool {
+	if a.current == nil || a.current.head.Newest == nil { // A first upload keeps its progress for as long as it cannot expire.
+		return a.current != nil && !a.mayExpire(a.current)
+	}
+	return time.Since(a.advanced) < reopenAfter
+}
+
+// mayExpire reports whether an unfinished chain has not grown for so long that another node might delete it.
+func (a *Archiver) mayExpire(c *chain) bool {
+	return a.config.Source.Now().Sub(c.head.Updated) > a.config.Retention/2
+}
+
+// open continues the cluster's newest chain, or begins one.
+func (a *Archiver) open(ctx context.Context) error {
+	source := a.config.Source
+	a.current = nil
+	heads, err := readHeads(ctx, a.store)
+	if err != nil {
+		return err
+	}
+	var newest head
+	var dir string
+	for name, h := range heads {
+		if name == "" {
+			return errors.New("the location is the directory of one chain; name the directory above it")
+		}
+		if h.Cluster == source.cluster() && h.Continuous && h.Newest != nil && h.First.After(newest.First) {
+			newest, dir = h, name
+		}
+	}
+	next := newChain(source, a.store, true)
+	if dir != "" {
+		cut, err := source.cut(ctx)
+		if err != nil {
+			return err
+		}
+		same, err := source.continues(newest.Newest, cut)
+		if err != nil {
+			return err
+		}
+		if same {
+			next = resumeChain(source, a.store, dir, newest)
+		}
+	}
+	a.current, a.advanced = next, time.Now()
+	a.config.Logger.Info("backup: this node uploads", "chain", next.dir, "new", next.dir != dir)
+	return nil
+}
+
+// needsRenewal reports whether a new chain is due. Only that lets dead and erased records leave the
+// store, and keeps a restore from reading far more than the cluster holds.
+func (a *Archiver) needsRenewal() bool {
+	source := a.config.Source
+	return source.Now().Sub(a.current.head.First) > a.config.Retention || a.current.bytes > 2*source.Bytes()+minRenewalBytes
+}
+
+// completeChain returns a new chain once it has its first point, and nil if the context ends before.
+func (a *Archiver) completeChain(ctx context.Context) *chain {
+	for c := (*chain)(nil); ; {
+		if c == nil || a.mayExpire(c) {
+			c = newChain(a.config.Source, a.store, true)
+		}
+		if _, err := c.advance(ctx); err == nil {
+			return c
+		}
+		if !sleep(ctx, pointInterval) {
+			return nil
+		}
+	}
+}
+
+func (a *Archiver) expireOld(ctx context.Context) {
+	if err, done := a.expiry.poll(); done {
+		if a.expiry = nil; err != nil {
+			a.store.failures.Add(1)
+			a.config.Logger.Warn("backup: cannot delete an expired chain", "error", err)
+		}
+	}
+	if a.expiry != nil || time.Now().Before(a.nextExpiry) {
+		return
+	}
+	a.nextExpiry = time.Now().Add(a.config.Retention / expiriesPerRetention)
+	limit, inUse := a.config.Source.Now().Add(-a.config.Retention), a.current.dir
+	a.expiry = startJob(ctx, &a.running, func(ctx context.Context) error {
+		return expire(ctx, a.store, a.config.Source.cluster(), limit, inUse)
+	})
+}
+
+// A meteredStore counts the uploads, and reports a failure at once, although the others may take long to end.
+type meteredStore struct {
+	blob.Store
+	onFailure       func(context.Context, error)
+	bytes, failures atomic.Int64
+}
+
+func (m *meteredStore) Put(ctx context.Context, key string, data []byte) error {
+	err := m.Store.Put(ctx, key, data)
+	if err != nil {
+		m.onFailure(ctx, err)
+		return err
+	}
+	m.bytes.Add(int64(len(data)))
+	return nil
+}

@@ -1,0 +1,139 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stela-db/stela/internal/blob"
+)
+
+// ErrNoPoint says that the store has no point at or before the requested time.
+var ErrNoPoint = errors.New("there is nothing to restore")
+
+var chainName = regexp.MustCompile(`^\d{8}T\d{6}\.\d{3}Z-[a-z0-9]{8}/$`)
+
+// listChains returns the directories of the chains, the oldest first. If the store is itself the
+// directory of a chain, that is "".
+func listChains(ctx context.Context, store blob.Store) ([]string, error) {
+	entries, err := store.List(ctx, "")
+	var dirs []string
+	for _, e := range entries {
+		if e.Name == pointsDir {
+			return []string{""}, nil
+		}
+		if chainName.MatchString(e.Name) {
+			dirs = append(dirs, e.Name)
+		}
+	}
+	return dirs, err
+}
+
+// A Chain is a full backup with what has been added to it.
+type Chain struct {
+	Name       string // of its directory
+	Cluster    string
+	Continuous bool
+	Points     []time.Time // in ascending order; none while its first upload is unfinished
+	Bytes      int64
+}
+
+func (c *Chain) dir() string { return strings.TrimPrefix(c.Name+"/", "/") }
+
+// List returns the chains in a store, the oldest first. It does not check their objects.
+func List(ctx context.Context, store blob.Store) ([]Chain, error) {
+	dirs, err := listChains(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	chains := make([]Chain, len(dirs))
+	for i, dir := range dirs {
+		if chains[i], err = describeChain(ctx, store, dir); err != nil {
+			return nil, err
+		}
+	}
+	return chains, nil
+}
+
+func describeChain(ctx context.Context, store blob.Store, dir string) (Chain, error) {
+	c := Chain{Name: strings.TrimSuffix(dir, "/")}
+	entries, err := store.List(ctx, dir+pointsDir)
+	if err != nil {
+		return c, err
+	}
+	for _, e := range entries {
+		if at, err := time.Parse(timeLayout, e.Name); err == nil {
+			c.Points = append(c.Points, at)
+		}
+	}
+	h := head{Newest: &Point{}}
+	if err = downloadJSON(ctx, store, dir, headKey, &h); errors.Is(err, ErrDamaged) && len(c.Points) > 0 {
+		err = downloadJSON(ctx, store, dir, pointKey(c.Points[len(c.Points)-1]), h.Newest)
+		h.Cluster = h.Newest.Cluster
+	}
+	if err != nil && !errors.Is(err, ErrDamaged) { // Damage must not hide the other points.
+		return c, err
+	}
+	c.Cluster, c.Continuous, c.Bytes = h.Cluster, h.Continuous, h.Newest.Bytes
+	return c, nil
+}
+
+// choose returns the last point at or before a time, or the newest one if the time is zero.
+func choose(chains []Chain, at time.Time) (chosen *Chain, point time.Time, err error) {
+	var earliest time.Time
+	for i := range chains {
+		points := chains[i].Points
+		if len(points) > 0 && (earliest.IsZero() || points[0].Before(earliest)) {
+			earliest = points[0]
+		}
+		if after := slices.IndexFunc(points, func(t time.Time) bool { return !at.IsZero() && t.After(at) }); after >= 0 {
+			points = points[:after]
+		}
+		if len(points) > 0 && !points[len(points)-1].Before(point) {
+			chosen, point = &chains[i], points[len(points)-1]
+		}
+	}
+	switch {
+	case earliest.IsZero() && len(chains) > 0:
+		return nil, point, fmt.Errorf("%w: the first upload has not finished", ErrNoPoint)
+	case earliest.IsZero():
+		return nil, point, fmt.Errorf("%w: no backup is stored there", ErrNoPoint)
+	case chosen == nil:
+		return nil, point, fmt.Errorf("%w at %s: the earliest point is %s", ErrNoPoint, FormatTime(at), FormatTime(earliest))
+	}
+	return chosen, point, checkUnambiguous(chains, chosen)
+}
+
+// checkUnambiguous fails if another cluster has used the store at the same time as the chosen one. A
+// cluster that was restored and took over from it is no such case.
+func checkUnambiguous(chains []Chain, chosen *Chain) error {
+	period := func(cluster string) (first, last time.Time) {
+		for _, c := range chains {
+			if c.Cluster != cluster || len(c.Points) == 0 {
+				continue
+			}
+			if first.IsZero() || c.Points[0].Before(first) {
+				first = c.Points[0]
+			}
+			if end := c.Points[len(c.Points)-1]; end.After(last) {
+				last = end
+			}
+		}
+		return first, last
+	}
+	first, last := period(chosen.Cluster)
+	for _, other := range chains {
+		if from, to := period(other.Cluster); other.Cluster != chosen.Cluster && other.Cluster != "" && from.Before(last) && to.After(first) {
+			return fmt.Errorf("the clusters %s and %s were both backed up there; add the name of a chain from 'stela backup list' to the location, such as /%s",
+				chosen.Cluster, other.Cluster, chosen.Name)
+		}
+	}
+	return nil
+}
+
+// FormatTime writes the time of a point without rounding it, so that it selects the same point again.
+func FormatTime(t time.Time) string { return t.UTC().Format("2006-01-02T15:04:05.000Z07:00") }

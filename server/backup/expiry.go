@@ -1,0 +1,83 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/internal/blob"
+)
+
+// readHeads returns the heads of the chains by their directories. A chain whose head is damaged has a
+// zero one, so that it is neither continued nor deleted.
+func readHeads(ctx context.Context, store blob.Store) (map[string]head, error) {
+	dirs, err := listChains(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	heads := map[string]head{}
+	for _, dir := range dirs {
+		var h head
+		if err := downloadJSON(ctx, store, dir, headKey, &h); err != nil && !errors.Is(err, ErrDamaged) {
+			return nil, err
+		}
+		heads[dir] = h
+	}
+	return heads, nil
+}
+
+// isExpired reports whether a cluster's continuous backup can restore every time since a limit without
+// one of its chains.
+func isExpired(h head, all map[string]head, cluster string, limit time.Time) bool {
+	if h.Cluster != cluster || !h.Continuous || h.Updated.After(limit) {
+		return false
+	}
+	for _, later := range all {
+		if later.Cluster == cluster && later.Continuous && later.Newest != nil && later.First.After(h.First) && later.First.Before(limit) {
+			return true
+		}
+	}
+	return h.Newest == nil
+}
+
+// expire deletes the chains that no time since a limit needs, except those in use.
+func expire(ctx context.Context, store blob.Store, cluster string, limit time.Time, inUse ...string) error {
+	heads, err := readHeads(ctx, store)
+	if err != nil {
+		return err
+	}
+	hasOlder := false // An older chain stays, whose restores need the later erasures.
+	for _, dir := range slices.Sorted(maps.Keys(heads)) {
+		if !isExpired(heads[dir], heads, cluster, limit) || slices.Contains(inUse, dir) {
+			hasOlder = true
+			continue
+		}
+		if err := deleteChain(ctx, store, dir, hasOlder); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// deleteChain deletes the points first, so that no restore begins with what is left, and the head last,
+// so that an interrupted deletion is continued.
+func deleteChain(ctx context.Context, store blob.Store, chain string, keepErasures bool) error {
+	objects, err := listObjects(ctx, store, chain)
+	if err != nil {
+		return err
+	}
+	dirs := slices.DeleteFunc(slices.Sorted(maps.Keys(objects)), func(dir string) bool { return dir == "" || dir == erasuresDir })
+	if !keepErasures || len(objects[erasuresDir]) == 0 {
+		dirs = append(dirs, erasuresDir, "")
+	}
+	for _, dir := range dirs { // The name of the points sorts before those of the shards.
+		for _, e := range objects[dir] {
+			if err := store.Delete(ctx, chain+dir+e.Name); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,190 @@
+package backup
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/record"
+)
+
+// Every object is its magic, the format u32, a body, and a CRC-32C of its key within the chain and of
+// all bytes before. The key makes an object that is stored under a wrong name fail the check.
+const (
+	magic         = "STELABAK"
+	format        = 1
+	headerBytes   = len(magic) + 4
+	checksumBytes = 4
+
+	// objectBytes is the size at which an object ends, unless one entry is larger. With parallelism it
+	// bounds the memory of a backup or a restore.
+	objectBytes = 8 << 20
+	parallelism = 4
+)
+
+// The keys within a chain.
+const (
+	headKey     = "chain"
+	pointsDir   = "points/"
+	erasuresDir = "erasures/"
+	timeLayout  = "20060102T150405.000Z" // sorts like the times
+)
+
+var (
+	// ErrDamaged is wrapped by the errors that name a damaged or missing object.
+	ErrDamaged = errors.New("the backup is damaged")
+	// ErrNewerFormat says that a newer release wrote the backup.
+	ErrNewerFormat = errors.New("use the release that wrote the backup")
+)
+
+// A damageError says what is wrong with an object.
+type damageError struct{ key, problem string }
+
+func (e *damageError) Error() string        { return "object " + e.key + " " + e.problem }
+func (e *damageError) Is(target error) bool { return target == ErrDamaged }
+
+// beginObject returns the header of an object, in the memory of buffer.
+func beginObject(buffer []byte) []byte {
+	return binary.LittleEndian.AppendUint32(append(buffer[:0], magic...), format)
+}
+
+// sealObject appends the checksum.
+func sealObject(key string, b []byte) []byte {
+	return binary.LittleEndian.AppendUint32(b, checksum(key, b))
+}
+
+func checksum(key string, b []byte) uint32 {
+	return record.Castagnoli(record.Castagnoli(0, []byte(key)), b)
+}
+
+// openObject returns the body of an object, whose full key is chain followed by key.
+func openObject(chain, key string, b []byte) ([]byte, error) {
+	end := len(b) - checksumBytes
+	if end < headerBytes || string(b[:len(magic)]) != magic || binary.LittleEndian.Uint32(b[end:]) != checksum(key, b[:end]) {
+		return nil, &damageError{chain + key, "does not match its checksum"}
+	}
+	if version := binary.LittleEndian.Uint32(b[len(magic):]); version != format {
+		return nil, fmt.Errorf("object %s has format %d, and this release reads %d: %w", chain+key, version, format, ErrNewerFormat)
+	}
+	return b[headerBytes:end], nil
+}
+
+func appendJSON(dst []byte, value any) []byte {
+	b, _ := json.Marshal(value) // The types of this file cannot fail.
+	return append(dst, b...)
+}
+
+// A head describes a chain. It is the only object that is overwritten, and a restore does not need it.
+type head struct {
+	Cluster    string    `json:"cluster"`
+	Continuous bool      `json:"continuous"`     // It expires.
+	Updated    time.Time `json:"updated"`        // when the chain last grew
+	First      time.Time `json:"first,omitzero"` // of its first point
+	Newest     *Point    `json:"newest,omitempty"`
+}
+
+// A Point is a state of the cluster that can be restored.
+type Point struct {
+	Time           time.Time    `json:"time"` // It has all that was acknowledged before.
+	Cluster        string       `json:"cluster"`
+	FirstShards    int          `json:"firstShards"`    // with which the cluster was formed
+	Bytes          int64        `json:"bytes"`          // of the chain up to here
+	ErasureObjects int          `json:"erasureObjects"` // that the chain has at least
+	Shards         []ShardPoint `json:"shards"`         // The metadata comes first.
+}
+
+// A ShardPoint is a shard's part of a point.
+type ShardPoint struct {
+	Index record.Index `json:"index"` // of its last entry
+	Term  record.Term  `json:"term"`  // at least that of the entry
+	// Fingerprint tells the entry from one that a copy of the cluster wrote at that index; 0 if it is unknown.
+	Fingerprint uint32 `json:"fingerprint"`
+	State       State  `json:"state"`
+}
+
+// A State is a snapshot of a shard, which is stored in parts.
+type State struct {
+	Index record.Index `json:"index"`
+	ID    string       `json:"id"` // Two nodes' snapshots at the same index differ.
+	Parts int          `json:"parts"`
+}
+
+func pointKey(at time.Time) string { return pointsDir + at.UTC().Format(timeLayout) }
+
+func shardDir(shard record.Shard) string { return fmt.Sprintf("shard-%03d/", shard) }
+
+func (s State) partKey(shard record.Shard, part int) string {
+	return fmt.Sprintf("%s%012d-%s-%d.state", shardDir(shard), s.Index, s.ID, part)
+}
+
+// A span names an object with the entries of a shard from first through last.
+type span struct {
+	first, last record.Index
+	// asOf is 0 if the object has all these entries whole. Otherwise it lacks some records that are dead in
+	// the snapshots from this index on.
+	asOf  record.Index
+	bytes int64
+}
+
+const spanLayout = "%012d-%012d-%d.log"
+
+func (s span) key(shard record.Shard) string {
+	return shardDir(shard) + fmt.Sprintf(spanLayout, s.first, s.last, s.asOf)
+}
+
+func parseSpan(name string) (s span, ok bool) {
+	_, err := fmt.Sscanf(strings.ReplaceAll(name, "-", " "), "%d %d %d.log", &s.first, &s.last, &s.asOf)
+	return s, err == nil && name == fmt.Sprintf(spanLayout, s.first, s.last, s.asOf)
+}
+
+// entryHeaderBytes precede each entry in such an object: index u64, term u64, Raft's kind u8, length u32.
+const entryHeaderBytes = 21
+
+func appendEntry(dst []byte, info log.EntryInfo, payload []byte) []byte {
+	dst = binary.LittleEndian.AppendUint64(dst, uint64(info.Index))
+	dst = append(binary.LittleEndian.AppendUint64(dst, uint64(info.Term)), info.Kind)
+	return append(binary.LittleEndian.AppendUint32(dst, uint32(len(payload))), payload...)
+}
+
+// parseEntries appends the entries of an object's body to dst, and checks all their batches. The payloads
+// refer to the body.
+func parseEntries(dst []log.Entry, body []byte) ([]log.Entry, error) {
+	for len(body) > 0 {
+		if len(body) < entryHeaderBytes || int64(binary.LittleEndian.Uint32(body[17:])) > int64(len(body)-entryHeaderBytes) {
+			return nil, fmt.Errorf("an entry exceeds the remaining %d bytes", len(body))
+		}
+		end := entryHeaderBytes + int(binary.LittleEndian.Uint32(body[17:]))
+		e := log.Entry{
+			Index: record.Index(binary.LittleEndian.Uint64(body)), Term: record.Term(binary.LittleEndian.Uint64(body[8:])),
+			Kind: body[16], Payload: body[entryHeaderBytes:end:end],
+		}
+		if e.Kind == kindCommand {
+			if err := record.CheckEntry(e.Payload); err != nil {
+				return nil, fmt.Errorf("entry %d: %w", e.Index, err)
+			}
+		}
+		dst, body = append(dst, e), body[end:]
+	}
+	return dst, nil
+}
+
+// kindCommand is the kind of the entries that are not Raft's own.
+const kindCommand = 0
+
+// An Erasure says that a stream's events below a version were erased.
+type Erasure struct {
+	Topic     record.TopicID   `json:"topic,omitzero"` // zero if the topic was deleted by then
+	Partition record.Partition `json:"partition"`      // its number within the cluster
+	Key       []byte           `json:"key"`
+	Before    int64            `json:"before"`
+}
+
+// erasureList is the body of an object in erasuresDir.
+type erasureList struct {
+	Cluster  string    `json:"cluster"`
+	Erasures []Erasure `json:"erasures"`
+}

@@ -1,0 +1,203 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
+)
+
+// clockMargin covers the disagreement of clocks when erasures are selected by their time.
+const clockMargin = time.Hour
+
+// A Reader reads one point. It is used by one goroutine.
+type Reader struct {
+	Point
+	// Progress, if set, is told how many bytes of the entries have been read.
+	Progress func(done, total int64)
+
+	ctx         context.Context
+	store       blob.Store
+	dir         string
+	chains      []Chain
+	spans       [][]span // by shard
+	done, total int64
+}
+
+// Open finds the last point at or before a time, or the newest one if the time is zero, and checks that
+// the objects with its entries exist. The context applies to all reads.
+func Open(ctx context.Context, store blob.Store, at time.Time) (*Reader, error) {
+	chains, err := List(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	chosen, point, err := choose(chains, at)
+	if err != nil {
+		return nil, err
+	}
+	r := &Reader{ctx: ctx, store: store, dir: chosen.dir(), chains: chains}
+	if err := downloadJSON(ctx, store, r.dir, pointKey(point), &r.Point); err != nil {
+		return nil, err
+	}
+	if r.FirstShards < 1 || r.FirstShards >= len(r.Shards) || len(r.Shards) > replication.MaxDataShards+1 {
+		return nil, &damageError{r.dir + pointKey(point), "has an impossible number of shards"}
+	}
+	for shard, at := range r.Shards {
+		entries, err := store.List(ctx, r.dir+shardDir(record.Shard(shard)))
+		if err != nil {
+			return nil, err
+		}
+		spans, err := cover(r.dir, record.Shard(shard), entries, at)
+		if err != nil {
+			return nil, err
+		}
+		for _, s := range spans {
+			r.total += s.bytes
+		}
+		r.spans = append(r.spans, spans)
+	}
+	return r, nil
+}
+
+// Size returns how many bytes of entries a restore reads.
+func (r *Reader) Size() int64 { return r.total }
+
+// cover selects objects of a shard that have its entries up to a point. Objects overlap if two nodes
+// have uploaded at once, or if an upload was repeated.
+func cover(dir string, shard record.Shard, entries []blob.Entry, at ShardPoint) (selected []span, err error) {
+	var usable []span
+	for _, e := range entries {
+		if s, ok := parseSpan(e.Name); ok && s.asOf <= at.State.Index {
+			s.bytes = e.Bytes
+			usable = append(usable, s)
+		}
+	}
+	slices.SortFunc(usable, func(a, b span) int { return cmp.Compare(a.first, b.first) })
+	for next := record.Index(1); next <= at.Index; {
+		var best span
+		for ; len(usable) > 0 && usable[0].first <= next; usable = usable[1:] {
+			if usable[0].last > best.last {
+				best = usable[0]
+			}
+		}
+		if best.last < next {
+			last := at.Index
+			if len(usable) > 0 {
+				last = min(last, usable[0].first-1)
+			}
+			return nil, &damageError{fmt.Sprintf("%s%s%012d-*.log", dir, shardDir(shard), next), fmt.Sprintf("is missing, with the entries %d to %d", next, last)}
+		}
+		selected, next = append(selected, best), best.last+1
+	}
+	return selected, nil
+}
+
+// Shard returns a shard's part of the point.
+func (r *Reader) Shard(shard record.Shard) replication.ShardBackup { return shardReader{r, shard} }
+
+type shardReader struct {
+	*Reader
+	shard record.Shard
+}
+
+// Last implements replication.ShardBackup.
+func (r shardReader) Last() (record.Index, record.Term) {
+	return r.Shards[r.shard].Index, r.Shards[r.shard].Term
+}
+
+// Entries implements replication.ShardBackup.
+func (r shardReader) Entries(visit func([]log.Entry) error) error {
+	spans, last := r.spans[r.shard], r.Shards[r.shard].Index
+	keys := make([]string, len(spans))
+	for i, s := range spans {
+		keys[i] = s.key(r.shard)
+	}
+	var entries []log.Entry
+	next := record.Index(1)
+	return downloadAll(r.ctx, r.store, r.dir, keys, func(i int, body []byte, err error) error {
+		if err != nil {
+			return err
+		}
+		if entries, err = parseEntries(entries[:0], body); err != nil {
+			return &damageError{r.dir + keys[i], "is malformed: " + err.Error()}
+		}
+		entries = slices.DeleteFunc(entries, func(e log.Entry) bool { return e.Index < next || e.Index > last })
+		next = spans[i].last + 1
+		if err := visit(entries); err != nil {
+			return err
+		}
+		if r.done += spans[i].bytes; r.Progress != nil {
+			r.Progress(r.done, r.total)
+		}
+		return nil
+	})
+}
+
+// State implements replication.ShardBackup.
+func (r shardReader) State(read func(record.Index, io.Reader) error) error {
+	state := r.Shards[r.shard].State
+	parts := &partsReader{shardReader: r, state: state}
+	err := read(state.Index, parts)
+	return cmp.Or(parts.err, err) // It names the object, whatever the state machine makes of it.
+}
+
+// A partsReader joins the parts of a state.
+type partsReader struct {
+	shardReader
+	state          State
+	next           int
+	unread, buffer []byte
+	err            error
+}
+
+func (p *partsReader) Read(b []byte) (int, error) {
+	for len(p.unread) == 0 && p.err == nil {
+		if p.next == p.state.Parts {
+			return 0, io.EOF
+		}
+		p.unread, p.buffer, p.err = download(p.ctx, p.store, p.dir, p.state.partKey(p.shard, p.next), p.buffer)
+		p.next++
+	}
+	n := copy(b, p.unread)
+	p.unread = p.unread[n:]
+	return n, p.err
+}
+
+// Erasures visits the erasures in all chains of the store that may be later than the point. Some are
+// visited several times. sameCluster says that their partition numbers are those of the point.
+func (r *Reader) Erasures(visit func(erasures []Erasure, sameCluster bool) error) error {
+	since := r.Time.Add(-clockMargin).UTC().Format(timeLayout)
+	for _, c := range r.chains {
+		entries, err := r.store.List(r.ctx, c.dir()+erasuresDir)
+		if err != nil {
+			return err
+		}
+		var keys []string
+		for _, e := range entries {
+			if e.Name >= since {
+				keys = append(keys, erasuresDir+e.Name)
+			}
+		}
+		err = downloadAll(r.ctx, r.store, c.dir(), keys, func(i int, body []byte, err error) error {
+			var list erasureList
+			if err == nil {
+				err = parseJSON(c.dir()+keys[i], body, &list)
+			}
+			if err != nil {
+				return err
+			}
+			return visit(list.Erasures, list.Cluster == r.Cluster)
+		})
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}

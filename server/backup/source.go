@@ -1,0 +1,158 @@
+package backup
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"time"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/meta"
+)
+
+const (
+	// A cut lets producers wait for one round trip. If a leader is slow to respond, the first attempt
+	// gives up after firstPauseLimit, and each further one waits twice as long.
+	firstPauseLimit = 20 * time.Millisecond
+	cutAttempts     = 6
+	cutRetryPause   = 200 * time.Millisecond
+)
+
+// A Source is the running node whose data is backed up.
+type Source struct {
+	Replication *replication.Node
+	Log         *log.Log
+	Index       *index.Index
+	View        func() *meta.View
+	Now         func() time.Time // the cluster's time of day
+}
+
+func (s *Source) cluster() string {
+	id, _ := s.Replication.Cluster()
+	return id
+}
+
+// Bytes estimates the size of a new chain.
+func (s *Source) Bytes() (bytes int64) {
+	for _, segment := range s.Log.Segments() {
+		bytes += segment.Bytes
+	}
+	return bytes
+}
+
+func (s *Source) cut(ctx context.Context) (cut *replication.Cut, err error) {
+	for attempt := range cutAttempts {
+		// The random part keeps two nodes that take cuts from pausing each other's leaders every time.
+		if attempt > 0 && !sleep(ctx, cutRetryPause+rand.N(cutRetryPause)) {
+			break
+		}
+		if cut, err = s.Replication.Cut(ctx, firstPauseLimit<<attempt, s.Now); err == nil {
+			// The name of a point has milliseconds, and it must not promise more than the point has.
+			cut.Time = cut.Time.UTC().Truncate(time.Millisecond)
+			return cut, nil
+		}
+	}
+	return nil, fmt.Errorf("no consistent point of all shards: %w", err)
+}
+
+// sleep reports whether the time has passed before the context ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-ctx.Done():
+	}
+	return ctx.Err() == nil
+}
+
+// fingerprint covers an entry's term and its first command. In a data shard that is the stamp, which
+// has the time and survives a purge.
+func fingerprint(info log.EntryInfo, tail []byte) uint32 {
+	sum := record.Castagnoli(0, binary.LittleEndian.AppendUint64(nil, uint64(info.Term)))
+	if footer, err := record.ParseFooter(tail); err == nil && info.Kind == kindCommand {
+		for command := range footer.Commands() {
+			return record.Castagnoli(sum, command.Body)
+		}
+	}
+	return sum
+}
+
+// continues reports whether the cluster's history leads through a point. It does not if the nodes were
+// started from older copies of their directories, or after a single node has accepted a loss.
+func (s *Source) continues(p *Point, cut *replication.Cut) (same bool, err error) {
+	same = len(p.Shards) <= len(cut.Indexes)
+	for shard := 0; same && err == nil && shard < len(p.Shards); shard++ {
+		at := p.Shards[shard]
+		same = at.Index <= cut.Indexes[shard]
+		err = s.Log.Shard(record.Shard(shard)).Scan(at.Index, at.Index, func(info log.EntryInfo, tail []byte) error {
+			same = same && (at.Fingerprint == 0 || at.Fingerprint == fingerprint(info, tail))
+			return nil
+		})
+	}
+	return same, err
+}
+
+// erasuresIn visits the erasures that an applied entry has requested.
+func (s *Source) erasuresIn(shard record.Shard, info log.EntryInfo, tail []byte, visit func(Erasure) error) error {
+	footer, err := record.ParseFooter(tail)
+	if err != nil || footer.Term != info.Term {
+		return err
+	}
+	for command := range footer.Commands() {
+		if command.Kind != kinds.CommandTruncate {
+			continue
+		}
+		t, err := layout.ParseTruncation(command.Body)
+		if err != nil {
+			return err
+		}
+		_, skipped, err := s.Index.Get(shard, layout.SkippedKey(info.Index))
+		if err == nil && t.Erase && !skipped {
+			err = visit(s.erasure(t.Partition, t.Key, t.Before))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// allErasures visits the erased streams of a shard's existing topics.
+func (s *Source) allErasures(shard record.Shard, visit func(Erasure) error) (err error) {
+	rows, scanError := s.Index.Scan(shard, []byte{kinds.RowStreamStart})
+	for row, value := range rows {
+		partition, key, start, parseErr := layout.ParseStreamStart(row, value)
+		if err = parseErr; err == nil && start.Erased > 0 {
+			err = visit(s.erasure(partition, key, start.Erased))
+		}
+		if err != nil {
+			break
+		}
+	}
+	return errors.Join(err, scanError())
+}
+
+func (s *Source) erasure(partition record.Partition, key []byte, before int64) Erasure {
+	e := Erasure{Partition: partition, Key: append([]byte{}, key...), Before: before}
+	if topic, _ := s.View().Partition(partition); topic != nil {
+		e.Topic = topic.ID
+	}
+	return e
+}
+
+// pin returns the payload of a command until release.
+func (s *Source) pin(shard record.Shard, info log.EntryInfo) (payload []byte, release func(), err error) {
+	payload, f, err := s.Log.Shard(shard).PinInfo(info)
+	if err != nil {
+		return nil, nil, err
+	}
+	return payload, f.Release, nil
+}

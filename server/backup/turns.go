@@ -1,0 +1,166 @@
+package backup
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/server/rpc"
+)
+
+// The nodes agree only loosely on which of them uploads, since two that do so waste work but harm
+// nothing. The one that uploads carries on for as long as it succeeds. Otherwise the node with the
+// lowest number takes over, unless it fails too.
+
+const (
+	statusTimeout = time.Second
+	// stalledAfter is how long an uploading node may store nothing before another one tries.
+	stalledAfter = pointInterval + 5*time.Second
+)
+
+// status is what a node knows about the backup.
+type status struct {
+	location  string
+	uploading bool
+	problem   string    // why its last attempt failed
+	covered   time.Time // the cluster's time up to which the store has everything, by any node's work
+
+	// The other nodes are not told these.
+	started    time.Time
+	progressed time.Time // when it began to upload, finished a round, or was seen to store more bytes
+	bytes      int64     // at that time
+}
+
+func (a *Archiver) update(change func(*status)) status {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	change(&a.status)
+	return a.status
+}
+
+// isAble reports whether this node can be relied on to upload.
+func (a *Archiver) isAble() bool {
+	s := a.update(func(s *status) {
+		if bytes := a.store.bytes.Load(); bytes != s.bytes {
+			s.bytes, s.progressed = bytes, time.Now()
+		}
+	})
+	return s.problem == "" && (!s.uploading || time.Since(s.progressed) < stalledAfter) && a.config.Ready() == nil
+}
+
+// takeTurn reports whether this node should upload now.
+func (a *Archiver) takeTurn(ctx context.Context) bool {
+	peers := a.askPeers(ctx)
+	turn := a.config.Ready() == nil || a.current != nil
+	incumbent := a.current != nil && a.isAble()
+	for _, p := range peers {
+		switch lower := p.node < a.config.Node; {
+		case !p.able:
+		case incumbent && p.uploading && lower, !incumbent && (p.uploading || lower):
+			turn = false
+		}
+	}
+	a.update(func(s *status) {
+		if !turn {
+			s.problem = ""
+		} else if !s.uploading {
+			s.progressed = time.Now()
+		}
+		s.uploading = turn
+		for _, p := range peers {
+			if p.covered.After(s.covered) {
+				s.covered = p.covered
+			}
+		}
+	})
+	return turn
+}
+
+type peerStatus struct {
+	node            int32
+	uploading, able bool
+	covered         time.Time
+}
+
+// askPeers returns the statuses of the nodes that respond and back up to the same location.
+func (a *Archiver) askPeers(ctx context.Context) (all []peerStatus) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	var mu sync.Mutex // guards all
+	var calls sync.WaitGroup
+	for _, peer := range a.config.Source.Replication.Peers() {
+		if !peer.Connected {
+			continue
+		}
+		calls.Go(func() { // ends with ctx
+			r, err := rpc.CallNew(ctx, a.config.Source.Replication, peer.Node, kinds.CallBackupStatus, nil)
+			if err != nil || string(r.Bytes()) != a.config.Location {
+				return
+			}
+			p := peerStatus{node: peer.Node, uploading: r.Int() != 0, able: r.Int() != 0, covered: time.UnixMilli(r.Int())}
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, p)
+		})
+	}
+	calls.Wait()
+	return all
+}
+
+// handleStatus responds with the location, whether the node uploads and whether it is able to, and the
+// covered time in milliseconds since 1970.
+func (a *Archiver) handleStatus(_ context.Context, _ *rpc.Reader, w *rpc.Writer) error {
+	able, s := a.isAble(), a.update(func(*status) {})
+	w.Bytes([]byte(s.location))
+	for _, flag := range []bool{s.uploading, able} {
+		if flag {
+			w.Int(1)
+		} else {
+			w.Int(0)
+		}
+	}
+	w.Int(s.covered.UnixMilli())
+	return nil
+}
+
+func (a *Archiver) noteSuccess(covered time.Time) {
+	a.update(func(s *status) {
+		if s.problem != "" {
+			a.config.Logger.Info("backup works again")
+		}
+		s.problem, s.covered, s.progressed = "", covered, time.Now()
+	})
+}
+
+func (a *Archiver) noteFailure(ctx context.Context, err error) {
+	if ctx.Err() != nil {
+		return
+	}
+	a.store.failures.Add(1)
+	a.update(func(s *status) {
+		if s.problem == "" {
+			a.config.Logger.Warn("backup is falling behind; retrying", "error", err)
+		}
+		s.problem = err.Error()
+	})
+}
+
+// Stats describe the continuous backup as one node sees it.
+type Stats struct {
+	// Age is how much a disaster would lose now. Until the node knows of a point, it is the time since its start.
+	Age           time.Duration
+	Problem       string // why this node's last attempt failed
+	UploadedBytes int64  // by this node, like Failures
+	Failures      int64
+}
+
+// Stats may be called from any goroutine.
+func (a *Archiver) Stats() Stats {
+	s := a.update(func(*status) {})
+	stats := Stats{Age: time.Since(s.started), Problem: s.problem, UploadedBytes: a.store.bytes.Load(), Failures: a.store.failures.Load()}
+	if !s.covered.IsZero() {
+		stats.Age = max(0, a.config.Source.Now().Sub(s.covered))
+	}
+	return stats
+}

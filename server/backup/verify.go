@@ -1,0 +1,164 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path"
+	"slices"
+	"strings"
+
+	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/record"
+)
+
+// A Verification is the result of Verify.
+type Verification struct {
+	Chains, Points, Objects int
+	Bytes                   int64
+	Problems                []string // Each names a damaged or missing object.
+}
+
+// Verify reads all objects of all chains, checks their checksums and those of their batches, and checks
+// that every point has the objects that it needs. It changes nothing, and may run during a backup.
+func Verify(ctx context.Context, store blob.Store, progress func(done, total int64)) (*Verification, error) {
+	dirs, err := listChains(ctx, store)
+	if err != nil {
+		return nil, err
+	}
+	v := &verifier{ctx: ctx, store: store, progress: progress}
+	listings := make([]listing, len(dirs))
+	for i, dir := range dirs {
+		if listings[i], err = listObjects(ctx, store, dir); err != nil {
+			return nil, err
+		}
+		for _, entries := range listings[i] {
+			for _, e := range entries {
+				v.total += e.Bytes
+			}
+		}
+	}
+	for i, dir := range dirs {
+		if err := v.verifyChain(dir, listings[i]); err != nil {
+			return nil, err
+		}
+	}
+	return &v.Verification, nil
+}
+
+// A listing has the objects of a chain by their directories within it.
+type listing map[string][]blob.Entry
+
+// listObjects lists the points first, since the objects that they need are older.
+func listObjects(ctx context.Context, store blob.Store, chain string) (listing, error) {
+	points, err := store.List(ctx, chain+pointsDir)
+	if err != nil {
+		return nil, err
+	}
+	top, err := store.List(ctx, chain)
+	all := listing{pointsDir: points}
+	for _, e := range top {
+		switch {
+		case err != nil || e.Name == pointsDir:
+		case strings.HasSuffix(e.Name, "/"):
+			all[e.Name], err = store.List(ctx, chain+e.Name)
+		default:
+			all[""] = append(all[""], e)
+		}
+	}
+	return all, err
+}
+
+type verifier struct {
+	Verification
+	ctx      context.Context
+	store    blob.Store
+	progress func(done, total int64)
+	total    int64
+
+	// These fields describe the points of the present chain.
+	needs    map[shardState]ShardPoint // the last point that builds on each state
+	erasures int
+	entries  []log.Entry
+}
+
+type shardState struct {
+	shard record.Shard
+	state State
+}
+
+func (v *verifier) verifyChain(chain string, objects listing) error {
+	v.Chains++
+	v.needs, v.erasures = map[shardState]ShardPoint{}, 0
+	var keys []string
+	var sizes []int64
+	for _, dir := range slices.Sorted(maps.Keys(objects)) {
+		for _, e := range objects[dir] {
+			if !strings.HasPrefix(e.Name, ".") { // A directory has such files while objects are written.
+				keys, sizes = append(keys, dir+e.Name), append(sizes, e.Bytes)
+			}
+		}
+	}
+	err := downloadAll(v.ctx, v.store, chain, keys, func(i int, body []byte, err error) error {
+		if err == nil {
+			err = v.verifyObject(chain, keys[i], body)
+		}
+		v.Objects++
+		v.Bytes += sizes[i]
+		v.progress(v.Bytes, v.total)
+		return v.note(err)
+	})
+	if err != nil {
+		return err
+	}
+	slices.Sort(keys)
+	for need, at := range v.needs {
+		_, missing := cover(chain, need.shard, objects[shardDir(need.shard)], at)
+		_ = v.note(missing) // It can only be damage.
+		for part := range at.State.Parts {
+			if _, found := slices.BinarySearch(keys, at.State.partKey(need.shard, part)); !found {
+				_ = v.note(&damageError{chain + at.State.partKey(need.shard, part), "is missing"})
+			}
+		}
+	}
+	if stored := len(objects[erasuresDir]); stored < v.erasures {
+		_ = v.note(&damageError{chain + erasuresDir + "*", fmt.Sprintf("is missing: there are %d of %d", stored, v.erasures)})
+	}
+	slices.Sort(v.Problems)
+	v.Problems = slices.Compact(v.Problems)
+	return nil
+}
+
+func (v *verifier) verifyObject(chain, key string, body []byte) (err error) {
+	if _, isSpan := parseSpan(path.Base(key)); isSpan {
+		if v.entries, err = parseEntries(v.entries[:0], body); err != nil {
+			return &damageError{chain + key, "is malformed: " + err.Error()}
+		}
+	}
+	if !strings.HasPrefix(key, pointsDir) {
+		return nil
+	}
+	var p Point
+	if err := parseJSON(chain+key, body, &p); err != nil {
+		return err
+	}
+	v.Points++
+	v.erasures = max(v.erasures, p.ErasureObjects)
+	for shard, at := range p.Shards {
+		if need := (shardState{record.Shard(shard), at.State}); at.Index >= v.needs[need].Index {
+			v.needs[need] = at
+		}
+	}
+	return nil
+}
+
+// note records damage as a problem, and returns all other errors.
+func (v *verifier) note(err error) error {
+	if !errors.Is(err, ErrDamaged) {
+		return err
+	}
+	v.Problems = append(v.Problems, err.Error())
+	return nil
+}

@@ -1,0 +1,64 @@
+package broker
+
+import (
+	"context"
+	"time"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/recovery"
+)
+
+// Restore takes the place of Start: it fills an empty directory with a backup, as
+// replication.Node.Restore describes, and lets erase apply the later erasures. Only Close may be called
+// afterwards.
+func Restore(b *Broker, backup func(record.Shard) replication.ShardBackup, restore meta.Restore, erase func(*recovery.Restored) error) error {
+	node := b.config.Replication
+	return node.Restore(b.newStateMachine, backup, func() error {
+		restored, err := recovery.OpenRestored(b.config.Index, node.Shards())
+		if err == nil {
+			err = erase(restored)
+		}
+		if err != nil {
+			return err
+		}
+		nodes, err := node.ResetRegistry(restored.View().Registry())
+		if err != nil {
+			return err
+		}
+		return restored.Finish(nodes, restore)
+	})
+}
+
+// HasPendingErasures reports whether the erasure of any stream is unfinished.
+func (b *Broker) HasPendingErasures() (pending bool, err error) {
+	for _, s := range b.dataShards() {
+		rows, scanError := b.config.Index.Scan(s.id, []byte{kinds.RowErasure})
+		for range rows {
+			pending = true
+			break
+		}
+		if err := scanError(); err != nil {
+			return false, err
+		}
+	}
+	return pending, nil
+}
+
+// AwaitErasures returns when no erasure is pending. The broker must have been started.
+func (b *Broker) AwaitErasures(ctx context.Context) error {
+	ticker := time.NewTicker(100 * time.Millisecond)
+	defer ticker.Stop()
+	for {
+		if pending, err := b.HasPendingErasures(); err != nil || !pending {
+			return err
+		}
+		select {
+		case <-ticker.C:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,49 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strconv"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/broker"
+)
+
+// maxBackups bounds the memory and the disk reads of the backups that a node sends at a time.
+const maxBackups = 2
+
+// backup sends a backup of the whole cluster as a tar archive. It needs Alter on the cluster, with which
+// a user could grant itself everything that the backup holds.
+func (s *Server) backup(r *httpserver.Request) error {
+	if err := noQuery(r); err != nil {
+		return err
+	}
+	if err := s.config.Broker.Ready(); err != nil {
+		return fmt.Errorf("this node is not ready: %s: %w", err.Error(), broker.ErrLeaderNotAvailable)
+	}
+	r.HTTP.SetContentType("application/x-tar")
+	r.HTTP.Response.Header.Set("Cache-Control", "no-store")
+	r.HTTP.Response.Header.Set("Content-Disposition", `attachment; filename="stela-backup.tar"`)
+	r.HTTP.Response.Header.Set("Estimated-Length", strconv.FormatInt(s.config.Backup.Bytes(), 10))
+	if r.HTTP.IsHead() {
+		return nil
+	}
+	if s.backups.Load() >= maxBackups {
+		return outOfMemory("this node is sending other backups")
+	}
+	allowed := s.grantOf(r, access.Alter, access.TheCluster)
+	s.recordChange(r, access.Alter, access.TheCluster, nil, nil)
+	err := r.Stream(func(ctx context.Context, w io.WriteCloser) {
+		s.backups.Add(1)
+		defer s.backups.Add(-1)
+		if err := s.config.Backup.WriteArchive(ctx, w, func() error { return s.renew(ctx, allowed) }); err != nil {
+			s.logger.Warn("http: a backup was not sent completely", "error", err)
+		}
+	})
+	if err != nil {
+		return outOfMemory("%v", err)
+	}
+	return nil
+}

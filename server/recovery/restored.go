@@ -1,0 +1,77 @@
+package recovery
+
+import (
+	"fmt"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// A Restored is the index of a node that was restored from a backup. Its shards agree with each other,
+// as after a power failure, so it needs no Repair.
+type Restored struct {
+	repair
+}
+
+// OpenRestored reads the metadata of an index to which all entries of a backup have been applied.
+func OpenRestored(db *index.Index, dataShards int) (*Restored, error) {
+	r := &Restored{repair{Config: Config{Index: db, DataShards: dataShards}, metadata: meta.New(meta.Config{})}}
+	if err := r.scan(record.Metadata, nil, r.metadata.Load); err != nil {
+		return nil, err
+	}
+	r.view = r.metadata.View()
+	return r, nil
+}
+
+// View returns the metadata of the backup.
+func (r *Restored) View() *meta.View { return r.view }
+
+// Erase hides a stream's events below a version, as far as the backup has them, and reports whether any
+// were not erased yet. The node redacts them once it runs.
+func (r *Restored) Erase(at meta.PartitionInfo, key []byte, before int64) (changed bool, err error) {
+	newest, err := r.Index.Versions(at.Partition, key, -1, 1, true)
+	if err != nil || len(newest) == 0 {
+		return false, err
+	}
+	start, err := layout.ReadStreamStart(r.Index, at.Shard, at.Partition, key)
+	if before = min(before, newest[0].Version+1); err != nil || before <= start.Erased {
+		return false, err
+	}
+	row, err := layout.ReadPartitionRow(r.Index, at.Shard, at.Partition)
+	if err != nil {
+		return false, err
+	}
+	row.Truncated, start = true, start.After(&layout.Truncation{Before: before, Erase: true})
+	return true, r.update(func(batch *index.Batch) error {
+		batch.Put(at.Shard, layout.PartitionKey(at.Partition), row.Append(nil))
+		batch.Put(at.Shard, layout.StreamStartKey(at.Partition, key), start.Append(nil))
+		return nil
+	})
+}
+
+// Finish makes the index that of a new cluster with one node. It repeats all erasures, because the backup
+// has the entries from before them.
+func (r *Restored) Finish(nodes *registry.Registry, restore meta.Restore) error {
+	for shard := range r.shards {
+		err := r.update(func(batch *index.Batch) error {
+			return r.scan(shard, []byte{kinds.RowStreamStart}, func(row, value []byte) error {
+				partition, key, start, err := layout.ParseStreamStart(row, value)
+				if err == nil && start.Erased > 0 {
+					(&layout.Erasure{Partition: partition, Key: key, Before: start.Erased}).Write(batch, shard)
+				}
+				return err
+			})
+		})
+		if err != nil {
+			return fmt.Errorf("shard %d: repeat the erasures: %w", shard, err)
+		}
+	}
+	return r.update(func(batch *index.Batch) error {
+		used := meta.Usage{SkipProducerIDs: skippedProducerIDs, Registry: nodes, Restore: &restore}
+		return r.metadata.Reconcile(used, rowWriter(batch, record.Metadata))
+	})
+}
