@@ -39,7 +39,7 @@ func kafkaBroker(t *testing.T, settings ...string) string {
 	id := make([]byte, 16)
 	_, _ = rand.Read(id) // never fails
 	id[0] &= 0x7f        // an id that begins with "-" looks like a flag
-	flags := []string{"-XX:+UseSerialGC", "-Dorg.apache.logging.log4j.level=ERROR", "-cp", libraries}
+	flags := []string{"-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Dorg.apache.logging.log4j.level=ERROR", "-cp", libraries}
 	command(t, nil, "", "java", append(flags, "kafka.tools.StorageTool", "format", "-t", base64.RawURLEncoding.EncodeToString(id), "-c", file)...)
 	broker, output := exec.Command("java", append([]string{"-Xmx2g"}, append(flags, "kafka.Kafka", file)...)...), &testcluster.Output{}
 	broker.Stdout, broker.Stderr = output, output
