@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -35,11 +36,16 @@ var errStopped = errors.New("the process was ended while it started")
 type Cluster struct {
 	Pipes              *network.Pipes
 	machines           []*machine
+	founders           int // how many nodes it was formed with
 	shards             int
 	tight              bool
 	relocationDistance int64
 	recentBytes        int64
 	logger             *slog.Logger
+
+	addedShards     int          // for the nodes that have joined
+	store           *objectStore // nil without a continuous backup
+	backupRetention time.Duration
 
 	mu       sync.Mutex // guards the fields below
 	problems []string
@@ -75,7 +81,7 @@ func (c *Cluster) Direct() {
 }
 
 type machine struct {
-	id            int32
+	id            int32 // the number of its node
 	disk          *Disk
 	server        *server.Server // nil while it is not running
 	done          chan error     // result of Run
@@ -84,6 +90,9 @@ type machine struct {
 	expectFailure atomic.Bool  // the disk fails or hangs, so the node may end itself
 	clockSkew     atomic.Int64 // clock skew in nanoseconds
 
+	leaving atomic.Bool // Its node is being removed, and may end itself for that reason.
+	retired bool        // Its node does not run again.
+
 	stopAtStep int    // the next process ends before this disk operation; 0: none
 	stopped    func() // called at that time
 }
@@ -91,11 +100,21 @@ type machine struct {
 // now returns the time of the machine's clock.
 func (m *machine) now() time.Time { return time.Now().Add(time.Duration(m.clockSkew.Load())) }
 
-func hostOf(id int32) string { return fmt.Sprint("n", id) }
+// maxHosts lets a node's number tell its machine, which is the last digit. Only the first nodes have no other digits.
+const maxHosts = 10
+
+func hostOf(id int32) string { return fmt.Sprint("n", id%maxHosts) }
+
+func (c *Cluster) machine(id int32) *machine { return c.machines[id%maxHosts-1] }
+
+// wasRemoved reports whether an error only says that the machine's node has left as it was asked to.
+func (m *machine) wasRemoved(err error) bool {
+	return m.leaving.Load() && errors.Is(err, server.ErrRemoved)
+}
 
 // NewCluster returns the given number of machines, not running and with empty disks.
 func NewCluster(nodes, dataShards int, logger *slog.Logger) *Cluster {
-	c := &Cluster{Pipes: network.NewPipes(), shards: dataShards, logger: logger, claimed: map[int32]bool{}}
+	c := &Cluster{Pipes: network.NewPipes(), founders: nodes, shards: dataShards, logger: logger, claimed: map[int32]bool{}}
 	c.Pipes.SetLatency(200 * time.Microsecond)
 	for id := range int32(nodes) {
 		c.machines = append(c.machines, &machine{id: id + 1, disk: NewDisk()})
@@ -141,38 +160,31 @@ func (c *Cluster) claim(random *rand.Rand) (id int32, free func()) {
 func (c *Cluster) SetClockSkew(id int32, by time.Duration) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for i, m := range c.machines {
-		if by != 0 && int32(i+1) != id && m.clockSkew.Load() != 0 {
+	for _, m := range c.machines {
+		if by != 0 && m.id != id && m.clockSkew.Load() != 0 {
 			return false
 		}
 	}
-	c.machines[id-1].clockSkew.Store(int64(by))
+	c.machine(id).clockSkew.Store(int64(by))
 	return true
 }
 
 // StopNextStart ends the next process of a machine before its nth disk operation, during or soon after its
 // start.
 func (c *Cluster) StopNextStart(id int32, step int, stopped func()) {
-	m := c.machines[id-1]
+	m := c.machine(id)
 	m.stopAtStep, m.stopped = step, stopped
 }
 
 // ExpectFailure permits a node to end itself until the next start, because its disk is about to fail.
-func (c *Cluster) ExpectFailure(id int32) { c.machines[id-1].expectFailure.Store(true) }
+func (c *Cluster) ExpectFailure(id int32) { c.machine(id).expectFailure.Store(true) }
 
 // Boot starts a machine. It returns an error if the node refuses to start, or errStopped if the process was
 // ended by a fault.
 func (c *Cluster) Boot(id int32) error {
-	m := c.machines[id-1]
-	if m.server != nil {
+	m := c.machine(id)
+	if m.server != nil || m.retired {
 		return nil
-	}
-	peers := map[int32]string{}
-	for _, other := range c.machines {
-		peers[other.id] = fmt.Sprintf("%s:%d", hostOf(other.id), clusterPort)
-	}
-	if len(c.machines) == 1 {
-		peers = nil
 	}
 	host := hostOf(id)
 	m.fatal = make(chan error, 1)
@@ -184,7 +196,7 @@ func (c *Cluster) Boot(id int32) error {
 	}
 	process := m.disk.running()
 	config := server.Config{
-		Node: id, Data: dataFolder, Peers: peers, DataShards: c.shards,
+		Node: id, Data: dataFolder, DataShards: c.shards,
 		Kafka:   []server.Listener{{Bind: fmt.Sprintf("%s:%d", host, kafkaPort)}},
 		HTTP:    fmt.Sprintf("%s:%d", host, httpPort),
 		Storage: storage, Network: c.Pipes.Host(host), Logger: c.logger.With("node", id),
@@ -200,6 +212,10 @@ func (c *Cluster) Boot(id int32) error {
 			}
 		},
 	}
+	c.addPeers(&config)
+	if c.store != nil {
+		config.Backup = server.Backup{Location: "bucket", Retention: c.backupRetention, Store: storeClient{c.store, host, process}}
+	}
 	if c.tight {
 		config.Timing.Raft = server.Raft{SnapshotEntries: tightSnapshot, TrailingEntries: tightTrailing}
 		config.Timing.Retention = tightRetention
@@ -210,6 +226,9 @@ func (c *Cluster) Boot(id int32) error {
 	case err != nil && process.hasExited():
 		c.Pipes.Crash(host)
 		return errStopped
+	case m.wasRemoved(err):
+		m.disk.Detach()
+		return nil
 	case err != nil:
 		return fmt.Errorf("node %d refuses to start: %w", id, err)
 	}
@@ -218,6 +237,19 @@ func (c *Cluster) Boot(id int32) error {
 	done := m.done
 	go func() { done <- node.Run(ctx) }() // ends after stop or Fatal
 	return nil
+}
+
+// addPeers tells a node of the others. The first nodes keep their list of peers, however outdated it is.
+func (c *Cluster) addPeers(config *server.Config) {
+	addresses := map[int32]string{}
+	for id := range int32(c.founders) {
+		addresses[id+1] = fmt.Sprintf("%s:%d", hostOf(id+1), clusterPort)
+	}
+	if config.Node > maxHosts {
+		config.Join = slices.Sorted(maps.Values(addresses))
+	} else if c.founders > 1 {
+		config.Peers = addresses
+	}
 }
 
 // start creates a node. If the process is ended in the meantime, it does not wait for it.
@@ -243,7 +275,7 @@ func start(config server.Config, p *process) (node *server.Server, err error) {
 
 // Crash simulates a power failure. About percent of the unsynced data survives.
 func (c *Cluster) Crash(id int32, random *rand.Rand, percent int) {
-	if m := c.machines[id-1]; m.server != nil {
+	if m := c.machine(id); m.server != nil {
 		c.cutPower(m, random, percent)
 		c.awaitExit(m)
 	}
@@ -268,7 +300,7 @@ func (c *Cluster) cutPower(m *machine, random *rand.Rand, percent int) {
 
 // Kill ends a machine's process like kill -9. All data that it has written survives.
 func (c *Cluster) Kill(id int32) {
-	m := c.machines[id-1]
+	m := c.machine(id)
 	if m.server == nil {
 		return
 	}
@@ -280,7 +312,7 @@ func (c *Cluster) Kill(id int32) {
 // KillAtOnce is Kill without waiting for the goroutines of the process. Its disk and network are gone, so they can do
 // nothing more.
 func (c *Cluster) KillAtOnce(id int32) {
-	m := c.machines[id-1]
+	m := c.machine(id)
 	if m.server == nil {
 		return
 	}
@@ -292,23 +324,25 @@ func (c *Cluster) KillAtOnce(id int32) {
 
 // Stop shuts a node down.
 func (c *Cluster) Stop(id int32) error {
-	m := c.machines[id-1]
+	m := c.machine(id)
 	if m.server == nil {
 		return nil
 	}
 	m.stop()
 	err := <-m.done
 	m.disk.Detach()
-	m.server = nil
+	if m.server = nil; m.wasRemoved(err) {
+		return nil
+	}
 	return err
 }
 
 // Disk returns a machine's disk.
-func (c *Cluster) Disk(id int32) *Disk { return c.machines[id-1].disk }
+func (c *Cluster) Disk(id int32) *Disk { return c.machine(id).disk }
 
 // Died returns the error with which a node ended itself, or nil.
 func (c *Cluster) Died(id int32) error {
-	m := c.machines[id-1]
+	m := c.machine(id)
 	if m.server == nil {
 		return nil
 	}

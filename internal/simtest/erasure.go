@@ -17,7 +17,10 @@ import (
 const eraseWithin = 30 * time.Minute
 
 // A person has a stream of two events, which are erased during faults.
-type person struct{ stream string }
+type person struct {
+	stream   string
+	erasedAt time.Time // zero until that is done
+}
 
 func (p *person) secret() string { return "secret of " + p.stream }
 
@@ -58,6 +61,7 @@ func (p *person) erase(ctx context.Context, r *run, random *rand.Rand, atOnce bo
 	if err != nil {
 		return fmt.Errorf("erase %s: %v: %w", p.stream, status, err)
 	}
+	p.erasedAt = time.Now()
 	if r.logEvent("%s is erased", p.stream); atOnce {
 		return p.checkDisks(r.cluster)
 	}

@@ -24,6 +24,7 @@ type History struct {
 
 	mu            sync.Mutex // guards the fields below
 	acked         map[recordPosition]string
+	ackedAt       map[recordPosition]time.Time
 	seen          map[recordPosition]string // values read by any reader
 	next          map[string]int64          // per reader and partition: next expected offset
 	committed     map[string]int64          // per group and partition: highest acknowledged commit
@@ -45,7 +46,7 @@ func NewHistory() *History {
 		start: time.Now(), acked: map[recordPosition]string{}, seen: map[recordPosition]string{}, next: map[string]int64{},
 		committed: map[string]int64{}, appended: map[string]string{}, keys: map[string]*keyHistory{},
 		transfers: map[string]transfer{}, seenTransfers: map[transferCopy]bool{}, decisions: map[string]verdict{},
-		deliveries: map[job][]*jobDelivery{},
+		deliveries: map[job][]*jobDelivery{}, ackedAt: map[recordPosition]time.Time{},
 	}
 }
 
@@ -64,7 +65,7 @@ func (h *History) Acked(partition int32, offset int64, value string) {
 	if old, ok := h.acked[at]; ok && old != value {
 		h.violate("partition %d offset %d was acknowledged for %s and for %s", partition, offset, old, value)
 	}
-	h.acked[at] = value
+	h.acked[at], h.ackedAt[at] = value, time.Now()
 }
 
 // Read records a value from a reader that starts at offset 0 and must not skip anything.
@@ -140,17 +141,26 @@ type Final struct {
 	Transfers  map[string][]int       // the partitions that have each committed transfer
 	Decisions  []client.TopicEvent    // all events of the tagged topic
 
+	newest          time.Time // of the records in Partitions
 	transferOffsets map[transferCopy]record.Offset
 	queues          finalQueues
 }
 
 // Check compares the history with the final content and returns all violations.
-//
-// Values have the form "producer sequence". Each producer sends ascending sequence numbers to each partition,
-// so a repeated value is a duplicate, and a lower one is out of order.
 func (h *History) Check(final Final) []string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
+	h.checkLogs(&final)
+	h.checkQueues(&final.queues)
+	sort.Strings(h.violations)
+	return h.violations
+}
+
+// checkLogs checks everything but the queues. The caller holds mu, or is the only user.
+//
+// Values have the form "producer sequence". Each producer sends ascending sequence numbers to each partition,
+// so a repeated value is a duplicate, and a lower one is out of order.
+func (h *History) checkLogs(final *Final) {
 	for at, value := range h.acked {
 		values := final.Partitions[at.partition]
 		switch {
@@ -193,9 +203,6 @@ func (h *History) Check(final Final) []string {
 	h.checkKeys(final.Keys)
 	h.checkTransfers(final.Transfers)
 	h.checkDecisions(final.Decisions)
-	h.checkQueues(&final.queues)
-	sort.Strings(h.violations)
-	return h.violations
 }
 
 // Counts returns the number of acknowledged records, reads and acknowledged conditional appends.

@@ -261,7 +261,7 @@ func (c *Cluster) readQueueRows(m *machine) (rows map[string]string, err error) 
 		return nil, err
 	}
 	rows = map[string]string{}
-	for shard := range record.Shard(c.shards) {
+	for shard := range record.Shard(c.shards + c.addedShards) {
 		for _, kind := range []byte{kinds.RowQueue, kinds.RowPending} {
 			found, scanError := db.Scan(shard+1, []byte{kind})
 			for key, value := range found {

@@ -16,14 +16,23 @@ var regressions = []struct {
 	{2, "lost-log", "a node without its log refused to start, or voted without what it had acknowledged"},
 	{1, "lost-votes", "a node without its term and vote had to be emptied by hand"},
 	{1, "flipped-bit", "a node with one damaged record refused to start"},
-	{2326, "", "entries that a snapshot needs were missing on a node that had rejoined"},
-	{3117, "", "a leader with slow reads that was stopped soon after its start never ended"},
-	{4062, "", "a node did not notice that its log was replaced by a copy from just before it installed a snapshot"},
-	{5155, "", "a node that ran for less than five seconds voted with the log of its run before, and committed entries were replaced"},
-	{6140, "", "the last entry of a segment stayed damaged, probably because the others had removed it with their next one"},
-	{7632, "", "the replicas were compared before a former leader had reconnected and replaced its uncommitted entries"},
-	{9032, "", "the clock stood still while a node waited for a mutex that Pebble held during a write stall"},
-	{40278, "", "no replicas were compared because a snapshot had replaced all entries of one"},
+	{2326, faultsOnly(), "entries that a snapshot needs were missing on a node that had rejoined"},
+	{3117, faultsOnly(), "a leader with slow reads that was stopped soon after its start never ended"},
+	{4062, faultsOnly(), "a node did not notice that its log was replaced by a copy from just before it installed a snapshot"},
+	{5155, faultsOnly(), "a node that ran for less than five seconds voted with the log of its run before, and committed entries were replaced"},
+	{6140, faultsOnly(), "the last entry of a segment stayed damaged, probably because the others had removed it with their next one"},
+	{7632, faultsOnly(), "the replicas were compared before a former leader had reconnected and replaced its uncommitted entries"},
+	{9032, faultsOnly(), "the clock stood still while a node waited for a mutex that Pebble held during a write stall"},
+	{40278, faultsOnly(), "no replicas were compared because a snapshot had replaced all entries of one"},
+}
+
+// faultsOnly names all types of faults, which leaves out backups and changes of the nodes.
+func faultsOnly() string {
+	var names []string
+	for _, f := range faults() {
+		names = append(names, f.name)
+	}
+	return strings.Join(names, ",")
 }
 
 func TestRegressions(t *testing.T) {
@@ -33,7 +42,7 @@ func TestRegressions(t *testing.T) {
 	needSynctests(t)
 	binary := mustExecutable(t)
 	for _, r := range regressions {
-		t.Run(fmt.Sprint(r.seed, r.faults), func(t *testing.T) {
+		t.Run(fmt.Sprintf("%d%.12s", r.seed, r.faults), func(t *testing.T) {
 			t.Parallel()
 			result := runSeed(t.Context(), binary, r.seed, r.faults, hangsAfter)
 			if len(result.Violations) > 0 {

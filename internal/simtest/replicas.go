@@ -37,7 +37,7 @@ func (r *replica) Entry(_ context.Context, _ record.Shard, i record.Index) (log.
 // CompareReplicas compares the logs of all machines, which must not be running, and returns the differences. It also
 // counts the damaged entries that only one node retains: the logs do not tell whether those are dead.
 func (c *Cluster) CompareReplicas() (differences []string, lastCopies int, err error) {
-	for shard := range record.Shard(c.shards + 1) {
+	for shard := range record.Shard(c.shards + c.addedShards + 1) {
 		var replicas []*replica
 		for _, m := range c.machines {
 			r, err := readReplica(m, shard)

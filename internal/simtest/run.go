@@ -37,6 +37,7 @@ type Result struct {
 	Reads      int            `json:"reads"`
 	Appends    int            `json:"appends"`
 	Deliveries int            `json:"deliveries"` // by queues
+	Restores   int            `json:"restores"`
 	Violations []string       `json:"violations"`
 	Events     []string       `json:"events"`
 }
@@ -52,11 +53,21 @@ type run struct {
 	converted   []*convertedTopic // one for each episode with busy clients
 	subscribers []*subscriber     // nil after they were checked
 	erased      []*person         // one for every other episode
+	backups     *backups          // nil without a continuous backup
+	operator    *operator         // nil if the nodes do not change
+	final       Final
 
 	progress io.Writer // receives the events as they happen
 
 	mu sync.Mutex // guards Result during an episode
 }
+
+// Besides the types of faults, a run may name these. They draw from random sources of their own, so a seed
+// has the same faults with and without them.
+const (
+	withBackups     = "backups"
+	withNodeChanges = "node-changes"
+)
 
 // Run simulates a cluster with the faults selected by the seed. names restricts the types of faults; if it is
 // empty, all are used.
@@ -78,12 +89,26 @@ func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, 
 	if seed%3 == 0 {
 		r.cluster.Direct()
 	}
-	kinds := slices.DeleteFunc(faults(), func(f fault) bool { return len(names) > 0 && !slices.Contains(names, f.name) })
-	if err := r.runEpisodes(ctx, kinds); err != nil {
-		r.Violations = append(r.Violations, err.Error())
+	isNamed := func(name string) bool { return len(names) == 0 || slices.Contains(names, name) }
+	if isNamed(withBackups) {
+		r.backups = r.backUp()
 	}
+	if isNamed(withNodeChanges) {
+		r.operator = &operator{run: r, cluster: r.cluster, random: rand.New(rand.NewPCG(seed, 500))}
+	}
+	kinds := slices.DeleteFunc(faults(), func(f fault) bool { return !isNamed(f.name) })
+	if len(kinds) == 0 {
+		kinds = faults()
+	}
+	err := r.runEpisodes(ctx, kinds)
 	r.Violations = append(r.Violations, r.cluster.Problems()...)
 	r.Virtual = time.Since(r.start)
+	if err == nil && len(r.Violations) == 0 && r.backups != nil {
+		err = r.backups.check(ctx, &r.final)
+	}
+	if err != nil {
+		r.Violations = slices.Insert(r.Violations, 0, err.Error())
+	}
 	return r.Result
 }
 
@@ -116,8 +141,13 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 			}
 		}
 		sleepRandom(r.random, faultFreeTime)
-		if err := r.episode(ctx, number, kinds); err != nil {
+		if err := r.backups.during(ctx, func() error { return r.episode(ctx, number, kinds) }); err != nil {
 			return err
+		}
+		if r.operator != nil && r.operator.random.IntN(6) == 0 {
+			if err := r.backups.during(ctx, func() error { return r.operator.changeNodes(ctx) }); err != nil {
+				return err
+			}
 		}
 		if len(r.cluster.Problems()) > 0 {
 			return nil
@@ -154,6 +184,7 @@ func (r *run) checkHistory(ctx context.Context, history *History) error {
 	if err != nil {
 		return err
 	}
+	r.final = final
 	r.Violations = append(r.Violations, history.Check(final)...)
 	for _, s := range r.subscribers {
 		if err := s.check(final.Streams); err != nil {
@@ -209,14 +240,10 @@ func (r *run) episode(ctx context.Context, number int, kinds []fault) error {
 		random := rand.New(rand.NewPCG(r.random.Uint64(), 4))
 		group.Go(func() { // ends with the fault
 			sleepRandom(random, 20*time.Second)
-			r.logEvent("%s begins", f.name)
-			details, err := f.do(r.cluster, random)
-			r.logEvent("%s: %s", f.name, details)
-			r.mu.Lock()
-			defer r.mu.Unlock()
-			r.Faults[f.name]++
-			if err != nil {
-				errs = append(errs, fmt.Sprintf("%s: %s: %v", f.name, details, err))
+			if err := r.inject(f, random); err != nil {
+				r.mu.Lock()
+				defer r.mu.Unlock()
+				errs = append(errs, err.Error())
 			}
 		})
 	}
@@ -260,6 +287,27 @@ func (r *run) episode(ctx context.Context, number int, kinds []fault) error {
 	if len(errs) > 0 {
 		return fmt.Errorf("%s", strings.Join(errs, "; "))
 	}
+	if err := r.awaitRecovery(ctx); err != nil {
+		return err
+	}
+	return errors.Join(<-converted, <-erased)
+}
+
+// inject runs a fault from its beginning to its end.
+func (r *run) inject(f fault, random *rand.Rand) error {
+	r.logEvent("%s begins", f.name)
+	details, err := f.do(r.cluster, random)
+	r.logEvent("%s: %s", f.name, details)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.Faults[f.name]++
+	if err != nil {
+		return fmt.Errorf("%s: %s: %w", f.name, details, err)
+	}
+	return nil
+}
+
+func (r *run) awaitRecovery(ctx context.Context) error {
 	if err := r.cluster.AwaitQuiescence(); err != nil {
 		return err
 	}
@@ -267,5 +315,5 @@ func (r *run) episode(ctx context.Context, number int, kinds []fault) error {
 		return err
 	}
 	r.logEvent("recovered")
-	return errors.Join(<-converted, <-erased)
+	return nil
 }

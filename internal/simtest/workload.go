@@ -434,8 +434,16 @@ func (w *Workload) post(ctx context.Context, client *http.Client, url, expected,
 // listRetryInterval lies between two attempts to list where partitions end.
 const listRetryInterval = 100 * time.Millisecond
 
-// ReadAll reads the final content of the topics.
+// ReadAll reads the final content of the topics, and empties the queues.
 func (w *Workload) ReadAll(ctx context.Context) (Final, error) {
+	final, err := w.readLogs(ctx)
+	if err == nil {
+		final.queues, err = w.drainQueues(ctx)
+	}
+	return final, err
+}
+
+func (w *Workload) readLogs(ctx context.Context) (Final, error) {
 	final := Final{Partitions: map[int32][]string{}, Streams: map[string][]string{}, Keys: map[string][]KeyUpdate{}}
 	client, err := kgo.NewClient(w.options(kgo.ConsumePartitions(fromStart()))...)
 	if err != nil {
@@ -455,7 +463,9 @@ func (w *Workload) ReadAll(ctx context.Context) (Final, error) {
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			final.Partitions[r.Partition] = append(final.Partitions[r.Partition], string(r.Value))
-			left--
+			if left--; r.Timestamp.After(final.newest) {
+				final.newest = r.Timestamp
+			}
 		})
 	}
 	if err := w.readCompacted(ctx, &final); err != nil {
@@ -465,9 +475,6 @@ func (w *Workload) ReadAll(ctx context.Context) (Final, error) {
 		return final, err
 	}
 	if err := w.readDecisions(ctx, &final); err != nil {
-		return final, err
-	}
-	if final.queues, err = w.drainQueues(ctx); err != nil {
 		return final, err
 	}
 	return final, w.readStreams(ctx, streamTopic, final.Streams)
