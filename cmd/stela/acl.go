@@ -8,7 +8,6 @@ import (
 	"slices"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -19,7 +18,7 @@ func newACL(g *globalFlags) *cobra.Command {
 	return newParentCommand("acl", "Manage user permissions", newACLChange(g, false), newACLChange(g, true), newACLList(g), newACLDelete(g))
 }
 
-// An aclRule is one ACL, or what some have in common: then empty fields match all.
+// An aclRule is an ACL as it is printed.
 type aclRule struct {
 	Permission string `json:"permission"`
 	Principal  string `json:"principal"`
@@ -84,23 +83,20 @@ func (c *aclFlags) change(ctx context.Context, user string, operations []string,
 	if deny {
 		permission = kmsg.ACLPermissionTypeDeny
 	}
-	request := kmsg.NewPtrCreateACLsRequest()
-	var rules []aclRule
+	var acls, created []command.ACL
 	var failed command.Failures
+	accept := func(list *[]command.ACL, acl command.ACL, err error) {
+		if err != nil {
+			failed = append(failed, fmt.Errorf("ACL of %s for %s %s: %w", acl.Operation, acl.Kind, acl.Name, withCode(err)))
+		} else {
+			*list = append(*list, acl)
+		}
+	}
 	for _, r := range resources {
 		for _, operation := range parsed {
 			for _, host := range hosts {
-				acl := kmsg.NewCreateACLsRequestCreation()
-				acl.ResourceType, acl.ResourceName, acl.ResourcePatternType = r.kind, r.name, r.pattern
-				acl.Principal, acl.Host, acl.Operation, acl.PermissionType = principalOf(user), host, operation, permission
-				if err := checkACL(&acl); err != nil {
-					failed = append(failed, fmt.Errorf("ACL of %s for %s %s: %w", operation, r.kind, r.name, err))
-					continue
-				}
-				request.Creations = append(request.Creations, acl)
-				rules = append(rules, aclRule{
-					permission.String(), acl.Principal, acl.Host, operation.String(), r.kind.String(), r.name, r.pattern.String(),
-				})
+				acl := command.ACL{ACLResource: r, Principal: principalOf(user), Host: host, Operation: operation, Permission: permission}
+				accept(&acls, acl, checkACL(acl))
 			}
 		}
 	}
@@ -109,47 +105,42 @@ func (c *aclFlags) change(ctx context.Context, user string, operations []string,
 		return err
 	}
 	defer cl.Close()
-	response, err := request.RequestWith(ctx, cl)
+	outcomes, err := command.CreateACLs(ctx, cl, acls)
 	if err != nil {
 		return fmt.Errorf("create ACLs: %w", err)
 	}
-	var created []aclRule
-	for i := range response.Results {
-		if err := kafkaError(response.Results[i].ErrorCode, response.Results[i].ErrorMessage); err != nil {
-			failed = append(failed, fmt.Errorf("ACL of %s for %s %s: %w", rules[i].Operation, rules[i].Resource, rules[i].Name, err))
-			continue
-		}
-		created = append(created, rules[i])
+	for i, err := range outcomes {
+		accept(&created, acls[i], err)
 	}
-	return c.printSome(len(created), failed, created, aclTable(created))
+	rules, table := formatACLs(created)
+	return c.printSome(len(rules), failed, rules, table)
 }
 
 // checkACL rejects an ACL that no request could match. Like Kafka, a node would store it.
-func checkACL(c *kmsg.CreateACLsRequestCreation) error {
+func checkACL(a command.ACL) error {
 	acl := access.ACL{
-		Resource: access.ResourceType(c.ResourceType), Pattern: access.PatternType(c.ResourcePatternType), Name: c.ResourceName,
-		Principal: access.Principal(c.Principal), Host: c.Host, Operation: access.Operation(c.Operation), Permission: access.Permission(c.PermissionType),
+		Resource: access.ResourceType(a.Kind), Pattern: access.PatternType(a.Pattern), Name: a.Name,
+		Principal: access.Principal(a.Principal), Host: a.Host, Operation: access.Operation(a.Operation), Permission: access.Permission(a.Permission),
 	}
 	return acl.Check()
 }
 
-func aclTable(rules []aclRule) *command.Table {
-	table := &command.Table{Header: []string{"PERMISSION", "PRINCIPAL", "OPERATION", "RESOURCE", "NAME", "HOST"}}
-	for _, r := range rules {
-		name := r.Name
-		if r.Pattern == kmsg.ACLResourcePatternTypePrefixed.String() {
-			name += "*"
+func formatACLs(acls []command.ACL) ([]aclRule, *command.Table) {
+	rules, table := []aclRule{}, &command.Table{Header: []string{"PERMISSION", "PRINCIPAL", "OPERATION", "RESOURCE", "NAME", "HOST"}}
+	for _, a := range acls {
+		rules = append(rules, aclRule{a.Permission.String(), a.Principal, a.Host, a.Operation.String(), a.Kind.String(), a.Name, a.Pattern.String()})
+		if a.Pattern == kmsg.ACLResourcePatternTypePrefixed {
+			a.Name += "*"
 		}
-		table.Add(r.Permission, r.Principal, r.Operation, r.Resource, name, r.Host)
+		table.Add(a.Permission, a.Principal, a.Operation, a.Kind, a.Name, a.Host)
 	}
-	return table
+	return rules, table
 }
 
-// kafkaError returns the error of a response's code, with the text that came with it.
-func kafkaError(code int16, message *string) error {
-	err := kerr.ErrorForCode(code)
-	if err != nil && message != nil {
-		return fmt.Errorf("%s: %w", *message, err)
+// withCode prints the error code after a broker's message.
+func withCode(err error) error {
+	if broker, ok := errors.AsType[*command.BrokerError](err); ok {
+		return fmt.Errorf("%s: %w", broker.Message, broker.Code)
 	}
 	return err
 }
@@ -176,46 +167,29 @@ func (c *aclFlags) list(ctx context.Context, users []string) error {
 		return err
 	}
 	defer cl.Close()
-	rules, seen := []aclRule{}, map[aclRule]bool{}
-	for _, filter := range filters {
-		request := kmsg.NewPtrDescribeACLsRequest()
-		request.ResourceType, request.ResourceName, request.ResourcePatternType = filter.ResourceType, filter.ResourceName, filter.ResourcePatternType
-		request.Host, request.Operation, request.PermissionType = filter.Host, filter.Operation, filter.PermissionType
-		if request.ResourceName != nil {
-			request.ResourcePatternType = kmsg.ACLResourcePatternTypeMatch
+	for i := range filters {
+		if filters[i].ResourceName != nil {
+			filters[i].ResourcePatternType = kmsg.ACLResourcePatternTypeMatch
 		}
 		for _, user := range users {
-			request.Principal = new(principalOf(user))
-		}
-		response, err := request.RequestWith(ctx, cl)
-		if err == nil {
-			err = kafkaError(response.ErrorCode, response.ErrorMessage)
-		}
-		if err != nil {
-			return fmt.Errorf("list ACLs: %w", err)
-		}
-		for i := range response.Resources {
-			r := &response.Resources[i]
-			for _, a := range r.ACLs {
-				rule := aclRule{
-					a.PermissionType.String(), a.Principal, a.Host, a.Operation.String(), r.ResourceType.String(), r.ResourceName, r.ResourcePatternType.String(),
-				}
-				if !seen[rule] {
-					rules, seen[rule] = append(rules, rule), true
-				}
-			}
+			filters[i].Principal = new(principalOf(user))
 		}
 	}
+	acls, err := command.ListACLs(ctx, cl, filters)
+	if err != nil {
+		return fmt.Errorf("list ACLs: %w", withCode(err))
+	}
 	// Other tools may have stored ACLs for any principal, so it is checked only if none was found.
-	if len(rules) == 0 && len(users) > 0 {
+	if len(acls) == 0 && len(users) > 0 {
 		if err := command.CheckPrincipal(principalOf(users[0])); err != nil {
 			return err
 		}
 	}
-	slices.SortFunc(rules, func(a, b aclRule) int {
-		return cmp.Or(cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.Resource, b.Resource), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Operation, b.Operation))
+	slices.SortFunc(acls, func(a, b command.ACL) int {
+		return cmp.Or(cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.Kind.String(), b.Kind.String()), cmp.Compare(a.Name, b.Name),
+			cmp.Compare(a.Operation.String(), b.Operation.String()))
 	})
-	return c.print(rules, aclTable(rules))
+	return c.print(formatACLs(acls))
 }
 
 func newACLDelete(g *globalFlags) *cobra.Command {
@@ -239,14 +213,14 @@ func (c *aclFlags) remove(ctx context.Context, user string, operations []string)
 	if err != nil {
 		return err
 	}
-	request := kmsg.NewPtrDeleteACLsRequest()
+	var selected []command.ACLFilter
 	if len(parsed) == 0 {
 		parsed = []kmsg.ACLOperation{kmsg.ACLOperationAny}
 	}
 	for _, filter := range filters {
 		for _, operation := range parsed {
 			filter.Principal, filter.Operation = new(principalOf(user)), operation
-			request.Filters = append(request.Filters, filter)
+			selected = append(selected, filter)
 		}
 	}
 	cl, err := c.connect(ctx)
@@ -254,20 +228,11 @@ func (c *aclFlags) remove(ctx context.Context, user string, operations []string)
 		return err
 	}
 	defer cl.Close()
-	response, err := request.RequestWith(ctx, cl)
-	if err != nil {
-		return fmt.Errorf("delete ACLs: %w", err)
+	deleted, outcomes := command.DeleteACLs(ctx, cl, selected)
+	for _, outcome := range outcomes {
+		err = errors.Join(err, withCode(outcome))
 	}
-	rules := []aclRule{}
-	for i := range response.Results {
-		result := &response.Results[i]
-		err = errors.Join(err, kafkaError(result.ErrorCode, result.ErrorMessage))
-		for _, a := range result.MatchingACLs {
-			rules = append(rules, aclRule{
-				a.PermissionType.String(), a.Principal, a.Host, a.Operation.String(), a.ResourceType.String(), a.ResourceName, a.ResourcePatternType.String(),
-			})
-		}
-	}
+	rules, table := formatACLs(deleted)
 	if err != nil {
 		return fmt.Errorf("delete ACLs: %w", err)
 	}
@@ -280,5 +245,5 @@ func (c *aclFlags) remove(ctx context.Context, user string, operations []string)
 			failed = append(failed, fmt.Errorf("there is no such ACL for %s %s", filter.ResourceType, *name))
 		}
 	}
-	return c.printSome(len(rules), failed, rules, aclTable(rules))
+	return c.printSome(len(rules), failed, rules, table)
 }

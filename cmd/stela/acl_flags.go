@@ -18,13 +18,6 @@ type aclFlags struct {
 	hosts                            []string
 }
 
-// An aclResource is what an ACL is about.
-type aclResource struct {
-	kind    kmsg.ACLResourceType
-	name    string
-	pattern kmsg.ACLResourcePatternType
-}
-
 func (c *aclFlags) add(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringSliceVar(&c.topics, "topic", nil, "`names` of topics, including their streams; shop-* matches a prefix; may be repeated")
@@ -43,13 +36,13 @@ func (c *aclFlags) add(cmd *cobra.Command) {
 }
 
 // resources returns what the flags name. A star at the end of a longer name makes it a prefix.
-func (c *aclFlags) resources() []aclResource {
-	var all []aclResource
+func (c *aclFlags) resources() []command.ACLResource {
+	var all []command.ACLResource
 	add := func(kind kmsg.ACLResourceType, names ...string) {
 		for _, name := range names {
-			r := aclResource{kind, name, kmsg.ACLResourcePatternTypeLiteral}
+			r := command.ACLResource{Kind: kind, Name: name, Pattern: kmsg.ACLResourcePatternTypeLiteral}
 			if prefix, ok := strings.CutSuffix(name, "*"); ok && prefix != "" {
-				r.name, r.pattern = prefix, kmsg.ACLResourcePatternTypePrefixed
+				r.Name, r.Pattern = prefix, kmsg.ACLResourcePatternTypePrefixed
 			}
 			if !slices.Contains(all, r) {
 				all = append(all, r)
@@ -74,7 +67,7 @@ func principalOf(user string) string {
 
 // rule returns the resources and hosts of new ACLs for a user. It rejects names that cannot match,
 // and names that look like a list or a pattern but would be taken literally.
-func (c *aclFlags) rule(user string) (resources []aclResource, hosts []string, err error) {
+func (c *aclFlags) rule(user string) (resources []command.ACLResource, hosts []string, err error) {
 	if err := command.CheckPrincipal(principalOf(user)); err != nil {
 		return nil, nil, err
 	}
@@ -87,11 +80,11 @@ func (c *aclFlags) rule(user string) (resources []aclResource, hosts []string, e
 	}
 	resources = c.resources()
 	for _, r := range resources {
-		isPrefix := r.pattern == kmsg.ACLResourcePatternTypePrefixed
-		if r.kind == kmsg.ACLResourceTypeTopic {
-			err = command.CheckACLTopic(r.name, isPrefix)
-		} else if strings.ContainsAny(r.name, ",*") && (r.name != "*" || isPrefix) {
-			err = command.Usagef("%q would be one literal name; repeat --group or --transactional-id and put * only at the end, or use kafka-acls.sh for such a name", r.name)
+		isPrefix := r.Pattern == kmsg.ACLResourcePatternTypePrefixed
+		if r.Kind == kmsg.ACLResourceTypeTopic {
+			err = command.CheckACLTopic(r.Name, isPrefix)
+		} else if strings.ContainsAny(r.Name, ",*") && (r.Name != "*" || isPrefix) {
+			err = command.Usagef("%q would be one literal name; repeat --group or --transactional-id and put * only at the end, or use kafka-acls.sh for such a name", r.Name)
 		}
 		if err != nil {
 			return nil, nil, err
@@ -105,19 +98,14 @@ func (c *aclFlags) rule(user string) (resources []aclResource, hosts []string, e
 
 // filters returns a filter for each combination of a resource and a host. A flag that is not given
 // matches everything.
-func (c *aclFlags) filters() []kmsg.DeleteACLsRequestFilter {
+func (c *aclFlags) filters() []command.ACLFilter {
 	resources := c.resources()
 	if len(resources) == 0 {
-		resources = []aclResource{{kind: kmsg.ACLResourceTypeAny, pattern: kmsg.ACLResourcePatternTypeAny}}
+		resources = append(resources, command.AnyResource)
 	}
-	var filters []kmsg.DeleteACLsRequestFilter
+	var filters []command.ACLFilter
 	for _, r := range resources {
-		filter := kmsg.NewDeleteACLsRequestFilter()
-		filter.ResourceType, filter.ResourcePatternType = r.kind, r.pattern
-		filter.Operation, filter.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-		if r.kind != kmsg.ACLResourceTypeAny {
-			filter.ResourceName = &r.name
-		}
+		filter := r.Filter()
 		if len(c.hosts) == 0 {
 			filters = append(filters, filter)
 		}

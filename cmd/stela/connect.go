@@ -46,7 +46,5 @@ func (g *globalFlags) admin(ctx context.Context) (*kadm.Client, func(), error) {
 	if err != nil {
 		return nil, nil, err
 	}
-	adm := kadm.NewClient(cl)
-	adm.SetTimeoutMillis(int32(responseTimeout.Milliseconds()))
-	return adm, cl.Close, nil
+	return command.NewAdmin(cl), cl.Close, nil
 }

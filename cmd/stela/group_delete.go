@@ -1,10 +1,7 @@
 package main
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 )
@@ -21,26 +18,12 @@ func newGroupDelete(g *globalFlags) *cobra.Command {
 				return err
 			}
 			defer adm.Close()
-			responses, err := adm.DeleteGroups(cmd.Context(), args...)
+			outcomes, err := command.DeleteGroups(cmd.Context(), adm, args)
 			if err != nil {
-				return fmt.Errorf("delete groups: %w", err)
+				return err
 			}
-			var failed command.Failures
-			var deleted []string
-			t := &command.Table{Header: []string{"GROUP", "STATUS"}}
-			for _, name := range args {
-				response, ok := responses[name]
-				if !ok {
-					response.Err = kerr.GroupIDNotFound
-				}
-				if response.Err != nil {
-					failed = append(failed, fmt.Errorf("delete group %s: %w", name, response.Err))
-					continue
-				}
-				deleted = append(deleted, name)
-				t.Add(name, "deleted")
-			}
-			return g.printSome(len(deleted), failed, map[string]any{"deleted": deleted}, t)
+			deleted, failed := outcomes.Split(args, "delete group %s: %w")
+			return g.printDone("GROUP", "deleted", deleted, failed)
 		},
 	}
 }

@@ -50,20 +50,15 @@ func (q *queueConfigFlags) add(flags *pflag.FlagSet) {
 
 // changes returns the configs to set and those to remove. No config may be named in two ways.
 func (q *queueConfigFlags) changes() (set map[string]string, unset []string, err error) {
-	pairs, err := parseAssignments(q.set)
-	if err != nil {
+	if set, err = parseAssignments(q.set); err != nil {
 		return nil, nil, err
-	}
-	set = map[string]string{}
-	for name, value := range pairs {
-		set[name] = *value
 	}
 	for _, flag := range slices.Sorted(maps.Keys(queueConfigOf)) {
 		if !q.flags.Changed(flag) {
 			continue
 		}
 		name := queueConfigOf[flag]
-		if pairs[name] != nil {
+		if _, ok := set[name]; ok {
 			return nil, nil, command.Usagef("--%s and -c both set %s; give one", flag, name)
 		}
 		if set[name], err = configValue(q.flags.Lookup(flag)); err != nil {

@@ -118,7 +118,7 @@ func (g *globalFlags) alterQuotas(ctx context.Context, entity kadm.ClientQuotaEn
 	defer done()
 	altered, err := adm.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{{Entity: entity, Ops: ops}})
 	if err == nil && len(altered) == 1 && altered[0].Err != nil {
-		err = firstFailure(altered[0].Err, altered[0].ErrMessage)
+		err = command.WithMessage(altered[0].Err, altered[0].ErrMessage)
 	}
 	if err != nil {
 		return fmt.Errorf("change quotas: %w", err)

@@ -128,6 +128,15 @@ func (g *globalFlags) printSome(succeeded int, failed command.Failures, value an
 	return failed.Err()
 }
 
+// printDone is printSome for a command that has done the same to each name, such as "deleted".
+func (g *globalFlags) printDone(column, status string, names []string, failed command.Failures) error {
+	t := &command.Table{Header: []string{column, "STATUS"}}
+	for _, name := range names {
+		t.Add(name, status)
+	}
+	return g.printSome(len(names), failed, map[string]any{status: names}, t)
+}
+
 // newParentCommand returns a command that only has subcommands. Its examples are the first ones of these.
 func newParentCommand(use, short string, children ...*cobra.Command) *cobra.Command {
 	examples := make([]string, len(children))

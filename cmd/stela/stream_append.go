@@ -96,7 +96,7 @@ func (c *streamAppend) events(ctx context.Context) ([]client.Event, error) {
 	if err != nil {
 		return nil, err
 	}
-	if extensions["tags"] != nil && len(c.tags) > 0 {
+	if _, ok := extensions["tags"]; ok && len(c.tags) > 0 {
 		return nil, command.Usagef("--tag and --extension tags=… cannot be used together")
 	}
 	if err := c.checkFlags(); err != nil {
@@ -136,7 +136,7 @@ func (c *streamAppend) events(ctx context.Context) ([]client.Event, error) {
 			events[i].ID = fmt.Sprintf("%s-%d", id, i+1)
 		}
 		for name, value := range extensions {
-			events[i].Extensions = append(events[i].Extensions, client.Attribute{Name: name, Value: *value})
+			events[i].Extensions = append(events[i].Extensions, client.Attribute{Name: name, Value: value})
 		}
 		if len(c.tags) > 0 {
 			if err := events[i].SetTags(c.tags...); err != nil {

@@ -17,31 +17,19 @@ func newTopic(g *globalFlags) *cobra.Command {
 }
 
 // parseAssignments parses texts of the form name=value.
-func parseAssignments(texts []string) (map[string]*string, error) {
-	pairs, seen := map[string]*string{}, command.Assignments{}
+func parseAssignments(texts []string) (command.Assignments, error) {
+	pairs := command.Assignments{}
 	for _, text := range texts {
 		name, value, ok := strings.Cut(text, "=")
 		if !ok || name == "" {
 			return nil, command.Usagef("%q is not name=value", text)
 		}
-		if err := seen.Add(name, value); err != nil {
+		if err := pairs.Add(name, value); err != nil {
 			return nil, err
 		}
-		pairs[name] = &value
 	}
 	return pairs, nil
 }
-
-// A brokerFailure is an error code with the broker's message. Only the message is printed, since the code's own text
-// describes the usual cause, which may be another one.
-type brokerFailure struct {
-	code    error
-	message string
-}
-
-func (e *brokerFailure) Error() string { return e.message }
-
-func (e *brokerFailure) Unwrap() error { return e.code }
 
 // describeTopics returns the details of the named topics, in order, or of all when none is named.
 func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]kadm.TopicDetail, error) {
@@ -75,12 +63,4 @@ func describeTopics(ctx context.Context, adm *kadm.Client, names []string) ([]ka
 		found = append(found, detail)
 	}
 	return found, failed.Err()
-}
-
-// firstFailure returns a broker's error with its message, if it sent one.
-func firstFailure(err error, message string) error {
-	if err == nil || message == "" || strings.Contains(err.Error(), message) {
-		return err
-	}
-	return &brokerFailure{err, message}
 }

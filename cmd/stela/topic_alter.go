@@ -3,10 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 )
@@ -48,52 +49,30 @@ func (c *topicAlter) run(ctx context.Context, names []string) error {
 	if err != nil {
 		return err
 	}
-	var changes []kadm.AlterConfig
-	for name, value := range pairs {
-		changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: value})
-	}
-	for _, name := range c.remove {
-		changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
-	}
-	adm, done, err := c.admin(ctx)
+	cl, err := c.connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer done()
-	var failed command.Failures
-	changed := slices.Clone(names)
-	fail := func(topic string, err error) {
-		failed = append(failed, err)
-		changed = slices.DeleteFunc(changed, func(name string) bool { return name == topic })
-	}
-	if len(changes) > 0 {
-		responses, err := adm.AlterTopicConfigs(ctx, changes, names...)
+	defer cl.Close()
+	var failed, alsoFailed command.Failures
+	hasConfigs := len(pairs)+len(c.remove) > 0
+	if hasConfigs {
+		outcomes, err := command.AlterConfigs(ctx, cl, kmsg.ConfigResourceTypeTopic, names, pairs, c.remove)
 		if err != nil {
 			return fmt.Errorf("change topic configs: %w", err)
 		}
-		for _, response := range responses {
-			if response.Err != nil {
-				fail(response.Name, fmt.Errorf("change configs of topic %s: %w", response.Name, firstFailure(response.Err, response.ErrMessage)))
-			}
-		}
+		names, failed = outcomes.Split(names, "change configs of topic %s: %w")
 	}
-	if c.partitions > 0 && len(changed) > 0 {
-		responses, err := adm.UpdatePartitions(ctx, c.partitions, changed...)
+	if c.partitions > 0 && len(names) > 0 {
+		outcomes, err := command.AddPartitions(ctx, command.NewAdmin(cl), c.partitions, names)
 		if err != nil {
 			return fmt.Errorf("add partitions: %w", err)
 		}
-		for _, response := range responses.Sorted() {
-			if response.Err != nil {
-				fail(response.Topic, fmt.Errorf("add partitions to topic %s: %w", response.Topic, firstFailure(response.Err, response.ErrMessage)))
-			}
-		}
+		_, alsoFailed = outcomes.Split(slices.Sorted(maps.Keys(outcomes)), "add partitions to topic %s: %w")
+		names = slices.DeleteFunc(names, func(name string) bool { return outcomes[name] != nil })
 	}
-	if len(changes) > 0 {
-		c.warnNoEffect(ctx, changed)
+	if hasConfigs {
+		c.warnNoEffect(ctx, cl, kmsg.ConfigResourceTypeTopic, names...)
 	}
-	t := &command.Table{Header: []string{"TOPIC", "STATUS"}}
-	for _, name := range changed {
-		t.Add(name, "changed")
-	}
-	return c.printSome(len(changed), failed, map[string]any{"changed": changed}, t)
+	return c.printDone("TOPIC", "changed", names, append(failed, alsoFailed...))
 }

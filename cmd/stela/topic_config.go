@@ -1,12 +1,17 @@
 package main
 
 import (
+	"context"
 	"fmt"
 	"os"
 	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/cmd/internal/command"
 )
 
 // A configFlag is the flag --config of commands that configure topics. Kafka's tools set topic configs with it, while all
@@ -43,3 +48,8 @@ func (c *configFlag) String() string { return c.path }
 
 // Type implements pflag.Value.
 func (c *configFlag) Type() string { return "file" }
+
+// warnNoEffect prints a line for each config of the topics or nodes that has no effect.
+func (g *globalFlags) warnNoEffect(ctx context.Context, cl *kgo.Client, kind kmsg.ConfigResourceType, names ...string) {
+	command.WarnNoEffect(ctx, cl, g.Err, "stela: warning:", kind, names...)
+}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 )
@@ -48,15 +49,20 @@ func newTopicCreate(g *globalFlags) *cobra.Command {
 }
 
 func (c *topicCreate) run(ctx context.Context, names []string) error {
-	configs, err := parseAssignments(c.configs)
+	pairs, err := parseAssignments(c.configs)
 	if err != nil {
 		return err
 	}
-	adm, done, err := c.admin(ctx)
+	configs := map[string]*string{}
+	for name, value := range pairs {
+		configs[name] = &value
+	}
+	cl, err := c.connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer cl.Close()
+	adm := command.NewAdmin(cl)
 	create := adm.CreateTopics
 	if c.dryRun {
 		create = adm.ValidateCreateTopics
@@ -77,7 +83,7 @@ func (c *topicCreate) run(ctx context.Context, names []string) error {
 		}
 		existed := c.ifNotExists && errors.Is(response.Err, kerr.TopicAlreadyExists)
 		if response.Err != nil && !existed {
-			failed = append(failed, fmt.Errorf("create topic %s: %w", name, firstFailure(response.Err, response.ErrMessage)))
+			failed = append(failed, fmt.Errorf("create topic %s: %w", name, command.WithMessage(response.Err, response.ErrMessage)))
 			continue
 		}
 		created = append(created, createdTopic{Topic: name, Partitions: response.NumPartitions, Replicas: response.ReplicationFactor, Existed: existed})
@@ -90,6 +96,6 @@ func (c *topicCreate) run(ctx context.Context, names []string) error {
 			configured = append(configured, name)
 		}
 	}
-	c.warnNoEffect(ctx, configured)
+	c.warnNoEffect(ctx, cl, kmsg.ConfigResourceTypeTopic, configured...)
 	return c.printSome(len(created), failed, created, t)
 }

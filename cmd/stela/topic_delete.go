@@ -1,8 +1,6 @@
 package main
 
 import (
-	"fmt"
-
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -20,23 +18,8 @@ func newTopicDelete(g *globalFlags) *cobra.Command {
 				return err
 			}
 			defer done()
-			responses, err := adm.DeleteTopics(cmd.Context(), args...)
-			if err != nil {
-				return fmt.Errorf("delete topics: %w", err)
-			}
-			var failed command.Failures
-			var deleted []string
-			t := &command.Table{Header: []string{"TOPIC", "STATUS"}}
-			for _, name := range args {
-				response := responses[name]
-				if response.Err != nil {
-					failed = append(failed, fmt.Errorf("delete topic %s: %w", name, firstFailure(response.Err, response.ErrMessage)))
-					continue
-				}
-				deleted = append(deleted, name)
-				t.Add(name, "deleted")
-			}
-			return g.printSome(len(deleted), failed, map[string]any{"deleted": deleted}, t)
+			deleted, failed := command.DeleteTopics(cmd.Context(), adm, args)
+			return g.printDone("TOPIC", "deleted", deleted, failed)
 		},
 	}
 }

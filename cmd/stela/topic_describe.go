@@ -7,7 +7,8 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 )
@@ -39,19 +40,20 @@ func newTopicDescribe(g *globalFlags) *cobra.Command {
 		Example: "  stela topic describe orders --all",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			adm, done, err := g.admin(cmd.Context())
+			cl, err := g.connect(cmd.Context())
 			if err != nil {
 				return err
 			}
-			defer done()
-			return g.describeTopics(cmd.Context(), adm, args, all)
+			defer cl.Close()
+			return g.describeTopics(cmd.Context(), cl, args, all)
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "also show configs that have their default value")
 	return cmd
 }
 
-func (g *globalFlags) describeTopics(ctx context.Context, adm *kadm.Client, names []string, all bool) error {
+func (g *globalFlags) describeTopics(ctx context.Context, cl *kgo.Client, names []string, all bool) error {
+	adm := command.NewAdmin(cl)
 	details, missing := describeTopics(ctx, adm, names)
 	if len(details) == 0 {
 		return missing
@@ -75,7 +77,7 @@ func (g *globalFlags) describeTopics(ctx context.Context, adm *kadm.Client, name
 	if err != nil {
 		return fmt.Errorf("read topic configs: %w", err)
 	}
-	noEffect := g.configsWithoutEffect(ctx, names)
+	noEffect := command.ConfigsWithoutEffect(ctx, cl, kmsg.ConfigResourceTypeTopic, names...)
 	var described []describedTopic
 	var tables []*command.Table
 	for _, detail := range details {

@@ -37,6 +37,13 @@ func Connect(ctx context.Context, config client.Config, options ...kgo.Opt) (*kg
 	return cl, nil
 }
 
+// NewAdmin returns an administration client that gives brokers ResponseTimeout for each request.
+func NewAdmin(cl *kgo.Client) *kadm.Client {
+	adm := kadm.NewClient(cl)
+	adm.SetTimeoutMillis(int32(ResponseTimeout.Milliseconds()))
+	return adm
+}
+
 // connectTo is like connect, but fails if the broker that responds is in another cluster.
 func connectTo(ctx context.Context, cluster string, config client.Config, options []kgo.Opt) (*kgo.Client, error) {
 	cl, err := connect(ctx, config, options)

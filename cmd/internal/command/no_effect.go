@@ -18,17 +18,12 @@ const noEffectPrefix = "It has no effect "
 // ConfigsWithoutEffect returns, by resource and config, why configs that are set for topics, groups or
 // brokers have no effect. That is only advice, so resources that cannot be described are left out.
 func ConfigsWithoutEffect(ctx context.Context, cl *kgo.Client, kind kmsg.ConfigResourceType, names ...string) map[string]map[string]string {
-	request := kmsg.NewPtrDescribeConfigsRequest() // kadm does not return the documentation of configs.
-	request.IncludeDocumentation = true
-	for _, name := range names {
-		request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{ResourceType: kind, ResourceName: name})
-	}
-	response, err := request.RequestWith(ctx, cl)
-	if err != nil {
+	if len(names) == 0 {
 		return nil
 	}
+	resources, _ := DescribeConfigs(ctx, cl, kind, names...)
 	all := map[string]map[string]string{}
-	for _, resource := range response.Resources {
+	for _, resource := range resources {
 		_, own := describeResource(kind, resource.ResourceName)
 		reasons := map[string]string{}
 		for _, config := range resource.Configs {

@@ -10,7 +10,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
@@ -44,32 +43,22 @@ var aclsScript = script{
 	run: runACLs,
 }
 
-// An aclResource is what ACLs are for.
-type aclResource struct {
-	kind    kmsg.ACLResourceType
-	name    string
-	pattern kmsg.ACLResourcePatternType
+func formatResource(r command.ACLResource) string {
+	return fmt.Sprintf("ResourcePattern(resourceType=%s, name=%s, patternType=%s)", r.Kind, command.Escape(r.Name), r.Pattern)
 }
 
-func (r aclResource) String() string {
-	return fmt.Sprintf("ResourcePattern(resourceType=%s, name=%s, patternType=%s)", r.kind, command.Escape(r.name), r.pattern)
+func formatACLs(acls []command.ACL, separator string) string {
+	texts := make([]string, len(acls))
+	for i, a := range acls {
+		texts[i] = fmt.Sprintf("(principal=%s, host=%s, operation=%s, permissionType=%s)", command.Escape(a.Principal), command.Escape(a.Host), a.Operation, a.Permission)
+	}
+	return strings.Join(texts, separator)
 }
 
-// An aclEntry is what an ACL allows or denies.
-type aclEntry struct {
-	principal, host string
-	operation       kmsg.ACLOperation
-	permission      kmsg.ACLPermissionType
-}
-
-func (e aclEntry) String() string {
-	return fmt.Sprintf("(principal=%s, host=%s, operation=%s, permissionType=%s)", command.Escape(e.principal), command.Escape(e.host), e.operation, e.permission)
-}
-
-// aclSet has the ACLs of some resources.
+// aclSet has the ACLs of one resource.
 type aclSet struct {
-	resource aclResource
-	entries  []aclEntry
+	resource command.ACLResource
+	entries  []command.ACL
 }
 
 func runACLs(ctx context.Context, c *call) error {
@@ -106,18 +95,14 @@ func runACLs(ctx context.Context, c *call) error {
 		if len(sets[0].entries) == 0 {
 			return command.Usagef("--add needs --allow-principal or --deny-principal")
 		}
-		if p := resources[0].pattern; p != kmsg.ACLResourcePatternTypeLiteral && p != kmsg.ACLResourcePatternTypePrefixed {
+		if p := resources[0].Pattern; p != kmsg.ACLResourcePatternTypeLiteral && p != kmsg.ACLResourcePatternTypePrefixed {
 			return command.Usagef("--resource-pattern-type must be literal or prefixed to add ACLs")
 		}
 		if err := checkACLNames(sets); err != nil {
 			return err
 		}
 	}
-	settings, err := readProperties(c.text("command-config"), nil)
-	if err != nil {
-		return err
-	}
-	cl, err := c.connect(ctx, settings)
+	cl, err := c.client(ctx)
 	if err != nil {
 		return err
 	}
@@ -135,13 +120,13 @@ func runACLs(ctx context.Context, c *call) error {
 // checkACLNames returns an error for an ACL that could never match.
 func checkACLNames(sets []aclSet) error {
 	for _, set := range sets {
-		if r := set.resource; r.kind == kmsg.ACLResourceTypeTopic {
-			if err := command.CheckACLTopic(r.name, r.pattern == kmsg.ACLResourcePatternTypePrefixed); err != nil {
+		if r := set.resource; r.Kind == kmsg.ACLResourceTypeTopic {
+			if err := command.CheckACLTopic(r.Name, r.Pattern == kmsg.ACLResourcePatternTypePrefixed); err != nil {
 				return err
 			}
 		}
 		for _, e := range set.entries {
-			if err := command.CheckPrincipal(e.principal); err != nil {
+			if err := command.CheckPrincipal(e.Principal); err != nil {
 				return err
 			}
 		}
@@ -150,7 +135,7 @@ func checkACLNames(sets []aclSet) error {
 }
 
 // aclResources returns the resources that the options name.
-func (c *call) aclResources() ([]aclResource, error) {
+func (c *call) aclResources() ([]command.ACLResource, error) {
 	pattern := kmsg.ACLResourcePatternTypeLiteral
 	if c.has("resource-pattern-type") {
 		var err error
@@ -158,7 +143,7 @@ func (c *call) aclResources() ([]aclResource, error) {
 			return nil, command.Usagef("--resource-pattern-type is %q; use literal, prefixed, any or match", c.text("resource-pattern-type"))
 		}
 	}
-	var all []aclResource
+	var all []command.ACLResource
 	for _, kind := range []struct {
 		option string
 		kind   kmsg.ACLResourceType
@@ -170,7 +155,7 @@ func (c *call) aclResources() ([]aclResource, error) {
 		{"user-principal", kmsg.ACLResourceTypeUser},
 	} {
 		for _, name := range c.texts(kind.option) {
-			all = append(all, aclResource{kind.kind, strings.TrimSpace(name), pattern})
+			all = append(all, command.ACLResource{Kind: kind.kind, Name: strings.TrimSpace(name), Pattern: pattern})
 		}
 	}
 	if c.has("cluster") || c.has("idempotent") {
@@ -179,10 +164,10 @@ func (c *call) aclResources() ([]aclResource, error) {
 	return all, nil
 }
 
-var clusterResource = aclResource{kmsg.ACLResourceTypeCluster, "kafka-cluster", kmsg.ACLResourcePatternTypeLiteral}
+var clusterResource = command.ACLResource{Kind: kmsg.ACLResourceTypeCluster, Name: "kafka-cluster", Pattern: kmsg.ACLResourcePatternTypeLiteral}
 
 // aclSets returns the ACLs that the options describe for each resource.
-func (c *call) aclSets(resources []aclResource) ([]aclSet, error) {
+func (c *call) aclSets(resources []command.ACLResource) ([]aclSet, error) {
 	producer, consumer := c.has("producer"), c.has("consumer")
 	var operations []kmsg.ACLOperation
 	for _, text := range c.texts("operation") {
@@ -204,10 +189,10 @@ func (c *call) aclSets(resources []aclResource) ([]aclSet, error) {
 	for _, r := range resources {
 		needed := operations
 		if producer || consumer {
-			needed = roleOperations(r.kind, producer, consumer)
+			needed = roleOperations(r.Kind, producer, consumer)
 		}
 		if len(needed) > 0 {
-			sets = append(sets, aclSet{r, c.aclEntries(needed)})
+			sets = append(sets, aclSet{r, c.aclEntries(r, needed)})
 		}
 	}
 	return sets, nil
@@ -236,8 +221,8 @@ func roleOperations(kind kmsg.ACLResourceType, producer, consumer bool) []kmsg.A
 	return slices.Compact(needed)
 }
 
-func (c *call) aclEntries(operations []kmsg.ACLOperation) []aclEntry {
-	var entries []aclEntry
+func (c *call) aclEntries(r command.ACLResource, operations []kmsg.ACLOperation) []command.ACL {
+	var entries []command.ACL
 	for _, side := range []struct {
 		permission       kmsg.ACLPermissionType
 		principals, host string
@@ -249,7 +234,7 @@ func (c *call) aclEntries(operations []kmsg.ACLOperation) []aclEntry {
 		for _, principal := range c.texts(side.principals) {
 			for _, host := range hosts {
 				for _, operation := range operations {
-					entries = append(entries, aclEntry{strings.TrimSpace(principal), host, operation, side.permission})
+					entries = append(entries, command.ACL{ACLResource: r, Principal: strings.TrimSpace(principal), Host: host, Operation: operation, Permission: side.permission})
 				}
 			}
 		}
@@ -258,31 +243,15 @@ func (c *call) aclEntries(operations []kmsg.ACLOperation) []aclEntry {
 }
 
 func (c *call) printACLs(title string, set aclSet) {
-	lines := make([]string, len(set.entries))
-	for i, e := range set.entries {
-		lines[i] = "\t" + e.String()
-	}
-	fmt.Fprintf(c.out, "%s `%s`:\n%s\n\n", title, set.resource, strings.Join(lines, "\n"))
+	fmt.Fprintf(c.out, "%s `%s`:\n\t%s\n\n", title, formatResource(set.resource), formatACLs(set.entries, "\n\t"))
 }
 
 func (c *call) addACLs(ctx context.Context, cl *kgo.Client, sets []aclSet) error {
 	for _, set := range sets {
 		c.printACLs("Adding ACLs for resource", set)
-		request := kmsg.NewPtrCreateACLsRequest()
-		for _, e := range set.entries {
-			acl := kmsg.NewCreateACLsRequestCreation()
-			acl.ResourceType, acl.ResourceName, acl.ResourcePatternType = set.resource.kind, set.resource.name, set.resource.pattern
-			acl.Principal, acl.Host, acl.Operation, acl.PermissionType = e.principal, e.host, e.operation, e.permission
-			request.Creations = append(request.Creations, acl)
-		}
-		response, err := request.RequestWith(ctx, cl)
-		if err != nil {
+		outcomes, err := command.CreateACLs(ctx, cl, set.entries)
+		if err = cmp.Or(err, cmp.Or(outcomes...)); err != nil {
 			return fmt.Errorf("add ACLs: %w", err)
-		}
-		for _, result := range response.Results {
-			if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
-				return fmt.Errorf("add ACLs: %w", withMessage(err, textOrEmpty(result.ErrorMessage)))
-			}
 		}
 	}
 	return nil
@@ -294,13 +263,9 @@ func (c *call) removeACLs(ctx context.Context, cl *kgo.Client, sets []aclSet) er
 		if !c.has("force") {
 			what := "all ACLs"
 			if len(set.entries) > 0 {
-				texts := make([]string, len(set.entries))
-				for i, e := range set.entries {
-					texts[i] = e.String()
-				}
-				what = "ACLs " + strings.Join(texts, ", ")
+				what = "ACLs " + formatACLs(set.entries, ", ")
 			}
-			fmt.Fprintf(c.err, "Are you sure you want to remove %s from resource filter `%s`? (y/n)\n", what, set.resource)
+			fmt.Fprintf(c.err, "Are you sure you want to remove %s from resource filter `%s`? (y/n)\n", what, formatResource(set.resource))
 			answer, err := answers.ReadString('\n')
 			if err != nil && !errors.Is(err, io.EOF) {
 				return err
@@ -309,63 +274,45 @@ func (c *call) removeACLs(ctx context.Context, cl *kgo.Client, sets []aclSet) er
 				continue
 			}
 		}
-		request := kmsg.NewPtrDeleteACLsRequest()
-		filter := func(e aclEntry) {
-			f := kmsg.NewDeleteACLsRequestFilter()
-			f.ResourceType, f.ResourceName, f.ResourcePatternType = set.resource.kind, &set.resource.name, set.resource.pattern
-			f.Operation, f.PermissionType = cmp.Or(e.operation, kmsg.ACLOperationAny), cmp.Or(e.permission, kmsg.ACLPermissionTypeAny)
-			if e.principal != "" {
-				f.Principal, f.Host = &e.principal, &e.host
-			}
-			request.Filters = append(request.Filters, f)
-		}
+		var filters []command.ACLFilter
 		for _, e := range set.entries {
-			filter(e)
-		}
-		if len(set.entries) == 0 {
-			filter(aclEntry{})
-		}
-		response, err := request.RequestWith(ctx, cl)
-		if err != nil {
-			return fmt.Errorf("remove ACLs: %w", err)
-		}
-		for _, result := range response.Results {
-			if err := kerr.ErrorForCode(result.ErrorCode); err != nil {
-				return fmt.Errorf("remove ACLs: %w", withMessage(err, textOrEmpty(result.ErrorMessage)))
+			f := e.Filter()
+			f.Operation, f.PermissionType = e.Operation, e.Permission
+			if e.Principal != "" {
+				f.Principal, f.Host = &e.Principal, &e.Host
 			}
+			filters = append(filters, f)
+		}
+		if len(filters) == 0 {
+			filters = append(filters, set.resource.Filter())
+		}
+		_, outcomes := command.DeleteACLs(ctx, cl, filters)
+		if err := cmp.Or(outcomes...); err != nil {
+			return fmt.Errorf("remove ACLs: %w", err)
 		}
 	}
 	return nil
 }
 
-func (c *call) listACLs(ctx context.Context, cl *kgo.Client, resources []aclResource) error {
+func (c *call) listACLs(ctx context.Context, cl *kgo.Client, resources []command.ACLResource) error {
 	if len(resources) == 0 {
-		resources = []aclResource{{kind: kmsg.ACLResourceTypeAny, pattern: kmsg.ACLResourcePatternTypeAny}}
+		resources = append(resources, command.AnyResource)
+	}
+	var filters []command.ACLFilter
+	for _, r := range resources {
+		filters = append(filters, r.Filter())
+	}
+	acls, err := command.ListACLs(ctx, cl, filters)
+	if err != nil {
+		return fmt.Errorf("list ACLs: %w", err)
 	}
 	var sets []aclSet
-	for _, r := range resources {
-		request := kmsg.NewPtrDescribeACLsRequest()
-		request.ResourceType, request.ResourcePatternType = r.kind, r.pattern
-		request.Operation, request.PermissionType = kmsg.ACLOperationAny, kmsg.ACLPermissionTypeAny
-		if r.kind != kmsg.ACLResourceTypeAny {
-			request.ResourceName = &r.name
+	for _, acl := range acls { // The ACLs of a resource are adjacent.
+		if len(sets) == 0 || sets[len(sets)-1].resource != acl.ACLResource {
+			sets = append(sets, aclSet{resource: acl.ACLResource})
 		}
-		response, err := request.RequestWith(ctx, cl)
-		if err == nil {
-			err = withMessage(kerr.ErrorForCode(response.ErrorCode), textOrEmpty(response.ErrorMessage))
-		}
-		if err != nil {
-			return fmt.Errorf("list ACLs: %w", err)
-		}
-		for _, found := range response.Resources {
-			set := aclSet{resource: aclResource{found.ResourceType, found.ResourceName, found.ResourcePatternType}}
-			for _, acl := range found.ACLs {
-				set.entries = append(set.entries, aclEntry{acl.Principal, acl.Host, acl.Operation, acl.PermissionType})
-			}
-			if !slices.ContainsFunc(sets, func(s aclSet) bool { return s.resource == set.resource }) {
-				sets = append(sets, set)
-			}
-		}
+		last := &sets[len(sets)-1]
+		last.entries = append(last.entries, acl)
 	}
 	if !c.has("principal") {
 		for _, set := range sets {
@@ -376,7 +323,7 @@ func (c *call) listACLs(ctx context.Context, cl *kgo.Client, resources []aclReso
 	for _, principal := range c.texts("principal") {
 		fmt.Fprintf(c.out, "ACLs for principal `%s`\n", principal)
 		for _, set := range sets {
-			set.entries = slices.DeleteFunc(slices.Clone(set.entries), func(e aclEntry) bool { return e.principal != principal })
+			set.entries = slices.DeleteFunc(slices.Clone(set.entries), func(e command.ACL) bool { return e.Principal != principal })
 			if len(set.entries) > 0 {
 				c.printACLs("Current ACLs for resource", set)
 			}

@@ -290,35 +290,16 @@ func (c *call) alterConfigs(ctx context.Context, adm *kadm.Client, e entity, set
 	if err != nil {
 		return err
 	}
-	var changes []kadm.AlterConfig
 	for _, name := range remove {
 		if !slices.ContainsFunc(configs, func(config kadm.Config) bool { return config.Key == name && config.Source == own }) {
 			return command.WithHint(fmt.Errorf("invalid config(s): %s is not set", name), "see what is with --describe")
 		}
-		changes = append(changes, kadm.AlterConfig{Op: kadm.DeleteConfig, Name: name})
 	}
-	for _, name := range slices.Sorted(maps.Keys(set)) {
-		changes = append(changes, kadm.AlterConfig{Op: kadm.SetConfig, Name: name, Value: new(set[name])})
-	}
-	var altered kadm.AlterConfigsResponses
-	kind := kmsg.ConfigResourceTypeBroker
-	switch {
-	case e.kind == groupEntity:
-		kind = kmsg.ConfigResourceTypeGroupConfig
-		err = c.alterGroupConfigs(ctx, e.name, changes)
-	case e.kind == topicEntity:
-		kind = kmsg.ConfigResourceTypeTopic
-		altered, err = adm.AlterTopicConfigs(ctx, changes, e.name)
-	case e.isDefault:
-		altered, err = adm.AlterBrokerConfigs(ctx, changes)
-	default:
-		id, _ := strconv.ParseInt(e.name, 10, 32) // entities has checked it
-		altered, err = adm.AlterBrokerConfigs(ctx, changes, int32(id))
-	}
-	for _, response := range altered {
-		err = cmp.Or(err, withMessage(response.Err, response.ErrMessage))
-	}
-	if err != nil {
+	kind := map[string]kmsg.ConfigResourceType{
+		topicEntity: kmsg.ConfigResourceTypeTopic, groupEntity: kmsg.ConfigResourceTypeGroupConfig, brokerEntity: kmsg.ConfigResourceTypeBroker,
+	}[e.kind]
+	outcomes, err := command.AlterConfigs(ctx, c.kafka, kind, []string{e.name}, set, remove)
+	if err = cmp.Or(err, outcomes[e.name]); err != nil {
 		return fmt.Errorf("alter configs: %w", err)
 	}
 	command.WarnNoEffect(ctx, c.kafka, c.err, "WARN:", kind, e.name)
@@ -368,7 +349,7 @@ func alterPasswords(ctx context.Context, adm *kadm.Client, entities []entity, se
 	}
 	altered, err := adm.AlterUserSCRAMs(ctx, deletes, upserts)
 	for _, response := range altered {
-		err = cmp.Or(err, withMessage(response.Err, response.ErrMessage))
+		err = cmp.Or(err, command.WithMessage(response.Err, response.ErrMessage))
 	}
 	if err != nil {
 		return fmt.Errorf("change the password of %s: %w", user, err)
@@ -397,7 +378,7 @@ func alterQuotas(ctx context.Context, adm *kadm.Client, entities []entity, set m
 	}
 	altered, err := adm.AlterClientQuotas(ctx, []kadm.AlterClientQuotaEntry{change})
 	for _, response := range altered {
-		err = cmp.Or(err, withMessage(response.Err, response.ErrMessage))
+		err = cmp.Or(err, command.WithMessage(response.Err, response.ErrMessage))
 	}
 	if err != nil {
 		return fmt.Errorf("alter quotas: %w", err)

@@ -34,9 +34,7 @@ func (c *call) admin(ctx context.Context) (*kadm.Client, error) {
 		return nil, err
 	}
 	c.kafka = cl
-	adm := kadm.NewClient(cl)
-	adm.SetTimeoutMillis(int32(command.ResponseTimeout.Milliseconds()))
-	return adm, nil
+	return command.NewAdmin(cl), nil
 }
 
 // connect connects to --bootstrap-server with the settings of a Kafka client.

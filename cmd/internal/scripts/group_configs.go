@@ -1,13 +1,11 @@
 package scripts
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -32,26 +30,4 @@ func (c *call) configurableGroups(ctx context.Context, adm *kadm.Client) ([]stri
 	}
 	slices.Sort(names)
 	return slices.Compact(names), nil
-}
-
-// alterGroupConfigs changes the configs of a group, for which kadm has no method.
-func (c *call) alterGroupConfigs(ctx context.Context, group string, changes []kadm.AlterConfig) error {
-	resource := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group}
-	for _, change := range changes {
-		config := kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: change.Name, Op: kmsg.IncrementalAlterConfigOpSet, Value: change.Value}
-		if change.Op == kadm.DeleteConfig {
-			config.Op = kmsg.IncrementalAlterConfigOpDelete
-		}
-		resource.Configs = append(resource.Configs, config)
-	}
-	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
-	request.Resources = append(request.Resources, resource)
-	response, err := request.RequestWith(ctx, c.kafka)
-	if err != nil {
-		return err
-	}
-	for _, altered := range response.Resources {
-		err = cmp.Or(err, withMessage(kerr.ErrorForCode(altered.ErrorCode), textOrEmpty(altered.ErrorMessage)))
-	}
-	return err
 }

@@ -363,24 +363,17 @@ func committedOffsets(ctx context.Context, adm *kadm.Client, group string) (kadm
 }
 
 func (c *call) deleteGroups(ctx context.Context, adm *kadm.Client, groups []string) error {
-	deleted, err := adm.DeleteGroups(ctx, groups...)
+	outcomes, err := command.DeleteGroups(ctx, adm, groups)
 	if err != nil {
-		return fmt.Errorf("delete groups: %w", err)
+		return err
 	}
-	var failed command.Failures
-	var done []string
-	for _, name := range slices.Sorted(maps.Keys(deleted)) {
-		if err := deleted[name].Err; err != nil {
-			failed = append(failed, fmt.Errorf("group '%s' could not be deleted: %w", name, err))
-			continue
-		}
-		done = append(done, command.Escape(name))
-	}
+	done, failed := outcomes.Split(slices.Sorted(maps.Keys(outcomes)), "group '%s' could not be deleted: %w")
+	names := command.Escape(strings.Join(done, "', '"))
 	switch {
 	case len(failed) == 0:
-		fmt.Fprintf(c.out, "Deletion of requested consumer groups ('%s') was successful.\n", strings.Join(done, "', '"))
+		fmt.Fprintf(c.out, "Deletion of requested consumer groups ('%s') was successful.\n", names)
 	case len(done) > 0:
-		fmt.Fprintf(c.out, "These consumer groups were deleted successfully: '%s'\n", strings.Join(done, "', '"))
+		fmt.Fprintf(c.out, "These consumer groups were deleted successfully: '%s'\n", names)
 	}
 	return failed.Err()
 }

@@ -87,7 +87,7 @@ func (c *call) printElections(kind string, results kadm.ElectLeadersResults) err
 	for _, topic := range slices.Sorted(maps.Keys(results)) {
 		for _, number := range slices.Sorted(maps.Keys(results[topic])) {
 			result, name := results[topic][number], fmt.Sprintf("%s-%d", topic, number)
-			switch err := withMessage(result.Err, result.ErrMessage); {
+			switch err := command.WithMessage(result.Err, result.ErrMessage); {
 			case err == nil:
 				elected = append(elected, name)
 			case errors.Is(err, kerr.ElectionNotNeeded):

@@ -84,30 +84,17 @@ func runTopics(ctx context.Context, c *call) error {
 	}
 	switch action {
 	case "describe":
-		return c.describeTopics(ctx, adm, topics)
+		return c.describeTopics(ctx, adm, topics, names)
 	case "alter":
 		return c.addPartitions(ctx, adm, names)
 	case "delete":
-		return deleteTopics(ctx, adm, names)
+		_, failed := command.DeleteTopics(ctx, adm, names)
+		return failed.Err()
 	}
 	for _, name := range names {
 		fmt.Fprintln(c.out, name)
 	}
 	return nil
-}
-
-func deleteTopics(ctx context.Context, adm *kadm.Client, topics []string) error {
-	deleted, err := adm.DeleteTopics(ctx, topics...)
-	if err != nil {
-		return fmt.Errorf("delete topics: %w", err)
-	}
-	var failed command.Failures
-	for _, response := range deleted.Sorted() {
-		if response.Err != nil {
-			failed = append(failed, fmt.Errorf("delete topic %s: %w", response.Topic, withMessage(response.Err, response.ErrMessage)))
-		}
-	}
-	return failed.Err()
 }
 
 func (c *call) createTopic(ctx context.Context, adm *kadm.Client) error {
@@ -136,7 +123,7 @@ func (c *call) createTopic(ctx context.Context, adm *kadm.Client) error {
 		return nil
 	}
 	if err != nil {
-		return fmt.Errorf("create topic %s: %w", name, withMessage(err, created.ErrMessage))
+		return fmt.Errorf("create topic %s: %w", name, command.WithMessage(err, created.ErrMessage))
 	}
 	fmt.Fprintf(c.out, "Created topic %s.\n", name)
 	if len(configs) > 0 {
@@ -144,22 +131,6 @@ func (c *call) createTopic(ctx context.Context, adm *kadm.Client) error {
 	}
 	return nil
 }
-
-// withMessage replaces the text of an error by what the broker says of it.
-func withMessage(err error, message string) error {
-	if err == nil || message == "" {
-		return err
-	}
-	return &brokerError{err, message}
-}
-
-type brokerError struct {
-	code    error
-	message string
-}
-
-func (e *brokerError) Error() string { return e.message }
-func (e *brokerError) Unwrap() error { return e.code }
 
 func (c *call) addPartitions(ctx context.Context, adm *kadm.Client, topics []string) error {
 	if err := c.require("partitions"); err != nil {
@@ -169,16 +140,11 @@ func (c *call) addPartitions(ctx context.Context, adm *kadm.Client, topics []str
 	if err != nil {
 		return err
 	}
-	added, err := adm.UpdatePartitions(ctx, int(partitions), topics...)
+	outcomes, err := command.AddPartitions(ctx, adm, int(partitions), topics)
 	if err != nil {
 		return err
 	}
-	var failed command.Failures
-	for _, response := range added.Sorted() {
-		if response.Err != nil {
-			failed = append(failed, fmt.Errorf("add partitions to %s: %w", response.Topic, withMessage(response.Err, response.ErrMessage)))
-		}
-	}
+	_, failed := outcomes.Split(topics, "add partitions to %s: %w")
 	return failed.Err()
 }
 
@@ -225,11 +191,7 @@ func namePattern(text string) (*regexp.Regexp, error) {
 // formatUUID returns an id as Kafka's tools print it.
 func formatUUID(id [16]byte) string { return base64.RawURLEncoding.EncodeToString(id[:]) }
 
-func (c *call) describeTopics(ctx context.Context, adm *kadm.Client, topics []kadm.TopicDetail) error {
-	names := make([]string, len(topics))
-	for i := range topics {
-		names[i] = topics[i].Topic
-	}
+func (c *call) describeTopics(ctx context.Context, adm *kadm.Client, topics []kadm.TopicDetail, names []string) error {
 	if len(names) == 0 {
 		return nil
 	}

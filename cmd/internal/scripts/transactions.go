@@ -197,7 +197,7 @@ func (c *call) producers(ctx context.Context, adm *kadm.Client) ([]kadm.Describe
 	var all []kadm.DescribedProducer
 	for _, p := range described.SortedPartitions() {
 		if p.Err != nil {
-			return nil, fmt.Errorf("describe producers of %s-%d: %w", p.Topic, p.Partition, withMessage(p.Err, p.ErrMessage))
+			return nil, fmt.Errorf("describe producers of %s-%d: %w", p.Topic, p.Partition, command.WithMessage(p.Err, p.ErrMessage))
 		}
 		all = append(all, p.ActiveProducers.Sorted()...)
 	}

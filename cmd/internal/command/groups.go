@@ -1,15 +1,12 @@
 package command
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
-	"github.com/twmb/franz-go/pkg/kgo"
-	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // In Kafka's protocol a queue is a group of the type share. It has no committed offsets, so the
@@ -44,25 +41,18 @@ func RejectQueues(ctx context.Context, adm *kadm.Client, groups ...string) error
 	return failed.Err()
 }
 
-// GroupConfigs returns the configs of a group, for which kadm has no method.
-func GroupConfigs(ctx context.Context, cl *kgo.Client, group string) ([]kadm.Config, error) {
-	request := kmsg.NewPtrDescribeConfigsRequest()
-	request.IncludeSynonyms = true
-	request.Resources = []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: group}}
-	response, err := request.RequestWith(ctx, cl)
+// DeleteGroups deletes empty groups and their committed offsets.
+func DeleteGroups(ctx context.Context, adm *kadm.Client, groups []string) (Outcomes, error) {
+	responses, err := adm.DeleteGroups(ctx, groups...)
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("delete groups: %w", err)
 	}
-	var configs []kadm.Config
-	for _, resource := range response.Resources {
-		err = cmp.Or(err, kerr.ErrorForCode(resource.ErrorCode))
-		for _, c := range resource.Configs {
-			config := kadm.Config{Key: c.Name, Value: c.Value, Sensitive: c.IsSensitive, Source: c.Source}
-			for _, s := range c.ConfigSynonyms {
-				config.Synonyms = append(config.Synonyms, kadm.ConfigSynonym{Key: s.Name, Value: s.Value, Source: s.Source})
-			}
-			configs = append(configs, config)
+	outcomes := Outcomes{}
+	for _, name := range groups {
+		outcomes[name] = kerr.GroupIDNotFound
+		if response, ok := responses[name]; ok {
+			outcomes[name] = response.Err
 		}
 	}
-	return configs, err
+	return outcomes, nil
 }
