@@ -85,6 +85,9 @@ environment overrides the file.`,
 		if err := command.ApplySettings(cmd, environment, t.Getenv); err != nil {
 			return err
 		}
+		if err := g.applyContext(cmd); err != nil {
+			return err
+		}
 		command.WarnAboutSecrets(cmd, t.Err)
 		g.checkGateway = flags.Changed("brokers") && !flags.Changed("gateway")
 		if err := cmp.Or(checkText(cmd, args), g.readAddresses()); err != nil {
@@ -103,6 +106,14 @@ environment overrides the file.`,
 	command.RejectLostValues(root)
 	command.WrapHelp(root)
 	return root
+}
+
+// applyContext lets all commands use a saved context, except the one that starts the services.
+func (g *globalFlags) applyContext(cmd *cobra.Command) error {
+	if command.IsBelow(cmd, "up") {
+		return command.RejectContext(cmd)
+	}
+	return g.ApplyContext(cmd, environment, g.Getenv)
 }
 
 // checkText rejects arguments in a legacy encoding, which would be garbled in a request.

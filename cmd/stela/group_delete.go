@@ -22,7 +22,7 @@ func newGroupDelete(g *globalFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			deleted, failed := outcomes.Split(args, "delete group %s: %w")
+			deleted, failed := outcomes.Split(args, "delete group %s")
 			return g.printDone("GROUP", "deleted", deleted, failed)
 		},
 	}

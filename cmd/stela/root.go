@@ -53,7 +53,8 @@ any one without losing an acknowledged event.
 Every flag can also be set in the environment or in the YAML file given by
 --config. For example, --data-shards is STELA_DATA_SHARDS in the environment and
 data-shards in the file. The command line overrides the environment, and the
-environment overrides the file.`,
+environment overrides the file. 'stela context' saves the addresses and
+credentials of a cluster under a name.`,
 		Example: `  stela demo                      a cluster, order services, a crash, a rebuild
   stela serve                     one node on 127.0.0.1:9092
   stela topic create orders -p 6
@@ -88,6 +89,9 @@ environment overrides the file.`,
 			}
 			return err
 		}
+		if err := g.applyContext(cmd); err != nil {
+			return err
+		}
 		command.WarnAboutSecrets(cmd, t.Err)
 		g.brokersNamed, g.httpNamed = flags.Changed("brokers"), flags.Changed("http") && g.HTTP != ""
 		g.HTTP = cmp.Or(g.HTTP, defaultHTTP)
@@ -100,12 +104,16 @@ environment overrides the file.`,
 		newServe(g), newCluster(g), newBench(g), newDemo(g), newDemoRole(g), newTopic(g), newProduce(g), newConsume(g), newGroup(g), newQueue(g),
 		newStream(g), newReplay(g), newDump(g), newRecover(g), newBackup(g), newRestore(g), newCert(g), newUser(g), newACL(g), newQuota(g), newGenerate(g), newKafkaScripts(g), newVersion(g),
 	)
+	root.AddCommand(newContext(g), newDebug(g))
 	// These names mean something else to 'serve' and 'cluster up'. A stray host would make a deny rule match nothing,
 	// and hide all rules from the list.
 	command.KeepOnCommandLine(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host", "acl list --host")
 	// A position or a topic that is meant for reading must not change a queue.
 	command.KeepOnCommandLine(root, "queue create --from", "queue alter --from", "queue alter --topic", "queue reset --to")
 	command.KeepOnCommandLine(root, "restore --from", "restore --at", "backup verify --at")
+	command.KeepOnCommandLine(root, "cluster config get --node", "cluster config set --node", "cluster config unset --node")
+	// What is deleted or saved for good must be visible in the command.
+	command.KeepOnCommandLine(root, "topic trim --before", "topic trim --partition", "topic trim --yes", "context add --save-password", "context set --save-password")
 	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)

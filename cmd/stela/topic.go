@@ -12,8 +12,8 @@ import (
 )
 
 func newTopic(g *globalFlags) *cobra.Command {
-	return newParentCommand("topic", "Create, list, show, change and delete topics",
-		newTopicCreate(g), newTopicList(g), newTopicDescribe(g), newTopicAlter(g), newTopicDelete(g))
+	return newParentCommand("topic", "Create, list, show, change, trim and delete topics",
+		newTopicCreate(g), newTopicList(g), newTopicDescribe(g), newTopicAlter(g), newTopicTrim(g), newTopicDelete(g))
 }
 
 // parseAssignments parses texts of the form name=value.

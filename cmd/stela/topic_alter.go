@@ -61,14 +61,14 @@ func (c *topicAlter) run(ctx context.Context, names []string) error {
 		if err != nil {
 			return fmt.Errorf("change topic configs: %w", err)
 		}
-		names, failed = outcomes.Split(names, "change configs of topic %s: %w")
+		names, failed = outcomes.Split(names, "change configs of topic %s")
 	}
 	if c.partitions > 0 && len(names) > 0 {
 		outcomes, err := command.AddPartitions(ctx, command.NewAdmin(cl), c.partitions, names)
 		if err != nil {
 			return fmt.Errorf("add partitions: %w", err)
 		}
-		_, alsoFailed = outcomes.Split(slices.Sorted(maps.Keys(outcomes)), "add partitions to topic %s: %w")
+		_, alsoFailed = outcomes.Split(slices.Sorted(maps.Keys(outcomes)), "add partitions to topic %s")
 		names = slices.DeleteFunc(names, func(name string) bool { return outcomes[name] != nil })
 	}
 	if hasConfigs {

@@ -19,6 +19,7 @@ type describedTopic struct {
 	Configs    map[string]string    `json:"configs"`
 	NoEffect   map[string]string    `json:"noEffect,omitempty"` // the reasons, by the names of configs
 	Partitions []describedPartition `json:"partitions"`
+	Bytes      *int64               `json:"bytes,omitempty"`
 }
 
 type describedPartition struct {
@@ -30,13 +31,14 @@ type describedPartition struct {
 	Offline     []int32 `json:"offline"`
 	FirstOffset int64   `json:"firstOffset"`
 	NextOffset  int64   `json:"nextOffset"`
+	Bytes       *int64  `json:"bytes,omitempty"`
 }
 
 func newTopicDescribe(g *globalFlags) *cobra.Command {
 	var all bool
 	cmd := &cobra.Command{
 		Use:     "describe TOPIC...",
-		Short:   "Show partitions, leaders, offsets and configs of topics",
+		Short:   "Show partitions, leaders, offsets, sizes and configs of topics",
 		Example: "  stela topic describe orders --all",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -78,6 +80,7 @@ func (g *globalFlags) describeTopics(ctx context.Context, cl *kgo.Client, names 
 		return fmt.Errorf("read topic configs: %w", err)
 	}
 	noEffect := command.ConfigsWithoutEffect(ctx, cl, kmsg.ConfigResourceTypeTopic, names...)
+	sizes := readTopicSizes(ctx, adm, details)
 	var described []describedTopic
 	var tables []*command.Table
 	for _, detail := range details {
@@ -100,9 +103,10 @@ func (g *globalFlags) describeTopics(ctx context.Context, cl *kgo.Client, names 
 			topic.Partitions = append(topic.Partitions, describedPartition{
 				Partition: partition.Partition, Leader: partition.Leader, LeaderEpoch: partition.LeaderEpoch,
 				Replicas: partition.Replicas, InSync: partition.ISR, Offline: append([]int32{}, partition.OfflineReplicas...),
-				FirstOffset: start.Offset, NextOffset: end.Offset,
+				FirstOffset: start.Offset, NextOffset: end.Offset, Bytes: sizes.of(partition),
 			})
 		}
+		topic.Bytes = sizes.of(detail.Partitions.Sorted()...)
 		described = append(described, topic)
 		tables = append(tables, topic.tables()...)
 	}
@@ -125,9 +129,9 @@ func (d describedTopic) tables() []*command.Table {
 		}
 		head.Add(name, value)
 	}
-	rows := &command.Table{Header: []string{"PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN-SYNC", "OFFLINE", "FIRST", "NEXT"}}
+	rows := &command.Table{Header: []string{"PARTITION", "LEADER", "EPOCH", "REPLICAS", "IN-SYNC", "OFFLINE", "FIRST", "NEXT", "SIZE"}}
 	for _, p := range d.Partitions {
-		rows.Add(p.Partition, p.Leader, p.LeaderEpoch, joinNumbers(p.Replicas), joinNumbers(p.InSync), joinNumbers(p.Offline), p.FirstOffset, p.NextOffset)
+		rows.Add(p.Partition, p.Leader, p.LeaderEpoch, joinNumbers(p.Replicas), joinNumbers(p.InSync), joinNumbers(p.Offline), p.FirstOffset, p.NextOffset, formatSize(p.Bytes))
 	}
 	return []*command.Table{head, rows}
 }

@@ -10,12 +10,13 @@ type listedTopic struct {
 	Topic      string `json:"topic"`
 	Partitions int    `json:"partitions"`
 	Replicas   int    `json:"replicas"`
+	Bytes      *int64 `json:"bytes,omitempty"`
 }
 
 func newTopicList(g *globalFlags) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
-		Short:   "List topics",
+		Short:   "List topics and their sizes",
 		Example: "  stela topic list -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -28,15 +29,16 @@ func newTopicList(g *globalFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			sizes := readTopicSizes(cmd.Context(), adm, details)
 			listed := []listedTopic{}
-			t := &command.Table{Header: []string{"TOPIC", "PARTITIONS", "REPLICAS"}}
+			t := &command.Table{Header: []string{"TOPIC", "PARTITIONS", "REPLICAS", "SIZE"}}
 			for _, detail := range details {
 				if detail.IsInternal {
 					continue
 				}
-				replicas := detail.Partitions.NumReplicas()
-				listed = append(listed, listedTopic{Topic: detail.Topic, Partitions: len(detail.Partitions), Replicas: replicas})
-				t.Add(detail.Topic, len(detail.Partitions), replicas)
+				replicas, bytes := detail.Partitions.NumReplicas(), sizes.of(detail.Partitions.Sorted()...)
+				listed = append(listed, listedTopic{Topic: detail.Topic, Partitions: len(detail.Partitions), Replicas: replicas, Bytes: bytes})
+				t.Add(detail.Topic, len(detail.Partitions), replicas, formatSize(bytes))
 			}
 			return g.print(listed, t)
 		},

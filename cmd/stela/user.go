@@ -77,13 +77,17 @@ func single(name string, value any) *command.Table {
 	return table
 }
 
-// readNewPassword asks for the password twice on a terminal, and otherwise takes the first line of the file or of standard input.
 func (c *userSet) readNewPassword(ctx context.Context, user string) (string, error) {
 	if c.passwordFile != "" {
 		return command.ReadSecret(c.passwordFile)
 	}
-	if !command.IsTerminal(c.In) {
-		line, err := bufio.NewReader(charset.NewReader(c.In)).ReadString('\n')
+	return c.readPassword(ctx, "new password of "+user+": ")
+}
+
+// readPassword asks twice on a terminal, and otherwise takes the first line of standard input.
+func (g *globalFlags) readPassword(ctx context.Context, prompt string) (string, error) {
+	if !command.IsTerminal(g.In) {
+		line, err := bufio.NewReader(charset.NewReader(g.In)).ReadString('\n')
 		if line = strings.TrimRight(line, "\r\n"); line == "" {
 			return "", command.Usage(errors.Join(errors.New("standard input has no password in its first line"), err))
 		}
@@ -92,11 +96,11 @@ func (c *userSet) readNewPassword(ctx context.Context, user string) (string, err
 		}
 		return line, nil
 	}
-	password, err := command.AskPassword(ctx, c.In, c.Err, "new password of "+user+": ")
+	password, err := command.AskPassword(ctx, g.In, g.Err, prompt)
 	if err != nil {
 		return "", err
 	}
-	again, err := command.AskPassword(ctx, c.In, c.Err, "again: ")
+	again, err := command.AskPassword(ctx, g.In, g.Err, "again: ")
 	switch {
 	case err != nil:
 		return "", err

@@ -50,7 +50,8 @@ type Process struct {
 }
 
 // Environment returns this process's environment without the variables that set
-// stela's flags, which would otherwise affect every child.
+// stela's flags, which would otherwise affect every child. It also turns the
+// user's saved contexts off.
 func Environment() []string {
 	var retained []string
 	for _, variable := range os.Environ() {
@@ -58,7 +59,7 @@ func Environment() []string {
 			retained = append(retained, variable)
 		}
 	}
-	return retained
+	return append(retained, "STELA_CONTEXT=none")
 }
 
 // Start starts a child.

@@ -18,6 +18,11 @@ func Program(name string) string { return filepath.Join(os.Getenv(programsVariab
 // WithPrograms builds stela and shop if necessary, calls run and returns its exit status. It is
 // meant for TestMain.
 func WithPrograms(run func() int) int {
+	// The programs must not use the saved contexts of the user who runs the tests.
+	if err := os.Setenv("STELA_CONTEXT", "none"); err != nil {
+		fmt.Fprintln(os.Stderr, err)
+		return 1
+	}
 	if os.Getenv(programsVariable) != "" {
 		return run()
 	}

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"context"
 	"strings"
 
@@ -22,11 +23,16 @@ type Login struct {
 	Ask func(prompt string) (string, error)
 
 	answer string // of Ask
+
+	context            string // the name of the saved context that is in use, or ""
+	password           string // the password in that context
+	ignoresEnvironment bool   // Secrets in the environment may be for another cluster than the context's.
 }
 
 // AddFlags adds the flags to a command and all below it.
 func (l *Login) AddFlags(cmd *cobra.Command) {
 	flags := cmd.PersistentFlags()
+	flags.String("context", "", "use the saved context with this `name`, or none (see 'stela context')")
 	flags.StringVar(&l.Certs, "certs", "", "use TLS, with the certificates in this `directory` (see 'stela cert')")
 	flags.StringVar(&l.User, "user", "", "log in as this `user`")
 	flags.StringVar(&l.PasswordFile, "password-file", "", "read the user's password from the first line of this `file`")
@@ -38,6 +44,9 @@ func (l *Login) AddFlags(cmd *cobra.Command) {
 // listings.
 func (l *Login) Security(environment string, getenv func(string) (string, bool)) (client.Security, error) {
 	s := client.Security{User: l.User, Mechanism: l.Mechanism}
+	if l.ignoresEnvironment {
+		getenv = func(string) (string, bool) { return "", false }
+	}
 	if l.Certs != "" {
 		var err error
 		if s.TLS, err = client.ReadCertificates(l.Certs); err != nil {
@@ -55,8 +64,8 @@ func (l *Login) Security(environment string, getenv func(string) (string, bool))
 		s.Password, err = ReadSecret(l.PasswordFile)
 		return s, err
 	}
-	if password, ok := getenv(environment + "PASSWORD"); ok {
-		s.Password = password
+	if password, ok := getenv(environment + "PASSWORD"); ok || l.password != "" {
+		s.Password = cmp.Or(password, l.password)
 		return s, nil
 	}
 	if l.Ask != nil {
@@ -66,6 +75,9 @@ func (l *Login) Security(environment string, getenv func(string) (string, bool))
 		}
 		s.Password = l.answer
 		return s, err
+	}
+	if l.context != "" {
+		return s, Usagef("context %s has no password for %s; add --password-file, or set both STELA_CONTEXT and %sPASSWORD", l.context, s.User, environment)
 	}
 	return s, Usagef("--user needs a password: name its file with --password-file, or set %sPASSWORD", environment)
 }

@@ -36,11 +36,11 @@ func ResponseError(code int16, message *string) error {
 type Outcomes map[string]error
 
 // Split returns the names for which the operation succeeded, and the failures. The format takes a
-// name and its error.
+// name, and begins the text of its failure.
 func (o Outcomes) Split(names []string, format string) (done []string, failed Failures) {
 	for _, name := range names {
 		if err := o[name]; err != nil {
-			failed = append(failed, fmt.Errorf(format, name, err))
+			failed = append(failed, fmt.Errorf("%s: %w", fmt.Sprintf(format, name), err))
 		} else {
 			done = append(done, name)
 		}

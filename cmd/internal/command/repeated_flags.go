@@ -18,7 +18,7 @@ var subjects = []string{
 
 // selectors are the flags that narrow what a command acts on. An empty value, usually from an unset
 // shell variable, must not count as leaving the flag out.
-var selectors = []string{"topic", "group", "transactional-id", "host", "key", "role"}
+var selectors = []string{"topic", "group", "transactional-id", "host", "key", "role", "context"}
 
 // optional are the flags with a selector's name for which an empty value selects nothing.
 var optional = []string{"consume --group", "submit --key"}

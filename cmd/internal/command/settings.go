@@ -41,15 +41,17 @@ func ApplySettings(cmd *cobra.Command, prefix string, getenv func(string) (strin
 		if failed != nil || flag.Changed || isCommandLineOnly(flag) {
 			return
 		}
-		name := prefix + strings.ToUpper(strings.ReplaceAll(flag.Name, "-", "_"))
+		name := variableOf(flag, prefix)
 		value, inEnvironment := getenv(name)
 		key, inFile := file[flag.Name]
 		switch {
 		case inEnvironment:
+			markSource(flag, fromEnvironment)
 			failed = setFlag(cmd.Flags(), flag, "environment variable "+name, splitValue(flag, value))
 		case inFile && key.tilde && IsPath(flag):
 			failed = fmt.Errorf("config file %s line %d: key %s: ~ alone means no value in YAML; write ~/ or a full path", path, key.line, flag.Name)
 		case inFile:
+			markSource(flag, fromFile)
 			failed = setFlag(cmd.Flags(), flag, fmt.Sprintf("config file %s line %d: key %s", path, key.line, flag.Name), key.values)
 		}
 	})

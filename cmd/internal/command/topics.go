@@ -17,7 +17,7 @@ func DeleteTopics(ctx context.Context, adm *kadm.Client, topics []string) ([]str
 	for topic, response := range responses {
 		outcomes[topic] = WithMessage(response.Err, response.ErrMessage)
 	}
-	return outcomes.Split(topics, "delete topic %s: %w")
+	return outcomes.Split(topics, "delete topic %s")
 }
 
 // AddPartitions raises the number of partitions of each topic to total.

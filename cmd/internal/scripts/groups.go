@@ -367,7 +367,7 @@ func (c *call) deleteGroups(ctx context.Context, adm *kadm.Client, groups []stri
 	if err != nil {
 		return err
 	}
-	done, failed := outcomes.Split(slices.Sorted(maps.Keys(outcomes)), "group '%s' could not be deleted: %w")
+	done, failed := outcomes.Split(slices.Sorted(maps.Keys(outcomes)), "group '%s' could not be deleted")
 	names := command.Escape(strings.Join(done, "', '"))
 	switch {
 	case len(failed) == 0:

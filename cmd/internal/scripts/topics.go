@@ -144,7 +144,7 @@ func (c *call) addPartitions(ctx context.Context, adm *kadm.Client, topics []str
 	if err != nil {
 		return err
 	}
-	_, failed := outcomes.Split(topics, "add partitions to %s: %w")
+	_, failed := outcomes.Split(topics, "add partitions to %s")
 	return failed.Err()
 }
 

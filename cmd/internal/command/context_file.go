@@ -1,0 +1,118 @@
+package command
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/private"
+)
+
+// NoContext is the name that turns saved contexts off.
+const NoContext = "none"
+
+// A Context is a saved way to reach one cluster. Its keys in the file are the names of the flags.
+type Context struct {
+	Brokers      []string `yaml:"brokers,flow" json:"brokers"`
+	HTTP         []string `yaml:"http,flow" json:"http"`
+	Gateway      string   `yaml:"gateway,omitempty" json:"gateway,omitempty"`
+	Certs        string   `yaml:"certs,omitempty" json:"certs,omitempty"`
+	User         string   `yaml:"user,omitempty" json:"user,omitempty"`
+	Mechanism    string   `yaml:"sasl-mechanism,omitempty" json:"saslMechanism,omitempty"`
+	PasswordFile string   `yaml:"password-file,omitempty" json:"passwordFile,omitempty"`
+	TokenFile    string   `yaml:"token-file,omitempty" json:"tokenFile,omitempty"`
+	Password     string   `yaml:"password,omitempty" json:"-"` // Commands print the JSON form only.
+}
+
+// Contexts is the content of a user's file of contexts.
+type Contexts struct {
+	Path    string             `yaml:"-"` // "" if the user has no home directory
+	Current string             `yaml:"current,omitempty"`
+	Saved   map[string]Context `yaml:"contexts"`
+}
+
+var yamlLine = regexp.MustCompile(` line \d+`)
+
+// ReadContexts reads the user's contexts. A missing file has none.
+func ReadContexts(getenv func(string) (string, bool)) (*Contexts, error) {
+	c := &Contexts{}
+	if dir, ok := getenv("XDG_CONFIG_HOME"); ok && filepath.IsAbs(dir) {
+		c.Path = filepath.Join(dir, "stela", "contexts.yaml")
+	} else if home, ok := getenv("HOME"); ok && home != "" {
+		c.Path = filepath.Join(home, ".config", "stela", "contexts.yaml")
+	}
+	// After su or sudo, HOME may name a directory that this user cannot enter.
+	if _, err := os.Stat(c.Path); err != nil {
+		return c, nil //nolint:nilerr // Write reports what is wrong with the path.
+	}
+	text, err := charset.ReadFile(c.Path)
+	if err != nil {
+		return nil, WithHint(fmt.Errorf("read contexts: %w", err), "fix the file, or use --context %s", NoContext)
+	}
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	decoder.KnownFields(true)
+	if err := decoder.Decode(c); err != nil && !errors.Is(err, io.EOF) {
+		// The decoder's message quotes the file, which may hold passwords.
+		return nil, WithHint(fmt.Errorf("%s%s: invalid YAML or an unknown key", c.Path, yamlLine.FindString(err.Error())), "fix the file, or use --context %s", NoContext)
+	}
+	return c, nil
+}
+
+// Names returns the sorted names of the contexts.
+func (c *Contexts) Names() []string { return slices.Sorted(maps.Keys(c.Saved)) }
+
+// Find returns a context, or an error with the next step.
+func (c *Contexts) Find(name string) (Context, error) {
+	saved, ok := c.Saved[name]
+	if !ok {
+		return saved, WithHint(fmt.Errorf("there is no context %q", name), "see 'stela context list', or save it with 'stela context add'")
+	}
+	return saved, nil
+}
+
+// Write replaces the file in one step with one that only its owner can read.
+func (c *Contexts) Write() error {
+	if c.Path == "" {
+		return WithHint(errors.New("there is no directory for contexts"), "set HOME or XDG_CONFIG_HOME")
+	}
+	if err := c.write(); err != nil {
+		return fmt.Errorf("save contexts: %w", err)
+	}
+	return nil
+}
+
+func (c *Contexts) write() error {
+	text, err := yaml.Marshal(c)
+	if err != nil {
+		return err
+	}
+	path, err := filepath.EvalSymlinks(c.Path) // A link into a directory of dotfiles stays a link.
+	if errors.Is(err, fs.ErrNotExist) {
+		path, err = c.Path, os.MkdirAll(filepath.Dir(c.Path), private.DirMode)
+	}
+	if err != nil {
+		return err
+	}
+	file, err := os.CreateTemp(filepath.Dir(path), ".contexts-") // Its mode is 0600.
+	if err != nil {
+		return err
+	}
+	_, err = file.Write(text)
+	if err = errors.Join(err, file.Sync(), file.Close()); err == nil {
+		err = os.Rename(file.Name(), path)
+	}
+	if err != nil {
+		return errors.Join(err, os.Remove(file.Name()))
+	}
+	return nil
+}

@@ -1,0 +1,74 @@
+package main
+
+import (
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+
+	"github.com/stela-db/stela/internal/testcluster"
+)
+
+// fakeNode serves one path, and returns its address.
+func fakeNode(t *testing.T, path string, body func() string) string {
+	mux := http.NewServeMux()
+	mux.HandleFunc(path, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, body()) })
+	node := httptest.NewServer(mux)
+	t.Cleanup(node.Close)
+	return node.Listener.Addr().String()
+}
+
+func healthDocument(state string, leader int, inSync string) string {
+	return fmt.Sprintf(`{"status": "degraded", "summary": "Something.", "shards": [{"shard": 0, "leader": %d, "inSync": [%s]}],
+		"nodes": [{"node": 1, "state": "ready", "role": "draining"}, {"node": 2, "state": %q}]}`, leader, inSync, state)
+}
+
+func TestHealthVerdict(t *testing.T) {
+	s := newShell(t)
+	for _, test := range []struct {
+		body, want string
+		status     int
+	}{
+		{healthDocument("ready", 1, "1,2"), "1 ready draining", 0},
+		{healthDocument("older-release", 2, "1,2"), "safe true status degraded", 0},
+		{healthDocument("older-release", 1, "1"), "node 2 is not in sync in shard 0", 1},
+		{healthDocument("ready", -1, "1,2"), "shard 0 has no leader", 1},
+		{healthDocument("not-ready", 1, "1,2"), "node 2 is not-ready", 1},
+		{healthDocument("unheard-of", 1, "1,2"), "do not stop another node", 1},
+		{"{}", "not formed", 1},
+		{"<html>", "HTTP address of a node", 1},
+	} {
+		s.expect(test.status, "", "cluster health --http "+fakeNode(t, "/v1/cluster/health", func() string { return test.body }), test.want)
+	}
+}
+
+func TestHealthWaitsAndAsksAnUpgradedNode(t *testing.T) {
+	var asked atomic.Int32
+	upgraded := fakeNode(t, "/v1/cluster/health", func() string {
+		if asked.Add(1) < 3 {
+			return healthDocument("older-release", 1, "1")
+		}
+		return healthDocument("older-release", 1, "1,2")
+	})
+	older := fakeNode(t, "/v1/cluster", func() string { return `{"nodes": [{"node": 1, "http": "` + upgraded + `"}]}` })
+	s := newShell(t)
+	s.expect(0, "", "cluster health --wait --http "+older, "safe true")
+	if asked.Load() != 3 {
+		t.Errorf("the command asked %d times, want 3", asked.Load())
+	}
+	alone := fakeNode(t, "/v1/cluster", func() string { return "{}" })
+	s.expect(1, "", "cluster health --http "+alone, "name an upgraded node")
+	s.expect(1, "", "cluster health --wait --timeout 300ms --http "+alone, "still not safe after 300ms")
+	s.expect(2, "", "cluster health -b "+alone, "add --http")
+}
+
+func TestHealthThroughARestart(t *testing.T) {
+	c := testcluster.Embedded(t, 3)
+	s := shellAt(t, c)
+	s.expect(0, "", "cluster health --wait", "safe true")
+	c.Stop(1)
+	s.expect(1, "", "cluster health -o json --http "+c.HTTP(1)+","+c.HTTP(2), `"safe": false`, "node 1 is unreachable")
+	c.Start(1)
+	s.expect(0, "", "cluster health --wait", "safe true")
+}

@@ -1,0 +1,182 @@
+package main
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/stela-db/stela/cmd/internal/command"
+)
+
+type topicTrim struct {
+	*globalFlags
+	before      positionFlag
+	yes, dryRun bool
+}
+
+type trimmedPartition struct {
+	Topic     string `json:"topic"`
+	Partition int32  `json:"partition"`
+	Before    int64  `json:"before"` // the first offset before the trim
+	After     int64  `json:"after"`
+}
+
+func newTopicTrim(g *globalFlags) *cobra.Command {
+	c := &topicTrim{globalFlags: g, before: positionFlag{name: "--before", selectors: "--partition"}}
+	cmd := &cobra.Command{
+		Use:   "trim TOPIC --before OFFSET|TIME|end",
+		Short: "Delete the oldest records of a topic",
+		Long: `Delete the records before an offset or a time, or with --before end all records.
+This cannot be undone, so the command shows what it would delete and asks first.
+Without a terminal it needs --yes. Offsets differ between partitions, so an
+offset needs --partition if the topic has several.`,
+		Example: `  stela topic trim clicks --before 7d --dry-run
+  stela topic trim clicks --before 1200 --partition 3
+  stela topic trim trial --before end --yes`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args[0]) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&c.before.text, "before", "", "the first `position` to keep: end, an offset, "+command.TimeHelp)
+	flags.Int32SliceVarP(&c.before.partitions, "partition", "p", nil, "trim only these `partitions`")
+	flags.BoolVarP(&c.yes, "yes", "y", false, "delete without asking")
+	flags.BoolVar(&c.dryRun, "dry-run", false, "only show what would be deleted")
+	return cmd
+}
+
+func (c *topicTrim) run(ctx context.Context, topic string) error {
+	if c.before.text == "" {
+		return command.Usagef("--before is missing; give an offset, a time, or end for all records")
+	}
+	if !c.yes && !c.dryRun && !command.IsTerminal(c.In) {
+		return command.Usagef("trimming cannot be undone; check it with --dry-run, then add --yes")
+	}
+	adm, done, err := c.admin(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
+	plan, err := c.plan(ctx, adm, topic)
+	if err != nil {
+		return err
+	}
+	// The request names offsets even for the end, so that records written from now on are kept.
+	cuts := kadm.Offsets{}
+	for _, p := range plan {
+		if p.After > p.Before {
+			cuts.AddOffset(topic, p.Partition, p.After, -1)
+		}
+	}
+	if len(cuts) > 0 {
+		c.warnAboutUnread(ctx, adm, plan)
+	}
+	if c.dryRun || len(cuts) == 0 {
+		return c.print(plan, trimTable(plan))
+	}
+	if !c.yes {
+		if err := c.confirm(ctx, topic, plan); err != nil {
+			return err
+		}
+	}
+	var deleted kadm.DeleteRecordsResponses
+	err = command.RetryElection(ctx, func() error {
+		deleted, err = adm.DeleteRecords(ctx, cuts)
+		return firstError(err, deleted.Error())
+	})
+	if errors.Is(err, kerr.PolicyViolation) {
+		return command.WithHint(fmt.Errorf("topic %s is an event store, or its cleanup.policy does not include delete", topic),
+			"use 'stela stream erase' for events, or change the policy with 'stela topic alter'")
+	} else if err != nil {
+		return fmt.Errorf("trim topic %s, of which some partitions may be trimmed: %w", topic, err)
+	}
+	for i, p := range plan {
+		if d, ok := deleted.Lookup(topic, p.Partition); ok {
+			plan[i].After = d.LowWatermark
+		}
+	}
+	return c.print(plan, trimTable(plan))
+}
+
+// plan returns the first offset of each selected partition, now and after the trim.
+func (c *topicTrim) plan(ctx context.Context, adm *kadm.Client, topic string) ([]trimmedPartition, error) {
+	details, err := describeTopics(ctx, adm, []string{topic})
+	if err != nil {
+		return nil, err
+	}
+	_, notNumber := strconv.ParseInt(strings.TrimPrefix(c.before.text, "offset:"), 10, 64)
+	if _, isTime := command.UnixTime(c.before.text); notNumber == nil && !isTime && len(c.before.partitions) == 0 && len(details[0].Partitions) > 1 {
+		return nil, command.Usagef("topic %s has %d partitions, each with its own offsets; add --partition, or give a time", topic, len(details[0].Partitions))
+	}
+	targets, err := c.before.offsets(ctx, adm, []string{topic})
+	if err != nil {
+		return nil, err
+	}
+	starts, err := listOffsets(ctx, adm.ListStartOffsets, topic)
+	if err != nil {
+		return nil, err
+	}
+	var plan []trimmedPartition
+	for _, target := range targets.Offsets().Sorted() {
+		start, _ := starts.Lookup(topic, target.Partition)
+		plan = append(plan, trimmedPartition{topic, target.Partition, start.Offset, max(start.Offset, target.At)})
+	}
+	return plan, nil
+}
+
+// warnAboutUnread names the groups that lose records. That is only advice, so failures are ignored.
+func (c *topicTrim) warnAboutUnread(ctx context.Context, adm *kadm.Client, plan []trimmedPartition) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	groups, _ := command.ListConsumerGroups(ctx, adm)
+	if len(groups) == 0 {
+		return
+	}
+	fetched := adm.FetchManyOffsets(ctx, groups.Groups()...)
+	for _, group := range groups.Groups() {
+		var unread int64
+		for _, p := range plan {
+			if committed, ok := fetched[group].Fetched.Lookup(p.Topic, p.Partition); ok && committed.At >= 0 {
+				unread += max(0, p.After-max(p.Before, committed.At))
+			}
+		}
+		if unread > 0 {
+			fmt.Fprintf(c.Err, "warning: group %s has not read %d of these offsets\n", command.Escape(group), unread)
+		}
+	}
+}
+
+// confirm asks for the topic's name, which is harder to type out of habit than "y".
+func (c *topicTrim) confirm(ctx context.Context, topic string, plan []trimmedPartition) error {
+	if err := trimTable(plan).Write(c.Err); err != nil {
+		return err
+	}
+	fmt.Fprintf(c.Err, "to delete these records at %s for good, type the name of the topic: ", joinNames(c.Brokers))
+	answer := make(chan string, 1)
+	go func() { // After an interrupt it ends with the process.
+		line, _ := bufio.NewReader(c.In).ReadString('\n')
+		answer <- strings.TrimSpace(line)
+	}()
+	select {
+	case <-ctx.Done():
+	case name := <-answer:
+		if name == topic {
+			return nil
+		}
+	}
+	return errors.New("the trim was not confirmed; nothing was deleted")
+}
+
+func trimTable(plan []trimmedPartition) *command.Table {
+	t := &command.Table{Header: []string{"TOPIC", "PARTITION", "OLD-FIRST", "NEW-FIRST", "OFFSETS"}}
+	for _, p := range plan {
+		t.Add(p.Topic, p.Partition, p.Before, p.After, p.After-p.Before)
+	}
+	return t
+}
