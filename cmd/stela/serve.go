@@ -90,7 +90,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 			if err := c.applySecure(cmd); err != nil {
 				return err
 			}
-			return c.run(cmd.Context())
+			return c.systemd().exit(cmd.Context(), c.run(cmd.Context()))
 		},
 	}
 	flags := cmd.Flags()
@@ -243,7 +243,7 @@ func (c *serve) run(ctx context.Context) error {
 	if c.secure {
 		printFirstCommands(c.Out, config.Certs, firstAddress(addresses.Kafka))
 	}
-	err = node.Run(ctx)
+	err = c.systemd().run(ctx, node, logger)
 	if errors.Is(err, server.ErrRemoved) { // Success keeps a supervisor from starting it again.
 		logger.Warn("this node was removed from its cluster: delete its data, or let it join with a new --node and an empty directory", "node", config.Node)
 		return nil
