@@ -1,7 +1,7 @@
 # Stela. `make help` lists the targets. `make demo` and `make test` need only Go and make.
 #
-# Go tools come through `go tool` from the module internal/tools, so that go.mod lists only what
-# the product needs.
+# Go tools come through `go tool` from the modules internal/tools and packaging, so that go.mod lists
+# only what the product needs.
 
 SHELL := bash
 .SHELLFLAGS := -eu -o pipefail -c
@@ -15,7 +15,7 @@ export GO          ?= go
 
 PLATFORMS := linux/amd64 linux/arm64 darwin/arm64
 MODULES   := . examples internal/clients bench/peers
-SCRIPTS   := $(wildcard .ci/*) internal/clients/install
+SCRIPTS   := $(wildcard .ci/*) internal/clients/install packaging/dist packaging/check $(wildcard packaging/deb/p*)
 WEB       := internal/browser
 LINT      := $(GO) tool -modfile='$(CURDIR)/internal/tools/go.mod' golangci-lint
 CONFIG    := --config '$(CURDIR)/.golangci.yml'
@@ -57,6 +57,10 @@ build: ## build bin/stela and bin/shop
 demo: build ## build, then run three nodes and the order services, kill a leader and rebuild a database
 	bin/stela demo $(DEMOFLAGS)
 
+.PHONY: dist
+dist: ## build archives, Debian packages and checksums in dist/; PLATFORMS=linux/amd64 for one platform
+	@packaging/dist $(PLATFORMS)
+
 # The gate: fixed seeds, saved fuzz inputs, and no assertions on wall-clock time.
 
 # Many tests mostly wait for processes, so more packages run at once than a small machine has cores.
@@ -77,7 +81,7 @@ check: ## the static checks: modules, vet, linters and house rules
 
 .PHONY: module
 module: ## check that go.mod and go.sum list exactly what is used
-	for module in $(MODULES) internal/tools; do $(GO) -C $$module mod tidy -diff; done
+	for module in $(MODULES) internal/tools packaging; do $(GO) -C $$module mod tidy -diff; done
 	$(GO) mod verify
 
 .PHONY: vet
@@ -122,8 +126,8 @@ browser: build $(WEB)/node_modules ## test the console and the shop's page (need
 # Exploration: these targets search for new bugs, so their results vary from run to run.
 
 .PHONY: soak
-soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing and all clients
-	@MAKE='$(MAKE)' .ci/steps --keep-going setup full browser race sim cuts fuzz clients
+soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
+	@MAKE='$(MAKE)' .ci/steps --keep-going setup full browser race sim cuts fuzz clients packages
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages
@@ -155,6 +159,10 @@ fuzz: ## fuzz every target: make fuzz FUZZTIME=10m
 .PHONY: clients
 clients: setup build ## run all clients, their own test suites, Kafka's tools, Streams and Connect, while nodes are killed
 	@cd internal/clients && $(GOTEST) clients -timeout 60m . -args -suites
+
+.PHONY: packages
+packages: ## run the demo from the archive, the Debian package (installs it; needs root) and `go install`
+	@packaging/check
 
 .PHONY: mutants
 mutants: ## plant bugs one at a time and check that the simulation finds them; MUTANT='lost log' for one
@@ -188,5 +196,5 @@ bench-peers: ## install the benchmark's peers: Kafka, NATS, PostgreSQL, RabbitMQ
 	@bench/peers/install
 
 .PHONY: clean
-clean: ## remove the programs and the test results
-	rm -rf bin test-results
+clean: ## remove the programs, the packages and the test results
+	rm -rf bin dist test-results
