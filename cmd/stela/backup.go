@@ -42,10 +42,15 @@ func (g *globalFlags) createBackup(ctx context.Context, location string) error {
 	if err != nil {
 		return err
 	}
+	api, err := g.nodeAPI()
+	if err != nil {
+		return err
+	}
+	defer api.close()
 	progress := backups.StartProgress(g.Err, "backing up")
 	chain, point, err := func() (string, *backup.Point, error) {
 		defer progress.Stop()
-		response, err := g.callNode(ctx, http.MethodGet, "/v1/backup")
+		response, err := api.sendToAny(ctx, http.MethodGet, "/v1/backup")
 		if err != nil {
 			return "", nil, err
 		}

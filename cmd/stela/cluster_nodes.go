@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -133,16 +132,21 @@ func (c *nodeChange) command(cmd *cobra.Command) *cobra.Command {
 }
 
 func (c *nodeChange) run(ctx context.Context, node int32) error {
-	if err := c.askOtherNodes(ctx, node); err != nil {
+	api, err := c.nodeAPI()
+	if err != nil {
 		return err
 	}
-	if err := c.callNodeJSON(ctx, c.method, fmt.Sprint(nodesPath, "/", node, c.suffix), nil); err != nil || c.timeout == 0 {
+	defer api.close()
+	if err := api.addOtherNodes(ctx, node); err != nil {
+		return err
+	}
+	if err := api.call(ctx, c.method, fmt.Sprint(nodesPath, "/", node, c.suffix), nil); err != nil || c.timeout == 0 {
 		return err
 	}
 	var members clusterMembers
 	for began, printed := time.Now(), time.Now(); ; {
 		members = clusterMembers{}
-		err := c.callNodeJSON(ctx, http.MethodGet, nodesPath, &members)
+		err := api.call(ctx, http.MethodGet, nodesPath, &members)
 		if err == nil && c.isDone(members.find(node)) {
 			break
 		}
@@ -168,22 +172,15 @@ func (c *nodeChange) run(ctx context.Context, node int32) error {
 	})
 }
 
-// askOtherNodes adds the HTTP addresses of the nodes that stay to --http, since the node there may be the
-// one that exits. An address on loopback counts only if this command talks to its own machine.
-func (c *nodeChange) askOtherNodes(ctx context.Context, changed int32) error {
-	var cluster struct {
-		Nodes []struct {
-			Node int32
-			HTTP string
-		}
-	}
-	if err := c.callNodeJSON(ctx, http.MethodGet, "/v1/cluster", &cluster); err != nil {
+// addOtherNodes adds the nodes that stay to the named ones, since these may be the one that exits.
+func (a *nodeAPI) addOtherNodes(ctx context.Context, changed int32) error {
+	var cluster clusterView
+	if err := a.call(ctx, http.MethodGet, "/v1/cluster", &cluster); err != nil {
 		return err
 	}
-	isLocal := slices.ContainsFunc(strings.Split(c.HTTP, ","), isLoopback)
 	for _, n := range cluster.Nodes {
-		if n.Node != changed && n.HTTP != "" && (isLocal || !isLoopback(n.HTTP)) {
-			c.HTTP += "," + n.HTTP
+		if _, web := n.addresses(a.named[0]); n.Node != changed && web != "" {
+			a.named = append(a.named, web)
 		}
 	}
 	return nil

@@ -97,8 +97,13 @@ func (g *globalFlags) clusterStatus(ctx context.Context, adm *kadm.Client, askNo
 func (g *globalFlags) addRoles(ctx context.Context, status *clusterStatus, askNode bool) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
+	api, err := g.nodeAPI()
+	if !askNode || err != nil {
+		return
+	}
+	defer api.close()
 	var members clusterMembers
-	if !askNode || g.callNodeJSON(ctx, http.MethodGet, nodesPath, &members) != nil ||
+	if api.call(ctx, http.MethodGet, nodesPath, &members) != nil ||
 		!slices.ContainsFunc(members.Nodes, func(n clusterMember) bool { return n.Role != "active" }) {
 		return
 	}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"strings"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -17,8 +18,8 @@ import (
 // maxDocumentBytes bounds one response. The metrics of a node with many partitions are the largest.
 const maxDocumentBytes = 128 << 20
 
-// A nodeAPI reads documents from the HTTP API of chosen nodes. Unlike the client library, it neither
-// retries nor moves on to another node, because its callers want to know which nodes respond.
+// A nodeAPI calls the HTTP API of chosen nodes. Unlike the client library, it does not retry, because
+// its callers want to know which nodes respond.
 type nodeAPI struct {
 	web    *http.Client
 	scheme string
@@ -43,25 +44,72 @@ func (g *globalFlags) nodeAPI() (*nodeAPI, error) {
 
 func (a *nodeAPI) close() { a.web.CloseIdleConnections() }
 
-// get returns a document. If the node responds with an error, that is a *client.StatusError.
-func (a *nodeAPI) get(ctx context.Context, address, path string) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, a.scheme+"://"+address+path, http.NoBody)
+// send makes a request without a body. It returns a successful response, whose body the caller closes.
+// If the node responds with an error, that is a *client.StatusError.
+func (a *nodeAPI) send(ctx context.Context, method, address, path string) (*http.Response, error) {
+	request, err := http.NewRequestWithContext(ctx, method, a.scheme+"://"+address+path, http.NoBody)
 	if err != nil {
 		return nil, err
 	}
 	response, err := a.web.Do(request)
+	if err != nil || response.StatusCode < http.StatusMultipleChoices {
+		return response, err
+	}
+	defer response.Body.Close()
+	body, _ := io.ReadAll(io.LimitReader(response.Body, maxDocumentBytes)) // The status remains.
+	var problem struct{ Type, Title, Detail string }
+	if json.Unmarshal(body, &problem) != nil {
+		problem.Detail = string(body[:min(len(body), maxReasonBytes)])
+	}
+	return nil, fmt.Errorf("ask %s for %s: %w", address, path, &client.StatusError{
+		Status: response.StatusCode, Kind: strings.TrimPrefix(problem.Type, "urn:stela:problem:"),
+		Title: cmp.Or(problem.Title, http.StatusText(response.StatusCode)), Detail: problem.Detail,
+	})
+}
+
+// sendToAny is like send, and tries the named nodes until one gives a response that the others would repeat.
+func (a *nodeAPI) sendToAny(ctx context.Context, method, path string) (response *http.Response, err error) {
+	for _, address := range a.named {
+		response, err = a.send(ctx, method, address, path)
+		status, responded := errors.AsType[*client.StatusError](err)
+		switch {
+		case err == nil:
+			return response, nil
+		case !responded || status.Status == http.StatusServiceUnavailable:
+		case status.Kind == "no-route":
+			return nil, fmt.Errorf("the node at %s runs an older release; finish the upgrade", address)
+		case status.Kind == "change-refused" || status.Kind == "unknown-node":
+			return nil, errors.New(status.Detail)
+		default:
+			return nil, status
+		}
+	}
+	return nil, err
+}
+
+// call is like sendToAny for a short request. It decodes the response into result, unless that is nil.
+func (a *nodeAPI) call(ctx context.Context, method, path string, result any) error {
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+	response, err := a.sendToAny(ctx, method, path)
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if result == nil {
+		return nil
+	}
+	return json.NewDecoder(response.Body).Decode(result)
+}
+
+// get is like send, and returns a document.
+func (a *nodeAPI) get(ctx context.Context, address, path string) ([]byte, error) {
+	response, err := a.send(ctx, http.MethodGet, address, path)
 	if err != nil {
 		return nil, err
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(http.MaxBytesReader(nil, response.Body, maxDocumentBytes))
-	if err == nil && response.StatusCode != http.StatusOK {
-		var problem struct{ Title, Detail string }
-		if json.Unmarshal(body, &problem) != nil {
-			problem.Detail = string(body[:min(len(body), maxReasonBytes)])
-		}
-		err = &client.StatusError{Status: response.StatusCode, Title: cmp.Or(problem.Title, http.StatusText(response.StatusCode)), Detail: problem.Detail}
-	}
 	if err != nil {
 		return nil, fmt.Errorf("ask %s for %s: %w", address, path, err)
 	}
