@@ -37,3 +37,14 @@ func bypassCache(file *os.File) bool {
 func syncData(file *os.File) error {
 	return os.NewSyscallError("fdatasync", unix.Fdatasync(int(file.Fd())))
 }
+
+// evict removes a file from the page cache.
+func evict(file *os.File) error {
+	if err := syncData(file); err != nil { // Dirty pages would stay.
+		return err
+	}
+	return os.NewSyscallError("fadvise", unix.Fadvise(int(file.Fd()), 0, 0, unix.FADV_DONTNEED))
+}
+
+// plainCopy copies the bytes of a directory, even on a file system that could share them.
+const plainCopy = "cp -R --reflink=never"

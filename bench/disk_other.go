@@ -11,3 +11,8 @@ func diskOf(string) string { return "" }
 func bypassCache(*os.File) bool { return false }
 
 func syncData(file *os.File) error { return file.Sync() }
+
+// evict does nothing: files are removed from the page cache only on Linux.
+func evict(*os.File) error { return nil }
+
+const plainCopy = "cp -R"

@@ -176,9 +176,12 @@ func (k kernel) read(path ...string) string {
 }
 
 // processCPUSeconds returns the CPU-seconds of this process.
-func processCPUSeconds() float64 {
+func processCPUSeconds() float64 { return usedCPUSeconds(syscall.RUSAGE_SELF) }
+
+// usedCPUSeconds returns the CPU-seconds of this process, or of its children that have exited.
+func usedCPUSeconds(who int) float64 {
 	var usage syscall.Rusage
-	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &usage); err != nil {
+	if err := syscall.Getrusage(who, &usage); err != nil {
 		return 0
 	}
 	return time.Duration(usage.Utime.Nano() + usage.Stime.Nano()).Seconds()

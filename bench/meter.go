@@ -177,6 +177,9 @@ func compare(before, after reading, records, bytes int64) Figures {
 	counted(FigureSyncs, seriesSyncs, float64(bytes)/megabyte)
 	counted(FigureLogBytes, seriesLogBytes, float64(bytes))
 	counted(FigureAllocations, seriesAllocations, float64(records))
+	if after.metrics[seriesUploaded] > 0 {
+		counted(FigureUploaded, seriesUploaded, float64(bytes))
+	}
 	if after.disk.writtenBytes > 0 {
 		figures[FigureDiskBytes] = float64(after.disk.writtenBytes-before.disk.writtenBytes) / float64(bytes)
 		figures[FigureFlushes] = float64(after.disk.flushes-before.disk.flushes) / (float64(bytes) / megabyte)

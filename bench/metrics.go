@@ -21,6 +21,8 @@ const (
 	seriesGarbage     = "go_cpu_classes_gc_total_cpu_seconds_total"
 
 	seriesSubscriptions = "stela_http_subscriptions"
+	seriesReady         = "stela_application_ready"
+	seriesUploaded      = "stela_backup_uploaded_bytes_total"
 
 	seriesShopCalls     = "shop_calls_total"
 	seriesShopResponses = "shop_http_answers_total"

@@ -48,6 +48,7 @@ var columns = [][]column{
 	{
 		{head: "nodes' CPU-s/GB", figure: FigureServerCPU},
 		{head: "client's CPU-s/GB", figure: FigureClientCPU},
+		{head: "command's and node's CPU-s/GB", figure: FigureCopyCPU},
 		{head: "machine's CPU-s/GB", figure: FigureMachineCPU},
 		{head: "nodes' CPU-µs/record", figure: FigureServerRecordCPU},
 		{head: "client's CPU-µs/record", figure: FigureClientRecordCPU},
@@ -73,11 +74,13 @@ var columns = [][]column{
 	{
 		{head: "RSS idle MB", figure: FigureIdleMemory},
 		{head: "RSS peak MB", figure: FigurePeakMemory},
+		{head: "RSS peak of command and node, MB", figure: FigureCopyMemory},
 		{head: "RSS added MB", figure: FigureAddedMemory},
 		{head: "frame pool MB", figure: FigureFramePool},
 		{head: "syncs/MB", figure: FigureSyncs},
 		{head: "disk flushes/MB", figure: FigureFlushes},
 		{head: "log B/B", figure: FigureLogBytes},
+		{head: "backup B/B", figure: FigureUploaded},
 		{head: "disk B/B", figure: FigureDiskBytes},
 		{head: "allocs/record", figure: FigureAllocations},
 		{head: "GC %", figure: FigureGarbage, scale: 100},

@@ -22,19 +22,13 @@ func (r *run) backlog(ctx context.Context) error {
 	if err := r.checkSpace(written); err != nil {
 		return err
 	}
-	instance, err := r.prepare(ctx, r.peer, r.config.Nodes)
+	// The recent cache would serve the small backlog from memory, but not the large one. A restart
+	// would empty it too, but would also free whatever memory the fill has taken.
+	instance, err := r.startOwnCluster(ctx, withoutRecentCache)
 	if err != nil {
 		return err
 	}
 	defer instance.close()
-	for _, node := range instance.Nodes {
-		// The recent cache would serve the small backlog from memory, but not the large one. A
-		// restart would empty it too, but would also free whatever memory the fill has taken.
-		node.Command.Args = append(node.Command.Args, "--recent-cache-bytes=-1")
-	}
-	if _, err := instance.startAll(ctx); err != nil {
-		return err
-	}
 	c, topic := instance.Cluster, r.topicName(r.config.ID)
 	if _, err := createTopic(ctx, c, r.spec(topic, r.config, len(c.Nodes))); err != nil {
 		return err

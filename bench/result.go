@@ -89,6 +89,13 @@ const (
 	FigureFramePool  = "frame_pool_mb" // the largest frame pool of a node after a drain
 )
 
+// The names of the Figures of backups.
+const (
+	FigureCopyCPU    = "copy_s_gb"      // CPU-seconds of the command and the node per 1e9 bytes of values
+	FigureCopyMemory = "rss_copy_mb"    // highest resident memory of both together
+	FigureUploaded   = "backup_written" // bytes added to a continuous backup per byte of values
+)
+
 // The names of the Figures of the order services.
 const (
 	FigureOrderRate       = "orders_s"         // orders shipped a second

@@ -25,7 +25,8 @@ type run struct {
 // NeedsOwnCluster reports whether the workload starts and stops clusters of its own.
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
-	case KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage, KindBacklog:
+	case KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage, KindBacklog,
+		KindBackup, KindContinuous:
 		return true
 	}
 	return false
@@ -60,6 +61,10 @@ func (r *run) run(ctx context.Context) error {
 		return r.workQueue(ctx)
 	case KindBacklog:
 		return r.backlog(ctx)
+	case KindBackup:
+		return r.backUp(ctx)
+	case KindContinuous:
+		return r.continuousBackup(ctx)
 	case KindTail:
 		return r.tail(ctx)
 	case KindTransaction:

@@ -48,12 +48,18 @@ func (r *run) startOnce(ctx context.Context, nodes int) (time.Duration, error) {
 	return instance.startAll(ctx)
 }
 
-// startOwnCluster starts a cluster for this run only. The caller closes it.
-func (r *run) startOwnCluster(ctx context.Context) (*clusterInstance, error) {
+// withoutRecentCache is the flag that turns off Stela's recent cache.
+const withoutRecentCache = "--recent-cache-bytes=-1"
+
+// startOwnCluster starts a cluster for this run only, with more flags. The caller closes it.
+func (r *run) startOwnCluster(ctx context.Context, flags ...string) (*clusterInstance, error) {
 	r.reportProgress("start", 0)
 	instance, err := r.prepare(ctx, r.peer, r.config.Nodes)
 	if err != nil {
 		return nil, err
+	}
+	for _, node := range instance.Nodes {
+		node.Command.Args = append(node.Command.Args, flags...)
 	}
 	if _, err := instance.startAll(ctx); err != nil {
 		instance.close()

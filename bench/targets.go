@@ -113,6 +113,12 @@ func targets() []target {
 		{workload: "queue", figure: FigureRate, what: "messages/s", peer: peerKafka, goal: 1.5},
 		{workload: "queue-backlog", part: partLargeBacklog, figure: FigureAddedMemory, what: "MB added", smallerIsBetter: true, limit: 50},
 		{workload: "queue-backlog", part: partLargeBacklog, figure: FigureDrainRatio, what: "rate / small backlog", limit: 0.8},
+		{workload: "backup", part: sizeLarge + wayBackup, figure: FigureThroughput, what: "MB/s", peer: peerStela, peerPart: sizeLarge + wayCopy, limit: 0.5},
+		{workload: "backup", part: sizeLarge + wayRestore, figure: FigureThroughput, what: "MB/s", peer: peerStela, peerPart: sizeLarge + wayCopy, limit: 0.5},
+		{workload: "backup", part: sizeLarge + wayBackup, figure: FigureCopyMemory, what: "memory", peer: peerStela, peerPart: sizeSmall + wayBackup, smallerIsBetter: true, limit: 1.25},
+		{workload: "backup", part: sizeLarge + wayRestore, figure: FigureCopyMemory, what: "memory", peer: peerStela, peerPart: sizeSmall + wayRestore, smallerIsBetter: true, limit: 1.25},
+		{workload: "continuous-backup", part: partWithBackup, figure: FigureP99, what: "p99", peer: peerStela, peerPart: partWithoutBackup},
+		{workload: "continuous-backup", part: partWithBackup, figure: FigureServerCPU, what: "nodes' CPU/GB", peer: peerStela, peerPart: partWithoutBackup},
 	}
 }
 

@@ -26,6 +26,8 @@ const (
 	KindOutage      = "outage"      // the payment service is down while orders arrive
 	KindQueue       = "queue"       // a producer and the workers of a share group at the same time
 	KindBacklog     = "backlog"     // workers drain a small and a large backlog
+	KindBackup      = "backup"      // a backup, cp of its files and a restore, at two sizes
+	KindContinuous  = "continuous"  // one producer, without and with a continuous backup
 	KindElsewhere   = "elsewhere"   // not run by this package; only listed
 )
 
@@ -161,6 +163,14 @@ func Workloads() []Config {
 		{
 			Name: "outage", ID: "B21", Title: "payment is down for 60 s at 100 orders/s", Kind: KindOutage, Nodes: 3,
 			Warm: 100, Keys: 1_000, Outstanding: 1_024, Rate: 100, Limit: time.Minute,
+		},
+		{
+			Name: "continuous-backup", ID: "B25", Title: "open loop at 20 MB/s, without and with a continuous backup", Kind: KindContinuous, Nodes: 3, Partitions: 12,
+			Records: 240_000, Warm: 40_000, RecordBytes: 1000, Linger: 5 * time.Millisecond, Rate: 20_000, Pairs: 3,
+		},
+		{
+			Name: "backup", ID: "B24", Title: "backup and restore of 0.5 and 2 GB, beside cp", Kind: KindBackup, Nodes: 1, Partitions: 12,
+			RecordBytes: 1000, Linger: 5 * time.Millisecond, DataBytes: 2e9, Pairs: 3,
 		},
 		{
 			Name: "large-store", ID: "B18", Title: "pages of streams and tag conditions, up to 10 M streams", Kind: KindLargeStore, Nodes: 3, Partitions: 1,

@@ -106,6 +106,40 @@ func TestBenchQueues(t *testing.T) {
 	}
 }
 
+// Tiny versions of the backup workloads write their copies, clean up, and yield the ratios of speed.
+func TestBenchBackup(t *testing.T) {
+	workloads, err := bench.WorkloadsNamed([]string{"backup", "continuous-backup"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for i := range workloads {
+		w := &workloads[i]
+		w.Nodes, w.Records, w.Warm, w.DataBytes = 1, 2000, 100, 20_000_000
+	}
+	folder := t.TempDir()
+	err = bench.Run(t.Context(), bench.Settings{
+		Workloads: workloads, Pairs: 1, Quick: true, Out: folder, Data: filepath.Join(folder, "data"), Port: testport.Reserve(t, 3),
+		Peers: []*bench.Peer{{Name: "stela", System: &bench.Stela{Path: binary(), Build: "test", Extra: []string{"--disk-hang", "1m"}}}},
+		Finished: func(r bench.Result) {
+			if r.Failed != "" || r.Config.Kind == bench.KindBackup && r.Figures[bench.FigureSizeRatio] < 1 {
+				t.Error(bench.Summary(r))
+			}
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if left, err := os.ReadDir(filepath.Join(folder, "data")); err != nil || len(left) > 0 {
+		t.Errorf("left behind: %v %v", left, err)
+	}
+	page := filepath.Join(folder, "RESULTS.md")
+	mustStela(t, "", "bench", "report", "--out", folder, "--page", page)
+	text, err := os.ReadFile(page)
+	if ratios := regexp.MustCompile(`(MB/s|p99) against stela, [\w ]+ \| [\d.]+ x`).FindAll(text, -1); err != nil || len(ratios) != 3 {
+		t.Errorf("the ratios are %q: %v\n%s", ratios, err, text)
+	}
+}
+
 // Both clients replay the same events.
 func TestBenchReplay(t *testing.T) {
 	workloads, err := bench.WorkloadsNamed([]string{"appends"})
