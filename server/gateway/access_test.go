@@ -97,8 +97,8 @@ type who struct {
 	plaintext      bool
 }
 
-// request sends one request on a connection of its own.
-func (n *securedNode) request(as who, method, target, body string, header ...string) (int, http.Header, string) {
+// send sends one request on a connection of its own. The caller closes the response's body.
+func (n *securedNode) send(as who, method, target, body string, header ...string) *http.Response {
 	n.t.Helper()
 	config := n.tls.Clone()
 	if !as.certificate {
@@ -106,7 +106,6 @@ func (n *securedNode) request(as who, method, target, body string, header ...str
 	}
 	config.ServerName = "n1"
 	transport := &http.Transport{DialContext: n.dial, TLSClientConfig: config, DisableKeepAlives: true}
-	defer transport.CloseIdleConnections()
 	scheme := "https"
 	if as.plaintext {
 		scheme = "http"
@@ -125,6 +124,13 @@ func (n *securedNode) request(as who, method, target, body string, header ...str
 	if err != nil {
 		n.t.Fatalf("%s %s: %v", method, target, err)
 	}
+	return response
+}
+
+// request is send for a response that is read at once.
+func (n *securedNode) request(as who, method, target, body string, header ...string) (int, http.Header, string) {
+	n.t.Helper()
+	response := n.send(as, method, target, body, header...)
 	defer response.Body.Close()
 	text, err := io.ReadAll(response.Body)
 	if err != nil {
@@ -233,6 +239,14 @@ var routeAccesses = map[string]routeAccess{
 	// TestQueueAccess tries the second permission that these need.
 	"POST /v1/topics/{topic}/queues/{group}/receive":     {target: "/v1/topics/public/queues/q/receive", body: "{}", group: "q", operation: kadm.OpRead},
 	"POST /v1/topics/{topic}/queues/{group}/acknowledge": {target: "/v1/topics/public/queues/q/acknowledge", body: someReceipt, group: "q", operation: kadm.OpRead, status: 400},
+
+	"GET /v1/backup":        {operation: kadm.OpAlter},
+	"GET /v1/cluster/nodes": {operation: kadm.OpDescribe},
+
+	// The only node can be neither removed nor drained.
+	"DELETE /v1/cluster/nodes/{node}":       {target: "/v1/cluster/nodes/1", operation: kadm.OpAlter, status: 409},
+	"PUT /v1/cluster/nodes/{node}/drain":    {target: "/v1/cluster/nodes/1/drain", operation: kadm.OpAlter, status: 409},
+	"DELETE /v1/cluster/nodes/{node}/drain": {target: "/v1/cluster/nodes/7/drain", operation: kadm.OpAlter, status: 404},
 
 	"GET /v1/cluster/health":     {operation: kadm.OpDescribe},
 	"GET /v1/access/self":        {loggedIn: true},

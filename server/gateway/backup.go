@@ -2,9 +2,12 @@ package gateway
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strconv"
+
+	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
@@ -19,6 +22,10 @@ const maxBackups = 2
 func (s *Server) backup(r *httpserver.Request) error {
 	if err := noQuery(r); err != nil {
 		return err
+	}
+	// Other routes allow links, but this one would let any page load the node and fill the browser's disk.
+	if site := r.Header("Sec-Fetch-Site"); site == "cross-site" || site == "same-site" {
+		return s.reject(fasthttp.StatusForbidden, errors.New("pages of other sites may not start a backup; run 'stela backup create'"))
 	}
 	if err := s.config.Broker.Ready(); err != nil {
 		return fmt.Errorf("this node is not ready: %s: %w", err.Error(), broker.ErrLeaderNotAvailable)
