@@ -90,6 +90,23 @@ test('a page whose node is killed points to the others, and carries on after its
   await topics.page.getByRole('alert').waitFor({ state: 'detached' });
 });
 
+test('the overview shows how far a node is in draining, joining and leaving', async (t) => {
+  const tab = await open(t);
+  await tab.page.goto('/');
+  await eventually(() => cluster.stela(['cluster', 'drain', '2']));
+  await tab.sees(/^draining leads 0 of \d+ shards$/);
+  await cluster.stela(['cluster', 'resume', '2']);
+  await tab.sees('All 3 nodes are ready');
+  assert.doesNotMatch(await tab.text(), /draining/);
+
+  // An empty node joins or leaves between two polls, so the test gives the page such a response.
+  const health = await cluster.api('GET', '/cluster/health');
+  Object.assign(health.nodes[1], { role: 'joining', votes: 1 });
+  Object.assign(health.nodes[2], { role: 'leaving', votes: 2 });
+  await tab.page.route('**/cluster/health', (route) => route.fulfill({ json: health }));
+  await tab.sees(`joining votes in 1 of ${health.shards.length} shards`, `leaving votes in 2 of ${health.shards.length} shards`);
+});
+
 test('without a majority, the overview says so and a change fails with the cause', async (t) => {
   const tab = await open(t);
   await Promise.all([cluster.kill(2), cluster.kill(3)]);

@@ -25,6 +25,10 @@ const Path = "/console"
 // selfRoute is the route of the API that says who a client is.
 const selfRoute = "/v1/access/self"
 
+// backupRoute is left out. No page uses it, and a console must not hand out all data with the
+// users' credentials, least of all a read-only one.
+const backupRoute = "/v1/backup"
+
 //go:embed assets
 var assets embed.FS
 
@@ -44,7 +48,7 @@ func (c *Console) Mount(server *httpserver.Server, registered *metrics.Gateway) 
 		server.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: own})
 	}
 	for _, route := range server.Routes() {
-		if route.Handler == nil || !strings.HasPrefix(route.Path, "/v1/") {
+		if route.Handler == nil || !strings.HasPrefix(route.Path, "/v1/") || route.Path == backupRoute {
 			continue
 		}
 		if route.Path == selfRoute {

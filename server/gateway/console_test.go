@@ -100,3 +100,15 @@ func TestReadOnlyConsoleRejectsEveryChange(t *testing.T) {
 		}
 	}, func(c *server.Config) { c.Console = server.ConsoleReadOnly })
 }
+
+func TestConsoleServesNoBackup(t *testing.T) {
+	for _, mode := range []server.Console{server.ConsoleOn, server.ConsoleReadOnly} {
+		withSecuredNode(t, func(n *securedNode) {
+			for target, want := range map[string]int{"/console/v1/backup": 404, "/console/v1/cluster/nodes": 200} {
+				if status, _, text := n.request(who{certificate: true}, "GET", target, ""); status != want {
+					t.Errorf("%s with --console=%s: %d %.200q, wanted %d", target, mode, status, text, want)
+				}
+			}
+		}, func(c *server.Config) { c.Console = mode })
+	}
+}

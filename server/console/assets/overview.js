@@ -102,15 +102,35 @@ function usedShare(node) {
   return node?.diskBytes ? 1 - node.freeBytes / node.diskBytes : NaN;
 }
 
+/**
+ * @param {NodeHealth} node
+ * @param {Health['shards']} shards
+ */
+function shardsLed({ node }, shards) {
+  return shards.filter((shard) => shard.leader === node).length;
+}
+
+/**
+ * Shows how far a node is in joining, draining or leaving. A draining node keeps its votes, so the
+ * shards that it leads tell its progress.
+ * @param {NodeHealth} node
+ * @param {Health['shards']} shards
+ */
+function change(node, shards) {
+  if (!node.role) return undefined;
+  const part = node.role === 'draining' ? `leads ${shardsLed(node, shards)}` : `votes in ${node.votes}`;
+  return h('div', { class: 'muted' }, badge(node.role, 'info'), ` ${part} of ${plural(shards.length, 'shard')}`);
+}
+
 /** @param {Health} health */
 function nodesTable({ nodes, shards }) {
   const tones = /** @type {const} */ ({ ready: 'good', 'not-ready': 'warn', 'older-release': 'info', unreachable: 'bad' });
   return table([
     { title: 'Node', cell: (n) => n.node },
-    { title: 'State', cell: (n) => [badge(n.state.replace('-', ' '), tones[n.state]), n.problem && h('div', { class: 'muted' }, n.problem)] },
+    { title: 'State', cell: (n) => [badge(n.state.replace('-', ' '), tones[n.state]), n.problem && h('div', { class: 'muted' }, n.problem), change(n, shards)] },
     { title: 'Console', minor: true, cell: (n) => n.http && h('a', { href: `//${n.http}/console` }, n.http) },
     { title: 'Version', minor: true, cell: (n) => n.version },
-    { title: 'Shards led', numeric: true, cell: (n) => shards.filter((shard) => shard.leader === n.node).length },
+    { title: 'Shards led', numeric: true, cell: (n) => shardsLed(n, shards) },
     { title: 'Disk free', numeric: true, cell: (n) => (n.diskBytes ? bytes(n.freeBytes) : '–') },
   ], nodes);
 }

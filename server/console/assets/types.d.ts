@@ -16,6 +16,8 @@ export interface NodeHealth {
   node: number;
   state: 'ready' | 'not-ready' | 'unreachable' | 'older-release';
   problem?: string;
+  role?: 'joining' | 'draining' | 'leaving';
+  votes: number;
   http?: string;
   version?: string;
   diskBytes: number;
