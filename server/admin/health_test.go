@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/stela-db/stela/internal/registry"
 )
 
 // Each change adds a more serious problem to those before it, and the diagnosis must name that one.
@@ -19,11 +21,17 @@ func TestDiagnosisNamesTheMostSeriousProblem(t *testing.T) {
 	}{
 		{func() {}, Healthy, "All 3 nodes"},
 		{func() { nodes[2].State = NodeOlder }, Degraded, "Node 3 runs an older release"},
+		{func() { nodes[0].Change.State = registry.Draining }, Degraded, "Node 1 is drained, and leads 0 shards"},
+		{func() { nodes[1].BackupAge, nodes[1].BackupProblem = time.Minute, "no bucket." }, Degraded, "Node 1 is drained"}, // It may pass.
+		{func() { nodes[0].BackupAge = 2 * time.Minute }, Degraded, "Node 1 has a backup that is 2m0s behind"},
+		{func() { nodes[1].BackupAge = 2 * time.Minute }, Degraded, "Node 2 cannot back up: no bucket."},
 		{func() { nodes[1].ClockAhead = -time.Minute }, Degraded, "Node 2 has a clock that is off by 1m0s"},
 		{func() { nodes[0].FreeBytes = 10 }, Degraded, "Node 1 has only 10 %"},
 		{func() { shards[0].InSync = []int32{1, 2} }, Degraded, "Node 3 is far behind"},
 		{func() { nodes[1].State, nodes[1].Problem = NodeNotReady, "catching up" }, Degraded, "Node 2 is not ready: catching up"},
-		{func() { nodes[0].Unrepaired = 1 }, Degraded, "Node 1 has damaged data"},
+		{func() { nodes[1].Change.State, nodes[1].Change.Votes = registry.Leaving, 1 }, Degraded, "Node 2 is leaving, and still votes in 1 of 1 shards"},
+		{func() { nodes[1].Change.State, nodes[1].Change.Votes = registry.Joining, 0 }, Degraded, "Node 2 is joining, and has caught up in 0 of 1 shards"},
+		{func() { nodes[0].Unrepaired, nodes[1].Change.State = 1, registry.Active }, Degraded, "Node 1 has damaged data"},
 		{func() { nodes[2].State = NodeUnreachable }, Degraded, "Node 3 is unreachable"},
 		{func() { nodes[0].Problem = "log is not writable: the disk is full" }, Unavailable, "Node 1 rejects writes"},
 		{func() { shards[0].Leader = -1 }, Unavailable, "Shard 1 has no leader"},
@@ -32,6 +40,18 @@ func TestDiagnosisNamesTheMostSeriousProblem(t *testing.T) {
 		step.change()
 		if d := diagnose(nodes, shards); d.Status != step.status || !strings.HasPrefix(d.Summary, step.says) || (d.NextStep == "") != (d.Status == Healthy) {
 			t.Errorf("got %+v, wanted %s: %s", d, step.status, step.says)
+		}
+	}
+}
+
+func TestOnlySettledVotersCountForTheMajority(t *testing.T) {
+	for state, want := range map[registry.State]string{
+		registry.Joining: Degraded, registry.Leaving: Degraded, registry.Active: Unavailable, registry.Draining: Unavailable,
+	} {
+		nodes := []Report{{Node: 1, State: NodeReady}, {Node: 2, State: NodeUnreachable}}
+		nodes[1].Change.State = state
+		if d := diagnose(nodes, []ShardHealth{{Leader: 1, InSync: []int32{1}}}); d.Status != want || !strings.HasPrefix(d.Summary, "Node 2 is unreachable") {
+			t.Errorf("without a node that is %s: got %+v, wanted %s", state, d, want)
 		}
 	}
 }
