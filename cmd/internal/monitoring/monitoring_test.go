@@ -147,6 +147,7 @@ func TestPrometheus(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs Prometheus; runs in `make ci`, and fails there without it")
 	}
+	t.Run("slow alerts", testSlowAlerts)
 	c, other := testcluster.New(t, 3), testcluster.New(t, 1) // A healthy cluster must not hide one that is down.
 	c.StartAll()
 	other.StartAll()

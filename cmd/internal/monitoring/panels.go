@@ -94,6 +94,16 @@ func rows() []row {
 			{"Follower lag in entries", "short", []query{{"node {{node}}", "max by (node) (stela_raft_follower_lag_entries{})"}}},
 			perNode("Leadership changes", "short", "sum by (instance) (increase(stela_raft_leadership_changes_total{}[]))"),
 		}},
+		{"Backup", []panel{
+			perNode("Age of the continuous backup", "s", "stela_backup_age_seconds{}"),
+			perNode("Uploaded", "Bps", "rate(stela_backup_uploaded_bytes_total{}[])"),
+			perNode("Failures", "short", "increase(stela_backup_failures_total{}[])"),
+		}},
+		{"Maintenance", []panel{
+			{"Nodes joining, draining or leaving", "short", []query{{"nodes", "max(stela_cluster_nodes_changing{})"}}},
+			perNode("Data shards", "short", "stela_cluster_data_shards{}"),
+			{"Retention paused", "bool_yes_no", []query{{"paused", "max(stela_retention_paused{})"}}},
+		}},
 		{"Processes", []panel{
 			perNode("CPU cores", "short", "rate(process_cpu_seconds_total{}[])"),
 			perNode("Memory", "bytes", "process_resident_memory_bytes{}"),

@@ -18,7 +18,7 @@ type Alert struct {
 	NextStep         string
 }
 
-// Alerts returns all alerts. The thresholds for disks and clocks are also those of the console.
+// Alerts returns all alerts. The thresholds for disks, clocks and backups are also those of the console.
 func Alerts() []Alert {
 	const instance = "{{ $labels.instance }}"
 	// A cluster that is down reports nothing, so its job is known only from the past.
@@ -75,6 +75,18 @@ func Alerts() []Alert {
 		{
 			"StelaCertificateExpiring", "stela_tls_certificate_expiry_timestamp_seconds - time() < 14 * 86400", "0m", false,
 			"The certificate of " + instance + " expires in {{ $value | humanizeDuration }}.", "Renew it; see 'stela cert --help'.",
+		},
+		{
+			"StelaBackupBehind", "max by (job) (stela_backup_age_seconds) > 60", "1m", true,
+			"The continuous backup is {{ $value | humanizeDuration }} behind.", "Check its location and credentials; the console's overview has the reason.",
+		},
+		{
+			"StelaRetentionPaused", "max by (job) (stela_retention_paused) > 0", "1d", false,
+			"Retention has been paused for a day, so no records expire.", "Run 'stela cluster config set log.retention.paused=false'.",
+		},
+		{
+			"StelaNodeChangeStuck", "max by (job) (stela_cluster_nodes_changing) > 0", "6h", false,
+			"Nodes have been joining, draining or leaving for six hours.", "'stela cluster status' shows their progress. Resume a drained node after its maintenance.",
 		},
 		{
 			"StelaConsumerLagging", "stela_kafka_consumer_group_lag_max > 100000", "10m", false,

@@ -1,0 +1,68 @@
+package monitoring_test
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/stela-db/stela/cmd/internal/monitoring"
+)
+
+// testSlowAlerts gives promtool the series of conditions that take too long to wait for.
+func testSlowAlerts(t *testing.T) {
+	type object = map[string]any
+	type series = map[string]string // in promtool's notation, with one value a minute
+	const a, b = `{job="j",instance="a"}`, `{job="j",instance="b"}`
+	const queueOnA, queueOnB = `{job="j",instance="a",queue="q"}`, `{job="j",instance="b",queue="q"}`
+	var tests []object
+	for _, test := range []struct {
+		alert         string
+		input         series
+		quiet, firing string // the times at which the alert must not and must fire
+	}{
+		{"StelaBackupBehind", series{
+			"stela_backup_age_seconds" + a: "10x10 70+60x10", "stela_backup_age_seconds" + b: "0x21",
+		}, "10m", "14m"},
+		{"StelaRetentionPaused", series{ // The restart of a node does not begin another day.
+			"stela_retention_paused" + a: "1x600 _x30 1x900", "stela_retention_paused" + b: "1x900 _x30 1x600",
+		}, "23h", "24h1m"},
+		{"StelaNodeChangeStuck", series{"stela_cluster_nodes_changing" + a: "1x300 0x10 1x400"}, "7h", "11h15m"},
+		{"StelaDeadLettersStuck", series{
+			"stela_queue_dying_records" + queueOnA: "3x40", "stela_queue_dead_letters" + queueOnA: "0+1x20 20x20",
+		}, "20m", "32m"},
+		{"StelaQueueRecordsExpired", series{ // The queue's move to another coordinator is no increase.
+			"stela_queue_expired_records_total" + queueOnA: "5x10 stale", "stela_queue_expired_records_total" + queueOnB: "_x11 5x10 9x10",
+		}, "20m", "25m"},
+		{"StelaQueueBacklogOld", series{ // At first, all of the backlog is in flight or delayed.
+			"stela_queue_oldest_age_seconds" + queueOnA: "4000+60x40", "stela_queue_backlog_records" + queueOnA: "5x20 6x20",
+			"stela_queue_in_flight_records" + queueOnA: "2x40", "stela_queue_delayed_records" + queueOnA: "3x40",
+		}, "20m", "32m"},
+	} {
+		var input, checks []object
+		for name, values := range test.input {
+			input = append(input, object{"series": name, "values": values})
+		}
+		for count, at := range []string{test.quiet, test.firing} {
+			checks = append(checks, object{
+				"expr":      fmt.Sprintf(`count(ALERTS{alertname=%q, alertstate="firing", job="j"}) or vector(0)`, test.alert),
+				"eval_time": at, "exp_samples": []object{{"labels": "{}", "value": count}},
+			})
+		}
+		tests = append(tests, object{"interval": "1m", "input_series": input, "promql_expr_test": checks})
+	}
+	var rules bytes.Buffer
+	must(t, monitoring.WriteRules(&rules))
+	text, err := yaml.Marshal(object{"rule_files": []string{"rules.yml"}, "tests": tests})
+	must(t, err)
+	dir := t.TempDir()
+	must(t, os.WriteFile(filepath.Join(dir, "rules.yml"), rules.Bytes(), 0o600))
+	must(t, os.WriteFile(filepath.Join(dir, "tests.yml"), text, 0o600))
+	if output, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", filepath.Join(dir, "tests.yml")).CombinedOutput(); err != nil {
+		t.Errorf("promtool (Debian's package prometheus has it): %v\n%s", err, output)
+	}
+}
