@@ -28,7 +28,7 @@ func TestBackupAndRestoreCommands(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.expect(1, "", restore+" --at 2001-01-01", "the earliest point is 20")
-	s.expect(0, "", restore, "point 20", "topics 1")
+	s.expect(0, "", restore, "point 20")
 	c.StartAll()
 	c.wantRecords("orders", 1)
 	s.expect(0, "", "user list", "alice")

@@ -89,7 +89,7 @@ func StoreArchive(ctx context.Context, store blob.Putter, r io.Reader, progress 
 		}
 		var key string
 		chain, key, _ = strings.Cut(file.Name, "/")
-		if !chainName.MatchString(chain+"/") || path.Clean(file.Name) != file.Name {
+		if !IsChainName(chain) || path.Clean(file.Name) != file.Name {
 			return "", nil, fmt.Errorf("the node sent a file %q, which is not part of a backup", file.Name)
 		}
 		body, err := openObject(chain+"/", key, object)

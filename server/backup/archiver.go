@@ -112,22 +112,16 @@ func (a *Archiver) run(ctx context.Context) {
 	for wait := time.Duration(0); sleep(ctx, wait); {
 		began := time.Now()
 		if wait = pollInterval; !a.takeTurn(ctx) {
-			a.standBy()
+			a.advanced = time.Time{} // Another node may continue the chain.
 			continue
 		}
 		if err := a.round(ctx); err != nil {
 			a.noteFailure(ctx, err)
+			a.update(func(s *status) { s.failedRounds++ })
 			continue
 		}
 		wait = pointInterval - time.Since(began)
 	}
-}
-
-func (a *Archiver) standBy() {
-	if a.renewal != nil {
-		a.renewal.cancel()
-	}
-	a.renewal, a.current = nil, nil
 }
 
 // round adds a point, and looks after the chains.
@@ -135,11 +129,14 @@ func (a *Archiver) round(ctx context.Context) error {
 	if next, done := a.renewal.poll(); done {
 		a.renewal, a.current, a.advanced = nil, next, time.Now()
 	}
-	if !a.isCurrentUsable() {
-		if err := a.open(ctx); err != nil {
-			return err
-		}
+	usable, err := a.isCurrentUsable(ctx)
+	if err == nil && !usable {
+		err = a.open(ctx)
 	}
+	if err != nil {
+		return err
+	}
+	a.update(func(s *status) { s.unfinished = a.current.head.Newest == nil || a.renewal != nil })
 	covered, err := a.current.advance(ctx)
 	if err != nil {
 		return err
@@ -154,11 +151,24 @@ func (a *Archiver) round(ctx context.Context) error {
 	return nil
 }
 
-func (a *Archiver) isCurrentUsable() bool {
-	if a.current == nil || a.current.head.Newest == nil { // A first upload keeps its progress for as long as it cannot expire.
-		return a.current != nil && !a.mayExpire(a.current)
+func (a *Archiver) isCurrentUsable(ctx context.Context) (bool, error) {
+	if a.current == nil || time.Since(a.advanced) >= reopenAfter {
+		return false, nil
 	}
-	return time.Since(a.advanced) < reopenAfter
+	if a.current.head.Newest == nil {
+		return !a.mayExpire(a.current), nil
+	}
+	return a.isIntact(ctx, a.current.dir, a.current.head)
+}
+
+// isIntact reports whether a chain still has its first point. Otherwise an operator or a rule of the
+// bucket has deleted it, and further points could not be restored.
+func (a *Archiver) isIntact(ctx context.Context, dir string, h head) (bool, error) {
+	_, err := a.store.Get(ctx, dir+pointKey(h.First), nil)
+	if errors.Is(err, blob.ErrNotFound) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // mayExpire reports whether an unfinished chain has not grown for so long that another node might delete it.
@@ -166,10 +176,9 @@ func (a *Archiver) mayExpire(c *chain) bool {
 	return a.config.Source.Now().Sub(c.head.Updated) > a.config.Retention/2
 }
 
-// open continues the cluster's newest chain, or begins one.
+// open continues the cluster's newest chain, or else this node's first upload, or begins a chain.
 func (a *Archiver) open(ctx context.Context) error {
 	source := a.config.Source
-	a.current = nil
 	heads, err := readHeads(ctx, a.store)
 	if err != nil {
 		return err
@@ -184,22 +193,24 @@ func (a *Archiver) open(ctx context.Context) error {
 			newest, dir = h, name
 		}
 	}
-	next := newChain(source, a.store, true)
-	if dir != "" {
-		cut, err := source.cut(ctx)
-		if err != nil {
-			return err
-		}
-		same, err := source.continues(newest.Newest, cut)
-		if err != nil {
-			return err
-		}
-		if same {
-			next = resumeChain(source, a.store, dir, newest)
-		}
+	resumes := dir != ""
+	if resumes {
+		source.stamp(newest.Newest.Time)
+		resumes, err = a.isIntact(ctx, dir, newest)
 	}
-	a.current, a.advanced = next, time.Now()
-	a.config.Logger.Info("backup: this node uploads", "chain", next.dir, "new", next.dir != dir)
+	if resumes {
+		resumes, err = source.continues(ctx, newest.Newest)
+	}
+	switch {
+	case err != nil:
+		return err
+	case resumes:
+		a.current = resumeChain(source, a.store, dir, newest)
+	case a.current == nil || a.current.head.Newest != nil || a.mayExpire(a.current):
+		a.current = newChain(source, a.store, true)
+	}
+	a.advanced = time.Now()
+	a.config.Logger.Info("backup: this node uploads", "chain", a.current.dir, "new", !resumes)
 	return nil
 }
 
@@ -216,7 +227,8 @@ func (a *Archiver) completeChain(ctx context.Context) *chain {
 		if c == nil || a.mayExpire(c) {
 			c = newChain(a.config.Source, a.store, true)
 		}
-		if _, err := c.advance(ctx); err == nil {
+		_, err := c.advance(ctx)
+		if a.noteRenewal(ctx, err); err == nil {
 			return c
 		}
 		if !sleep(ctx, pointInterval) {
@@ -236,9 +248,11 @@ func (a *Archiver) expireOld(ctx context.Context) {
 		return
 	}
 	a.nextExpiry = time.Now().Add(a.config.Retention / expiriesPerRetention)
-	limit, inUse := a.config.Source.Now().Add(-a.config.Retention), a.current.dir
+	limit, inUse, renewing := a.config.Source.Now().Add(-a.config.Retention), a.current.dir, a.renewal != nil
 	a.expiry = startJob(ctx, &a.running, func(ctx context.Context) error {
-		return expire(ctx, a.store, a.config.Source.cluster(), limit, inUse)
+		return expire(ctx, a.store, a.config.Source.cluster(), limit, func(dir string, h head) bool {
+			return dir == inUse || renewing && h.Newest == nil // A slow upload may look abandoned.
+		})
 	})
 }
 

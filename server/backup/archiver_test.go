@@ -2,16 +2,20 @@ package backup_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/backup"
 )
 
 // Each node in turn is down, so that all upload, also right after an erasure has rewritten the last entries.
@@ -21,10 +25,10 @@ func TestAnotherNodeContinuesTheChain(t *testing.T) {
 		time.Sleep(lossLimit)
 		chains := len(c.chains()) // Nodes that start together may each begin one.
 		for node := 1; node <= 3; node++ {
-			c.append("person", fmt.Sprint("secret", node))
+			c.append(fmt.Sprint("person", node), fmt.Sprint("secret", node))
 			time.Sleep(lossLimit)
 			c.store.down.Store(true)
-			c.erase("person", int64(node))
+			c.erase(fmt.Sprint("person", node), 1)
 			c.store.down.Store(false)
 			c.Kill(node)
 			c.append("s", fmt.Sprint(node))
@@ -35,9 +39,8 @@ func TestAnotherNodeContinuesTheChain(t *testing.T) {
 			t.Errorf("%d chains became %v", chains, got)
 		}
 		c.StopAll()
-		restored := c.restore(time.Time{})
-		restored.want("s", "1 2 3")
-		restored.want("person", "")
+		c.restore(time.Time{}).want("s", "1 2 3")
+		c.wantErased(time.Time{}, "secret")
 	})
 }
 
@@ -103,5 +106,106 @@ func TestChainsAreRenewedAndExpire(t *testing.T) {
 			t.Errorf("at %v, the chains are %v", time.Now(), chains)
 		}
 		c.restore(time.Now().Add(lossLimit-retention)).want("s", strings.Join(ids[:16], " "))
+	})
+}
+
+// An operator deletes a damaged chain while the node adds to it.
+func TestDeletedChainIsReplaced(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := start(t, 1)
+		c.append("s", "1")
+		time.Sleep(lossLimit)
+		for _, key := range c.keys("") {
+			c.check(c.store.Delete(t.Context(), key))
+		}
+		c.append("s", "2")
+		time.Sleep(lossLimit)
+		c.restore(time.Time{}).want("s", "1 2")
+	})
+}
+
+func TestSlowRenewalDoesNotExpire(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := start(t, 1, func(config *server.Config) { config.Backup.Retention = 5 * time.Minute })
+		c.append("s", "1")
+		time.Sleep(time.Minute)
+		c.store.beforePut.Store(new(func(key string, _ int) (time.Duration, error) {
+			if strings.Contains(key, "shard-001/000000000001-") {
+				return 6 * time.Minute, nil
+			}
+			return 0, nil
+		}))
+		for range 20 {
+			time.Sleep(time.Minute)
+			_, err := backup.Open(t.Context(), c.store, time.Time{})
+			c.check(err)
+		}
+	})
+}
+
+func TestOneFailureDoesNotRestartTheFirstUpload(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := start(t, 3)
+		var puts atomic.Int64
+		c.store.beforePut.Store(new(func(string, int) (time.Duration, error) {
+			if puts.Add(1) == 5 {
+				return 0, errors.New("slow down")
+			}
+			return 5 * time.Second, nil
+		}))
+		time.Sleep(3 * time.Minute)
+		if chains := c.chains(); len(chains) != 1 || len(chains[0].Points) == 0 {
+			t.Errorf("the chains are %v", chains)
+		}
+	})
+}
+
+// Each erasure removes records before they are uploaded, so that every point needs a new snapshot.
+func TestSteadyErasuresDoNotStopThePoints(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := start(t, 1)
+		time.Sleep(lossLimit)
+		c.store.beforePut.Store(new(func(key string, _ int) (time.Duration, error) {
+			if strings.HasSuffix(key, ".state") {
+				return 24 * time.Second, nil
+			}
+			return 100 * time.Millisecond, nil
+		}))
+		for i := range 100 {
+			c.append(fmt.Sprint("person", i), fmt.Sprint("secret", i))
+			_, err := c.client.Stream("events", fmt.Sprint("person", i)).Erase(t.Context(), client.ExpectAny, 1)
+			c.check(err)
+			time.Sleep(2 * time.Second)
+		}
+		newest, err := backup.Open(t.Context(), c.store, time.Time{})
+		if c.check(err); time.Since(newest.Time) > 90*time.Second {
+			t.Errorf("the newest point is %v old", time.Since(newest.Time))
+		}
+		c.wantErased(time.Time{}, "secret1\"")
+	})
+}
+
+// A single node has no other clock to correct its own.
+func TestPointsKeepTheirOrderWhenTheClockJumps(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		var ahead atomic.Int64
+		c := start(t, 1, func(config *server.Config) {
+			config.Clock = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		})
+		ahead.Store(int64(24 * time.Hour))
+		c.append("person", "secret")
+		time.Sleep(lossLimit)
+		at := time.Now().Add(24 * time.Hour)
+		ahead.Store(0)
+		c.Stop(1)
+		c.StartAll()
+		c.append("s", "1")
+		c.erase("person", 1)
+		time.Sleep(lossLimit)
+		if health := c.health(); !strings.Contains(health, "a wrong clock") {
+			t.Errorf("the health is %s", health)
+		}
+		c.restore(time.Time{}).want("s", "1")
+		c.wantErased(at.Add(-15*time.Second), "secret")
 	})
 }

@@ -40,6 +40,9 @@ type Chain struct {
 	Continuous bool
 	Points     []time.Time // in ascending order; none while its first upload is unfinished
 	Bytes      int64
+
+	lineage        []int64
+	erasureObjects int
 }
 
 func (c *Chain) dir() string { return strings.TrimPrefix(c.Name+"/", "/") }
@@ -79,8 +82,12 @@ func describeChain(ctx context.Context, store blob.Store, dir string) (Chain, er
 		return c, err
 	}
 	c.Cluster, c.Continuous, c.Bytes = h.Cluster, h.Continuous, h.Newest.Bytes
+	c.lineage, c.erasureObjects = h.Newest.Lineage, h.Newest.ErasureObjects
 	return c, nil
 }
+
+// IsChainName reports whether the last element of a location names a chain.
+func IsChainName(name string) bool { return chainName.MatchString(name + "/") }
 
 // choose returns the last point at or before a time, or the newest one if the time is zero.
 func choose(chains []Chain, at time.Time) (chosen *Chain, point time.Time, err error) {
@@ -105,12 +112,13 @@ func choose(chains []Chain, at time.Time) (chosen *Chain, point time.Time, err e
 	case chosen == nil:
 		return nil, point, fmt.Errorf("%w at %s: the earliest point is %s", ErrNoPoint, FormatTime(at), FormatTime(earliest))
 	}
-	return chosen, point, checkUnambiguous(chains, chosen)
+	return chosen, point, checkUnambiguous(chains, chosen, point)
 }
 
-// checkUnambiguous fails if another cluster has used the store at the same time as the chosen one. A
-// cluster that was restored and took over from it is no such case.
-func checkUnambiguous(chains []Chain, chosen *Chain) error {
+// checkUnambiguous fails if another cluster used the store beside the chosen one, around the time of the
+// point. A cluster that was restored and took over from it is no such case.
+func checkUnambiguous(chains []Chain, chosen *Chain, point time.Time) error {
+	const around = 5 * time.Minute
 	period := func(cluster string) (first, last time.Time) {
 		for _, c := range chains {
 			if c.Cluster != cluster || len(c.Points) == 0 {
@@ -125,9 +133,10 @@ func checkUnambiguous(chains []Chain, chosen *Chain) error {
 		}
 		return first, last
 	}
-	first, last := period(chosen.Cluster)
+	first, _ := period(chosen.Cluster)
 	for _, other := range chains {
-		if from, to := period(other.Cluster); other.Cluster != chosen.Cluster && other.Cluster != "" && from.Before(last) && to.After(first) {
+		from, to := period(other.Cluster)
+		if other.Cluster != chosen.Cluster && other.Cluster != "" && from.Before(point) && to.After(first) && to.After(point.Add(-around)) {
 			return fmt.Errorf("the clusters %s and %s were both backed up there; add the name of a chain from 'stela backup list' to the location, such as /%s",
 				chosen.Cluster, other.Cluster, chosen.Name)
 		}

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 )
@@ -41,11 +40,12 @@ type chain struct {
 // shardProgress is what is uploaded of a shard. State is zero while the entries need a newer one.
 type shardProgress struct {
 	ShardPoint
-	erasuresListed bool // The chain has all erasures up to Index.
+	needsState     record.Index // the oldest snapshot that fits the entries
+	erasuresListed bool         // The chain has all erasures up to Index.
 }
 
 func newChain(source *Source, store blob.Putter, continuous bool) *chain {
-	now := source.Now().UTC()
+	now := source.now()
 	return &chain{
 		source: source, store: store, dir: now.Format(timeLayout) + "-" + randomID() + "/",
 		head: head{Cluster: source.cluster(), Continuous: continuous, Updated: now},
@@ -58,7 +58,7 @@ func randomID() string { return strings.ToLower(rand.Text()[:8]) }
 func resumeChain(source *Source, store blob.Putter, dir string, h head) *chain {
 	c := &chain{source: source, store: store, dir: dir, head: h, bytes: h.Newest.Bytes, erasureObjects: h.Newest.ErasureObjects}
 	for _, at := range h.Newest.Shards {
-		c.shards = append(c.shards, shardProgress{at, true})
+		c.shards = append(c.shards, shardProgress{ShardPoint: at, erasuresListed: true})
 	}
 	return c
 }
@@ -74,43 +74,73 @@ func (c *chain) advance(ctx context.Context) (covered time.Time, err error) {
 		}
 	}
 	for range maxRounds {
-		cut, err := c.source.cut(ctx)
+		cut, err := c.uploadCut(ctx, u)
+		if err == nil && !c.isRestorable(cut) {
+			cut, err = c.uploadStates(ctx, u, 0, nil)
+		}
 		if err != nil {
 			return time.Time{}, err
 		}
-		restorable, err := c.upload(u, cut)
-		if err != nil {
-			return time.Time{}, err
-		}
-		if restorable {
+		if c.isRestorable(cut) {
 			return cut.Time, c.putPoint(u, cut.Time)
 		}
 	}
 	return time.Time{}, errors.New("records are deleted faster than they are uploaded")
 }
 
-// upload stores the entries up to a cut, and the snapshots that they need. It reports whether the cut
-// can be restored, which it cannot if a snapshot is newer.
-func (c *chain) upload(u *uploads, cut *replication.Cut) (restorable bool, err error) {
+// uploadCut takes a cut and stores the entries up to it.
+func (c *chain) uploadCut(ctx context.Context, u *uploads) (*replication.Cut, error) {
+	cut, err := c.source.cut(ctx)
+	if err != nil {
+		return nil, err
+	}
 	c.shards = append(c.shards, make([]shardProgress, max(0, len(cut.Indexes)-len(c.shards)))...)
 	for shard, last := range cut.Indexes {
 		for c.shards[shard].Index < last {
 			if err := c.uploadEntries(u, record.Shard(shard), last); err != nil {
-				return false, err
+				return nil, err
 			}
 		}
 	}
-	restorable = true
+	return cut, nil
+}
+
+func (c *chain) isRestorable(cut *replication.Cut) bool {
 	for shard, last := range cut.Indexes {
-		progress := &c.shards[shard]
-		if progress.State.Parts == 0 {
-			if err := c.uploadState(u, record.Shard(shard)); err != nil {
-				return false, err
-			}
+		if progress := &c.shards[shard]; progress.State.Parts == 0 || progress.State.Index > last || progress.Index != last {
+			return false
 		}
-		restorable = restorable && progress.State.Index <= last && progress.Index == last
 	}
-	return restorable, nil
+	return true
+}
+
+// An openState is a snapshot that is not uploaded yet.
+type openState struct {
+	shard  record.Shard
+	index  record.Index
+	reader io.Reader
+}
+
+// uploadStates opens a snapshot of each shard that needs one, from the given shard on. It then takes a
+// cut and stores its entries, and the snapshots last: in the time that those take, steady erasures would
+// remove records from the entries, which would call for newer snapshots again and again.
+func (c *chain) uploadStates(ctx context.Context, u *uploads, from record.Shard, opened []openState) (cut *replication.Cut, err error) {
+	for shard := from; int(shard) < len(c.shards); shard++ {
+		if c.shards[shard].State.Parts == 0 {
+			err := c.source.Replication.Group(shard).ExportState(func(at record.Index, r io.Reader) (err error) {
+				cut, err = c.uploadStates(ctx, u, shard+1, append(opened, openState{shard, at, r}))
+				return err
+			})
+			return cut, err
+		}
+	}
+	cut, err = c.uploadCut(ctx, u)
+	for _, state := range opened {
+		if err == nil && state.index >= c.shards[state.shard].needsState {
+			err = c.uploadState(u, state)
+		}
+	}
+	return cut, err
 }
 
 var errStepDone = errors.New("the step is complete")
@@ -138,93 +168,19 @@ func (c *chain) uploadEntries(u *uploads, shard record.Shard, last record.Index)
 	return nil
 }
 
-// A spanWriter divides consecutive entries among objects.
-type spanWriter struct {
-	chain    *chain
-	uploads  *uploads
-	shard    record.Shard
-	progress shardProgress // including the present object
-	bytes    int64         // of the objects before it
-
-	object []byte
-	first  record.Index // of the object
-	sparse bool         // It lacks entries or records.
-}
-
-func (w *spanWriter) add(info log.EntryInfo, tail []byte) error {
-	if len(w.object)+entryHeaderBytes+int(info.Bytes)+checksumBytes > objectBytes && len(w.object) > headerBytes {
-		if w.bytes >= stepBytes {
-			return errStepDone
+// uploadState uploads a snapshot of a shard, and the erasures that its entries may lack.
+func (c *chain) uploadState(u *uploads, from openState) (err error) {
+	shard, progress := from.shard, &c.shards[from.shard]
+	state, bytes := State{Index: from.index, ID: randomID()}, int64(0)
+	for err == nil {
+		var object []byte
+		if object, err = appendFrom(u.begin(), from.reader); err != nil || len(object) == headerBytes && state.Parts > 0 {
+			u.discard(object)
+			break
 		}
-		err := w.put()
-		if w.object = w.uploads.begin(); err != nil {
-			return err
-		}
+		state.Parts, bytes = state.Parts+1, bytes+int64(len(object))
+		err = u.put(state.partKey(shard, state.Parts-1), object)
 	}
-	payload := tail // Raft's own entries have nothing else.
-	if info.Kind == kindCommand {
-		whole, release, err := w.chain.source.pin(w.shard, info)
-		if errors.Is(err, log.ErrNotFound) { // Its segment has just been removed.
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		defer release()
-		payload, w.sparse = whole, w.sparse || record.IsPurged(whole)
-		if err := w.chain.source.erasuresIn(w.shard, info, tail, w.chain.noteErasure); err != nil {
-			return err
-		}
-	}
-	w.skipTo(info.Index)
-	if len(w.object)+int(info.Bytes) > cap(w.object) && len(w.object) > objectBytes/16 {
-		w.object = slices.Grow(w.object, objectBytes-len(w.object)) // Growing in small steps would copy it many times.
-	}
-	w.object = appendEntry(w.object, info, payload)
-	w.progress.Index, w.progress.Term, w.progress.Fingerprint = info.Index, info.Term, fingerprint(info, tail)
-	return nil
-}
-
-// skipTo notes that the log no longer has the entries before next.
-func (w *spanWriter) skipTo(next record.Index) {
-	if w.progress.Index+1 < next {
-		w.sparse, w.progress.erasuresListed = true, false
-		w.progress.Index, w.progress.Fingerprint = next-1, 0
-		w.progress.Term = max(w.progress.Term, w.chain.source.Replication.Group(w.shard).Status().Term)
-	}
-}
-
-func (w *spanWriter) put() error {
-	s := span{first: w.first, last: w.progress.Index}
-	if w.sparse {
-		// A node discards records only after a snapshot in which they are dead.
-		s.asOf, w.progress.State = w.chain.source.Replication.Group(w.shard).SnapshotIndex(), State{}
-		if s.asOf == 0 {
-			w.uploads.discard(w.object)
-			return fmt.Errorf("entries between %d and %d of shard %d cannot be read", s.first, s.last, w.shard)
-		}
-	}
-	w.first, w.sparse, w.bytes = s.last+1, false, w.bytes+int64(len(w.object))
-	return w.uploads.put(s.key(w.shard), w.object)
-}
-
-// uploadState uploads a new snapshot of a shard.
-func (c *chain) uploadState(u *uploads, shard record.Shard) error {
-	progress := &c.shards[shard]
-	state, bytes := State{ID: randomID()}, int64(0)
-	err := c.source.Replication.Group(shard).ExportState(func(at record.Index, r io.Reader) error {
-		for state.Index = at; ; {
-			object, err := appendFrom(u.begin(), r)
-			if err != nil || len(object) == headerBytes && state.Parts > 0 {
-				u.discard(object)
-				return err
-			}
-			state.Parts, bytes = state.Parts+1, bytes+int64(len(object))
-			if err := u.put(state.partKey(shard, state.Parts-1), object); err != nil {
-				return err
-			}
-		}
-	})
 	if err == nil && shard != record.Metadata && !progress.erasuresListed {
 		err = c.source.allErasures(shard, func(e Erasure) error {
 			if c.erasures = append(c.erasures, e); len(c.erasures) < erasuresPerObject {
@@ -250,7 +206,7 @@ func (c *chain) putErasures(u *uploads) error {
 	found := c.erasures
 	c.erasures = nil
 	for list := range slices.Chunk(found, erasuresPerObject) {
-		key := erasuresDir + c.source.Now().UTC().Format(timeLayout) + "-" + randomID()
+		key := erasuresDir + c.source.now().Format(timeLayout) + "-" + randomID()
 		if err := u.putAfterAll(key, erasureList{c.head.Cluster, list}); err != nil {
 			return err
 		}
@@ -260,7 +216,10 @@ func (c *chain) putErasures(u *uploads) error {
 }
 
 func (c *chain) putPoint(u *uploads, at time.Time) error {
-	p := &Point{Time: at, Cluster: c.head.Cluster, FirstShards: c.source.Replication.FirstShards(), Bytes: c.bytes, ErasureObjects: c.erasureObjects}
+	p := &Point{
+		Time: at, Cluster: c.head.Cluster, Lineage: c.source.lineage(), FirstShards: c.source.Replication.FirstShards(),
+		Bytes: c.bytes, ErasureObjects: c.erasureObjects,
+	}
 	for _, progress := range c.shards {
 		p.Shards = append(p.Shards, progress.ShardPoint)
 	}
@@ -269,7 +228,7 @@ func (c *chain) putPoint(u *uploads, at time.Time) error {
 			return nil
 		}
 		if !p.Time.After(newest.Time) { // A clock was set back, and the newest point has to sort last.
-			p.Time = newest.Time.Add(time.Millisecond)
+			p.Time = c.source.stamp(newest.Time.Add(time.Millisecond))
 		}
 	}
 	if err := u.putAfterAll(pointKey(p.Time), p); err != nil {
@@ -283,7 +242,7 @@ func (c *chain) putPoint(u *uploads, at time.Time) error {
 
 func (c *chain) putHead(u *uploads) error {
 	h := c.head
-	h.Updated = c.source.Now().UTC()
+	h.Updated = c.source.now()
 	if err := u.putAfterAll(headKey, h); err != nil {
 		return err
 	}

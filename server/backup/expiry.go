@@ -34,23 +34,27 @@ func isExpired(h head, all map[string]head, cluster string, limit time.Time) boo
 	if h.Cluster != cluster || !h.Continuous || h.Updated.After(limit) {
 		return false
 	}
+	if h.Newest == nil {
+		return true
+	}
 	for _, later := range all {
-		if later.Cluster == cluster && later.Continuous && later.Newest != nil && later.First.After(h.First) && later.First.Before(limit) {
+		if later.Cluster == cluster && later.Continuous && later.Newest != nil &&
+			later.First.After(h.First) && later.First.Before(limit) && !later.Newest.Time.Before(h.Newest.Time) {
 			return true
 		}
 	}
-	return h.Newest == nil
+	return false
 }
 
 // expire deletes the chains that no time since a limit needs, except those in use.
-func expire(ctx context.Context, store blob.Store, cluster string, limit time.Time, inUse ...string) error {
+func expire(ctx context.Context, store blob.Store, cluster string, limit time.Time, isInUse func(dir string, h head) bool) error {
 	heads, err := readHeads(ctx, store)
 	if err != nil {
 		return err
 	}
 	hasOlder := false // An older chain stays, whose restores need the later erasures.
 	for _, dir := range slices.Sorted(maps.Keys(heads)) {
-		if !isExpired(heads[dir], heads, cluster, limit) || slices.Contains(inUse, dir) {
+		if !isExpired(heads[dir], heads, cluster, limit) || isInUse(dir, heads[dir]) {
 			hasOlder = true
 			continue
 		}

@@ -91,10 +91,11 @@ type head struct {
 type Point struct {
 	Time           time.Time    `json:"time"` // It has all that was acknowledged before.
 	Cluster        string       `json:"cluster"`
-	FirstShards    int          `json:"firstShards"`    // with which the cluster was formed
-	Bytes          int64        `json:"bytes"`          // of the chain up to here
-	ErasureObjects int          `json:"erasureObjects"` // that the chain has at least
-	Shards         []ShardPoint `json:"shards"`         // The metadata comes first.
+	Lineage        []int64      `json:"lineage,omitempty"` // when the cluster and its ancestors were restored, in milliseconds
+	FirstShards    int          `json:"firstShards"`       // with which the cluster was formed
+	Bytes          int64        `json:"bytes"`             // of the chain up to here
+	ErasureObjects int          `json:"erasureObjects"`    // that the chain has at least
+	Shards         []ShardPoint `json:"shards"`            // The metadata comes first.
 }
 
 // A ShardPoint is a shard's part of a point.

@@ -1,9 +1,11 @@
 package backup_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -24,12 +26,23 @@ const lossLimit = 30 * time.Second
 // A brokenStore is a directory whose uploads fail on request.
 type brokenStore struct {
 	blob.Store
-	down atomic.Bool
+	down      atomic.Bool
+	beforePut atomic.Pointer[func(key string, bytes int) (time.Duration, error)]
 }
 
 func (s *brokenStore) Put(ctx context.Context, key string, data []byte) error {
 	if s.down.Load() {
 		return errors.New("the bucket is down")
+	}
+	if before := s.beforePut.Load(); before != nil {
+		delay, err := (*before)(key, len(data))
+		select {
+		case <-time.After(delay):
+		case <-ctx.Done():
+		}
+		if err := errors.Join(err, ctx.Err()); err != nil {
+			return err
+		}
 	}
 	return s.Store.Put(ctx, key, data)
 }
@@ -45,9 +58,13 @@ type cluster struct {
 func start(t *testing.T, nodes int, adjust ...func(*server.Config)) *cluster {
 	t.Helper()
 	c := &cluster{t: t, store: &brokenStore{Store: blob.Directory(t.TempDir())}}
-	c.connect(nodes, append(adjust, func(config *server.Config) { config.Backup.Location, config.Backup.Store = "bucket", c.store })...)
+	c.connect(nodes, append(adjust, c.backUp)...)
 	c.check(c.client.CreateTopics(t.Context(), client.EventStoreTopic("events", 2)))
 	return c
+}
+
+func (c *cluster) backUp(config *server.Config) {
+	config.Backup.Location, config.Backup.Store = "bucket", c.store
 }
 
 func (c *cluster) connect(nodes int, adjust ...func(*server.Config)) {
@@ -103,13 +120,35 @@ func (c *cluster) tryRestore(at time.Time) (vfs.FS, error) {
 }
 
 // restore starts a single node from the point at a time.
-func (c *cluster) restore(at time.Time) *cluster {
+func (c *cluster) restore(at time.Time, adjust ...func(*server.Config)) *cluster {
 	c.t.Helper()
 	disk, err := c.tryRestore(at)
 	c.check(err)
 	restored := &cluster{t: c.t, store: c.store}
-	restored.connect(1, func(config *server.Config) { config.Storage = disk })
+	restored.connect(1, append(adjust, func(config *server.Config) { config.Storage = disk })...)
 	return restored
+}
+
+// wantErased checks that no segment of a restore has the data of the events whose ids begin with a text.
+func (c *cluster) wantErased(at time.Time, id string) {
+	c.t.Helper()
+	disk, err := c.tryRestore(at)
+	c.check(err)
+	c.wantErasedOn(disk, id)
+}
+
+func (c *cluster) wantErasedOn(disk vfs.FS, id string) {
+	c.t.Helper()
+	names, err := disk.List("data/log")
+	c.check(err)
+	for _, name := range names {
+		f, err := disk.Open("data/log/" + name)
+		c.check(err)
+		data, err := io.ReadAll(f)
+		if c.check(errors.Join(err, f.Close())); bytes.Contains(data, []byte("data of "+id)) {
+			c.t.Errorf("%s has the erased event %s", name, id)
+		}
+	}
 }
 
 func (c *cluster) chains() []backup.Chain {

@@ -34,11 +34,17 @@ type Reader struct {
 // Open finds the last point at or before a time, or the newest one if the time is zero, and checks that
 // the objects with its entries exist. The context applies to all reads.
 func Open(ctx context.Context, store blob.Store, at time.Time) (*Reader, error) {
+	return OpenChain(ctx, store, "", at)
+}
+
+// OpenChain is like Open, but takes the point from the chain with a name, unless that is "". The erasures
+// of the other chains still apply.
+func OpenChain(ctx context.Context, store blob.Store, name string, at time.Time) (*Reader, error) {
 	chains, err := List(ctx, store)
 	if err != nil {
 		return nil, err
 	}
-	chosen, point, err := choose(chains, at)
+	chosen, point, err := choose(slices.DeleteFunc(slices.Clone(chains), func(c Chain) bool { return name != "" && c.Name != name }), at)
 	if err != nil {
 		return nil, err
 	}
@@ -172,16 +178,26 @@ func (p *partsReader) Read(b []byte) (int, error) {
 
 // Erasures visits the erasures in all chains of the store that may be later than the point. Some are
 // visited several times. sameCluster says that their partition numbers are those of the point.
+//
+// Of other clusters, only those count that descend from the point's. An ancestor's erasures were applied
+// when the cluster was restored, and their versions may since have gone to other events.
 func (r *Reader) Erasures(visit func(erasures []Erasure, sameCluster bool) error) error {
 	since := r.Time.Add(-clockMargin).UTC().Format(timeLayout)
 	for _, c := range r.chains {
+		if c.Cluster != r.Cluster && !c.descendsFrom(&r.Point) {
+			continue
+		}
 		entries, err := r.store.List(r.ctx, c.dir()+erasuresDir)
 		if err != nil {
 			return err
 		}
+		isLater := len(c.Points) > 0 && c.Points[len(c.Points)-1].After(r.Time)
+		if isLater && len(entries) < c.erasureObjects {
+			return missingErasures(c.dir(), len(entries), c.erasureObjects)
+		}
 		var keys []string
 		for _, e := range entries {
-			if e.Name >= since {
+			if e.Name >= since || c.Cluster != r.Cluster {
 				keys = append(keys, erasuresDir+e.Name)
 			}
 		}
@@ -200,4 +216,12 @@ func (r *Reader) Erasures(visit func(erasures []Erasure, sameCluster bool) error
 		}
 	}
 	return nil
+}
+
+func (c *Chain) descendsFrom(p *Point) bool {
+	return len(c.lineage) > len(p.Lineage) && slices.Equal(c.lineage[:len(p.Lineage)], p.Lineage)
+}
+
+func missingErasures(dir string, stored, needed int) error {
+	return &damageError{dir + erasuresDir + "*", fmt.Sprintf("is missing: there are %d of %d", stored, needed)}
 }

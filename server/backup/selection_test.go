@@ -59,11 +59,15 @@ func TestChoose(t *testing.T) {
 	if _, _, err := choose(chains, time.Time{}); err == nil || !strings.Contains(err.Error(), "both backed up") {
 		t.Errorf("with two clusters at once: %v", err)
 	}
+	chains[3].Points = append(chains[3].Points, minute(20))
+	if chosen, _, err := choose(chains, time.Time{}); err != nil || chosen.Name != "restored" {
+		t.Errorf("long after the first cluster has stopped: %v, %v", chosen, err)
+	}
 }
 
 func TestOnlyReplacedChainsExpire(t *testing.T) {
 	continuous := func(cluster string, first, updated int) head {
-		return head{Cluster: cluster, Continuous: true, First: minute(first), Updated: minute(updated), Newest: &Point{}}
+		return head{Cluster: cluster, Continuous: true, First: minute(first), Updated: minute(updated), Newest: &Point{Time: minute(updated)}}
 	}
 	heads := map[string]head{
 		"replaced":      continuous("a", 1, 3),

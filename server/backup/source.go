@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
@@ -32,6 +34,30 @@ type Source struct {
 	Index       *index.Index
 	View        func() *meta.View
 	Now         func() time.Time // the cluster's time of day
+
+	mu     sync.Mutex // guards latest
+	latest time.Time
+}
+
+// stamp returns the time for a point or an object. It is not before any earlier one, nor before atLeast,
+// so that names keep their order when a clock is set back. Names have milliseconds, and a point must
+// not promise more than it has.
+func (s *Source) stamp(atLeast time.Time) time.Time {
+	now := s.Now().UTC().Truncate(time.Millisecond)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.latest = slices.MaxFunc([]time.Time{s.latest, atLeast, now}, time.Time.Compare)
+	return s.latest
+}
+
+func (s *Source) now() time.Time { return s.stamp(time.Time{}) }
+
+// lineage returns the times of the restores that led to the cluster.
+func (s *Source) lineage() (times []int64) {
+	for _, r := range s.View().Restores() {
+		times = append(times, r.At.UnixMilli())
+	}
+	return times
 }
 
 func (s *Source) cluster() string {
@@ -53,9 +79,7 @@ func (s *Source) cut(ctx context.Context) (cut *replication.Cut, err error) {
 		if attempt > 0 && !sleep(ctx, cutRetryPause+rand.N(cutRetryPause)) {
 			break
 		}
-		if cut, err = s.Replication.Cut(ctx, firstPauseLimit<<attempt, s.Now); err == nil {
-			// The name of a point has milliseconds, and it must not promise more than the point has.
-			cut.Time = cut.Time.UTC().Truncate(time.Millisecond)
+		if cut, err = s.Replication.Cut(ctx, firstPauseLimit<<attempt, s.now); err == nil {
 			return cut, nil
 		}
 	}
@@ -87,8 +111,12 @@ func fingerprint(info log.EntryInfo, tail []byte) uint32 {
 
 // continues reports whether the cluster's history leads through a point. It does not if the nodes were
 // started from older copies of their directories, or after a single node has accepted a loss.
-func (s *Source) continues(p *Point, cut *replication.Cut) (same bool, err error) {
-	same = len(p.Shards) <= len(cut.Indexes)
+func (s *Source) continues(ctx context.Context, p *Point) (bool, error) {
+	cut, err := s.cut(ctx)
+	if err != nil {
+		return false, err
+	}
+	same := len(p.Shards) <= len(cut.Indexes)
 	for shard := 0; same && err == nil && shard < len(p.Shards); shard++ {
 		at := p.Shards[shard]
 		same = at.Index <= cut.Indexes[shard]

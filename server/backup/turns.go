@@ -17,6 +17,8 @@ const (
 	statusTimeout = time.Second
 	// stalledAfter is how long an uploading node may store nothing before another one tries.
 	stalledAfter = pointInterval + 5*time.Second
+	// maxFailedRounds is how often a node may fail before another one starts its unfinished chain over.
+	maxFailedRounds = 5
 )
 
 // status is what a node knows about the backup.
@@ -30,6 +32,10 @@ type status struct {
 	started    time.Time
 	progressed time.Time // when it began to upload, finished a round, or was seen to store more bytes
 	bytes      int64     // at that time
+
+	unfinished     bool // It uploads a chain that has no point yet.
+	failedRounds   int  // in a row
+	renewalProblem string
 }
 
 func (a *Archiver) update(change func(*status)) status {
@@ -46,14 +52,15 @@ func (a *Archiver) isAble() bool {
 			s.bytes, s.progressed = bytes, time.Now()
 		}
 	})
-	return s.problem == "" && (!s.uploading || time.Since(s.progressed) < stalledAfter) && a.config.Ready() == nil
+	works := s.problem == "" || s.unfinished && s.failedRounds < maxFailedRounds
+	return works && (!s.uploading || time.Since(s.progressed) < stalledAfter) && a.config.Ready() == nil
 }
 
 // takeTurn reports whether this node should upload now.
 func (a *Archiver) takeTurn(ctx context.Context) bool {
 	peers := a.askPeers(ctx)
-	turn := a.config.Ready() == nil || a.current != nil
-	incumbent := a.current != nil && a.isAble()
+	uploading := a.update(func(*status) {}).uploading
+	turn, incumbent := uploading || a.config.Ready() == nil, uploading && a.isAble()
 	for _, p := range peers {
 		switch lower := p.node < a.config.Node; {
 		case !p.able:
@@ -63,7 +70,7 @@ func (a *Archiver) takeTurn(ctx context.Context) bool {
 	}
 	a.update(func(s *status) {
 		if !turn {
-			s.problem = ""
+			s.problem, s.failedRounds = "", 0
 		} else if !s.uploading {
 			s.progressed = time.Now()
 		}
@@ -129,7 +136,7 @@ func (a *Archiver) noteSuccess(covered time.Time) {
 		if s.problem != "" {
 			a.config.Logger.Info("backup works again")
 		}
-		s.problem, s.covered, s.progressed = "", covered, time.Now()
+		s.problem, s.failedRounds, s.covered, s.progressed = "", 0, covered, time.Now()
 	})
 }
 
@@ -146,11 +153,30 @@ func (a *Archiver) noteFailure(ctx context.Context, err error) {
 	})
 }
 
+// noteRenewal records the outcome of an attempt to complete a new chain.
+func (a *Archiver) noteRenewal(ctx context.Context, err error) {
+	a.update(func(s *status) {
+		switch {
+		case err == nil || ctx.Err() != nil:
+			s.renewalProblem = ""
+		case s.renewalProblem == "":
+			a.config.Logger.Warn("backup: cannot complete a new chain; retrying", "error", err)
+			fallthrough
+		default:
+			a.store.failures.Add(1)
+			s.renewalProblem = "no new chain can be completed, so old ones do not expire: " + err.Error()
+		}
+	})
+}
+
+// Overdue is the age from which a backup counts as behind.
+const Overdue = time.Minute
+
 // Stats describe the continuous backup as one node sees it.
 type Stats struct {
 	// Age is how much a disaster would lose now. Until the node knows of a point, it is the time since its start.
 	Age           time.Duration
-	Problem       string // why this node's last attempt failed
+	Problem       string // It is "" unless the backup needs an operator's attention.
 	UploadedBytes int64  // by this node, like Failures
 	Failures      int64
 }
@@ -158,9 +184,16 @@ type Stats struct {
 // Stats may be called from any goroutine.
 func (a *Archiver) Stats() Stats {
 	s := a.update(func(*status) {})
-	stats := Stats{Age: time.Since(s.started), Problem: s.problem, UploadedBytes: a.store.bytes.Load(), Failures: a.store.failures.Load()}
+	stats := Stats{Age: time.Since(s.started), Problem: s.renewalProblem, UploadedBytes: a.store.bytes.Load(), Failures: a.store.failures.Load()}
 	if !s.covered.IsZero() {
-		stats.Age = max(0, a.config.Source.Now().Sub(s.covered))
+		stats.Age = a.config.Source.Now().Sub(s.covered)
 	}
+	switch {
+	case stats.Age < -Overdue:
+		stats.Problem = "a wrong clock has dated the newest points " + FormatTime(s.covered) + "; back up to a new location"
+	case stats.Age > Overdue && s.problem != "":
+		stats.Problem = s.problem
+	}
+	stats.Age = max(0, stats.Age)
 	return stats
 }

@@ -3,7 +3,6 @@ package backup
 import (
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"path"
 	"slices"
@@ -124,7 +123,7 @@ func (v *verifier) verifyChain(chain string, objects listing) error {
 		}
 	}
 	if stored := len(objects[erasuresDir]); stored < v.erasures {
-		_ = v.note(&damageError{chain + erasuresDir + "*", fmt.Sprintf("is missing: there are %d of %d", stored, v.erasures)})
+		_ = v.note(missingErasures(chain, stored, v.erasures))
 	}
 	slices.Sort(v.Problems)
 	v.Problems = slices.Compact(v.Problems)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/meta"
@@ -35,16 +34,11 @@ func Restore(b *Broker, backup func(record.Shard) replication.ShardBackup, resto
 // HasPendingErasures reports whether the erasure of any stream is unfinished.
 func (b *Broker) HasPendingErasures() (pending bool, err error) {
 	for _, s := range b.dataShards() {
-		rows, scanError := b.config.Index.Scan(s.id, []byte{kinds.RowErasure})
-		for range rows {
-			pending = true
+		if pending, err = s.eraser.IsPending(); pending || err != nil {
 			break
 		}
-		if err := scanError(); err != nil {
-			return false, err
-		}
 	}
-	return pending, nil
+	return pending, err
 }
 
 // AwaitErasures returns when no erasure is pending. The broker must have been started.

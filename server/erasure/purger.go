@@ -121,11 +121,10 @@ func (p *purger) purge(ctx context.Context) error {
 	restores := p.Shard.Restores()
 	imports, _ := p.allImports()
 	imports.Repairing = false // If that repair imports anything, it changes the count.
-	orders, err := readRows(p.Config, kinds.RowPurgeOrder, layout.ParsePurgeOrder)
+	orders, newest, err := p.readOrders()
 	if err != nil || len(orders) == 0 {
 		return err
 	}
-	newest := slices.MaxFunc(orders, func(a, b layout.PurgeOrder) int { return cmp.Compare(a.Index, b.Index) })
 	if due, err := p.isDue(newest.Index, imports); err != nil || !due {
 		return err
 	}
@@ -157,6 +156,23 @@ func (p *purger) purge(ctx context.Context) error {
 	defer p.mu.Unlock()
 	p.purged, p.imports = newest.Index, imports
 	return nil
+}
+
+func (p *purger) readOrders() (all []layout.PurgeOrder, newest layout.PurgeOrder, err error) {
+	if all, err = readRows(p.Config, kinds.RowPurgeOrder, layout.ParsePurgeOrder); len(all) > 0 {
+		newest = slices.MaxFunc(all, func(a, b layout.PurgeOrder) int { return cmp.Compare(a.Index, b.Index) })
+	}
+	return all, newest, err
+}
+
+// IsPending reports whether an erasure is unfinished, or this node has yet to carry out a purge order.
+// An order outlasts the erasures in a topic that is deleted.
+func (e *Eraser) IsPending() (bool, error) {
+	p := e.purger
+	erasures, err := readRows(p.Config, kinds.RowErasure, func(_, _ []byte) (struct{}, error) { return struct{}{}, nil })
+	orders, newest, orderErr := p.readOrders()
+	mark, markErr := p.log.PurgeMark()
+	return len(erasures) > 0 || len(orders) > 0 && mark != uint64(newest.Index), errors.Join(err, orderErr, markErr)
 }
 
 // isDue reports whether an order needs a round. One that was completed before the start needs

@@ -17,6 +17,8 @@ import (
 // maxBackups bounds the memory and the disk reads of the backups that a node sends at a time.
 const maxBackups = 2
 
+var errOtherBackups = errors.New("this node is sending other backups")
+
 // backup sends a backup of the whole cluster as a tar archive. It needs Alter on the cluster, with which
 // a user could grant itself everything that the backup holds.
 func (s *Server) backup(r *httpserver.Request) error {
@@ -38,14 +40,20 @@ func (s *Server) backup(r *httpserver.Request) error {
 		return nil
 	}
 	if s.backups.Load() >= maxBackups {
-		return outOfMemory("this node is sending other backups")
+		return outOfMemory("%v", errOtherBackups)
 	}
 	allowed := s.grantOf(r, access.Alter, access.TheCluster)
 	s.recordChange(r, access.Alter, access.TheCluster, nil, nil)
 	err := r.Stream(func(ctx context.Context, w io.WriteCloser) {
-		s.backups.Add(1)
+		isExcess := s.backups.Add(1) > maxBackups // Requests that arrive together all pass the check above.
 		defer s.backups.Add(-1)
-		if err := s.config.Backup.WriteArchive(ctx, w, func() error { return s.renew(ctx, allowed) }); err != nil {
+		err := s.config.Backup.WriteArchive(ctx, w, func() error {
+			if isExcess {
+				return errOtherBackups
+			}
+			return s.renew(ctx, allowed)
+		})
+		if err != nil {
 			s.logger.Warn("http: a backup was not sent completely", "error", err)
 		}
 	})

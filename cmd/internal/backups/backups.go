@@ -2,12 +2,15 @@
 package backups
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"net/url"
 	"os"
+	"path"
+	"strings"
 	"time"
 
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -40,7 +43,8 @@ type Request struct {
 
 // Restore restores the point into an empty directory.
 func (r Request) Restore(ctx context.Context, config server.RestoreConfig) (*backup.Reader, *server.Restored, error) {
-	store, err := Open(r.Location, r.Getenv)
+	location, chain := splitChain(r.Location)
+	store, err := Open(location, r.Getenv)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -52,7 +56,7 @@ func (r Request) Restore(ctx context.Context, config server.RestoreConfig) (*bac
 	}
 	progress := StartProgress(r.Progress, "reading "+r.Location)
 	defer progress.Stop()
-	from, err := backup.Open(ctx, store, at)
+	from, err := backup.OpenChain(ctx, store, chain, at)
 	if err != nil {
 		return nil, nil, r.explain(err)
 	}
@@ -65,6 +69,19 @@ func (r Request) Restore(ctx context.Context, config server.RestoreConfig) (*bac
 	}
 	restored, err := server.Restore(ctx, from, config)
 	return from, restored, r.explain(err)
+}
+
+// splitChain separates the name of a chain from the end of a location, because the chains beside it may
+// have later erasures.
+func splitChain(location string) (parent, chain string) {
+	base, query, hasQuery := strings.Cut(location, "?")
+	if parent, chain = path.Split(strings.TrimRight(base, "/")); !backup.IsChainName(chain) {
+		return location, ""
+	}
+	if hasQuery {
+		parent += "?" + query
+	}
+	return cmp.Or(parent, "."), chain
 }
 
 // RestoreScratch restores the point into a new directory below parent, or below the temporary directory

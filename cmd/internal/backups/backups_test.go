@@ -1,0 +1,17 @@
+package backups
+
+import "testing"
+
+func TestSplitChain(t *testing.T) {
+	const chain = "20260101T000000.000Z-abcdefgh"
+	for location, want := range map[string][2]string{
+		"backups":                    {"backups", ""},
+		chain:                        {".", chain},
+		"/backups/" + chain + "/":    {"/backups/", chain},
+		"s3://b/" + chain + "?a=x/y": {"s3://b/?a=x/y", chain},
+	} {
+		if parent, name := splitChain(location); [2]string{parent, name} != want {
+			t.Errorf("%s: %q and %q, want %q", location, parent, name, want)
+		}
+	}
+}
