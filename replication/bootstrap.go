@@ -164,7 +164,7 @@ func (n *Node) tryBootstrap() error {
 		return errors.New("waiting for a node of the cluster")
 	}
 	if err := errors.Join(errs...); err != nil {
-		return fmt.Errorf("waiting for all peers: %w", err)
+		return fmt.Errorf("waiting for all peers (if the cluster has other nodes by now, pass --join): %w", err)
 	}
 	self := n.clusterInfo()
 	for i, info := range infos {

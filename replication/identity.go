@@ -124,6 +124,9 @@ func newIdentity(fs log.FS, dir string, node int32) (*identityFile, error) {
 	if err := fsync.MkdirAll(fs, dir, private.DirMode); err != nil {
 		return nil, err
 	}
+	if err := fs.RemoveAll(fs.PathJoin(dir, registryName)); err != nil { // It may be that of another cluster.
+		return nil, err
+	}
 	f := &identityFile{Identity: Identity{Node: node}}
 	if _, err := rand.Read(f.Incarnation[:]); err != nil {
 		return nil, fmt.Errorf("generate an incarnation: %w", err)

@@ -50,7 +50,7 @@ func (n *Node) handleJoin(ctx context.Context, from transport.Peer, request []by
 // was down. It stops once it knows a leader.
 func (n *Node) runJoin() {
 	var loggedAt time.Time
-	for n.Group(record.Metadata).Leader().Node < 0 {
+	for first := true; first || n.Group(record.Metadata).Leader().Node < 0; first = false {
 		err := n.tryJoin()
 		switch {
 		case err == nil:
@@ -89,8 +89,8 @@ func (n *Node) tryJoin() error {
 func (n *Node) applyAt(address string) error {
 	request, _ := json.Marshal(registry.Applicant{Address: n.config.Peers[n.config.Node], Level: n.config.Level}) // It cannot fail.
 	b, err := n.endpoint.Join(n.ctx, address, request)
-	if errors.Is(err, transport.ErrOtherCluster) {
-		return registry.Refuse("%s has the data of another cluster than that of %s; pass an empty directory", n.config.Dir, address)
+	if errors.Is(err, transport.ErrOtherCluster) && !n.hasOtherVoters() { // Otherwise, the node at the address may be the wrong one.
+		return registry.Refuse("%s has the data of another cluster than that of %s; pass a new directory, or leave out --join", n.config.Dir, address)
 	}
 	var response joinResponse
 	if err == nil {

@@ -115,10 +115,13 @@ type Node struct {
 	leaderWatch      *leaderWatch
 	running          sync.WaitGroup          // goroutines started by spawn
 	nodeSet          atomic.Pointer[nodeSet] // replaced by runMembership
+	advisedJoin      bool                    // belongs to runMembership
 	admit            func(context.Context, registry.Applicant) (*registry.Registry, error)
 
-	rejoining       atomic.Bool // this incarnation replaces one that lost data, and has not caught up
-	repairsCanceled atomic.Bool // set by CancelRepairs
+	rejoining       atomic.Bool  // this incarnation replaces one that lost data, and has not caught up
+	repairsCanceled atomic.Bool  // set by CancelRepairs
+	stranger        atomic.Int32 // see onStranger
+	hasWaited       atomic.Bool  // for strangers
 
 	mu       sync.Mutex // guards the fields below
 	identity *identityFile
@@ -163,6 +166,7 @@ func New(config Config) (*Node, error) {
 		OnForeignPeer:   n.onForeignPeer,
 		IsRemoved:       func(node int32) bool { return n.Registry().State(node) == registry.Removed },
 		OnRemoved:       func() { n.config.Fatal(ErrRemoved) },
+		OnStranger:      n.onStranger,
 		OnJoin:          n.handleJoin,
 	}, identity.Cluster)
 	n.leaderWatch = newLeaderWatch(n)
@@ -205,22 +209,10 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 	if err := n.endpoint.Start(); err != nil {
 		return fmt.Errorf("start the cluster listener: %w", err)
 	}
-	switch {
-	case n.currentIdentity().isFormed():
-		n.joinLock <- struct{}{}
-		err := n.startGroups()
-		<-n.joinLock
-		if err != nil {
-			return err
-		}
-	case len(n.otherNodes()) == 0 && !n.isJoining():
-		if err := n.createCluster(nil); err != nil {
-			return err
-		}
-	default:
-		n.spawn(n.runBootstrap)
+	if err := n.startOrFound(); err != nil {
+		return err
 	}
-	if len(n.otherNodes()) == 0 {
+	if !n.hasOtherVoters() {
 		n.startElections()
 	}
 	n.spawn(n.runMembership)
@@ -232,6 +224,28 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 	}
 	n.spawn(n.leaderWatch.run)
 	return n.watchBackups()
+}
+
+func (n *Node) startOrFound() error {
+	if n.currentIdentity().isFormed() {
+		n.joinLock <- struct{}{}
+		err := n.startGroups()
+		<-n.joinLock
+		if err == nil {
+			err = forgetRestore(n.config.FS, n.config.Dir)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	switch err := n.awaitStrangers(); {
+	case err != nil || n.currentIdentity().isFormed():
+		return err
+	case n.isSoleMember():
+		return n.createCluster(nil)
+	}
+	n.spawn(n.runBootstrap)
+	return nil
 }
 
 // startGroups opens and starts the groups of all shards.
@@ -399,11 +413,18 @@ func (n *Node) onPeerConnected(peer transport.Peer) {
 // onForeignPeer is called by the transport when a node belongs to another cluster. If most nodes do, this
 // node has the wrong data directory.
 func (n *Node) onForeignPeer(node int32, cluster [16]byte) {
+	if n.Registry().State(node) == registry.Joining {
+		return
+	}
 	n.mu.Lock()
 	n.foreignPeers[node] = true
 	own, count := n.identity.Cluster, len(n.foreignPeers)
 	n.mu.Unlock()
-	if total := len(n.Nodes()); count > total/2 || count == total-1 {
+	switch total := len(n.Voters()); {
+	case total == 2:
+		n.fatal(fmt.Errorf("data directory %s belongs to cluster %x, and node %d to cluster %x: if one of the two has lost its directory, restart that one with --join and an empty one",
+			n.config.Dir, own, node, cluster))
+	case count > total/2:
 		n.fatal(fmt.Errorf("data directory %s belongs to cluster %x, the other nodes to cluster %x: use a data directory of that cluster or an empty one",
 			n.config.Dir, own, cluster))
 	}

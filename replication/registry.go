@@ -32,11 +32,13 @@ type nodeSet struct {
 	*registry.Registry
 	addresses map[int32]string // including this node's, if it has one
 	nodes     []int32          // in ascending order, always including this node
+	voters    []int32          // the same, without the others that are still joining
 }
 
 func newNodeSet(r *registry.Registry, config *Config) *nodeSet {
 	s := &nodeSet{Registry: r, addresses: r.Addresses(config.Peers)}
 	s.nodes = slices.Compact(slices.Sorted(slices.Values(append(slices.Collect(maps.Keys(s.addresses)), config.Node))))
+	s.voters = slices.DeleteFunc(slices.Clone(s.nodes), func(node int32) bool { return node != config.Node && r.State(node) == registry.Joining })
 	return s
 }
 
@@ -61,6 +63,11 @@ func (n *Node) writeRegistry(r *registry.Registry) error {
 // Nodes returns the numbers of the cluster's nodes in ascending order, including this one and those
 // that are joining or leaving. The slice must not be modified.
 func (n *Node) Nodes() []int32 { return n.nodeSet.Load().nodes }
+
+// Voters is like Nodes, without the others that are still joining and may never get a copy of the data.
+func (n *Node) Voters() []int32 { return n.nodeSet.Load().voters }
+
+func (n *Node) hasOtherVoters() bool { return len(n.Voters()) > 1 }
 
 // Addresses returns the cluster addresses of the nodes. The map must not be modified.
 func (n *Node) Addresses() map[int32]string { return n.nodeSet.Load().addresses }
@@ -106,6 +113,10 @@ func (n *Node) adoptRegistry() error {
 		n.nodeSet.Store(set)
 		n.endpoint.SetPeers(set.addresses)
 		n.config.Logger.Info("the cluster's nodes have changed", "nodes", r.Nodes, "revision", r.Revision)
+		if len(set.nodes) > 1 && len(n.config.Peers) < 2 && len(n.config.Join) == 0 && !n.advisedJoin {
+			n.config.Logger.Warn("add --join with the other nodes to this node's flags, so that it finds its cluster after the loss of its disk")
+			n.advisedJoin = true
+		}
 		n.exchangeRegistryWithAll()
 	}
 	if r.State(n.config.Node) == registry.Removed {

@@ -61,7 +61,7 @@ func (n *Node) rejoin(lost []string) error {
 // Several nodes may be incomplete at once, so a node whose vote the others need returns a *VoteNeededError, as in
 // RejoinAfterDamage. In all other cases, rejoinIfIncomplete returns cause.
 func (n *Node) rejoinIfIncomplete(cause error) error {
-	if !errors.Is(cause, record.ErrCorrupt) || len(n.otherNodes()) == 0 {
+	if !errors.Is(cause, record.ErrCorrupt) || !n.hasOtherVoters() {
 		return cause
 	}
 	if waiting := awaitStableLeaders(n.ctx, n.endpoint, n.config.HeartbeatTimeout); waiting != "" {

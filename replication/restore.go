@@ -13,8 +13,12 @@ import (
 	"github.com/stela-db/stela/replication/transport"
 )
 
-// restoringName is a file that exists from BeginRestore until EndRestore.
-const restoringName = "restoring"
+const (
+	// restoringName is a file that exists from BeginRestore until EndRestore.
+	restoringName = "restoring"
+	// RestoredName is a file that exists from then until a node has started with the directory.
+	RestoredName = "restored"
+)
 
 // ErrRestoring is returned for a data directory whose restore was interrupted.
 var ErrRestoring = errors.New("a restore into it was interrupted; empty it and restore again")
@@ -38,10 +42,19 @@ func BeginRestore(fs log.FS, dir string, identity Identity) (_ *Identity, err er
 
 // EndRestore makes a restored directory usable.
 func EndRestore(fs log.FS, dir string) error {
-	if err := fs.Remove(fs.PathJoin(dir, restoringName)); err != nil {
+	if err := fs.Rename(fs.PathJoin(dir, restoringName), fs.PathJoin(dir, RestoredName)); err != nil {
 		return err
 	}
 	return fsync.Dir(fs, dir)
+}
+
+// forgetRestore needs no sync, since the next start would repeat it.
+func forgetRestore(fs log.FS, dir string) error {
+	path := fs.PathJoin(dir, RestoredName)
+	if _, err := fs.Stat(path); errors.Is(err, iofs.ErrNotExist) {
+		return nil
+	}
+	return fs.Remove(path)
 }
 
 // CheckRestored returns an error if a directory holds only a part of a backup.

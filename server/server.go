@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"net"
 	"os"
 	"slices"
@@ -21,6 +22,7 @@ import (
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/private"
+	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/replication"
@@ -202,7 +204,8 @@ func (s *Server) openStorage() error {
 	if err != nil {
 		return err
 	}
-	peers := known.Addresses(c.peers())
+	peers := known.Addresses(c.peers()) // those that have a copy of the data
+	maps.DeleteFunc(peers, func(node int32, _ string) bool { return node != c.Node && known.State(node) == registry.Joining })
 	s.ballast = log.OpenBallast(fs, fs.PathJoin(c.Data, "ballast"), s.logger)
 	stored := log.Config{
 		FS: fs, Dir: fs.PathJoin(c.Data, "log"), Incarnation: identity.Incarnation, SegmentBytes: c.SegmentBytes,

@@ -29,7 +29,13 @@ func TestBackupAndRestoreCommands(t *testing.T) {
 	}
 	s.expect(1, "", restore+" --at 2001-01-01", "the earliest point is 20")
 	s.expect(0, "", restore, "point 20")
+	if !isNewDirectory(c.Directory(1)) {
+		t.Error("the restored directory would be served to other machines without a login")
+	}
 	c.StartAll()
+	if isNewDirectory(c.Directory(1)) {
+		t.Error("the directory still counts as new after a start")
+	}
 	c.wantRecords("orders", 1)
 	s.expect(0, "", "user list", "alice")
 	s.expect(0, "", "acl list", "User:alice READ TOPIC invoices")
@@ -44,6 +50,7 @@ func TestWrongBackupSettings(t *testing.T) {
 		"restore --data new":                       "name the backup with --from",
 		"restore --from old --data new --at=":      "--at is empty",
 		"restore --from old --data new --at soon":  "soon",
+		"backup list s3:/bucket/prefix":            "lacks a slash",
 		"backup list ftp://127.0.0.1/backups":      "name a directory or s3://",
 		"backup list s3://key:secret@bucket/a":     "set AWS_ACCESS_KEY_ID",
 		serve + "--backup-retention 1h":            "has no effect without a backup",

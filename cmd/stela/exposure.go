@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server"
 )
 
@@ -83,6 +84,9 @@ func isLoopback(address string) bool {
 
 // isNewDirectory reports whether no node has started with a data directory yet.
 func isNewDirectory(folder string) bool {
+	if _, err := os.Stat(filepath.Join(folder, replication.RestoredName)); err == nil {
+		return true
+	}
 	for _, copied := range []string{"identity", filepath.Join("raft", "identity")} {
 		if _, err := os.Stat(filepath.Join(folder, copied)); !errors.Is(err, fs.ErrNotExist) {
 			return false

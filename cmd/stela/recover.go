@@ -45,8 +45,8 @@ Two situations need this command:
 - A single node does not start because data is missing from its directory.
 - A majority of the disks are lost. The cluster waits, because some records may
   have existed only on those disks. Recover the node with the newest data and
-  start it with its usual flags. Then start the others with empty directories,
-  and they join and catch up.
+  start it with its usual flags. Then start the others with empty directories
+  and --join with this node's --raft address, and they catch up.
 
 The command also lists the transactions that the recovery ends, and the torn
 ones: committed transactions that may have lost some of their records. It reads
@@ -146,7 +146,7 @@ func (r *recoverReport) next() string {
 	case !r.Accepted:
 		return fmt.Sprintf("nothing was changed; 'stela recover --data %s --accept-loss' accepts the loss", r.Data)
 	case r.Cluster:
-		return "start this node as before, then the others with empty directories"
+		return "start this node as before, then the others with empty directories and --join to this one"
 	}
 	return "start the node"
 }

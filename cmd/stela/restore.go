@@ -80,7 +80,7 @@ func (g *globalFlags) restore(ctx context.Context, request backups.Request, conf
 	t.Add("topics", r.Topics)
 	t.Add("size", backups.Bytes(r.Bytes))
 	t.Add("later erasures", r.LaterErasures)
-	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s", r.Node, r.Data))
+	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s, with your usual flags for TLS and logins", r.Node, r.Data))
 	t.Add("then", "stela cluster config set log.retention.paused=false")
 	return g.print(r, t)
 }

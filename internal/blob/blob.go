@@ -46,6 +46,9 @@ func Open(location string, getenv func(string) string) (Store, error) {
 	if location == "" {
 		return nil, errors.New("the backup's location is empty; name a directory or s3://BUCKET/PREFIX")
 	}
+	if !isURL && (strings.HasPrefix(location, "s3:") || strings.HasPrefix(location, "file:")) {
+		return nil, errors.New("the backup's URL lacks a slash; write s3://BUCKET/PREFIX or file:///PATH")
+	}
 	if !isURL {
 		return Directory(location), nil
 	}

@@ -71,7 +71,7 @@ func (r *Registry) Admit(a Applicant, hasItsData bool) error {
 	case known.State.IsGoing():
 		return Refuse("node %d was removed, and its number is never used again; pass --node %d and an empty directory", a.Node, r.freeNumber())
 	case known.State != "" && known.Address != a.Address && !hasItsData:
-		return Refuse("the cluster has a node %d already, at %s; pass --node %d", a.Node, known.Address, r.freeNumber())
+		return Refuse("the cluster has a node %d already, at %s; pass --node %d and an empty directory", a.Node, known.Address, r.freeNumber())
 	case known.State == "" && len(addresses) >= MaxNodes:
 		return Refuse("the cluster has %d nodes, which is the limit; remove one first", MaxNodes)
 	}

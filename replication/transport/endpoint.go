@@ -47,6 +47,9 @@ type Config struct {
 	// says so of this node. They must not block.
 	IsRemoved func(node int32) bool
 	OnRemoved func()
+	// OnStranger is called when a member of a cluster connects that is not and never was a peer. That is
+	// this node's cluster, if it has one. It must not block.
+	OnStranger func(node int32)
 	// OnJoin responds to a node that calls Join.
 	OnJoin func(ctx context.Context, from Peer, request []byte) []byte
 }
@@ -160,16 +163,21 @@ func (e *Endpoint) newHandshake(to int32, c class) handshake {
 // checkPeer returns whether the node at the other end of a connection is the one that it says, or why not.
 func (e *Endpoint) checkPeer(conn net.Conn, remote *handshake) rejectReason {
 	node := remote.node
+	known, removed := e.peerMap()[node] != nil, e.config.IsRemoved != nil && e.config.IsRemoved(node)
+	unverified := e.verifyPeer(conn, node)
+	if !known && !removed && unverified == nil && remote.cluster != [16]byte{} && node != e.config.Self.Node && e.config.OnStranger != nil {
+		e.config.OnStranger(node)
+	}
 	switch {
 	case remote.class == classJoin && e.config.OnJoin != nil:
-	case remote.class != classJoin && e.peerMap()[node] != nil:
-	case e.config.IsRemoved != nil && e.config.IsRemoved(node):
+	case remote.class != classJoin && known:
+	case removed:
 		return removedNode
 	default:
 		return unknownNode
 	}
-	if err := e.verifyPeer(conn, node); err != nil {
-		e.config.Logger.Warn("cluster connection without the right certificate", "node", node, "from", conn.RemoteAddr().String(), "error", err)
+	if unverified != nil {
+		e.config.Logger.Warn("cluster connection without the right certificate", "node", node, "from", conn.RemoteAddr().String(), "error", unverified)
 		return otherCertificate
 	}
 	return accepted

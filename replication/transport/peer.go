@@ -14,7 +14,8 @@ import (
 const (
 	dialTimeout      = time.Second
 	minRedialBackoff = 20 * time.Millisecond
-	maxRedialBackoff = 500 * time.Millisecond
+	// MaxRedialBackoff is the longest pause between two attempts to connect to a peer.
+	MaxRedialBackoff = 500 * time.Millisecond
 )
 
 // peerConn maintains one connection to another node and re-establishes it when it fails.
@@ -160,7 +161,7 @@ func (p *peerConn) run() {
 		case <-p.remote.ctx.Done():
 		}
 		timer.Stop()
-		pause = min(2*pause, maxRedialBackoff)
+		pause = min(2*pause, MaxRedialBackoff)
 	}
 }
 

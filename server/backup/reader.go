@@ -218,8 +218,13 @@ func (r *Reader) Erasures(visit func(erasures []Erasure, sameCluster bool) error
 	return nil
 }
 
+// descendsFrom reports whether the chain's cluster may have been restored from the point's, or recovered
+// from one of its nodes, which leaves no trace in the lineage.
 func (c *Chain) descendsFrom(p *Point) bool {
-	return len(c.lineage) > len(p.Lineage) && slices.Equal(c.lineage[:len(p.Lineage)], p.Lineage)
+	if len(c.lineage) < len(p.Lineage) || !slices.Equal(c.lineage[:len(p.Lineage)], p.Lineage) {
+		return false
+	}
+	return len(c.lineage) > len(p.Lineage) || len(c.Points) > 0 && c.Points[0].After(p.Time)
 }
 
 func missingErasures(dir string, stored, needed int) error {

@@ -88,7 +88,7 @@ func New(config Config) (*Broker, error) {
 	b.partitions.table = map[record.Partition]*partitionState{}
 	b.shards.Store(new([]*shard))
 	b.clock = clock.New(clock.Config{
-		Node: config.Node, Nodes: config.Replication.Nodes, Local: config.Clock, Transport: config.Replication, Logger: b.logger,
+		Node: config.Node, Nodes: config.Replication.Voters, Local: config.Clock, Transport: config.Replication, Logger: b.logger,
 		AllAnswer: func() bool { return b.View().Level() > 0 },
 	})
 	b.cleaner = b.newCleaner()

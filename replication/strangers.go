@@ -1,0 +1,58 @@
+package replication
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication/transport"
+)
+
+// The first node of a cluster that has grown may have flags that name no other node. If it loses its disk,
+// or gets back a copy from when it was alone, nothing on it tells of the others, and it would acknowledge
+// writes by itself. The others keep dialing it, though, so it listens for them before it serves.
+
+// strangerWait lets the other nodes dial twice.
+const strangerWait = 2*transport.MaxRedialBackoff + 100*time.Millisecond
+
+// onStranger is called by the transport when a node that this one does not know takes it for a member of
+// its cluster. With other nodes to ask, that only means that this one's registry is behind.
+func (n *Node) onStranger(node int32) {
+	if err := n.strangerError(node); err != nil && n.hasWaited.Load() {
+		n.config.Fatal(err)
+	}
+	n.stranger.Store(node)
+}
+
+// awaitStrangers returns an error if this node takes itself for the only one, and another one disagrees.
+func (n *Node) awaitStrangers() error {
+	defer n.hasWaited.Store(true)
+	if !n.Listens() || !n.isSoleMember() {
+		return nil
+	}
+	pause(strangerWait, n.ctx.Done())
+	return n.strangerError(n.stranger.Load())
+}
+
+func (n *Node) strangerError(node int32) error {
+	switch {
+	case node == 0 || !n.isSoleMember():
+		return nil
+	case !n.currentIdentity().isFormed():
+		return fmt.Errorf("node %d runs a cluster in which this node is a member, and %s is empty: pass --join with the --raft address of node %[1]d", node, n.config.Dir)
+	}
+	return fmt.Errorf("node %d has joined this cluster since %s was last used, so that directory is outdated: move it away, and pass --join with the --raft address of node %[1]d",
+		node, n.config.Dir)
+}
+
+// isSoleMember reports whether this node is a cluster by itself, or is about to found one.
+func (n *Node) isSoleMember() bool {
+	if len(n.otherNodes()) > 0 {
+		return false
+	}
+	if !n.currentIdentity().isFormed() {
+		return !n.isJoining()
+	}
+	in := n.Group(record.Metadata).currentInstance() // The file with the registry may be lost.
+	return in != nil && len(in.servers()) == 1
+}
