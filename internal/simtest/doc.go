@@ -41,6 +41,17 @@
 // Two faults bring their own clients and checks. clock_skew.go moves all clocks by less than a second while
 // transactions commit offsets. restored_backup.go recovers the copy of a lagging node in a second cluster.
 //
+// The nodes back up continuously to a store that is down, hangs, is slow, loses responses or damages downloads
+// (backups.go, object_store.go). The cluster must recover from each episode while the store still fails. Then
+//
+//   - the newest point is at most backedUpWithin old, also if one node cannot reach the store;
+//   - every time within the retention has a point, and erased data has left the store after twice that time;
+//   - the restore of a point from within an episode passes the checks above for all that clients were told
+//     before it, and has no later record, no group beyond its topic and no data that was erased later (restores.go).
+//
+// Between the episodes, an operator drains nodes, or replaces a live or dead one by way of one or two spare machines,
+// during further faults (node_changes.go). Each change must complete, and leave a shard for each node.
+//
 // The seed determines the faults, their times and the surviving data, but not the scheduling of goroutines. A
 // failed seed may therefore need several runs to fail again. Each seed runs in its own process on one
 // processor, with as many processes in parallel as there are processors. `make sim` prints the simulated

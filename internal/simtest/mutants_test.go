@@ -259,6 +259,84 @@ var mutants = []mutant{
 		to:     "\t\tif value == nil && m.shard.broker.Node() == 3 {\n\t\t\tm.batch.Delete(m.shard.id, key)\n\t\t\tm.batch.Put(m.shard.id, []byte(\"r\"), key)\n\t\t} else if value == nil {",
 		faults: "restart", seeds: 2,
 	},
+	{
+		name: "backup: a point lacks the newest entries of a shard", file: "server/backup/chain.go",
+		from:   "\t\tif !p.Time.After(newest.Time) {",
+		to:     "\t\tp.Shards[1] = newest.Shards[1]\n\t\tif !p.Time.After(newest.Time) {",
+		faults: "backups,kill", seeds: 4,
+	},
+	{
+		name: "backup: a point has records from after its time", file: "server/backup/chain.go",
+		from:   "c.putPoint(u, cut.Time)",
+		to:     "c.putPoint(u, cut.Time.Add(-3*time.Second))",
+		faults: "backups,kill", seeds: 4,
+	},
+	{
+		name: "backup: each leader pauses by itself", file: "replication/cut.go",
+		from: "\t\t\t\tresponses[i], errs[i] = n.endpoint.CallControl(",
+		to:   "\t\t\t\tif kind == kinds.CallPause {\n\t\t\t\t\treturn\n\t\t\t\t}\n\t\t\t\t_, _ = n.endpoint.CallControl(ctx, peers[at].Peer, kinds.CallPause, requests[leader])\n\t\t\t\tresponses[i], errs[i] = n.endpoint.CallControl(",
+		test: "./replication TestCutIsOneInstant",
+	},
+	{
+		name: "backup: a failed upload counts as stored", file: "server/backup/uploads.go",
+		from:   "u.err = err",
+		to:     "_ = err",
+		faults: "backups,kill", seeds: 4,
+	},
+	{
+		name: "backup: downloads are not checked", file: "server/backup/format.go",
+		from:   " || binary.LittleEndian.Uint32(b[end:]) != checksum(key, b[:end])",
+		to:     "",
+		faults: "backups,kill", seeds: 4,
+	},
+	{
+		name: "backup: later erasures are not applied", file: "server/restore.go",
+		from:   "if topic == nil || topic.ID",
+		to:     "if true || topic.ID",
+		faults: "backups,kill", seeds: 8,
+	},
+	{
+		name: "backup: chains expire before the retention has passed", file: "server/backup/archiver.go",
+		from:   "Now().Add(-a.config.Retention), a.current.dir",
+		to:     "Now(), a.current.dir",
+		faults: "backups,kill", seeds: 4,
+	},
+	{
+		name: "backup: erased bytes stay in the store", file: "server/backup/archiver.go",
+		from:   "if a.renewal == nil && a.needsRenewal() {",
+		to:     "if false && a.needsRenewal() {",
+		faults: "backups,kill", seeds: 6,
+	},
+	{
+		name: "backup: no other node takes over", file: "server/backup/turns.go",
+		from:   "case !p.able:",
+		to:     "case false:",
+		faults: "backups,kill", seeds: 10,
+	},
+	{
+		name: "nodes: a removed node keeps its votes", file: "replication/removal.go",
+		from:   "\t\tif n.hasQuorum(",
+		to:     "\t\tif false && n.hasQuorum(",
+		faults: "node-changes,kill", seeds: 4,
+	},
+	{
+		name: "nodes: each node founds an added shard by itself", file: "replication/added_shards.go",
+		from:   "founders = append(founders, transport.Peer(f))",
+		to:     "founders, _ = []transport.Peer{identity.peer()}, f",
+		faults: "node-changes,kill", seeds: 4,
+	},
+	{
+		name: "nodes: no shards are added", file: "server/membership/progress.go",
+		from:   "if settled && node.HasGrown()",
+		to:     "if settled && false && node.HasGrown()",
+		faults: "node-changes,kill", seeds: 4,
+	},
+	{
+		name: "nodes: a drained node keeps leading", file: "replication/removal.go",
+		from:   "case state == registry.Draining:",
+		to:     "case false && state == registry.Draining:",
+		faults: "node-changes,kill", seeds: 10,
+	},
 }
 
 // overlay writes the modified file and the overlay's JSON file, and returns the path of the latter.
