@@ -24,7 +24,8 @@ data: /var/lib/stela
 # Or start with a single node that listens for nodes that join later.
 #raft: broker1.example.com:33145
 
-# A new node then names a node of the running cluster.
+# A new node then names nodes of the running cluster. Afterwards, set this on the first node too, so
+# that it finds its cluster if it loses its disk.
 #join: broker1.example.com:33145
 
 # Back up continuously to a bucket, whose credentials are in /etc/stela/stela.env, or to a directory.
