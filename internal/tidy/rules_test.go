@@ -92,8 +92,8 @@ var layers = map[string][]string{
 	"internal/testcluster": {"client", "server", "services"},
 }
 
-// testOnly are the packages below internal that no other package may import.
-var testOnly = []string{"internal/simtest", "internal/tidy", "internal/clients", "internal/testcluster"}
+// testOnly are the packages below internal that only tests and other such packages may import.
+var testOnly = []string{"internal/simtest", "internal/tidy", "internal/clients", "internal/testcluster", "internal/testbucket"}
 
 // homes says which directories may import an external package; the longest key wins. Product code may not import
 // packages that are not in this table.
@@ -123,7 +123,8 @@ var homes = map[string][]string{
 	"github.com/coreos/go-oidc/v3":            {"server/access"},
 	"github.com/go-jose/go-jose/v4":           {"server/access"},
 	"github.com/google/uuid":                  {"client", "services", "cmd", "server/meta", "server/group"},
-	"github.com/minio/minio-go/v7":            {"internal/blob"},
+	"github.com/minio/minio-go/v7":            {"internal/blob", "internal/testbucket"},
+	"github.com/johannesboyne/gofakes3":       {"internal/testbucket"},
 	"github.com/dustin/go-humanize":           {"cmd"},
 	"github.com/bojanz/currency":              {"services/event"},
 	"golang.org/x/sys":                        {"log", "cmd", "bench", "internal/frame"},

@@ -164,7 +164,7 @@ func checkImports(r *rules, s *source) {
 // below internal.
 func mayImport(pkg, key, inside string) bool {
 	if slices.ContainsFunc(testOnly, func(only string) bool { return within(inside, only) }) {
-		return within(pkg, "internal") && slices.ContainsFunc(testOnly, func(only string) bool { return within(pkg, only) && within(inside, only) })
+		return slices.ContainsFunc(testOnly, func(only string) bool { return within(pkg, only) })
 	}
 	if strings.HasPrefix(inside, "internal/") {
 		return true
