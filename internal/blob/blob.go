@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/url"
 	"strings"
 )
@@ -25,9 +26,10 @@ type Putter interface {
 // A Store holds objects.
 type Store interface {
 	Putter
-	// Get returns an object, in the memory of buffer if it fits.
+	// Get returns an object, in the memory of buffer if it fits. The caller must check it for damage.
 	Get(ctx context.Context, key string, buffer []byte) ([]byte, error)
 	// List returns what is directly below a directory, which is "" or ends with a slash, sorted by name.
+	// Some vendors keep listing a directory after its last object was deleted.
 	List(ctx context.Context, dir string) ([]Entry, error)
 	// Delete removes an object if it exists.
 	Delete(ctx context.Context, key string) error
@@ -50,18 +52,43 @@ func Open(location string, getenv func(string) string) (Store, error) {
 		return nil, errors.New("the backup's URL lacks a slash; write s3://BUCKET/PREFIX or file:///PATH")
 	}
 	if !isURL {
+		// A URL that has lost a slash must not become a directory on the very disk that is backed up.
+		if word, _, found := strings.Cut(strings.ToLower(location), ":"); found && (word == "s3" || word == "file") {
+			return nil, fmt.Errorf("the backup's URL needs two slashes after %s:, as in s3://BUCKET/PREFIX; for a directory of that name, begin with ./", word)
+		}
 		return Directory(location), nil
 	}
 	u, err := url.Parse(location)
 	switch {
 	case err != nil || u.User != nil: // The location is not repeated, since it may have a secret.
 		return nil, errors.New("the backup's URL is malformed or has credentials; write s3://BUCKET/PREFIX, and set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+	case strings.Contains(location, "#"):
+		return nil, errors.New("the backup's URL has a #; write %23 instead")
 	case u.Scheme == "s3":
 		return openBucket(u, getenv)
+	case u.Scheme == "file" && u.Host == "" && (u.Path == "" || strings.Contains(location, "?")):
+		return nil, errors.New("the backup's file: URL has no path, or has parameters; write just the path")
 	case u.Scheme == "file" && u.Host == "":
 		return Directory(u.Path), nil
 	case u.Scheme == "file":
 		return nil, fmt.Errorf("%s names a host; write file:///PATH with three slashes, or just the path", location)
 	}
 	return nil, fmt.Errorf("a backup cannot be at a %s: URL; name a directory or s3://BUCKET/PREFIX?endpoint=URL", scheme)
+}
+
+// checkKey rejects a key with an empty, "." or ".." element. Directories and some vendors resolve
+// those, which could lead out of the store.
+func checkKey(key string) error {
+	if key == "." || !fs.ValidPath(key) {
+		return fmt.Errorf("object %q: %w", key, fs.ErrInvalid)
+	}
+	return nil
+}
+
+// checkDirectory is checkKey for the argument of List.
+func checkDirectory(dir string) error {
+	if dir == "" {
+		return nil
+	}
+	return checkKey(strings.TrimSuffix(dir, "/"))
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"crypto/md5"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"maps"
 	"net/url"
@@ -38,15 +39,29 @@ func openBucket(u *url.URL, getenv func(string) string) (Store, error) {
 	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
 		return nil, fmt.Errorf("bucket %q: %w; write s3://BUCKET/PREFIX?endpoint=URL", u.Host, err)
 	}
-	query := u.Query()
+	if u.Port() != "" {
+		return nil, fmt.Errorf("%s is a server and not a bucket; write s3://BUCKET/PREFIX?endpoint=URL", u.Host)
+	}
+	prefix := strings.Trim(u.Path, "/")
+	if checkDirectory(prefix) != nil {
+		return nil, fmt.Errorf(`the prefix %q is not a plain path; leave out "//", "." and ".."`, prefix)
+	}
+	// An endpoint that was dropped or left empty would send the backup to AWS.
+	query, err := url.ParseQuery(u.RawQuery)
+	if err != nil {
+		return nil, errors.New("the parameters of the backup's URL are malformed; separate them with &")
+	}
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		if name != "endpoint" && name != "region" {
 			return nil, fmt.Errorf("the backup's URL has the unknown parameter %q; use endpoint and region", name)
 		}
+		if values := query[name]; len(values) != 1 || values[0] == "" {
+			return nil, fmt.Errorf("the parameter %s of the backup's URL needs one value; give it or leave the parameter out", name)
+		}
 	}
 	address := cmp.Or(query.Get("endpoint"), getenv("AWS_ENDPOINT_URL_S3"), getenv("AWS_ENDPOINT_URL"), awsEndpoint)
 	endpoint, err := url.Parse(address)
-	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || strings.Trim(endpoint.Path, "/") != "" || endpoint.User != nil {
+	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.Host == "" || strings.Trim(endpoint.Path, "/") != "" || endpoint.User != nil {
 		return nil, fmt.Errorf("the S3 endpoint of bucket %s is not http://HOST:PORT or https://HOST", u.Host)
 	}
 	options := &minio.Options{
@@ -73,7 +88,7 @@ func openBucket(u *url.URL, getenv func(string) string) (Store, error) {
 		return nil, fmt.Errorf("S3 endpoint %s: %w", endpoint.Host, err)
 	}
 	b := &bucket{client: minio.Core{Client: client}, name: u.Host}
-	if prefix := strings.Trim(u.Path, "/"); prefix != "" {
+	if prefix != "" {
 		b.prefix = prefix + "/"
 	}
 	return b, nil
@@ -81,6 +96,9 @@ func openBucket(u *url.URL, getenv func(string) string) (Store, error) {
 
 // Put implements Store. The MD5 sum is the one check of an upload that every vendor makes.
 func (b *bucket) Put(ctx context.Context, key string, data []byte) error {
+	if err := checkKey(key); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	_, err := b.client.PutObject(ctx, b.name, b.prefix+key, bytes.NewReader(data), int64(len(data)), contentMD5(data), "",
@@ -90,6 +108,9 @@ func (b *bucket) Put(ctx context.Context, key string, data []byte) error {
 
 // Get implements Store.
 func (b *bucket) Get(ctx context.Context, key string, buffer []byte) ([]byte, error) {
+	if err := checkKey(key); err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	body, info, _, err := b.client.GetObject(ctx, b.name, b.prefix+key, minio.GetObjectOptions{})
@@ -103,6 +124,9 @@ func (b *bucket) Get(ctx context.Context, key string, buffer []byte) ([]byte, er
 
 // List implements Store.
 func (b *bucket) List(ctx context.Context, dir string) ([]Entry, error) {
+	if err := checkDirectory(dir); err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, 5*requestTimeout) // A week of objects takes about 60 requests.
 	defer cancel()
 	var entries []Entry
@@ -120,9 +144,16 @@ func (b *bucket) List(ctx context.Context, dir string) ([]Entry, error) {
 
 // Delete implements Store.
 func (b *bucket) Delete(ctx context.Context, key string) error {
+	if err := checkKey(key); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	return b.describe(key, b.client.RemoveObject(ctx, b.name, b.prefix+key, minio.RemoveObjectOptions{}))
+	err := b.describe(key, b.client.RemoveObject(ctx, b.name, b.prefix+key, minio.RemoveObjectOptions{}))
+	if errors.Is(err, ErrNotFound) { // AWS does not report this, but other vendors may.
+		return nil
+	}
+	return err
 }
 
 // describe adds the object and the next step to an error.

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 
 	"github.com/stela-db/stela/internal/private"
 )
@@ -25,8 +26,8 @@ func (d Directory) path(key string) string { return filepath.Join(string(d), fil
 
 // Put implements Store.
 func (d Directory) Put(_ context.Context, key string, data []byte) error {
-	if !fs.ValidPath(key) {
-		return fmt.Errorf("object %q: %w", key, fs.ErrInvalid)
+	if err := checkKey(key); err != nil {
+		return err
 	}
 	dir := filepath.Dir(d.path(key))
 	if err := makeDirectory(dir); err != nil {
@@ -75,8 +76,11 @@ func syncDirectory(dir string) error {
 
 // Get implements Store.
 func (d Directory) Get(_ context.Context, key string, buffer []byte) ([]byte, error) {
+	if err := checkKey(key); err != nil {
+		return nil, err
+	}
 	f, err := os.Open(d.path(key))
-	if errors.Is(err, fs.ErrNotExist) {
+	if isMissing(err) {
 		return nil, fmt.Errorf("%s: %w", key, ErrNotFound)
 	}
 	if err != nil {
@@ -88,6 +92,11 @@ func (d Directory) Get(_ context.Context, key string, buffer []byte) ([]byte, er
 		return nil, err
 	}
 	return readAll(f, info.Size(), buffer)
+}
+
+// isMissing also accepts the error for a key below another object, which a bucket does not tell apart.
+func isMissing(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR)
 }
 
 // maxObjectBytes keeps a foreign object from exhausting the memory.
@@ -104,6 +113,9 @@ func readAll(r io.Reader, size int64, buffer []byte) ([]byte, error) {
 
 // List implements Store. It includes partial files, so that they are deleted with their neighbours.
 func (d Directory) List(_ context.Context, dir string) ([]Entry, error) {
+	if err := checkDirectory(dir); err != nil {
+		return nil, err
+	}
 	files, err := os.ReadDir(d.path(dir))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
@@ -126,10 +138,14 @@ func (d Directory) List(_ context.Context, dir string) ([]Entry, error) {
 
 // Delete implements Store. It also removes the directories that become empty, as a bucket does.
 func (d Directory) Delete(_ context.Context, key string) error {
-	if err := os.Remove(d.path(key)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := checkKey(key); err != nil {
 		return err
 	}
-	for dir := path.Dir(key); dir != "." && os.Remove(d.path(dir)) == nil; {
+	if err := os.Remove(d.path(key)); err != nil && !isMissing(err) {
+		return err
+	}
+	// os.Remove would also remove a file, or a link to a directory that is not empty.
+	for dir := path.Dir(key); dir != "." && syscall.Rmdir(d.path(dir)) == nil; {
 		dir = path.Dir(dir)
 	}
 	return nil
