@@ -169,6 +169,9 @@ func (c *Client) TopicIDs(ctx context.Context, topics ...string) (map[string]str
 	if err != nil {
 		return nil, fmt.Errorf("describe topics %v: %w", topics, err)
 	}
+	if cluster := metadata.Cluster; cluster != "" {
+		c.clusterID.Store(&cluster)
+	}
 	ids := map[string]string{}
 	for name, topic := range metadata.Topics {
 		if topic.Err == nil {

@@ -22,7 +22,8 @@ const clusterHeader = "Stela-Cluster"
 // checkTimeout is how long CheckCluster waits for one HTTP address.
 const checkTimeout = 3 * time.Second
 
-// ClusterID returns the ID of the brokers' cluster. It asks them only once; Ping refreshes the ID.
+// ClusterID returns the ID of the brokers' cluster. It asks them only once; Ping and TopicIDs refresh
+// the ID.
 func (c *Client) ClusterID(ctx context.Context) (string, error) {
 	if id := c.clusterID.Load(); id != nil {
 		return *id, nil
