@@ -202,9 +202,9 @@ func (s *session) publish(ctx context.Context, entries []logEntry) error {
 }
 
 // lossHint says how to make a service repeat the decisions that the log has lost.
-func (d *Definition) lossHint() string {
+func (d *Definition) lossHint(loss string) string {
 	if len(d.Inputs) == 0 {
 		return ""
 	}
-	return ", and after a loss of events also the topic " + d.checkpointTopic()
+	return ", and after " + loss + " also the topic " + d.checkpointTopic()
 }

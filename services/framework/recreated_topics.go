@@ -7,6 +7,10 @@ import (
 	"slices"
 )
 
+// ErrRestored says that a service's state is from before its cluster was restored from a backup, or
+// recovered from the loss of its majority.
+var ErrRestored = errors.New("the cluster was restored or recovered, and the local state may have events that the log has lost")
+
 // errTopicRecreated ends a session, so that the next one deals with the new topic at its start.
 var errTopicRecreated = errors.New("a topic was deleted and created again")
 
@@ -39,11 +43,14 @@ func (s *session) topicID(topic string) string {
 	return id
 }
 
-// bindFoldedTopics ties the state to the ids of the folded topics. It does not discard the state of
-// a deleted topic, because a wrong --brokers looks the same.
+// bindFoldedTopics ties the state to the ids of the folded topics and of the cluster. It does not
+// discard the state of a deleted topic, because a wrong --brokers looks the same.
 func (s *session) bindFoldedTopics(ctx context.Context) error {
 	ids, err := s.awaitTopicIDs(ctx, s.definition.foldedTopics())
 	if err != nil {
+		return err
+	}
+	if s.clusterID, err = s.client.ClusterID(ctx); err != nil { // It came with the topics' ids.
 		return err
 	}
 	tx := s.core.database.Begin()
@@ -55,6 +62,14 @@ func (s *session) bindFoldedTopics(ctx context.Context) error {
 		}
 		tx.SetFoldedTopicID(topic, id)
 	}
+	// A restored cluster keeps the ids of its topics, and gives the offsets of the lost events to new
+	// ones. Once it has grown past the checkpoints, only its own id shows that the state is wrong. The
+	// state may be the last trace of the lost events, so an operator has to remove it.
+	if known := tx.ClusterID(); known != "" && known != s.clusterID && tx.Folded().Events()+tx.Inputs().Events() > 0 {
+		return fmt.Errorf("%s: %w: delete %s to rebuild it%s",
+			s.definition.Name, ErrRestored, s.core.database.Path(), s.definition.lossHint("'stela recover'"))
+	}
+	tx.SetClusterID(s.clusterID)
 	return tx.Commit()
 }
 
@@ -76,7 +91,7 @@ func (s *session) bindInputs(ctx context.Context) error {
 	return tx.Commit()
 }
 
-// hasRecreatedTopic reports whether a topic's id has changed during the session.
+// hasRecreatedTopic reports whether a topic's id, or the cluster's, has changed during the session.
 func (s *session) hasRecreatedTopic(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, monitorTimeout)
 	defer cancel()
@@ -87,6 +102,9 @@ func (s *session) hasRecreatedTopic(ctx context.Context) bool {
 		topics = append(topics, shared)
 	}
 	ids, err := s.client.TopicIDs(ctx, topics...)
+	if cluster, err := s.client.ClusterID(ctx); err == nil && cluster != s.clusterID {
+		return true
+	}
 	if err == nil && len(ids) > 0 && ids[shared] != s.topicID(shared) {
 		return true // The next session creates the topic again if it is gone.
 	}

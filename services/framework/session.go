@@ -61,7 +61,8 @@ type session struct {
 	othersTimers atomic.Bool            // a timer of another instance is due
 	warning      atomic.Pointer[string] // why the instances cannot share their work
 
-	topicIDs sync.Map // the id that each topic had when the session began to read it
+	topicIDs  sync.Map // the id that each topic had when the session began to read it
+	clusterID string   // set before any other goroutine of the session starts
 
 	keyFailure atomic.Pointer[error] // set while a decision is retried for want of the key topic
 
@@ -184,7 +185,7 @@ func (s *session) awaitEndOffsets(ctx context.Context, topics []string, checkpoi
 				for partition, offset := range offsets {
 					if at := checkpoints.Offset(topic, int32(partition)); at > offset {
 						return nil, fmt.Errorf("%s: local state is at %s partition %d offset %d but the log ends at %d; it belongs to another cluster: delete %s to rebuild it%s",
-							s.definition.Name, topic, partition, at, offset, s.core.Database().Path(), s.definition.lossHint())
+							s.definition.Name, topic, partition, at, offset, s.core.Database().Path(), s.definition.lossHint("a loss of events"))
 					}
 				}
 			}

@@ -298,7 +298,7 @@ func (s *session) appendDraft(ctx context.Context, draft *Draft, inputs []Input)
 	switch {
 	case errors.As(err, &conflict):
 		if conflict.Actual <= int64(draft.Expected) {
-			return appended, fmt.Errorf("%s: local state is ahead of the log: %w; delete its directory to rebuild it%s", s.definition.Name, err, s.definition.lossHint())
+			return appended, fmt.Errorf("%s: local state is ahead of the log: %w; delete its directory to rebuild it%s", s.definition.Name, err, s.definition.lossHint("a loss of events"))
 		}
 		return appended, s.awaitVersion(ctx, draft.Stream, conflict.Actual)
 	case err != nil:

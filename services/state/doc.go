@@ -20,6 +20,7 @@
 //	n topic part.          the same for an input topic
 //	u topic                the id of a folded topic, as text
 //	t topic                the id of an input topic, as text
+//	l                      the id of the cluster that all checkpoints belong to, as text
 //	v                      the version of the rows, as text; unless it is 0, D, F and P replace d, f and p
 //
 // table, topic and parts are strings in which 0x00 is written 0x00 0xff. Each ends with 0x00 0x01, so that keys sort by their parts.

@@ -27,6 +27,7 @@ const (
 
 	spaceFoldedTopic = 'u'
 	spaceInputTopic  = 't'
+	spaceCluster     = 'l'
 
 	spaceVersion = 'v'
 	toUpper      = 'a' - 'A' // see Tx.space

@@ -1,5 +1,14 @@
 package state
 
+// ClusterID returns the id of the cluster that the checkpoints belong to, "" if unknown.
+func (t *Tx) ClusterID() string {
+	id, _ := t.get([]byte{spaceCluster})
+	return string(id)
+}
+
+// SetClusterID stores the id of the cluster.
+func (t *Tx) SetClusterID(id string) { t.set([]byte{spaceCluster}, []byte(id)) }
+
 // FoldedTopicID returns the id of the topic that the folded checkpoints belong to, "" if unknown.
 func (t *Tx) FoldedTopicID(topic string) string {
 	id, _ := t.get(appendPart([]byte{spaceFoldedTopic}, topic))

@@ -294,7 +294,7 @@ func (t *Tx) checkpoints(space byte) client.Offsets {
 // CopyNonDerived copies everything that a rebuild cannot derive from the folded topics: checkpoints of the inputs,
 // rejected, parked and foreign inputs, and dropped records.
 func (t *Tx) CopyNonDerived(from *Tx) error {
-	for _, space := range []byte{spaceInput, spaceRejected, spaceWaiting, spaceDropped, spaceForeignInputs, spaceInputTopic} {
+	for _, space := range []byte{spaceInput, spaceRejected, spaceWaiting, spaceDropped, spaceForeignInputs, spaceInputTopic, spaceCluster} {
 		for key, value := range from.scan([]byte{space}, []byte{space + 1}) {
 			t.set(bytes.Clone(key), bytes.Clone(value))
 		}
