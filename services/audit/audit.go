@@ -30,9 +30,12 @@ type Ledger map[string]Entry
 
 // An Entry says what the provider did for an order, in the minor units of ISO 4217.
 type Entry struct {
-	Currency      string
-	ChargedMinor  int64
-	RefundedMinor int64
+	Currency      string `json:"currency"`
+	ChargedMinor  int64  `json:"chargedMinor"`
+	RefundedMinor int64  `json:"refundedMinor"`
+	// The times are zero if the provider has not moved that money, or has not noted when.
+	ChargedAt  time.Time `json:"chargedAt,omitzero"`
+	RefundedAt time.Time `json:"refundedAt,omitzero"`
 }
 
 // A Request says what to audit.
@@ -40,6 +43,9 @@ type Request struct {
 	Log Log
 	// Ledger reads the provider's current ledger. Run calls it once.
 	Ledger func(context.Context) (Ledger, error)
+	// Restores are the times that the log has lost. The ledger has not lost them, so its charges and
+	// refunds of those times need no request in the log.
+	Restores []client.Restore
 	// StuckAfter is how long an order may wait for a step. With 0, every order must have ended.
 	StuckAfter time.Duration
 	// Now is the time up to which orders have waited. It defaults to the time of the newest event,
@@ -74,6 +80,7 @@ func Run(ctx context.Context, request Request) (*Report, error) {
 		Request: request, report: newReport(), orders: map[string]order{}, warehouses: map[string]*warehouse{},
 		byID: map[topicKey]*fact{}, partitions: map[topicKey]int32{}, erased: map[topicKey]bool{},
 	}
+	a.report.Restores = request.Restores
 	if err := a.read(ctx); err != nil {
 		return nil, err
 	}
@@ -95,6 +102,7 @@ func Run(ctx context.Context, request Request) (*Report, error) {
 		a.checkItems(o)
 	}
 	a.checkLedger()
+	a.listLostPayments()
 	a.reportStock()
 	a.report.finish()
 	return &a.report, nil

@@ -25,7 +25,7 @@ func (a *auditor) checkEnd(o order) Outcome {
 	w := slices.MinFunc(waits, func(x, y wait) int {
 		return cmp.Or(x.since.time.Compare(y.since.time), cmp.Compare(x.since.kind, y.since.kind))
 	})
-	waited := max(a.Now.Sub(w.since.time), 0)
+	waited := a.waited(w.since.time)
 	stream := streamOf(o, w.step)
 	finding := Finding{Ends, stream.topic, stream.key, fmt.Sprintf("order %s has waited %v since %s for %v",
 		w.since.order, waited.Round(time.Second), w.since.kind, w.step)}

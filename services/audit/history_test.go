@@ -32,7 +32,8 @@ type history struct {
 	entries []*entry
 	ledger  audit.Ledger
 	// cuts has the results of the next calls of EndOffsets. Without any, the whole log is visible.
-	cuts []client.Offsets
+	cuts     []client.Offsets
+	restores []client.Restore
 }
 
 // newHistory returns a correct history with an order of each kind.
@@ -263,7 +264,7 @@ func (h *history) Replay(_ context.Context, request client.ReplayRequest) error 
 // auditAt audits the history at a time. An order is stuck after a minute.
 func (h *history) auditAt(now time.Time) *audit.Report {
 	report, err := audit.Run(h.t.Context(), audit.Request{
-		Log: h, Now: now, StuckAfter: time.Minute, Ledger: func(context.Context) (audit.Ledger, error) { return h.ledger, nil },
+		Log: h, Restores: h.restores, Now: now, StuckAfter: time.Minute, Ledger: func(context.Context) (audit.Ledger, error) { return h.ledger, nil },
 	})
 	if err != nil {
 		h.t.Fatal(err)

@@ -83,7 +83,7 @@ func (a *auditor) checkPayment(id string, o order, outcome Outcome) {
 	}
 	// The ledger may be older than the refund of an order that ended during the audit.
 	ended := outcome != InFlight && outcome != Stuck && !o.isLate()
-	if ended && outcome != Shipped && entry.ChargedMinor != entry.RefundedMinor {
+	if ended && outcome != Shipped && entry.ChargedMinor != entry.RefundedMinor && !a.isOrphan(o, entry) {
 		a.blameLedger(id, "the order ended as "+string(outcome))
 	}
 }
@@ -97,13 +97,13 @@ func (a *auditor) checkLedger() {
 		o, totals := a.orders[id], a.report.Money[entry.Currency]
 		totals.Charges++
 		totals.ChargedMinor += entry.ChargedMinor
-		if !o.has(paymentRequested) {
+		if !o.has(paymentRequested) && !a.isLost(entry.ChargedAt) {
 			a.blameLedger(id, "the log has no "+paymentRequested)
 		}
 		if entry.RefundedMinor != 0 {
 			totals.Refunds++
 			totals.RefundedMinor += entry.RefundedMinor
-			if !o.has(paymentRefundRequested) {
+			if !o.has(paymentRefundRequested) && !a.excusesRefund(o, entry) {
 				a.blameLedger(id, "the log has no "+paymentRefundRequested)
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+
+	"github.com/stela-db/stela/client"
 )
 
 // An Invariant names a group of checks.
@@ -51,6 +53,11 @@ type Report struct {
 	InFlight []Finding `json:"inFlight"`
 	// Erased has the streams whose amounts, quantities and causes could not all be checked.
 	Erased []Finding `json:"erased"`
+
+	// Restores are those that the log has gone through, and AfterRestorePoint has the payments of the
+	// times that they lost, by order.
+	Restores          []client.Restore `json:"restores,omitempty"`
+	AfterRestorePoint []Payment        `json:"afterRestorePoint,omitempty"`
 
 	Outcomes map[Outcome]int    `json:"outcomes"`
 	Orders   map[string]Outcome `json:"orders,omitempty"`
@@ -104,6 +111,7 @@ func (r *Report) finish() {
 				cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Detail, b.Detail))
 		})
 	}
+	slices.SortFunc(r.AfterRestorePoint, func(a, b Payment) int { return cmp.Compare(a.Order, b.Order) })
 	slices.SortFunc(r.Stock, func(a, b Article) int {
 		return cmp.Or(cmp.Compare(a.Warehouse, b.Warehouse), cmp.Compare(a.SKU, b.SKU))
 	})

@@ -25,6 +25,11 @@ type Entry struct {
 	Reference        string `json:"reference"`
 	RequestedMinor   int64  `json:"askedMinor,omitempty"` // the requested amount, if another one was charged
 	PendingResponses int    `json:"answers,omitempty"`    // sent while the charge was pending
+
+	// The provider's clock when it moved the money, in milliseconds since 1970. They are 0 if it moved
+	// none, and in the entries of a release that noted no times.
+	ChargedAtMs  int64 `json:"chargedAtMs,omitempty"`
+	RefundedAtMs int64 `json:"refundedAtMs,omitempty"`
 }
 
 // A Charge is a request to charge an amount.

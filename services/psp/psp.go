@@ -299,6 +299,13 @@ func (s *Server) replace(key string, next func(Entry, bool) (Entry, error)) (Ent
 	if err != nil || after == before {
 		return after, errors.Join(err, tx.Err())
 	}
+	now := time.Now().UnixMilli()
+	if after.AmountMinor != before.AmountMinor {
+		after.ChargedAtMs = now
+	}
+	if after.RefundedMinor != before.RefundedMinor {
+		after.RefundedAtMs = now
+	}
 	ledger.Put(tx, after, key)
 	return after, tx.Commit()
 }
