@@ -21,8 +21,8 @@ const maxNotes = 10
 
 type auditCommand struct {
 	*globalFlags
+	offlineFlags
 
-	fromDisk   string
 	ledger     string
 	provider   string
 	stuckAfter time.Duration
@@ -42,16 +42,23 @@ each offending stream, and exits with status 1 if there is one.
 The shop may be busy. An unfinished order is listed as in flight, and fails the
 audit once it has waited --stuck-after for one step.
 
+If the cluster was restored from a backup, the provider's charges and refunds
+between the backup's point and the restore are no violations. The audit lists
+them with what to do about each.
+
 --from-disk reads the segment files of a stopped node, and the ledger under
---data if the provider is stopped too. Waits then end at the newest event.`,
+--data if the provider is stopped too. Waits then end at the newest event.
+
+` + fromBackupHelp,
 		Example: `  shop audit
   shop audit --stuck-after 0s --orders -o json
-  shop audit --from-disk ./stela-data --ledger ./shop-data/psp`,
+  shop audit --from-disk ./stela-data --ledger ./shop-data/psp
+  shop audit --from-backup s3://backups/stela`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return a.run(cmd.Context()) },
 	}
+	a.declare(cmd)
 	flags := cmd.Flags()
-	flags.StringVar(&a.fromDisk, "from-disk", "", "data `directory` of a node that is not running")
 	flags.StringVar(&a.ledger, "ledger", "", "`directory` of a payment provider that is not running")
 	flags.StringVar(&a.provider, "provider", "", "`address` of the payment provider (default: as registered in the log)")
 	flags.DurationVar(&a.stuckAfter, "stuck-after", time.Minute, "`time` that an order may wait for one step; with 0s, every order must have ended")
@@ -95,13 +102,14 @@ func (a *auditCommand) run(ctx context.Context) error {
 func (a *auditCommand) audit(ctx context.Context) (*audit.Report, error) {
 	start := time.Now()
 	request := audit.Request{StuckAfter: a.stuckAfter}
-	if a.fromDisk != "" {
-		disk, err := openDisk(a.fromDisk)
+	var unknownRestores error
+	if a.isOffline() {
+		disk, err := a.openOffline(ctx, a.terminal)
 		if err != nil {
 			return nil, err
 		}
 		defer disk.close()
-		request.Log = disk
+		request.Log, request.Restores = disk, restoresOf(disk)
 	} else {
 		log, err := client.New(a.config().Client)
 		if err != nil {
@@ -109,8 +117,14 @@ func (a *auditCommand) audit(ctx context.Context) (*audit.Report, error) {
 		}
 		defer log.Close()
 		request.Log, request.Now = log, start
+		request.Restores, unknownRestores = askRestores(ctx, log)
 	}
 	request.Ledger = func(ctx context.Context) (audit.Ledger, error) { return a.readLedger(ctx, request.Log) }
+	if a.fromBackup != "" { // The shop may still be running, so a backup lacks everything up to the ledger's end.
+		ledger, err := request.Ledger(ctx)
+		request.Ledger = func(context.Context) (audit.Ledger, error) { return ledger, err }
+		request.Restores[len(request.Restores)-1].At = time.Now().UTC()
+	}
 	line := &progressLine{w: a.Err, role: "audit", inPlace: isTerminal(a.Err), last: start}
 	defer line.clear()
 	request.Progress = func(p client.Progress) {
@@ -118,7 +132,12 @@ func (a *auditCommand) audit(ctx context.Context) (*audit.Report, error) {
 		progress.Update(p, time.Since(start))
 		line.show(progress)
 	}
-	return audit.Run(ctx, request)
+	report, err := audit.Run(ctx, request)
+	if err == nil && !report.Passed && unknownRestores != nil {
+		line.clear()
+		fmt.Fprintf(a.Err, "warning: %v; if it was restored from a backup, name its nodes with --http\n", unknownRestores)
+	}
+	return report, err
 }
 
 // auditTables returns the tables that have rows, with the verdict last.
@@ -149,13 +168,16 @@ func auditTables(report *audit.Report) []*command.Table {
 		switch {
 		case counts[invariant] > 0:
 			verdict.Add(invariant, fmt.Sprintf("FAILED (%d)", counts[invariant]))
+		case invariant == audit.Money && len(report.AfterRestorePoint) > 0:
+			verdict.Add(invariant, fmt.Sprintf("ok, %d after the restore point", len(report.AfterRestorePoint)))
 		case invariant == audit.Ends && len(report.InFlight) > 0:
 			verdict.Add(invariant, fmt.Sprintf("ok, %d in flight", len(report.InFlight)))
 		default:
 			verdict.Add(invariant, "ok")
 		}
 	}
-	return slices.DeleteFunc([]*command.Table{orders, outcomes, money, findings, verdict}, func(t *command.Table) bool { return len(t.Rows) == 0 })
+	restores, payments := restoreTables(report)
+	return slices.DeleteFunc([]*command.Table{orders, outcomes, money, restores, payments, findings, verdict}, func(t *command.Table) bool { return len(t.Rows) == 0 })
 }
 
 func addNotes(t *command.Table, kind audit.Outcome, notes []audit.Finding) {

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -56,12 +57,15 @@ func (a *auditCommand) readLedger(ctx context.Context, log audit.Log) (audit.Led
 	}
 	ledger := audit.Ledger{}
 	add := func(e psp.Entry) {
-		ledger[e.Key] = audit.Entry{Currency: e.Currency, ChargedMinor: e.AmountMinor, RefundedMinor: e.RefundedMinor}
+		ledger[e.Key] = audit.Entry{
+			Currency: e.Currency, ChargedMinor: e.AmountMinor, RefundedMinor: e.RefundedMinor,
+			ChargedAt: ledgerTime(e.ChargedAtMs), RefundedAt: ledgerTime(e.RefundedAtMs),
+		}
 	}
 	switch {
 	case a.ledger != "":
 		err = readStoppedProvider(a.ledger, registered, add)
-	case a.fromDisk != "" && a.provider == "":
+	case a.isOffline() && a.provider == "":
 		if err = readStoppedProvider(a.config().StateOf(psp.Name).Dir, registered, add); errors.Is(err, state.ErrInUse) {
 			err = a.readRunningProvider(ctx, registered, add)
 		}
@@ -72,6 +76,13 @@ func (a *auditCommand) readLedger(ctx context.Context, log audit.Log) (audit.Led
 		err = command.WithHint(err, "name a running payment provider with --provider, or the directory of a stopped one with --ledger")
 	}
 	return ledger, err
+}
+
+func ledgerTime(ms int64) time.Time {
+	if ms == 0 {
+		return time.Time{}
+	}
+	return time.UnixMilli(ms).UTC()
 }
 
 func readStoppedProvider(dir string, registered provider.Registration, visit func(psp.Entry)) error {

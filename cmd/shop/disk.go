@@ -22,6 +22,10 @@ const maxBatchBytes = 256 << 20
 type disk struct {
 	reader *offline.Reader
 	codecs record.Codecs
+
+	// These are set if the directory is a temporary restore of a backup.
+	point  string
+	remove func()
 }
 
 func openDisk(folder string) (*disk, error) {
@@ -35,8 +39,12 @@ func openDisk(folder string) (*disk, error) {
 	return &disk{reader: reader}, nil
 }
 
-// close closes the directory, which was not changed.
-func (d *disk) close() { _ = d.reader.Close() }
+func (d *disk) close() {
+	_ = d.reader.Close() // The directory was not changed.
+	if d.remove != nil {
+		d.remove()
+	}
+}
 
 // Cut implements framework.Source.
 func (d *disk) Cut(ctx context.Context, topics ...string) (client.Offsets, error) {

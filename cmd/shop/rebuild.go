@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,11 +26,11 @@ const (
 
 type rebuild struct {
 	*globalFlags
+	offlineFlags
 
-	all      bool
-	verify   bool
-	install  bool
-	fromDisk string
+	all     bool
+	verify  bool
+	install bool
 }
 
 func newRebuild(g *globalFlags) *cobra.Command {
@@ -47,11 +48,15 @@ directory has none. --switch activates the new state if the two are equal.
 --verify fails unless a live state exists and equals the new one.
 
 --from-disk reads the segment files of a stopped node instead of connecting to a
-cluster. It does not modify the node's directory.`,
+cluster. It does not modify the node's directory.
+
+` + fromBackupHelp,
 		Example: `  shop rebuild payment --verify
   shop rebuild --all --verify
   shop rebuild payment --switch
-  shop rebuild --all --verify --from-disk ./stela-data`,
+  shop rebuild --all --verify --from-disk ./stela-data
+  shop rebuild --all --data ./past --gateway 127.0.0.1:8188 \
+    --from-backup s3://backups/stela --at '2026-11-22 10:00'`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return r.run(cmd.Context(), args) },
 	}
@@ -59,14 +64,15 @@ cluster. It does not modify the node's directory.`,
 	flags.BoolVar(&r.all, "all", false, "rebuild all services, one after another")
 	flags.BoolVar(&r.verify, "verify", false, "fail unless a live state exists and equals the new one")
 	flags.BoolVar(&r.install, "switch", false, "activate the new state if it equals the live one")
-	flags.StringVar(&r.fromDisk, "from-disk", "", "data `directory` of a node that is not running")
+	r.declare(cmd)
 	return cmd
 }
 
 // A rebuildResult is the printed result of one service.
 type rebuildResult struct {
 	Service string  `json:"service"`
-	Source  string  `json:"source"` // log, or the directory
+	Source  string  `json:"source"`          // log, the directory, or the backup's location
+	Point   string  `json:"point,omitempty"` // of the backup
 	Seconds float64 `json:"seconds"`
 	framework.RebuildReport
 }
@@ -79,25 +85,40 @@ func (r *rebuild) run(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	source, name, closeSource, err := r.source()
-	if err != nil {
-		return err
+	var source framework.Source
+	name, point := cmp.Or(r.fromDisk, r.fromBackup, "log"), ""
+	if r.isOffline() {
+		disk, err := r.openOffline(ctx, r.terminal)
+		if err != nil {
+			return err
+		}
+		defer disk.close()
+		source, point = disk, disk.point
+	} else {
+		log, err := client.New(r.config().Client)
+		if err != nil {
+			return command.Usage(err)
+		}
+		defer log.Close()
+		source = log
 	}
-	defer closeSource()
 	var results []rebuildResult
 	t := &command.Table{Header: []string{"SERVICE", "EVENTS", "EVENTS/S", "SECONDS", "KEYS", "RESULT"}}
 	digests := &command.Table{}
+	if point != "" {
+		digests.Add("backup", "point", point)
+	}
 	equal := true
 	for _, role := range roles {
 		start := time.Now()
 		report, err := r.rebuildService(ctx, role, source)
-		if r.fromDisk != "" && errors.Is(err, framework.ErrLogEnds) {
-			return command.WithHint(err, "use another node's directory, or omit --from-disk to read from the cluster")
+		if errors.Is(err, framework.ErrLogEnds) {
+			return r.explainShortLog(err, role)
 		}
 		if err != nil {
 			return err
 		}
-		results = append(results, rebuildResult{Service: role, Source: name, Seconds: time.Since(start).Seconds(), RebuildReport: report})
+		results = append(results, rebuildResult{Service: role, Source: name, Point: point, Seconds: time.Since(start).Seconds(), RebuildReport: report})
 		t.Add(role, report.Events, fmt.Sprintf("%.0f", report.EventsPerSecond), fmt.Sprintf("%.2f", time.Since(start).Seconds()), report.Keys, formatReport(report))
 		if report.DigestLive != "" {
 			digests.Add(role, "live", report.DigestLive)
@@ -131,20 +152,15 @@ func formatReport(report framework.RebuildReport) string {
 	return report.State
 }
 
-// source opens the source of the events.
-func (r *rebuild) source() (source framework.Source, name string, closeSource func(), err error) {
-	if r.fromDisk != "" {
-		disk, err := openDisk(r.fromDisk)
-		if err != nil {
-			return nil, "", nil, err
-		}
-		return disk, r.fromDisk, disk.close, nil
+// explainShortLog adds the next step to the error for a state that is ahead of the source.
+func (r *rebuild) explainShortLog(err error, role string) error {
+	switch {
+	case r.fromDisk != "":
+		return command.WithHint(err, "use another node's directory, or omit --from-disk to read from the cluster")
+	case r.fromBackup != "":
+		return command.WithHint(err, "the state is newer than the backup's point; to build that point's state, name a new --data and a --gateway at which no services run")
 	}
-	log, err := client.New(r.config().Client)
-	if err != nil {
-		return nil, "", nil, command.Usage(err)
-	}
-	return log, "log", log.Close, nil
+	return command.WithHint(err, "if the cluster was restored from a backup, delete %s and rebuild again", r.config().StateOf(role).Dir)
 }
 
 // A rebuildJob is the rebuild of one service.
@@ -169,7 +185,7 @@ func (r *rebuild) rebuildService(ctx context.Context, role string, source framew
 	}
 	defer j.line.clear()
 	switch {
-	case service != nil && r.fromDisk == "":
+	case service != nil && !r.isOffline():
 		return r.rebuildInService(ctx, j, service)
 	case service != nil:
 		return r.rebuildBesideService(ctx, j, service)
@@ -206,7 +222,11 @@ func (r *rebuild) rebuildInService(ctx context.Context, j *rebuildJob, service *
 // rebuildBesideService rebuilds from disk and compares the digest with that of the running service.
 func (r *rebuild) rebuildBesideService(ctx context.Context, j *rebuildJob, service *framework.Client) (framework.RebuildReport, error) {
 	if r.install {
-		return framework.RebuildReport{}, command.Usagef("--switch with --from-disk needs a stopped service; %s runs", j.role)
+		flag := "--from-disk"
+		if r.fromBackup != "" {
+			flag = "--from-backup"
+		}
+		return framework.RebuildReport{}, command.Usagef("--switch with %s needs a stopped service; %s runs", flag, j.role)
 	}
 	live, err := service.Digest(ctx, "")
 	if err != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
@@ -208,6 +209,9 @@ func withHint(err error) error {
 		return command.WithHint(plain, "if you do not need its records, delete it with 'stela topic delete %s' and start again", plain.Topic)
 	case errors.As(err, &problem):
 		return explainProblem(problem)
+	case errors.Is(err, framework.ErrRestored): // Each service would name only its own directory.
+		return command.WithHint(framework.ErrRestored, "move %s out of --data and start again, but keep psp, which is the ledger; after 'stela recover' also delete the topics *-checkpoints",
+			strings.Join(services.Stateful(), ", "))
 	case errors.Is(err, services.ErrOtherProvider):
 		return command.WithHint(err, "two payment providers would charge customers twice: restart 'shop up' there, or add --new-payment-provider here if the old one is lost")
 	case errors.Is(err, client.ErrOtherCluster):
