@@ -21,6 +21,9 @@ import (
 // concurrency is the number of customers who order at the same time.
 const concurrency = 8
 
+// orderPrefix precedes the number in an order's id.
+const orderPrefix = "order-"
+
 // Catalogue returns the flags of 'shop up' for the articles that the customers order.
 func Catalogue() []string {
 	return []string{"--stock", "SCARCE=3,A=100000,B=100000", "--price", "SCARCE=5.00,A=10.00,B=25.50"}
@@ -33,6 +36,8 @@ type Customers struct {
 	Gateways []string
 	// CancelAt are the gateways that get cancellations. Without any, no order is cancelled.
 	CancelAt []string
+	// Timeline has the submissions, by the number of the order.
+	Timeline Timeline
 
 	next atomic.Int64
 
@@ -70,13 +75,14 @@ func (c *Customers) Place(t testing.TB, count int) (wait func()) {
 	}
 }
 
-func (c *Customers) place(ctx context.Context, n int) error {
-	order := gateway.NewOrder{
-		OrderID: fmt.Sprint("order-", n), CustomerID: fmt.Sprint("customer-", n%97),
+// plan returns an order, the outcomes that it may have, and whether its customer cancels it.
+func (c *Customers) plan(n int) (order gateway.NewOrder, outcomes []audit.Outcome, cancels bool) {
+	order = gateway.NewOrder{
+		OrderID: fmt.Sprint(orderPrefix, n), CustomerID: fmt.Sprint("customer-", n%97),
 		Lines:  []gateway.NewLine{{SKU: "A", Quantity: int64(1 + n%3)}, {SKU: "B", Quantity: 1}},
 		ShipTo: json.RawMessage(fmt.Sprintf(`{"street":"%d Mill Lane"}`, n)),
 	}
-	outcomes, cancels := []audit.Outcome{audit.Shipped}, false
+	outcomes = []audit.Outcome{audit.Shipped}
 	switch kind := n % 20; {
 	case kind == 1 || kind == 2:
 		order.Lines[1] = gateway.NewLine{SKU: "SCARCE", Quantity: 2}
@@ -93,10 +99,17 @@ func (c *Customers) place(ctx context.Context, n int) error {
 	case kind == 7 || kind == 8: // This cancellation races with the payment and the dispatch.
 		outcomes, cancels = append(outcomes, audit.Cancelled), true
 	}
+	return order, outcomes, cancels
+}
+
+func (c *Customers) place(ctx context.Context, n int) error {
+	order, outcomes, cancels := c.plan(n)
+	c.Timeline.Sending(n)
 	// Adding n/20 gives each gateway orders of every kind.
 	if err := post(ctx, c.Gateways, n+n/20, "/v1/orders", order); err != nil {
 		return fmt.Errorf("submit %s: %w", order.OrderID, err)
 	}
+	c.Timeline.Acknowledged(n)
 	c.mu.Lock()
 	if c.accepted == nil {
 		c.accepted = map[string][]audit.Outcome{}
@@ -106,11 +119,15 @@ func (c *Customers) place(ctx context.Context, n int) error {
 	if !cancels {
 		return nil
 	}
-	err := post(ctx, c.CancelAt, n, "/v1/orders/"+order.OrderID+"/cancel", struct{}{})
+	return c.cancel(ctx, n, order.OrderID)
+}
+
+func (c *Customers) cancel(ctx context.Context, turn int, id string) error {
+	err := post(ctx, c.CancelAt, turn, "/v1/orders/"+id+"/cancel", struct{}{})
 	if problem, ok := errors.AsType[*web.Problem](err); err == nil || ok && problem.Status == http.StatusConflict {
 		return nil
 	}
-	return fmt.Errorf("cancel %s: %w", order.OrderID, err)
+	return fmt.Errorf("cancel %s: %w", id, err)
 }
 
 // post repeats a request at one gateway after another until it gets a final response.
