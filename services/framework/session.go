@@ -184,6 +184,9 @@ func (s *session) awaitEndOffsets(ctx context.Context, topics []string, checkpoi
 			for topic, offsets := range end {
 				for partition, offset := range offsets {
 					if at := checkpoints.Offset(topic, int32(partition)); at > offset {
+						if s.hasRecreatedTopic(ctx) { // That happened after the checkpoints were bound to the topic.
+							return nil, errTopicRecreated
+						}
 						return nil, fmt.Errorf("%s: local state is at %s partition %d offset %d but the log ends at %d; it belongs to another cluster: delete %s to rebuild it%s",
 							s.definition.Name, topic, partition, at, offset, s.core.Database().Path(), s.definition.lossHint("a loss of events"))
 					}
