@@ -130,7 +130,7 @@ soak: ## search for new bugs: all tests with new seeds, the race detector, simul
 	@MAKE='$(MAKE)' .ci/steps --keep-going setup full browser race sim cuts fuzz clients packages
 
 .PHONY: setup
-setup: ## install the Kafka clients of other languages
+setup: ## install the Kafka clients of other languages, and SeaweedFS
 	internal/clients/install
 
 .PHONY: full

@@ -23,6 +23,9 @@ import (
 // restoreHangTimeout is generous because nothing waits for a restore but its operator.
 const restoreHangTimeout = 10 * time.Minute
 
+// RestoredFile is in the result of Restore until a node has started with it.
+const RestoredFile = replication.RestoredName
+
 // RestoreConfig says where to restore a backup.
 type RestoreConfig struct {
 	Data    string       // a directory that is empty or does not exist

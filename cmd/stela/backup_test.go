@@ -50,7 +50,7 @@ func TestWrongBackupSettings(t *testing.T) {
 		"restore --data new":                       "name the backup with --from",
 		"restore --from old --data new --at=":      "--at is empty",
 		"restore --from old --data new --at soon":  "soon",
-		"backup list s3:/bucket/prefix":            "lacks a slash",
+		"backup list s3:/bucket/prefix":            "needs two slashes",
 		"backup list ftp://127.0.0.1/backups":      "name a directory or s3://",
 		"backup list s3://key:secret@bucket/a":     "set AWS_ACCESS_KEY_ID",
 		serve + "--backup-retention 1h":            "has no effect without a backup",

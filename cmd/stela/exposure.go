@@ -14,7 +14,6 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server"
 )
 
@@ -84,7 +83,7 @@ func isLoopback(address string) bool {
 
 // isNewDirectory reports whether no node has started with a data directory yet.
 func isNewDirectory(folder string) bool {
-	if _, err := os.Stat(filepath.Join(folder, replication.RestoredName)); err == nil {
+	if _, err := os.Stat(filepath.Join(folder, server.RestoredFile)); err == nil {
 		return true
 	}
 	for _, copied := range []string{"identity", filepath.Join("raft", "identity")} {

@@ -48,9 +48,6 @@ func Open(location string, getenv func(string) string) (Store, error) {
 	if location == "" {
 		return nil, errors.New("the backup's location is empty; name a directory or s3://BUCKET/PREFIX")
 	}
-	if !isURL && (strings.HasPrefix(location, "s3:") || strings.HasPrefix(location, "file:")) {
-		return nil, errors.New("the backup's URL lacks a slash; write s3://BUCKET/PREFIX or file:///PATH")
-	}
 	if !isURL {
 		// A URL that has lost a slash must not become a directory on the very disk that is backed up.
 		if word, _, found := strings.Cut(strings.ToLower(location), ":"); found && (word == "s3" || word == "file") {

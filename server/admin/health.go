@@ -10,7 +10,6 @@ import (
 
 	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/backup"
 )
 
 // The statuses of a cluster.
@@ -24,6 +23,7 @@ const (
 const (
 	minFreeShare = 0.15
 	maxClockSkew = 5 * time.Second
+	maxBackupAge = time.Minute
 )
 
 // Health is the state of the cluster, as one node sees it.
@@ -153,7 +153,7 @@ var nodeChecks = []struct {
 		return when(n.BackupProblem != "", "cannot back up: "+strings.TrimSuffix(n.BackupProblem, "."))
 	}, "Check the backup's location and credentials. The backup catches up by itself."},
 	{func(n *Report, _ []ShardHealth) string {
-		return when(n.BackupAge > backup.Overdue, "has a backup that is "+n.BackupAge.Round(time.Second).String()+" behind")
+		return when(n.BackupAge > maxBackupAge, "has a backup that is "+n.BackupAge.Round(time.Second).String()+" behind")
 	}, "The first upload takes a while. If this lasts, the store is too slow."},
 	{func(n *Report, _ []ShardHealth) string {
 		return when(n.Change.State == registry.Draining, fmt.Sprintf("is drained, and leads %d shards", n.Change.Leads))

@@ -59,7 +59,8 @@ func List(ctx context.Context, store blob.Store) ([]Chain, error) {
 			return nil, err
 		}
 	}
-	return chains, nil
+	// Some vendors keep listing a directory that has become empty.
+	return slices.DeleteFunc(chains, func(c Chain) bool { return c.Cluster == "" && len(c.Points) == 0 }), nil
 }
 
 func describeChain(ctx context.Context, store blob.Store, dir string) (Chain, error) {

@@ -20,7 +20,14 @@ func readHeads(ctx context.Context, store blob.Store) (map[string]head, error) {
 	heads := map[string]head{}
 	for _, dir := range dirs {
 		var h head
-		if err := downloadJSON(ctx, store, dir, headKey, &h); err != nil && !errors.Is(err, ErrDamaged) {
+		err := downloadJSON(ctx, store, dir, headKey, &h)
+		if errors.Is(err, ErrDamaged) {
+			var points []blob.Entry
+			if points, err = store.List(ctx, dir+pointsDir); err == nil && len(points) == 0 {
+				continue // Some vendors keep listing a directory that has become empty.
+			}
+		}
+		if err != nil {
 			return nil, err
 		}
 		heads[dir] = h

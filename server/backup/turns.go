@@ -169,8 +169,8 @@ func (a *Archiver) noteRenewal(ctx context.Context, err error) {
 	})
 }
 
-// Overdue is the age from which a backup counts as behind.
-const Overdue = time.Minute
+// overdue is the age from which a backup counts as behind.
+const overdue = time.Minute
 
 // Stats describe the continuous backup as one node sees it.
 type Stats struct {
@@ -189,9 +189,9 @@ func (a *Archiver) Stats() Stats {
 		stats.Age = a.config.Source.Now().Sub(s.covered)
 	}
 	switch {
-	case stats.Age < -Overdue:
+	case stats.Age < -overdue:
 		stats.Problem = "a wrong clock has dated the newest points " + FormatTime(s.covered) + "; back up to a new location"
-	case stats.Age > Overdue && s.problem != "":
+	case stats.Age > overdue && s.problem != "":
 		stats.Problem = s.problem
 	}
 	stats.Age = max(0, stats.Age)
