@@ -64,7 +64,7 @@ func (n *Node) writeRegistry(r *registry.Registry) error {
 // that are joining or leaving. The slice must not be modified.
 func (n *Node) Nodes() []int32 { return n.nodeSet.Load().nodes }
 
-// Voters is like Nodes, without the others that are still joining and may never get a copy of the data.
+// Voters is like Nodes, but omits the other nodes that are still joining, which may never get the data.
 func (n *Node) Voters() []int32 { return n.nodeSet.Load().voters }
 
 func (n *Node) hasOtherVoters() bool { return len(n.Voters()) > 1 }

@@ -12,7 +12,7 @@ import (
 	"github.com/stela-db/stela/replication/transport"
 )
 
-// reluctance orders the nodes by how little they should lead.
+// reluctance is 0 for a node that may lead, 1 if it is draining, and 2 if it is leaving.
 func (n *Node) reluctance(node int32) int {
 	switch state := n.Registry().State(node); {
 	case state.IsGoing():

@@ -24,7 +24,7 @@ const (
 var ErrRestoring = errors.New("a restore into it was interrupted; empty it and restore again")
 
 // BeginRestore gives an empty directory the identity of the only node of a new cluster. The caller
-// sets the node's number and the counts of shards. Until EndRestore, CheckRestored fails.
+// sets the node's number and the counts of shards. Until EndRestore, CheckNotRestoring fails.
 func BeginRestore(fs log.FS, dir string, identity Identity) (_ *Identity, err error) {
 	if err := writeFile(fs, fs.PathJoin(dir, restoringName), nil); err != nil {
 		return nil, err
@@ -57,8 +57,8 @@ func forgetRestore(fs log.FS, dir string) error {
 	return fs.Remove(path)
 }
 
-// CheckRestored returns an error if a directory holds only a part of a backup.
-func CheckRestored(fs log.FS, dir string) error {
+// CheckNotRestoring returns an error if a directory holds only a part of a backup.
+func CheckNotRestoring(fs log.FS, dir string) error {
 	_, err := fs.Stat(fs.PathJoin(dir, restoringName))
 	switch {
 	case errors.Is(err, iofs.ErrNotExist):

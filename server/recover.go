@@ -68,7 +68,7 @@ func Recover(config RecoverConfig) (*Recovery, error) {
 	if errors.Is(err, iofs.ErrNotExist) {
 		return nil, fmt.Errorf("%s holds no identity, so it is not a node's data directory", config.Data)
 	}
-	if err = cmp.Or(err, replication.CheckRestored(fs, config.Data)); err != nil {
+	if err = cmp.Or(err, replication.CheckNotRestoring(fs, config.Data)); err != nil {
 		return nil, err
 	}
 	lock, err := fs.Lock(fs.PathJoin(config.Data, "LOCK"))

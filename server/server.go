@@ -193,7 +193,7 @@ func (s *Server) listenKafka() ([]kafka.BoundListener, error) {
 func (s *Server) openStorage() error {
 	c := &s.config
 	fs := c.Storage
-	if err := replication.CheckRestored(fs, c.Data); err != nil {
+	if err := replication.CheckNotRestoring(fs, c.Data); err != nil {
 		return err
 	}
 	identity, err := replication.OpenIdentity(fs, c.Data, c.Node)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"net/http"
 	"strconv"
 
@@ -38,6 +39,9 @@ For a backup that is never more than 30 seconds old, start the nodes with
 }
 
 func (g *globalFlags) createBackup(ctx context.Context, location string) error {
+	if parent, chain := backups.SplitChain(location); chain != "" {
+		return command.Usagef("the location is the directory of one chain; name %s", parent)
+	}
 	store, err := backups.Open(location, g.Getenv)
 	if err != nil {
 		return err
@@ -57,7 +61,9 @@ func (g *globalFlags) createBackup(ctx context.Context, location string) error {
 		defer response.Body.Close()
 		total, _ := strconv.ParseInt(response.Header.Get("Estimated-Length"), 10, 64) // 0 says that it is unknown.
 		chain, point, err := backup.StoreArchive(ctx, store, response.Body, func(done int64) { progress.Set("backing up", done, total) })
-		if err = backups.Explain(err); err != nil && !command.HasHint(err) {
+		if _, isLocal := errors.AsType[*fs.PathError](err); isLocal {
+			err = command.WithHint(err, "check the directory and its free space")
+		} else if err = backups.Explain(err); err != nil && !command.HasHint(err) {
 			err = command.WithHint(err, "the backup is unfinished and cannot be restored; run the command again")
 		}
 		return chain, point, err

@@ -53,7 +53,7 @@ func TestWrongBackupSettings(t *testing.T) {
 		"backup list s3:/bucket/prefix":            "needs two slashes",
 		"backup list ftp://127.0.0.1/backups":      "name a directory or s3://",
 		"backup list s3://key:secret@bucket/a":     "set AWS_ACCESS_KEY_ID",
-		serve + "--backup-retention 1h":            "has no effect without a backup",
+		serve + "--backup-retention 7d":            "has no effect without a backup",
 		serve + "--backup b --backup-retention 1s": "at least 5m",
 	} {
 		if _, status := s.run("", line); status == 0 {

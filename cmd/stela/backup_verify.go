@@ -24,14 +24,14 @@ type backupVerification struct {
 	Objects  int      `json:"objects"`
 	Bytes    int64    `json:"bytes"`
 	Problems []string `json:"problems"`
-	Restored string   `json:"restored,omitempty"` // the point of the trial restore
+	Restored string   `json:"restored,omitempty"` // the point of the test restore
 }
 
 func newBackupVerify(g *globalFlags) *cobra.Command {
 	v := &backupVerify{globalFlags: g}
 	cmd := &cobra.Command{
 		Use:   "verify LOCATION",
-		Short: "Check every object of a backup, and restore it on trial",
+		Short: "Check every object of a backup, and run a test restore",
 		Long: `Read every object at a location, check its checksum and those of its batches,
 and check that each restore point has all its objects. Then restore the newest
 point into a scratch directory, which needs room for the data and is deleted
@@ -44,6 +44,9 @@ afterwards. The exit status is 1 if anything is damaged or missing.
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if err := cmp.Or(onlyOne(cmd, "no-restore", "at"), onlyOne(cmd, "no-restore", "scratch")); err != nil {
 				return err
+			}
+			if cmd.Flag("at").Changed && v.at == "" {
+				return emptyAt()
 			}
 			return v.run(cmd.Context(), args[0])
 		},
@@ -78,11 +81,11 @@ func (v *backupVerify) run(ctx context.Context, location string) error {
 	if len(result.Problems) == 0 && !v.noRestore {
 		_, point, remove, err := backups.Request{Location: location, At: v.at, Getenv: v.Getenv, Progress: v.Err}.RestoreScratch(ctx, v.scratch)
 		if err != nil {
-			return fmt.Errorf("trial restore: %w", err)
+			return fmt.Errorf("test restore: %w", err)
 		}
 		remove()
 		result.Restored = backup.FormatTime(point.Time)
-		t.Add("trial restore", result.Restored+" works")
+		t.Add("test restore", result.Restored+" works")
 	}
 	if err := v.print(result, t); err != nil || len(result.Problems) == 0 {
 		return err

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -28,7 +29,7 @@ type clusterMembers struct {
 
 type clusterMember struct {
 	Node  int32  `json:"node"`
-	Role  string `json:"role"`
+	Role  string `json:"role,omitempty"`
 	Votes int    `json:"votes"`
 	Leads int    `json:"leads"`
 }
@@ -94,7 +95,10 @@ command needs Alter on the cluster.`,
 func newClusterDrain(g *globalFlags) *cobra.Command {
 	c := &nodeChange{
 		globalFlags: g, method: http.MethodPut, suffix: "/drain", isDone: func(n clusterMember) bool { return n.Role == "draining" && n.Leads == 0 },
-		outcome: func(_ *clusterMembers, node int32) string {
+		outcome: func(m *clusterMembers, node int32) string {
+			if len(m.Nodes) == 2 {
+				return fmt.Sprintf("Node %d leads nothing, but the cluster stops while either of its two nodes is down.", node)
+			}
 			return fmt.Sprintf("Node %d leads nothing. Stop it once 'stela cluster health' succeeds, and run\n'stela cluster resume %[1]d' after the maintenance.", node)
 		},
 	}
@@ -125,6 +129,9 @@ func (c *nodeChange) command(cmd *cobra.Command) *cobra.Command {
 		if err != nil {
 			return command.Usagef("%q is not the number of a node; 'stela cluster status' lists them", args[0])
 		}
+		if c.timeout < 0 {
+			return command.Usagef("--timeout is negative; give 0 in order not to wait")
+		}
 		return c.run(cmd.Context(), int32(node))
 	}
 	cmd.Flags().DurationVar(&c.timeout, "timeout", 5*time.Minute, "how long to wait for the cluster, which carries on afterwards; 0 does not wait")
@@ -137,11 +144,17 @@ func (c *nodeChange) run(ctx context.Context, node int32) error {
 		return err
 	}
 	defer api.close()
-	if err := api.addOtherNodes(ctx, node); err != nil {
-		return err
+	asked, err := api.addOtherNodes(ctx, node)
+	if err == nil {
+		err = api.call(ctx, c.method, fmt.Sprint(nodesPath, "/", node, c.suffix), nil)
 	}
-	if err := api.call(ctx, c.method, fmt.Sprint(nodesPath, "/", node, c.suffix), nil); err != nil || c.timeout == 0 {
+	switch {
+	case httpStatus(err) == http.StatusServiceUnavailable:
+		return command.WithHint(errors.New("the cluster has no leader at the moment"), "try again; if most nodes are down, start them or see 'stela recover --help'")
+	case err != nil:
 		return err
+	case c.timeout == 0:
+		return c.report(clusterMember{Node: node}, "The cluster has accepted the change; watch it with 'stela cluster status'.")
 	}
 	var members clusterMembers
 	for began, printed := time.Now(), time.Now(); ; {
@@ -149,6 +162,10 @@ func (c *nodeChange) run(ctx context.Context, node int32) error {
 		err := api.call(ctx, http.MethodGet, nodesPath, &members)
 		if err == nil && c.isDone(members.find(node)) {
 			break
+		}
+		if asked == node && c.suffix == "" && errors.Is(err, syscall.ECONNREFUSED) { // No other node can be reached from here.
+			return c.report(clusterMember{Node: node, Role: "leaving"},
+				fmt.Sprintf("Node %d has accepted its removal and has exited. Before you delete its data, check\n'stela cluster status' on another node.", node))
 		}
 		if err == nil {
 			err = fmt.Errorf("node %d is %s", node, members.describe(node))
@@ -166,22 +183,27 @@ func (c *nodeChange) run(ctx context.Context, node int32) error {
 			return context.Cause(ctx)
 		}
 	}
-	return command.PrintOne(c.Out, c.Output, members.find(node), func() error {
-		_, err := fmt.Fprintln(c.Out, c.outcome(&members, node))
+	return c.report(members.find(node), c.outcome(&members, node))
+}
+
+func (c *nodeChange) report(node clusterMember, text string) error {
+	return command.PrintOne(c.Out, c.Output, node, func() error {
+		_, err := fmt.Fprintln(c.Out, text)
 		return err
 	})
 }
 
-// addOtherNodes adds the nodes that stay to the named ones, since these may be the one that exits.
-func (a *nodeAPI) addOtherNodes(ctx context.Context, changed int32) error {
+// addOtherNodes adds the nodes that stay to the named ones, since these may be the one that exits. It
+// returns the node that has responded.
+func (a *nodeAPI) addOtherNodes(ctx context.Context, changed int32) (int32, error) {
 	var cluster clusterView
 	if err := a.call(ctx, http.MethodGet, "/v1/cluster", &cluster); err != nil {
-		return err
+		return 0, err
 	}
 	for _, n := range cluster.Nodes {
 		if _, web := n.addresses(a.named[0]); n.Node != changed && web != "" {
 			a.named = append(a.named, web)
 		}
 	}
-	return nil
+	return cluster.Node, nil
 }

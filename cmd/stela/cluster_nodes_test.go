@@ -40,6 +40,7 @@ func TestDrainAndRemove(t *testing.T) {
 	s.await("cluster health", "3")
 	s.expect(1, "", "cluster remove 2", "no majority")
 	s.expect(0, "", "cluster remove 3", "Node 3 is removed", "Two nodes remain")
+	s.await("cluster config get default.replication.factor", "default.replication.factor 2")
 	s.expect(1, "", "cluster resume 3", "cannot be undone")
 	s.expect(0, "one\n", "produce strict")
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -83,7 +81,7 @@ type offsetRange struct {
 
 // spans returns the ranges from the start position to the current end of each partition.
 func (c *consume) spans(ctx context.Context, adm *kadm.Client, from startPosition) (partitionRanges, error) {
-	details, err := describeTopics(ctx, adm, []string{c.topic})
+	details, err := command.DescribeTopics(ctx, adm, []string{c.topic})
 	if err != nil {
 		return nil, err
 	}
@@ -184,11 +182,11 @@ func listOffsets(ctx context.Context, list command.OffsetLister, topics ...strin
 // startAtCommitted makes the ranges begin at the group's committed offsets.
 func (p partitionRanges) startAtCommitted(ctx context.Context, g *globalFlags, group, topic string) error {
 	committed, err := g.fetchOffsets(ctx, group)
-	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-		return fmt.Errorf("read offsets of group %s: %w", group, err)
+	if err != nil {
+		return err
 	}
 	for partition, span := range p {
-		if offset, ok := committed.Lookup(topic, partition); ok && offset.Err == nil && offset.At >= 0 {
+		if offset, ok := committed.Lookup(topic, partition); ok {
 			span.begin = max(offset.At, span.first)
 		}
 	}

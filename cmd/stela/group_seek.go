@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/spf13/cobra"
@@ -67,15 +66,15 @@ func (c *groupSeek) run(ctx context.Context, group string) error {
 	}
 	committed, err := c.fetchOffsets(ctx, group)
 	if err != nil {
-		return fmt.Errorf("read offsets of group %s: %w", group, err)
+		return err
 	}
 	topics := c.topics
 	if len(topics) == 0 {
-		if topics = committed.Partitions().Topics(); len(topics) == 0 {
+		if topics = committed.TopicsSet().Topics(); len(topics) == 0 {
 			return command.WithHint(fmt.Errorf("group %s has no committed offsets", group), "name its topics with --topic")
 		}
 	}
-	if _, err := describeTopics(ctx, adm, topics); err != nil {
+	if _, err := command.DescribeTopics(ctx, adm, topics); err != nil {
 		return err
 	}
 	targets, err := c.to.offsets(ctx, adm, topics)
@@ -102,15 +101,15 @@ func (c *groupSeek) run(ctx context.Context, group string) error {
 }
 
 func (g *globalFlags) checkNoMembers(ctx context.Context, group string) error {
-	var described kadm.DescribedGroups
+	var described *command.Group
 	err := g.askCoordinator(ctx, func(adm *kadm.Client) (err error) {
-		described, err = adm.DescribeGroups(ctx, group)
-		return errors.Join(err, described[group].Err)
+		described, err = command.DescribeGroup(ctx, adm, group)
+		return err
 	})
-	if err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-		return fmt.Errorf("describe group %s: %w", group, err)
+	if err != nil {
+		return err
 	}
-	if members := len(described[group].Members); members > 0 {
+	if members := len(described.Members); members > 0 {
 		return fmt.Errorf("group %s has %d members: %w", group, members, kerr.NonEmptyGroup)
 	}
 	return nil

@@ -110,7 +110,7 @@ func digestedTopics() []string { return []string{"ledger", "orders"} }
 
 func hashTopics(ctx context.Context, hash io.Writer, adm *kadm.Client) error {
 	topics := digestedTopics()
-	details, err := describeTopics(ctx, adm, topics)
+	details, err := command.DescribeTopics(ctx, adm, topics)
 	if err != nil {
 		return err
 	}

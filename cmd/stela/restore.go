@@ -45,8 +45,8 @@ you have seen them.
 			switch {
 			case request.Location == "" || config.Data == "":
 				return command.Usagef("name the backup with --from, and an empty directory with --data")
-			case cmd.Flag("at").Changed && request.At == "": // It may come from a variable that is not set.
-				return command.Usagef("--at is empty; leave it out to restore the newest point")
+			case cmd.Flag("at").Changed && request.At == "":
+				return emptyAt()
 			case config.Node < 1:
 				return command.Usagef("--node is %d; a node's number is 1 or more", config.Node)
 			}
@@ -81,6 +81,11 @@ func (g *globalFlags) restore(ctx context.Context, request backups.Request, conf
 	t.Add("size", backups.Bytes(r.Bytes))
 	t.Add("later erasures", r.LaterErasures)
 	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s, with your usual flags for TLS and logins", r.Node, r.Data))
-	t.Add("then", "stela cluster config set log.retention.paused=false")
+	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	return g.print(r, t)
+}
+
+// emptyAt is the error for an --at that may have come from a variable that is not set.
+func emptyAt() error {
+	return command.Usagef("--at is empty; leave it out to restore the newest point")
 }

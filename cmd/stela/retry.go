@@ -33,9 +33,9 @@ func (g *globalFlags) askCoordinator(ctx context.Context, do func(*kadm.Client) 
 }
 
 // fetchOffsets returns the committed offsets of a group.
-func (g *globalFlags) fetchOffsets(ctx context.Context, group string) (offsets kadm.OffsetResponses, err error) {
+func (g *globalFlags) fetchOffsets(ctx context.Context, group string) (offsets kadm.Offsets, err error) {
 	err = g.askCoordinator(ctx, func(adm *kadm.Client) error {
-		offsets, err = adm.FetchOffsets(ctx, group)
+		offsets, err = command.CommittedOffsets(ctx, adm, group)
 		return err
 	})
 	return offsets, err

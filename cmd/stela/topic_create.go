@@ -12,20 +12,10 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 )
 
-type createdTopic struct {
-	Topic      string `json:"topic"`
-	Partitions int32  `json:"partitions"`
-	Replicas   int16  `json:"replicas"`
-	Existed    bool   `json:"existed,omitempty"`
-}
-
 type topicCreate struct {
 	*globalFlags
-	partitions  int32
-	replicas    int16
-	configs     []string
-	ifNotExists bool
-	dryRun      bool
+	command.TopicCreation
+	configs []string
 }
 
 func newTopicCreate(g *globalFlags) *cobra.Command {
@@ -40,60 +30,34 @@ func newTopicCreate(g *globalFlags) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args) },
 	}
 	flags := cmd.Flags()
-	flags.Int32VarP(&c.partitions, "partitions", "p", -1, "number of partitions; -1 for the cluster's default")
-	flags.Int16VarP(&c.replicas, "replicas", "r", -1, "replication factor; -1 for the cluster's default")
+	flags.Int32VarP(&c.Partitions, "partitions", "p", -1, "number of partitions; -1 for the cluster's default")
+	flags.Int16VarP(&c.Replicas, "replicas", "r", -1, "replication factor; -1 for the cluster's default")
 	addTopicConfigs(cmd, &c.configs)
-	flags.BoolVar(&c.ifNotExists, "if-not-exists", false, "do not fail if a topic already exists")
-	flags.BoolVar(&c.dryRun, "dry-run", false, "only check whether the topics can be created")
+	flags.BoolVar(&c.IfNotExists, "if-not-exists", false, "do not fail if a topic already exists")
+	flags.BoolVar(&c.DryRun, "dry-run", false, "only check whether the topics can be created")
 	return cmd
 }
 
-func (c *topicCreate) run(ctx context.Context, names []string) error {
-	pairs, err := parseAssignments(c.configs)
-	if err != nil {
+func (c *topicCreate) run(ctx context.Context, names []string) (err error) {
+	if c.Configs, err = parseAssignments(c.configs); err != nil {
 		return err
-	}
-	configs := map[string]*string{}
-	for name, value := range pairs {
-		configs[name] = &value
 	}
 	cl, err := c.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	adm := command.NewAdmin(cl)
-	create := adm.CreateTopics
-	if c.dryRun {
-		create = adm.ValidateCreateTopics
-	}
-	responses, err := create(ctx, c.partitions, c.replicas, configs, names...)
-	if err != nil {
-		return fmt.Errorf("create topics: %w", err)
-	}
-	var failed command.Failures
-	var created []createdTopic
+	created, failed := c.Create(ctx, command.NewAdmin(cl), names...)
 	var configured []string
 	t := &command.Table{Header: []string{"TOPIC", "PARTITIONS", "REPLICAS"}}
-	for _, name := range names {
-		response, ok := responses[name]
-		if !ok {
-			failed = append(failed, fmt.Errorf("create topic %s: missing in the broker's response", name))
+	for _, topic := range created {
+		if topic.Existed {
+			t.Add(topic.Topic, "exists already")
 			continue
 		}
-		existed := c.ifNotExists && errors.Is(response.Err, kerr.TopicAlreadyExists)
-		if response.Err != nil && !existed {
-			failed = append(failed, fmt.Errorf("create topic %s: %w", name, command.WithMessage(response.Err, response.ErrMessage)))
-			continue
-		}
-		created = append(created, createdTopic{Topic: name, Partitions: response.NumPartitions, Replicas: response.ReplicationFactor, Existed: existed})
-		if existed {
-			t.Add(name, "exists already")
-			continue
-		}
-		t.Add(name, response.NumPartitions, response.ReplicationFactor)
-		if len(configs) > 0 && !c.dryRun {
-			configured = append(configured, name)
+		t.Add(topic.Topic, topic.Partitions, topic.Replicas)
+		if len(c.Configs) > 0 && !c.DryRun {
+			configured = append(configured, topic.Topic)
 		}
 	}
 	c.warnNoEffect(ctx, cl, kmsg.ConfigResourceTypeTopic, configured...)

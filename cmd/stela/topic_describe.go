@@ -56,7 +56,7 @@ func newTopicDescribe(g *globalFlags) *cobra.Command {
 
 func (g *globalFlags) describeTopics(ctx context.Context, cl *kgo.Client, names []string, all bool) error {
 	adm := command.NewAdmin(cl)
-	details, missing := describeTopics(ctx, adm, names)
+	details, missing := command.DescribeTopics(ctx, adm, names)
 	if len(details) == 0 {
 		return missing
 	}
@@ -72,7 +72,7 @@ func (g *globalFlags) describeTopics(ctx context.Context, cl *kgo.Client, names 
 	if err != nil {
 		return fmt.Errorf("list end offsets: %w", err)
 	}
-	if details, err = describeTopics(ctx, adm, names); err != nil { // leaders may have changed while offsets were listed
+	if details, err = command.DescribeTopics(ctx, adm, names); err != nil { // leaders may have changed while offsets were listed
 		return err
 	}
 	configs, err := adm.DescribeTopicConfigs(ctx, names...)

@@ -25,7 +25,7 @@ func newTopicList(g *globalFlags) *cobra.Command {
 				return err
 			}
 			defer done()
-			details, err := describeTopics(cmd.Context(), adm, nil)
+			details, err := command.ListTopics(cmd.Context(), adm, false)
 			if err != nil {
 				return err
 			}
@@ -33,9 +33,6 @@ func newTopicList(g *globalFlags) *cobra.Command {
 			listed := []listedTopic{}
 			t := &command.Table{Header: []string{"TOPIC", "PARTITIONS", "REPLICAS", "SIZE"}}
 			for _, detail := range details {
-				if detail.IsInternal {
-					continue
-				}
 				replicas, bytes := detail.Partitions.NumReplicas(), sizes.of(detail.Partitions.Sorted()...)
 				listed = append(listed, listedTopic{Topic: detail.Topic, Partitions: len(detail.Partitions), Replicas: replicas, Bytes: bytes})
 				t.Add(detail.Topic, len(detail.Partitions), replicas, formatSize(bytes))

@@ -85,11 +85,7 @@ func (c *topicTrim) run(ctx context.Context, topic string) error {
 			return err
 		}
 	}
-	var deleted kadm.DeleteRecordsResponses
-	err = command.RetryElection(ctx, func() error {
-		deleted, err = adm.DeleteRecords(ctx, cuts)
-		return firstError(err, deleted.Error())
-	})
+	deleted, err := command.DeleteRecords(ctx, adm, cuts)
 	if errors.Is(err, kerr.PolicyViolation) {
 		return command.WithHint(fmt.Errorf("topic %s is an event store, or its cleanup.policy does not include delete", topic),
 			"use 'stela stream erase' for events, or change the policy with 'stela topic alter'")
@@ -106,7 +102,7 @@ func (c *topicTrim) run(ctx context.Context, topic string) error {
 
 // plan returns the first offset of each selected partition, now and after the trim.
 func (c *topicTrim) plan(ctx context.Context, adm *kadm.Client, topic string) ([]trimmedPartition, error) {
-	details, err := describeTopics(ctx, adm, []string{topic})
+	details, err := command.DescribeTopics(ctx, adm, []string{topic})
 	if err != nil {
 		return nil, err
 	}

@@ -39,9 +39,10 @@ func (e *Endpoint) Join(ctx context.Context, address string, request []byte) ([]
 	if _, err := conn.Write(self.bytes()); err != nil {
 		return nil, fmt.Errorf("send handshake: %w", err)
 	}
+	silence := time.AfterFunc(handshakeTimeout, cancel)
 	remote, err := readHandshake(conn)
-	if err != nil {
-		return nil, fmt.Errorf("this is no cluster address, or its node runs an older release: %w", err)
+	if silence.Stop(); err != nil {
+		return nil, fmt.Errorf("this is not the --raft address of a node, or its node runs an older release: %w", err)
 	}
 	if err := e.verifyPeer(conn, remote.node); err != nil {
 		return nil, err

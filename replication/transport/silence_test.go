@@ -125,22 +125,22 @@ func TestCallsReplaceDeadConnection(t *testing.T) {
 			return err
 		}
 		within(t, time.Second, func() error { return call(1) })
-		c := one.peers[2].connections[classBulk].current()
+		c := one.peerMap()[2].connections[classBulk].current()
 		for range 30 {
 			if err := call(2); !errors.Is(err, context.DeadlineExceeded) {
 				t.Fatalf("call that takes too long: %v", err)
 			}
 		}
-		if one.peers[2].connections[classBulk].current() != c {
+		if one.peerMap()[2].connections[classBulk].current() != c {
 			t.Error("a slow response closed the connection")
 		}
 		time.Sleep(time.Hour) // without a response
-		if err := call(2); err == nil || one.peers[2].connections[classBulk].current() != c {
+		if err := call(2); err == nil || one.peerMap()[2].connections[classBulk].current() != c {
 			t.Errorf("an idle connection was closed: %v", err)
 		}
 		h.swallow()
 		within(t, maxSilence+5*time.Second, func() error { return call(1) })
-		if one.peers[2].connections[classBulk].current() == c {
+		if one.peerMap()[2].connections[classBulk].current() == c {
 			t.Error("the connection was not replaced")
 		}
 	})

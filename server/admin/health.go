@@ -63,10 +63,22 @@ func (a *Admin) Health(ctx context.Context) Health {
 		h.Shards = append(h.Shards, ShardHealth{Shard: s.Shard, Leader: s.Leader, Term: s.Term, InSync: replicas.InSync(s.Shard), Partitions: partitions[s.Shard]})
 	}
 	h.Diagnosis = diagnose(h.Nodes, h.Shards)
+	if node := lacksBackup(h.Nodes); h.Status == Healthy && node != 0 {
+		h.Diagnosis = Diagnosis{Degraded, fmt.Sprintf("Node %d could not take the backup over.", node), "Start it with the same --backup as the others."}
+	}
 	if h.Status == Healthy && a.broker.View().IsRetentionPaused() {
 		h.Diagnosis = Diagnosis{Degraded, "Retention is paused, so no records expire.", "Run 'stela cluster config set log.retention.paused=false'."}
 	}
 	return h
+}
+
+// lacksBackup returns a node without a continuous backup if another one has it, and otherwise 0.
+func lacksBackup(nodes []Report) int32 {
+	hasBackup := func(n Report) bool { return n.BackupAge > 0 }
+	if without := slices.IndexFunc(nodes, func(n Report) bool { return !hasBackup(n) }); without >= 0 && slices.ContainsFunc(nodes, hasBackup) {
+		return nodes[without].Node
+	}
+	return 0
 }
 
 // diagnose checks for problems in the order of their gravity.

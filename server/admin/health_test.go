@@ -22,9 +22,9 @@ func TestDiagnosisNamesTheMostSeriousProblem(t *testing.T) {
 		{func() {}, Healthy, "All 3 nodes"},
 		{func() { nodes[2].State = NodeOlder }, Degraded, "Node 3 runs an older release"},
 		{func() { nodes[0].Change.State = registry.Draining }, Degraded, "Node 1 is drained, and leads 0 shards"},
-		{func() { nodes[1].BackupAge, nodes[1].BackupProblem = time.Minute, "no bucket." }, Degraded, "Node 1 is drained"}, // It may pass.
+		{func() { nodes[1].BackupAge = time.Minute }, Degraded, "Node 1 is drained"}, // It may pass.
 		{func() { nodes[0].BackupAge = 2 * time.Minute }, Degraded, "Node 1 has a backup that is 2m0s behind"},
-		{func() { nodes[1].BackupAge = 2 * time.Minute }, Degraded, "Node 2 cannot back up: no bucket."},
+		{func() { nodes[1].BackupProblem = "no bucket." }, Degraded, "Node 2 cannot back up: no bucket."},
 		{func() { nodes[1].ClockAhead = -time.Minute }, Degraded, "Node 2 has a clock that is off by 1m0s"},
 		{func() { nodes[0].FreeBytes = 10 }, Degraded, "Node 1 has only 10 %"},
 		{func() { shards[0].InSync = []int32{1, 2} }, Degraded, "Node 3 is far behind"},

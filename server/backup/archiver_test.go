@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
@@ -207,5 +208,20 @@ func TestPointsKeepTheirOrderWhenTheClockJumps(t *testing.T) {
 		}
 		c.restore(time.Time{}).want("s", "1")
 		c.wantErased(at.Add(-15*time.Second), "secret")
+	})
+}
+
+func TestNodeWithoutBackupIsReported(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, store: &brokenStore{Store: blob.Directory(t.TempDir())}}
+		c.connect(3, func(config *server.Config) {
+			if config.Node != 2 {
+				c.backUp(config)
+			}
+		})
+		time.Sleep(lossLimit)
+		if health := c.health(); !strings.Contains(health, "Node 2 could not take the backup over") {
+			t.Errorf("the health is %s", health)
+		}
 	})
 }

@@ -77,13 +77,17 @@ func describeChain(ctx context.Context, store blob.Store, dir string) (Chain, er
 	h := head{Newest: &Point{}}
 	if err = downloadJSON(ctx, store, dir, headKey, &h); errors.Is(err, ErrDamaged) && len(c.Points) > 0 {
 		err = downloadJSON(ctx, store, dir, pointKey(c.Points[len(c.Points)-1]), h.Newest)
-		h.Cluster = h.Newest.Cluster
+		h.Cluster, h.Lineage = h.Newest.Cluster, h.Newest.Lineage
 	}
 	if err != nil && !errors.Is(err, ErrDamaged) { // Damage must not hide the other points.
 		return c, err
 	}
 	c.Cluster, c.Continuous, c.Bytes = h.Cluster, h.Continuous, h.Newest.Bytes
-	c.lineage, c.erasureObjects = h.Newest.Lineage, h.Newest.ErasureObjects
+	c.lineage, c.erasureObjects = h.Lineage, h.Newest.ErasureObjects
+	// If the newest point is missing, a restore has to say so rather than take an older one.
+	if newest := h.Newest.Time; !newest.IsZero() && !slices.ContainsFunc(c.Points, func(t time.Time) bool { return !t.Before(newest) }) {
+		c.Points = append(c.Points, newest)
+	}
 	return c, nil
 }
 

@@ -48,7 +48,7 @@ func newChain(source *Source, store blob.Putter, continuous bool) *chain {
 	now := source.now()
 	return &chain{
 		source: source, store: store, dir: now.Format(timeLayout) + "-" + randomID() + "/",
-		head: head{Cluster: source.cluster(), Continuous: continuous, Updated: now},
+		head: head{Cluster: source.cluster(), Lineage: source.lineage(), Continuous: continuous, Updated: now},
 	}
 }
 
@@ -217,7 +217,7 @@ func (c *chain) putErasures(u *uploads) error {
 
 func (c *chain) putPoint(u *uploads, at time.Time) error {
 	p := &Point{
-		Time: at, Cluster: c.head.Cluster, Lineage: c.source.lineage(), FirstShards: c.source.Replication.FirstShards(),
+		Time: at, Cluster: c.head.Cluster, Lineage: c.head.Lineage, FirstShards: c.source.Replication.FirstShards(),
 		Bytes: c.bytes, ErasureObjects: c.erasureObjects,
 	}
 	for _, progress := range c.shards {

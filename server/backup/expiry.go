@@ -65,16 +65,22 @@ func expire(ctx context.Context, store blob.Store, cluster string, limit time.Ti
 			hasOlder = true
 			continue
 		}
-		if err := deleteChain(ctx, store, dir, hasOlder); err != nil {
+		if err := deleteChain(ctx, store, dir, heads[dir], hasOlder); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// deleteChain deletes the points first, so that no restore begins with what is left, and the head last,
-// so that an interrupted deletion is continued.
-func deleteChain(ctx context.Context, store blob.Store, chain string, keepErasures bool) error {
+// deleteChain first withdraws the points, so that no restore begins with what is left. It deletes the head
+// last, so that an interrupted deletion is continued.
+func deleteChain(ctx context.Context, store blob.Store, chain string, h head, keepErasures bool) error {
+	if h.Newest != nil {
+		h.Newest = nil
+		if err := newUploads(ctx, store, chain).putAfterAll(headKey, h); err != nil {
+			return err
+		}
+	}
 	objects, err := listObjects(ctx, store, chain)
 	if err != nil {
 		return err

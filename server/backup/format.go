@@ -81,10 +81,11 @@ func appendJSON(dst []byte, value any) []byte {
 // A head describes a chain. It is the only object that is overwritten, and a restore does not need it.
 type head struct {
 	Cluster    string    `json:"cluster"`
-	Continuous bool      `json:"continuous"`     // It expires.
-	Updated    time.Time `json:"updated"`        // when the chain last grew
-	First      time.Time `json:"first,omitzero"` // of its first point
-	Newest     *Point    `json:"newest,omitempty"`
+	Lineage    []int64   `json:"lineage,omitempty"` // as in Point
+	Continuous bool      `json:"continuous"`        // It expires.
+	Updated    time.Time `json:"updated"`           // when the chain last grew
+	First      time.Time `json:"first,omitzero"`    // of its first point
+	Newest     *Point    `json:"newest,omitempty"`  // nil before the first point, and once the chain has expired
 }
 
 // A Point is a state of the cluster that can be restored.

@@ -87,5 +87,9 @@ func TestDamagedAndMissingObjectsAreNamed(t *testing.T) {
 			t.Errorf("only %d objects among %v", tried, c.keys(""))
 		}
 		c.restore(time.Time{}).want("s", "0 1")
+		chain := c.chains()[0]
+		newest := chain.Name + "/points/" + chain.Points[len(chain.Points)-1].Format("20060102T150405.000Z")
+		c.check(c.store.Delete(ctx, newest))
+		c.wantNamed(newest)
 	})
 }

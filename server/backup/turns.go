@@ -194,6 +194,6 @@ func (a *Archiver) Stats() Stats {
 	case stats.Age > overdue && s.problem != "":
 		stats.Problem = s.problem
 	}
-	stats.Age = max(0, stats.Age)
+	stats.Age = max(time.Millisecond, stats.Age) // Zero stands for no backup.
 	return stats
 }

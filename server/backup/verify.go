@@ -7,6 +7,7 @@ import (
 	"path"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/log"
@@ -95,7 +96,8 @@ func (v *verifier) verifyChain(chain string, objects listing) error {
 	var sizes []int64
 	for _, dir := range slices.Sorted(maps.Keys(objects)) {
 		for _, e := range objects[dir] {
-			if !strings.HasPrefix(e.Name, ".") { // A directory has such files while objects are written.
+			// A directory has hidden files while objects are written.
+			if !strings.HasPrefix(e.Name, ".") && !strings.HasSuffix(e.Name, "/") {
 				keys, sizes = append(keys, dir+e.Name), append(sizes, e.Bytes)
 			}
 		}
@@ -110,6 +112,9 @@ func (v *verifier) verifyChain(chain string, objects listing) error {
 		return v.note(err)
 	})
 	if err != nil {
+		return err
+	}
+	if err := v.verifyHead(chain, len(objects[pointsDir]) > 0); err != nil {
 		return err
 	}
 	slices.Sort(keys)
@@ -127,6 +132,24 @@ func (v *verifier) verifyChain(chain string, objects listing) error {
 	}
 	slices.Sort(v.Problems)
 	v.Problems = slices.Compact(v.Problems)
+	return nil
+}
+
+// verifyHead checks that the points that the head names exist. It may be newer than the listing.
+func (v *verifier) verifyHead(chain string, hasPoints bool) error {
+	var h head
+	err := downloadJSON(v.ctx, v.store, chain, headKey, &h)
+	if errors.Is(err, ErrDamaged) && !hasPoints {
+		return nil
+	}
+	if err != nil || h.Newest == nil {
+		return v.note(err)
+	}
+	for _, at := range []time.Time{h.First, h.Newest.Time} {
+		if err := v.note(downloadJSON(v.ctx, v.store, chain, pointKey(at), &Point{})); err != nil {
+			return err
+		}
+	}
 	return nil
 }
 

@@ -215,6 +215,9 @@ func (v *View) DescribeBroker(names ...string) []ConfigEntry {
 	entries := make([]ConfigEntry, len(keys))
 	for i, key := range keys {
 		synonyms := v.brokerSynonyms([]string{key.Name})
+		if key.Name == KeyDefaultReplication && len(synonyms) > 0 && len(v.registry.Nodes) > 0 { // The nodes have changed since the start.
+			synonyms[0].Value = new(strconv.Itoa(v.NodeCount()))
+		}
 		if len(synonyms) == 0 {
 			entries[i] = key.describe(nil, SourceDefault)
 		} else {

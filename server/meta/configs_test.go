@@ -64,7 +64,10 @@ func TestConfigCatalog(t *testing.T) {
 			t.Errorf("topic config %s has the default %s, its broker config says %s", key.Name, key.Default, fallback)
 		}
 	}
-	for _, name := range []string{KeyCleanerRate, KeyFetchCatchUpRate, KeyMaxConnections, KeyMaxConnectionsPerIP, KeyProducerExpirationMs, KeyCreateDeadLetters, KeyDeadLetterPrefix} { // read when they are needed
+	for _, name := range []string{ // read when they are needed
+		KeyCleanerRate, KeyFetchCatchUpRate, KeyMaxConnections, KeyMaxConnectionsPerIP, KeyProducerExpirationMs, KeyCreateDeadLetters, KeyDeadLetterPrefix,
+		KeyRetentionPaused,
+	} {
 		used[name] = true
 	}
 	for _, key := range brokers {

@@ -87,7 +87,7 @@ func (r *Reader) open(config Config) error {
 	if errors.Is(err, iofs.ErrNotExist) {
 		return errors.New("it holds no identity, so it is not a node's data directory")
 	}
-	if err = cmp.Or(err, replication.CheckRestored(fs, config.Dir)); err != nil {
+	if err = cmp.Or(err, replication.CheckNotRestoring(fs, config.Dir)); err != nil {
 		return err
 	}
 	// The lock needs write permission. Without it, or on a read-only file system, the directory is read without a lock.

@@ -43,7 +43,7 @@ type Request struct {
 
 // Restore restores the point into an empty directory.
 func (r Request) Restore(ctx context.Context, config server.RestoreConfig) (*backup.Reader, *server.Restored, error) {
-	location, chain := splitChain(r.Location)
+	location, chain := SplitChain(r.Location)
 	store, err := Open(location, r.Getenv)
 	if err != nil {
 		return nil, nil, err
@@ -71,9 +71,9 @@ func (r Request) Restore(ctx context.Context, config server.RestoreConfig) (*bac
 	return from, restored, r.explain(err)
 }
 
-// splitChain separates the name of a chain from the end of a location, because the chains beside it may
+// SplitChain separates the name of a chain from the end of a location, because the chains beside it may
 // have later erasures.
-func splitChain(location string) (parent, chain string) {
+func SplitChain(location string) (parent, chain string) {
 	base, query, hasQuery := strings.Cut(location, "?")
 	if parent, chain = path.Split(strings.TrimRight(base, "/")); !backup.IsChainName(chain) {
 		return location, ""

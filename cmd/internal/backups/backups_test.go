@@ -10,7 +10,7 @@ func TestSplitChain(t *testing.T) {
 		"/backups/" + chain + "/":    {"/backups/", chain},
 		"s3://b/" + chain + "?a=x/y": {"s3://b/?a=x/y", chain},
 	} {
-		if parent, name := splitChain(location); [2]string{parent, name} != want {
+		if parent, name := SplitChain(location); [2]string{parent, name} != want {
 			t.Errorf("%s: %q and %q, want %q", location, parent, name, want)
 		}
 	}

@@ -1,6 +1,7 @@
 package command
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"regexp"
@@ -63,6 +64,30 @@ var (
 
 // monthsOrMinutes matches the unit M, which means months in many tools.
 var monthsOrMinutes = regexp.MustCompile(`\d ?M(\b|\d)`)
+
+// A LongDuration is the value of a flag that takes days and weeks too.
+type LongDuration time.Duration
+
+// Set implements pflag.Value.
+func (d *LongDuration) Set(text string) error {
+	age, ok := parseAge(text)
+	if !ok || strings.HasPrefix(text, "-") || monthsOrMinutes.MatchString(text) {
+		return errors.New("write a duration such as 36h or 30d")
+	}
+	*d = LongDuration(age)
+	return nil
+}
+
+// String implements pflag.Value. It is empty for zero, so that the help shows no default.
+func (d *LongDuration) String() string {
+	if *d == 0 {
+		return ""
+	}
+	return time.Duration(*d).String()
+}
+
+// Type implements pflag.Value.
+func (*LongDuration) Type() string { return "duration" }
 
 // parseAge reads "1h30m", "-7d", "now-2h" or "2 days ago".
 func parseAge(text string) (time.Duration, bool) {

@@ -202,7 +202,7 @@ func (c *call) describeConfigs(ctx context.Context, adm *kadm.Client, e entity) 
 	switch {
 	case e.isNamed || e.isDefault:
 	case e.kind == topicEntity:
-		topics, err := listTopics(ctx, adm, true)
+		topics, err := command.ListTopics(ctx, adm, true)
 		if err != nil {
 			return err
 		}

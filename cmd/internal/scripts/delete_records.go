@@ -1,7 +1,6 @@
 package scripts
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -33,9 +32,7 @@ func runDeleteRecords(ctx context.Context, c *call) error {
 	}
 	defer adm.Close()
 	fmt.Fprintln(c.out, "Executing records delete operation")
-	// This waits for leaders. The deletion itself is not repeated: with offset -1 it would remove newer records each time.
-	_, _ = command.ListOffsets(ctx, adm.ListEndOffsets, offsets.TopicsSet().Topics()...)
-	deleted, err := adm.DeleteRecords(ctx, offsets)
+	deleted, err := command.DeleteRecords(ctx, adm, offsets)
 	if err != nil && len(deleted) == 0 {
 		return fmt.Errorf("delete records: %w", err)
 	}
@@ -51,8 +48,8 @@ func runDeleteRecords(ctx context.Context, c *call) error {
 		}
 		fmt.Fprintf(c.out, "partition: %s-%d\tlow_watermark: %d\n", o.Topic, o.Partition, d.LowWatermark)
 	}
-	if failed := cmp.Or(err, deleted.Error()); failed != nil {
-		return fmt.Errorf("delete records: %w", failed)
+	if err != nil {
+		return fmt.Errorf("delete records: %w", err)
 	}
 	return nil
 }

@@ -46,7 +46,7 @@ func runGetOffsets(ctx context.Context, c *call) error {
 		return err
 	}
 	defer adm.Close()
-	topics, err := listTopics(ctx, adm, !c.has("exclude-internal-topics"))
+	topics, err := command.ListTopics(ctx, adm, !c.has("exclude-internal-topics"))
 	if err != nil {
 		return err
 	}

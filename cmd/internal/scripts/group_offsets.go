@@ -71,14 +71,14 @@ func (c *call) resetOffsets(ctx context.Context, adm *kadm.Client, groups []stri
 
 // newOffsets returns the offsets that a group is reset to.
 func (c *call) newOffsets(ctx context.Context, adm *kadm.Client, group, scenario string) (kadm.Offsets, error) {
-	g, err := describeGroup(ctx, adm, group)
+	g, err := command.DescribeGroup(ctx, adm, group)
 	if err != nil {
 		return nil, err
 	}
-	if g.state != "Empty" && g.state != stateDead {
-		return nil, command.WithHint(fmt.Errorf("the group is not inactive, its state is %s", g.state), "stop its members first")
+	if g.State != "Empty" && g.State != command.StateDead {
+		return nil, command.WithHint(fmt.Errorf("the group is not inactive, its state is %s", g.State), "stop its members first")
 	}
-	committed, err := committedOffsets(ctx, adm, group)
+	committed, err := command.CommittedOffsets(ctx, adm, group)
 	if err != nil {
 		return nil, err
 	}

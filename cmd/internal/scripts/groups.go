@@ -12,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 )
@@ -154,68 +153,11 @@ func (c *call) groupColumns(group, kind, state string) []string {
 	return row
 }
 
-// A groupInfo describes a group of either protocol.
-type groupInfo struct {
-	name, state, assignor string
-	coordinator           kadm.BrokerDetail
-	members               []memberInfo
-}
-
-type memberInfo struct {
-	id, instance, client, host string
-	assigned                   kadm.TopicsSet
-
-	// With the newer protocol, members move from one assignment to the next at their own pace.
-	epoch, targetEpoch string
-	target             kadm.TopicsSet
-}
-
-const stateDead = "Dead"
-
-// describeGroup asks for a group of the newer protocol, and then for a classic one. A group that does not exist is dead.
-func describeGroup(ctx context.Context, adm *kadm.Client, name string) (*groupInfo, error) {
-	if described, err := adm.DescribeConsumerGroups(ctx, name); err == nil && described[name].Err == nil && described[name].Group != "" {
-		d := described[name]
-		g := &groupInfo{name: name, state: d.State, assignor: d.AssignorName, coordinator: d.Coordinator}
-		for _, m := range d.Members {
-			g.members = append(g.members, memberInfo{
-				m.MemberID, textOrEmpty(m.InstanceID), m.ClientID, m.ClientHost, m.Assignment, fmt.Sprint(m.MemberEpoch), fmt.Sprint(d.AssignmentEpoch), m.TargetAssignment,
-			})
-		}
-		return g, nil
-	}
-	described, err := adm.DescribeGroups(ctx, name)
-	d := described[name]
-	if err = cmp.Or(err, d.Err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-		return nil, fmt.Errorf("describe group %s: %w", name, err)
-	}
-	g := &groupInfo{name: name, state: cmp.Or(d.State, stateDead), assignor: d.Protocol, coordinator: d.Coordinator}
-	for _, m := range d.Members {
-		info := memberInfo{
-			id: m.MemberID, instance: textOrEmpty(m.InstanceID), client: m.ClientID, host: m.ClientHost, assigned: kadm.TopicsSet{}, epoch: "-", targetEpoch: "-",
-		}
-		if assigned, ok := m.Assigned.AsConsumer(); ok {
-			for _, t := range assigned.Topics {
-				info.assigned.Add(t.Topic, t.Partitions...)
-			}
-		}
-		g.members = append(g.members, info)
-	}
-	return g, nil
-}
-
-func textOrEmpty(text *string) string {
-	if text == nil {
-		return ""
-	}
-	return *text
-}
-
 func (c *call) describeGroups(ctx context.Context, adm *kadm.Client, groups []string) error {
 	var failed command.Failures
 	for _, name := range groups {
-		g, err := describeGroup(ctx, adm, name)
-		if err == nil && g.state == stateDead {
+		g, err := command.DescribeGroup(ctx, adm, name)
+		if err == nil && g.State == command.StateDead {
 			err = command.WithHint(fmt.Errorf("consumer group '%s' does not exist", name), "list groups with --list")
 		}
 		if err == nil {
@@ -228,27 +170,27 @@ func (c *call) describeGroups(ctx context.Context, adm *kadm.Client, groups []st
 	return failed.Err()
 }
 
-func (c *call) printGroup(ctx context.Context, adm *kadm.Client, g *groupInfo) error {
-	switch g.state {
+func (c *call) printGroup(ctx context.Context, adm *kadm.Client, g *command.Group) error {
+	switch g.State {
 	case "Empty":
-		fmt.Fprintf(c.err, "Consumer group '%s' has no active members.\n", command.Escape(g.name))
+		fmt.Fprintf(c.err, "Consumer group '%s' has no active members.\n", command.Escape(g.Name))
 	case "PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling":
-		fmt.Fprintf(c.err, "Warning: Consumer group '%s' is rebalancing.\n", command.Escape(g.name))
+		fmt.Fprintf(c.err, "Warning: Consumer group '%s' is rebalancing.\n", command.Escape(g.Name))
 	}
 	var t *table
 	switch {
 	case c.has("members"):
-		t = g.memberTable(c.has("verbose"))
+		t = memberTable(g, c.has("verbose"))
 	case c.has("state"):
 		t = &table{
 			header: []string{"GROUP", "COORDINATOR (ID)", "ASSIGNMENT-STRATEGY", "STATE", "#MEMBERS"}, widths: []int{15, 25, 20, 20},
 			rows: [][]string{{
-				g.name, fmt.Sprintf("%s  (%d)", command.BrokerAddress(g.coordinator.Host, g.coordinator.Port), g.coordinator.NodeID), cmp.Or(g.assignor, "-"), g.state, fmt.Sprint(len(g.members)),
+				g.Name, fmt.Sprintf("%s  (%d)", command.BrokerAddress(g.Coordinator.Host, g.Coordinator.Port), g.Coordinator.NodeID), cmp.Or(g.Assignor, "-"), g.State, fmt.Sprint(len(g.Members)),
 			}},
 		}
 	default:
 		var err error
-		if t, err = g.offsetTable(ctx, adm); err != nil {
+		if t, err = offsetTable(ctx, adm, g); err != nil {
 			return err
 		}
 		if !c.has("verbose") {
@@ -262,18 +204,18 @@ func (c *call) printGroup(ctx context.Context, adm *kadm.Client, g *groupInfo) e
 	return nil
 }
 
-func (g *groupInfo) memberTable(verbose bool) *table {
+func memberTable(g *command.Group, verbose bool) *table {
 	t := &table{header: []string{"GROUP", "CONSUMER-ID", "GROUP-INSTANCE-ID", "HOST", "CLIENT-ID", "#PARTITIONS"}, widths: []int{15, 15, 17, 15, 15, 15, 15, 20, 15}}
-	static := slices.ContainsFunc(g.members, func(m memberInfo) bool { return m.instance != "" })
+	static := slices.ContainsFunc(g.Members, func(m command.Member) bool { return m.Instance != "" })
 	if verbose {
 		t.header = append(t.header, "CURRENT-EPOCH", "CURRENT-ASSIGNMENT", "TARGET-EPOCH", "TARGET-ASSIGNMENT")
 	}
-	for _, m := range g.members {
+	for _, m := range g.Members {
 		count := 0
-		m.assigned.Each(func(string, int32) { count++ })
-		row := []string{g.name, m.id, m.instance, m.host, m.client, fmt.Sprint(count)}
+		m.Assigned.Each(func(string, int32) { count++ })
+		row := []string{g.Name, m.ID, m.Instance, m.Host, m.Client, fmt.Sprint(count)}
 		if verbose {
-			row = append(row, m.epoch, assignmentText(m.assigned), m.targetEpoch, assignmentText(m.target))
+			row = append(row, m.Epoch, assignmentText(m.Assigned), m.TargetEpoch, assignmentText(m.Target))
 		}
 		t.rows = append(t.rows, row)
 	}
@@ -296,19 +238,19 @@ func assignmentText(assigned kadm.TopicsSet) string {
 const epochColumn = 3 // of offsetTable
 
 // offsetTable has the partitions that members are assigned, and the others that have a committed offset.
-func (g *groupInfo) offsetTable(ctx context.Context, adm *kadm.Client) (*table, error) {
-	committed, err := committedOffsets(ctx, adm, g.name)
+func offsetTable(ctx context.Context, adm *kadm.Client, g *command.Group) (*table, error) {
+	committed, err := command.CommittedOffsets(ctx, adm, g.Name)
 	if err != nil {
 		return nil, err
 	}
 	partitions := committed.TopicsSet()
-	owner := map[string]map[int32]*memberInfo{}
-	for i := range g.members {
-		m := &g.members[i]
-		partitions.Merge(m.assigned)
-		m.assigned.Each(func(topic string, partition int32) {
+	owner := map[string]map[int32]*command.Member{}
+	for i := range g.Members {
+		m := &g.Members[i]
+		partitions.Merge(m.Assigned)
+		m.Assigned.Each(func(topic string, partition int32) {
 			if owner[topic] == nil {
-				owner[topic] = map[int32]*memberInfo{}
+				owner[topic] = map[int32]*command.Member{}
 			}
 			owner[topic][partition] = m
 		})
@@ -326,7 +268,7 @@ func (g *groupInfo) offsetTable(ctx context.Context, adm *kadm.Client) (*table, 
 	}
 	for _, topic := range partitions.Sorted() {
 		for _, p := range topic.Partitions {
-			row := []string{g.name, topic.Topic, fmt.Sprint(p), "-", "-", "-", "-", "-", "-", "-"}
+			row := []string{g.Name, topic.Topic, fmt.Sprint(p), "-", "-", "-", "-", "-", "-", "-"}
 			current, isCommitted := committed.Lookup(topic.Topic, p)
 			end, ok := ends.Lookup(topic.Topic, p)
 			hasEnd := ok && end.Err == nil
@@ -343,23 +285,12 @@ func (g *groupInfo) offsetTable(ctx context.Context, adm *kadm.Client) (*table, 
 				row[6] = fmt.Sprint(end.Offset - current.At)
 			}
 			if m := owner[topic.Topic][p]; m != nil {
-				row[7], row[8], row[9] = m.id, m.host, m.client
+				row[7], row[8], row[9] = m.ID, m.Host, m.Client
 			}
 			t.rows = append(t.rows, row)
 		}
 	}
 	return t, nil
-}
-
-// committedOffsets returns what a group has committed.
-func committedOffsets(ctx context.Context, adm *kadm.Client, group string) (kadm.Offsets, error) {
-	fetched, err := adm.FetchOffsets(ctx, group)
-	if err = cmp.Or(err, fetched.Error()); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
-		return nil, fmt.Errorf("offsets of group %s: %w", group, err)
-	}
-	offsets := fetched.Offsets()
-	offsets.DeleteFunc(func(o kadm.Offset) bool { return o.At < 0 })
-	return offsets, nil
 }
 
 func (c *call) deleteGroups(ctx context.Context, adm *kadm.Client, groups []string) error {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/base64"
-	"errors"
 	"fmt"
 	"maps"
 	"regexp"
@@ -13,7 +12,6 @@ import (
 	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -109,21 +107,18 @@ func (c *call) createTopic(ctx context.Context, adm *kadm.Client) error {
 	if c.has("partitions") && partitions < 1 || c.has("replication-factor") && replicas < 1 {
 		return command.Usagef("--partitions and --replication-factor must be greater than 0")
 	}
-	configs := map[string]*string{}
+	configs := command.Assignments{}
 	for _, text := range c.texts("config") {
 		name, value, ok := strings.Cut(text, "=")
 		if !ok {
 			return command.Usagef("--config is %q; give name=value", text)
 		}
-		configs[strings.TrimSpace(name)] = new(strings.TrimSpace(value))
+		configs[strings.TrimSpace(name)] = strings.TrimSpace(value)
 	}
 	name := c.text("topic")
-	created, err := adm.CreateTopic(ctx, int32(partitions), int16(replicas), configs, name)
-	if errors.Is(err, kerr.TopicAlreadyExists) && c.has("if-not-exists") {
-		return nil
-	}
-	if err != nil {
-		return fmt.Errorf("create topic %s: %w", name, command.WithMessage(err, created.ErrMessage))
+	creation := command.TopicCreation{Partitions: int32(partitions), Replicas: int16(replicas), Configs: configs, IfNotExists: c.has("if-not-exists")}
+	if created, failed := creation.Create(ctx, adm, name); len(failed) > 0 || created[0].Existed {
+		return failed.Err()
 	}
 	fmt.Fprintf(c.out, "Created topic %s.\n", name)
 	if len(configs) > 0 {
@@ -154,7 +149,7 @@ func (c *call) findTopics(ctx context.Context, adm *kadm.Client) ([]kadm.TopicDe
 	if err != nil {
 		return nil, err
 	}
-	all, err := listTopics(ctx, adm, !c.has("exclude-internal"))
+	all, err := command.ListTopics(ctx, adm, !c.has("exclude-internal"))
 	if err != nil {
 		return nil, err
 	}
@@ -164,18 +159,6 @@ func (c *call) findTopics(ctx context.Context, adm *kadm.Client) ([]kadm.TopicDe
 		}
 		return c.has("topic") && !allowed.MatchString(t.Topic)
 	}), nil
-}
-
-func listTopics(ctx context.Context, adm *kadm.Client, internal bool) ([]kadm.TopicDetail, error) {
-	list := adm.ListTopics
-	if internal {
-		list = adm.ListTopicsWithInternal
-	}
-	topics, err := list(ctx)
-	if err != nil {
-		return nil, fmt.Errorf("list topics: %w", err)
-	}
-	return topics.Sorted(), nil
 }
 
 // namePattern returns the regular expression for a list of names and patterns, as Kafka's tools read it.
