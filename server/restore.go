@@ -20,8 +20,12 @@ import (
 	"github.com/stela-db/stela/server/recovery"
 )
 
-// restoreHangTimeout is generous because nothing waits for a restore but its operator.
-const restoreHangTimeout = 10 * time.Minute
+const (
+	// restoreHangTimeout is generous because nothing waits for a restore but its operator.
+	restoreHangTimeout = 10 * time.Minute
+	// restoreCacheBytes is small because a restore reads the log from end to end, which caches do not help.
+	restoreCacheBytes = 8 << 20
+)
 
 // RestoredFile is in the result of Restore until a node has started with it.
 const RestoredFile = replication.RestoredName
@@ -126,6 +130,7 @@ func (r *restorer) run(config RestoreConfig) error {
 func (r *restorer) withBroker(use func(*broker.Broker) error) error {
 	config := r.node.logConfig()
 	config.Direct, config.HangTimeout = true, restoreHangTimeout
+	config.TailBytes, config.ReadBytes = restoreCacheBytes, restoreCacheBytes
 	l, err := log.Open(config)
 	if err != nil {
 		return err
