@@ -302,6 +302,9 @@ func slowOne(c *Cluster, random *rand.Rand) (string, error) {
 	if id == 0 {
 		return noFreeNode, nil
 	}
+	if c.machine(id).leaving.Load() { // Pebble syncs with its mutex held while it closes, which would stop virtual time.
+		return fmt.Sprintf("nothing: node %d is about to shut down", id), nil
+	}
 	by := randomDelay(random)
 	c.Disk(id).Slow(by)
 	sleepRandom(random, time.Minute)

@@ -168,7 +168,7 @@ func (p *purger) readOrders() (all []layout.PurgeOrder, newest layout.PurgeOrder
 // IsPending reports whether an erasure is unfinished, or this node has yet to carry out a purge order.
 // An order outlasts the erasures in a topic that is deleted.
 func (e *Eraser) IsPending() (bool, error) {
-	p := e.purger
+	p := &e.purger
 	erasures, err := readRows(p.Config, kinds.RowErasure, func(_, _ []byte) (struct{}, error) { return struct{}{}, nil })
 	orders, newest, orderErr := p.readOrders()
 	mark, markErr := p.log.PurgeMark()
