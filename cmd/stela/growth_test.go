@@ -134,7 +134,7 @@ func TestGrowAndShrink(t *testing.T) {
 	c.join(6, 3)
 	c.remove(3, 6)
 
-	c.Size = 6
+	c.seeds = []string{c.Kafka(4), c.Kafka(5), c.Kafka(6)}
 	c.load.stop(t, c.testCluster)
 	group.awaitAll(t, c.load)
 	leave()

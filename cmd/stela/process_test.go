@@ -57,7 +57,8 @@ func rounds(t *testing.T) int {
 // A testCluster is a cluster of processes, with the Kafka operations that these tests share.
 type testCluster struct {
 	*testcluster.Cluster
-	t *testing.T
+	t     *testing.T
+	seeds []string // for new Kafka clients; default all nodes
 }
 
 func newTestCluster(t *testing.T, nodes int, flags ...string) *testCluster {
@@ -83,6 +84,9 @@ func (c *testCluster) client(options ...kgo.Opt) *kgo.Client {
 	security, err := client.Config{Brokers: c.Brokers(), Security: c.Security, Dial: dialer.DialContext}.KafkaOptions()
 	if err != nil {
 		c.t.Fatal(err)
+	}
+	if c.seeds != nil {
+		security = append(security, kgo.SeedBrokers(c.seeds...))
 	}
 	cl, err := kgo.NewClient(append(append(security,
 		kgo.MetadataMinAge(20*time.Millisecond),
