@@ -39,7 +39,7 @@ func TestBackupAndRestoreCommands(t *testing.T) {
 	c.wantRecords("orders", 1)
 	s.expect(0, "", "user list", "alice")
 	s.expect(0, "", "acl list", "User:alice READ TOPIC invoices")
-	s.expect(0, "", "cluster health", "Retention is paused")
+	s.expect(0, "", "cluster config get log.retention.paused", "log.retention.paused true")
 	s.expect(0, "", "cluster config set log.retention.paused=false")
 }
 
