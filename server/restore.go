@@ -20,12 +20,8 @@ import (
 	"github.com/stela-db/stela/server/recovery"
 )
 
-const (
-	// restoreHangTimeout is generous because nothing waits for a restore but its operator.
-	restoreHangTimeout = 10 * time.Minute
-	// restoreCacheBytes is small because a restore reads the log from end to end, which caches do not help.
-	restoreCacheBytes = 8 << 20
-)
+// restoreHangTimeout is generous because nothing waits for a restore but its operator.
+const restoreHangTimeout = 10 * time.Minute
 
 // RestoredFile is in the result of Restore until a node has started with it.
 const RestoredFile = replication.RestoredName
@@ -130,7 +126,6 @@ func (r *restorer) run(config RestoreConfig) error {
 func (r *restorer) withBroker(use func(*broker.Broker) error) error {
 	config := r.node.logConfig()
 	config.Direct, config.HangTimeout = true, restoreHangTimeout
-	config.TailBytes, config.ReadBytes = restoreCacheBytes, restoreCacheBytes
 	l, err := log.Open(config)
 	if err != nil {
 		return err
