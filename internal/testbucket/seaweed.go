@@ -18,11 +18,12 @@ import (
 	"github.com/stela-db/stela/internal/testport"
 )
 
-// NewSeaweedFS starts SeaweedFS as a process. It skips the test with -short, or if the program is missing.
+// NewSeaweedFS starts SeaweedFS as a process. It skips the test with -short. If the program is missing,
+// it skips the test too, or fails it in CI.
 func NewSeaweedFS(t testing.TB) Bucket {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("needs SeaweedFS; part of `make soak`")
+		t.Skip("NOT TESTED with -short: no real S3 server is used; `make soak` does that")
 	}
 	program, dir := findWeed(t), t.TempDir()
 	identities := filepath.Join(dir, "identities.json")
@@ -40,7 +41,7 @@ func NewSeaweedFS(t testing.TB) Bucket {
 	for i, server := range servers {
 		port, grpc := first+2*i, first+2*i+1
 		args = append(args, fmt.Sprintf("-%s.port=%d", server, port), fmt.Sprintf("-%s.port.grpc=%d", server, grpc))
-		t.Cleanup(func() { // A killed SeaweedFS leaves its Unix sockets behind. Not every server has both.
+		t.Cleanup(func() { // SeaweedFS always puts its sockets here, and leaves them when it is killed. Some do not exist.
 			_ = os.Remove(fmt.Sprintf("/tmp/seaweedfs-%s-%d.sock", server, port))
 			_ = os.Remove(fmt.Sprintf("/tmp/seaweedfs-%s-grpc-%d.sock", server, grpc))
 		})
@@ -78,6 +79,10 @@ func findWeed(t testing.TB) string {
 			return path
 		}
 	}
-	t.Skip("SKIPPED: SeaweedFS is not installed, so no real S3 server is tested; run `make setup` or put weed into PATH")
+	const text = "NOT TESTED: SeaweedFS is not installed, so no real S3 server is used; run `make setup` or put weed into PATH"
+	if os.Getenv("CI") == "true" {
+		t.Fatal(text)
+	}
+	t.Skip(text)
 	return ""
 }
