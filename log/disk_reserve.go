@@ -94,21 +94,22 @@ func (l *Log) AvailableBytes() int64 {
 }
 
 // DiskSize returns the size of the file system that the log is on, and how many of its bytes are free: -1 if it cannot tell.
+// Like the percentage of df, the size leaves out reserved blocks, which would otherwise look used.
 func (l *Log) DiskSize() (total, free int64) {
 	usage, err := l.config.FS.GetDiskUsage(l.config.Dir)
 	if err != nil {
 		return -1, -1
 	}
-	return int64(min(usage.TotalBytes, math.MaxInt64)), int64(min(usage.AvailBytes, math.MaxInt64))
+	return int64(min(usage.UsedBytes+usage.AvailBytes, math.MaxInt64)), int64(min(usage.AvailBytes, math.MaxInt64))
 }
 
-// UsedShare returns how full the file system is, from 0 to 1, or 0 if it cannot tell. Like df, it leaves out reserved blocks.
+// UsedShare returns how full the file system is, from 0 to 1, or 0 if it cannot tell.
 func (l *Log) UsedShare() float64 {
-	usage, err := l.config.FS.GetDiskUsage(l.config.Dir)
-	if err != nil || usage.UsedBytes == 0 {
+	total, free := l.DiskSize()
+	if total <= 0 {
 		return 0
 	}
-	return float64(usage.UsedBytes) / (float64(usage.UsedBytes) + float64(usage.AvailBytes))
+	return float64(total-free) / float64(total)
 }
 
 // err returns why new data should be rejected, or nil if there is space or the file system cannot tell.

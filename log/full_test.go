@@ -240,3 +240,18 @@ func TestIndexOnFullDisk(t *testing.T) {
 		}
 	})
 }
+
+// reservingFS is a disk of 100 GiB, of which 20 are used, 10 are free and the rest is reserved.
+type reservingFS struct{ vfs.FS }
+
+func (reservingFS) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	return vfs.DiskUsage{TotalBytes: 100 << 30, UsedBytes: 20 << 30, AvailBytes: 10 << 30}, nil
+}
+
+// Reserved blocks must not make a disk that df shows as a third empty raise an alert.
+func TestDiskSizeLeavesOutReservedBlocks(t *testing.T) {
+	l := open(t, testConfig(reservingFS{vfs.NewMem()}))
+	if total, free := l.DiskSize(); total != 30<<30 || free != 10<<30 {
+		t.Errorf("%d of %d GiB are free", free>>30, total>>30)
+	}
+}

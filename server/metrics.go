@@ -15,16 +15,16 @@ func (s *Server) observe(kafka *metrics.Kafka) {
 	s.observeNodes()
 	var (
 		diskFree    = metrics.NewDesc(metrics.KindGauge, "stela_storage_disk_free_bytes", "Free bytes of the data directory's file system.")
-		diskTotal   = metrics.NewDesc(metrics.KindGauge, "stela_storage_disk_total_bytes", "Size of the data directory's file system.")
+		diskTotal   = metrics.NewDesc(metrics.KindGauge, "stela_storage_disk_total_bytes", "Size of the data directory's file system, without reserved blocks.")
 		indexBytes  = metrics.NewDesc(metrics.KindGauge, "stela_index_disk_bytes", "Bytes of the index on disk.")
 		indexWrites = metrics.NewDesc(metrics.KindCounter, "stela_index_written_bytes_total", "Bytes written to tables of the index.")
 		frameBytes  = metrics.NewDesc(metrics.KindGauge, "stela_frame_pool_bytes", "Memory for batches between network and disk, free buffers included.")
 	)
 	s.registry.Observe(func(tell metrics.Emit) {
 		// A file system in memory does not know its size.
-		if usage, err := s.config.Storage.GetDiskUsage(s.config.Data); err == nil {
-			tell(diskFree, float64(usage.AvailBytes))
-			tell(diskTotal, float64(usage.TotalBytes))
+		if total, free := s.log.DiskSize(); total >= 0 {
+			tell(diskFree, float64(free))
+			tell(diskTotal, float64(total))
 		}
 		tell(indexBytes, float64(s.index.DiskBytes()))
 		tell(indexWrites, float64(s.index.WrittenBytes()))

@@ -14,7 +14,7 @@ func (n *nodes) checkConsoleBesideOldNode() {
 	n.t.Helper()
 	const upgrade = "runs an older release"
 	for request, want := range map[string]string{
-		"GET /v1/cluster/health":         "Node 3 " + upgrade,
+		"GET /v1/cluster/health":         `"node":3,"state":"older-release"`, // The summary may be about this machine's disk.
 		"GET /v1/groups":                 `"name":"load"`,
 		"GET /v1/transactions":           `"transactions":[`,
 		"GET /v1/topics/load/records":    `"offset":0`,
