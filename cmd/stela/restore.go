@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"runtime/debug"
 
 	"github.com/spf13/cobra"
 
@@ -11,6 +12,10 @@ import (
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
 )
+
+// restoreGC is the garbage collector's headroom during a restore, in percent. The heap is a few large
+// buffers, which cost almost nothing to mark, and the default would let it grow to twice their size.
+const restoreGC = 20
 
 type restoreReport struct {
 	Point         string `json:"point"`
@@ -65,6 +70,9 @@ you have seen them.
 func (g *globalFlags) restore(ctx context.Context, request backups.Request, config server.RestoreConfig) (err error) {
 	if config.Logger, err = command.NewLogger(g.Err, "warn", "text"); err != nil {
 		return err
+	}
+	if g.Getenv("GOGC") == "" {
+		defer debug.SetGCPercent(debug.SetGCPercent(restoreGC))
 	}
 	from, restored, err := request.Restore(ctx, config)
 	if err != nil {
