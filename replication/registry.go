@@ -158,7 +158,8 @@ func (n *Node) handleRegistry(_ context.Context, _ transport.Peer, request []byt
 
 // ResetRegistry makes this node forget the other nodes, during Recover or Restore. It takes the
 // metadata's registry, and returns the one that must replace it, or nil if the cluster never had one.
-func (n *Node) ResetRegistry(stored *registry.Registry) (*registry.Registry, error) {
+// If the cluster keeps its ID, the nodes that it has removed could still connect, so they stay listed.
+func (n *Node) ResetRegistry(stored *registry.Registry, keepsID bool) (*registry.Registry, error) {
 	if n.Registry().Revision > stored.Revision {
 		stored = n.Registry()
 	}
@@ -166,5 +167,10 @@ func (n *Node) ResetRegistry(stored *registry.Registry) (*registry.Registry, err
 		return nil, nil // No row may be written below the feature level.
 	}
 	next := stored.Alone(registry.Founder(n.self()), n.FirstShards()+1, n.Shards())
+	for _, node := range stored.Nodes {
+		if keepsID && node.State == registry.Removed {
+			next.Put(node)
+		}
+	}
 	return next, n.writeRegistry(next)
 }

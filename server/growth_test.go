@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -173,6 +174,38 @@ func TestRecoverAfterGrowth(t *testing.T) {
 		c.grow()
 		if got := values(t, c.leading(), "t"); !slices.Equal(got, []string{"0=first"}) || c.nodes[3].replication.Shards() != 3 {
 			t.Errorf("the records are %v, in %d shards", got, c.nodes[3].replication.Shards())
+		}
+	})
+}
+
+// A node that was dead when it was removed must not make the remaining one doubt its directory.
+func TestRecoverRemembersRemovedNodes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newSingle(t)
+		c.grow()
+		c.stopNode(3)
+		time.Sleep(10 * time.Second)
+		for _, node := range []int32{3, 2} {
+			if err := c.nodes[1].membership.Remove(t.Context(), node); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(10 * time.Second)
+		}
+		before, _ := c.nodes[1].replication.Cluster()
+		for shard := range record.Shard(c.nodes[1].replication.Shards() + 1) { // The log forgets the other nodes.
+			if err := c.nodes[1].replication.Group(shard).Snapshot(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.stop()
+		if _, err := Recover(RecoverConfig{Data: DefaultData, Storage: c.disks[1], Accept: true}); err != nil {
+			t.Fatal(err)
+		}
+		c.start(1)
+		c.ready()
+		node := c.nodes[1].replication
+		if after, _ := node.Cluster(); after != before || node.Registry().State(3) != registry.Removed {
+			t.Errorf("cluster %s has become %s, with the nodes %v", before, after, node.Registry().Nodes)
 		}
 	})
 }

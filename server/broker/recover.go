@@ -21,7 +21,7 @@ func Recover(b *Broker, cuts []string) (*replication.Recovery, *recovery.Report,
 	var report *recovery.Report
 	found, err := b.config.Replication.Recover(b.newStateMachine, func(found *replication.Recovery, entries func(record.Shard) restore.Entries) error {
 		found.Lost = slices.Concat(cuts, found.Lost)
-		nodes, err := b.config.Replication.ResetRegistry(b.View().Registry())
+		nodes, err := b.config.Replication.ResetRegistry(b.View().Registry(), !found.Cluster)
 		if err != nil {
 			return err
 		}
