@@ -89,6 +89,7 @@ type listedChain struct {
 	Chain      string   `json:"chain"`
 	Cluster    string   `json:"cluster"`
 	Continuous bool     `json:"continuous"`
+	Expired    bool     `json:"expired,omitempty"`
 	From       string   `json:"from,omitempty"`
 	To         string   `json:"to,omitempty"`
 	Count      int      `json:"count"`
@@ -135,6 +136,8 @@ func (g *globalFlags) listBackups(ctx context.Context, location string, withPoin
 		if l.Count > 0 {
 			l.From, l.To = backup.FormatTime(c.Points[0]), backup.FormatTime(c.Points[l.Count-1])
 			kind = map[bool]string{true: "continuous", false: "single"}[c.Continuous]
+		} else if c.Expired {
+			l.Expired, kind = true, "expired"
 		}
 		for i := 0; withPoints && i < l.Count; i++ {
 			l.Points = append(l.Points, backup.FormatTime(c.Points[i]))

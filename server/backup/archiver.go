@@ -138,6 +138,9 @@ func (a *Archiver) round(ctx context.Context) error {
 	}
 	a.update(func(s *status) { s.unfinished = a.current.head.Newest == nil || a.renewal != nil })
 	covered, err := a.current.advance(ctx)
+	if errors.Is(err, ErrDamaged) {
+		a.current = nil
+	}
 	if err != nil {
 		return err
 	}
@@ -195,11 +198,11 @@ func (a *Archiver) open(ctx context.Context) error {
 	}
 	resumes := dir != ""
 	if resumes {
-		source.stamp(newest.Newest.Time)
+		source.stamp(newest.Updated)
 		resumes, err = a.isIntact(ctx, dir, newest)
 	}
 	if resumes {
-		resumes, err = source.continues(ctx, newest.Newest)
+		resumes, err = a.continues(ctx, dir, newest.Newest)
 	}
 	switch {
 	case err != nil:
@@ -230,6 +233,9 @@ func (a *Archiver) completeChain(ctx context.Context) *chain {
 		_, err := c.advance(ctx)
 		if a.noteRenewal(ctx, err); err == nil {
 			return c
+		}
+		if errors.Is(err, ErrDamaged) {
+			c = nil
 		}
 		if !sleep(ctx, pointInterval) {
 			return nil

@@ -46,12 +46,14 @@ func TestAnotherNodeContinuesTheChain(t *testing.T) {
 }
 
 // health returns the first node's view of the cluster.
-func (c *cluster) health() string {
+func (c *cluster) health() string { return c.get("/v1/cluster/health") }
+
+func (c *cluster) get(path string) string {
 	c.t.Helper()
 	transport := &http.Transport{DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 		return c.Pipes.Host("client").Dial(ctx, address)
 	}}
-	request, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, "http://"+c.HTTP(1)+"/v1/cluster/health", http.NoBody)
+	request, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, "http://"+c.HTTP(1)+path, http.NoBody)
 	c.check(err)
 	response, err := transport.RoundTrip(request)
 	c.check(err)
@@ -125,9 +127,35 @@ func TestDeletedChainIsReplaced(t *testing.T) {
 	})
 }
 
+func TestChainDeletedBeforeItsFirstPointIsReplaced(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := start(t, 1, shortRetention)
+		c.append("s", "1")
+		time.Sleep(time.Minute)
+		c.store.beforePut.Store(new(func(key string, _ int) (time.Duration, error) {
+			if strings.HasSuffix(key, ".state") {
+				return 30 * time.Second, nil
+			}
+			return 0, nil
+		}))
+		for len(c.chains()) < 2 {
+			time.Sleep(10 * time.Second)
+		}
+		unfinished := c.chains()[1]
+		if len(unfinished.Points) > 0 || unfinished.Expired {
+			t.Fatalf("the new chain is %+v", unfinished)
+		}
+		c.deleteChain(unfinished.Name)
+		time.Sleep(3 * time.Minute)
+		c.append("s", "2")
+		time.Sleep(lossLimit)
+		c.restore(time.Time{}).want("s", "1 2")
+	})
+}
+
 func TestSlowRenewalDoesNotExpire(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		c := start(t, 1, func(config *server.Config) { config.Backup.Retention = 5 * time.Minute })
+		c := start(t, 1, shortRetention)
 		c.append("s", "1")
 		time.Sleep(time.Minute)
 		c.store.beforePut.Store(new(func(key string, _ int) (time.Duration, error) {

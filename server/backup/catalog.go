@@ -40,7 +40,9 @@ type Chain struct {
 	Continuous bool
 	Points     []time.Time // in ascending order; none while its first upload is unfinished
 	Bytes      int64
+	Expired    bool // It has no points any more, and at most the erasures that older backups need.
 
+	first, updated time.Time // as in head
 	lineage        []int64
 	erasureObjects int
 }
@@ -88,8 +90,15 @@ func describeChain(ctx context.Context, store blob.Store, dir string) (Chain, er
 	if newest := h.Newest.Time; !newest.IsZero() && !slices.ContainsFunc(c.Points, func(t time.Time) bool { return !t.Before(newest) }) {
 		c.Points = append(c.Points, newest)
 	}
+	if c.first, c.updated = h.First, h.Updated; c.first.IsZero() && len(c.Points) > 0 {
+		c.first = c.Points[0]
+	}
+	c.Expired = !c.first.IsZero() && len(c.Points) == 0
 	return c, nil
 }
+
+// beganAfter reports whether the chain in a directory was begun after a time.
+func beganAfter(dir string, t time.Time) bool { return dir > t.UTC().Format(timeLayout) }
 
 // IsChainName reports whether the last element of a location names a chain.
 func IsChainName(name string) bool { return chainName.MatchString(name + "/") }

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -31,7 +32,8 @@ type chain struct {
 	dir    string
 	head   head
 	shards []shardProgress
-	bytes  int64 // of all objects
+	bytes  int64  // of all objects
+	oldest string // the key of an object of the first step
 
 	erasures       []Erasure // that are not uploaded yet
 	erasureObjects int
@@ -161,7 +163,7 @@ func (c *chain) uploadEntries(u *uploads, shard record.Shard, last record.Index)
 	if err := errors.Join(w.put(), c.putErasures(u), u.wait()); err != nil {
 		return err
 	}
-	c.shards[shard], c.bytes = w.progress, c.bytes+w.bytes
+	c.shards[shard], c.bytes, c.oldest = w.progress, c.bytes+w.bytes, cmp.Or(c.oldest, w.key)
 	if isLong {
 		return c.putHead(u)
 	}
@@ -231,6 +233,9 @@ func (c *chain) putPoint(u *uploads, at time.Time) error {
 			p.Time = c.source.stamp(newest.Time.Add(time.Millisecond))
 		}
 	}
+	if err := c.checkBeginning(u.ctx); err != nil {
+		return err
+	}
 	if err := u.putAfterAll(pointKey(p.Time), p); err != nil {
 		return err
 	}
@@ -238,6 +243,15 @@ func (c *chain) putPoint(u *uploads, at time.Time) error {
 		c.head.First = p.Time
 	}
 	return c.putHead(u)
+}
+
+// checkBeginning returns ErrDamaged if a chain was deleted during its first upload. Once it has a point,
+// the archiver watches that instead.
+func (c *chain) checkBeginning(ctx context.Context) (err error) {
+	if store, canRead := c.store.(blob.Store); canRead && c.head.Newest == nil {
+		_, _, err = download(ctx, store, c.dir, c.oldest, nil)
+	}
+	return err
 }
 
 func (c *chain) putHead(u *uploads) error {

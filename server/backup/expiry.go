@@ -59,17 +59,29 @@ func expire(ctx context.Context, store blob.Store, cluster string, limit time.Ti
 	if err != nil {
 		return err
 	}
-	hasOlder := false // An older chain stays, whose restores need the later erasures.
+	staying := maps.Clone(heads)
+	maps.DeleteFunc(staying, func(dir string, h head) bool { return isExpired(h, heads, cluster, limit) && !isInUse(dir, h) })
 	for _, dir := range slices.Sorted(maps.Keys(heads)) {
-		if !isExpired(heads[dir], heads, cluster, limit) || isInUse(dir, heads[dir]) {
-			hasOlder = true
+		if _, stays := staying[dir]; stays {
 			continue
 		}
-		if err := deleteChain(ctx, store, dir, heads[dir], hasOlder); err != nil {
+		if err := deleteChain(ctx, store, dir, heads[dir], areErasuresNeeded(dir, heads[dir], staying)); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// areErasuresNeeded reports whether one of the chains that stay may lack erasures of a chain. The successor
+// of a continuous chain begins before that one ends, but records the same erasures from then on.
+func areErasuresNeeded(dir string, h head, staying map[string]head) bool {
+	for otherDir, other := range staying {
+		isSuccessor := other.Cluster == h.Cluster && other.Continuous && otherDir > dir
+		if !isSuccessor && !beganAfter(otherDir, h.Updated) {
+			return true
+		}
+	}
+	return false
 }
 
 // deleteChain first withdraws the points, so that no restore begins with what is left. It deletes the head

@@ -151,6 +151,34 @@ func (c *cluster) wantErasedOn(disk vfs.FS, id string) {
 	}
 }
 
+// createBackup adds a single backup to the store, and returns the name of its chain.
+func (c *cluster) createBackup() string {
+	c.t.Helper()
+	name, _, err := backup.StoreArchive(c.t.Context(), c.store, strings.NewReader(c.get("/v1/backup")), func(int64) {})
+	c.check(err)
+	return name
+}
+
+// restoreChain restores the newest point of a chain to a new disk.
+func (c *cluster) restoreChain(name string) (vfs.FS, *server.Restored) {
+	c.t.Helper()
+	from, err := backup.OpenChain(c.t.Context(), c.store, name, time.Time{})
+	c.check(err)
+	disk := vfs.NewMem()
+	restored, err := server.Restore(c.t.Context(), from, server.RestoreConfig{Data: "data", Storage: disk})
+	c.check(err)
+	return disk, restored
+}
+
+func (c *cluster) deleteChain(name string) {
+	c.t.Helper()
+	for _, key := range c.keys(name + "/") {
+		c.check(c.store.Delete(c.t.Context(), key))
+	}
+}
+
+func shortRetention(config *server.Config) { config.Backup.Retention = 5 * time.Minute }
+
 func (c *cluster) chains() []backup.Chain {
 	c.t.Helper()
 	chains, err := backup.List(c.t.Context(), c.store)

@@ -179,12 +179,13 @@ func (p *partsReader) Read(b []byte) (int, error) {
 // Erasures visits the erasures in all chains of the store that may be later than the point. Some are
 // visited several times. sameCluster says that their partition numbers are those of the point.
 //
-// Of other clusters, only those count that descend from the point's. An ancestor's erasures were applied
-// when the cluster was restored, and their versions may since have gone to other events.
+// Only the point's history and its descendants count. If the cluster was restored, or went back to copies
+// of its directories, the versions that it had erased before may since have gone to other events.
 func (r *Reader) Erasures(visit func(erasures []Erasure, sameCluster bool) error) error {
 	since := r.Time.Add(-clockMargin).UTC().Format(timeLayout)
 	for _, c := range r.chains {
-		if c.Cluster != r.Cluster && !c.descendsFrom(&r.Point) {
+		endedBefore := !c.updated.IsZero() && beganAfter(r.dir, c.updated) && c.dir() != r.dir
+		if endedBefore || c.Cluster != r.Cluster && !c.descendsFrom(&r.Point) {
 			continue
 		}
 		entries, err := r.store.List(r.ctx, c.dir()+erasuresDir)
@@ -224,7 +225,7 @@ func (c *Chain) descendsFrom(p *Point) bool {
 	if len(c.lineage) < len(p.Lineage) || !slices.Equal(c.lineage[:len(p.Lineage)], p.Lineage) {
 		return false
 	}
-	return len(c.lineage) > len(p.Lineage) || len(c.Points) > 0 && c.Points[0].After(p.Time)
+	return len(c.lineage) > len(p.Lineage) || c.first.After(p.Time)
 }
 
 func missingErasures(dir string, stored, needed int) error {

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -95,37 +94,6 @@ func sleep(ctx context.Context, d time.Duration) bool {
 	case <-ctx.Done():
 	}
 	return ctx.Err() == nil
-}
-
-// fingerprint covers an entry's term and its first command. In a data shard that is the stamp, which
-// has the time and survives a purge.
-func fingerprint(info log.EntryInfo, tail []byte) uint32 {
-	sum := record.Castagnoli(0, binary.LittleEndian.AppendUint64(nil, uint64(info.Term)))
-	if footer, err := record.ParseFooter(tail); err == nil && info.Kind == kindCommand {
-		for command := range footer.Commands() {
-			return record.Castagnoli(sum, command.Body)
-		}
-	}
-	return sum
-}
-
-// continues reports whether the cluster's history leads through a point. It does not if the nodes were
-// started from older copies of their directories, or after a single node has accepted a loss.
-func (s *Source) continues(ctx context.Context, p *Point) (bool, error) {
-	cut, err := s.cut(ctx)
-	if err != nil {
-		return false, err
-	}
-	same := len(p.Shards) <= len(cut.Indexes)
-	for shard := 0; same && err == nil && shard < len(p.Shards); shard++ {
-		at := p.Shards[shard]
-		same = at.Index <= cut.Indexes[shard]
-		err = s.Log.Shard(record.Shard(shard)).Scan(at.Index, at.Index, func(info log.EntryInfo, tail []byte) error {
-			same = same && (at.Fingerprint == 0 || at.Fingerprint == fingerprint(info, tail))
-			return nil
-		})
-	}
-	return same, err
 }
 
 // erasuresIn visits the erasures that an applied entry has requested.

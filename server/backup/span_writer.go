@@ -16,6 +16,7 @@ type spanWriter struct {
 	shard    record.Shard
 	progress shardProgress // including the present object
 	bytes    int64         // of the objects before it
+	key      string        // of the last of those
 
 	object []byte
 	first  record.Index // of the object
@@ -75,6 +76,6 @@ func (w *spanWriter) put() error {
 			return fmt.Errorf("entries between %d and %d of shard %d cannot be read", s.first, s.last, w.shard)
 		}
 	}
-	w.first, w.sparse, w.bytes = s.last+1, false, w.bytes+int64(len(w.object))
-	return w.uploads.put(s.key(w.shard), w.object)
+	w.first, w.sparse, w.bytes, w.key = s.last+1, false, w.bytes+int64(len(w.object)), s.key(w.shard)
+	return w.uploads.put(w.key, w.object)
 }

@@ -45,6 +45,8 @@ func (a *Archiver) update(change func(*status)) status {
 	return a.status
 }
 
+func (a *Archiver) uptime() time.Duration { return time.Since(a.update(func(*status) {}).started) }
+
 // isAble reports whether this node can be relied on to upload.
 func (a *Archiver) isAble() bool {
 	s := a.update(func(s *status) {
