@@ -71,7 +71,7 @@ func (g *globalFlags) restore(ctx context.Context, request backups.Request, conf
 	if config.Logger, err = command.NewLogger(g.Err, "warn", "text"); err != nil {
 		return err
 	}
-	if g.Getenv("GOGC") == "" {
+	if _, isSet := g.Getenv("GOGC"); !isSet {
 		defer debug.SetGCPercent(debug.SetGCPercent(restoreGC))
 	}
 	from, restored, err := request.Restore(ctx, config)
