@@ -77,8 +77,12 @@ func (b *backups) during(ctx context.Context, episode func() error) error {
 	b.store.setFault(storeWorks, "")
 	objects := b.store.copy()
 	if s != nil {
-		s.objects, s.erased = objects, slices.DeleteFunc(slices.Clone(b.run.erased), func(p *person) bool { return p.erasedAt.IsZero() })
 		b.samples = append(b.samples, s)
+	}
+	for _, s := range b.samples { // The later the objects, the more erasures a restore has to apply.
+		if s.objects == nil || time.Since(s.at) < b.retention-clockError {
+			s.objects, s.erased = objects, slices.DeleteFunc(slices.Clone(b.run.erased), func(p *person) bool { return p.erasedAt.IsZero() })
+		}
 	}
 	return b.checkStore(ctx, objects, since)
 }

@@ -20,7 +20,7 @@ import (
 type sample struct {
 	at      time.Time
 	known   *History     // at that moment
-	objects *objectStore // after the episode
+	objects *objectStore // after the last episode that left the moment within the retention
 	erased  []*person    // by then
 }
 
