@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -87,8 +88,7 @@ func (c *topicTrim) run(ctx context.Context, topic string) error {
 	}
 	deleted, err := command.DeleteRecords(ctx, adm, cuts)
 	if errors.Is(err, kerr.PolicyViolation) {
-		return command.WithHint(fmt.Errorf("topic %s is an event store, or its cleanup.policy does not include delete", topic),
-			"use 'stela stream erase' for events, or change the policy with 'stela topic alter'")
+		return cannotTrim(topic)
 	} else if err != nil {
 		return fmt.Errorf("trim topic %s, of which some partitions may be trimmed: %w", topic, err)
 	}
@@ -105,6 +105,9 @@ func (c *topicTrim) plan(ctx context.Context, adm *kadm.Client, topic string) ([
 	details, err := command.DescribeTopics(ctx, adm, []string{topic})
 	if err != nil {
 		return nil, err
+	}
+	if forbidsTrim(ctx, adm, topic) {
+		return nil, cannotTrim(topic)
 	}
 	_, notNumber := strconv.ParseInt(strings.TrimPrefix(c.before.text, "offset:"), 10, 64)
 	if _, isTime := command.UnixTime(c.before.text); notNumber == nil && !isTime && len(c.before.partitions) == 0 && len(details[0].Partitions) > 1 {
@@ -124,6 +127,21 @@ func (c *topicTrim) plan(ctx context.Context, adm *kadm.Client, topic string) ([
 		plan = append(plan, trimmedPartition{topic, target.Partition, start.Offset, max(start.Offset, target.At)})
 	}
 	return plan, nil
+}
+
+// forbidsTrim lets a dry run fail as the trim would. A user who may not read the configs learns it only then.
+func forbidsTrim(ctx context.Context, adm *kadm.Client, topic string) bool {
+	described, _ := adm.DescribeTopicConfigs(ctx, topic)
+	resource, _ := described.On(topic, nil)
+	return slices.ContainsFunc(resource.Configs, func(c kadm.Config) bool {
+		value := strings.ToLower(c.MaybeValue())
+		return c.Key == "eventstore.enable" && value == "true" || c.Key == "cleanup.policy" && !strings.Contains(value, "delete")
+	})
+}
+
+func cannotTrim(topic string) error {
+	return command.WithHint(fmt.Errorf("topic %s is an event store, or its cleanup.policy does not include delete", topic),
+		"use 'stela stream erase' for events, or change the policy with 'stela topic alter'")
 }
 
 // warnAboutUnread names the groups that lose records. That is only advice, so failures are ignored.

@@ -51,6 +51,9 @@ func TestTopicTrim(t *testing.T) {
 	s.expect(0, "", "topic create u -c eventstore.enable=true")
 	s.expect(0, "", "stream append u k -d 1")
 	s.expect(1, "", "topic trim u --before end --yes", "event store", "stela stream erase")
+	s.expect(1, "", "topic trim u --before end --dry-run", "event store")
+	s.expect(0, "", "topic create v -c cleanup.policy=compact")
+	s.expect(1, "", "topic trim v --before end --dry-run", "cleanup.policy")
 }
 
 func TestTrimNeedsTheTopicsName(t *testing.T) {
