@@ -1,11 +1,9 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -52,103 +50,60 @@ func newGroupDescribe(g *globalFlags) *cobra.Command {
 	}
 }
 
-// lagRetries is how often lags are requested again because a leader did not answer.
-const lagRetries = 10
-
-// groupLags returns the lags of groups. Errors of single groups are in the result.
-func (g *globalFlags) groupLags(ctx context.Context, names []string) (kadm.DescribedGroupLags, error) {
-	adm, err := g.groupAdmin(ctx, names...)
-	if err != nil {
-		return nil, err
-	}
-	defer adm.Close()
-	lags, err := adm.Lag(ctx, slices.Clone(names)...) // it changes the order of its arguments
-	// Until all nodes know the new leader, a request may still get the old one from their metadata.
-	for range lagRetries {
-		topics := topicsWithoutOffsets(lags)
-		if len(topics) == 0 || err != nil {
-			break
-		}
-		_, err = listOffsets(ctx, adm.ListEndOffsets, topics...) // this waits for leaders
-		if err == nil || errors.Is(err, kerr.UnknownTopicOrPartition) {
-			lags, err = adm.Lag(ctx, slices.Clone(names)...)
-		}
-	}
-	if err != nil {
-		return nil, fmt.Errorf("describe groups: %w", err)
-	}
-	return lags, nil
-}
-
-// topicsWithoutOffsets returns the topics of which a leader did not answer, so that they would seem to have no lag.
-func topicsWithoutOffsets(lags kadm.DescribedGroupLags) []string {
-	topics := kadm.TopicsSet{}
-	for _, lag := range lags {
-		for _, p := range lag.Lag.Sorted() {
-			if err := cmp.Or(p.End.Err, p.Start.Err); err != nil && !errors.Is(err, kerr.UnknownTopicOrPartition) {
-				topics.Add(p.Topic, p.Partition)
-			}
-		}
-	}
-	return topics.Topics()
-}
-
 func (g *globalFlags) describeGroups(ctx context.Context, names []string) error {
-	lags, err := g.groupLags(ctx, names)
+	adm, err := g.groupAdmin(ctx, names...)
 	if err != nil {
 		return err
 	}
+	defer adm.Close()
 	var failed command.Failures
 	var described []describedGroup
 	var tables []*command.Table
 	for _, name := range names {
-		lag, ok := lags[name]
-		if ok {
-			err = lag.Error()
-		} else {
-			err = kerr.GroupIDNotFound
-		}
-		if err == nil && lag.State == "Dead" {
-			err = kerr.GroupIDNotFound
-		}
+		group, err := describeGroup(ctx, adm, name)
 		if err != nil {
-			failed = append(failed, fmt.Errorf("describe group %s: %w", name, err))
+			failed = append(failed, err)
 			continue
 		}
-		group := describeGroup(lag)
-		described = append(described, group)
+		described = append(described, *group)
 		tables = append(tables, group.tables()...)
 	}
 	return g.printSome(len(described), failed, described, tables...)
 }
 
-func describeGroup(lag kadm.DescribedGroupLag) describedGroup {
-	group := describedGroup{
-		Group: lag.Group, State: lag.State, Coordinator: lag.Coordinator.NodeID, Protocol: lag.Protocol,
+func describeGroup(ctx context.Context, adm *kadm.Client, name string) (*describedGroup, error) {
+	g, err := command.DescribeGroup(ctx, adm, name)
+	if err != nil {
+		return nil, err
+	}
+	if g.State == command.StateDead {
+		return nil, fmt.Errorf("describe group %s: %w", name, kerr.GroupIDNotFound)
+	}
+	progress, err := g.Progress(ctx, adm)
+	if err != nil {
+		return nil, err
+	}
+	group := &describedGroup{
+		Group: name, State: g.State, Coordinator: g.Coordinator.NodeID, Protocol: g.Assignor,
 		Members: []describedMember{}, Partitions: []describedLag{},
 	}
-	for _, member := range lag.Members {
-		m := describedMember{Member: member.MemberID, Client: member.ClientID, Host: member.ClientHost}
-		if member.InstanceID != nil {
-			m.Instance = *member.InstanceID
-		}
-		group.Members = append(group.Members, m)
+	for _, m := range g.Members {
+		group.Members = append(group.Members, describedMember{Member: m.ID, Instance: m.Instance, Client: m.Client, Host: m.Host})
 	}
-	for _, partition := range lag.Lag.Sorted() {
-		row := describedLag{
-			Topic: partition.Topic, Partition: partition.Partition,
-			Committed: partition.Commit.At, Next: partition.End.Offset, Lag: partition.Lag,
+	for _, p := range progress {
+		row := describedLag{Topic: p.Topic, Partition: p.Partition, Committed: p.Committed, Next: p.End, Lag: -1}
+		if p.Err == nil {
+			row.Lag = max(0, p.End-max(p.Start, p.Committed)) // Deleted records are no lag.
+			group.TotalLag += row.Lag
+		} else if !errors.Is(p.Err, kerr.UnknownTopicOrPartition) { // The total would be too low.
+			return nil, fmt.Errorf("describe group %s: list offsets: %w", name, p.Err)
 		}
-		if gone := partition.Start.Offset - partition.Commit.At; partition.Start.Err == nil && partition.Commit.At >= 0 && gone > 0 {
-			row.Lag = max(0, row.Lag-gone) // deleted records are no lag
-		}
-		group.TotalLag += max(0, row.Lag)
-		if partition.Member != nil {
-			row.Member = partition.Member.MemberID
+		if p.Member != nil {
+			row.Member = p.Member.ID
 		}
 		group.Partitions = append(group.Partitions, row)
 	}
-	return group
+	return group, nil
 }
 
 func (d describedGroup) tables() []*command.Table {

@@ -239,56 +239,32 @@ const epochColumn = 3 // of offsetTable
 
 // offsetTable has the partitions that members are assigned, and the others that have a committed offset.
 func offsetTable(ctx context.Context, adm *kadm.Client, g *command.Group) (*table, error) {
-	committed, err := command.CommittedOffsets(ctx, adm, g.Name)
+	progress, err := g.Progress(ctx, adm)
 	if err != nil {
 		return nil, err
-	}
-	partitions := committed.TopicsSet()
-	owner := map[string]map[int32]*command.Member{}
-	for i := range g.Members {
-		m := &g.Members[i]
-		partitions.Merge(m.Assigned)
-		m.Assigned.Each(func(topic string, partition int32) {
-			if owner[topic] == nil {
-				owner[topic] = map[int32]*command.Member{}
-			}
-			owner[topic][partition] = m
-		})
 	}
 	t := &table{
 		header: []string{"GROUP", "TOPIC", "PARTITION", "LEADER-EPOCH", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG", "CONSUMER-ID", "HOST", "CLIENT-ID"},
 		widths: []int{15, 15, 10, 15, 15, 15, 15, 15, 15},
 	}
-	if len(partitions) == 0 {
-		return t, nil
-	}
-	ends, err := command.ListOffsets(ctx, adm.ListEndOffsets, partitions.Topics()...)
-	if err != nil && len(ends) == 0 {
-		return nil, fmt.Errorf("list offsets: %w", err)
-	}
-	for _, topic := range partitions.Sorted() {
-		for _, p := range topic.Partitions {
-			row := []string{g.Name, topic.Topic, fmt.Sprint(p), "-", "-", "-", "-", "-", "-", "-"}
-			current, isCommitted := committed.Lookup(topic.Topic, p)
-			end, ok := ends.Lookup(topic.Topic, p)
-			hasEnd := ok && end.Err == nil
-			if isCommitted {
-				row[4] = fmt.Sprint(current.At)
-				if current.LeaderEpoch >= 0 {
-					row[epochColumn] = fmt.Sprint(current.LeaderEpoch)
-				}
-			}
-			if hasEnd {
-				row[5] = fmt.Sprint(end.Offset)
-			}
-			if isCommitted && hasEnd {
-				row[6] = fmt.Sprint(end.Offset - current.At)
-			}
-			if m := owner[topic.Topic][p]; m != nil {
-				row[7], row[8], row[9] = m.ID, m.Host, m.Client
-			}
-			t.rows = append(t.rows, row)
+	known := func(number int64) string {
+		if number < 0 {
+			return "-"
 		}
+		return fmt.Sprint(number)
+	}
+	for _, p := range progress {
+		if p.Committed < 0 && p.Member == nil {
+			continue
+		}
+		row := []string{g.Name, p.Topic, fmt.Sprint(p.Partition), known(int64(p.Epoch)), known(p.Committed), known(p.End), "-", "-", "-", "-"}
+		if p.Committed >= 0 && p.End >= 0 {
+			row[6] = fmt.Sprint(p.End - p.Committed)
+		}
+		if m := p.Member; m != nil {
+			row[7], row[8], row[9] = m.ID, m.Host, m.Client
+		}
+		t.rows = append(t.rows, row)
 	}
 	return t, nil
 }
