@@ -170,6 +170,7 @@ func (n *Node) ResetRegistry(stored *registry.Registry, keepsID bool) (*registry
 	for _, node := range stored.Nodes {
 		if keepsID && node.State == registry.Removed {
 			next.Put(node)
+			next.Put(registry.Node{Node: n.config.Node, Address: stored.Find(n.config.Node).Address, State: registry.Active})
 		}
 	}
 	return next, n.writeRegistry(next)

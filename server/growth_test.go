@@ -201,10 +201,11 @@ func TestRecoverRemembersRemovedNodes(t *testing.T) {
 		if _, err := Recover(RecoverConfig{Data: DefaultData, Storage: c.disks[1], Accept: true}); err != nil {
 			t.Fatal(err)
 		}
+		c.change = func(config *Config) { config.Peers = nil }
 		c.start(1)
 		c.ready()
 		node := c.nodes[1].replication
-		if after, _ := node.Cluster(); after != before || node.Registry().State(3) != registry.Removed {
+		if after, _ := node.Cluster(); after != before || node.Registry().State(3) != registry.Removed || node.Registry().Voters() != 1 {
 			t.Errorf("cluster %s has become %s, with the nodes %v", before, after, node.Registry().Nodes)
 		}
 	})
