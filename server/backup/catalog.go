@@ -119,6 +119,8 @@ func choose(chains []Chain, at time.Time) (chosen *Chain, point time.Time, err e
 		}
 	}
 	switch {
+	case len(chains) == 1 && chains[0].Expired:
+		return nil, point, fmt.Errorf("%w: the chain has expired", ErrNoPoint)
 	case earliest.IsZero() && len(chains) > 0:
 		return nil, point, fmt.Errorf("%w: the first upload has not finished", ErrNoPoint)
 	case earliest.IsZero():

@@ -134,3 +134,16 @@ func noise(bytes int) string {
 	_, _ = rand.Read(b) // It never fails.
 	return base64.StdEncoding.EncodeToString(b)
 }
+
+func TestErasureWithoutPointIsApplied(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, _ := withSecret(t)
+		single := c.createBackup()
+		time.Sleep(time.Second)
+		c.failPoints()
+		c.erase("person", 1)
+		time.Sleep(lossLimit)
+		disk, _ := c.restoreChain(single)
+		c.wantErasedOn(disk, "secret")
+	})
+}

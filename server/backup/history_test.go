@@ -46,14 +46,18 @@ func TestErasuresOfAnAbandonedHistoryAreIgnored(t *testing.T) {
 	})
 }
 
-// appendWithoutPoint leaves entries in the store that are beyond its newest point.
-func (c *cluster) appendWithoutPoint(ids ...string) {
+func (c *cluster) failPoints() {
 	c.store.beforePut.Store(new(func(key string, _ int) (time.Duration, error) {
 		if strings.Contains(key, "/points/") {
 			return 0, errors.New("the node fails before the point")
 		}
 		return 0, nil
 	}))
+}
+
+// appendWithoutPoint leaves entries in the store that are beyond its newest point.
+func (c *cluster) appendWithoutPoint(ids ...string) {
+	c.failPoints()
 	c.StartAll()
 	for _, id := range ids {
 		c.append("s", id)
@@ -95,6 +99,7 @@ func TestErasureOfASuccessorCoversBothHistories(t *testing.T) {
 		time.Sleep(lossLimit)
 		end := time.Now()
 		old.StopAll()
+		time.Sleep(time.Second) // The successor's points come after the end.
 		c := old.restore(at, old.backUp)
 		c.append("person", "other secret")
 		c.erase("person", 2)

@@ -184,13 +184,15 @@ func (p *partsReader) Read(b []byte) (int, error) {
 func (r *Reader) Erasures(visit func(erasures []Erasure, sameCluster bool) error) error {
 	since := r.Time.Add(-clockMargin).UTC().Format(timeLayout)
 	for _, c := range r.chains {
-		endedBefore := !c.updated.IsZero() && beganAfter(r.dir, c.updated) && c.dir() != r.dir
-		if endedBefore || c.Cluster != r.Cluster && !c.descendsFrom(&r.Point) {
+		if c.Cluster != r.Cluster && !c.descendsFrom(&r.Point) {
 			continue
 		}
 		entries, err := r.store.List(r.ctx, c.dir()+erasuresDir)
 		if err != nil {
 			return err
+		}
+		if c.dir() != r.dir && c.endedBefore(r.dir, entries) {
+			continue
 		}
 		isLater := len(c.Points) > 0 && c.Points[len(c.Points)-1].After(r.Time)
 		if isLater && len(entries) < c.erasureObjects {
@@ -217,6 +219,12 @@ func (r *Reader) Erasures(visit func(erasures []Erasure, sameCluster bool) error
 		}
 	}
 	return nil
+}
+
+// endedBefore reports whether the chain stopped growing before another one began. Its erasures count
+// too, since they are stored before its head.
+func (c *Chain) endedBefore(dir string, erasures []blob.Entry) bool {
+	return !c.updated.IsZero() && beganAfter(dir, c.updated) && (len(erasures) == 0 || erasures[len(erasures)-1].Name < dir)
 }
 
 // descendsFrom reports whether the chain's cluster may have been restored from the point's, or recovered
