@@ -72,7 +72,7 @@ func (g *globalFlags) describeGroups(ctx context.Context, names []string) error 
 }
 
 func describeGroup(ctx context.Context, adm *kadm.Client, name string) (*describedGroup, error) {
-	g, err := command.DescribeGroup(ctx, adm, name)
+	g, err := command.DescribeClassicGroup(ctx, adm, name)
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func describeGroup(ctx context.Context, adm *kadm.Client, name string) (*describ
 		group.Members = append(group.Members, describedMember{Member: m.ID, Instance: m.Instance, Client: m.Client, Host: m.Host})
 	}
 	for _, p := range progress {
-		row := describedLag{Topic: p.Topic, Partition: p.Partition, Committed: p.Committed, Next: p.End, Lag: -1}
+		row := describedLag{Topic: p.Topic, Partition: p.Partition, Committed: p.Committed, Next: max(0, p.End), Lag: -1}
 		if p.Err == nil {
 			row.Lag = max(0, p.End-max(p.Start, p.Committed)) // Deleted records are no lag.
 			group.TotalLag += row.Lag

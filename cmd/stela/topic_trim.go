@@ -135,7 +135,8 @@ func forbidsTrim(ctx context.Context, adm *kadm.Client, topic string) bool {
 	resource, _ := described.On(topic, nil)
 	return slices.ContainsFunc(resource.Configs, func(c kadm.Config) bool {
 		value := strings.ToLower(c.MaybeValue())
-		return c.Key == "eventstore.enable" && value == "true" || c.Key == "cleanup.policy" && !strings.Contains(value, "delete")
+		return c.Key == "eventstore.enable" && value == "true" ||
+			c.Key == "cleanup.policy" && strings.Contains(value, "compact") && !strings.Contains(value, "delete")
 	})
 }
 

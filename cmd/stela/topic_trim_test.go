@@ -54,6 +54,8 @@ func TestTopicTrim(t *testing.T) {
 	s.expect(1, "", "topic trim u --before end --dry-run", "event store")
 	s.expect(0, "", "topic create v -c cleanup.policy=compact")
 	s.expect(1, "", "topic trim v --before end --dry-run", "cleanup.policy")
+	s.expect(0, "", "topic alter v -c cleanup.policy=")
+	s.expect(0, "", "topic trim v --before end --dry-run")
 }
 
 func TestTrimNeedsTheTopicsName(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -35,11 +36,16 @@ func (g *Group) Progress(ctx context.Context, adm *kadm.Client) ([]Progress, err
 			owners[topic][partition] = &g.Members[i]
 		})
 	}
-	if len(partitions) == 0 {
+	topics := partitions.Topics()
+	if len(g.subscribed) > 0 { // A member may wait for a topic that does not exist, or that the user may not see.
+		existing, _ := adm.ListTopicsWithInternal(ctx)
+		topics = append(topics, slices.DeleteFunc(slices.Clone(g.subscribed), func(topic string) bool { return !existing.Has(topic) })...)
+	}
+	if topics = slices.Compact(slices.Sorted(slices.Values(topics))); len(topics) == 0 {
 		return nil, nil
 	}
-	starts, err := ListOffsets(ctx, adm.ListStartOffsets, partitions.Topics()...)
-	ends, endsErr := ListOffsets(ctx, adm.ListEndOffsets, partitions.Topics()...)
+	starts, err := ListOffsets(ctx, adm.ListStartOffsets, topics...)
+	ends, endsErr := ListOffsets(ctx, adm.ListEndOffsets, topics...)
 	if err = cmp.Or(err, endsErr); err != nil && len(ends) == 0 {
 		return nil, fmt.Errorf("list offsets: %w", err)
 	}

@@ -15,6 +15,7 @@ type Group struct {
 	Name, State, Assignor string
 	Coordinator           kadm.BrokerDetail
 	Members               []Member
+	subscribed            []string // the topics that classic members have asked for
 }
 
 // A Member belongs to a Group.
@@ -42,6 +43,11 @@ func DescribeGroup(ctx context.Context, adm *kadm.Client, name string) (*Group, 
 		}
 		return g, nil
 	}
+	return DescribeClassicGroup(ctx, adm, name)
+}
+
+// DescribeClassicGroup describes a group of either protocol in the terms of the classic one.
+func DescribeClassicGroup(ctx context.Context, adm *kadm.Client, name string) (*Group, error) {
 	described, err := adm.DescribeGroups(ctx, name)
 	d := described[name]
 	if err = cmp.Or(err, d.Err); err != nil && !errors.Is(err, kerr.GroupIDNotFound) {
@@ -56,6 +62,9 @@ func DescribeGroup(ctx context.Context, adm *kadm.Client, name string) (*Group, 
 			for _, t := range assigned.Topics {
 				info.Assigned.Add(t.Topic, t.Partitions...)
 			}
+		}
+		if joined, ok := m.Join.AsConsumer(); ok {
+			g.subscribed = append(g.subscribed, joined.Topics...)
 		}
 		g.Members = append(g.Members, info)
 	}
