@@ -24,6 +24,8 @@ var regressions = []struct {
 	{7632, faultsOnly(), "the replicas were compared before a former leader had reconnected and replaced its uncommitted entries"},
 	{9032, faultsOnly(), "the clock stood still while a node waited for a mutex that Pebble held during a write stall"},
 	{40278, faultsOnly(), "no replicas were compared because a snapshot had replaced all entries of one"},
+	{3, "", "the clock stood still while a removed node closed its index on a slow disk"},
+	{42, "", "the copy of a node that had joined was restored under another number"},
 }
 
 // faultsOnly names all types of faults, which leaves out backups and changes of the nodes.

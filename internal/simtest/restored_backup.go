@@ -68,6 +68,11 @@ func restoreBackup(c *Cluster, random *rand.Rand) (string, error) {
 
 // recoverFrom restores a backup on one machine of a cluster that has never run.
 func (c *Cluster) recoverFrom(node int32, backup Backup) (*server.Recovery, error) {
+	if node > maxHosts { // The node has joined its cluster and lists no peers, so the others have to join it.
+		for _, m := range c.machines {
+			m.id += node - node%maxHosts
+		}
+	}
 	disk := c.Disk(node)
 	if err := disk.Restore(backup); err != nil {
 		return nil, err
