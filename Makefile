@@ -107,9 +107,14 @@ tidy: ## check the house rules: layers, wording and docs
 	$(GO) test -count=1 ./internal/tidy
 	$(GO) test -count=1 -run TestPages ./cmd/stela
 
+# Go does not cache linking, so this compiles all packages and links only the programs that are shipped.
 .PHONY: cross
 cross: ## compile for every platform
-	for platform in $(PLATFORMS); do GOOS=$${platform%/*} GOARCH=$${platform#*/} $(GO) build ./...; done
+	for platform in $(PLATFORMS); do \
+		export GOOS=$${platform%/*} GOARCH=$${platform#*/}; \
+		$(GO) list -export ./... >/dev/null; \
+		$(GO) build -ldflags '-s -w' ./cmd/stela ./cmd/shop; \
+	done
 
 .PHONY: long
 long: build ## the simulation's saved seeds, upgrades (need git), full disks (needs root) and the alerts (need Prometheus)
