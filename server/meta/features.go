@@ -49,6 +49,8 @@ const (
 	Queues Feature = 5
 	// NodeRegistry allows nodes to join and leave at run time, and shards to be added.
 	NodeRegistry Feature = 5
+	// QueueOutcomes allows further fields in the rows of queues, such as a renewed lock and a handler's error.
+	QueueOutcomes Feature = 6
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

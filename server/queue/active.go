@@ -154,6 +154,7 @@ func subscriptionOf(view *meta.View, id delivery.ID) (meta.Start, *meta.GroupOpt
 // advance brings a state up to date. It reads the metadata and the partition's end during the turn,
 // so that neither ever goes back for this state.
 func (s *Service) advance(a *active) (err error) {
+	a.state.Extended = a.leadership.shard.Supports(meta.QueueOutcomes)
 	var start meta.Start
 	if start, a.options = subscriptionOf(s.broker.View(), a.id); start.Epoch != a.state.Epoch() {
 		a.state.Reset(start)
