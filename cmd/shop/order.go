@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/query"
@@ -220,7 +221,7 @@ func newGet(g *globalFlags) *cobra.Command {
 			look := gateway.GetOptions{Until: until, Wait: wait, Version: version, Outside: outside}
 			if at != "" {
 				var err error
-				if look.At, err = command.ParseTime(at, time.Now()); err != nil {
+				if look.At, err = parse.PastTime(at, time.Now()); err != nil {
 					return command.Usagef("--at: %w", err)
 				}
 			}

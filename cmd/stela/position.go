@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/parse"
 )
 
 // isStart and isEnd accept the words that other Kafka tools use.
@@ -22,20 +22,11 @@ func isEnd(word string) bool {
 	return slices.Contains([]string{"end", "latest", "newest"}, strings.ToLower(word))
 }
 
-// clockSkew is how far a time from another machine may be ahead of this machine's clock.
-const clockSkew = time.Minute
-
 // parsePastTime returns a time to start reading at, in milliseconds since 1970. A future time is
 // rejected, since it would stand for the end of the topic and skip all unread records.
 func parsePastTime(text string, now time.Time) (int64, error) {
-	at, err := command.ParseTime(text, now)
-	if err != nil {
-		return 0, err
-	}
-	if at.After(now.Add(clockSkew)) {
-		return 0, fmt.Errorf("%s is in the future (%s); give a past time", text, at.Format(time.RFC3339))
-	}
-	return max(at.UnixMilli(), 0), nil // In ListOffsets, negative times have special meanings.
+	at, err := parse.PastTime(text, now)
+	return max(at.UnixMilli(), 0), err // In ListOffsets, negative times have special meanings.
 }
 
 // A producer's commit returns before its markers are written, so a transaction that has just ended

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/parse"
 )
 
 // A positionFlag is a place in some partitions: start, end, an offset or a time.
@@ -40,8 +41,8 @@ func (c *positionFlag) offsets(ctx context.Context, adm *kadm.Client, topics []s
 	now := time.Now()
 	number, explicit := strings.CutPrefix(c.text, "offset:")
 	if offset, err := strconv.ParseInt(number, 10, 64); err == nil {
-		at, isTime := command.UnixTime(number)
-		isTime = isTime && !explicit && at.Before(now.Add(clockSkew))
+		at, isTime := parse.UnixTime(number)
+		isTime = isTime && !explicit && at.Before(now.Add(parse.ClockSkew))
 		starts, err := list(adm.ListStartOffsets)
 		if err != nil {
 			return nil, err

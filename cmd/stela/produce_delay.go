@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/parse"
 )
 
 // parseDelay reads --delay and --deliver-at. It sets c.due if one of them is given.
@@ -27,11 +28,9 @@ func (c *produce) parseDelay(cmd *cobra.Command) error {
 	case c.delay > 0:
 		c.due = func() time.Time { return time.Now().Add(c.delay) }
 	case cmd.Flags().Changed("deliver-at"):
-		now := time.Now()
-		at, err := command.ParseTime(c.deliverAt, now)
-		if err != nil || !at.After(now) { // ParseTime reads 10m as ten minutes ago.
-			return command.Usagef("--deliver-at %q is not a future time; write it like %s, or give a duration with --delay",
-				c.deliverAt, now.Add(time.Hour).UTC().Format(time.RFC3339))
+		at, err := parse.FutureTime(c.deliverAt, time.Now())
+		if err != nil {
+			return command.Usagef("--deliver-at %w, or give a duration with --delay", err)
 		}
 		c.due = func() time.Time { return at }
 	default:

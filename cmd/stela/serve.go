@@ -103,7 +103,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.StringVar(&c.raft, "raft", "", "the `address` to listen on for other nodes (default this node's address in --peers, or with --join the host of --kafka and port "+server.DefaultClusterPort+")")
 	flags.StringSliceVar(&c.join, "join", nil, "the --raft `addresses` of nodes whose running cluster this node joins")
 	flags.StringVar(&c.backup.Location, "backup", "", "back up continuously to this `location`, a directory or s3://BUCKET/PREFIX; give all nodes the same one")
-	flags.Var((*command.LongDuration)(&c.backup.Retention), "backup-retention", "how far back the continuous backup can restore, such as 36h or 30d (default 7d)")
+	flags.DurationVar(&c.backup.Retention, "backup-retention", 0, "how far back the continuous backup can restore, such as 36h or 30d (default 7d)")
 	flags.StringArrayVar(&c.peers, "peers", nil, "all nodes as `1=host:port,2=host:port,...`, including this one; omit for a single node")
 	flags.StringVar(&c.tls, "tls", "", "whether connections use TLS: off, optional (TLS and plaintext on the same ports) or required (default required with --certs, else off)")
 	flags.StringVar(&c.clientCerts, "client-certs", "", "whether clients must present a certificate: none, requested or required (default requested with --certs and --auth, else none)")

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/parse"
 )
 
 type streamRead struct {
@@ -56,7 +57,7 @@ func (c *streamRead) run(ctx context.Context, topic, key string) error {
 		return command.Usagef("--limit is %d; use a positive number, or 0 for all", c.limit)
 	}
 	if c.until != "" {
-		until, err := command.ParseTime(c.until, time.Now())
+		until, err := parse.Time(c.until, time.Now())
 		if err != nil {
 			return command.Usagef("--until: %w", err)
 		}

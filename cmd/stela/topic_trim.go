@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/parse"
 )
 
 type topicTrim struct {
@@ -110,7 +111,7 @@ func (c *topicTrim) plan(ctx context.Context, adm *kadm.Client, topic string) ([
 		return nil, cannotTrim(topic)
 	}
 	_, notNumber := strconv.ParseInt(strings.TrimPrefix(c.before.text, "offset:"), 10, 64)
-	if _, isTime := command.UnixTime(c.before.text); notNumber == nil && !isTime && len(c.before.partitions) == 0 && len(details[0].Partitions) > 1 {
+	if _, isTime := parse.UnixTime(c.before.text); notNumber == nil && !isTime && len(c.before.partitions) == 0 && len(details[0].Partitions) > 1 {
 		return nil, command.Usagef("topic %s has %d partitions, each with its own offsets; add --partition, or give a time", topic, len(details[0].Partitions))
 	}
 	targets, err := c.before.offsets(ctx, adm, []string{topic})

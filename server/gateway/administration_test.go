@@ -60,7 +60,7 @@ func TestOffsetReset(t *testing.T) {
 		for target, to := range map[string]int{"to=earliest": 0, "to=latest": 10, "to=7": 7, "shift=-1": 3, "shift=-9": 0, "to=2999-01-01T00:00:00Z": 10} {
 			n.says(fmt.Sprintf(`"from":4,"to":%d,`, to), 200, "GET", group+"/reset?topic=jobs&"+target, "")
 		}
-		for _, query := range []string{"topic=jobs", "to=0", "topic=jobs&to=soon", "topic=jobs&to=1700000000000", "topic=jobs&to=0&shift=1", "topic=jobs&to=0&partition=1"} {
+		for _, query := range []string{"topic=jobs", "to=0", "topic=jobs&to=soon", "topic=jobs&to=2199-01-01", "topic=jobs&to=1700000000000", "topic=jobs&to=0&shift=1", "topic=jobs&to=0&partition=1"} {
 			n.call(400, "GET", group+"/reset?"+query, "")
 		}
 

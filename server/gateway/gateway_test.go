@@ -53,7 +53,7 @@ func TestRoutes(t *testing.T) {
 			{"GET", streamPath + "?limit=10001", 400, "1 to 10000"},
 			{"GET", streamPath + "?limit=0", 400, "1 to 10000"},
 			{"GET", streamPath + "?direction=up", 400, "forward or backward"},
-			{"GET", streamPath + "?until=noon", 400, "rfc 3339"},
+			{"GET", streamPath + "?until=noon", 400, "is not a time"},
 			{"GET", streamPath + "?minVersion=end", 400, "minVersion"},
 			{"POST", streamPath + "?x=1", 400, "there are none here"},
 		} {

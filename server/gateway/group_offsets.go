@@ -10,6 +10,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/admin"
@@ -46,7 +47,7 @@ type resetTarget func(partition int32, from record.Offset) (record.Offset, error
 
 // previewReset returns the offsets that a reset would store, and changes nothing.
 func (s *Server) previewReset(r *httpserver.Request) error {
-	query, err := parseQuery(r.HTTP.URI().QueryString(), "topic", "partition", "to", "shift")
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "topic", "partition", "to", "zone", "shift")
 	if err == nil && query["topic"] == "" {
 		err = errors.New("name a topic and a target, as in ?topic=orders&to=earliest")
 	}
@@ -131,9 +132,9 @@ func parseResetTarget(r *httpserver.Request, query map[string]string, topic brow
 		}
 		return nil, fmt.Errorf("no partition has reached offset %d; use latest, or a time such as 2026-11-22T10:00:00Z", offset)
 	}
-	at, err := parseTime(to)
+	at, err := parseLocalTime(query, "to", parse.PastTime)
 	if err != nil {
-		return nil, fmt.Errorf("to is not earliest, latest, an offset or a %w", err)
+		return nil, fmt.Errorf("to: %w, or use earliest, latest or an offset", err)
 	}
 	return func(partition int32, _ record.Offset) (record.Offset, error) {
 		return topic.OffsetAt(r.Context, partition, max(0, at.UnixMilli()))

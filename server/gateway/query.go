@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/parse"
 )
 
 // parseQuery parses a query that may have each of the allowed parameters once, and no others.
@@ -61,18 +63,32 @@ func parseLimit(text string, most int) (int, error) {
 	return int(limit), err
 }
 
-// parseTime parses a time of RFC 3339, or a date, which means its start in UTC.
+// parseTime parses a time, which is in UTC unless it has a zone.
 func parseTime(text string) (time.Time, error) {
-	zoned := text
-	if i := len(text) - len("+00:00"); i > 0 && text[i] == ' ' { // In a query, a plus sign that is not encoded means a space.
-		zoned = text[:i] + "+" + text[i+1:]
+	return parse.Time(parse.RestorePlus(text), time.Now().UTC())
+}
+
+// parseLocalTime reads a parameter with parse.Time or parse.PastTime. A time without a zone is in that
+// of the parameter zone, with which the console passes on what its user has typed.
+func parseLocalTime(query map[string]string, name string, read func(string, time.Time) (time.Time, error)) (time.Time, error) {
+	zone, ok := parse.Zone(strings.Replace(cmp.Or(query["zone"], "UTC"), " ", "+", 1))
+	if !ok {
+		return time.Time{}, fmt.Errorf("zone %q: write an offset such as +01:00", truncate(query["zone"]))
 	}
-	for _, layout := range []string{time.RFC3339Nano, time.DateOnly} {
-		if at, err := time.Parse(layout, zoned); err == nil {
-			return at, nil
-		}
+	return read(parse.RestorePlus(query[name]), time.Now().In(zone))
+}
+
+// parseWait parses the parameter wait, which is a number of seconds or a duration.
+func parseWait(query map[string]string) (time.Duration, error) {
+	text, given := query["wait"]
+	if !given {
+		return 0, nil
 	}
-	return time.Time{}, fmt.Errorf("time %q: write it like 2026-11-22 or 2026-11-22T10:00:00Z", truncate(text))
+	wait, err := parse.Seconds(text)
+	if err != nil || wait < 0 || wait > maxWaitSeconds*time.Second {
+		return 0, fmt.Errorf("wait %q: wanted 0 to %d seconds, as in 5 or 500ms", truncate(text), maxWaitSeconds)
+	}
+	return wait, nil
 }
 
 // parseNumber parses a parameter that must lie between two numbers. If it is missing, the result is fallback.

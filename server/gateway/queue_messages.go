@@ -84,11 +84,11 @@ func (s *Server) parseReceive(r *httpserver.Request) (limit int, wait time.Durat
 	}
 	query, err := parseQuery(r.HTTP.URI().QueryString(), "limit", "wait")
 	most, badLimit := parseNumber(query, "limit", 1, 1, maxMessages)
-	seconds, badWait := parseNumber(query, "wait", 0, 0, maxWaitSeconds)
+	wait, badWait := parseWait(query)
 	if err = cmp.Or(err, badLimit, badWait); err != nil {
 		return 0, 0, badRequest("%v", err)
 	}
-	return int(most), time.Duration(seconds) * time.Second, nil
+	return int(most), wait, nil
 }
 
 // appendMessages appends the schema Messages of openapi.yaml.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/browse"
 	"github.com/stela-db/stela/server/subscription"
@@ -86,7 +87,7 @@ func isLines(media string) bool {
 }
 
 func parseRecordsRead(r *httpserver.Request, topic browse.Topic) (*recordsRead, error) {
-	query, err := parseQuery(r.HTTP.URI().QueryString(), "partition", "offset", "time", "after", "direction", "key", "header", "text", "limit", "clip", "wait")
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "partition", "offset", "time", "zone", "after", "direction", "key", "header", "text", "limit", "clip", "wait")
 	if err != nil {
 		return nil, err
 	}
@@ -106,8 +107,8 @@ func parseRecordsRead(r *httpserver.Request, topic browse.Topic) (*recordsRead, 
 	if err != nil {
 		return nil, err
 	}
-	seconds, err := parseNumber(query, "wait", 0, 0, maxWaitSeconds)
-	read.partition, read.wait = int32(partition), time.Duration(seconds)*time.Second
+	read.partition = int32(partition)
+	read.wait, err = parseWait(query)
 	starts := 0
 	for _, name := range []string{"offset", "time", "after"} {
 		if _, given := query[name]; given {
@@ -131,8 +132,8 @@ func (s *Server) startOf(ctx context.Context, read *recordsRead) (browse.Positio
 	at := func(offsetOf func(int32) (record.Offset, error)) (browse.Position, error) {
 		return browse.NewPosition(read.topic, read.partition, offsetOf)
 	}
-	if text, given := read.query["time"]; given {
-		when, err := parseTime(text)
+	if _, given := read.query["time"]; given {
+		when, err := parseLocalTime(read.query, "time", parse.Time)
 		if err != nil {
 			return browse.Position{}, badRequest("%v", err)
 		}

@@ -120,6 +120,11 @@ func TestRecordsArePagedWithoutGaps(t *testing.T) {
 		at := url.QueryEscape(records[100].Timestamp.Format(time.RFC3339Nano))
 		n.says(`"key":"100"`, 200, "GET", "/v1/topics/clicks/records?limit=1&time="+at, "")
 		n.says(`"key":"100"`, 200, "GET", "/v1/topics/clicks/records?limit=1&direction=backward&time="+at, "")
+		east := records[100].Timestamp.In(time.FixedZone("", 3600)).Format("2006-01-02+15:04:05.000")
+		for _, at := range []string{east + "+01:00", east + "%2B01", east + "&zone=%2B01:00"} {
+			n.says(`"key":"100"`, 200, "GET", "/v1/topics/clicks/records?limit=1&wait=500ms&time="+at, "")
+		}
+		n.says("a date or a number", 400, "GET", "/v1/topics/clicks/records?time=2025122810", "")
 		place := fmt.Sprintf("/v1/topics/clicks/records?limit=1&partition=%d&offset=%d", records[200].Partition, records[200].Offset)
 		n.says(`"key":"200"`, 200, "GET", place, "")
 		n.says(`"key":"200"`, 200, "GET", place+"&direction=backward", "")

@@ -95,8 +95,8 @@ func parseRead(r *httpserver.Request, query url.Values) (*eventstore.ReadRequest
 		}
 	}
 	if until := query.Get("until"); query.Has("until") {
-		if request.Until, err = time.Parse(time.RFC3339Nano, until); err != nil {
-			return nil, fmt.Errorf("until %q is not a time of rfc 3339", truncate(until))
+		if request.Until, err = parseTime(until); err != nil {
+			return nil, fmt.Errorf("until: %w", err)
 		}
 	}
 	if version := query.Get("minVersion"); query.Has("minVersion") {

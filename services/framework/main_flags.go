@@ -97,7 +97,7 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	if index == 0 && c.app.Flags != nil {
 		check = c.app.Flags(flags)
 	}
-	switch err := flags.Parse(args[words:]); {
+	switch err := c.parseFlags(flags, args[words:]); {
 	case errors.Is(err, flag.ErrHelp):
 		if index > 0 {
 			all = all[index : index+1]

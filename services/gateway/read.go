@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
@@ -113,8 +114,8 @@ func parseTimeTravel(at, version string) (until time.Time, last int64, err error
 	case at != "" && version != "":
 		return until, last, web.NewProblem(http.StatusBadRequest, "at and version exclude each other")
 	case at != "":
-		if until, err = time.Parse(time.RFC3339Nano, at); err != nil {
-			return until, last, web.NewProblem(http.StatusBadRequest, "at=%.40s: expected a time such as 2026-11-22T10:00:00Z", at)
+		if until, err = parse.Time(parse.RestorePlus(at), time.Now().UTC()); err != nil {
+			return until, last, web.NewProblem(http.StatusBadRequest, "at: %v", err)
 		}
 	default:
 		if last, err = strconv.ParseInt(version, 10, 64); err != nil || last < 0 {

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/state"
@@ -43,9 +45,9 @@ func Serve(service *framework.Service, now func() time.Time) {
 // up to wait seconds.
 func (a *server) get(r *web.Request) error {
 	id := r.Name("id")
-	seconds, err := r.QueryInt("wait", defaultSec, 0, int(MaxWait/time.Second))
-	if err != nil {
-		return err
+	wait, err := parse.Seconds(cmp.Or(r.Query("wait"), strconv.Itoa(defaultSec)))
+	if err != nil || wait < 0 || wait > MaxWait {
+		return web.NewProblem(http.StatusBadRequest, "wait=%.40s: expected seconds or a duration, at most %v", r.Query("wait"), MaxWait)
 	}
 	until := r.Query("until")
 	if until != "" && !slices.Contains(Statuses(), until) {
@@ -57,7 +59,7 @@ func (a *server) get(r *web.Request) error {
 			return web.NewProblem(http.StatusBadRequest, "%v", err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), time.Duration(seconds)*time.Second)
+	ctx, cancel := context.WithTimeout(r.Context(), wait)
 	defer cancel()
 	var d Document
 	var found, fresh, erased bool

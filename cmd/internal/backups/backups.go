@@ -15,6 +15,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
 )
@@ -36,7 +37,7 @@ func Open(location string, getenv func(string) (string, bool)) (blob.Store, erro
 // A Request names a point of a backup.
 type Request struct {
 	Location string
-	At       string // as command.ParseTime reads it; "" for the newest point
+	At       string // as parse.PastTime reads it; "" for the newest point
 	Getenv   func(string) (string, bool)
 	Progress io.Writer
 }
@@ -50,7 +51,7 @@ func (r Request) Restore(ctx context.Context, config server.RestoreConfig) (*bac
 	}
 	var at time.Time
 	if r.At != "" {
-		if at, err = command.ParseTime(r.At, time.Now()); err != nil {
+		if at, err = parse.PastTime(r.At, time.Now()); err != nil {
 			return nil, nil, command.Usagef("--at: %w", err)
 		}
 	}

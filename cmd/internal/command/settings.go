@@ -15,6 +15,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/parse"
 )
 
 // maxConfigBytes bounds the size of the configuration file.
@@ -28,7 +29,7 @@ func ApplySettings(cmd *cobra.Command, prefix string, getenv func(string) (strin
 	if named, ok := getenv(prefix + "CONFIG"); ok && !cmd.Flag("config").Changed {
 		path = named
 	}
-	path, err := expandPath(path, getenv)
+	path, err := parse.Path(path, getenv)
 	if err != nil {
 		return Usagef("--config: %w", err)
 	}

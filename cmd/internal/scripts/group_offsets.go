@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/parse"
 )
 
 // resetOffsets commits new offsets, or only shows them.
@@ -158,12 +159,11 @@ func (c *call) listResetOffsets(ctx context.Context, adm *kadm.Client, scenario 
 
 // parseDateTime parses a time as Kafka does: UTC unless it has a zone.
 func parseDateTime(text string) (time.Time, error) {
-	for _, layout := range []string{"2006-01-02T15:04:05Z07:00", "2006-01-02T15:04:05Z0700", "2006-01-02T15:04:05Z07", "2006-01-02T15:04:05"} { // fractions are accepted
-		if at, err := time.Parse(layout, text); err == nil {
-			return at, nil
-		}
+	at, err := parse.Time(text, time.Now().UTC())
+	if err != nil {
+		return at, command.Usagef("--to-datetime: %w", err)
 	}
-	return time.Time{}, command.Usagef("--to-datetime is %q; give a time like 2026-11-22T10:00:00.000", text)
+	return at, nil
 }
 
 var isoDuration = regexp.MustCompile(`^(-)?[Pp](?:(-?\d+)[Dd])?(?:[Tt](?:(-?\d+)[Hh])?(?:(-?\d+)[Mm])?(?:(-?\d+(?:\.\d+)?)[Ss])?)?$`)

@@ -1,10 +1,12 @@
 package scripts
 
 import (
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/parse"
 )
 
 // mayBeEmpty are the kinds of values for which an empty one has a meaning. Any other empty value,
@@ -16,6 +18,12 @@ func (c *call) add(o *option, value string) error {
 	isOptional := o.value == "" || strings.HasPrefix(o.value, "[")
 	if strings.TrimSpace(value) == "" && !isOptional && !slices.Contains(mayBeEmpty, o.value) {
 		return command.Usagef("--%s is empty; give %s", o.name, o.value)
+	}
+	if parse.NamesPath(o.value) {
+		var err error
+		if value, err = parse.Path(value, os.LookupEnv); err != nil {
+			return command.Usagef("--%s: %w", o.name, err)
+		}
 	}
 	at := slices.IndexFunc(c.given, func(g givenOption) bool { return g.name == o.name })
 	switch {

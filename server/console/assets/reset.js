@@ -5,7 +5,7 @@ import { openDialog } from './dialog.js';
 import { h, show } from './dom.js';
 import { count, plural } from './format.js';
 import { reload } from './page.js';
-import { parseTime, timeExamples } from './start.js';
+import { localTime, timeExamples } from './start.js';
 import { errorNotice, field, notice, select, table } from './widgets.js';
 
 /** @import { Group, ResetPlan } from './types.js' */
@@ -28,7 +28,10 @@ export function resetOffsets(group) {
 
   function targetQuery() {
     const text = value.value.trim();
-    if (target.value === 'time') return { to: parseTime(text) };
+    if (target.value === 'time') {
+      const { time, zone } = localTime(text);
+      return { to: time.replace(/^\d+$/, '@$&'), zone }; // A plain number would be an offset.
+    }
     if (value.disabled) return { to: target.value };
     if (!/^[-+]?\d[\d,]*$/.test(text)) throw new Error(`Write a whole number, such as ${value.placeholder}`);
     return { [target.value === 'shift' ? 'shift' : 'to']: text.replaceAll(',', '') };

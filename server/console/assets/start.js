@@ -1,30 +1,31 @@
-// Reads the places in a topic that people type.
-
-/** @type {[name: RegExp, ms: number][]} */
-const units = [[/^ms$/, 1], [/^(s|secs?|seconds?)$/, 1000], [/^(m|mins?|minutes?)$/, 60_000], [/^(h|hours?)$/, 3_600_000], [/^(d|days?)$/, 86_400_000]];
+// Turns the places in a topic that people type into parameters. The node parses the times.
 
 export const timeExamples = '15m, 2026-11-22 10:00';
 
+// A longer text is no time, and might not fit into a URL.
+const maxTimeLength = 200;
+
 /**
- * Returns a time of RFC 3339 for an age such as 15m, or for a date that is local unless it has a zone.
+ * Returns a time with the browser's offset from UTC, which applies unless the text has a zone.
  * @param {string} text
  */
-export function parseTime(text) {
-  const age = /^-?(\d+(?:\.\d+)?) ?([a-z]+)(?: ago)?$/.exec(text);
-  const date = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d.*))?$/.exec(text);
-  let at = NaN;
-  if (age) at = Date.now() - Number(age[1]) * (units.find(([name]) => name.test(age[2] ?? ''))?.[1] ?? NaN);
-  // Date.parse would take the 30th of February for a day in March.
-  if (date && new Date(date[1] ?? '').getUTCDate() === Number(date[1]?.slice(-2))) at = Date.parse(`${date[1]}T${date[2]?.replace(' ', '') ?? '00:00'}`);
-  if (Number.isNaN(new Date(at).getTime())) throw new Error(`"${text.slice(0, 40)}" is not a time; write it like ${timeExamples}`);
-  return new Date(at).toISOString();
+export function localTime(text) {
+  // The offset depends on the season, so it is taken on the day of the text.
+  const clock = /\d\d:\d\d/.exec(text)?.[0] ?? '00:00';
+  const day = /^(\d{4})\D?(\d\d?)\D?(\d\d?)/.exec(text)?.slice(1).map((part) => part.padStart(2, '0')).join('-');
+  const near = (day && Date.parse(`${day}T${clock}`)) || (/\d{4}/.test(text) && Date.parse(text)) || Date.now();
+  const minutes = -new Date(near).getTimezoneOffset();
+  const zone = (minutes < 0 ? '-' : '+') + new Date(Math.abs(minutes) * 60_000).toISOString().slice(11, 16);
+  return { time: text.slice(0, maxTimeLength), zone };
 }
 
 /**
- * Returns the parameter for an offset, which may have separators as the console prints it, or for a time.
+ * Returns the parameters for an offset, which may have separators as the console prints it, or for a time.
  * @param {string} text
+ * @returns {{offset?: string, time?: string, zone?: string}}
  */
 export function parseStart(text) {
   if (text === '') return {};
-  return /^\d[\d,]*$/.test(text) ? { offset: text.replaceAll(',', '') } : { time: parseTime(text) };
+  const isOffset = /^\d[\d,]*$/.test(text) && !/^\d{13,}$/.test(text); // Thirteen digits are milliseconds since 1970.
+  return isOffset ? { offset: text.replaceAll(',', '') } : localTime(text);
 }
