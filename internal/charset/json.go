@@ -9,13 +9,16 @@ import (
 )
 
 // UnmarshalJSON is json.Unmarshal for text in any encoding that Decode reads. It rejects the input
-// that json.Unmarshal would silently replace with U+FFFD.
+// that json.Unmarshal would silently replace with U+FFFD, and what CheckMembers rejects.
 func UnmarshalJSON(b []byte, into any) error {
 	b, err := Decode(b)
 	if err != nil {
 		return err
 	}
 	if err := CheckJSON(b); err != nil {
+		return err
+	}
+	if err := CheckMembers(b, into); err != nil {
 		return err
 	}
 	return json.Unmarshal(b, into)

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/services/event"
 )
 
@@ -83,6 +84,9 @@ func isText(s string) bool { return utf8.ValidString(s) && !strings.ContainsFunc
 func decodeStrictly[C any](body []byte) (command C, err error) {
 	if !utf8.Valid(body) {
 		return command, errors.New("not valid UTF-8")
+	}
+	if err := charset.CheckMembers(body, &command); err != nil {
+		return command, err
 	}
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
