@@ -50,6 +50,8 @@ type conn struct {
 	net.Conn
 	ip   netip.Addr           // invalid for loopback, and on networks without addresses
 	last *fasthttp.RequestCtx // its latest request; belongs to the goroutine that serves the connection
+	// readFailed says that the request being read is incomplete. It belongs to the same goroutine.
+	readFailed bool
 	// stream, if set, takes over when fasthttp is done with the connection.
 	stream func()
 }

@@ -21,7 +21,8 @@ func TestIdleConnections(t *testing.T) {
 			c.MaxConnections, c.MaxBodyBytes, c.MaxHeaderBytes = count+1, len(body)+1, 16<<10
 			s := New(c)
 			s.Handle(Route{Method: "POST", Path: "/", Handler: func(r *Request) error {
-				_, err := r.HTTP.Response.BodyWriter().Write(r.HTTP.PostBody())
+				body, err := r.Body()
+				r.HTTP.Response.AppendBody(body)
 				return err
 			}})
 			pipes := network.NewPipes()

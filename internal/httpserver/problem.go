@@ -46,13 +46,22 @@ func (p *Problem) Document() []byte {
 	b = AppendString(append(b, `"title":`...), p.Title)
 	b = strconv.AppendInt(append(b, `,"status":`...), int64(p.Status), 10)
 	if p.Detail != "" {
-		b = AppendString(append(b, `,"detail":`...), p.Detail)
+		b = AppendString(append(b, `,"detail":`...), shorten(p.Detail))
 	}
 	for _, m := range p.Members {
 		b = append(AppendString(append(b, ','), m.Name), ':')
 		b = append(b, m.Value...)
 	}
 	return append(b, '}', '\n')
+}
+
+// shorten cuts the middle out of a detail that quotes a huge part of its request. The cause is at either end.
+func shorten(detail string) string {
+	const kept = 2 << 10
+	if len(detail) <= 2*kept {
+		return detail
+	}
+	return detail[:kept] + "..." + detail[len(detail)-kept:]
 }
 
 func (p *Problem) write(response *fasthttp.Response) {

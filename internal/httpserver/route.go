@@ -62,6 +62,7 @@ type Request struct {
 	Session Session
 
 	server   *Server
+	body     requestBody
 	route    *Route
 	segments []string  // of the path, decoded
 	buffer   [8]string // of segments, so that few paths need an allocation

@@ -23,6 +23,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/metrics"
 )
 
@@ -33,9 +34,8 @@ type Config struct {
 
 	MaxHeaderBytes int // of the request line and the headers together
 	MaxBodyBytes   int
-	// StreamBodies makes handlers read the bodies, and reject those above MaxBodyBytes, so that they can first wait for
-	// memory. Otherwise the server reads a body before it calls the handler.
-	StreamBodies bool
+	// BodyMemory bounds the bodies of all requests together. Their decoded forms get three times as much.
+	BodyMemory int
 
 	MaxConnections      int
 	MaxConnectionsPerIP int // loopback excepted; 0: no limit
@@ -82,6 +82,7 @@ type Server struct {
 	config Config
 	routes []Route
 	conns  *connections
+	bodies bodyMemory
 	http   fasthttp.Server
 
 	hosts    Hosts
@@ -95,6 +96,7 @@ type Server struct {
 // New returns a server without routes.
 func New(config Config) *Server {
 	s := &Server{config: config}
+	s.bodies = bodyMemory{budget.New(int64(config.BodyMemory)), budget.New(decodedShare * int64(config.BodyMemory))}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.http = fasthttp.Server{
 		Handler:                      s.serve,
@@ -103,7 +105,7 @@ func New(config Config) *Server {
 		Name:                         config.Name,
 		ReadBufferSize:               config.MaxHeaderBytes,
 		MaxRequestBodySize:           config.MaxBodyBytes,
-		StreamRequestBody:            config.StreamBodies,
+		StreamRequestBody:            true,
 		ReadTimeout:                  config.ReadTimeout,
 		WriteTimeout:                 config.WriteTimeout,
 		IdleTimeout:                  config.IdleTimeout,
@@ -187,6 +189,7 @@ func (s *Server) discardBody(http *fasthttp.RequestCtx) {
 
 // call calls the handler and turns a panic into an error.
 func (s *Server) call(route *Route, r *Request) (err error) {
+	defer r.releaseBody()
 	defer func() {
 		if cause := recover(); cause != nil {
 			s.config.Metrics.Panics.Add(1)
@@ -206,8 +209,6 @@ func (s *Server) respondMalformed(http *fasthttp.RequestCtx, err error) {
 	switch {
 	case errors.As(err, &small):
 		status, reason = fasthttp.StatusRequestHeaderFieldsTooLarge, fmt.Errorf("the headers are larger than %d bytes", s.config.MaxHeaderBytes)
-	case errors.Is(err, fasthttp.ErrBodyTooLarge):
-		status, reason = fasthttp.StatusRequestEntityTooLarge, fmt.Errorf("the body is larger than %d bytes", s.config.MaxBodyBytes)
 	case errors.As(err, &timeout) && timeout.Timeout():
 		status, reason = fasthttp.StatusRequestTimeout, fmt.Errorf("the request did not arrive within %s", s.config.ReadTimeout)
 	}

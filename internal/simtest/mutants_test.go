@@ -31,6 +31,24 @@ var mutants = []mutant{
 		faults: "power,power-all", seeds: 20,
 	},
 	{
+		name: "http: a body that ends between two chunks is accepted", file: "internal/httpserver/body.go",
+		from: "ok && served.readFailed {",
+		to:   "ok && served.readFailed && false {",
+		test: "./server/gateway TestBodiesOfEveryRoute",
+	},
+	{
+		name: "http: the body is read before the permission is checked", file: "server/gateway/route.go",
+		from: "s.guard(name, afterBody(handler))",
+		to:   "afterBody(s.guard(name, handler))",
+		test: "./server/gateway TestBodiesOfEveryRoute",
+	},
+	{
+		name: "http: lists of any length are decoded", file: "server/gateway/json_body.go",
+		from: "const maxListBytes = 1 << 20",
+		to:   "const maxListBytes = 1 << 30",
+		test: "./server/gateway TestBodiesOfEveryRoute",
+	},
+	{
 		name: "a follower answers before its sync", file: "replication/transport/request_queue.go",
 		from:   "if err := durable(r.lastIndex, r.lastTerm); err != nil {",
 		to:     "if err := error(nil); err != nil {",

@@ -93,7 +93,7 @@ var layers = map[string][]string{
 }
 
 // testOnly are the packages below internal that only tests and other such packages may import.
-var testOnly = []string{"internal/simtest", "internal/tidy", "internal/clients", "internal/testcluster", "internal/testbucket"}
+var testOnly = []string{"internal/simtest", "internal/tidy", "internal/clients", "internal/testcluster", "internal/testbucket", "internal/routetest"}
 
 // homes says which directories may import an external package; the longest key wins. Product code may not import
 // packages that are not in this table.
@@ -118,7 +118,7 @@ var homes = map[string][]string{
 	"go.opentelemetry.io/otel/exporters":      {"client/tracing"},
 	"github.com/spf13/cobra":                  {"cmd"},
 	"github.com/spf13/pflag":                  {"cmd"},
-	"go.yaml.in/yaml/v3":                      {"cmd"},
+	"go.yaml.in/yaml/v3":                      {"cmd", "internal/routetest"},
 	"github.com/xdg-go/scram":                 {"server/access"},
 	"github.com/coreos/go-oidc/v3":            {"server/access"},
 	"github.com/go-jose/go-jose/v4":           {"server/access"},

@@ -129,6 +129,9 @@ func (c *Console) logIn(self httpserver.Handler) httpserver.Handler {
 
 func (c *Console) logOut(r *httpserver.Request) error {
 	c.prepare(r)
+	if _, err := r.Body(); err != nil {
+		return err
+	}
 	c.sessions.end(tokenOf(r))
 	setCookie(r, "")
 	r.HTTP.SetStatusCode(http.StatusNoContent)

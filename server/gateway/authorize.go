@@ -19,6 +19,8 @@ type permission struct {
 	everybody bool // even those who would have to log in
 	operation access.Operation
 	resource  func(*httpserver.Request) access.Resource // nil: none, whoever is logged in may have it
+	// also checks whatever else can be decided without the body. It may be nil.
+	also func(*Server, *httpserver.Request) error
 }
 
 // permissions are by the names of the routes. A route without one is refused to everybody once there is access control. What a
@@ -43,18 +45,18 @@ var permissions = map[string]permission{
 	"records_write": {operation: access.Write, resource: topicOf},
 	"story":         {}, // It reads the topics that the client may read.
 
-	"queue_receive":     {operation: access.Read, resource: topicOf}, // and Read on the group
-	"queue_acknowledge": {operation: access.Read, resource: topicOf}, // and Read on the group
-	"queues":            {},                                          // It lists those that the client may describe.
+	"queue_receive":     {operation: access.Read, resource: topicOf, also: mayReadGroup},
+	"queue_acknowledge": {operation: access.Read, resource: topicOf, also: mayReadGroup},
+	"queues":            {}, // It lists those that the client may describe.
 	"queue_describe":    {operation: access.Describe, resource: groupOf},
 	"queue_declare":     {operation: access.Read, resource: groupOf}, // and Read on the topics; AlterConfigs for configs
 	"queue_delete":      {operation: access.Delete, resource: groupOf},
 	"queue_reset":       {operation: access.Read, resource: groupOf}, // and Read on the topic
 	"queue_redrive":     {operation: access.Read, resource: groupOf}, // and Read on the dead letters, Write on the topics
 
-	"topic_create":        {}, // The name is in the body.
+	"topic_create":        {also: mayCreateSomeTopic}, // The name is in the body.
 	"topic_describe":      {operation: access.Describe, resource: topicOf},
-	"topic_alter":         {}, // What it needs depends on the body.
+	"topic_alter":         {also: mayAlterTopic}, // What it needs depends on the body.
 	"topic_delete":        {operation: access.Delete, resource: topicOf},
 	"groups":              {}, // It lists those that the client may describe.
 	"group_describe":      {operation: access.Describe, resource: groupOf},
@@ -71,6 +73,24 @@ var permissions = map[string]permission{
 	"access_self":         {},
 	"access_rules":        {operation: access.Describe, resource: theCluster},
 	"access_explanation":  {operation: access.Describe, resource: theCluster},
+}
+
+func mayReadGroup(s *Server, r *httpserver.Request) error {
+	return s.checkClient(r, access.Read, groupOf(r))
+}
+
+func mayCreateSomeTopic(s *Server, r *httpserver.Request) error {
+	if s.authorizer().AllowsSome(clientOf(r), access.Create, access.Topic) {
+		return nil
+	}
+	return s.checkClient(r, access.Create, access.TheCluster)
+}
+
+func mayAlterTopic(s *Server, r *httpserver.Request) error {
+	if s.allows(r, access.Alter, topicOf(r)) {
+		return nil
+	}
+	return s.checkClient(r, access.AlterConfigs, topicOf(r))
 }
 
 func theCluster(*httpserver.Request) access.Resource { return access.TheCluster }
@@ -132,10 +152,13 @@ func (s *Server) authorize(r *httpserver.Request, needed permission) error {
 	if err == nil && needed.resource != nil {
 		err = s.check(r, client, needed.operation, needed.resource(r))
 	}
-	if err == nil {
-		r.HTTP.SetUserValue(clientKey{}, client)
+	if err != nil {
+		return err
 	}
-	return err
+	if r.HTTP.SetUserValue(clientKey{}, client); needed.also != nil {
+		return needed.also(s, r)
+	}
+	return nil
 }
 
 func checkSession(session httpserver.Session) error {

@@ -24,6 +24,8 @@ const (
 const (
 	// maxCopiedAttributes bounds the attributes of a copy, which may stem from a Kafka record.
 	maxCopiedAttributes = 1024
+	// maxBatchAttributes bounds the memory of a parsed batch. Only copies can reach it.
+	maxBatchAttributes = 70_000
 	// maxIDBytes bounds an event's id.
 	maxIDBytes = broker.MaxEventIDBytes
 )
@@ -94,7 +96,7 @@ func decodeJSON(body []byte) ([]byte, error) {
 // parseBatch parses a valid JSON array of events.
 func parseBatch(array []byte) ([]eventstore.Event, error) {
 	var events []eventstore.Event
-	seen := map[string]int{}
+	seen, headers := map[string]int{}, 0
 	for element := range elements(array) {
 		if len(events) == eventstore.MaxAppendEvents {
 			return nil, fmt.Errorf("more than %d events in one append", eventstore.MaxAppendEvents)
@@ -105,6 +107,9 @@ func parseBatch(array []byte) ([]eventstore.Event, error) {
 		e, err := parseEvent(element)
 		if err != nil {
 			return nil, fmt.Errorf("event %d: %w", len(events), err)
+		}
+		if headers += len(e.Headers); headers > maxBatchAttributes {
+			return nil, fmt.Errorf("more than %d attributes in one append; send fewer events", maxBatchAttributes)
 		}
 		identity := e.ID + "\x00" + sourceOf(&e)
 		if at, ok := seen[identity]; ok {
@@ -140,7 +145,6 @@ func parseEvent(object []byte) (eventstore.Event, error) {
 			err = fmt.Errorf("%s is given twice", name)
 		case name == "data":
 			data = value
-		case string(value) == "null": // The specification treats the attribute as absent.
 		case name == "data_base64":
 			base64Data = value
 		default:
@@ -149,6 +153,11 @@ func parseEvent(object []byte) (eventstore.Event, error) {
 		if err != nil {
 			return eventstore.Event{}, err
 		}
+	}
+	// The specification treats null as absent.
+	sent.attributes = slices.DeleteFunc(sent.attributes, func(a attribute) bool { return string(a.raw) == "null" })
+	if string(base64Data) == "null" {
+		base64Data = nil
 	}
 	if err := sent.setData(data, base64Data); err != nil {
 		return eventstore.Event{}, err

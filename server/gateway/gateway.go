@@ -53,7 +53,7 @@ type Config struct {
 	// MaxResponseBytes bounds the response to a read, which may exceed it by one event. Default 4 MiB.
 	MaxResponseBytes int
 	// MaxBytesInFlight bounds the bodies of all requests together, and separately the responses to all reads,
-	// so that slow readers do not block appends. Default 64 MiB.
+	// so that slow readers do not block appends. Decoded bodies get three times as much. Default 64 MiB.
 	MaxBytesInFlight int
 	// MaxConnections bounds all connections, MaxConnectionsPerIP those from one address except loopback.
 	// Default 1024 and 256.
@@ -129,7 +129,6 @@ type Server struct {
 	logger         *slog.Logger
 	broker         brokerAPI
 	mappings       []errorMapping
-	requestMemory  *budget.Budget // for the bodies of requests
 	responseMemory *budget.Budget // for the responses to reads
 	scrape         chan struct{}  // a semaphore: one scrape runs at a time
 	http           *httpserver.Server
@@ -168,7 +167,6 @@ func newServer(config Config, api brokerAPI) *Server {
 		logger:         config.Logger,
 		broker:         api,
 		mappings:       errorMappings(),
-		requestMemory:  budget.New(int64(config.MaxBytesInFlight)),
 		responseMemory: budget.New(int64(config.MaxBytesInFlight)),
 		scrape:         make(chan struct{}, 1),
 		subscriptions:  newSubscriptions(&config),
@@ -182,7 +180,7 @@ func newServer(config Config, api brokerAPI) *Server {
 		Logger:              config.Logger,
 		MaxHeaderBytes:      maxHeaderBytes,
 		MaxBodyBytes:        config.MaxBodyBytes,
-		StreamBodies:        true,
+		BodyMemory:          config.MaxBytesInFlight,
 		MaxConnections:      config.MaxConnections,
 		MaxConnectionsPerIP: config.MaxConnectionsPerIP,
 		MaxStreams:          config.MaxSubscriptions,

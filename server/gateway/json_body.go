@@ -40,9 +40,13 @@ func noQuery(r *httpserver.Request) error {
 	return nil
 }
 
-// decodeStrictly decodes one JSON value. It rejects unknown members and what would lose characters.
+// maxListBytes bounds the lists and maps of a decoded value. The longest real one, with the offsets
+// of 10,000 partitions, takes 600 kB.
+const maxListBytes = 1 << 20
+
+// decodeStrictly decodes one JSON value. It rejects unknown and repeated members, and what would lose characters.
 func decodeStrictly(text []byte, into any) error {
-	if err := charset.CheckJSON(text); err != nil {
+	if err := cmp.Or(charset.CheckJSON(text), charset.CheckMembersWithin(text, into, maxListBytes)); err != nil {
 		return err
 	}
 	decoder := json.NewDecoder(bytes.NewReader(text))

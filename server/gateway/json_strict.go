@@ -21,8 +21,13 @@ func namedMembers(what string, object []byte, names ...string) ([][]byte, error)
 			return nil, fmt.Errorf("%s has the member %q; it may have only %s", what, truncate(name), strings.Join(names, ", "))
 		case values[i] != nil:
 			return nil, fmt.Errorf("%s has the member %s twice", what, name)
-		case string(value) != "null":
+		default:
 			values[i] = value
+		}
+	}
+	for i := range values {
+		if string(values[i]) == "null" {
+			values[i] = nil
 		}
 	}
 	return values, nil

@@ -14,7 +14,7 @@ import (
 // addRoutes adds all routes.
 func (s *Server) addRoutes() {
 	serve := func(method, path, name string, handler httpserver.Handler) {
-		handler = s.keepBrowsersTrying(s.forThisCluster(s.guard(name, handler)))
+		handler = s.keepBrowsersTrying(s.forThisCluster(s.guard(name, afterBody(handler))))
 		s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: s.counted.Route(name)})
 	}
 	hint := func(method, path, hint string) {
@@ -113,7 +113,7 @@ func (s *Server) reject(status int, reason error) *problem {
 	case fasthttp.StatusRequestTimeout:
 		return newProblem(status, "request-timeout", "the request did not arrive in time", "limit %s", s.config.ReadTimeout)
 	case fasthttp.StatusServiceUnavailable, fasthttp.StatusTooManyRequests:
-		p := outOfMemory("too many connections")
+		p := outOfMemory("%v", reason)
 		p.Status = status
 		return p
 	}

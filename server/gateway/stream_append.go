@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 
@@ -183,7 +182,17 @@ func isSingleEvent(header *fasthttp.RequestHeader) (single bool, err error) {
 		"content-type %q: wanted %s, or the attributes of one event as headers ce-id, ce-type and so on", truncate(media), contentBatch)
 }
 
-// body reads the request's body once there is memory for it. release releases that memory.
+// afterBody returns a handler that runs only for a complete request, also on routes that ignore the body.
+func afterBody(next httpserver.Handler) httpserver.Handler {
+	return func(r *httpserver.Request) error {
+		if _, err := r.Body(); err != nil {
+			return err
+		}
+		return next(r)
+	}
+}
+
+// body returns the request's body, which must not be compressed.
 func (s *Server) body(r *httpserver.Request) (body []byte, release func(), err error) {
 	for _, encoding := range r.HTTP.Request.Header.PeekAll("Content-Encoding") {
 		if len(encoding) > 0 && !strings.EqualFold(string(encoding), "identity") {
@@ -191,41 +200,10 @@ func (s *Server) body(r *httpserver.Request) (body []byte, release func(), err e
 				"content-encoding %q: send the body as it is", truncate(string(encoding)))
 		}
 	}
-	defer quotaOf(r).pause()()
-	limit := s.config.MaxBodyBytes
-	size := r.HTTP.Request.Header.ContentLength() // negative for a chunked body
-	switch {
-	case size > limit:
-		return nil, nil, s.bodyTooLarge()
-	case size < 0:
-		size = limit
-	}
-	if err := s.requestMemory.Acquire(r.Context, int64(size), s.config.RequestTimeout); err != nil {
-		return nil, nil, outOfMemory("no memory for a body of %d bytes", size)
-	}
-	release = func() { s.requestMemory.Release(int64(size)) }
-	body, err = readBody(r.HTTP.Request.BodyStream(), size)
-	switch {
-	case err != nil:
-		err = badRequest("the body ended early: %v", err)
-	case len(body) > limit:
-		err = s.bodyTooLarge()
-	}
-	if err != nil {
-		release()
-		return nil, nil, err
-	}
-	return body, release, nil
+	body, err = r.Body()
+	return body, func() {}, err
 }
 
 func (s *Server) bodyTooLarge() *problem {
 	return newProblem(fasthttp.StatusRequestEntityTooLarge, "body-too-large", "the body is too large", "limit %d bytes", s.config.MaxBodyBytes)
-}
-
-// readBody reads at most one byte more than size.
-func readBody(stream io.Reader, size int) ([]byte, error) {
-	if stream == nil {
-		return nil, nil
-	}
-	return io.ReadAll(io.LimitReader(stream, int64(size)+1))
 }

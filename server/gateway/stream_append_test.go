@@ -12,7 +12,6 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
@@ -275,10 +274,8 @@ func TestAppendInChunks(t *testing.T) {
 		if got := g.exchange(strings.Replace(head, "Transfer-Encoding: chunked", fmt.Sprintf("Expect: 100-continue\r\nContent-Length: %d", len(oneEvent)), 1) + oneEvent); !strings.Contains(got, "HTTP/1.1 201") {
 			t.Errorf("expect: %.300s", got)
 		}
-		for _, memory := range []*budget.Budget{g.server.requestMemory, g.server.responseMemory} {
-			if memory.Available() != int64(g.server.config.MaxBytesInFlight) {
-				t.Errorf("%d bytes of memory are free of %d", memory.Available(), g.server.config.MaxBytesInFlight)
-			}
+		if free := g.server.responseMemory.Available(); free != int64(g.server.config.MaxBytesInFlight) {
+			t.Errorf("%d bytes of memory are free of %d", free, g.server.config.MaxBytesInFlight)
 		}
 	})
 }

@@ -19,6 +19,7 @@ import (
 
 const (
 	maxBodyBytes   = 1 << 20
+	bodyMemory     = 64 << 20 // for the bodies of all requests
 	maxHeaderBytes = 16 << 10
 	maxConnections = 1024
 	readTimeout    = 30 * time.Second
@@ -50,6 +51,7 @@ func NewServer(name string, logger *slog.Logger) *Server {
 		Logger:         logger,
 		MaxHeaderBytes: maxHeaderBytes,
 		MaxBodyBytes:   maxBodyBytes,
+		BodyMemory:     bodyMemory,
 		MaxConnections: maxConnections,
 		ReadTimeout:    readTimeout,
 		WriteTimeout:   writeTimeout,
@@ -89,8 +91,16 @@ func NewServer(name string, logger *slog.Logger) *Server {
 // request, the first one serves it.
 func (s *Server) Handle(method, path string, handler Handler) {
 	path = "/" + strings.Trim(path, "/")
+	// The body is read after the guard has admitted the caller.
+	complete := func(r *Request) error {
+		_, err := r.request.Body()
+		if p, ok := errors.AsType[*httpserver.Problem](err); ok {
+			return NewProblem(p.Status, "%s", p.Detail).WithRetryAfter(p.RetryAfter)
+		}
+		return handler(r)
+	}
 	s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: func(r *httpserver.Request) error {
-		return s.callTraced(&Request{request: r}, path, handler)
+		return s.callTraced(&Request{request: r}, path, complete)
 	}})
 }
 
@@ -162,7 +172,11 @@ func (r *Request) RawQuery() string { return string(r.request.HTTP.URI().QuerySt
 func (r *Request) Header(name string) string { return r.request.Header(name) }
 
 // Body returns the request's body, which is valid until the handler returns.
-func (r *Request) Body() []byte { return r.request.HTTP.PostBody() }
+// If the body is incomplete or too large, a guard gets nil and the handler does not run.
+func (r *Request) Body() []byte {
+	body, _ := r.request.Body() // Server.Handle responds with the error.
+	return body
+}
 
 // QueryInt returns a query parameter as a number from low to high, or fallback when it is absent.
 func (r *Request) QueryInt(name string, fallback, low, high int) (int, error) {
