@@ -5,6 +5,7 @@ import (
 	"fmt"
 	iofs "io/fs"
 	"slices"
+	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -219,6 +220,10 @@ func (g *Group) snapshotAsSingleMember() (*snapshotMeta, error) {
 	if meta := g.snapshots.newest(); meta != nil {
 		term = max(term, meta.Term)
 	}
+	term = termAfterLoss(term, time.Now())
+	if err := g.stable.SetUint64([]byte(keyCurrentTerm), term); err != nil {
+		return nil, err
+	}
 	self := g.node.self().ServerID()
 	configuration := raft.Configuration{Servers: []raft.Server{{ID: self, Address: raft.ServerAddress(self)}}}
 	write, release, err := g.machine.Snapshot()
@@ -226,7 +231,7 @@ func (g *Group) snapshotAsSingleMember() (*snapshotMeta, error) {
 		return nil, fmt.Errorf("snapshot of the state machine: %w", err)
 	}
 	defer release()
-	writer, err := g.snapshots.Create(1, uint64(at), max(term, 1), configuration, uint64(at), nil)
+	writer, err := g.snapshots.Create(1, uint64(at), term, configuration, uint64(at), nil)
 	if err != nil {
 		return nil, err
 	}
@@ -256,4 +261,16 @@ func (g *Group) lowerAppendedEnd() error {
 		err = stable.setAppended(end)
 	}
 	return err
+}
+
+// termAfterLoss returns a term above those of the lost history. Terms are leader epochs: a Kafka
+// consumer that sees a higher one asks where its own ended, and so learns what it has read in vain.
+// The lost terms are unknown, but elections are rarer than seconds, so the clock is ahead of them.
+func termAfterLoss(known uint64, now time.Time) uint64 {
+	const (
+		start   = 946_684_800   // of 2000, in seconds since 1970
+		highest = 1<<31 - 1<<26 // A clock that is far ahead must leave room in the 31 bits of an epoch.
+		margin  = 16            // for a clock that is behind
+	)
+	return max(known+margin, uint64(min(max(now.Unix()-start, 0), highest)))
 }

@@ -3,9 +3,14 @@ package broker
 import (
 	"fmt"
 
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/producers"
 )
+
+// errLostSequence tells a producer that all its batches in a partition were in a lost history. Any other
+// unknown producer may start at any sequence number, because its state has merely expired.
+var errLostSequence = fmt.Errorf("%w: %w", history.ErrLost, ErrOutOfOrderSequence)
 
 // An ActiveProducer is an idempotent producer that a partition knows.
 type ActiveProducer struct {

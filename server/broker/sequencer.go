@@ -275,6 +275,9 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 		if producer, err = sq.producers.Find(key, &p.sequencing.producer); err != nil {
 			return false, fmt.Errorf("%w: %w", ErrStorage, err)
 		}
+		if producer.Empty() && sequence.First != 0 && p.shard.broker.View().Lineage().IsEarlierProducer(key.ID) {
+			return false, errLostSequence
+		}
 		sequence.Last = producers.LastSequence(sequence.First, batch.LastOffsetDelta())
 		original, repeated, err := producer.Check(batch.ProducerEpoch(), sequence.First, sequence.Last)
 		if err != nil {

@@ -11,6 +11,8 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/stela-db/stela/internal/history"
+	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
 )
@@ -30,11 +32,11 @@ var errNotModified = errors.New("not modified")
 
 // setVersion sets the headers with the stream's version. The entity tag also has the topic's ID,
 // because versions start again in a topic that was deleted and created again.
-func setVersion(response *fasthttp.Response, topic record.TopicID, version int64) {
+func (s *Server) setVersion(response *fasthttp.Response, topic record.TopicID, version int64) {
 	text := strconv.FormatInt(version, 10)
 	response.Header.Set(streamVersionHeader, text)
 	if version >= 0 {
-		response.Header.Set("Etag", `"`+text+"-"+hex.EncodeToString(topic[:])+`"`)
+		response.Header.Set("Etag", `"`+s.mark(text+"-"+hex.EncodeToString(topic[:]))+`"`)
 	}
 }
 
@@ -42,7 +44,15 @@ func setVersion(response *fasthttp.Response, topic record.TopicID, version int64
 type tagList struct {
 	given    bool
 	star     bool
-	versions []int64 // ascending; tags of other topics are left out, since they match nothing
+	tags     []entityTag // Those of other topics are left out, since they match nothing.
+	versions []int64     // of the tags that are not lost, ascending; set by resolveTags
+}
+
+// An entityTag names a version of a stream.
+type entityTag struct {
+	version int64
+	history history.ID
+	plain   bool // The client wrote only the version, so the tag does not tell its history.
 }
 
 // parseTags parses all lines of a header with entity tags. A tag may be a version without a topic.
@@ -62,14 +72,13 @@ func parseTags(header *fasthttp.RequestHeader, name string, topic record.TopicID
 			if rest = strings.TrimLeft(after, " \t"); !opened || !closed || rest != "" && rest[0] != ',' {
 				return list, fmt.Errorf(`%s %q: wanted *, or entity tags or versions in quotes, such as "3"`, name, truncate(string(line)))
 			}
-			number := strings.TrimSuffix(tag, "-"+hex.EncodeToString(topic[:]))
+			unmarked, id := history.Cut(tag)
+			number := strings.TrimSuffix(unmarked, "-"+hex.EncodeToString(topic[:]))
 			if version, err := parseVersion(number); err == nil && strconv.FormatInt(version, 10) == number && (weakComparison || !weak) {
-				list.versions = append(list.versions, version)
+				list.tags = append(list.tags, entityTag{version, id, number == tag})
 			}
 		}
 	}
-	slices.Sort(list.versions)
-	list.versions = slices.Compact(list.versions)
 	return list, nil
 }
 
@@ -80,11 +89,14 @@ func (l *tagList) matches(version int64) bool {
 
 // checkConditions evaluates If-Match and If-None-Match of a read (RFC 9110, 13.2.2). They do not
 // apply to a stream without events, whose response is 404 in any case (13.2.1).
-func checkConditions(header *fasthttp.RequestHeader, topic record.TopicID, version int64) error {
+func (s *Server) checkConditions(r *httpserver.Request, topic record.TopicID, version int64) error {
+	header := &r.HTTP.Request.Header
 	// What is not an entity tag matches nothing, which is a safe result for a read.
 	match, _ := parseTags(header, "If-Match", topic, false)
 	noneMatch, _ := parseTags(header, "If-None-Match", topic, true)
-	switch {
+	switch err := s.resolveTags(r, &match, &noneMatch); {
+	case err != nil:
+		return err
 	case version >= 0 && match.given && !match.matches(version):
 		return newProblem(fasthttp.StatusPreconditionFailed, "version-conflict", "the stream is not at this version",
 			"if-match does not list the stream's entity tag; the stream is at version %d", version)
@@ -113,7 +125,7 @@ func parseAppendConditions(header *fasthttp.RequestHeader, topic record.TopicID)
 	if c.noneMatch, err = parseTags(header, "If-None-Match", topic, true); err != nil {
 		return c, err
 	}
-	switch values, listed := header.PeekAll("Expected-Version"), len(c.match.versions)+len(c.noneMatch.versions); {
+	switch values, listed := header.PeekAll("Expected-Version"), len(c.match.tags)+len(c.noneMatch.tags); {
 	case len(values) > 1 || len(values) == 1 && c.hasTags():
 		err = errors.New("expected-version may be given only once, and not together with If-Match or If-None-Match")
 	case len(values) == 1:

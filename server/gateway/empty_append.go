@@ -25,7 +25,7 @@ func (s *Server) appendNothing(r *httpserver.Request, conditions *appendConditio
 	if !conditions.allow(version) {
 		return s.appendError(r, &broker.ConflictError{Expected: conditions.first(), Actual: version}, conditions)
 	}
-	setVersion(&r.HTTP.Response, conditions.topic, version)
+	s.setVersion(&r.HTTP.Response, conditions.topic, version)
 	respondJSON(r, fasthttp.StatusOK, fmt.Appendf(nil, `{"firstVersion":%d,"lastVersion":%d,"partition":-1,"firstOffset":-1}`, version+1, version))
 	return nil
 }

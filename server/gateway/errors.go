@@ -7,6 +7,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
@@ -49,6 +50,7 @@ func errorMappings() []errorMapping {
 		{access.ErrDenied, fasthttp.StatusForbidden, "not-authorized", "the client may not do this", false},
 		{access.ErrStale, unavailable, "stale-access-rules", "the node cannot check access; use another", true},
 		{access.ErrProviderUnavailable, unavailable, "identity-provider-unavailable", "the token cannot be checked", true},
+		{history.ErrLost, fasthttp.StatusGone, "lost-history", "the position is lost", false},
 		{broker.ErrVersionConflict, conflict, "version-conflict", "the stream is not at the expected version", false},
 		{broker.ErrTimedOut, unknown, "outcome-unknown", "the outcome is unknown; retry with the same event ids", true},
 		{broker.ErrUnknownTopicOrPartition, notFound, "unknown-topic", "no such topic", false},

@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/log/record"
@@ -47,6 +48,11 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 	}
 	if read.From, err = s.startOf(r.Context, read); err != nil {
 		return cursorProblem(definite(err))
+	}
+	if _, given := read.query["offset"]; given {
+		if err := s.lineage().Check(s.historyOf(r), topic.ID(), read.From.First, read.From.Offsets...); err != nil {
+			return err
+		}
 	}
 	if read.wait > 0 {
 		resume := quotaOf(r).pause()
@@ -166,7 +172,7 @@ func (s *Server) startOf(ctx context.Context, read *recordsRead) (browse.Positio
 // partitions cannot misread it.
 func (s *Server) recordsCursor(read *recordsRead, p browse.Position) string {
 	numbers := append([]int64{int64(read.partition) + 1}, p.Offsets...)
-	return s.scans.cursors.shorten(recordsCursorKind + subscription.FormatCursor(read.topic.ID(), numbers))
+	return s.scans.cursors.shorten(recordsCursorKind + s.mark(subscription.FormatCursor(read.topic.ID(), numbers)))
 }
 
 func (s *Server) parseRecordsCursor(read *recordsRead, cursor string) (browse.Position, error) {
@@ -174,6 +180,7 @@ func (s *Server) parseRecordsCursor(read *recordsRead, cursor string) (browse.Po
 	if err != nil {
 		return browse.Position{}, err
 	}
+	cursor, id := history.Cut(cursor)
 	numbers, err := subscription.DecodeCursor(read.topic.ID(), cursor)
 	if err != nil {
 		return browse.Position{}, err
@@ -184,7 +191,7 @@ func (s *Server) parseRecordsCursor(read *recordsRead, cursor string) (browse.Po
 		return p, fmt.Errorf("%w: it was made for other partitions; keep the parameter partition as it was", subscription.ErrInvalidCursor)
 	}
 	copy(p.Offsets, numbers[1:])
-	return p, nil
+	return p, s.lineage().Check(id, read.topic.ID(), p.First, p.Offsets...)
 }
 
 // catchUp waits until the node has the records before a position that may come from another node. A

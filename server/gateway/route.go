@@ -14,7 +14,7 @@ import (
 // addRoutes adds all routes.
 func (s *Server) addRoutes() {
 	serve := func(method, path, name string, handler httpserver.Handler) {
-		handler = s.keepBrowsersTrying(s.forThisCluster(s.guard(name, afterBody(handler))))
+		handler = s.keepBrowsersTrying(s.forThisCluster(s.guard(name, s.withHistory(afterBody(handler)))))
 		s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: s.counted.Route(name)})
 	}
 	hint := func(method, path, hint string) {

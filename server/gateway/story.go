@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/browse"
@@ -64,7 +65,7 @@ func (s *Server) encodeStory(page *browse.StoryPage, topics int) ([]byte, error)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", errInternal, err)
 		}
-		b = appendMember(b, "next", s.scans.cursors.shorten(storyCursorKind+base64.RawURLEncoding.EncodeToString(position)))
+		b = appendMember(b, "next", s.scans.cursors.shorten(storyCursorKind+s.mark(base64.RawURLEncoding.EncodeToString(position))))
 	}
 	return append(b, '}', '\n'), nil
 }
@@ -76,9 +77,13 @@ func (s *Server) parseStoryCursor(cursor string) (from browse.StoryPosition, err
 	if cursor, err = s.scans.cursors.expand(cursor, storyCursorKind); err != nil {
 		return from, err
 	}
+	cursor, id := history.Cut(cursor)
 	position, err := base64.RawURLEncoding.DecodeString(cursor)
 	if err != nil || json.Unmarshal(position, &from) != nil || !from.Valid() {
 		return from, fmt.Errorf("%w: pass the member next of the previous page", subscription.ErrInvalidCursor)
+	}
+	if id != s.lineage().Present() { // It also stands for the topics that the story has finished.
+		return from, fmt.Errorf("%w: start again without the cursor", history.ErrLost)
 	}
 	return from, nil
 }

@@ -51,9 +51,9 @@ func (s *Server) append(r *httpserver.Request) error {
 		return badRequest("%v", err)
 	}
 	// The topic's ID is looked up after the body has arrived, which may have taken long.
-	conditions, err := parseAppendConditions(&r.HTTP.Request.Header, s.broker.topicID(r.Variable("topic")))
+	conditions, err := s.conditionsOf(r)
 	if err != nil {
-		return badRequest("%v", err)
+		return err
 	}
 	if len(events) == 0 {
 		return s.appendNothing(r, &conditions)
@@ -74,7 +74,7 @@ func (s *Server) append(r *httpserver.Request) error {
 	if result.Duplicate {
 		status = fasthttp.StatusOK
 	}
-	setVersion(&r.HTTP.Response, conditions.topic, result.LastVersion)
+	s.setVersion(&r.HTTP.Response, conditions.topic, result.LastVersion)
 	b := []byte(`{"firstVersion":`)
 	b = strconv.AppendInt(b, result.FirstVersion, 10)
 	b = append(b, `,"lastVersion":`...)
@@ -146,7 +146,7 @@ func (s *Server) appendError(r *httpserver.Request, err error, conditions *appen
 	stream := string(conflict.Key)
 	if conflict.Key == nil {
 		stream = r.Variable("stream")
-		setVersion(&r.HTTP.Response, conditions.topic, conflict.Actual)
+		s.setVersion(&r.HTTP.Response, conditions.topic, conflict.Actual)
 	}
 	p.Members = []httpserver.Member{
 		{Name: "stream", Value: httpserver.AppendString(nil, stream)},

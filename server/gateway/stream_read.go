@@ -40,6 +40,13 @@ func (s *Server) read(r *httpserver.Request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
+	known := request.From // the newest version that the reader claims to have seen
+	if !request.Backward {
+		known--
+	}
+	if err := s.checkVersion(r, s.historyOf(r), r.Variable("stream"), max(known, request.MinVersion)); err != nil {
+		return err
+	}
 	use := quotaOf(r)
 	resume := use.pause()
 	if err := s.awaitVersion(r, request); err != nil {
@@ -146,14 +153,14 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 			r.HTTP.Response.Header.Set(streamStartHeader, strconv.FormatInt(got.Start, 10))
 			// A later page counts too, since a concurrent truncation would leave a gap in the response.
 			if wanted := !first || r.HTTP.QueryArgs().Has("from"); wanted && !versionOnly && next >= 0 && next < got.Start {
-				setVersion(&r.HTTP.Response, topic, got.LastVersion)
+				s.setVersion(&r.HTTP.Response, topic, got.LastVersion)
 				return nil, truncatedProblem(next, got.Start)
 			}
 		}
 		if first {
 			lastVersion = got.LastVersion
-			if err := checkConditions(&r.HTTP.Request.Header, topic, lastVersion); err != nil {
-				setVersion(&r.HTTP.Response, topic, lastVersion)
+			if err := s.checkConditions(r, topic, lastVersion); err != nil {
+				s.setVersion(&r.HTTP.Response, topic, lastVersion)
 				return nil, err
 			}
 		}
@@ -164,7 +171,7 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 			e := &got.Events[i]
 			if count == limit || count > 0 && len(body) >= most || skipped == maxSkippedEvents || skippedBytes >= maxSkippedBytes {
 				setNextLink(r, request, types, e.Version, limit-count)
-				return finishRead(r, body, topic, lastVersion)
+				return s.finishRead(r, body, topic, lastVersion)
 			}
 			next = step(e.Version, request.Backward)
 			if !selected.Matches(e.Headers, e.Value) {
@@ -180,7 +187,7 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 			break
 		}
 	}
-	return finishRead(r, body, topic, lastVersion)
+	return s.finishRead(r, body, topic, lastVersion)
 }
 
 func step(version int64, backward bool) int64 {
@@ -190,8 +197,8 @@ func step(version int64, backward bool) int64 {
 	return version + 1
 }
 
-func finishRead(r *httpserver.Request, body []byte, topic record.TopicID, lastVersion int64) ([]byte, error) {
-	setVersion(&r.HTTP.Response, topic, lastVersion)
+func (s *Server) finishRead(r *httpserver.Request, body []byte, topic record.TopicID, lastVersion int64) ([]byte, error) {
+	s.setVersion(&r.HTTP.Response, topic, lastVersion)
 	if lastVersion < 0 {
 		return nil, noStream(r)
 	}

@@ -23,9 +23,14 @@ func (s *Server) truncateStream(r *httpserver.Request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
-	conditions, err := parseAppendConditions(&r.HTTP.Request.Header, s.broker.topicID(request.Topic))
+	conditions, err := s.conditionsOf(r)
 	if err != nil {
-		return badRequest("%v", err)
+		return err
+	}
+	if before, err := parseVersion(string(r.HTTP.QueryArgs().Peek("before"))); err == nil {
+		if err := s.checkVersion(r, s.historyOf(r), r.Variable("stream"), before-1); err != nil {
+			return err
+		}
 	}
 	var result eventstore.TruncateResult
 	resume := quotaOf(r).pause()
@@ -50,7 +55,7 @@ func (s *Server) truncateStream(r *httpserver.Request) error {
 		status = fasthttp.StatusAccepted
 		r.HTTP.Response.Header.Set("Location", string(r.HTTP.URI().PathOriginal())+"/erasure")
 	}
-	setVersion(&r.HTTP.Response, conditions.topic, result.Version)
+	s.setVersion(&r.HTTP.Response, conditions.topic, result.Version)
 	respondJSON(r, status, fmt.Appendf(nil, `{"start":%d,"version":%d}`, result.Start, result.Version))
 	return nil
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/budget"
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/server/access"
@@ -88,7 +89,8 @@ func (s *Server) subscribeToStream(r *httpserver.Request) error {
 		return badRequest("%v", err)
 	}
 	key, from := []byte(r.Variable("stream")), int64(0)
-	switch id := string(r.HTTP.Request.Header.Peek(lastEventID)); {
+	id, counted := history.Cut(r.Header(lastEventID))
+	switch {
 	case len(key) > broker.MaxKeyBytes:
 		return badRequest("the stream's name has %d bytes, limit %d", len(key), broker.MaxKeyBytes)
 	case id == "-1": // The subscriber has seen an empty stream.
@@ -106,6 +108,12 @@ func (s *Server) subscribeToStream(r *httpserver.Request) error {
 	}
 	topic, err := s.broker.appliedTopic(r.Variable("topic"))
 	if err != nil {
+		return err
+	}
+	if id == "" {
+		counted = s.historyOf(r)
+	}
+	if err := s.checkVersion(r, counted, string(key), from-1); err != nil {
 		return err
 	}
 	reader, err := subscription.NewStreamReader(topic, key, from, filterOf("", ofTypes(query["type"])))

@@ -129,17 +129,18 @@ func (u *subscriber) release() {
 
 // encode returns the messages for a page.
 func (u *subscriber) encode(page *subscription.Page) []byte {
+	mark := u.server.mark("")
 	if len(page.Events) == 0 {
-		return []byte("id: " + page.Position + "\n\n")
+		return []byte("id: " + page.Position + mark + "\n\n")
 	}
 	var flush, event []byte
 	for i := range page.Events {
 		e := &page.Events[i]
 		if u.oneStream {
 			event = appendEvent(event[:0], u.topic, &e.StoredEvent)
-			flush = fmt.Appendf(flush, "id: %d\n", e.Version)
+			flush = fmt.Appendf(flush, "id: %d%s\n", e.Version, mark)
 		} else if event = appendTopicEvent(event[:0], u.topic, e); i == len(page.Events)-1 {
-			flush = fmt.Appendf(flush, "id: %s\n", page.Position)
+			flush = fmt.Appendf(flush, "id: %s%s\n", page.Position, mark)
 		}
 		flush = appendDataLines(flush, event)
 	}

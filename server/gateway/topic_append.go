@@ -41,16 +41,8 @@ func (s *Server) appendAtomic(r *httpserver.Request) error {
 			return err
 		}
 	}
-	if cursor != "" {
-		topic, err := s.broker.appliedTopic(request.Topic)
-		if err != nil {
-			return err
-		}
-		offsets, err := subscription.ParseCursor(topic, cursor)
-		if err != nil {
-			return cursorProblem(err)
-		}
-		request.TopicID, request.After = topic.ID(), record.Offset(offsets[0])
+	if err := s.resolvePositions(r, request, cursor); err != nil {
+		return err
 	}
 	resume := use.pause()
 	result, err := s.broker.appendAtomic(r.Context, request)
@@ -63,8 +55,34 @@ func (s *Server) appendAtomic(r *httpserver.Request) error {
 	if err != nil {
 		return s.appendError(r, err, &appendConditions{})
 	}
-	respondAtomic(r, &result, len(request.Events))
+	s.respondAtomic(r, &result, len(request.Events))
 	return nil
+}
+
+// resolvePositions checks that the present history shares the versions and the position of an atomic
+// append. It sets that position if the condition has a cursor.
+func (s *Server) resolvePositions(r *httpserver.Request, request *eventstore.AtomicRequest, cursor string) error {
+	id := s.historyOf(r)
+	for _, expected := range request.Expected {
+		if err := s.checkVersion(r, id, string(expected.Key), int64(expected.Version)); err != nil {
+			return err
+		}
+	}
+	if cursor == "" && id == s.lineage().Present() {
+		return nil
+	}
+	topic, err := s.broker.appliedTopic(request.Topic)
+	if err != nil {
+		return err
+	}
+	if cursor == "" {
+		return s.lineage().Check(id, topic.ID(), 0, int64(request.After))
+	}
+	offsets, err := s.parseCursor(topic, cursor)
+	if err == nil {
+		request.TopicID, request.After = topic.ID(), record.Offset(offsets[0])
+	}
+	return err
 }
 
 func checkAtomicHeaders(r *httpserver.Request) error {
@@ -84,10 +102,10 @@ func checkAtomicHeaders(r *httpserver.Request) error {
 	return nil
 }
 
-func respondAtomic(r *httpserver.Request, result *eventstore.AtomicResult, events int) {
+func (s *Server) respondAtomic(r *httpserver.Request, result *eventstore.AtomicResult, events int) {
 	position := int64(result.FirstOffset) + int64(events)
 	b := fmt.Appendf(make([]byte, 0, 160), `{"firstOffset":%d,"position":%d,"cursor":"%s","versions":{`,
-		result.FirstOffset, position, subscription.FormatCursor(result.TopicID, []int64{position}))
+		result.FirstOffset, position, s.mark(subscription.FormatCursor(result.TopicID, []int64{position})))
 	for i, stream := range result.Written {
 		if i > 0 {
 			b = append(b, ',')

@@ -11,6 +11,7 @@ import (
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/subscription"
@@ -54,6 +55,12 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 	if err := s.awaitAcknowledged(r, topic); err != nil {
 		return err
 	}
+	if request.after != "" && request.after != subscription.AtEnd {
+		if _, err := s.parseCursor(topic, request.after); err != nil {
+			return err
+		}
+		request.after, _ = history.Cut(request.after)
+	}
 	reader, err := subscription.NewTopicReader(topic, request.after, filterOf(request.query.Get("prefix"), request.selected))
 	if err != nil {
 		return cursorProblem(err)
@@ -93,12 +100,12 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 	}
 	header := &r.HTTP.Response.Header
 	header.SetContentType(contentBatch)
-	header.Set(cursorHeader, page.Position)
+	header.Set(cursorHeader, s.mark(page.Position))
 	if topic.Partitions() == 1 {
 		header.Set(positionHeader, strconv.FormatInt(int64(page.Offset(0)), 10))
 	}
 	if page.More {
-		request.query.Set("after", page.Position)
+		request.query.Set("after", s.mark(page.Position))
 		header.Set("Link", "<"+string(r.HTTP.URI().PathOriginal())+"?"+request.query.Encode()+`>; rel="next"`)
 	}
 	needed := min(held, int64(len(body)))

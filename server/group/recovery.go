@@ -3,6 +3,9 @@ package group
 import (
 	"encoding/binary"
 	"errors"
+	"time"
+
+	"github.com/stela-db/stela/log/record"
 )
 
 // A TransactionStep says that a transaction has offsets in a group, or has ended there. A recovery
@@ -37,4 +40,36 @@ func ParseTransactionRow(key, value []byte) (TransactionStep, error) {
 		return TransactionStep{}, err
 	}
 	return TransactionStep{Group: name, ProducerID: int64(binary.BigEndian.Uint64(producerID)), Transaction: number}, nil
+}
+
+// FencedRow returns what becomes of a row when a new history begins, or nil if it is deleted. Groups
+// lose their members, which have to join again and then start from the committed offsets. An offset
+// beyond the end of its partition moves back, or the group would skip the next records.
+func FencedRow(key, value []byte, ends map[record.Partition]record.Offset, now time.Time) ([]byte, error) {
+	d := newDecoder(value)
+	switch newDecoder(key).Byte() {
+	case rowGroup:
+		s := d.group()
+		if len(s.members) > 0 {
+			s = &storedGroup{generation: s.generation + 1, protocolType: s.protocolType, sinceMs: now.UnixMilli()}
+		}
+		return appendGroup(nil, s), d.Finish()
+	case rowConsumerGroup:
+		return appendConsumerHeader(nil, &consumerGroup{epoch: d.consumerHeader().epoch + 1, sinceMs: now.UnixMilli()}), d.Finish()
+	case rowConsumerMember:
+		return nil, nil
+	case rowOffset:
+		o := d.offset()
+		o.offset = min(o.offset, ends[o.number])
+		return appendOffset(nil, o), d.Finish()
+	case rowPending:
+		p := d.pendingRow()
+		for _, topic := range p.topics {
+			for i, partition := range topic.Partitions {
+				topic.Partitions[i].Offset = min(partition.Offset, ends[partition.Number])
+			}
+		}
+		return appendPending(nil, p), d.Finish()
+	}
+	return value, nil
 }

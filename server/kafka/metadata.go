@@ -2,12 +2,14 @@ package kafka
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"slices"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
@@ -23,6 +25,8 @@ import (
 // The in-sync replicas are what the partition's leader has reported within the last second: the nodes that
 // are connected to it and have caught up with it within the last ten seconds. Offline replicas are those that
 // neither the leader nor this node can reach.
+//
+// A request with the tagged field history.Tag gets the cluster's present history in the same field.
 //
 // Versions: an empty list of topics means all in version 0, null does from 1 on; 9 is flexible; 10 returns
 // topic ids, 12 accepts them; 13 adds an error code that
@@ -44,6 +48,11 @@ const firstToForbidCreation = 4
 func metadata(r *request, in *kmsg.MetadataRequest) kmsg.Response {
 	r.awaitMetadata()
 	out := in.ResponseKind().(*kmsg.MetadataResponse)
+	defer in.UnknownTags.Each(func(tag uint32, _ []byte) { // A node that has found a topic knows its history.
+		if tag == history.Tag {
+			out.UnknownTags.Set(tag, binary.BigEndian.AppendUint64(nil, uint64(r.broker().View().Lineage().Present())))
+		}
+	})
 	replicas := r.broker().Replicas(r.ctx)
 	brokers := r.connection.reachableEndpoints(replicas)
 	for _, e := range brokers {

@@ -3,10 +3,10 @@ package kafka
 import (
 	"encoding/binary"
 	"fmt"
-	"math"
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
@@ -26,6 +26,7 @@ import (
 // then has a tagged field with the same number: an int64 with the version of the first record or, after
 // INVALID_RECORD, the current version of the stream, and an int8 that is 1 when the records had been appended
 // before. It allows Go clients to append to streams without HTTP. The expected version is not stored.
+// With the tagged field history.Tag, the batch is rejected unless that is the cluster's present history.
 //
 // Versions: 8 adds errors for single records; 9 is flexible; 10 adds the current leader to NOT_LEADER
 // (KIP-951); since 12 a partition need not be added to the producer's transaction before (KIP-890). ApiVersions also reports versions 0 to 2, which are not served (see apiTable).
@@ -251,17 +252,19 @@ func (p *produceDecoder) partition(topic *producedTopic, remaining int) error {
 	if err != nil {
 		return err
 	}
-	expected, given, err := p.taggedInt64(tagExpected)
+	expected, counted, err := p.conditionTags()
 	if err != nil {
 		if accepted { // the connection ended before the condition
 			p.withdrawLastBatch(err)
 		}
 		return err
 	}
-	if given && accepted {
+	if counted.given && accepted && history.ID(counted.value) != p.connection.server.config.Broker.View().Lineage().Present() {
+		p.withdrawLastBatch(fmt.Errorf("%w: %w", history.ErrLost, broker.ErrPolicyViolation))
+	} else if expected.given && accepted {
 		slot.conditional = true
 		batch := &p.batches[len(p.batches)-1]
-		batch.Conditional, batch.Expected = true, broker.Expected(expected)
+		batch.Conditional, batch.Expected = true, broker.Expected(expected.value)
 	}
 	if p.reserved >= transactionalBatchBytes || p.reserved >= produceBatchBytes && !p.transactional {
 		p.submitBatches()
@@ -449,47 +452,57 @@ func (p *produceDecoder) length() (int, error) {
 
 // tags skips the tagged fields at the end of a structure, which only flexible versions have.
 func (p *produceDecoder) tags() error {
-	_, _, err := p.taggedInt64(math.MaxUint32)
+	_, _, err := p.conditionTags()
 	return err
 }
 
-// taggedInt64 is tags, but returns the value of the field with the tag wanted, if there is one.
-func (p *produceDecoder) taggedInt64(wanted uint32) (number int64, found bool, err error) {
+// A taggedInt64 is an optional tagged field.
+type taggedInt64 struct {
+	value int64
+	given bool
+}
+
+// conditionTags is tags, but returns an expected version and the history in which it was counted.
+func (p *produceDecoder) conditionTags() (expected, counted taggedInt64, err error) {
 	if !p.flexible {
-		return 0, false, nil
+		return expected, counted, nil
 	}
 	count, err := p.uvarint()
 	if err != nil {
-		return 0, false, err
+		return expected, counted, err
 	}
 	if count > maxTags {
-		return 0, false, fmt.Errorf("%d tags, limit %d: %w", count, maxTags, errMalformed)
+		return expected, counted, fmt.Errorf("%d tags, limit %d: %w", count, maxTags, errMalformed)
 	}
 	for range count {
 		tag, err := p.uvarint()
 		if err != nil {
-			return 0, false, err
+			return expected, counted, err
 		}
 		size, err := p.uvarint()
 		if err != nil {
-			return 0, false, err
+			return expected, counted, err
+		}
+		field := &expected
+		if tag == history.Tag {
+			field = &counted
 		}
 		switch {
 		case size > maxTagBytes:
-			return 0, false, fmt.Errorf("tag of %d bytes, limit %d: %w", size, maxTagBytes, errMalformed)
-		case tag != wanted:
+			return expected, counted, fmt.Errorf("tag of %d bytes, limit %d: %w", size, maxTagBytes, errMalformed)
+		case tag != tagExpected && tag != history.Tag:
 			if err := p.source.skip(int(size)); err != nil {
-				return 0, false, err
+				return expected, counted, err
 			}
-		case size != 8 || found:
-			return 0, false, fmt.Errorf("tag %d of %d bytes, wanted one of 8: %w", tag, size, errMalformed)
+		case size != 8 || field.given:
+			return expected, counted, fmt.Errorf("tag %d of %d bytes, wanted one of 8: %w", tag, size, errMalformed)
 		default:
 			value, err := p.source.next(8)
 			if err != nil {
-				return 0, false, err
+				return expected, counted, err
 			}
-			number, found = int64(binary.BigEndian.Uint64(value)), true
+			field.value, field.given = int64(binary.BigEndian.Uint64(value)), true
 		}
 	}
-	return number, found, nil
+	return expected, counted, nil
 }

@@ -49,6 +49,8 @@ const (
 	Queues Feature = 5
 	// NodeRegistry allows nodes to join and leave at run time, and shards to be added.
 	NodeRegistry Feature = 5
+	// Forks allows the metadata to say where a restore or a recovery began a new history.
+	Forks Feature = 6
 	// QueueOutcomes allows further fields in the rows of queues, such as a renewed lock and a handler's error.
 	QueueOutcomes Feature = 6
 )

@@ -34,6 +34,7 @@ const (
 	rowAccess   = 'a' // + the key of a row of access.Rules
 	rowRegistry = 'n' // the registry of nodes; absent while it is empty
 	rowRestores = 'r' // see appendRestores; absent if there was none
+	rowLineage  = 'h' // see appendLineage; absent in the original history
 )
 
 // allNodes is the node number for the configs of all brokers.

@@ -36,6 +36,11 @@ func (v *View) Rows(visit func(key, value []byte) error) error {
 			return err
 		}
 	}
+	if len(v.lineage) > 0 {
+		if err := visit([]byte{rowLineage}, appendLineage(nil, v.lineage)); err != nil {
+			return err
+		}
+	}
 	if v.registry.Revision > 0 {
 		if err := visit([]byte{rowRegistry}, v.registry.Encode()); err != nil {
 			return err
@@ -105,6 +110,8 @@ func (m *StateMachine) Load(key, value []byte) error {
 			return err
 		}
 		next.recomputeOptions()
+	case rowLineage:
+		next.lineage = d.lineage()
 	case rowRestores:
 		next.restores = d.restores()
 	case rowAccess:

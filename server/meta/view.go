@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
@@ -28,6 +29,7 @@ type View struct {
 
 	registry *registry.Registry
 	restores []Restore
+	lineage  history.Lineage // changes only while the node is stopped
 
 	settingMarks map[int32]ConfigMarks // of settings, likewise
 

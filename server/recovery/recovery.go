@@ -5,10 +5,10 @@
 // moments: a backup may come from a node that lagged in one shard. The index may also be ahead of a
 // log that lost its end. Repair cuts partitions and queues back to the records that exist, keeps
 // the metadata from reusing numbers that the data shards already know, and ends the transactions
-// that no coordinator would end.
+// that no coordinator would end. Like a restore, it then begins a new history and fences the clients.
 //
-// The package only changes rows of the index, in formats that need no feature level. Its caller
-// takes a snapshot of every shard afterwards. An interrupted Repair can be repeated.
+// The package only changes rows of the index. Its caller takes a snapshot of every shard
+// afterwards. An interrupted Repair can be repeated.
 package recovery
 
 import (
@@ -96,7 +96,7 @@ func Repair(config Config) (*Report, error) {
 	if err != nil {
 		return nil, fmt.Errorf("reconcile metadata: %w", err)
 	}
-	return &r.Report, nil
+	return &r.Report, r.fence()
 }
 
 // rowWriter returns a function that writes a row, or deletes it if the value is nil.

@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/stela-db/stela/internal/kinds"
@@ -70,8 +71,12 @@ func (r *Restored) Finish(nodes *registry.Registry, restore meta.Restore) error 
 			return fmt.Errorf("shard %d: repeat the erasures: %w", shard, err)
 		}
 	}
-	return r.update(func(batch *index.Batch) error {
+	err := r.update(func(batch *index.Batch) error {
 		used := meta.Usage{SkipProducerIDs: skippedProducerIDs, Registry: nodes, Restore: &restore}
 		return r.metadata.Reconcile(used, rowWriter(batch, record.Metadata))
 	})
+	if err = errors.Join(err, r.readEnds()); err != nil {
+		return err
+	}
+	return r.fence()
 }

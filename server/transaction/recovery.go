@@ -47,3 +47,18 @@ func EndingRow(marker Producer, number uint64, commit bool, members Members, now
 	}
 	return s.append(nil)
 }
+
+// FencedRow returns the row of a transactional id that no running producer can use. Even an idle one
+// may have begun a transaction that is lost. An ongoing transaction is aborted, and the next producer
+// gets a new id, since any epoch of the old one may be in use.
+func FencedRow(value []byte, now time.Time) ([]byte, error) {
+	s, err := ParseRow(value)
+	if err != nil {
+		return nil, err
+	}
+	if s.Phase == Ongoing {
+		s.abort(NoProducer, now.UnixMilli())
+	}
+	s.Producer.Epoch, s.Previous = math.MaxInt16, NoProducer
+	return s.append(nil), nil
+}
