@@ -9,6 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // A Topic describes a topic to create.
@@ -161,21 +162,28 @@ func (c *Client) offsets(ctx context.Context, list func(*kadm.Client, context.Co
 // TopicIDs returns the ids of those of the topics that exist. A topic that is deleted and created
 // again gets a new id.
 func (c *Client) TopicIDs(ctx context.Context, topics ...string) (map[string]string, error) {
-	admin, err := c.adminClient()
+	k, err := c.sharedKafka()
 	if err != nil {
 		return nil, err
 	}
-	metadata, err := admin.Metadata(kadm.WithAuthorizedOps(ctx), topics...) // The option bypasses the cache.
+	request := kmsg.NewPtrMetadataRequest()
+	for _, name := range topics {
+		request.Topics = append(request.Topics, kmsg.MetadataRequestTopic{Topic: &name})
+	}
+	metadata, err := c.histories.metadata(ctx, k, request)
 	if err != nil {
 		return nil, fmt.Errorf("describe topics %v: %w", topics, err)
 	}
-	if cluster := metadata.Cluster; cluster != "" {
-		c.clusterID.Store(&cluster)
+	if cluster := metadata.ClusterID; cluster != nil && *cluster != "" {
+		c.clusterID.Store(cluster)
 	}
 	ids := map[string]string{}
-	for name, topic := range metadata.Topics {
-		if topic.Err == nil {
-			ids[name] = topic.ID.String()
+	for _, topic := range metadata.Topics {
+		if topic.ErrorCode == kerr.TopicAuthorizationFailed.Code {
+			return nil, fmt.Errorf("describe topics %v: %w", topics, &kadm.AuthError{Err: kerr.TopicAuthorizationFailed})
+		}
+		if topic.ErrorCode == 0 && topic.Topic != nil {
+			ids[*topic.Topic] = kadm.TopicID(topic.TopicID).String()
 		}
 	}
 	return ids, nil

@@ -8,6 +8,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kbin"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/internal/history"
 )
 
 const (
@@ -31,7 +33,7 @@ type appendRequest struct {
 
 // encode makes the body of these appends. A partition may occur several times: the server handles its batches in order.
 func (r *appendRequest) encode(appends []*pendingAppend) {
-	const overhead = 32 // of a batch, roughly
+	const overhead = 44 // of a batch, roughly
 	size := 0
 	for _, a := range appends {
 		size += len(a.batch) + overhead
@@ -50,10 +52,15 @@ func (r *appendRequest) encode(appends []*pendingAppend) {
 		for _, a := range appends[:n] {
 			b = kbin.AppendInt32(b, a.partition)
 			b = kbin.AppendCompactBytes(b, a.batch)
+			fields := len(b)
 			b = append(b, 1) // tagged field
 			b = kbin.AppendUvarint(b, tagExpected)
 			b = append(b, 8) // bytes
 			b = kbin.AppendInt64(b, int64(a.expected))
+			if a.history != nil {
+				b[fields]++
+				b = kbin.AppendInt64(append(kbin.AppendUvarint(b, history.Tag), 8), int64(*a.history))
+			}
 		}
 		b = append(b, 0)
 		appends = appends[n:]

@@ -46,6 +46,8 @@ func (h httpResponse) eventsError() error {
 		return markedError{errors.New(rejection.Error()), ErrOldNode}
 	case rejection.Kind == "invalid-cursor":
 		return fmt.Errorf("%w: %w", ErrInvalidCursor, rejection)
+	case rejection.Kind == lostHistory: // Programs that start again after ErrInvalidCursor do the right thing.
+		return markedError{rejection, ErrInvalidCursor}
 	case rejection.Status == http.StatusTooManyRequests:
 		return throttledError{rejection, h.retryAfter()}
 	}

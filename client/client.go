@@ -137,9 +137,10 @@ type Client struct {
 	httpNode      atomic.Uint32  // index into config.HTTP (modulo its length) of the node to use; advanced when a node fails
 
 	clusterID atomic.Pointer[string] // as the brokers last reported it
+	histories histories
 
 	mu     sync.Mutex // guards admin, closed
-	admin  *kadm.Client
+	admin  *kgo.Client
 	closed bool
 }
 
@@ -195,8 +196,16 @@ func (c *Client) kafka(options ...kgo.Opt) (*kgo.Client, error) {
 	return k, nil
 }
 
-// adminClient returns the Kafka client that all admin calls share.
 func (c *Client) adminClient() (*kadm.Client, error) {
+	k, err := c.sharedKafka()
+	if err != nil {
+		return nil, err
+	}
+	return kadm.NewClient(k), nil
+}
+
+// sharedKafka returns the Kafka client that all admin calls share.
+func (c *Client) sharedKafka() (*kgo.Client, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.closed {
@@ -207,7 +216,7 @@ func (c *Client) adminClient() (*kadm.Client, error) {
 		if err != nil {
 			return nil, err
 		}
-		c.admin = kadm.NewClient(k)
+		c.admin = k
 	}
 	return c.admin, nil
 }

@@ -1,9 +1,11 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -35,6 +37,7 @@ type Consumer struct {
 	client *Client
 	kafka  *kgo.Client
 	group  string
+	unread atomic.Pointer[[]Record] // arrived together with ErrLostHistory, and are returned after it
 }
 
 // Consumer joins a group. Close leaves it.
@@ -66,10 +69,17 @@ func (c *Client) Consumer(config ConsumerConfig) (*Consumer, error) {
 
 // Poll waits for records and returns at most limit of them (0: no limit). The partitions remain assigned to this member
 // until the next Poll, so that all returned records can be committed. A member that does not poll blocks rebalances of
-// its group.
+// its group. After an error that wraps ErrLostHistory, the next call continues where the histories part.
 func (c *Consumer) Poll(ctx context.Context, limit int) ([]Record, error) {
+	if unread := c.unread.Swap(nil); unread != nil {
+		return *unread, nil
+	}
 	c.kafka.AllowRebalance()
 	records, err := poll(ctx, c.kafka, limit)
+	if err != nil && len(records) > 0 {
+		c.unread.Store(new(records))
+		return nil, err
+	}
 	// The span leaves out the wait, which says only how long nobody has written.
 	if len(records) > 0 && c.client.tracer.On(ctx) {
 		c.startSpan(ctx, spans.Poll, records).End()
@@ -111,7 +121,7 @@ func fetchBytes(configured int32) int32 {
 	return configured
 }
 
-// poll returns the records of one poll of k.
+// poll returns the records of one poll of k. Only ErrLostHistory can come together with records.
 func poll(ctx context.Context, k *kgo.Client, limit int) ([]Record, error) {
 	fetches, err := pollFetches(ctx, k, limit)
 	if err != nil {
@@ -119,7 +129,17 @@ func poll(ctx context.Context, k *kgo.Client, limit int) ([]Record, error) {
 	}
 	records := make([]Record, 0, fetches.NumRecords())
 	fetches.EachRecord(func(r *kgo.Record) { records = append(records, fromKafka(r)) })
-	return records, nil
+	return records, findLoss(fetches)
+}
+
+// findLoss returns an error if a partition has lost records that were read. franz-go reports that once.
+func findLoss(fetches kgo.Fetches) (lost error) {
+	fetches.EachError(func(topic string, partition int32, err error) {
+		if _, ok := errors.AsType[*kgo.ErrDataLoss](err); ok {
+			lost = markedError{fmt.Errorf("fetch %s partition %d: %w: %w", topic, partition, ErrLostHistory, err), ErrOutOfRange}
+		}
+	})
+	return lost
 }
 
 // pollFetches polls k once. franz-go retries temporary errors and returns the others.
@@ -141,7 +161,7 @@ func pollFetches(ctx context.Context, k *kgo.Client, limit int) (kgo.Fetches, er
 		}
 	})
 	if first != nil && fetches.NumRecords() == 0 {
-		return nil, first
+		return nil, cmp.Or(findLoss(fetches), first)
 	}
 	return fetches, nil
 }

@@ -276,7 +276,7 @@ func (c *Client) send(ctx context.Context, address, cluster string, build reques
 	if cluster != "" {
 		request.Header.Set(clusterHeader, cluster)
 	}
-	response, err := c.httpClient.Do(request)
+	response, err := c.histories.do(c.httpClient, request)
 	if err != nil {
 		if wrapped, ok := errors.AsType[*url.Error](err); ok {
 			err = wrapped.Err // the caller adds the address

@@ -59,6 +59,7 @@ func (k *kafkaAppender) append(ctx context.Context, s *Stream, expected Expected
 	pending.key.Key = append(pending.key.Key[:0], s.key...)
 	at.Partition = int32(topic.partitioner.Partition(&pending.key, len(topic.leaders)))
 	pending.topic, pending.partition, pending.expected = s.topic, at.Partition, expected
+	pending.history = k.client.histories.accepted.Load()
 	result := k.appendOnNode(ctx, topic.leaders[at.Partition], pending)
 	if result.outcome != outcomeUnknown {
 		k.pending.Put(pending)
@@ -105,7 +106,7 @@ func (k *kafkaAppender) topicLeaders(ctx context.Context, name string) *topicLea
 	}
 	kafka := k.kafka
 	k.mu.Unlock()
-	topic, reached := fetchLeaders(ctx, kafka, name)
+	topic, reached := k.fetchLeaders(ctx, kafka, name)
 	if topic == nil {
 		k.invalidate(name, !reached)
 		return nil
@@ -119,12 +120,12 @@ func (k *kafkaAppender) topicLeaders(ctx context.Context, name string) *topicLea
 }
 
 // fetchLeaders requests the topic's leaders. It returns nil if a partition has none.
-func fetchLeaders(ctx context.Context, kafka *kgo.Client, name string) (topic *topicLeaders, reached bool) {
+func (k *kafkaAppender) fetchLeaders(ctx context.Context, kafka *kgo.Client, name string) (topic *topicLeaders, reached bool) {
 	ctx, cancel := context.WithTimeout(ctx, kafkaAppendTimeout)
 	defer cancel()
 	request := kmsg.NewPtrMetadataRequest()
 	request.Topics = []kmsg.MetadataRequestTopic{{Topic: &name}}
-	response, err := request.RequestWith(ctx, kafka)
+	response, err := k.client.histories.metadata(ctx, kafka, request)
 	if err != nil {
 		return nil, false
 	}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/history"
 )
 
 const (
@@ -39,6 +41,7 @@ type pendingAppend struct {
 	topic     string
 	partition int32
 	expected  Expected
+	history   *history.ID // of expected; nil if it is not known
 	batch     []byte
 	key       kgo.Record        // only with the stream's key, for the partitioner
 	result    chan appendResult // capacity 1

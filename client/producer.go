@@ -32,6 +32,9 @@ func (c *Client) Producer(config ProducerConfig) (*Producer, error) {
 		config.BufferBytes = 64 << 20
 	}
 	options := []kgo.Opt{kgo.RequiredAcks(kgo.AllISRAcks()), kgo.MaxBufferedBytes(config.BufferBytes)}
+	options = append(options, kgo.ProducerOnDataLossDetected(func(topic string, partition int32) {
+		c.config.Logger.Error("the cluster has lost acknowledged records, as after a restore or a recovery", "topic", topic, "partition", partition)
+	}))
 	if config.BatchBytes > 0 {
 		options = append(options, kgo.ProducerBatchMaxBytes(config.BatchBytes))
 	}

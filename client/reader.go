@@ -3,6 +3,7 @@ package client
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -23,7 +24,10 @@ type ReaderConfig struct {
 // A Reader reads the given partitions from the given offsets on, and waits for new records at the end. It has no
 // consumer group and commits nothing. Poll returns an error for an offset that the log does not have, or no longer has,
 // and never skips to another one.
-type Reader struct{ kafka *kgo.Client }
+type Reader struct {
+	kafka *kgo.Client
+	lost  atomic.Pointer[error] // wraps ErrLostHistory, and ends the reader for good
+}
 
 // Reader opens a reader. The caller closes it.
 func (c *Client) Reader(config ReaderConfig) (*Reader, error) {
@@ -57,7 +61,15 @@ func (c *Client) reader(partitions map[string]map[int32]kgo.Offset, maxBytes int
 
 // Poll waits for records and returns at most limit of them (0: no limit), in order per partition.
 func (r *Reader) Poll(ctx context.Context, limit int) ([]Record, error) {
-	return poll(ctx, r.kafka, limit)
+	if lost := r.lost.Load(); lost != nil {
+		return nil, *lost
+	}
+	records, err := poll(ctx, r.kafka, limit)
+	if errors.Is(err, ErrLostHistory) {
+		r.lost.Store(new(err))
+		return nil, err
+	}
+	return records, err
 }
 
 // Close closes the connections.

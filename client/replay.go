@@ -98,13 +98,14 @@ const maxUnknownTopic = 12
 // isPermanent reports whether a fetch would fail in the same way again.
 func isPermanent(err error) bool {
 	rejection, rejected := errors.AsType[*kerr.Error](err)
-	return rejected && !rejection.Retriable || errors.Is(err, errMalformed)
+	return rejected && !rejection.Retriable || errors.Is(err, errMalformed) || errors.Is(err, ErrLostHistory)
 }
 
 // A replay is the state of one call of Replay.
 type replay struct {
-	request  ReplayRequest
-	progress Progress
+	request   ReplayRequest
+	progress  Progress
+	histories histories // that this replay has met
 }
 
 func (r *replay) report() {
@@ -129,7 +130,7 @@ func (r *replay) readFromLeaders(ctx context.Context, k *kgo.Client, spans []*sp
 	defer wait.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	byLeader, fetchErr := spansByLeader(ctx, k, spans)
+	byLeader, fetchErr := r.spansByLeader(ctx, k, spans)
 	responses, ended := make(chan []fetched), make(chan error, len(byLeader))
 	for leader, spans := range byLeader {
 		wait.Go(func() { ended <- fetchSpans(ctx, k.Broker(int(leader)), spans, responses) })

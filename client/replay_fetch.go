@@ -26,6 +26,7 @@ type span struct {
 	topic     string
 	topicID   [16]byte // as of the first fetch, so that a recreated topic is an error
 	partition int32
+	epoch     int32 // of the leader, so that no fetch reaches a restored cluster unnoticed
 	next, end int64
 }
 
@@ -40,7 +41,7 @@ func (s *span) failed(err error) error {
 
 // spansByLeader groups spans by the node that leads them. If some have no leader, it returns the
 // others and the reason.
-func spansByLeader(ctx context.Context, k *kgo.Client, spans []*span) (map[int32][]*span, error) {
+func (r *replay) spansByLeader(ctx context.Context, k *kgo.Client, spans []*span) (map[int32][]*span, error) {
 	request, wanted := kmsg.NewPtrMetadataRequest(), map[string]map[int32]*span{}
 	for _, s := range spans {
 		if wanted[s.topic] == nil {
@@ -49,9 +50,12 @@ func spansByLeader(ctx context.Context, k *kgo.Client, spans []*span) (map[int32
 		}
 		wanted[s.topic][s.partition] = s
 	}
-	response, err := request.RequestWith(ctx, k)
+	response, err := r.histories.metadata(ctx, k, request)
 	if err != nil {
 		return nil, err
+	}
+	if r.histories.accepted.Load() != r.histories.latest.Load() {
+		return nil, ErrLostHistory
 	}
 	byLeader := map[int32][]*span{}
 	for _, topic := range response.Topics {
@@ -61,6 +65,9 @@ func spansByLeader(ctx context.Context, k *kgo.Client, spans []*span) (map[int32
 		leaders := map[int32]int32{}
 		for _, p := range topic.Partitions {
 			leaders[p.Partition] = p.Leader
+			if s := wanted[*topic.Topic][p.Partition]; s != nil {
+				s.epoch = p.LeaderEpoch
+			}
 		}
 		for _, s := range wanted[*topic.Topic] {
 			switch leader, exists := leaders[s.partition]; {
@@ -111,6 +118,7 @@ func fetchOnce(ctx context.Context, leader *kgo.Broker, spans []*span, decompres
 		}
 		p := kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = s.partition, s.next, int32(max(replayFetchBytes/len(spans), minReplayPartitionBytes))
+		p.CurrentLeaderEpoch = s.epoch
 		topic := &request.Topics[len(request.Topics)-1]
 		topic.Partitions = append(topic.Partitions, p)
 		asked[key{topic: s.topic, partition: s.partition}], asked[key{topicID: s.topicID, partition: s.partition}] = s, s

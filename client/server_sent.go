@@ -62,15 +62,15 @@ func (c *Client) openEventSource(ctx context.Context, address, target, lastID st
 	if id := c.clusterID.Load(); id != nil && c.config.SameCluster {
 		request.Header.Set(clusterHeader, *id)
 	}
-	if err := s.connect(own, request); err != nil {
+	if err := s.connect(&c.histories, own, request); err != nil {
 		s.close()
 		return nil, err
 	}
 	return s, nil
 }
 
-func (s *eventSource) connect(with *http.Client, request *http.Request) error {
-	response, err := with.Do(request) //nolint:bodyclose // s.close does.
+func (s *eventSource) connect(known *histories, with *http.Client, request *http.Request) error {
+	response, err := known.do(with, request) //nolint:bodyclose // s.close does.
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err // The caller adds the address.
 	}
