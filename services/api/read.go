@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/web"
 )
@@ -24,9 +25,10 @@ type Token struct {
 // FormatToken formats a token as topic:partition:offset. Callers must not depend on the format.
 func FormatToken(t Token) string { return fmt.Sprintf("%s:%d:%d", t.Topic, t.Partition, t.Offset) }
 
-// ParseToken parses the format of FormatToken.
+// ParseToken parses the format of FormatToken, with or without the mark of a history.
 func ParseToken(text string) (Token, error) {
-	parts := strings.Split(text, ":")
+	unmarked, _ := history.Cut(text)
+	parts := strings.Split(unmarked, ":")
 	if len(parts) != 3 {
 		return Token{}, fmt.Errorf("consistency token %.80q is invalid", text)
 	}

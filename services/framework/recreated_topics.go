@@ -62,13 +62,11 @@ func (s *session) bindFoldedTopics(ctx context.Context) error {
 		}
 		tx.SetFoldedTopicID(topic, id)
 	}
-	// A restored cluster keeps the ids of its topics, and gives the offsets of the lost events to new
-	// ones. Once it has grown past the checkpoints, only its own id shows that the state is wrong. The
-	// state may be the last trace of the lost events, so an operator has to remove it.
-	if known := tx.ClusterID(); known != "" && known != s.clusterID && tx.Folded().Events()+tx.Inputs().Events() > 0 {
-		return fmt.Errorf("%s: %w: delete %s to rebuild it%s",
-			s.definition.Name, ErrRestored, s.core.database.Path(), s.definition.lossHint("'stela recover'"))
+	s.clusterID = s.client.MarkHistory(s.clusterID)
+	if err := s.checkHistory(ctx, tx); err != nil {
+		return err
 	}
+	s.client.AcceptHistory()
 	tx.SetClusterID(s.clusterID)
 	return tx.Commit()
 }
@@ -102,7 +100,7 @@ func (s *session) hasRecreatedTopic(ctx context.Context) bool {
 		topics = append(topics, shared)
 	}
 	ids, err := s.client.TopicIDs(ctx, topics...)
-	if cluster, err := s.client.ClusterID(ctx); err == nil && cluster != s.clusterID {
+	if cluster, err := s.client.ClusterID(ctx); err == nil && s.client.MarkHistory(cluster) != s.clusterID {
 		return true
 	}
 	if err == nil && len(ids) > 0 && ids[shared] != s.topicID(shared) {

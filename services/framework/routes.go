@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
@@ -101,7 +102,7 @@ func (a *routes) post(r *web.Request, name string) error {
 		err = a.service.Read(func(tx *state.Tx) error {
 			topic := a.definition.Topic
 			if offsets := tx.Folded()[topic]; len(offsets) > 0 {
-				r.SetHeader("Consistency-Token", client.Offsets{topic: offsets}.String())
+				r.SetHeader("Consistency-Token", a.service.MarkToken(client.Offsets{topic: offsets}.String()))
 			}
 			return nil
 		})
@@ -143,7 +144,9 @@ func keyProblem(err error) error {
 // get responds with a stream's state, which is at least as new as the request's Consistency-Token.
 func (a *routes) get(r *web.Request) error {
 	stream := r.Name("id")
-	target, err := client.ParseOffsets(r.Header("Consistency-Token"))
+	token := r.Header("Consistency-Token")
+	offsets, _ := history.Cut(token)
+	target, err := client.ParseOffsets(offsets)
 	valid := err == nil
 	for topic := range target {
 		valid = valid && slices.Contains(a.definition.foldedTopics(), topic)
@@ -153,6 +156,9 @@ func (a *routes) get(r *web.Request) error {
 	}
 	if !a.service.hasCaughtUp() {
 		return unavailableProblem(ErrNotReady) // A partial state would hide streams that exist.
+	}
+	if err := a.service.CheckToken(r.Context(), token, target); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), tokenTimeout)
 	defer cancel()

@@ -62,7 +62,7 @@ type session struct {
 	warning      atomic.Pointer[string] // why the instances cannot share their work
 
 	topicIDs  sync.Map // the id that each topic had when the session began to read it
-	clusterID string   // set before any other goroutine of the session starts
+	clusterID string   // marked with its history; set before any other goroutine of the session starts
 
 	keyFailure atomic.Pointer[error] // set while a decision is retried for want of the key topic
 

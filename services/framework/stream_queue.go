@@ -208,10 +208,10 @@ var (
 )
 
 // isRetriable reports whether a rejection is temporary and not caused by the input: a node does not know a new topic
-// yet, or a clock is wrong.
+// yet, a clock is wrong, or the history has changed, for which the monitor is about to end the session.
 func isRetriable(err error) bool {
 	var rejected *client.StatusError
-	return client.IsUnknownTopic(err) || errors.As(err, &rejected) && rejected.Kind == "invalid-time"
+	return client.IsUnknownTopic(err) || errors.Is(err, client.ErrLostHistory) || errors.As(err, &rejected) && rejected.Kind == "invalid-time"
 }
 
 // isInputError reports whether a rejection is caused by the input alone, which must not block later ones. Any other

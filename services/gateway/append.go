@@ -44,7 +44,7 @@ func (g *Gateway) appendOrder(r *web.Request, submitted event.OrderSubmitted, ke
 			appended, err = stream.Append(ctx, client.ExpectNone, wire) // a duplicate: returns its position
 		}
 	}
-	return tokenOf(appended), appendProblem(ctx, err)
+	return g.tokenOf(appended), appendProblem(ctx, err)
 }
 
 // requestHash hashes a request with its address as the log stores it. A hash of the plaintext would
@@ -66,8 +66,8 @@ func (g *Gateway) encode(r *web.Request, order, id string, command event.Event) 
 	})
 }
 
-func tokenOf(appended client.AppendResult) string {
-	return api.FormatToken(api.Token{Topic: event.OrderCommands, Partition: appended.Partition, Offset: appended.FirstOffset})
+func (g *Gateway) tokenOf(appended client.AppendResult) string {
+	return g.config.Client.MarkHistory(api.FormatToken(api.Token{Topic: event.OrderCommands, Partition: appended.Partition, Offset: appended.FirstOffset}))
 }
 
 // appendProblem asks the client to retry if err says that the log is unavailable.

@@ -49,7 +49,12 @@ func (g *Gateway) cancel(r *web.Request) error {
 	defer cancel()
 	for {
 		err := g.tryCancel(ctx, r, request)
-		if _, conflict := errors.AsType[*client.ConflictError](err); !conflict || ctx.Err() != nil {
+		_, again := errors.AsType[*client.ConflictError](err)
+		if errors.Is(err, client.ErrLostHistory) { // The gateway keeps no versions between attempts.
+			g.config.Client.AcceptHistory()
+			again = true
+		}
+		if !again || ctx.Err() != nil {
 			return appendProblem(ctx, err)
 		}
 	}
@@ -100,6 +105,6 @@ func (g *Gateway) tryCancel(ctx context.Context, r *web.Request, request event.O
 	if err != nil {
 		return err
 	}
-	r.SetHeader("Consistency-Token", tokenOf(appended))
+	r.SetHeader("Consistency-Token", g.tokenOf(appended))
 	return r.JSON(http.StatusAccepted, response)
 }

@@ -129,7 +129,7 @@ func submit[E any](s server, r *web.Request, name, key string, body E, rows fram
 		err = web.NewProblem(http.StatusConflict, "%q: %s", r.Name("sku"), result.Refusal)
 	case result.Wrote:
 		a := result.Appended
-		r.SetHeader("Consistency-Token", fmt.Sprintf("%s:%d:%d", event.InventoryEvents, a.Partition, a.LastOffset()))
+		r.SetHeader("Consistency-Token", s.service.MarkToken(fmt.Sprintf("%s:%d:%d", event.InventoryEvents, a.Partition, a.LastOffset())))
 	}
 	return stored, result.Wrote, err
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"math"
 	"net/http"
 	"slices"
 	"strconv"
@@ -58,6 +59,11 @@ func (a *server) get(r *web.Request) error {
 		if token, err = ParseToken(text); err != nil {
 			return web.NewProblem(http.StatusBadRequest, "%v", err)
 		}
+		written := client.Offsets{}
+		written.Set(token.Topic, min(token.Partition, math.MaxUint16), token.Offset+1) // The limit bounds the memory.
+		if err := a.service.CheckToken(r.Context(), text, written); err != nil {
+			return err
+		}
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), wait)
 	defer cancel()
@@ -82,7 +88,7 @@ func (a *server) get(r *web.Request) error {
 		return web.NewProblem(http.StatusNotFound, "no such order: %q", id)
 	}
 	view := d.View(id, a.now())
-	r.SetHeader("ETag", `"`+strconv.FormatInt(view.Version, 10)+"-"+view.Status+`"`)
+	r.SetHeader("ETag", `"`+a.service.MarkToken(strconv.FormatInt(view.Version, 10)+"-"+view.Status)+`"`)
 	return r.JSON(http.StatusOK, view)
 }
 
