@@ -48,6 +48,7 @@
 //   - every time within the retention has a point, and erased data has left the store after twice that time;
 //   - the restore of a point from within an episode passes the checks above for all that clients were told
 //     before it, and has no later record, no group beyond its topic and no data that was erased later (restores.go).
+//   - No client that outlives a restore or a recovery continues into the second history without an error (careless_restore.go).
 //
 // Between the episodes, an operator drains nodes, or replaces a live or dead one by way of one or two spare machines,
 // during further faults (node_changes.go). Each change must complete, and leave a shard for each node.

@@ -79,6 +79,12 @@ var mutants = []mutant{
 		faults: "lost-disk,restart", seeds: 20,
 	},
 	{
+		name: "a restore does not fence the clients", file: "server/recovery/restored.go",
+		from: "return r.fence()",
+		to:   "return nil",
+		test: "./internal/simtest TestClientsOutliveARollback",
+	},
+	{
 		name: "events are moved without their versions", file: "server/broker/moved_events.go",
 		from:   "ok && partition == run.Partition {",
 		to:     "false && ok && partition == run.Partition {",
@@ -457,7 +463,7 @@ func (m *mutant) runTest(t *testing.T) string {
 	t.Helper()
 	directory, name, _ := strings.Cut(m.test, " ")
 	run := func(arguments ...string) (string, error) {
-		arguments = append([]string{"test", "-count=1", "-run", "^" + name + "$"}, append(arguments, directory)...)
+		arguments = append([]string{"test", "-tags", "synctests", "-count=1", "-run", "^" + name + "$"}, append(arguments, directory)...)
 		command := exec.CommandContext(t.Context(), "go", arguments...)
 		command.Dir = filepath.Join("..", "..")
 		output, err := command.CombinedOutput()

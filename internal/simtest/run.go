@@ -106,6 +106,9 @@ func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, 
 	if err == nil && len(r.Violations) == 0 && r.backups != nil {
 		err = r.backups.check(ctx, &r.final)
 	}
+	if err == nil && len(r.Violations) == 0 && isNamed(withCarelessRestore) {
+		err = randomRollback(seed).check(ctx, logger)
+	}
 	if err != nil {
 		r.Violations = slices.Insert(r.Violations, 0, err.Error())
 	}
