@@ -238,6 +238,7 @@ func (c *backupScene) state() string {
 	return fmt.Sprintf("%s|%s|%d", c.committed("t", 0), c.committed("t", 1), offset.Offset)
 }
 
+// The transactions commit offset 5, which is beyond the partition. A recovery moves it back to the end.
 func TestRecoverTransactions(t *testing.T) {
 	for _, test := range []struct {
 		name    string
@@ -246,7 +247,7 @@ func TestRecoverTransactions(t *testing.T) {
 		want    string // see state
 		listed  string
 	}{
-		{"nothing lags", 1, "init 0=a 1=a g=5 commit 0=b 1=b abort", "a|a|5", ""},
+		{"nothing lags", 1, "init 0=a 1=a g=5 commit 0=b 1=b abort", "a|a|4", ""},
 		{"ongoing", 1, "init 0=a 1=a g=5", "||-1", "aborted"},
 		{"coordinator never saw the producer", 1, "lag init 1=a g=5", "||-1", "aborted"},
 		{"coordinator is transactions behind", 1, "init 0=a 1=a commit lag 1=b abort 1=c abort 1=d", "a|a|-1", "aborted"},
@@ -256,7 +257,7 @@ func TestRecoverTransactions(t *testing.T) {
 		{"partition missed the commit", 2, "init 0=a 1=a lag commit 0=b commit", "ab|a|-1", "torn t/1"},
 		{"partition missed the abort", 2, "init 0=a 1=a g=5 lag abort 0=b commit", "b||-1", "aborted"},
 		{"partition missed whole transactions", 2, "init lag 0=a 1=a commit 0=b commit 0=c 1=c commit", "abc||-1", "torn t/1, torn t/1"},
-		{"group missed the commit", 2, "init 0=a g=5 lag commit", "a||5", "torn group"},
+		{"group missed the commit", 2, "init 0=a g=5 lag commit", "a||2", "torn group"},
 		{"group missed the offsets", 2, "init lag 0=a g=5 commit", "a||-1", "torn group"},
 	} {
 		t.Run(test.name, func(t *testing.T) {

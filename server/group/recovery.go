@@ -43,11 +43,15 @@ func ParseTransactionRow(key, value []byte) (TransactionStep, error) {
 }
 
 // FencedRow returns what becomes of a row when a new history begins, or nil if it is deleted. Groups
-// lose their members, which have to join again and then start from the committed offsets. An offset
-// beyond the end of its partition moves back, or the group would skip the next records.
+// lose their members, which have to join again and then start from the committed offsets. Unless ends
+// is nil, an offset beyond its partition's end moves back, or the group would skip the next records.
 func FencedRow(key, value []byte, ends map[record.Partition]record.Offset, now time.Time) ([]byte, error) {
 	d := newDecoder(value)
-	switch newDecoder(key).Byte() {
+	kind := newDecoder(key).Byte()
+	if ends == nil && (kind == rowOffset || kind == rowPending) {
+		return value, nil
+	}
+	switch kind {
 	case rowGroup:
 		s := d.group()
 		if len(s.members) > 0 {

@@ -17,11 +17,14 @@ import (
 // fence begins a new history at r.ends, and takes their rights from the clients that are still running.
 // It does so even if nothing seems to be lost, since an old copy of a directory looks intact.
 func (r *repair) fence() error {
-	now := time.Now()
+	now, limits := time.Now(), r.ends
+	if r.Intact { // The shards agree, so a group that is ahead was put there on purpose.
+		limits = nil
+	}
 	for shard := range r.shards {
 		err := errors.Join(
 			r.rewriteRows(shard, kinds.RowTransaction, func(_, value []byte) ([]byte, error) { return transaction.FencedRow(value, now) }),
-			r.rewriteRows(shard, kinds.RowGroup, func(key, value []byte) ([]byte, error) { return group.FencedRow(key, value, r.ends, now) }),
+			r.rewriteRows(shard, kinds.RowGroup, func(key, value []byte) ([]byte, error) { return group.FencedRow(key, value, limits, now) }),
 		)
 		if err != nil {
 			return fmt.Errorf("shard %d: fence the clients: %w", shard, err)
