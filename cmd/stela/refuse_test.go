@@ -113,6 +113,13 @@ func TestFolderInUse(t *testing.T) {
 	checkCommandFails(t, []string{"dump", "index", c.Directory(1)}, "stop the node first")
 }
 
+func TestNodeNumbersStartAtOne(t *testing.T) {
+	for _, number := range []string{"0", "00", "-1"} {
+		// The wrong size keeps a node from starting if the number is accepted.
+		checkCommandFails(t, []string{"serve", "--node=" + number, "--data", t.TempDir(), "--segment-bytes", "1"}, "1 or more")
+	}
+}
+
 // TestForeignFolder starts nodes on the data directories of other nodes.
 func TestForeignFolder(t *testing.T) {
 	c := newTestCluster(t, 3)

@@ -150,6 +150,9 @@ func (c *serve) recentBytes() int64 {
 
 // config returns the server's configuration.
 func (c *serve) config() (server.Config, error) {
+	if c.node == 0 { // The server would take that for the default.
+		return server.Config{}, wrongSetting("node", errors.New("a node's number is 1 or more, and a directory that has run with 0 belongs to node 1"))
+	}
 	logger, err := command.NewLogger(c.Err, c.diagnostics.level, c.diagnostics.format)
 	if err != nil {
 		return server.Config{}, err
