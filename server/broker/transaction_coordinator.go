@@ -37,7 +37,7 @@ func (b *Broker) Transactions(id string) (*transaction.Coordinator, error) {
 	switch {
 	case s == nil:
 		return nil, ErrCoordinatorNotAvailable
-	case !b.View().Supports(meta.Transactions):
+	case !b.MayOffer(meta.Transactions):
 		return nil, fmt.Errorf("transactions, as long as a node of the previous release may be in the cluster: %w", ErrUnsupported)
 	case !s.supports(meta.Transactions):
 		return nil, ErrCoordinatorLoading // its leader is about to write the level
