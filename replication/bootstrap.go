@@ -72,6 +72,8 @@ func parseClusterInfo(b []byte) (*clusterInfo, error) {
 // registerHandlers registers the handlers of the reserved call kinds.
 func (n *Node) registerHandlers() {
 	n.endpoint.Handle(kinds.CallClusterInfo, true, n.handleClusterInfo)
+	n.endpoint.Handle(kinds.CallProcess, true, n.handleProcess)
+	n.endpoint.Handle(kinds.CallCaughtUp, false, n.handleCaughtUp)
 	n.endpoint.Handle(kinds.CallPause, false, n.handlePause)
 	n.endpoint.Handle(kinds.CallResume, false, n.handleResume)
 	n.endpoint.Handle(kinds.CallRegistry, false, n.handleRegistry)
@@ -175,6 +177,10 @@ func (n *Node) tryBootstrap() error {
 	if n.config.Node != self.peers[0] {
 		return fmt.Errorf("waiting for node %d to form the cluster", self.peers[0])
 	}
+	if node := n.stranger.Swap(0); node != 0 { // All configured peers have lost their disks, and a node that joined has not.
+		pause(strangerWait, n.ctx.Done())
+		return fmt.Errorf("node %d runs a cluster in which this node is a member: pass --join with its --raft address, or stop it", node)
+	}
 	var members []transport.Peer
 	for _, p := range n.endpoint.Peers() {
 		if p.Incarnation == [16]byte{} {
@@ -241,6 +247,11 @@ func (n *Node) electInitialLeaders(info *clusterInfo) {
 // joinCluster stores the cluster in this node's identity and starts the groups. It does nothing if the node
 // already belongs to that cluster.
 func (n *Node) joinCluster(ctx context.Context, info *clusterInfo, from int32) error {
+	if !n.currentIdentity().isFormed() && !slices.Contains(info.members, n.self()) {
+		if err := n.checkOwnSafeguards(ctx, from); err != nil {
+			return err
+		}
+	}
 	select {
 	case n.joinLock <- struct{}{}:
 	case <-ctx.Done():

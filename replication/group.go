@@ -165,7 +165,7 @@ func (g *Group) restoreTermFromLog() error {
 
 // startInstance starts a Raft instance. The caller holds lifecycleLock.
 func (g *Group) startInstance(bootstrap raft.Configuration) error {
-	in, err := g.newInstance(bootstrap)
+	in, err := g.newInstance(func(in *raftInstance) error { return in.bootstrap(bootstrap) })
 	if err != nil {
 		return err
 	}
@@ -237,22 +237,28 @@ func (g *Group) restoreFrom(meta *snapshotMeta) error {
 
 // restartInstance replaces an instance that cannot continue.
 func (g *Group) restartInstance(old *raftInstance, reason string) {
-	g.node.spawn(func() {
-		g.lock()
-		defer g.unlock()
-		if g.currentInstance() != old {
-			return
-		}
-		g.logger.Warn("restarting raft", "reason", reason)
-		g.instance.Store(nil)
-		old.close()
-		if g.node.ctx.Err() != nil {
-			return
-		}
-		if err := g.startInstance(raft.Configuration{}); err != nil {
-			g.node.fatal(err)
-		}
-	})
+	g.node.spawn(func() { g.replaceInstance(old, reason, func(*raftInstance) error { return nil }) })
+}
+
+// replaceInstance closes an instance and starts the next one, unless it has been replaced already.
+func (g *Group) replaceInstance(old *raftInstance, reason string, prepare func(*raftInstance) error) {
+	g.lock()
+	defer g.unlock()
+	if g.currentInstance() != old {
+		return
+	}
+	g.logger.Warn("restarting raft", "reason", reason)
+	g.instance.Store(nil)
+	old.close()
+	if g.node.ctx.Err() != nil {
+		return
+	}
+	in, err := g.newInstance(prepare)
+	if err != nil {
+		g.node.fatal(err)
+		return
+	}
+	g.instance.Store(in)
 }
 
 // close stops the group permanently.
@@ -276,6 +282,9 @@ func (g *Group) Ready() error {
 	if in := g.currentInstance(); in != nil {
 		member, _ := findMember(in.raft.GetConfiguration().Configuration().Servers, g.node.self())
 		if member == nil || member.Suffrage != raft.Voter {
+			if err := g.node.config.Log.CheckSpace(); err != nil {
+				return fmt.Errorf("%w: %w: %w", ErrNoRoom, err, ErrNotReady)
+			}
 			return fmt.Errorf("shard %d: this node has no vote yet: %s: %w", g.number, cmp.Or(g.MissingVoters(), "it is catching up"), ErrNotReady)
 		}
 		if missing := g.MissingVoters(); missing != "" {

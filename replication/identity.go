@@ -48,7 +48,8 @@ func (i *Identity) shards() int { return i.DataShards + i.AddedShards }
 //	52 member count u32
 //	56 members: node i32, incarnation [16] each; then crc u32 of everything before
 //
-// The members are the nodes that formed the cluster. Nodes that joined later are not included.
+// The members are the nodes that formed the cluster. Nodes that joined later are not included, and a
+// cluster that a restore or a recovery has created has none.
 type identityFile struct {
 	Identity
 	started      bool

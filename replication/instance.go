@@ -95,9 +95,8 @@ func (g *Group) raftConfig(notify chan bool) *raft.Config {
 	return c
 }
 
-// newInstance starts Raft with the entries in the log. If bootstrap is not empty and the log is, bootstrap
-// becomes its first entry.
-func (g *Group) newInstance(bootstrap raft.Configuration) (*raftInstance, error) {
+// newInstance starts Raft with the entries in the log. Before that, prepare may add to them.
+func (g *Group) newInstance(prepare func(*raftInstance) error) (*raftInstance, error) {
 	in := &raftInstance{
 		group: g, failure: newFatalState(g.node.fatal), proposals: newProposals(),
 		notify: make(chan bool, 1), changed: make(chan struct{}, 1), stop: make(chan struct{}), drained: make(chan struct{}),
@@ -141,7 +140,7 @@ func (g *Group) newInstance(bootstrap raft.Configuration) (*raftInstance, error)
 	in.transport = g.node.endpoint.Shard(shardConfig)
 	raftConfig := g.raftConfig(in.notify)
 	in.failure.starting.Store(true)
-	err := in.bootstrap(bootstrap)
+	err := prepare(in)
 	if err == nil {
 		err = in.makeRaft(raftConfig, stable)
 	}

@@ -15,11 +15,21 @@ import (
 
 const joinRetryInterval = 500 * time.Millisecond
 
+// joinRequest is an application, or a greeting if the applicant has no address. It is sent as JSON.
+type joinRequest struct {
+	registry.Applicant
+	Process   process `json:"process"`
+	IsNew     bool    `json:"isNew,omitempty"`     // The sender belongs to no cluster yet.
+	ListensAt string  `json:"listensAt,omitempty"` // in a greeting, if the sender may have moved
+}
+
 // joinResponse is what a node tells an applicant, as JSON.
 type joinResponse struct {
 	Registry *registry.Registry `json:"registry,omitempty"`
 	Error    string             `json:"error,omitempty"`
 	Refused  bool               `json:"refused,omitempty"` // Another attempt would fail too.
+	RunsAt   string             `json:"runsAt,omitempty"`  // where another process has the sender's incarnation
+	Location location           `json:"location,omitzero"` // of the node that responds to a greeting
 }
 
 // HandleJoin sets the function that admits a node to the cluster and returns a registry that lists it.
@@ -28,18 +38,28 @@ func (n *Node) HandleJoin(admit func(context.Context, registry.Applicant) (*regi
 	n.admit = admit
 }
 
-func (n *Node) handleJoin(ctx context.Context, from transport.Peer, request []byte) []byte {
+func (n *Node) handleJoin(ctx context.Context, from transport.Peer, message []byte) []byte {
 	var response joinResponse
-	applicant := registry.Applicant{Node: from.Node, Incarnation: from.Incarnation}
-	err := json.Unmarshal(request, &applicant)
-	if err == nil && (n.admit == nil || !n.currentIdentity().isFormed()) {
-		err = fmt.Errorf("node %d belongs to no cluster yet", n.config.Node)
+	request := joinRequest{Applicant: registry.Applicant{Node: from.Node, Incarnation: from.Incarnation}}
+	err := json.Unmarshal(message, &request)
+	if err == nil && request.IsNew {
+		err = checkSafeguards(request.Process, n.process, n.config.Node)
 	}
-	if err == nil {
-		response.Registry, err = n.admit(ctx, applicant)
+	switch {
+	case err != nil:
+	case n.admit == nil || !n.currentIdentity().isFormed():
+		err = fmt.Errorf("node %d belongs to no cluster yet", n.config.Node)
+	case n.isOtherProcess(ctx, from, request.Process):
+		response.RunsAt = n.Addresses()[from.Node]
+		err = runsAlready(from.Node, response.RunsAt)
+	case request.Address == "":
+		n.learnLocation(location{from, request.ListensAt})
+		response.Location = location{n.self(), n.ownAddress()}
+	default:
+		response.Registry, err = n.admit(ctx, request.Applicant)
 	}
 	if err != nil {
-		response = joinResponse{Error: err.Error(), Refused: errors.Is(err, registry.ErrRefused)}
+		response.Registry, response.Error, response.Refused = nil, err.Error(), errors.Is(err, registry.ErrRefused)
 	}
 	b, _ := json.Marshal(response) // It has only strings and numbers.
 	return b
@@ -71,6 +91,9 @@ func (n *Node) runJoin() {
 func (n *Node) tryJoin() error {
 	var errs []error
 	for _, address := range n.config.Join {
+		if address == n.ownAddress() { // The listener would warn of a second node with this directory.
+			continue
+		}
 		switch err := n.applyAt(address); {
 		case err == nil || errors.Is(err, registry.ErrRefused):
 			return err
@@ -86,16 +109,22 @@ func (n *Node) tryJoin() error {
 	return errors.Join(errs...)
 }
 
-func (n *Node) applyAt(address string) error {
-	request, _ := json.Marshal(registry.Applicant{Address: n.config.Peers[n.config.Node], Level: n.config.Level}) // It cannot fail.
-	b, err := n.endpoint.Join(n.ctx, address, request)
+func (n *Node) requestAt(ctx context.Context, address string, request joinRequest) (response joinResponse, err error) {
+	message, _ := json.Marshal(request) // It cannot fail.
+	b, err := n.endpoint.Join(ctx, address, message)
 	if errors.Is(err, transport.ErrOtherCluster) && !n.hasOtherVoters() { // Otherwise, the node at the address may be the wrong one.
-		return registry.Refuse("%s has the data of another cluster than that of %s; pass a new directory, or leave out --join", n.config.Dir, address)
+		err = registry.Refuse("%s has the data of another cluster than that of %s; to join that cluster, pass an empty directory", n.config.Dir, address)
 	}
-	var response joinResponse
 	if err == nil {
 		err = json.Unmarshal(b, &response)
 	}
+	return response, err
+}
+
+func (n *Node) applyAt(address string) error {
+	response, err := n.requestAt(n.ctx, address, joinRequest{
+		Applicant: registry.Applicant{Address: n.ownAddress(), Level: n.config.Level}, Process: n.process, IsNew: !n.currentIdentity().isFormed(),
+	})
 	switch {
 	case err != nil:
 		return err

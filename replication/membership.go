@@ -31,6 +31,7 @@ func (n *Node) wakeMembership() {
 func (n *Node) runMembership() {
 	balance := balancer{node: n}
 	leaderless := leaderlessMonitor{node: n}
+	demotions, advice := demoter{node: n}, adviser{node: n}
 	timer := time.NewTimer(membershipInterval)
 	defer timer.Stop()
 	for {
@@ -48,51 +49,54 @@ func (n *Node) runMembership() {
 			continue
 		}
 		timer.Reset(membershipInterval)
+		advice.check()
 		if !n.currentIdentity().isFormed() {
 			continue
 		}
 		if n.Group(record.Metadata).Leader().Node < 0 { // The leader may be a node that this one does not know.
 			n.exchangeRegistryWithAll()
 		}
+		demotions.check()
+		var led []*raftInstance
 		for _, g := range n.allGroups() {
 			if in := g.currentInstance(); in != nil && in.leaderTerm.Load() != 0 && !g.handOver(in) {
 				g.removeLeaving(in)
-				g.reconcileMembers(in)
+				led = append(led, in)
 			}
 		}
+		n.reconcileMembers(led)
 		balance.rebalance()
 		leaderless.check()
 	}
 }
 
-// reconcileMembers makes at most one change per connected peer. A new incarnation of a node is added as a
-// non-voter, catches up, replaces the old incarnation, and becomes a voter.
-func (g *Group) reconcileMembers(in *raftInstance) {
-	for _, p := range g.node.endpoint.Peers() {
-		if !p.Connected || p.Incarnation == [16]byte{} || g.node.Registry().State(p.Node).IsGoing() {
+// reconcileMembers makes at most one change per connected peer in each of the given groups.
+func (n *Node) reconcileMembers(led []*raftInstance) {
+	for _, p := range n.endpoint.Peers() {
+		if !p.Connected || p.Incarnation == [16]byte{} || n.Registry().State(p.Node).IsGoing() {
 			continue
 		}
-		configuration := in.raft.GetConfiguration()
-		if configuration.Error() != nil {
-			return
+		promotable := n.isPromotable(p.Peer)
+		for _, in := range led {
+			in.group.reconcileMember(in, p.Peer, promotable)
 		}
-		servers := configuration.Configuration().Servers
-		member, old := findMember(servers, p.Peer)
-		id := p.ServerID()
-		switch {
-		case member == nil:
-			g.changeMembership(in, "add a node without a vote", p.Peer, func() raft.IndexFuture {
-				return in.raft.AddNonvoter(id, raft.ServerAddress(id), 0, membershipTimeout)
-			})
-		case old != nil && (member.Suffrage == raft.Voter || g.isNearlyCaughtUp(in, id)):
-			g.changeMembership(in, "remove a node's former incarnation", *old, func() raft.IndexFuture {
-				return in.raft.RemoveServer(old.ServerID(), 0, membershipTimeout)
-			})
-		case member.Suffrage != raft.Voter && g.isNearlyCaughtUp(in, id):
-			g.changeMembership(in, "give a node its vote", p.Peer, func() raft.IndexFuture {
-				return in.raft.AddVoter(id, raft.ServerAddress(id), 0, membershipTimeout)
-			})
-		}
+	}
+}
+
+// reconcileMember takes the next step for a new incarnation of a node. It is added as a non-voter,
+// catches up, replaces the old incarnation, and becomes a voter.
+func (g *Group) reconcileMember(in *raftInstance, peer transport.Peer, promotable bool) {
+	switch member, old := findMember(in.servers(), peer); {
+	case member == nil:
+		g.changeMembership(in, "add a node without a vote", peer, func() raft.IndexFuture {
+			return in.raft.AddNonvoter(peer.ServerID(), raft.ServerAddress(peer.ServerID()), 0, membershipTimeout)
+		})
+	case old != nil && (member.Suffrage == raft.Voter || promotable):
+		g.changeMembership(in, "remove a node's former incarnation", *old, func() raft.IndexFuture {
+			return in.raft.RemoveServer(old.ServerID(), 0, membershipTimeout)
+		})
+	case member.Suffrage != raft.Voter && promotable:
+		g.promote(in, peer)
 	}
 }
 

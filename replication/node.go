@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -58,6 +59,9 @@ type Config struct {
 	SnapshotEntries  uint64        // entries applied between snapshots; default 16384
 	SnapshotBytes    int64         // payload bytes applied between snapshots; default 1 GiB
 	TrailingEntries  uint64        // entries that Raft keeps after a snapshot; default 8192
+	// Safeguards are the settings with which the node keeps clients out. A new node needs all that the
+	// member has through which it joins.
+	Safeguards []string
 }
 
 func (c *Config) setDefaults() error {
@@ -104,6 +108,7 @@ func (c *Config) setDefaults() error {
 // Node is a member of the cluster. It runs the Raft groups of all shards.
 type Node struct {
 	config           Config
+	process          process
 	endpoint         *transport.Endpoint
 	ctx              context.Context // ends when the node is closed
 	cancel           context.CancelFunc
@@ -132,6 +137,8 @@ type Node struct {
 	closed   bool
 	// Peers that belong to another cluster according to their last connection.
 	foreignPeers map[int32]bool
+	rivals       map[int32]rival  // may include expired ones
+	moved        map[int32]string // addresses from greetings, which the registry does not have yet
 }
 
 // New returns a node that does nothing until Start is called.
@@ -153,10 +160,11 @@ func New(config Config) (*Node, error) {
 	n := &Node{
 		config: config, offered: known, pauses: map[uint64]*proposalPause{},
 		identity: identity, groups: map[record.Shard]*Group{}, foreignPeers: map[int32]bool{},
+		process: process{ID: rand.Text(), Safeguards: config.Safeguards}, rivals: map[int32]rival{}, moved: map[int32]string{},
 		joinLock: make(chan struct{}, 1), logEndLock: make(chan struct{}, 1), membershipSignal: make(chan struct{}, 1),
 	}
 	n.ctx, n.cancel = context.WithCancel(context.Background())
-	n.nodeSet.Store(newNodeSet(known, &config))
+	n.nodeSet.Store(newNodeSet(known, config.Node, config.Peers))
 	n.endpoint = transport.New(transport.Config{
 		Self: identity.peer(), Peers: n.Addresses(), Listen: config.Listen, Network: config.Network, Pool: config.Pool, Logger: config.Logger,
 		Timeout:         max(2*config.HeartbeatTimeout, 500*time.Millisecond),
@@ -164,6 +172,7 @@ func New(config Config) (*Node, error) {
 		OnPeerGone:      n.onPeerGone,
 		OnPeerConnected: n.onPeerConnected,
 		OnForeignPeer:   n.onForeignPeer,
+		OnForeignCaller: n.onRival,
 		IsRemoved:       func(node int32) bool { return n.Registry().State(node) == registry.Removed },
 		OnRemoved:       func() { n.config.Fatal(ErrRemoved) },
 		OnStranger:      n.onStranger,
@@ -206,6 +215,12 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 		return fmt.Errorf("the node of %s is in a cluster with the nodes %s, but has no cluster address: pass --raft %s",
 			n.config.Dir, formatNodes(others), n.Addresses()[n.config.Node])
 	}
+	greets := n.Listens() && n.currentIdentity().isFormed()
+	if greets {
+		if err := n.greetAll(false); err != nil {
+			return err
+		}
+	}
 	if err := n.endpoint.Start(); err != nil {
 		return fmt.Errorf("start the cluster listener: %w", err)
 	}
@@ -222,21 +237,28 @@ func (n *Node) Start(machines func(record.Shard) StateMachine) error {
 	if len(n.config.Join) > 0 {
 		n.spawn(n.runJoin)
 	}
+	if greets {
+		n.spawn(n.runGreetings)
+	}
 	n.spawn(n.leaderWatch.run)
 	return n.watchBackups()
 }
 
 func (n *Node) startOrFound() error {
 	if n.currentIdentity().isFormed() {
+		if err := n.claimPeers(); err != nil {
+			return err
+		}
 		n.joinLock <- struct{}{}
 		err := n.startGroups()
 		<-n.joinLock
 		if err == nil {
+			err = n.awaitStrangers()
+		}
+		if err == nil {
 			err = forgetRestore(n.config.FS, n.config.Dir)
 		}
-		if err != nil {
-			return err
-		}
+		return err
 	}
 	switch err := n.awaitStrangers(); {
 	case err != nil || n.currentIdentity().isFormed():
@@ -405,6 +427,7 @@ func (n *Node) onPeerGone(node int32) {
 func (n *Node) onPeerConnected(peer transport.Peer) {
 	n.mu.Lock()
 	delete(n.foreignPeers, peer.Node)
+	delete(n.rivals, peer.Node)
 	n.mu.Unlock()
 	n.wakeMembership()
 	n.spawn(func() { n.sendAcknowledged(peer) })
@@ -413,7 +436,11 @@ func (n *Node) onPeerConnected(peer transport.Peer) {
 // onForeignPeer is called by the transport when a node belongs to another cluster. If most nodes do, this
 // node has the wrong data directory.
 func (n *Node) onForeignPeer(node int32, cluster [16]byte) {
-	if n.Registry().State(node) == registry.Joining {
+	votes := n.Registry().State(node).Votes()
+	if votes || n.IsConfigured(node) { // The address of an abandoned joiner may be put to any use.
+		n.onRival(node, cluster)
+	}
+	if !votes || !n.hasWaited.Load() || n.isSoleVoter() {
 		return
 	}
 	n.mu.Lock()

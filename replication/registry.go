@@ -35,10 +35,10 @@ type nodeSet struct {
 	voters    []int32          // the same, without the others that are still joining
 }
 
-func newNodeSet(r *registry.Registry, config *Config) *nodeSet {
-	s := &nodeSet{Registry: r, addresses: r.Addresses(config.Peers)}
-	s.nodes = slices.Compact(slices.Sorted(slices.Values(append(slices.Collect(maps.Keys(s.addresses)), config.Node))))
-	s.voters = slices.DeleteFunc(slices.Clone(s.nodes), func(node int32) bool { return node != config.Node && r.State(node) == registry.Joining })
+func newNodeSet(r *registry.Registry, self int32, preferred map[int32]string) *nodeSet {
+	s := &nodeSet{Registry: r, addresses: r.Addresses(preferred)}
+	s.nodes = slices.Compact(slices.Sorted(slices.Values(append(slices.Collect(maps.Keys(s.addresses)), self))))
+	s.voters = slices.DeleteFunc(slices.Clone(s.nodes), func(node int32) bool { return node != self && r.State(node) == registry.Joining })
 	return s
 }
 
@@ -105,13 +105,17 @@ func (n *Node) adoptRegistry() error {
 	n.mu.Lock()
 	r := n.offered
 	n.mu.Unlock()
-	if r.Revision > n.Registry().Revision {
+	set, isNewer := newNodeSet(r, n.config.Node, n.preferredAddresses(r)), r.Revision > n.Registry().Revision
+	if isNewer {
 		if err := n.writeRegistry(r); err != nil {
 			return err
 		}
-		set := newNodeSet(r, &n.config)
+	}
+	if isNewer || !maps.Equal(set.addresses, n.Addresses()) {
 		n.nodeSet.Store(set)
 		n.endpoint.SetPeers(set.addresses)
+	}
+	if isNewer {
 		n.config.Logger.Info("the cluster's nodes have changed", "nodes", r.Nodes, "revision", r.Revision)
 		if len(set.nodes) > 1 && len(n.config.Peers) < 2 && len(n.config.Join) == 0 && !n.advisedJoin {
 			n.config.Logger.Warn("add --join with the other nodes to this node's flags, so that it finds its cluster after the loss of its disk")

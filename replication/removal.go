@@ -97,10 +97,7 @@ func (g *Group) Members() []Member {
 // HasVote reports whether a node is a voter in the newest configuration that this node knows.
 func (g *Group) HasVote(node int32) bool {
 	in := g.currentInstance()
-	return in != nil && slices.ContainsFunc(in.servers(), func(s raft.Server) bool {
-		peer, err := transport.ParseServerID(s.ID)
-		return err == nil && peer.Node == node && s.Suffrage == raft.Voter
-	})
+	return in != nil && slices.ContainsFunc(in.voters(), func(p transport.Peer) bool { return p.Node == node })
 }
 
 // CheckRemoval returns an error unless, in every shard, a majority of the voters would be connected

@@ -10,7 +10,6 @@ import (
 	"github.com/stela-db/stela/internal/fsync"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/replication/transport"
 )
 
 const (
@@ -36,7 +35,6 @@ func BeginRestore(fs log.FS, dir string, identity Identity) (_ *Identity, err er
 	if f.Cluster, err = newClusterID(); err != nil {
 		return nil, err
 	}
-	f.members = []transport.Peer{f.peer()}
 	return &f.Identity, f.save(fs, dir)
 }
 

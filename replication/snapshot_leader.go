@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -208,6 +209,9 @@ func (in *raftInstance) lowestFollowerIndex() record.Index {
 		in.mu.Lock()
 		match := in.installTargets[id]
 		in.mu.Unlock()
+		if match == 0 && time.Since(in.transport.Progress(id).LastAppend) > retentionHoldTTL && !slices.Contains(in.voters(), p.Peer) {
+			continue // A new member that is stuck, as on a full disk, must not fill this node's disk too.
+		}
 		if match = max(match, in.transport.Match(id)); match != 0 && (lowest == 0 || match < lowest) {
 			lowest = match
 		}

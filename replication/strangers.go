@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -24,14 +25,14 @@ func (n *Node) onStranger(node int32) {
 	n.stranger.Store(node)
 }
 
-// awaitStrangers returns an error if this node takes itself for the only one, and another one disagrees.
+// awaitStrangers returns an error if this node takes itself for the only voter, and another one disagrees.
 func (n *Node) awaitStrangers() error {
 	defer n.hasWaited.Store(true)
-	if !n.Listens() || !n.isSoleMember() {
+	if !n.Listens() || !n.isSoleMember() && !n.isSoleVoter() {
 		return nil
 	}
 	pause(strangerWait, n.ctx.Done())
-	return n.strangerError(n.stranger.Load())
+	return cmp.Or(n.strangerError(n.stranger.Load()), n.rivalError())
 }
 
 func (n *Node) strangerError(node int32) error {

@@ -236,7 +236,7 @@ func (s *Server) openStorage() error {
 	}
 	s.addCloser("index", s.index.Close)
 	s.replication, err = replication.New(replication.Config{
-		Identity: *identity, Peers: c.peers(), Listen: c.ClusterAddress(), Join: c.Join, Level: meta.NewestLevel,
+		Identity: *identity, Peers: c.peers(), Listen: c.ClusterAddress(), Join: c.Join, Level: meta.NewestLevel, Safeguards: c.safeguards(),
 		Network: s.nodeNetwork, FS: s.ballast.FS(false), Dir: c.Data,
 		Log: s.log, Pool: s.pool, Logger: s.logger, Fatal: s.fatal,
 		HeartbeatTimeout: c.Timing.Heartbeat, DataShards: c.DataShards,
@@ -287,7 +287,7 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 	})
 	s.addCloser("membership", s.membership.Close)
 	s.admin = admin.New(admin.Config{
-		Broker: s.broker, Transport: s.replication, Metrics: s.registry, Version: s.config.Version,
+		Broker: s.broker, Transport: s.replication, Setup: s.replication, Metrics: s.registry, Version: s.config.Version,
 		Unrepaired: func() int { return s.log.Stats().Unrepaired }, Nodes: s.membership.Status,
 		Backup: func() (time.Duration, string) {
 			stats := s.backupStats()

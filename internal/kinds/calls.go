@@ -112,4 +112,8 @@ const (
 	CallPause uint8 = 210
 	// CallResume ends that pause, and asks for the last entry of each shard before it.
 	CallResume uint8 = 211
+	// CallCaughtUp asks a new member whether it has caught up in every shard.
+	CallCaughtUp uint8 = 212
+	// CallProcess asks a node for the ID of its process, and how it restricts clients.
+	CallProcess uint8 = 213
 )

@@ -63,6 +63,8 @@ var released = map[string]int64{
 	"CallRegistry":           209,
 	"CallPause":              210,
 	"CallResume":             211,
+	"CallCaughtUp":           212,
+	"CallProcess":            213,
 
 	"CommandStamp":            1,
 	"CommandLogStart":         2,

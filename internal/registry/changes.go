@@ -78,7 +78,7 @@ func (r *Registry) Admit(a Applicant, hasItsData bool) error {
 	for _, n := range r.Nodes {
 		switch {
 		case n.Node == a.Node || n.Address == "":
-		case n.Address == a.Address:
+		case n.Address == a.Address && !hasItsData: // Members that move together may swap their addresses.
 			return Refuse("node %d has the address %s; pass another --raft, or remove that node first", n.Node, a.Address)
 		case known.State == "" && isLoopback(n.Address) != isLoopback(a.Address):
 			return Refuse("node %d at %s and a node at %s could not reach each other; give each an address of its machine with --raft",

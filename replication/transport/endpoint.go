@@ -41,8 +41,9 @@ type Config struct {
 	OnPeerGone func(node int32)
 	// OnPeerConnected is called when the control connection to a node is established. It must not block.
 	OnPeerConnected func(peer Peer)
-	// OnForeignPeer is called when a node belongs to another cluster. It must not block.
-	OnForeignPeer func(node int32, cluster [16]byte)
+	// OnForeignPeer is called whenever this node dials a peer that belongs to another cluster, and
+	// OnForeignCaller whenever a node of another cluster dials this one as its peer. They must not block.
+	OnForeignPeer, OnForeignCaller func(node int32, cluster [16]byte)
 	// IsRemoved reports whether a node that is no peer once was one, and OnRemoved is called when a peer
 	// says so of this node. They must not block.
 	IsRemoved func(node int32) bool
@@ -235,6 +236,9 @@ func (e *Endpoint) serveConn(conn net.Conn) {
 	var unjoined bool
 	if err == nil {
 		remote, unjoined, err = serverHandshake(conn, e.newHandshake(0, 0), e.checkPeer)
+	}
+	if isForeign(err) && remote.class != classJoin && e.config.OnForeignCaller != nil && e.verifyPeer(conn, remote.node) == nil {
+		e.config.OnForeignCaller(remote.node, remote.cluster)
 	}
 	if err == nil && remote.class == classJoin {
 		err = e.serveJoin(conn, remote.peer())

@@ -122,6 +122,12 @@ func isEarly(err error, own [16]byte) bool {
 	return ok && rejected.reason == unknownNode && (own == [16]byte{}) != (rejected.Cluster == [16]byte{})
 }
 
+// isForeign reports whether an error says that the two nodes belong to different clusters.
+func isForeign(err error) bool {
+	rejected, ok := errors.AsType[*HandshakeError](err)
+	return ok && rejected.reason == otherCluster
+}
+
 // handshake is the first message in each direction.
 type handshake struct {
 	class       class

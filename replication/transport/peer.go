@@ -190,9 +190,6 @@ func (p *peerConn) logDialError(err error) {
 		return
 	}
 	if rejected, ok := errors.AsType[*HandshakeError](err); ok && !isEarly(err, p.endpoint.newHandshake(0, 0).cluster) {
-		if onForeignPeer := p.endpoint.config.OnForeignPeer; rejected.reason == otherCluster && onForeignPeer != nil {
-			onForeignPeer(p.remote.node, rejected.Cluster)
-		}
 		if onRemoved := p.endpoint.config.OnRemoved; rejected.reason == removedNode && onRemoved != nil {
 			onRemoved()
 			return
@@ -221,6 +218,9 @@ func (p *peerConn) dial() (*clientConn, error) {
 	var unjoined bool
 	if err = p.endpoint.verifyPeer(conn, p.remote.node); err == nil {
 		peer, unjoined, err = clientHandshake(conn, self)
+	}
+	if onForeignPeer := p.endpoint.config.OnForeignPeer; isForeign(err) && onForeignPeer != nil {
+		onForeignPeer(p.remote.node, peer.cluster)
 	}
 	if !stop() || err != nil {
 		_ = conn.Close()

@@ -24,14 +24,17 @@ const (
 )
 
 var (
-	errNoShard   = errors.New("the shard does not run on this node")
-	errBusy      = errors.New("too many requests are waiting")
-	errNotJoined = errors.New("this connection belongs to no cluster yet")
+	errNoShard = errors.New("the shard does not run on this node")
+	errBusy    = errors.New("too many requests are waiting")
 )
 
 // ErrNoCall is returned by a node without a handler for the call kind. It may run an older release. The text is part
 // of the protocol, since RemoteError.Is compares it.
 var ErrNoCall = errors.New("nobody answers calls of this kind")
+
+// ErrNotJoined takes the place of ErrNoCall while one of the two nodes belongs to no cluster. Its text is part of
+// the protocol too.
+var ErrNotJoined = errors.New("this connection belongs to no cluster yet")
 
 // RemoteError is an error returned by another node.
 type RemoteError struct {
@@ -41,9 +44,9 @@ type RemoteError struct {
 
 func (e *RemoteError) Error() string { return fmt.Sprintf("node %d: %s", e.Node, e.Text) }
 
-// Is reports whether the remote error was ErrNoCall. For other errors, only the text is transmitted.
+// Is reports whether the remote error was ErrNoCall or ErrNotJoined. For other errors, only the text is transmitted.
 func (e *RemoteError) Is(target error) bool {
-	return target == ErrNoCall && e.Text == ErrNoCall.Error()
+	return (target == ErrNoCall || target == ErrNotJoined) && e.Text == target.Error()
 }
 
 // serverConn is a connection that another node has dialed. It receives requests and sends responses.
@@ -113,7 +116,7 @@ func (c *serverConn) serve() {
 func (c *serverConn) dispatch(m *message, from raft.RPCHeader) error {
 	if c.unjoined && (m.kind != kindCall || !c.endpoint.handlers[m.call].allowUnjoined) {
 		m.release()
-		return c.sendError(m.header, errNotJoined)
+		return c.sendError(m.header, ErrNotJoined)
 	}
 	switch m.kind {
 	case kindCall:

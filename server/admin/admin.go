@@ -26,6 +26,7 @@ const coordinatorTimeout = 5 * time.Second
 type Config struct {
 	Broker     *broker.Broker
 	Transport  rpc.Transport
+	Setup      Setup
 	Metrics    *metrics.Registry
 	Version    string
 	Unrepaired func() int // the number of damaged places in the log that are not repaired yet

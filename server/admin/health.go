@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
 )
 
 // The statuses of a cluster.
@@ -62,7 +63,7 @@ func (a *Admin) Health(ctx context.Context) Health {
 	for _, s := range a.broker.Status().Shards {
 		h.Shards = append(h.Shards, ShardHealth{Shard: s.Shard, Leader: s.Leader, Term: s.Term, InSync: replicas.InSync(s.Shard), Partitions: partitions[s.Shard]})
 	}
-	h.Diagnosis = diagnose(h.Nodes, h.Shards)
+	h.Diagnosis = a.diagnoseSetup(diagnose(h.Nodes, h.Shards), h.Nodes)
 	if node := lacksBackup(h.Nodes); h.Status == Healthy && node != 0 {
 		h.Diagnosis = Diagnosis{Degraded, fmt.Sprintf("Node %d could not take the backup over.", node), "Start it with the same --backup as the others."}
 	}
@@ -111,11 +112,14 @@ func diagnose(nodes []Report, shards []ShardHealth) Diagnosis {
 		}
 	}
 	for _, n := range nodes {
-		if strings.HasPrefix(n.Problem, "log is not writable") {
+		if strings.HasPrefix(n.Problem, "log is not writable") && n.Change.State != registry.Joining && n.Change.State != registry.Leaving {
 			return Diagnosis{Unavailable, fmt.Sprintf("Node %d rejects writes: %s.", n.Node, n.Problem), freeSpace}
 		}
 	}
 	if len(down) > 0 {
+		if i := slices.IndexFunc(nodes, func(n Report) bool { return n.State == NodeUnreachable && n.Change.State == registry.Joining }); i >= 0 {
+			restart += fmt.Sprintf(" To cancel the join, run 'stela cluster remove %d'.", nodes[i].Node)
+		}
 		return Diagnosis{Degraded, gone + " unreachable, and the other nodes serve all partitions.", restart}
 	}
 	for _, check := range nodeChecks {
@@ -141,6 +145,9 @@ var nodeChecks = []struct {
 	{func(n *Report, _ []ShardHealth) string {
 		return when(n.Unrepaired > 0, "has damaged data that it could not repair yet")
 	}, "Check that the other nodes run, and replace this node's disk."},
+	{func(n *Report, _ []ShardHealth) string {
+		return when(strings.Contains(n.Problem, replication.ErrNoRoom.Error()), "cannot catch up, because its disk is too small")
+	}, "Enlarge its disk, or remove it with 'stela cluster remove'."},
 	{func(n *Report, shards []ShardHealth) string {
 		return when(n.Change.State == registry.Joining, fmt.Sprintf("is joining, and has caught up in %d of %d shards", n.Change.Votes, len(shards)))
 	}, "Wait until it has copied the data before you stop another node."},

@@ -40,6 +40,9 @@ type Report struct {
 	BackupAge            time.Duration // 0 without a continuous backup
 	BackupProblem        string
 	metrics.Traffic
+
+	safeguards      []string // the settings with which it keeps clients out
+	knowsSafeguards bool     // An older release does not tell them.
 }
 
 // reports asks all nodes at once.
@@ -86,6 +89,7 @@ func (a *Admin) report(ctx context.Context, node int32) Report {
 		report.Writes = append(report.Writes, r.Int())
 	}
 	report.BackupAge, report.BackupProblem = time.Duration(r.Int())*time.Millisecond, readText(r)
+	report.safeguards, report.knowsSafeguards = a.config.Setup.Safeguards(ctx, node)
 	if report.Problem != "" {
 		report.State = NodeNotReady
 	}

@@ -3,7 +3,7 @@
 // Every node keeps everything, so a follower whose disk ran full could take neither the deletion of a topic, which makes
 // room, nor the entries before it. While records come, a leader asks all connected nodes twice a second how many bytes they
 // have left, and accepts a part of the least before it asks again. Records that exceed that wait for the next answers: only
-// answers that allow less than they need refuse them.
+// answers that allow less than they need refuse them. A node does not count while it joins, leaves or fills a new disk.
 //
 // When a node counts as full is in log/disk_reserve.go. Offsets that consumers commit are refused as well (submit in
 // server/coordinator); reading, deleting and all other requests of groups work.
@@ -19,6 +19,7 @@ import (
 	"fmt"
 	"log/slog"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -158,9 +159,13 @@ func (m *Monitor) refreshAll() {
 	defer cancel()
 	accepted := m.accepted.Load() // the answers may not include what is accepted from now on
 	own := m.config.Log.AvailableBytes()
+	counted := []int32{m.config.Node}
 	var calls sync.WaitGroup
 	for _, peer := range m.config.Replication.Peers() {
-		if peer.Connected {
+		if !m.config.Replication.DependsOn(peer) {
+			continue
+		}
+		if counted = append(counted, peer.Node); peer.Connected {
 			calls.Go(func() { m.queryNode(ctx, peer.Node) }) // ends with ctx
 		}
 	}
@@ -169,13 +174,13 @@ func (m *Monitor) refreshAll() {
 	defer m.mu.Unlock()
 	least, fullest := own, m.config.Node
 	for node, space := range m.nodes {
-		if time.Since(space.at) > staleAfter {
+		if time.Since(space.at) > staleAfter || !slices.Contains(counted, node) {
 			delete(m.nodes, node)
 		} else if space.bytes < least {
 			least, fullest = space.bytes, node
 		}
 	}
-	granted := least / reserveDivisor / int64(len(m.config.Replication.Nodes())) // each node may lead shards, and accept as much
+	granted := least / reserveDivisor / int64(len(counted)) // each node may lead shards, and accept as much
 	m.granted.Store(granted)
 	m.limit.Store(accepted + granted)
 	m.fullestNode, m.lastRefresh = fullest, time.Now()

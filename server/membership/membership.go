@@ -93,12 +93,12 @@ func (s *Service) change(ctx context.Context, edit func(*meta.View, *registry.Re
 // and with this node's present address.
 func (s *Service) draft(view *meta.View) *registry.Registry {
 	next := view.Registry().Next()
-	voters := s.config.Replication.Group(record.Metadata).Members()
+	group := s.config.Replication.Group(record.Metadata)
 	for node, address := range s.config.Replication.Addresses() {
 		switch known := next.Find(node); {
 		case known.State == "" && s.config.Replication.IsConfigured(node):
 			state := registry.Active
-			if voters != nil && !hasVote(voters, node) {
+			if !group.HasVote(node) && group.HasVote(group.Leader().Node) { // Without the leader, this node knows no voters.
 				state = registry.Joining
 			}
 			next.Put(registry.Node{Node: node, Address: address, State: state})

@@ -24,17 +24,25 @@ func (s *Service) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		if view := s.config.Metadata.View(); !view.Supports(meta.NodeRegistry) || !s.hasProgress(view) {
-			continue
-		}
-		_, err := s.change(ctx, func(_ *meta.View, next *registry.Registry) error {
-			s.recordProgress(next)
-			return nil
-		})
-		if err != nil && ctx.Err() == nil {
-			s.config.Logger.Debug("cannot record the progress of the nodes", "error", err)
+		if s.commitProgress(ctx) {
+			s.commitProgress(ctx) // A shard may follow a completed join.
 		}
 	}
+}
+
+// commitProgress reports whether it has changed the registry.
+func (s *Service) commitProgress(ctx context.Context) bool {
+	if view := s.config.Metadata.View(); !view.Supports(meta.NodeRegistry) || !s.hasProgress(view) {
+		return false
+	}
+	_, err := s.change(ctx, func(_ *meta.View, next *registry.Registry) error {
+		s.recordProgress(next)
+		return nil
+	})
+	if err != nil && ctx.Err() == nil {
+		s.config.Logger.Debug("cannot record the progress of the nodes", "error", err)
+	}
+	return err == nil
 }
 
 // hasProgress reports whether this node has something to add to the registry. A cluster that keeps the
@@ -78,6 +86,8 @@ func (s *Service) recordProgress(next *registry.Registry) {
 		switch {
 		case n.State == registry.Joining && !slices.ContainsFunc(shards, func(m []replication.Member) bool { return !hasVote(m, n.Node) }):
 			next.SetState(n.Node, registry.Active)
+			// A second node can lose its votes until this is committed, and a shard that it was to found would have no majority.
+			settled = settled && next.Voters() > 2
 		case n.State == registry.Leaving && !slices.ContainsFunc(shards, func(m []replication.Member) bool { return isMember(m, n.Node) }):
 			next.SetState(n.Node, registry.Removed)
 		case n.State == registry.Leaving:
@@ -125,6 +135,9 @@ func (s *Service) Status() []NodeStatus {
 			if g.Leader().Node == number {
 				status.Leads++
 			}
+		}
+		if status.State == registry.Active && status.Votes == 0 && node.Group(record.Metadata).Members() != nil {
+			status.State = registry.Joining // It has to catch up before it counts, whatever the registry says.
 		}
 		all = append(all, status)
 	}

@@ -1,0 +1,46 @@
+package replication
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/stela-db/stela/log/record"
+)
+
+// adviceDelay keeps what an ordinary start passes through out of the log.
+const adviceDelay = 2 * time.Second
+
+// Advice describes a problem with the flags or directories of the nodes that this node cannot solve
+// by itself, in two sentences. They are empty if it sees none.
+func (n *Node) Advice() (problem, nextStep string) {
+	rivals, registered := n.currentRivals(), n.Registry().Find(n.config.Node).Address
+	switch {
+	case len(rivals) > 0:
+		return fmt.Sprintf("Node %d runs with the data of another cluster, which clients may take for this one.", rivals[0]),
+			"Stop the nodes whose data you give up, and start them with empty directories and --join."
+	case len(n.config.Join) > 0 && !n.currentIdentity().isFormed():
+		return "This node has found no cluster to join.",
+			"Check the addresses in --join. To form a new cluster, start the first node without --join, or all nodes with --peers instead."
+	case registered != "" && n.Listens() && registered != n.ownAddress() && n.Group(record.Metadata).Leader().Node < 0:
+		return fmt.Sprintf("This node has moved from %s to %s, and finds no leader.", registered, n.ownAddress()),
+			"Give each node the new addresses of the others, with --join or --peers."
+	}
+	return "", ""
+}
+
+// An adviser logs the advice for a problem that lasts. It is used by one goroutine.
+type adviser struct {
+	node    *Node
+	problem string    // at the last check
+	due     time.Time // when it is logged next
+}
+
+func (a *adviser) check() {
+	switch problem, nextStep := a.node.Advice(); {
+	case problem != a.problem:
+		a.problem, a.due = problem, time.Now().Add(adviceDelay)
+	case problem != "" && time.Now().After(a.due):
+		a.due = time.Now().Add(leaderlessEvery)
+		a.node.config.Logger.Warn("the cluster needs attention", "problem", problem, "next_step", nextStep)
+	}
+}

@@ -1,0 +1,67 @@
+package replication
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/replication/transport"
+)
+
+// A process is what distinguishes one start of a node from another. The zero value stands for a
+// release that does not tell.
+type process struct {
+	ID         string   `json:"id,omitempty"` // random
+	Safeguards []string `json:"safeguards,omitempty"`
+}
+
+func (n *Node) handleProcess(context.Context, transport.Peer, []byte) ([]byte, error) {
+	return json.Marshal(n.process)
+}
+
+// parseProcess takes the results of a CallProcess.
+func parseProcess(response []byte, failure error) (p process, err error) {
+	switch {
+	case errors.Is(failure, transport.ErrNoCall), errors.Is(failure, transport.ErrNotJoined):
+		return p, nil
+	case failure != nil:
+		return p, failure
+	}
+	err = json.Unmarshal(response, &p)
+	return p, err
+}
+
+// Safeguards returns Config.Safeguards of a node, and whether the node has told them.
+func (n *Node) Safeguards(ctx context.Context, node int32) (_ []string, known bool) {
+	p, err := parseProcess(n.endpoint.Call(ctx, node, kinds.CallProcess, nil))
+	return p.Safeguards, err == nil && p.ID != ""
+}
+
+// checkSafeguards rejects a new node that would serve the data to clients which a member rejects.
+func checkSafeguards(newcomer, member process, memberNode int32) error {
+	for _, setting := range member.Safeguards {
+		if !slices.Contains(newcomer.Safeguards, setting) {
+			return registry.Refuse("this node would be more open to clients than node %d; start it with %s too", memberNode, setting)
+		}
+	}
+	return nil
+}
+
+// checkOwnSafeguards stops this node if it is more open than the member whose cluster it is about to
+// join. A node with configured peers makes no application that the member could reject.
+func (n *Node) checkOwnSafeguards(ctx context.Context, member int32) error {
+	ctx, cancel := context.WithTimeout(ctx, bootstrapCallTimeout)
+	defer cancel()
+	other, err := parseProcess(n.endpoint.Call(ctx, member, kinds.CallProcess, nil))
+	if err != nil {
+		return err
+	}
+	if err = checkSafeguards(n.process, other, member); err != nil {
+		n.config.Fatal(fmt.Errorf("cannot join the cluster: %w", err))
+	}
+	return err
+}
