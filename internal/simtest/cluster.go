@@ -93,6 +93,9 @@ type machine struct {
 	leaving atomic.Bool // Its node is being removed, and may end itself for that reason.
 	retired bool        // Its node does not run again.
 
+	flags   func(*server.Config) // changes the usual configuration; may be nil
+	misused bool                 // Its operator has made a mistake, so the nodes that start meanwhile may end themselves.
+
 	stopAtStep int    // the next process ends before this disk operation; 0: none
 	stopped    func() // called at that time
 }
@@ -188,7 +191,7 @@ func (c *Cluster) Boot(id int32) error {
 	}
 	host := hostOf(id)
 	m.fatal = make(chan error, 1)
-	m.expectFailure.Store(false)
+	m.expectFailure.Store(m.misused)
 	died, storage := m.fatal, m.disk.StartProcess()
 	if m.stopAtStep > 0 {
 		m.disk.StopAt(m.stopAtStep, m.stopped)
@@ -220,6 +223,9 @@ func (c *Cluster) Boot(id int32) error {
 		config.Timing.Raft = server.Raft{SnapshotEntries: tightSnapshot, TrailingEntries: tightTrailing}
 		config.Timing.Retention = tightRetention
 		config.MemtableBytes = tightMemtable
+	}
+	if m.flags != nil {
+		m.flags(&config)
 	}
 	node, err := start(config, process)
 	switch {

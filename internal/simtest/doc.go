@@ -53,6 +53,10 @@
 // Between the episodes, an operator drains nodes, or replaces a live or dead one by way of one or two spare machines,
 // during further faults (node_changes.go). Each change must complete, and leave a shard for each node.
 //
+// In a cluster of its own, a careless operator abandons joins and drains, restarts a wiped node with its old flags,
+// starts a copy of a directory, and restores a backup on every machine (careless_nodes.go). A healthy majority must
+// keep taking writes, and no node may continue a second history without an error.
+//
 // The seed determines the faults, their times and the surviving data, but not the scheduling of goroutines. A
 // failed seed may therefore need several runs to fail again. Each seed runs in its own process on one
 // processor, with as many processes in parallel as there are processors. `make sim` prints the simulated

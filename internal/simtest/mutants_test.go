@@ -338,6 +338,36 @@ var mutants = []mutant{
 		faults: "backups,kill", seeds: 10,
 	},
 	{
+		name: "careless nodes: an abandoned joiner keeps its votes", file: "replication/demotion.go",
+		from:   "case len(voters) == 2 && in.endsInSoleTerm():",
+		to:     "case false:",
+		faults: withCarelessNodes, seeds: 10,
+	},
+	{
+		name: "careless nodes: the disk of a joiner counts", file: "server/diskspace/diskspace.go",
+		from:   "if !m.config.Replication.DependsOn(peer) {",
+		to:     "if false {",
+		faults: withCarelessNodes, seeds: 10,
+	},
+	{
+		name: "careless nodes: a wiped node ignores its old cluster", file: "replication/rivals.go",
+		from:   "case len(rivals) == 0 || !n.isSoleVoter():",
+		to:     "case true:",
+		faults: withCarelessNodes, seeds: 10,
+	},
+	{
+		name: "careless nodes: a restored node does not wait for its peers", file: "replication/rivals.go",
+		from:   "if joined+1 > len(n.Nodes())/2 {",
+		to:     "if joined >= 0 {",
+		faults: withCarelessNodes, seeds: 10,
+	},
+	{
+		name: "careless nodes: a copy runs beside its node", file: "replication/node.go",
+		from:   "greets := n.Listens() &&",
+		to:     "greets := false &&",
+		faults: withCarelessNodes, seeds: 10,
+	},
+	{
 		name: "nodes: a removed node keeps its votes", file: "replication/removal.go",
 		from:   "\t\tif n.hasQuorum(",
 		to:     "\t\tif false && n.hasQuorum(",

@@ -89,6 +89,11 @@ func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, 
 	if seed%3 == 0 {
 		r.cluster.Direct()
 	}
+	if slices.Equal(names, []string{withCarelessNodes}) {
+		r.misuseNodes(ctx)
+		r.Virtual = time.Since(r.start)
+		return r.Result
+	}
 	isNamed := func(name string) bool { return len(names) == 0 || slices.Contains(names, name) }
 	if isNamed(withBackups) {
 		r.backups = r.backUp()
@@ -111,6 +116,9 @@ func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, 
 	}
 	if err != nil {
 		r.Violations = slices.Insert(r.Violations, 0, err.Error())
+	}
+	if len(r.Violations) == 0 && isNamed(withCarelessNodes) {
+		r.misuseNodes(ctx)
 	}
 	return r.Result
 }
