@@ -13,8 +13,10 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"net"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,12 +34,12 @@ const flushTimeout = 3 * time.Second
 
 // FromEnv returns a provider for client.Config, and a function that exports the remaining spans.
 //
-// The provider is nil, which means off, unless OTEL_TRACES_EXPORTER is otlp or console, or an OTLP
+// The provider is nil, which means off, unless OTEL_TRACES_EXPORTER lists otlp or console, or an OTLP
 // endpoint is set. service is the default of OTEL_SERVICE_NAME. logger may be nil. After an error,
 // the provider is nil and stop does nothing, so a program can warn and carry on.
 func FromEnv(ctx context.Context, service string, logger *slog.Logger) (provider trace.TracerProvider, stop func(), err error) {
-	exporter, err := newExporter(ctx)
-	if exporter == nil || err != nil {
+	exporters, err := newExporters(ctx)
+	if len(exporters) == 0 || err != nil {
 		return nil, func() {}, err
 	}
 	described, err := resource.New(ctx,
@@ -45,7 +47,10 @@ func FromEnv(ctx context.Context, service string, logger *slog.Logger) (provider
 	if err != nil {
 		return nil, func() {}, fmt.Errorf("OTEL_RESOURCE_ATTRIBUTES: %w; use name=value,name=value", err)
 	}
-	batching := sdk.NewTracerProvider(sdk.WithBatcher(exporter), sdk.WithResource(described))
+	batching := sdk.NewTracerProvider(sdk.WithResource(described))
+	for _, exporter := range exporters {
+		batching.RegisterSpanProcessor(sdk.NewBatchSpanProcessor(exporter))
+	}
 	return batching, func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), flushTimeout)
 		defer cancel()
@@ -57,40 +62,60 @@ func FromEnv(ctx context.Context, service string, logger *slog.Logger) (provider
 
 // otlpSetting returns the name and value of an exporter's variable. That for traces takes precedence.
 func otlpSetting(suffix string) (name, value string) {
-	if name = "OTEL_EXPORTER_OTLP_TRACES_" + suffix; os.Getenv(name) == "" {
+	if name = "OTEL_EXPORTER_OTLP_TRACES_" + suffix; strings.TrimSpace(os.Getenv(name)) == "" {
 		name = "OTEL_EXPORTER_OTLP_" + suffix
 	}
 	return name, strings.TrimSpace(os.Getenv(name))
 }
 
-// newExporter returns nil if tracing is off.
-func newExporter(ctx context.Context) (sdk.SpanExporter, error) {
-	_, endpoint := otlpSetting("ENDPOINT")
-	kind := strings.ToLower(strings.TrimSpace(os.Getenv("OTEL_TRACES_EXPORTER")))
-	switch {
-	case strings.EqualFold(os.Getenv("OTEL_SDK_DISABLED"), "true"), kind == "none", kind == "" && endpoint == "":
-		return nil, nil //nolint:nilnil // No exporter is the default, and not an error.
-	case kind == "console":
-		return stdouttrace.New()
-	case kind == "" || kind == "otlp":
-		return newOTLPExporter(ctx)
+// newExporters returns none if tracing is off.
+func newExporters(ctx context.Context) (exporters []sdk.SpanExporter, err error) {
+	kinds := strings.Fields(strings.ReplaceAll(strings.ToLower(os.Getenv("OTEL_TRACES_EXPORTER")), ",", " "))
+	if strings.EqualFold(strings.TrimSpace(os.Getenv("OTEL_SDK_DISABLED")), "true") || slices.Equal(kinds, []string{"none"}) {
+		return nil, nil
 	}
-	return nil, fmt.Errorf("OTEL_TRACES_EXPORTER=%s: use otlp, console or none", kind)
+	if _, endpoint := otlpSetting("ENDPOINT"); len(kinds) == 0 && endpoint != "" {
+		kinds = []string{"otlp"}
+	}
+	if slices.ContainsFunc(kinds, func(kind string) bool { return kind != "otlp" && kind != "console" && kind != "logging" }) {
+		return nil, fmt.Errorf("OTEL_TRACES_EXPORTER=%s: use otlp, console or none", strings.Join(kinds, ","))
+	}
+	slices.Sort(kinds)
+	for _, kind := range slices.Compact(kinds) {
+		var exporter sdk.SpanExporter
+		if kind == "otlp" {
+			exporter, err = newOTLPExporter(ctx)
+		} else {
+			exporter, err = stdouttrace.New()
+		}
+		if err != nil {
+			return nil, err
+		}
+		exporters = append(exporters, exporter)
+	}
+	return exporters, nil
 }
 
 func newOTLPExporter(ctx context.Context) (sdk.SpanExporter, error) {
-	// The exporters would fall back to their default address, and say nothing.
+	name, protocol := otlpSetting("PROTOCOL")
+	protocol = cmp.Or(strings.ToLower(protocol), "http/protobuf")
 	if name, endpoint := otlpSetting("ENDPOINT"); endpoint != "" {
-		if u, err := url.Parse(endpoint); err != nil || u.Host == "" && u.Scheme != "unix" {
+		// Only gRPC takes an address without a scheme.
+		if _, _, err := net.SplitHostPort(endpoint); err == nil && protocol == "grpc" && !strings.Contains(endpoint, "/") {
+			return otlptracegrpc.New(ctx, otlptracegrpc.WithEndpoint(endpoint))
+		}
+		// The exporters would fall back to their default address, and say nothing.
+		if u, err := url.Parse(endpoint); err != nil || u.Host == "" && u.Scheme != "unix" && (u.Scheme != "dns" || protocol != "grpc") {
 			return nil, fmt.Errorf("%s is not a URL; use one such as http://localhost:4318", name)
 		}
 	}
-	switch name, protocol := otlpSetting("PROTOCOL"); cmp.Or(protocol, "http/protobuf") {
+	switch protocol {
 	case "http/protobuf":
 		return otlptracehttp.New(ctx)
+	case "http/json":
+		return otlptracehttp.New(ctx, otlptracehttp.WithEncoding(otlptracehttp.EncodingJSON))
 	case "grpc":
 		return otlptracegrpc.New(ctx)
-	default:
-		return nil, fmt.Errorf("%s=%s: use http/protobuf or grpc", name, protocol)
 	}
+	return nil, fmt.Errorf("%s=%s: use http/protobuf, http/json or grpc", name, protocol)
 }

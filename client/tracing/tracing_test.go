@@ -1,6 +1,8 @@
 package tracing_test
 
 import (
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"strings"
 	"testing"
@@ -24,8 +26,14 @@ func TestFromEnv(t *testing.T) {
 		endpoint + "EXPORTER_OTLP_PROTOCOL=grpc": "on",
 		"TRACES_EXPORTER=console":                "on",
 		"TRACES_EXPORTER=zipkin":                 "use otlp, console or none",
-		endpoint + "EXPORTER_OTLP_TRACES_PROTOCOL=http/json": "use http/protobuf or grpc",
-		"EXPORTER_OTLP_TRACES_ENDPOINT=127.0.0.1:1":          "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT is not a URL",
+		endpoint + "EXPORTER_OTLP_TRACES_PROTOCOL=HTTP/JSON":             "on",
+		endpoint + "EXPORTER_OTLP_PROTOCOL=GRPC":                         "on",
+		endpoint + "EXPORTER_OTLP_PROTOCOL=thrift":                       "use http/protobuf, http/json or grpc",
+		endpoint + "TRACES_EXPORTER=OTLP,console":                        "on",
+		endpoint + "TRACES_EXPORTER=otlp,none":                           "use otlp, console or none",
+		"TRACES_EXPORTER=logging":                                        "on",
+		"EXPORTER_OTLP_ENDPOINT=127.0.0.1:1 EXPORTER_OTLP_PROTOCOL=grpc": "on",
+		"EXPORTER_OTLP_TRACES_ENDPOINT=127.0.0.1:1":                      "OTEL_EXPORTER_OTLP_TRACES_ENDPOINT is not a URL",
 	} {
 		t.Run(variables, func(t *testing.T) {
 			for _, inherited := range os.Environ() {
@@ -49,5 +57,34 @@ func TestFromEnv(t *testing.T) {
 				t.Errorf("got %s, wanted %s", got, want)
 			}
 		})
+	}
+}
+
+func TestSpansArriveInTheChosenProtocol(t *testing.T) {
+	for protocol, want := range map[string]string{" HTTP/JSON": "application/json", "Http/Protobuf": "application/x-protobuf", "gRPC": "application/grpc"} {
+		arrived := make(chan string, 10)
+		collector := httptest.NewUnstartedServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { arrived <- r.Header.Get("Content-Type") }))
+		collector.Config.Protocols = new(http.Protocols)
+		collector.Config.Protocols.SetHTTP1(true)
+		collector.Config.Protocols.SetUnencryptedHTTP2(true)
+		collector.Start()
+		t.Cleanup(collector.Close)
+		endpoint := collector.URL
+		if protocol == "gRPC" {
+			endpoint = strings.TrimPrefix(endpoint, "http://")
+		}
+		t.Setenv("OTEL_TRACES_EXPORTER", "otlp, otlp")
+		t.Setenv("OTEL_EXPORTER_OTLP_TRACES_ENDPOINT", endpoint)
+		t.Setenv("OTEL_EXPORTER_OTLP_TRACES_PROTOCOL", protocol)
+		t.Setenv("OTEL_EXPORTER_OTLP_TRACES_INSECURE", "TRUE")
+		provider, stop, err := tracing.FromEnv(t.Context(), "test", nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, span := provider.Tracer("test").Start(t.Context(), "work")
+		span.End()
+		if stop(); len(arrived) != 1 || <-arrived != want {
+			t.Errorf("%s: the collector did not get one request with %s", protocol, want)
+		}
 	}
 }
