@@ -14,6 +14,8 @@ import (
 	"os"
 	"os/signal"
 	"syscall"
+
+	"github.com/stela-db/stela/cmd/internal/backups"
 )
 
 func main() {
@@ -34,7 +36,7 @@ type terminal struct {
 func run(ctx context.Context, t terminal, args []string) int {
 	root := newRoot(t)
 	root.SetArgs(args)
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := root.ExecuteContextC(backups.ReportRetries(ctx, t.Err))
 	if err == nil {
 		return 0
 	}

@@ -19,6 +19,7 @@ import (
 	"os/signal"
 	"syscall"
 
+	"github.com/stela-db/stela/cmd/internal/backups"
 	"github.com/stela-db/stela/cmd/internal/scripts"
 )
 
@@ -49,7 +50,7 @@ func run(ctx context.Context, t *terminal, args []string) int {
 	}
 	root := newRoot(t)
 	root.SetArgs(args)
-	cmd, err := root.ExecuteContextC(ctx)
+	cmd, err := root.ExecuteContextC(backups.ReportRetries(ctx, t.Err))
 	if err == nil {
 		return 0
 	}

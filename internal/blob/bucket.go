@@ -2,96 +2,35 @@ package blob
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"crypto/md5"
+	"crypto/tls"
 	"encoding/base64"
 	"errors"
 	"fmt"
-	"maps"
+	"net/http"
 	"net/url"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/credentials"
-	"github.com/minio/minio-go/v7/pkg/s3utils"
-)
-
-const (
-	awsEndpoint   = "https://s3.amazonaws.com"
-	defaultRegion = "us-east-1"
-	// requestTimeout bounds a request with its retries. It allows 8 MiB at 70 kB/s.
-	requestTimeout = 2 * time.Minute
-	attempts       = 3
 )
 
 // A bucket is a prefix in an S3-compatible bucket.
 type bucket struct {
-	client       minio.Core
 	name, prefix string
-}
+	endpoint     *url.URL
+	addressing   minio.BucketLookupType
+	transport    http.RoundTripper
+	keys         *keyring
+	retryFor     time.Duration
 
-// openBucket takes the endpoint and the region from the URL's parameters or else from the environment.
-// Credentials come from the environment, the shared credentials file or the machine's role, in that order.
-func openBucket(u *url.URL, getenv func(string) string) (Store, error) {
-	if err := s3utils.CheckValidBucketName(u.Host); err != nil {
-		return nil, fmt.Errorf("bucket %q: %w; write s3://BUCKET/PREFIX?endpoint=URL", u.Host, err)
-	}
-	if u.Port() != "" {
-		return nil, fmt.Errorf("%s is a server and not a bucket; write s3://BUCKET/PREFIX?endpoint=URL", u.Host)
-	}
-	prefix := strings.Trim(u.Path, "/")
-	if checkDirectory(prefix) != nil {
-		return nil, fmt.Errorf(`the prefix %q is not a plain path; leave out "//", "." and ".."`, prefix)
-	}
-	// An endpoint that was dropped or left empty would send the backup to AWS.
-	query, err := url.ParseQuery(u.RawQuery)
-	if err != nil {
-		return nil, errors.New("the parameters of the backup's URL are malformed; separate them with &")
-	}
-	for _, name := range slices.Sorted(maps.Keys(query)) {
-		if name != "endpoint" && name != "region" {
-			return nil, fmt.Errorf("the backup's URL has the unknown parameter %q; use endpoint and region", name)
-		}
-		if values := query[name]; len(values) != 1 || values[0] == "" {
-			return nil, fmt.Errorf("the parameter %s of the backup's URL needs one value; give it or leave the parameter out", name)
-		}
-	}
-	address := cmp.Or(query.Get("endpoint"), getenv("AWS_ENDPOINT_URL_S3"), getenv("AWS_ENDPOINT_URL"), awsEndpoint)
-	endpoint, err := url.Parse(address)
-	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.Host == "" || strings.Trim(endpoint.Path, "/") != "" || endpoint.User != nil {
-		return nil, fmt.Errorf("the S3 endpoint of bucket %s is not http://HOST:PORT or https://HOST", u.Host)
-	}
-	options := &minio.Options{
-		Secure: endpoint.Scheme == "https", MaxRetries: attempts,
-		Region: cmp.Or(query.Get("region"), getenv("AWS_REGION"), getenv("AWS_DEFAULT_REGION")),
-		Creds:  credentials.NewStaticV4(getenv("AWS_ACCESS_KEY_ID"), getenv("AWS_SECRET_ACCESS_KEY"), getenv("AWS_SESSION_TOKEN")),
-	}
-	if address != awsEndpoint { // Only AWS can be relied on to tell a bucket's region.
-		options.Region = cmp.Or(options.Region, defaultRegion)
-	}
-	switch id, secret := getenv("AWS_ACCESS_KEY_ID"), getenv("AWS_SECRET_ACCESS_KEY"); {
-	case id != "" && secret != "":
-	case id != "" || secret != "":
-		return nil, fmt.Errorf("bucket %s needs both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and only one is set", u.Host)
-	default:
-		providers := []credentials.Provider{&credentials.FileAWSCredentials{Filename: getenv("AWS_SHARED_CREDENTIALS_FILE"), Profile: getenv("AWS_PROFILE")}}
-		if s3utils.IsAmazonEndpoint(*endpoint) { // A role means nothing to other vendors.
-			providers = append(providers, &credentials.IAM{})
-		}
-		options.Creds = credentials.NewChainCredentials(providers)
-	}
-	client, err := minio.New(endpoint.Host, options)
-	if err != nil {
-		return nil, fmt.Errorf("S3 endpoint %s: %w", endpoint.Host, err)
-	}
-	b := &bucket{client: minio.Core{Client: client}, name: u.Host}
-	if prefix != "" {
-		b.prefix = prefix + "/"
-	}
-	return b, nil
+	// The requests learn these from the responses.
+	region  atomic.Pointer[string] // never nil
+	reached atomic.Bool            // The endpoint has responded once, so its address is right.
+	slowest atomic.Int64           // about the longest time.Duration of the recent requests that succeeded
 }
 
 // Put implements Store. The MD5 sum is the one check of an upload that every vendor makes.
@@ -99,11 +38,11 @@ func (b *bucket) Put(ctx context.Context, key string, data []byte) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	_, err := b.client.PutObject(ctx, b.name, b.prefix+key, bytes.NewReader(data), int64(len(data)), contentMD5(data), "",
-		minio.PutObjectOptions{DisableContentSha256: true})
-	return b.describe(key, err)
+	sum := contentMD5(data)
+	return b.retry(ctx, key, data, func(client minio.Core) error {
+		_, err := client.PutObject(ctx, b.name, b.prefix+key, bytes.NewReader(data), int64(len(data)), sum, "", minio.PutObjectOptions{DisableContentSha256: true})
+		return err
+	})
 }
 
 // Get implements Store.
@@ -111,15 +50,19 @@ func (b *bucket) Get(ctx context.Context, key string, buffer []byte) ([]byte, er
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	body, info, _, err := b.client.GetObject(ctx, b.name, b.prefix+key, minio.GetObjectOptions{})
+	err := b.retry(ctx, key, nil, func(client minio.Core) error {
+		body, info, _, err := client.GetObject(ctx, b.name, b.prefix+key, minio.GetObjectOptions{})
+		if err != nil {
+			return err
+		}
+		defer body.Close()
+		buffer, err = readAll(body, info.Size, buffer)
+		return err
+	})
 	if err != nil {
-		return nil, b.describe(key, err)
+		return nil, err
 	}
-	defer body.Close()
-	buffer, err = readAll(body, info.Size, buffer)
-	return buffer, b.describe(key, err)
+	return buffer, nil
 }
 
 // List implements Store.
@@ -127,19 +70,26 @@ func (b *bucket) List(ctx context.Context, dir string) ([]Entry, error) {
 	if err := checkDirectory(dir); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 5*requestTimeout) // A week of objects takes about 60 requests.
-	defer cancel()
 	var entries []Entry
-	for object := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + dir}) {
-		if object.Err != nil {
-			return nil, b.describe(dir, object.Err)
+	// Each page is retried by itself. A week of objects has about 60, which a busy server rarely sends without an error.
+	for page := (minio.ListBucketV2Result{IsTruncated: true}); page.IsTruncated; {
+		token := page.NextContinuationToken
+		err := b.retry(ctx, dir, nil, func(client minio.Core) (err error) {
+			page, err = client.ListObjectsV2(b.name, b.prefix+dir, "", token, "/", 0)
+			return err
+		})
+		if err != nil {
+			return nil, err
 		}
-		if name := strings.TrimPrefix(object.Key, b.prefix+dir); name != "" {
-			entries = append(entries, Entry{name, object.Size})
+		for _, object := range page.Contents {
+			entries = append(entries, Entry{strings.TrimPrefix(object.Key, b.prefix+dir), object.Size})
+		}
+		for _, below := range page.CommonPrefixes {
+			entries = append(entries, Entry{Name: strings.TrimPrefix(below.Prefix, b.prefix+dir)})
 		}
 	}
 	slices.SortFunc(entries, func(a, b Entry) int { return strings.Compare(a.Name, b.Name) })
-	return entries, b.describe(dir, ctx.Err()) // The iterator ends silently with its context.
+	return slices.DeleteFunc(entries, func(e Entry) bool { return e.Name == "" }), nil
 }
 
 // Delete implements Store.
@@ -147,9 +97,9 @@ func (b *bucket) Delete(ctx context.Context, key string) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	err := b.describe(key, b.client.RemoveObject(ctx, b.name, b.prefix+key, minio.RemoveObjectOptions{}))
+	err := b.retry(ctx, key, nil, func(client minio.Core) error {
+		return client.RemoveObject(ctx, b.name, b.prefix+key, minio.RemoveObjectOptions{})
+	})
 	if errors.Is(err, ErrNotFound) { // AWS does not report this, but other vendors may.
 		return nil
 	}
@@ -162,11 +112,14 @@ func (b *bucket) describe(key string, err error) error {
 		return nil
 	}
 	place := "s3://" + b.name + "/" + b.prefix + key
+	if errors.As(err, new(*tls.CertificateVerificationError)) {
+		return fmt.Errorf("%s: %w (name the certificate of a private authority in AWS_CA_BUNDLE)", place, err)
+	}
 	switch minio.ToErrorResponse(err).Code {
 	case minio.NoSuchKey:
 		return fmt.Errorf("%s: %w", key, ErrNotFound)
 	case minio.NoSuchBucket:
-		return fmt.Errorf("bucket %s does not exist at %s; create it", b.name, b.client.EndpointURL().Host)
+		return fmt.Errorf("bucket %s does not exist at %s; create it", b.name, b.endpoint.Host)
 	case minio.AccessDenied, minio.InvalidAccessKeyID, minio.SignatureDoesNotMatch:
 		return fmt.Errorf("%s: %w (check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and the bucket's policy)", place, err)
 	}

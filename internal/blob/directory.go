@@ -1,6 +1,7 @@
 package blob
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -102,12 +103,19 @@ func isMissing(err error) bool {
 // maxObjectBytes keeps a foreign object from exhausting the memory.
 const maxObjectBytes = 1 << 30
 
-func readAll(r io.Reader, size int64, buffer []byte) ([]byte, error) {
-	if size < 0 || size > maxObjectBytes {
+// readAll reads an object. Its size is negative if it is unknown, as in a chunked response.
+func readAll(r io.Reader, size int64, buffer []byte) (_ []byte, err error) {
+	if size < 0 {
+		all := bytes.NewBuffer(buffer[:0])
+		if size, err = all.ReadFrom(io.LimitReader(r, maxObjectBytes+1)); size <= maxObjectBytes {
+			return all.Bytes(), err
+		}
+	}
+	if size > maxObjectBytes {
 		return nil, fmt.Errorf("an object of %d bytes is not part of a backup", size)
 	}
 	buffer = slices.Grow(buffer[:0], int(size))[:size]
-	_, err := io.ReadFull(r, buffer)
+	_, err = io.ReadFull(r, buffer)
 	return buffer, err
 }
 

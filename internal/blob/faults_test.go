@@ -22,7 +22,7 @@ var methods = map[string]string{"Put": http.MethodPut, "Get": http.MethodGet, "L
 func newFake(t *testing.T) (*testbucket.Fake, blob.Store) {
 	t.Helper()
 	fake := testbucket.NewFake(t)
-	store := open(t, fake.URL("p"), fake.Getenv)
+	store := blob.Impatient(open(t, fake.URL("p"), fake.Getenv))
 	succeed(t, store.Put(t.Context(), "key", []byte("data")))
 	return fake, store
 }
@@ -73,6 +73,8 @@ func TestStallEndsWithTheContext(t *testing.T) {
 func TestTruncatedObject(t *testing.T) {
 	fake, store := newFake(t)
 	fake.Inject(http.MethodGet, 1, testbucket.TruncateBody)
+	checkObject(t, store, "key", []byte("data"))
+	fake.Inject(http.MethodGet, always, testbucket.TruncateBody)
 	if got, err := store.Get(t.Context(), "key", nil); err == nil || errors.Is(err, blob.ErrNotFound) {
 		t.Errorf("got %q, %v", got, err)
 	}
@@ -81,14 +83,17 @@ func TestTruncatedObject(t *testing.T) {
 // A listing that ends early would make a restore choose an older point, or report damage.
 func TestListingIsWholeOrFails(t *testing.T) {
 	fake := testbucket.NewFake(t)
-	store := open(t, fake.URL("p"), fake.Getenv)
-	fillPages(t, store)
+	store := blob.Impatient(open(t, fake.URL("p"), fake.Getenv))
+	whole := fillPages(t, store)
+	fake.Inject(http.MethodGet, 1, testbucket.None)
+	fake.Inject(http.MethodGet, 1, testbucket.TruncateBody)
+	checkList(t, store, "", whole...)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	for i, fault := range []testbucket.Fault{testbucket.TruncateBody, testbucket.Fail(http.StatusForbidden, "AccessDenied"), testbucket.Stall(cancel)} {
 		fake.Inject(http.MethodGet, 1, testbucket.None)
-		fake.Inject(http.MethodGet, 1, fault)
-		if got, err := store.List(ctx, ""); err == nil || fake.Heal() != 0 {
+		fake.Inject(http.MethodGet, always, fault)
+		if got, err := store.List(ctx, ""); err == nil || fake.Heal() >= always {
 			t.Errorf("fault %d in the second page: %d entries, %v", i, len(got), err)
 		}
 	}
@@ -122,7 +127,7 @@ func TestDeleteOfMissingObject(t *testing.T) {
 // The commands recognize an unreachable endpoint by the type of the error.
 func TestUnreachableEndpoint(t *testing.T) {
 	bucket := testbucket.Bucket{Endpoint: "http://" + testport.Address(t)}
-	for name, call := range operations(open(t, bucket.URL("p"), bucket.Getenv)) {
+	for name, call := range operations(blob.Impatient(open(t, bucket.URL("p"), bucket.Getenv))) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			err := call(t.Context())

@@ -124,6 +124,7 @@ var homes = map[string][]string{
 	"github.com/go-jose/go-jose/v4":           {"server/access"},
 	"github.com/google/uuid":                  {"client", "services", "cmd", "server/meta", "server/group"},
 	"github.com/minio/minio-go/v7":            {"internal/blob", "internal/testbucket"},
+	"gopkg.in/ini.v1":                         {"internal/blob"},
 	"github.com/johannesboyne/gofakes3":       {"internal/testbucket"},
 	"github.com/dustin/go-humanize":           {"cmd"},
 	"github.com/bojanz/currency":              {"services/event"},

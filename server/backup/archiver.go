@@ -98,7 +98,8 @@ func (a *Archiver) Start() {
 	ctx, stop := context.WithCancel(context.Background())
 	a.stop = stop
 	a.update(func(s *status) { s.started = time.Now() })
-	a.running.Go(func() { a.run(ctx) }) // ends at Close
+	reporting := blob.WithRetryReport(ctx, func(err error) { a.noteFailure(ctx, err) })
+	a.running.Go(func() { a.run(reporting) }) // ends at Close
 }
 
 // Close abandons the uploads that are under way.

@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 )
 
-// A download is repeated after any error, since even a wrong checksum may come from the transfer.
+// A download is repeated unless the store has done so, since even a wrong checksum may come from the transfer.
 const (
 	downloadAttempts = 4
 	downloadPause    = 100 * time.Millisecond
@@ -25,7 +25,7 @@ func download(ctx context.Context, store blob.Store, chain, key string, buffer [
 		if errors.Is(err, blob.ErrNotFound) {
 			return nil, buffer, &damageError{chain + key, "is missing"}
 		}
-		if err == nil || errors.Is(err, ErrNewerFormat) || attempt == downloadAttempts-1 || !sleep(ctx, downloadPause<<attempt) {
+		if err == nil || errors.Is(err, ErrNewerFormat) || errors.Is(err, blob.ErrGaveUp) || attempt == downloadAttempts-1 || !sleep(ctx, downloadPause<<attempt) {
 			break
 		}
 	}

@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"time"
 
 	"github.com/valyala/fasthttp"
 
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
@@ -47,6 +49,7 @@ func (s *Server) backup(r *httpserver.Request) error {
 	err := r.Stream(func(ctx context.Context, w io.WriteCloser) {
 		isExcess := s.backups.Add(1) > maxBackups // Requests that arrive together all pass the check above.
 		defer s.backups.Add(-1)
+		w = httpserver.WithWriteTimeout(w, blob.RetryFor+time.Minute) // The client does not read while it retries an upload.
 		err := s.config.Backup.WriteArchive(ctx, w, func() error {
 			if isExcess {
 				return errOtherBackups

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
@@ -17,9 +18,10 @@ func TestBackupAfterRevocation(t *testing.T) {
 		change  func(*securedNode)
 		problem string
 	}{
-		"ACL removed":        {func(n *securedNode) { n.revoke(alter) }, "may not Alter"},
-		"new password":       {func(n *securedNode) { n.addUser("alice", "other") }, "no longer valid"},
-		"another user added": {func(n *securedNode) { n.addUser("bob", "secret") }, ""},
+		"ACL removed":              {func(n *securedNode) { n.revoke(alter) }, "may not Alter"},
+		"new password":             {func(n *securedNode) { n.addUser("alice", "other") }, "no longer valid"},
+		"client retries an upload": {func(*securedNode) { time.Sleep(blob.RetryFor) }, ""},
+		"another user added":       {func(n *securedNode) { n.addUser("bob", "secret") }, ""},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withSecuredNode(t, func(n *securedNode) {

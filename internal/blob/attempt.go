@@ -1,0 +1,152 @@
+package blob
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"path"
+	"sync"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/signer"
+)
+
+const maxRedirects = 5
+
+var errSilent = errors.New("the server has not responded")
+
+// An attempt sends a request once. It is the transport of an S3 client of its own, to which it adds
+// redirects and a limit on silence. Except for the upload, only the goroutine of run uses it.
+type attempt struct {
+	bucket  *bucket
+	region  string
+	silence time.Duration
+
+	ctx       context.Context // ends when watchdog fires
+	watchdog  *time.Timer     // is reset whenever bytes move
+	keys      credentials.Value
+	lacksKeys bool
+	broken    bool // A connection has failed.
+
+	mu     sync.Mutex // guards upload, which net/http may still read after the response
+	upload []byte     // nil once run has returned
+}
+
+func (a *attempt) run(ctx context.Context, request func(minio.Core) error) (err error) {
+	if a.keys, err = a.bucket.keys.get(ctx, a.bucket.transport, a.region); err != nil {
+		a.lacksKeys = true
+		return err
+	}
+	client, err := a.client()
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	a.ctx, a.watchdog = ctx, time.AfterFunc(a.silence, func() { cancel(fmt.Errorf("%w for %s", errSilent, a.silence.Round(time.Second))) })
+	err = request(client)
+	a.mu.Lock()
+	a.upload = nil
+	a.mu.Unlock()
+	if a.watchdog.Stop(); err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	a.bucket.slowest.Store(max(1, int64(time.Since(began)), a.bucket.slowest.Load()/8*7))
+	return nil
+}
+
+func (a *attempt) client() (minio.Core, error) {
+	endpoint := a.bucket.endpoint
+	client, err := minio.New(endpoint.Host, &minio.Options{
+		Secure: endpoint.Scheme == "https", Region: a.region, BucketLookup: a.bucket.addressing, Transport: a, MaxRetries: 1,
+		Creds: credentials.NewStaticV4(a.keys.AccessKeyID, a.keys.SecretAccessKey, a.keys.SessionToken),
+	})
+	if err != nil {
+		return minio.Core{}, fmt.Errorf("S3 endpoint %s: %w", endpoint.Host, err)
+	}
+	return minio.Core{Client: client}, nil
+}
+
+// RoundTrip implements http.RoundTripper.
+func (a *attempt) RoundTrip(request *http.Request) (*http.Response, error) {
+	request = request.WithContext(a.ctx)
+	for range maxRedirects + 1 {
+		if request.ContentLength > 0 {
+			request.Body = io.NopCloser(&uploadReader{attempt: a})
+		}
+		response, err := a.bucket.transport.RoundTrip(request)
+		if err != nil {
+			a.broken = true
+			return nil, err
+		}
+		a.bucket.reached.Store(true)
+		a.watchdog.Reset(a.silence)
+		location := response.Header.Get("Location")
+		if response.StatusCode/100 != 3 || location == "" {
+			response.Body = watchedBody{response.Body, a}
+			return response, nil
+		}
+		response.Body.Close()
+		if request, err = a.redirect(request, location, cmp.Or(response.Header.Get("X-Amz-Bucket-Region"), a.region)); err != nil {
+			return nil, err
+		}
+	}
+	return nil, fmt.Errorf("the server redirects more than %d times", maxRedirects)
+}
+
+// redirect returns the request for another URL. A signature covers the host and the path, so it needs a new one.
+func (a *attempt) redirect(request *http.Request, location, region string) (*http.Request, error) {
+	target, err := request.URL.Parse(location)
+	if err != nil || target.Scheme != "https" && target.Scheme != request.URL.Scheme {
+		return nil, errors.New("the server redirects to a URL that is malformed or lacks TLS")
+	}
+	// A login page responds with 200 too, which must not pass for a stored object.
+	if request.Method != http.MethodGet && path.Base(target.Path) != path.Base(request.URL.Path) {
+		return nil, errors.New("the server redirects to something other than the object")
+	}
+	request = request.Clone(a.ctx)
+	request.URL, request.Host = target, target.Host
+	for _, name := range []string{"Authorization", "X-Amz-Security-Token", "X-Amz-Date"} {
+		request.Header.Del(name)
+	}
+	if query := target.Query(); query.Has("X-Amz-Signature") || query.Has("Signature") {
+		request.Header.Del("X-Amz-Content-Sha256")
+		return request, nil
+	}
+	return signer.SignV4(*request, a.keys.AccessKeyID, a.keys.SecretAccessKey, a.keys.SessionToken, region), nil
+}
+
+type uploadReader struct {
+	*attempt
+	offset int
+}
+
+func (r *uploadReader) Read(p []byte) (int, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.offset >= len(r.upload) {
+		return 0, io.EOF
+	}
+	r.watchdog.Reset(r.silence)
+	n := copy(p, r.upload[r.offset:])
+	r.offset += n
+	return n, nil
+}
+
+type watchedBody struct {
+	io.ReadCloser
+	*attempt
+}
+
+func (b watchedBody) Read(p []byte) (int, error) {
+	n, err := b.ReadCloser.Read(p)
+	b.watchdog.Reset(b.silence)
+	b.broken = b.broken || err != nil && !errors.Is(err, io.EOF)
+	return n, err
+}

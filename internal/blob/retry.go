@@ -1,0 +1,114 @@
+package blob
+
+import (
+	"context"
+	"crypto/tls"
+	"encoding/xml"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"regexp"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/minio/minio-go/v7"
+)
+
+// RetryFor is how long a bucket repeats a request whose failure may pass.
+const RetryFor = 5 * time.Minute
+
+const (
+	// unreachableFor replaces RetryFor while no connection has ever worked, since the address may be wrong.
+	unreachableFor = 15 * time.Second
+	minAttempts    = 3
+	firstPause     = 100 * time.Millisecond
+	maxPause       = 10 * time.Second
+	// A request is abandoned after a time without a byte. That time grows for a server that is merely slow.
+	minSilence = 5 * time.Second
+	maxSilence = time.Minute
+	// reportAfter is how long a request may fail before the first report, and the time between reports.
+	reportAfter = 2 * time.Second
+)
+
+// ErrGaveUp is wrapped by the error of a request that has used up its retries.
+var ErrGaveUp = errors.New("gave up")
+
+type reportKey struct{}
+
+// WithRetryReport returns a context whose requests call report while they keep failing. The calls come
+// one at a time, and at most every two seconds.
+func WithRetryReport(ctx context.Context, report func(error)) context.Context {
+	var mu sync.Mutex // guards last
+	var last time.Time
+	return context.WithValue(ctx, reportKey{}, func(err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if time.Since(last) >= reportAfter {
+			last = time.Now()
+			report(err)
+		}
+	})
+}
+
+// regionName keeps a response from putting anything else into a host name.
+var regionName = regexp.MustCompile(`^[\w-]{1,64}$`)
+
+// retry repeats one request until it succeeds or fails for good. upload is its body, if it has one.
+func (b *bucket) retry(ctx context.Context, key string, upload []byte, request func(minio.Core) error) error {
+	began, pause := time.Now(), firstPause
+	silence := min(max(minSilence, 2*time.Duration(b.slowest.Load())), maxSilence)
+	for count, moves := 1, 0; ; count++ {
+		a := &attempt{bucket: b, region: *b.region.Load(), upload: upload, silence: silence}
+		err := a.run(ctx, request)
+		switch region := minio.ToErrorResponse(err).Region; {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil:
+			return b.describe(key, ctx.Err())
+		case region != a.region && regionName.MatchString(region) && moves < maxRedirects:
+			b.region.Store(&region)
+			moves++
+			continue
+		case !a.mayPass(err):
+			return b.describe(key, err)
+		case errors.Is(err, errSilent):
+			silence = min(2*silence, maxSilence)
+		}
+		spent, limit := time.Since(began), b.retryFor
+		if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "dial" && !b.reached.Load() {
+			limit = min(limit, unreachableFor)
+		}
+		if err = b.describe(key, err); spent >= limit && count >= minAttempts {
+			return fmt.Errorf("%w after %s: %w", ErrGaveUp, spent.Round(time.Second), err)
+		}
+		if report, ok := ctx.Value(reportKey{}).(func(error)); ok && spent >= reportAfter {
+			report(fmt.Errorf("retrying for up to %s more: %w", max(limit-spent, 0).Round(time.Second), err))
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("%w while retrying %w", ctx.Err(), err)
+		case <-time.After(pause/2 + rand.N(pause/2)):
+			pause = min(2*pause, maxPause)
+		}
+	}
+}
+
+// passingCodes are the errors that may pass although their status blames the client.
+var passingCodes = []string{"RequestTimeout", "SlowDown", "Throttling", "ThrottlingException", "RequestLimitExceeded", "BadDigest", "IncompleteBody", "OperationAborted"}
+
+// mayPass reports whether the same request could succeed later.
+func (a *attempt) mayPass(err error) bool {
+	response := minio.ToErrorResponse(err)
+	switch status := response.StatusCode; {
+	case a.lacksKeys, response.Code == "ExpiredToken": // Credentials that have worked before may be renewed.
+		return a.bucket.slowest.Load() > 0
+	case errors.As(err, new(*tls.CertificateVerificationError)), errors.Is(err, http.ErrSchemeMismatch), status == http.StatusNotImplemented:
+		return false
+	case status >= http.StatusInternalServerError, status == http.StatusRequestTimeout, status == http.StatusTooManyRequests:
+		return true
+	}
+	return a.broken || errors.Is(err, errSilent) || errors.As(err, new(*xml.SyntaxError)) || slices.Contains(passingCodes, response.Code)
+}
