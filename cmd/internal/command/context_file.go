@@ -2,6 +2,7 @@ package command
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -39,6 +40,8 @@ type Contexts struct {
 	Path    string             `yaml:"-"` // "" if the user has no home directory
 	Current string             `yaml:"current,omitempty"`
 	Saved   map[string]Context `yaml:"contexts"`
+
+	text []byte // of the file as it was read
 }
 
 var yamlLine = regexp.MustCompile(` line \d+`)
@@ -59,13 +62,35 @@ func ReadContexts(getenv func(string) (string, bool)) (*Contexts, error) {
 	if err != nil {
 		return nil, WithHint(fmt.Errorf("read contexts: %w", err), "fix the file, or use --context %s", NoContext)
 	}
-	decoder := yaml.NewDecoder(bytes.NewReader(text))
-	decoder.KnownFields(true)
-	if err := decoder.Decode(c); err != nil && !errors.Is(err, io.EOF) {
-		// The decoder's message quotes the file, which may hold passwords.
-		return nil, WithHint(fmt.Errorf("%s%s: invalid YAML or an unknown key", c.Path, yamlLine.FindString(err.Error())), "fix the file, or use --context %s", NoContext)
+	if err := c.decode(text); err != nil {
+		return nil, WithHint(err, "fix the file, or use --context %s", NoContext)
 	}
 	return c, nil
+}
+
+// decode reads all documents of a text, since a file that is joined from parts has --- between them.
+func (c *Contexts) decode(text []byte) error {
+	c.text, c.Saved = text, map[string]Context{}
+	decoder := yaml.NewDecoder(bytes.NewReader(text))
+	decoder.KnownFields(true)
+	for {
+		var part Contexts
+		switch err := decoder.Decode(&part); {
+		case errors.Is(err, io.EOF):
+			return nil
+		case err != nil: // The decoder's message quotes the file, which may hold passwords.
+			return fmt.Errorf("%s%s: invalid YAML or an unknown key", c.Path, yamlLine.FindString(err.Error()))
+		case part.Current != "" && c.Current != "" && part.Current != c.Current:
+			return fmt.Errorf("%s has the key current twice", c.Path)
+		}
+		c.Current = cmp.Or(c.Current, part.Current)
+		for _, name := range part.Names() {
+			if _, twice := c.Saved[name]; twice {
+				return fmt.Errorf("%s has the context %q twice", c.Path, name)
+			}
+			c.Saved[name] = part.Saved[name]
+		}
+	}
 }
 
 // Names returns the sorted names of the contexts.
@@ -92,7 +117,7 @@ func (c *Contexts) Write() error {
 }
 
 func (c *Contexts) write() error {
-	text, err := yaml.Marshal(c)
+	text, err := c.edited()
 	if err != nil {
 		return err
 	}
