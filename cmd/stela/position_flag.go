@@ -21,6 +21,7 @@ type positionFlag struct {
 	selectors  string // the flags that select partitions, for messages
 	text       string
 	partitions []int32 // empty for all
+	isTime     bool    // set by offsets, since a number may be an offset or a time
 }
 
 // offsets returns the position in each selected partition of the topics.
@@ -59,6 +60,7 @@ func (c *positionFlag) offsets(ctx context.Context, adm *kadm.Client, topics []s
 	if err != nil {
 		return nil, command.Usagef("%s: %w, or use start, end or an offset", c.name, err)
 	}
+	c.isTime = true
 	return list(command.OffsetsAfter(adm, at))
 }
 

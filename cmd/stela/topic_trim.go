@@ -127,6 +127,9 @@ func (c *topicTrim) plan(ctx context.Context, adm *kadm.Client, topic string) ([
 		start, _ := starts.Lookup(topic, target.Partition)
 		plan = append(plan, trimmedPartition{topic, target.Partition, start.Offset, max(start.Offset, target.At)})
 	}
+	if c.before.isTime {
+		return plan, c.spareUndated(ctx, adm, topic, targets, plan)
+	}
 	return plan, nil
 }
 
