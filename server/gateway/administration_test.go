@@ -57,7 +57,7 @@ func TestOffsetReset(t *testing.T) {
 		commit(400, 11)
 		commit(204, 4)
 		n.says(`"topics":["jobs"],"lag":6`, 200, "GET", "/v1/groups", "")
-		for target, to := range map[string]int{"to=earliest": 0, "to=latest": 10, "to=7": 7, "shift=-1": 3, "shift=-9": 0, "to=2999-01-01T00:00:00Z": 10} {
+		for target, to := range map[string]int{"to=earliest": 0, "to=latest": 10, "to=7": 7, "shift=-1": 3, "shift=-9": 0, "to=in+30s": 10} {
 			n.says(fmt.Sprintf(`"from":4,"to":%d,`, to), 200, "GET", group+"/reset?topic=jobs&"+target, "")
 		}
 		for _, query := range []string{"topic=jobs", "to=0", "topic=jobs&to=soon", "topic=jobs&to=2199-01-01", "topic=jobs&to=1700000000000", "topic=jobs&to=0&shift=1", "topic=jobs&to=0&partition=1"} {
