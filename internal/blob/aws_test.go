@@ -74,6 +74,9 @@ func listen(t *testing.T, handler http.HandlerFunc) string {
 }
 
 func TestAWSSettings(t *testing.T) {
+	for _, name := range []string{"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"} {
+		t.Setenv(name, "") // The library prefers the process's own variables, which may name a real service.
+	}
 	address := listen(t, cloud)
 	metadata := "AWS_EC2_METADATA_SERVICE_ENDPOINT=" + address + "/ "
 	for _, test := range []struct{ config, variables, want string }{
