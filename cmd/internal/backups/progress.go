@@ -31,9 +31,7 @@ func StartProgress(w io.Writer, step string) *Progress {
 		for {
 			select {
 			case <-ticker.C:
-				printing.Lock()
 				fmt.Fprintln(w, p.line())
-				printing.Unlock()
 			case <-p.stop:
 				return
 			}
