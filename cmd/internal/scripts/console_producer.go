@@ -179,6 +179,8 @@ func (p properties) producer() ([]kgo.Opt, error) {
 
 // A lineReader makes records of lines, by the same settings as Kafka's LineMessageReader.
 type lineReader struct {
+	rest string // what follows a carriage return in the last line that was read
+
 	in                     *bufio.Reader
 	number                 int
 	parseKey, parseHeaders bool
@@ -213,17 +215,28 @@ func (p properties) isTrue(name string) bool {
 	return strings.EqualFold(strings.TrimSpace(p[name]), "true")
 }
 
+// readLine also ends a line at a carriage return, as Java does.
+func (r *lineReader) readLine() (line string, err error) {
+	if r.rest == "" || r.rest == "\n" {
+		if r.rest, err = r.in.ReadString('\n'); r.rest != "" && errors.Is(err, io.EOF) {
+			err = nil
+		}
+	}
+	line, r.rest, _ = strings.Cut(r.rest, "\r")
+	return line, err
+}
+
 // next returns the record of the next line, nil at the end.
 func (r *lineReader) next() (*kgo.Record, error) {
-	line, err := r.in.ReadString('\n')
-	if err != nil && (!errors.Is(err, io.EOF) || line == "") {
+	line, err := r.readLine()
+	if err != nil {
 		if errors.Is(err, io.EOF) {
 			err = nil
 		}
 		return nil, err
 	}
 	r.number++
-	line = strings.TrimSuffix(strings.TrimSuffix(line, "\n"), "\r")
+	line = strings.TrimSuffix(line, "\n")
 	record := &kgo.Record{}
 	if r.parseHeaders {
 		headers, rest, ok := strings.Cut(line, r.headersDelimiter)

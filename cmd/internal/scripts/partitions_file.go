@@ -1,11 +1,10 @@
 package scripts
 
 import (
-	"encoding/json"
-
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/charset"
 )
 
 // A partitionEntry is one partition in the JSON files that scripts take. What the file leaves out is nil.
@@ -25,7 +24,7 @@ func readPartitions(file string) ([]partitionEntry, error) {
 		Version    *int             `json:"version"`
 		Partitions []partitionEntry `json:"partitions"`
 	}
-	if err := json.Unmarshal([]byte(text), &plan); err != nil {
+	if err := charset.UnmarshalJSON([]byte(text), &plan); err != nil {
 		return nil, command.Usagef("%s: %w; see the example in the help", file, err)
 	}
 	if plan.Version != nil && *plan.Version != 1 {
