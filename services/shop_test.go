@@ -359,6 +359,10 @@ func (s *liveShop) checkSubmissions(c *web.Client) {
 		`{"customerId":"c",` + line + `,"orderId":"a b"}`:                                                "orderId",
 		`{"customerId":"c",` + line + `,"currency":"euro"}`:                                              "currency",
 		`{"customerId":"c",` + line + `,"shipTo":"home"}`:                                                "shipTo",
+		`{"customerId":"c",` + line + `,"ship_to":{}}`:                                                   "shipTo",
+		`{"customerId":"c",` + line + `,"shipping_address":{}}`:                                          "shipTo",
+		`{"customerId":"c",` + line + `,"shipTo":{"zip":1,"zip":2}}`:                                     "twice",
+		`{"customerId":"c","lines":[{"sku":"A","quantity":1,"unit_price":{}}]}`:                          "unitPrice",
 		`{"customerId":"c","lines":[{"sku":"A","quantity":1.5}]}`:                                        "body",
 		`{"customerId":"c","lines":[{"sku":"A","quantity":0}]}`:                                          "quantity",
 		`{"customerId":"c","lines":[{"sku":"","quantity":1}]}`:                                           "sku",
@@ -371,7 +375,7 @@ func (s *liveShop) checkSubmissions(c *web.Client) {
 	}
 	var response web.Response
 	s.until("an order that was waited for", func() bool { // one whose wait timed out was accepted, and may be sent again
-		response = submit(`{"customerId":"waits",`+line+`}`, "wait=20")
+		response = submit(`{"customerId":"waits","note":"gift","billTo":{},`+line+`}`, "wait=20")
 		return response.Status != 202 && response.Status < 500
 	})
 	var view query.View

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/internal/jsonbody"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
@@ -233,7 +234,7 @@ func (s *Service) startRebuild(r *web.Request) error {
 		Switch string `json:"switch"`
 	}
 	if len(r.Body()) > 0 {
-		if err := r.DecodeJSON(&options); err != nil {
+		if err := jsonbody.Decode(r, &options); err != nil {
 			return err
 		}
 	}

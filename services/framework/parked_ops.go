@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/jsonbody"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
@@ -180,7 +181,7 @@ func (s *Service) replayParked(r *web.Request) error {
 
 func (s *Service) dropParked(r *web.Request) error {
 	var choice ParkedChoice
-	if err := r.DecodeJSON(&choice); err != nil {
+	if err := jsonbody.Decode(r, &choice); err != nil {
 		return err
 	}
 	if choice.isEmpty() != choice.All {

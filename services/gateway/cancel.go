@@ -9,6 +9,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/jsonbody"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -34,7 +35,7 @@ type Cancellation struct {
 func (g *Gateway) cancel(r *web.Request) error {
 	var body CancelRequest
 	if len(r.Body()) > 0 {
-		if err := r.DecodeJSON(&body); err != nil {
+		if err := jsonbody.Decode(r, &body); err != nil {
 			return err
 		}
 	}

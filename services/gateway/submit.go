@@ -13,8 +13,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/jsonbody"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -33,16 +35,16 @@ type NewOrder struct {
 	OrderID       string          `json:"orderId,omitempty"`
 	CustomerID    string          `json:"customerId"`
 	Lines         []NewLine       `json:"lines"`
-	ShipTo        json.RawMessage `json:"shipTo,omitempty"`
-	PaymentMethod string          `json:"paymentMethod,omitempty"`
-	Currency      string          `json:"currency,omitempty"`
+	ShipTo        json.RawMessage `json:"shipTo,omitempty" like:"address shippingAddress shipAddress shipToAddress deliveryAddress deliverTo"`
+	PaymentMethod string          `json:"paymentMethod,omitempty" like:"payment payMethod paymentType"`
+	Currency      string          `json:"currency,omitempty" like:"currencyCode"`
 }
 
 // NewLine is a line of a submission. The price, if set, must be the current one.
 type NewLine struct {
 	SKU       string     `json:"sku"`
 	Quantity  int64      `json:"quantity"`
-	UnitPrice *api.Money `json:"unitPrice,omitempty"`
+	UnitPrice *api.Money `json:"unitPrice,omitempty" like:"price unitPriceMinor"`
 }
 
 // Accepted is the response to a submission whose order is in the log.
@@ -94,7 +96,7 @@ func (g *Gateway) parseOrder(r *web.Request) (event.OrderSubmitted, string, erro
 		return none, "", web.NewProblem(http.StatusBadRequest, format, args...)
 	}
 	var body NewOrder
-	if err := r.DecodeJSON(&body); err != nil {
+	if err := jsonbody.Decode(r, &body); err != nil {
 		return none, "", err
 	}
 	key := r.Header("Idempotency-Key")
@@ -124,6 +126,9 @@ func (g *Gateway) parseOrder(r *web.Request) (event.OrderSubmitted, string, erro
 		var compact bytes.Buffer
 		if err := json.Compact(&compact, body.ShipTo); err != nil || compact.Bytes()[0] != '{' {
 			return bad("shipTo: expected an object")
+		}
+		if err := charset.CheckMembers(body.ShipTo, new(any)); err != nil {
+			return bad("shipTo: %v", err)
 		}
 		var written bytes.Buffer // as encoding/json writes it into events, for comparisons
 		json.HTMLEscape(&written, compact.Bytes())

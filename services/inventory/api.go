@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/internal/jsonbody"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
@@ -88,7 +89,7 @@ func (s server) postCorrection(r *web.Request) error {
 // have in common.
 func (s server) parse(r *web.Request, body any, warehouse *string) (sku, key string, err error) {
 	sku, key = r.Name("sku"), r.Header("Idempotency-Key")
-	switch err = r.DecodeJSON(body); {
+	switch err = jsonbody.Decode(r, body); {
 	case err != nil:
 	case *warehouse != "" && *warehouse != s.rules.Warehouse:
 		err = web.NewProblem(http.StatusNotFound, "there is no warehouse %q", *warehouse)

@@ -2,6 +2,7 @@ package order
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -73,7 +74,7 @@ func parseForeign(value []byte) (foreignOrder, error) {
 		OrderID    json.RawMessage `json:"orderId"`
 		Total      *json.Number    `json:"total"`
 		Status     string          `json:"status"`
-		Currency   string          `json:"currency"`
+		Currency   string          `json:"currency" like:"currencyCode"`
 		CustomerID string          `json:"customerId"`
 	}
 	if err := charset.CheckJSON(value); err != nil {
@@ -89,6 +90,9 @@ func parseForeign(value []byte) (foreignOrder, error) {
 	}
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return foreignOrder{}, errors.New("more data after the order's json")
+	}
+	if err := cmp.Or(charset.CheckMembers(value, &raw), charset.CheckSpelling(value, &raw)); err != nil {
+		return foreignOrder{}, err
 	}
 	o := foreignOrder{currency: raw.Currency, customer: raw.CustomerID}
 	if o.currency == "" {
