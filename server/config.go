@@ -82,7 +82,8 @@ type Config struct {
 	RecentBytes int64
 
 	MemtableBytes int64 // of the index, before it is written to the disk; default 8 MiB
-	// RelocationDistance is how many of the newest log files keep their live records although they are mostly dead; default 8.
+	// RelocationDistance is how many of the newest log files keep their live records although they are mostly dead, unless
+	// space is short. The default is 8, for at most a minute.
 	RelocationDistance int64
 	// CatchUpBytes is how much of what retention and deletion would remove stays for a node that is catching up. Beyond that it
 	// is removed, and the node continues with a newer snapshot. Default 4 GiB, -1 for nothing.

@@ -52,6 +52,8 @@ const (
 	CallClock uint8 = 20
 	// CallDiskSpace asks how many bytes of new records a node's disk can take (server/diskspace).
 	CallDiskSpace uint8 = 24
+	// CallDiskPressure asks how urgently a node needs the space of dead records (server/diskspace).
+	CallDiskPressure uint8 = 58
 	// CallQuorum asks the leader of the metadata about its followers (server/replicas).
 	CallQuorum uint8 = 25
 

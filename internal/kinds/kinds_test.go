@@ -37,6 +37,7 @@ var released = map[string]int64{
 	"CallFeatureLevel":       19,
 	"CallClock":              20,
 	"CallDiskSpace":          24,
+	"CallDiskPressure":       58,
 	"CallQuorum":             25,
 	"CallAppendRecords":      26,
 	"CallInspectGroups":      27,

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
@@ -45,6 +46,7 @@ func (b *Broker) compactorConfig() cleaner.CompactorConfig {
 		BytesPerSecond: b.cleanerRate, MaxEntryBytes: b.config.Limits.MaxEntryBytes, OnRewrite: b.cleaner.OnDrop,
 		RelocationDistance: b.config.Limits.RelocationDistance,
 		IngestedBytes:      b.ingestedBytes,
+		Pressure:           func(ctx context.Context) log.Pressure { return b.diskSpace.Pressure(ctx) }, // It is created later.
 	}
 }
 

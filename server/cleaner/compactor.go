@@ -71,7 +71,8 @@ type CompactorConfig struct {
 	MaxEntryBytes  int            // about the size of the entries that it writes
 	OnRewrite      func()         // a segment may have lost its last live records
 
-	RelocationDistance int64 // see DefaultRelocationDistance
+	RelocationDistance int64                              // see DefaultRelocationDistance
+	Pressure           func(context.Context) log.Pressure // on the fullest disk of the cluster
 
 	Logger *slog.Logger
 }
@@ -96,6 +97,9 @@ type Compactor struct {
 	rechecks       map[int64]recheck   // by segment
 	unfinished     int64               // the segment in which the last round ended
 	lastCopy       map[int64]time.Time // by segment: when this node moved records there, within copiesPause
+	pressure       log.Pressure        // as the nodes last reported it
+	unchecked      int64               // bytes that were moved since a move last updated pressure
+	deleted        int                 // View.DeletedPartitions in the last round of relocation
 	events         eventSummaries
 	ingest         IngestMeter
 	unconfirmed    bool      // the controller did not respond in this round
@@ -153,7 +157,7 @@ func (e examined) holds(end record.Offset, now time.Time, active int64) bool {
 type round struct {
 	active   int64         // the log segment that was being written at its start
 	planning time.Duration // spent on finding out what is due
-	partial  bool          // a partition had too many keys for one pass
+	partial  bool          // a partition had too many keys for one pass, or a full disk has more to free
 	failed   bool
 }
 
@@ -180,7 +184,7 @@ func (c *Compactor) run() {
 	c.round, c.nextRelocation = round{active: c.config.Log.Active()}, time.Now().Add(c.config.Interval)
 	for c.awaitRound() == nil {
 		c.compactTopics()
-		if now := time.Now(); !now.Before(c.nextRelocation) {
+		if now := time.Now(); !now.Before(c.nextRelocation) || c.isRelocationUrgent() {
 			c.relocateSegments()
 			c.nextRelocation = now.Add(relocationInterval)
 		}

@@ -144,6 +144,7 @@ func (n *testNode) makeCleaners() {
 		BytesPerSecond: func() float64 { return math.Float64frombits(n.limit.Load()) },
 		IngestedBytes:  func() int64 { return int64(n.ingest * time.Since(start).Seconds()) },
 		Interval:       15 * time.Second, MaxEntryBytes: segmentBytes / 8, RelocationDistance: 1, OnRewrite: n.cleaner.OnDrop,
+		Pressure: func(context.Context) log.Pressure { return n.log.Pressure() },
 	})
 }
 

@@ -1,7 +1,6 @@
 package cleaner
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -12,15 +11,15 @@ import (
 )
 
 // DefaultRelocationDistance is how many of the newest segments are left alone: Raft needs them, and much of what is new dies soon.
+// With this default, that lasts only until they have settled.
 const DefaultRelocationDistance = 2 * MinTrailingSegments
 
 const (
 	// relocationInterval is how often segments that are mostly dead are looked for, and for how long they are moved before
 	// compaction has its turn again.
 	relocationInterval = time.Minute
-	// relocationFraction is the part of a segment that may be live when its records are moved: one byte is written to free at
-	// least three.
-	relocationFraction = 4
+	// pressureChecks is how often the disks are checked while a segment's worth of records is moved.
+	pressureChecks = 32
 	// maxRelocationPause bounds the time between two looks at a segment that has more. That time doubles with each look, so what
 	// expires after minutes does not keep its space for an hour.
 	maxRelocationPause = time.Hour
@@ -37,34 +36,18 @@ type recheck struct {
 	pause time.Duration // until then
 }
 
-// relocateSegments moves the live records of this node's partitions out of segments that are mostly dead. It takes room before it
-// makes room, so a disk that is nearly full is left alone.
+// relocateSegments moves the live records of this node's partitions out of segments that are mostly dead.
 func (c *Compactor) relocateSegments() {
-	active, start := c.config.Log.Active(), time.Now()
+	start := time.Now()
 	var until time.Time
 	c.unconfirmed = false
-	maps.DeleteFunc(c.rechecks, func(_ int64, r recheck) bool { return start.Sub(r.next) > maxRelocationPause }) // the segment is gone
-	maps.DeleteFunc(c.lastCopy, func(_ int64, at time.Time) bool { return start.Sub(at) > copiesPause })
-	for _, segment := range c.config.Log.Segments() {
-		if c.isInterrupted() || segment.Number > active-c.config.RelocationDistance || c.config.Log.CheckSpace() != nil {
-			return
-		}
-		last := c.rechecks[segment.Number]
-		if start.Before(last.next) || !segment.Sealed || segment.Unreadable {
-			continue
-		}
+	for _, segment := range c.planRelocation(start) {
 		writers := c.writers()
-		if len(writers) == 0 {
+		if c.isInterrupted() || len(writers) == 0 {
 			return
 		}
-		share := c.maxLiveShare(segment.Number)
-		if segment.Number == c.unfinished { // until it is gone, the copies only take room
-			share = 1
-		}
-		r := relocation{
-			Compactor: c, writers: writers, segment: segment.Number, most: segment.Bytes / relocationFraction,
-			mostNow: int64(share * float64(segment.Bytes)), until: until,
-		}
+		last, r := c.rechecks[segment.Number], c.newRelocation(segment, writers)
+		r.until = until
 		pause, err := r.run(min(max(2*last.pause, relocationInterval), maxRelocationPause))
 		if err != nil && c.ctx.Err() == nil {
 			c.config.Logger.Error("cannot find what is live in a segment", "segment", segment.Number, "error", err)
@@ -76,7 +59,21 @@ func (c *Compactor) relocateSegments() {
 			c.unfinished = segment.Number
 			return
 		}
+		if r.moved && c.pressure == log.DiskFull {
+			// The borrowed room comes back only when all leaders have left the segment, so none may hurry ahead.
+			c.round.partial = len(writers) == len(c.config.Shards())
+			return
+		}
 	}
+}
+
+func (c *Compactor) newRelocation(segment log.SegmentInfo, writers map[record.Shard]*writer) *relocation {
+	most, now := c.maxLiveShare(segment.Number)
+	if segment.Number == c.unfinished { // until it is gone, the copies only take room
+		now = 1
+	}
+	size := float64(segment.Bytes)
+	return &relocation{Compactor: c, writers: writers, segment: segment.Number, size: segment.Bytes, most: int64(most * size), mostNow: int64(now * size)}
 }
 
 // A relocation looks at one segment, and moves what is live in it if that is little.
@@ -84,6 +81,7 @@ type relocation struct {
 	*Compactor
 	writers map[record.Shard]*writer
 	segment int64
+	size    int64     // of the segment
 	most    int64     // bytes that may be live
 	mostNow int64     // the same at the producers' present rate
 	until   time.Time // compaction's turn; zero before the round's first move, since a search may take as long
@@ -95,7 +93,9 @@ type relocation struct {
 }
 
 // isOver reports whether the rest has to wait for the next round.
-func (r *relocation) isOver() bool { return r.unconfirmed || r.moved && time.Now().After(r.until) }
+func (r *relocation) isOver() bool {
+	return r.unconfirmed || r.pressure == log.DiskExhausted || r.moved && time.Now().After(r.until)
+}
 
 // A livePartition is what a segment holds of a partition that is not dead.
 type livePartition struct {
@@ -165,7 +165,7 @@ func (r *relocation) findLive() (movable bool, err error) {
 	for _, s := range r.config.Shards() {
 		for _, row := range rows[s.ID()] {
 			start, rewritten, _, err := s.LastLogStart(row.Partition)
-			if err != nil || start >= row.NextOffset {
+			if err != nil || start >= row.NextOffset || r.config.View().IsDeleted(row.Partition) {
 				continue
 			}
 			p := livePartition{SegmentPartition: row, shard: s, start: start}
@@ -256,6 +256,9 @@ func (r *relocation) move(w *writer, live *livePartition) error {
 			return err
 		}
 		r.lastCopy[r.config.Log.Active()] = time.Now()
+		if r.unchecked += int64(next.Bytes()); r.unchecked >= r.size/pressureChecks {
+			r.pressure, r.unchecked = r.config.Pressure(r.ctx), 0
+		}
 		next, r.moved = Rewrite{}, true
 		return nil
 	}

@@ -2,9 +2,12 @@ package cleaner
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/stela-db/stela/log"
 )
 
 // spread writes about that many bytes of a partition into each of some segments, in which all else
@@ -36,16 +39,22 @@ func TestRelocation(t *testing.T) {
 		moves         bool
 	}{
 		{"mostly dead", "", 12_000, nil, true},
-		{"a third is live", "", 20_000, nil, false},
+		{"a third is live", "", 20_000, nil, true},
+		{"two thirds are live", "", 38_000, nil, false},
+		{"two thirds on a crowded disk", "", 38_000, producers(0, 1e300, 80), true},
+		{"five sixths on a crowded disk", "", 50_000, producers(0, 1e300, 80), false},
 		{"a recent segment", "", 1000, func(n *testNode) { n.compactor.config.RelocationDistance = 2 }, false},
 		{"follower", "", 1000, func(n *testNode) { n.shard.following = true }, false},
 		{"older nodes", "", 1000, func(n *testNode) { n.shard.noRewrites = true }, false},
-		{"full disk", "", 1000, func(n *testNode) { n.disk.fill() }, false},
+		{"full disk", "", 1000, func(n *testNode) { n.disk.fill() }, true},
+		{"a node has no room for copies", "", 1000, func(n *testNode) {
+			n.compactor.config.Pressure = func(context.Context) log.Pressure { return log.DiskExhausted }
+		}, false},
 		{"deleted topic", "", 1000, func(n *testNode) { n.delete("t") }, false},
 		{"events", events, 3000, nil, true},
 		{"events and older nodes", events, 3000, func(n *testNode) { n.shard.noEventMove = true }, false},
 		{"records and older nodes", "", 3000, func(n *testNode) { n.shard.noEventMove = true }, true},
-		{"versions count as live", events, 3000, func(n *testNode) { n.shard.versionBytes = 20_000 }, false},
+		{"versions count as live", events, 3000, func(n *testNode) { n.shard.versionBytes = 40_000 }, false},
 		// Copies must become twice as dense, although producers write into the same segments.
 		{"20 % beside slow producers", "", 12_000, producers(10e6, 1e300, 10), true},
 		{"13 % beside fast producers", "", 8000, producers(100e6, 1e300, 10), false},
@@ -90,13 +99,13 @@ func TestRelocationOfMovedPartitions(t *testing.T) {
 func TestRelocationRechecks(t *testing.T) {
 	withNode(t, "records that expire", func(t *testing.T, n *testNode) {
 		p, expiring := n.create("t", ""), n.create("expiring", "")
-		expiring.writeBatches(4, 5000)
+		expiring.writeBatches(8, 5000)
 		segment := n.spread(p, 1, 1000)[0]
 		for range 2 { // the pause is a minute, then two
 			n.compactor.relocateSegments()
 			time.Sleep(relocationInterval)
 		}
-		expiring.deleteBefore(4)
+		expiring.deleteBefore(8)
 		for _, stays := range []bool{true, false} {
 			if n.compactor.relocateSegments(); p.isIn(segment) != stays {
 				t.Errorf("records stay: %t, want %t", !stays, stays)
@@ -104,8 +113,26 @@ func TestRelocationRechecks(t *testing.T) {
 			time.Sleep(relocationInterval)
 		}
 	})
+	withNode(t, "a deletion ends the pause", func(t *testing.T, n *testNode) {
+		p := n.create("t", "")
+		n.create("large", "").writeBatches(8, 5000)
+		segment := n.spread(p, 1, 1000)[0]
+		n.compactor.relocateSegments()
+		n.delete("large")
+		if n.compactor.relocateSegments(); p.isIn(segment) {
+			t.Error("the records stay")
+		}
+	})
+	withNode(t, "a full disk frees the emptiest segment first", func(t *testing.T, n *testNode) {
+		p := n.create("t", "")
+		fuller, emptier := n.spread(p, 1, 35_000)[0], n.spread(p, 1, 2000)[0]
+		n.disk.fill()
+		if n.compactor.relocateSegments(); !p.isIn(fuller) || p.isIn(emptier) {
+			t.Errorf("records stay in the fuller: %t, in the emptier: %t", p.isIn(fuller), p.isIn(emptier))
+		}
+	})
 	withNode(t, "too many events", func(t *testing.T, n *testNode) {
-		n.shard.versionBytes = 20_000
+		n.shard.versionBytes = 40_000
 		segment := n.spread(n.create("t", "eventstore.enable=true"), 1, 1000)[0]
 		if n.compactor.relocateSegments(); n.compactor.rechecks[segment].pause != eventsPause {
 			t.Errorf("the next scan is after %v", n.compactor.rechecks[segment].pause)

@@ -10,7 +10,7 @@ import (
 
 const (
 	// MinTrailingSegments is how many segments before the active one Raft may keep for followers that are away for a moment,
-	// unless the disk is nearly full.
+	// unless they have settled or the disk is nearly full.
 	MinTrailingSegments = 4
 	// MaxReplaySegments is how many segments before the active one a start may have to read.
 	MaxReplaySegments = 64
@@ -26,7 +26,7 @@ func (c *Cleaner) RemoveSegments() {
 // removeSegments removes what it can. If only a missing snapshot keeps a segment, it takes the snapshot and tries again.
 func (c *Cleaner) removeSegments() error {
 	active, near := c.config.Log.Active(), int64(MinTrailingSegments)
-	if c.config.Log.CheckSpace() != nil { // followers that miss entries are sent a snapshot; nothing is written before there is room
+	if c.config.Log.Pressure() >= log.DiskShort { // Followers that miss entries are sent a snapshot.
 		near = 1
 	}
 	c.compactShards(active - MaxReplaySegments)
@@ -42,7 +42,7 @@ func (c *Cleaner) removeSegments() error {
 	}
 	for range 2 { // that Raft holds a segment shows only once the snapshots cover it
 		needed := c.neededByRaft
-		c.compactShards(min(needed, active-near))
+		c.compactShards(min(needed, max(active-near, lastSettled(c.config.Log.Segments()))))
 		clear(c.needsSnapshot)
 		if err := c.removeDeadSegments(); err != nil || c.removalTimedOut || c.neededByRaft == needed {
 			return err

@@ -9,7 +9,7 @@
 // server/coordinator); reading, deleting and all other requests of groups work.
 //
 // Promise. Reserve refuses only for a disk that is full, with an error that clients retry; it waits a second at most for
-// each answer. Nobody is asked while no records come. All methods may be called from any goroutine.
+// each answer. Reserve asks no node while no records come. All methods may be called from any goroutine.
 package diskspace
 
 import (
@@ -81,6 +81,7 @@ func New(config Config) *Monitor {
 	config.Replication.Handle(kinds.CallDiskSpace, func(context.Context, int32, []byte) ([]byte, error) {
 		return binary.LittleEndian.AppendUint64(nil, uint64(config.Log.AvailableBytes())), nil
 	})
+	config.Replication.Handle(kinds.CallDiskPressure, m.handlePressure)
 	return m
 }
 

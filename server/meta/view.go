@@ -89,6 +89,9 @@ func (v *View) TopicCount() int { return v.byName.count }
 // PartitionCount returns how many partitions there are.
 func (v *View) PartitionCount() int { return v.partitions }
 
+// DeletedPartitions returns how many partitions the cluster has ever deleted.
+func (v *View) DeletedPartitions() int { return int(v.nextPartition) - v.partitions }
+
 // Partition returns a partition's topic and its index there, or a nil topic if the partition does not exist.
 func (v *View) Partition(number record.Partition) (topic *Topic, index int32) {
 	first, ok := v.ranges.floor(uint32(number))

@@ -1,0 +1,51 @@
+package log
+
+import "github.com/stela-db/stela/log/segment"
+
+// Pressure says how urgently a disk needs the space of dead records. Nodes exchange these numbers.
+type Pressure uint8
+
+// The levels of pressure, in ascending order.
+const (
+	DiskRoomy     Pressure = iota
+	DiskCrowded            // Less than a quarter is free.
+	DiskShort              // It is crowded, and takes only a few more segments.
+	DiskFull               // It takes no new records, but still copies of live ones.
+	DiskExhausted          // What is left is needed for deletions and other required writes.
+)
+
+const (
+	crowdedShare  = 0.75
+	shortSegments = 16
+)
+
+// Pressure returns the state of the log's disk, or DiskRoomy if the file system cannot tell.
+func (l *Log) Pressure() Pressure {
+	switch available := l.AvailableBytes(); {
+	case available == 0 && !l.takesCopies():
+		return DiskExhausted
+	case available == 0:
+		return DiskFull
+	case l.UsedShare() <= crowdedShare:
+		return DiskRoomy
+	case available < shortSegments*l.config.SegmentBytes:
+		return DiskShort
+	}
+	return DiskCrowded
+}
+
+// takesCopies reports whether a full disk has more than a quarter of a segment to lend. Moving
+// records takes room before it makes room, so without a loan dead records would stay for good.
+func (l *Log) takesCopies() bool {
+	size := l.config.SegmentBytes
+	l.writer.mu.Lock()
+	_, offset := segment.SplitPosition(l.writer.end)
+	fits := !l.writer.mustRoll && size-offset > size/4
+	l.writer.mu.Unlock()
+	usage, err := l.config.FS.GetDiskUsage(l.config.Dir)
+	if fits || err != nil || l.writer.preparer.err() != nil {
+		return fits
+	}
+	// Starting the prepared segment allocates another one if it fits, and the index needs room too.
+	return usage.AvailBytes < uint64(size) || usage.AvailBytes-uint64(size) >= l.config.reservedBytes(usage)/8
+}
