@@ -19,7 +19,7 @@ type Row struct {
 // version. It is read-only. The node must be stopped.
 func Dump(fs vfs.FS, dir string, visit func(Row) error) error {
 	db, err := pebble.Open(dir, &pebble.Options{
-		FS: fs, ReadOnly: true, ErrorIfNotExists: true, FormatMajorVersion: pebble.FormatNewest, Logger: discardLogger{},
+		FS: fs, ReadOnly: true, ErrorIfNotExists: true, FormatMajorVersion: pebbleFormat, Logger: discardLogger{},
 		Comparer: newComparer(),
 	})
 	if errors.Is(err, pebble.ErrDBDoesNotExist) {

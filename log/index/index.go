@@ -18,6 +18,10 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
+// pebbleFormat is pinned, because Pebble upgrades a database when it opens it. The previous release
+// could not read a newer format.
+const pebbleFormat = pebble.FormatValueSeparation
+
 const (
 	defaultCacheBytes    = 16 << 20
 	defaultMemtableBytes = 8 << 20
@@ -94,7 +98,7 @@ func Open(config Config) (*Index, error) {
 	options := &pebble.Options{
 		FS:                          config.FS,
 		Comparer:                    newComparer(),
-		FormatMajorVersion:          pebble.FormatNewest,
+		FormatMajorVersion:          pebbleFormat,
 		DisableWAL:                  true,
 		CacheSize:                   config.CacheBytes + memTables*config.MemtableBytes, // Pebble takes the memtables' memory from it
 		MemTableSize:                uint64(config.MemtableBytes),

@@ -20,6 +20,10 @@ import (
 	"github.com/stela-db/stela/internal/privatefs"
 )
 
+// pebbleFormat is pinned, because Pebble upgrades a database when it opens it. The previous release
+// could not read a newer format.
+const pebbleFormat = pebble.FormatValueSeparation
+
 // FS is the file system of a database.
 type FS = vfs.FS
 
@@ -132,7 +136,7 @@ func open(config Config, name string) (*Database, error) {
 	var opened atomic.Bool
 	options := &pebble.Options{
 		FS:                 config.FS,
-		FormatMajorVersion: pebble.FormatNewest,
+		FormatMajorVersion: pebbleFormat,
 		CacheSize:          config.CacheBytes + 2*memTableBytes, // Pebble takes the memtables out of the cache.
 		MemTableSize:       memTableBytes,
 		MaxOpenFiles:       maxOpenFiles,
