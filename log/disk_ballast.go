@@ -1,8 +1,10 @@
 package log
 
 import (
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"strings"
@@ -12,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/internal/private"
+	"github.com/stela-db/stela/log/segment"
 )
 
 const (
@@ -102,7 +105,10 @@ func (b *Ballast) createFile(name string) error {
 	if err != nil {
 		return err
 	}
-	if err = errors.Join(file.Preallocate(0, ballastFileBytes), file.Close()); err != nil {
+	if err = file.Preallocate(0, ballastFileBytes); segment.CannotPreallocate(err) {
+		_, err = io.CopyN(file, rand.Reader, ballastFileBytes) // Zeros might be compressed, and reserve nothing.
+	}
+	if err = errors.Join(err, file.Close()); err != nil {
 		return errors.Join(err, b.fs.Remove(name))
 	}
 	return nil

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	iofs "io/fs"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -21,6 +22,9 @@ func Dir(fs vfs.FS, dir string) error {
 		return fmt.Errorf("open directory %s: %w", dir, err)
 	}
 	if err := d.Sync(); err != nil {
+		if isUnsupported(err) {
+			err = fmt.Errorf("%w; a power failure could lose files here, so use another file system", err)
+		}
 		return errors.Join(fmt.Errorf("%w: directory %s: %w", ErrSync, dir, err), d.Close())
 	}
 	if err := d.Close(); err != nil {
@@ -49,6 +53,8 @@ func MkdirAll(fs vfs.FS, dir string, mode iofs.FileMode) error {
 		switch err := Dir(fs, parent); {
 		case errors.Is(err, iofs.ErrPermission):
 			return nil // This process cannot have created anything in a directory that it may not read, nor the directories above.
+		case isUnsupported(err):
+			return nil // dir is mounted below a read-only image. If its own file system cannot sync, the first file fails.
 		case err != nil:
 			return err
 		case parent == dir || parent == "." || parent == "/" || parent == "":
@@ -56,4 +62,9 @@ func MkdirAll(fs vfs.FS, dir string, mode iofs.FileMode) error {
 		}
 		dir = parent
 	}
+}
+
+// isUnsupported reports whether a sync failed because the file system has none, like squashfs.
+func isUnsupported(err error) bool {
+	return errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EROFS) || errors.Is(err, errors.ErrUnsupported)
 }

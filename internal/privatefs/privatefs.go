@@ -3,6 +3,8 @@
 package privatefs
 
 import (
+	"errors"
+	"fmt"
 	"io"
 	"os"
 
@@ -50,6 +52,16 @@ func (p privateFS) Lock(name string) (io.Closer, error) {
 // MkdirAll implements vfs.FS.
 func (p privateFS) MkdirAll(dir string, mode os.FileMode) error {
 	return p.FS.MkdirAll(dir, mode&private.DirMode)
+}
+
+// GetDiskUsage implements vfs.FS. A file system without a size, such as ramfs, reports no free bytes
+// although it is not full.
+func (p privateFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
+	usage, err := p.FS.GetDiskUsage(path)
+	if err == nil && usage.TotalBytes == 0 {
+		err = fmt.Errorf("the file system of %s has no size: %w", path, errors.ErrUnsupported)
+	}
+	return usage, err
 }
 
 // Unwrap implements vfs.FS.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"syscall"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
@@ -34,7 +35,7 @@ func Prepare(fs vfs.FS, dir string, number, size int64) (vfs.File, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create segment %s: %w", name, err)
 	}
-	if err := preallocate(file, size); err != nil {
+	if err := preallocate(file, size); err != nil && !CannotPreallocate(err) { // The file then grows as it is written.
 		return nil, errors.Join(fmt.Errorf("reserve %d bytes for segment %s: %w", size, name, err), file.Close())
 	}
 	if err := file.Sync(); err != nil {
@@ -44,6 +45,11 @@ func Prepare(fs vfs.FS, dir string, number, size int64) (vfs.File, error) {
 		return nil, errors.Join(err, file.Close())
 	}
 	return file, nil
+}
+
+// CannotPreallocate reports whether an error says that the file system or a sandbox has no fallocate.
+func CannotPreallocate(err error) bool {
+	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EPERM)
 }
 
 // readAvailable fills b from offset, up to the end of the file.

@@ -12,7 +12,7 @@ import (
 const seekData = 3
 
 // preallocate reserves disk blocks and sets the file's size, so that later data syncs need not write
-// metadata. If the file system does not support it, the file grows as it is written.
+// metadata.
 func preallocate(file vfs.File, size int64) error {
 	descriptor := file.Fd()
 	if descriptor == vfs.InvalidFd {
@@ -28,8 +28,6 @@ func preallocate(file vfs.File, size int64) error {
 		case errors.Is(err, unix.ENOSPC), errors.Is(err, unix.EDQUOT): // part of the free space may belong to the file now
 			return errors.Join(err, unix.Ftruncate(int(descriptor), info.Size()))
 		case errors.Is(err, unix.EINTR):
-		case errors.Is(err, unix.EOPNOTSUPP), errors.Is(err, unix.ENOSYS):
-			return nil
 		default:
 			return err
 		}
