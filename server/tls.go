@@ -119,3 +119,11 @@ func (s *Server) secure() error {
 	s.nodeNetwork = own.Between(s.config.Network, s.config.Node, optional, s.logger)
 	return nil
 }
+
+// ReloadCertificates reads the node's certificate and CAs again. It logs files that cannot be used,
+// and keeps their previous contents.
+func (s *Server) ReloadCertificates() {
+	if s.certificates != nil {
+		s.certificates.Reload()
+	}
+}

@@ -205,6 +205,8 @@ func wrongSetting(flag string, err error) error {
 }
 
 func (c *serve) run(ctx context.Context) error {
+	hangups, stopCatching := catchHangups()
+	defer stopCatching()
 	config, err := c.config()
 	if err != nil {
 		return err
@@ -237,6 +239,7 @@ func (c *serve) run(ctx context.Context) error {
 	if node == nil {
 		return nil
 	}
+	go reloadOn(hangups, node, logger) // ends with stopCatching
 	addresses := node.Addresses()
 	logger.Info("node is up", "node", config.Node, "data", config.Data, "kafka", addresses.Kafka, "http", addresses.HTTP,
 		"version", config.Version)

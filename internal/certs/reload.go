@@ -56,6 +56,19 @@ func (c *Certificates) get() contents {
 	return c.current
 }
 
+// Reload reads the files again at once, even if their times and sizes are unchanged.
+func (c *Certificates) Reload() {
+	c.mu.Lock()
+	for _, f := range []*watchedFile{&c.caFile, &c.ownFile} {
+		if f.name != "" {
+			*f = watchedFile{name: f.name}
+		}
+	}
+	c.checked = time.Time{}
+	c.mu.Unlock()
+	c.get()
+}
+
 // reload calls load if a file has changed. A rejected file is tried again at every check, because
 // its validity may begin or its CA may be added later.
 func (c *Certificates) reload(f *watchedFile, load func() error) {

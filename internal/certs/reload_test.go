@@ -233,3 +233,15 @@ func TestRemovedCAEndsConnections(t *testing.T) {
 		})
 	}
 }
+
+func TestReloadDoesNotWaitForTheNextCheck(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		folder := create(t, "shop")
+		c, _ := openClusterNode(t, folder)
+		before := c.Own()
+		replace(t, folder, nodeFile(1), variant(t, folder, func(*x509.Certificate) {}))
+		if c.Reload(); c.Own().Equal(before) {
+			t.Error("the old certificate is still in use")
+		}
+	})
+}

@@ -43,6 +43,7 @@ const (
 func Main(component Component) { runProcess(newCommandLine(component)) }
 
 func runProcess(c *commandLine) {
+	signal.Ignore(syscall.SIGHUP) // systemd would take it for a clean exit, and certificates reload by themselves.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
 	c.Program = Program{Name: filepath.Base(os.Args[0]), Out: os.Stdout, Err: os.Stderr, Getenv: os.Getenv}
