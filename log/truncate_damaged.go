@@ -29,18 +29,22 @@ func TruncateDamaged(fs FS, dir string, damage *CorruptError, backupDir string) 
 	if err != nil {
 		return fmt.Errorf("list directory %s: %w", dir, err)
 	}
+	var last int64 // the newest segment that stays
 	for _, name := range names {
 		path := fs.PathJoin(dir, name)
 		n, ok := segment.ParseName(name)
 		switch {
-		case !ok || n < number:
+		case !ok:
+		case n < number:
+			last = max(last, n)
 		case n == number && damage.Offset > 0:
+			last = n
 			err = errors.Join(err, zeroFrom(fs, path, damage.Offset, fs.PathJoin(backupDir, name)))
 		default:
 			err = errors.Join(err, fs.Rename(path, fs.PathJoin(backupDir, name)))
 		}
 	}
-	if err = errors.Join(err, truncateRemovals(fs, dir, number), fsync.Dir(fs, backupDir), fsync.Dir(fs, dir)); err != nil {
+	if err = errors.Join(err, truncateRemovals(fs, dir, last), fsync.Dir(fs, backupDir), fsync.Dir(fs, dir)); err != nil {
 		return fmt.Errorf("truncate the log at %s: %w", damage.File, err)
 	}
 	return nil
@@ -73,11 +77,12 @@ func zeroFrom(fs FS, path string, from int64, saved string) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// truncateRemovals forgets removed segments from number on, since their numbers will be reused.
-func truncateRemovals(fs FS, dir string, number int64) error {
+// truncateRemovals forgets the removed segments after the last one that stays. Their numbers will be
+// reused, and Open would miss the file that followed them.
+func truncateRemovals(fs FS, dir string, last int64) error {
 	removed, err := openRemovals(fs, fs.PathJoin(dir, removedName))
 	if err != nil {
 		return err
 	}
-	return errors.Join(removed.truncate(number), removed.stable.Close())
+	return errors.Join(removed.truncate(last+1), removed.stable.Close())
 }
