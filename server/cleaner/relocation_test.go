@@ -42,7 +42,6 @@ func TestRelocation(t *testing.T) {
 		{"a third is live", "", 20_000, nil, true},
 		{"two thirds are live", "", 38_000, nil, false},
 		{"two thirds on a crowded disk", "", 38_000, producers(0, 1e300, 80), true},
-		{"five sixths on a crowded disk", "", 50_000, producers(0, 1e300, 80), false},
 		{"a recent segment", "", 1000, func(n *testNode) { n.compactor.config.RelocationDistance = 2 }, false},
 		{"follower", "", 1000, func(n *testNode) { n.shard.following = true }, false},
 		{"older nodes", "", 1000, func(n *testNode) { n.shard.noRewrites = true }, false},
@@ -129,6 +128,15 @@ func TestRelocationRechecks(t *testing.T) {
 		n.disk.fill()
 		if n.compactor.relocateSegments(); !p.isIn(fuller) || p.isIn(emptier) {
 			t.Errorf("records stay in the fuller: %t, in the emptier: %t", p.isIn(fuller), p.isIn(emptier))
+		}
+	})
+	withNode(t, "a crowded disk keeps a segment with little to free", func(t *testing.T, n *testNode) {
+		p := n.create("t", "")
+		p.writeBatches(10, 5000)
+		segment := n.roll()
+		n.disk.usedShare.Store(80)
+		if n.compactor.relocateSegments(); !p.isIn(segment) {
+			t.Error("the records moved")
 		}
 	})
 	withNode(t, "too many events", func(t *testing.T, n *testNode) {
