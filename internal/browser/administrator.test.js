@@ -94,6 +94,8 @@ test('messages are listed, found, followed and downloaded', async (t) => {
   await search({ Text: 'checkout' }, ['user-7']);
   await search({ Partition: '1', 'Jump to': '100' }, ['user-301', 'user-304']);
   await search({ 'Jump to': new Date(start + 500_000).toISOString() }, ['user-500', 'user-501']);
+  await search({ 'Jump to': String(start + 400_000) }, ['user-400', 'user-401']);
+  await search({ 'Jump to': new Date(start + 450_000).toISOString().replace('T', ' ').replace('Z', ' UTC') }, ['user-450', 'user-451']);
   await search({ Header: 'batch=12' }, ['user-129', 'user-128']);
 
   async function download() {

@@ -12,7 +12,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"iter"
 	"os"
 	"unicode/utf8"
 
@@ -99,20 +98,6 @@ func Position(before []byte) (line, column int) {
 // UnixLines replaces the line endings CRLF and CR with LF.
 func UnixLines(b []byte) []byte {
 	return bytes.ReplaceAll(bytes.ReplaceAll(b, []byte("\r\n"), []byte("\n")), []byte("\r"), []byte("\n"))
-}
-
-// Lines yields the lines of b without their endings, which are LF, CRLF or CR. It copies nothing.
-func Lines(b []byte) iter.Seq[[]byte] {
-	return func(yield func([]byte) bool) {
-		for part := range bytes.Lines(b) {
-			part = bytes.TrimSuffix(bytes.TrimSuffix(part, []byte("\n")), []byte("\r"))
-			for line := range bytes.SplitSeq(part, []byte("\r")) {
-				if !yield(line) {
-					return
-				}
-			}
-		}
-	}
 }
 
 // ReadFile returns the text of a file as UTF-8 with LF line endings.
