@@ -139,6 +139,10 @@ func (r *Request) releaseBody() {
 
 // Read notes when fasthttp needed more bytes than the client has sent.
 func (c *conn) Read(b []byte) (int, error) {
+	if n := copy(b, c.early); n > 0 {
+		c.early = c.early[n:]
+		return n, nil
+	}
 	n, err := c.Conn.Read(b)
 	if n > 0 {
 		return n, nil // TLS may report the end together with the last bytes. The next read repeats it.

@@ -54,6 +54,8 @@ type conn struct {
 	readFailed bool
 	// stream, if set, takes over when fasthttp is done with the connection.
 	stream func()
+	// early is what WatchClient has read of the next request. It belongs to the goroutine that reads.
+	early []byte
 }
 
 // keptBodyBytes is how large a buffer for bodies a connection keeps between requests.
