@@ -37,28 +37,39 @@ type Message struct {
 	// Alone marks the last attempt of a message that may have crashed a worker. If other messages
 	// are processed beside it, they may fail with it.
 	Alone bool
+	// Transaction is "committed", "open" or "aborted" for a record that was written in one. A queue with
+	// share.isolation.level=read_committed delivers only the first kind.
+	Transaction string
+
+	spare bool // Although it is alone, the queue forgives a lost lock that was renewed or taken by a busy worker.
 }
 
 // Receive locks up to limit (at most 1000) messages of one of the queue's topics. It waits up to the
 // given whole seconds (at most 8) for the first one. Most programs use Work instead.
 func (q *Queue) Receive(ctx context.Context, topic string, limit int, wait time.Duration) ([]Message, error) {
+	return q.receive(ctx, topic, limit, wait, false)
+}
+
+// receive also tells the queue whether the worker runs other jobs.
+func (q *Queue) receive(ctx context.Context, topic string, limit int, wait time.Duration, busy bool) ([]Message, error) {
 	var body struct {
 		Messages []struct {
 			wireRecord
-			Receipt    string
-			Deliveries int
-			Alone      bool
+			Receipt      string
+			Deliveries   int
+			Alone, Spare bool
+			Transaction  string
 		}
 		LockMs int64
 	}
 	target := fmt.Sprintf("%s/receive?limit=%d&wait=%d", q.topicPath(topic), limit, (wait+time.Second-1)/time.Second)
-	if _, err := q.client.callQueue(ctx, http.MethodPost, target, nil, &body); err != nil {
+	if _, err := q.client.callQueue(ctx, http.MethodPost, target, nil, &body, [2]string{"Worker-Busy", strconv.FormatBool(busy)}); err != nil {
 		return nil, fmt.Errorf("receive from queue %s: %w", q.name, err)
 	}
 	messages := make([]Message, len(body.Messages))
 	for i := range messages {
 		m := &body.Messages[i]
-		messages[i] = Message{m.record(topic), m.Deliveries, time.Duration(body.LockMs) * time.Millisecond, m.Receipt, m.Alone}
+		messages[i] = Message{m.record(topic), m.Deliveries, time.Duration(body.LockMs) * time.Millisecond, m.Receipt, m.Alone, m.Transaction, m.Spare}
 	}
 	return messages, nil
 }
@@ -96,6 +107,12 @@ type Outcomes struct {
 	Release []string `json:"release,omitempty"` // It failed, and is to be tried again.
 	Reject  []string `json:"reject,omitempty"`  // It can never succeed.
 	Renew   []string `json:"renew,omitempty"`   // It goes on.
+	Return  []string `json:"return,omitempty"`  // It was not tried, so the delivery does not count.
+
+	// Errors says why messages in Release or Reject failed, by receipt. A dead letter has the error of its last delivery.
+	Errors map[string]string `json:"errors,omitempty"`
+	// RetryAfter says when to deliver messages in Release or Return again, by receipt. It replaces the queue's back-off.
+	RetryAfter map[string]time.Duration `json:"-"`
 }
 
 // Acknowledge applies outcomes to messages of a topic. Without an error, all are synced on a majority
@@ -111,7 +128,14 @@ func (q *Queue) acknowledge(ctx context.Context, topic string, outcomes Outcomes
 		Stale  []string
 		LockMs int64
 	}
-	got, err := q.client.callQueue(ctx, http.MethodPost, q.topicPath(topic)+"/acknowledge", outcomes, &body)
+	request := struct {
+		Outcomes
+		Delays map[string]string `json:"retryAfter,omitempty"`
+	}{outcomes, map[string]string{}}
+	for receipt, delay := range outcomes.RetryAfter {
+		request.Delays[receipt] = delay.String()
+	}
+	got, err := q.client.callQueue(ctx, http.MethodPost, q.topicPath(topic)+"/acknowledge", request, &body)
 	if rejection, ok := errors.AsType[*StatusError](err); ok && rejection.Kind == "stale-receipt" {
 		err = json.Unmarshal(got.body, &body)
 	}
@@ -128,7 +152,7 @@ func (q *Queue) topicPath(topic string) string {
 }
 
 // callQueue sends JSON to a node that knows queues, and decodes a successful response. Either may be nil.
-func (c *Client) callQueue(ctx context.Context, method, target string, request, response any) (got httpResponse, err error) {
+func (c *Client) callQueue(ctx context.Context, method, target string, request, response any, headers ...[2]string) (got httpResponse, err error) {
 	var body []byte
 	if request != nil {
 		if body, err = json.Marshal(request); err != nil {
@@ -140,6 +164,9 @@ func (c *Client) callQueue(ctx context.Context, method, target string, request, 
 			r, err := http.NewRequestWithContext(ctx, method, base+target, bytes.NewReader(body))
 			if err == nil && body != nil {
 				r.Header.Set("Content-Type", "application/json")
+			}
+			for i := 0; err == nil && i < len(headers); i++ {
+				r.Header.Set(headers[i][0], headers[i][1])
 			}
 			return r, err
 		})

@@ -23,6 +23,8 @@ const (
 	receiveWait = time.Second
 	// shutdownGrace is how long that receive, and the last acknowledgements, may take.
 	shutdownGrace = 5 * time.Second
+	// timeoutGrace is how long a handler has to return after its timeout.
+	timeoutGrace = time.Second
 	// renewInterval is a quarter of the shortest lock.
 	renewInterval = 250 * time.Millisecond
 )
@@ -30,19 +32,16 @@ const (
 // ErrLockLost is the cause with which a handler's context ends when another worker may get its message.
 var ErrLockLost = errors.New("the message's lock has ended")
 
+// ErrHandlerTimeout is the cause with which a handler's context ends after WorkerConfig.HandlerTimeout.
+var ErrHandlerTimeout = errors.New("the handler timed out")
+
 var errDrainTimeout = errors.New("the worker is shutting down")
 
 // A Handler processes a message. If it returns nil, the message is accepted. An error from Reject sends
 // it to the dead letters at once. After any other error, or a panic, it is delivered again until it
-// reaches the queue's delivery limit. A message may be delivered twice, so handlers must be idempotent.
+// reaches the queue's delivery limit; see also RetryAfter and ErrReturn. The dead letter has the last
+// error. A message may be delivered twice, so handlers must be idempotent.
 type Handler func(ctx context.Context, m *Message) error
-
-type rejectedError struct{ error }
-
-func (e rejectedError) Unwrap() error { return e.error }
-
-// Reject marks a handler's error as one that another attempt would repeat.
-func Reject(err error) error { return rejectedError{cmp.Or(err, errors.New("rejected"))} }
 
 // WorkerConfig configures Work.
 type WorkerConfig struct {
@@ -51,8 +50,12 @@ type WorkerConfig struct {
 	// start, so none waits here while another worker is idle. Default 16.
 	Concurrency int
 	// DrainTimeout is how long handlers may go on after the context of Work has ended. Then their own
-	// contexts end. Default 30 s.
+	// contexts end, and the messages of those that fail go back without using an attempt. Default 30 s.
 	DrainTimeout time.Duration
+	// HandlerTimeout ends the context of a handler that has run for this long. If the handler has not
+	// returned a second later, the worker releases its message and no longer counts it or waits for it.
+	// By default there is no limit.
+	HandlerTimeout time.Duration
 }
 
 // Work calls handler for the queue's messages of a topic, and renews their locks while it runs. It
@@ -60,7 +63,7 @@ type WorkerConfig struct {
 // their messages and returns nil. It retries while the cluster is unavailable, and returns an error
 // only if the cluster rejects it.
 func (q *Queue) Work(ctx context.Context, config WorkerConfig, handler Handler) error {
-	if config.Topic == "" || config.Concurrency < 0 || config.DrainTimeout < 0 || handler == nil {
+	if config.Topic == "" || config.Concurrency < 0 || config.DrainTimeout < 0 || config.HandlerTimeout < 0 || handler == nil {
 		return fmt.Errorf("work on queue %s: a worker needs a topic and a handler, and no negative setting", q.name)
 	}
 	config.Concurrency, config.DrainTimeout = cmp.Or(config.Concurrency, 16), cmp.Or(config.DrainTimeout, 30*time.Second)
@@ -68,7 +71,7 @@ func (q *Queue) Work(ctx context.Context, config WorkerConfig, handler Handler) 
 		return unlessEnded(ctx, err)
 	}
 	w := &worker{
-		queue: q, config: config, handler: handler, running: map[string]*job{},
+		queue: q, config: config, handler: handler, running: map[string]*job{}, settled: make(chan struct{}, 1),
 		slots: make(chan struct{}, config.Concurrency), results: make(chan result, config.Concurrency),
 	}
 	ctx, stop := context.WithCancel(ctx)
@@ -119,21 +122,23 @@ type worker struct {
 	slots   chan struct{} // has an element for each handler that runs or is about to
 	results chan result
 	open    sync.WaitGroup // counts the messages from the start of their handlers until their acknowledgements end
+	settled chan struct{}  // gets a value after jobs have left running
+
+	// When makeRoom first and last returned a message since one ran alone. They belong to receive.
+	firstReturn, lastReturn time.Time
 
 	mu      sync.Mutex // guards running and its jobs
 	running map[string]*job
 }
 
-// A job is a message whose handler runs.
+// A job is a message from the start of its handler until its acknowledgement ends.
 type job struct {
+	started time.Time
+	alone   bool // as in Message
+	lost    bool // the queue has rejected a renewal
 	lock    time.Duration
 	renewed time.Time   // when that was last tried
 	expiry  *time.Timer // ends the handler's context when the last confirmed lock ends
-}
-
-type result struct {
-	receipt string
-	err     error
 }
 
 // receive starts handlers until ctx ends.
@@ -146,35 +151,40 @@ func (w *worker) receive(ctx, handling context.Context) error {
 		case <-ctx.Done():
 			return nil
 		}
+		busy := w.isBusy()
 		// Only this goroutine fills slots, so the free ones stay free.
-		messages, err := w.queue.Receive(receiving, w.config.Topic, min(1+cap(w.slots)-len(w.slots), maxReceipts), receiveWait)
+		messages, err := w.queue.receive(receiving, w.config.Topic, min(1+cap(w.slots)-len(w.slots), maxReceipts), receiveWait, busy)
 		if <-w.slots; err != nil {
 			return err
 		}
 		for i := range messages {
-			w.start(handling, &messages[i])
+			if m := &messages[i]; m.Alone {
+				w.startAlone(ctx, handling, m, busy)
+			} else {
+				w.start(handling, m)
+			}
 		}
 	}
 	return nil
 }
 
-// start runs the handler for a message. If that must be alone, start waits before and after it.
+// start runs the handler for a message.
 func (w *worker) start(ctx context.Context, m *Message) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	receipt, expiry := m.Receipt, time.AfterFunc(m.Lock, func() { cancel(ErrLockLost) })
 	w.slots <- struct{}{}
 	w.mu.Lock()
-	w.running[receipt] = &job{lock: m.Lock, renewed: time.Now(), expiry: expiry}
+	w.running[receipt] = &job{started: time.Now(), alone: m.Alone, lock: m.Lock, renewed: time.Now(), expiry: expiry}
 	w.mu.Unlock()
-	if m.Alone {
-		w.open.Wait()
-		defer w.open.Wait()
-	}
 	w.open.Add(1)
 	go func() { // ends with the handler
 		defer cancel(nil)
 		defer expiry.Stop()
-		w.results <- result{receipt, w.handle(ctx, m)}
+		err := w.handle(ctx, m)
+		if err != nil && errors.Is(context.Cause(ctx), errDrainTimeout) {
+			err = errors.Join(err, ErrReturn)
+		}
+		w.results <- result{receipt, err}
 		<-w.slots
 	}()
 }
@@ -186,44 +196,42 @@ func (w *worker) handle(ctx context.Context, m *Message) (err error) {
 		ctx, span = c.startSpan(ctx, spans.Process, m.Topic, 1)
 		defer func() { spans.End(span, err) }()
 	}
+	partition, offset, deliveries := m.Partition, m.Offset, m.Deliveries // An abandoned handler still owns m.
+	if err = w.callInTime(ctx, m); err != nil && !errors.Is(err, ErrReturn) {
+		c.config.Logger.Warn("a message failed", "queue", w.queue.name, "partition", partition, "offset", offset, "deliveries", deliveries, "error", err)
+	}
+	return err
+}
+
+// callInTime is call with the handler timeout. It abandons a handler that ignores its context, whose
+// lock the worker would otherwise renew for ever.
+func (w *worker) callInTime(ctx context.Context, m *Message) error {
+	limit := w.config.HandlerTimeout
+	if limit == 0 {
+		return w.call(ctx, m)
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, ErrHandlerTimeout)
+	defer cancel()
+	returned := make(chan error, 1)
+	go func() { returned <- w.call(ctx, m) }() // ends with the handler
+	select {
+	case err := <-returned:
+		if err != nil && !errors.Is(err, ErrHandlerTimeout) && errors.Is(context.Cause(ctx), ErrHandlerTimeout) {
+			return fmt.Errorf("%w after %v: %w", ErrHandlerTimeout, limit, err)
+		}
+		return err
+	case <-time.After(max(limit, limit+timeoutGrace)): // The sum may overflow.
+		return fmt.Errorf("%w after %v, and ignores its context", ErrHandlerTimeout, limit)
+	}
+}
+
+func (w *worker) call(ctx context.Context, m *Message) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			err = fmt.Errorf("the handler panicked: %v\n%s", cause, debug.Stack())
 		}
-		if err != nil {
-			c.config.Logger.Warn("a message failed", "queue", w.queue.name, "partition", m.Partition, "offset", m.Offset, "deliveries", m.Deliveries, "error", err)
-		}
 	}()
 	return w.handler(ctx, m)
-}
-
-// acknowledge sends the results that have gathered during the previous request.
-func (w *worker) acknowledge(ctx context.Context) {
-	for first := range w.results {
-		results := []result{first}
-		for len(w.results) > 0 && len(results) < maxReceipts {
-			results = append(results, <-w.results)
-		}
-		var outcomes Outcomes
-		for _, r := range results {
-			list := &outcomes.Release
-			if r.err == nil {
-				list = &outcomes.Accept
-			} else if _, rejected := errors.AsType[rejectedError](r.err); rejected {
-				list = &outcomes.Reject
-			}
-			*list = append(*list, r.receipt)
-		}
-		if stale, err := w.queue.Acknowledge(ctx, w.config.Topic, outcomes); err != nil || len(stale) > 0 {
-			w.queue.client.config.Logger.Warn("some messages may be delivered again", "queue", w.queue.name, "stale", len(stale), "error", err)
-		}
-		w.mu.Lock()
-		for _, r := range results {
-			delete(w.running, r.receipt)
-		}
-		w.mu.Unlock()
-		w.open.Add(-len(results))
-	}
 }
 
 // renew renews the locks of which a third has passed, until ctx ends.
@@ -242,36 +250,38 @@ func (w *worker) renew(ctx context.Context) {
 	}
 }
 
-func (w *worker) renewAll(ctx context.Context, receipts []string) {
+// renewAll reports whether the queue has responded.
+func (w *worker) renewAll(ctx context.Context, receipts []string) bool {
 	sent := time.Now()
 	stale, lock, err := w.queue.acknowledge(ctx, w.config.Topic, Outcomes{Renew: receipts})
 	if err != nil {
 		if ctx.Err() == nil {
 			w.queue.client.config.Logger.Warn("cannot renew locks", "queue", w.queue.name, "error", err)
 		}
-		return
+		return false
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, receipt := range stale {
 		if j := w.running[receipt]; j != nil {
 			j.expiry.Reset(0)
-			delete(w.running, receipt)
+			j.lost = true
 		}
 	}
 	for _, receipt := range receipts {
-		if j := w.running[receipt]; j != nil {
+		if j := w.running[receipt]; j != nil && !j.lost {
 			j.lock = lock
 			j.expiry.Reset(lock - time.Since(sent))
 		}
 	}
+	return true
 }
 
 func (w *worker) dueRenewals() (receipts []string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for receipt, j := range w.running {
-		if time.Since(j.renewed) >= j.lock/3 {
+		if !j.lost && time.Since(j.renewed) >= j.lock/3 {
 			j.renewed, receipts = time.Now(), append(receipts, receipt)
 		}
 	}

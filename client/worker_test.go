@@ -88,7 +88,7 @@ func TestWorkerLimitsRenewsAndDrains(t *testing.T) {
 
 func TestWorkerEndsHandlersAfterTheDrainTimeout(t *testing.T) {
 	withJobs(t, 1, func(w *workshop) {
-		w.work(time.Second, client.WorkerConfig{DrainTimeout: time.Minute}, client.QueueCounts{Backlog: 1, Retried: 1}, func(ctx context.Context, _ *client.Message) error {
+		w.work(time.Second, client.WorkerConfig{DrainTimeout: time.Minute}, client.QueueCounts{Backlog: 1}, func(ctx context.Context, _ *client.Message) error {
 			<-ctx.Done()
 			return ctx.Err()
 		})

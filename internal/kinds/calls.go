@@ -72,6 +72,12 @@ const (
 
 	// CallQueueReceive asks a shard's leader to lock records for an HTTP worker (server/queue).
 	CallQueueReceive uint8 = 32
+	// CallQueueReceiveBusy is CallQueueReceive for a worker that says whether it is busy (server/queue).
+	CallQueueReceiveBusy uint8 = 48
+	// CallQueueNotes is CallQueueAcknowledge with errors and retry times (server/queue).
+	CallQueueNotes uint8 = 49
+	// CallQueueSurvey asks a node what a Kafka worker has locked there (server/queue).
+	CallQueueSurvey uint8 = 50
 	// CallQueueAcknowledge forwards acknowledgements to a shard's leader (server/queue).
 	CallQueueAcknowledge uint8 = 33
 	// CallQueueStatus asks a shard's leader for the backlog of queues (server/queue).

@@ -248,9 +248,15 @@ var mutants = []mutant{
 		faults: "restart", seeds: 6,
 	},
 	{
-		name: "queue: a locked record is handed to a second worker", file: "server/delivery/acknowledge.go",
+		name: "queue: a locked record is handed to a second worker", file: "server/delivery/lock.go",
 		from:   "st.options.LockDuration.Milliseconds())",
 		to:     "st.options.LockDuration.Milliseconds()/20)",
+		faults: "restart", seeds: 4,
+	},
+	{
+		name: "queue: a worker that fetches ahead gets other jobs beside a last attempt", file: "server/delivery/attempts.go",
+		from:   "d.Isolated, d.Alone, d.Spare = true,",
+		to:     "d.Isolated, d.Alone, d.Spare = false,",
 		faults: "restart", seeds: 4,
 	},
 	{

@@ -214,7 +214,7 @@ func (k *webWorker) acknowledge(ctx context.Context, deliveries []*jobDelivery) 
 	}
 }
 
-// A shareWorker opens a share session for each fetch, and ends it with the acknowledgements. It sends
+// A shareWorker opens a share session for each fetch, which replaces the previous one. It sends
 // the requests itself, because a consumer that fetches ahead hides when it has asked.
 type shareWorker struct {
 	client *kgo.Client
@@ -267,7 +267,7 @@ func (k *shareWorker) acknowledge(ctx context.Context, deliveries []*jobDelivery
 		})
 	}
 	in := kmsg.NewPtrShareAcknowledgeRequest()
-	in.GroupID, in.MemberID, in.ShareSessionEpoch = new(kafkaQueue), new("member"), -1
+	in.GroupID, in.MemberID, in.ShareSessionEpoch = new(kafkaQueue), new("member"), 1
 	in.Topics = []kmsg.ShareAcknowledgeRequestTopic{{TopicID: k.topic, Partitions: []kmsg.ShareAcknowledgeRequestTopicPartition{partition}}}
 	if out, err := in.RequestWith(ctx, k.leader); err == nil && out.ErrorCode == 0 && out.Topics[0].Partitions[0].ErrorCode == 0 {
 		for _, d := range deliveries {

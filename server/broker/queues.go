@@ -70,6 +70,12 @@ func (p *Partition) Scan(from, to record.Offset, visit func(*subscription.Event)
 	return appliedTopic{p.state.shard.broker, p.topic}.Scan(p.number, from, to, visit)
 }
 
+// TransactionOutcome returns what this node's replica knows of the transaction that wrote a record.
+func (p *Partition) TransactionOutcome(producer int64, offset record.Offset) (string, error) {
+	outcome, err := appliedTopic{p.state.shard.broker, p.topic}.Outcome(p.number, producer, offset)
+	return string(outcome), err
+}
+
 // Shard returns the shard that holds the partition.
 func (p *Partition) Shard() CoordinatorShard { return CoordinatorShard{p.state.shard} }
 

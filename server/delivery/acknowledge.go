@@ -18,13 +18,19 @@ const (
 	Release                // the work failed, and is to be tried again
 	Reject                 // the work can never succeed
 	Renew                  // the work goes on
-	Unsent                 // the records never reached the worker, so the delivery does not count
+	Unsent                 // no handler has tried the records, so the delivery does not count
 )
 
 // An Ack gives the outcome for a range of offsets.
 type Ack struct {
 	First, Last record.Offset
 	Outcome     Outcome
+}
+
+// A Note is what a worker may add to an outcome.
+type Note struct {
+	Reason string        // with Release and Reject: the error, for the dead letter
+	Delay  time.Duration // with Release and Unsent: until the next delivery; 0 leaves that to the queue
 }
 
 // The errors of Acknowledge.
@@ -38,6 +44,11 @@ var (
 // Acknowledge applies an outcome to those of the records whose locks the holder has. It returns
 // ErrNotHeld if there are others.
 func (st *State) Acknowledge(holder Holder, ack Ack) error {
+	return st.AcknowledgeWith(holder, ack, Note{})
+}
+
+// AcknowledgeWith is Acknowledge with a note.
+func (st *State) AcknowledgeWith(holder Holder, ack Ack, note Note) error {
 	if ack.Outcome == Renew && !st.options.Renew {
 		return ErrNoRenewal
 	}
@@ -50,14 +61,16 @@ func (st *State) Acknowledge(holder Holder, ack Ack) error {
 			st.totals.Accepted += int64(s.size())
 			st.finish(s)
 		case Release:
-			st.fail(s, false)
+			s.suspect = false
+			st.fail(s, note)
 		case Reject:
-			s.failures++
+			s.failures, s.reason = s.failures+1, note.Reason
 			st.giveUp(s, Rejected)
 		case Renew:
-			st.lock(s, holder)
+			st.renew(s)
 		case Unsent:
-			st.retry(s)
+			s.postponed = note.Delay > 0
+			st.retryAfter(s, note.Delay)
 		}
 	})
 	if ack.Outcome != Gap && int64(held) <= int64(ack.Last-ack.First) {
@@ -66,38 +79,18 @@ func (st *State) Acknowledge(holder Holder, ack Ack) error {
 	return nil
 }
 
-func (st *State) lock(s *span, holder Holder) {
-	st.leave(s)
-	s.holder = holder
-	st.enter(s, locked, st.now.Uptime+st.options.LockDuration.Milliseconds())
-}
-
 // finish settles a span for good.
 func (st *State) finish(s *span) {
 	st.settle(s)
 	st.changed, st.wake, st.starved = true, st.wake || st.starved, false
 }
 
-// fail counts a delivery that did not succeed.
-func (st *State) fail(s *span, lostLock bool) {
-	s.failures++
-	if s.lostLock = lostLock; int(s.failures) >= st.options.DeliveryLimit {
-		st.giveUp(s, OverLimit)
-		return
-	}
-	st.totals.Retried += int64(s.size())
-	if wait := st.backoff(s.failures); wait > 0 {
+// retryAfter is retry with a wait, which may be 0.
+func (st *State) retryAfter(s *span, wait time.Duration) {
+	if wait > 0 {
 		s.due = st.now.Date + wait.Milliseconds() + 1 // The date is rounded down.
 	}
 	st.retry(s)
-}
-
-func (st *State) backoff(failures int32) time.Duration {
-	wait := st.options.Backoff
-	for i := int32(1); i < failures && 0 < wait && wait < st.options.MaxBackoff; i++ {
-		wait *= 2
-	}
-	return min(wait, st.options.MaxBackoff)
 }
 
 // retry ends a span's lock and schedules it again.

@@ -43,6 +43,11 @@ type Request struct {
 	// Crowded says that the shard has too many pending records, so the cursor moves only as far as
 	// the limit of locks requires.
 	Crowded bool
+	// Session says that the locks end with a Kafka session, and that the caller gives the worker
+	// nothing beside an isolated record.
+	Session bool
+	// Busy says that the worker runs other jobs, which may crash it.
+	Busy bool
 }
 
 // A Range is offsets with the same number of deliveries.
@@ -58,8 +63,11 @@ type Delivery struct {
 	Records int
 	Bytes   int
 	Full    bool // the response must not get further records
-	Alone   bool // it is the last attempt of a record that may crash its worker
 	More    bool // the search stopped early, so the next one may find records
+
+	Isolated bool // it is one record with few attempts left, which must not fail because of another
+	Alone    bool // moreover it is the last attempt, and the record may have crashed a worker
+	Spare    bool // a lost lock does not count if the worker was busy or has renewed it
 }
 
 // Acquire locks the first records that are ready. The delivery is valid even with an error.
@@ -96,7 +104,7 @@ func (st *State) Acquire(log Log, r *Request) (d Delivery, err error) {
 			if err := st.scan(log, &stored, room); err != nil {
 				return d, err
 			}
-		case st.goesAlone(s) && (d.Records > 0 || r.Continued):
+		case d.Records >= st.company(s) || r.Continued && st.company(s) == 1:
 			d.Full = true
 		case d.addBatch(stored.Batch, r):
 			log.Keep()
@@ -127,24 +135,19 @@ func (d *Delivery) addBatch(batch record.Batch, r *Request) bool {
 	return !d.Full
 }
 
-// goesAlone reports whether each record of a span needs a response of its own. The last attempt
-// after a lost lock does, so that a record that crashes workers does not take its neighbours along
-// to the dead letters.
-func (st *State) goesAlone(s *span) bool {
-	return s.lostLock && int(s.failures)+1 >= st.options.DeliveryLimit
-}
-
 // deliver locks the records of s in a batch, and returns their span. It may join them to the previous one.
 func (st *State) deliver(s, previous *span, batch record.Batch, r *Request, d *Delivery) *span {
 	count := st.options.MaxLocks - st.counts[locked]
 	if !r.WholeBatches {
 		count = min(count, r.MaxRecords-d.Records)
 	}
-	if st.goesAlone(s) {
-		d.Full, d.Alone, count = true, true, 1
-	}
-	s = st.clip(s, s.first, min(batch.LastOffset(), s.first+record.Offset(count)-1))
+	company := st.company(s)
+	s = st.clip(s, s.first, min(batch.LastOffset(), s.first+record.Offset(min(count, company-d.Records))-1))
 	d.Records += s.size()
+	d.Full = d.Records == company
+	if s.lease = (lease{holder: r.Holder, durable: st.Extended && st.options.Renew && !r.Session}); company == 1 {
+		st.isolate(s, r, d)
+	}
 	n := len(d.Ranges)
 	adjacent := n > 0 && d.Ranges[n-1].Last+1 == s.first && d.Ranges[n-1].Deliveries == s.failures+1
 	if adjacent {
@@ -152,8 +155,8 @@ func (st *State) deliver(s, previous *span, batch record.Batch, r *Request, d *D
 	} else {
 		d.Ranges = append(d.Ranges, Range{s.first, s.last, s.failures + 1})
 	}
-	if !adjacent || s.key != 0 || previous.key != 0 {
-		st.lock(s, r.Holder)
+	if !adjacent || s.key != 0 || previous.key != 0 || s.excuses != previous.excuses {
+		st.lock(s)
 		return s
 	}
 	st.settle(s)

@@ -6,8 +6,8 @@
 //
 // Only the partition's leader has a State. It decides ahead of what is committed, and Flush turns its
 // decisions into a command. Replicas apply that command with Apply, which writes and deletes rows
-// without reading batches, clocks or configs. Locks are not in the rows: a new leader delivers locked
-// records again, and does not count the lost attempt.
+// without reading batches, clocks or configs. A lock reaches the rows only after a moment, and that of a
+// Kafka session never does. Without it, a new leader delivers the record again and counts no attempt.
 //
 // Each command lists only what has changed since the previous one. The caller must therefore commit
 // all commands of a State in order, and discard the State as soon as one fails.

@@ -22,6 +22,8 @@ type modelRecord struct {
 	dead     bool
 	settled  bool
 	absent   bool // compacted or aborted
+
+	suspect, exposed, excused, inherited bool
 }
 
 // A model runs a partition beside a list of all its records.
@@ -39,7 +41,7 @@ func TestAgainstModel(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := &model{partition: newPartition(t), random: rand.New(rand.NewPCG(seed, 0))}
 			m.options.KeyOrder, m.options.Delays, m.options.Backoff = seed&1 != 0, seed&2 != 0, time.Duration(seed&4)*50*time.Millisecond
-			if seed&8 != 0 {
+			if m.extended = seed&16 != 0; seed&8 != 0 {
 				m.options.DeadLetterTopic = "dlq.t"
 			}
 			steps := []func(){m.produce, m.receive, m.receive, m.answer, m.answer, m.answer, m.wait, m.bury, m.revive, m.elect}
@@ -83,6 +85,7 @@ func (m *model) receive() {
 		}
 		if r.holder == 0 && !r.dead && r.due <= m.now.Date && !waiting[r.key] {
 			want = append(want, Range{record.Offset(offset), record.Offset(offset), r.failures + 1})
+			r.exposed, r.inherited = !r.suspect, false
 			r.holder, r.lockEnd = holder, m.now.Uptime+m.options.LockDuration.Milliseconds()
 		}
 		waiting[r.key] = m.options.KeyOrder && r.key != ""
@@ -121,12 +124,14 @@ func (m *model) answer() {
 
 func (m *model) apply(r *modelRecord, outcome Outcome) {
 	if outcome == Renew {
+		r.exposed, r.inherited = r.exposed || !r.excused, false
 		r.lockEnd = m.now.Uptime + m.options.LockDuration.Milliseconds()
 		return
 	}
 	if r.holder, r.settled = 0, outcome == Accept; outcome == Accept || outcome == Unsent {
 		return
 	}
+	r.suspect = false
 	if r.failures++; outcome == Reject || int(r.failures) == m.options.DeliveryLimit {
 		r.dead = m.options.DeadLetterTopic != ""
 		r.settled = !r.dead
@@ -139,10 +144,22 @@ func (m *model) wait() {
 	m.pass(time.Duration(m.random.IntN(600)) * time.Millisecond)
 	for i := range m.records {
 		if r := &m.records[i]; r.holder != 0 && r.lockEnd <= m.now.Uptime {
-			m.apply(r, Release)
+			m.loseLock(r)
 		}
 	}
 	m.use()
+}
+
+func (m *model) loseLock(r *modelRecord) {
+	switch {
+	case r.inherited:
+		r.holder = 0
+	case r.exposed && int(r.failures) == m.options.DeliveryLimit-1:
+		r.holder, r.suspect, r.excused = 0, true, true
+	default:
+		m.apply(r, Release)
+		r.suspect = true
+	}
 }
 
 func (m *model) bury() {
@@ -174,8 +191,14 @@ func (m *model) revive() {
 }
 
 func (m *model) elect() {
+	m.pass(storeLocksAfter * time.Millisecond)
+	m.wait()
+	m.commit()
 	m.failOver()
 	for i := range m.records {
-		m.records[i].holder = 0
+		r := &m.records[i]
+		if r.inherited, r.exposed = true, false; !m.extended {
+			r.holder, r.suspect, r.excused = 0, false, false
+		}
 	}
 }

@@ -69,12 +69,26 @@ func (st *State) takeChanges() []byte {
 		if s.dirty = false; s.phase != settled {
 			s.stored = true
 			value := appendNumbers(buffer[:0], int64(s.last-s.first), int64(s.failures), s.due, int64(s.cause))
-			body = rows.AppendString(appendNumbers(body, int64(s.first)), value)
+			body = rows.AppendString(appendNumbers(body, int64(s.first)), st.appendExtension(value, s))
 		}
 	}
 	clear(st.dirty)
+	st.storeAt = 0
 	st.dirty, st.deleted, st.changed, st.wake = st.dirty[:0], st.deleted[:0], false, false
 	return body
+}
+
+// appendExtension appends the optional fields of a span's row, unless all are zero.
+func (st *State) appendExtension(value []byte, s *span) []byte {
+	var holder, until int64
+	if s.phase == locked && s.durable {
+		holder, until = int64(s.holder), st.now.Date+s.rank-st.now.Uptime
+	}
+	if !st.Extended || holder == 0 && !s.suspect && !s.postponed && s.excuses == 0 && s.reason == "" {
+		return value
+	}
+	value = rows.AppendBool(rows.AppendBool(value, s.suspect), s.postponed)
+	return rows.AppendString(appendNumbers(value, int64(s.excuses), holder, until), s.reason)
 }
 
 // Apply calls write for each row that the body of a kinds.CommandQueue changes. A nil value deletes
@@ -154,6 +168,9 @@ func Repair(id ID, scan Scanner, start meta.Start, end record.Offset, write func
 	if st.epoch != start.Epoch {
 		st.Reset(start)
 	}
+	for s := st.top(locked); s != nil; s = st.top(locked) { // Their workers belong to the lost history.
+		st.retry(s)
+	}
 	if st.cursor > end {
 		st.each(end, st.cursor, func(*span) bool { return true }, st.finish)
 		st.cursor, st.changed = end, true
@@ -172,6 +189,10 @@ func (st *State) loadSpan(first, value []byte) error {
 	s := &span{first: record.Offset(binary.BigEndian.Uint64(first)), stored: true}
 	s.last, s.failures = s.first+readOffset(&d), int32(d.Number(math.MaxInt32))
 	s.due, s.cause = int64(d.Number(math.MaxInt64)), Cause(d.Number(uint64(OverLimit)))
+	if len(d.Remaining()) > 0 {
+		s.suspect, s.postponed, s.excuses = d.Byte() != 0, d.Byte() != 0, uint8(d.Number(math.MaxUint8))
+		s.holder, s.rank, s.reason = Holder(d.Uint()), int64(d.Number(math.MaxInt64>>1)), d.String()
+	}
 	if err := d.Finish(); err != nil {
 		return err
 	}
@@ -179,6 +200,11 @@ func (st *State) loadSpan(first, value []byte) error {
 		return fmt.Errorf("pending range %d to %d overlaps another or the cursor %d: %w", s.first, s.last, st.cursor, record.ErrCorrupt)
 	}
 	st.spans = append(st.spans, s)
-	st.schedule(s)
+	if s.holder == 0 {
+		st.schedule(s)
+	} else {
+		s.durable, s.inherited = true, true
+		st.enter(s, locked, s.rank) // The first Advance turns the date into an uptime.
+	}
 	return nil
 }

@@ -22,20 +22,24 @@ const (
 
 // A span is a range of unsettled offsets that are all in the same situation.
 type span struct {
+	lease
+
 	first, last record.Offset
-	failures    int32 // deliveries that ended without an acceptance
-	due         int64 // ms since 1970; 0 for at once
-	cause       Cause // why the queue gave the records up; 0 unless they are dead
+	failures    int32  // deliveries that ended without an acceptance
+	due         int64  // ms since 1970; 0 for at once
+	cause       Cause  // why the queue gave the records up; 0 unless they are dead
+	reason      string // the worker's error in the last delivery; "" unless they are dead
+	suspect     bool   // the last delivery ended without an outcome, so it may have crashed its worker
+	postponed   bool   // due comes from a worker that returned the records, and not from their headers
+	excuses     uint8  // how often the last attempt was repeated; at most maxExcuses
 
-	phase  phase
-	holder Holder // while it is locked
-	rank   int64  // orders the heap of its phase: an offset, the due time or the end of the lock
-	index  int    // in that heap
-	key    uint64 // a hash; 0 unless the span is a single record in State.chains
+	phase phase
+	rank  int64  // orders the heap of its phase: an offset, the due time or the end of the lock
+	index int    // in that heap
+	key   uint64 // a hash; 0 unless the span is a single record in State.chains
 
-	lostLock bool // the last delivery ended without an answer, so it may have crashed its worker
-	stored   bool // a command has written a row for first
-	dirty    bool // it is in State.dirty
+	stored bool // a command has written a row for first
+	dirty  bool // it is in State.dirty
 }
 
 func (s *span) size() int { return int(s.last-s.first) + 1 }

@@ -2,7 +2,6 @@ package delivery
 
 import (
 	"hash/maphash"
-	"slices"
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
@@ -56,6 +55,7 @@ type State struct {
 	deleted []record.Offset
 	changed bool
 	wake    bool
+	storeAt int64 // the uptime by which a lock needs the command; 0 if none does
 }
 
 // Epoch returns the epoch of the start that the state began with, or 0 if it has none.
@@ -85,6 +85,9 @@ func (st *State) Advance(now Now, options *meta.GroupOptions, start record.Offse
 	if !options.Delays && (st.options == nil || st.options.Delays) {
 		st.dropDelays()
 	}
+	if st.options == nil {
+		st.adoptLocks(now, options.LockDuration)
+	}
 	st.now, st.options = now, options
 	if !options.KeyOrder {
 		st.dropChains()
@@ -97,8 +100,9 @@ func (st *State) Advance(now Now, options *meta.GroupOptions, start record.Offse
 	}
 	st.totals.Expired += int64(expired)
 	for s := st.top(locked); s != nil && s.rank <= now.Uptime; s = st.top(locked) {
-		st.fail(s, true)
+		st.loseLock(s)
 	}
+	st.changed = st.changed || st.storeAt != 0 && st.storeAt <= now.Uptime
 	for s := st.top(delayed); s != nil && s.due <= now.Date; s = st.top(delayed) {
 		st.leave(s)
 		st.schedule(s)
@@ -108,21 +112,13 @@ func (st *State) Advance(now Now, options *meta.GroupOptions, start record.Offse
 // dropDelays ends the waits that come from headers. Those of retries go on.
 func (st *State) dropDelays() {
 	for _, s := range st.spans {
-		if s.failures == 0 && s.due != 0 {
+		if s.failures == 0 && s.due != 0 && !s.postponed {
 			if s.due = 0; s.phase == delayed {
 				st.leave(s)
 				st.schedule(s)
 			}
 		}
 	}
-}
-
-// NextExpiry returns the uptime at which the next lock ends, or 0.
-func (st *State) NextExpiry() int64 {
-	if s := st.top(locked); s != nil {
-		return s.rank
-	}
-	return 0
 }
 
 // NextDue returns the date at which the next delayed record is due, or 0.
@@ -164,14 +160,4 @@ func (st *State) FirstDue() record.Offset {
 		}
 	}
 	return st.cursor
-}
-
-// ReleaseAll ends the locks of a worker that is gone. The deliveries count as failed, or a record
-// that crashes its workers would never reach the delivery limit.
-func (st *State) ReleaseAll(holder Holder) {
-	for _, s := range slices.Clone(st.heaps[locked]) {
-		if s.holder == holder {
-			st.fail(s, true)
-		}
-	}
 }

@@ -81,7 +81,7 @@ func TestRetentionSettlesAllButTheDead(t *testing.T) {
 	if err := p.use().Acknowledge(1, Ack{0, 0, Accept}); !errors.Is(err, ErrNotHeld) {
 		t.Errorf("accept an expired record: %v", err)
 	}
-	if got := p.state.Status(p.end); got.Expired != 14 || !slices.Equal(p.state.Dead(10), []Dead{{Range{1, 1, 1}, Rejected}}) {
+	if got := p.state.Status(p.end); got.Expired != 14 || !slices.Equal(p.state.Dead(10), []Dead{{Range{1, 1, 1}, Rejected, ""}}) {
 		t.Errorf("%+v, dead: %v", got, p.state.Dead(10))
 	}
 }

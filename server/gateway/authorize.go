@@ -106,6 +106,9 @@ func groupOf(r *httpserver.Request) access.Resource {
 // clientKey is the key of a request's *access.Client among its user values.
 type clientKey struct{}
 
+// rulesKey is the key of the users and ACLs with which a request began.
+type rulesKey struct{}
+
 // guard returns the handler of a route that asks first whether the client may have it. Without access control it is the handler itself.
 func (s *Server) guard(name string, next httpserver.Handler) httpserver.Handler {
 	if s.config.Access == nil {
@@ -122,20 +125,16 @@ func (s *Server) guard(name string, next httpserver.Handler) httpserver.Handler 
 		if err := s.awaitRules(r.Context); err != nil {
 			return err
 		}
-		rules := s.config.Access.Authorizer.Rules()
+		r.HTTP.SetUserValue(rulesKey{}, s.config.Access.Authorizer.Rules())
 		if err := s.authorize(r, needed); err != nil {
 			return err
 		}
 		err := next(r)
 		// A read may have waited for events, which a client must not get after it has lost its access.
-		if isRead := needed.operation == access.Read && (r.HTTP.IsGet() || r.HTTP.IsHead()) || name == "story" || name == "queue_receive"; !isRead {
+		if isRead := needed.operation == access.Read && (r.HTTP.IsGet() || r.HTTP.IsHead()) || name == "story"; !isRead {
 			return err
 		}
-		revoked := checkSession(r.Session)
-		if revoked == nil && (s.config.Access.Authorizer.Rules() != rules || s.checkLease(r) != nil) {
-			revoked = s.authorize(r, needed)
-		}
-		if revoked != nil {
+		if revoked := s.reauthorize(r, needed); revoked != nil {
 			discardEvents(&r.HTTP.Response)
 			return revoked
 		}
@@ -159,6 +158,18 @@ func (s *Server) authorize(r *httpserver.Request, needed permission) error {
 		return needed.also(s, r)
 	}
 	return nil
+}
+
+// reauthorize returns an error if a request that went through guard has lost its login or a permission since.
+func (s *Server) reauthorize(r *httpserver.Request, needed permission) error {
+	if s.config.Access == nil {
+		return nil
+	}
+	err := checkSession(r.Session)
+	if err == nil && (r.HTTP.UserValue(rulesKey{}) != s.config.Access.Authorizer.Rules() || s.checkLease(r) != nil) {
+		err = s.authorize(r, needed)
+	}
+	return err
 }
 
 func checkSession(session httpserver.Session) error {

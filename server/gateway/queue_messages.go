@@ -13,6 +13,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/browse"
@@ -46,22 +47,34 @@ func (s *Server) receive(r *httpserver.Request) error {
 	if err != nil {
 		return err
 	}
+	// It is a header because nodes of earlier releases reject an unknown parameter.
+	busy, err := strconv.ParseBool(cmp.Or(r.Header("Worker-Busy"), "false"))
+	if err != nil {
+		return badRequest("the header Worker-Busy must be true or false")
+	}
 	topic, err := s.queueTopic(r)
 	if err != nil {
 		return err
 	}
 	use, name := quotaOf(r), r.Variable("group")
-	resume := use.pause()
-	messages, err := s.config.Queues.Receive(r.Context, &queue.Receive{Group: name, Topic: topic, Limit: limit, Bytes: use.readable(s.config.MaxResponseBytes / 2), Wait: wait})
+	resume, hasLeft := use.pause(), r.WatchClient()
+	messages, err := s.config.Queues.Receive(r.Context, &queue.Receive{
+		Group: name, Topic: topic, Limit: limit, Bytes: use.readable(s.config.MaxResponseBytes / 2), Wait: wait, Busy: busy,
+	})
+	if hasLeft() {
+		s.config.Queues.Return(context.WithoutCancel(r.Context), name, messages)
+		messages = nil
+	}
 	if resume(); err != nil {
 		return definite(err)
 	}
 	body := appendMessages(nil, messages, s.lockMillis(r))
 	held := int64(min(len(body), s.config.MaxBytesInFlight))
-	// The permissions may have been revoked during the wait.
-	err = cmp.Or(s.checkClient(r, access.Read, groupOf(r)), s.checkClient(r, access.Read, topicOf(r)))
-	if err == nil && !s.responseMemory.TryAcquire(held) && s.responseMemory.Acquire(r.Context, held, s.config.RequestTimeout) != nil {
+	// The login or the permissions may have been revoked during the waits.
+	if !s.responseMemory.TryAcquire(held) && s.responseMemory.Acquire(r.Context, held, s.config.RequestTimeout) != nil {
 		err = outOfMemory("no memory for a response")
+	} else if err = cmp.Or(s.reauthorize(r, permissions["queue_receive"]), s.checkClient(r, access.Read, groupOf(r))); err != nil {
+		s.responseMemory.Release(held)
 	}
 	if err != nil {
 		s.config.Queues.Return(context.WithoutCancel(r.Context), name, messages)
@@ -99,10 +112,13 @@ func appendMessages(b []byte, messages []queue.Message, lockMillis int64) []byte
 		if i > 0 {
 			b = append(b, ',')
 		}
-		b = appendRecord(b, &browse.Record{Event: m.Event})
+		b = appendRecord(b, &browse.Record{Event: m.Event, Outcome: browse.Outcome(m.Transaction)})
 		b = appendMember(b[:len(b)-1], "receipt", m.Receipt.String())
 		if m.Alone {
 			b = append(b, `,"alone":true`...)
+		}
+		if m.Spare {
+			b = append(b, `,"spare":true`...)
 		}
 		b = append(strconv.AppendInt(append(b, `,"deliveries":`...), int64(m.Deliveries), 10), '}')
 	}
@@ -152,13 +168,19 @@ func receiptsMember(name string, receipts []string) httpserver.Member {
 }
 
 func (s *Server) parseAcknowledgements(r *httpserver.Request) (acks []queue.Acknowledgement, err error) {
-	var body struct{ Accept, Release, Reject, Renew []string }
-	const example = `{"accept":["RECEIPT"],"release":[],"reject":[],"renew":[]}`
+	var body struct {
+		Accept, Release, Reject, Renew, Return []string
+		Errors                                 map[string]string
+		RetryAfter                             map[string]json.RawMessage
+	}
+	const example = `{"accept":["RECEIPT"],"release":[],"reject":[],"renew":[],"return":[]}`
 	if err := s.decodeBody(r, &body, example); err != nil {
 		return nil, err
 	}
 	seen := map[queue.Receipt]bool{}
-	for outcome, receipts := range [][]string{delivery.Accept: body.Accept, delivery.Release: body.Release, delivery.Reject: body.Reject, delivery.Renew: body.Renew} {
+	for outcome, receipts := range [][]string{
+		delivery.Accept: body.Accept, delivery.Release: body.Release, delivery.Reject: body.Reject, delivery.Renew: body.Renew, delivery.Unsent: body.Return,
+	} {
 		for _, text := range receipts {
 			receipt, err := queue.ParseReceipt(text)
 			if err != nil {
@@ -176,5 +198,45 @@ func (s *Server) parseAcknowledgements(r *httpserver.Request) (acks []queue.Ackn
 	case len(body.Renew) > 0 && !s.config.Broker.View().Group(r.Variable("group")).Options.Renew:
 		return nil, fmt.Errorf("%w: %w", delivery.ErrNoRenewal, broker.ErrPolicyViolation)
 	}
-	return acks, nil
+	return acks, addNotes(acks, body.Errors, body.RetryAfter, s.config.Broker.Now().UTC())
+}
+
+// addNotes gives acknowledgements their errors and retry times, which are listed by receipt.
+func addNotes(acks []queue.Acknowledgement, reasons map[string]string, retries map[string]json.RawMessage, now time.Time) (err error) {
+	unused := len(reasons) + len(retries)
+	for i := 0; i < len(acks) && unused > 0; i++ {
+		a, receipt := &acks[i], acks[i].Receipt.String()
+		if reason, found := reasons[receipt]; found && (a.Outcome == delivery.Release || a.Outcome == delivery.Reject) {
+			a.Note.Reason = reason
+			unused--
+		}
+		if when, found := retries[receipt]; found && (a.Outcome == delivery.Release || a.Outcome == delivery.Unsent) {
+			if a.Note.Delay, err = parseRetry(when, now); err != nil {
+				return err
+			}
+			unused--
+		}
+	}
+	if unused > 0 {
+		return badRequest("errors may name only receipts in release or reject, and retryAfter only those in release or return")
+	}
+	return nil
+}
+
+// parseRetry reads seconds, a duration or a time. The delay is positive, since 0 stands for the back-off.
+func parseRetry(value json.RawMessage, now time.Time) (time.Duration, error) {
+	var text string
+	if json.Unmarshal(value, &text) != nil {
+		text = string(value)
+	}
+	delay, err := parse.Seconds(text)
+	if _, isTime := parse.UnixTime(text); isTime || err != nil {
+		var at time.Time
+		at, err = parse.Time(text, now)
+		delay = max(at.Sub(now), 0)
+	}
+	if err != nil || delay < 0 {
+		return 0, badRequest("retryAfter has %.40q; give a duration such as 30s, or a time such as 2030-01-02T15:04:05Z", text)
+	}
+	return max(delay, time.Nanosecond), nil
 }

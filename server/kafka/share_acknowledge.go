@@ -27,7 +27,7 @@ import (
 
 func shareAcknowledge(r *request, in *kmsg.ShareAcknowledgeRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.ShareAcknowledgeResponse)
-	x := newShareExchange(r, stringOrEmpty(in.GroupID), in.IsRenewAck)
+	x := newShareExchange(r, stringOrEmpty(in.GroupID), in.IsRenewAck, in.ShareSessionEpoch)
 	err := x.checkGroup()
 	if err == nil && in.ShareSessionEpoch == initialEpoch {
 		err = errShareSessionEpoch
@@ -48,9 +48,7 @@ func shareAcknowledge(r *request, in *kmsg.ShareAcknowledgeRequest) kmsg.Respons
 		}
 	}
 	x.run().Release()
-	if in.ShareSessionEpoch == finalEpoch {
-		r.connection.server.endShareSession(x.session)
-	}
+	x.finish()
 	out.AcquisitionLockTimeoutMillis = x.lockMillis()
 	for _, partitions := range x.byTopic() {
 		topic := kmsg.NewShareAcknowledgeResponseTopic()
@@ -72,6 +70,7 @@ type shareExchange struct {
 	request *request
 	session *shareSession
 	renews  bool
+	closes  bool // the request ends the session
 	fetch   queue.Fetch
 	reads   topicAccess
 	results map[sharePartition]*shareResult
@@ -87,8 +86,8 @@ type shareResult struct {
 
 type ackBatch = kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch
 
-func newShareExchange(r *request, group string, renews bool) *shareExchange {
-	return &shareExchange{request: r, renews: renews, fetch: queue.Fetch{Group: group}, results: map[sharePartition]*shareResult{}}
+func newShareExchange(r *request, group string, renews bool, epoch int32) *shareExchange {
+	return &shareExchange{request: r, renews: renews, closes: epoch == finalEpoch, fetch: queue.Fetch{Group: group}, results: map[sharePartition]*shareResult{}}
 }
 
 func (x *shareExchange) checkGroup() error {
@@ -139,7 +138,33 @@ func (x *shareExchange) addAcks(p sharePartition, batches []ackBatch) {
 		return
 	}
 	acks.List = withoutDeleted(acks.List, found)
+	if x.closes {
+		acks.List = withoutLeftovers(acks.List)
+	}
 	x.fetch.Acks = append(x.fetch.Acks, acks)
+}
+
+// withoutLeftovers drops the releases after the last record that a closing worker has settled. Clients
+// add those for whatever they have fetched ahead, and the end of the session decides which ones count.
+func withoutLeftovers(acks []delivery.Ack) []delivery.Ack {
+	isRelease := func(ack delivery.Ack) bool { return ack.Outcome == delivery.Release }
+	n := len(acks)
+	for n > 0 && (isRelease(acks[n-1]) || acks[n-1].Outcome == delivery.Gap) {
+		n--
+	}
+	return acks[:n+len(slices.DeleteFunc(acks[n:], isRelease))]
+}
+
+// finish ends the session if the request asks for that.
+func (x *shareExchange) finish() {
+	if !x.closes {
+		return
+	}
+	for p, err := range x.request.connection.server.endShareSession(x.session, true) {
+		if result := x.results[sharePartition{p.Topic().ID, p.Number()}]; result != nil {
+			result.ackErr = cmp.Or(result.ackErr, err)
+		}
+	}
 }
 
 // withoutDeleted drops the acknowledgements of records that the partition no longer has. Their locks
@@ -185,7 +210,7 @@ func (x *shareExchange) decodeAcks(batches []ackBatch) (acks []delivery.Ack, err
 
 // run carries out the fetch, and fills in the results of its acknowledgements.
 func (x *shareExchange) run() *queue.Fetched {
-	x.fetch.Holder = x.session.holder
+	x.fetch.Worker = x.session.worker
 	fetched := x.request.queues().Fetch(x.request.ctx, &x.fetch)
 	for i := range x.fetch.Acks {
 		acks := &x.fetch.Acks[i]

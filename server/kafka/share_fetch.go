@@ -22,7 +22,8 @@ import (
 // Behaviour: acknowledges records as ShareAcknowledge does, and locks the next ones of the session's
 // partitions. It returns as soon as there is one record, whatever min bytes says, and a request with
 // acknowledgements does not wait for records. The response has the batches that contain the locked
-// records, and their ranges. Max records is exceeded up to the end of a batch.
+// records, and their ranges. Max records is exceeded up to the end of a batch. With max bytes 0
+// it locks nothing and returns at once, as Kafka does.
 //
 // Versions: 2 can renew locks, and can make max records a strict limit.
 
@@ -31,7 +32,7 @@ const keyShareFetch = 78
 // shareFetch answers a request. Like fetch, it sends the batches without copying them. An error
 // closes the connection.
 func shareFetch(r *request, in *kmsg.ShareFetchRequest) error {
-	x := newShareExchange(r, stringOrEmpty(in.GroupID), in.IsRenewAck)
+	x := newShareExchange(r, stringOrEmpty(in.GroupID), in.IsRenewAck, in.ShareSessionEpoch)
 	if err := x.prepareFetch(in); err != nil {
 		clear(x.results)
 		return x.respond(err)
@@ -55,9 +56,7 @@ func shareFetch(r *request, in *kmsg.ShareFetchRequest) error {
 	if err := x.addDelivered(fetched); err != nil {
 		return err
 	}
-	if in.ShareSessionEpoch == finalEpoch {
-		server.endShareSession(x.session)
-	}
+	x.finish()
 	if r.quota != nil {
 		r.quota.resume()
 	}
@@ -97,10 +96,10 @@ func (x *shareExchange) prepareFetch(in *kmsg.ShareFetchRequest) (err error) {
 	if r.quota != nil {
 		most = r.quota.fetchable(most)
 	}
-	if most == 0 || in.IsRenewAck || in.MaxRecords <= 0 {
+	if most == 0 || in.IsRenewAck || in.MaxRecords <= 0 || in.MaxBytes <= 0 {
 		return nil
 	}
-	x.fetch.Request = delivery.Request{MaxRecords: int(in.MaxRecords), MaxBytes: min(int(max(in.MaxBytes, 0)), most), WholeBatches: in.ShareAcquireMode != recordLimit}
+	x.fetch.Request = delivery.Request{MaxRecords: int(in.MaxRecords), MaxBytes: min(int(in.MaxBytes), most), WholeBatches: in.ShareAcquireMode != recordLimit}
 	x.fetch.Wait = min(milliseconds(in.MaxWaitMillis), maxTimeout)
 	for _, p := range partitions {
 		if found, err := x.partition(p); err != nil {

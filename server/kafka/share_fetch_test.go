@@ -105,20 +105,23 @@ func TestShareFetchSendsExcerpts(t *testing.T) {
 	})
 }
 
-// The last attempt of a record whose worker vanished is made alone, so it ends the fetch before it.
+// A last attempt is made alone, so it ends the fetch before it, and waits until the worker holds nothing.
 func TestLastAttemptInALaterBatch(t *testing.T) {
 	runShareTest(t, func(s *shareTest) {
-		s.configure("share.delivery.count.limit=2")
+		s.configure("share.delivery.count.limit=3")
 		s.store("jobs", batch(s, 1000, "crashes workers", "harmless"))
 		a, b := s.worker("a"), s.worker("b")
 		a.take(100, "0-11#1")
-		s.code("release", a.acknowledge(acks(0, 9, ackRelease)), 0)
+		a.take(100, "10-11#2", acks(10, 11, ackRelease))
 		a.disconnect()
 		p := b.take(100, "0-9#2")
 		_, offsets := s.decoded(&p)
 		s.check("no batch without a lock", len(offsets) == 10, offsets)
-		b.take(100, "10-10#2")
-		b.take(100, "11-11#2")
+		b.take(100, "")
+		b.take(100, "10-10#3", acks(0, 9, ackAccept))
+		b.take(100, "")
+		s.code("a long job holds up nothing", shareAcknowledgeCode(b.renew(10, 10)), 0)
+		b.take(100, "11-11#3")
 	})
 }
 
@@ -256,5 +259,20 @@ func TestDeliverAtHeader(t *testing.T) {
 		w.take(100, "0-12#1 14-14#1")
 		w.expectLocks(w.fetch(w.waitingRequest(time.Minute)), "13-13#1")
 		s.check("on time", time.Since(due) >= 0 && time.Since(due) < 100*time.Millisecond, time.Since(due))
+	})
+}
+
+func TestShareFetchOfNoBytesOnlyAcknowledges(t *testing.T) {
+	runShareTest(t, func(s *shareTest) {
+		w, start := s.worker("a"), time.Now()
+		w.take(1, "0-0#1")
+		for i, batches := range [][]shareAck{nil, {acks(0, 0, ackAccept)}, nil} {
+			in := w.fetchRequest(10, batches...)
+			in.MaxBytes, in.MinBytes, in.MaxWaitMillis = 0, int32(i), 60_000
+			w.expectLocks(w.fetch(in), "")
+		}
+		s.check("no wait", time.Since(start) < time.Second, time.Since(start))
+		s.expectStart("workers", "jobs", 1)
+		w.take(100, "1-9#1")
 	})
 }

@@ -11,7 +11,6 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
-	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 )
@@ -30,7 +29,7 @@ const sharePartitionBytes = 128
 // clients acknowledge on another connection, so all of a user's connections can find it.
 type shareSession struct {
 	key    shareSessionKey
-	holder delivery.Holder
+	worker *queue.Session
 	owner  *connection
 
 	epoch      int32                                  // that the next request must have
@@ -66,7 +65,7 @@ func (r *request) enterShareSession(group, member string, epoch int32, added, fo
 		all.mu.Lock()
 		old := all.byKey[key]
 		all.mu.Unlock()
-		server.endShareSession(old)
+		server.endShareSession(old, false)
 	}
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -75,7 +74,8 @@ func (r *request) enterShareSession(group, member string, epoch int32, added, fo
 	case epoch == initialEpoch && s == nil && len(all.byKey) >= server.limits.ShareSessions:
 		return nil, nil, errShareSessionLimit
 	case epoch == initialEpoch && s == nil:
-		s = &shareSession{key: key, holder: queue.NewHolder(), owner: c, partitions: map[sharePartition]bool{}, held: map[record.Partition]*broker.Partition{}}
+		worker := r.queues().OpenSession(group, fmt.Sprintf("%q %q %q", group, member, key.principal))
+		s = &shareSession{key: key, worker: worker, owner: c, partitions: map[sharePartition]bool{}, held: map[record.Partition]*broker.Partition{}}
 		all.byKey[key] = s
 		c.hasShareSessions = true
 	case s == nil:
@@ -115,9 +115,10 @@ func (s *Server) noteLocks(session *shareSession, delivered []queue.Delivered) b
 }
 
 // endShareSession ends a session, which may be nil or have ended already, and releases its records.
-func (s *Server) endShareSession(session *shareSession) {
+// The last argument and the result are those of queue.Service.CloseSession.
+func (s *Server) endShareSession(session *shareSession, orderly bool) map[*broker.Partition]error {
 	if session == nil {
-		return
+		return nil
 	}
 	s.shareSessions.mu.Lock()
 	held := session.held
@@ -126,11 +127,10 @@ func (s *Server) endShareSession(session *shareSession) {
 		s.sessionMemory.Release(session.reserved)
 	}
 	s.shareSessions.mu.Unlock()
-	for _, p := range held {
-		if s.ctx.Err() == nil { // The node's shutdown is not the fault of the records.
-			s.config.Queues.ReleaseAll(session.key.group, session.holder, p)
-		}
+	if s.ctx.Err() != nil && !orderly { // The node's shutdown is not the fault of the records.
+		held = nil
 	}
+	return s.config.Queues.CloseSession(s.ctx, session.worker, slices.Collect(maps.Values(held)), orderly)
 }
 
 // endShareSessions ends the sessions that a connection has opened.
@@ -143,6 +143,6 @@ func (c *connection) endShareSessions() {
 	owned := slices.DeleteFunc(slices.Collect(maps.Values(all.byKey)), func(s *shareSession) bool { return s.owner != c })
 	all.mu.Unlock()
 	for _, session := range owned {
-		c.server.endShareSession(session)
+		c.server.endShareSession(session, false)
 	}
 }

@@ -28,6 +28,7 @@ type shardHandler func(ctx context.Context, l *leadership, request *rpc.Reader, 
 // of the caller's metadata and a timeout.
 func (s *Service) handleCalls() {
 	s.handlers = map[uint8]shardHandler{
+		kinds.CallQueueReceiveBusy: s.handleReceive, kinds.CallQueueNotes: s.handleNotes, kinds.CallQueueSurvey: s.handleSurvey,
 		kinds.CallQueueReceive: s.handleReceive, kinds.CallQueueAcknowledge: s.handleAcknowledge, kinds.CallQueueStatus: s.handleStatus,
 		kinds.CallQueueLocate: s.handleLocate, kinds.CallQueueRevive: s.handleRevive, kinds.CallQueueMembers: s.handleMembers,
 	}
@@ -60,7 +61,7 @@ func (s *Service) serve(ctx context.Context, shard broker.CoordinatorShard, hand
 func (s *Service) call(ctx context.Context, shard broker.CoordinatorShard, kind uint8, request rpc.Writer) (response *rpc.Reader, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	readOnly := kind != kinds.CallQueueAcknowledge && kind != kinds.CallQueueRevive
+	readOnly := kind != kinds.CallQueueAcknowledge && kind != kinds.CallQueueNotes && kind != kinds.CallQueueRevive
 	err = rpc.CallLeader(ctx, shard, readOnly, func(node int32) (err error) {
 		response, err = s.callNode(ctx, node, shard, kind, request)
 		return err

@@ -199,6 +199,9 @@ func newLetter(name string, source *broker.Partition, offset record.Offset, d de
 	if d.Cause == delivery.OverLimit {
 		message = "the record reached its delivery limit"
 	}
+	if d.Reason != "" {
+		message += ": " + d.Reason
+	}
 	letter.Headers = withoutLetterHeaders(letter.Headers)
 	for _, h := range [][2]string{
 		{headerTopic, source.Topic().Name},

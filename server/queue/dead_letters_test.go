@@ -43,7 +43,7 @@ func TestDeadLettersAndRedrive(t *testing.T) {
 		f.trim(1) // The first record has to come back as a copy.
 		f.redrive(client.Redriven{Returned: 2})
 		f.acknowledge(client.Outcomes{Release: f.expect("b", "a")})
-		f.acknowledge(client.Outcomes{Accept: f.expect("b", "a")})
+		f.acknowledge(client.Outcomes{Accept: append(f.expect("b"), f.expect("a")...)}) // Last attempts come singly.
 		f.redrive(client.Redriven{})
 		if end, err := f.client.EndOffsets(f.t.Context(), topic); err != nil || end[topic][0] != 3 || f.status().DeadLetters != 0 {
 			t.Errorf("the topic ends at %v: %v", end, err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/stela-db/stela/server/broker"
@@ -19,6 +20,7 @@ type Fetch struct {
 	delivery.Request
 
 	Group      string
+	Worker     *Session // of a Kafka worker, for which Fetch sets Holder and Session; otherwise nil
 	Acks       []Acks
 	Partitions []*broker.Partition
 	// Wait is how long to wait for records. A fetch with acknowledgements does not wait, so that
@@ -43,8 +45,9 @@ type Acks struct {
 type Fetched struct {
 	Partitions []Delivered // that have records or an error
 
-	retry  time.Duration // after which a delayed record is due; 0 if there is none
-	reader reader
+	retry    time.Duration // after which a delayed record is due; 0 if there is none
+	withhold time.Duration // how long to wait, if the session may get no records now; otherwise 0
+	reader   reader
 }
 
 // Delivered is what a Fetch got from one partition.
@@ -67,18 +70,30 @@ func (f *Fetched) Release() { f.reader.release() }
 func (s *Service) Fetch(ctx context.Context, f *Fetch) *Fetched {
 	result := &Fetched{reader: reader{ctx: ctx, broker: s.broker, memory: f.Memory}}
 	since := s.commits.Load()
-	for i := range f.Acks {
-		s.acknowledge(ctx, f.Group, f.Holder, &f.Acks[i])
+	if f.Worker != nil {
+		f.Holder, f.Session = f.Worker.holder, true
 	}
-	s.acquire(ctx, f, result)
+	for i := range f.Acks {
+		s.acknowledge(ctx, f, &f.Acks[i])
+	}
+	s.acquireInTurn(ctx, f, result)
 	if len(result.Partitions) == 0 && len(f.Acks) == 0 && len(f.Partitions) > 0 && f.Wait > 0 {
 		s.await(ctx, f.Partitions, f.Wait, func() (bool, time.Duration) {
+			if result.withhold > 0 {
+				return true, 0
+			}
 			since = s.commits.Load()
-			if s.acquire(ctx, f, result); len(result.Partitions) == 0 {
+			if s.acquireInTurn(ctx, f, result); len(result.Partitions) == 0 {
 				result.reader.GiveBack()
 			}
-			return len(result.Partitions) > 0, result.retry
+			return len(result.Partitions) > 0 || result.withhold > 0, result.retry
 		})
+		if result.withhold > 0 {
+			select {
+			case <-time.After(min(result.withhold, f.Wait)):
+			case <-ctx.Done():
+			}
+		}
 	}
 	for i := range f.Acks {
 		if acks := &f.Acks[i]; acks.Err == nil {
@@ -89,14 +104,16 @@ func (s *Service) Fetch(ctx context.Context, f *Fetch) *Fetched {
 	return result
 }
 
-func (s *Service) acknowledge(ctx context.Context, group string, holder delivery.Holder, acks *Acks) {
-	acks.commit, acks.Err = s.use(ctx, group, acks.Partition, func(a *active) error {
+func (s *Service) acknowledge(ctx context.Context, f *Fetch, acks *Acks) {
+	acks.commit, acks.Err = s.use(ctx, f.Group, acks.Partition, func(a *active) error {
 		for i, ack := range acks.List {
-			if err := a.state.Acknowledge(holder, ack); err != nil {
+			if err := a.state.Acknowledge(f.Holder, ack); err != nil {
 				if acks.Rejected == nil {
 					acks.Rejected = make([]error, len(acks.List))
 				}
 				acks.Rejected[i] = err
+			} else if ack.Outcome == delivery.Accept && f.Worker != nil {
+				f.Worker.productive.Store(true)
 			}
 		}
 		return nil
@@ -128,9 +145,12 @@ func (s *Service) await(ctx context.Context, partitions []*broker.Partition, wai
 	}
 }
 
-// acquire locks what is ready. It begins at a random partition, so that none is starved.
-func (s *Service) acquire(ctx context.Context, f *Fetch, result *Fetched) {
+// acquire locks what is ready. It begins at first, or else at a random partition, so that none is starved.
+func (s *Service) acquire(ctx context.Context, f *Fetch, result *Fetched, first *broker.Partition) {
 	request, start := f.Request, rand.IntN(max(len(f.Partitions), 1))
+	if first != nil {
+		start = max(0, slices.IndexFunc(f.Partitions, func(p *broker.Partition) bool { return p.ID() == first.ID() }))
+	}
 	result.retry = 0
 	for i := 0; i < len(f.Partitions) && request.MaxRecords > 0 && ctx.Err() == nil; i++ {
 		d := Delivered{Partition: f.Partitions[(start+i)%len(f.Partitions)]}
@@ -209,12 +229,4 @@ func (s *Service) Withdraw(f *Fetch, d *Delivered, reason error) {
 		}) // After an error, the locks are gone already.
 	}
 	d.Delivery, d.Err = delivery.Delivery{}, reason
-}
-
-// ReleaseAll ends the locks that a worker has in a partition, after it has gone away.
-func (s *Service) ReleaseAll(group string, holder delivery.Holder, p *broker.Partition) {
-	_, _ = s.use(s.ctx, group, p, func(a *active) error {
-		a.state.ReleaseAll(holder)
-		return nil
-	}) // After an error, the locks are gone already.
 }

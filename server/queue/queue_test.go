@@ -72,8 +72,8 @@ func TestOrderPerKeySurvivesTheLeader(t *testing.T) {
 		f.acknowledge(client.Outcomes{Accept: first[1:]})
 		f.Stop(f.leader())
 		time.Sleep(5 * time.Second)
-		second := f.expect("a1", "b2")
-		f.acknowledge(client.Outcomes{Reject: second[:1]})
+		f.expect("b2") // The lock of a1 has survived too.
+		f.acknowledge(client.Outcomes{Reject: first[:1]})
 		f.acknowledge(client.Outcomes{Accept: f.expect("a2")})
 		f.expect("a3")
 	})

@@ -8,6 +8,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
+	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
@@ -35,8 +37,8 @@ func (r Receipt) String() string {
 
 // ParseReceipt reverses Receipt.String.
 func ParseReceipt(text string) (Receipt, error) {
-	b, err := base64.RawURLEncoding.DecodeString(text)
-	if err != nil || len(b) != receiptBytes || binary.BigEndian.Uint64(b[12:]) >= 1<<62 {
+	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
+	if err != nil || len(b) != receiptBytes || strings.ContainsAny(text, "\r\n") || binary.BigEndian.Uint64(b[12:]) >= 1<<62 {
 		return Receipt{}, fmt.Errorf("%.40q is not a receipt; send the one that came with the message: %w", text, broker.ErrInvalidRequest)
 	}
 	return Receipt{
@@ -49,6 +51,7 @@ func ParseReceipt(text string) (Receipt, error) {
 type Acknowledgement struct {
 	Receipt Receipt
 	Outcome delivery.Outcome
+	Note    delivery.Note
 	// Err is set by Acknowledge: nil if the outcome is confirmed, delivery.ErrNotHeld or
 	// delivery.ErrNoRenewal if it was refused, or else one that wraps broker.ErrTimedOut.
 	Err error
@@ -69,8 +72,28 @@ func (s *Service) Acknowledge(ctx context.Context, group string, topic *meta.Top
 		if owner, _ := s.broker.View().Partition(acks[i].Receipt.Partition); owner == nil || owner.ID != topic.ID {
 			return fmt.Errorf("receipt %s is not from topic %s: %w", acks[i].Receipt, topic.Name, broker.ErrInvalidRequest)
 		}
+		if err := s.checkNote(&acks[i].Note, topic); err != nil {
+			return err
+		}
 	}
 	return s.acknowledgeAll(ctx, group, acks)
+}
+
+// maxReasonBytes is how much of a worker's error a dead letter keeps.
+const maxReasonBytes = 1000
+
+// checkNote returns an error if the queue cannot do what a note asks for. It shortens the reason.
+func (s *Service) checkNote(note *delivery.Note, topic *meta.Topic) error {
+	switch o := &topic.Options; {
+	case *note == delivery.Note{}:
+	case !s.broker.View().Supports(meta.QueueOutcomes):
+		return fmt.Errorf("errors and retry times have to wait until every node runs this release: %w", broker.ErrUnsupported)
+	case o.Delete && !o.EventStore && o.RetentionMs >= 0 && note.Delay.Milliseconds() > o.RetentionMs:
+		return fmt.Errorf("a retry after %v is later than the topic keeps the record; shorten the delay or raise retention.ms (%d): %w",
+			note.Delay, o.RetentionMs, broker.ErrInvalidRequest)
+	}
+	note.Reason = strings.ToValidUTF8(note.Reason[:min(len(note.Reason), maxReasonBytes)], "")
+	return nil
 }
 
 // Return gives back messages that have not reached their worker. The deliveries do not count.
@@ -84,21 +107,27 @@ func (s *Service) Return(ctx context.Context, group string, messages []Message) 
 
 // acknowledgeAll forwards acknowledgements to their leaders.
 //
-//	item:   queue, holder, offset, outcome
+//	item:   queue, holder, offset, outcome; with CallQueueNotes also the reason and the delay
 //	result: index in refusals
 func (s *Service) acknowledgeAll(ctx context.Context, group string, acks []Acknowledgement) (err error) {
-	items := make([]*Acknowledgement, len(acks))
+	items, kind := make([]*Acknowledgement, len(acks)), kinds.CallQueueAcknowledge
 	for i := range acks {
-		items[i] = &acks[i]
+		if items[i] = &acks[i]; acks[i].Note != (delivery.Note{}) {
+			kind = kinds.CallQueueNotes
+		}
 		if acks[i].partition, err = s.broker.PartitionByNumber(acks[i].Receipt.Partition); err != nil {
 			return err
 		}
 	}
-	err = callEach(ctx, s, kinds.CallQueueAcknowledge, items,
+	err = callEach(ctx, s, kind, items,
 		func(a *Acknowledgement) *broker.Partition { return a.partition },
 		func(w *rpc.Writer, a *Acknowledgement) {
 			writeText(w, group)
 			writeNumbers(w, int64(a.Receipt.Holder), int64(a.Receipt.Offset), int64(a.Outcome))
+			if kind == kinds.CallQueueNotes {
+				writeText(w, a.Note.Reason)
+				w.Int(int64(a.Note.Delay))
+			}
 		},
 		func(r *rpc.Reader, a *Acknowledgement) {
 			if i := r.Int(); !r.Invalid && 0 <= i && i < int64(len(refusals)) {
@@ -114,9 +143,18 @@ func (s *Service) acknowledgeAll(ctx context.Context, group string, acks []Ackno
 }
 
 func (s *Service) handleAcknowledge(ctx context.Context, l *leadership, r *rpc.Reader, w *rpc.Writer) error {
+	return s.applyOutcomes(ctx, l, r, w, func() delivery.Note { return delivery.Note{} })
+}
+
+func (s *Service) handleNotes(ctx context.Context, l *leadership, r *rpc.Reader, w *rpc.Writer) error {
+	return s.applyOutcomes(ctx, l, r, w, func() delivery.Note { return delivery.Note{Reason: readText(r), Delay: time.Duration(r.Int())} })
+}
+
+func (s *Service) applyOutcomes(ctx context.Context, l *leadership, r *rpc.Reader, w *rpc.Writer, readNote func() delivery.Note) error {
 	type item struct {
 		holder delivery.Holder
 		ack    delivery.Ack
+		note   delivery.Note
 		result int64
 	}
 	var all []*item
@@ -124,7 +162,7 @@ func (s *Service) handleAcknowledge(ctx context.Context, l *leadership, r *rpc.R
 	err := s.handleEach(r, func(p *broker.Partition) error {
 		id := delivery.ID{Partition: p.ID(), Group: readText(r)}
 		holder, offset, outcome := delivery.Holder(r.Int()), record.Offset(r.Int()), delivery.Outcome(r.Int())
-		it := &item{holder: holder, ack: delivery.Ack{First: offset, Last: offset, Outcome: outcome}}
+		it := &item{holder: holder, ack: delivery.Ack{First: offset, Last: offset, Outcome: outcome}, note: readNote()}
 		all, byState[id] = append(all, it), append(byState[id], it)
 		return nil
 	})
@@ -135,7 +173,7 @@ func (s *Service) handleAcknowledge(ctx context.Context, l *leadership, r *rpc.R
 	for id, items := range byState {
 		last, failure := s.useIn(l, id, func(a *active) error {
 			for _, it := range items {
-				err := a.state.Acknowledge(it.holder, it.ack)
+				err := a.state.AcknowledgeWith(it.holder, it.ack, it.note)
 				it.result = int64(slices.IndexFunc(refusals, func(known error) bool { return errors.Is(err, known) }))
 			}
 			return nil

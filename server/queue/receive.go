@@ -25,9 +25,10 @@ const attemptTimeout = 2 * time.Second
 type Message struct {
 	subscription.Event
 
-	Receipt    Receipt
-	Deliveries int32 // including this one
-	Alone      bool  // as in delivery.Delivery
+	Receipt      Receipt
+	Deliveries   int32  // including this one
+	Alone, Spare bool   // as in delivery.Delivery
+	Transaction  string // "open", "committed" or "aborted"; "" outside of transactions
 }
 
 // A Receive asks for messages of one of a queue's topics.
@@ -37,6 +38,7 @@ type Receive struct {
 	Limit int
 	Bytes int           // of all messages; the first may exceed it
 	Wait  time.Duration // for the first message
+	Busy  bool          // as in delivery.Request
 }
 
 // A receiver collects the messages of one Receive.
@@ -103,15 +105,26 @@ func (s *Service) receive(ctx context.Context, request *Receive) ([]Message, err
 //
 //	request:  queue, topic id, holder, records, bytes, whether the receiver has messages
 //	response: milliseconds until a record is due, full, alone, list of (partition, list of (first, last, deliveries))
+//
+// CallQueueReceiveBusy appends whether the worker is busy to the request, and spare to the response.
 func (s *Service) receiveFrom(ctx context.Context, shard broker.CoordinatorShard, r *receiver) (time.Duration, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTimeout)
+	if ctx.Err() != nil {
+		return 0, unavailable(shard, broker.ErrTimedOut)
+	}
+	// If this node's shutdown cut the call off, the records would stay locked and lose an attempt.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), attemptTimeout)
 	defer cancel()
 	var w rpc.Writer
 	writeText(&w, r.Group)
 	w.Bytes(r.Topic.ID[:])
 	writeNumbers(&w, int64(r.holder), int64(r.Limit-len(r.messages)), int64(r.Bytes-r.bytes))
 	w.Bool(len(r.messages) > 0)
-	response, err := s.callNode(ctx, shard.Leader(), shard, kinds.CallQueueReceive, w)
+	kind := kinds.CallQueueReceive
+	if s.broker.View().Supports(meta.QueueOutcomes) {
+		kind = kinds.CallQueueReceiveBusy
+		w.Bool(r.Busy)
+	}
+	response, err := s.callNode(ctx, shard.Leader(), shard, kind, w)
 	if err != nil {
 		return 0, unavailable(shard, err)
 	}
@@ -133,7 +146,7 @@ func (s *Service) receiveFrom(ctx context.Context, shard broker.CoordinatorShard
 		_ = s.acknowledgeAll(context.WithoutCancel(ctx), r.Group, unused) // After an error, their locks time out.
 	}
 	if alone && len(r.messages) > 0 {
-		r.messages[0].Alone = true
+		r.messages[0].Alone, r.messages[0].Spare = true, kind == kinds.CallQueueReceiveBusy && response.Bool()
 	}
 	r.full = r.full || full || len(r.messages) >= r.Limit
 	return due, err
@@ -143,7 +156,8 @@ func (s *Service) handleReceive(ctx context.Context, l *leadership, r *rpc.Reade
 	f := &Fetch{Group: readText(r), rangesOnly: true}
 	id := r.Bytes()
 	f.Request = delivery.Request{Holder: delivery.Holder(r.Int()), MaxRecords: int(r.Int()), MaxBytes: int(r.Int()), Continued: r.Bool()}
-	if r.Invalid || len(id) != len(record.TopicID{}) {
+	extended := len(r.Buf) > 0
+	if f.Busy = extended && r.Bool(); r.Invalid || len(id) != len(record.TopicID{}) {
 		return errMalformed
 	}
 	topic := s.broker.View().TopicByID(record.TopicID(id))
@@ -176,13 +190,16 @@ func (s *Service) handleReceive(ctx context.Context, l *leadership, r *rpc.Reade
 			writeNumbers(w, int64(locked.First), int64(locked.Last), int64(locked.Deliveries))
 		}
 	}
+	if extended {
+		w.Bool(len(found) > 0 && found[0].Spare)
+	}
 	return nil
 }
 
 // collect adds the locked records of a partition to the receiver. It returns acknowledgements for
 // the offsets that it could not use.
 func (s *Service) collect(ctx context.Context, r *receiver, id record.Partition, ranges []delivery.Range) (unused []Acknowledgement, err error) {
-	used := map[record.Offset]bool{}
+	used, before := map[record.Offset]bool{}, len(r.messages)
 	p, err := s.broker.PartitionByNumber(id)
 	if err == nil && !r.full {
 		err = s.readRanges(ctx, p, ranges, func(e *subscription.Event, deliveries int32) bool {
@@ -193,6 +210,9 @@ func (s *Service) collect(ctx context.Context, r *receiver, id record.Partition,
 			}
 			return !r.full
 		})
+	}
+	if failure := markTransactions(p, r.messages[before:]); failure != nil {
+		r.messages, used, err = r.messages[:before], nil, failure
 	}
 	outcome := delivery.Gap
 	if err != nil || r.full {
@@ -206,6 +226,16 @@ func (s *Service) collect(ctx context.Context, r *receiver, id record.Partition,
 		}
 	}
 	return unused, err
+}
+
+// markTransactions finds out what became of the transactions that wrote messages.
+func markTransactions(p *broker.Partition, messages []Message) (err error) {
+	for i := 0; i < len(messages) && err == nil; i++ {
+		if m := &messages[i]; m.Transactional {
+			m.Transaction, err = p.TransactionOutcome(m.Producer, m.Offset)
+		}
+	}
+	return err
 }
 
 func clone(e *subscription.Event) subscription.Event {

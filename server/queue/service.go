@@ -34,6 +34,7 @@ type Service struct {
 	started  time.Time
 	commits  atomic.Uint64 // numbers the proposals
 	slots    sync.Map      // see callSlots
+	sessions sync.Map      // the open *Session of each Kafka worker
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc

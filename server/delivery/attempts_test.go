@@ -1,0 +1,94 @@
+package delivery
+
+import (
+	"bytes"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
+)
+
+func TestResponsesShrinkOnEveryLeader(t *testing.T) {
+	for _, sizes := range [][]record.Offset{{400}, {400, 1}, {400, 400, 1}, {400, 400, 16, 1, 1}, {400, 400, 400, 256, 16, 1, 1}} {
+		p := newPartition(t)
+		p.options.DeliveryLimit = len(sizes)
+		p.append(plain(400)...)
+		for i, size := range sizes {
+			p.expect(1, 500, Range{0, size - 1, int32(i + 1)})
+			p.acknowledge(1, 0, size-1, Release)
+			p.commit()
+			p.failOver()
+		}
+	}
+}
+
+func TestCrashBesideOtherJobsIsExcused(t *testing.T) {
+	for _, c := range []struct {
+		busy, renews bool
+		deliveries   int
+	}{{false, false, 3}, {false, true, 4}, {true, false, 3 + maxExcuses}} {
+		p := newPartition(t)
+		p.extended = true
+		p.append(plain(1)...)
+		got := 0
+		for ; p.use().Status(p.end).Backlog > 0 && got < 20; got++ {
+			if d, err := p.use().Acquire(p, &Request{Holder: 1, MaxRecords: 1, Busy: c.busy}); err != nil || d.Alone != (got >= 2) || d.Spare != (got == 2) {
+				t.Fatalf("%+v: delivery %d is %+v: %v", c, got+1, d, err)
+			}
+			if c.renews {
+				p.acknowledge(1, 0, 0, Renew)
+			}
+			p.pass(time.Second)
+			p.use()
+			p.commit()
+			p.failOver()
+		}
+		if got != c.deliveries {
+			t.Errorf("%+v: %d deliveries", c, got)
+		}
+	}
+}
+
+func TestOrderlyCloseCountsOnlyTheFirstRecord(t *testing.T) {
+	p := newPartition(t)
+	p.append(plain(5)...)
+	p.expect(1, 10, Range{0, 4, 1})
+	p.use().Leave(1, true)
+	p.expect(1, 10, Range{0, 0, 2}, Range{1, 4, 1})
+	p.use().Leave(1, false)
+	for _, productive := range []bool{true, false} {
+		p.expect(1, 10, Range{0, 0, 3})
+		p.use().Leave(1, productive)
+	}
+	p.expect(1, 10, Range{1, 4, 2})
+}
+
+func TestNotesAndLocksAreStoredFromTheirLevelOn(t *testing.T) {
+	for _, extended := range []bool{false, true} {
+		p := newPartition(t)
+		p.extended, p.options.DeadLetterTopic = extended, "dlq.t"
+		p.append(plain(3)...)
+		p.expect(1, 10, Range{0, 2, 1})
+		p.use().AcknowledgeWith(1, Ack{0, 0, Reject}, Note{Reason: "why"})
+		p.use().AcknowledgeWith(1, Ack{1, 1, Unsent}, Note{Delay: time.Hour})
+		if bytes.Contains(p.commit(), []byte("why")) != extended {
+			t.Errorf("extended is %v, and the rows are %q", extended, p.rows)
+		}
+		if p.failOver(); !extended {
+			p.expect(2, 10, Range{1, 2, 1})
+			continue
+		}
+		p.expect(2, 10)
+		if got := p.use().Dead(10); !slices.Equal(got, []Dead{{Range{0, 0, 1}, Rejected, "why"}}) {
+			t.Errorf("dead: %v", got)
+		}
+		// A restore ends the locks.
+		if err := Repair(testID, p.scan, meta.Start{Epoch: 1}, p.end, p.write); err != nil {
+			t.Fatal(err)
+		}
+		p.failOver()
+		p.expect(2, 10, Range{2, 2, 1})
+	}
+}

@@ -1,0 +1,112 @@
+package queue_test
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/client"
+)
+
+// A consumer is one life of a franz-go worker, which fetches ahead from all nodes.
+type consumer struct {
+	*kgo.Client
+
+	ctx   context.Context
+	crash func() // cuts its connections
+}
+
+func (f *fixture) consumer(queue, topic string) *consumer {
+	f.t.Helper()
+	alive, crash := context.WithCancel(f.t.Context())
+	config := f.ClientConfig()
+	kafka, err := kgo.NewClient(kgo.SeedBrokers(config.Brokers...), kgo.ShareGroup(queue), kgo.ConsumeTopics(topic), kgo.FetchMaxWait(time.Second),
+		kgo.Dialer(func(ctx context.Context, network, address string) (net.Conn, error) {
+			if alive.Err() != nil {
+				return nil, alive.Err()
+			}
+			conn, err := config.Dial(ctx, network, address)
+			if err == nil {
+				context.AfterFunc(alive, func() { conn.Close() })
+			}
+			return conn, err
+		}))
+	f.check(err)
+	return &consumer{kafka, alive, func() { crash(); time.Sleep(time.Millisecond) }}
+}
+
+// poll returns the next jobs after a moment in which the client fetches more.
+func (c *consumer) poll(limit int) []*kgo.Record {
+	ctx, cancel := context.WithTimeout(c.ctx, 3*time.Second)
+	defer cancel()
+	defer time.Sleep(20 * time.Millisecond)
+	return c.PollRecords(ctx, limit).Records()
+}
+
+// accept accepts up to a number of jobs, one at a time. It stops at a bad one.
+func (c *consumer) accept(jobs int, isBad func(*kgo.Record) bool) {
+	for range jobs {
+		records := c.poll(1)
+		if len(records) == 0 || isBad(records[0]) {
+			return
+		}
+		records[0].Ack(kgo.AckAccept)
+	}
+	c.FlushAcks(c.ctx)
+	time.Sleep(100 * time.Millisecond)
+}
+
+func TestKafkaWorkersLoseOnlyTheBadJob(t *testing.T) {
+	const jobs, partitions = 60, 3
+	never, isBad := func(*kgo.Record) bool { return false }, func(r *kgo.Record) bool { return string(r.Value) == "7" }
+	releaseBatches := func(c *consumer) {
+		for records := c.poll(0); len(records) > 0; records = c.poll(0) {
+			if slices.ContainsFunc(records, isBad) {
+				c.MarkAcks(kgo.AckRelease)
+			}
+		}
+	}
+	workers := []struct {
+		name, limit string
+		failed      int64
+		live        func(*consumer)
+	}{
+		{"closes", "5", 0, func(c *consumer) { c.accept(6, never) }},
+		{"closes-with-two-attempts", "2", 0, func(c *consumer) { c.accept(15, never) }},
+		{"releases-batches", "5", 1, releaseBatches},
+		{"releases-with-two-attempts", "2", 1, releaseBatches},
+		{"crashes-on-a-job", "5", 1, func(c *consumer) { c.accept(2*jobs, isBad); c.crash() }},
+		{"closes-on-a-job", "5", 1, func(c *consumer) { c.accept(2*jobs, isBad) }},
+	}
+	for _, nodes := range []int{1, 3} {
+		withQueue(t, nodes, nil, func(f *fixture) {
+			f.check(f.client.CreateTopics(f.t.Context(), client.Topic{Name: "spread", Partitions: partitions}))
+			var records []*client.Record
+			for i := range jobs {
+				records = append(records, &client.Record{Topic: "spread", Key: fmt.Append(nil, i), Value: fmt.Append(nil, i)})
+			}
+			f.check(f.producer.Produce(f.t.Context(), records...))
+			for _, w := range workers {
+				queue := f.client.Queue(w.name)
+				_, err := queue.Declare(f.t.Context(), client.QueueConfig{Topics: []string{"spread"}, Configs: map[string]string{"share.delivery.count.limit": w.limit}})
+				f.check(err)
+				var status client.QueueStatus
+				for life := 0; life == 0 || status.Backlog > 0 && life < 30; life++ {
+					c := f.consumer(w.name, "spread")
+					w.live(c)
+					c.Close()
+					status, err = queue.Describe(f.t.Context())
+					f.check(err)
+				}
+				if status.Failed != w.failed || status.Accepted != jobs-w.failed {
+					t.Errorf("%d nodes, a worker that %s: %+v", nodes, w.name, status.QueueCounts)
+				}
+			}
+		})
+	}
+}
