@@ -128,7 +128,8 @@ type printedRecord struct {
 	Value     any            `json:"value"`
 	Headers   map[string]any `json:"headers,omitempty"` // a list if the name is repeated
 
-	Deliveries int `json:"deliveries,omitempty"` // only for a message of a queue
+	Deliveries  int    `json:"deliveries,omitempty"`  // only for a message of a queue
+	Transaction string `json:"transaction,omitempty"` // likewise
 }
 
 // printRecord returns the JSON output of a record. Bytes that are not UTF-8 become {"base64": ...}.

@@ -2,7 +2,9 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"net/http"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,6 +27,9 @@ type queueReceive struct {
 	topic, format         string
 	count                 int
 	exit, release, reject bool
+	reason                string
+	retryAfter            time.Duration
+	hasRetry              bool // --retry-after was given, perhaps as 0
 
 	queue   *client.Queue
 	printer *format
@@ -46,7 +51,8 @@ Format: ` + formatHelp + `.
 With -o json, each message also has the number of its deliveries.`,
 		Example: `  stela queue receive mailer -n 1
   stela queue receive mailer --exit -o json
-  stela queue receive mailer -n 1 --reject`,
+  stela queue receive mailer -n 1 --release --retry-after 10m
+  stela queue receive mailer -n 1 --reject --error 'no such mailbox'`,
 		Args: cobra.ExactArgs(1),
 	}
 	flags := cmd.Flags()
@@ -56,7 +62,10 @@ With -o json, each message also has the number of its deliveries.`,
 	flags.BoolVar(&c.exit, "exit", false, "exit when no message has been ready for a second")
 	flags.BoolVar(&c.release, "release", false, "have the messages delivered again, which counts as a failed delivery")
 	flags.BoolVar(&c.reject, "reject", false, "give the messages up, which sends them to the dead letters")
+	flags.StringVar(&c.reason, "error", "", "with --release or --reject, the `text` for the dead letter")
+	flags.DurationVar(&c.retryAfter, "retry-after", 0, "with --release, when to deliver the messages again (default: the queue's back-off)")
 	return c.complete(cmd, func(ctx context.Context, args []string) error {
+		c.hasRetry = flags.Changed("retry-after")
 		if err := c.prepare(ctx, args[0]); err != nil {
 			return err
 		}
@@ -73,6 +82,12 @@ func (c *queueReceive) prepare(ctx context.Context, name string) (err error) {
 		return command.Usagef("--release and --reject cannot be used together; give one")
 	case (c.release || c.reject) && c.count == 0:
 		return command.Usagef("--release and --reject would fail every message of the queue; say how many with --count")
+	case c.reason != "" && !c.release && !c.reject:
+		return command.Usagef("--error is for messages that fail; add --release or --reject")
+	case c.hasRetry && !c.release:
+		return command.Usagef("--retry-after is for messages that are delivered again; add --release")
+	case c.retryAfter < 0:
+		return command.Usagef("--retry-after is %v; use a positive duration", c.retryAfter)
 	case c.timeout <= receiveWait:
 		return command.Usagef("--timeout is %v; use more than the %v that a request waits for messages", c.timeout, receiveWait)
 	}
@@ -124,17 +139,27 @@ func (c *queueReceive) run(ctx context.Context) error {
 	return nil
 }
 
-// settle prints messages and then acknowledges them, so that none is accepted unseen. It releases
+// settle prints messages and then acknowledges them, so that none is accepted unseen. It returns
 // those that it cannot print, and reports whether the reader of the output has left.
 func (c *queueReceive) settle(ctx context.Context, messages []client.Message) (closed bool, err error) {
-	var outcomes client.Outcomes
+	outcomes := client.Outcomes{Errors: map[string]string{}, RetryAfter: map[string]time.Duration{}}
 	var unwritten error
 	for i := range messages {
 		m, list := &messages[i], &outcomes.Accept
 		if unwritten == nil {
 			unwritten = c.write(m)
 		}
-		if unwritten != nil || c.release {
+		if unwritten != nil {
+			outcomes.Return = append(outcomes.Return, m.Receipt)
+			continue
+		}
+		if c.reason != "" {
+			outcomes.Errors[m.Receipt] = c.reason
+		}
+		if c.hasRetry {
+			outcomes.RetryAfter[m.Receipt] = c.retryAfter
+		}
+		if c.release {
 			list = &outcomes.Release
 		} else if c.reject {
 			list = &outcomes.Reject
@@ -144,6 +169,11 @@ func (c *queueReceive) settle(ctx context.Context, messages []client.Message) (c
 	var stale []string
 	err = c.call(ctx, func(ctx context.Context) (err error) {
 		stale, err = c.queue.Acknowledge(ctx, c.topic, outcomes)
+		if rejection, ok := errors.AsType[*client.StatusError](err); ok && rejection.Status == http.StatusBadRequest && unwritten != nil {
+			// A node of an earlier release cannot take messages back.
+			outcomes.Release, outcomes.Return = append(outcomes.Release, outcomes.Return...), nil
+			stale, err = c.queue.Acknowledge(ctx, c.topic, outcomes)
+		}
 		return err
 	})
 	if err != nil {
@@ -164,7 +194,7 @@ func (c *queueReceive) write(m *client.Message) error {
 		record.Headers = append(record.Headers, kgo.RecordHeader{Key: header.Name, Value: header.Value})
 	}
 	printed := printRecord(record)
-	printed.Deliveries = m.Deliveries
+	printed.Deliveries, printed.Transaction = m.Deliveries, m.Transaction
 	return command.PrintOne(c.Out, c.Output, printed, func() error {
 		_, err := c.Out.Write(c.printer.append(nil, record))
 		return err
