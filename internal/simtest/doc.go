@@ -30,6 +30,8 @@
 //   - each job of a queue was accepted or has a dead letter, and was not delivered after that, before
 //     it was due or before its key's previous job; it had one holder at a time, its delivery count never
 //     fell, and all nodes store the same state (queues_check.go);
+//   - workers that fetch ahead, close, crash and release whole batches lose only the jobs on which
+//     their handlers fail (queues_conservation.go);
 //   - the replicas are identical up to the commit index, apart from purged entries, and no damage is left,
 //     except for a flipped bit in a dead entry that all other nodes have removed.
 //

@@ -165,6 +165,9 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 		}
 	}
 	r.work.Stop()
+	if err := r.checkConservation(ctx, kinds); err != nil {
+		return err
+	}
 	if err := r.checkHistory(ctx, history); err != nil {
 		return err
 	}
