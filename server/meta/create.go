@@ -91,7 +91,7 @@ func (m *StateMachine) newTopic(now time.Time, r *CreateTopic) (*Topic, error) {
 	}
 	return &Topic{
 		Name: r.Name, ID: m.newTopicID(), Created: now.UTC().Truncate(time.Millisecond),
-		Configs: configs, Marks: m.view.marksOf(configs, 0, true), Partitions: m.assignShards(count),
+		Configs: configs, Marks: m.view.marksOf(configs, 0, true), Partitions: m.assignShards(nil, count),
 	}, nil
 }
 
@@ -177,17 +177,24 @@ func (m *StateMachine) checkCount(count, added int) error {
 	return nil
 }
 
-// assignShards returns count new partitions, each in the shard that has the fewest partitions so far.
-func (m *StateMachine) assignShards(count int) []PartitionInfo {
+// assignShards returns count new partitions for a topic that has the existing ones. Each goes to the
+// shard with the fewest partitions of this topic, so that all leaders share the topic's load. Among
+// those, it goes to the shard with the fewest partitions of all topics.
+func (m *StateMachine) assignShards(existing []PartitionInfo, count int) []PartitionInfo {
 	load := m.view.partitionsPerShard
+	var own [len(load)]int32
+	for _, p := range existing {
+		own[p.Shard]++
+	}
 	partitions := make([]PartitionInfo, count)
 	for i := range partitions {
 		shard := 1
 		for s := 2; s <= m.dataShards; s++ {
-			if load[s] < load[shard] {
+			if own[s] < own[shard] || own[s] == own[shard] && load[s] < load[shard] {
 				shard = s
 			}
 		}
+		own[shard]++
 		load[shard]++
 		partitions[i] = PartitionInfo{Partition: record.Partition(m.view.nextPartition) + record.Partition(i), Shard: record.Shard(shard)}
 	}

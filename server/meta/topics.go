@@ -107,7 +107,7 @@ func (m *StateMachine) addPartitions(r *AddPartitions) ([]byte, error) {
 		return nil, err
 	}
 	entry := append([]byte{recordAddPartitions}, topic.ID[:]...)
-	partitions := m.assignShards(added)
+	partitions := m.assignShards(topic.Partitions, added)
 	entry = binary.AppendUvarint(entry, uint64(added))
 	entry = binary.AppendUvarint(entry, uint64(partitions[0].Partition))
 	for _, p := range partitions {
