@@ -28,7 +28,7 @@ var layers = map[string][]string{
 	},
 	"server/transaction": {"log/index", "log/record", "server/apierr", "server/rows"},
 	"server/cleaner": {
-		"log", "log/index", "log/record", "replication", "server/apierr", "server/clock", "server/meta",
+		"log", "log/index", "log/record", "replication", "server/apierr", "server/clock", "server/meta", "server/rpc",
 	},
 	"server/layout":  {"log/index", "log/record", "replication", "server/cleaner"},
 	"server/restore": {"log", "log/index", "log/record", "replication", "server/layout", "server/streams"},

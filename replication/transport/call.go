@@ -2,6 +2,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -14,9 +15,12 @@ const callConnectTimeout = 250 * time.Millisecond
 // noTimeout is used for requests that are limited by their context.
 const noTimeout = time.Duration(1 << 62)
 
+// ErrNotSent means that a call had no effect, because there was no connection to send it on.
+var ErrNotSent = errors.New("not sent")
+
 // Call calls a handler on another node, or on this one. The request and the response are limited to MaxCall
 // bytes. Errors of the handler are returned as *RemoteError. After ErrUnreachable, the request may or may not
-// have been processed.
+// have been processed, unless the error also wraps ErrNotSent.
 func (e *Endpoint) Call(ctx context.Context, node int32, kind uint8, request []byte) ([]byte, error) {
 	if len(request) > MaxCall {
 		return nil, fmt.Errorf("call of %d bytes, limit %d: %w", len(request), MaxCall, record.ErrTooLarge)
@@ -26,7 +30,7 @@ func (e *Endpoint) Call(ctx context.Context, node int32, kind uint8, request []b
 	}
 	c, err := e.awaitConn(node, classBulk, callConnectTimeout, e.handlers[kind].allowUnjoined, ctx.Done())
 	if err != nil {
-		return nil, err
+		return nil, fmt.Errorf("%w: %w", ErrNotSent, err)
 	}
 	return c.call(ctx, kind, request)
 }

@@ -76,6 +76,9 @@ func (b *Broker) askCoordinator(ctx context.Context, id string, producer transac
 	w.Members(members)
 	w.Timeout(ctx)
 	r, err := rpc.Call(ctx, b.config.Replication, node, kinds.CallJoinTransaction, w)
+	if errors.Is(err, ErrLeaderNotAvailable) {
+		return 0, fmt.Errorf("node %d cannot be reached: %w", node, ErrCoordinatorNotAvailable)
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -8,13 +8,10 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/rpc"
 )
-
-// maxCallBytes bounds what one node tells another in a call, with room for the envelope of the transport.
-const maxCallBytes = 4<<20 - 1024
 
 // A wireRequest is a request on its way to the metadata's leader. One field is set.
 type wireRequest struct {
@@ -60,8 +57,8 @@ func encodeRequest(request meta.Request) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("metadata request: %w: %w", err, apierr.ErrInvalidRequest)
 	}
-	if len(b) > maxCallBytes {
-		return nil, fmt.Errorf("metadata request of %d bytes, at most %d are allowed: %w", len(b), maxCallBytes, apierr.ErrInvalidRequest)
+	if len(b) > rpc.MaxBytes {
+		return nil, fmt.Errorf("metadata request of %d bytes, at most %d are allowed: %w", len(b), rpc.MaxBytes, apierr.ErrInvalidRequest)
 	}
 	return b, nil
 }
@@ -181,7 +178,7 @@ func encodeResponse(answer outcome) ([]byte, error) {
 		wire.IDs = r
 	}
 	b, err := json.Marshal(wire)
-	if err == nil && len(b) > maxCallBytes {
+	if err == nil && len(b) > rpc.MaxBytes {
 		// Thousands of topics in one request: that it was done is worth more than the details.
 		for i := range wire.Items {
 			wire.Items[i].Set = nil
@@ -273,13 +270,13 @@ func (c *Controller) forward(ctx context.Context, node int32, request meta.Reque
 	if err != nil {
 		return outcome{err: err}
 	}
-	response, err := c.config.Replication.Call(ctx, node, kinds.CallMetadataRequest, b)
+	response, err := rpc.Send(ctx, c.config.Replication, node, kinds.CallMetadataRequest, b)
 	switch {
 	case err == nil:
 		return decodeResponse(request, response)
-	case errors.Is(err, replication.ErrUnreachable), errors.Is(err, replication.ErrNotReady):
-		return outcome{err: fmt.Errorf("node %d: %w: %w", node, apierr.ErrNotController, err)}
+	case errors.Is(err, apierr.ErrTimedOut):
+		return outcome{err: err}
 	default:
-		return outcome{err: fmt.Errorf("node %d: %w: %w", node, apierr.ErrTimedOut, err)}
+		return outcome{err: fmt.Errorf("node %d cannot be reached: %w", node, apierr.ErrNotController)}
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/rpc"
 )
 
 func TestWire(t *testing.T) {
@@ -90,7 +91,7 @@ func TestLargeResponsesDropErrorDetails(t *testing.T) {
 		}
 	}
 	b, err := encodeResponse(outcome{response: result})
-	if err != nil || len(b) > maxCallBytes {
+	if err != nil || len(b) > rpc.MaxBytes {
 		t.Fatalf("%d bytes, %v", len(b), err)
 	}
 	got := decodeResponse(&meta.CreateTopics{}, b).response.(*meta.CreateTopicsResult)

@@ -25,19 +25,33 @@ type Transport interface {
 	Handle(kind uint8, handler func(ctx context.Context, from int32, request []byte) ([]byte, error))
 }
 
-// ErrConnectionLost means that the other node could not be reached or that its response was lost.
-// It wraps apierr.ErrTimedOut, because the call may have been carried out.
+// ErrConnectionLost means that a request was sent and its response was lost. It wraps
+// apierr.ErrTimedOut, because the call may have been carried out.
 var ErrConnectionLost = fmt.Errorf("connection lost: %w", apierr.ErrTimedOut)
 
-// Call sends a request to another node and returns a reader of the result, or the handler's error.
-// If the outcome is unknown, the error wraps apierr.ErrTimedOut.
-func Call(ctx context.Context, transport Transport, node int32, kind uint8, request Writer) (*Reader, error) {
-	response, err := transport.Call(ctx, node, kind, request)
+// Send sends a request to another node and returns the response undecoded. Its error wraps
+// apierr.ErrLeaderNotAvailable if the request has not left this node, so that it is safe to repeat.
+// Any other error wraps apierr.ErrTimedOut, because the outcome is unknown.
+func Send(ctx context.Context, via Transport, node int32, kind uint8, request []byte) ([]byte, error) {
+	response, err := via.Call(ctx, node, kind, request)
+	outcome := apierr.ErrTimedOut
 	switch {
+	case err == nil:
+		return response, nil
+	case errors.Is(err, transport.ErrNotSent):
+		outcome = apierr.ErrLeaderNotAvailable
 	case errors.Is(err, replication.ErrUnreachable):
-		return nil, fmt.Errorf("node %d: %w: %w", node, ErrConnectionLost, err)
-	case err != nil:
-		return nil, fmt.Errorf("node %d: %w: %w", node, apierr.ErrTimedOut, err)
+		outcome = ErrConnectionLost
+	}
+	return nil, fmt.Errorf("node %d: %w: %w", node, outcome, err)
+}
+
+// Call sends a request to another node and returns a reader of the result, or else the error of the
+// handler or of Send.
+func Call(ctx context.Context, transport Transport, node int32, kind uint8, request Writer) (*Reader, error) {
+	response, err := Send(ctx, transport, node, kind, request)
+	if err != nil {
+		return nil, err
 	}
 	if err := decodeError(response); err != nil {
 		return nil, err

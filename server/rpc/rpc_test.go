@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/replication/transport"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/transaction"
@@ -112,6 +113,13 @@ func TestErrorsKeepTheirIdentity(t *testing.T) {
 		if got := remoteError(t, sent); !errors.Is(got, sentinel) || got.Error() != sent.Error() {
 			t.Errorf("%v arrived as %v", sent, got)
 		}
+	}
+}
+
+func TestUnsentCallHasNoEffect(t *testing.T) {
+	_, err := Call(t.Context(), &loopback{err: errors.Join(replication.ErrUnreachable, transport.ErrNotSent)}, 2, 1, nil)
+	if errors.Is(err, apierr.ErrTimedOut) || !errors.Is(err, apierr.ErrLeaderNotAvailable) {
+		t.Errorf("got %v, want an error after which CallLeader retries", err)
 	}
 }
 
