@@ -11,7 +11,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/server/access"
 )
 
 func newACL(g *globalFlags) *cobra.Command {
@@ -50,7 +49,8 @@ func newACLChange(g *globalFlags, deny bool) *cobra.Command {
 		Long: `Grant permissions to a user. The operations are Kafka's: read, write, create,
 delete, alter, describe, describe-configs, alter-configs, idempotent-write or
 all. Read, write, delete and alter each imply describe. A consumer needs read on
-its topic and on its group. The user * matches every user.`,
+its topic and on its group. The user * matches every user. Each resource gets
+those of the operations that apply to its type.`,
 		Example: `  stela acl allow alice read --topic orders --group billing
   stela acl allow bob read write create --topic 'shop-*'`,
 		Args: cobra.MinimumNArgs(2),
@@ -83,22 +83,9 @@ func (c *aclFlags) change(ctx context.Context, user string, operations []string,
 	if deny {
 		permission = kmsg.ACLPermissionTypeDeny
 	}
-	var acls, created []command.ACL
-	var failed command.Failures
-	accept := func(list *[]command.ACL, acl command.ACL, err error) {
-		if err != nil {
-			failed = append(failed, fmt.Errorf("ACL of %s for %s %s: %w", acl.Operation, acl.Kind, acl.Name, withCode(err)))
-		} else {
-			*list = append(*list, acl)
-		}
-	}
-	for _, r := range resources {
-		for _, operation := range parsed {
-			for _, host := range hosts {
-				acl := command.ACL{ACLResource: r, Principal: principalOf(user), Host: host, Operation: operation, Permission: permission}
-				accept(&acls, acl, checkACL(acl))
-			}
-		}
+	acls, err := combineACLs(command.ACL{Principal: principalOf(user), Permission: permission}, resources, parsed, hosts)
+	if err != nil {
+		return err
 	}
 	cl, err := c.connect(ctx)
 	if err != nil {
@@ -109,20 +96,17 @@ func (c *aclFlags) change(ctx context.Context, user string, operations []string,
 	if err != nil {
 		return fmt.Errorf("create ACLs: %w", err)
 	}
+	var created []command.ACL
+	var failed command.Failures
 	for i, err := range outcomes {
-		accept(&created, acls[i], err)
+		if err != nil {
+			failed = append(failed, aclError(acls[i], err))
+		} else {
+			created = append(created, acls[i])
+		}
 	}
 	rules, table := formatACLs(created)
 	return c.printSome(len(rules), failed, rules, table)
-}
-
-// checkACL rejects an ACL that no request could match. Like Kafka, a node would store it.
-func checkACL(a command.ACL) error {
-	acl := access.ACL{
-		Resource: access.ResourceType(a.Kind), Pattern: access.PatternType(a.Pattern), Name: a.Name,
-		Principal: access.Principal(a.Principal), Host: a.Host, Operation: access.Operation(a.Operation), Permission: access.Permission(a.Permission),
-	}
-	return acl.Check()
 }
 
 func formatACLs(acls []command.ACL) ([]aclRule, *command.Table) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -49,14 +50,24 @@ func (c *topicAlter) run(ctx context.Context, names []string) error {
 	if err != nil {
 		return err
 	}
+	if c.partitions > 0 && strings.EqualFold(strings.TrimSpace(pairs["eventstore.enable"]), "true") {
+		return command.Usagef("an event store cannot get more partitions; use --partitions in a command of its own first")
+	}
 	cl, err := c.connect(ctx)
 	if err != nil {
 		return err
 	}
 	defer cl.Close()
-	var failed, alsoFailed command.Failures
+	var rejected, failed, alsoFailed command.Failures
 	hasConfigs := len(pairs)+len(c.remove) > 0
-	if hasConfigs {
+	if hasConfigs && c.partitions > 0 { // A topic gets both changes or neither.
+		outcomes, err := command.CheckAddPartitions(ctx, command.NewAdmin(cl), c.partitions, names)
+		if err != nil {
+			return fmt.Errorf("add partitions: %w", err)
+		}
+		names, rejected = outcomes.Split(names, "add partitions to topic %s")
+	}
+	if hasConfigs && len(names) > 0 {
 		outcomes, err := command.AlterConfigs(ctx, cl, kmsg.ConfigResourceTypeTopic, names, pairs, c.remove)
 		if err != nil {
 			return fmt.Errorf("change topic configs: %w", err)
@@ -74,5 +85,5 @@ func (c *topicAlter) run(ctx context.Context, names []string) error {
 	if hasConfigs {
 		c.warnNoEffect(ctx, cl, kmsg.ConfigResourceTypeTopic, names...)
 	}
-	return c.printDone("TOPIC", "changed", names, append(failed, alsoFailed...))
+	return c.printDone("TOPIC", "changed", names, slices.Concat(rejected, failed, alsoFailed))
 }

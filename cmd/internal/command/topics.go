@@ -119,7 +119,15 @@ func DeleteTopics(ctx context.Context, adm *kadm.Client, topics []string) ([]str
 
 // AddPartitions raises the number of partitions of each topic to total.
 func AddPartitions(ctx context.Context, adm *kadm.Client, total int, topics []string) (Outcomes, error) {
-	responses, err := adm.UpdatePartitions(ctx, total, topics...)
+	return partitionOutcomes(adm.UpdatePartitions(ctx, total, topics...))
+}
+
+// CheckAddPartitions returns what AddPartitions would, and changes nothing.
+func CheckAddPartitions(ctx context.Context, adm *kadm.Client, total int, topics []string) (Outcomes, error) {
+	return partitionOutcomes(adm.ValidateUpdatePartitions(ctx, total, topics...))
+}
+
+func partitionOutcomes(responses kadm.CreatePartitionsResponses, err error) (Outcomes, error) {
 	outcomes := Outcomes{}
 	for topic, response := range responses {
 		outcomes[topic] = WithMessage(response.Err, response.ErrMessage)
