@@ -130,19 +130,21 @@ export class Cluster {
   }
 
   /**
-   * Starts all order services on an open cluster, and returns the gateway's URL.
+   * Starts all order services, and returns the gateway's URL.
    * @param {string[]} flags
    */
   async startShop(flags = []) {
     const [gateway, http] = [this.#address(10), [4, 5, 6].map(this.#address).join()];
     const args = ['up', '-b', this.brokers.join(), '--http', http, '--gateway', gateway, '--data', join(this.#directory, 'shop'), ...flags];
-    await this.#run('shop', 'shop', args, `http://${gateway}/readyz`);
+    const origin = `${this.#secure ? 'https' : 'http'}://${gateway}`;
+    if (this.#secure) await this.stela(['cert', '--service', '127.0.0.1']);
+    await this.#run('shop', 'shop', args, `${origin}/readyz`);
     await eventually(async () => {
-      const { stock } = await (await fetch(`http://${gateway}/v1/stock`)).json();
-      const { status } = await (await fetch(`http://${gateway}/v1/status`)).json();
+      const { stock } = await this.api('GET', '/stock', undefined, origin);
+      const { status } = await this.api('GET', '/status', undefined, origin);
       if (status !== 'ok' || !stock?.length) throw new Error('the shop has not opened');
     });
-    return `http://${gateway}`;
+    return origin;
   }
 
   /** @param {number | string} name a node's number, or shop */
@@ -179,8 +181,9 @@ export class Cluster {
    * @param {string} method
    * @param {string} path below /v1
    * @param {unknown} [body] An array is sent as JSON Lines.
+   * @param {string} origin
    */
-  async api(method, path, body) {
+  async api(method, path, body, origin = this.url()) {
     const isLines = Array.isArray(body) && path.endsWith('/records');
     const headers = {
       'Content-Type': isLines ? 'application/jsonl' : 'application/json',
@@ -189,7 +192,7 @@ export class Cluster {
     const text = isLines ? body.map((line) => JSON.stringify(line)).join('\n') : JSON.stringify(body);
     const web = await request.newContext({ ignoreHTTPSErrors: true });
     try {
-      const response = await web.fetch(`${this.url()}/v1${path}`, { method, headers, data: text && Buffer.from(text), failOnStatusCode: true });
+      const response = await web.fetch(`${origin}/v1${path}`, { method, headers, data: text && Buffer.from(text), failOnStatusCode: true });
       return response.status() === 204 ? undefined : await response.json();
     } finally {
       await web.dispose();

@@ -1,9 +1,10 @@
 // What the console keeps from users, from other sites, and in its restricted modes.
 
 import assert from 'node:assert/strict';
+import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 
-import { eventually } from './cluster.js';
+import { eventually, password } from './cluster.js';
 import { event, setUp } from './setup.js';
 
 /** @import { Tab } from './browser.js' */
@@ -146,4 +147,17 @@ test('--console=read-only and --console=off', async (t) => {
   await cluster.kill(3);
   await cluster.startNode(3, ['--console=off']);
   for (const url of ['/', '/console', '/console/assets/main.js', '/console/v1/topics']) assert.equal((await tab.page.goto(url))?.status(), 404, url);
+});
+
+test("the manual's customer places an order on the shop's page and sees it ship", async (t) => {
+  await cluster.addUser('ada');
+  const manual = readFileSync(new URL('../../docs/services.md', import.meta.url), 'utf8');
+  for (const [line] of manual.matchAll(/acl allow ada .*/g)) await cluster.stela(line.split(' '));
+  const tab = await open(t, { origin: await cluster.startShop(), httpCredentials: { username: 'ada', password } });
+  await tab.page.goto('/');
+  await tab.fill({ Article: 'BOOK' });
+  await tab.press('Place order');
+  await tab.sees('SHIPPED', "To see the order's history", 'To see the services');
+  await tab.page.goto('/?order=mistyped');
+  await tab.sees('NOT SEEN YET');
 });

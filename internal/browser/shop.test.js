@@ -34,12 +34,16 @@ test('an order is placed and watched until it has shipped', async (t) => {
   await tab.sees('SHIPPED');
 });
 
-test('each service shows its lag, and one is rebuilt', async (t) => {
+test('each service shows its lag, and each button rebuilds its service', async (t) => {
   const tab = await open(t, { origin });
   await tab.page.goto('/');
-  for (const service of ['order', 'payment', 'inventory', 'shipping', 'query']) await tab.waitFor(tab.row(new RegExp(`^${service}`)).getByText('0 events'));
-  await tab.row(/^inventory/).getByRole('button', { name: 'Rebuild' }).click();
-  await tab.sees(/Rebuilt inventory from [1-9]\d* events?/);
+  const services = ['order', 'payment', 'inventory', 'shipping', 'query'];
+  for (const service of services) await tab.waitFor(tab.row(new RegExp(`^${service}`)).getByText('0 events'));
+  assert.equal(await tab.page.getByRole('button', { name: 'Rebuild' }).count(), services.length);
+  for (const service of services) {
+    await tab.row(new RegExp(`^${service}`)).getByRole('button', { name: 'Rebuild' }).click();
+    await tab.sees(new RegExp(`Rebuilt ${service} from [1-9]`));
+  }
 });
 
 test('markup stays text, and a huge value is rejected', async (t) => {

@@ -45,18 +45,31 @@ export function watchOrder(parent, id, signal) {
   const finished = new AbortController();
   const path = `/v1/orders/${encodeURIComponent(id)}`;
   let lastCount = -1;
+  let historyDenied = false;
+  // The history needs more permissions than the order. The page does not repeat a denied request,
+  // because the audit log records each one.
+  /** @returns {Promise<OrderEvent[]>} */
+  async function readHistory() {
+    try {
+      if (!historyDenied) return await (await request(`${path}/events`, { signal })).json();
+    } catch (error) {
+      if (!(error instanceof Problem && error.status === 403)) throw error;
+      historyDenied = true;
+    }
+    return [];
+  }
   async function refresh() {
-    /** @type {Order} */
-    let order = { status: 'SUBMITTED' };
+    /** @type {Order | undefined} */
+    let order;
     try {
       order = await (await request(path, { signal })).json();
     } catch (error) {
       // The log has a new order before the read model does.
       if (!(error instanceof Problem && error.status === 404)) throw error;
     }
-    /** @type {OrderEvent[]} */
-    const events = await (await request(`${path}/events`, { signal })).json();
-    patch(content, render(id, order, events));
+    const events = await readHistory();
+    order ??= { status: historyDenied ? 'NOT SEEN YET' : 'SUBMITTED' };
+    patch(content, render(id, order, events), historyDenied && h('p', { class: 'muted' }, "To see the order's history, you need Read on all of the services' topics."));
     show(failure);
     // Some events follow the final status, so it takes one more round without news.
     if (order.status in finalTones && events.length === lastCount) finished.abort();

@@ -2,11 +2,14 @@
 
 import { h, patch, show } from './dom.js';
 import { count, duration, plural, shorten } from './format.js';
-import { poll, request } from './request.js';
+import { poll, Problem, request } from './request.js';
 import { badge, button, errorNotice, notice, table } from './widgets.js';
 
 /** @typedef {{ service: string, address: string, state: string, lagEvents: number, lagSeconds: number, folded: number }} Instance */
 /** @typedef {{ state: string, events: number, total: number, digestRebuilt?: string, error?: string }} Rebuild */
+
+// These services have no database that is built from the log.
+const withoutRebuild = ['psp', 'notification', 'mail'];
 
 /**
  * @param {string} name
@@ -60,10 +63,13 @@ export function watchServices() {
       { title: 'Folded', numeric: true, minor: true, cell: (s) => count(s.folded) },
       { title: 'Lag', numeric: true, cell: (s) => (s.lagEvents < 0 ? 'unknown' : plural(s.lagEvents, 'event')) },
       { title: 'Oldest', numeric: true, minor: true, cell: (s) => duration(Math.round(1000 * s.lagSeconds)) },
-      { title: 'Database', numeric: true, cell: (s) => button('Rebuild', () => rebuild(s), 'small') },
+      { title: 'Database', numeric: true, cell: (s) => !withoutRebuild.includes(s.service) && button('Rebuild', () => rebuild(s), 'small') },
     ], services));
   }
 
-  void poll(1000, new AbortController().signal, refresh, (error) => error !== undefined && patch(trouble, errorNotice(error)));
+  void poll(1000, new AbortController().signal, refresh, (error) => {
+    if (error instanceof Problem && error.status === 403) patch(trouble, h('p', { class: 'muted' }, 'To see the services, you need Describe on the cluster.'));
+    else if (error !== undefined) patch(trouble, errorNotice(error));
+  });
   return h('div', { class: 'stack tight' }, trouble, list, progress);
 }
