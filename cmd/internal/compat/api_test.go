@@ -21,7 +21,7 @@ import (
 const module = "github.com/stela-db/stela/"
 
 // apiReleases are the releases whose programs must still compile.
-var apiReleases = []string{"d7b586f", oldRelease}
+var apiReleases = []string{"d7b586f", "30eb2e6", oldRelease}
 
 // variadicSince30eb2e6 matches the uses of two functions as values with the type that they had in
 // d7b586f. No function can have the types of both releases, but the calls of both still compile.
@@ -142,6 +142,10 @@ func (p program) usePackage(pkg *types.Package) {
 			p.uses[fmt.Sprintf("var _ *%s = &%s", p.text(object.Type()), qualified)] = true
 		case *types.Func:
 			s := object.Signature()
+			if isSealed(s.TypeParams()) {
+				p.useInstances(pkg, qualified, s)
+				continue
+			}
 			parameters, arguments := p.generic(s.TypeParams())
 			plain := types.NewSignatureType(nil, nil, nil, s.Params(), s.Results(), s.Variadic())
 			use := fmt.Sprintf("func _%s() { var _ %s = %s%s }", parameters, p.text(plain), qualified, arguments)
@@ -151,6 +155,29 @@ func (p program) usePackage(pkg *types.Package) {
 			p.uses[use] = true
 		case *types.TypeName:
 			p.useType(qualified, object.Type())
+		}
+	}
+}
+
+// isSealed reports whether the only type parameter needs an unexported method, so that a program
+// cannot repeat its constraint.
+func isSealed(list *types.TypeParamList) bool {
+	if list.Len() != 1 {
+		return false
+	}
+	methods := list.At(0).Underlying().(*types.Interface).Methods()
+	return slices.ContainsFunc(slices.Collect(methods), func(m *types.Func) bool { return !m.Exported() })
+}
+
+// useInstances uses a generic function with each type of its package that satisfies the constraint.
+func (p program) useInstances(pkg *types.Package, function string, s *types.Signature) {
+	for _, name := range pkg.Scope().Names() {
+		argument, ok := pkg.Scope().Lookup(name).(*types.TypeName)
+		if !ok || !argument.Exported() {
+			continue
+		}
+		if instance, err := types.Instantiate(nil, s, []types.Type{argument.Type()}, true); err == nil {
+			p.uses[fmt.Sprintf("var _ %s = %s[%s]", p.text(instance), function, p.text(argument.Type()))] = true
 		}
 	}
 }

@@ -12,13 +12,13 @@ import (
 )
 
 // oldRelease is the commit of the previous release.
-const oldRelease = "30eb2e6"
+const oldRelease = "272d959"
 
 // oldLevel is its newest feature level.
-const oldLevel = 4
+const oldLevel = 5
 
 // folders are the commits whose data directories are in testdata: each release, and each change of the format.
-var folders = []string{"d7b586f", "79d7edc", "5bc0182", "927f39b", "30eb2e6"}
+var folders = []string{"d7b586f", "79d7edc", "5bc0182", "927f39b", "30eb2e6", "272d959"}
 
 var remake = flag.Bool("remake", false, "write testdata instead of comparing with it")
 
@@ -38,8 +38,14 @@ func oldPrograms(t *testing.T) string {
 	if dir := os.Getenv("STELA_OLD_RELEASE"); dir != "" {
 		return dir
 	}
+	return buildRelease(t, oldRelease)
+}
+
+// buildRelease returns a directory with stela and shop of a release.
+func buildRelease(t *testing.T, release string) string {
+	t.Helper()
 	programs := t.TempDir()
-	if err := testcluster.Build(oldTree(t, oldRelease), programs); err != nil {
+	if err := testcluster.Build(oldTree(t, release), programs); err != nil {
 		t.Fatal(err)
 	}
 	return programs

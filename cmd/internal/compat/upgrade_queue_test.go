@@ -3,8 +3,11 @@ package compat
 import (
 	"context"
 	"errors"
+	"fmt"
 	"sync"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/client"
@@ -56,4 +59,45 @@ func (n *nodes) work(topic string) func() int {
 		defer mu.Unlock()
 		return len(seen)
 	}
+}
+
+// leaveJobs creates a queue with an accepted, a dead, a released and a waiting job. The function checks
+// that a cluster still has them.
+func (n *nodes) leaveJobs() func(*nodes) {
+	t, ctx := n.t, n.t.Context()
+	t.Helper()
+	must(t, "create", n.client().CreateTopics(ctx, client.Topic{Name: "jobs", Partitions: 1}))
+	queue := n.client().Queue("left")
+	_, err := queue.Declare(ctx, client.QueueConfig{Topics: []string{"jobs"}, DeadLetters: "dlq.left"})
+	must(t, "declare a queue", err)
+	producer := n.franz()
+	for range 4 {
+		must(t, "produce", producer.ProduceSync(ctx, &kgo.Record{Topic: "jobs", Value: []byte("job")}).FirstErr())
+	}
+	var receipts []string
+	n.Eventually("three jobs", func(ctx context.Context) error {
+		messages, err := queue.Receive(ctx, "jobs", 3-len(receipts), time.Second)
+		for _, m := range messages {
+			receipts = append(receipts, m.Receipt)
+		}
+		if len(receipts) < 3 {
+			return errors.Join(fmt.Errorf("got %d", len(receipts)), err)
+		}
+		return nil
+	})
+	_, err = queue.Acknowledge(ctx, "jobs", client.Outcomes{Accept: receipts[:1], Reject: receipts[1:2], Release: receipts[2:]})
+	must(t, "acknowledge", err)
+	check := func(n *nodes) {
+		t.Helper()
+		queue := n.client().Queue("left")
+		n.Eventually("the queue's jobs", func(ctx context.Context) error {
+			s, err := queue.Describe(ctx)
+			if err == nil && (s.Accepted != 1 || s.Failed != 1 || s.DeadLetters != 1 || s.Backlog != 2) {
+				err = fmt.Errorf("%+v and %d dead letters", s.QueueCounts, s.DeadLetters)
+			}
+			return err
+		})
+	}
+	check(n)
+	return check
 }

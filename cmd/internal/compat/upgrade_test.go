@@ -18,37 +18,74 @@ import (
 
 // TestRollingUpgrade upgrades a cluster node by node under load, and downgrades the second node once in between. No
 // acknowledged record is lost and no client gets an error. New features are enabled only after the last node is
-// upgraded.
+// upgraded. A queue and a continuous backup run throughout, and the backups of the old release restore.
 func TestRollingUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs git and the history; runs in `make ci`")
 	}
 	old := oldPrograms(t)
 	n := newNodes(t, 3)
+	store := t.TempDir()
+	n.Flags = append(n.Flags, "--backup", store)
 	n.startAll(old)
 	l := n.load()
 	person := n.storeSecret()
-	l.goOn()
-	replace := func(node int, programs string) {
-		t.Helper()
-		n.Stop(node)
-		l.goOn()
-		n.startAll(programs)
-		l.goOn()
+	worked := n.work("load")
+	checkJobs := n.leaveJobs()
+	single := t.TempDir()
+	n.run(old, "backup", "create", single, "--http", n.HTTP(1))
+	l.upgrade(old, oldLevel, func() { checkJobs(n) })
+	checkJobs(n)
+	l.finish(person, worked)
+
+	n.StopAll()
+	checkJobs(restore(t, single))
+	l.nodes = restore(t, store) // Both releases have uploaded parts of this backup.
+	l.check()
+}
+
+// TestUpgradeSkipsARelease is TestRollingUpgrade from the release before the previous one.
+func TestUpgradeSkipsARelease(t *testing.T) {
+	if testing.Short() {
+		t.Skip("needs git and the history; runs in `make soak`")
 	}
-	replace(1, built)
-	replace(2, built)
+	old := buildRelease(t, "30eb2e6")
+	n := newNodes(t, 3)
+	n.startAll(old)
+	l := n.load()
+	person := n.storeSecret()
+	l.upgrade(old, 4, func() {
+		n.checkEventStoreWaits(person)
+		n.checkConsoleBesideOldNode()
+		n.checkQueuesWait()
+	})
+	l.finish(person, n.work("load"))
+}
+
+// replace restarts a node with other programs.
+func (l *load) replace(node int, programs string) {
+	l.nodes.t.Helper()
+	l.goOn()
+	l.nodes.Stop(node)
+	l.goOn()
+	l.nodes.startAll(programs)
+	l.goOn()
+}
+
+// upgrade replaces the old programs on all nodes. It calls mixed while only node 3 still runs them.
+func (l *load) upgrade(old string, oldLevel int, mixed func()) {
+	n := l.nodes
+	l.replace(1, built)
+	l.replace(2, built)
 	for node := 1; node <= 2; node++ {
 		if level, err := n.level(node); level != oldLevel || err != nil {
-			t.Errorf("node %d is at feature level %d with a node of the old release, %v", node, level, err)
+			n.t.Errorf("node %d is at feature level %d with a node of the old release, %v", node, level, err)
 		}
 	}
-	n.checkEventStoreWaits(person)
-	n.checkConsoleBesideOldNode()
-	n.checkQueuesWait()
-	replace(2, old)
-	replace(2, built)
-	replace(3, built)
+	mixed()
+	l.replace(2, old)
+	l.replace(2, built)
+	l.replace(3, built)
 	n.Eventually("feature level", func(context.Context) error {
 		for node := 1; node <= n.Size; node++ {
 			if level, err := n.level(node); level != int(meta.NewestLevel) || err != nil {
@@ -57,12 +94,14 @@ func TestRollingUpgrade(t *testing.T) {
 		}
 		return nil
 	})
-	n.eraseSecret(person)
-	l.goOn()
-	worked := n.work("load")
-	replace(1, built) // By now all clients have used the new release.
+}
+
+// finish erases what the old release has written to a stream, and checks the results of all clients.
+func (l *load) finish(person *client.Stream, worked func() int) {
+	l.nodes.eraseSecret(person)
+	l.replace(1, built) // By now all clients have used the new release.
 	l.check()
-	n.Eventually("a queue has delivered the records of both releases", func(context.Context) error {
+	l.nodes.Eventually("a queue has delivered the records of both releases", func(context.Context) error {
 		if count := worked(); count != l.sent {
 			return fmt.Errorf("%d of %d records", count, l.sent)
 		}

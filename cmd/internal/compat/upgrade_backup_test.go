@@ -1,0 +1,28 @@
+package compat
+
+import (
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/stela-db/stela/internal/process"
+)
+
+// run runs a command of the stela in a directory.
+func (n *nodes) run(programs string, args ...string) {
+	n.t.Helper()
+	cmd := exec.CommandContext(n.t.Context(), filepath.Join(programs, "stela"), args...)
+	cmd.Env = process.Environment()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		n.t.Fatalf("stela %v: %v\n%s", args, err, out)
+	}
+}
+
+// restore returns a running node that this release has restored from a backup.
+func restore(t *testing.T, location string) *nodes {
+	t.Helper()
+	n := newNodes(t, 1)
+	n.run(built, "restore", "--from", location, "--data", n.Directory(1))
+	n.startAll(built)
+	return n
+}
