@@ -2,10 +2,10 @@ package browse
 
 import (
 	"bytes"
-	"encoding/json"
-	"regexp"
+	"encoding/hex"
 	"slices"
 	"strings"
+	"unicode/utf16"
 	"unicode/utf8"
 
 	"github.com/stela-db/stela/log/record"
@@ -41,6 +41,7 @@ type finder struct {
 	ascii    bool
 	caseless bool   // The text has no letters, as with a number.
 	buffer   []byte // Reusing it saves an allocation for each record.
+	decoded  []byte // reused like buffer
 }
 
 func newFinder(text string) *finder {
@@ -50,13 +51,25 @@ func newFinder(text string) *finder {
 	}
 }
 
+// in searches the bytes as they are, and with the escapes of JSON decoded, since encoders differ in what
+// they escape. A string may hold JSON itself, whose escapes are escaped again.
 func (f *finder) in(b []byte) bool {
+	const maxNesting = 3
+	for nesting := 0; !f.contains(b); nesting++ {
+		if nesting == maxNesting || bytes.IndexByte(b, '\\') < 0 {
+			return false
+		}
+		if f.decoded = appendUnescaped(f.decoded[:0], b); len(f.decoded) == len(b) {
+			return false
+		}
+		b = f.decoded
+	}
+	return true
+}
+
+func (f *finder) contains(b []byte) bool {
 	switch {
 	case !f.ascii:
-		// Many encoders of JSON escape everything beyond ASCII.
-		if bytes.Contains(b, []byte(`\u`)) {
-			b = escapes.ReplaceAllFunc(b, unescape)
-		}
 		b = bytes.ToUpper(b)
 	case !f.caseless:
 		f.buffer = append(f.buffer[:0], b...)
@@ -70,11 +83,37 @@ func (f *finder) in(b []byte) bool {
 	return bytes.Contains(b, f.upper)
 }
 
-// escapes matches them in runs, because some characters take two.
-var escapes = regexp.MustCompile(`(\\u[0-9a-fA-F]{4})+`)
+// appendUnescaped keeps a backslash that begins no escape. The text never grows, so dst may be b[:0].
+func appendUnescaped(dst, b []byte) []byte {
+	for {
+		i := bytes.IndexByte(b, '\\')
+		if i < 0 || i == len(b)-1 {
+			return append(dst, b...)
+		}
+		dst, b = append(dst, b[:i]...), b[i:]
+		r, size := '\\', 1
+		if short := strings.IndexByte(`"\/bfnrt`, b[1]); short >= 0 {
+			r, size = rune("\"\\/\b\f\n\r\t"[short]), 2
+		} else if first := codeUnit(b); first >= 0 {
+			r, size = first, codeUnitBytes
+			if pair := utf16.DecodeRune(first, codeUnit(b[size:])); pair != utf8.RuneError {
+				r, size = pair, 2*codeUnitBytes
+			}
+		}
+		dst, b = utf8.AppendRune(dst, r), b[size:]
+	}
+}
 
-func unescape(run []byte) []byte {
-	var text string
-	_ = json.Unmarshal(slices.Concat([]byte(`"`), run, []byte(`"`)), &text) // A run of escapes is a valid string.
-	return []byte(text)
+const codeUnitBytes = len(`\u0000`)
+
+// codeUnit returns the value of the \u escape at the start of b, or -1.
+func codeUnit(b []byte) rune {
+	var code [2]byte
+	if len(b) < codeUnitBytes || b[0] != '\\' || b[1] != 'u' {
+		return -1
+	}
+	if _, err := hex.Decode(code[:], b[2:codeUnitBytes]); err != nil {
+		return -1
+	}
+	return rune(code[0])<<8 | rune(code[1])
 }
