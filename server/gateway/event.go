@@ -254,6 +254,19 @@ func decodeBase64(quoted []byte) ([]byte, error) {
 	return value, nil
 }
 
+// conform repairs what programs commonly send against the specification, where that loses nothing. A
+// number that CloudEvents has no type for becomes a string, which every SDK can read.
+func (s *sentEvent) conform() {
+	s.attributes = slices.DeleteFunc(s.attributes, func(a attribute) bool { return a.name == "subject" && a.text == "" })
+	for i := range s.attributes {
+		a := &s.attributes[i]
+		isNumber := a.typed() && (a.raw[0] == '-' || a.raw[0] >= '0' && a.raw[0] <= '9')
+		if isNumber && (a.name == "id" || a.name == "subject" || !cloudevents.IsCore(a.name) && !cloudevents.IsLiteral(a.text)) {
+			a.raw = nil
+		}
+	}
+}
+
 // check returns an error if the attributes break the specification or a limit.
 func (s *sentEvent) check() error {
 	count := 0
@@ -292,7 +305,7 @@ func (a *attribute) check() error {
 	case a.name == "tags" && a.raw[0] == '[':
 		return errors.New(`attribute tags must be one string such as "course:c1,student:s1", because CloudEvents has no lists`)
 	case !cloudevents.IsLiteral(a.text):
-		return fmt.Errorf("attribute %s must be a string, a number or a boolean, and a number must be an integer of 32 bits", a.name)
+		return fmt.Errorf("attribute %s must be a string, a number or a boolean", a.name)
 	}
 	return nil
 }
@@ -317,6 +330,7 @@ func (s *sentEvent) build() (eventstore.Event, error) {
 		return eventstore.Event{}, fmt.Errorf("attribute id has %d bytes, limit %d", len(e.ID), maxIDBytes)
 	}
 	if !s.isCopy() {
+		s.conform()
 		if err := s.check(); err != nil {
 			return eventstore.Event{}, err
 		}

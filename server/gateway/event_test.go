@@ -71,20 +71,33 @@ func TestEventsComeBackAsSent(t *testing.T) {
 	}
 }
 
+// Programs send these although CloudEvents has no such types, and its SDKs could not read them back.
+func TestNumbersThatCloudEventsLacksBecomeStrings(t *testing.T) {
+	for sent, read := range map[string]string{
+		`"x":1.5,"n":7`:                   `"x":"1.5","n":7`,
+		`"x":9223372036854775807`:         `"x":"9223372036854775807"`,
+		`"x":-2147483649,"y":1e3,"z":1.0`: `"x":"-2147483649","y":"1e3","z":"1.0"`,
+		`"id":1,"subject":17`:             `"subject":"17"`,
+		`"subject":""`:                    ``,
+	} {
+		events, err := parseEvents([]byte(eventWith(sent)), true)
+		if err != nil {
+			t.Errorf("%s: %v", sent, err)
+			continue
+		}
+		checkRead(t, events[0].Value, append(events[0].Headers, header("ce_id", events[0].ID)), read)
+	}
+}
+
 func TestInvalidEvents(t *testing.T) {
 	for members, says := range map[string]string{
-		`"id":5`:                          "id must be a string",
 		`"type":true`:                     "type must be a string",
 		`"specversion":1.0`:               "specversion must be a string",
-		`"subject":1`:                     "subject must be a string",
-		`"subject":""`:                    "is empty",
 		`"subject":"a\nb"`:                "U+000A",
 		`"x":"\u0085"`:                    "U+0085",
 		`"x":"\uffff"`:                    "U+FFFF",
 		`"x":"\ud800"`:                    "surrogate",
 		`"x":"\udc00\ud800"`:              "surrogate",
-		`"x":1.5`:                         "integer of 32 bits",
-		`"x":2147483648`:                  "integer of 32 bits",
 		`"dataschema":"/s"`:               "absolute uri",
 		`"datacontenttype":"","data":"x"`: "is empty",
 		`"datacontenttype":"json"`:        "media type",
