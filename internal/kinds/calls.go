@@ -25,6 +25,8 @@ const (
 	CallAppendAtomic uint8 = 7
 	// CallTruncateStream forwards a truncation to the leader of a stream (server/eventstore).
 	CallTruncateStream uint8 = 8
+	// CallMoveStreamStart is CallTruncateStream for a copied stream, which has the marker already.
+	CallMoveStreamStart uint8 = 54
 	// CallPartitionEnd asks the leader of a partition for its high watermark (server/eventstore).
 	CallPartitionEnd uint8 = 9
 	// CallConvert asks the leader of a partition to check or index its records for a conversion to

@@ -25,6 +25,7 @@ var released = map[string]int64{
 	"CallEndTransaction":     6,
 	"CallAppendAtomic":       7,
 	"CallTruncateStream":     8,
+	"CallMoveStreamStart":    54,
 	"CallPartitionEnd":       9,
 	"CallConvert":            10,
 	"CallListStreams":        12,

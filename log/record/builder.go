@@ -16,6 +16,8 @@ type Builder struct {
 	BaseSequence  int32
 	// Transactional makes the batch part of its producer's transaction.
 	Transactional bool
+	// Copy, unless nil, marks the batch as a copy with that condition; see Batch.Copy.
+	Copy *Offset
 
 	records      []byte
 	scratch      []byte // buffer for one record, reused
@@ -97,7 +99,9 @@ func (b *Builder) AppendBatch(dst []byte, codecs *Codecs) ([]byte, error) {
 	}
 	batch := Batch(dst[start:])
 	binary.BigEndian.PutUint32(batch[8:], uint32(len(batch)-batchPrefixBytes))
-	batch.Stamp(0, -1)
+	if batch.Stamp(0, -1); b.Copy != nil {
+		batch.Stamp(*b.Copy, copyEpoch)
+	}
 	batch[16] = 2
 	binary.BigEndian.PutUint16(batch[21:], uint16(b.Codec))
 	if b.Transactional {

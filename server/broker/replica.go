@@ -107,6 +107,9 @@ func (r replica) Truncate(ctx context.Context, marker *frame.Frame, expected str
 	if !r.state.shard.supports(meta.TruncatedStreams) {
 		return 0, errLevelPending
 	}
+	if marker == nil {
+		return 0, r.state.shard.proposeAndWait(ctx, t.Append(nil))
+	}
 	stored := r.store(ctx, ProduceBatch{Frame: marker, Conditional: true, Expected: expected, commands: t.Append(nil)})
 	return stored.FirstVersion, stored.Err
 }

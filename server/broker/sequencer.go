@@ -294,6 +294,9 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 		}
 	}
 	sequence.Base = p.sequencing.endOffset
+	if seen, ok := batch.Copy(); ok && it.streams == nil && sequence.Base > seen {
+		return false, fmt.Errorf("the partition has records from offset %d on: %w", seen, ErrVersionConflict)
+	}
 	accepted, shortened := true, false
 	if it.streams != nil {
 		if err := sq.streams.CheckCondition(p.id, it.streams, sequence.Base); err != nil {

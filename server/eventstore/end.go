@@ -7,6 +7,7 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
 )
 
@@ -17,6 +18,19 @@ func (s *Store) End(ctx context.Context, topic string) (end record.Offset, err e
 	if err != nil {
 		return 0, err
 	}
+	return s.endOf(ctx, p)
+}
+
+// PartitionEnd is End for any partition.
+func (s *Store) PartitionEnd(ctx context.Context, topic *meta.Topic, number int32) (record.Offset, error) {
+	p, err := s.config.Cluster.Partition(topic, number)
+	if err != nil {
+		return 0, err
+	}
+	return s.endOf(ctx, p)
+}
+
+func (s *Store) endOf(ctx context.Context, p Partition) (end record.Offset, err error) {
 	err = rpc.CallLeader(ctx, p, true, func(node int32) (err error) {
 		if node == s.config.Node {
 			end, err = confirmedEnd(ctx, p)

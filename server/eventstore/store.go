@@ -61,7 +61,8 @@ type Partition interface {
 	AppendKeyless(ctx context.Context, batch *frame.Frame) error
 	// AppendAtomic is like Append for any number of streams. After an error, a must not be used.
 	AppendAtomic(ctx context.Context, batch *frame.Frame, a *streams.Atomic) (AtomicResult, error)
-	// Truncate appends a marker event together with a truncation, and returns the marker's version.
+	// Truncate appends a marker event together with a truncation, and returns the marker's version. The
+	// marker is nil if the stream has it already.
 	Truncate(ctx context.Context, marker *frame.Frame, expected streams.Expected, t *layout.Truncation) (int64, error)
 	// StreamStart returns where a stream begins.
 	StreamStart(key []byte) (layout.StreamStart, error)
@@ -92,7 +93,8 @@ func New(config Config) *Store {
 	rpc.Handle(config.Transport, kinds.CallReadStream, s.handleRead)
 	rpc.Handle(config.Transport, kinds.CallListStreams, s.handleList)
 	rpc.Handle(config.Transport, kinds.CallAppendAtomic, s.handleAtomic)
-	rpc.Handle(config.Transport, kinds.CallTruncateStream, s.handleTruncate)
+	rpc.Handle(config.Transport, kinds.CallTruncateStream, s.truncateHandler(false))
+	rpc.Handle(config.Transport, kinds.CallMoveStreamStart, s.truncateHandler(true))
 	rpc.Handle(config.Transport, kinds.CallPartitionEnd, s.handleEnd)
 	return s
 }

@@ -29,6 +29,8 @@ type TruncateRequest struct {
 	Before   int64 // the first version that stays, or BeforeEnd
 	Erase    bool  // also remove the events' data from the disks, which finishes in the background
 	Expected streams.Expected
+	// Announced says that the stream is a copy, which must get no marker of its own. Expected does not apply then.
+	Announced bool
 }
 
 // A TruncateResult describes a stream after a truncation.
@@ -81,6 +83,10 @@ func (s *Store) truncateLocal(ctx context.Context, p Partition, request *Truncat
 	if t.Before > head+1 {
 		return TruncateResult{}, fmt.Errorf("before is %d, but the stream ends at version %d; use at most %d, or end: %w", t.Before, head, head+1, apierr.ErrInvalidRequest)
 	}
+	if request.Announced {
+		_, err := p.Truncate(ctx, nil, streams.ExpectAny, t)
+		return TruncateResult{Start: start.After(t).Start, Version: head}, err
+	}
 	f, err := s.encodeEvents(p, nil, []Event{markerOf(t)})
 	if err != nil {
 		return TruncateResult{}, err
@@ -123,16 +129,26 @@ func (s *Store) forwardTruncate(ctx context.Context, node int32, p Partition, re
 	w.Int(request.Before)
 	w.Bool(request.Erase)
 	w.Int(int64(request.Expected))
-	r, err := rpc.Call(ctx, s.config.Transport, node, kinds.CallTruncateStream, w)
+	call, kind := rpc.Call, kinds.CallTruncateStream
+	if request.Announced {
+		call, kind = rpc.CallNew, kinds.CallMoveStreamStart
+	}
+	r, err := call(ctx, s.config.Transport, node, kind, w)
 	if err != nil {
 		return TruncateResult{}, err
 	}
 	return TruncateResult{Start: r.Int(), Version: r.Int()}, checkResponse(r, node)
 }
 
-func (s *Store) handleTruncate(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
+func (s *Store) truncateHandler(announced bool) rpc.Handler {
+	return func(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
+		return s.handleTruncate(ctx, r, w, announced)
+	}
+}
+
+func (s *Store) handleTruncate(ctx context.Context, r *rpc.Reader, w *rpc.Writer, announced bool) error {
 	id, timeout := record.Partition(r.Int()), r.Timeout()
-	request := TruncateRequest{Key: r.Bytes(), Before: r.Int(), Erase: r.Bool(), Expected: streams.Expected(r.Int())}
+	request := TruncateRequest{Key: r.Bytes(), Before: r.Int(), Erase: r.Bool(), Expected: streams.Expected(r.Int()), Announced: announced}
 	if r.Invalid {
 		return fmt.Errorf("malformed truncate request: %w", apierr.ErrInvalidRequest)
 	}

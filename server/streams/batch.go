@@ -33,6 +33,8 @@ type Batch struct {
 	idempotent bool            // the producer numbers its batches, so that each has to stay where it was sent
 	appendOne  bool            // the request appends to one stream: all of its events or none
 	atomic     *Atomic         // the request appends to several streams, all events or none
+	copied     bool            // see record.Batch.Copy
+	seen       record.Offset   // the condition of a copy
 	hashes     []index.TagHash // of the types and tags of all records
 
 	records    []batchRecord
@@ -77,6 +79,7 @@ type streamGroup struct {
 // NewBatch returns the streams of a batch, without records yet, that was sent to a partition of a topic with that many.
 func NewBatch(batch record.Batch, partition int32, partitions int) *Batch {
 	b := &Batch{partition: partition, partitions: partitions, count: int(batch.RecordCount()), idempotent: batch.ProducerID() >= 0}
+	b.seen, b.copied = batch.Copy()
 	b.records, b.groups = b.firstRecord[:0], b.firstGroup[:0]
 	return b
 }
@@ -89,7 +92,7 @@ func (b *Batch) Add(i int, r *record.Record) *apierr.Rejection {
 	if right := PartitionFor(r.Key, b.partitions); right != b.partition && (b.idempotent || b.Misplaced == nil) {
 		misplaced := apierr.RejectRecord(i, fmt.Sprintf("key %q is of partition %d, not %d: set the producer's partitioner to murmur2 (librdkafka: partitioner=murmur2_random)",
 			r.Key, right, b.partition), apierr.ErrPolicyViolation)
-		if b.idempotent {
+		if b.idempotent || b.copied {
 			return misplaced
 		}
 		b.Misplaced = misplaced
@@ -102,7 +105,7 @@ func (b *Batch) Add(i int, r *record.Record) *apierr.Rejection {
 		return apierr.RejectRecord(i, fmt.Sprintf("event id of %d bytes, limit %d", len(id), MaxEventIDBytes), apierr.ErrPolicyViolation)
 	}
 	g, isNew := b.groupForKey(r.Key)
-	if value, ok := r.Header(HeaderExpected); ok {
+	if value, ok := r.Header(HeaderExpected); ok && !b.copied {
 		expected, err := ParseExpected(string(value))
 		switch {
 		case err != nil:

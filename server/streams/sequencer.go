@@ -90,9 +90,12 @@ func (sq *Sequencer) checkGroups(p record.Partition, batch *Batch, proposal uint
 			return 0, err
 		}
 		var conflict bool
-		if batch.appendOne {
+		switch {
+		case batch.appendOne:
 			batch.FirstVersion, conflict, err = sq.checkAppend(p, batch, group)
-		} else {
+		case batch.copied:
+			conflict, err = sq.checkCopied(p, batch, group)
+		default:
 			conflict, err = sq.checkProduced(p, batch, group)
 		}
 		if err != nil {

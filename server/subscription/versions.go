@@ -33,6 +33,14 @@ func setVersions(topic Topic, events []Event) error {
 	return nil
 }
 
+// VersionAt returns the version of the event at an offset.
+func VersionAt(topic Topic, partition int32, key []byte, offset record.Offset) (int64, error) {
+	events := []Event{{Key: key}}
+	events[0].Partition, events[0].Offset = partition, offset
+	err := setVersions(topic, events)
+	return events[0].Version, err
+}
+
 func findOffset(versions []index.StreamVersion, offset record.Offset) (int, bool) {
 	return slices.BinarySearchFunc(versions, offset, func(v index.StreamVersion, offset record.Offset) int {
 		return cmp.Compare(v.Offset, offset)
