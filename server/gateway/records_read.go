@@ -77,11 +77,11 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 		result := scanResult{scanned: page.ScannedBytes}
 		if contentType == contentLines {
 			r.SetHeader("Remaining", strconv.FormatInt(page.Remaining, 10))
-			result.body = appendRecordLines(nil, page.Records)
+			result.body, err = s.recordLines(r.Variable("topic"), page.Records)
 		} else {
 			result.body = appendRecordsPage(nil, &page, s.recordsCursor(read, read.From), next)
 		}
-		return result, nil
+		return result, err
 	})
 }
 
@@ -234,13 +234,6 @@ func (read *recordsRead) queryAfter(cursor string) string {
 		}
 	}
 	return values.Encode()
-}
-
-func appendRecordLines(b []byte, records []browse.Record) []byte {
-	for i := range records {
-		b = append(appendRecord(b, &records[i]), '\n')
-	}
-	return b
 }
 
 func appendRecordsPage(b []byte, page *browse.Page, start, next string) []byte {

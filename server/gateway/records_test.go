@@ -27,7 +27,7 @@ func (n *node) call(want int, method, target, body string, header ...string) str
 	path, _, _ := strings.Cut(target, "?")
 	parts := strings.Split(path, "/")
 	for i := 3; i < len(parts); i += 2 {
-		if variable := map[string]string{"topics": "{topic}", "groups": "{group}", "queues": "{group}"}[parts[i-1]]; variable != "" {
+		if variable := map[string]string{"topics": "{topic}", "groups": "{group}", "queues": "{group}", "streams": "{stream}"}[parts[i-1]]; variable != "" {
 			parts[i] = variable
 		}
 	}
@@ -226,14 +226,14 @@ func TestInvalidRecordsStoreNothing(t *testing.T) {
 		n.createTopic("t", 2, map[string]*string{"cleanup.policy": new("compact")})
 		const good = `{"key":"k","value":"v"}` + "\n"
 		for line, says := range map[string]string{
-			`{"key":"k"}`:                                     "line 2: the record has no value",
-			`{"value":"v"}`:                                   "needs a key",
-			`{"key":"k","valeu":"v"}`:                         "unknown field",
-			`{"key":"k","value":"v","partition":2}`:           "0 to 1",
-			`{"key":"k","value":"v","clippedFrom":9}`:         "clipped",
-			`{"key":"k","value":"v","transaction":"aborted"}`: "aborted",
-			`{"key":"k","value":"v","valueBase64":"dg=="}`:    "exclude each other",
-			`{"key":"k","value":"v","time":"soon"}`:           "soon",
+			`{"key":"k"}`:                                  "line 2: the record has no value",
+			`{"value":"v"}`:                                "needs a key",
+			`{"key":"k","valeu":"v"}`:                      "unknown field",
+			`{"key":"k","value":"v","partition":2}`:        "0 to 1",
+			`{"key":"k","value":"v","clippedFrom":9}`:      "clipped",
+			`{"key":"k","value":"v","transaction":"open"}`: "open",
+			`{"key":"k","value":"v","valueBase64":"dg=="}`: "exclude each other",
+			`{"key":"k","value":"v","time":"soon"}`:        "soon",
 		} {
 			n.says(says, 400, "POST", "/v1/topics/t/records", good+line, "Content-Type", lines)
 		}

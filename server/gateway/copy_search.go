@@ -1,0 +1,137 @@
+package gateway
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/stela-db/stela/internal/recordline"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/subscription"
+)
+
+// A copySearch looks for the copies of an upload in one partition.
+type copySearch struct {
+	*upload
+	replica   subscription.Topic
+	partition int32
+	indexes   []int         // of the partition's records in the upload
+	end       record.Offset // The search ignores the records from here on.
+
+	byID       map[eventIdentity][]int // the copies that have not been found yet
+	byOffset   map[record.Offset]int   // the copies without an id
+	candidates []record.Offset         // where they may be
+	next       map[string]int64        // by key: the version after the stream's newest
+}
+
+type eventIdentity struct{ key, id, source string }
+
+// identityOf has no id for a record that belongs to no stream.
+func identityOf(r *recordline.Record) eventIdentity {
+	if r.Key == nil {
+		return eventIdentity{}
+	}
+	id, source := streams.EventIdentity(r.Content())
+	return eventIdentity{string(r.Key), string(id), string(source)}
+}
+
+func (c *copySearch) run(ctx context.Context) error {
+	if err := subscription.AwaitOffset(ctx, c.replica, c.partition, c.end); err != nil {
+		return fmt.Errorf("%w: %w", broker.ErrLeaderNotAvailable, err)
+	}
+	c.byID, c.byOffset, c.next = map[eventIdentity][]int{}, map[record.Offset]int{}, map[string]int64{}
+	ids, taken := map[streams.EventID]bool{}, map[record.Offset]bool{}
+	for _, i := range c.indexes {
+		switch r, identity := c.records[i], identityOf(c.records[i]); {
+		case c.stored[i] != nil:
+			taken[record.Offset(c.stored[i].Offset)] = true
+		case !r.IsCopy():
+		case identity.id == "": // Equal records may be different events, so only the same place shows a repetition.
+			c.byOffset[record.Offset(r.Offset)], c.candidates = i, append(c.candidates, record.Offset(r.Offset))
+		default:
+			c.byID[identity], c.next[identity.key] = append(c.byID[identity], i), 0
+			ids[streams.HashID([]byte(identity.id))] = true
+		}
+	}
+	for key := range c.next {
+		if err := c.searchIndex(ctx, key, ids); err != nil {
+			return err
+		}
+	}
+	slices.Sort(c.candidates)
+	left := slices.DeleteFunc(slices.Compact(c.candidates), func(offset record.Offset) bool { return taken[offset] || offset >= c.end })
+	for len(left) > 0 && ctx.Err() == nil {
+		const near = 64 // Passing this many records is cheaper than another lookup.
+		n := 1
+		for n < len(left) && left[n]-left[n-1] <= near {
+			n++
+		}
+		err := c.replica.Scan(c.partition, left[0], left[n-1]+1, func(e *subscription.Event) bool {
+			if !taken[e.Offset] {
+				c.match(e)
+			}
+			return ctx.Err() == nil
+		})
+		if left = left[n:]; err != nil {
+			return err
+		}
+	}
+	if ctx.Err() != nil {
+		return fmt.Errorf("search the streams: %w", broker.ErrTimedOut)
+	}
+	return c.checkMarkers()
+}
+
+// searchIndex finds the events of a stream that have one of the ids, until ctx ends.
+func (c *copySearch) searchIndex(ctx context.Context, key string, ids map[streams.EventID]bool) error {
+	const versionsPerLookup = 1024
+	for ctx.Err() == nil {
+		versions, err := c.replica.Versions(c.partition, []byte(key), c.next[key], versionsPerLookup, false)
+		if err != nil || len(versions) == 0 {
+			return err
+		}
+		for _, v := range versions {
+			if v.Offset >= c.end {
+				return nil
+			}
+			if c.next[key] = v.Version + 1; ids[v.EventID] {
+				c.candidates = append(c.candidates, v.Offset)
+			}
+		}
+	}
+	return nil
+}
+
+func (c *copySearch) match(e *subscription.Event) {
+	stored := lineOf(e)
+	identity := identityOf(&stored)
+	if waiting := c.byID[identity]; len(waiting) > 0 {
+		c.stored[waiting[0]], c.byID[identity] = &storedAt{c.partition, stored.Offset}, waiting[1:]
+	} else if i, ok := c.byOffset[e.Offset]; ok && identity.id == "" {
+		r := c.records[i]
+		if r.Untimed || c.topic.Options.LogAppendTime {
+			stored.Timestamp = r.Timestamp
+		}
+		if stored.IsErased() || r.IsErased() {
+			stored.Value, stored.Headers = r.Value, r.Headers
+		}
+		if stored.Digest() == r.Digest() {
+			c.stored[i] = &storedAt{c.partition, stored.Offset}
+		}
+	}
+}
+
+// checkMarkers returns an error if a new marker would get another version than it had.
+func (c *copySearch) checkMarkers() error {
+	for _, i := range c.indexes {
+		if r := c.records[i]; c.stored[i] == nil && r.Key != nil {
+			if err := r.CheckVersion(c.next[string(r.Key)]); err != nil {
+				return badRequest("record %d: %v", i+1, err)
+			}
+			c.next[string(r.Key)]++
+		}
+	}
+	return nil
+}
