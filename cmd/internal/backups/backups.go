@@ -40,26 +40,17 @@ type Request struct {
 	At       string // as parse.PastTime reads it; "" for the newest point
 	Getenv   func(string) (string, bool)
 	Progress io.Writer
+
+	found *backup.TopicPoint // takes the place of At
 }
 
 // Restore restores the point into an empty directory.
 func (r Request) Restore(ctx context.Context, config server.RestoreConfig) (*backup.Reader, *server.Restored, error) {
-	location, chain := SplitChain(r.Location)
-	store, err := Open(location, r.Getenv)
-	if err != nil {
-		return nil, nil, err
-	}
-	var at time.Time
-	if r.At != "" {
-		if at, err = parse.PastTime(r.At, time.Now()); err != nil {
-			return nil, nil, command.Usagef("--at: %w", err)
-		}
-	}
 	progress := StartProgress(r.Progress, "reading "+r.Location)
 	defer progress.Stop()
-	from, err := backup.OpenChain(ctx, store, chain, at)
+	from, err := r.open(ctx)
 	if err != nil {
-		return nil, nil, r.explain(err)
+		return nil, nil, err
 	}
 	from.Progress = func(done, total int64) {
 		if done < total {
@@ -70,6 +61,24 @@ func (r Request) Restore(ctx context.Context, config server.RestoreConfig) (*bac
 	}
 	restored, err := server.Restore(ctx, from, config)
 	return from, restored, r.explain(err)
+}
+
+func (r Request) open(ctx context.Context) (*backup.Reader, error) {
+	location, chain := SplitChain(r.Location)
+	store, err := Open(location, r.Getenv)
+	if err != nil {
+		return nil, err
+	}
+	var at time.Time
+	if r.found != nil {
+		chain, at = r.found.Chain, r.found.Time
+	} else if r.At != "" {
+		if at, err = parse.PastTime(r.At, time.Now()); err != nil {
+			return nil, command.Usagef("--at: %w", err)
+		}
+	}
+	from, err := backup.OpenChain(ctx, store, chain, at)
+	return from, r.explain(err)
 }
 
 // SplitChain separates the name of a chain from the end of a location, because the chains beside it may

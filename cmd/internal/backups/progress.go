@@ -16,6 +16,9 @@ type Progress struct {
 	stop    chan struct{}
 	printer sync.WaitGroup
 
+	printing sync.Mutex // guards out
+	out      io.Writer
+
 	mu          sync.Mutex // guards the fields below
 	step        string
 	began       time.Time // the step
@@ -24,20 +27,27 @@ type Progress struct {
 
 // StartProgress begins with a step whose size is unknown. The caller must call Stop.
 func StartProgress(w io.Writer, step string) *Progress {
-	p := &Progress{stop: make(chan struct{}), step: step, began: time.Now()}
+	p := &Progress{out: w, stop: make(chan struct{}), step: step, began: time.Now()}
 	p.printer.Go(func() { // ends at Stop
 		ticker := time.NewTicker(progressInterval)
 		defer ticker.Stop()
 		for {
 			select {
 			case <-ticker.C:
-				fmt.Fprintln(w, p.line())
+				p.Print(p.line())
 			case <-p.stop:
 				return
 			}
 		}
 	})
 	return p
+}
+
+// Print writes a line between those of the progress.
+func (p *Progress) Print(line string) {
+	p.printing.Lock()
+	defer p.printing.Unlock()
+	fmt.Fprintln(p.out, line)
 }
 
 // Set says how many bytes of a step are done. The total may be an estimate, and is 0 if it is unknown.
@@ -56,6 +66,9 @@ func (p *Progress) line() string {
 	elapsed := time.Since(p.began)
 	if p.done == 0 || elapsed == 0 {
 		return fmt.Sprintf("%s: %s so far", p.step, elapsed.Round(time.Second))
+	}
+	if p.total == 0 {
+		return fmt.Sprintf("%s: %s in %s", p.step, Bytes(p.done), elapsed.Round(time.Second))
 	}
 	rate, total := float64(p.done)/elapsed.Seconds(), max(p.total, p.done)
 	left := time.Duration(float64(total-p.done) / rate * float64(time.Second))
