@@ -51,6 +51,11 @@ func (a *nodeAPI) send(ctx context.Context, method, address, path string) (*http
 	if err != nil {
 		return nil, err
 	}
+	return a.do(request)
+}
+
+// do is send for any request.
+func (a *nodeAPI) do(request *http.Request) (*http.Response, error) {
 	response, err := a.web.Do(request)
 	if err != nil || response.StatusCode < http.StatusMultipleChoices {
 		return response, err
@@ -61,7 +66,7 @@ func (a *nodeAPI) send(ctx context.Context, method, address, path string) (*http
 	if json.Unmarshal(body, &problem) != nil {
 		problem.Detail = string(body[:min(len(body), maxReasonBytes)])
 	}
-	return nil, fmt.Errorf("ask %s for %s: %w", address, path, &client.StatusError{
+	return nil, fmt.Errorf("ask %s for %s: %w", request.URL.Host, request.URL.RequestURI(), &client.StatusError{
 		Status: response.StatusCode, Kind: strings.TrimPrefix(problem.Type, "urn:stela:problem:"),
 		Title: cmp.Or(problem.Title, http.StatusText(response.StatusCode)), Detail: problem.Detail,
 	})

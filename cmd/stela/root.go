@@ -110,6 +110,8 @@ credentials of a cluster under a name.`,
 	command.KeepOnCommandLine(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host", "acl list --host")
 	// A position or a topic that is meant for reading must not change a queue.
 	command.KeepOnCommandLine(root, "queue create --from", "queue alter --from", "queue alter --topic", "queue reset --to")
+	command.KeepOnCommandLine(root, "topic restore --from", "topic restore --at", "topic restore --as", "topic restore --append", "topic restore --partitions")
+	command.KeepOnCommandLine(root, "topic import --append", "topic import --partial", "topic import --partitions", "topic export --no-wait")
 	command.KeepOnCommandLine(root, "restore --from", "restore --at", "backup verify --at")
 	command.KeepOnCommandLine(root, "cluster config get --node", "cluster config set --node", "cluster config unset --node")
 	// What is deleted or saved for good must be visible in the command.

@@ -9,8 +9,9 @@ import (
 )
 
 func newTopic(g *globalFlags) *cobra.Command {
-	return newParentCommand("topic", "Create, list, show, change, trim and delete topics",
-		newTopicCreate(g), newTopicList(g), newTopicDescribe(g), newTopicAlter(g), newTopicTrim(g), newTopicDelete(g))
+	return newParentCommand("topic", "Create, list, show, change, trim, delete, copy and restore topics",
+		newTopicCreate(g), newTopicList(g), newTopicDescribe(g), newTopicAlter(g), newTopicTrim(g), newTopicDelete(g),
+		newTopicExport(g), newTopicImport(g), newTopicRestore(g))
 }
 
 // parseAssignments parses texts of the form name=value.

@@ -148,7 +148,7 @@ async function download(page, topic, query, status) {
       next = { ...next, offset: '', time: '', after: response.headers.get('Cursor') };
     }
     save(parts, `${shorten(topic, 200)}.jsonl`);
-    const rest = ['Narrow the search, or run ', h('code', {}, `stela consume ${topic} --from-beginning --exit -o json`)];
+    const rest = ['Narrow the search, or run ', h('code', {}, `stela topic export ${topic} ${topic}.jsonl`)];
     show(status, remaining > 0 && notice('warn', `The download has only ${bytes(size)} of the messages.`, rest));
   } catch (error) {
     show(status, !signal.aborted && errorNotice(error));

@@ -1,0 +1,139 @@
+package transfer
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/recordline"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/streams"
+)
+
+// A storedRecord is a record that the topic had when the import began.
+type storedRecord struct {
+	digest recordline.Digest
+	offset int64
+}
+
+// A comparison says which records of the source a topic lacks. One pass over the source uses it.
+type comparison struct {
+	*job
+	next    []int64         // by partition: how many records of the source belong to it so far
+	taken   [][]uint32      // like job.stored: at the first of equal digests, how many of them have been matched
+	written map[string]bool // the keys of a compacted topic that get a record
+
+	// unproven says by partition that records count as removed, and no later one has shown that the
+	// topic's records came from this source.
+	unproven []bool
+
+	present, removed int64
+}
+
+// loadTarget reads the digests of the topic's records.
+func (j *job) loadTarget(ctx context.Context) error {
+	ends, err := j.Library.EndOffsets(ctx, j.Topic)
+	if err != nil {
+		return err
+	}
+	if copy(j.ends, ends[j.Topic]); len(ends[j.Topic]) != len(j.ends) {
+		return fmt.Errorf("topic %s has just got more partitions; run the command again", j.Topic)
+	}
+	read := int64(0)
+	j.Progress("reading what the topic has", 0, 0)
+	err = j.read(ctx, j.Topic, ends, func(r *recordline.Record) error {
+		read += sizeOf(r)
+		j.Progress("reading what the topic has", read, 0)
+		j.stored[r.Partition] = append(j.stored[r.Partition], storedRecord{j.digest(r, r.IsErased()), r.Offset})
+		if j.isMarked(r) {
+			j.events[string(r.Key)]++
+		}
+		return nil
+	})
+	if j.Append {
+		for _, stored := range j.stored {
+			slices.SortFunc(stored, byDigest)
+		}
+	}
+	return err
+}
+
+func byDigest(a, b storedRecord) int { return bytes.Compare(a.digest[:], b.digest[:]) }
+
+// digest covers what identifies a record in the topic. Of an event, that must be what its erasure
+// leaves, or a repeated import would bring erased data back.
+func (j *job) digest(r *recordline.Record, asErased bool) recordline.Digest {
+	identity := *r
+	if j.ignoresTimes {
+		identity.Timestamp = 0
+	}
+	if j.isEventStore && r.Key != nil {
+		if id, source := streams.EventIdentity(r.Content()); len(id) > 0 {
+			identity = recordline.Record{Key: r.Key, Headers: []record.Header{{Key: source, Value: id}}}
+		} else if asErased {
+			identity.Value, identity.Headers = nil, []record.Header{{Key: []byte("ce_erased")}}
+		}
+	}
+	return identity.Digest()
+}
+
+func (j *job) newComparison() *comparison {
+	n := len(j.ends)
+	return &comparison{job: j, next: make([]int64, n), taken: make([][]uint32, n), written: map[string]bool{}, unproven: make([]bool, n)}
+}
+
+// lacks reports whether the next record of the source has to be written.
+func (c *comparison) lacks(r *recordline.Record, partition int32) (bool, error) {
+	if c.Append {
+		return c.ends[partition] == 0 || c.lacksAnywhere(r, partition), nil
+	}
+	// In a topic that only imports of this source have written to, a record's place is its offset.
+	offset, stored := c.next[partition], c.stored[partition]
+	c.next[partition]++
+	i, found := slices.BinarySearchFunc(stored, offset, func(s storedRecord, offset int64) int { return cmp.Compare(s.offset, offset) })
+	switch {
+	case offset >= c.ends[partition]:
+		return true, nil
+	case !found: // Writing it again would undo a compaction or a trim.
+		c.removed, c.unproven[partition] = c.removed+1, true
+	case stored[i].digest == c.digest(r, false), stored[i].digest == c.digest(r, true):
+		c.present, c.unproven[partition] = c.present+1, false
+	default:
+		return false, otherRecords("topic %s has another record at offset %d of partition %d", c.Topic, offset, partition)
+	}
+	return false, nil
+}
+
+func otherRecords(format string, args ...any) error {
+	return command.WithHint(fmt.Errorf(format+", so nothing was imported", args...), "use a new name, or add the records that it lacks with --append")
+}
+
+func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32) bool {
+	// Compaction keeps a key's last record, so an older one must not be written without its successors.
+	if !c.written[string(r.Key)] && (c.take(partition, c.digest(r, false)) || c.isEventStore && c.take(partition, c.digest(r, true))) {
+		c.present++
+		return false
+	}
+	if c.target.effective.isCompacted() {
+		c.written[string(r.Key)] = true
+	}
+	return true
+}
+
+// take matches each stored record once, since a source may have equal records.
+func (c *comparison) take(partition int32, digest recordline.Digest) bool {
+	stored := c.stored[partition]
+	first, found := slices.BinarySearchFunc(stored, storedRecord{digest: digest}, byDigest)
+	if !found {
+		return false
+	}
+	if c.taken[partition] == nil {
+		c.taken[partition] = make([]uint32, len(stored))
+	}
+	i := first + int(c.taken[partition][first])
+	c.taken[partition][first]++
+	return i < len(stored) && stored[i].digest == digest
+}

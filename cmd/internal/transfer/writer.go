@@ -1,0 +1,185 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"math"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/recordline"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
+)
+
+const (
+	maxBatchBytes    = 512 << 10
+	maxBufferedBytes = 32 << 20
+	// retryTime outlasts the restart of a node.
+	retryTime = time.Minute
+)
+
+var errOtherWriter = errors.New("another client writes to the topic")
+
+// A writer sends one batch at a time, so each partition always has a prefix of its records. It builds the
+// batches itself, because franz-go can neither mark them as copies nor write every timestamp.
+type writer struct {
+	*job
+	batches    map[int32]*record.Builder
+	batchBytes int64
+	buffered   int     // the bytes of batches
+	sent       []int64 // by partition: the records that were acknowledged
+	leaders    map[int32]int32
+	producer   *kmsg.InitProducerIDResponse // makes a retry safe; nil before the first batch
+}
+
+func (j *job) newWriter() *writer {
+	// The node may compress a batch, which makes random bytes longer.
+	limit := min(maxBatchBytes, j.target.effective.number("max.message.bytes")*3/4)
+	return &writer{job: j, batches: map[int32]*record.Builder{}, batchBytes: limit, sent: make([]int64, len(j.ends))}
+}
+
+func (w *writer) add(ctx context.Context, partition int32, r *recordline.Record) error {
+	if b := w.batches[partition]; b != nil && int64(b.Bytes())+sizeOf(r) > w.batchBytes {
+		if err := w.flush(ctx, partition); err != nil {
+			return err
+		}
+	}
+	b, at := w.batches[partition], r.Timestamp
+	if b == nil {
+		b = record.NewBuilder()
+		w.batches[partition] = b
+	} else {
+		w.buffered -= b.Bytes()
+	}
+	if r.Untimed {
+		at = time.Now().UnixMilli()
+	}
+	b.Add(at, r.Key, r.Value, r.Headers)
+	if w.buffered += b.Bytes(); w.buffered > maxBufferedBytes {
+		return w.flushAll(ctx)
+	}
+	return nil
+}
+
+func (w *writer) flushAll(ctx context.Context) error {
+	for partition := range w.batches {
+		if err := w.flush(ctx, partition); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// finish sends the rest. A node of an earlier release takes a copy for an ordinary batch and may drop
+// an event whose id is repeated, which only the partition's end shows.
+func (w *writer) finish(ctx context.Context) error {
+	if err := w.flushAll(ctx); err != nil || w.producer == nil {
+		return err
+	}
+	ends, err := w.Library.EndOffsets(ctx, w.Topic)
+	for partition, sent := range w.sent {
+		if err == nil && ends.Offset(w.Topic, int32(partition)) < w.ends[partition]+sent {
+			err = fmt.Errorf("partition %d has dropped events with repeated ids; upgrade all nodes, and use a new name", partition)
+		}
+	}
+	return err
+}
+
+func (w *writer) flush(ctx context.Context, partition int32) error {
+	b := w.batches[partition]
+	err := Retry(ctx, func(ctx context.Context) (final bool, err error) {
+		if err = w.connect(ctx); err == nil {
+			err = w.send(ctx, partition, b)
+		}
+		if err != nil {
+			w.leaders = nil
+		}
+		rejection, rejected := errors.AsType[*kerr.Error](err)
+		return rejected && !rejection.Retriable || errors.Is(err, errOtherWriter), err
+	})
+	if err != nil {
+		return fmt.Errorf("write to partition %d: %w", partition, err)
+	}
+	w.sent[partition] += int64(b.Count())
+	w.buffered -= b.Bytes()
+	delete(w.batches, partition)
+	return nil
+}
+
+// Retry repeats a request until it succeeds, its error is final, or a node has had time to restart.
+func Retry(ctx context.Context, request func(context.Context) (final bool, err error)) error {
+	for deadline := time.Now().Add(retryTime); ; {
+		attempt, cancel := context.WithTimeout(ctx, 2*command.ResponseTimeout)
+		final, err := request(attempt)
+		if cancel(); err == nil || final || time.Now().After(deadline) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return ctx.Err()
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+}
+
+// connect gets the producer id and the leaders, unless they are known.
+func (w *writer) connect(ctx context.Context) error {
+	if w.producer == nil {
+		response, err := kmsg.NewPtrInitProducerIDRequest().RequestWith(ctx, w.Kafka)
+		if err != nil {
+			return err
+		}
+		if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
+			return err
+		}
+		w.producer = response
+	}
+	if w.leaders != nil {
+		return nil
+	}
+	partitions, err := w.partitionsOf(ctx, w.target)
+	w.leaders = map[int32]int32{}
+	for _, p := range partitions {
+		w.leaders[p.Partition] = p.Leader
+	}
+	return err
+}
+
+func (w *writer) send(ctx context.Context, partition int32, b *record.Builder) error {
+	leader, known := w.leaders[partition]
+	if !known || leader < 0 {
+		return kerr.LeaderNotAvailable
+	}
+	b.ProducerID, b.ProducerEpoch, b.BaseSequence = w.producer.ProducerID, w.producer.ProducerEpoch, int32(w.sent[partition]&math.MaxInt32)
+	expected := w.ends[partition] + w.sent[partition]
+	if b.Copy = new(record.Offset(expected)); w.Append {
+		*b.Copy = record.Anywhere
+	}
+	batch, err := b.AppendBatch(nil, nil)
+	if err != nil {
+		return err
+	}
+	request := kmsg.NewPtrProduceRequest()
+	request.Acks, request.TimeoutMillis = -1, int32(command.ResponseTimeout.Milliseconds())
+	request.Topics = []kmsg.ProduceRequestTopic{{
+		Topic: w.Topic, TopicID: w.target.id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: partition, Records: batch}},
+	}}
+	response, err := request.RequestWith(ctx, w.Kafka.Broker(int(leader)))
+	if err != nil || len(response.Topics) != 1 || len(response.Topics[0].Partitions) != 1 {
+		return cmp.Or(err, errors.New("the response lacks the partition"))
+	}
+	result := response.Topics[0].Partitions[0]
+	err = command.ResponseError(result.ErrorCode, result.ErrorMessage)
+	// The protocol has no code for a conflict.
+	if err != nil && strings.Contains(err.Error(), apierr.ErrVersionConflict.Error()) || err == nil && !w.Append && result.BaseOffset > expected {
+		return errOtherWriter
+	}
+	return err
+}

@@ -1,0 +1,143 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/spf13/cobra"
+	"github.com/twmb/franz-go/pkg/kerr"
+
+	"github.com/stela-db/stela/cmd/internal/backups"
+	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/cmd/internal/transfer"
+	"github.com/stela-db/stela/internal/recordline"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/backup"
+	"github.com/stela-db/stela/server/offline"
+)
+
+type topicRestore struct {
+	topicImport
+	from    backups.Request
+	scratch string
+}
+
+func newTopicRestore(g *globalFlags) *cobra.Command {
+	c := &topicRestore{topicImport: topicImport{globalFlags: g}}
+	cmd := &cobra.Command{
+		Use:   "restore TOPIC --from LOCATION",
+		Short: "Restore one topic from a backup into the running cluster",
+		Long: `Restore a topic under a new name, from the last point of a backup that has it.
+For a deleted topic, that is the point before its deletion, even if a producer
+has created the topic again. Events that were erased since then stay erased.
+
+The command restores the whole point into a scratch directory, and imports the
+topic from there as 'topic import' does. Run it again to resume it.
+
+` + backups.LocationHelp,
+		Example: `  stela topic restore orders --from s3://backups/stela
+  stela topic restore orders --from backups --at '2 hours ago' --as old-orders`,
+		Args: cobra.ExactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch err := c.parseFlags(); {
+			case err != nil:
+				return err
+			case c.from.Location == "":
+				return command.Usagef("name the backup with --from")
+			case cmd.Flag("at").Changed && c.from.At == "":
+				return emptyAt()
+			}
+			c.Topic, c.from.Getenv, c.from.Progress = cmp.Or(c.Topic, args[0]+"-restored"), g.Getenv, g.Err
+			return c.restoreTopic(cmd.Context(), args[0])
+		},
+	}
+	c.addFlags(cmd)
+	flags := cmd.Flags()
+	flags.StringVar(&c.from.Location, "from", "", "the backup's `location`")
+	flags.StringVar(&c.from.At, "at", "", "restore the topic as it last was at or before this `time`: "+command.TimeHelp)
+	flags.StringVar(&c.Topic, "as", "", "the `name` of the new topic; by default TOPIC-restored")
+	flags.StringVar(&c.scratch, "scratch", "", "a `directory` with room for the whole backup; by default the temporary one")
+	return cmd
+}
+
+func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error) {
+	point, err := c.choosePoint(ctx, name)
+	if err != nil {
+		return err
+	}
+	dir, _, remove, err := c.from.Of(point).RestoreScratch(ctx, c.scratch)
+	if err != nil {
+		return err
+	}
+	defer remove()
+	restored, err := offline.Open(offline.Config{Dir: dir})
+	if err != nil {
+		return err
+	}
+	defer func() { err = cmp.Or(err, restored.Close()) }()
+	c.Source = func(ctx context.Context, visit func(*recordline.Record) error) (*recordline.Topic, error) {
+		return restored.Export(ctx, name, visit)
+	}
+	result, err := c.run(ctx)
+	if err != nil {
+		return err
+	}
+	t, at := importTable(result), backup.FormatTime(point.Time)
+	t.Add("point", at)
+	return c.print(struct {
+		transfer.Result
+		Point string `json:"point"`
+	}{result, at}, t)
+}
+
+// choosePoint prefers a topic that is gone to the one that has its name now, and names the others.
+func (c *topicRestore) choosePoint(ctx context.Context, name string) (chosen backup.TopicPoint, _ error) {
+	live, err := c.liveTopic(ctx, name)
+	if err != nil {
+		return chosen, err
+	}
+	found, err := c.from.FindTopics(ctx, name)
+	if err != nil {
+		return chosen, err
+	}
+	chosen = found[0]
+	if c.from.At != "" {
+		return chosen, nil
+	}
+	if i := slices.IndexFunc(found, func(p backup.TopicPoint) bool { return p.ID != live }); i >= 0 {
+		chosen = found[i]
+	}
+	for _, other := range found {
+		switch at := backup.FormatTime(other.Time); {
+		case other.ID == chosen.ID && other.ID == live:
+			fmt.Fprintln(c.Err, noteLine("topic %s still exists, so this restores its newest point; --at selects an earlier one", name))
+		case other.ID == live:
+			fmt.Fprintln(c.Err, noteLine("this restores the deleted topic %s; for the one that exists now, add --at %s", name, at))
+		case other.ID != chosen.ID:
+			fmt.Fprintln(c.Err, noteLine("an earlier topic was also named %s; for that one, add --at %s", name, at))
+		}
+	}
+	return chosen, nil
+}
+
+// liveTopic returns the ID of the topic that has a name now, or zero. It also tries the new name, so that
+// a wrong one shows before the long restore.
+func (c *topicRestore) liveTopic(ctx context.Context, name string) (id record.TopicID, _ error) {
+	adm, done, err := c.admin(ctx)
+	if err != nil {
+		return id, err
+	}
+	defer done()
+	topics, err := adm.ListTopicsWithInternal(ctx, name, c.Topic)
+	if err != nil || topics[c.Topic].Err == nil {
+		return record.TopicID(topics[name].ID), err
+	}
+	trial := command.TopicCreation{Partitions: cmp.Or(c.Partitions, -1), Replicas: -1, Configs: c.Configs, DryRun: true}
+	if _, failed := trial.Create(ctx, adm, c.Topic); !errors.Is(failed, kerr.TopicAlreadyExists) {
+		err = failed.Err()
+	}
+	return record.TopicID(topics[name].ID), err
+}

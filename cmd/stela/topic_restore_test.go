@@ -1,0 +1,47 @@
+package main
+
+import (
+	"regexp"
+	"testing"
+
+	"github.com/stela-db/stela/internal/testcluster"
+)
+
+func TestTopicRestoreKeepsLaterErasures(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it waits for two erasures")
+	}
+	s, location := shellAt(t, testcluster.Embedded(t, 1)), t.TempDir()
+	s.expect(0, "", "topic create people -p 1 -c eventstore.enable=true")
+	s.expect(0, `"secret"`, "stream append people ada")
+	at := regexp.MustCompile(`\d{4}-\S+Z`).FindString(s.expect(0, "", "backup create "+location))
+	s.expect(0, "", "stream erase people ada --before end --no-wait")
+	s.expect(0, "", "backup create "+location)
+	s.expect(0, "", "topic restore people --from "+location+" --at "+at, "imported 1")
+	s.expect(0, "", "stream erase people-restored ada --wait-only", "1 done")
+	s.expect(0, "", "topic export people-restored", `"value":null`, `"version":0,"effect":"erase"} {"exported":1}`)
+}
+
+func TestTopicRestore(t *testing.T) {
+	s, location := shellAt(t, testcluster.Embedded(t, 1)), t.TempDir()
+	restore := "topic restore --from " + location + " "
+	transact(t, s, "paid")
+	s.expect(0, "", "topic create ledger -p 2 -c eventstore.enable=true")
+	s.expect(0, "1\n2\n", "stream append ledger k")
+	s.expect(0, "", "stream truncate ledger k --before 1")
+	export := s.exported("ledger")
+	s.expect(0, "", "backup create "+location)
+	s.expect(0, "", "topic delete ledger paid")
+	s.expect(0, "created again\n", "produce ledger")
+	s.expect(0, "", "backup create "+location)
+
+	output := s.expect(0, "", restore+"ledger", "imported 3", "restores the deleted topic")
+	s.wantExport("ledger-restored", export)
+	s.expect(1, "", restore+"ledger --as ledger", "not an event store")
+	s.expect(0, "", restore+"ledger --as again "+regexp.MustCompile(`--at \S+`).FindString(output), "imported 1")
+	s.expect(0, "", restore+"paid --as paid", "imported 2")
+	s.expect(0, "", restore+"paid --as paid", "imported 0")
+	s.expect(0, "", "topic export paid", `"committed"`, `"plain"`)
+	s.expect(1, "", restore+"ledgr", "has no topic ledgr")
+	s.expect(1, "", restore+"ledger --as a/b", "create topic a/b")
+}
