@@ -26,7 +26,7 @@ func (s *shard) newTransactionCoordinator() *transaction.Coordinator {
 			id, _, err := b.controller.InitProducerID(ctx)
 			return id, err
 		},
-		End: b.endEverywhere, Now: b.clock.Now, Passed: b.clock.LowerBound,
+		End: b.endEverywhere, Now: b.clock.Now, Passed: b.clock.LowerBound, KeepsIDs: func() bool { return b.View().IsRetentionPaused() },
 		MaxTimeout: b.config.Limits.MaxTransactionTimeout, Expiry: b.config.Limits.TransactionalIDExpiry, Logger: b.logger,
 	})
 }

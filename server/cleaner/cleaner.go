@@ -284,7 +284,7 @@ func (c *Cleaner) dropDeletedPartitions() {
 func (c *Cleaner) expireProducers() {
 	now := time.Now()
 	reached, known := c.config.Clock.LowerBound()
-	if now.Before(c.nextProducerExpiry) || !known {
+	if now.Before(c.nextProducerExpiry) || !known || c.config.View().IsRetentionPaused() {
 		return
 	}
 	for _, s := range c.ledShards() {

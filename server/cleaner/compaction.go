@@ -100,7 +100,9 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 		writer: w, partition: partition, options: options, newest: map[keyHash]record.Offset{}, through: dirty,
 		transactions: newEndedTransactions(aborted),
 	}
-	pass.tombstones = compacted.expired(plan.now, options.DeleteRetentionMs)
+	if !w.config.View().IsRetentionPaused() {
+		pass.tombstones = compacted.expired(plan.now, options.DeleteRetentionMs)
+	}
 	if err := pass.run(start, plan.through); err != nil {
 		return err
 	}

@@ -117,7 +117,7 @@ func (c *Coordinator) newMachine() *group.StateMachine {
 	config.OffsetsInLogOrder = func() bool { return c.config.Supports(meta.OffsetsInLogOrder) }
 	config.ExpiryDate = func(time.Time) (int64, bool) {
 		date, known := c.config.Clock.LowerBound()
-		return date.UnixMilli(), known
+		return date.UnixMilli(), known && !c.config.Metadata.View().IsRetentionPaused()
 	}
 	return group.New(config)
 }

@@ -176,7 +176,7 @@ func brokerKeys() []ConfigKey {
 		{Name: brokerRetentionMs, Type: TypeLong, Null: true, Dynamic: true, check: atLeast(-1), Documentation: "The default for the topic config retention.ms."},
 		{
 			Name: KeyRetentionPaused, Type: TypeBoolean, Default: "false", Dynamic: true,
-			Documentation: "Whether retention.ms and retention.bytes are suspended in all topics. A restore sets it, so that old records do not expire at once.",
+			Documentation: "Whether records, tombstones, groups' offsets, producers, transactional ids and backups are kept from expiring. A restore sets it.",
 		},
 		{Name: "log.roll.hours", Type: TypeInt, Default: "168", check: atLeast(1)},
 		{Name: "log.roll.jitter.hours", Type: TypeInt, Default: "0", check: atLeast(0)},

@@ -76,7 +76,7 @@ type Restore struct {
 // Restores returns the restores that led to this cluster, the oldest first. The slice must not be changed.
 func (v *View) Restores() []Restore { return v.restores }
 
-// IsRetentionPaused reports whether no records may expire, as after a restore.
+// IsRetentionPaused reports whether no data may expire, as after a restore.
 func (v *View) IsRetentionPaused() bool {
 	paused, _ := parseBool(v.BrokerValue(KeyRetentionPaused))
 	return paused

@@ -48,6 +48,7 @@ type Config struct {
 
 	MaxTimeout time.Duration // of a transaction
 	Expiry     time.Duration // of an id after its last transaction
+	KeepsIDs   func() bool   // whether that expiry is paused; may be nil
 	Logger     *slog.Logger
 }
 

@@ -61,7 +61,7 @@ func (c *Coordinator) tick() {
 		return
 	}
 	c.nextExpiry = now.Add(expiryInterval)
-	if !known {
+	if !known || c.config.KeepsIDs != nil && c.config.KeepsIDs() {
 		return
 	}
 	before := passed.Add(-c.config.Expiry).UnixMilli()
