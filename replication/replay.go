@@ -63,13 +63,9 @@ func (g *Group) apply(through record.Index) error {
 	machine := g.machine
 	var batch []Committed
 	flush := func() error {
-		for i, err := range machine.Apply(batch) {
-			if err != nil && !errors.Is(err, ErrSkipped) {
-				return fmt.Errorf("apply entry %d: %w", batch[i].Index, err)
-			}
-		}
+		full := batch
 		batch = batch[:0]
-		return nil
+		return g.applyBatch(full)
 	}
 	next := machine.Applied() + 1
 	err := g.log.Scan(next, through, func(info log.EntryInfo, tail []byte) error {
@@ -86,4 +82,13 @@ func (g *Group) apply(through record.Index) error {
 		err = flush()
 	}
 	return err
+}
+
+func (g *Group) applyBatch(batch []Committed) error {
+	for i, err := range g.machine.Apply(batch) {
+		if err != nil && !errors.Is(err, ErrSkipped) {
+			return fmt.Errorf("apply entry %d: %w", batch[i].Index, err)
+		}
+	}
+	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
@@ -42,10 +43,37 @@ func (s *Server) openBackup() error {
 	if store != nil {
 		s.archiver = backup.NewArchiver(backup.Config{
 			Node: s.config.Node, Location: config.Location, Store: store, Retention: cmp.Or(config.Retention, backup.DefaultRetention),
-			Source: s.backupSource, Ready: s.broker.Ready, Logger: s.logger,
+			Source: s.backupSource, Ready: s.broker.Ready, Logger: s.logger, Warning: locationWarning(store, s.config.Data),
 		})
 	}
 	return err
+}
+
+// locationWarning returns a problem if a store would be lost together with the data directory, and otherwise "".
+func locationWarning(store blob.Store, data string) string {
+	dir, isLocal := store.(blob.Directory)
+	dataInfo, err := os.Stat(data)
+	if !isLocal || err != nil {
+		return ""
+	}
+	path, _ := filepath.Abs(string(dir)) // If that fails, so do the uploads.
+	for ; path != filepath.Dir(path); path = filepath.Dir(path) {
+		if resolved, err := filepath.EvalSymlinks(path); err == nil {
+			path = resolved
+		}
+		if info, err := os.Stat(path); err == nil && os.SameFile(info, dataInfo) {
+			return "the backup is inside the data directory, and would be lost with it; give --backup a location on another disk"
+		}
+	}
+	return ""
+}
+
+// finishBackup is the first step of Close, so that clients do not wait for the store.
+func (s *Server) finishBackup() error {
+	if s.archiver != nil && !s.fatalCalled.Load() {
+		s.archiver.Finish()
+	}
+	return nil
 }
 
 // backupStats returns zeros if the node has no continuous backup.

@@ -8,11 +8,13 @@ import (
 	iofs "io/fs"
 	"log/slog"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/stela-db/stela/internal/fsync"
 	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/broker"
@@ -28,7 +30,7 @@ const RestoredFile = replication.RestoredName
 
 // RestoreConfig says where to restore a backup.
 type RestoreConfig struct {
-	Data    string       // a directory that is empty or does not exist
+	Data    string       // a directory that is empty, does not exist, or has an interrupted restore
 	Node    int32        // the number of the node that will use it; default 1
 	Storage log.FS       // default: the operating system's
 	Logger  *slog.Logger // default: none
@@ -42,15 +44,15 @@ type Restored struct {
 }
 
 // Restore makes a directory the only node of a new cluster, with the data of a backup. Other nodes may
-// join it. Retention is paused, so that old records do not expire at once. After an error the directory
-// is empty again.
+// join it. Retention is paused, so that old records do not expire at once. If the backup is damaged or does
+// not fit, the directory is empty again. After other errors, the next call continues with what it has.
 func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*Restored, error) {
 	if config.Storage == nil {
 		config.Storage = log.OSFS()
 	}
 	fs, dir := config.Storage, config.Data
-	if names, err := listData(fs, dir); err != nil || len(names) > 0 {
-		return nil, cmp.Or(err, fmt.Errorf("%s is not empty, and nothing was changed; restore into a new directory", dir))
+	if _, err := checkRestoreTarget(fs, dir); err != nil {
+		return nil, err
 	}
 	if err := fsync.MkdirAll(fs, dir, private.DirMode); err != nil {
 		return nil, err
@@ -60,56 +62,70 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 		return nil, fmt.Errorf("data directory %s is in use by another process, or cannot be locked: %w", dir, err)
 	}
 	defer lock.Close()
-	if names, err := listData(fs, dir); err != nil || len(names) > 1 { // Another process came first.
-		return nil, cmp.Or(err, fmt.Errorf("%s is not empty; restore into a new directory", dir))
+	interrupted, err := checkRestoreTarget(fs, dir) // Another process may have come first.
+	if err != nil {
+		return nil, err
 	}
-	r := restorer{ctx: ctx, from: from}
-	if err := r.run(config); err != nil {
-		return nil, errors.Join(err, removeData(fs, dir))
+	r := restorer{ctx: ctx, from: from, config: config}
+	switch err := r.run(interrupted); {
+	case err == nil:
+		return &r.Restored, nil
+	case isLasting(err):
+		return nil, errors.Join(err, replication.AbandonRestore(fs, dir))
+	default:
+		return nil, err
 	}
-	return &r.Restored, nil
 }
 
-// listData lists a directory, except for what a new file system has in its root.
-func listData(fs log.FS, dir string) ([]string, error) {
+// isLasting reports whether a restore that continued after an error would fail in the same way.
+func isLasting(err error) bool {
+	lasting := []error{backup.ErrDamaged, backup.ErrNewerFormat, record.ErrCorrupt, record.ErrTooLarge, syscall.ENOSPC}
+	_, isLogCorrupt := errors.AsType[*log.CorruptError](err)
+	return isLogCorrupt || slices.ContainsFunc(lasting, func(target error) bool { return errors.Is(err, target) })
+}
+
+// checkRestoreTarget fails unless a directory is empty or has an interrupted restore, whose note it returns.
+func checkRestoreTarget(fs log.FS, dir string) ([]byte, error) {
+	if note, err := replication.ReadRestoring(fs, dir); !errors.Is(err, iofs.ErrNotExist) {
+		return note, err
+	}
 	names, err := fs.List(dir)
 	if errors.Is(err, iofs.ErrNotExist) {
-		err = nil
+		return nil, nil
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return name == "lost+found" }), err
-}
-
-// removeData goes in the order of the names, so the mark of an unfinished restore goes last.
-func removeData(fs log.FS, dir string) error {
-	names, err := listData(fs, dir)
-	for _, name := range slices.Sorted(slices.Values(names)) {
-		err = cmp.Or(err, fs.RemoveAll(fs.PathJoin(dir, name)))
+	harmless := []string{"lost+found", "LOCK", "restoring.new"} // of a new file system, or of a restore that was killed at once
+	if slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(harmless, name) }) {
+		return nil, fmt.Errorf("%s is not empty, and nothing was changed; restore into a new directory", dir)
 	}
-	return err
+	return nil, err
 }
 
 type restorer struct {
 	Restored
-	ctx  context.Context
-	from *backup.Reader
-	node *stoppedNode
+	ctx       context.Context
+	from      *backup.Reader
+	config    RestoreConfig
+	progress  restoreProgress
+	freeBytes int64 // of the disk, before the log was opened
+	node      *stoppedNode
+	log       *log.Log // of node, during withBroker
 }
 
-func (r *restorer) run(config RestoreConfig) error {
-	fs, dir := config.Storage, config.Data
-	if usage, err := fs.GetDiskUsage(dir); err == nil && usage.AvailBytes < uint64(r.from.Size()) {
-		return fmt.Errorf("the restore needs %d MiB, and the disk of %s has %d MiB free", r.from.Size()>>20+1, dir, usage.AvailBytes>>20)
-	}
-	identity, err := replication.BeginRestore(fs, dir, replication.Identity{
-		Node: cmp.Or(config.Node, DefaultNode), DataShards: r.from.FirstShards, AddedShards: len(r.from.Shards) - 1 - r.from.FirstShards,
-	})
+func (r *restorer) run(interrupted []byte) error {
+	fs, dir := r.config.Storage, r.config.Data
+	identity, err := r.begin(interrupted)
 	if err != nil {
 		return err
 	}
-	r.node = newStoppedNode(fs, dir, identity, cmp.Or(config.Logger, slog.New(slog.DiscardHandler)))
+	r.node = newStoppedNode(fs, dir, identity, cmp.Or(r.config.Logger, slog.New(slog.DiscardHandler)))
 	hasErasures := false
 	err = r.withBroker(func(b *broker.Broker) (err error) {
-		if err = broker.Restore(b, r.from.Shard, meta.Restore{Point: r.from.Time, At: time.Now()}, r.eraseLater); err == nil {
+		if r.progress.CopiesAll {
+			if err := r.from.CopyAll(r.log); err != nil {
+				return err
+			}
+		}
+		if err = broker.Restore(b, r.from.Shard, meta.Restore{Point: r.from.Time, At: time.Now()}, r.complete); err == nil {
 			hasErasures, err = b.HasPendingErasures()
 		}
 		return err
@@ -130,6 +146,7 @@ func (r *restorer) withBroker(use func(*broker.Broker) error) error {
 	if err != nil {
 		return err
 	}
+	r.log = l
 	const never = 1000 * time.Hour // The cleaner must leave the data as it was at the point.
 	b, err := r.node.openBroker(l, broker.Settings{RetentionInterval: never, CompactionInterval: never})
 	if err == nil {
@@ -138,11 +155,34 @@ func (r *restorer) withBroker(use func(*broker.Broker) error) error {
 	return errors.Join(r.node.failure(err), r.node.close())
 }
 
+// complete is called when the index has all entries of the point.
+func (r *restorer) complete(restored *recovery.Restored) error {
+	if !r.progress.CopiesAll {
+		if err := r.from.CopyLive(r.log, restored.Index, r.checkRoom); err != nil {
+			return err
+		}
+	}
+	if err := r.eraseLater(restored); err != nil {
+		return err
+	}
+	return r.setReusable("log")
+}
+
+func (r *restorer) checkRoom(bytes int64) error {
+	if bytes > r.freeBytes {
+		return fmt.Errorf("the restore needs %d MiB, and the disk of %s has %d MiB free: %w", bytes>>20+1, r.config.Data, r.freeBytes>>20, syscall.ENOSPC)
+	}
+	return nil
+}
+
 // eraseLater applies the erasures that the store has recorded since the point.
 func (r *restorer) eraseLater(restored *recovery.Restored) error {
 	view := restored.View()
 	r.Topics, r.Partitions = view.TopicCount(), view.PartitionCount()
 	return r.from.Erasures(func(erasures []backup.Erasure, sameCluster bool) error {
+		if err := r.setReusable("log"); err != nil {
+			return err
+		}
 		for _, e := range erasures {
 			// A restored cluster keeps the ids of its topics, but may give a partition's number to another one.
 			topic, number := view.Partition(e.Partition)
@@ -164,6 +204,9 @@ func (r *restorer) eraseLater(restored *recovery.Restored) error {
 // completeErasures runs the node without listeners until the erased data has left its files, so that
 // no client or offline reader ever sees it.
 func (r *restorer) completeErasures(b *broker.Broker) error {
+	if err := r.setReusable(); err != nil { // The node adds entries of its own.
+		return err
+	}
 	if err := b.Start(); err != nil {
 		return err
 	}

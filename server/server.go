@@ -356,6 +356,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	}
 	s.addCloser("http front", s.gateway.Close)
 	s.addCloser("access control", control.Close)
+	s.addCloser("last backup point", s.finishBackup)
 	s.serve("kafka front", s.kafka.Serve)
 	s.serve("http front", s.gateway.Serve)
 	return nil

@@ -90,6 +90,7 @@ type listedChain struct {
 	Cluster    string   `json:"cluster"`
 	Continuous bool     `json:"continuous"`
 	Expired    bool     `json:"expired,omitempty"`
+	Damaged    bool     `json:"damaged,omitempty"`
 	From       string   `json:"from,omitempty"`
 	To         string   `json:"to,omitempty"`
 	Count      int      `json:"count"`
@@ -136,6 +137,9 @@ func (g *globalFlags) listBackups(ctx context.Context, location string, withPoin
 		if l.Count > 0 {
 			l.From, l.To = backup.FormatTime(c.Points[0]), backup.FormatTime(c.Points[l.Count-1])
 			kind = map[bool]string{true: "continuous", false: "single"}[c.Continuous]
+			if l.Damaged = c.Damaged; l.Damaged {
+				kind = "damaged"
+			}
 		} else if c.Expired {
 			l.Expired, kind = true, "expired"
 		}

@@ -36,7 +36,8 @@ func newRestore(g *globalFlags) *cobra.Command {
 		Short: "Restore a backup, as of now or of an earlier time",
 		Long: `Restore the newest point of a backup, or the last one at or before --at, into an
 empty directory. It has all that was acknowledged before the printed time, and
-whole transactions. Events that were erased since then are erased again.
+whole transactions. Events that were erased since then are erased again. If a
+restore is interrupted, the same command continues it.
 
 The directory becomes the only node of a new cluster, which other nodes join with
 empty directories. Retention is paused, so that old records do not expire before

@@ -169,6 +169,9 @@ var nodeChecks = []struct {
 		return when(n.ClockAhead.Abs() > maxClockSkew, "has a clock that is off by "+n.ClockAhead.Abs().Round(time.Second).String())
 	}, "Check its time synchronization."},
 	{func(n *Report, _ []ShardHealth) string {
+		return when(strings.HasPrefix(n.BackupProblem, "the backup "), "reports that "+strings.TrimSuffix(n.BackupProblem, "."))
+	}, "'stela backup list' and 'stela backup verify' show what can be restored."},
+	{func(n *Report, _ []ShardHealth) string {
 		return when(n.BackupProblem != "", "cannot back up: "+strings.TrimSuffix(n.BackupProblem, "."))
 	}, "Check the backup's location and credentials. The backup catches up by itself."},
 	{func(n *Report, _ []ShardHealth) string {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -40,6 +41,7 @@ type Config struct {
 	Source    *Source
 	Ready     func() error // whether the node has caught up
 	Logger    *slog.Logger
+	Warning   string // what the node knows to be wrong with the location, as in Stats.Problem
 }
 
 // An Archiver backs the cluster up continuously, whenever no other node does.
@@ -52,12 +54,16 @@ type Archiver struct {
 	mu     sync.Mutex // guards status
 	status status
 
-	// The fields below belong to the goroutine of run.
+	// The fields below belong to the goroutine of run, and after its end to Finish and Close.
 	current    *chain
 	advanced   time.Time // when current last did
 	renewal    *job[*chain]
 	expiry     *job[error]
 	nextExpiry time.Time
+	check      *job[checkResult]
+	nextCheck  time.Time
+	nextSample time.Time // Checks before then only list the objects.
+	finished   bool      // Finish has added a point.
 }
 
 // A job runs in the background while the archiver adds points.
@@ -99,14 +105,9 @@ func (a *Archiver) Start() {
 	a.stop = stop
 	a.update(func(s *status) { s.started = time.Now() })
 	reporting := blob.WithRetryReport(ctx, func(err error) { a.noteFailure(ctx, err) })
-	a.running.Go(func() { a.run(reporting) }) // ends at Close
-}
-
-// Close abandons the uploads that are under way.
-func (a *Archiver) Close() error {
-	a.stop()
-	a.running.Wait()
-	return nil
+	a.running.Go(func() { a.run(reporting) })     // ends at Close
+	a.running.Go(func() { a.watchLocation(ctx) }) // ends at Close
+	a.warn(&a.status.locationProblem, a.config.Warning)
 }
 
 func (a *Archiver) run(ctx context.Context) {
@@ -125,19 +126,30 @@ func (a *Archiver) run(ctx context.Context) {
 	}
 }
 
-// round adds a point, and looks after the chains.
-func (a *Archiver) round(ctx context.Context) error {
+// prepare finds the chain that gets the next point.
+func (a *Archiver) prepare(ctx context.Context) error {
 	if next, done := a.renewal.poll(); done {
-		a.renewal, a.current, a.advanced = nil, next, time.Now()
+		if a.renewal = nil; next != nil {
+			a.current, a.advanced = next, time.Time{} // open compares it with the other chains.
+		}
 	}
 	usable, err := a.isCurrentUsable(ctx)
 	if err == nil && !usable {
 		err = a.open(ctx)
 	}
-	if err != nil {
+	return err
+}
+
+// round adds a point, and looks after the chains.
+func (a *Archiver) round(ctx context.Context) error {
+	if err := a.prepare(ctx); err != nil {
 		return err
 	}
-	a.update(func(s *status) { s.unfinished = a.current.head.Newest == nil || a.renewal != nil })
+	a.checkCurrent(ctx)
+	a.update(func(s *status) {
+		s.unfinished = a.current.head.Newest == nil || a.renewal != nil
+		s.chainProblem = cmp.Or(a.current.problem(), s.chainProblem) // Only a new point ends a problem.
+	})
 	covered, err := a.current.advance(ctx)
 	if errors.Is(err, ErrDamaged) {
 		a.current = nil
@@ -187,13 +199,21 @@ func (a *Archiver) open(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	a.noteOtherClusters(heads)
 	var newest head
+	var lastPoint time.Time
 	var dir string
 	for name, h := range heads {
 		if name == "" {
 			return errors.New("the location is the directory of one chain; name the directory above it")
 		}
-		if h.Cluster == source.cluster() && h.Continuous && h.Newest != nil && h.First.After(newest.First) {
+		if h.Cluster != source.cluster() || !h.Continuous || h.Newest == nil {
+			continue
+		}
+		if h.Newest.Time.After(lastPoint) {
+			lastPoint = h.Newest.Time
+		}
+		if h.First.After(newest.First) {
 			newest, dir = h, name
 		}
 	}
@@ -211,27 +231,33 @@ func (a *Archiver) open(ctx context.Context) error {
 	case resumes:
 		a.current = resumeChain(source, a.store, dir, newest)
 	case a.current == nil || a.current.head.Newest != nil || a.mayExpire(a.current):
-		a.current = newChain(source, a.store, true)
+		if a.current, err = a.beginChain(ctx); err != nil {
+			return err
+		}
 	}
-	a.advanced = time.Now()
+	a.current.supersedes, a.advanced, a.nextCheck = lastPoint, time.Now(), time.Time{}
 	a.config.Logger.Info("backup: this node uploads", "chain", a.current.dir, "new", !resumes)
 	return nil
 }
 
 // needsRenewal reports whether a new chain is due. Only that lets dead and erased records leave the
-// store, and keeps a restore from reading far more than the cluster holds.
+// store, and keeps a restore from reading far more than the cluster holds. It also replaces a damaged chain.
 func (a *Archiver) needsRenewal() bool {
 	source := a.config.Source
-	return source.Now().Sub(a.current.head.First) > a.config.Retention || a.current.bytes > 2*source.Bytes()+minRenewalBytes
+	return a.current.head.Damage != "" || source.Now().Sub(a.current.head.First) > a.config.Retention ||
+		a.current.bytes > 2*source.Bytes()+minRenewalBytes
 }
 
 // completeChain returns a new chain once it has its first point, and nil if the context ends before.
 func (a *Archiver) completeChain(ctx context.Context) *chain {
 	for c := (*chain)(nil); ; {
+		var err error
 		if c == nil || a.mayExpire(c) {
-			c = newChain(a.config.Source, a.store, true)
+			c, err = a.beginChain(ctx)
 		}
-		_, err := c.advance(ctx)
+		if err == nil {
+			_, err = c.advance(ctx)
+		}
 		if a.noteRenewal(ctx, err); err == nil {
 			return c
 		}
@@ -251,7 +277,8 @@ func (a *Archiver) expireOld(ctx context.Context) {
 			a.config.Logger.Warn("backup: cannot delete an expired chain", "error", err)
 		}
 	}
-	if a.expiry != nil || time.Now().Before(a.nextExpiry) {
+	// While the chain is damaged, an older one may be the only one that restores.
+	if a.expiry != nil || time.Now().Before(a.nextExpiry) || a.current.head.Damage != "" || a.config.Source.View().IsRetentionPaused() {
 		return
 	}
 	a.nextExpiry = time.Now().Add(a.config.Retention / expiriesPerRetention)

@@ -41,10 +41,11 @@ type Chain struct {
 	Points     []time.Time // in ascending order; none while its first upload is unfinished
 	Bytes      int64
 	Expired    bool // It has no points any more, and at most the erasures that older backups need.
+	Damaged    bool // A node has found an object missing or damaged.
 
-	first, updated time.Time // as in head
-	lineage        []int64
-	erasureObjects int
+	first, updated   time.Time // as in head
+	lineage, origins []int64
+	erasureObjects   int
 }
 
 func (c *Chain) dir() string { return strings.TrimPrefix(c.Name+"/", "/") }
@@ -85,7 +86,7 @@ func describeChain(ctx context.Context, store blob.Store, dir string) (Chain, er
 		return c, err
 	}
 	c.Cluster, c.Continuous, c.Bytes = h.Cluster, h.Continuous, h.Newest.Bytes
-	c.lineage, c.erasureObjects = h.Lineage, h.Newest.ErasureObjects
+	c.lineage, c.origins, c.erasureObjects, c.Damaged = h.Lineage, h.Origins, h.Newest.ErasureObjects, h.Damage != ""
 	// If the newest point is missing, a restore has to say so rather than take an older one.
 	if newest := h.Newest.Time; !newest.IsZero() && !slices.ContainsFunc(c.Points, func(t time.Time) bool { return !t.Before(newest) }) {
 		c.Points = append(c.Points, newest)
@@ -128,36 +129,7 @@ func choose(chains []Chain, at time.Time) (chosen *Chain, point time.Time, err e
 	case chosen == nil:
 		return nil, point, fmt.Errorf("%w at %s: the earliest point is %s", ErrNoPoint, FormatTime(at), FormatTime(earliest))
 	}
-	return chosen, point, checkUnambiguous(chains, chosen, point)
-}
-
-// checkUnambiguous fails if another cluster used the store beside the chosen one, around the time of the
-// point. A cluster that was restored and took over from it is no such case.
-func checkUnambiguous(chains []Chain, chosen *Chain, point time.Time) error {
-	const around = 5 * time.Minute
-	period := func(cluster string) (first, last time.Time) {
-		for _, c := range chains {
-			if c.Cluster != cluster || len(c.Points) == 0 {
-				continue
-			}
-			if first.IsZero() || c.Points[0].Before(first) {
-				first = c.Points[0]
-			}
-			if end := c.Points[len(c.Points)-1]; end.After(last) {
-				last = end
-			}
-		}
-		return first, last
-	}
-	first, _ := period(chosen.Cluster)
-	for _, other := range chains {
-		from, to := period(other.Cluster)
-		if other.Cluster != chosen.Cluster && other.Cluster != "" && from.Before(point) && to.After(first) && to.After(point.Add(-around)) {
-			return fmt.Errorf("the clusters %s and %s were both backed up there; add the name of a chain from 'stela backup list' to the location, such as /%s",
-				chosen.Cluster, other.Cluster, chosen.Name)
-		}
-	}
-	return nil
+	return chosen, point, checkUnambiguous(chains, chosen, point, at)
 }
 
 // FormatTime writes the time of a point without rounding it, so that it selects the same point again.

@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 )
@@ -32,8 +32,12 @@ type chain struct {
 	dir    string
 	head   head
 	shards []shardProgress
-	bytes  int64  // of all objects
-	oldest string // the key of an object of the first step
+	bytes  int64 // of all objects
+
+	staleHead bool // The store may have another head than this one.
+	// supersedes is the newest point of the cluster's chains when this one was opened. A restore takes the
+	// newest point, so this chain needs one from then on even if nothing changes.
+	supersedes time.Time
 
 	erasures       []Erasure // that are not uploaded yet
 	erasureObjects int
@@ -48,9 +52,10 @@ type shardProgress struct {
 
 func newChain(source *Source, store blob.Putter, continuous bool) *chain {
 	now := source.now()
+	lineage, origins := source.lineage()
 	return &chain{
 		source: source, store: store, dir: now.Format(timeLayout) + "-" + randomID() + "/",
-		head: head{Cluster: source.cluster(), Lineage: source.lineage(), Continuous: continuous, Updated: now},
+		head: head{Cluster: source.cluster(), Lineage: lineage, Origins: origins, Continuous: continuous, Updated: now},
 	}
 }
 
@@ -65,12 +70,23 @@ func resumeChain(source *Source, store blob.Putter, dir string, h head) *chain {
 	return c
 }
 
+// problem returns why the chain cannot be restored, or "".
+func (c *chain) problem() string {
+	switch {
+	case c.head.Damage != "":
+		return "the backup is damaged until a new chain is uploaded: " + c.head.Damage
+	case c.head.Newest == nil:
+		return "the backup has no restore point until its first upload has finished"
+	}
+	return ""
+}
+
 // advance uploads what is new and adds a point, unless nothing has changed. It returns a time before
 // which the chain has all that was acknowledged. After an error it can be called again.
 func (c *chain) advance(ctx context.Context) (covered time.Time, err error) {
 	u := newUploads(ctx, c.store, c.dir)
 	defer func() { _ = u.wait() }() // Each step has reported the errors of its own uploads.
-	if c.head.Newest == nil {
+	if c.head.Newest == nil || c.staleHead {
 		if err := c.putHead(u); err != nil { // An unfinished chain has to be found in order to expire.
 			return time.Time{}, err
 		}
@@ -154,6 +170,8 @@ func (c *chain) uploadEntries(u *uploads, shard record.Shard, last record.Index)
 	err := c.source.Log.Shard(shard).Scan(w.first, last, w.add)
 	if err == nil {
 		w.skipTo(last + 1)
+	} else if log.IsDamage(err) && u.failure() == nil { // A store can fail with the same errors as a disk.
+		err = w.salvage(min(last, w.progress.Index+salvagedEntries))
 	}
 	isLong := errors.Is(err, errStepDone)
 	if err != nil && !isLong {
@@ -163,7 +181,7 @@ func (c *chain) uploadEntries(u *uploads, shard record.Shard, last record.Index)
 	if err := errors.Join(w.put(), c.putErasures(u), u.wait()); err != nil {
 		return err
 	}
-	c.shards[shard], c.bytes, c.oldest = w.progress, c.bytes+w.bytes, cmp.Or(c.oldest, w.key)
+	c.shards[shard], c.bytes = w.progress, c.bytes+w.bytes
 	if isLong {
 		return c.putHead(u)
 	}
@@ -220,38 +238,44 @@ func (c *chain) putErasures(u *uploads) error {
 func (c *chain) putPoint(u *uploads, at time.Time) error {
 	p := &Point{
 		Time: at, Cluster: c.head.Cluster, Lineage: c.head.Lineage, FirstShards: c.source.Replication.FirstShards(),
-		Bytes: c.bytes, ErasureObjects: c.erasureObjects,
+		Bytes: c.bytes, LogBytes: c.source.Bytes(), ErasureObjects: c.erasureObjects,
 	}
 	for _, progress := range c.shards {
 		p.Shards = append(p.Shards, progress.ShardPoint)
 	}
 	if newest := c.head.Newest; newest != nil {
-		if slices.Equal(p.Shards, newest.Shards) {
+		if slices.Equal(p.Shards, newest.Shards) && !newest.Time.Before(c.supersedes) {
 			return nil
 		}
 		if !p.Time.After(newest.Time) { // A clock was set back, and the newest point has to sort last.
 			p.Time = c.source.stamp(newest.Time.Add(time.Millisecond))
 		}
 	}
-	if err := c.checkBeginning(u.ctx); err != nil {
+	if err := c.checkFirst(u.ctx, p); err != nil {
 		return err
 	}
 	if err := u.putAfterAll(pointKey(p.Time), p); err != nil {
 		return err
 	}
+	c.supersedes, c.staleHead = time.Time{}, true
 	if c.head.Newest = p; c.head.First.IsZero() {
 		c.head.First = p.Time
 	}
 	return c.putHead(u)
 }
 
-// checkBeginning returns ErrDamaged if a chain was deleted during its first upload. Once it has a point,
-// the archiver watches that instead.
-func (c *chain) checkBeginning(ctx context.Context) (err error) {
-	if store, canRead := c.store.(blob.Store); canRead && c.head.Newest == nil {
-		_, _, err = download(ctx, store, c.dir, c.oldest, nil)
+// checkFirst returns ErrDamaged if a chain has lost objects during its first upload. Once it has a point,
+// the archiver checks it in the background.
+func (c *chain) checkFirst(ctx context.Context, p *Point) error {
+	store, canRead := c.store.(blob.Store)
+	if !canRead || c.head.Newest != nil {
+		return nil
 	}
-	return err
+	objects, err := listObjects(ctx, store, c.dir)
+	if err != nil {
+		return err
+	}
+	return objects.checkPoint(c.dir, p)
 }
 
 func (c *chain) putHead(u *uploads) error {
@@ -260,6 +284,6 @@ func (c *chain) putHead(u *uploads) error {
 	if err := u.putAfterAll(headKey, h); err != nil {
 		return err
 	}
-	c.head = h
+	c.head, c.staleHead = h, false
 	return nil
 }

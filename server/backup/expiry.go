@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
@@ -65,20 +66,26 @@ func expire(ctx context.Context, store blob.Store, cluster string, limit time.Ti
 		if _, stays := staying[dir]; stays {
 			continue
 		}
-		if err := deleteChain(ctx, store, dir, heads[dir], areErasuresNeeded(dir, heads[dir], staying)); err != nil {
+		if err := deleteChain(ctx, store, dir, heads[dir], staying); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// areErasuresNeeded reports whether one of the chains that stay may lack erasures of a chain. The successor
-// of a continuous chain begins before that one ends, but records the same erasures from then on.
-func areErasuresNeeded(dir string, h head, staying map[string]head) bool {
-	for otherDir, other := range staying {
-		isSuccessor := other.Cluster == h.Cluster && other.Continuous && otherDir > dir
-		if !isSuccessor && !beganAfter(otherDir, h.Updated) {
-			return true
+// erasureMargin covers the disagreement of the clocks that have named a chain and an erasure.
+const erasureMargin = time.Minute
+
+// areErasuresNeeded reports whether a chain that stays began before one of the erasures, and so may have the
+// erased bytes. That includes the successor of their chain, which may have ended without recording them.
+func areErasuresNeeded(erasures []blob.Entry, staying map[string]head) bool {
+	for _, e := range erasures {
+		stamp, _, _ := strings.Cut(e.Name, "-")
+		at, err := time.Parse(timeLayout, stamp)
+		for dir := range staying {
+			if err == nil && !beganAfter(dir, at.Add(erasureMargin)) {
+				return true
+			}
 		}
 	}
 	return false
@@ -86,7 +93,7 @@ func areErasuresNeeded(dir string, h head, staying map[string]head) bool {
 
 // deleteChain first withdraws the points, so that no restore begins with what is left. It deletes the head
 // last, so that an interrupted deletion is continued.
-func deleteChain(ctx context.Context, store blob.Store, chain string, h head, keepErasures bool) error {
+func deleteChain(ctx context.Context, store blob.Store, chain string, h head, staying map[string]head) error {
 	if h.Newest != nil {
 		h.Newest = nil
 		if err := newUploads(ctx, store, chain).putAfterAll(headKey, h); err != nil {
@@ -98,7 +105,7 @@ func deleteChain(ctx context.Context, store blob.Store, chain string, h head, ke
 		return err
 	}
 	dirs := slices.DeleteFunc(slices.Sorted(maps.Keys(objects)), func(dir string) bool { return dir == "" || dir == erasuresDir })
-	if !keepErasures || len(objects[erasuresDir]) == 0 {
+	if !areErasuresNeeded(objects[erasuresDir], staying) {
 		dirs = append(dirs, erasuresDir, "")
 	}
 	for _, dir := range dirs { // The name of the points sorts before those of the shards.

@@ -82,6 +82,8 @@ func appendJSON(dst []byte, value any) []byte {
 type head struct {
 	Cluster    string    `json:"cluster"`
 	Lineage    []int64   `json:"lineage,omitempty"` // as in Point
+	Origins    []int64   `json:"origins,omitempty"` // the points that those restores took, in milliseconds
+	Damage     string    `json:"damage,omitempty"`  // what a check has found; the chain is being replaced
 	Continuous bool      `json:"continuous"`        // It expires.
 	Updated    time.Time `json:"updated"`           // when the chain last grew
 	First      time.Time `json:"first,omitzero"`    // of its first point
@@ -92,11 +94,12 @@ type head struct {
 type Point struct {
 	Time           time.Time    `json:"time"` // It has all that was acknowledged before.
 	Cluster        string       `json:"cluster"`
-	Lineage        []int64      `json:"lineage,omitempty"` // when the cluster and its ancestors were restored, in milliseconds
-	FirstShards    int          `json:"firstShards"`       // with which the cluster was formed
-	Bytes          int64        `json:"bytes"`             // of the chain up to here
-	ErasureObjects int          `json:"erasureObjects"`    // that the chain has at least
-	Shards         []ShardPoint `json:"shards"`            // The metadata comes first.
+	Lineage        []int64      `json:"lineage,omitempty"`  // when the cluster and its ancestors were restored, in milliseconds
+	FirstShards    int          `json:"firstShards"`        // with which the cluster was formed
+	Bytes          int64        `json:"bytes"`              // of the chain up to here
+	LogBytes       int64        `json:"logBytes,omitempty"` // of the uploading node; 0 if it is unknown
+	ErasureObjects int          `json:"erasureObjects"`     // that the chain has at least
+	Shards         []ShardPoint `json:"shards"`             // The metadata comes first.
 }
 
 // A ShardPoint is a shard's part of a point.

@@ -57,7 +57,14 @@ type cluster struct {
 
 func start(t *testing.T, nodes int, adjust ...func(*server.Config)) *cluster {
 	t.Helper()
+	return startAfter(t, func(*cluster) {}, nodes, adjust...)
+}
+
+// startAfter lets prepare break the store before any node can use it.
+func startAfter(t *testing.T, prepare func(*cluster), nodes int, adjust ...func(*server.Config)) *cluster {
+	t.Helper()
 	c := &cluster{t: t, store: &brokenStore{Store: blob.Directory(t.TempDir())}}
+	prepare(c)
 	c.connect(nodes, append(adjust, c.backUp)...)
 	c.check(c.client.CreateTopics(t.Context(), client.EventStoreTopic("events", 2)))
 	return c

@@ -74,6 +74,9 @@ func (s *Source) hasEntries(ctx context.Context, ends []ShardPoint) (bool, error
 			return nil
 		})
 	}
+	if log.IsDamage(err) { // The entry cannot be compared.
+		return false, nil
+	}
 	return same, err
 }
 

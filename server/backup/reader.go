@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -28,7 +29,10 @@ type Reader struct {
 	dir         string
 	chains      []Chain
 	spans       [][]span // by shard
-	done, total int64
+	size        int64    // of the spans
+	continuous  bool     // as in the chain
+	isInLog     bool     // CopyAll has succeeded.
+	done, total int64    // for Progress; until a copy is planned, total assumes that all is read twice
 }
 
 // Open finds the last point at or before a time, or the newest one if the time is zero, and checks that
@@ -48,7 +52,7 @@ func OpenChain(ctx context.Context, store blob.Store, name string, at time.Time)
 	if err != nil {
 		return nil, err
 	}
-	r := &Reader{ctx: ctx, store: store, dir: chosen.dir(), chains: chains}
+	r := &Reader{ctx: ctx, store: store, dir: chosen.dir(), chains: chains, continuous: chosen.Continuous}
 	if err := downloadJSON(ctx, store, r.dir, pointKey(point), &r.Point); err != nil {
 		return nil, err
 	}
@@ -64,16 +68,14 @@ func OpenChain(ctx context.Context, store blob.Store, name string, at time.Time)
 		if err != nil {
 			return nil, err
 		}
-		for _, s := range spans {
-			r.total += s.bytes
-		}
-		r.spans = append(r.spans, spans)
+		r.spans, r.size = append(r.spans, spans), r.size+sumBytes(spans)
 	}
+	r.total = 2 * r.size
 	return r, nil
 }
 
-// Size returns how many bytes of entries a restore reads.
-func (r *Reader) Size() int64 { return r.total }
+// Size returns how many bytes of entries the point has, including the dead ones.
+func (r *Reader) Size() int64 { return r.size }
 
 // cover selects objects of a shard that have its entries up to a point. Objects overlap if two nodes
 // have uploaded at once, or if an upload was repeated.
@@ -118,15 +120,21 @@ func (r shardReader) Last() (record.Index, record.Term) {
 	return r.Shards[r.shard].Index, r.Shards[r.shard].Term
 }
 
+// IsInLog implements replication.ShardBackup.
+func (r shardReader) IsInLog() bool { return r.isInLog }
+
 // Entries implements replication.ShardBackup.
-func (r shardReader) Entries(visit func([]log.Entry) error) error {
-	spans, last := r.spans[r.shard], r.Shards[r.shard].Index
+func (r shardReader) Entries(from, through record.Index, visit func([]log.Entry) error) error {
+	return r.read(overlapping(r.spans[r.shard], from, through), from, through, visit)
+}
+
+// read visits the entries from next through last in some of the shard's spans.
+func (r shardReader) read(spans []span, next, last record.Index, visit func([]log.Entry) error) error {
 	keys := make([]string, len(spans))
 	for i, s := range spans {
 		keys[i] = s.key(r.shard)
 	}
 	var entries []log.Entry
-	next := record.Index(1)
 	return downloadAll(r.ctx, r.store, r.dir, keys, func(i int, body []byte, err error) error {
 		if err != nil {
 			return err
@@ -208,6 +216,9 @@ func (r *Reader) Erasures(visit func(erasures []Erasure, sameCluster bool) error
 			var list erasureList
 			if err == nil {
 				err = parseJSON(c.dir()+keys[i], body, &list)
+			}
+			if errors.Is(err, ErrDamaged) && c.Damaged && !isLater && c.dir() < r.dir {
+				return nil // The point's chain has replaced this one, and has its erasures.
 			}
 			if err != nil {
 				return err

@@ -45,7 +45,7 @@ func TestChoose(t *testing.T) {
 		{Name: "first", Cluster: "a", Points: []time.Time{minute(1), minute(3), minute(5)}},
 		{Name: "second", Cluster: "a", Points: []time.Time{minute(4), minute(6)}},
 		{Name: "unfinished", Cluster: "a"},
-		{Name: "restored", Cluster: "b", Points: []time.Time{minute(8), minute(9)}},
+		{Name: "restored", Cluster: "b", lineage: []int64{minute(7).UnixMilli()}, Points: []time.Time{minute(8), minute(9)}},
 	}
 	for at, want := range map[time.Time]string{{}: "restored 9", minute(2): "first 1", minute(4): "second 4", minute(5): "first 5", minute(7): "second 6"} {
 		if chosen, point, err := choose(chains, at); err != nil || fmt.Sprint(chosen.Name, " ", point.Minute()) != want {

@@ -51,12 +51,12 @@ func (s *Source) stamp(atLeast time.Time) time.Time {
 
 func (s *Source) now() time.Time { return s.stamp(time.Time{}) }
 
-// lineage returns the times of the restores that led to the cluster.
-func (s *Source) lineage() (times []int64) {
+// lineage returns the times of the restores that led to the cluster, and those of their points.
+func (s *Source) lineage() (times, origins []int64) {
 	for _, r := range s.View().Restores() {
-		times = append(times, r.At.UnixMilli())
+		times, origins = append(times, r.At.UnixMilli()), append(origins, r.Point.UnixMilli())
 	}
-	return times
+	return times, origins
 }
 
 func (s *Source) cluster() string {

@@ -16,22 +16,28 @@ type spanWriter struct {
 	shard    record.Shard
 	progress shardProgress // including the present object
 	bytes    int64         // of the objects before it
-	key      string        // of the last of those
 
 	object []byte
 	first  record.Index // of the object
 	sparse bool         // It lacks entries or records.
 }
 
+// makeRoom begins another object if an entry of some size does not fit.
+func (w *spanWriter) makeRoom(bytes int) error {
+	if len(w.object)+entryHeaderBytes+bytes+checksumBytes <= objectBytes || len(w.object) == headerBytes {
+		return nil
+	}
+	if w.bytes >= stepBytes {
+		return errStepDone
+	}
+	err := w.put()
+	w.object = w.uploads.begin()
+	return err
+}
+
 func (w *spanWriter) add(info log.EntryInfo, tail []byte) error {
-	if len(w.object)+entryHeaderBytes+int(info.Bytes)+checksumBytes > objectBytes && len(w.object) > headerBytes {
-		if w.bytes >= stepBytes {
-			return errStepDone
-		}
-		err := w.put()
-		if w.object = w.uploads.begin(); err != nil {
-			return err
-		}
+	if err := w.makeRoom(int(info.Bytes)); err != nil {
+		return err
 	}
 	payload := tail // Raft's own entries have nothing else.
 	if info.Kind == kindCommand {
@@ -48,13 +54,17 @@ func (w *spanWriter) add(info log.EntryInfo, tail []byte) error {
 			return err
 		}
 	}
+	w.append(info, payload)
+	return nil
+}
+
+func (w *spanWriter) append(info log.EntryInfo, payload []byte) {
 	w.skipTo(info.Index)
-	if len(w.object)+int(info.Bytes) > cap(w.object) && len(w.object) > objectBytes/16 {
+	if len(w.object)+len(payload) > cap(w.object) && len(w.object) > objectBytes/16 {
 		w.object = slices.Grow(w.object, objectBytes-len(w.object)) // Growing in small steps would copy it many times.
 	}
 	w.object = appendEntry(w.object, info, payload)
-	w.progress.Index, w.progress.Term, w.progress.Fingerprint = info.Index, info.Term, fingerprint(info, tail)
-	return nil
+	w.progress.Index, w.progress.Term, w.progress.Fingerprint = info.Index, info.Term, fingerprint(info, payload)
 }
 
 // skipTo notes that the log no longer has the entries before next.
@@ -76,6 +86,6 @@ func (w *spanWriter) put() error {
 			return fmt.Errorf("entries between %d and %d of shard %d cannot be read", s.first, s.last, w.shard)
 		}
 	}
-	w.first, w.sparse, w.bytes, w.key = s.last+1, false, w.bytes+int64(len(w.object)), s.key(w.shard)
-	return w.uploads.put(w.key, w.object)
+	w.first, w.sparse, w.bytes = s.last+1, false, w.bytes+int64(len(w.object))
+	return w.uploads.put(s.key(w.shard), w.object)
 }

@@ -94,9 +94,9 @@ func (r *Reader) topicID(name string) (id record.TopicID, since record.Index, er
 		return id, 0, err
 	}
 	id, since = current(), state
-	err = shard.Entries(func(entries []log.Entry) error {
+	err = shard.Entries(state+1, r.Shards[record.Metadata].Index, func(entries []log.Entry) error {
 		for _, e := range entries {
-			if e.Index <= state || e.Kind != kindCommand {
+			if e.Kind != kindCommand {
 				continue
 			}
 			if err := replayMetadata(machine, e); err != nil {

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"sync"
 	"time"
@@ -36,6 +37,10 @@ type status struct {
 	unfinished     bool // It uploads a chain that has no point yet.
 	failedRounds   int  // in a row
 	renewalProblem string
+
+	// Each of these is "", or a reason why a restore might fail although the uploads work.
+	chainProblem, checkProblem                                   string // only while the node uploads
+	locationProblem, accessProblem, sharingProblem, otherCluster string
 }
 
 func (a *Archiver) update(change func(*status)) status {
@@ -72,7 +77,7 @@ func (a *Archiver) takeTurn(ctx context.Context) bool {
 	}
 	a.update(func(s *status) {
 		if !turn {
-			s.problem, s.failedRounds = "", 0
+			s.problem, s.chainProblem, s.checkProblem, s.failedRounds = "", "", "", 0
 		} else if !s.uploading {
 			s.progressed = time.Now()
 		}
@@ -139,6 +144,7 @@ func (a *Archiver) noteSuccess(covered time.Time) {
 			a.config.Logger.Info("backup works again")
 		}
 		s.problem, s.failedRounds, s.covered, s.progressed = "", 0, covered, time.Now()
+		s.chainProblem = a.current.problem()
 	})
 }
 
@@ -177,23 +183,26 @@ const overdue = time.Minute
 // Stats describe the continuous backup as one node sees it.
 type Stats struct {
 	// Age is how much a disaster would lose now. Until the node knows of a point, it is the time since its start.
-	Age           time.Duration
-	Problem       string // It is "" unless the backup needs an operator's attention.
-	UploadedBytes int64  // by this node, like Failures
+	Age time.Duration
+	// Problem is "" unless the backup needs an operator's attention. It is why the node cannot upload, or else
+	// a clause that begins with "the backup".
+	Problem       string
+	UploadedBytes int64 // by this node, like Failures
 	Failures      int64
 }
 
 // Stats may be called from any goroutine.
 func (a *Archiver) Stats() Stats {
 	s := a.update(func(*status) {})
-	stats := Stats{Age: time.Since(s.started), Problem: s.renewalProblem, UploadedBytes: a.store.bytes.Load(), Failures: a.store.failures.Load()}
+	stats := Stats{Age: time.Since(s.started), UploadedBytes: a.store.bytes.Load(), Failures: a.store.failures.Load()}
+	stats.Problem = cmp.Or(s.otherCluster, s.locationProblem, s.renewalProblem, s.chainProblem, s.sharingProblem, s.accessProblem, s.checkProblem)
 	if !s.covered.IsZero() {
 		stats.Age = a.config.Source.Now().Sub(s.covered)
 	}
 	switch {
 	case stats.Age < -overdue:
 		stats.Problem = "a wrong clock has dated the newest points " + FormatTime(s.covered) + "; back up to a new location"
-	case stats.Age > overdue && s.problem != "":
+	case (stats.Age > overdue || s.covered.IsZero()) && s.problem != "":
 		stats.Problem = s.problem
 	}
 	stats.Age = max(time.Millisecond, stats.Age) // Zero stands for no backup.

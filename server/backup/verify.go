@@ -117,14 +117,9 @@ func (v *verifier) verifyChain(chain string, objects listing) error {
 	if err := v.verifyHead(chain, len(objects[pointsDir]) > 0); err != nil {
 		return err
 	}
-	slices.Sort(keys)
 	for need, at := range v.needs {
-		_, missing := cover(chain, need.shard, objects[shardDir(need.shard)], at)
-		_ = v.note(missing) // It can only be damage.
-		for part := range at.State.Parts {
-			if _, found := slices.BinarySearch(keys, at.State.partKey(need.shard, part)); !found {
-				_ = v.note(&damageError{chain + at.State.partKey(need.shard, part), "is missing"})
-			}
+		for _, damage := range objects.missing(chain, need.shard, at) {
+			v.Problems = append(v.Problems, damage.Error())
 		}
 	}
 	if stored := len(objects[erasuresDir]); stored < v.erasures {

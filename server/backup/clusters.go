@@ -1,0 +1,75 @@
+package backup
+
+import (
+	"fmt"
+	"slices"
+	"time"
+)
+
+// A clusterChains is the chains of one cluster, the oldest first. It is not empty.
+type clusterChains []Chain
+
+// checkUnambiguous fails if the operator may mean another cluster than the chosen one, of those that had
+// used the store by a time. Only a cluster that was restored from another and took over from it is no such case.
+func checkUnambiguous(chains []Chain, chosen *Chain, point, at time.Time) error {
+	const around = 5 * time.Minute
+	clusters := map[string]clusterChains{}
+	for _, c := range chains {
+		clusters[c.Cluster] = append(clusters[c.Cluster], c)
+	}
+	own := clusters[chosen.Cluster]
+	first, _ := own.period()
+	for _, c := range slices.Backward(chains) {
+		isLater := !at.IsZero() && (len(c.Points) == 0 || c.Points[0].After(at))
+		if c.Cluster == chosen.Cluster || c.Cluster == "" || c.Expired || isLater {
+			continue
+		}
+		other := clusters[c.Cluster]
+		from, to := other.period()
+		ranBeside := from.Before(point) && to.After(first) && to.After(point.Add(-around))
+		if ranBeside || !own.wasRestoredFrom(other) && !other.wasRestoredFrom(own) {
+			return fmt.Errorf("the clusters %s and %s were both backed up there; add the name of a chain from 'stela backup list' to the location, such as %s or %s",
+				c.Cluster, chosen.Cluster, other.offer(at), own.offer(at))
+		}
+	}
+	return nil
+}
+
+// period returns the times of the first and the last point.
+func (chains clusterChains) period() (first, last time.Time) {
+	for _, c := range chains {
+		if len(c.Points) == 0 {
+			continue
+		}
+		if first.IsZero() || c.Points[0].Before(first) {
+			first = c.Points[0]
+		}
+		if end := c.Points[len(c.Points)-1]; end.After(last) {
+			last = end
+		}
+	}
+	return first, last
+}
+
+// wasRestoredFrom reports whether one of the restores that led to the cluster took a point of another one.
+func (chains clusterChains) wasRestoredFrom(ancestor clusterChains) bool {
+	c := chains[len(chains)-1]
+	return slices.ContainsFunc(ancestor, func(a Chain) bool {
+		step := len(a.lineage)
+		return step < len(c.lineage) && slices.Equal(c.lineage[:step], a.lineage) && slices.ContainsFunc(a.Points, func(t time.Time) bool {
+			if step >= len(c.origins) { // An earlier release has recorded only when the restore ran.
+				return t.UnixMilli() <= c.lineage[step]
+			}
+			return t.UnixMilli() == c.origins[step]
+		})
+	})
+}
+
+// offer describes the chain that restores the cluster as of a time.
+func (chains clusterChains) offer(at time.Time) string {
+	c, point, err := choose(chains, at)
+	if err != nil {
+		return "/" + chains[len(chains)-1].Name + " (unfinished)"
+	}
+	return fmt.Sprintf("/%s (%d KiB, until %s)", c.Name, c.Bytes>>10, FormatTime(point))
+}

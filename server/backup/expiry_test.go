@@ -1,0 +1,39 @@
+package backup
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/stela-db/stela/internal/blob"
+)
+
+func TestErasureOutlivesTheChainsThatBeganBeforeIt(t *testing.T) {
+	for _, test := range []struct {
+		name       string
+		began      int // The expiring chain's head is of minute 10, and its erasure of minute 20.
+		continuous bool
+		want       int
+	}{
+		{"a successor that may have stopped", 5, true, 1},
+		{"a single backup after the last point", 15, false, 1},
+		{"a clock that is slightly ahead", 20, false, 1},
+		{"a later backup", 25, false, 0},
+	} {
+		store := blob.Directory(t.TempDir())
+		dir := func(began int) string { return minute(began).Format(timeLayout) + "-abcdefgh/" }
+		put := func(began int, key string, value any) error {
+			return newUploads(t.Context(), store, dir(began)).putAfterAll(key, value)
+		}
+		chain := func(began, updated int, continuous bool) error {
+			return put(began, headKey, head{Cluster: "a", Continuous: continuous, First: minute(began), Updated: minute(updated), Newest: &Point{Time: minute(updated)}})
+		}
+		err := errors.Join(
+			chain(0, 10, true), put(0, erasuresDir+minute(20).Format(timeLayout)+"-abcdefgh", erasureList{}),
+			chain(test.began, 45, test.continuous), chain(30, 50, true),
+			expire(t.Context(), store, "a", minute(40), func(string, head) bool { return false }))
+		left, listErr := store.List(t.Context(), dir(0)+erasuresDir)
+		if err != nil || listErr != nil || len(left) != test.want {
+			t.Errorf("%s: the erasures are %v: %v, %v", test.name, left, err, listErr)
+		}
+	}
+}

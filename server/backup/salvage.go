@@ -1,0 +1,88 @@
+package backup
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
+)
+
+// salvagedEntries bounds the entries whose runs salvage keeps in memory.
+const salvagedEntries = 16 << 10
+
+// salvage adds the next entries, through last, from a part of the log that has damage. It reads only what
+// the index points to, so damaged records stop the backup only for as long as clients could ask for them.
+func (w *spanWriter) salvage(last record.Index) error {
+	source, group := w.chain.source, w.chain.source.Replication.Group(w.shard)
+	imports, wasInstalling := source.Log.Shard(w.shard).Imports(), group.IsInstalling()
+	entries := map[record.Index][]index.Run{}
+	starts, err := eachLiveRun(source.Index, w.shard, func(run *index.Run) {
+		if run.Index > w.progress.Index && run.Index <= last {
+			entries[run.Index] = append(entries[run.Index], *run)
+		}
+	})
+	applied, appliedErr := source.Index.Applied(w.shard)
+	if err := cmp.Or(err, appliedErr, group.Snapshot()); err != nil {
+		return err
+	}
+	// Live runs look dead while a snapshot is installed. What is left out must be dead in the newest snapshot.
+	installed := wasInstalling || group.IsInstalling() || source.Log.Shard(w.shard).Imports().Backfills != imports.Backfills
+	if installed || applied == 0 || group.SnapshotIndex() < applied {
+		return fmt.Errorf("the log is damaged, and the node is catching up: %w", replication.ErrNotReady)
+	}
+	var payload []byte
+	for _, entry := range slices.Sorted(maps.Keys(entries)) {
+		info := log.EntryInfo{Index: entry, Kind: kindCommand}
+		if payload, info.Term, err = source.readLive(payload[:0], w.shard, entries[entry], starts); err != nil {
+			return err
+		}
+		if err := w.makeRoom(len(payload)); err != nil {
+			return err
+		}
+		w.sparse, w.progress.erasuresListed = true, false
+		w.append(info, payload)
+	}
+	w.skipTo(last + 1)
+	return nil
+}
+
+// readLive reads the live runs of one entry, and returns them as an entry with its term.
+func (s *Source) readLive(buffer []byte, shard record.Shard, runs []index.Run, starts logStarts) ([]byte, record.Term, error) {
+	stored, at := s.Log.Shard(shard), runs[0]
+	tail, held, err := stored.ReadTail(at.Index, at.Position)
+	if err != nil {
+		return nil, 0, s.explainDamage(at.Partition, at.Last+1, err)
+	}
+	defer held.Release()
+	footer, err := record.ParseFooter(tail)
+	if err != nil {
+		return nil, 0, err
+	}
+	live := map[record.Partition]bool{}
+	for _, run := range runs {
+		live[run.Partition] = true
+	}
+	payload, err := starts.appendLive(buffer, footer, live, func(dst []byte, row record.BatchInfo) ([]byte, error) {
+		batch, f, err := stored.Read(at.Index, at.Position, row.Position, row.Bytes)
+		if err != nil {
+			return nil, s.explainDamage(row.Partition, row.NextOffset(), err)
+		}
+		defer f.Release()
+		return append(dst, batch...), nil
+	})
+	return payload, footer.Term, err
+}
+
+func (s *Source) explainDamage(partition record.Partition, before record.Offset, err error) error {
+	topic, number := s.View().Partition(partition)
+	if topic == nil || !log.IsDamage(err) {
+		return err
+	}
+	return fmt.Errorf("topic %s has damaged records in partition %d before offset %d; put the file back, or delete them with 'stela topic trim': %w",
+		topic.Name, number, before, err)
+}
