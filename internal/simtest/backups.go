@@ -27,7 +27,8 @@ type backups struct {
 	store     *objectStore
 	retention time.Duration
 	random    *rand.Rand
-	first     time.Time // by which there was a point
+	careless  *rand.Rand // nil unless an operator removes objects
+	first     time.Time  // by which there was a point
 	samples   []*sample
 }
 
@@ -84,7 +85,10 @@ func (b *backups) during(ctx context.Context, episode func() error) error {
 			s.objects, s.erased = objects, slices.DeleteFunc(slices.Clone(b.run.erased), func(p *person) bool { return p.erasedAt.IsZero() })
 		}
 	}
-	return b.checkStore(ctx, objects, since)
+	if err := b.checkStore(ctx, objects, since); err != nil {
+		return err
+	}
+	return b.removeObjects(ctx)
 }
 
 // checkStore checks that a backup reaches from its retention up to a time, and lacks what was erased

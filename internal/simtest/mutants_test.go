@@ -338,6 +338,12 @@ var mutants = []mutant{
 		faults: "backups,kill", seeds: 6,
 	},
 	{
+		name: "backup: a chain that has lost objects stays healthy", file: "server/backup/check.go",
+		from:   "c.head.Damage, c.staleHead = r.err.Error(), true",
+		to:     "",
+		faults: "careless-store,kill", seeds: 4,
+	},
+	{
 		name: "backup: no other node takes over", file: "server/backup/turns.go",
 		from:   "case !p.able:",
 		to:     "case false:",

@@ -95,8 +95,11 @@ func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, 
 		return r.Result
 	}
 	isNamed := func(name string) bool { return len(names) == 0 || slices.Contains(names, name) }
-	if isNamed(withBackups) {
+	if isNamed(withBackups) || isNamed(withCarelessStore) {
 		r.backups = r.backUp()
+		if isNamed(withCarelessStore) {
+			r.backups.careless = rand.New(rand.NewPCG(seed, 402))
+		}
 	}
 	if isNamed(withNodeChanges) {
 		r.operator = &operator{run: r, cluster: r.cluster, random: rand.New(rand.NewPCG(seed, 500))}

@@ -1,0 +1,100 @@
+package simtest
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/stela-db/stela/server/backup"
+)
+
+const (
+	// withCarelessStore names an operator who removes objects of the continuous backup.
+	withCarelessStore = "careless-store"
+	// lossNoticedWithin is how long the health may miss a lost object.
+	lossNoticedWithin = 45 * time.Second
+	// replacedWithin is how long the nodes may then take to upload a new chain.
+	replacedWithin = 2 * time.Minute
+)
+
+// removeObjects sometimes removes objects of the newest chain. The cluster must become healthy again, and a
+// backup that is reported healthy must restore. The objects then return, for the checks of earlier points.
+func (b *backups) removeObjects(ctx context.Context) error {
+	if b.careless == nil || b.careless.IntN(8) > 0 {
+		return nil
+	}
+	newest, err := backup.Open(ctx, storeClient{store: b.store}, time.Time{})
+	if err != nil {
+		return fmt.Errorf("open the backup: %w", err)
+	}
+	removed := b.store.removeSome(newest.Chain(), b.careless)
+	keys := slices.Sorted(maps.Keys(removed))
+	b.run.Faults[withCarelessStore]++
+	b.run.logEvent("an operator removes the objects %v", keys)
+	defer b.store.putBack(removed)
+	time.Sleep(lossNoticedWithin)
+	for deadline := time.Now().Add(replacedWithin); ; time.Sleep(time.Second) {
+		if err = b.run.cluster.NewWorkload(nil, 0).checkHealthy(ctx); err == nil {
+			break
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("after the removal of %v: %w", keys, err)
+		}
+	}
+	now := sample{at: time.Now(), objects: b.store.copy()}
+	if _, err := now.restore(ctx, NewCluster(1, b.run.cluster.shards, b.run.cluster.logger.With("cluster", "restored"))); err != nil {
+		return fmt.Errorf("LOST: the cluster is healthy without %v, and its backup does not restore: %w", keys, err)
+	}
+	return nil
+}
+
+// removeSome removes and returns up to three objects of a chain.
+func (s *objectStore) removeSome(chain string, random *rand.Rand) map[string][]byte {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	keys := slices.DeleteFunc(slices.Sorted(maps.Keys(s.objects)), func(key string) bool { return !strings.HasPrefix(key, chain) })
+	removed := map[string][]byte{}
+	for _, i := range random.Perm(len(keys))[:1+random.IntN(3)] {
+		removed[keys[i]] = s.objects[keys[i]]
+		delete(s.objects, keys[i])
+	}
+	return removed
+}
+
+// putBack adds the objects that the nodes have not written again.
+func (s *objectStore) putBack(objects map[string][]byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	maps.Copy(objects, s.objects)
+	s.objects = objects
+}
+
+// checkHealthy returns the summary of the cluster's health as an error, unless that is good.
+func (w *Workload) checkHealthy(ctx context.Context) error {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+w.httpAddresses[0]+"/v1/cluster/health", nil)
+	if err != nil {
+		return err
+	}
+	transport := &http.Transport{
+		DisableKeepAlives: true,
+		DialContext:       func(ctx context.Context, _, address string) (net.Conn, error) { return w.network.Dial(ctx, address) },
+	}
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = response.Body.Close() }()
+	var health struct{ Status, Summary string }
+	if err := json.NewDecoder(response.Body).Decode(&health); err != nil || health.Status == "healthy" {
+		return err
+	}
+	return errors.New(health.Summary)
+}
