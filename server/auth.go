@@ -160,7 +160,10 @@ func (s *Server) openAudit(control *access.Control) {
 	if control == nil {
 		return
 	}
-	recorded := audit.Open(audit.Config{Node: s.config.Node, Topic: s.broker, Logger: s.logger, Metrics: counted, Now: s.config.Clock})
+	recorded := audit.Open(audit.Config{
+		Node: s.config.Node, Topic: s.broker, Logger: s.logger, Metrics: counted, Now: s.config.Clock,
+		IsAdministrator: func(c *access.Client) bool { return control.Authorizer.Allows(c, access.Alter, access.TheCluster) },
+	})
 	control.Auditor = recorded
 	s.addCloser("audit log", recorded.Close)
 }

@@ -23,6 +23,8 @@ type Change struct {
 	Details map[string]any
 	// Error is why nothing was changed, or why that is not known. Empty: it succeeded.
 	Error string
+	// Rejected says that Error leaves no doubt that nothing was changed.
+	Rejected bool
 }
 
 // Allows reports whether a client may do what it asks for. A refusal is recorded in the audit log. For what a client has not asked

@@ -12,9 +12,9 @@
 // The topic is __audit_log. Each record is a JSON object (see entry), and its key is the client's principal. Details of changes name
 // configs, ACLs and users, and never hold a password or its hash; values of configs that are secret, or unknown, are left out.
 //
-// Partition 0 has the administrative actions and partition 1 the refusals. Each is retained for 90 days, up to 256 MiB, which an
-// administrator can change. So refusals, of which any client can cause as many as it likes, fill no disk and push out no
-// administrative action. Redpanda and Confluent have one topic for both, with retention by time only.
+// Partition 0 has the changes, and the attempts whose outcome is unknown. Partition 1 has the refusals, which include changes that
+// were allowed and then rejected. Each is retained for 90 days, up to 256 MiB, which an administrator can change. A user has a small
+// share of each (see shares), and its further records go to partition 2, where they can displace only other such records.
 //
 // The first refusal of an operation on a resource to a client is recorded at once; repetitions within a minute become one record with
 // their count. The number of clients, and of different refusals of each, that are told apart in a minute is bounded. What is beyond

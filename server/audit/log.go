@@ -25,6 +25,7 @@ const (
 const (
 	partitionChanges  = 0
 	partitionRefusals = 1
+	partitionOverflow = 2 // added when it is first needed
 )
 
 // A Topic appends to internal topics, as server/broker does.
@@ -39,6 +40,8 @@ type Config struct {
 	Logger  *slog.Logger
 	Metrics *metrics.Audit
 	Now     func() time.Time // default: time.Now
+	// IsAdministrator reports whether a client's changes are exempt from its share. Nil: none are.
+	IsAdministrator func(*access.Client) bool
 }
 
 // A Log is a node's way to write the audit log. It implements access.Auditor.
@@ -47,8 +50,8 @@ type Log struct {
 	start   string        // makes ids differ from those before a restart
 	records atomic.Uint64 // so far, of this process
 
-	changed, denied *writer
-	refusals        refusals
+	changed, denied, overflow *writer
+	refusals                  refusals
 
 	stop    context.CancelFunc
 	closing chan struct{}
@@ -65,9 +68,10 @@ func Open(config Config) *Log {
 	l.refusals.clients = map[access.Client]map[refusal]*repetitions{}
 	l.refusals.sources = map[source]int{}
 	l.changed, l.denied = newWriter(&l.config, partitionChanges), newWriter(&l.config, partitionRefusals)
+	l.overflow = newWriter(&l.config, partitionOverflow)
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
-	for _, w := range []*writer{l.changed, l.denied} {
+	for _, w := range []*writer{l.changed, l.denied, l.overflow} {
 		l.running.Go(func() { w.run(ctx, l.closing) }) // ends at Close
 	}
 	return l
@@ -94,31 +98,40 @@ func (l *Log) Close() error {
 
 // Denied implements access.Auditor.
 func (l *Log) Denied(c *access.Client, via string, o access.Operation, resource access.Resource) {
-	l.refuse(c, via, o.String(), resource)
+	l.refuse(c, via, refusal{operation: o.String(), resource: resource}, nil)
 }
 
 // LoginFailed implements access.Auditor.
 func (l *Log) LoginFailed(c *access.Client, via, user string) {
 	nobody := &access.Client{Principal: access.Anonymous, Host: c.Host}
-	l.refuse(nobody, via, "Authenticate", access.Resource{Type: access.User, Name: user})
+	l.refuse(nobody, via, refusal{operation: "Authenticate", resource: access.Resource{Type: access.User, Name: user}}, nil)
 }
 
 // Changed implements access.Auditor.
 func (l *Log) Changed(c *access.Client, via string, changes ...access.Change) {
 	client := truncateClient(c)
-	failing := l.changed.failing.Load() // before: this action is not the first to find out
+	failing, exempt := false, l.config.IsAdministrator != nil && l.config.IsAdministrator(c)
 	ctx, cancel := context.WithTimeout(context.Background(), answerTimeout)
 	defer cancel()
 	added := make([]queued, 0, len(changes))
 	for i := range changes {
 		change := &changes[i]
+		if change.Rejected {
+			l.refuse(c, via, refusal{operation: change.Operation.String(), resource: change.Resource, cause: truncate(change.Error), request: via}, change.Details)
+			continue
+		}
 		q, err := l.encode(string(client.Principal), &entry{
 			Principal: string(client.Principal), Host: client.Host, Via: via, Operation: change.Operation.String(),
 			ResourceType: change.Resource.Type.String(), ResourceName: truncate(change.Resource.Name),
 			Allowed: true, Details: change.Details, Error: truncate(change.Error),
 		})
+		w := l.changed
+		if !exempt {
+			w = l.withinShare(w, &q)
+		}
+		failing = failing || w.failing.Load() // Another action has found that out already.
 		if err == nil {
-			err = l.changed.memory.Acquire(ctx, q.bytes(), answerTimeout)
+			err = w.memory.Acquire(ctx, q.bytes(), answerTimeout)
 		}
 		if err != nil {
 			l.config.Metrics.Dropped.Add(1)
@@ -126,7 +139,7 @@ func (l *Log) Changed(c *access.Client, via string, changes ...access.Change) {
 			continue
 		}
 		q.written = make(chan struct{})
-		l.changed.add(q)
+		w.add(q)
 		added = append(added, q)
 	}
 	if failing {

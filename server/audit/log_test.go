@@ -24,7 +24,7 @@ type memoryTopic struct {
 	t       *testing.T
 	mu      sync.Mutex
 	broken  bool
-	entries [2][]entry
+	entries [3][]entry
 }
 
 func (m *memoryTopic) setBroken(broken bool) {

@@ -23,6 +23,8 @@ type refusal struct {
 	operation string
 	resource  access.Resource
 	about     subject
+	cause     string // why an allowed change was rejected; empty for a denial
+	request   string // the API or route of such a change
 }
 
 // A source is the machine that clients connect from. Clients that have not logged in count
@@ -59,7 +61,7 @@ type refusals struct {
 }
 
 // refuse records a refusal, unless it is a repetition.
-func (l *Log) refuse(c *access.Client, via, operation string, resource access.Resource) {
+func (l *Log) refuse(c *access.Client, via string, what refusal, details map[string]any) {
 	r := &l.refusals
 	now := l.config.Now()
 	r.mu.Lock()
@@ -70,7 +72,7 @@ func (l *Log) refuse(c *access.Client, via, operation string, resource access.Re
 	if r.timer == nil {
 		r.timer = time.AfterFunc(window, l.endWindow)
 	}
-	what := refusal{operation: operation, resource: access.Resource{Type: resource.Type, Name: truncate(resource.Name)}}
+	what.resource.Name = truncate(what.resource.Name)
 	if c.Asker != nil {
 		what.about, c = subject{truncate(string(c.Principal)), c.Host}, c.Asker
 	}
@@ -89,7 +91,7 @@ func (l *Log) refuse(c *access.Client, via, operation string, resource access.Re
 		r.sources[sourceOf(c)]++
 	}
 	known[what] = &repetitions{via: via, since: now}
-	l.recordRefusal(client, what, &repetitions{via: via, count: 1})
+	l.recordRefusal(client, what, &repetitions{via: via, count: 1}, details)
 }
 
 // endWindow records the repetitions and begins anew.
@@ -100,7 +102,7 @@ func (l *Log) endWindow() {
 	for client, known := range r.clients {
 		for what, repeated := range known {
 			if repeated.count > 0 {
-				l.recordRefusal(client, what, repeated)
+				l.recordRefusal(client, what, repeated, nil)
 			}
 		}
 	}
@@ -113,10 +115,11 @@ func (l *Log) endWindow() {
 }
 
 // recordRefusal records refusals of one kind. The caller holds the mutex.
-func (l *Log) recordRefusal(client access.Client, what refusal, n *repetitions) {
+func (l *Log) recordRefusal(client access.Client, what refusal, n *repetitions, details map[string]any) {
 	e := &entry{
 		Principal: string(client.Principal), Host: client.Host, About: what.about, Via: n.via, Operation: what.operation,
 		ResourceType: what.resource.Type.String(), ResourceName: what.resource.Name, Count: n.count, Since: n.since,
+		Allowed: what.cause != "", Error: what.cause, Details: details,
 	}
 	if !l.addRefusal(e.Principal, e) {
 		l.drop(n.count)
@@ -127,11 +130,12 @@ func (l *Log) recordRefusal(client access.Client, what refusal, n *repetitions) 
 func (l *Log) addRefusal(principal string, e *entry) bool {
 	e.Dropped = l.refusals.dropped
 	q, err := l.encode(principal, e)
-	if err != nil || !l.denied.memory.TryAcquire(q.bytes()) {
+	w := l.withinShare(l.denied, &q)
+	if err != nil || !w.memory.TryAcquire(q.bytes()) {
 		return false
 	}
 	l.refusals.dropped = 0
-	l.denied.add(q)
+	w.add(q)
 	return true
 }
 

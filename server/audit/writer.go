@@ -30,6 +30,7 @@ type writer struct {
 	config    *Config
 	partition int32
 	memory    *budget.Budget
+	shares    shares
 	failing   atomic.Bool // the last attempt has failed
 
 	mu     sync.Mutex // guards queue
@@ -46,7 +47,10 @@ type queued struct {
 func (q *queued) bytes() int64 { return int64(len(q.key) + len(q.value) + recordOverhead) }
 
 func newWriter(config *Config, partition int32) *writer {
-	return &writer{config: config, partition: partition, memory: budget.New(maxQueuedBytes), wakeup: make(chan struct{}, 1)}
+	return &writer{
+		config: config, partition: partition, memory: budget.New(maxQueuedBytes), wakeup: make(chan struct{}, 1),
+		shares: shares{refilled: map[string]time.Time{}},
+	}
 }
 
 // add queues a record for which there is room, see memory.

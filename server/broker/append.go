@@ -13,22 +13,37 @@ import (
 	"github.com/stela-db/stela/server/rpc"
 )
 
-// AppendInternal appends a batch to a partition of an internal topic, on whichever node leads it, and creates the topic if it is not
+// AppendInternal appends a batch to a partition of an internal topic, on whichever node leads it, and creates the topic or the partition if it is not
 // there. Only the node itself writes to these topics: fronts refuse to. A batch may be there twice after a leader change.
 func (b *Broker) AppendInternal(ctx context.Context, name string, partition int32, builder *record.Builder) error {
 	if !meta.IsInternal(name) {
 		return fmt.Errorf("topic %q is not internal: %w", name, ErrInvalidRequest)
 	}
 	topic, err := b.controller.AutoCreate(ctx, name)
+	if err == nil && int(partition) >= len(topic.Partitions) && !topic.Options.EventStore {
+		topic, err = b.growInternal(ctx, name, partition+1)
+	}
 	if err != nil {
 		return err
 	}
-	p, err := b.PartitionOf(topic, partition%int32(len(topic.Partitions))) // it may have been there with fewer, as a topic like any other
+	p, err := b.PartitionOf(topic, partition%int32(len(topic.Partitions))) // An event store that had the name first cannot grow.
 	if err != nil {
 		return err
 	}
 	_, err = b.appendOnLeader(ctx, p, builder, kinds.CallAppendInternal)
 	return err
+}
+
+// growInternal returns an internal topic once it has that many partitions. Another node may add them first.
+func (b *Broker) growInternal(ctx context.Context, name string, count int32) (*meta.Topic, error) {
+	result, err := b.controller.CreatePartitions(ctx, &meta.CreatePartitions{Topics: []meta.AddPartitions{{Name: name, Count: count}}})
+	if err != nil {
+		return nil, err
+	}
+	if topic := b.View().TopicByName(name); topic != nil && len(topic.Partitions) >= int(count) {
+		return topic, nil
+	}
+	return nil, errors.Join(ErrUnknownTopicOrPartition, result.Topics[0].Err)
 }
 
 // Append appends a batch to a partition, on whichever node leads it, and returns its first offset.

@@ -261,7 +261,9 @@ func (s *Server) operationsOn(r *httpserver.Request, resource access.Resource) [
 // none, and uses its own log.
 func (s *Server) recordChange(r *httpserver.Request, o access.Operation, resource access.Resource, details map[string]any, err error) {
 	if s.config.Access != nil {
-		s.config.Access.Changed(clientOf(r), r.Route(), o, resource, details, err)
+		// The request's own fault, unlike a timeout, leaves no doubt about the outcome.
+		rejected := err != nil && s.asProblem(err).Status < fasthttp.StatusInternalServerError
+		s.config.Access.Changed(clientOf(r), r.Route(), access.Change{Operation: o, Resource: resource, Details: details, Rejected: rejected}, err)
 	} else if err == nil || errors.Is(err, broker.ErrTimedOut) {
 		s.logger.Info("http: administrative change", "route", r.Route(), "name", truncate(resource.Name), "remote", r.RemoteHost(),
 			"details", jsonOf(details), "confirmed", err == nil)

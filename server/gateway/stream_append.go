@@ -99,7 +99,7 @@ func (s *Server) appendOrConvert(r *httpserver.Request, request *eventstore.Appe
 	}
 	err = s.broker.convert(r.Context, request.Topic)
 	if s.config.Access != nil {
-		s.config.Access.Converted(clientOf(r), r.Route(), request.Topic, err)
+		s.recordChange(r, access.AlterConfigs, topicOf(r), map[string]any{"converted": "event store"}, err)
 	}
 	switch {
 	case errors.Is(err, meta.ErrPolicyViolation):

@@ -45,7 +45,7 @@ func (s *Server) truncateStream(r *httpserver.Request) error {
 	}
 	if s.config.Access != nil {
 		details := map[string]any{"stream": r.Variable("stream"), "before": string(r.HTTP.QueryArgs().Peek("before")), "erase": request.Erase}
-		s.config.Access.ChangedTopic(clientOf(r), r.Route(), access.Delete, request.Topic, details, err)
+		s.recordChange(r, access.Delete, topicOf(r), details, err)
 	}
 	if err != nil {
 		return s.appendError(r, err, &conditions)

@@ -3,6 +3,7 @@ package kafka
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -72,8 +73,20 @@ func (a *api) audit(r *request, in kmsg.Request, out kmsg.Response) {
 		return
 	}
 	if made := changes(r, in, out); len(made) > 0 {
+		for i := range made {
+			made[i].Rejected = isRejection(made[i].Error)
+		}
 		auditor.Changed(&r.connection.client, a.name, made...)
 	}
+}
+
+// isRejection reports whether an error's name proves that nothing was changed. After a timeout or
+// the loss of a leader, the change may still be committed.
+func isRejection(name string) bool {
+	return slices.ContainsFunc([]string{
+		"INVALID_", "UNKNOWN_TOPIC_", "NOT_FOUND", "ALREADY_EXISTS", "DUPLICATE_", "NON_EMPTY_", "SUBSCRIBED_", "OUT_OF_RANGE",
+		"POLICY_", "QUOTA_", "DELEGATION_TOKEN_", "UNSUPPORTED_", "UNACCEPTABLE_", "_DISABLED", "NO_REASSIGNMENT_",
+	}, func(part string) bool { return strings.Contains(name, part) })
 }
 
 // codes are the error codes in a response, by what they are about.

@@ -10,3 +10,14 @@ func TestEveryKeyHasItsAuditRule(t *testing.T) {
 		}
 	}
 }
+
+func TestUnknownOutcomesAreNoRejections(t *testing.T) {
+	for name, want := range map[string]bool{
+		"": false, "UNKNOWN_OUTCOME": false, "REQUEST_TIMED_OUT": false, "NOT_CONTROLLER": false, "UNKNOWN_SERVER_ERROR": false,
+		"UNKNOWN_TOPIC_OR_PARTITION": true, "DELEGATION_TOKEN_NOT_FOUND": true, "INVALID_CONFIG": true,
+	} {
+		if isRejection(name) != want {
+			t.Errorf("%q: want %t", name, want)
+		}
+	}
+}
