@@ -1,6 +1,7 @@
 package access
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -135,7 +136,7 @@ func (k *keySet) candidates(ctx context.Context, header *jose.Header) ([]jose.JS
 	case <-attempt.done:
 		failure = attempt.err
 	case <-timer.C:
-		failure = fmt.Errorf("no response from %s within %s", k.url, patience)
+		failure = fmt.Errorf("no response from %s within %s", cmp.Or(k.url.Host, k.url.Path), patience)
 	case <-ctx.Done():
 		failure = ctx.Err()
 	}
@@ -203,6 +204,11 @@ func (k *keySet) read() ([]jose.JSONWebKey, error) {
 	if len(text) > maxKeysBytes {
 		return nil, fmt.Errorf("more than %d bytes", maxKeysBytes)
 	}
+	return parseKeys(text)
+}
+
+// parseKeys returns the public keys for signatures in a JWKS document.
+func parseKeys(text []byte) ([]jose.JSONWebKey, error) {
 	var set struct {
 		Keys []json.RawMessage `json:"keys"`
 	}
@@ -237,6 +243,9 @@ func (k *keySet) open() (io.ReadCloser, error) {
 		return nil, err
 	}
 	response, err := k.client.Do(request)
+	if failed, ok := errors.AsType[*url.Error](err); ok { // It quotes the path and the query, which may be secret.
+		err = fmt.Errorf("%s: %w", k.url.Host, failed.Err)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -101,8 +101,7 @@ func (s *Server) rules(r *httpserver.Request) error {
 		}
 		body.Users = append(body.Users, user)
 	}
-	// The super users are a config of the node.
-	if a := s.authorizer(); a != nil && s.allows(r, access.DescribeConfigs, access.TheCluster) {
+	if a := s.authorizer(); a != nil && s.seesSuperUsers(r) {
 		for _, super := range a.SuperUsers {
 			if i := slices.IndexFunc(body.Users, func(u userBody) bool { return access.UserPrincipal(u.Name) == super }); i >= 0 {
 				body.Users[i].Super = true
@@ -118,6 +117,11 @@ func (s *Server) rules(r *httpserver.Request) error {
 		return cmp.Or(cmp.Compare(a.Principal, b.Principal), cmp.Compare(a.ResourceType, b.ResourceType), cmp.Compare(a.Name, b.Name), cmp.Compare(a.Operation, b.Operation))
 	})
 	return respondValue(r, body)
+}
+
+// seesSuperUsers reports whether the client is an administrator. The list would tell others whose password to guess.
+func (s *Server) seesSuperUsers(r *httpserver.Request) bool {
+	return s.allows(r, access.Alter, access.TheCluster)
 }
 
 // explain says whether a user may do something, and why. Unlike /v1/access it is only a question, so
@@ -141,7 +145,15 @@ func (s *Server) explain(r *httpserver.Request) error {
 		}
 		about.Host = access.CanonicalHost(host)
 	}
-	e := s.authorizer().Explain(about, operation, resource)
+	authorizer, hidden := s.authorizer(), !s.seesSuperUsers(r)
+	if hidden {
+		authorizer = new(*authorizer)
+		authorizer.SuperUsers = nil
+	}
+	e := authorizer.Explain(about, operation, resource)
+	if hidden && !e.Allowed {
+		e.Reason += " A super user would be allowed anyway; seeing who is one takes Alter on the cluster."
+	}
 	body := explanationBody{Principal: string(about.Principal), Allowed: e.Allowed, Reason: e.Reason, ACLs: []aclBody{}}
 	for i := range e.ACLs {
 		body.ACLs = append(body.ACLs, aclOf(&e.ACLs[i]))

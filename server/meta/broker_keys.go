@@ -221,7 +221,7 @@ func brokerKeys() []ConfigKey {
 		},
 		{Name: KeyOAuthIssuer, Type: TypeString, Null: true, Documentation: "The issuer that a token must name. A new node that accepts tokens requires it."},
 		{
-			Name: KeyOAuthKeysURL, Type: TypeString, Null: true,
+			Name: KeyOAuthKeysURL, Type: TypeString, hidden: true, Null: true,
 			Documentation: "The https:// or file:// URL of the OpenID provider's keys (JWKS). Setting it enables OAUTHBEARER logins.",
 		},
 		{Name: KeyOAuthSubjectClaim, Type: TypeString, Default: "sub", Documentation: "The token claim that contains the user name."},
@@ -230,7 +230,7 @@ func brokerKeys() []ConfigKey {
 			Documentation: "The rules that map a client certificate's subject to a user name: RULE:pattern/replacement/, or DEFAULT for the whole subject. Without rules, the user is the subject's common name.",
 		},
 		{
-			Name: KeySuperUsers, Type: TypeString, Default: "User:admin",
+			Name: KeySuperUsers, Type: TypeString, hidden: true, Default: "User:admin",
 			Documentation: "The users that have full access regardless of ACLs, separated by semicolons.",
 		},
 		{

@@ -55,6 +55,8 @@ type ConfigKey struct {
 	// than its configuration says.
 	Guards bool
 
+	// hidden says that the value is no password, but may contain one or tell an attacker whose password to guess.
+	hidden bool
 	// synonyms are the broker configs from which a topic config takes its default, in order of precedence. A broker config that
 	// shares them with others has the same.
 	synonyms []synonym
@@ -70,7 +72,7 @@ type synonym struct {
 }
 
 // Sensitive reports whether the value is secret.
-func (k *ConfigKey) Sensitive() bool { return k.Type == TypePassword }
+func (k *ConfigKey) Sensitive() bool { return k.Type == TypePassword || k.hidden }
 
 // Check returns an error that wraps ErrInvalidConfig if the value is not allowed.
 func (k *ConfigKey) Check(value string) error {

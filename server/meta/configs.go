@@ -278,12 +278,13 @@ func (v *View) IsPublicConfig(t ResourceType, name string) bool {
 }
 
 func (k *ConfigKey) describe(value *string, source ConfigSource) ConfigEntry {
-	if k.Sensitive() {
+	sensitive := k.Type == TypePassword || k.hidden && value != nil
+	if sensitive {
 		value = nil
 	}
 	entry := ConfigEntry{
 		Name: k.Name, Value: value, Source: source, Type: k.Type,
-		Sensitive: k.Sensitive(), Documentation: k.Documentation,
+		Sensitive: sensitive, Documentation: k.Documentation,
 	}
 	if k.Name == brokerMaxMessageBytes && value != nil {
 		entry.addNoEffect(beyondBatchLimit(*value))

@@ -1,0 +1,23 @@
+package access
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestErrorsHideTheURLOfTheKeys(t *testing.T) {
+	for _, address := range []string{"https://localhost/keys?key=planted", "https://localhost/planted/keys"} {
+		a := tokenAuthenticator(t, OAuthConfig{KeysURL: address})
+		a.OAuth.keys.client.Transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+			return nil, errors.New("no route")
+		}}
+		_, _, err := a.CheckToken(t.Context(), newProvider(t, "key").issue(map[string]any{"sub": "alice"}))
+		if err == nil || strings.Contains(err.Error(), "planted") || !strings.Contains(err.Error(), "localhost: no route") {
+			t.Errorf("%s: %v", address, err)
+		}
+	}
+}
