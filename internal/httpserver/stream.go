@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"runtime/debug"
+	"sync/atomic"
 	"time"
 
 	"github.com/valyala/fasthttp"
@@ -54,9 +55,9 @@ func (s *Server) detach(r *Request, served *conn) {
 			}
 		}()
 		// A client that has stopped reading must not hold up the shutdown.
-		stop := context.AfterFunc(s.ctx, func() { time.AfterFunc(streamCloseTimeout, func() { served.Conn.Close() }) })
+		w := &streamWriter{conn: served.Conn, timeout: s.config.WriteTimeout}
+		stop := context.AfterFunc(s.ctx, func() { time.AfterFunc(streamCloseTimeout-w.blockedFor(), func() { served.Conn.Close() }) })
 		defer stop()
-		w := streamWriter{served.Conn, s.config.WriteTimeout}
 		if _, err := w.Write(head); err == nil {
 			body(s.ctx, w)
 		}
@@ -76,17 +77,28 @@ func (c *conn) Close() error {
 type streamWriter struct {
 	conn    net.Conn
 	timeout time.Duration
+	started atomic.Int64 // of the write in progress, in nanoseconds of Unix time; 0 between writes
 }
 
-func (w streamWriter) Write(p []byte) (int, error) {
-	if err := w.conn.SetWriteDeadline(time.Now().Add(w.timeout)); err != nil {
+func (w *streamWriter) blockedFor() time.Duration {
+	if started := w.started.Load(); started != 0 {
+		return max(0, time.Since(time.Unix(0, started)))
+	}
+	return 0
+}
+
+func (w *streamWriter) Write(p []byte) (int, error) {
+	now := time.Now()
+	w.started.Store(now.UnixNano())
+	defer w.started.Store(0)
+	if err := w.conn.SetWriteDeadline(now.Add(w.timeout)); err != nil {
 		return 0, err
 	}
 	return w.conn.Write(p)
 }
 
 // Close disconnects the client. It may be called during a Write, which then fails.
-func (w streamWriter) Close() error { return w.conn.Close() }
+func (w *streamWriter) Close() error { return w.conn.Close() }
 
 // moveToStreams counts a connection as a stream from now on, if the limits allow it.
 func (c *connections) moveToStreams(served *conn) bool {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
 	"io"
 	"math"
 	"runtime"
@@ -41,17 +42,19 @@ const (
 type subscriptions struct {
 	scheduler *subscription.Scheduler
 	memory    *budget.Budget // for flushes above freeFlushBytes
-	holders   sync.Map       // for each *subscriber that holds memory, when its current write began
+	flushes   *flushes
+	holders   sync.Map // for each *subscriber that holds memory, when its current write began
 	open      *metrics.Gauge
 	events    *metrics.Counter
 	rejected  *metrics.Counter
 }
 
 func newSubscriptions(config *Config) subscriptions {
-	registry := config.Metrics
+	registry, memory := config.Metrics, budget.New(int64(config.MaxBytesInFlight))
 	return subscriptions{
 		scheduler: subscription.NewScheduler(max(2, runtime.GOMAXPROCS(0)/2)),
-		memory:    budget.New(int64(config.MaxBytesInFlight)),
+		memory:    memory,
+		flushes:   &flushes{memory: memory, seed: maphash.MakeSeed(), byHash: map[uint64]*sharedFlush{}},
 		open:      registry.Gauge("stela_http_subscriptions", "Open subscriptions to topics and streams."),
 		events:    registry.Counter("stela_http_subscription_events_total", "Events sent to subscribers."),
 		rejected:  registry.Counter("stela_http_subscriptions_rejected_total", "Subscriptions rejected because too many were open."),

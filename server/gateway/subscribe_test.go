@@ -145,10 +145,11 @@ func TestStalledSubscribers(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withGateway(t, Config{MaxBytesInFlight: memory}, func(g *testGateway) {
-				g.serveEvents(test.events, test.size)
-				for range 6 {
+				for i := range 6 {
+					g.serveEvents(test.events, test.size+1+i) // Equal events would share their memory.
 					defer g.subscribe().Close()
 				}
+				g.serveEvents(test.events, test.size)
 				shared := &g.server.subscriptions
 				if free := shared.memory.Available(); free > memory/2 {
 					t.Errorf("the stalled subscribers left %d bytes free", free)

@@ -28,7 +28,7 @@ type subscriber struct {
 	unmetered int   // bytes that were sent and not yet counted towards the quota
 	squeezed  bool  // the last page found no memory, so the next has one event
 	wanted    int64 // memory to wait for, because even one event found none
-	held      int64 // memory that is acquired
+	held      int64 // memory that is reserved for the next flush
 }
 
 // Ready implements subscription.Subscriber. It holds the subscriber to its quotas and to the memory
@@ -72,16 +72,21 @@ func (u *subscriber) Send(ctx context.Context, page *subscription.Page) (bool, e
 	flush, count := u.encode(page), len(page.Events)
 	page.Events = nil // Only the flush stays in memory while a slow client reads it.
 	needed := int64(min(len(flush), u.server.config.MaxBytesInFlight))
-	if count > 0 && needed > max(freeFlushBytes, u.held) {
-		if u.release(); !u.server.subscriptions.memory.TryAcquire(needed) {
+	large := count > 0 && needed > freeFlushBytes
+	if large {
+		flushes := u.server.subscriptions.flushes
+		shared := flushes.join(flush, needed, &u.held)
+		if shared == nil {
 			if u.squeezed = true; count == 1 {
 				u.wanted = needed
 			}
 			return false, nil
 		}
-		u.held = needed
+		defer flushes.leave(shared)
+		flush = shared.bytes
 	}
-	if err := u.write(flush); err != nil {
+	u.release()
+	if err := u.write(flush, large); err != nil {
 		return false, errSubscriberGone
 	}
 	if count > 0 {
@@ -94,8 +99,8 @@ func (u *subscriber) Send(ctx context.Context, page *subscription.Page) (bool, e
 }
 
 // write sends a flush. One that holds shared memory goes out in pieces, which show its progress.
-func (u *subscriber) write(flush []byte) error {
-	if u.held == 0 {
+func (u *subscriber) write(flush []byte, large bool) error {
+	if !large {
 		_, err := u.out.Write(flush)
 		return err
 	}
