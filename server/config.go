@@ -179,7 +179,7 @@ func (c Config) withDefaults() Config {
 		c.ScrubBytes = 8 << 20
 	}
 	if c.IndexBytes == 0 {
-		c.IndexBytes = 16 << 20
+		c.IndexBytes = memoryDefault(16<<20, 16)
 	}
 	if c.Timing.DiskHang == 0 {
 		c.Timing.DiskHang = DefaultDiskHang

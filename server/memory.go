@@ -3,6 +3,7 @@ package server
 import (
 	"io/fs"
 	"math"
+	"os"
 	"runtime/debug"
 
 	"github.com/stela-db/stela/internal/freememory"
@@ -15,10 +16,19 @@ const FreeMemory = math.MaxInt64
 // minMemoryDefault is the smallest default, in bytes, however low the memory limit is.
 const minMemoryDefault = 1 << 20
 
-// memoryDefault returns that many bytes, or the memory limit of Go's runtime (GOMEMLIMIT) divided by parts if that is less:
+// memoryLimit returns the least of GOMEMLIMIT, the limits of the control groups and the machine's memory.
+func memoryLimit(root fs.FS) int64 { return min(goMemoryLimit(), freememory.Limit(root)) }
+
+// memoryDefault returns that many bytes, or the memory that the process may use divided by parts if that is less:
 // on a small machine, caches must not take the memory that requests need.
 func memoryDefault(bytes, parts int64) int64 {
-	limit := debug.SetMemoryLimit(-1) // a negative limit only returns the present one
+	return partOf(memoryLimit(os.DirFS("/")), bytes, parts)
+}
+
+// goMemoryLimit returns GOMEMLIMIT. A negative argument leaves it as it is.
+func goMemoryLimit() int64 { return debug.SetMemoryLimit(-1) }
+
+func partOf(limit, bytes, parts int64) int64 {
 	if limit == math.MaxInt64 {
 		return bytes
 	}
@@ -28,6 +38,9 @@ func memoryDefault(bytes, parts int64) int64 {
 // pooledBufferBytes is how much free frame memory a node keeps for reuse.
 func pooledBufferBytes() int64 { return memoryDefault(32<<20, 16) }
 
+// httpBytesInFlight is gateway.Config.MaxBytesInFlight. Two of the largest bodies always fit.
+func httpBytesInFlight() int { return int(max(8<<20, memoryDefault(64<<20, 16))) }
+
 // recentLimit returns log.Config.RecentLimit for the system whose files are in root.
 func (c Config) recentLimit(root fs.FS) func(held int64) int64 {
 	if c.RecentBytes <= 0 {
@@ -35,7 +48,7 @@ func (c Config) recentLimit(root fs.FS) func(held int64) int64 {
 	}
 	most, fallback := c.RecentBytes, c.RecentBytes
 	if most == FreeMemory {
-		most, fallback = memoryDefault(most, 8), 0
+		most, fallback = partOf(goMemoryLimit(), most, 8), 0 // The free memory takes control groups into account.
 	}
 	logged := false
 	return func(held int64) int64 {

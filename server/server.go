@@ -332,6 +332,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	}
 	s.openAudit(control)
 	meters := access.NewMeters() // a user has one quota, whichever way its requests come
+	limits := s.connectionLimits()
 	s.kafka, err = kafka.NewServer(kafka.Config{
 		Broker: s.broker, Queues: s.queues, Listeners: bound, Pool: s.pool, Logger: s.logger, Metrics: counted, Access: control, Meters: meters,
 		Limits: kafka.Limits{
@@ -339,6 +340,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 			FetchSessions: cmp.Or(s.config.brokerNumber(meta.KeyMaxFetchSessions), -1),
 			ShareSessions: s.config.brokerNumber(meta.KeyMaxShareSessions),
 			Idle:          s.config.idleTimeout(),
+			Files:         limits.kafka, TotalResponseBytes: memoryDefault(256<<20, 4),
 		},
 	})
 	if err != nil {
@@ -350,6 +352,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 		Broker: s.broker, Network: opened, Address: s.config.HTTP, Metrics: s.registry, Version: s.config.Version, Logger: s.logger,
 		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Queues: s.queues,
 		Membership: s.membership, Backup: s.backupSource, Extend: s.config.Console.mount(),
+		MaxConnections: limits.http, MaxSubscriptions: limits.subscribers, MaxBytesInFlight: httpBytesInFlight(),
 	})
 	if err != nil {
 		return err

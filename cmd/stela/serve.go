@@ -76,7 +76,7 @@ TLS and authentication: --secure sets up both for a single node, and 'stela
 cert' creates the certificates for a cluster. --insecure gives every client full
 access instead.
 
-GOMEMLIMIT limits memory use, and a small limit lowers the default cache sizes.
+A small memory limit, from GOMEMLIMIT or a cgroup, lowers the default cache sizes.
 Without it, memory is bounded by the sizes below plus the requests in flight.`,
 		Example: `  stela serve
   stela serve --secure --kafka 0.0.0.0:9092,broker1.example.com:9092
@@ -114,8 +114,8 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.BoolVar(&c.autoCreate, "auto-create", true, "create a topic when a client first uses it")
 	flags.StringArrayVarP(&c.settings, "broker-config", "c", nil, "a broker config `name=value`, such as num.partitions=6; may be repeated")
 	flags.Var(&c.segment, "segment-bytes", "size of a log segment file")
-	flags.Var(&c.tail, "tail-bytes", "memory for the newest part of the log, from which followers and consumers are served (default 32MiB, or an eighth of GOMEMLIMIT if that is less)")
-	flags.Var(&c.readCache, "read-cache-bytes", "memory for consumers that read older records, including read-ahead; -1 disables the cache (default 128MiB, or an eighth of GOMEMLIMIT if that is less)")
+	flags.Var(&c.tail, "tail-bytes", "memory for the newest part of the log, from which followers and consumers are served (default 32MiB, or an eighth of the memory limit if that is less)")
+	flags.Var(&c.readCache, "read-cache-bytes", "memory for consumers that read older records, including read-ahead; -1 disables the cache (default 128MiB, or an eighth of the memory limit if that is less)")
 	flags.Var(&c.recentCache, "recent-cache-bytes", "the most free memory to use for records of the last five minutes; -1 disables the cache (default a third of the free memory, or none with --tail-bytes, --read-cache-bytes or --direct-io=false)")
 	flags.BoolVar(&c.directIO, "direct-io", true, "bypass the page cache for the log, if the file system supports it")
 	flags.Var(&c.indexCache, "index-cache-bytes", "memory for the index's block cache")

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"math"
 	"path"
 	"slices"
 	"strconv"
@@ -40,7 +41,21 @@ func Spare(root fs.FS) (int64, error) {
 		return 0, err
 	}
 	total, available = total<<10, available<<10
-	spare := available - reserve(total)
+	return tightest(root, available-reserve(total), func(h *hierarchy, group string) (int64, error) { return h.spare(root, group, total) })
+}
+
+// Limit returns the machine's memory or the tightest limit of a control group, or math.MaxInt64 if that is unknown.
+func Limit(root fs.FS) int64 {
+	total, totalErr := readNumber(root, "proc/meminfo", "MemTotal:")
+	limit, err := tightest(root, total<<10, func(h *hierarchy, group string) (int64, error) { return h.limit(root, group, total<<10) })
+	if totalErr != nil || err != nil {
+		return math.MaxInt64
+	}
+	return limit
+}
+
+// tightest returns the least of a number of bytes and of a measure of each of the process's control groups.
+func tightest(root fs.FS, least int64, measure func(h *hierarchy, group string) (int64, error)) (int64, error) {
 	groups, err := fs.ReadFile(root, "proc/self/cgroup")
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return 0, err
@@ -52,16 +67,16 @@ func Spare(root fs.FS) (int64, error) {
 		}
 		// Every ancestor's limit applies. A container may see only its own group, as the root.
 		for ; ; group = path.Dir(group) {
-			left, err := h.spare(root, group, total)
+			bytes, err := measure(h, group)
 			if err != nil {
 				return 0, err
 			}
-			if spare = min(spare, left); group == "/" {
+			if least = min(least, bytes); group == "/" {
 				break
 			}
 		}
 	}
-	return spare, nil
+	return least, nil
 }
 
 func reserve(total int64) int64 { return max(total/reserveDivisor, minReserve) }
@@ -87,8 +102,8 @@ func parseMembership(line string) (h *hierarchy, group string) {
 	return h, path.Join("/", group)
 }
 
-// spare is Spare for one group. It returns the machine's memory if the group has no lower limit.
-func (h *hierarchy) spare(root fs.FS, group string, machine int64) (int64, error) {
+// limit is Limit for one group. It returns the machine's memory if the group has no lower limit.
+func (h *hierarchy) limit(root fs.FS, group string, machine int64) (int64, error) {
 	dir, limit := path.Join(h.mount, group), machine
 	for _, name := range h.limits {
 		switch n, err := readNumber(root, path.Join(dir, name), ""); {
@@ -98,9 +113,16 @@ func (h *hierarchy) spare(root fs.FS, group string, machine int64) (int64, error
 			return 0, err
 		}
 	}
-	if limit == machine {
-		return machine, nil
+	return limit, nil
+}
+
+// spare is Spare for one group. It returns the machine's memory if the group has no lower limit.
+func (h *hierarchy) spare(root fs.FS, group string, machine int64) (int64, error) {
+	limit, err := h.limit(root, group, machine)
+	if err != nil || limit == machine {
+		return limit, err
 	}
+	dir := path.Join(h.mount, group)
 	usage, err := readNumber(root, path.Join(dir, h.usage), "")
 	reclaimable, _ := readNumber(root, path.Join(dir, "memory.stat"), h.reclaimable) // 0 is the safe guess.
 	return limit - usage + reclaimable - reserve(limit), err

@@ -7,6 +7,8 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/valyala/fasthttp"
+
 	"github.com/stela-db/stela/internal/budget"
 )
 
@@ -71,7 +73,7 @@ func (r *Request) readBody() ([]byte, error) {
 		err = errIncompleteBody
 	}
 	if max(size, len(body)) > config.MaxBodyBytes {
-		return nil, config.Reject(http.StatusRequestEntityTooLarge, fmt.Errorf("the body is larger than %d bytes", config.MaxBodyBytes))
+		return nil, config.Reject(http.StatusRequestEntityTooLarge, r.server.bodyTooLarge())
 	}
 	if needed := decodedBytes(body); err == nil && needed > freeDecodedBytes {
 		r.body.decoded, err = r.acquire(r.server.bodies.decoded, min(needed, decodedShare*config.BodyMemory))
@@ -135,6 +137,28 @@ func (r *Request) releaseBody() {
 		r.server.bodies.decoded.Release(r.body.decoded)
 	}
 	r.body = requestBody{read: true}
+}
+
+func (s *Server) bodyTooLarge() error {
+	return fmt.Errorf("the body is larger than %d bytes", s.config.MaxBodyBytes)
+}
+
+// rejectLargeBodiesUnread treats such a request as if it had asked before sending. Only then does
+// fasthttp let the server respond without waiting for the start of the body.
+func (s *Server) rejectLargeBodiesUnread() {
+	s.http.HeaderReceived = func(header *fasthttp.RequestHeader) fasthttp.RequestConfig {
+		if header.ContentLength() > s.config.MaxBodyBytes {
+			header.Set("Expect", "100-continue")
+		}
+		return fasthttp.RequestConfig{}
+	}
+	s.http.ExpectHandler = func(request *fasthttp.RequestCtx) int {
+		if request.Request.Header.ContentLength() <= s.config.MaxBodyBytes {
+			return http.StatusContinue
+		}
+		s.respondMalformed(request, fasthttp.ErrBodyTooLarge)
+		return request.Response.StatusCode()
+	}
 }
 
 // Read notes when fasthttp needed more bytes than the client has sent.

@@ -265,16 +265,13 @@ func TestMalformedRequests(t *testing.T) {
 	c := config()
 	c.Metrics.MalformedRequests = &metrics.Counter{}
 	s := New(c)
-	s.Handle(Route{Method: "POST", Path: "/", Handler: func(r *Request) error {
-		_, err := r.Body()
-		return err
-	}})
+	s.Handle(Route{Method: "POST", Path: "/", Handler: text("read")})
 	bubble.Test(t, func(t *testing.T) {
 		serve(t, s, func(t *testing.T, pipes *network.Pipes) {
 			for _, test := range [][3]string{
 				{"\x00\x01\r\n\r\n", "400", "not a valid HTTP/1.1 request"},
 				{"GET / HTTP/1.1\r\nX: " + strings.Repeat("x", 5<<10) + "\r\n\r\n", "431", "larger than 4096 bytes"},
-				{"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1025\r\n\r\n" + strings.Repeat("x", 1025), "413", "larger than 1024 bytes"},
+				{"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 1025\r\n\r\n", "413", "larger than 1024 bytes"},
 				{"POST / HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n123", "408", "within 1s"},
 			} {
 				response := exchange(t, pipes, test[0])
@@ -284,7 +281,7 @@ func TestMalformedRequests(t *testing.T) {
 			}
 		})
 	})
-	if got := c.Metrics.MalformedRequests.Value(); got != 3 { // A body that is too large is not malformed.
+	if got := c.Metrics.MalformedRequests.Value(); got != 4 {
 		t.Errorf("%d malformed requests", got)
 	}
 }

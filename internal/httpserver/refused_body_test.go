@@ -15,7 +15,7 @@ func TestRefusedBody(t *testing.T) {
 		t.Fatal(err)
 	}
 	c := config()
-	c.MaxBodyBytes = 4 << 20
+	c.DrainLargeBodies, c.MaxBodyBytes = true, 4<<20
 	s := New(c)
 	s.Handle(Route{Method: http.MethodPost, Path: "/refused", Handler: func(*Request) error { return errors.New("no") }})
 	s.Listen(raw)

@@ -36,6 +36,9 @@ type Config struct {
 	MaxBodyBytes   int
 	// BodyMemory bounds the bodies of all requests together. Their decoded forms get three times as much.
 	BodyMemory int
+	// DrainLargeBodies makes the server read past a body whose length is above the limit, so that a client
+	// that is still sending gets the response. Otherwise it responds at once and closes the connection.
+	DrainLargeBodies bool
 
 	MaxConnections      int
 	MaxConnectionsPerIP int // loopback excepted; 0: no limit
@@ -112,6 +115,9 @@ func New(config Config) *Server {
 		DisablePreParseMultipartForm: true,
 		NoDefaultContentType:         true,
 		SecureErrorLogMessage:        true,
+	}
+	if !config.DrainLargeBodies {
+		s.rejectLargeBodiesUnread()
 	}
 	s.conns = newConnections(&s.config, s.http.ServeConn)
 	s.http.ConnState = s.conns.onStateChange
@@ -209,6 +215,8 @@ func (s *Server) respondMalformed(http *fasthttp.RequestCtx, err error) {
 	switch {
 	case errors.As(err, &small):
 		status, reason = fasthttp.StatusRequestHeaderFieldsTooLarge, fmt.Errorf("the headers are larger than %d bytes", s.config.MaxHeaderBytes)
+	case errors.Is(err, fasthttp.ErrBodyTooLarge):
+		status, reason = fasthttp.StatusRequestEntityTooLarge, s.bodyTooLarge()
 	case errors.As(err, &timeout) && timeout.Timeout():
 		status, reason = fasthttp.StatusRequestTimeout, fmt.Errorf("the request did not arrive within %s", s.config.ReadTimeout)
 	}

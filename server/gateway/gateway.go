@@ -56,11 +56,11 @@ type Config struct {
 	// so that slow readers do not block appends. Decoded bodies get three times as much. Default 64 MiB.
 	MaxBytesInFlight int
 	// MaxConnections bounds all connections, MaxConnectionsPerIP those from one address except loopback.
-	// Default 1024 and 256.
+	// Default 1024 and a quarter of the first.
 	MaxConnections      int
 	MaxConnectionsPerIP int
 	// MaxSubscriptions and MaxSubscriptionsPerIP are the same limits for the connections of
-	// subscribers, which do not count towards the others. Default 10,000 and 2,500.
+	// subscribers, which do not count towards the others. Default 10,000 and a quarter of the first.
 	MaxSubscriptions      int
 	MaxSubscriptionsPerIP int
 
@@ -76,6 +76,12 @@ type Config struct {
 	CloseTimeout time.Duration
 }
 
+// The defaults of Config.MaxConnections and Config.MaxSubscriptions.
+const (
+	DefaultConnections   = 1024
+	DefaultSubscriptions = 10_000
+)
+
 // maxHeaderBytes bounds the request line and the headers of a request together.
 const maxHeaderBytes = 16 << 10
 
@@ -87,10 +93,10 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.MaxBodyBytes, 4<<20)
 	setDefault(&c.MaxResponseBytes, 4<<20)
 	setDefault(&c.MaxBytesInFlight, 64<<20)
-	setDefault(&c.MaxConnections, 1024)
-	setDefault(&c.MaxConnectionsPerIP, 256)
-	setDefault(&c.MaxSubscriptions, 10_000)
-	setDefault(&c.MaxSubscriptionsPerIP, 2_500)
+	setDefault(&c.MaxConnections, DefaultConnections)
+	setDefault(&c.MaxConnectionsPerIP, max(1, c.MaxConnections/4))
+	setDefault(&c.MaxSubscriptions, DefaultSubscriptions)
+	setDefault(&c.MaxSubscriptionsPerIP, max(1, c.MaxSubscriptions/4))
 	setDefault(&c.ReadTimeout, 30*time.Second)
 	setDefault(&c.WriteTimeout, 30*time.Second)
 	setDefault(&c.IdleTimeout, 2*time.Minute)
@@ -180,6 +186,7 @@ func newServer(config Config, api brokerAPI) *Server {
 		Logger:              config.Logger,
 		MaxHeaderBytes:      maxHeaderBytes,
 		MaxBodyBytes:        config.MaxBodyBytes,
+		DrainLargeBodies:    true,
 		BodyMemory:          config.MaxBytesInFlight,
 		MaxConnections:      config.MaxConnections,
 		MaxConnectionsPerIP: config.MaxConnectionsPerIP,

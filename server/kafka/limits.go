@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"cmp"
+	"math"
 	"time"
 )
 
@@ -9,6 +10,7 @@ import (
 // 4 KiB (buffered_reader.go); the slowest reader of a large answer is disconnected when others wait for memory (slow_readers.go).
 type Limits struct {
 	Connections        int           // open at once; default 10,000
+	Files              int           // that connections may take, whatever max.connections says; default: no limit
 	PerAddress         int           // open at once from one IP address except loopback; default 0: no separate limit
 	RequestBytes       int           // of a request that creates topics or alters configs (others: at most 10 MiB); default 32 MiB
 	ProduceBytes       int           // of a Produce request, whose batches are not all in memory at once; default 128 MiB
@@ -27,6 +29,7 @@ type Limits struct {
 
 func (l Limits) withDefaults() Limits {
 	l.Connections = cmp.Or(l.Connections, 10_000)
+	l.Files = cmp.Or(l.Files, math.MaxInt)
 	l.RequestBytes = cmp.Or(l.RequestBytes, 32<<20)
 	l.ProduceBytes = cmp.Or(l.ProduceBytes, 128<<20)
 	l.FetchResponseBytes = cmp.Or(l.FetchResponseBytes, 16<<20)

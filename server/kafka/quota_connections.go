@@ -31,11 +31,12 @@ func (s *Server) refuseConnection(conn net.Conn) bool {
 	return true
 }
 
-// closeLater closes a connection after a while, or at once when as many wait for that as may be open.
+// closeLater closes a connection after a while, or at once when as many wait for that as may be open,
+// or as take half of the free files.
 func (s *Server) closeLater(conn net.Conn, wait time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed || len(s.refused) >= s.limits.Connections {
+	if s.closed || len(s.refused) >= min(s.limits.Connections, (s.limits.Files-len(s.open))/2) {
 		_ = conn.Close() // no request was read
 		return
 	}

@@ -160,6 +160,8 @@ func (s *Server) admit(listener *BoundListener, conn net.Conn) {
 	switch {
 	case len(s.open) >= most:
 		limit, name = most, meta.KeyMaxConnections
+	case len(s.open)+len(s.refused) >= s.limits.Files:
+		limit, name = s.limits.Files, "ulimit -n"
 	case client != "" && mostPerAddress > 0 && s.clients[client] >= mostPerAddress:
 		limit, name = mostPerAddress, meta.KeyMaxConnectionsPerIP
 	}

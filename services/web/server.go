@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/spans"
 )
 
@@ -52,7 +53,7 @@ func NewServer(name string, logger *slog.Logger) *Server {
 		MaxHeaderBytes: maxHeaderBytes,
 		MaxBodyBytes:   maxBodyBytes,
 		BodyMemory:     bodyMemory,
-		MaxConnections: maxConnections,
+		MaxConnections: min(maxConnections, network.FileLimit()/4), // The state and the calls to others need files too.
 		ReadTimeout:    readTimeout,
 		WriteTimeout:   writeTimeout,
 		IdleTimeout:    idleTimeout,

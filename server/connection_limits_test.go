@@ -1,0 +1,28 @@
+package server
+
+import (
+	"math"
+	"runtime/debug"
+	"testing"
+	"testing/fstest"
+)
+
+func TestLimitsFollowThoseOfTheProcess(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(math.MaxInt64))
+	if got := memoryLimit(fstest.MapFS{
+		"proc/meminfo": {Data: []byte("MemTotal: 8 kB")}, "proc/self/cgroup": {Data: []byte("0::/")}, "sys/fs/cgroup/memory.max": {Data: []byte("1000")},
+	}); got != 1000 {
+		t.Errorf("in a control group of 1000 bytes: %d", got)
+	}
+	for files, want := range map[int]connectionLimits{
+		256: {16, 24, 24}, 1024: {64, 96, 96}, 4096: {768, 1152, 1152}, 65536: {1024, 10_000, 53_488},
+	} {
+		if got := divideFiles(files); got != want {
+			t.Errorf("%d files: %+v, want %+v", files, got, want)
+		}
+	}
+	debug.SetMemoryLimit(128 << 20)
+	if c, l := (Config{}).withDefaults(), divideFiles(65536); c.TailBytes != 16<<20 || c.ReadBytes != 16<<20 || c.IndexBytes != 8<<20 || l.subscribers != 1024 {
+		t.Errorf("in 128 MiB: caches of %d, %d and %d bytes, and %+v", c.TailBytes, c.ReadBytes, c.IndexBytes, l)
+	}
+}
