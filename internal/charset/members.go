@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 )
 
 const (
@@ -36,6 +35,8 @@ func CheckMembersWithin(text []byte, into any, limit int) error {
 type walker struct {
 	rest []byte // not read yet
 	room int    // bytes that further elements of slices and maps may take
+
+	structs map[reflect.Type][]member // the members of the types seen so far
 }
 
 // token returns the next bracket, string or literal. At the end of the text it returns closing brackets.
@@ -109,7 +110,7 @@ func (w *walker) object(t reflect.Type, name string, depth int) error {
 	for token := w.token(); !closes(token); token = w.token() {
 		m := member{name: unquote(token)}
 		if t.Kind() == reflect.Struct {
-			m = fieldOf(t, m.name)
+			m = w.fieldOf(t, m.name)
 		} else {
 			m.target = t.Elem()
 			if err := cmp.Or(w.allocate(t.Key(), name), w.allocate(m.target, name)); err != nil {
@@ -153,17 +154,16 @@ type member struct {
 	target reflect.Type
 }
 
-// structMembers caches the []member of each struct type.
-var structMembers sync.Map
-
 // fieldOf returns the field that receives a member, or the zero member. Like encoding/json, it
 // ignores the case unless a name matches exactly.
-func fieldOf(t reflect.Type, name string) (found member) {
-	cached, ok := structMembers.Load(t)
-	if !ok {
-		cached, _ = structMembers.LoadOrStore(t, membersOf(t))
+func (w *walker) fieldOf(t reflect.Type, name string) (found member) {
+	if w.structs == nil {
+		w.structs = map[reflect.Type][]member{}
 	}
-	for _, m := range cached.([]member) {
+	if _, known := w.structs[t]; !known {
+		w.structs[t] = membersOf(t)
+	}
+	for _, m := range w.structs[t] {
 		if m.name == name {
 			return m
 		}

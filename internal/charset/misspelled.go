@@ -39,7 +39,7 @@ func (w *walker) structSpelling(t reflect.Type) error {
 	var given, unknown []string
 	for token := w.token(); !closes(token); token = w.token() {
 		name, value := unquote(token), w.token()
-		m := fieldOf(t, name)
+		m := w.fieldOf(t, name)
 		switch {
 		case string(value) == "null":
 		case m.target == nil:
@@ -56,7 +56,7 @@ func (w *walker) structSpelling(t reflect.Type) error {
 	}
 	for _, f := range reflect.VisibleFields(t) {
 		wanted, _, _ := strings.Cut(f.Tag.Get("json"), ",")
-		if wanted = cmp.Or(wanted, f.Name); slices.Contains(given, wanted) || fieldOf(t, wanted).target == nil {
+		if wanted = cmp.Or(wanted, f.Name); slices.Contains(given, wanted) || w.fieldOf(t, wanted).target == nil {
 			continue
 		}
 		spellings := strings.Fields(strings.ToLower(wanted + " " + f.Tag.Get("like")))
