@@ -38,8 +38,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "http: the body is read before the permission is checked", file: "server/gateway/route.go",
-		from: "s.guard(name, afterBody(handler))",
-		to:   "afterBody(s.guard(name, handler))",
+		from: "s.guard(name, s.withHistory(afterBody(handler)))",
+		to:   "afterBody(s.guard(name, s.withHistory(handler)))",
 		test: "./server/gateway TestBodiesOfEveryRoute",
 	},
 	{

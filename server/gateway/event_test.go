@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -187,5 +188,19 @@ func TestSourceMayBeAnyText(t *testing.T) {
 		if _, err := parseEvents([]byte(`{"specversion":"1.0","id":"1","type":"t","source":"`+source+`"}`), true); err != nil {
 			t.Errorf("source %q: %v", source, err)
 		}
+	}
+}
+
+func TestAttributesOfABatchAreBounded(t *testing.T) {
+	var attributes strings.Builder
+	for i := range 100 {
+		fmt.Fprintf(&attributes, `,"a%d":0`, i)
+	}
+	copies := make([]string, 700)
+	for i := range copies {
+		copies[i] = fmt.Sprintf(`{"specversion":"1.0","id":"%d","type":"t","source":"/","sequence":"0","offset":"0"%s}`, i, &attributes)
+	}
+	if _, err := parseEvents([]byte("["+strings.Join(copies, ",")+"]"), false); err == nil || !strings.Contains(err.Error(), "attributes in one append") {
+		t.Errorf("got %v", err)
 	}
 }

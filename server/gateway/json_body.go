@@ -19,11 +19,10 @@ func (s *Server) decodeBody(r *httpserver.Request, into any, example string) err
 	if err := noQuery(r); err != nil {
 		return err
 	}
-	body, release, err := s.body(r)
+	body, err := bodyOf(r)
 	if err != nil {
 		return err
 	}
-	defer release()
 	if body, err = charset.Decode(body); err == nil {
 		err = decodeStrictly(body, into)
 	}

@@ -87,11 +87,10 @@ func (s *Server) receive(r *httpserver.Request) error {
 }
 
 func (s *Server) parseReceive(r *httpserver.Request) (limit int, wait time.Duration, err error) {
-	body, release, err := s.body(r)
+	body, err := bodyOf(r)
 	if err != nil {
 		return 0, 0, err
 	}
-	defer release()
 	if text := bytes.TrimSpace(body); len(text) > 0 && string(text) != "{}" {
 		return 0, 0, badRequest("a receive has no body; use the query, as in ?limit=10&wait=5")
 	}

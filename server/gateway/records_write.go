@@ -42,11 +42,10 @@ func (s *Server) writeRecords(r *httpserver.Request) error {
 		return newProblem(fasthttp.StatusUnsupportedMediaType, "unsupported-media-type", "unsupported media type",
 			"this is not Kafka's REST proxy: send one value as the body, or one record per line as %s", contentLines)
 	}
-	body, release, err := s.body(r)
+	body, err := bodyOf(r)
 	if err != nil {
 		return err
 	}
-	defer release()
 	quotaOf(r).add(len(body))
 	topic, err := s.findTopic(r.Variable("topic"), false)
 	if err != nil {

@@ -34,11 +34,10 @@ func (s *Server) append(r *httpserver.Request) error {
 			return err
 		}
 	}
-	body, release, err := s.body(r)
+	body, err := bodyOf(r)
 	if err != nil {
 		return err
 	}
-	defer release()
 	use := quotaOf(r)
 	use.add(len(body))
 	var events []eventstore.Event
@@ -192,16 +191,15 @@ func afterBody(next httpserver.Handler) httpserver.Handler {
 	}
 }
 
-// body returns the request's body, which must not be compressed.
-func (s *Server) body(r *httpserver.Request) (body []byte, release func(), err error) {
+// bodyOf returns the request's body, which must not be compressed.
+func bodyOf(r *httpserver.Request) ([]byte, error) {
 	for _, encoding := range r.HTTP.Request.Header.PeekAll("Content-Encoding") {
 		if len(encoding) > 0 && !strings.EqualFold(string(encoding), "identity") {
-			return nil, nil, newProblem(fasthttp.StatusUnsupportedMediaType, "unsupported-media-type", "unsupported media type",
+			return nil, newProblem(fasthttp.StatusUnsupportedMediaType, "unsupported-media-type", "unsupported media type",
 				"content-encoding %q: send the body as it is", truncate(string(encoding)))
 		}
 	}
-	body, err = r.Body()
-	return body, func() {}, err
+	return r.Body()
 }
 
 func (s *Server) bodyTooLarge() *problem {

@@ -24,11 +24,10 @@ func (s *Server) appendAtomic(r *httpserver.Request) error {
 	if err := checkAtomicHeaders(r); err != nil {
 		return err
 	}
-	body, release, err := s.body(r)
+	body, err := bodyOf(r)
 	if err != nil {
 		return err
 	}
-	defer release()
 	use := quotaOf(r)
 	use.add(len(body))
 	request, cursor, err := parseAtomic(body)
