@@ -25,6 +25,7 @@ var queueConfigOf = map[string]string{
 	"backoff":        "share.retry.backoff.ms",
 	"max-backoff":    "share.retry.backoff.max.ms",
 	"delays":         delaysConfig,
+	"hold-retention": "share.retention.hold.enable",
 	"order-by-key":   "share.key.order.enable",
 }
 
@@ -45,6 +46,7 @@ func (q *queueConfigFlags) add(flags *pflag.FlagSet) {
 	flags.Duration("max-backoff", 0, "the longest wait before a retry; normally 5m")
 	flags.Bool("delays", false, "hold messages back as 'stela produce --delay' or the header deliver-at says")
 	flags.Bool("order-by-key", false, "deliver a message only after the previous one of its key is settled")
+	flags.Bool("hold-retention", false, "keep retention and compaction from removing messages that are not settled")
 	flags.StringArrayVarP(&q.set, "queue-config", "c", nil, "a group config `name=value`; may be repeated")
 }
 

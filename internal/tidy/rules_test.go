@@ -28,7 +28,7 @@ var layers = map[string][]string{
 	},
 	"server/transaction": {"log/index", "log/record", "server/apierr", "server/rows"},
 	"server/cleaner": {
-		"log", "log/index", "log/record", "replication", "server/apierr", "server/clock", "server/meta", "server/rpc",
+		"log", "log/index", "log/record", "replication", "server/apierr", "server/clock", "server/delivery", "server/meta", "server/rpc",
 	},
 	"server/layout":  {"log/index", "log/record", "replication", "server/cleaner"},
 	"server/restore": {"log", "log/index", "log/record", "replication", "server/layout", "server/streams"},
@@ -49,7 +49,7 @@ var layers = map[string][]string{
 	"server/membership":   {"log/record", "replication", "server/apierr", "server/controller", "server/meta"},
 	"server/console":      {},
 	"server/delivery":     {"log/record", "server/meta", "server/rows"},
-	"server/queue":        {"log/record", "server/broker", "server/delivery", "server/group", "server/meta", "server/rpc", "server/subscription"},
+	"server/queue":        {"log/record", "server/access", "server/broker", "server/delivery", "server/group", "server/meta", "server/rpc", "server/subscription"},
 	"server/erasure": {
 		"log", "log/index", "log/record", "replication",
 		"server/apierr", "server/cleaner", "server/layout", "server/meta", "server/producers", "server/rpc", "server/streams", "server/tags",

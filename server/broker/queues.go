@@ -44,7 +44,7 @@ func (t *partitionTable) wake(id record.Partition) {
 func (p *Partition) checkDelay(r *record.Record, timestamp int64, now time.Time) error {
 	options := &p.topic.Options
 	retention := options.RetentionMs
-	if !options.Delete || options.EventStore {
+	if !options.Delete || options.EventStore || !options.DelaysExpire {
 		retention = -1
 	}
 	if options.LogAppendTime || timestamp < 0 {

@@ -72,6 +72,9 @@ func (w *writer) compact(partition record.Partition, options *meta.TopicOptions)
 	}
 	dirty := max(start, compacted.Through)
 	stable, aborted, err := w.Transactions(partition, start, end)
+	if err == nil {
+		stable, err = stopAtHeld(w.config.Index, w.config.View(), partition, stable)
+	}
 	if err != nil {
 		return err
 	}
@@ -122,7 +125,7 @@ type compactionPlan struct {
 	options *meta.TopicOptions
 	now     int64         // ms
 	active  int64         // the segment of the log that is being written
-	stable  record.Offset // up to which all transactions have ended
+	stable  record.Offset // up to which all transactions have ended, and no queue holds records back
 
 	through    record.Offset
 	oldest     int64 // timestamp of the first dirty run

@@ -36,6 +36,7 @@ type retentionState struct {
 // An expiry is a new start of a partition, and the options that it follows from.
 type expiry struct {
 	LogStart
+	old     record.Offset // the present start
 	options *meta.TopicOptions
 }
 
@@ -87,7 +88,7 @@ func (c *Cleaner) retain(isChosen func(record.Partition) bool) map[record.Partit
 			case err != nil:
 				c.logUnlessNotLeader("retention failed", s, err)
 			case start >= 0:
-				expiries[s.ID()] = append(expiries[s.ID()], expiry{LogStart{partition, start}, options})
+				expiries[s.ID()] = append(expiries[s.ID()], expiry{LogStart{partition, start}, state.start, options})
 			}
 		}
 	}
@@ -108,6 +109,11 @@ func (c *Cleaner) expire(s Shard, expiries []expiry) bool {
 	}
 	var starts []LogStart
 	for _, e := range expiries {
+		var err error
+		if e.Offset, err = stopAtHeld(c.config.Index, view, e.Partition, e.Offset); e.Offset <= e.old {
+			c.logUnlessNotLeader("retention failed", s, err)
+			continue
+		}
 		if hasOptions(view, e.Partition, e.options) && !view.IsRetentionPaused() {
 			starts = append(starts, e.LogStart)
 		}

@@ -144,6 +144,9 @@ func (w *rewriter) flush() error {
 	}
 	if w.dropped || w.next.Count >= mergedRuns {
 		w.extendLast(w.next.Last.Last)
+		if err := w.pass.checkNotHeld(); err != nil {
+			return err
+		}
 		if err := w.writer.rewrite(&w.next, w.pass.options); err != nil {
 			return err
 		}

@@ -75,10 +75,12 @@ func TestWrongRequestsToQueues(t *testing.T) {
 	})
 }
 
-// kafkaAs returns a Kafka client that logs in with a password. The caller closes it.
+// kafkaAs returns a Kafka client that logs in as a user. The caller closes it.
 func (n *securedNode) kafkaAs(as who) *kgo.Client {
 	security := client.Security{TLS: n.tls.Clone(), User: as.user, Password: as.password}
-	security.TLS.GetClientCertificate = nil
+	if !as.certificate {
+		security.TLS.GetClientCertificate = nil
+	}
 	options, err := client.Config{Brokers: []string{"n1:9092"}, Dial: n.dial, Security: security}.KafkaOptions()
 	if err != nil {
 		n.t.Fatal(err)

@@ -235,6 +235,8 @@ func RequiredFeature(name string, value *string) Feature {
 		if parseLong(word, 0) > SmallBatchBytes {
 			return LargeBatches
 		}
+	case KeyHoldRetention:
+		return QueueOutcomes
 	case KeyEventTags:
 		return AtomicAppends
 	case KeyCleanupPolicy, "log." + KeyCleanupPolicy:

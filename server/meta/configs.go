@@ -25,6 +25,8 @@ type TopicOptions struct {
 	Tags              bool // the types and tags of events are indexed
 	TakesDeadLetters  bool
 	Delays            bool // a queue of the topic obeys the header deliver-at
+	DelaysExpire      bool // such a queue does not hold back retention
+	Held              bool // a queue of the topic holds back retention and compaction
 
 	MinInsyncReplicas int  // writes need that many replicas; 0: a majority, which is enough for the topic's value
 	MinInsyncEnforced bool // else the value is older than its meaning, and only a majority is needed
@@ -67,7 +69,9 @@ func (v *View) options(t *Topic) TopicOptions {
 		EventStore:        eventStore,
 		Tags:              hasTags(t.Configs),
 		TakesDeadLetters:  strings.EqualFold(value(KeyTakesDeadLetters), "true"),
-		Delays:            v.hasDelays(t.ID),
+		Delays:            v.hasQueue(t.ID, delays),
+		DelaysExpire:      v.hasQueue(t.ID, delaysExpire),
+		Held:              v.hasQueue(t.ID, holds),
 		MinInsyncReplicas: minInsync,
 		MinInsyncEnforced: enforced,
 

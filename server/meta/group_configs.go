@@ -17,6 +17,7 @@ type GroupOptions struct {
 	Backoff, MaxBackoff          time.Duration
 	ReadCommitted, Renew         bool
 	Delays, KeyOrder             bool
+	HoldsRetention               bool
 	DeadLetterTopic              string // empty for none
 	CopyDeadLetters              bool
 }
@@ -42,7 +43,7 @@ func (v *View) groupOptions(configs map[string]string) GroupOptions {
 		MaxLocks: int(parseLong(value(keyMaxLocks), 0)), DeliveryLimit: int(parseLong(value(keyDeliveryLimit), 0)),
 		Backoff: milliseconds(value(keyBackoff)), MaxBackoff: milliseconds(value(keyMaxBackoff)),
 		ReadCommitted: value(keyIsolation) == "read_committed", Renew: isOn(keyRenew), Delays: isOn(keyDelays), KeyOrder: isOn(keyKeyOrder),
-		DeadLetterTopic: value(KeyDeadLetterTopic), CopyDeadLetters: isOn(KeyDeadLetterCopy),
+		DeadLetterTopic: value(KeyDeadLetterTopic), CopyDeadLetters: isOn(KeyDeadLetterCopy), HoldsRetention: isOn(KeyHoldRetention),
 	}
 }
 

@@ -13,6 +13,7 @@ const (
 	KeyDeadLetterTopic = "errors.deadletterqueue.topic.name"
 	KeyDeadLetterCopy  = "errors.deadletterqueue.copy.record.enable"
 	KeyOffsetReset     = "share.auto.offset.reset"
+	KeyHoldRetention   = "share.retention.hold.enable"
 
 	keyConsumerHeartbeat = "consumer.heartbeat.interval.ms"
 	keyConsumerSession   = "consumer.session.timeout.ms"
@@ -92,6 +93,10 @@ func GroupKeys() []ConfigKey {
 			Documentation: "How long a worker may keep a record without acknowledging it or renewing its lock.",
 		},
 		{Name: keyRenew, Type: TypeBoolean, Default: "true", Documentation: "Whether workers may renew their locks."},
+		{
+			Name: KeyHoldRetention, Type: TypeBoolean, Default: "false",
+			Documentation: "Whether retention and compaction stop at the first record that the queue has not settled. Without workers, its topics then grow until the disks are full.",
+		},
 		{Name: keyMaxBackoff, Type: TypeInt, Default: "300000", check: validateRange(1, day), Documentation: "The longest wait before a record is delivered again."},
 		{
 			Name: keyBackoff, Type: TypeInt, Default: "0", check: validateRange(0, day),

@@ -68,6 +68,12 @@ func (g *Group) Subscription(topic record.TopicID) *Subscription {
 	return nil
 }
 
+// Consumes reports whether the queue delivers the records of a topic.
+func (g *Group) Consumes(topic record.TopicID) bool {
+	s := g.Subscription(topic)
+	return s != nil && !s.Redrive
+}
+
 // Group returns a group. One that the metadata does not know has no name, and the default options.
 func (v *View) Group(name string) *Group {
 	if g, found := v.groups.get(name); found {
@@ -261,24 +267,6 @@ func (v *View) setGroup(g *Group) {
 		v.groups = v.groups.remove(g.Name)
 	}
 	for _, s := range slices.Concat(old.Subscriptions, g.Subscriptions) {
-		key := string(s.Topic[:]) + g.Name
-		if current := g.Subscription(s.Topic); current != nil && !current.Redrive && g.Options.Delays {
-			v.delaying = v.delaying.put(key, struct{}{})
-		} else {
-			v.delaying = v.delaying.remove(key)
-		}
-		if t := v.TopicByID(s.Topic); t != nil && t.Options.Delays != v.hasDelays(t.ID) {
-			updated := *t
-			updated.Options = v.options(t)
-			v.setTopic(&updated)
-		}
+		v.indexTraits(g, s.Topic)
 	}
-}
-
-// hasDelays reports whether a queue with delays consumes the topic.
-func (v *View) hasDelays(topic record.TopicID) bool {
-	for key := range v.delaying.from(string(topic[:])) {
-		return strings.HasPrefix(key, string(topic[:]))
-	}
-	return false
 }

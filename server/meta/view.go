@@ -35,7 +35,7 @@ type View struct {
 
 	groups          sortedMap[string, *Group]
 	defaultGroup    *Group
-	delaying        sortedMap[string, struct{}] // the topic id and name of each subscription with delays
+	traits          sortedMap[string, struct{}] // the topic id, a queueTrait and the name of each queue that has it
 	queuePartitions int
 
 	nextPartition      uint32

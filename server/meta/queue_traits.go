@@ -1,0 +1,59 @@
+package meta
+
+import (
+	"iter"
+	"strings"
+
+	"github.com/stela-db/stela/log/record"
+)
+
+// A queueTrait is a property of a queue that changes the options of its topics. All have the same length.
+type queueTrait string
+
+const (
+	delays       queueTrait = "d"
+	delaysExpire queueTrait = "e"
+	holds        queueTrait = "h"
+)
+
+// indexTraits updates a topic after one of its present or former queues has changed.
+func (v *View) indexTraits(g *Group, topic record.TopicID) {
+	o, changed := &g.Options, false
+	for trait, has := range map[queueTrait]bool{delays: o.Delays, delaysExpire: o.Delays && !o.HoldsRetention, holds: o.HoldsRetention} {
+		key, before := string(topic[:])+string(trait)+g.Name, v.hasQueue(topic, trait)
+		if has && g.Consumes(topic) {
+			v.traits = v.traits.put(key, struct{}{})
+		} else {
+			v.traits = v.traits.remove(key)
+		}
+		changed = changed || before != v.hasQueue(topic, trait)
+	}
+	if t := v.TopicByID(topic); t != nil && changed {
+		updated := *t
+		updated.Options = v.options(t)
+		v.setTopic(&updated)
+	}
+}
+
+func (v *View) queuesWith(topic record.TopicID, trait queueTrait) iter.Seq[string] {
+	return func(yield func(string) bool) {
+		prefix := string(topic[:]) + string(trait)
+		for key := range v.traits.from(prefix) {
+			if name, found := strings.CutPrefix(key, prefix); !found || !yield(name) {
+				return
+			}
+		}
+	}
+}
+
+func (v *View) hasQueue(topic record.TopicID, trait queueTrait) bool {
+	for range v.queuesWith(topic, trait) {
+		return true
+	}
+	return false
+}
+
+// HoldingQueues yields the names of the queues that hold back the retention of a topic.
+func (v *View) HoldingQueues(topic record.TopicID) iter.Seq[string] {
+	return v.queuesWith(topic, holds)
+}
