@@ -50,7 +50,7 @@ func TestRecoverMovesQueuesBack(t *testing.T) {
 		}
 		queues := map[string]meta.Reset{"earliest": {Earliest: true}, "latest": {}}
 		for name, from := range queues {
-			if err := s.queues.Subscribe(t.Context(), name, []*meta.Topic{s.broker.View().TopicByName("t")}, from); err != nil {
+			if err := s.queues.Subscribe(t.Context(), queue.Caller{}, name, []*meta.Topic{s.broker.View().TopicByName("t")}, from); err != nil {
 				t.Fatal(err)
 			}
 			drainQueue(t, s, name)

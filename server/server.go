@@ -331,6 +331,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 		return err
 	}
 	s.openAudit(control)
+	s.queues.SetAccess(control)
 	meters := access.NewMeters() // a user has one quota, whichever way its requests come
 	limits := s.connectionLimits()
 	s.kafka, err = kafka.NewServer(kafka.Config{

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/queue"
 )
 
 // declareQueue creates a queue, or adds topics and configs to one. Workers call it when they start, so
@@ -31,8 +32,9 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 		return badRequest("a new queue and from need topics; send JSON such as %s", example)
 	}
 	topics, err := s.readableTopics(r, body.Topics...)
+	var sponsor *meta.Sponsorship
 	if err == nil && len(body.Configs) > 0 {
-		err = s.checkQueueConfigs(r, body.Topics, body.Configs)
+		sponsor, err = s.checkQueueConfigs(r, body.Topics, body.Configs)
 	}
 	if err = cmp.Or(err, s.config.Broker.CheckQuorum()); err != nil {
 		return err
@@ -46,7 +48,7 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 		return definite(err)
 	}
 	if len(body.Configs) > 0 {
-		err := s.alterConfigs(r, meta.ResourceGroup, groupOf(r), body.Configs, false)
+		err := s.alterConfigs(r, meta.ResourceGroup, groupOf(r), body.Configs, sponsor, false)
 		if target := strings.TrimSpace(string(body.Configs[meta.KeyDeadLetterTopic].bytes)); err == nil && target != "" {
 			// The metadata checks the topic only when its name changes, but it may have been deleted since.
 			err = s.config.Broker.View().CheckDeadLetterTopic(target)
@@ -57,7 +59,7 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 			return changeProblem(err)
 		}
 	}
-	err = s.config.Queues.Subscribe(r.Context, name, topics, from)
+	err = s.config.Queues.Subscribe(r.Context, s.callerOf(r), name, topics, from)
 	if slices.ContainsFunc(topics, func(t *meta.Topic) bool { return g.Subscription(t.ID) == nil }) {
 		s.recordChange(r, access.Read, groupOf(r), map[string]any{"topics": body.Topics[:min(len(body.Topics), maxAuditedMoves)]}, err)
 	}
@@ -72,21 +74,25 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 }
 
 // checkQueueConfigs checks the permissions for configs, and what would fail only after they are stored.
-func (s *Server) checkQueueConfigs(r *httpserver.Request, topics []string, configs map[string]jsonText) error {
+func (s *Server) checkQueueConfigs(r *httpserver.Request, topics []string, configs map[string]jsonText) (*meta.Sponsorship, error) {
 	if err := s.checkClient(r, access.AlterConfigs, groupOf(r)); err != nil {
-		return err
-	}
-	for name, value := range configs {
-		for _, topic := range s.config.Broker.View().ExposedBy(r.Variable("group"), name, value.pointer()) {
-			if err := s.checkClient(r, access.Read, topicNamed(topic)); err != nil {
-				return err
-			}
-		}
+		return nil, err
 	}
 	if target := string(configs[meta.KeyDeadLetterTopic].bytes); slices.Contains(topics, target) {
-		return badRequest("the queue consumes topic %s; choose another one for its dead letters", target)
+		return nil, badRequest("the queue consumes topic %s; choose another one for its dead letters", target)
 	}
-	return nil
+	values := map[string]*string{}
+	for name, value := range configs {
+		values[name] = value.pointer()
+	}
+	return s.config.Queues.CheckConfigs(s.callerOf(r), r.Variable("group"), values, topics...)
+}
+
+func (s *Server) callerOf(r *httpserver.Request) queue.Caller {
+	if s.config.Access == nil {
+		return queue.Caller{}
+	}
+	return queue.Caller{Client: clientOf(r), Via: r.Route()}
 }
 
 // readableTopics finds topics, each once, that the client must be allowed to read.
@@ -146,7 +152,7 @@ func (s *Server) resetQueue(r *httpserver.Request) error {
 	for partition, offset := range offsets {
 		starts[int32(partition)] = offset
 	}
-	err = s.config.Queues.Reset(r.Context, name, map[*meta.Topic]map[int32]record.Offset{topics[0]: starts})
+	err = s.config.Queues.Reset(r.Context, s.callerOf(r), name, map[*meta.Topic]map[int32]record.Offset{topics[0]: starts})
 	if s.recordChange(r, access.Read, groupOf(r), map[string]any{"topic": body.Topic, "resetTo": truncate(body.From)}, err); err != nil {
 		return changeProblem(err)
 	}

@@ -106,7 +106,7 @@ func (s *Server) alterTopic(r *httpserver.Request) error {
 			return err
 		}
 		steps = append(steps, func(validateOnly bool) error {
-			return s.alterConfigs(r, meta.ResourceTopic, topicOf(r), body.Configs, validateOnly)
+			return s.alterConfigs(r, meta.ResourceTopic, topicOf(r), body.Configs, nil, validateOnly)
 		})
 	}
 	if body.Partitions != nil {
@@ -143,7 +143,7 @@ func (s *Server) alterTopic(r *httpserver.Request) error {
 	return s.respondChanged(r, fasthttp.StatusOK, meta.ResourceTopic, topicOf(r))
 }
 
-func (s *Server) alterConfigs(r *httpserver.Request, kind meta.ResourceType, of access.Resource, configs map[string]jsonText, validateOnly bool) error {
+func (s *Server) alterConfigs(r *httpserver.Request, kind meta.ResourceType, of access.Resource, configs map[string]jsonText, sponsor *meta.Sponsorship, validateOnly bool) error {
 	wanted := meta.ChangeConfigs{Resource: meta.Resource{Type: kind, Name: of.Name}}
 	for _, name := range slices.Sorted(maps.Keys(configs)) {
 		change := meta.ConfigChange{Name: name, Value: configs[name].pointer()}
@@ -152,7 +152,7 @@ func (s *Server) alterConfigs(r *httpserver.Request, kind meta.ResourceType, of 
 		}
 		wanted.Changes = append(wanted.Changes, change)
 	}
-	request := &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{wanted}, ValidateOnly: validateOnly}
+	request := &meta.IncrementalAlterConfigs{Resources: []meta.ChangeConfigs{wanted}, ValidateOnly: validateOnly, Sponsors: map[string]*meta.Sponsorship{of.Name: sponsor}}
 	result, err := s.config.Broker.Metadata().IncrementalAlterConfigs(r.Context, request)
 	if err == nil {
 		err = result.Resources[0].Err

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -17,7 +18,8 @@ import (
 
 func alterConfigs(r *request, in *kmsg.AlterConfigsRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.AlterConfigsResponse)
-	wanted := &meta.AlterConfigs{ValidateOnly: in.ValidateOnly}
+	wanted := &meta.AlterConfigs{ValidateOnly: in.ValidateOnly, Sponsors: map[string]*meta.Sponsorship{}}
+	denied := make([]error, len(in.Resources))
 	indexes := make([]int, len(in.Resources)) // in wanted.Resources, or -1
 	for i := range in.Resources {
 		resource := &in.Resources[i]
@@ -26,8 +28,13 @@ func alterConfigs(r *request, in *kmsg.AlterConfigsRequest) kmsg.Response {
 			continue
 		}
 		replace := meta.ReplaceConfigs{Resource: meta.Resource{Type: meta.ResourceType(resource.ResourceType), Name: resource.ResourceName}}
+		values := map[string]*string{}
 		for _, c := range resource.Configs {
+			values[c.Name] = c.Value
 			replace.Configs = append(replace.Configs, meta.Setting{Name: c.Name, Value: c.Value})
+		}
+		if denied[i] = r.checkGroupConfigs(replace.Resource, values, wanted.Sponsors); denied[i] != nil {
+			continue
 		}
 		indexes[i] = len(wanted.Resources)
 		wanted.Resources = append(wanted.Resources, replace)
@@ -36,7 +43,7 @@ func alterConfigs(r *request, in *kmsg.AlterConfigsRequest) kmsg.Response {
 	for i := range in.Resources {
 		response := kmsg.NewAlterConfigsResponseResource()
 		response.ResourceType, response.ResourceName = in.Resources[i].ResourceType, in.Resources[i].ResourceName
-		rejection := alterResult(result, err, indexes[i], response.ResourceType)
+		rejection := cmp.Or(denied[i], alterResult(result, err, indexes[i], response.ResourceType))
 		response.ErrorCode, response.ErrorMessage = r.code(rejection), errorMessage(rejection)
 		out.Resources = append(out.Resources, response)
 	}

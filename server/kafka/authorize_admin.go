@@ -1,8 +1,6 @@
 package kafka
 
 import (
-	"slices"
-
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/access"
@@ -128,10 +126,7 @@ func guardDescribeConfigs(r *request, in *kmsg.DescribeConfigsRequest, next func
 
 func guardAlterConfigs(r *request, in *kmsg.AlterConfigsRequest, next func() *kmsg.AlterConfigsResponse) *kmsg.AlterConfigsResponse {
 	denied := split(&in.Resources, func(resource *kmsg.AlterConfigsRequestResource) bool {
-		return r.allowsConfigs(access.AlterConfigs, resource.ResourceType, resource.ResourceName) &&
-			!slices.ContainsFunc(resource.Configs, func(c kmsg.AlterConfigsRequestResourceConfig) bool {
-				return r.exposesTopic(resource.ResourceType, resource.ResourceName, c.Name, c.Value)
-			})
+		return r.allowsConfigs(access.AlterConfigs, resource.ResourceType, resource.ResourceName)
 	})
 	out := next()
 	for i := range denied {
@@ -146,10 +141,7 @@ func guardAlterConfigs(r *request, in *kmsg.AlterConfigsRequest, next func() *km
 
 func guardIncrementalAlterConfigs(r *request, in *kmsg.IncrementalAlterConfigsRequest, next func() *kmsg.IncrementalAlterConfigsResponse) *kmsg.IncrementalAlterConfigsResponse {
 	denied := split(&in.Resources, func(resource *kmsg.IncrementalAlterConfigsRequestResource) bool {
-		return r.allowsConfigs(access.AlterConfigs, resource.ResourceType, resource.ResourceName) &&
-			!slices.ContainsFunc(resource.Configs, func(c kmsg.IncrementalAlterConfigsRequestResourceConfig) bool {
-				return r.exposesTopic(resource.ResourceType, resource.ResourceName, c.Name, c.Value)
-			})
+		return r.allowsConfigs(access.AlterConfigs, resource.ResourceType, resource.ResourceName)
 	})
 	out := next()
 	for i := range denied {

@@ -6,15 +6,26 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/queue"
 )
 
 // ShareFetch and ShareAcknowledge have no guards; see shareExchange.
 
-// exposesTopic reports whether setting a config concerns the records of a topic that the client may not read.
-func (r *request) exposesTopic(kind kmsg.ConfigResourceType, group, config string, value *string) bool {
-	return kind == kmsg.ConfigResourceTypeGroupConfig && slices.ContainsFunc(r.broker().View().ExposedBy(group, config, value), func(topic string) bool {
-		return !r.allows(access.Read, access.Topic, topic)
-	})
+func (r *request) caller() queue.Caller {
+	return queue.Caller{Client: &r.connection.client, Via: r.apiName()}
+}
+
+// checkGroupConfigs checks what the configs of a group require besides AlterConfigs, and adds its sponsor.
+func (r *request) checkGroupConfigs(of meta.Resource, configs map[string]*string, sponsors map[string]*meta.Sponsorship) error {
+	if of.Type != meta.ResourceGroup {
+		return nil
+	}
+	sponsor, err := r.queues().CheckConfigs(r.caller(), of.Name, configs)
+	if err == nil && sponsor != nil {
+		sponsors[of.Name] = sponsor
+	}
+	return err
 }
 
 func guardShareGroupHeartbeat(r *request, in *kmsg.ShareGroupHeartbeatRequest, next func() *kmsg.ShareGroupHeartbeatResponse) *kmsg.ShareGroupHeartbeatResponse {

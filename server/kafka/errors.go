@@ -106,6 +106,7 @@ var kafkaCodes = []struct {
 	{errCredential, kerr.UnacceptableCredential},
 	{access.ErrInvalid, kerr.InvalidRequest},
 	{errTopicAccess, kerr.TopicAuthorizationFailed},
+	{access.ErrDenied, kerr.TopicAuthorizationFailed}, // from package queue, which checks only topics
 	{errGroupAccess, kerr.GroupAuthorizationFailed},
 	{errClusterAccess, kerr.ClusterAuthorizationFailed},
 	{errTransactionAccess, kerr.TransactionalIDAuthorizationFailed},

@@ -1,6 +1,8 @@
 package kafka
 
 import (
+	"cmp"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/meta"
@@ -15,7 +17,8 @@ import (
 
 func incrementalAlterConfigs(r *request, in *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.IncrementalAlterConfigsResponse)
-	wanted := &meta.IncrementalAlterConfigs{ValidateOnly: in.ValidateOnly}
+	wanted := &meta.IncrementalAlterConfigs{ValidateOnly: in.ValidateOnly, Sponsors: map[string]*meta.Sponsorship{}}
+	denied := make([]error, len(in.Resources))
 	indexes := make([]int, len(in.Resources)) // in wanted.Resources, or -1
 	for i := range in.Resources {
 		resource := &in.Resources[i]
@@ -24,8 +27,15 @@ func incrementalAlterConfigs(r *request, in *kmsg.IncrementalAlterConfigsRequest
 			continue
 		}
 		change := meta.ChangeConfigs{Resource: meta.Resource{Type: meta.ResourceType(resource.ResourceType), Name: resource.ResourceName}}
+		values := map[string]*string{}
 		for _, c := range resource.Configs {
+			if c.Op != kmsg.IncrementalAlterConfigOpDelete {
+				values[c.Name] = c.Value
+			}
 			change.Changes = append(change.Changes, meta.ConfigChange{Name: c.Name, Operation: meta.ConfigOperation(c.Op), Value: c.Value})
+		}
+		if denied[i] = r.checkGroupConfigs(change.Resource, values, wanted.Sponsors); denied[i] != nil {
+			continue
 		}
 		indexes[i] = len(wanted.Resources)
 		wanted.Resources = append(wanted.Resources, change)
@@ -34,7 +44,7 @@ func incrementalAlterConfigs(r *request, in *kmsg.IncrementalAlterConfigsRequest
 	for i := range in.Resources {
 		response := kmsg.NewIncrementalAlterConfigsResponseResource()
 		response.ResourceType, response.ResourceName = in.Resources[i].ResourceType, in.Resources[i].ResourceName
-		rejection := alterResult(result, err, indexes[i], response.ResourceType)
+		rejection := cmp.Or(denied[i], alterResult(result, err, indexes[i], response.ResourceType))
 		response.ErrorCode, response.ErrorMessage = r.code(rejection), errorMessage(rejection)
 		out.Resources = append(out.Resources, response)
 	}

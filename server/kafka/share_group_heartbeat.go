@@ -14,7 +14,7 @@ import (
 
 func shareGroupHeartbeat(r *request, in *kmsg.ShareGroupHeartbeatRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.ShareGroupHeartbeatResponse)
-	assigned, err := r.queues().Heartbeat(r.ctx, in.GroupID, &queue.Member{
+	assigned, err := r.queues().Heartbeat(r.ctx, r.caller(), in.GroupID, &queue.Member{
 		ID: in.MemberID, Rack: stringOrEmpty(in.RackID), ClientID: r.clientID, Host: r.connection.remoteHost(),
 		Epoch: in.MemberEpoch, Topics: in.SubscribedTopicNames,
 	})

@@ -105,7 +105,7 @@ func alterShareOffsets(r *request, in *kmsg.AlterShareGroupOffsetsRequest) kmsg.
 	if len(offsets) == 0 {
 		return out
 	}
-	if err := r.queues().Reset(r.ctx, in.GroupID, offsets); err != nil {
+	if err := r.queues().Reset(r.ctx, r.caller(), in.GroupID, offsets); err != nil {
 		out.ErrorCode, out.ErrorMessage, out.Topics = r.groupCode(err), errorMessage(err), nil
 	}
 	return out

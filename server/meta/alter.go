@@ -19,6 +19,7 @@ type alterTarget struct {
 
 	requested map[string]string // the values that the request sets
 	converts  bool              // the request makes the topic an event store
+	sponsor   *Sponsorship      // of a group; nil unless the request names one
 }
 
 func (v *View) resolveResource(r Resource) (*alterTarget, error) {
@@ -68,7 +69,7 @@ func (m *StateMachine) replaceConfigs(r *AlterConfigs) ([][]byte, Response, erro
 			}
 			configs[c.Name] = *c.Value
 		}
-		t.requested = maps.Clone(configs)
+		t.requested, t.sponsor = maps.Clone(configs), r.Sponsors[t.resource.Name]
 		for _, name := range []string{KeyEventStore, KeyEventTags} {
 			on, _ := parseBool(t.configs[name])
 			if _, named := configs[name]; on && !named {
@@ -89,7 +90,7 @@ func (m *StateMachine) changeConfigs(r *IncrementalAlterConfigs) ([][]byte, Resp
 		if configs == nil {
 			configs = make(map[string]string)
 		}
-		t.requested = make(map[string]string)
+		t.requested, t.sponsor = make(map[string]string), r.Sponsors[t.resource.Name]
 		seen := make(map[string]bool)
 		for _, change := range r.Resources[i].Changes {
 			if seen[change.Name] {
@@ -203,7 +204,7 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 		return nil, err
 	}
 	if r.Type == ResourceGroup {
-		return m.alterGroupConfigs(r.Name, configs)
+		return m.alterGroupConfigs(r.Name, configs, t.sponsor)
 	}
 	_, setsMinInsync := t.requested[KeyMinInsyncReplicas]
 	marks := m.view.marksOf(configs, t.marks, setsMinInsync)

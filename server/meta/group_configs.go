@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"github.com/stela-db/stela/server/access"
 )
 
 // GroupOptions are a group's effective configs.
@@ -20,6 +22,17 @@ type GroupOptions struct {
 	HoldsRetention               bool
 	DeadLetterTopic              string // empty for none
 	CopyDeadLetters              bool
+	// Sponsor is the client that set the last two configs. The nodes store dead letters only while it
+	// could copy the records itself. It is zero if that client was anonymous, or before QueueOutcomes.
+	Sponsor access.Client
+}
+
+// A Sponsorship names the client that sets a group's dead-letter configs.
+type Sponsorship struct {
+	access.Client
+
+	// Repeats says that the client may only repeat the present values, and then does not become the sponsor.
+	Repeats bool
 }
 
 // groupOptions needs no update when a broker's configs are altered: the defaults that it takes from
@@ -79,7 +92,7 @@ func (o *GroupOptions) overridden(name string) string {
 }
 
 // alterGroupConfigs checks a group's new configs in combination, and returns the record that sets them.
-func (m *StateMachine) alterGroupConfigs(name string, configs map[string]string) ([]byte, error) {
+func (m *StateMachine) alterGroupConfigs(name string, configs map[string]string, by *Sponsorship) ([]byte, error) {
 	v, g := m.view, *m.view.Group(name)
 	number := func(name string) int64 {
 		value, _ := v.topicValue(findKey(v.config.catalog.group, name), configs)
@@ -104,22 +117,16 @@ func (m *StateMachine) alterGroupConfigs(name string, configs map[string]string)
 		}
 	}
 	g.Name, g.Configs = name, configs
+	switch next := v.groupOptions(configs); {
+	case next.DeadLetterTopic == "" || !v.Supports(QueueOutcomes):
+		g.Options.Sponsor = access.Client{}
+	case by == nil:
+	case !by.Repeats:
+		g.Options.Sponsor = by.Client
+	case next.DeadLetterTopic != g.Options.DeadLetterTopic || next.CopyDeadLetters && !g.Options.CopyDeadLetters:
+		return nil, fmt.Errorf("the dead-letter configs have just changed; repeat the request: %w", ErrInvalidConfig)
+	}
 	return m.groupRecord(&g)
-}
-
-// ExposedBy returns the topics that a client must be allowed to read if it sets a config of a group.
-// Dead letters would otherwise let it copy records out of topics, or into one, that are not its own.
-func (v *View) ExposedBy(group, config string, value *string) (topics []string) {
-	if value == nil || config != KeyDeadLetterTopic && config != KeyDeadLetterCopy {
-		return nil
-	}
-	for _, t := range v.TopicsOf(v.Group(group)) {
-		topics = append(topics, t.Name)
-	}
-	if target := strings.TrimSpace(*value); config == KeyDeadLetterTopic && target != "" {
-		topics = append(topics, target)
-	}
-	return topics
 }
 
 // MissingDeadLetterTopic is in the text of the error for a dead-letter topic that does not exist. The

@@ -11,6 +11,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/rows"
 )
 
@@ -147,7 +148,7 @@ func (m *StateMachine) alterQueue(r *AlterQueue) ([][]byte, Response, error) {
 	g := *m.view.Group(r.Name)
 	g.Name, g.IsQueue = r.Name, !r.Delete
 	if r.DeleteConfigs {
-		g.Configs = nil
+		g.Configs, g.Options.Sponsor = nil, access.Client{}
 	}
 	g.Subscriptions = slices.DeleteFunc(slices.Clone(g.Subscriptions), func(s Subscription) bool {
 		return r.Delete || m.view.TopicByID(s.Topic) == nil || slices.Contains(r.Remove, s.Topic)
@@ -216,7 +217,8 @@ func (g *Group) partitionCount() (count int) {
 }
 
 // appendGroup appends the configs and whether the group is a queue, then for each subscription its
-// topic, whether it is for redrives, its epoch and the epoch and offset of each start.
+// topic, whether it is for redrives, its epoch and the epoch and offset of each start. The principal
+// and host of the sponsor follow if there is one.
 func appendGroup(dst []byte, g *Group) []byte {
 	dst = rows.AppendBool(appendConfigs(dst, g.Configs), g.IsQueue)
 	dst = binary.AppendUvarint(dst, uint64(len(g.Subscriptions)))
@@ -226,6 +228,9 @@ func appendGroup(dst []byte, g *Group) []byte {
 		for _, start := range s.starts {
 			dst = binary.AppendUvarint(binary.AppendUvarint(dst, start.Epoch), uint64(start.Offset))
 		}
+	}
+	if sponsor := g.Options.Sponsor; sponsor.Principal != "" {
+		dst = rows.AppendString(rows.AppendString(dst, string(sponsor.Principal)), sponsor.Host)
 	}
 	return dst
 }
@@ -239,6 +244,9 @@ func (d *decoder) group(name string) *Group {
 			s.starts[i] = Start{d.Uint(), record.Offset(d.Number(math.MaxInt64))}
 		}
 		g.Subscriptions = append(g.Subscriptions, s)
+	}
+	if d.Err() == nil && len(d.Remaining()) > 0 {
+		g.Options.Sponsor = access.Client{Principal: access.Principal(d.String()), Host: d.String()}
 	}
 	return g
 }
@@ -260,8 +268,9 @@ func (v *View) replayGroup(d *decoder, changed func(key, value []byte)) error {
 
 // setGroup replaces a group, or removes it if it has nothing left.
 func (v *View) setGroup(g *Group) {
-	old := v.Group(g.Name)
+	old, sponsor := v.Group(g.Name), g.Options.Sponsor
 	g.Options = v.groupOptions(g.Configs)
+	g.Options.Sponsor = sponsor
 	v.queuePartitions += g.partitionCount() - old.partitionCount()
 	if v.groups = v.groups.put(g.Name, g); !g.IsQueue && len(g.Configs) == 0 {
 		v.groups = v.groups.remove(g.Name)

@@ -125,6 +125,8 @@ type AlterConfigs struct {
 	ValidateOnly bool
 	// Conversions has a check for each topic that the request makes an event store, by name.
 	Conversions map[string]ConversionCheck `json:",omitempty"`
+	// Sponsors has the client for each group whose dead-letter configs the request sets, by name.
+	Sponsors map[string]*Sponsorship `json:",omitempty"`
 }
 
 // ReplaceConfigs is one resource of AlterConfigs.
@@ -139,6 +141,8 @@ type IncrementalAlterConfigs struct {
 	ValidateOnly bool
 	// Conversions has a check for each topic that the request makes an event store, by name.
 	Conversions map[string]ConversionCheck `json:",omitempty"`
+	// Sponsors has the client for each group whose dead-letter configs the request sets, by name.
+	Sponsors map[string]*Sponsorship `json:",omitempty"`
 }
 
 // ChangeConfigs is one resource of IncrementalAlterConfigs.

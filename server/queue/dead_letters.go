@@ -107,6 +107,9 @@ func (s *Service) storeLetters(name string, options *meta.GroupOptions, source *
 	if options.DeadLetterTopic == "" { // An operator has removed the config since.
 		return dead, nil
 	}
+	if err := s.checkSponsor(options, source.Topic()); err != nil {
+		return nil, err
+	}
 	ctx, cancel := context.WithTimeout(s.ctx, 2*callTimeout)
 	defer cancel()
 	target, err := s.deadLetterPartition(ctx, options.DeadLetterTopic, source.Number())

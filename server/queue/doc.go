@@ -11,6 +11,6 @@
 // successor has settled. Delivery is at least once, and so are dead letters.
 //
 // Fetch and Heartbeat serve Kafka's clients, which find the right node themselves. The other methods
-// work on any node. The package checks no permissions; the front ends do. All methods may be called
-// concurrently.
+// work on any node. The front ends check the permissions for requests, and this package those for what
+// the nodes do on behalf of a queue. All methods may be called concurrently.
 package queue

@@ -38,7 +38,7 @@ func (s *Service) FindWith(name string, topic *meta.Topic) (*meta.Group, error) 
 	if err != nil {
 		return nil, err
 	}
-	if subscription := g.Subscription(topic.ID); subscription == nil || subscription.Redrive {
+	if !g.Consumes(topic.ID) {
 		return nil, fmt.Errorf("queue %q does not consume topic %s; add the topic to it first: %w", name, topic.Name, group.ErrGroupNotFound)
 	}
 	return g, nil
@@ -70,14 +70,17 @@ func (s *Service) CheckName(ctx context.Context, name string) error {
 }
 
 // Subscribe creates a queue if necessary, and adds the topics that it does not consume yet.
-func (s *Service) Subscribe(ctx context.Context, name string, topics []*meta.Topic, from meta.Reset) error {
+func (s *Service) Subscribe(ctx context.Context, by Caller, name string, topics []*meta.Topic, from meta.Reset) error {
 	if err := s.CheckName(ctx, name); err != nil {
 		return err
 	}
 	g, change := s.broker.View().Group(name), &meta.AlterQueue{Name: name}
 	for _, topic := range topics {
-		if subscription := g.Subscription(topic.ID); subscription != nil && !subscription.Redrive {
+		if g.Consumes(topic.ID) {
 			continue
+		}
+		if err := s.checkNewTopic(by, g, topic); err != nil {
+			return err
 		}
 		offsets, err := s.Locate(ctx, topic, from)
 		if err != nil {
@@ -107,7 +110,7 @@ func (s *Service) checkIdle(ctx context.Context, name string) error {
 
 // Reset makes a queue without members forget its deliveries in some partitions, and start at the
 // given offsets. It creates the queue if necessary.
-func (s *Service) Reset(ctx context.Context, name string, offsets map[*meta.Topic]map[int32]record.Offset) error {
+func (s *Service) Reset(ctx context.Context, by Caller, name string, offsets map[*meta.Topic]map[int32]record.Offset) error {
 	if err := s.CheckName(ctx, name); err != nil {
 		return err
 	}
@@ -116,6 +119,9 @@ func (s *Service) Reset(ctx context.Context, name string, offsets map[*meta.Topi
 	}
 	change := &meta.AlterQueue{Name: name}
 	for topic, reset := range offsets {
+		if err := s.checkNewTopic(by, s.broker.View().Group(name), topic); err != nil {
+			return err
+		}
 		others, err := s.Locate(ctx, topic, s.broker.View().Group(name).Options.Reset)
 		if err != nil {
 			return err

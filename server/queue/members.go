@@ -124,7 +124,7 @@ type Assignment struct {
 
 // Heartbeat keeps a member in a queue that this node coordinates. It creates the queue and subscribes
 // it to the member's topics, so the start in each partition is committed before a member gets it.
-func (s *Service) Heartbeat(ctx context.Context, name string, beat *Member) (Assignment, error) {
+func (s *Service) Heartbeat(ctx context.Context, by Caller, name string, beat *Member) (Assignment, error) {
 	switch {
 	case beat.ID == "" || beat.Epoch < -1 || beat.Epoch == 0 && len(beat.Topics) == 0:
 		return Assignment{}, fmt.Errorf("a member needs an id, and topics when it joins: %w", broker.ErrInvalidRequest)
@@ -148,7 +148,7 @@ func (s *Service) Heartbeat(ctx context.Context, name string, beat *Member) (Ass
 			topics = append(topics, topic)
 		}
 	}
-	err = s.Subscribe(ctx, name, topics, options.Reset)
+	err = s.Subscribe(ctx, by, name, topics, options.Reset)
 	l.members.lock()
 	defer l.members.mu.Unlock()
 	if err != nil {

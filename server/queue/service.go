@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
@@ -35,6 +36,9 @@ type Service struct {
 	commits  atomic.Uint64 // numbers the proposals
 	slots    sync.Map      // see callSlots
 	sessions sync.Map      // the open *Session of each Kafka worker
+
+	access      *access.Control // nil without access control; constant once accessKnown is set
+	accessKnown atomic.Bool
 
 	ctx     context.Context // ends with Close
 	cancel  context.CancelFunc

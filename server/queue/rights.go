@@ -1,0 +1,150 @@
+package queue
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// A queue makes the nodes copy records and hold back retention. The checks in this file keep a user
+// from achieving that way what the ACLs forbid. They are here because topics and configs reach a queue
+// in any order, through either front end.
+
+// A Caller is the client that changes a queue. It is not used without access control.
+type Caller struct {
+	Client *access.Client
+	Via    string // the request, for the audit log
+}
+
+// SetAccess names the node's access control, which is nil if it has none. It must be called once, before
+// the front ends start.
+func (s *Service) SetAccess(control *access.Control) {
+	s.access = control
+	s.accessKnown.Store(true)
+}
+
+func topicNamed(name string) access.Resource { return access.Resource{Type: access.Topic, Name: name} }
+
+// require returns an error unless the caller has a permission on all topics.
+func (s *Service) require(by Caller, o access.Operation, topics ...string) error {
+	for _, topic := range topics {
+		if err := s.access.Check(by.Client, by.Via, o, topicNamed(topic)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Service) mayCreate(client *access.Client, topic string) bool {
+	return s.access.Authorizer.Allows(client, access.Create, topicNamed(topic)) || s.access.Authorizer.Allows(client, access.Create, access.TheCluster)
+}
+
+// mayFill reports whether a client may direct a queue's dead letters to a topic. Create is enough for
+// a topic that no other queue uses, so that a service needs no Write, with which it could forge letters.
+func (s *Service) mayFill(client *access.Client, queue, target string) bool {
+	if s.access.Authorizer.Allows(client, access.Write, topicNamed(target)) {
+		return true
+	}
+	for g := range s.broker.View().Groups() {
+		if g.Options.DeadLetterTopic == target && g.Name != queue {
+			return false
+		}
+	}
+	return s.mayCreate(client, target)
+}
+
+// CheckConfigs returns an error unless the caller may set configs of a group, which is about to get
+// further topics. The request that sets them must carry the result, which may be nil.
+func (s *Service) CheckConfigs(by Caller, name string, configs map[string]*string, further ...string) (*meta.Sponsorship, error) {
+	if s.access == nil {
+		return nil, nil
+	}
+	view, topics := s.broker.View(), slices.Clone(further)
+	g := view.Group(name)
+	for _, t := range view.TopicsOf(g) {
+		topics = append(topics, t.Name)
+	}
+	isOn := func(key string) bool {
+		return configs[key] != nil && strings.EqualFold(strings.TrimSpace(*configs[key]), "true")
+	}
+	if isOn(meta.KeyHoldRetention) && !g.Options.HoldsRetention {
+		if err := s.require(by, access.AlterConfigs, topics...); err != nil {
+			return nil, fmt.Errorf("%s: %w", meta.KeyHoldRetention, err)
+		}
+	}
+	target := g.Options.DeadLetterTopic
+	if named := configs[meta.KeyDeadLetterTopic]; named != nil {
+		target = strings.TrimSpace(*named)
+	} else if !isOn(meta.KeyDeadLetterCopy) {
+		return nil, nil
+	}
+	sponsor := &meta.Sponsorship{Repeats: target == "" || !s.mayFill(by.Client, name, target)}
+	if by.Client.Principal != access.Anonymous { // Its rights end when the cluster begins to require logins.
+		sponsor.Client = access.Client{Principal: by.Client.Principal, Host: by.Client.Host}
+	}
+	err := s.require(by, access.Read, topics...)
+	if err != nil || target == "" {
+		return sponsor, err
+	}
+	if sponsor.Repeats && (target != g.Options.DeadLetterTopic || isOn(meta.KeyDeadLetterCopy) && !g.Options.CopyDeadLetters) {
+		err = s.require(by, access.Write, target)
+	}
+	return sponsor, cmp.Or(err, s.require(by, access.Read, target))
+}
+
+// checkNewTopic returns an error unless the caller may add a topic to a queue.
+func (s *Service) checkNewTopic(by Caller, g *meta.Group, topic *meta.Topic) error {
+	if s.access == nil || g.Consumes(topic.ID) {
+		return nil
+	}
+	o := &g.Options
+	if o.HoldsRetention {
+		if err := s.require(by, access.AlterConfigs, topic.Name); err != nil {
+			return fmt.Errorf("the queue holds back retention: %w", err)
+		}
+	}
+	if o.DeadLetterTopic == "" && !o.Delays { // Kafka lets a member subscribe with Describe alone.
+		return nil
+	}
+	if err := s.require(by, access.Read, topic.Name); err != nil || o.DeadLetterTopic == "" {
+		return err
+	}
+	// With Kafka's tools, an administrator configures an empty group, and its first member brings the topics.
+	isPrepared := o.Sponsor.Principal != "" && len(s.broker.View().TopicsOf(g)) == 0
+	if !isPrepared && !s.mayFill(by.Client, g.Name, o.DeadLetterTopic) {
+		if err := s.require(by, access.Write, o.DeadLetterTopic); err != nil {
+			return fmt.Errorf("add topic %s to a queue with dead letters: %w", topic.Name, err)
+		}
+	}
+	return s.checkSponsor(o, topic)
+}
+
+// checkSponsor returns an error unless the user who configured a queue's dead letters could copy a
+// topic's records there. Each burial asks again, which covers concurrent changes and revoked permissions.
+func (s *Service) checkSponsor(o *meta.GroupOptions, source *meta.Topic) error {
+	switch {
+	case o.Sponsor.Principal == "":
+		return nil
+	case !s.accessKnown.Load():
+		return fmt.Errorf("the node is starting: %w", broker.ErrLeaderNotAvailable)
+	case s.access == nil:
+		return nil
+	}
+	err := s.access.Authorizer.Check(&o.Sponsor, access.Read, topicNamed(source.Name))
+	if err == nil && !s.mayCreate(&o.Sponsor, o.DeadLetterTopic) {
+		needed := access.Write
+		if view := s.broker.View(); view.TopicByName(o.DeadLetterTopic) == nil && view.CheckDeadLetterTopic(o.DeadLetterTopic) == nil {
+			needed = access.Create // The nodes would create it.
+		}
+		err = s.access.Authorizer.Check(&o.Sponsor, needed, topicNamed(o.DeadLetterTopic))
+	}
+	if err != nil {
+		return fmt.Errorf("the user who set the queue's dead-letter topic lacks a permission; grant it, or set that topic again as another user: %w", err)
+	}
+	return nil
+}
