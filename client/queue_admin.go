@@ -66,10 +66,12 @@ type QueueCounts struct {
 	Delayed     int64  `json:"delayed"` // waiting for their due time or their next retry
 	Dying       int64  `json:"dying"`   // given up, but their dead letters are not stored yet
 	OldestAgeMs int64  `json:"oldestAgeMs"`
-	Accepted    int64  `json:"accepted"` // since the queue was created or reset, like the next three
+	Accepted    int64  `json:"accepted"` // since the queue was created or reset, like the next five
 	Retried     int64  `json:"retried"`
-	Failed      int64  `json:"failed"`            // rejected, or over the delivery limit
-	Expired     int64  `json:"expired"`           // removed by retention before they were settled
+	Failed      int64  `json:"failed"`  // rejected, or over the delivery limit
+	Expired     int64  `json:"expired"` // removed by retention before they were settled
+	Removed     int64  `json:"removed"` // by compaction or erasure, before they were settled
+	Cancelled   int64  `json:"cancelled"`
 	Problem     string `json:"problem,omitempty"` // why dead letters cannot be stored
 }
 
@@ -139,7 +141,10 @@ type Redriven struct {
 	Returned  int `json:"returned"`  // Their records will be delivered again.
 	Skipped   int `json:"skipped"`   // They belong to another queue, or repeat an earlier letter.
 	Lost      int `json:"lost"`      // The queue no longer has the record, and no copy can replace it.
-	Postponed int `json:"postponed"` // The queue has no room now, so the next redrive takes them.
+	Postponed int `json:"postponed"` // They cannot return now, so the next redrive takes them.
+
+	// Problem says why letters are postponed, unless the queue only lacks room for them.
+	Problem string `json:"problem,omitempty"`
 }
 
 // Redrive returns the next dead letters to the queue, at most limit (up to 1000). It may take fewer

@@ -90,6 +90,14 @@ const (
 	CallQueueRevive uint8 = 36
 	// CallQueueMembers asks a group's coordinator who uses the name (server/queue).
 	CallQueueMembers uint8 = 37
+	// CallQueueCancel asks a shard's leader to settle a record that waits (server/queue).
+	CallQueueCancel uint8 = 44
+	// CallQueueReport is CallQueueStatus with the totals of removed and cancelled records (server/queue).
+	CallQueueReport uint8 = 45
+	// CallQueueList asks a shard's leader which offsets a queue has not settled (server/queue).
+	CallQueueList uint8 = 46
+	// CallQueueCopy asks a shard's leader to append a copy of a record from its own replica (server/queue).
+	CallQueueCopy uint8 = 47
 
 	// CallBackupStatus asks a node how far its continuous backup is (server/backup).
 	CallBackupStatus uint8 = 38

@@ -52,9 +52,11 @@ const (
 	//
 	//	key:   partition u32, length of the queue's name uvarint, name
 	//	value: uvarints: epoch, records that wait for their dead letters, cursor, then the totals
-	//	       of accepted, retried, failed and expired records
+	//	       of accepted, retried, failed and expired records; from level 6 on, unless both are 0,
+	//	       those of removed and cancelled records
 	RowQueue byte = 'q'
-	// RowPending holds a range of offsets that a queue has not settled.
+	// RowPending holds a range of offsets that a queue has not settled. From level 6 on, the
+	// value may also be the single byte 0, for a cancelled record beyond the cursor.
 	//
 	//	key:   as of RowQueue, then first offset u64
 	//	value: uvarints: last minus first offset, failed deliveries, due time or 0,

@@ -56,6 +56,7 @@ func (st *State) AcknowledgeWith(holder Holder, ack Ack, note Note) error {
 	held := st.each(ack.First, ack.Last, isHeld, func(s *span) {
 		switch ack.Outcome {
 		case Gap:
+			st.countMissing(int64(s.size()), false)
 			st.finish(s)
 		case Accept:
 			st.totals.Accepted += int64(s.size())

@@ -27,6 +27,7 @@ type Stored struct {
 	// First is the requested offset, or a later one if there are no records before that.
 	First   record.Offset
 	Batch   record.Batch // nil if nothing can be read at the moment
+	Expired bool         // retention has removed the records before First
 	Aborted bool         // its transaction was aborted, and the queue reads only committed records
 }
 
@@ -96,9 +97,11 @@ func (st *State) Acquire(log Log, r *Request) (d Delivery, err error) {
 		case err != nil || stored.Batch == nil && stored.First == offset:
 			return d, err
 		case stored.First > offset && s != nil: // Compaction has removed them.
-			st.finish(st.clip(s, offset, stored.First-1))
+			s = st.clip(s, offset, stored.First-1)
+			st.countMissing(int64(s.size()), stored.Expired)
+			st.finish(s)
 		case stored.First > offset:
-			st.cursor = stored.First
+			st.countMissing(st.moveCursor(stored.First), stored.Expired)
 		case s == nil:
 			scanned += len(stored.Batch)
 			if err := st.scan(log, &stored, room); err != nil {
@@ -170,13 +173,16 @@ func (st *State) deliver(s, previous *span, batch record.Batch, r *Request, d *D
 func (st *State) scan(log Log, stored *Stored, room int) error {
 	batch := stored.Batch
 	if batch.IsControl() || stored.Aborted {
-		st.cursor = batch.LastOffset() + 1
+		st.moveCursor(batch.LastOffset() + 1)
 		return nil
 	}
 	end := min(batch.LastOffset()+1, st.cursor+record.Offset(room))
+	if len(st.ahead) > 0 {
+		end = min(end, st.ahead[0])
+	}
 	if !st.options.Delays && !st.options.KeyOrder && batch.RecordCount() == batch.LastOffsetDelta()+1 {
 		st.add(&span{first: st.cursor, last: end - 1}, nil)
-		st.cursor = end
+		st.moveCursor(end)
 		return nil
 	}
 	var previous *span
@@ -196,9 +202,9 @@ func (st *State) scan(log Log, stored *Stored, room int) error {
 			previous = &span{first: offset, last: offset, due: due}
 			st.add(previous, r.Key)
 		}
-		st.cursor = offset + 1
+		st.countMissing(st.moveCursor(offset+1)-1, false)
 	}
-	st.cursor = end
+	st.countMissing(st.moveCursor(end), false)
 	return nil
 }
 

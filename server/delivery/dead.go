@@ -2,6 +2,7 @@ package delivery
 
 import (
 	"container/heap"
+	"slices"
 
 	"github.com/stela-db/stela/log/record"
 )
@@ -72,15 +73,26 @@ func (st *State) Revive(log Log, offset record.Offset) (Revival, error) {
 		// If it died again before Bury, that call would settle it without a second letter.
 		return Postponed, nil
 	case s != nil || offset >= st.cursor:
+		if i, cancelled := slices.BinarySearch(st.ahead, offset); cancelled {
+			st.dropAhead(i, i+1)
+		}
 		return Revived, nil
 	case st.Pending() >= MaxPending:
 		return Postponed, nil
 	}
+	return find(log, offset, func(key []byte) {
+		st.add(&span{first: offset, last: offset}, key)
+		st.changed, st.wake = true, true
+	})
+}
+
+// find calls visit with the key of the record at an offset and returns Revived, if there is one.
+func find(log Log, offset record.Offset, visit func(key []byte)) (Revival, error) {
 	stored, err := log.Read(offset)
 	switch {
 	case err != nil || stored.Batch == nil && stored.First == offset:
 		return Postponed, err
-	case stored.First > offset:
+	case stored.First > offset || stored.Batch.IsControl():
 		return Gone, nil
 	}
 	for r, err := range log.Records(stored.Batch) {
@@ -88,8 +100,7 @@ func (st *State) Revive(log Log, offset record.Offset) (Revival, error) {
 			return Postponed, err
 		}
 		if stored.Batch.Offset(&r) == offset {
-			st.add(&span{first: offset, last: offset}, r.Key)
-			st.changed, st.wake = true, true
+			visit(r.Key)
 			return Revived, nil
 		}
 	}

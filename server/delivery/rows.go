@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"iter"
 	"math"
+	"slices"
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
@@ -58,6 +59,9 @@ func (st *State) takeChanges() []byte {
 	if st.epoch != 0 {
 		header = appendNumbers(header, int64(st.epoch), int64(st.counts[dead]), int64(st.cursor))
 		header = appendNumbers(header, st.totals.Accepted, st.totals.Retried, st.totals.Failed, st.totals.Expired)
+		if st.Extended && st.totals.Removed+st.totals.Cancelled > 0 {
+			header = appendNumbers(header, st.totals.Removed, st.totals.Cancelled)
+		}
 	}
 	body := st.id.append(make([]byte, 0, 128))
 	body = rows.AppendString(rows.AppendBool(body, st.wake), header)
@@ -65,6 +69,7 @@ func (st *State) takeChanges() []byte {
 	for _, first := range st.deleted {
 		body = appendNumbers(body, int64(first))
 	}
+	body = st.appendAhead(body)
 	for _, s := range st.dirty {
 		if s.dirty = false; s.phase != settled {
 			s.stored = true
@@ -141,7 +146,10 @@ func Load(id ID, scan Scanner) (*State, error) {
 	for _, value := range found {
 		d := rows.NewDecoder("queue row", value)
 		st.epoch, _, st.cursor = d.Uint(), d.Uint(), readOffset(&d)
-		st.totals = Totals{int64(d.Uint()), int64(d.Uint()), int64(d.Uint()), int64(d.Uint())}
+		st.totals = Totals{Accepted: int64(d.Uint()), Retried: int64(d.Uint()), Failed: int64(d.Uint()), Expired: int64(d.Uint())}
+		if st.Extended = len(d.Remaining()) > 0; st.Extended {
+			st.totals.Removed, st.totals.Cancelled = int64(d.Uint()), int64(d.Uint())
+		}
 		err = d.Finish()
 	}
 	err = errors.Join(err, scanError())
@@ -171,6 +179,8 @@ func Repair(id ID, scan Scanner, start meta.Start, end record.Offset, write func
 	for s := st.top(locked); s != nil; s = st.top(locked) { // Their workers belong to the lost history.
 		st.retry(s)
 	}
+	kept, _ := slices.BinarySearch(st.ahead, end)
+	st.dropAhead(kept, len(st.ahead))
 	if st.cursor > end {
 		st.each(end, st.cursor, func(*span) bool { return true }, st.finish)
 		st.cursor, st.changed = end, true
@@ -184,6 +194,9 @@ func Repair(id ID, scan Scanner, start meta.Start, end record.Offset, write func
 func (st *State) loadSpan(first, value []byte) error {
 	if len(first) != 8 {
 		return fmt.Errorf("key of a pending range: %w", record.ErrCorrupt)
+	}
+	if string(value) == cancelledRow {
+		return st.loadAhead(record.Offset(binary.BigEndian.Uint64(first)))
 	}
 	d := rows.NewDecoder("pending range", value)
 	s := &span{first: record.Offset(binary.BigEndian.Uint64(first)), stored: true}

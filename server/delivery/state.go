@@ -22,10 +22,12 @@ type Now struct {
 
 // Totals count what has happened to records since the queue began or was reset.
 type Totals struct {
-	Accepted int64
-	Retried  int64 // deliveries that failed and were followed by another
-	Failed   int64 // rejected, or over the delivery limit
-	Expired  int64 // removed by retention before they were settled
+	Accepted  int64
+	Retried   int64 // deliveries that failed and were followed by another
+	Failed    int64 // rejected, or over the delivery limit
+	Expired   int64 // removed by retention before they were settled
+	Removed   int64 // by compaction or erasure, before they were settled
+	Cancelled int64
 }
 
 // A State is the delivery state of one queue in one partition.
@@ -38,6 +40,7 @@ type State struct {
 	epoch  uint64 // of the meta.Start that it began with; 0 once the queue is deleted
 	cursor record.Offset
 	totals Totals
+	ahead  []record.Offset // cancelled records; ascending, and all greater than cursor
 
 	spans  []*span // sorted by offset
 	heaps  [blocked]spanHeap
@@ -51,11 +54,12 @@ type State struct {
 	starved bool // a worker found the limit of locks or of pending records reached
 
 	// For the next command:
-	dirty   []*span
-	deleted []record.Offset
-	changed bool
-	wake    bool
-	storeAt int64 // the uptime by which a lock needs the command; 0 if none does
+	dirty    []*span
+	deleted  []record.Offset
+	newAhead []record.Offset
+	changed  bool
+	wake     bool
+	storeAt  int64 // the uptime by which a lock needs the command; 0 if none does
 }
 
 // Epoch returns the epoch of the start that the state began with, or 0 if it has none.
@@ -76,6 +80,7 @@ func (st *State) Reset(start meta.Start) {
 	for len(st.spans) > 0 {
 		st.settle(st.spans[len(st.spans)-1])
 	}
+	st.dropAhead(0, len(st.ahead))
 	st.epoch, st.cursor, st.totals = start.Epoch, start.Offset, Totals{}
 }
 
@@ -95,8 +100,8 @@ func (st *State) Advance(now Now, options *meta.GroupOptions, start record.Offse
 	// The dead still get their letters, if only without a copy.
 	expired := st.each(0, start-1, func(s *span) bool { return s.phase != dead }, st.finish)
 	if st.cursor < start {
-		expired += int(start - st.cursor)
-		st.cursor, st.changed = start, true
+		expired += int(st.moveCursor(start))
+		st.changed = true
 	}
 	st.totals.Expired += int64(expired)
 	for s := st.top(locked); s != nil && s.rank <= now.Uptime; s = st.top(locked) {
@@ -143,7 +148,7 @@ type Status struct {
 // Status describes the state of a partition that ends before an offset.
 func (st *State) Status(end record.Offset) Status {
 	status := Status{
-		Totals: st.totals, Oldest: st.cursor, Backlog: int64(end-st.cursor) + int64(st.Pending()),
+		Totals: st.totals, Oldest: st.cursor, Backlog: int64(end-st.cursor) + int64(st.Pending()-len(st.ahead)),
 		Locked: int64(st.counts[locked]), Delayed: int64(st.counts[delayed]), Dead: int64(st.counts[dead]),
 	}
 	if len(st.spans) > 0 {

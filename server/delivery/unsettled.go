@@ -3,6 +3,7 @@ package delivery
 import (
 	"encoding/binary"
 	"errors"
+	"slices"
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
@@ -34,4 +35,55 @@ func FirstUnsettled(id ID, start meta.Start, scan Scanner) (first record.Offset,
 		break
 	}
 	return first, scanError()
+}
+
+// countMissing counts unsettled offsets that have no records any more.
+func (st *State) countMissing(offsets int64, expired bool) {
+	if st.changed = st.changed || offsets > 0; expired {
+		st.totals.Expired += offsets
+	} else {
+		st.totals.Removed += offsets
+	}
+}
+
+// A Stage tells an operator what an unsettled record waits for.
+type Stage string
+
+// The stages. Nodes and clients exchange these words.
+const (
+	StageReady    Stage = "ready"
+	StageDelayed  Stage = "delayed"
+	StageInFlight Stage = "in-flight"
+	StageDying    Stage = "dying"
+	StageBlocked  Stage = "blocked"
+)
+
+var stages = [settled]Stage{ready: StageReady, delayed: StageDelayed, locked: StageInFlight, dead: StageDying, blocked: StageBlocked}
+
+// Unsettled are offsets at the same stage. Deliveries counts those that have failed.
+type Unsettled struct {
+	Range
+
+	Stage Stage
+	Due   int64 // ms since 1970, or 0
+}
+
+// List returns the first unsettled ranges between two offsets. Those beyond the cursor count as ready.
+func (st *State) List(from, end record.Offset, most int) (list []Unsettled) {
+	for i := st.search(from); i < len(st.spans) && len(list) < most; i++ {
+		s := st.spans[i]
+		list = append(list, Unsettled{Range{max(from, s.first), s.last, s.failures}, stages[s.phase], s.due})
+	}
+	from = max(from, st.cursor)
+	for i, _ := slices.BinarySearch(st.ahead, from); from < end && len(list) < most; i++ {
+		next := end
+		if i < len(st.ahead) {
+			next = st.ahead[i]
+		}
+		if from < next {
+			list = append(list, Unsettled{Range: Range{First: from, Last: next - 1}, Stage: StageReady})
+		}
+		from = next + 1
+	}
+	return list
 }

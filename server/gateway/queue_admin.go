@@ -70,7 +70,18 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 	if g.IsQueue {
 		status = fasthttp.StatusOK
 	}
-	return s.respondChanged(r, status, meta.ResourceGroup, groupOf(r))
+	return s.respondChanged(r, status, meta.ResourceGroup, groupOf(r), s.queueWarnings(r)...)
+}
+
+func (s *Server) queueWarnings(r *httpserver.Request) (warnings []string) {
+	view := s.config.Broker.View()
+	g := view.Group(r.Variable("group"))
+	for _, topic := range view.TopicsOf(g) {
+		if s.allows(r, access.Read, topicNamed(topic.Name)) {
+			warnings = append(warnings, view.QueueWarnings(g, topic)...)
+		}
+	}
+	return warnings
 }
 
 // checkQueueConfigs checks the permissions for configs, and what would fail only after they are stored.
@@ -197,6 +208,9 @@ func (s *Server) redrive(r *httpserver.Request) error {
 	}
 	result, err := s.config.Queues.Redrive(r.Context, g, int(limit))
 	counts := map[string]any{"returned": result.Returned, "skipped": result.Skipped, "lost": result.Lost, "postponed": result.Postponed}
+	if result.Problem != "" {
+		counts["problem"] = result.Problem
+	}
 	if result.Returned+result.Skipped+result.Lost > 0 {
 		s.recordChange(r, access.Read, groupOf(r), map[string]any{"redrive": counts}, err)
 	}

@@ -27,6 +27,8 @@ func newQueueCollector(config *Config) func(metrics.Emit) {
 		metrics.NewDesc(metrics.KindCounter, "stela_queue_retried_records_total", "Deliveries that were released or timed out, and will be repeated.", "queue"),
 		metrics.NewDesc(metrics.KindCounter, "stela_queue_failed_records_total", "Records that were rejected or reached the delivery limit.", "queue"),
 		metrics.NewDesc(metrics.KindCounter, "stela_queue_expired_records_total", "Records that retention removed before they were settled.", "queue"),
+		metrics.NewDesc(metrics.KindCounter, "stela_queue_removed_records_total", "Records that compaction or erasure removed before they were settled.", "queue"),
+		metrics.NewDesc(metrics.KindCounter, "stela_queue_cancelled_records_total", "Records that were cancelled while they waited.", "queue"),
 	}
 	return func(emit metrics.Emit) {
 		ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
@@ -48,7 +50,7 @@ func newQueueCollector(config *Config) func(metrics.Emit) {
 			c := countsOf(&total, config.Broker.Now().UnixMilli())
 			for i, value := range []float64{
 				float64(c.Backlog), float64(c.InFlight), float64(c.Delayed), float64(c.Dying), float64(d.DeadLetters), float64(c.OldestAgeMs) / 1000,
-				float64(members[d.Name]), float64(c.Accepted), float64(c.Retried), float64(c.Failed), float64(c.Expired),
+				float64(members[d.Name]), float64(c.Accepted), float64(c.Retried), float64(c.Failed), float64(c.Expired), float64(c.Removed), float64(c.Cancelled),
 			} {
 				emit(descs[i], value, d.Name)
 			}

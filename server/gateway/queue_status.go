@@ -22,6 +22,8 @@ type (
 		Retried     int64  `json:"retried"`
 		Failed      int64  `json:"failed"`
 		Expired     int64  `json:"expired"`
+		Removed     int64  `json:"removed"`
+		Cancelled   int64  `json:"cancelled"`
 		Problem     string `json:"problem,omitempty"`
 	}
 	queueSummary struct {
@@ -53,7 +55,7 @@ type (
 )
 
 func countsOf(s *queue.Status, nowMillis int64) queueCounts {
-	counts := queueCounts{s.Backlog, s.Locked, s.Delayed, s.Dead, 0, s.Accepted, s.Retried, s.Failed, s.Expired, s.Problem}
+	counts := queueCounts{s.Backlog, s.Locked, s.Delayed, s.Dead, 0, s.Accepted, s.Retried, s.Failed, s.Expired, s.Removed, s.Cancelled, s.Problem}
 	if s.OldestTime != 0 {
 		counts.OldestAgeMs = max(0, nowMillis-s.OldestTime)
 	}

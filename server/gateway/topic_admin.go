@@ -222,11 +222,11 @@ func changeProblem(err error) error {
 
 // respondChanged responds with the configs that a topic or queue accepts and ignores, which Kafka's protocol
 // has no place for.
-func (s *Server) respondChanged(r *httpserver.Request, status int, kind meta.ResourceType, changed access.Resource) error {
+func (s *Server) respondChanged(r *httpserver.Request, status int, kind meta.ResourceType, changed access.Resource, warnings ...string) error {
 	body := struct {
 		Name     string   `json:"name"`
 		Warnings []string `json:"warnings"`
-	}{changed.Name, []string{}}
+	}{changed.Name, append([]string{}, warnings...)}
 	if s.allows(r, access.DescribeConfigs, changed) {
 		ignored := s.config.Broker.View().ConfigsWithoutEffect(meta.Resource{Type: kind, Name: changed.Name})
 		for _, config := range slices.Sorted(maps.Keys(ignored)) {

@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"fmt"
 	"iter"
 	"strings"
 
@@ -56,4 +57,15 @@ func (v *View) hasQueue(topic record.TopicID, trait queueTrait) bool {
 // HoldingQueues yields the names of the queues that hold back the retention of a topic.
 func (v *View) HoldingQueues(topic record.TopicID) iter.Seq[string] {
 	return v.queuesWith(topic, holds)
+}
+
+// QueueWarnings says how the configs of one of a queue's topics can cost it records.
+func (v *View) QueueWarnings(g *Group, t *Topic) (warnings []string) {
+	if t.Options.Compact && !t.Options.EventStore && !g.Options.HoldsRetention {
+		warnings = append(warnings, fmt.Sprintf("topic %s is compacted, which also removes messages that are not settled; set %s=true to keep them", t.Name, KeyHoldRetention))
+	}
+	if letters := v.TopicByName(g.Options.DeadLetterTopic); letters != nil && g.Options.CopyDeadLetters && letters.Options.MaxMessageBytes <= min(t.Options.MaxMessageBytes, MaxMessageBytes-1) {
+		warnings = append(warnings, fmt.Sprintf("the dead letters of the largest records of topic %s will have no copy; remove or raise %s of the dead-letter topic", t.Name, KeyMaxMessageBytes))
+	}
+	return warnings
 }

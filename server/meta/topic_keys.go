@@ -146,7 +146,7 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: KeyMaxMessageBytes, Type: TypeInt, Default: strconv.Itoa(1<<20 + 12), synonyms: same("message.max.bytes"), check: atLeast(0),
-			Documentation: "The maximum size of a batch in bytes after compression, including 12 bytes of its header. No batch may be larger than 63 MiB.",
+			Documentation: "The maximum size of a batch in bytes after compression, including 12 bytes of its header. No batch may be larger than 63 MiB, which is the default of a dead-letter topic.",
 		},
 		{
 			Name: "message.downconversion.enable", Type: TypeBoolean, Default: "true", synonyms: same("log.message.downconversion.enable"),

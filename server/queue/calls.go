@@ -29,8 +29,9 @@ type shardHandler func(ctx context.Context, l *leadership, request *rpc.Reader, 
 func (s *Service) handleCalls() {
 	s.handlers = map[uint8]shardHandler{
 		kinds.CallQueueReceiveBusy: s.handleReceive, kinds.CallQueueNotes: s.handleNotes, kinds.CallQueueSurvey: s.handleSurvey,
-		kinds.CallQueueReceive: s.handleReceive, kinds.CallQueueAcknowledge: s.handleAcknowledge, kinds.CallQueueStatus: s.handleStatus,
+		kinds.CallQueueReceive: s.handleReceive, kinds.CallQueueAcknowledge: s.handleAcknowledge, kinds.CallQueueStatus: s.handleStatus(firstNumbers),
 		kinds.CallQueueLocate: s.handleLocate, kinds.CallQueueRevive: s.handleRevive, kinds.CallQueueMembers: s.handleMembers,
+		kinds.CallQueueReport: s.handleStatus(allNumbers), kinds.CallQueueCancel: s.handleCancel, kinds.CallQueueList: s.handleList, kinds.CallQueueCopy: s.handleCopy,
 	}
 	for kind, handle := range s.handlers {
 		rpc.Handle(s.config.Transport, kind, func(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
@@ -61,7 +62,7 @@ func (s *Service) serve(ctx context.Context, shard broker.CoordinatorShard, hand
 func (s *Service) call(ctx context.Context, shard broker.CoordinatorShard, kind uint8, request rpc.Writer) (response *rpc.Reader, err error) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	readOnly := kind != kinds.CallQueueAcknowledge && kind != kinds.CallQueueNotes && kind != kinds.CallQueueRevive
+	readOnly := kind != kinds.CallQueueAcknowledge && kind != kinds.CallQueueNotes && kind != kinds.CallQueueRevive && kind != kinds.CallQueueCancel && kind != kinds.CallQueueCopy
 	err = rpc.CallLeader(ctx, shard, readOnly, func(node int32) (err error) {
 		response, err = s.callNode(ctx, node, shard, kind, request)
 		return err

@@ -122,6 +122,14 @@ func (s *Service) storeLetters(name string, options *meta.GroupOptions, source *
 			return nil, err
 		}
 	}
+	if first := dead[0].First; isLarge(new(copies[first])) {
+		switch err := s.appendLarge(ctx, target, source.ID(), first, newLetter(name, source, first, dead[0], subscription.Event{}).Headers); {
+		case err == nil:
+			return before(dead, first+1), nil
+		case !isBadRecord(err):
+			return nil, err
+		}
+	}
 	// If the topic rejects a copy, the batch is halved until that letter is alone, and goes without it.
 	for most := maxLetters; ; {
 		builder, included := s.buildLetters(name, source, dead, copies, most, limit)
@@ -171,13 +179,14 @@ func before(dead []delivery.Dead, offset record.Offset) []delivery.Dead {
 }
 
 // readCopies reads dead records until they fill a batch, and returns the ranges that it has covered.
+// Only the first record may be large.
 func (s *Service) readCopies(ctx context.Context, source *broker.Partition, dead []delivery.Dead, limit int, copies map[record.Offset]subscription.Event) ([]delivery.Dead, error) {
 	ranges := make([]delivery.Range, len(dead))
 	for i := range dead {
 		ranges[i] = dead[i].Range
 	}
 	err := s.readRanges(ctx, source, ranges, func(e *subscription.Event, _ int32) bool {
-		if limit <= 0 {
+		if e.Offset > dead[0].First && (limit <= 0 || isLarge(e)) {
 			dead = before(dead, e.Offset)
 			return false
 		}

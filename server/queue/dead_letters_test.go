@@ -126,7 +126,12 @@ func TestRejectedCopyBlocksNoRedrive(t *testing.T) {
 		f.trim(2)
 		_, err := f.admin.AlterTopicConfigs(f.t.Context(), []kadm.AlterConfig{{Name: "max.message.bytes", Value: new("2000")}}, topic)
 		f.check(err)
-		f.redrive(client.Redriven{Returned: 1, Lost: 1})
+		if got, err := f.queue.Redrive(f.t.Context(), 100); err != nil || got.Returned != 1 || got.Postponed != 1 || !strings.Contains(got.Problem, "max.message.bytes") {
+			t.Errorf("%+v, %v", got, err)
+		}
 		f.expect("b")
+		f.alter(topic, "max.message.bytes=9000")
+		f.redrive(client.Redriven{Returned: 1})
+		f.expect(large)
 	})
 }

@@ -52,7 +52,7 @@ func (r *reader) Read(offset record.Offset) (delivery.Stored, error) {
 	if r.from = offset; got.Err != nil {
 		got.Next = 0
 		if errors.Is(got.Err, broker.ErrOffsetOutOfRange) && offset < got.LogStartOffset { // Retention has just passed it.
-			return delivery.Stored{First: got.LogStartOffset}, nil
+			return delivery.Stored{First: got.LogStartOffset, Expired: true}, nil
 		}
 		return delivery.Stored{}, got.Err
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strconv"
+	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
@@ -18,19 +19,24 @@ import (
 // maxRedriveBytes bounds the letters that one Redrive holds in memory.
 const maxRedriveBytes = 4 << 20
 
+// maxRedriveSearch bounds how long one Redrive looks for letters behind postponed ones.
+const maxRedriveSearch = 5 * time.Second
+
 // Redriven counts the dead letters of one Redrive.
 type Redriven struct {
 	Returned  int // their records will be delivered again
 	Skipped   int // they belong to another queue, or repeat an earlier letter
 	Lost      int // the queue no longer has the record, and no copy can replace it
-	Postponed int // the queue has no room for them now; the next redrive takes them
+	Postponed int // they cannot return now; the next redrive takes them
+
+	Problem string // why letters are postponed, unless the queue only lacks room for them
 }
 
 // A letter is a dead letter on its way back.
 type letter struct {
 	*Message
 
-	source  *broker.Partition
+	source  *broker.Partition // nil if the queue lacks the topic
 	offset  record.Offset
 	revival delivery.Revival
 	ack     *Acknowledgement
@@ -42,25 +48,74 @@ type letter struct {
 // A record is delivered again from its place in the original topic. Producing a copy would deliver
 // it to all other consumers of that topic as well, so that is done only if retention has removed it.
 func (s *Service) Redrive(ctx context.Context, g *meta.Group, limit int) (result Redriven, err error) {
-	name, topic := g.Name, s.broker.View().TopicByName(g.Options.DeadLetterTopic)
-	if topic == nil {
-		return result, fmt.Errorf("queue %q has no dead-letter topic; create one and name it in %s: %w", name, meta.KeyDeadLetterTopic, broker.ErrInvalidRequest)
-	}
-	if subscription := g.Subscription(topic.ID); subscription == nil || !subscription.Redrive {
-		if err := s.alter(ctx, &meta.AlterQueue{Name: name, Start: []meta.QueueStart{{Topic: topic.ID, Redrive: true}}}); err != nil {
-			return result, err
+	topic, err := s.openLetters(ctx, g)
+	var acks []Acknowledgement
+	// Postponed letters stay locked until the end, so that they do not hold up the later ones.
+	for begin := time.Now(); err == nil && result.Postponed == len(acks) && time.Since(begin) < maxRedriveSearch; {
+		var messages []Message
+		if messages, err = s.receive(ctx, &Receive{Group: g.Name, Topic: topic, Limit: limit, Bytes: maxRedriveBytes}); len(messages) == 0 {
+			break
 		}
+		acks = append(acks, make([]Acknowledgement, len(messages))...)
+		err = s.returnLetters(ctx, g, messages, acks[len(acks)-len(messages):], &result)
 	}
-	messages, err := s.receive(ctx, &Receive{Group: name, Topic: topic, Limit: limit, Bytes: maxRedriveBytes})
-	if len(messages) == 0 {
+	err = cmp.Or(err, s.acknowledgeAll(context.WithoutCancel(ctx), g.Name, acks))
+	for i := range acks {
+		err = cmp.Or(err, acks[i].Err)
+	}
+	return result, err
+}
+
+// RedriveOne is Redrive for the letter at an offset of the dead-letter topic.
+func (s *Service) RedriveOne(ctx context.Context, g *meta.Group, partition int32, offset record.Offset) (result Redriven, err error) {
+	topic, err := s.openLetters(ctx, g)
+	if err = cmp.Or(err, s.checkCancellations(ctx)); err != nil {
 		return result, err
 	}
-	acks := make([]Acknowledgement, len(messages))
-	letters := s.readLetters(g, messages, acks, &result)
-	err = s.revive(ctx, name, letters)
+	l := &listing{from: offset}
+	if l.partition, err = s.broker.PartitionOf(topic, partition); err != nil {
+		return result, ErrNotWaiting
+	}
+	if err := s.list(ctx, g.Name, 1, l); err != nil || len(l.found) == 0 || l.found[0].First != offset {
+		return result, cmp.Or(err, ErrNotWaiting)
+	}
+	if l.found[0].Stage == delivery.StageInFlight {
+		return Redriven{Postponed: 1, Problem: "another redrive has the letter; try again in a minute"}, nil
+	}
+	e, err := s.readOne(ctx, l.partition, offset)
+	if e == nil {
+		return result, cmp.Or(err, ErrNotWaiting)
+	}
+	messages := []Message{{Event: *e, Receipt: Receipt{Partition: l.partition.ID(), Offset: offset}}}
+	if err := s.returnLetters(ctx, g, messages, make([]Acknowledgement, 1), &result); err != nil || result.Postponed > 0 {
+		return result, err
+	}
+	// The letter is settled last, so that a failure repeats it rather than losing it.
+	if err = s.Cancel(ctx, g.Name, l.partition, offset); errors.Is(err, ErrNotWaiting) || errors.Is(err, ErrInFlight) {
+		err = nil // Another redrive has taken it meanwhile.
+	}
+	return result, err
+}
+
+// openLetters returns a queue's dead-letter topic, after giving the queue a position in it.
+func (s *Service) openLetters(ctx context.Context, g *meta.Group) (*meta.Topic, error) {
+	topic := s.broker.View().TopicByName(g.Options.DeadLetterTopic)
+	if topic == nil {
+		return nil, fmt.Errorf("queue %q has no dead-letter topic; create one and name it in %s: %w", g.Name, meta.KeyDeadLetterTopic, broker.ErrInvalidRequest)
+	}
+	if subscription := g.Subscription(topic.ID); subscription != nil && subscription.Redrive {
+		return topic, nil
+	}
+	return topic, s.alter(ctx, &meta.AlterQueue{Name: g.Name, Start: []meta.QueueStart{{Topic: topic.ID, Redrive: true}}})
+}
+
+// returnLetters returns the records of letters to their queue, and fills in an acknowledgement for each.
+func (s *Service) returnLetters(ctx context.Context, g *meta.Group, messages []Message, acks []Acknowledgement, result *Redriven) error {
+	letters := s.readLetters(g, messages, acks, result)
+	err := s.revive(ctx, g.Name, letters)
 	for _, l := range letters {
-		if err == nil && l.revival == delivery.Gone {
-			err = s.produceCopy(ctx, l)
+		if err == nil && l.revival == delivery.Gone && l.hasCopy() && isRemovable(l.source.Topic()) {
+			err = s.produceCopy(ctx, l, result)
 		}
 		switch {
 		case l.revival == delivery.Revived:
@@ -72,11 +127,11 @@ func (s *Service) Redrive(ctx context.Context, g *meta.Group, limit int) (result
 			result.Postponed++
 		}
 	}
-	err = cmp.Or(err, s.acknowledgeAll(ctx, name, acks))
-	for i := range acks {
-		err = cmp.Or(err, acks[i].Err)
-	}
-	return result, err
+	return err
+}
+
+func (l *letter) hasCopy() bool {
+	return l.Key != nil || l.Value != nil || len(withoutLetterHeaders(l.Headers)) > 0
 }
 
 // readLetters returns the letters that belong to a queue, and prepares to accept all messages.
@@ -89,22 +144,24 @@ func (s *Service) readLetters(g *meta.Group, messages []Message, acks []Acknowle
 			value, _ := (&record.Record{Headers: m.Headers}).Header(name)
 			return string(value)
 		}
-		number, badNumber := strconv.ParseInt(header(headerPartition), 10, 32)
+		number, badNumber := strconv.ParseUint(header(headerPartition), 10, 31)
 		offset, badOffset := strconv.ParseUint(header(headerOffset), 10, 62)
 		if header(headerGroup) != g.Name || badNumber != nil || badOffset != nil {
 			result.Skipped++
 			continue
 		}
 		l := &letter{Message: m, offset: record.Offset(offset), revival: delivery.Postponed, ack: &acks[i]}
-		var err error
-		if l.source, err = s.broker.Partition(header(headerTopic), int32(number)); err == nil {
-			_, err = s.FindWith(g.Name, l.source.Topic())
-		}
-		if err != nil { // The queue no longer has the topic.
+		topic := s.broker.View().TopicByName(header(headerTopic))
+		if topic == nil && !l.hasCopy() {
 			result.Lost++
 			continue
 		}
-		if m.Timestamp < l.source.Topic().Created.UnixMilli() {
+		if topic != nil && g.Consumes(topic.ID) { // A topic that was created again may have fewer partitions.
+			l.source, _ = s.broker.PartitionOf(topic, int32(int(number)%len(topic.Partitions))) // It fails if the topic has just been deleted.
+		}
+		if l.source == nil {
+			result.Problem = fmt.Sprintf("the queue does not consume topic %.249q; add the topic to it, and redrive again", header(headerTopic))
+		} else if m.Timestamp < topic.Created.UnixMilli() || int(number) >= len(topic.Partitions) {
 			l.revival = delivery.Gone // The offset is one of a deleted topic with the same name.
 		} else if place := (Receipt{Partition: l.source.ID(), Offset: l.offset}); seen[place] {
 			result.Skipped++
@@ -124,7 +181,7 @@ func (s *Service) readLetters(g *meta.Group, messages []Message, acks []Acknowle
 func (s *Service) revive(ctx context.Context, name string, letters []*letter) error {
 	var items []*letter
 	for _, l := range letters {
-		if l.revival != delivery.Gone {
+		if l.source != nil && l.revival != delivery.Gone {
 			items = append(items, l)
 		}
 	}
@@ -142,43 +199,28 @@ func (s *Service) revive(ctx context.Context, name string, letters []*letter) er
 }
 
 func (s *Service) handleRevive(ctx context.Context, l *leadership, r *rpc.Reader, w *rpc.Writer) error {
-	log := reader{ctx: ctx, broker: s.broker}
-	defer log.release()
-	commits := map[*commit]bool{}
-	err := s.handleEach(r, func(p *broker.Partition) error {
-		id, offset := delivery.ID{Partition: p.ID(), Group: readText(r)}, record.Offset(r.Int())
-		last, err := s.useIn(l, id, func(a *active) error {
-			if log.active != a {
-				log.begin(a, 1)
-			}
-			revival, err := a.state.Revive(&log, offset)
-			w.Int(int64(revival))
-			return err
-		})
-		commits[last] = true
+	return s.changeEach(ctx, l, r, func(a *active, log delivery.Log, offset record.Offset) error {
+		revival, err := a.state.Revive(log, offset)
+		w.Int(int64(revival))
 		return err
 	})
-	for c := range commits {
-		err = errors.Join(err, c.wait(ctx))
-	}
-	if err != nil {
-		return err
-	}
-	return l.shard.VerifyLeadership(ctx, l.generation) // A record that was pending here needed no command.
 }
 
-// produceCopy appends the copy in a letter to the original partition, if there is one.
-func (s *Service) produceCopy(ctx context.Context, l *letter) error {
-	headers := withoutLetterHeaders(l.Headers)
-	if l.Key == nil && l.Value == nil && len(headers) == 0 || !isRemovable(l.source.Topic()) {
-		return nil
+// produceCopy appends the copy in a letter to the original partition. If the topic rejects it, the
+// letter stays for a later redrive.
+func (s *Service) produceCopy(ctx context.Context, l *letter, result *Redriven) (err error) {
+	if isLarge(&l.Event) {
+		err = s.appendLarge(ctx, l.source, l.Receipt.Partition, l.Offset, nil)
+	} else {
+		err = s.appendCopy(ctx, l.source, &l.Event, nil)
 	}
-	builder := record.NewBuilder()
-	builder.Add(s.broker.Now().UnixMilli(), l.Key, l.Value, headers)
-	_, err := s.broker.Append(ctx, l.source, builder)
-	if err == nil {
+	switch {
+	case err == nil:
 		l.revival = delivery.Revived
-	} else if !isBadRecord(err) { // Otherwise this letter would hold up all later ones.
+	case isBadRecord(err):
+		l.revival = delivery.Postponed
+		result.Problem = fmt.Sprintf("topic %s rejects a letter's copy (%v); change its configs, and redrive again", l.source.Topic().Name, err)
+	default:
 		return err
 	}
 	return nil

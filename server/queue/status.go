@@ -34,9 +34,12 @@ func (s *Status) Add(other *Status) {
 	}
 }
 
+// CallQueueStatus has the first of Status.numbers, and CallQueueReport all.
+const firstNumbers, allNumbers = 8, 10
+
 // numbers returns the fields that add up, in the order in which nodes exchange them.
-func (s *Status) numbers() [8]*int64 {
-	return [...]*int64{&s.Backlog, &s.Locked, &s.Delayed, &s.Dead, &s.Accepted, &s.Retried, &s.Failed, &s.Expired}
+func (s *Status) numbers() []*int64 {
+	return []*int64{&s.Backlog, &s.Locked, &s.Delayed, &s.Dead, &s.Accepted, &s.Retried, &s.Failed, &s.Expired, &s.Removed, &s.Cancelled}
 }
 
 // A PartitionStatus is the status of a queue in one partition.
@@ -87,11 +90,15 @@ func (s *Service) Describe(ctx context.Context, queues ...*meta.Group) ([]Descri
 	if err != nil {
 		return nil, err
 	}
-	err = callEach(ctx, s, kinds.CallQueueStatus, items,
+	kind, count := kinds.CallQueueStatus, firstNumbers
+	if view.Supports(meta.QueueOutcomes) {
+		kind, count = kinds.CallQueueReport, allNumbers
+	}
+	err = callEach(ctx, s, kind, items,
 		func(p *PartitionStatus) *broker.Partition { return p.Partition },
 		func(w *rpc.Writer, p *PartitionStatus) { writeText(w, p.queue) },
 		func(r *rpc.Reader, p *PartitionStatus) {
-			for _, number := range p.numbers() {
+			for _, number := range p.numbers()[:count] {
 				*number = r.Int()
 			}
 			p.Oldest, p.OldestTime, p.Problem = record.Offset(r.Int()), r.Int(), readText(r)
@@ -104,7 +111,14 @@ func (s *Service) Describe(ctx context.Context, queues ...*meta.Group) ([]Descri
 	return descriptions, err
 }
 
-func (s *Service) handleStatus(ctx context.Context, _ *leadership, r *rpc.Reader, w *rpc.Writer) error {
+// handleStatus returns the handler that responds with count numbers for each item.
+func (s *Service) handleStatus(count int) shardHandler {
+	return func(ctx context.Context, _ *leadership, r *rpc.Reader, w *rpc.Writer) error {
+		return s.writeStatus(ctx, count, r, w)
+	}
+}
+
+func (s *Service) writeStatus(ctx context.Context, count int, r *rpc.Reader, w *rpc.Writer) error {
 	return s.handleEach(r, func(p *broker.Partition) error {
 		var status Status
 		_, err := s.use(ctx, readText(r), p, func(a *active) error {
@@ -121,7 +135,7 @@ func (s *Service) handleStatus(ctx context.Context, _ *leadership, r *rpc.Reader
 				status.Backlog = int64(end - status.Oldest)
 			}
 		}
-		for _, number := range status.numbers() {
+		for _, number := range status.numbers()[:count] {
 			w.Int(*number)
 		}
 		writeNumbers(w, int64(status.Oldest), status.OldestTime)
