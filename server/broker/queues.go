@@ -50,7 +50,7 @@ func (p *Partition) checkDelay(r *record.Record, timestamp int64, now time.Time)
 	if options.LogAppendTime || timestamp < 0 {
 		timestamp = now.UnixMilli()
 	}
-	return delivery.CheckDelay(r, timestamp, retention)
+	return delivery.CheckDelay(r, timestamp, now.UnixMilli(), retention)
 }
 
 // Changes gets a value after the metadata has changed, and after this node has begun or ceased to

@@ -46,10 +46,10 @@ func (st *State) Cancel(log Log, offset record.Offset) (Cancellation, error) {
 	return Cancelled, nil
 }
 
-// IsCancelled reports whether a record beyond the cursor was cancelled.
-func (st *State) IsCancelled(offset record.Offset) bool {
-	_, found := slices.BinarySearch(st.ahead, offset)
-	return found
+// IsSettled reports whether the queue is done with an offset.
+func (st *State) IsSettled(offset record.Offset) bool {
+	_, cancelled := slices.BinarySearch(st.ahead, offset)
+	return cancelled || offset < st.cursor && st.at(offset) == nil
 }
 
 // moveCursor advances the cursor to an offset, and on past cancelled records. It returns how many
@@ -74,7 +74,7 @@ func (st *State) dropAhead(i, j int) {
 // appendAhead appends the rows of the records that were cancelled since the last command.
 func (st *State) appendAhead(body []byte) []byte {
 	for _, offset := range st.newAhead {
-		if st.IsCancelled(offset) {
+		if _, noted := slices.BinarySearch(st.ahead, offset); noted {
 			body = rows.AppendString(appendNumbers(body, int64(offset)), cancelledRow)
 		}
 	}

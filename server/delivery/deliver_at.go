@@ -14,6 +14,20 @@ const DeliverAtHeader = "deliver-at"
 // minDate is a time in 1973. A smaller number is more likely to be seconds or a duration.
 const minDate = 1e11
 
+// maxDelay is ten years in milliseconds. A later time is a mistake, and would block its key for good.
+const maxDelay = 3653 * 24 * 60 * 60 * 1000
+
+// toMillis converts a number that is a time in microseconds or nanoseconds. It recognizes those from
+// late 1998 on, so that it leaves .NET's ticks and all milliseconds up to the year 9999 alone.
+func toMillis(date int64) int64 {
+	for _, unit := range []int64{1e6, 1e3} {
+		if date/unit >= 9e11 && date/unit < 1e13 {
+			return (date-1)/unit + 1
+		}
+	}
+	return date
+}
+
 // DeliverAt returns the time in a record's header, in milliseconds since 1970, or 0 without one.
 func DeliverAt(r *record.Record) (int64, error) {
 	value, found := r.Header(DeliverAtHeader)
@@ -21,7 +35,7 @@ func DeliverAt(r *record.Record) (int64, error) {
 		return 0, nil
 	}
 	if date, err := strconv.ParseInt(string(value), 10, 64); err == nil && date >= minDate {
-		return date, nil
+		return toMillis(date), nil
 	}
 	date, err := time.Parse(time.RFC3339, string(value))
 	if err != nil {
@@ -30,10 +44,13 @@ func DeliverAt(r *record.Record) (int64, error) {
 	return date.Add(time.Millisecond - 1).UnixMilli(), nil
 }
 
-// CheckDelay returns an error if a record's header is malformed, or if retention would remove the
-// record before it is due. A negative retention is unlimited.
-func CheckDelay(r *record.Record, timestamp, retentionMs int64) error {
+// CheckDelay returns an error if a record's header is malformed or absurdly late, or if retention would
+// remove the record before it is due. A negative retention is unlimited.
+func CheckDelay(r *record.Record, timestamp, now, retentionMs int64) error {
 	due, err := DeliverAt(r)
+	if due > now+maxDelay {
+		return fmt.Errorf("header %s is more than ten years away; use a time like 2030-01-02T15:04:05Z, or milliseconds since 1970", DeliverAtHeader)
+	}
 	if err == nil && retentionMs >= 0 && due > timestamp && due-timestamp >= retentionMs {
 		return fmt.Errorf("header %s is later than the topic keeps the record; shorten the delay or raise retention.ms (%d)", DeliverAtHeader, retentionMs)
 	}

@@ -212,6 +212,7 @@ func (st *State) loadSpan(first, value []byte) error {
 	if s.first < 0 || s.last >= st.cursor || st.search(s.first) < len(st.spans) {
 		return fmt.Errorf("pending range %d to %d overlaps another or the cursor %d: %w", s.first, s.last, st.cursor, record.ErrCorrupt)
 	}
+	s.due = toMillis(s.due) // Earlier releases stored the number in the header, whatever its unit.
 	st.spans = append(st.spans, s)
 	if s.holder == 0 {
 		st.schedule(s)

@@ -156,13 +156,3 @@ func (st *State) Status(end record.Offset) Status {
 	}
 	return status
 }
-
-// FirstDue returns the first unsettled offset that does not wait for the time in its header.
-func (st *State) FirstDue() record.Offset {
-	for _, s := range st.spans {
-		if s.failures > 0 || s.due <= st.now.Date {
-			return s.first
-		}
-	}
-	return st.cursor
-}

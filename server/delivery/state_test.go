@@ -144,7 +144,7 @@ func TestCheckDelay(t *testing.T) {
 		"2000000060000": false, "9999-01-01T00:00:00Z": false, "2000000001": false, "30s": false, "": false, "2033-05-18 03:33:21": false,
 	} {
 		r := &record.Record{Headers: []record.Header{{Key: []byte(DeliverAtHeader), Value: []byte(value)}}}
-		if err := CheckDelay(r, stored, retention); (err == nil) != valid {
+		if err := CheckDelay(r, stored, stored, retention); (err == nil) != valid {
 			t.Errorf("%q: %v", value, err)
 		}
 	}

@@ -87,3 +87,17 @@ func (st *State) List(from, end record.Offset, most int) (list []Unsettled) {
 	}
 	return list
 }
+
+// Overdue returns the earliest past time that a pending record was delayed to, or 0, and the first
+// pending offset whose age has to be read from the log, or the cursor.
+func (st *State) Overdue() (due int64, first record.Offset) {
+	first = st.cursor
+	for _, s := range st.spans {
+		if s.failures > 0 || s.due == 0 {
+			first = min(first, s.first)
+		} else if s.due <= st.now.Date && (due == 0 || s.due < due) {
+			due = s.due
+		}
+	}
+	return due, first
+}

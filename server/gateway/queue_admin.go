@@ -8,6 +8,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/meta"
@@ -40,7 +41,7 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 		return err
 	}
 	// Unlike a Kafka client, a queue that is created on purpose starts with the records that are there.
-	from, err := parseStart(cmp.Or(body.From, string(body.Configs[meta.KeyOffsetReset].bytes), g.Configs[meta.KeyOffsetReset], "earliest"))
+	from, err := s.parseStart(cmp.Or(body.From, string(body.Configs[meta.KeyOffsetReset].bytes), g.Configs[meta.KeyOffsetReset], "earliest"))
 	if err != nil {
 		return err
 	}
@@ -121,14 +122,14 @@ func (s *Server) readableTopics(r *httpserver.Request, names ...string) (topics 
 	return topics, nil
 }
 
-// parseStart parses a value of share.auto.offset.reset, or a time.
-func parseStart(text string) (meta.Reset, error) {
+// parseStart parses a value of share.auto.offset.reset, or a past time.
+func (s *Server) parseStart(text string) (meta.Reset, error) {
 	if from, err := meta.ParseReset(text); err == nil {
 		return from, nil
 	}
-	at, err := parseTime(text)
+	at, err := parse.PastTime(text, s.config.Broker.Now().UTC())
 	if err != nil {
-		return meta.Reset{}, badRequest("start %q: use earliest, latest, by_duration:PT1H or a time like 2026-11-22T10:00:00Z", truncate(text))
+		return meta.Reset{}, badRequest("start: %v, or use earliest, latest or by_duration:PT1H", err)
 	}
 	return meta.Reset{At: max(at.UnixMilli(), 1)}, nil
 }
@@ -143,7 +144,7 @@ func (s *Server) resetQueue(r *httpserver.Request) error {
 	if body.Topic == "" || body.From == "" {
 		return badRequest("name a topic and a start, as in %s", example)
 	}
-	from, badStart := parseStart(body.From)
+	from, badStart := s.parseStart(body.From)
 	topics, err := s.readableTopics(r, body.Topic)
 	if err = cmp.Or(badStart, err, s.config.Broker.CheckQuorum()); err != nil {
 		return err

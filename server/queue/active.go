@@ -39,7 +39,7 @@ type active struct {
 	recordBytes int    // a recent average, to size reads
 	burying     bool   // a goroutine stores its dead letters
 	problem     string // why that fails
-	oldest      dated  // the last result of oldestTime
+	oldest      ageSearch
 }
 
 // A commit is a proposed command. It implies all earlier commands of its leadership.
@@ -88,7 +88,7 @@ func (s *Service) activate(l *leadership, id delivery.ID) *active {
 	defer l.mu.Unlock()
 	a := l.states[id]
 	if a == nil {
-		a = &active{id: id, leadership: l, turn: make(chan struct{}, 1), recordBytes: 1 << 10, oldest: dated{offset: -1}}
+		a = &active{id: id, leadership: l, turn: make(chan struct{}, 1), recordBytes: 1 << 10}
 		a.timer = time.AfterFunc(math.MaxInt64, func() { s.spawn(func() { s.refresh(l, id) }) })
 		a.timer.Stop()
 		l.states[id] = a

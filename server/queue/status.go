@@ -10,7 +10,6 @@ import (
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
-	"github.com/stela-db/stela/server/subscription"
 )
 
 // A Status describes a queue in one partition, or in several together.
@@ -123,7 +122,7 @@ func (s *Service) writeStatus(ctx context.Context, count int, r *rpc.Reader, w *
 		var status Status
 		_, err := s.use(ctx, readText(r), p, func(a *active) error {
 			if status.Status = a.state.Status(a.end); status.Backlog > 0 {
-				status.OldestTime = a.oldestTime(a.state.FirstDue())
+				status.OldestTime = a.oldestTime(s.now().Date)
 			}
 			status.Problem = a.problem
 			return nil
@@ -142,26 +141,4 @@ func (s *Service) writeStatus(ctx context.Context, count int, r *rpc.Reader, w *
 		writeText(w, status.Problem)
 		return err
 	})
-}
-
-// dated is a result of oldestTime.
-type dated struct {
-	offset    record.Offset
-	timestamp int64
-}
-
-// oldestTime returns the timestamp of the first record from an offset on, or its due time if that is
-// later. It returns 0 if no record can be read.
-func (a *active) oldestTime(offset record.Offset) int64 {
-	if a.oldest.offset != offset || a.oldest.timestamp == 0 {
-		a.oldest = dated{offset: offset}
-		_ = a.partition.Scan(offset, a.end, func(e *subscription.Event) bool { // The rest of the status is still useful.
-			due, _ := delivery.DeliverAt(&record.Record{Headers: e.Headers}) // A malformed header delays nothing.
-			if a.oldest.timestamp = max(e.Timestamp, 0); a.options.Delays {
-				a.oldest.timestamp = max(a.oldest.timestamp, due)
-			}
-			return false
-		})
-	}
-	return a.oldest.timestamp
 }
