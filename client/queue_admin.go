@@ -30,7 +30,7 @@ type QueueConfig struct {
 }
 
 // Declare creates the queue, or adds topics and configs to it. It returns warnings about configs that
-// have no effect.
+// have no effect or can cost messages.
 func (q *Queue) Declare(ctx context.Context, config QueueConfig) (warnings []string, err error) {
 	configs := map[string]any{}
 	if config.DeadLetters != "" {
@@ -148,7 +148,7 @@ type Redriven struct {
 }
 
 // Redrive returns the next dead letters to the queue, at most limit (up to 1000). It may take fewer
-// although there are more; all counts are 0 once none is left.
+// although there are more; all counts but Postponed are 0 once no further letter can return.
 func (q *Queue) Redrive(ctx context.Context, limit int) (result Redriven, err error) {
 	err = q.call(ctx, "redrive", http.MethodPost, fmt.Sprintf("/redrive?limit=%d", limit), nil, &result)
 	return result, err

@@ -100,7 +100,8 @@ func clip(b []byte, limit int) []byte {
 	return b[:end]
 }
 
-func (l *Limits) copyOf(e *subscription.Event) Record {
+// CopyOf returns a clipped copy of a record.
+func (l *Limits) CopyOf(e *subscription.Event) Record {
 	c := l.clipped(e)
 	return Record{Event: c.Clone(), Bytes: sizeOf(e), Clipped: sizeOf(c) < sizeOf(e) || len(c.Headers) < len(e.Headers)}
 }

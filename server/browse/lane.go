@@ -145,7 +145,7 @@ func (l *lane) load(page []Record) error {
 			wanted = wanted[1:]
 		}
 		if len(wanted) > 0 && wanted[0].offset == e.Offset {
-			page[wanted[0].place] = l.request.copyOf(e)
+			page[wanted[0].place] = l.request.CopyOf(e)
 		}
 		return true
 	})

@@ -172,7 +172,7 @@ func (s *Story) readStream(topic Topic, at *StoryPosition, limits Limits) (Page,
 	for i := range events.Events {
 		e := &events.Events[i]
 		s.follow(e, at, &at.Known)
-		page.Records, page.ScannedBytes = append(page.Records, limits.copyOf(e)), page.ScannedBytes+costOf(e)
+		page.Records, page.ScannedBytes = append(page.Records, limits.CopyOf(e)), page.ScannedBytes+costOf(e)
 	}
 	if last, err := strconv.ParseInt(events.Position, 10, 64); err == nil && events.More {
 		page.Next.Offsets, page.Remaining = []int64{last + 1}, 1

@@ -236,6 +236,9 @@ var routeAccesses = map[string]routeAccess{
 	"POST /v1/queues/{group}/reset":   {target: "/v1/queues/q/reset", body: `{"topic":"public","from":"latest"}`, group: "q", operation: kadm.OpRead, status: 204},
 	"POST /v1/queues/{group}/redrive": {target: "/v1/queues/idle/redrive", group: "idle", operation: kadm.OpRead, status: 400},
 
+	"GET /v1/topics/{topic}/queues/{group}/messages":                         {target: "/v1/topics/public/queues/q/messages", group: "q", operation: kadm.OpRead},
+	"DELETE /v1/topics/{topic}/queues/{group}/messages/{partition}/{offset}": {target: "/v1/topics/public/queues/q/messages/0/999", group: "q", operation: kadm.OpRead, status: 404},
+
 	// TestQueueAccess tries the second permission that these need.
 	"POST /v1/topics/{topic}/queues/{group}/receive":     {target: "/v1/topics/public/queues/q/receive", body: "{}", group: "q", operation: kadm.OpRead},
 	"POST /v1/topics/{topic}/queues/{group}/acknowledge": {target: "/v1/topics/public/queues/q/acknowledge", body: someReceipt, group: "q", operation: kadm.OpRead, status: 400},

@@ -47,6 +47,8 @@ var permissions = map[string]permission{
 
 	"queue_receive":     {operation: access.Read, resource: topicOf, also: mayReadGroup},
 	"queue_acknowledge": {operation: access.Read, resource: topicOf, also: mayReadGroup},
+	"queue_messages":    {operation: access.Read, resource: topicOf, also: mayReadGroup},
+	"queue_cancel":      {operation: access.Read, resource: topicOf, also: mayReadGroup},
 	"queues":            {}, // It lists those that the client may describe.
 	"queue_describe":    {operation: access.Describe, resource: groupOf},
 	"queue_declare":     {operation: access.Read, resource: groupOf}, // and Read on the topics; AlterConfigs for configs

@@ -86,6 +86,8 @@ func errorMappings() []errorMapping {
 		{group.ErrGroupNotFound, notFound, "unknown-group", "no such group", false},
 		{group.ErrShareGroup, conflict, "name-taken", "the name is in use", false},
 		{queue.ErrConsumerGroup, conflict, "name-taken", "the name is in use", false},
+		{queue.ErrNotWaiting, notFound, "not-waiting", "no such message", false},
+		{queue.ErrInFlight, conflict, "in-flight", "the message is in flight", false},
 		{group.ErrNonEmptyGroup, conflict, "group-active", "the group has members; stop its consumers first", false},
 		{group.ErrTooManyGroups, invalid, "policy-violation", "the cluster has too many groups; delete some", false},
 		{group.ErrOffsetsMoved, conflict, "offsets-moved", "the group has other offsets; preview the reset again", false},

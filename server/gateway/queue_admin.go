@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -187,10 +188,15 @@ func (s *Server) deleteQueue(r *httpserver.Request) error {
 
 // redrive returns dead letters to their queue. Since it may produce copies, it needs Write on the queue's topics.
 func (s *Server) redrive(r *httpserver.Request) error {
-	query, err := parseQuery(r.HTTP.URI().QueryString(), "limit")
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "limit", "partition", "offset")
 	limit, badLimit := parseNumber(query, "limit", maxMessages, 1, maxMessages)
-	if err = cmp.Or(err, badLimit); err != nil {
+	partition, offset, badPlace := parsePlace(query)
+	if err = cmp.Or(err, badLimit, badPlace); err != nil {
 		return badRequest("%v", err)
+	}
+	isOne := query["offset"] != ""
+	if isOne != (query["partition"] != "") || isOne && query["limit"] != "" {
+		return badRequest("give either a limit, or the partition and the offset of one dead letter")
 	}
 	g, err := s.config.Queues.Find(r.Variable("group"))
 	if err != nil {
@@ -207,13 +213,23 @@ func (s *Server) redrive(r *httpserver.Request) error {
 	if err = cmp.Or(err, s.config.Broker.CheckQuorum()); err != nil {
 		return err
 	}
-	result, err := s.config.Queues.Redrive(r.Context, g, int(limit))
+	var result queue.Redriven
+	details := map[string]any{}
+	if isOne {
+		if err := s.checkPlace(r, s.config.Broker.View().TopicByName(g.Options.DeadLetterTopic), partition, offset); err != nil {
+			return err
+		}
+		result, err = s.config.Queues.RedriveOne(r.Context, g, partition, offset)
+		details["letter"] = fmt.Sprintf("%d/%d", partition, offset)
+	} else {
+		result, err = s.config.Queues.Redrive(r.Context, g, int(limit))
+	}
 	counts := map[string]any{"returned": result.Returned, "skipped": result.Skipped, "lost": result.Lost, "postponed": result.Postponed}
 	if result.Problem != "" {
 		counts["problem"] = result.Problem
 	}
-	if result.Returned+result.Skipped+result.Lost > 0 {
-		s.recordChange(r, access.Read, groupOf(r), map[string]any{"redrive": counts}, err)
+	if details["redrive"] = counts; result.Returned+result.Skipped+result.Lost > 0 {
+		s.recordChange(r, access.Read, groupOf(r), details, err)
 	}
 	if err != nil {
 		return changeProblem(err)

@@ -71,6 +71,12 @@ func TestWrongRequestsToQueues(t *testing.T) {
 		for _, body := range []string{`{}`, `{"accept":["x"]}`, `{"ack":["x"]}`, someReceipt} {
 			n.call(400, "POST", acknowledgePath, body)
 		}
+		for _, place := range []string{"1/0", "-1/0", "0/-1", "0/x", "0/9223372036854775807", "0/0?all=1"} {
+			n.call(400, "DELETE", "/v1/topics/jobs/queues/q/messages/"+place, "")
+		}
+		for _, query := range []string{"offset=1", "partition=0", "partition=0&offset=0&limit=1"} {
+			n.says("one dead letter", 400, "POST", queuePath+"/redrive?"+query, "")
+		}
 		n.says("has no dead-letter topic", 400, "POST", queuePath+"/redrive", "")
 	})
 }
@@ -116,6 +122,8 @@ func TestQueueAccess(t *testing.T) {
 			t.Errorf("without a permission for the topics: %s", text)
 		}
 		call(alice, 403, "POST", receivePath, "")
+		call(alice, 403, "GET", "/v1/topics/dlq.jobs/queues/q/messages", "")
+		call(alice, 403, "DELETE", "/v1/topics/jobs/queues/q/messages/0/0", "")
 		call(alice, 403, "POST", acknowledgePath, someReceipt)
 		call(alice, 403, "PUT", queuePath, `{"topics":["jobs"]}`)
 		call(alice, 403, "POST", queuePath+"/reset", `{"topic":"jobs","from":"latest"}`)

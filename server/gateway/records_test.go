@@ -29,6 +29,8 @@ func (n *node) call(want int, method, target, body string, header ...string) str
 	for i := 3; i < len(parts); i += 2 {
 		if variable := map[string]string{"topics": "{topic}", "groups": "{group}", "queues": "{group}", "streams": "{stream}"}[parts[i-1]]; variable != "" {
 			parts[i] = variable
+		} else if parts[i-1] == "messages" {
+			parts[i], parts[i+1] = "{partition}", "{offset}"
 		}
 	}
 	gateway.CheckResponse(n.t, method+" "+strings.Join(parts, "/"), status, headers, text)

@@ -43,6 +43,8 @@ func (s *Server) addRoutes() {
 
 	serve("POST", topic+"/queues/{group}/receive", "queue_receive", s.throttle(access.ConsumerByteRate, s.receive))
 	serve("POST", topic+"/queues/{group}/acknowledge", "queue_acknowledge", s.throttle(access.RequestPercentage, s.acknowledge))
+	serve("GET", topic+"/queues/{group}/messages", "queue_messages", s.throttle(access.ConsumerByteRate, s.listMessages))
+	serve("DELETE", topic+"/queues/{group}/messages/{partition}/{offset}", "queue_cancel", s.throttle(access.RequestPercentage, s.cancelMessage))
 	serve("GET", "/v1/queues", "queues", s.throttle(access.RequestPercentage, s.queues))
 	serve("GET", queue, "queue_describe", s.throttle(access.RequestPercentage, s.describeQueue))
 	serve("PUT", queue, "queue_declare", s.throttle(access.RequestPercentage, s.declareQueue))

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
@@ -28,8 +29,12 @@ type Job struct {
 
 	Stage    delivery.Stage
 	Failures int32
-	Due      int64 // ms since 1970; 0 unless it is in the future
+	Due      int64  // ms since 1970; 0 unless it is in the future
+	Error    []byte // of a dead letter
 }
+
+// stageDead is the stage of a dead letter.
+const stageDead delivery.Stage = "dead"
 
 // A listing asks for the unsettled ranges of one partition.
 type listing struct {
@@ -84,11 +89,16 @@ func (s *Service) readJobs(ctx context.Context, g *meta.Group, l *listing, visit
 	for i := range ranges {
 		ranges[i] = l.found[i].Range
 	}
-	rest, delays := l.found, g.Options.Delays && g.Consumes(l.partition.Topic().ID)
+	rest, areLetters := l.found, !g.Consumes(l.partition.Topic().ID)
 	return s.readRanges(ctx, l.partition, ranges, func(e *subscription.Event, failures int32) bool {
 		rest = rest[slices.IndexFunc(rest, func(u delivery.Unsettled) bool { return u.Last >= e.Offset }):]
-		job := Job{e, rest[0].Stage, failures, rest[0].Due}
-		if delays && job.Due == 0 { // The leader has not read the headers beyond its cursor.
+		job := Job{e, rest[0].Stage, failures, rest[0].Due, nil}
+		if letter := (record.Record{Headers: e.Headers}); areLetters {
+			text, _ := letter.Header(headerDeliveries)
+			count, _ := strconv.ParseInt(string(text), 10, 32) // Any producer may have written the record.
+			job.Stage, job.Failures = stageDead, int32(count)
+			job.Error, _ = letter.Header(headerMessage)
+		} else if g.Options.Delays && job.Due == 0 { // The leader has not read the headers beyond its cursor.
 			job.Due = dueTime(e)
 		}
 		if job.Due <= now {

@@ -1,0 +1,114 @@
+package gateway
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/valyala/fasthttp"
+
+	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/browse"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/queue"
+)
+
+// A list of messages is for finding one, so it has only their beginnings.
+const maxListedBytes, maxListedErrorBytes, maxListedMessages = 200, 1024, 100
+
+// parsePlace parses the parameters partition and offset, which default to 0.
+func parsePlace(values map[string]string) (int32, record.Offset, error) {
+	partition, badPartition := parseNumber(values, "partition", 0, 0, math.MaxInt32)
+	offset, badOffset := parseNumber(values, "offset", 0, 0, math.MaxInt64>>1)
+	return int32(partition), record.Offset(offset), cmp.Or(badPartition, badOffset)
+}
+
+// queuePlace returns the partition and the offset that a request names in a queue's topic.
+func (s *Server) queuePlace(r *httpserver.Request, values map[string]string) (*broker.Partition, record.Offset, error) {
+	topic, err := s.queueTopic(r)
+	if err != nil {
+		return nil, 0, err
+	}
+	number, offset, err := parsePlace(values)
+	if err != nil {
+		return nil, 0, badRequest("%v", err)
+	}
+	if int(number) >= len(topic.Partitions) {
+		return nil, 0, badRequest("topic %s has no partition %d; its last one is %d", topic.Name, number, len(topic.Partitions)-1)
+	}
+	p, err := s.config.Broker.PartitionOf(topic, number)
+	return p, offset, err
+}
+
+// checkPlace returns an error if the client knows an offset from before a restore, after which it may
+// belong to another message. The topic may be nil.
+func (s *Server) checkPlace(r *httpserver.Request, topic *meta.Topic, partition int32, offset record.Offset) error {
+	if topic == nil {
+		return nil
+	}
+	return s.lineage().Check(s.historyOf(r), topic.ID, partition, int64(offset)+1)
+}
+
+// listMessages lists unsettled messages, or the dead letters that wait for a redrive.
+func (s *Server) listMessages(r *httpserver.Request) error {
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "partition", "offset", "limit")
+	limit, badLimit := parseNumber(query, "limit", maxListedMessages, 1, maxListedMessages)
+	if err = cmp.Or(err, badLimit); err != nil {
+		return badRequest("%v", err)
+	}
+	p, offset, err := s.queuePlace(r, query)
+	if err != nil {
+		return err
+	}
+	messages := []json.RawMessage{}
+	err = s.config.Queues.List(r.Context, r.Variable("group"), p, offset, int(limit), func(job queue.Job) {
+		listed := (&browse.Limits{Clip: maxListedBytes}).CopyOf(job.Event)
+		listed.Clipped, listed.Headers = listed.Clipped || len(listed.Headers) > 0, nil
+		quotaOf(r).add(listed.Bytes)
+		messages = append(messages, appendJob(appendRecord(nil, &listed), job))
+	})
+	if err != nil {
+		return definite(err)
+	}
+	return respondValue(r, map[string]any{"messages": messages})
+}
+
+// appendJob adds the members of the schema ListedMessages to the JSON of a record.
+func appendJob(b []byte, job queue.Job) []byte {
+	b = appendMember(b[:len(b)-1], "state", string(job.Stage))
+	if due := time.UnixMilli(job.Due).UTC(); job.Due > 0 && due.Year() <= 9999 {
+		b = appendMember(b, "due", due.Format(timeLayout))
+	}
+	if job.Error != nil {
+		b = appendMember(b, "error", strings.ToValidUTF8(string(job.Error[:min(len(job.Error), maxListedErrorBytes)]), "\ufffd"))
+	}
+	return append(strconv.AppendInt(append(b, `,"failures":`...), int64(job.Failures), 10), '}')
+}
+
+// cancelMessage needs what receiving and accepting the message would need.
+func (s *Server) cancelMessage(r *httpserver.Request) error {
+	p, offset, err := s.queuePlace(r, map[string]string{"partition": r.Variable("partition"), "offset": r.Variable("offset")})
+	if err = cmp.Or(err, noQuery(r)); err != nil {
+		return err
+	}
+	if err := s.checkPlace(r, p.Topic(), p.Number(), offset); err != nil {
+		return err
+	}
+	err = s.config.Queues.Cancel(r.Context, r.Variable("group"), p, offset)
+	if err == nil || errors.Is(err, broker.ErrTimedOut) {
+		s.recordChange(r, access.Read, groupOf(r), map[string]any{"topic": p.Topic().Name, "cancelled": fmt.Sprintf("%d/%d", p.Number(), offset)}, err)
+	}
+	if err != nil {
+		return changeProblem(err)
+	}
+	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
+	return nil
+}
