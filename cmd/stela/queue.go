@@ -17,7 +17,7 @@ import (
 func newQueue(g *globalFlags) *cobra.Command {
 	cmd := newParentCommand("queue", "Create, show and receive from queues, and return their dead letters",
 		newQueueCreate(g), newQueueAlter(g), newQueueList(g), newQueueDescribe(g), newQueueReceive(g),
-		newQueueRedrive(g), newQueueReset(g), newQueueDelete(g))
+		newQueuePeek(g), newQueueCancel(g), newQueueRedrive(g), newQueueReset(g), newQueueDelete(g))
 	cmd.Long = `A queue hands each record of its topics to one worker at a time, until a worker
 accepts it. Kafka's clients know it as a share group. To send a message, write a
 record to the topic with 'stela produce'.`
@@ -92,6 +92,8 @@ func explainQueue(err error) error {
 		cause, _, _ := strings.Cut(rejection.Detail, `; create it first`) // That is wrong advice for most commands.
 		err = &shortened{strings.Replace(err.Error(), rejection.Error(), strings.TrimSuffix(cause, ": group not found"), 1), err}
 		return command.WithHint(err, "'stela queue list' shows the queues and their topics")
+	case client.IsNotWaiting(err):
+		return command.WithHint(err, "'stela queue peek' lists the messages, or with --dead the dead letters")
 	case client.IsUnknownTopic(err):
 		return command.WithHint(err, "list topics with 'stela topic list' or create one with 'stela topic create'")
 	case rejection.Kind == "no-dead-letter-topic":

@@ -18,9 +18,11 @@ deliveries. Their topics and dead letters stay.`,
 	}, func(ctx context.Context, names []string) error {
 		var deleted []string
 		failed := eachQueue(names, func(name string) error {
+			before := c.glance(ctx, name)
 			err := c.call(ctx, c.cl.Queue(name).Delete)
 			if err == nil {
 				deleted = append(deleted, name)
+				c.warnAboutDropped(name, before.Backlog)
 			}
 			return err
 		})

@@ -19,7 +19,8 @@ func newQueueDescribe(g *globalFlags) *cobra.Command {
 		Use:   "describe QUEUE...",
 		Short: "Show the counts, partitions, members and configs of queues",
 		Long: "Show the counts, partitions, members and configs of queues.\n\n" + queueCountsHelp + `
-Accepted, retried, failed and expired count from the queue's creation or reset.
+The other counts begin at the queue's creation or reset. Expired messages were lost
+to retention or a trim, and removed ones to compaction or erasure.
 Members are Kafka clients; workers that use HTTP are not listed.`,
 		Example: "  stela queue describe mailer\n  stela queue describe mailer --all -o json",
 		Args:    cobra.MinimumNArgs(1),
@@ -58,6 +59,8 @@ func queueTables(q *client.QueueStatus) []*command.Table {
 	head.Add("retried", q.Retried)
 	head.Add("failed", q.Failed)
 	head.Add("expired", q.Expired)
+	head.Add("removed", q.Removed)
+	head.Add("cancelled", q.Cancelled)
 	head.Add("dead letters", letters)
 	partitions := &command.Table{Header: []string{"TOPIC", "PARTITION", "OFFSET", "BACKLOG", "IN-FLIGHT", "DELAYED", "OLDEST", "FAILED"}}
 	for i := range q.Partitions {

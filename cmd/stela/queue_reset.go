@@ -3,9 +3,11 @@ package main
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
 )
 
@@ -43,6 +45,7 @@ func (c *queueReset) run(ctx context.Context, name string) error {
 	if err != nil {
 		return err
 	}
+	before := c.glance(ctx, name)
 	t := &command.Table{Header: []string{"QUEUE", "TOPIC", "START"}}
 	for i, topic := range c.topics {
 		if err := c.call(ctx, func(ctx context.Context) error { return c.cl.Queue(name).Reset(ctx, topic, from) }); err != nil {
@@ -53,5 +56,30 @@ func (c *queueReset) run(ctx context.Context, name string) error {
 		}
 		t.Add(name, topic, from)
 	}
+	c.warnAboutDropped(name, skipped(before.Partitions, c.glance(ctx, name).Partitions, c.topics))
 	return c.print(map[string]any{"queue": name, "topics": c.topics, "start": from}, t)
+}
+
+// glance describes a queue for a warning, so it neither fails nor waits long.
+func (c *queueCommand) glance(ctx context.Context, name string) client.QueueStatus {
+	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, progressAfter))
+	defer cancel()
+	status, _ := c.cl.Queue(name).Describe(ctx)
+	return status
+}
+
+// skipped returns at most how many unsettled messages a reset of some topics has passed.
+func skipped(before, after []client.QueuePartition, topics []string) (count int64) {
+	for i := range min(len(before), len(after)) {
+		if slices.Contains(topics, before[i].Topic) {
+			count += max(0, min(before[i].Backlog, after[i].Offset-before[i].Offset))
+		}
+	}
+	return count
+}
+
+func (c *queueCommand) warnAboutDropped(name string, count int64) {
+	if count > 0 {
+		fmt.Fprintf(c.Err, "stela: warning: queue %s has dropped up to %d unsettled messages; its topics keep their records\n", command.Escape(name), count)
+	}
 }

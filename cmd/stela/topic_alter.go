@@ -84,6 +84,7 @@ func (c *topicAlter) run(ctx context.Context, names []string) error {
 	}
 	if hasConfigs {
 		c.warnNoEffect(ctx, cl, kmsg.ConfigResourceTypeTopic, names...)
+		c.warnAboutCleanup(ctx, cl, names, pairs)
 	}
 	return c.printDone("TOPIC", "changed", names, slices.Concat(rejected, failed, alsoFailed))
 }

@@ -13,12 +13,16 @@ func newTopicDelete(g *globalFlags) *cobra.Command {
 		Example: "  stela topic delete trial",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			adm, done, err := g.admin(cmd.Context())
+			cl, err := g.connect(cmd.Context())
 			if err != nil {
 				return err
 			}
-			defer done()
-			deleted, failed := command.DeleteTopics(cmd.Context(), adm, args)
+			defer cl.Close()
+			queues := describeQueues(cmd.Context(), cl)
+			deleted, failed := command.DeleteTopics(cmd.Context(), command.NewAdmin(cl), args)
+			for _, topic := range deleted {
+				g.warnAboutLosses(queues, topic, nil)
+			}
 			return g.printDone("TOPIC", "deleted", deleted, failed)
 		},
 	}

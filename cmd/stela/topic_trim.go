@@ -60,11 +60,12 @@ func (c *topicTrim) run(ctx context.Context, topic string) error {
 	if !c.yes && !c.dryRun && !command.IsTerminal(c.In) {
 		return command.Usagef("trimming cannot be undone; check it with --dry-run, then add --yes")
 	}
-	adm, done, err := c.admin(ctx)
+	cl, err := c.connect(ctx)
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer cl.Close()
+	adm := command.NewAdmin(cl)
 	plan, err := c.plan(ctx, adm, topic)
 	if err != nil {
 		return err
@@ -78,6 +79,7 @@ func (c *topicTrim) run(ctx context.Context, topic string) error {
 	}
 	if len(cuts) > 0 {
 		c.warnAboutUnread(ctx, adm, plan)
+		c.warnAboutLosses(describeQueues(ctx, cl), topic, plan)
 	}
 	if c.dryRun || len(cuts) == 0 {
 		return c.print(plan, trimTable(plan))
