@@ -287,3 +287,37 @@ test('a queue shows its backlog and its problems, gets its dead letters back, an
   await tab.confirm('mailer', 'Delete queue');
   await tab.sees('The queue mailer is deleted.', 'There are no queues');
 });
+
+test('one message is cancelled, and one dead letter is redriven or discarded', async (t) => {
+  await cluster.api('POST', '/topics', { name: 'print', partitions: 1 });
+  await cluster.stela(['queue', 'create', 'printer', '--topic', 'print', '--dead-letters', 'dlq.print']);
+  await cluster.api('POST', '/topics/print/records', Array.from({ length: 56 }, (_, n) => ({ value: `sheet ${n}.` })));
+  await cluster.stela(['queue', 'receive', 'printer', '-n', '3', '--reject']);
+  const tab = await open(t, admin);
+  /** @type {(row: string, name: string) => Promise<void>} */
+  const pressIn = (row, name) => tab.row(row).getByRole('button', { name }).click();
+  await tab.visit('queue', { name: 'printer' });
+  await tab.follow('Dead letters and their errors');
+  await tab.waitFor(tab.row('sheet 1.').getByText('a worker rejected the record'));
+  await pressIn('sheet 1.', 'Redrive');
+  await tab.press('Return dead letter');
+  await tab.sees('Dead letters returned: 1.');
+  await pressIn('sheet 2.', 'Discard');
+  await tab.press('Discard dead letter');
+  await tab.sees('The dead letter is discarded.', 'sheet 0.');
+  assert.doesNotMatch(await tab.text(), /sheet [12]/);
+
+  await tab.follow('printer');
+  await tab.follow('Waiting in print');
+  await tab.sees('sheet 1.');
+  await tab.follow('Next page');
+  await pressIn('sheet 54.', 'Cancel');
+  await tab.press('Cancel message');
+  await tab.sees('The message is cancelled.', 'sheet 55.');
+  assert.doesNotMatch(await tab.text(), /sheet 54/);
+  await tab.fill({ 'From offset': '56' });
+  await tab.press('Jump');
+  await tab.sees('Nothing is waiting here.');
+  await tab.follow('printer');
+  await tab.sees('1 cancelled', /^1Browse$/);
+});

@@ -137,6 +137,12 @@ test('queues', async (t) => {
   await tab.follow('Queues');
   await assertHarmless(tab);
   await tab.follow(/injected/);
+  await tab.follow('Dead letters and their errors');
+  await tab.press('Discard');
+  await assertHarmless(tab);
+  await tab.press('Keep it');
+  await tab.page.goBack();
+  await tab.sees('share.delivery.count.limit');
   await tab.press('Redrive');
   await assertHarmless(tab);
   await tab.press('Return dead letters');

@@ -12,6 +12,7 @@ import { button, errorNotice, field, form } from './widgets.js';
  * @property {string} title
  * @property {Child} content
  * @property {string} action the label of the button
+ * @property {string} [dismiss] the label of the other button
  * @property {() => Promise<void>} submit An error keeps the dialog open.
  * @property {string} [confirm] the name to type before a change that cannot be undone
  * @property {() => boolean} [isReady]
@@ -21,7 +22,7 @@ import { button, errorNotice, field, form } from './widgets.js';
  * Opens a dialog, and returns the function to call when the result of isReady has changed.
  * @param {DialogOptions} options
  */
-export function openDialog({ title, content, action, submit, confirm, isReady = () => true }) {
+export function openDialog({ title, content, action, dismiss = 'Cancel', submit, confirm, isReady = () => true }) {
   const phrase = confirm === undefined || isTypable(confirm) ? confirm : 'confirm';
   const typed = h('input', { autocomplete: 'off', autocapitalize: 'none', spellcheck: 'false' });
   const proceed = h('button', { class: phrase ? 'destructive' : 'primary' }, action);
@@ -55,7 +56,7 @@ export function openDialog({ title, content, action, submit, confirm, isReady = 
     content,
     phrase && field(`Type ${phrase} to confirm`, typed),
     problem,
-    h('div', { class: 'row end' }, button('Cancel', () => dialog.close()), proceed),
+    h('div', { class: 'row end' }, button(dismiss, () => dialog.close()), proceed),
   ));
   update();
   document.body.append(dialog);

@@ -4,7 +4,8 @@ import { change, get, path } from './api.js';
 import { chart } from './chart.js';
 import { openDialog } from './dialog.js';
 import { h, patch } from './dom.js';
-import { count, shorten } from './format.js';
+import { count, plural, shorten } from './format.js';
+import { jobsView } from './jobs.js';
 import { href, link, navigate } from './page.js';
 import { emptyState, figures, listing } from './parts.js';
 import { oldestAge } from './queues.js';
@@ -41,6 +42,12 @@ const configColumns = [
 
 /** @param {Page} page */
 export function queueView(page) {
+  if (page.parameter('topic')) jobsView(page);
+  else overview(page);
+}
+
+/** @param {Page} page */
+function overview(page) {
   const name = page.parameter('name');
   const parent = link('queues', {}, 'Queues');
   page.setTitle(name, { parent });
@@ -58,11 +65,11 @@ export function queueView(page) {
       parent,
       actions: [
         page.mayChange(queue, 'Read') && queue.deadLetters > 0 && button('Redrive', () => redrive(page, name)),
-        page.mayChange(queue, 'Delete') && button('Delete', () => deleteQueue(name), 'danger'),
+        page.mayChange(queue, 'Delete') && button('Delete', () => deleteQueue(queue), 'danger'),
       ],
     });
     const series = ['Backlog', 'In flight', 'Delayed'].map((name) => ({ name, points: trends.points(name) }));
-    patch(summary, warningsOf(queue), totalsOf(queue, trends), chart('Messages', series, count), outcomesOf(queue));
+    patch(summary, warningsOf(queue), totalsOf(queue, trends), listsOf(queue), chart('Messages', series, count), outcomesOf(queue));
     partitions.update(queue.partitions);
     members.update(queue.members);
     configs.update(queue.configs?.toSorted((a, b) => Number(a.default) - Number(b.default)) ?? []);
@@ -74,7 +81,7 @@ export function queueView(page) {
 function warningsOf({ problem, dying, expired }) {
   return [
     problem && notice('bad', `Dead letters cannot be stored (${count(dying)} waiting).`, shorten(problem, 600)),
-    expired > 0 && notice('warn', `Retention has removed records before they were settled (${count(expired)}).`, 'Add workers, or raise the retention of the topic.'),
+    expired > 0 && notice('warn', `Retention has removed records before they were settled (${count(expired)}).`, 'Add workers, raise the retention of the topic, or set share.retention.hold.enable.'),
   ];
 }
 
@@ -95,15 +102,21 @@ function totalsOf(queue, trends) {
 }
 
 /** @param {Queue} queue */
-function outcomesOf({ accepted, retried, failed }) {
-  return h('div', { class: 'muted' }, `Since the queue was created or reset: ${count(accepted)} accepted, ${count(retried)} retried, ${count(failed)} given up.`);
+function listsOf({ name, topics, deadLetterTopic }) {
+  const lists = topics.map((topic) => link('queue', { name, topic }, `Waiting in ${shorten(topic, 60)}`));
+  return h('div', { class: 'row links' }, lists, deadLetterTopic && link('queue', { name, topic: deadLetterTopic }, 'Dead letters and their errors'));
 }
 
-/** @param {string} name */
-function deleteQueue(name) {
+/** @param {Queue} queue */
+function outcomesOf({ accepted, retried, failed, cancelled, removed }) {
+  return h('div', { class: 'muted' }, `Since the queue was created or reset: ${count(accepted)} accepted, ${count(retried)} retried, ${count(failed)} given up, ${count(cancelled)} cancelled, ${count(removed)} removed by compaction or erasure.`);
+}
+
+/** @param {Queue} queue */
+function deleteQueue({ name, backlog }) {
   openDialog({
     title: `Delete ${name}`,
-    content: h('p', {}, 'This deletes the queue with its configs and what it knows about deliveries. Its topics and dead letters stay.'),
+    content: h('p', {}, `This deletes the queue with its configs and its backlog of ${plural(backlog, 'message')}. Its topics and dead letters stay.`),
     confirm: name,
     action: 'Delete queue',
     async submit() {

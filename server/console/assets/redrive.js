@@ -1,15 +1,15 @@
-// The dialog that returns dead letters to their queue.
+// The dialogs that return dead letters to their queue.
 
 import { get, path, urlOf } from './api.js';
 import { openDialog } from './dialog.js';
 import { h, show } from './dom.js';
-import { count } from './format.js';
+import { count, shorten } from './format.js';
 import { reload } from './page.js';
 import { request } from './request.js';
 import { notice } from './widgets.js';
 
 /** @import { Page } from './page.js' */
-/** @import { Queue, Redriven } from './types.js' */
+/** @import { Job, Queue, Redriven } from './types.js' */
 
 const lettersPerRequest = 1000;
 
@@ -32,8 +32,8 @@ export function redrive(page, name) {
       for (let left = deadLetters; left > 0 && status.isConnected; ) {
         const url = urlOf(path`/queues/${name}/redrive`, { limit: Math.min(left, lettersPerRequest) });
         /** @type {Redriven} */
-        const { returned, skipped, lost, postponed } = await (await request(url, { method: 'POST' })).json();
-        Object.assign(total, { returned: total.returned + returned, skipped: total.skipped + skipped, lost: total.lost + lost, postponed });
+        const { returned, skipped, lost, postponed, problem } = await (await request(url, { method: 'POST' })).json();
+        Object.assign(total, { returned: total.returned + returned, skipped: total.skipped + skipped, lost: total.lost + lost, postponed, problem });
         if (returned + skipped + lost === 0) break;
         left -= returned + skipped + lost;
         show(status, `Returned so far: ${count(total.returned)}`);
@@ -43,13 +43,29 @@ export function redrive(page, name) {
   });
 }
 
+/**
+ * @param {string} name
+ * @param {Job} letter
+ */
+export function redriveOne(name, { partition, offset }) {
+  openDialog({
+    title: `Redrive dead letter ${partition} / ${count(offset)}`,
+    content: h('p', {}, 'The queue delivers the message of this letter again.'),
+    action: 'Return dead letter',
+    async submit() {
+      const response = await request(urlOf(path`/queues/${name}/redrive`, { partition, offset }), { method: 'POST' });
+      reload(resultOf(await response.json()));
+    },
+  });
+}
+
 /** @param {Redriven} total */
-function resultOf({ returned, skipped, lost, postponed }) {
+function resultOf({ returned, skipped, lost, postponed, problem }) {
   return notice(
     lost + postponed > 0 ? 'warn' : 'good',
     `Dead letters returned: ${count(returned)}.`,
     skipped > 0 && `Skipped as repeats or letters of other queues: ${count(skipped)}. `,
     lost > 0 && `Lost, because neither the topic nor the letter can supply the message: ${count(lost)}. `,
-    postponed > 0 && 'The queue has no room for the others. Redrive again when its workers have caught up.',
+    postponed > 0 && (problem ? `The others stay: ${shorten(problem, 600)}.` : 'The queue has no room for the others. Redrive again when its workers have caught up.'),
   );
 }

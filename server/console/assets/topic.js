@@ -49,7 +49,7 @@ export function topicView(page) {
 function deleteTopic({ name, summary }) {
   openDialog({
     title: `Delete ${name}`,
-    content: h('p', {}, `This deletes the topic, its ${plural(summary.records, 'record')} and the offsets of its groups. It cannot be undone.`),
+    content: h('p', {}, `This deletes the topic, its ${plural(summary.records, 'record')} and the offsets of its groups. Queues lose the messages and dead letters in it. It cannot be undone.`),
     confirm: name,
     action: 'Delete topic',
     async submit() {

@@ -174,6 +174,8 @@ export interface QueueCounts {
   retried: number;
   failed: number;
   expired: number;
+  removed: number;
+  cancelled: number;
   problem?: string;
 }
 
@@ -203,6 +205,14 @@ export interface Redriven {
   skipped: number;
   lost: number;
   postponed: number;
+  problem?: string;
+}
+
+export interface Job extends StoredRecord {
+  state: string;
+  failures: number;
+  due?: string;
+  error?: string;
 }
 
 export interface ResetPlan {
