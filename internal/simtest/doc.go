@@ -32,6 +32,8 @@
 //     fell, and all nodes store the same state (queues_check.go);
 //   - workers that fetch ahead, close, crash and release whole batches lose only the jobs on which
 //     their handlers fail (queues_conservation.go);
+//   - beside compaction, retention, trims and cancellations, each job was accepted, has a dead letter or
+//     was counted with its cause, and a queue that holds back retention lost none (cleaned_queues.go);
 //   - the replicas are identical up to the commit index, apart from purged entries, and no damage is left,
 //     except for a flipped bit in a dead entry that all other nodes have removed.
 //

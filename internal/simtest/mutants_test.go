@@ -242,6 +242,18 @@ var mutants = []mutant{
 		faults: "kill,restart", seeds: 4,
 	},
 	{
+		name: "queue: compacted records are not counted", file: "server/delivery/unsettled.go",
+		from:   "st.totals.Removed += offsets",
+		to:     "_ = offsets",
+		faults: "restart", seeds: 4,
+	},
+	{
+		name: "queue: the cleaner removes records that are held back", file: "server/cleaner/held.go",
+		from:   "offset = min(offset, first)",
+		to:     "_ = first",
+		faults: "restart", seeds: 4,
+	},
+	{
 		name: "queue: expired records are not counted", file: "server/delivery/state.go",
 		from:   "st.totals.Expired += int64(expired)",
 		to:     "_ = expired",

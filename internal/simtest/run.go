@@ -208,6 +208,11 @@ func (r *run) checkHistory(ctx context.Context, history *History) error {
 			r.Violations = append(r.Violations, err.Error())
 		}
 	}
+	for _, q := range r.work.cleaned {
+		if err := q.check(limited, r.work); err != nil {
+			r.Violations = append(r.Violations, err.Error())
+		}
+	}
 	for _, p := range r.erased {
 		if err := p.check(limited, r); err != nil {
 			r.Violations = append(r.Violations, err.Error())

@@ -50,6 +50,7 @@ type Workload struct {
 	random        func() *rand.Rand
 	seed          uint64
 	busy          atomic.Bool
+	cleaned       []*cleanedQueue
 }
 
 // SetBusy switches the clients between many requests per second, for episodes with faults, and a few requests
@@ -153,6 +154,7 @@ func (w *Workload) Start(producers, appenders int) {
 	w.run(func() { w.follow(ctx, "follower") })
 	w.run(func() { w.consume(ctx) })
 	w.startQueues(ctx)
+	w.startCleanedQueues(ctx)
 }
 
 func (w *Workload) run(f func()) {
