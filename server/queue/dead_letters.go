@@ -160,6 +160,9 @@ func (s *Service) buildLetters(name string, source *broker.Partition, dead []del
 			if batchOverhead+sizeOf(&letter) > limit { // Redrive needs only the headers.
 				letter = newLetter(name, source, offset, d, subscription.Event{})
 			}
+			if batchOverhead+sizeOf(&letter) > limit { // Even the handler's error is too long.
+				letter = newLetter(name, source, offset, delivery.Dead{Range: d.Range, Cause: d.Cause}, subscription.Event{})
+			}
 			if builder.Count() == most || builder.Count() > 0 && builder.Bytes()+batchOverhead+sizeOf(&letter) > limit {
 				return builder, before(dead, offset)
 			}

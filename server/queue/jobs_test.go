@@ -72,3 +72,17 @@ func TestRedriveOneLetter(t *testing.T) {
 		f.expect("b")
 	})
 }
+
+func TestListedLettersHaveTheErrorsThatFit(t *testing.T) {
+	withQueue(t, 1, nil, func(f *fixture) {
+		f.alter(deadTopic, "max.message.bytes=600")
+		f.send("a", "b")
+		got := f.expect("a", "b")
+		f.acknowledge(client.Outcomes{Reject: got, Errors: map[string]string{got[0]: strings.Repeat("long", 200), got[1]: "no paper"}})
+		f.status()
+		letters, err := f.queue.Peek(f.t.Context(), deadTopic, 0, 0, 10)
+		if err != nil || len(letters) != 2 || !strings.HasSuffix(letters[1].Error, ": no paper") {
+			t.Errorf("%+v, %v", letters, err)
+		}
+	})
+}
