@@ -85,8 +85,8 @@ const (
 // maxHeaderBytes bounds the request line and the headers of a request together.
 const maxHeaderBytes = 16 << 10
 
-// maxPathSegments bounds the segments of a path; no route has more.
-const maxPathSegments = 8
+// maxPathSegments bounds the segments of a path; no route has more, even below the console.
+const maxPathSegments = 9
 
 // withDefaults returns the configuration with defaults for the fields that are not set.
 func (c Config) withDefaults() Config {

@@ -43,7 +43,7 @@ func TestRoutes(t *testing.T) {
 			{"GET", "/health/liv%65", 200, "live"}, // decoded once
 			{"GET", "/health/liv%2565", 404, "no-route"},
 			{"GET", "/v1/topics//streams/x", 404, "no-route"},
-			{"GET", "/a/b/c/d/e/f/g/h/i", 400, "segments"},
+			{"GET", "/a/b/c/d/e/f/g/h/i/j", 400, "segments"},
 			{"PUT", streamPath, 405, "append with POST"},
 			{"OPTIONS", streamPath, 405, "allowed here: DELETE, GET, HEAD, POST"},
 			{"GET", streamPath + "?form=3", 400, "there are only from, direction"},
