@@ -25,9 +25,6 @@ const (
 	caughtUpPollInterval = 10 * time.Millisecond
 )
 
-// ErrNoRoom says why a node is not ready. The cluster's health recognizes its text.
-var ErrNoRoom = errors.New("this node gets no vote while its disk is full")
-
 // isPromotable reports whether a peer lacks a vote in a shard that this node leads, and may get it now.
 func (n *Node) isPromotable(peer transport.Peer) bool {
 	lacksVote := false

@@ -14,6 +14,9 @@ const MaxNodes = 9
 // ErrRefused matches the errors for changes that would fail again if they were repeated.
 var ErrRefused = errors.New("the change of nodes is refused")
 
+// ErrNoRoom says why a node is not ready. The cluster's health recognizes its text.
+var ErrNoRoom = errors.New("this node gets no vote while its disk is full")
+
 type refusal string
 
 func (r refusal) Error() string        { return string(r) }

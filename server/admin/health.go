@@ -10,7 +10,6 @@ import (
 
 	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/replication"
 )
 
 // The statuses of a cluster.
@@ -146,7 +145,7 @@ var nodeChecks = []struct {
 		return when(n.Unrepaired > 0, "has damaged data that it could not repair yet")
 	}, "Check that the other nodes run, and replace this node's disk."},
 	{func(n *Report, _ []ShardHealth) string {
-		return when(strings.Contains(n.Problem, replication.ErrNoRoom.Error()), "cannot catch up, because its disk is too small")
+		return when(strings.Contains(n.Problem, registry.ErrNoRoom.Error()), "cannot catch up, because its disk is too small")
 	}, "Enlarge its disk, or remove it with 'stela cluster remove'."},
 	{func(n *Report, shards []ShardHealth) string {
 		return when(n.Change.State == registry.Joining, fmt.Sprintf("is joining, and has caught up in %d of %d shards", n.Change.Votes, len(shards)))
