@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -113,6 +114,10 @@ func (c *topicImport) upload(ctx context.Context, cluster *transfer.Cluster, lin
 				return true, response.Body.Close()
 			}
 			return lines == nil && attempts == len(api.named), err
+		case http.StatusBadRequest:
+			if strings.Contains(err.Error(), "unknown field") {
+				err = fmt.Errorf("the node at %s runs an older release, which cannot truncate copied streams; finish the upgrade", request.URL.Host)
+			}
 		}
 		return true, err
 	})

@@ -37,11 +37,14 @@ func TestTopicRestore(t *testing.T) {
 
 	output := s.expect(0, "", restore+"ledger", "imported 3", "restores the deleted topic")
 	s.wantExport("ledger-restored", export)
-	s.expect(1, "", restore+"ledger --as ledger", "not an event store")
-	s.expect(0, "", restore+"ledger --as again "+regexp.MustCompile(`--at \S+`).FindString(output), "imported 1")
 	s.expect(0, "", restore+"paid --as paid", "imported 2")
-	s.expect(0, "", restore+"paid --as paid", "imported 0")
 	s.expect(0, "", "topic export paid", `"committed"`, `"plain"`)
 	s.expect(1, "", restore+"ledgr", "has no topic ledgr")
 	s.expect(1, "", restore+"ledger --as a/b", "create topic a/b")
+	if testing.Short() {
+		return
+	}
+	s.expect(0, "", restore+"paid --as paid", "imported 0")
+	s.expect(1, "", restore+"ledger --as ledger", "not an event store")
+	s.expect(0, "", restore+"ledger --as again "+regexp.MustCompile(`--at \S+`).FindString(output), "imported 1")
 }
