@@ -30,9 +30,9 @@ func TestSuperUsersAndSecretsInURLsAreHidden(t *testing.T) {
 				t.Errorf("an administrator gets %s", text)
 			}
 		}
-		described, err := n.admin.DescribeBrokerConfigs(t.Context(), 1)
+		described, err := n.admin.DescribeBrokerConfigs(n.t.Context(), 1)
 		if err != nil || len(described) != 1 || len(described[0].Configs) == 0 {
-			t.Fatal(described, err)
+			n.t.Fatal(described, err)
 		}
 		for _, config := range described[0].Configs {
 			values := []*string{config.Value}
