@@ -90,6 +90,7 @@ func Run(ctx context.Context, request Request) (*Report, error) {
 	for _, f := range a.facts {
 		a.checkCause(f)
 	}
+	a.dropRefused()
 	for id, o := range a.orders {
 		outcome := a.checkEnd(o)
 		a.report.Orders[id] = outcome

@@ -23,6 +23,8 @@ type fact struct {
 	late bool
 	// erased says that only the position, the time, the type and the id are known.
 	erased bool
+	// doubtful says that the order service may refuse a foreign order for a misspelled or repeated member.
+	doubtful bool
 
 	amount   int64
 	currency string

@@ -1,11 +1,13 @@
 package audit
 
 import (
+	"bytes"
 	"cmp"
 	"encoding/json"
+	"fmt"
+	"slices"
 	"strings"
 
-	"github.com/stela-db/stela/internal/charset"
 	"github.com/stela-db/stela/services/event"
 )
 
@@ -19,10 +21,9 @@ func (a *auditor) visitForeign(f *fact, e *event.StoredEvent) {
 	f.kind = foreignOrder
 	a.checkID(f)
 	var o struct {
-		OrderID            json.RawMessage
-		Total              json.Number
-		Status, CustomerID string
-		Currency           string `like:"currencyCode"`
+		OrderID                      json.RawMessage
+		Total                        json.Number
+		Status, Currency, CustomerID string
 	}
 	if json.Unmarshal(e.Value, &o) != nil || o.Status != "" && !strings.EqualFold(o.Status, "CREATED") {
 		return
@@ -31,14 +32,38 @@ func (a *auditor) visitForeign(f *fact, e *event.StoredEvent) {
 	if json.Unmarshal(o.OrderID, &id) != nil && strings.Trim(string(o.OrderID), "0123456789") == "" {
 		id = string(o.OrderID)
 	}
-	// An older release may have accepted a total with more digits than its currency has today,
-	// or a repeated or misspelled member.
+	// An older release may have accepted a total with more digits than its currency has today.
 	f.order = id
 	currency := cmp.Or(o.Currency, event.DefaultCurrency)
 	total, err := event.ParseMinor(o.Total, currency)
-	err = cmp.Or(err, charset.CheckMembers(e.Value, &o), charset.CheckSpelling(e.Value, &o))
 	if err == nil && total > 0 && event.IsOrderID(id) && event.IsCurrency(currency) {
-		f.amount, f.currency = total, currency
+		f.amount, f.currency, f.doubtful = total, currency, hasFurtherMembers(e.Value)
 		a.orders[id] = append(a.orders[id], f)
+	}
+}
+
+// hasFurtherMembers reports whether a valid order has an unknown or a repeated member.
+func hasFurtherMembers(object []byte) bool {
+	unseen := map[string]bool{"orderid": true, "total": true, "status": true, "currency": true, "customerid": true}
+	decoder := json.NewDecoder(bytes.NewReader(object))
+	for _, err := decoder.Token(); err == nil && decoder.More(); err = decoder.Decode(new(json.RawMessage)) {
+		token, _ := decoder.Token() // The object has been decoded before.
+		name := strings.ToLower(fmt.Sprint(token))
+		if !unseen[name] {
+			return true
+		}
+		delete(unseen, name)
+	}
+	return false
+}
+
+// dropRefused forgets the doubtful orders that were not placed. The others are checked like any order.
+func (a *auditor) dropRefused() {
+	for id, o := range a.orders {
+		placed := o.find(orderPlaced)
+		a.orders[id] = slices.DeleteFunc(o, func(f *fact) bool { return f.doubtful && (placed == nil || !placed.erased && placed.cause != f.id) })
+		if len(a.orders[id]) == 0 {
+			delete(a.orders, id)
+		}
 	}
 }

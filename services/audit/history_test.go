@@ -75,7 +75,7 @@ func newHistory(t *testing.T) *history {
 	h.add("rejected", "", event.OrderCancel{})
 
 	// Partition 1 has only foreign records, so corruptions do not change the ids of their positions.
-	h.produce("9827/foreign", `{"orderId":9827,"total":1.00,"status":"CREATED"}`).headers[event.HeaderCorrelation] = "9827"
+	h.produce("9827/foreign", `{"orderId":9827,"total":1.00,"status":"CREATED","note":"gift"}`).headers[event.HeaderCorrelation] = "9827"
 	h.produce("junk", `{"orderId":"9828","total":"a lot"}`)
 	h.capture("9827", h.accept("9827", "CUSTOM", 1))
 	h.get("9827/order.placed").headers[event.HeaderCausation] = event.ExternalID(event.OrderEvents, 1, 0)
