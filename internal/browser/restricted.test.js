@@ -86,7 +86,7 @@ test('a restricted user sees and does only what the ACLs allow, on every page', 
   await tab.visit('topic', { name: 'salaries' });
   await tab.sees(/may not Describe/);
   for (const request of ['GET topics/~salaries/records', 'POST topics/~orders/records', 'DELETE topics/~orders', 'DELETE groups/~orders-readers', 'GET access/rules',
-    'GET queues/~salaries-workers', 'POST queues/~orders-workers/redrive', 'DELETE queues/~orders-workers', 'DELETE topics/~orders/queues/~orders-workers/messages/0/0']) {
+    'GET queues/~salaries-workers', 'POST queues/~orders-workers/redrive', 'DELETE queues/~orders-workers', 'DELETE topics/~orders/queues/~orders-workers/messages/~0/~0']) {
     const [method = '', route] = request.split(' ');
     assert.equal(await statusOf(tab, method, `/console/v1/${route}`), 403, request);
   }

@@ -82,11 +82,11 @@ function cancel(name, topic, job) {
   const action = isLetter ? 'Discard dead letter' : 'Cancel message';
   openDialog({
     title: `${action} ${job.partition} / ${count(job.offset)}`,
-    content: [valueOf(job), h('p', {}, isLetter ? 'No redrive will return this letter.' : 'This queue will not deliver the message.', ' The topic keeps the record.')],
+    content: [h('pre', {}, valueOf(job)), h('p', {}, isLetter ? 'No redrive will return this letter.' : 'This queue will not deliver the message.', ' The topic keeps the record.')],
     action,
     dismiss: 'Keep it',
     async submit() {
-      await change('DELETE', `${path`/topics/${topic}/queues/${name}`}/messages/${job.partition}/${job.offset}`);
+      await change('DELETE', path`/topics/${topic}/queues/${name}/messages/${String(job.partition)}/${String(job.offset)}`);
       reload(notice('good', isLetter ? 'The dead letter is discarded.' : 'The message is cancelled.'));
     },
   });
