@@ -67,15 +67,13 @@ func decodeStrictly(text []byte, into any) error {
 }
 
 // A jsonText is a string, null, or any other JSON value as its text. Clients may thus write
-// 3600000 for a config and an object for a record's value.
+// 3600000 for a config.
 type jsonText struct {
 	bytes []byte // nil for null
-	given bool
 }
 
 // UnmarshalJSON implements json.Unmarshaler.
 func (t *jsonText) UnmarshalJSON(value []byte) error {
-	t.given = true
 	switch value[0] {
 	case 'n':
 		t.bytes = nil
