@@ -28,7 +28,7 @@ var layers = map[string][]string{
 	},
 	"server/transaction": {"log/index", "log/record", "server/apierr", "server/rows"},
 	"server/cleaner": {
-		"log", "log/index", "log/record", "replication", "server/apierr", "server/clock", "server/delivery", "server/meta", "server/rpc",
+		"log", "log/index", "log/record", "replication", "server/apierr", "server/clock", "server/delivery", "server/meta",
 	},
 	"server/layout":  {"log/index", "log/record", "replication", "server/cleaner"},
 	"server/restore": {"log", "log/index", "log/record", "replication", "server/layout", "server/streams"},
@@ -58,7 +58,7 @@ var layers = map[string][]string{
 		"log/index", "log/record", "server/apierr", "server/cleaner", "server/layout", "server/meta", "server/rpc", "server/streams",
 	},
 	"server/controller": {
-		"log", "log/index", "log/record", "replication", "server/access", "server/apierr", "server/clock", "server/meta",
+		"log", "log/index", "log/record", "replication", "server/access", "server/apierr", "server/clock", "server/meta", "server/rpc",
 	},
 	"server/broker": {
 		"log", "log/index", "log/record", "replication",
