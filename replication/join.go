@@ -113,7 +113,8 @@ func (n *Node) requestAt(ctx context.Context, address string, request joinReques
 	message, _ := json.Marshal(request) // It cannot fail.
 	b, err := n.endpoint.Join(ctx, address, message)
 	if errors.Is(err, transport.ErrOtherCluster) && !n.hasOtherVoters() { // Otherwise, the node at the address may be the wrong one.
-		err = registry.Refuse("%s has the data of another cluster than that of %s; to join that cluster, pass an empty directory", n.config.Dir, address)
+		err = registry.Refuse("%s has the data of another cluster than that of %s; to keep this data, leave out --join; "+
+			"to join that cluster, pass an empty directory", n.config.Dir, address)
 	}
 	if err == nil {
 		err = json.Unmarshal(b, &response)

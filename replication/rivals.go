@@ -68,10 +68,28 @@ func (n *Node) rivalError() error {
 		return fmt.Errorf("node %d runs another cluster in which this node is a member, and %s has a cluster of its own: "+
 			"if this node had lost its disk, move that directory away and pass --join with the --raft address of node %[1]d; otherwise stop node %[1]d", rivals[0], n.config.Dir)
 	case len(rivals) > 1 || !n.hasWaited.Load():
-		return fmt.Errorf("%s to another cluster than %s, and both clusters could take writes: stop the nodes whose data you give up; %s",
-			describeNodes(rivals, "belongs", "belong"), n.config.Dir, oneCopyOnly)
+		return n.twoClustersError(rivals)
 	}
 	return nil
+}
+
+func (n *Node) twoClustersError(rivals []int32) error {
+	return fmt.Errorf("%s to another cluster than %s, and both clusters could take writes: stop the nodes whose data you give up; %s",
+		describeNodes(rivals, "belongs", "belong"), n.config.Dir, oneCopyOnly)
+}
+
+// giveWayAt takes an address at which a greeting has found another cluster. It returns an error if that is
+// a configured peer and this node is alone. Such a node must stop before it dials its peers, since a
+// healthy single node would take it for a rival and stop too. Raft does not run yet, so the files decide.
+func (n *Node) giveWayAt(address string) error {
+	identity := n.currentIdentity()
+	beganAlone := len(identity.members) == 0 || isSoleFounder(identity)
+	others := n.otherNodes()
+	peer := slices.IndexFunc(others, func(node int32) bool { return n.config.Peers[node] == address })
+	if peer < 0 || !beganAlone || slices.ContainsFunc(others, func(node int32) bool { return n.Registry().Find(node).State.Votes() }) {
+		return nil
+	}
+	return n.twoClustersError(others[peer : peer+1])
 }
 
 func (n *Node) isSoleVoter() bool {

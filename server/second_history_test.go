@@ -88,6 +88,29 @@ func TestOnlyTheFirstRecoveredNodeStarts(t *testing.T) {
 	})
 }
 
+func TestNewcomerWithItsOwnDataStopsNoSingleNode(t *testing.T) {
+	eachCase(t, map[string]func(*trio){
+		"used before": func(*trio) {},
+		"recovered":   func(c *trio) { c.separate(2, false) },
+		"restored":    func(c *trio) { c.separate(2, true) },
+	}, func(t *testing.T, prepare func(*trio)) {
+		c := newSingle(t)
+		c.also(func(config *Config) { config.Join = nil })
+		c.start(2)
+		c.ready()
+		c.stopNode(2)
+		prepare(c)
+		config := c.config(2)
+		config.Peers = map[int32]string{1: "n1:1", 2: "n2:1"}
+		wantNoStart(t, config, "empty directories")
+		config.Peers, config.Join = nil, []string{"n1:1"}
+		wantNoStart(t, config, "leave out --join")
+		if err := awaitFailure(c.nodes[1]); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 func TestLoneNodeStopsWhenItsOldClusterReturns(t *testing.T) {
 	eachCase(t, map[string]bool{"wiped": true, "recovered": false}, func(t *testing.T, wiped bool) {
 		c := newSingle(t)
