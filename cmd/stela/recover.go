@@ -146,7 +146,7 @@ func (r *recoverReport) next() string {
 	case !r.Accepted:
 		return fmt.Sprintf("nothing was changed; 'stela recover --data %s --accept-loss' accepts the loss", r.Data)
 	case r.Cluster:
-		return "start this node as before, then the others with empty directories and --join to this one"
+		return "stop the other nodes; start this node as before, then the others with empty directories and --join to this one"
 	}
 	return "start the node"
 }
