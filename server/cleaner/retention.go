@@ -28,6 +28,7 @@ type retentionState struct {
 	oldestTimestamp int64         // running maximum of timestamps at the first run, ms
 	end             record.Offset // after the last run in bytes
 	bytes           int64         // between start and end
+	bySize          record.Offset // the start that the limit on bytes asked for in the last pass, or 0
 
 	proposed      record.Offset // the last start that was proposed because of the bytes
 	proposedBytes int64         // between start and proposed
@@ -37,6 +38,7 @@ type retentionState struct {
 type expiry struct {
 	LogStart
 	old     record.Offset // the present start
+	bySize  record.Offset // The records from here on expire only by time.
 	options *meta.TopicOptions
 }
 
@@ -88,7 +90,7 @@ func (c *Cleaner) retain(isChosen func(record.Partition) bool) map[record.Partit
 			case err != nil:
 				c.logUnlessNotLeader("retention failed", s, err)
 			case start >= 0:
-				expiries[s.ID()] = append(expiries[s.ID()], expiry{LogStart{partition, start}, state.start, options})
+				expiries[s.ID()] = append(expiries[s.ID()], expiry{LogStart{partition, start}, state.start, state.bySize, options})
 			}
 		}
 	}
@@ -110,6 +112,8 @@ func (c *Cleaner) expire(s Shard, expiries []expiry) bool {
 	var starts []LogStart
 	for _, e := range expiries {
 		var err error
+		e.Offset, err = c.stopAtUndated(s, e.Partition, max(e.old, e.bySize), e.Offset)
+		c.logUnlessNotLeader("retention failed", s, err)
 		if e.Offset, err = stopAtHeld(c.config.Index, view, e.Partition, e.Offset); e.Offset <= e.old {
 			c.logUnlessNotLeader("retention failed", s, err)
 			continue
@@ -174,6 +178,7 @@ func (c *Cleaner) startIn(current layout, s Shard, partition record.Partition, s
 		*state = fresh
 	}
 	wanted := start
+	state.bySize = 0
 	if ms := options.RetentionMs; ms >= 0 && state.oldestTimestamp >= 0 && state.oldestTimestamp < now-ms {
 		run, ok, err := c.config.Index.RunAtTime(partition, now-ms)
 		switch {
@@ -190,7 +195,7 @@ func (c *Cleaner) startIn(current layout, s Shard, partition record.Partition, s
 		if err != nil {
 			return -1, err
 		}
-		wanted = max(wanted, at)
+		wanted, state.bySize = max(wanted, at), at
 	}
 	if wanted == start {
 		return -1, nil

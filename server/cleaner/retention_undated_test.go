@@ -1,0 +1,39 @@
+package cleaner
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/log/record"
+)
+
+func TestRetentionKeepsUndatedRecordsUnlessAnOldOneFollows(t *testing.T) {
+	for batches, want := range map[string]record.Offset{
+		"old undated":             1,
+		"old old undated undated": 2,
+		"old undated new":         1,
+		"old undated old undated": 3,
+		"old undated older":       3,
+		"old older new":           2,
+	} {
+		withNode(t, batches, func(_ *testing.T, n *testNode) {
+			p := n.create("t", "retention.ms=60000")
+			for kind := range strings.FieldsSeq(batches) {
+				n.skip(time.Second)
+				now, b := n.now().UnixMilli(), record.NewBuilder()
+				b.Add(map[string]int64{"older": now - 200_000, "old": now - 100_000, "new": now, "undated": -1}[kind], nil, nil, nil)
+				batch, err := b.AppendBatch(nil, nil)
+				n.check(err)
+				p.store(batch)
+			}
+			for range 2 {
+				n.cleaner.applyRetention()
+				p.wantStart(want)
+			}
+			n.alter("t", "retention.bytes=0")
+			n.cleaner.applyRetention()
+			p.wantStart(p.state().end)
+		})
+	}
+}
