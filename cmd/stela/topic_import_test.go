@@ -51,6 +51,7 @@ func TestTopicExportAndImport(t *testing.T) {
 		"resume":       testImportResumes,
 		"concurrent":   testConcurrentImports,
 		"used topic":   testImportIntoAUsedTopic,
+		"newer values": testImportKeepsNewerValues,
 		"retention":    testImportOfOldRecords,
 		"transactions": testExportOfTransactions,
 		"event store":  testImportOfAnEventStore,
@@ -129,6 +130,17 @@ func testImportIntoAUsedTopic(_ *testing.T, s *shell) {
 	s.expect(0, export, "topic import latest", "imported 0 already there 1 compacted or deleted since 2")
 	s.expect(0, export, "topic import latest --append")
 	s.expect(0, "", "topic export latest", `"new","headers":[]} {"exported"`)
+}
+
+func testImportKeepsNewerValues(_ *testing.T, s *shell) {
+	const live = `{"timestamp":5,"key":"changed","value":"live"} {"timestamp":5,"key":"deleted","value":null}
+{"timestamp":5,"key":"stale","value":"live"}`
+	const saved = `{"timestamp":1,"key":"changed","value":"saved"} {"timestamp":2,"key":"changed","value":null}
+{"timestamp":1,"key":"deleted","value":"saved"} {"timestamp":1,"key":"lost","value":"saved"}
+{"timestamp":6,"key":"stale","value":"saved"} {"timestamp":4,"key":"stale","value":"last"}`
+	s.expect(0, live, "topic import table -p 1 -c cleanup.policy=compact")
+	s.expect(0, saved, "topic import table --append", "imported 3", "newer values for 2 of the keys")
+	s.expect(0, "", "topic export table", `"lost"`, `"last","headers":[]} {"exported"`)
 }
 
 func testImportOfOldRecords(_ *testing.T, s *shell) {

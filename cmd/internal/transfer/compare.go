@@ -42,12 +42,18 @@ func (j *job) loadTarget(ctx context.Context) error {
 	if copy(j.ends, ends[j.Topic]); len(ends[j.Topic]) != len(j.ends) {
 		return fmt.Errorf("topic %s has just got more partitions; run the command again", j.Topic)
 	}
+	if j.Append && j.target.effective.isCompacted() && !j.ignoresTimes {
+		j.newer = map[string]int64{}
+	}
 	read := int64(0)
 	j.Progress("reading what the topic has", 0, 0)
 	err = j.read(ctx, j.Topic, ends, func(r *recordline.Record) error {
 		read += sizeOf(r)
 		j.Progress("reading what the topic has", read, 0)
 		j.stored[r.Partition] = append(j.stored[r.Partition], storedRecord{j.digest(r, r.IsErased()), r.Offset})
+		if j.newer != nil && r.Key != nil && r.Timestamp > j.newer[string(r.Key)] {
+			j.newer[string(r.Key)] = r.Timestamp
+		}
 		if j.isMarked(r) {
 			j.events[string(r.Key)]++
 		}
@@ -57,6 +63,30 @@ func (j *job) loadTarget(ctx context.Context) error {
 		for _, stored := range j.stored {
 			slices.SortFunc(stored, byDigest)
 		}
+	}
+	return err
+}
+
+// keepNewer finds the keys that must get no record, because compaction would then delete a newer value.
+func (j *job) keepNewer(ctx context.Context) error {
+	if len(j.newer) == 0 {
+		return nil
+	}
+	inTopic := j.newer
+	j.newer = map[string]int64{}
+	_, err := j.Source(ctx, func(r *recordline.Record) error {
+		switch at, ok := inTopic[string(r.Key)]; {
+		case !ok || r.Key == nil || r.IsAborted():
+		case r.Timestamp < at:
+			j.newer[string(r.Key)] = at
+		default:
+			delete(inTopic, string(r.Key))
+			delete(j.newer, string(r.Key))
+		}
+		return nil
+	})
+	if err == nil && len(j.newer) > 0 {
+		j.Note("topic %s keeps its newer values for %d of the keys; to get the older ones, use a new name", j.Topic, len(j.newer))
 	}
 	return err
 }
@@ -115,6 +145,10 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32) bool {
 	// Compaction keeps a key's last record, so an older one must not be written without its successors.
 	if !c.written[string(r.Key)] && (c.take(partition, c.digest(r, false)) || c.isEventStore && c.take(partition, c.digest(r, true))) {
 		c.present++
+		return false
+	}
+	if _, ok := c.newer[string(r.Key)]; ok && r.Key != nil {
+		c.removed++
 		return false
 	}
 	if c.target.effective.isCompacted() {

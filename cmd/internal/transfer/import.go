@@ -30,7 +30,7 @@ type Result struct {
 	Created  bool   `json:"created"`
 	Imported int64  `json:"imported"`
 	Present  int64  `json:"present"` // The topic had them already.
-	Removed  int64  `json:"removed"` // The topic had them, and has compacted or expired them.
+	Removed  int64  `json:"removed"` // The topic has compacted or expired them, or has newer values of their keys.
 	Aborted  int64  `json:"aborted"`
 }
 
@@ -49,6 +49,9 @@ type job struct {
 	ends   []int64
 	stored [][]storedRecord // ordered by offset, or with Append by digest
 	events map[string]int64 // by key: the length of each stream that has a marker in the source
+	// newer has the latest timestamp of each key that is newer in a compacted topic than in the source. Until
+	// keepNewer has run, it has all keys of the topic. It is nil without Append.
+	newer map[string]int64
 }
 
 // Import writes the records of a source that a topic lacks, and creates the topic if necessary. It reads
@@ -97,6 +100,9 @@ func (j *job) prepareTarget(ctx context.Context) error {
 		return j.createTarget(ctx)
 	}
 	if err := j.loadTarget(ctx); err != nil {
+		return err
+	}
+	if err := j.keepNewer(ctx); err != nil {
 		return err
 	}
 	var missing extent

@@ -136,6 +136,9 @@ func (w *writer) connect(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
+		if response.ErrorCode == kerr.ClusterAuthorizationFailed.Code { // Write on any topic allows a producer id.
+			return fmt.Errorf("an import needs Write on topic %s: %w", w.Topic, kerr.TopicAuthorizationFailed)
+		}
 		if err := kerr.ErrorForCode(response.ErrorCode); err != nil {
 			return err
 		}
