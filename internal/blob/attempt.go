@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"path"
+	"strings"
 	"sync"
 	"time"
 
@@ -119,7 +120,22 @@ func (a *attempt) redirect(request *http.Request, location, region string) (*htt
 		request.Header.Del("X-Amz-Content-Sha256")
 		return request, nil
 	}
+	if !isSameService(a.bucket.endpoint.Hostname(), target.Hostname()) {
+		return nil, fmt.Errorf("the server redirects to another host, %.100q; if you trust it, name it as the endpoint", target.Host)
+	}
 	return signer.SignV4(*request, a.keys.AccessKeyID, a.keys.SecretAccessKey, a.keys.SessionToken, region), nil
+}
+
+// isSameService reports whether a host may get the endpoint's credentials. Otherwise a server could have
+// requests signed for any other service that accepts them.
+func isSameService(endpoint, host string) bool {
+	endpoint, host = "."+strings.ToLower(endpoint), "."+strings.ToLower(host)
+	for _, domain := range []string{endpoint, ".amazonaws.com", ".amazonaws.com.cn"} {
+		if strings.HasSuffix(endpoint, domain) && strings.HasSuffix(host, domain) {
+			return true
+		}
+	}
+	return false
 }
 
 type uploadReader struct {

@@ -152,6 +152,19 @@ func TestRedirects(t *testing.T) {
 	}
 }
 
+func TestRedirectsAreNotSignedForOtherHosts(t *testing.T) {
+	other := listen(t, func(_ http.ResponseWriter, r *http.Request) {
+		t.Errorf("the other host got a request as %s", signedAs(r))
+	})
+	for _, status := range []int{301, 302, 307} {
+		address := listen(t, http.RedirectHandler(strings.Replace(other, "127.0.0.1", "localhost", 1)+"/key", status).ServeHTTP)
+		err := open(t, "s3://backups?endpoint="+address, account(t, "", envKeys)).Put(t.Context(), "key", []byte("data"))
+		if !strings.Contains(fmt.Sprint(err), "another host") {
+			t.Errorf("status %d: got %v", status, err)
+		}
+	}
+}
+
 func TestChunkedDownload(t *testing.T) {
 	for _, size := range []int{0, 5, 100_000} {
 		address := listen(t, func(w http.ResponseWriter, _ *http.Request) {
