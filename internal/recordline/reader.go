@@ -88,7 +88,7 @@ func (d *Reader) readObject(text []byte, visit func(*Record) error) error {
 		}
 	}
 	if object.Get("events").IsArray() || object.Get("id").Exists() && object.Get("type").Exists() && object.Get("source").Exists() {
-		return errors.New("this shows events, without all bytes of their records; copy them with 'stela topic export', or append them to their stream")
+		return errors.New("this shows events, without all bytes of their records; copy them with 'stela topic export', or download the topic's records with ?key=KEY")
 	}
 	return err
 }
