@@ -37,24 +37,46 @@ func (a *auditor) visitForeign(f *fact, e *event.StoredEvent) {
 	currency := cmp.Or(o.Currency, event.DefaultCurrency)
 	total, err := event.ParseMinor(o.Total, currency)
 	if err == nil && total > 0 && event.IsOrderID(id) && event.IsCurrency(currency) {
-		f.amount, f.currency, f.doubtful = total, currency, hasFurtherMembers(e.Value)
+		f.amount, f.currency, f.doubtful = total, currency, hasDoubtfulMembers(e.Value)
 		a.orders[id] = append(a.orders[id], f)
 	}
 }
 
-// hasFurtherMembers reports whether a valid order has an unknown or a repeated member.
-func hasFurtherMembers(object []byte) bool {
-	unseen := map[string]bool{"orderid": true, "total": true, "status": true, "currency": true, "customerid": true}
+// hasDoubtfulMembers reports whether a valid order repeats a member, or lacks one and has a similar one.
+func hasDoubtfulMembers(object []byte) bool {
+	known := []string{"orderid", "total", "status", "currency", "customerid"}
+	given, unknown := map[string]bool{}, []string(nil) // A member that is null has the entry false.
+	var value json.RawMessage
 	decoder := json.NewDecoder(bytes.NewReader(object))
-	for _, err := decoder.Token(); err == nil && decoder.More(); err = decoder.Decode(new(json.RawMessage)) {
+	for _, err := decoder.Token(); err == nil && decoder.More(); {
 		token, _ := decoder.Token() // The object has been decoded before.
-		name := strings.ToLower(fmt.Sprint(token))
-		if !unseen[name] {
+		err = decoder.Decode(&value)
+		name, isSet := strings.ToLower(fmt.Sprint(token)), string(value) != "null"
+		switch _, repeated := given[name]; {
+		case repeated:
 			return true
+		case slices.Contains(known, name):
+			given[name] = isSet
+		case isSet:
+			unknown = append(unknown, name)
 		}
-		delete(unseen, name)
 	}
-	return false
+	given["currencycode"] = given["currency"]
+	return slices.ContainsFunc(append(known, "currencycode"), func(wanted string) bool {
+		return !given[wanted] && slices.ContainsFunc(unknown, func(name string) bool { return hasLettersOf(name, wanted) })
+	})
+}
+
+// hasLettersOf reports whether a name adds at most one letter to those of another, and lacks at most one.
+func hasLettersOf(name, other string) bool {
+	added := 0
+	for _, letter := range name {
+		before, after, found := strings.Cut(other, string(letter))
+		if other = before + after; !found && !strings.ContainsRune("_-. ", letter) {
+			added++
+		}
+	}
+	return added <= 1 && len(other) <= 1
 }
 
 // dropRefused forgets the doubtful orders that were not placed. The others are checked like any order.
