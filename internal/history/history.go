@@ -64,6 +64,8 @@ func Cut(marked string) (token string, id ID) {
 // A Fork is the state from which a history began. It is immutable.
 type Fork struct {
 	ID ID
+	// RecoveredFrom is the ID that the cluster had before a recovery, and "" after a restore.
+	RecoveredFrom string
 	// FirstProducer is above all producer ids of earlier histories.
 	FirstProducer int64
 	// Ends has the next offset of each partition, by topic ID. A partition that is not listed was empty.
@@ -79,6 +81,16 @@ func (l Lineage) Present() ID {
 		return Original
 	}
 	return l[len(l)-1].ID
+}
+
+// RecoveredFrom returns the IDs that the cluster had before its recoveries.
+func (l Lineage) RecoveredFrom() (clusters []string) {
+	for _, fork := range l {
+		if fork.RecoveredFrom != "" {
+			clusters = append(clusters, fork.RecoveredFrom)
+		}
+	}
+	return clusters
 }
 
 // IsEarlierProducer reports whether a producer got its id before the present history.

@@ -55,7 +55,10 @@ func newChain(source *Source, store blob.Putter, continuous bool) *chain {
 	lineage, origins := source.lineage()
 	return &chain{
 		source: source, store: store, dir: now.Format(timeLayout) + "-" + randomID() + "/",
-		head: head{Cluster: source.cluster(), Lineage: lineage, Origins: origins, Continuous: continuous, Updated: now},
+		head: head{
+			Cluster: source.cluster(), Lineage: lineage, Origins: origins, Former: source.View().Lineage().RecoveredFrom(),
+			Continuous: continuous, Updated: now,
+		},
 	}
 }
 

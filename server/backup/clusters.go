@@ -10,7 +10,7 @@ import (
 type clusterChains []Chain
 
 // checkUnambiguous fails if the operator may mean another cluster than the chosen one, of those that had
-// used the store by a time. Only a cluster that was restored from another and took over from it is no such case.
+// used the store by a time. Only a cluster that came from another and took over from it is no such case.
 func checkUnambiguous(chains []Chain, chosen *Chain, point, at time.Time) error {
 	const around = 5 * time.Minute
 	clusters := map[string]clusterChains{}
@@ -27,7 +27,7 @@ func checkUnambiguous(chains []Chain, chosen *Chain, point, at time.Time) error 
 		other := clusters[c.Cluster]
 		from, to := other.period()
 		ranBeside := from.Before(point) && to.After(first) && to.After(point.Add(-around))
-		if ranBeside || !own.wasRestoredFrom(other) && !other.wasRestoredFrom(own) {
+		if ranBeside || !own.cameFrom(other) && !other.cameFrom(own) {
 			return fmt.Errorf("the clusters %s and %s were both backed up there; add the name of a chain from 'stela backup list' to the location, such as %s or %s",
 				c.Cluster, chosen.Cluster, other.offer(at), own.offer(at))
 		}
@@ -51,10 +51,10 @@ func (chains clusterChains) period() (first, last time.Time) {
 	return first, last
 }
 
-// wasRestoredFrom reports whether one of the restores that led to the cluster took a point of another one.
-func (chains clusterChains) wasRestoredFrom(ancestor clusterChains) bool {
+// cameFrom reports whether a recovery of another cluster, or a restore of one of its points, led to this one.
+func (chains clusterChains) cameFrom(ancestor clusterChains) bool {
 	c := chains[len(chains)-1]
-	return slices.ContainsFunc(ancestor, func(a Chain) bool {
+	return slices.Contains(c.former, ancestor[0].Cluster) || slices.ContainsFunc(ancestor, func(a Chain) bool {
 		step := len(a.lineage)
 		return step < len(c.lineage) && slices.Equal(c.lineage[:step], a.lineage) && slices.ContainsFunc(a.Points, func(t time.Time) bool {
 			if step >= len(c.origins) { // An earlier release has recorded only when the restore ran.

@@ -83,6 +83,7 @@ type head struct {
 	Cluster    string    `json:"cluster"`
 	Lineage    []int64   `json:"lineage,omitempty"` // as in Point
 	Origins    []int64   `json:"origins,omitempty"` // the points that those restores took, in milliseconds
+	Former     []string  `json:"former,omitempty"`  // the IDs that the cluster had before recoveries
 	Damage     string    `json:"damage,omitempty"`  // what a check has found; the chain is being replaced
 	Continuous bool      `json:"continuous"`        // It expires.
 	Updated    time.Time `json:"updated"`           // when the chain last grew

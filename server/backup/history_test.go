@@ -110,3 +110,32 @@ func TestErasureOfASuccessorCoversBothHistories(t *testing.T) {
 		restored.want("s", "kept")
 	})
 }
+
+func TestRecoveredClusterTakesItsBackupOver(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		disk := vfs.NewMem()
+		useDisk := func(config *server.Config) {
+			if config.Node == 1 {
+				config.Storage = disk
+			}
+		}
+		c := start(t, 2, useDisk)
+		var ids []string
+		for _, id := range []string{"new-cluster", "same-cluster"} {
+			time.Sleep(lossLimit)
+			c.StopAll()
+			_, err := server.Recover(server.RecoverConfig{Data: "data", Storage: disk, Accept: true})
+			c.check(err)
+			c = &cluster{t: t, store: c.store}
+			c.connect(1, useDisk, c.backUp)
+			c.append("s", id)
+			ids = append(ids, id)
+			time.Sleep(lossLimit)
+			c.wantHealth("healthy")
+		}
+		c.StopAll()
+		restored := c.restore(time.Time{}, c.backUp)
+		time.Sleep(lossLimit)
+		restored.restore(time.Time{}).want("s", strings.Join(ids, " "))
+	})
+}

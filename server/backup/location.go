@@ -67,9 +67,10 @@ func reaches(heads map[string]head, cluster string, entries []record.Index) bool
 // noteOtherClusters warns a cluster that began empty of other clusters' chains. Most likely it has lost its
 // disks, and those chains have its data.
 func (a *Archiver) noteOtherClusters(heads map[string]head) {
-	problem := ""
+	problem, view := "", a.config.Source.View()
+	own := append(view.Lineage().RecoveredFrom(), a.config.Source.cluster())
 	for _, dir := range slices.Sorted(maps.Keys(heads)) {
-		if h := heads[dir]; h.Newest != nil && h.Cluster != a.config.Source.cluster() && len(a.config.Source.View().Restores()) == 0 {
+		if h := heads[dir]; h.Newest != nil && !slices.Contains(own, h.Cluster) && len(view.Restores()) == 0 {
 			problem = fmt.Sprintf("the backup shares its location with another cluster, %s; if this cluster has lost that data, "+
 				"run 'stela restore --from LOCATION/%s', and otherwise give each cluster its own location", h.Cluster, strings.TrimSuffix(dir, "/"))
 		}

@@ -25,9 +25,10 @@ func Recover(b *Broker, cuts []string) (*replication.Recovery, *recovery.Report,
 		if err != nil {
 			return err
 		}
+		cluster, _ := b.config.Replication.Cluster()
 		report, err = recovery.Repair(recovery.Config{
-			Registry: nodes,
-			Index:    b.config.Index, DataShards: len(b.dataShards()), Entries: entries,
+			Registry: nodes, Cluster: cluster,
+			Index: b.config.Index, DataShards: len(b.dataShards()), Entries: entries,
 			CoordinatorShard: func(name string) record.Shard { return b.groupShard(name).id },
 			Intact:           !found.Cluster && len(found.Lost) == 0,
 		})

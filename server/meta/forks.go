@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/rows"
 )
 
 // producersPerMillisecond is far more ids than a cluster hands out. A history whose ids start from the
@@ -20,14 +21,14 @@ func (v *View) Lineage() history.Lineage { return v.lineage }
 
 // BeginHistory records a fork on a stopped node whose partitions have the given ends, and calls changed
 // as Replay does. The node is the only one of its cluster, so it may raise the feature level by itself.
-func (m *StateMachine) BeginHistory(now time.Time, ends map[record.Partition]record.Offset, changed func(key, value []byte)) error {
+func (m *StateMachine) BeginHistory(now time.Time, recoveredFrom string, ends map[record.Partition]record.Offset, changed func(key, value []byte)) error {
 	if !m.view.Supports(Forks) {
 		if err := m.Replay(binary.AppendUvarint([]byte{recordLevel}, uint64(Forks)), changed); err != nil {
 			return err
 		}
 	}
 	next := *m.view
-	fork := history.Fork{ID: max(history.ID(now.UnixMilli()), next.lineage.Present()+1), Ends: map[[16]byte][]int64{}}
+	fork := history.Fork{ID: max(history.ID(now.UnixMilli()), next.lineage.Present()+1), RecoveredFrom: recoveredFrom, Ends: map[[16]byte][]int64{}}
 	fork.FirstProducer = max(next.nextProducerID, int64(fork.ID)*producersPerMillisecond)
 	for topic := range next.Topics() {
 		for _, p := range topic.Partitions {
@@ -41,10 +42,12 @@ func (m *StateMachine) BeginHistory(now time.Time, ends map[record.Partition]rec
 	return nil
 }
 
-// appendLineage appends, for each fork, its ID, its first producer id and its topics with their ends.
+// appendLineage appends, for each fork, its ID, its first producer id, the recovered cluster and its
+// topics with their ends.
 func appendLineage(dst []byte, lineage history.Lineage) []byte {
 	for _, fork := range lineage {
 		dst = binary.AppendVarint(binary.AppendVarint(dst, int64(fork.ID)), fork.FirstProducer)
+		dst = rows.AppendString(dst, fork.RecoveredFrom)
 		dst = binary.AppendUvarint(dst, uint64(len(fork.Ends)))
 		for _, topic := range slices.SortedFunc(maps.Keys(fork.Ends), func(a, b [16]byte) int { return bytes.Compare(a[:], b[:]) }) {
 			dst = binary.AppendUvarint(append(dst, topic[:]...), uint64(len(fork.Ends[topic])))
@@ -58,7 +61,7 @@ func appendLineage(dst []byte, lineage history.Lineage) []byte {
 
 func (d *decoder) lineage() (lineage history.Lineage) {
 	for d.Err() == nil && len(d.Remaining()) > 0 {
-		fork := history.Fork{ID: history.ID(d.Int()), FirstProducer: d.Int(), Ends: map[[16]byte][]int64{}}
+		fork := history.Fork{ID: history.ID(d.Int()), FirstProducer: d.Int(), RecoveredFrom: d.String(), Ends: map[[16]byte][]int64{}}
 		for range d.Count(len(record.TopicID{})) {
 			topic := d.array()
 			for range d.Count(1) {

@@ -31,7 +31,7 @@ func (r *repair) fence() error {
 		}
 	}
 	return r.update(func(batch *index.Batch) error {
-		return r.metadata.BeginHistory(now, r.ends, rowWriter(batch, record.Metadata))
+		return r.metadata.BeginHistory(now, r.Cluster, r.ends, rowWriter(batch, record.Metadata))
 	})
 }
 

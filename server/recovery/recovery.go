@@ -34,6 +34,8 @@ type Config struct {
 	Entries func(record.Shard) restore.Entries
 	// CoordinatorShard returns the shard that coordinates a transactional id.
 	CoordinatorShard func(id string) record.Shard
+	// Cluster is the ID of the cluster that the node has belonged to.
+	Cluster string
 	// Intact says that the node was alone and that no file is missing.
 	Intact bool
 	// Registry replaces the registry of nodes, unless it is nil.
