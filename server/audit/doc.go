@@ -14,7 +14,7 @@
 //
 // Partition 0 has the changes, and the attempts whose outcome is unknown. Partition 1 has the refusals, which include changes that
 // were allowed and then rejected. Each is retained for 90 days, up to 256 MiB, which an administrator can change. A user has a small
-// share of each (see shares), and its further records go to partition 2, where they can displace only other such records.
+// share of each (see shares), and its further records go to partitions 2 and 3, so refusals never displace a change.
 //
 // The first refusal of an operation on a resource to a client is recorded at once; repetitions within a minute become one record with
 // their count. The number of clients, and of different refusals of each, that are told apart in a minute is bounded. What is beyond

@@ -25,7 +25,8 @@ const (
 const (
 	partitionChanges  = 0
 	partitionRefusals = 1
-	partitionOverflow = 2 // added when it is first needed
+	// overflowDistance leads from either partition to its overflow, which is added when it is first needed.
+	overflowDistance = 2
 )
 
 // A Topic appends to internal topics, as server/broker does.
@@ -50,8 +51,8 @@ type Log struct {
 	start   string        // makes ids differ from those before a restart
 	records atomic.Uint64 // so far, of this process
 
-	changed, denied, overflow *writer
-	refusals                  refusals
+	changed, denied *writer
+	refusals        refusals
 
 	stop    context.CancelFunc
 	closing chan struct{}
@@ -68,11 +69,12 @@ func Open(config Config) *Log {
 	l.refusals.clients = map[access.Client]map[refusal]*repetitions{}
 	l.refusals.sources = map[source]int{}
 	l.changed, l.denied = newWriter(&l.config, partitionChanges), newWriter(&l.config, partitionRefusals)
-	l.overflow = newWriter(&l.config, partitionOverflow)
 	ctx, stop := context.WithCancel(context.Background())
 	l.stop = stop
-	for _, w := range []*writer{l.changed, l.denied, l.overflow} {
-		l.running.Go(func() { w.run(ctx, l.closing) }) // ends at Close
+	for _, w := range []*writer{l.changed, l.denied} {
+		w.overflow = newWriter(&l.config, w.partition+overflowDistance)
+		l.running.Go(func() { w.overflow.run(ctx, l.closing) }) // ends at Close
+		l.running.Go(func() { w.run(ctx, l.closing) })          // ends at Close
 	}
 	return l
 }
@@ -127,7 +129,7 @@ func (l *Log) Changed(c *access.Client, via string, changes ...access.Change) {
 		})
 		w := l.changed
 		if !exempt {
-			w = l.withinShare(w, &q)
+			w = w.withinShare(&q)
 		}
 		failing = failing || w.failing.Load() // Another action has found that out already.
 		if err == nil {

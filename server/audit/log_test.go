@@ -24,7 +24,7 @@ type memoryTopic struct {
 	t       *testing.T
 	mu      sync.Mutex
 	broken  bool
-	entries [3][]entry
+	entries [4][]entry
 }
 
 func (m *memoryTopic) setBroken(broken bool) {

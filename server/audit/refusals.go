@@ -130,7 +130,7 @@ func (l *Log) recordRefusal(client access.Client, what refusal, n *repetitions, 
 func (l *Log) addRefusal(principal string, e *entry) bool {
 	e.Dropped = l.refusals.dropped
 	q, err := l.encode(principal, e)
-	w := l.withinShare(l.denied, &q)
+	w := l.denied.withinShare(&q)
 	if err != nil || !w.memory.TryAcquire(q.bytes()) {
 		return false
 	}

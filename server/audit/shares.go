@@ -39,10 +39,10 @@ func (s *shares) take(q *queued) bool {
 	return true
 }
 
-// withinShare returns the usual writer of a record, or that of the overflow if its user has used up its share.
-func (l *Log) withinShare(usual *writer, q *queued) *writer {
-	if usual.shares.take(q) {
-		return usual
+// withinShare returns w, or its overflow if the record's user has used up its share.
+func (w *writer) withinShare(q *queued) *writer {
+	if w.shares.take(q) {
+		return w
 	}
-	return l.overflow
+	return w.overflow
 }

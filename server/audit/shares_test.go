@@ -35,7 +35,7 @@ func TestOneUserCannotFillAPartition(t *testing.T) {
 				for i := range records {
 					record(&access.Client{Principal: alice.Principal, Host: fmt.Sprint("10.0.0.", i%9)}, i)
 				}
-				kept, overflowed := len(topic.all(test.partition)), len(topic.all(partitionOverflow))
+				kept, overflowed := len(topic.all(test.partition)), len(topic.all(test.partition+overflowDistance))
 				if kept > shareBytes/1700 || kept+overflowed != records {
 					t.Errorf("%d records are in the partition and %d in the overflow", kept, overflowed)
 				}

@@ -31,6 +31,7 @@ type writer struct {
 	partition int32
 	memory    *budget.Budget
 	shares    shares
+	overflow  *writer     // for the records beyond a share; nil in an overflow
 	failing   atomic.Bool // the last attempt has failed
 
 	mu     sync.Mutex // guards queue
