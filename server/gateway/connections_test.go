@@ -84,3 +84,12 @@ func TestOneAddressHasItsLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestOneAddressGetsMostOfALowLimit(t *testing.T) {
+	for limit, want := range map[int][2]int{0: {256, 2500}, 1: {1, 1}, 64: {48, 48}, 768: {256, 576}} {
+		c := Config{MaxConnections: limit, MaxSubscriptions: limit}.withDefaults()
+		if got := [2]int{c.MaxConnectionsPerIP, c.MaxSubscriptionsPerIP}; got != want {
+			t.Errorf("one address gets %d of %d, want %d", got, limit, want)
+		}
+	}
+}

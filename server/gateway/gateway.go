@@ -56,11 +56,11 @@ type Config struct {
 	// so that slow readers do not block appends. Decoded bodies get three times as much. Default 64 MiB.
 	MaxBytesInFlight int
 	// MaxConnections bounds all connections, MaxConnectionsPerIP those from one address except loopback.
-	// Default 1024 and a quarter of the first.
+	// Default 1024 and 256, or three quarters of the first if that is less.
 	MaxConnections      int
 	MaxConnectionsPerIP int
 	// MaxSubscriptions and MaxSubscriptionsPerIP are the same limits for the connections of
-	// subscribers, which do not count towards the others. Default 10,000 and a quarter of the first.
+	// subscribers, which do not count towards the others. Default 10,000 and 2,500.
 	MaxSubscriptions      int
 	MaxSubscriptionsPerIP int
 
@@ -82,6 +82,10 @@ const (
 	DefaultSubscriptions = 10_000
 )
 
+// perAddress returns the part of a limit that one address gets. It gets more of a lowered limit,
+// because the clients of a small node are often on one machine or behind one proxy.
+func perAddress(limit, usual int) int { return min(usual/4, limit-limit/4) }
+
 // maxHeaderBytes bounds the request line and the headers of a request together.
 const maxHeaderBytes = 16 << 10
 
@@ -94,9 +98,9 @@ func (c Config) withDefaults() Config {
 	setDefault(&c.MaxResponseBytes, 4<<20)
 	setDefault(&c.MaxBytesInFlight, 64<<20)
 	setDefault(&c.MaxConnections, DefaultConnections)
-	setDefault(&c.MaxConnectionsPerIP, max(1, c.MaxConnections/4))
+	setDefault(&c.MaxConnectionsPerIP, perAddress(c.MaxConnections, DefaultConnections))
 	setDefault(&c.MaxSubscriptions, DefaultSubscriptions)
-	setDefault(&c.MaxSubscriptionsPerIP, max(1, c.MaxSubscriptions/4))
+	setDefault(&c.MaxSubscriptionsPerIP, perAddress(c.MaxSubscriptions, DefaultSubscriptions))
 	setDefault(&c.ReadTimeout, 30*time.Second)
 	setDefault(&c.WriteTimeout, 30*time.Second)
 	setDefault(&c.IdleTimeout, 2*time.Minute)
