@@ -46,16 +46,26 @@ type requestBody struct {
 
 // Body returns the complete body, or a *Problem. The first call waits until there is memory to receive
 // and to decode it, so check the client's permission first. A handler that changes something must call
-// Body even if it needs none, because an incomplete request must have no effect.
+// Body or SkipBody, because an incomplete request must have no effect.
 func (r *Request) Body() ([]byte, error) {
 	if !r.body.read {
 		r.body.read = true
-		r.body.bytes, r.body.err = r.readBody()
+		r.body.bytes, r.body.err = r.readBody(true)
 	}
 	return r.body.bytes, r.body.err
 }
 
-func (r *Request) readBody() ([]byte, error) {
+// SkipBody is Body for a handler that has no use for one. It takes no memory from the uploads of
+// others, so it needs no permission. Afterwards Body returns nothing.
+func (r *Request) SkipBody() error {
+	if !r.body.read {
+		r.body.read = true
+		_, r.body.err = r.readBody(false)
+	}
+	return r.body.err
+}
+
+func (r *Request) readBody(keep bool) ([]byte, error) {
 	config := &r.server.config
 	stream, size := r.HTTP.RequestBodyStream(), r.HTTP.Request.Header.ContentLength()
 	var body []byte
@@ -63,6 +73,10 @@ func (r *Request) readBody() ([]byte, error) {
 	switch {
 	case stream == nil || size == 0:
 		return nil, nil
+	case !keep && size <= config.MaxBodyBytes:
+		var skipped int64
+		skipped, err = io.Copy(io.Discard, io.LimitReader(stream, int64(config.MaxBodyBytes)+1))
+		size = int(skipped)
 	case size < 0:
 		body, err = r.readChunks(stream)
 	case size <= config.MaxBodyBytes:

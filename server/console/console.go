@@ -114,6 +114,9 @@ func (c *Console) logIn(self httpserver.Handler) httpserver.Handler {
 		if authorization == "" {
 			return problem(http.StatusBadRequest, "bad-request", "no credentials", "send a password or a token in the Authorization header")
 		}
+		if err := r.SkipBody(); err != nil {
+			return err
+		}
 		if err := self(r); err != nil {
 			return err
 		}
@@ -129,7 +132,7 @@ func (c *Console) logIn(self httpserver.Handler) httpserver.Handler {
 
 func (c *Console) logOut(r *httpserver.Request) error {
 	c.prepare(r)
-	if _, err := r.Body(); err != nil {
+	if err := r.SkipBody(); err != nil {
 		return err
 	}
 	c.sessions.end(tokenOf(r))

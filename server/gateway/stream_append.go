@@ -184,7 +184,13 @@ func isSingleEvent(header *fasthttp.RequestHeader) (single bool, err error) {
 // afterBody returns a handler that runs only for a complete request, also on routes that ignore the body.
 func afterBody(next httpserver.Handler) httpserver.Handler {
 	return func(r *httpserver.Request) error {
-		if _, err := r.Body(); err != nil {
+		var err error
+		if r.HTTP.IsGet() || r.HTTP.IsHead() || r.HTTP.IsDelete() {
+			err = r.SkipBody()
+		} else {
+			_, err = r.Body()
+		}
+		if err != nil {
 			return err
 		}
 		return next(r)
