@@ -92,8 +92,13 @@ func NewServer(name string, logger *slog.Logger) *Server {
 // request, the first one serves it.
 func (s *Server) Handle(method, path string, handler Handler) {
 	path = "/" + strings.Trim(path, "/")
+	// Health checks need no login, so they must not take the memory for bodies.
+	isHealthCheck := method == http.MethodGet && (path == "/healthz" || path == "/readyz")
 	// The body is read after the guard has admitted the caller.
 	complete := func(r *Request) error {
+		if isHealthCheck {
+			_ = r.request.SkipBody() // Body repeats the error.
+		}
 		_, err := r.request.Body()
 		if p, ok := errors.AsType[*httpserver.Problem](err); ok {
 			return NewProblem(p.Status, "%s", p.Detail).WithRetryAfter(p.RetryAfter)

@@ -191,3 +191,21 @@ func TestCloseBeforeServe(t *testing.T) {
 		t.Error("a closed server still listens")
 	}
 }
+
+func TestHealthChecksKeepNoBody(t *testing.T) {
+	kept := map[string]string{"/healthz": "0\n", "/readyz": "0\n", "/search": "20000\n"}
+	address, closeServer := serve(t, func(s *web.Server) {
+		for path := range kept {
+			s.Handle(http.MethodGet, path, func(r *web.Request) error { return r.JSON(http.StatusOK, len(r.Body())) })
+		}
+	})
+	defer closeServer()
+	c := web.NewClient(address, nil)
+	defer c.Close()
+	for path, want := range kept {
+		response, err := c.Do(t.Context(), web.Call{Method: http.MethodGet, Path: path, Body: make([]byte, 20_000)})
+		if err != nil || string(response.Body) != want {
+			t.Errorf("%s: %v, %q, want %q", path, err, response.Body, want)
+		}
+	}
+}
