@@ -92,3 +92,36 @@ func TestNotesAndLocksAreStoredFromTheirLevelOn(t *testing.T) {
 		p.expect(2, 10, Range{2, 2, 1})
 	}
 }
+
+func TestRedrivenRecordsWaitForAnInheritedLock(t *testing.T) {
+	for _, redriven := range []record.Offset{1, 2, 3} {
+		p := newPartition(t)
+		p.extended, p.options.KeyOrder = true, true
+		p.append(slices.Repeat([]record.Record{{Key: []byte("k"), Value: []byte("v")}}, 5)...)
+		for offset := range redriven {
+			p.expect(1, 10, Range{offset, offset, 1})
+			p.acknowledge(1, offset, offset, Reject)
+		}
+		p.expect(1, 10, Range{redriven, redriven, 1})
+		for offset := range redriven {
+			if got, err := p.use().Revive(p, offset); got != Revived {
+				t.Fatalf("revive %d: %v, %v", offset, got, err)
+			}
+		}
+		p.commit()
+		p.failOver()
+		p.expect(2, 10)
+		p.acknowledge(1, redriven, redriven, Accept)
+		p.expect(2, 10, Range{0, 0, 1})
+	}
+}
+
+func TestReturnedRecordKeepsItsAge(t *testing.T) {
+	p := newPartition(t)
+	p.append(plain(1)...)
+	p.expect(1, 10, Range{0, 0, 1})
+	p.use().AcknowledgeWith(1, Ack{0, 0, Unsent}, Note{Delay: time.Minute})
+	if due, first := p.use().Overdue(); due != 0 || first != 0 {
+		t.Errorf("the age counts from time %d or offset %d", due, first)
+	}
+}

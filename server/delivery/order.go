@@ -97,7 +97,23 @@ func (st *State) chainBatch(log Log, batch record.Batch) error {
 		if st.chain(s, r.Key); s.phase == ready || s.phase == delayed {
 			st.leave(s)
 			st.schedule(s)
+		} else if s.phase == locked {
+			st.putFirst(s)
 		}
 	}
 	return nil
+}
+
+// putFirst moves a locked record from the end of its chain to the front, unless another is in flight
+// there. A redriven record that waited for it under the previous leader has the lower offset.
+func (st *State) putFirst(s *span) {
+	chain := st.chains[s.key]
+	first := chain[0]
+	if first.phase == locked {
+		return
+	}
+	copy(chain[1:], chain)
+	chain[0] = s
+	st.leave(first)
+	st.schedule(first)
 }

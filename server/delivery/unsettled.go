@@ -93,7 +93,7 @@ func (st *State) List(from, end record.Offset, most int) (list []Unsettled) {
 func (st *State) Overdue() (due int64, first record.Offset) {
 	first = st.cursor
 	for _, s := range st.spans {
-		if s.failures > 0 || s.due == 0 {
+		if s.failures > 0 || s.postponed || s.due == 0 {
 			first = min(first, s.first)
 		} else if s.due <= st.now.Date && (due == 0 || s.due < due) {
 			due = s.due
