@@ -14,8 +14,8 @@ const DeliverAtHeader = "deliver-at"
 // minDate is a time in 1973. A smaller number is more likely to be seconds or a duration.
 const minDate = 1e11
 
-// maxDelay is ten years in milliseconds. A later time is a mistake, and would block its key for good.
-const maxDelay = 3653 * 24 * 60 * 60 * 1000
+// MaxDelay is ten years in milliseconds. A later time is a mistake, and would block its key for good.
+const MaxDelay = 3653 * 24 * 60 * 60 * 1000
 
 // toMillis converts a number that is a time in microseconds or nanoseconds. It recognizes those from
 // late 1998 on, so that it leaves .NET's ticks and all milliseconds up to the year 9999 alone.
@@ -48,7 +48,7 @@ func DeliverAt(r *record.Record) (int64, error) {
 // remove the record before it is due. A negative retention is unlimited.
 func CheckDelay(r *record.Record, timestamp, now, retentionMs int64) error {
 	due, err := DeliverAt(r)
-	if due > now+maxDelay {
+	if due > now+MaxDelay {
 		return fmt.Errorf("header %s is more than ten years away; use a time like 2030-01-02T15:04:05Z, or milliseconds since 1970", DeliverAtHeader)
 	}
 	if err == nil && retentionMs >= 0 && due > timestamp && due-timestamp >= retentionMs {

@@ -65,14 +65,15 @@ var refusals = []error{nil, delivery.ErrNotHeld, delivery.ErrNoRenewal}
 
 // Acknowledge applies outcomes to messages of a queue's topic. An error means that it applied none.
 func (s *Service) Acknowledge(ctx context.Context, group string, topic *meta.Topic, acks []Acknowledgement) error {
-	if _, err := s.FindWith(group, topic); err != nil {
+	g, err := s.FindWith(group, topic)
+	if err != nil {
 		return err
 	}
 	for i := range acks {
 		if owner, _ := s.broker.View().Partition(acks[i].Receipt.Partition); owner == nil || owner.ID != topic.ID {
 			return fmt.Errorf("receipt %s is not from topic %s: %w", acks[i].Receipt, topic.Name, broker.ErrInvalidRequest)
 		}
-		if err := s.checkNote(&acks[i].Note, topic); err != nil {
+		if err := checkNote(&acks[i].Note, &g.Options, &topic.Options, s.broker.View().Supports(meta.QueueOutcomes)); err != nil {
 			return err
 		}
 	}
@@ -83,12 +84,16 @@ func (s *Service) Acknowledge(ctx context.Context, group string, topic *meta.Top
 const maxReasonBytes = 1000
 
 // checkNote returns an error if the queue cannot do what a note asks for. It shortens the reason.
-func (s *Service) checkNote(note *delivery.Note, topic *meta.Topic) error {
-	switch o := &topic.Options; {
+func checkNote(note *delivery.Note, queue *meta.GroupOptions, o *meta.TopicOptions, upgraded bool) error {
+	switch {
 	case *note == delivery.Note{}:
-	case !s.broker.View().Supports(meta.QueueOutcomes):
-		return fmt.Errorf("errors and retry times have to wait until every node runs this release: %w", broker.ErrUnsupported)
-	case o.Delete && !o.EventStore && o.RetentionMs >= 0 && note.Delay.Milliseconds() > o.RetentionMs:
+	case !upgraded:
+		// Older nodes call the request invalid too, and workers then repeat it without notes. After
+		// ErrUnsupported they would look for another node, for as long as one is down for its upgrade.
+		return fmt.Errorf("errors and retry times have to wait until every node runs this release: %w", broker.ErrInvalidRequest)
+	case note.Delay.Milliseconds() > delivery.MaxDelay:
+		return fmt.Errorf("the retry is more than ten years away; shorten the delay, or reject the message: %w", broker.ErrInvalidRequest)
+	case !queue.HoldsRetention && o.Delete && !o.EventStore && o.RetentionMs >= 0 && note.Delay.Milliseconds() > o.RetentionMs:
 		return fmt.Errorf("a retry after %v is later than the topic keeps the record; shorten the delay or raise retention.ms (%d): %w",
 			note.Delay, o.RetentionMs, broker.ErrInvalidRequest)
 	}
