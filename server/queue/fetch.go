@@ -20,7 +20,7 @@ type Fetch struct {
 	delivery.Request
 
 	Group      string
-	Worker     *Session // of a Kafka worker, for which Fetch sets Holder and Session; otherwise nil
+	Worker     *Session // of a Kafka worker, for which Fetch sets Holder and Session and may shorten Wait; otherwise nil
 	Acks       []Acks
 	Partitions []*broker.Partition
 	// Wait is how long to wait for records. A fetch with acknowledgements does not wait, so that
@@ -71,7 +71,7 @@ func (s *Service) Fetch(ctx context.Context, f *Fetch) *Fetched {
 	result := &Fetched{reader: reader{ctx: ctx, broker: s.broker, memory: f.Memory}}
 	since := s.commits.Load()
 	if f.Worker != nil {
-		f.Holder, f.Session = f.Worker.holder, true
+		f.Holder, f.Session, f.Wait = f.Worker.holder, true, f.Worker.shorten(f.Wait)
 	}
 	for i := range f.Acks {
 		s.acknowledge(ctx, f, &f.Acks[i])

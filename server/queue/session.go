@@ -37,6 +37,8 @@ type Session struct {
 	// fetch reads it again after it has taken locks, so one of the two always notices the other.
 	alerted    atomic.Bool
 	productive atomic.Bool // the worker has accepted a record, as far as this node knows
+	// elsewhere is when the worker last met an isolated record, if that was on another node; or nil.
+	elsewhere atomic.Pointer[time.Time]
 
 	mu   sync.Mutex // guards last
 	last sessionState
@@ -94,6 +96,15 @@ func (w *Session) store(state *sessionState) {
 	w.last = *state
 }
 
+// shorten returns how long a fetch waits for records. librdkafka asks one node after the other, so each
+// single record of another node would otherwise cost it a whole long poll here.
+func (w *Session) shorten(wait time.Duration) time.Duration {
+	if at := w.elsewhere.Load(); at != nil && time.Since(*at) < claimTimeout {
+		return min(wait, 2*time.Millisecond+time.Since(*at)/4)
+	}
+	return wait
+}
+
 // acquireInTurn is acquire for any worker. If a session may get no records now, it sets result.withhold.
 func (s *Service) acquireInTurn(ctx context.Context, f *Fetch, result *Fetched) {
 	w := f.Worker
@@ -110,6 +121,7 @@ func (s *Service) acquireInTurn(ctx context.Context, f *Fetch, result *Fetched) 
 		state.isolating, state.claims = nil, false
 		if i := slices.IndexFunc(result.Partitions, func(d Delivered) bool { return d.Isolated }); i >= 0 {
 			keep = s.survey(ctx, w, true).records <= 1
+			w.elsewhere.Store(nil)
 			state.isolating, state.claims = result.Partitions[i].Partition, !keep
 		}
 		if keep {
@@ -181,6 +193,7 @@ func (s *Service) handleSurvey(ctx context.Context, _ *leadership, r *rpc.Reader
 	}
 	if r.Bool() {
 		session.alerted.Store(true)
+		session.elsewhere.Store(new(time.Now()))
 	}
 	state := session.load()
 	here := holdings{reserved: state.claims && time.Since(state.fetched) < claimTimeout}

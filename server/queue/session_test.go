@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/client"
 )
@@ -109,4 +110,51 @@ func TestKafkaWorkersLoseOnlyTheBadJob(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Like librdkafka, this worker asks one node after the other.
+func TestIdleNodeDoesNotDelaySingleRecords(t *testing.T) {
+	withQueue(t, 3, []string{"share.delivery.count.limit=2"}, func(f *fixture) {
+		ctx := f.t.Context()
+		f.check(f.client.CreateTopics(ctx, client.Topic{Name: "spread", Partitions: 6}))
+		_, err := f.queue.Declare(ctx, client.QueueConfig{Topics: []string{"spread"}})
+		f.check(err)
+		time.Sleep(time.Minute) // The leaders spread out.
+		f.send("a")
+		f.acknowledge(client.Outcomes{Release: f.expect("a")})
+		topics, err := f.admin.ListTopics(ctx, topic, "spread")
+		f.check(err)
+		idle := int32(0)
+		for topics["spread"].Partitions[idle].Leader == topics[topic].Partitions[0].Leader {
+			if idle++; idle == 6 {
+				f.t.Fatal("one node leads all partitions")
+			}
+		}
+		options, err := f.ClientConfig().KafkaOptions()
+		f.check(err)
+		kafka, err := kgo.NewClient(options...)
+		f.check(err)
+		defer kafka.Close()
+		fetch := func(name string, partition, epoch int32, acks ...kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch) time.Duration {
+			request, begin := kmsg.NewPtrShareFetchRequest(), time.Now()
+			request.GroupID, request.MemberID, request.ShareSessionEpoch = new("q"), new("AAAAAAAAAAAAAAAAAAAAAQ"), epoch
+			request.MaxWaitMillis, request.MaxRecords, request.MaxBytes = 500, 10, 1<<20
+			request.Topics = []kmsg.ShareFetchRequestTopic{{
+				TopicID: topics[name].ID, Partitions: []kmsg.ShareFetchRequestTopicPartition{{Partition: partition, AcknowledgementBatches: acks}},
+			}}
+			response, err := request.RequestWith(ctx, kafka.Broker(int(topics[name].Partitions[partition].Leader)))
+			if err != nil || response.ErrorCode != 0 {
+				f.t.Fatalf("%+v: %v", response, err)
+			}
+			return time.Since(begin)
+		}
+		fetch("spread", idle, 0)
+		fetch(topic, 0, 0)
+		fetch(topic, 0, 1, kmsg.ShareFetchRequestTopicPartitionAcknowledgementBatch{AcknowledgeTypes: []int8{1}})
+		soon := fetch("spread", idle, 1)
+		time.Sleep(time.Second)
+		if later := fetch("spread", idle, 2); soon > 100*time.Millisecond || later < 500*time.Millisecond || f.status().Accepted != 1 {
+			t.Errorf("the idle node waited for %v, and later for %v: %+v", soon, later, f.status().QueueCounts)
+		}
+	})
 }
