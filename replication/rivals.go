@@ -119,6 +119,6 @@ func (n *Node) claimPeers() error {
 			return nil
 		}
 	}
-	return fmt.Errorf("%s was restored, so it is a new cluster, and no majority of --peers has joined it: %s; start them first, or replace --peers by --raft",
+	return fmt.Errorf("%s was restored, so it is a new cluster, and no majority of --peers has joined it: %s; start them first with the same --peers, or replace --peers by --raft",
 		n.config.Dir, oneCopyOnly)
 }
