@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -185,7 +186,11 @@ func TestInterruptedTransferResumes(t *testing.T) {
 		written := int64(0)
 		for restart := range 8 {
 			n.start()
-			pass(1200 * time.Millisecond) // ten round trips
+			// A node greets its peers before it listens, so their first attempt to reconnect fails.
+			for slices.ContainsFunc(c.leader(1).node.Peers(), func(p PeerStatus) bool { return !p.Connected }) {
+				pass(10 * time.Millisecond)
+			}
+			pass(1080 * time.Millisecond) // nine round trips
 			if len(n.disk.machine(1).list()) >= len(want) {
 				t.Logf("complete after restart %d", restart)
 				break
