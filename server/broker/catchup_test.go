@@ -45,6 +45,7 @@ func catchingUp(t *testing.T, tune func(*testConfig)) (c *testCluster, lost *tes
 	c = newTestCluster(t, 3, func(c *testConfig) {
 		small(c)
 		c.disk = disk.wrap
+		c.hang = time.Minute // This disk pauses for each buffer of a write, and relocation writes many.
 		if tune != nil {
 			tune(c)
 		}

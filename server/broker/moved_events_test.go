@@ -146,7 +146,9 @@ func TestOldestEventMovesAlone(t *testing.T) {
 		if _, err := n.append("s0", 0, "1", "2"); err != nil {
 			t.Fatal(err)
 		}
-		n.mustProduce(n.partition("plain", 0), testBatch{values: []string{strings.Repeat("v", 24<<10)}}) // keeps their segment
+		for range 2 { // Their segment stays, because more than half of it is live.
+			n.mustProduce(n.partition("plain", 0), testBatch{values: []string{strings.Repeat("v", 18<<10)}})
+		}
 		n.fill(n.partition("short", 0), 384<<10)
 		c.awaitRemoval(1, 1)
 		c.rebuild()
