@@ -151,7 +151,7 @@ func TestBadSettings(t *testing.T) {
 // TestNoneIsNone checks that 0 on the command line means none and not the default.
 func TestNoneIsNone(t *testing.T) {
 	for size, want := range map[byteCount]int64{0: -1, -1: -1, 1 << 20: 1 << 20} {
-		c := &serve{globalFlags: &globalFlags{terminal: &terminal{Err: io.Discard}}, scrubRate: size, catchUp: size, segment: 64 << 20}
+		c := &serve{globalFlags: &globalFlags{terminal: &terminal{Err: io.Discard}}, node: 1, scrubRate: size, catchUp: size, segment: 64 << 20}
 		c.diagnostics.level, c.diagnostics.format = "info", "text"
 		config, err := c.config()
 		if err != nil || config.ScrubBytes != want || config.CatchUpBytes != want {
