@@ -127,6 +127,7 @@ type Node struct {
 	repairsCanceled atomic.Bool  // set by CancelRepairs
 	stranger        atomic.Int32 // see onStranger
 	hasWaited       atomic.Bool  // for strangers
+	wasRestored     atomic.Bool  // set by NoteRestore
 
 	mu       sync.Mutex // guards the fields below
 	identity *identityFile

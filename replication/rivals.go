@@ -30,6 +30,10 @@ type rival struct {
 	seen    time.Time
 }
 
+// NoteRestore tells the node that its cluster came from a backup. After a restore by an earlier release,
+// its identity looks like that of a node that has lost its disk.
+func (n *Node) NoteRestore() { n.wasRestored.Store(true) }
+
 func (n *Node) onRival(node int32, cluster [16]byte) {
 	n.mu.Lock()
 	n.rivals[node] = rival{cluster, time.Now()}
@@ -64,7 +68,7 @@ func (n *Node) rivalError() error {
 	switch {
 	case len(rivals) == 0 || !n.isSoleVoter():
 		return nil
-	case isSoleFounder(n.currentIdentity()) && !slices.Contains(n.Nodes(), rivals[0]):
+	case isSoleFounder(n.currentIdentity()) && !n.wasRestored.Load() && !slices.Contains(n.Nodes(), rivals[0]):
 		return fmt.Errorf("node %d runs another cluster in which this node is a member, and %s has a cluster of its own: "+
 			"if this node had lost its disk, move that directory away and pass --join with the --raft address of node %[1]d; otherwise stop node %[1]d", rivals[0], n.config.Dir)
 	case len(rivals) > 1 || !n.hasWaited.Load():

@@ -137,6 +137,24 @@ func TestLoneNodeStopsWhenItsOldClusterReturns(t *testing.T) {
 	})
 }
 
+func TestRestoredFounderGivesWayOnlyToSeveralNodes(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newSingle(t)
+		c.grow()
+		c.stop()
+		c.disks[1] = vfs.NewMem()
+		c.start(1)
+		c.nodes[1].replication.NoteRestore()
+		c.start(2)
+		if err := awaitFailure(c.nodes[1]); err != nil {
+			t.Fatal(err)
+		}
+		c.start(3)
+		wantErrorText(t, awaitFailure(c.nodes[1]), "another cluster")
+		c.stopNode(1)
+	})
+}
+
 func TestCopyDoesNotDisplaceItsNode(t *testing.T) {
 	type input struct {
 		cluster func(*testing.T) *trio

@@ -126,6 +126,9 @@ func (b *Broker) Start() error {
 	if err := b.config.Replication.Start(b.newStateMachine); err != nil {
 		return err
 	}
+	if len(b.View().Restores()) > 0 {
+		b.config.Replication.NoteRestore()
+	}
 	if b.config.Replication.Listens() {
 		b.clock.Start()
 	}
