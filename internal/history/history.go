@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 const (
@@ -96,6 +97,11 @@ func (l Lineage) RecoveredFrom() (clusters []string) {
 // IsEarlierProducer reports whether a producer got its id before the present history.
 func (l Lineage) IsEarlierProducer(id int64) bool {
 	return len(l) > 0 && id < l[len(l)-1].FirstProducer
+}
+
+// ForkedAfter reports whether a restore or a recovery ran after a time.
+func (l Lineage) ForkedAfter(t time.Time) bool {
+	return len(l) > 0 && int64(l.Present()) > t.UnixMilli()
 }
 
 // SharedEnd returns the offset below which a partition has the same records in a history as in the

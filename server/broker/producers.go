@@ -2,6 +2,7 @@ package broker
 
 import (
 	"fmt"
+	"time"
 
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/log/record"
@@ -11,6 +12,14 @@ import (
 // errLostSequence tells a producer that all its batches in a partition were in a lost history. Any other
 // unknown producer may start at any sequence number, because its state has merely expired.
 var errLostSequence = fmt.Errorf("%w: %w", history.ErrLost, ErrOutOfOrderSequence)
+
+// hasLostProducer reports whether a lost history is why a partition does not know a producer. Once
+// everything from before the fork has had time to expire, a missing state is no sign of a loss.
+func (b *Broker) hasLostProducer(id int64) bool {
+	view := b.View()
+	return view.Lineage().IsEarlierProducer(id) &&
+		(view.IsRetentionPaused() || view.Lineage().ForkedAfter(time.Now().Add(-b.producerExpiry())))
+}
 
 // An ActiveProducer is an idempotent producer that a partition knows.
 type ActiveProducer struct {

@@ -275,7 +275,7 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 		if producer, err = sq.producers.Find(key, &p.sequencing.producer); err != nil {
 			return false, fmt.Errorf("%w: %w", ErrStorage, err)
 		}
-		if producer.Empty() && sequence.First != 0 && p.shard.broker.View().Lineage().IsEarlierProducer(key.ID) {
+		if producer.Empty() && sequence.First != 0 && p.shard.broker.hasLostProducer(key.ID) {
 			return false, errLostSequence
 		}
 		sequence.Last = producers.LastSequence(sequence.First, batch.LastOffsetDelta())
