@@ -1,7 +1,6 @@
 package server
 
 import (
-	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/server/gateway"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -26,12 +25,11 @@ func divideFiles(files int) (l connectionLimits) {
 	return l
 }
 
-func (s *Server) connectionLimits() connectionLimits {
-	files := network.FileLimit()
+func (s *Server) connectionLimits(files int) connectionLimits {
 	l := divideFiles(files)
 	_, configured := s.config.BrokerConfigs[meta.KeyMaxConnections]
 	if configured && l.kafka < s.config.brokerNumber(meta.KeyMaxConnections) || l.http < gateway.DefaultConnections {
-		s.logger.Info("the limit of open files bounds the connections; for more, raise it with ulimit -n or LimitNOFILE",
+		s.logger.Warn("the limit of open files bounds the connections; for more, raise it with ulimit -n or LimitNOFILE",
 			"files", files, "kafka", l.kafka, "http", l.http, "subscribers", l.subscribers)
 	}
 	return l

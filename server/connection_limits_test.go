@@ -1,8 +1,10 @@
 package server
 
 import (
+	"log/slog"
 	"math"
 	"runtime/debug"
+	"strings"
 	"testing"
 	"testing/fstest"
 )
@@ -24,5 +26,16 @@ func TestLimitsFollowThoseOfTheProcess(t *testing.T) {
 	debug.SetMemoryLimit(128 << 20)
 	if c, l := (Config{}).withDefaults(), divideFiles(65536); c.TailBytes != 16<<20 || c.ReadBytes != 16<<20 || c.IndexBytes != 8<<20 || l.subscribers != 1024 {
 		t.Errorf("in 128 MiB: caches of %d, %d and %d bytes, and %+v", c.TailBytes, c.ReadBytes, c.IndexBytes, l)
+	}
+}
+
+func TestLowFileLimitIsAWarning(t *testing.T) {
+	for files, want := range map[int]bool{256: true, 1024: true, 4096: true, 65536: false} {
+		var warnings strings.Builder
+		s := &Server{logger: slog.New(slog.NewTextHandler(&warnings, &slog.HandlerOptions{Level: slog.LevelWarn}))}
+		s.connectionLimits(files)
+		if strings.Contains(warnings.String(), "ulimit -n") != want {
+			t.Errorf("with %d files, the warnings are %q", files, warnings.String())
+		}
 	}
 }

@@ -333,7 +333,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	s.openAudit(control)
 	s.queues.SetAccess(control)
 	meters := access.NewMeters() // a user has one quota, whichever way its requests come
-	limits := s.connectionLimits()
+	limits := s.connectionLimits(network.FileLimit())
 	s.kafka, err = kafka.NewServer(kafka.Config{
 		Broker: s.broker, Queues: s.queues, Listeners: bound, Pool: s.pool, Logger: s.logger, Metrics: counted, Access: control, Meters: meters,
 		Limits: kafka.Limits{
