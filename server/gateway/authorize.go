@@ -263,13 +263,26 @@ func (s *Server) operationsOn(r *httpserver.Request, resource access.Resource) [
 // none, and uses its own log.
 func (s *Server) recordChange(r *httpserver.Request, o access.Operation, resource access.Resource, details map[string]any, err error) {
 	if s.config.Access != nil {
-		// The request's own fault, unlike a timeout, leaves no doubt about the outcome.
-		rejected := err != nil && s.asProblem(err).Status < fasthttp.StatusInternalServerError
-		s.config.Access.Changed(clientOf(r), r.Route(), access.Change{Operation: o, Resource: resource, Details: details, Rejected: rejected}, err)
-	} else if err == nil || errors.Is(err, broker.ErrTimedOut) {
+		s.config.Access.Changed(clientOf(r), r.Route(), access.Change{Operation: o, Resource: resource, Details: details, Rejected: s.isRejection(err)}, err)
+	} else if err == nil || errors.Is(err, broker.ErrTimedOut) || errors.Is(err, errPartlyDone) {
 		s.logger.Info("http: administrative change", "route", r.Route(), "name", truncate(resource.Name), "remote", r.RemoteHost(),
 			"details", jsonOf(details), "confirmed", err == nil)
 	}
+}
+
+var errPartlyDone = errors.New("partly done")
+
+// afterEffect marks the error, if any, of a request that has changed something all the same.
+func afterEffect(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("%w: %w", errPartlyDone, err)
+}
+
+// isRejection reports whether a request has changed nothing. Its own fault, unlike a timeout, leaves no doubt.
+func (s *Server) isRejection(err error) bool {
+	return err != nil && !errors.Is(err, errPartlyDone) && s.asProblem(err).Status < fasthttp.StatusInternalServerError
 }
 
 func jsonOf(details map[string]any) string {

@@ -229,7 +229,7 @@ func (s *Server) redrive(r *httpserver.Request) error {
 		counts["problem"] = result.Problem
 	}
 	if details["redrive"] = counts; result.Returned+result.Skipped+result.Lost > 0 {
-		s.recordChange(r, access.Read, groupOf(r), details, err)
+		s.recordChange(r, access.Read, groupOf(r), details, afterEffect(err))
 	}
 	if err != nil {
 		return changeProblem(err)
