@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/server"
 )
 
 // queueUsers is a secured node on which ops configures all queues, and only the worker reads the salaries.
@@ -134,4 +136,24 @@ func (n *queueUsers) revokeAfterDeadLetters() {
 	if n.as(n.admin, 200, "PUT", "/v1/queues/a", withLetters("ops", "dlq.ops")); !copied() {
 		n.t.Error("the letter still waits after the administrator has named the topic")
 	}
+}
+
+// An anonymous client leaves a queue without a sponsor, as an older release does.
+func TestQueueWithoutSponsorTakesNoFurtherTopic(t *testing.T) {
+	withSecuredNode(t, func(secured *securedNode) {
+		n := &queueUsers{securedNode: secured, admin: who{certificate: true}, worker: who{certificate: true}}
+		for _, topic := range []string{"salaries", "ops", "more", "dlq.ops"} {
+			n.as(n.admin, 201, "POST", "/v1/topics", `{"name":"`+topic+`","configs":{"errors.deadletterqueue.group.enable":true}}`)
+		}
+		n.as(who{}, 201, "PUT", queuePath, withLetters("ops", "dlq.ops"))
+		n.as(who{}, 200, "PUT", queuePath, `{"topics":["more"]}`)
+		n.as(n.admin, 200, "PUT", queuePath, `{"topics":["ops"]}`)
+		if text := n.as(n.admin, 403, "PUT", queuePath, `{"topics":["salaries"]}`); !strings.Contains(text, "dlq.ops") {
+			t.Errorf("the error does not name the dead-letter topic: %s", text)
+		}
+		if code := n.join("q"); code != kerr.TopicAuthorizationFailed.Code {
+			t.Errorf("a heartbeat adds the topic with code %d", code)
+		}
+		n.as(n.admin, 200, "PUT", queuePath, withLetters("salaries", "dlq.ops"))
+	}, func(c *server.Config) { c.Auth = server.AuthOptional })
 }

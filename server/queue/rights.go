@@ -115,11 +115,18 @@ func (s *Service) checkNewTopic(by Caller, g *meta.Group, topic *meta.Topic) err
 		return err
 	}
 	// With Kafka's tools, an administrator configures an empty group, and its first member brings the topics.
-	isPrepared := o.Sponsor.Principal != "" && len(s.broker.View().TopicsOf(g)) == 0
+	isFirst := len(s.broker.View().TopicsOf(g)) == 0
+	isPrepared := o.Sponsor.Principal != "" && isFirst
 	if !isPrepared && !s.mayFill(by.Client, g.Name, o.DeadLetterTopic) {
 		if err := s.require(by, access.Write, o.DeadLetterTopic); err != nil {
 			return fmt.Errorf("add topic %s to a queue with dead letters: %w", topic.Name, err)
 		}
+	}
+	// Without a sponsor, the dead letters may go to a user who must not read the topic. Anonymous
+	// clients, and all clients during an upgrade, could not become the sponsor.
+	if o.Sponsor.Principal == "" && !isFirst && by.Client.Principal != access.Anonymous && s.broker.View().Supports(meta.QueueOutcomes) {
+		return fmt.Errorf("an unknown user chose the queue's dead-letter topic %s; if its readers may see topic %s, set it again (--dead-letters or %s): %w",
+			o.DeadLetterTopic, topic.Name, meta.KeyDeadLetterTopic, access.ErrDenied)
 	}
 	return s.checkSponsor(o, topic)
 }
