@@ -7,6 +7,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -17,6 +18,7 @@ import (
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
+	"github.com/stela-db/stela/server/subscription"
 )
 
 // A Receipt identifies one delivery of a record.
@@ -77,7 +79,56 @@ func (s *Service) Acknowledge(ctx context.Context, group string, topic *meta.Top
 			return err
 		}
 	}
+	if expires(&g.Options, &topic.Options) {
+		if err := s.checkAges(ctx, acks, topic.Options.RetentionMs); err != nil {
+			return err
+		}
+	}
 	return s.acknowledgeAll(ctx, group, acks)
+}
+
+// expires reports whether a topic removes old records that a queue has not settled.
+func expires(queue *meta.GroupOptions, o *meta.TopicOptions) bool {
+	return !queue.HoldsRetention && o.Delete && !o.EventStore && o.RetentionMs >= 0
+}
+
+// checkAges returns an error if a record would expire before its retry. It skips the records that this
+// node cannot read, which are either new or gone.
+func (s *Service) checkAges(ctx context.Context, acks []Acknowledgement, retentionMs int64) (late error) {
+	delays := map[record.Partition]map[record.Offset]time.Duration{}
+	for i := range acks {
+		if r, delay := acks[i].Receipt, acks[i].Note.Delay; delay > time.Millisecond {
+			if delays[r.Partition] == nil {
+				delays[r.Partition] = map[record.Offset]time.Duration{}
+			}
+			delays[r.Partition][r.Offset] = delay
+		}
+	}
+	for number, byOffset := range delays {
+		p, err := s.broker.PartitionByNumber(number)
+		if err != nil {
+			return err
+		}
+		end, err := p.HighWatermark()
+		var ranges []delivery.Range
+		for _, offset := range slices.Sorted(maps.Keys(byOffset)) {
+			if err == nil && offset < end {
+				ranges = append(ranges, delivery.Range{First: offset, Last: offset})
+			}
+		}
+		if len(ranges) == 0 {
+			continue
+		}
+		_ = s.readRanges(ctx, p, ranges, func(e *subscription.Event, _ int32) bool {
+			age, delay := time.Now().UnixMilli()-e.Timestamp, byOffset[e.Offset]
+			if e.Timestamp > 0 && age+delay.Milliseconds() > retentionMs {
+				late = fmt.Errorf("record %d/%d is %d ms old and would expire before a retry after %v; shorten the delay or raise retention.ms (%d): %w",
+					p.Number(), e.Offset, age, delay, retentionMs, broker.ErrInvalidRequest)
+			}
+			return late == nil
+		})
+	}
+	return late
 }
 
 // maxReasonBytes is how much of a worker's error a dead letter keeps.
@@ -93,7 +144,7 @@ func checkNote(note *delivery.Note, queue *meta.GroupOptions, o *meta.TopicOptio
 		return fmt.Errorf("errors and retry times have to wait until every node runs this release: %w", broker.ErrInvalidRequest)
 	case note.Delay.Milliseconds() > delivery.MaxDelay:
 		return fmt.Errorf("the retry is more than ten years away; shorten the delay, or reject the message: %w", broker.ErrInvalidRequest)
-	case !queue.HoldsRetention && o.Delete && !o.EventStore && o.RetentionMs >= 0 && note.Delay.Milliseconds() > o.RetentionMs:
+	case expires(queue, o) && note.Delay.Milliseconds() > o.RetentionMs:
 		return fmt.Errorf("a retry after %v is later than the topic keeps the record; shorten the delay or raise retention.ms (%d): %w",
 			note.Delay, o.RetentionMs, broker.ErrInvalidRequest)
 	}
