@@ -76,6 +76,7 @@ func (q *Queue) Work(ctx context.Context, config WorkerConfig, handler Handler) 
 	}
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
+	w.stopping = ctx.Done()
 	handling, endHandling := outlive(ctx, config.DrainTimeout)
 	defer endHandling()
 	acknowledging, endAcknowledging := outlive(handling, shutdownGrace)
@@ -123,6 +124,8 @@ type worker struct {
 	results chan result
 	open    sync.WaitGroup // counts the messages from the start of their handlers until their acknowledgements end
 	settled chan struct{}  // gets a value after jobs have left running
+
+	stopping <-chan struct{} // is closed when the worker stops receiving
 
 	// When makeRoom first and last returned a message since one ran alone. They belong to receive.
 	firstReturn, lastReturn time.Time

@@ -76,16 +76,6 @@ func (w *worker) acknowledge(ctx context.Context) {
 			}
 		}
 		w.report(ctx, results)
-		w.mu.Lock()
-		for _, r := range results {
-			delete(w.running, r.receipt)
-		}
-		w.mu.Unlock()
-		w.open.Add(-len(results))
-		select {
-		case w.settled <- struct{}{}:
-		default:
-		}
 	}
 }
 
@@ -99,11 +89,50 @@ func (w *worker) report(ctx context.Context, results []result) {
 			w.report(ctx, results[half:])
 			return
 		}
+		if r := results[0]; len(o.RetryAfter) > 0 {
+			logger.Warn("the cluster does not take the retry time of a message", "queue", w.queue.name, "error", err)
+			if len(o.Return) > 0 {
+				go w.returnLater(r.receipt, o.RetryAfter[r.receipt]) // ends before the message leaves open
+			} else {
+				w.report(ctx, []result{{r.receipt, errors.New(o.Errors[r.receipt])}})
+			}
+			return
+		}
 		logger.Warn("the cluster takes only a plain release or rejection of a message", "queue", w.queue.name, "error", err)
 		stale, err = w.queue.Acknowledge(ctx, w.config.Topic, Outcomes{Release: append(o.Release, o.Return...), Reject: o.Reject})
 	}
 	if err != nil || len(stale) > 0 {
 		logger.Warn("some messages may be delivered again", "queue", w.queue.name, "stale", len(stale), "error", err)
+	}
+	w.forget(results)
+}
+
+// returnLater keeps a message for a while before it returns it, because it will come back at once.
+// The pause is well within the lock, since the queue may forbid renewals.
+func (w *worker) returnLater(receipt string, delay time.Duration) {
+	w.mu.Lock()
+	if j := w.running[receipt]; j != nil {
+		delay = min(delay, j.lock/3)
+	}
+	w.mu.Unlock()
+	select {
+	case <-time.After(delay):
+	case <-w.stopping:
+	}
+	w.results <- result{receipt, ErrReturn}
+}
+
+// forget ends the jobs whose results have been reported.
+func (w *worker) forget(results []result) {
+	w.mu.Lock()
+	for _, r := range results {
+		delete(w.running, r.receipt)
+	}
+	w.mu.Unlock()
+	w.open.Add(-len(results))
+	select {
+	case w.settled <- struct{}{}:
+	default:
 	}
 }
 

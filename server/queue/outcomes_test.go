@@ -5,6 +5,7 @@ import (
 	"errors"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -94,5 +95,39 @@ func TestMessagesOfTransactionsAreMarked(t *testing.T) {
 		if !slices.Equal(got, []string{"", "aborted", "committed", "open"}) {
 			t.Errorf("got %q: %v", got, err)
 		}
+	})
+}
+
+func TestRetryTimeCountsTheRecordsAge(t *testing.T) {
+	withQueue(t, 1, nil, func(f *fixture) {
+		const day = 24 * time.Hour // The topic keeps records for seven.
+		for _, age := range []time.Duration{day, 4 * day, 6 * day} {
+			f.check(f.producer.Produce(f.t.Context(), &client.Record{Topic: topic, Value: []byte("a"), Time: time.Now().Add(-age)}))
+			held := f.expect("a")
+			o := client.Outcomes{Release: held, RetryAfter: map[string]time.Duration{held[0]: 7*day - age + time.Hour}}
+			if _, err := f.queue.Acknowledge(f.t.Context(), topic, o); err == nil || !strings.Contains(err.Error(), "would expire") {
+				f.t.Fatalf("at the age of %v: %v", age, err)
+			}
+			o.RetryAfter[held[0]] -= 2 * time.Hour
+			f.acknowledge(o)
+		}
+	})
+}
+
+func TestReturnWithRefusedRetryTimeUsesNoAttempt(t *testing.T) {
+	withQueue(t, 1, nil, func(f *fixture) {
+		f.send("a", "b")
+		var calls atomic.Int32
+		stop := f.work(client.WorkerConfig{}, func(_ context.Context, m *client.Message) error {
+			if calls.Add(1) > 20 || m.Deliveries != 1 {
+				return client.Reject(nil)
+			}
+			return client.RetryAfter(1000*time.Hour, client.ErrReturn)
+		})
+		time.Sleep(lockLength - 5*time.Second)
+		if stop(); calls.Load() != 6 {
+			t.Errorf("%d calls, want three for each message", calls.Load())
+		}
+		f.expect("a", "b")
 	})
 }
