@@ -125,8 +125,9 @@ func TestReturnWithRefusedRetryTimeUsesNoAttempt(t *testing.T) {
 			return client.RetryAfter(1000*time.Hour, client.ErrReturn)
 		})
 		time.Sleep(lockLength - 5*time.Second)
-		if stop(); calls.Load() != 6 {
-			t.Errorf("%d calls, want three for each message", calls.Load())
+		got := calls.Load() // The last receive of a stopping worker may get the messages once more.
+		if stop(); got != 6 {
+			t.Errorf("%d calls, want three for each message", got)
 		}
 		f.expect("a", "b")
 	})
