@@ -8,9 +8,10 @@ SHELL := bash
 .DEFAULT_GOAL := help
 
 # Everything is compiled as it is shipped, and therefore only once. With -trimpath, clones in
-# different directories also share the build cache.
+# different directories also share the build cache. Only debuggers need DWARF, which takes long to
+# write. The tag removes gRPC's trace pages, whose templates make the linker keep every method.
 export CGO_ENABLED := 0
-export GOFLAGS     += -trimpath
+export GOFLAGS     += -trimpath -gcflags=all=-dwarf=false -ldflags=-w -tags=grpcnotrace
 export GO          ?= go
 
 PLATFORMS := linux/amd64 linux/arm64 darwin/arm64
@@ -24,7 +25,7 @@ CONFIG    := --config '$(CURDIR)/.golangci.yml'
 # that start processes share the programs in bin/.
 GOTEST := STELA_TEST_PROGRAMS='$(CURDIR)/bin' '$(CURDIR)/.ci/gotest'
 # With this tag, virtual time advances while a goroutine waits for a mutex of franz-go.
-TAGS   := -tags synctests
+TAGS   := -tags grpcnotrace,synctests
 SIM    := $(GO) test $(TAGS) -count=1 -timeout 0 -v
 QUIET  := grep --line-buffered -v '^=== '
 

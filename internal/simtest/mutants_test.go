@@ -486,7 +486,7 @@ func (m *mutant) hunt(t *testing.T) string {
 		return m.runTest(t)
 	}
 	binary := filepath.Join(t.TempDir(), "mutant.test")
-	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags", "synctests", "-overlay", m.overlay(t), "-o", binary, ".")
+	build := exec.CommandContext(t.Context(), "go", "test", "-c", "-tags", "grpcnotrace,synctests", "-overlay", m.overlay(t), "-o", binary, ".")
 	if output, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the mutant: %v\n%s", err, output)
 	}
@@ -517,7 +517,7 @@ func (m *mutant) runTest(t *testing.T) string {
 	t.Helper()
 	directory, name, _ := strings.Cut(m.test, " ")
 	run := func(arguments ...string) (string, error) {
-		arguments = append([]string{"test", "-tags", "synctests", "-count=1", "-run", "^" + name + "$"}, append(arguments, directory)...)
+		arguments = append([]string{"test", "-tags", "grpcnotrace,synctests", "-count=1", "-run", "^" + name + "$"}, append(arguments, directory)...)
 		command := exec.CommandContext(t.Context(), "go", arguments...)
 		command.Dir = filepath.Join("..", "..")
 		output, err := command.CombinedOutput()
