@@ -90,7 +90,7 @@ linters:
     generated: strict
     paths: [node_modules, testdata]
     rules:
-      - { path: '^internal/bubble/', linters: [forbidigo], text: 'synctest\.Test' }
+      - { path: '^internal/testkit/bubble/', linters: [forbidigo], text: 'synctest\.Test' }
       # Programs print.
       - { path: '^cmd/', linters: [forbidigo], text: 'fmt\.Print' }
       - { path: '^internal/clients/|example_test\.go$', linters: [forbidigo], text: 'fmt\.Print' }

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 func fetched(partition int32, offsets ...int64) kgo.Fetches {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 func TestStolenTurnsAreRepeated(t *testing.T) {

@@ -22,8 +22,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // fakeServer responds to each request with the next step, and repeats the last one.

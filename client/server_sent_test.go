@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // onFakeNodes returns a client of nodes on a simulated network. A nil handler is a node that is down.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/bubble"
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 )
 
 // A workshop is a queue with jobs, which have the values 0, 1 and so on.

@@ -18,8 +18,8 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/services/framework"
 )

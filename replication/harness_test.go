@@ -20,10 +20,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/stela-db/stela/internal/bubble"
-	"github.com/stela-db/stela/internal/directdisk"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/directdisk"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 )

@@ -17,7 +17,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/stela-db/stela/internal/crashdisk"
+	"github.com/stela-db/stela/internal/testkit/crashdisk"
 	"github.com/stela-db/stela/log/record"
 )
 

@@ -8,9 +8,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/stela-db/stela/internal/bubble"
-	"github.com/stela-db/stela/internal/fulldisk"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/fulldisk"
 )
 
 func TestLimitedFileSystems(t *testing.T) {

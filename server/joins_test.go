@@ -12,9 +12,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/stela-db/stela/internal/bubble"
-	"github.com/stela-db/stela/internal/fulldisk"
 	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/fulldisk"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/admin"
 	"github.com/stela-db/stela/server/broker"

@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 func TestFilesArePrivate(t *testing.T) {

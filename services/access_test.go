@@ -16,7 +16,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/certs"
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"

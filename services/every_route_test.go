@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/routetest"
+	"github.com/stela-db/stela/internal/testkit/routetest"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
 )

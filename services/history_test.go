@@ -6,7 +6,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/services/web"
 )

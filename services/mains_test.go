@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"

@@ -15,8 +15,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"

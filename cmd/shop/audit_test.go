@@ -8,7 +8,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/stela-db/stela/internal/testcluster/testshop"
+	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/services/psp"
 )
 

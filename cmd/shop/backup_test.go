@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testcluster/testshop"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/gateway"

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testcluster/testshop"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
+	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/framework"

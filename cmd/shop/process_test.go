@@ -19,8 +19,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testcluster/testshop"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/cmd/internal/command"
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 func TestUpWaitsForLog(t *testing.T) {

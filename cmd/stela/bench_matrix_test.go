@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
 func TestBenchMatrixRejectsSettings(t *testing.T) {

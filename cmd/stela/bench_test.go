@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/bench"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
 // TestBenchSmoke runs a megabyte of B1 against one process and checks the report.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
 )
 

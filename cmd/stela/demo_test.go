@@ -14,7 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/services"
 )
 

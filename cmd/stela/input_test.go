@@ -16,8 +16,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"golang.org/x/text/encoding/unicode"
 
-	"github.com/stela-db/stela/internal/bubble"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
 func utf16Of(t *testing.T, text string, order unicode.Endianness, mark unicode.BOMPolicy) string {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
 // A queueStep is one command of a test that runs several against one node.

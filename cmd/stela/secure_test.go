@@ -15,8 +15,8 @@ import (
 
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
 // startSecure starts a command that prints how to connect, and returns the commands.

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 )
 
 // listenAsSystemd returns a socket for notifications, and a function that waits for the next one.

@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 )
 
 func TestTopicRestoreKeepsLaterErasures(t *testing.T) {

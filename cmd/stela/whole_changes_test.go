@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 )
 
 func TestRejectedCommandsChangeNothing(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/internal/testbucket"
+	"github.com/stela-db/stela/internal/testkit/testbucket"
 )
 
 // pageSize is the most entries that S3 lists in one response.

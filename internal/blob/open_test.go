@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/internal/testbucket"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testbucket"
+	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
 func TestOpenRejects(t *testing.T) {

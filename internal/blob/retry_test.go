@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // A direct transport calls a handler and never dials, so it works for any host and in virtual time.

@@ -17,8 +17,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 func readAll(t *testing.T, folder, name string) []byte {

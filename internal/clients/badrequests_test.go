@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 )
 
 const (

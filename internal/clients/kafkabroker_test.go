@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
 // kafkaBroker starts one broker of the newest Kafka, which ends with the test, and returns its address.

@@ -10,8 +10,8 @@ import (
 
 	"pgregory.net/rapid"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // both returns a pool of each kind.

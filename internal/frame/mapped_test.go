@@ -6,7 +6,7 @@ import (
 	"bytes"
 	"testing"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // Memory that one class no longer needs goes to the next without being cleared.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // The second request arrives while the first one is watched, and the client leaves during the third.

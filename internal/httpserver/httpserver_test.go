@@ -17,9 +17,9 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // config returns a configuration whose hooks answer with what they were given.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 func TestOriginAndHost(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // TestSilentTLSClientsAboveTheLimit: a client above the limit that never takes part in the handshake does not keep the server from

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // scriptedListener returns the errors in turn, and a connection for each nil.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 func pair(t *testing.T, pipes *network.Pipes) (near, far net.Conn) {

@@ -14,7 +14,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/stela-db/stela/internal/directdisk"
+	"github.com/stela-db/stela/internal/testkit/directdisk"
 )
 
 var (

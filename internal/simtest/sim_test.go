@@ -23,7 +23,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // resultPrefix is the prefix of the line in which a child process prints its result.

@@ -50,7 +50,7 @@ func TestSources(t *testing.T) {
 	sources := parseAll(t)
 	virtual := map[string]bool{"internal/simtest": true}
 	for _, s := range sources {
-		if s.test && imports(s, modulePath(t)+"/internal/bubble") {
+		if s.test && imports(s, modulePath(t)+"/internal/testkit/bubble") {
 			virtual[s.pkg] = true
 		}
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 func TestMeters(t *testing.T) {

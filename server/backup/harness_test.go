@@ -15,7 +15,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
 )

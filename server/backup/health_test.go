@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
 )
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/recordline"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/offline"
 )

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 func TestProduceAndFetch(t *testing.T) {

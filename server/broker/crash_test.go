@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/stela-db/stela/internal/bubble"
-	"github.com/stela-db/stela/internal/crashdisk"
+	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/crashdisk"
 )
 
 var kills = flag.Int("kills", 10, "how often TestKilledAnywhere ends each kind of start, anywhere; 0: before each of its steps; at most 2 with -short")

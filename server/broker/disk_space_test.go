@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // TestFastProducers has producers send much more than one answer of the other nodes allows before the next one arrives:

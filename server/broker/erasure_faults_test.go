@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
-	"github.com/stela-db/stela/internal/bubble"
-	"github.com/stela-db/stela/internal/crashdisk"
+	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/crashdisk"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/erasure"

@@ -12,7 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/eventstore"
 )

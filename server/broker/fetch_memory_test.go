@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // A testMemory is a FetchMemory with a limit.

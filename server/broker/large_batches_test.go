@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"testing"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server/meta"
 )
 

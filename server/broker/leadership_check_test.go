@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // TestIsolatedLeader isolates a leader: its answer about the end of a partition would send consumers back that have read on

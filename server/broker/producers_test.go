@@ -5,7 +5,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/producers"
 )

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"

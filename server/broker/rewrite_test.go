@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"

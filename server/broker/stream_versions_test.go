@@ -4,7 +4,7 @@ import (
 	"errors"
 	"testing"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/server/streams"
 )

@@ -19,10 +19,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/gateway"
 )

@@ -9,7 +9,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 
-	"github.com/stela-db/stela/internal/routetest"
+	"github.com/stela-db/stela/internal/testkit/routetest"
 	"github.com/stela-db/stela/server/access"
 )
 

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"

@@ -10,7 +10,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/server"
 )
 

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // chunkedConn is a connection that returns its data in chunks of random size.

@@ -13,11 +13,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // crowd is a server without a broker, and many clients on a network in memory.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/internal/bubble"
 	"github.com/stela-db/stela/internal/budget"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // TestSlowReaders: who waits for memory gets that of the slowest client, one after the other, but of nobody who reads.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 )
 
 // oldRelease is the commit of the previous release.

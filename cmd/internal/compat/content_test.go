@@ -22,8 +22,8 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/services"
 )

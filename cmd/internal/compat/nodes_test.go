@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 )
 
 // testTimeout bounds every wait.

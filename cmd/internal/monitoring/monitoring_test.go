@@ -17,8 +17,8 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/monitoring"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
 func TestMain(m *testing.M) { os.Exit(testcluster.WithPrograms(m.Run)) }

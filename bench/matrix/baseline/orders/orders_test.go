@@ -9,7 +9,7 @@ import (
 	"github.com/stela-db/stela/bench/matrix/baseline"
 	"github.com/stela-db/stela/bench/matrix/baseline/parcels"
 	"github.com/stela-db/stela/bench/matrix/baseline/warehouse"
-	"github.com/stela-db/stela/internal/bubble"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/psp"
 	"github.com/stela-db/stela/services/query"

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/services/audit"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/minio/minio-go/v7/pkg/credentials"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testcluster"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
 // NewSeaweedFS starts SeaweedFS as a process. It skips the test with -short. If the program is missing,

@@ -12,7 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/web"

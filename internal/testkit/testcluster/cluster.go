@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testport"
+	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
 // A Cluster is a set of nodes, numbered from 1, that ends with its test. A test may change the
