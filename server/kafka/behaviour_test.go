@@ -1,15 +1,18 @@
 package kafka_test
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/server"
 )
@@ -192,14 +195,28 @@ func TestSeveralListeners(t *testing.T) {
 	}
 }
 
-// A client that disconnects while its fetch waits leaves no goroutines behind (TestMain checks that).
+// The node releases the connection of a client that disconnects while its fetch waits.
 func TestClientLeavesWhileItsFetchWaits(t *testing.T) {
-	a := &apiTest{TB: t, conn: dialNode(t, node(t)), version: 9}
+	cluster := testcluster.Embedded(t, 1)
+	awaitConnections := func(count int) {
+		t.Helper()
+		line := fmt.Sprintf("\nstela_kafka_connections %d\n", count)
+		cluster.Eventually(strings.TrimSpace(line), func(ctx context.Context) error {
+			page, err := testcluster.Get(ctx, cluster.Security, "http://"+cluster.HTTP(1)+"/metrics")
+			if err == nil && !strings.Contains(string(page), line) {
+				return errors.New("the metric has another value")
+			}
+			return err
+		})
+	}
+	a := &apiTest{TB: t, conn: dialNode(t, cluster.Kafka(1)), version: 9}
 	a.topic("left")
 	if err := write(a.conn, a.fetchVersion(11, "left", 10, func(in *kmsg.FetchRequest) { in.MaxWaitMillis = 1 << 30 })); err != nil {
 		t.Fatal(err)
 	}
+	awaitConnections(1)
 	if err := a.conn.Close(); err != nil {
 		t.Fatal(err)
 	}
+	awaitConnections(0)
 }
