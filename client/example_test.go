@@ -4,39 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/server"
 )
-
-// startNode runs a node in memory for the examples; a program names the addresses of its
-// cluster instead.
-func startNode() (client.Config, func()) {
-	node, err := server.New(server.Config{
-		Data: "data", Storage: vfs.NewMem(), Kafka: []server.Listener{{Bind: "127.0.0.1:0"}}, HTTP: "127.0.0.1:0",
-	})
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	addresses := node.Addresses()
-	return client.Config{Brokers: []string{addresses.Kafka["PLAINTEXT"]}, HTTP: []string{addresses.HTTP}}, func() {
-		if err := node.Close(); err != nil {
-			fmt.Fprintln(os.Stderr, err)
-		}
-	}
-}
-
-func must[T any](value T, err error) T {
-	if err != nil {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(1)
-	}
-	return value
-}
 
 // Append only if the stream is still at the version that the decision was based on.
 func ExampleStream_Append() {

@@ -18,6 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/internal/testkit/testport"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/query"
@@ -27,9 +28,9 @@ import (
 // testTimeout bounds every wait.
 const testTimeout = testcluster.Timeout
 
-func TestMain(m *testing.M) { os.Exit(testcluster.WithPrograms(m.Run)) }
+func TestMain(m *testing.M) { os.Exit(testprogram.With(m.Run)) }
 
-func binary(name string) string { return testcluster.Program(name) }
+func binary(name string) string { return testprogram.Path(name) }
 
 // A shop is a cluster and the processes of the services that use it.
 type shop struct {

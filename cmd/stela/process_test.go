@@ -20,13 +20,14 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 )
 
 // testTimeout bounds every wait.
 const testTimeout = testcluster.Timeout
 
 // binary returns the stela that TestMain built.
-func binary() string { return testcluster.Program("stela") }
+func binary() string { return testprogram.Path("stela") }
 
 func TestMain(m *testing.M) {
 	if os.Getenv(serveSlowly) != "" {
@@ -35,7 +36,7 @@ func TestMain(m *testing.M) {
 	if os.Getenv(queueWorker) != "" {
 		os.Exit(runQueueWorker(os.Args[1], os.Args[2], os.Args[3:]))
 	}
-	os.Exit(testcluster.WithPrograms(m.Run))
+	os.Exit(testprogram.With(m.Run))
 }
 
 // rounds returns the number of crashes in a crash test. STELA_ROUNDS overrides it.

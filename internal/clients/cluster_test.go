@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 )
 
 const (
@@ -38,14 +39,14 @@ func TestMain(m *testing.M) {
 	if brokers = os.Getenv("STELA_BROKERS"); brokers != "" {
 		os.Exit(m.Run())
 	}
-	os.Exit(testcluster.WithPrograms(func() int { return run(m) }))
+	os.Exit(testprogram.With(func() int { return run(m) }))
 }
 
 // run runs the tests with a cluster that they share.
 func run(m *testing.M) int {
 	shared := &testcluster.Main{}
 	defer shared.Close()
-	binary = testcluster.Program("stela")
+	binary = testprogram.Path("stela")
 	c := testcluster.New(shared, nodes, patient...)
 	c.StartAll()
 	brokers = bootstrap(c)

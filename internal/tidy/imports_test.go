@@ -2,6 +2,7 @@ package tidy
 
 import (
 	"os/exec"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -19,6 +20,31 @@ func TestLibrariesDoNotImportTheServer(t *testing.T) {
 			if top, _, _ := strings.Cut(path, "/"); own && (top == "server" || top == "log" || top == "replication") {
 				t.Errorf("%s depends on %s", library, path)
 			}
+		}
+	}
+}
+
+// A program's go.sum also covers what the tests of the packages that it imports need.
+func TestClientKeepsTheServerOutOfGoSum(t *testing.T) {
+	list := func(arguments ...string) []string {
+		t.Helper()
+		out, err := exec.Command("go", append([]string{"list", "-deps", "-f", "{{.ImportPath}}"}, arguments...)...).Output()
+		if err != nil {
+			t.Fatalf("go list %v: %v", arguments, err)
+		}
+		return strings.Fields(string(out))
+	}
+	module := modulePath(t)
+	own := slices.DeleteFunc(list(module+"/client/..."), func(path string) bool {
+		return !within(path, module) || within(path, module+"/client/internal")
+	})
+	needed := list(append([]string{"-test"}, own...)...)
+	if !slices.Contains(needed, "github.com/google/go-cmp/cmp") {
+		t.Fatalf("the list lacks what only the tests import: %v", needed)
+	}
+	for _, library := range []string{"github.com/cockroachdb/pebble", "github.com/hashicorp/raft"} {
+		if slices.ContainsFunc(needed, func(path string) bool { return within(path, library) }) {
+			t.Errorf("the tests of the client need %s: move those that import the server to client/internal/clustertest", library)
 		}
 	}
 }

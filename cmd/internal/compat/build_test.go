@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 )
 
 // oldRelease is the commit of the previous release.
@@ -26,8 +26,8 @@ var remake = flag.Bool("remake", false, "write testdata instead of comparing wit
 var built string
 
 func TestMain(m *testing.M) {
-	os.Exit(testcluster.WithPrograms(func() int {
-		built = filepath.Dir(testcluster.Program("stela"))
+	os.Exit(testprogram.With(func() int {
+		built = filepath.Dir(testprogram.Path("stela"))
 		return m.Run()
 	}))
 }
@@ -45,7 +45,7 @@ func oldPrograms(t *testing.T) string {
 func buildRelease(t *testing.T, release string) string {
 	t.Helper()
 	programs := t.TempDir()
-	if err := testcluster.Build(oldTree(t, release), programs); err != nil {
+	if err := testprogram.Build(oldTree(t, release), programs); err != nil {
 		t.Fatal(err)
 	}
 	return programs

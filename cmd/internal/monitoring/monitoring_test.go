@@ -19,9 +19,10 @@ import (
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 )
 
-func TestMain(m *testing.M) { os.Exit(testcluster.WithPrograms(m.Run)) }
+func TestMain(m *testing.M) { os.Exit(testprogram.With(m.Run)) }
 
 type dashboard struct {
 	Panels []struct {
@@ -33,7 +34,7 @@ type dashboard struct {
 
 func generate(t *testing.T, what string) []byte {
 	t.Helper()
-	text, err := exec.CommandContext(t.Context(), testcluster.Program("stela"), "generate", what).Output()
+	text, err := exec.CommandContext(t.Context(), testprogram.Path("stela"), "generate", what).Output()
 	must(t, err)
 	return text
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 )
 
 // New returns a cluster of processes that are not started yet. The flags are passed to
@@ -20,7 +21,7 @@ func New(t testing.TB, size int, flags ...string) *Cluster {
 	t.Helper()
 	dir := t.TempDir() // It is created first, so that it is removed after the nodes were killed.
 	c := newCluster(t, size)
-	c.Dir, c.Program = dir, Program("stela")
+	c.Dir, c.Program = dir, testprogram.Path("stela")
 	c.Flags = append([]string{"--disk-hang", "1m"}, flags...)
 	c.launch = func(number int) (node, error) {
 		config := process.Config{Path: c.Program, Args: c.Arguments(number), Env: c.Env, Output: c.Output(number)}

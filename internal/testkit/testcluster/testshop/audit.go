@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/services/audit"
 )
 
@@ -27,7 +28,7 @@ func Audit(t testing.TB, flags ...string) (report audit.Report) {
 		// An audit of a large log on a busy machine may outlast the usual time of an attempt.
 		ctx, cancel := context.WithTimeout(t.Context(), testcluster.Timeout)
 		defer cancel()
-		cmd := exec.CommandContext(ctx, testcluster.Program("shop"), args...)
+		cmd := exec.CommandContext(ctx, testprogram.Path("shop"), args...)
 		var stderr strings.Builder
 		cmd.Stderr = &stderr
 		out, err := cmd.Output()

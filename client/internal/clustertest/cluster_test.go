@@ -1,4 +1,4 @@
-package client_test
+package clustertest
 
 import (
 	"errors"
@@ -8,10 +8,8 @@ import (
 )
 
 func TestHTTPOfAnotherCluster(t *testing.T) {
-	named, stop := startNode()
-	t.Cleanup(stop)
-	other, stop := startNode()
-	t.Cleanup(stop)
+	named := startNode(t)
+	other := startNode(t)
 	open := func(config client.Config) *client.Client {
 		c := must(client.New(config))
 		t.Cleanup(c.Close)

@@ -1,4 +1,6 @@
-package testcluster
+// Package testprogram builds stela and shop for the tests that run them as processes. It imports
+// nothing of the server, so that the tests of package client can use it too.
+package testprogram
 
 import (
 	"fmt"
@@ -12,12 +14,12 @@ import (
 // it, so that the programs are linked once instead of once for each package of tests.
 const programsVariable = "STELA_TEST_PROGRAMS"
 
-// Program returns the path of stela or shop. It is valid while WithPrograms runs.
-func Program(name string) string { return filepath.Join(os.Getenv(programsVariable), name) }
+// Path returns the path of stela or shop. It is valid while With runs.
+func Path(name string) string { return filepath.Join(os.Getenv(programsVariable), name) }
 
-// WithPrograms builds stela and shop if necessary, calls run and returns its exit status. It is
+// With builds stela and shop if necessary, calls run and returns its exit status. It is
 // meant for TestMain.
-func WithPrograms(run func() int) int {
+func With(run func() int) int {
 	// The programs must not use the saved contexts of the user who runs the tests.
 	if err := os.Setenv("STELA_CONTEXT", "none"); err != nil {
 		fmt.Fprintln(os.Stderr, err)
@@ -51,7 +53,7 @@ func buildThisTree(dir string) error {
 
 // Build builds stela and shop from a source tree into a directory, with the flags of a release.
 func Build(tree, dir string) error {
-	cmd := exec.Command("go", "build", "-trimpath", "-o", dir+string(filepath.Separator), "./cmd/stela", "./cmd/shop")
+	cmd := exec.Command("go", "build", "-trimpath", "-tags=grpcnotrace", "-o", dir+string(filepath.Separator), "./cmd/stela", "./cmd/shop")
 	cmd.Dir = tree
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {

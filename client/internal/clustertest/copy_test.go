@@ -1,4 +1,4 @@
-package client_test
+package clustertest
 
 import (
 	"fmt"
@@ -17,8 +17,7 @@ import (
 // API, and a Kafka client.
 func onBothPaths(t *testing.T) (map[string]*client.Client, *kgo.Client) {
 	t.Helper()
-	config, stop := startNode()
-	t.Cleanup(stop)
+	config := startNode(t)
 	kafka := must(kgo.NewClient(kgo.SeedBrokers(config.Brokers...)))
 	t.Cleanup(kafka.Close)
 	clients := map[string]*client.Client{"kafka": must(client.New(config)), "http": must(client.New(client.Config{HTTP: config.HTTP}))}

@@ -1,4 +1,4 @@
-package client_test
+package clustertest
 
 import (
 	"slices"
@@ -20,8 +20,7 @@ func TestSpans(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	config, stop := startNode()
-	t.Cleanup(stop)
+	config := startNode(t)
 	recorder := tracetest.NewSpanRecorder()
 	config.TracerProvider = sdk.NewTracerProvider(sdk.WithSpanProcessor(recorder))
 	c, err := client.New(config)
