@@ -37,7 +37,9 @@ func TestAPI(t *testing.T) {
 		for _, release := range apiReleases {
 			packages := loadPackages(t, oldTree(t, release))
 			for _, path := range userPackages() {
-				p.usePackage(packages[module+path])
+				if pkg := packages[module+path]; pkg != nil { // Earlier releases lack some packages.
+					p.usePackage(pkg)
+				}
 			}
 		}
 		writeLines(t, listed, slices.Concat([]string{"package user"}, slices.Sorted(maps.Keys(p.imports)), slices.Sorted(maps.Keys(p.uses))))
@@ -70,7 +72,9 @@ func loadPackages(t *testing.T, tree string) packageSet {
 	t.Helper()
 	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles")
 	for _, path := range userPackages() {
-		list.Args = append(list.Args, "./"+path)
+		if _, err := os.Stat(filepath.Join(tree, path)); err == nil {
+			list.Args = append(list.Args, "./"+path)
+		}
 	}
 	list.Dir, list.Env, list.Stderr = tree, append(os.Environ(), "CGO_ENABLED=0"), os.Stderr
 	out, err := list.Output()

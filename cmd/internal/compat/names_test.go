@@ -16,11 +16,15 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/server/meta"
 )
 
 // userPackages returns the packages with a stable API.
 func userPackages() []string {
-	return []string{"client", "server", "services/event", "services/framework", "services/state", "services/web"}
+	return []string{
+		"client", "client/personal", "client/tracing", "server",
+		"services/event", "services/framework", "services/framework/frameworktest", "services/state", "services/web",
+	}
 }
 
 // TestNames checks that every name that users may have in their programs, scripts, dashboards and configurations still
@@ -55,7 +59,11 @@ func namesOf(t *testing.T, tree, programs string) []string {
 	for _, program := range []string{"stela", "shop"} {
 		names = append(names, commands(t, filepath.Join(programs, program), program)...)
 	}
-	names = append(names, literals(t, tree, "server/meta", "config", regexp.MustCompile(`Key\w* *= "([a-z.]+)"`))...)
+	names = append(names, scriptOptions(t, filepath.Join(programs, "stela"))...)
+	names = append(names, literals(t, tree, "services", "service-flag", regexp.MustCompile(`(?:flags\.\w+|[fF]lag)\((?:[^",]+, )*"([a-z][a-z-]*)", `))...)
+	for _, key := range slices.Concat(meta.TopicKeys(), meta.BrokerKeys(), meta.GroupKeys()) {
+		names = append(names, "config "+key.Name)
+	}
 	names = append(names, literals(t, tree, "services", "route", regexp.MustCompile(`Handle\(http\.Method(\w+), "([^"]+)"`))...)
 	for _, folder := range []string{"server", "services", "internal/metrics"} {
 		names = append(names, literals(t, tree, folder, "metric", regexp.MustCompile(`"((?:stela|kafka|shop)_[a-z0-9_]+)"`))...)
@@ -179,6 +187,24 @@ func commands(t *testing.T, path, name string) []string {
 			if found := flag.FindStringSubmatch(line); found != nil {
 				names = append(names, "flag "+name+" --"+found[1])
 			}
+		}
+	}
+	return names
+}
+
+// scriptOptions returns the replacements for Kafka's scripts and their options according to their help.
+func scriptOptions(t *testing.T, stela string) (names []string) {
+	t.Helper()
+	find := func(pattern string, arguments ...string) [][]string {
+		cmd := exec.Command(stela, arguments...)
+		cmd.Env = process.Environment()
+		out, err := cmd.CombinedOutput()
+		must(t, strings.Join(arguments, " "), err)
+		return regexp.MustCompile(pattern).FindAllStringSubmatch(string(out), -1)
+	}
+	for _, script := range find(`(?m)^kafka-\S+`, "kafka-scripts", "list") {
+		for _, option := range find(`(?m)^ {1,4}(--[\w.-]+)`, script[0], "--help") {
+			names = append(names, "script "+script[0]+" "+option[1])
 		}
 	}
 	return names
