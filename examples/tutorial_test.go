@@ -67,7 +67,7 @@ func TestServiceDoesNotImportTheServer(t *testing.T) {
 
 func TestPersonalDataPage(t *testing.T) {
 	code := strings.Join(codeLines(read(t, "members/main.go")+read(t, "members/main_test.go")+read(t, "personal_test.go")), "\n")
-	for _, block := range goBlock.FindAllStringSubmatch(read(t, "../docs/personal-data.md"), -1) {
+	for _, block := range goBlock.FindAllStringSubmatch(read(t, "../docs/erasure.md"), -1) {
 		if !strings.Contains(code, strings.Join(codeLines(block[1]), "\n")) {
 			t.Errorf("the examples do not have this code:\n%s", block[1])
 		}

@@ -39,7 +39,7 @@ var updatePages = flag.Bool("update", false, "write the generated parts of the p
 // TestPages checks that the reference tables in docs/ agree with the code.
 func TestPages(t *testing.T) {
 	node := startForPages(t)
-	configuration := newPage(t, "configuration.md")
+	configuration := newPage(t, "reference/configuration.md")
 	configuration.part("flags", flagTable())
 	effective, ignored := configTables(meta.TopicKeys(), false)
 	configuration.part("topic configs", effective)
@@ -51,13 +51,13 @@ func TestPages(t *testing.T) {
 	configuration.part("metrics", seriesTable(series))
 	configuration.check()
 
-	queues := newPage(t, "queues.md")
+	queues := newPage(t, "reference/queues.md")
 	effective, ignored = configTables(meta.GroupKeys(), false)
 	queues.part("group configs", effective)
 	queues.part("group configs without effect", ignored)
 	queues.check()
 
-	clients := newPage(t, "kafka-clients.md")
+	clients := newPage(t, "reference/kafka.md")
 	clients.part("api keys", apiTable(t, node.Kafka["PLAINTEXT"]))
 	clients.check()
 

@@ -1,4 +1,4 @@
-// Command members keeps the mail addresses of members. It is the service of docs/personal-data.md.
+// Command members keeps the mail addresses of members. It is the service of docs/erasure.md.
 package main
 
 import (

@@ -11,7 +11,7 @@ import (
 )
 
 // compatibilityPage says what clients can do. A complete run of `make clients` writes it.
-const compatibilityPage = "../../docs/compatibility.md"
+const compatibilityPage = "../../docs/reference/compatibility.md"
 
 // basics is what every client is tested with.
 const basics = "every codec, a group that leaves and returns, admin requests"
@@ -71,9 +71,9 @@ these exceptions. The first column is a regular expression for the API, the fiel
 		fmt.Fprintf(page, "| %s | %s | %s | %s |\n", cell(d.request), cell(d.kafka), cell(d.stela), d.reason)
 	}
 	page.WriteString(`
-[Kafka clients](kafka-clients.md#served-apis) lists the APIs with their versions, the
-[missing features](kafka-clients.md#what-is-missing), and the
-[differences in behaviour](kafka-clients.md#differences-in-behaviour).
+[The Kafka reference](kafka.md#served-apis) lists the APIs with their versions, the
+[missing features](kafka.md#what-is-missing), and the
+[differences in behaviour](kafka.md#differences-in-behaviour).
 `)
 	return os.WriteFile(compatibilityPage, []byte(page.String()), 0o644)
 }

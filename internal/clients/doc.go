@@ -17,7 +17,7 @@
 //
 // `make clients` sets -suites: it adds what takes long, such as franz-go's own tests, Kafka's scripts,
 // Streams and Connect, also while nodes are killed or restarted, and the move with MirrorMaker that
-// docs/migrating.md describes. It writes docs/compatibility.md.
+// docs/migrating.md describes. It writes docs/reference/compatibility.md.
 //
 // STELA_BROKERS=host:port,... runs the tests against an existing
 // cluster.

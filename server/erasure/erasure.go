@@ -10,7 +10,7 @@
 //     another, and the leader marks the erasure as done.
 //
 // Every step handles all waiting erasures together, and can be repeated after a crash or by another
-// leader. docs/erasure.md describes the costs and limits.
+// leader. docs/erasure.md describes the limits, and docs/reference/http.md the costs.
 package erasure
 
 import (

@@ -2,7 +2,7 @@
 //
 // It decodes requests, calls the broker, and encodes responses and error codes. It does not know how data is stored or
 // replicated. apiTable in api_keys.go lists the API keys that are served, and ApiVersions reports it;
-// docs/kafka-clients.md lists what is missing. Each API key has a file of its own, named after it.
+// docs/reference/kafka.md lists what is missing. Each API key has a file of its own, named after it.
 //
 // A request and its response on the wire, in big-endian order:
 //

@@ -54,7 +54,7 @@ func GroupKeys() []ConfigKey {
 		},
 		{
 			Name: keyConsumerSession, Type: TypeInt, Default: "45000", check: validateRange(1000, hour), synonyms: groupDefault("group.consumer.session.timeout.ms"),
-			Documentation: "After what silence a member leaves a consumer group. Members that use the classic protocol choose that themselves.",
+			Documentation: "How long the coordinator waits for a heartbeat before removing a member of a consumer group. Members that use the classic protocol choose that themselves.",
 		},
 		{
 			Name: KeyDeadLetterCopy, Type: TypeBoolean, Default: "false",
@@ -104,7 +104,7 @@ func GroupKeys() []ConfigKey {
 		},
 		{
 			Name: keyShareSession, Type: TypeInt, Default: "45000", check: validateRange(1000, hour), synonyms: groupDefault("group.share.session.timeout.ms"),
-			Documentation: "After what silence a member leaves a share group.",
+			Documentation: "How long the coordinator waits for a heartbeat before removing a member of a share group.",
 		},
 	}
 	documentNoEffect(keys)
