@@ -61,7 +61,7 @@ func startSecuredShop(t *testing.T) *securedShop {
 	s := &securedShop{t: t, base: reserveRoles(t), tls: certificates.Clone(), kafka: kafka, admin: kadm.NewClient(kafka)}
 	s.tls.GetClientCertificate = nil
 
-	// What docs/services.md allows the user of the services.
+	// What docs/reference/permissions.md allows the user of the services.
 	s.addUser("shop")
 	for _, prefix := range []string{"order-", "payment-", "inventory-", "shipping-"} {
 		s.allow(kadm.NewACLs().Topics(prefix).Allow("User:shop").AllowHosts().Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternPrefixed))

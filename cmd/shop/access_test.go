@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// TestSecuredShop sets up a log that requires a login, and services on it, as docs/services.md says. An order is refused until its user
+// TestSecuredShop sets up a log that requires a login, and services on it, as docs/shop/README.md says. An order is refused until its user
 // may place it.
 func TestSecuredShop(t *testing.T) {
 	s := newShop(t, 1)

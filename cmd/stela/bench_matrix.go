@@ -43,7 +43,7 @@ takes about eight minutes. Keep the machine otherwise idle.
 
 Designs: ` + strings.Join(matrix.Designs(), ", ") + `
 Rows:    ` + strings.Join(matrix.Rows(), ", "),
-		Example: `  stela bench matrix --out docs/architecture-matrix.md
+		Example: `  stela bench matrix --out docs/shop/architecture-matrix.md
   stela bench matrix --designs monolith-queue,events --rows payment --phase 3s`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error { return c.run(cmd.Context()) },

@@ -152,7 +152,7 @@ test('--console=read-only and --console=off', async (t) => {
 
 test("the manual's customer places an order on the shop's page and sees it ship", async (t) => {
   await cluster.addUser('ada');
-  const manual = readFileSync(new URL('../../docs/services.md', import.meta.url), 'utf8');
+  const manual = readFileSync(new URL('../../docs/shop/README.md', import.meta.url), 'utf8');
   for (const [line] of manual.matchAll(/acl allow ada .*/g)) await cluster.stela(line.split(' '));
   const tab = await open(t, { origin: await cluster.startShop(), httpCredentials: { username: 'ada', password } });
   await tab.page.goto('/');

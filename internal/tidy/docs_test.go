@@ -20,17 +20,17 @@ var (
 )
 
 // TestDocs checks the documentation: relative links lead to existing files and headings, named source files exist, the
-// make targets exist, the README links to every page in docs, ARCHITECTURE.md names every package,
+// make targets exist, docs/README.md links to every page below docs, ARCHITECTURE.md covers every package,
 // and the design pages end with their decisions.
 func TestDocs(t *testing.T) {
-	makefile := read(t, "Makefile")
+	makefile, index := read(t, "Makefile"), read(t, "docs/README.md")
 	walk(t, func(page string) {
 		if !strings.HasSuffix(page, ".md") {
 			return
 		}
 		text := read(t, page)
-		if path.Dir(page) == "docs" && !strings.Contains(read(t, "README.md"), "]("+page+")") {
-			t.Errorf("README.md does not link to %s", page)
+		if name, ok := strings.CutPrefix(page, "docs/"); ok && name != "README.md" && !strings.Contains(index, "]("+name+")") {
+			t.Errorf("docs/README.md does not link to %s", name)
 		}
 		for _, m := range link.FindAllStringSubmatch(fenced.ReplaceAllString(text, ""), -1) {
 			target, anchor := m[1], strings.TrimPrefix(m[2], "#")
@@ -66,7 +66,7 @@ func TestDocs(t *testing.T) {
 		packages[s.pkg] = true
 	}
 	for pkg := range packages {
-		if !strings.Contains(architecture, "`"+pkg+"`") {
+		if !covers(architecture, pkg) {
 			t.Errorf("ARCHITECTURE.md does not name `%s`", pkg)
 		}
 	}
@@ -79,6 +79,16 @@ func TestDocs(t *testing.T) {
 	for _, page := range []string{"README.md", "SECURITY.md", "CHANGELOG.md"} {
 		read(t, page)
 	}
+}
+
+// covers reports whether a page names a package, or has a pattern for it: dir/* stands for the
+// packages directly below dir, and dir/... for dir and everything below it.
+func covers(page, pkg string) bool {
+	names := []string{pkg, path.Dir(pkg) + "/*"}
+	for dir := pkg; dir != "."; dir = path.Dir(dir) {
+		names = append(names, dir+"/...")
+	}
+	return slices.ContainsFunc(names, func(name string) bool { return strings.Contains(page, "`"+name+"`") })
 }
 
 // anchors returns the anchors that GitHub gives to the headings of a page.

@@ -11,7 +11,7 @@ import (
 // An Invariant names a group of checks.
 type Invariant string
 
-// The invariants, which docs/audit.md describes.
+// The invariants, which docs/reference/services.md describes.
 const (
 	Money   Invariant = "money"
 	Stock   Invariant = "stock"

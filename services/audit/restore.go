@@ -10,7 +10,7 @@ import (
 // An Action says what an operator has to do about a Payment.
 type Action string
 
-// The actions, which docs/audit.md describes.
+// The actions, which docs/reference/services.md describes.
 const (
 	NoAction   Action = "none"
 	Refund     Action = "refund"
