@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/testcluster"
 )
 
-// Procedures from docs/operations.md that no other test covers.
+// Procedures from docs/operations.md and docs/backup.md that no other test covers.
 
 // wantRecords checks the number of records that can be read from a topic.
 func (c *testCluster) wantRecords(topic string, want int) {

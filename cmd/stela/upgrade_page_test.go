@@ -10,7 +10,7 @@ import (
 )
 
 // TestDocumentedReadinessCheck runs the check of the rolling upgrade against a node that is set up
-// like the three machines on the same page.
+// like the three nodes of docs/security.md.
 func TestDocumentedReadinessCheck(t *testing.T) {
 	if _, err := exec.LookPath("curl"); err != nil {
 		if os.Getenv("CI") == "true" {
@@ -18,7 +18,7 @@ func TestDocumentedReadinessCheck(t *testing.T) {
 		}
 		t.Skip("NOT TESTED: curl is not installed")
 	}
-	page, err := os.ReadFile("../../docs/operations.md")
+	page, err := os.ReadFile("../../docs/upgrading.md")
 	if err != nil {
 		t.Fatal(err)
 	}

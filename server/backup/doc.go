@@ -1,5 +1,5 @@
 // Package backup copies a running cluster to a blob.Store, and reads it back as of a point in time.
-// docs/backup.md specifies the format.
+// docs/reference/backup-format.md specifies the format.
 //
 // A shard's committed entries are the same on every node, so any node can upload them, and two that do
 // so at once do no harm. A chain begins with the entries that the log has retained, and a snapshot of

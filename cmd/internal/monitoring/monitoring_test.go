@@ -58,11 +58,11 @@ func TestPanelsDoNotOverlap(t *testing.T) {
 }
 
 func TestDocsHaveEveryAlert(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/operations.md")
+	page, err := os.ReadFile("../../../docs/reference/cli.md")
 	must(t, err)
 	for _, a := range monitoring.Alerts() {
 		if !bytes.Contains(page, []byte("`"+a.Name+"`")) {
-			t.Errorf("docs/operations.md does not explain %s", a.Name)
+			t.Errorf("docs/reference/cli.md does not explain %s", a.Name)
 		}
 	}
 }
@@ -169,7 +169,7 @@ func TestPrometheus(t *testing.T) {
 	}
 	for _, query := range queries {
 		if strings.HasPrefix(query, "stela_tls_") { // These nodes have no certificates, so only the docs can vouch for the name.
-			page, err := os.ReadFile("../../../docs/configuration.md")
+			page, err := os.ReadFile("../../../docs/reference/configuration.md")
 			if must(t, err); !bytes.Contains(page, []byte("`"+query+"`")) {
 				t.Errorf("there is no metric %s", query)
 			}
