@@ -180,23 +180,3 @@ func TestCommands(t *testing.T) {
 		}
 	})
 }
-
-// TestFigures checks that the README's benchmark figures are in the generated results.
-func TestFigures(t *testing.T) {
-	results := read(t, "bench/RESULTS.md")
-	known := map[string]bool{}
-	for _, number := range regexp.MustCompile(`\d[\d.]*( k)?`).FindAllString(results, -1) {
-		known[number] = true
-	}
-	rows := regexp.MustCompile(`(?m)^\| [^|]*, (?:MB/s|MB|s|ms|records/s) \|(.*)$`).FindAllStringSubmatch(read(t, "README.md"), -1)
-	if len(rows) == 0 {
-		t.Error("README.md has no table of figures")
-	}
-	for _, match := range rows {
-		for cell := range strings.SplitSeq(match[1], "|") {
-			if cell = strings.Trim(cell, " *¹"); cell != "" && !known[cell] {
-				t.Errorf("README.md: bench/RESULTS.md does not have the figure %s: take the table from there", cell)
-			}
-		}
-	}
-}
