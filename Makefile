@@ -124,9 +124,10 @@ cross: ## compile for every platform
 	done
 
 .PHONY: long
-long: build ## the simulation's saved seeds, upgrades (need git), full disks (needs root) and the alerts (need Prometheus)
-	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m -run '^Test(Regressions|RollingUpgrade|ShopUpgrade|FullDisks|Prometheus)$$' \
-		./internal/simtest ./cmd/internal/compat ./cmd/internal/monitoring ./cmd/stela
+long: build ## the simulation's saved seeds, upgrades (need git), full disks (need root), the alerts, a disaster and the start pages
+	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m \
+		-run '^Test(Regressions|RollingUpgrade|ShopUpgrade|FullDisks|Prometheus|Disaster|Forget.*|StartPages)$$' \
+		./internal/simtest ./cmd/internal/compat ./cmd/stela ./cmd/shop ./cmd/internal/monitoring
 
 .PHONY: smoke
 smoke: build ## run franz-go, sarama and kafka-go against three processes
@@ -184,8 +185,9 @@ mutants: ## plant bugs one at a time and check that the simulation finds them; M
 # Maintenance and measurement.
 
 .PHONY: docs
-docs: ## write the tables in docs/ that are generated from the code
+docs: ## write the tables in docs/ and the README that are generated from the code and the results
 	$(GO) test -count=1 -run TestPages ./cmd/stela -update
+	$(GO) test -count=1 -run TestFigures ./internal/tidy -update
 
 .PHONY: screenshots
 screenshots: build $(WEB)/node_modules ## retake the pictures in docs/images; SHOTS=directory takes every page in every look
