@@ -36,7 +36,7 @@ func TestAPI(t *testing.T) {
 		p := program{imports: map[string]bool{}, uses: map[string]bool{}}
 		for _, release := range apiReleases {
 			packages := loadPackages(t, oldTree(t, release))
-			for _, path := range userPackages() {
+			for _, path := range userPackages(t) {
 				if pkg := packages[module+path]; pkg != nil { // Earlier releases lack some packages.
 					p.usePackage(pkg)
 				}
@@ -71,7 +71,7 @@ func (s packageSet) Import(path string) (*types.Package, error) {
 func loadPackages(t *testing.T, tree string) packageSet {
 	t.Helper()
 	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles")
-	for _, path := range userPackages() {
+	for _, path := range userPackages(t) {
 		if _, err := os.Stat(filepath.Join(tree, path)); err == nil {
 			list.Args = append(list.Args, "./"+path)
 		}

@@ -19,14 +19,6 @@ import (
 	"github.com/stela-db/stela/server/meta"
 )
 
-// userPackages returns the packages with a stable API.
-func userPackages() []string {
-	return []string{
-		"client", "client/personal", "client/tracing", "server",
-		"services/event", "services/framework", "services/framework/frameworktest", "services/state", "services/web",
-	}
-}
-
 // TestNames checks that every name that users may have in their programs, scripts, dashboards and configurations still
 // works. A renamed one stays as a deprecated alias.
 func TestNames(t *testing.T) {
@@ -53,8 +45,11 @@ func TestNames(t *testing.T) {
 func namesOf(t *testing.T, tree, programs string) []string {
 	t.Helper()
 	var names []string
-	for _, folder := range userPackages() {
+	for _, folder := range userPackages(t) {
 		names = append(names, exported(t, tree, folder)...)
+	}
+	for _, path := range importablePackages(t, tree) {
+		names = append(names, "package "+path)
 	}
 	for _, program := range []string{"stela", "shop"} {
 		names = append(names, commands(t, filepath.Join(programs, program), program)...)
