@@ -76,6 +76,7 @@ func (n *Node) registerHandlers() {
 	n.endpoint.Handle(kinds.CallCaughtUp, false, n.handleCaughtUp)
 	n.endpoint.Handle(kinds.CallPause, false, n.handlePause)
 	n.endpoint.Handle(kinds.CallResume, false, n.handleResume)
+	n.endpoint.Handle(kinds.CallStopping, false, n.handleStopping)
 	n.endpoint.Handle(kinds.CallRegistry, false, n.handleRegistry)
 	n.endpoint.Handle(kinds.CallInstallSnapshot, false, n.handleInstallSnapshot)
 	n.endpoint.Handle(kinds.CallFetchSnapshot, false, n.handleFetchSnapshot)

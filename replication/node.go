@@ -129,6 +129,9 @@ type Node struct {
 	hasWaited       atomic.Bool  // for strangers
 	wasRestored     atomic.Bool  // set by NoteRestore
 
+	stopping  atomic.Bool               // set by EndWrites
+	heldUntil atomic.Pointer[time.Time] // No proposal passes a group's proposeGate before then.
+
 	mu       sync.Mutex // guards the fields below
 	identity *identityFile
 	groups   map[record.Shard]*Group

@@ -135,7 +135,10 @@ func (g *Group) Propose(f *frame.Frame, term record.Term) (*Proposal, error) {
 		f.Release()
 		return nil, fmt.Errorf("propose %d bytes to shard %d, limit %d: %w", n, g.number, limit, record.ErrTooLarge)
 	}
-	g.proposeGate <- struct{}{}
+	if !g.enterProposeGate() {
+		f.Release()
+		return nil, fmt.Errorf("shard %d is stopping: %w", g.number, ErrNotLeader)
+	}
 	defer func() { <-g.proposeGate }()
 	in := g.currentInstance()
 	if in == nil || in.leaderTerm.Load() != uint64(term) || !in.addPending() {

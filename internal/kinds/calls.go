@@ -134,4 +134,6 @@ const (
 	CallCaughtUp uint8 = 212
 	// CallProcess asks a node for the ID of its process, and how it restricts clients.
 	CallProcess uint8 = 213
+	// CallStopping asks whether a node stops too, and can make it hold back its proposals.
+	CallStopping uint8 = 214
 )

@@ -74,6 +74,7 @@ var released = map[string]int64{
 	"CallResume":             211,
 	"CallCaughtUp":           212,
 	"CallProcess":            213,
+	"CallStopping":           214,
 
 	"CommandStamp":            1,
 	"CommandLogStart":         2,

@@ -63,7 +63,7 @@ type Archiver struct {
 	check      *job[checkResult]
 	nextCheck  time.Time
 	nextSample time.Time // Checks before then only list the objects.
-	finished   bool      // Finish has added a point.
+	finished   bool      // Finish has run, and not out of time.
 }
 
 // A job runs in the background while the archiver adds points.

@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/stela-db/stela/log/record"
 )
 
 const (
@@ -17,20 +19,14 @@ const (
 func (a *Archiver) Finish() {
 	a.halt()
 	wasUploading := a.update(func(*status) {}).uploading
-	a.finished = (wasUploading || a.config.Ready() == nil) && a.addLastPoint(wasUploading)
+	a.finished = !wasUploading && a.config.Ready() != nil || a.addLastPoint(wasUploading)
 }
 
 // Close abandons the uploads that are under way. After Finish, if the other nodes have no majority without
-// this one, it adds a point with what clients have written meanwhile.
+// this one, it ends their writes and adds a point with what clients have written meanwhile.
 func (a *Archiver) Close() error {
 	a.halt()
-	peers, connected := a.config.Source.Replication.Peers(), 0
-	for _, p := range peers {
-		if p.Connected {
-			connected++
-		}
-	}
-	if a.finished && 2*connected <= len(peers)+1 {
+	if a.finished && a.config.Source.Replication.EndWrites() {
 		a.addLastPoint(false)
 	}
 	return nil
@@ -41,14 +37,15 @@ func (a *Archiver) halt() {
 	a.running.Wait()
 }
 
-// addLastPoint reports whether it has succeeded. A first upload is left to the node that has begun it.
+// addLastPoint reports whether it has ended in time, so that another attempt is worth the wait.
+// A first upload is left to the node that has begun it.
 func (a *Archiver) addLastPoint(wasUploading bool) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), lastPointTimeout)
 	defer cancel()
 	for attempt := 1; ; attempt++ {
 		err := a.prepare(ctx)
 		if err == nil && a.current.head.Newest == nil && !wasUploading && a.doesPeerUpload(ctx) {
-			return false
+			return true
 		}
 		if err == nil {
 			_, err = a.current.advance(ctx)
@@ -56,9 +53,10 @@ func (a *Archiver) addLastPoint(wasUploading bool) bool {
 		if err == nil {
 			return true
 		}
-		if attempt == lastPointAttempts || a.config.Ready() != nil || !sleep(ctx, cutRetryPause) {
+		// A shard has no leader for a moment while another node stops, so only a lost majority is final.
+		if attempt == lastPointAttempts || a.config.Source.Replication.Group(record.Metadata).MissingVoters() != "" || !sleep(ctx, cutRetryPause) {
 			a.config.Logger.Warn("backup: this node stops without adding a last point", "error", err)
-			return false
+			return ctx.Err() == nil
 		}
 	}
 }
