@@ -63,13 +63,23 @@ func (a *attempt) run(ctx context.Context, request func(minio.Core) error) (err 
 }
 
 func (a *attempt) client() (minio.Core, error) {
-	endpoint := a.bucket.endpoint
-	client, err := minio.New(endpoint.Host, &minio.Options{
+	endpoint, host := a.bucket.endpoint, a.bucket.endpoint.Host
+	switch {
+	case a.bucket.fips && a.bucket.dualStack == "true":
+		host = "s3-fips.dualstack." + a.region + ".amazonaws.com"
+	case a.bucket.fips:
+		host = "s3-fips." + a.region + ".amazonaws.com"
+	}
+	client, err := minio.New(host, &minio.Options{
 		Secure: endpoint.Scheme == "https", Region: a.region, BucketLookup: a.bucket.addressing, Transport: a, MaxRetries: 1,
 		Creds: credentials.NewStaticV4(a.keys.AccessKeyID, a.keys.SecretAccessKey, a.keys.SessionToken),
 	})
 	if err != nil {
-		return minio.Core{}, fmt.Errorf("S3 endpoint %s: %w", endpoint.Host, err)
+		return minio.Core{}, fmt.Errorf("S3 endpoint %s: %w", host, err)
+	}
+	// The library chooses AWS's dual-stack hosts by default. That stays, since machines with only IPv6 rely on it.
+	if a.bucket.dualStack == "false" && !strings.Contains(host, "dualstack") {
+		client.SetS3EnableDualstack(false)
 	}
 	return minio.Core{Client: client}, nil
 }

@@ -27,6 +27,11 @@ type bucket struct {
 	keys         *keyring
 	retryFor     time.Duration
 
+	fips        bool   // The host follows from the region, and endpoint is only a placeholder.
+	dualStack   string // "true", "false", or "" if it is not set
+	maxAttempts int    // 0 if only retryFor ends the retries
+	retryNote   string // is added to each report of a retry
+
 	// The requests learn these from the responses.
 	region  atomic.Pointer[string] // never nil
 	reached atomic.Bool            // The endpoint has responded once, so its address is right.

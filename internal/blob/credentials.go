@@ -167,8 +167,17 @@ func (s keySearch) stsEndpoint() string {
 	if u, err := url.Parse(address); address != "" && (err != nil || !s3utils.IsAmazonEndpoint(*u)) { // AWS_ENDPOINT_URL may name S3 itself.
 		return address
 	}
-	if address = "https://sts." + s.bucketRegion + ".amazonaws.com"; strings.HasPrefix(s.bucketRegion, "cn-") {
-		return address + ".cn"
+	fips, dualStack, _ := s.endpointKind() // Opening the bucket has checked the values.
+	service, domain, inChina := "sts", "amazonaws.com", strings.HasPrefix(s.bucketRegion, "cn-")
+	isGovCloud := strings.HasPrefix(s.bucketRegion, "us-gov-") // Its ordinary host is the FIPS one.
+	switch {
+	case inChina:
+		domain += ".cn"
+	case dualStack == "true" && s.setting("use_dualstack_endpoint") != "" && !isGovCloud: // The setting below s3 is not for STS.
+		domain = "api.aws"
 	}
-	return address
+	if fips && !isGovCloud {
+		service += "-fips"
+	}
+	return "https://" + service + "." + s.bucketRegion + "." + domain
 }

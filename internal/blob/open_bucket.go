@@ -82,6 +82,13 @@ func (b *bucket) configure(query url.Values, getenv func(string) string) error {
 	}
 	b.endpoint, b.addressing = endpoint, addressing
 	b.region.Store(new(cmp.Or(query.Get("region"), s3utils.GetRegionFromURL(*endpoint), a.region(), defaultRegion)))
+	if b.fips, b.dualStack, err = a.endpointKind(); err != nil {
+		return err
+	}
+	b.fips = b.fips && cmp.Or(query.Get("endpoint"), a.endpoint("s3")) == "" // A named endpoint comes first.
+	if err := b.configureRetries(a); err != nil {
+		return err
+	}
 	b.keys = &keyring{getenv: getenv, atAWS: s3utils.IsAmazonEndpoint(*endpoint)}
 	if b.transport, err = newTransport(a); err != nil {
 		return fmt.Errorf("AWS_CA_BUNDLE or ca_bundle: %w; name a PEM file", err)

@@ -91,6 +91,17 @@ func (a *account) setting(name string) string {
 	return cmp.Or(strings.TrimSpace(a.getenv("AWS_"+strings.ToUpper(name))), a.profile[name])
 }
 
+// endpointKind returns whether AWS's FIPS hosts are asked for, and "true", "false" or "" for those with IPv6.
+func (a *account) endpointKind() (fips bool, dualStack string, err error) {
+	values := [2]string{a.setting("use_fips_endpoint"), cmp.Or(a.setting("use_dualstack_endpoint"), a.profile["s3.use_dualstack_endpoint"])}
+	for i, name := range []string{"use_fips_endpoint", "use_dualstack_endpoint"} {
+		if values[i] = strings.ToLower(values[i]); values[i] != "" && values[i] != "true" && values[i] != "false" {
+			return false, "", fmt.Errorf("AWS_%s or %s is %q; set it to true or false", strings.ToUpper(name), name, values[i])
+		}
+	}
+	return values[0] == "true", values[1], nil
+}
+
 func (a *account) region() string {
 	return cmp.Or(a.getenv("AWS_REGION"), a.getenv("AWS_DEFAULT_REGION"), a.profile["region"])
 }

@@ -11,6 +11,8 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"time"
 
@@ -53,6 +55,19 @@ func WithRetryReport(ctx context.Context, report func(error)) context.Context {
 	})
 }
 
+// configureRetries reads AWS's settings. The pauses are always like those of its standard mode.
+func (b *bucket) configureRetries(a *account) (err error) {
+	if mode := a.setting("retry_mode"); mode != "" && !strings.EqualFold(mode, "standard") {
+		b.retryNote = " (AWS_RETRY_MODE or retry_mode has no effect)"
+	}
+	if text := a.setting("max_attempts"); text != "" {
+		if b.maxAttempts, err = strconv.Atoi(text); err != nil || b.maxAttempts < 1 {
+			return fmt.Errorf("AWS_MAX_ATTEMPTS or max_attempts is %q; set it to a number from 1 on, or unset it", text)
+		}
+	}
+	return nil
+}
+
 // regionName keeps a response from putting anything else into a host name.
 var regionName = regexp.MustCompile(`^[\w-]{1,64}$`)
 
@@ -84,8 +99,11 @@ func (b *bucket) retry(ctx context.Context, key string, upload []byte, request f
 		if err = b.describe(key, err); spent >= limit && count >= minAttempts {
 			return fmt.Errorf("%w after %s: %w", ErrGaveUp, spent.Round(time.Second), err)
 		}
+		if b.maxAttempts > 0 && count-moves >= b.maxAttempts {
+			return fmt.Errorf("%w after attempt %d, the limit in AWS_MAX_ATTEMPTS or max_attempts: %w", ErrGaveUp, b.maxAttempts, err)
+		}
 		if report, ok := ctx.Value(reportKey{}).(func(error)); ok && spent >= reportAfter {
-			report(fmt.Errorf("retrying for up to %s more: %w", max(limit-spent, 0).Round(time.Second), err))
+			report(fmt.Errorf("retrying for up to %s more%s: %w", max(limit-spent, 0).Round(time.Second), b.retryNote, err))
 		}
 		select {
 		case <-ctx.Done():

@@ -138,6 +138,67 @@ func TestHostAndRegionOfRequests(t *testing.T) {
 	}
 }
 
+func TestFIPSAndDualStackEndpoints(t *testing.T) {
+	const fips, dual, role = "AWS_USE_FIPS_ENDPOINT=true ", "AWS_USE_DUALSTACK_ENDPOINT=TRUE ", "role_arn = r\nsource_profile = base\n"
+	for _, test := range []struct{ query, config, variables, want string }{
+		{"", "", envKeys + fips, "backups.s3-fips.us-west-2.amazonaws.com"},
+		{"", "use_fips_endpoint = true", envKeys + dual, "backups.s3-fips.dualstack.us-west-2.amazonaws.com"},
+		{"", "use_fips_endpoint = true", envKeys + "AWS_USE_FIPS_ENDPOINT=false", "backups.s3.dualstack.us-west-2.amazonaws.com"},
+		{"", "use_dualstack_endpoint = false", envKeys, "backups.s3.us-west-2.amazonaws.com"},
+		{"", "s3 =\n  use_dualstack_endpoint = false", envKeys, "backups.s3.us-west-2.amazonaws.com"},
+		{"region=us-east-2", "", envKeys + fips, "backups.s3-fips.us-east-2.amazonaws.com backups.s3-fips.us-west-2.amazonaws.com"},
+		{"endpoint=http://localhost", "", envKeys + fips + dual, "localhost"},
+		{"", role, fips, "sts-fips.us-west-2.amazonaws.com backups.s3-fips.us-west-2.amazonaws.com"},
+		{"", role, dual, "sts.us-west-2.api.aws backups.s3.dualstack.us-west-2.amazonaws.com"},
+	} {
+		var hosts []string
+		getenv := account(t, "[default]\nregion = us-west-2\n"+test.config, test.variables+" AWS_EC2_METADATA_DISABLED=true")
+		_, err := openDirect(t, test.query, getenv, func(w http.ResponseWriter, r *http.Request) {
+			if hosts = append(hosts, r.URL.Host); strings.HasSuffix(signedAs(r), "us-east-2") {
+				w.Header().Set("X-Amz-Bucket-Region", "us-west-2")
+				w.WriteHeader(http.StatusMovedPermanently)
+				return
+			}
+			cloud(w, r)
+		}).Get(t.Context(), "key", nil)
+		if got := strings.Join(hosts, " "); got != test.want || err != nil {
+			t.Errorf("%+v: got %s, %v", test, got, err)
+		}
+	}
+}
+
+func TestRetrySettings(t *testing.T) {
+	for _, test := range []struct {
+		config, variables, want string
+		requests                int // 0 for any number
+	}{
+		{"max_attempts = 7", "AWS_MAX_ATTEMPTS=1", "AWS_MAX_ATTEMPTS", 1},
+		{"max_attempts = 7", "", "max_attempts", 7},
+		{"retry_mode = adaptive", "", "AWS_RETRY_MODE or retry_mode has no effect", 0},
+	} {
+		bubble.Test(t, func(t *testing.T) {
+			requests, said := 0, ""
+			store := openDirect(t, loopback, account(t, "[default]\n"+test.config, envKeys+test.variables), func(w http.ResponseWriter, _ *http.Request) {
+				requests++
+				w.WriteHeader(http.StatusServiceUnavailable)
+			})
+			err := store.Delete(blob.WithRetryReport(t.Context(), func(err error) { said = err.Error() }), "key")
+			if !errors.Is(err, blob.ErrGaveUp) || !strings.Contains(said+err.Error(), test.want) || test.requests > 0 && requests != test.requests {
+				t.Errorf("%+v: %d requests, %s, %v", test, requests, said, err)
+			}
+		})
+	}
+}
+
+func TestMalformedSettingsAreRejected(t *testing.T) {
+	for _, variable := range []string{"AWS_USE_FIPS_ENDPOINT=yes", "AWS_USE_DUALSTACK_ENDPOINT=on", "AWS_MAX_ATTEMPTS=0", "AWS_MAX_ATTEMPTS=many"} {
+		name, _, _ := strings.Cut(variable, "=")
+		if _, err := blob.Open("s3://backups?"+loopback, account(t, "", envKeys+variable)); err == nil || !strings.Contains(err.Error(), name) {
+			t.Errorf("%s: got %v", variable, err)
+		}
+	}
+}
+
 func TestDisabledMetadataServiceIsNotAsked(t *testing.T) {
 	getenv := account(t, "", "AWS_EC2_METADATA_DISABLED=true AWS_EC2_METADATA_SERVICE_ENDPOINT=http://127.0.0.1:1")
 	store := openDirect(t, "", getenv, func(_ http.ResponseWriter, r *http.Request) { t.Errorf("a request went to %s", r.URL) })
