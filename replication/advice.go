@@ -14,6 +14,7 @@ const adviceDelay = 2 * time.Second
 // by itself, in two sentences. They are empty if it sees none.
 func (n *Node) Advice() (problem, nextStep string) {
 	rivals, registered := n.currentRivals(), n.Registry().Find(n.config.Node).Address
+	joiner := n.neededJoiner()
 	switch {
 	case len(rivals) > 0:
 		return fmt.Sprintf("Node %d runs with the data of another cluster, which clients may take for this one.", rivals[0]),
@@ -24,6 +25,9 @@ func (n *Node) Advice() (problem, nextStep string) {
 	case registered != "" && n.Listens() && registered != n.ownAddress() && n.Group(record.Metadata).Leader().Node < 0:
 		return fmt.Sprintf("This node has moved from %s to %s, and finds no leader.", registered, n.ownAddress()),
 			"Give each node the new addresses of the others, with --join or --peers."
+	case joiner != 0:
+		return fmt.Sprintf("Node %d has failed while it joined or left, and this node takes no writes without its vote.", joiner),
+			"Start it again. If it is lost for good, stop this node, run 'stela recover --accept-loss' on its directory, and start it."
 	}
 	return "", ""
 }

@@ -58,6 +58,22 @@ func (n *Node) mayDemote(node int32) bool {
 	return !state.Votes() && (state != "" || n.HasGrown()) && n.hasAnyVote(node)
 }
 
+// neededJoiner returns a failed node that should lose its vote, if a shard of two voters has no safe way to
+// take it. Otherwise it returns 0.
+func (n *Node) neededJoiner() int32 {
+	for _, g := range n.allGroups() {
+		in := g.currentInstance()
+		if in == nil || g.MissingVoters() == "" || in.endsInSoleTerm() {
+			continue
+		}
+		voters := in.voters()
+		if at := slices.Index(voters, n.self()); len(voters) == 2 && at >= 0 && n.mayDemote(voters[1-at].Node) {
+			return voters[1-at].Node
+		}
+	}
+	return 0
+}
+
 func (g *Group) demote(node int32) {
 	in := g.currentInstance()
 	if in == nil {

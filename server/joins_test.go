@@ -134,6 +134,44 @@ func TestAbandonedJoinCanBeCancelled(t *testing.T) {
 	})
 }
 
+// After an election the first node cannot tell what the second one has done as a leader.
+func TestJoinAbandonedAfterAnElectionNamesTheRemedy(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const remedy = "stela recover --accept-loss"
+		c, logged := newSingle(t), &sharedLog{}
+		c.stopNode(1)
+		c.also(func(config *Config) { config.Logger = slog.New(slog.NewTextHandler(logged, nil)) })
+		c.start(1)
+		c.pipes.SetLatency(2 * time.Millisecond)
+		c.start(2)
+		c.await("a vote", func() bool { return c.votes(2) > 0 })
+		group := c.nodes[1].replication.Group(record.Metadata)
+		if !group.HasVote(2) {
+			group = c.nodes[1].replication.Group(1)
+		}
+		if err := group.TransferLeadershipTo(t.Context(), 2); err != nil {
+			t.Fatal(err)
+		}
+		c.await("the election", func() bool { return group.Leader().Node == 2 })
+		c.isolate("n1", 2)
+		c.stopNode(2)
+		time.Sleep(15 * time.Second)
+		if h := c.nodes[1].admin.Health(t.Context()); h.Status != admin.Unavailable || !strings.Contains(h.NextStep, remedy) {
+			t.Errorf("the health is %+v", h.Diagnosis)
+		}
+		if c.stopNode(1); !strings.Contains(logged.text.String(), remedy) {
+			t.Error("the log lacks the remedy")
+		}
+		c.separate(1, false)
+		c.start(1)
+		c.ready()
+		produce(t, c.nodes[1], "t", "second")
+		if got := values(t, c.nodes[1], "t"); len(got) != 2 {
+			t.Errorf("the records are %v", got)
+		}
+	})
+}
+
 // Once a join is complete, users rely on two copies, so the first node must not carry on alone.
 func TestActiveSecondNodeKeepsItsVote(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
