@@ -27,7 +27,7 @@ type bucket struct {
 	keys         *keyring
 	retryFor     time.Duration
 
-	fips        bool   // The host follows from the region, and endpoint is only a placeholder.
+	fips        bool   // The host follows from the region, and replaces that of endpoint.
 	dualStack   string // "true", "false", or "" if it is not set
 	maxAttempts int    // 0 if only retryFor ends the retries
 	retryNote   string // is added to each report of a retry
