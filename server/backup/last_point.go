@@ -54,7 +54,11 @@ func (a *Archiver) addLastPoint(wasUploading bool) bool {
 			return true
 		}
 		// A shard has no leader for a moment while another node stops, so only a lost majority is final.
-		if attempt == lastPointAttempts || a.config.Source.Replication.Group(record.Metadata).MissingVoters() != "" || !sleep(ctx, cutRetryPause) {
+		if a.config.Source.Replication.Group(record.Metadata).MissingVoters() != "" {
+			a.config.Logger.Info("backup: no majority is left for a last point; if the other nodes stopped cleanly, they have added it")
+			return true
+		}
+		if attempt == lastPointAttempts || !sleep(ctx, cutRetryPause) {
 			a.config.Logger.Warn("backup: this node stops without adding a last point", "error", err)
 			return ctx.Err() == nil
 		}
