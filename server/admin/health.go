@@ -142,6 +142,9 @@ var nodeChecks = []struct {
 	nextStep string
 }{
 	{func(n *Report, _ []ShardHealth) string {
+		return when(strings.Contains(n.BackupProblem, "has damaged records"), "cannot back up: "+n.BackupProblem)
+	}, "No other node has given a copy. The backup continues by itself once the records are back or deleted."},
+	{func(n *Report, _ []ShardHealth) string {
 		return when(n.Unrepaired > 0, "has damaged data that it could not repair yet")
 	}, "Check that the other nodes run, and replace this node's disk."},
 	{func(n *Report, _ []ShardHealth) string {

@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/meta"
 )
 
 // salvagedEntries bounds the entries whose runs salvage keeps in memory.
@@ -83,6 +85,21 @@ func (s *Source) explainDamage(partition record.Partition, before record.Offset,
 	if topic == nil || !log.IsDamage(err) {
 		return err
 	}
-	return fmt.Errorf("topic %s has damaged records in partition %d before offset %d; put the file back, or delete them with 'stela topic trim': %w",
-		topic.Name, number, before, err)
+	cause, _, _ := strings.Cut(err.Error(), "\n") // The other lines say why the repair has failed.
+	return fmt.Errorf("topic %s has damaged records in partition %d before offset %d (%s); put the file back, or %s",
+		topic.Name, number, before, cause, giveUpRecords(topic, int(number), before))
+}
+
+// giveUpRecords returns how an operator deletes the records before an offset. Not every topic can be trimmed.
+func giveUpRecords(topic *meta.Topic, number int, before record.Offset) string {
+	trim := fmt.Sprintf("'stela topic trim %s --partition %d --before %d'", topic.Name, number, before)
+	switch options := &topic.Options; {
+	case meta.IsInternal(topic.Name):
+		return fmt.Sprintf("let them expire by lowering retention.ms with 'stela topic alter %s'", topic.Name)
+	case options.EventStore:
+		return fmt.Sprintf("delete the whole event store with 'stela topic delete %s'", topic.Name)
+	case options.Compact && !options.Delete:
+		trim = fmt.Sprintf("'stela topic alter %s -c cleanup.policy=compact,delete -c retention.ms=-1' and %s", topic.Name, trim)
+	}
+	return "delete all records before that offset with " + trim
 }
