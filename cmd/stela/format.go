@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/commandline"
 )
 
 const formatHelp = `%t topic, %p partition, %o offset, %k key, %v value, %h headers, %T time
@@ -158,7 +159,7 @@ func appendJSON(dst []byte, r *kgo.Record) []byte {
 	if err != nil {
 		return fmt.Appendf(dst, "{\"error\": %q}\n", err)
 	}
-	return append(command.AppendEscapedJSON(dst, line), '\n')
+	return append(commandline.AppendEscapedJSON(dst, line), '\n')
 }
 
 func textOrBytes(b []byte) any {

@@ -19,6 +19,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/client/tracing"
 	"github.com/stela-db/stela/internal/certs"
+	"github.com/stela-db/stela/internal/commandline"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/private"
@@ -76,6 +77,7 @@ type commandLine struct {
 	app        App
 	component  Component // nil for an App
 	definition Definition
+	jsonLog    *slog.Logger // takes the warnings if the log is JSON, which a line of text would break; else nil
 }
 
 func newCommandLine(component Component) *commandLine {
@@ -112,7 +114,13 @@ func (c *commandLine) report(err error) int {
 
 // serve runs the service until ctx ends.
 func (c *commandLine) serve(ctx context.Context) error {
-	logger := slog.New(slog.NewTextHandler(c.Err, &slog.HandlerOptions{Level: c.logLevel}))
+	logger, err := commandline.NewLogger(c.Err, c.logLevel.String(), c.logFormat)
+	if err != nil {
+		return usageError{err}
+	}
+	if strings.EqualFold(c.logFormat, "json") {
+		c.jsonLog = logger
+	}
 	security, err := c.security()
 	if err != nil {
 		return err

@@ -16,8 +16,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/charset"
-	"github.com/stela-db/stela/internal/private"
+	"github.com/stela-db/stela/internal/commandline"
 )
 
 const defaultAddress = "127.0.0.1:8080"
@@ -27,6 +26,7 @@ type options struct {
 	address                           string // of the service: --listen or --service
 	brokers, http, data, allowedHosts string
 	logLevel                          slog.Level
+	logFormat                         string
 
 	certs, user, passwordFile, tokenFile, mechanism string
 
@@ -97,6 +97,9 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	if index == 0 && c.app.Flags != nil {
 		check = c.app.Flags(flags)
 	}
+	if index == 0 {
+		c.yieldingFlags(flags)
+	}
 	switch err := c.parseFlags(flags, args[words:]); {
 	case errors.Is(err, flag.ErrHelp):
 		if index > 0 {
@@ -124,7 +127,7 @@ func (c *commandLine) checkFlags(flags *flag.FlagSet) (err error) {
 	flags.Visit(func(f *flag.Flag) {
 		// An empty value is usually an unset shell variable, and must not select a default.
 		if _, isText := f.Value.(flag.Getter); isText && strings.Trim(f.Value.String(), ", ") == "" {
-			err = usagef("--%s is empty", f.Name)
+			err = usagef("%s is empty", spelling(f))
 		}
 	})
 	_, port, _ := net.SplitHostPort(c.address)
@@ -143,6 +146,25 @@ func (c *commandLine) serveFlags(flags *flag.FlagSet) {
 	}
 	flags.StringVar(&c.allowedHosts, "allowed-hosts", "", "further host `names` that requests may have in Host and Origin, comma separated")
 	flags.TextVar(&c.logLevel, "log-level", slog.LevelInfo, "`level` of the log: debug, info, warn or error")
+}
+
+// yieldingFlags declares the flags for serving whose names an App may use for flags of its own.
+// Declaring a name twice would panic.
+func (c *commandLine) yieldingFlags(flags *flag.FlagSet) {
+	if flags.Lookup("b") == nil {
+		flags.StringVar(&c.brokers, "b", c.brokers, "the same `addresses` as --brokers")
+	}
+	if c.logFormat = "text"; flags.Lookup("log-format") == nil {
+		flags.StringVar(&c.logFormat, "log-format", c.logFormat, "`format` of the log: text or json")
+	}
+}
+
+// spelling returns a flag's name as the help and the errors write it.
+func spelling(f *flag.Flag) string {
+	if len(f.Name) == 1 {
+		return "-" + f.Name
+	}
+	return "--" + f.Name
 }
 
 func (c *commandLine) logFlags(flags *flag.FlagSet) {
@@ -203,7 +225,7 @@ func (c *commandLine) help(subcommands []subcommand, flags *flag.FlagSet) error 
 		if f.DefValue != "" && f.DefValue != "false" {
 			usage += " (default " + f.DefValue + ")"
 		}
-		fmt.Fprintf(w, "  --%s %s\t%s\n", f.Name, value, usage)
+		fmt.Fprintf(w, "  %s %s\t%s\n", spelling(f), value, usage)
 	})
 	return w.Flush()
 }
@@ -236,14 +258,12 @@ func (c *commandLine) security() (s client.Security, err error) {
 	if c.user != "" {
 		file, variable = c.passwordFile, c.variable("PASSWORD")
 	}
-	if private.IsExposed(file) {
-		fmt.Fprintf(c.Err, "warning: %s %q\n", private.SecretWarning, file)
-	}
+	commandline.WarnAboutSecret(c.Err, c.jsonLog, file)
 	read := func(context.Context) (string, error) {
 		if file == "" {
 			return c.Getenv(variable), nil
 		}
-		return firstLine(file)
+		return commandline.ReadSecret(file)
 	}
 	secret, err := read(context.Background())
 	switch {
@@ -257,18 +277,6 @@ func (c *commandLine) security() (s client.Security, err error) {
 		s.Token = read // The file is read for each connection, since tokens are replaced before they expire.
 	}
 	return s, nil
-}
-
-func firstLine(file string) (string, error) {
-	text, err := charset.ReadFile(file)
-	if err != nil {
-		return "", err
-	}
-	line, _, _ := strings.Cut(string(text), "\n")
-	if line == "" {
-		return "", fmt.Errorf("%s has nothing in its first line", file)
-	}
-	return line, nil
 }
 
 func splitList(text string) []string {

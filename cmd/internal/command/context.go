@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/commandline"
 )
 
 // A context's addresses and credentials belong together. The rules here keep its credentials from
@@ -82,7 +83,7 @@ func (l *Login) ApplyContext(cmd *cobra.Command, prefix string, getenv func(stri
 	}
 	l.context, l.password, l.ignoresEnvironment = name, saved.Password, source > Environment
 	if saved.Password != "" {
-		WarnAboutSecret(cmd.ErrOrStderr(), contexts.Path)
+		commandline.WarnAboutSecret(cmd.ErrOrStderr(), nil, contexts.Path)
 	}
 	// Another login replaces the saved one, so that one user is never tried with another's password.
 	if other := strongest(cmd, "user", "token-file"); other != nil && SourceOf(other) >= source && other.Value.String() != saved.User {

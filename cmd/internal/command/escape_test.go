@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/stela-db/stela/internal/commandline"
 )
 
 func TestEscape(t *testing.T) {
@@ -37,7 +39,7 @@ func TestEveryStringSurvivesJSONAndYAML(t *testing.T) {
 			if err == nil {
 				err = unmarshal(out.Bytes(), &got)
 			}
-			if err != nil || got[text] != text || strings.ContainsFunc(strings.ReplaceAll(out.String(), "\n", ""), isUnsafe) {
+			if err != nil || got[text] != text || strings.ContainsFunc(strings.ReplaceAll(out.String(), "\n", ""), commandline.IsUnsafe) {
 				t.Errorf("%q as %s: %q, %v", text, format, out.String(), err)
 			}
 		}

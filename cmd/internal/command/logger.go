@@ -3,21 +3,13 @@ package command
 import (
 	"io"
 	"log/slog"
-	"strings"
+
+	"github.com/stela-db/stela/internal/commandline"
 )
 
-// NewLogger returns a logger for the values of --log-level and --log-format.
+// NewLogger returns a logger for the values of --log-level and --log-format. A wrong value is an
+// error in the command line.
 func NewLogger(w io.Writer, level, format string) (*slog.Logger, error) {
-	var minLevel slog.Level
-	if err := minLevel.UnmarshalText([]byte(level)); err != nil {
-		return nil, Usagef("--log-level is %q; use debug, info, warn or error", level)
-	}
-	options := &slog.HandlerOptions{Level: minLevel}
-	switch strings.ToLower(format) {
-	case "text":
-		return slog.New(slog.NewTextHandler(w, options)), nil
-	case "json":
-		return slog.New(slog.NewJSONHandler(jsonWriter(w), options)), nil
-	}
-	return nil, Usagef("--log-format is %q; use text or json", format)
+	logger, err := commandline.NewLogger(w, level, format)
+	return logger, Usage(err)
 }

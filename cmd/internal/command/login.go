@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/commandline"
 )
 
 // Login holds the flags that say how to connect to a cluster that is not open to everybody.
@@ -101,15 +101,8 @@ func (l *Login) readToken(s *client.Security, environment string, getenv func(st
 	return nil
 }
 
-// ReadSecret returns the first line of a file.
+// ReadSecret returns the first line of a file that the command line names.
 func ReadSecret(name string) (string, error) {
-	b, err := charset.ReadFile(name)
-	if err != nil {
-		return "", Usage(err)
-	}
-	line, _, _ := strings.Cut(string(b), "\n")
-	if line == "" {
-		return "", Usagef("%s has nothing in its first line", name)
-	}
-	return line, nil
+	secret, err := commandline.ReadSecret(name)
+	return secret, Usage(err)
 }

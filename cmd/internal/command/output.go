@@ -6,6 +6,8 @@ import (
 	"io"
 	"strings"
 	"text/tabwriter"
+
+	"github.com/stela-db/stela/internal/commandline"
 )
 
 // A Table is the output of -o table: a header and rows.
@@ -52,7 +54,7 @@ func CheckFormat(format string) error {
 func Print(w io.Writer, format string, value any, tables ...*Table) error {
 	switch format {
 	case "json":
-		encoder := json.NewEncoder(jsonWriter(w))
+		encoder := json.NewEncoder(commandline.JSONWriter(w))
 		encoder.SetEscapeHTML(false)
 		encoder.SetIndent("", "  ")
 		return encoder.Encode(value)
@@ -74,7 +76,7 @@ func Print(w io.Writer, format string, value any, tables ...*Table) error {
 func PrintOne(w io.Writer, format string, value any, text func() error) error {
 	switch format {
 	case "json":
-		encoder := json.NewEncoder(jsonWriter(w))
+		encoder := json.NewEncoder(commandline.JSONWriter(w))
 		encoder.SetEscapeHTML(false)
 		return encoder.Encode(value)
 	case "yaml":

@@ -1,13 +1,12 @@
 package command
 
 import (
-	"fmt"
 	"io"
 
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/internal/certs"
-	"github.com/stela-db/stela/internal/private"
+	"github.com/stela-db/stela/internal/commandline"
 )
 
 // WarnAboutSecrets warns about each password, token or key file that a command's flags name and
@@ -20,23 +19,12 @@ func WarnAboutSecrets(cmd *cobra.Command, w io.Writer) {
 		return ""
 	}
 	files := []string{value("password-file"), value("token-file")}
-	logger, err := NewLogger(w, value("log-level"), value("log-format"))
-	hasLog := err == nil
-	if folder := value("certs"); folder != "" && !hasLog { // A server checks its own certificates.
+	// The logger is nil for a command without these flags.
+	logger, _ := NewLogger(w, value("log-level"), value("log-format"))
+	if folder := value("certs"); folder != "" && logger == nil { // A server checks its own certificates.
 		files = append(files, certs.KeyFiles(folder)...)
 	}
 	for _, file := range files {
-		if !hasLog {
-			WarnAboutSecret(w, file)
-		} else if private.IsExposed(file) {
-			logger.Warn(private.SecretWarning, "file", file)
-		}
-	}
-}
-
-// WarnAboutSecret prints a warning if other users have access to a file with a secret.
-func WarnAboutSecret(w io.Writer, file string) {
-	if private.IsExposed(file) {
-		fmt.Fprintf(w, "warning: %s %q\n", private.SecretWarning, file)
+		commandline.WarnAboutSecret(w, logger, file)
 	}
 }

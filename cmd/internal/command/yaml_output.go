@@ -9,6 +9,8 @@ import (
 	"strings"
 
 	"go.yaml.in/yaml/v3"
+
+	"github.com/stela-db/stela/internal/commandline"
 )
 
 // printYAML writes value as YAML with the field names and the field order of its JSON.
@@ -33,7 +35,7 @@ func printYAML(w io.Writer, value any) error {
 		return fmt.Errorf("encode output: %w", err)
 	}
 	// Unsafe characters occur only between double quotes, where YAML has the escapes of JSON.
-	_, err = jsonWriter(w).Write(out.Bytes())
+	_, err = commandline.JSONWriter(w).Write(out.Bytes())
 	return err
 }
 
@@ -66,7 +68,7 @@ func nextYAMLNode(decoder *json.Decoder) (*yaml.Node, error) {
 		node.Tag, node.Value = "!!str", token
 		// Plain lines of text stay a block, unless they start with white space.
 		lines := strings.ReplaceAll(token, "\n", "")
-		if strings.ContainsFunc(lines, isUnsafe) || lines != token && token != strings.TrimLeft(token, " \n") || specialInYAML11.MatchString(token) {
+		if strings.ContainsFunc(lines, commandline.IsUnsafe) || lines != token && token != strings.TrimLeft(token, " \n") || specialInYAML11.MatchString(token) {
 			node.Style = yaml.DoubleQuotedStyle
 		}
 	case nil:

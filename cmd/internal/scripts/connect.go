@@ -16,6 +16,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/commandline"
 )
 
 // client connects as --bootstrap-server and --command-config say. The caller closes the client.
@@ -44,9 +45,9 @@ func (c *call) connect(ctx context.Context, settings properties, options ...kgo.
 		return nil, command.Usagef("--bootstrap-server is missing; give the address of a node, such as 127.0.0.1:9092")
 	}
 	if settings["sasl.jaas.config"] != "" || settings["ssl.keystore.key"] != "" {
-		command.WarnAboutSecret(c.err, c.text("command-config"))
+		commandline.WarnAboutSecret(c.err, nil, c.text("command-config"))
 	}
-	command.WarnAboutSecret(c.err, settings["ssl.keystore.location"])
+	commandline.WarnAboutSecret(c.err, nil, settings["ssl.keystore.location"])
 	security, err := settings.security()
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/commandline"
 	"github.com/stela-db/stela/internal/recordline"
 )
 
@@ -27,7 +28,7 @@ func (c *Cluster) Export(ctx context.Context, name string, noWait bool, w io.Wri
 	write := func(text []byte) error {
 		line, written = text[:0], written+int64(len(text))
 		c.Progress("exporting "+name, written, 0)
-		_, err := out.Write(append(command.AppendEscapedJSON(out.AvailableBuffer(), text), '\n'))
+		_, err := out.Write(append(commandline.AppendEscapedJSON(out.AvailableBuffer(), text), '\n'))
 		return err
 	}
 	if err := write(topic.Append(line)); err != nil {
