@@ -1,19 +1,74 @@
 package meta
 
 import (
+	_ "embed" // for unsupportedTable
 	"slices"
+	"strconv"
 	"strings"
 )
 
 // Kafka has many configs for things that need none here. They are described all the same, with Kafka's types and defaults, and
-// may be set as in Kafka, so that tools and scripts work. The broker configs are in unsupported_*_keys.go, the topic configs
+// may be set as in Kafka, so that tools and scripts work. The broker configs are in unsupported_keys.tsv, the topic configs
 // among the others.
 
-// unsupportedKeys are broker configs that have no effect for the same reason.
-type unsupportedKeys struct {
-	reason string
-	guards bool // see ConfigKey.Guards
-	keys   []ConfigKey
+//go:embed unsupported_keys.tsv
+var unsupportedTable string
+
+// unsupportedKeys returns the broker configs that have no effect. The table's first lines describe its format.
+func unsupportedKeys() []ConfigKey {
+	types := map[string]ConfigType{
+		"boolean": TypeBoolean, "string": TypeString, "int": TypeInt, "short": TypeShort, "long": TypeLong, "double": TypeDouble,
+		"list": TypeList, "class": TypeClass, "password": TypePassword,
+	}
+	var keys []ConfigKey
+	var reason string
+	var guards bool
+	for line := range strings.Lines(unsupportedTable) {
+		switch columns := strings.Split(strings.TrimSpace(line), "\t"); {
+		case columns[0] == "" || line[0] == '#':
+		case len(columns) == 2 && (columns[0] == "ignored" || columns[0] == "guards"):
+			guards, reason = columns[0] == "guards", columns[1]
+		case len(columns) == 6 && types[columns[1]] != TypeUnknown:
+			key := ConfigKey{
+				Name: columns[0], Type: types[columns[1]], Null: columns[2] == "<null>", Dynamic: columns[3] == "dynamic",
+				check: parseCheck(columns[4]), Documentation: columns[5], NoEffect: reason, Guards: guards,
+			}
+			if !key.Null {
+				key.Default = columns[2]
+			}
+			keys = append(keys, key)
+		default:
+			panic("BUG: malformed line in unsupported_keys.tsv: " + line)
+		}
+	}
+	return keys
+}
+
+// parseCheck returns the check for the table's column of allowed values, or nil if any value is allowed.
+func parseCheck(allowed string) func(string) error {
+	words := strings.Split(allowed, " ")
+	number := func(i int) int64 {
+		n, err := strconv.ParseInt(words[i], 10, 64)
+		if err != nil {
+			panic("BUG: malformed number in unsupported_keys.tsv: " + allowed)
+		}
+		return n
+	}
+	switch words[0] {
+	case "any":
+		return nil
+	case "min":
+		return atLeast(number(1))
+	case "range":
+		return validateRange(number(1), number(2))
+	case "oneOf":
+		return oneOf(words[1:]...)
+	case "oneOfFold":
+		return oneOfFold(words[1:]...)
+	case "someOf":
+		return someOf(words[1:]...)
+	}
+	panic("BUG: unknown check in unsupported_keys.tsv: " + allowed)
 }
 
 // TopicKeys returns all configs of a topic, sorted by name.
@@ -25,13 +80,7 @@ func TopicKeys() []ConfigKey {
 
 // BrokerKeys returns all configs of a broker, sorted by name.
 func BrokerKeys() []ConfigKey {
-	keys := append(brokerKeys(), queueBrokerKeys()...)
-	for _, group := range slices.Concat(clusterKeys(), groupKeys(), networkKeys()) {
-		for _, key := range group.keys {
-			key.NoEffect, key.Guards = group.reason, group.guards
-			keys = append(keys, key)
-		}
-	}
+	keys := slices.Concat(brokerKeys(), queueBrokerKeys(), unsupportedKeys())
 	slices.SortStableFunc(keys, func(a, b ConfigKey) int { return strings.Compare(a.Name, b.Name) })
 	keys = slices.CompactFunc(keys, func(a, b ConfigKey) bool { return a.Name == b.Name }) // the supported one is first
 	describeTopicDefaults(keys)

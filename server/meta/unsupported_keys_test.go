@@ -54,14 +54,12 @@ func TestKafkaConfigs(t *testing.T) {
 // TestUnsupportedKeys checks that no config is both supported and not, and what DescribeConfigs says.
 func TestUnsupportedKeys(t *testing.T) {
 	supported := brokerKeys()
-	for _, group := range slices.Concat(clusterKeys(), groupKeys(), networkKeys()) {
-		for _, key := range group.keys {
-			if slices.ContainsFunc(supported, func(k ConfigKey) bool { return k.Name == key.Name }) {
-				t.Errorf("%s is in brokerKeys: remove it from unsupported_*_keys.go", key.Name)
-			}
-			if !key.Null && key.Default != "" && key.Check(key.Default) != nil {
-				t.Errorf("default of %s: %v", key.Name, key.Check(key.Default))
-			}
+	for _, key := range unsupportedKeys() {
+		if slices.ContainsFunc(supported, func(k ConfigKey) bool { return k.Name == key.Name }) {
+			t.Errorf("%s is in brokerKeys: remove it from unsupported_keys.tsv", key.Name)
+		}
+		if !key.Null && key.Default != "" && key.Check(key.Default) != nil {
+			t.Errorf("default of %s: %v", key.Name, key.Check(key.Default))
 		}
 	}
 	for _, keys := range [][]ConfigKey{TopicKeys(), BrokerKeys()} {
