@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // The topic configs that make an event store, without and with an index of tags.
@@ -52,7 +53,7 @@ func (r *run) withEventStore(ctx context.Context, c *Cluster, config string, use
 	spec := topicSpec{name: r.topicName(r.config.ID), partitions: 1, replicas: len(c.Nodes), configs: map[string]string{config: "true"}}
 	_, err := createTopic(ctx, c, spec)
 	// A new cluster rejects tags until all its nodes have joined.
-	for start := time.Now(); errors.Is(err, kerr.PolicyViolation) && time.Since(start) < limit && pause(ctx, pollInterval) == nil; {
+	for start := time.Now(); errors.Is(err, kerr.PolicyViolation) && time.Since(start) < limit && sleep.For(ctx, pollInterval) == nil; {
 		_, err = createTopic(ctx, c, spec)
 	}
 	if err != nil {

@@ -9,6 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -102,7 +104,7 @@ func (r *run) fault(ctx context.Context) error {
 			for probing.Err() == nil {
 				if own.ProduceSync(probing, &kgo.Record{Partition: int32(partition), Value: []byte("x")}).FirstErr() == nil {
 					p.recordAck(time.Now())
-					_ = pause(probing, probeEvery) // The loop checks the context.
+					_ = sleep.For(probing, probeEvery) // The loop checks the context.
 				}
 			}
 		})
@@ -126,7 +128,7 @@ func (t *trial) injectFault(ctx context.Context, fault string) error {
 	if err != nil {
 		return err
 	}
-	if err := pause(ctx, faultFreeTime); err != nil {
+	if err := sleep.For(ctx, faultFreeTime); err != nil {
 		return err
 	}
 	for _, p := range t.probes {
@@ -176,7 +178,7 @@ func (t *trial) awaitAcksSince(ctx context.Context, since time.Time) error {
 		if all {
 			return nil
 		}
-		if err := pause(ctx, pollInterval); err != nil {
+		if err := sleep.For(ctx, pollInterval); err != nil {
 			return fmt.Errorf("wait until all partitions are writable: %w", err)
 		}
 	}

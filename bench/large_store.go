@@ -11,6 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // The parts of KindLargeStore. Those of appends start with sizeEmpty or sizeFull.
@@ -99,7 +100,7 @@ func (r *run) waitForIdleNodes(ctx context.Context, c *Cluster) error {
 	for start := time.Now(); !r.Quick && time.Since(start) < maxWait; {
 		r.reportProgress("settle", 0)
 		before := r.kernel.ProcessCPU(c.processes())
-		if err := pause(ctx, time.Second); err != nil || r.kernel.ProcessCPU(c.processes())-before < idleCores {
+		if err := sleep.For(ctx, time.Second); err != nil || r.kernel.ProcessCPU(c.processes())-before < idleCores {
 			return err
 		}
 	}

@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -45,7 +47,7 @@ func (r *run) withQueue(ctx context.Context, c *Cluster, topic string, use func(
 		if err := q.pass(ctx, joinMessages); err != nil {
 			return err
 		}
-		if err := pause(ctx, 10*pollInterval); err != nil {
+		if err := sleep.For(ctx, 10*pollInterval); err != nil {
 			return err
 		}
 	}

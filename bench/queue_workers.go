@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -113,7 +115,7 @@ func (w *workers) await(ctx context.Context, messages int64) error {
 		case time.Since(since) > stallTimeout:
 			return fmt.Errorf("only %d of %d messages were delivered", count, messages)
 		}
-		if err := pause(ctx, pollInterval); err != nil {
+		if err := sleep.For(ctx, pollInterval); err != nil {
 			return err
 		}
 	}

@@ -3,6 +3,8 @@ package bench
 import (
 	"context"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // A schedule says when each record is to be sent. With a rate, the times are
@@ -27,20 +29,5 @@ func (s schedule) wait(ctx context.Context, i int64) (time.Time, error) {
 		return time.Now(), ctx.Err()
 	}
 	due := s.sendTime(i)
-	return due, pause(ctx, time.Until(due))
-}
-
-// pause waits for d, or until ctx ends.
-func pause(ctx context.Context, d time.Duration) error {
-	if d <= 0 {
-		return ctx.Err()
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
+	return due, sleep.For(ctx, time.Until(due))
 }

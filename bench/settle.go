@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -55,7 +57,7 @@ func (r *run) waitForIdleDisk(ctx context.Context) error {
 // awaitQuiet returns once disturbed has reported false for minQuietTime, or after maxIdleWait.
 func awaitQuiet(ctx context.Context, disturbed func() (bool, error)) error {
 	for start, since := time.Now(), time.Now(); time.Since(start) < maxIdleWait && time.Since(since) < minQuietTime; {
-		if err := pause(ctx, idlePollInterval); err != nil {
+		if err := sleep.For(ctx, idlePollInterval); err != nil {
 			return err
 		}
 		switch is, err := disturbed(); {

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // shopRoles are the order services in the order of their ports. The benchmark knows the shop only
@@ -130,7 +131,7 @@ func (s *shop) await(ctx context.Context, pending func() error) error {
 		case time.Since(since) > limit:
 			return fmt.Errorf("no progress for %v: %w", limit, err)
 		}
-		if err := cmp.Or(pause(ctx, shopPollInterval), s.check()); err != nil {
+		if err := cmp.Or(sleep.For(ctx, shopPollInterval), s.check()); err != nil {
 			return err
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // backlogAge is the age from which an incomplete order counts as backlog.
@@ -54,7 +56,7 @@ func (s *shop) outage(ctx context.Context) error {
 func (s *shop) hold(ctx context.Context, phase string, d time.Duration) error {
 	for start := time.Now(); time.Since(start) < d; {
 		s.reportProgress(phase, float64(time.Since(start))/float64(d))
-		if err := pause(ctx, shopPollInterval); err != nil {
+		if err := sleep.For(ctx, shopPollInterval); err != nil {
 			return err
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"sync"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -37,7 +39,7 @@ func (r *run) produceUntilShrunk(ctx context.Context, c *Cluster, data shrinking
 	watch.Go(func() { // ends with watching, or when the data is small
 		defer p.Stop()
 		for watching.Err() == nil && (ratio == 0 || ratio > shrunkRatio) {
-			_ = pause(watching, sizeInterval)
+			_ = sleep.For(watching, sizeInterval)
 			current, err := data.sizeRatio(watching)
 			if watching.Err() != nil {
 				return

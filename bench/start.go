@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // idleFor is how long a new cluster idles before its memory is measured.
@@ -76,7 +78,7 @@ func (r *run) memory(ctx context.Context) error {
 	}
 	defer instance.close()
 	r.reportProgress("idle", 0)
-	if err := pause(ctx, idleFor); err != nil {
+	if err := sleep.For(ctx, idleFor); err != nil {
 		return err
 	}
 	idle := float64(r.kernel.LargestMemory(instance.processes())) / megabyte

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // The parts of KindSubscribe, besides partIdle.
@@ -69,7 +70,7 @@ func (r *run) idleSubscribers(ctx context.Context, s *eventStore) error {
 	peak := r.kernel.Memory(s.leaderPID)
 	for idle := time.Now(); time.Since(idle) < r.config.Limit; peak = max(peak, r.kernel.Memory(s.leaderPID)) {
 		r.reportProgress("idle", float64(time.Since(idle))/float64(r.config.Limit))
-		if pause(ctx, sampleEvery) != nil {
+		if sleep.For(ctx, sampleEvery) != nil {
 			return context.Cause(ctx)
 		}
 	}
@@ -90,7 +91,7 @@ func awaitSubscribers(ctx context.Context, c *Cluster, count int) error {
 		if err != nil || int(metrics[seriesSubscriptions]) == count {
 			return err
 		}
-		if pause(ctx, pollInterval) != nil {
+		if sleep.For(ctx, pollInterval) != nil {
 			return fmt.Errorf("wait for %d subscribers: %w", count, context.Cause(ctx))
 		}
 	}

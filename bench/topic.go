@@ -10,6 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -111,7 +113,7 @@ func waitForLeaders(ctx context.Context, admin *kadm.Client, spec topicSpec) err
 				return nil
 			}
 		}
-		if waited := pause(ctx, pollInterval); waited != nil {
+		if waited := sleep.For(ctx, pollInterval); waited != nil {
 			return errors.Join(waited, err)
 		}
 	}
@@ -124,7 +126,7 @@ func awaitLeader(ctx context.Context, admin *kadm.Client, c *Cluster, topic stri
 		if err == nil {
 			return leader, nil
 		}
-		if waited := pause(ctx, pollInterval); waited != nil {
+		if waited := sleep.For(ctx, pollInterval); waited != nil {
 			return nil, errors.Join(waited, err)
 		}
 	}
@@ -187,7 +189,7 @@ func untilAck(ctx context.Context, c *Cluster, try func(context.Context) error) 
 		if ended := c.Check(); ended != nil {
 			return ended
 		}
-		if waited := pause(ctx, pollInterval/2); waited != nil {
+		if waited := sleep.For(ctx, pollInterval/2); waited != nil {
 			return fmt.Errorf("wait for an acknowledgement: %w (%w)", waited, err)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/stela-db/stela/bench"
 	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/event"
 )
 
@@ -73,7 +74,7 @@ func (f fault) run(ctx context.Context, r *runner, s *system) (result, error) {
 			return err
 		}
 		from = time.Now()
-		if err := bench.Pause(ctx, r.Phase); err != nil {
+		if err := sleep.For(ctx, r.Phase); err != nil {
 			return err
 		}
 		to = time.Now()

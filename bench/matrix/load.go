@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/stela-db/stela/bench"
 	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/psp"
@@ -154,7 +154,7 @@ func (s *system) probe(ctx context.Context) error {
 type step func(context.Context) error
 
 func wait(d time.Duration) step {
-	return func(ctx context.Context) error { return bench.Pause(ctx, d) }
+	return func(ctx context.Context) error { return sleep.For(ctx, d) }
 }
 
 // load sends a customer's orders and reads at fixed times while the steps run, and then waits for
@@ -172,7 +172,7 @@ func (s *system) load(ctx context.Context, customer string, rate int, steps ...s
 	running.Go(func() {
 		for i := 0; ; i++ {
 			due := t.start.Add(time.Duration(i) * time.Second / time.Duration(rate))
-			if bench.Pause(sending, time.Until(due)) != nil {
+			if sleep.For(sending, time.Until(due)) != nil {
 				return
 			}
 			o := newOrder(customer, i)

@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/bench"
 	"github.com/stela-db/stela/bench/matrix/baseline"
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -144,7 +145,7 @@ func (s *system) await(ctx context.Context, try func() error) error {
 		if time.Since(start) > patience {
 			return fmt.Errorf("%w: %w", errGaveUp, err)
 		}
-		if err := bench.Pause(ctx, pollInterval); err != nil {
+		if err := sleep.For(ctx, pollInterval); err != nil {
 			return err
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
 )
@@ -141,7 +142,7 @@ func (r *rollbackRun) boot() error {
 
 func (r *rollbackRun) create(ctx context.Context) error {
 	// Virtual time starts where the terms of a new history count from, and real clocks are past that.
-	if err := errors.Join(pause(ctx, time.Minute), r.boot()); err != nil {
+	if err := errors.Join(sleep.For(ctx, time.Minute), r.boot()); err != nil {
 		return err
 	}
 	c := r.newClient(true)
@@ -179,7 +180,7 @@ func (r *rollbackRun) restart(context.Context) error {
 // save keeps the state to which goBack returns.
 func (r *rollbackRun) save(ctx context.Context) error {
 	if !r.recovers {
-		err := pause(ctx, pointWithin)
+		err := sleep.For(ctx, pointWithin)
 		r.objects = r.cluster.store.copy()
 		return err
 	}
@@ -191,7 +192,7 @@ func (r *rollbackRun) save(ctx context.Context) error {
 // goBack replaces the node with one that has the saved state, at the same addresses.
 func (r *rollbackRun) goBack(ctx context.Context) error {
 	r.cutOff.Store(true)
-	if err := errors.Join(r.cluster.Stop(1), pause(ctx, 10*time.Second)); err != nil {
+	if err := errors.Join(r.cluster.Stop(1), sleep.For(ctx, 10*time.Second)); err != nil {
 		return err
 	}
 	r.cluster.Disk(1).Wipe()

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // A cleanedQueue has a slow worker and a topic of the same name, from which compaction and retention
@@ -59,7 +60,7 @@ func (q *cleanedQueue) run(ctx context.Context, w *Workload) {
 	k, c := q.newWorker(w), w.stela()
 	defer k.close()
 	defer c.Close()
-	for end := int64(0); w.awaitEpisode(ctx) && pause(ctx, time.Duration(q.random.Int64N(int64(10*time.Second)))) == nil; {
+	for end := int64(0); w.awaitEpisode(ctx) && sleep.For(ctx, time.Duration(q.random.Int64N(int64(10*time.Second)))) == nil; {
 		step, cancel := context.WithTimeout(ctx, 10*time.Second)
 		switch n, recent := q.random.IntN(12), max(0, end-q.random.Int64N(12)); {
 		case n < 5:
@@ -122,7 +123,7 @@ func (q *cleanedQueue) check(ctx context.Context, w *Workload) error {
 	defer k.close()
 	defer c.Close()
 	s, err := c.Queue(q.name).Describe(ctx)
-	for ; err == nil && s.Backlog > 0 && pause(ctx, time.Second) == nil; s, err = c.Queue(q.name).Describe(ctx) {
+	for ; err == nil && s.Backlog > 0 && sleep.For(ctx, time.Second) == nil; s, err = c.Queue(q.name).Describe(ctx) {
 		q.take(ctx, k)
 	}
 	_, jobs, noJobs := w.readTopic(ctx, q.name, false)

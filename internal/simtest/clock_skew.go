@@ -11,6 +11,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -58,7 +60,7 @@ func (w *Workload) commitOffsets(ctx context.Context, name string) (commits int,
 	}
 	defer client.Close()
 	t := &transactor{w: w, client: client, id: name, producer: -1}
-	for offset := int64(1); pause(ctx, 100*time.Millisecond) == nil; offset++ {
+	for offset := int64(1); sleep.For(ctx, 100*time.Millisecond) == nil; offset++ {
 		if t.producer < 0 && t.start(ctx) != nil {
 			continue
 		}

@@ -13,6 +13,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -112,7 +114,7 @@ func (t *convertedTopic) check(ctx context.Context, w *Workload) error {
 // retry calls do until it succeeds or ctx ends, and returns its last error.
 func retry(ctx context.Context, do func() error) error {
 	for {
-		if err := do(); err == nil || pause(ctx, time.Second) != nil {
+		if err := do(); err == nil || sleep.For(ctx, time.Second) != nil {
 			return err
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // A storeFault is a way in which the object store misbehaves.
@@ -113,7 +114,7 @@ func (c storeClient) request(ctx context.Context, do func(s *objectStore)) error
 		defer c.store.mu.Unlock()
 		do(c.store)
 	}
-	if err := pause(ctx, f.delay); err != nil {
+	if err := sleep.For(ctx, f.delay); err != nil {
 		return err
 	}
 	if !f.fails {

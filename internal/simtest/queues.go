@@ -18,6 +18,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -85,7 +86,7 @@ func (w *Workload) startQueues(ctx context.Context) {
 
 // awaitEpisode pauses while the workload is calm, and reports whether the client should go on.
 func (w *Workload) awaitEpisode(ctx context.Context) bool {
-	for !w.busy.Load() && pause(ctx, 5*time.Second) == nil {
+	for !w.busy.Load() && sleep.For(ctx, 5*time.Second) == nil {
 		continue
 	}
 	return ctx.Err() == nil
@@ -126,7 +127,7 @@ func (c *webClient) post(ctx context.Context, path, mediaType string, body []byt
 func (w *Workload) sendJobs(ctx context.Context, random *rand.Rand) {
 	c := w.webClient(random)
 	defer c.CloseIdleConnections()
-	for w.awaitEpisode(ctx) && pause(ctx, time.Duration(random.Int64N(int64(6*time.Second)))) == nil {
+	for w.awaitEpisode(ctx) && sleep.For(ctx, time.Duration(random.Int64N(int64(6*time.Second)))) == nil {
 		var lines []byte
 		for range 1 + random.IntN(4) {
 			headers := ""
@@ -163,7 +164,7 @@ func (w *Workload) work(ctx context.Context, queue string, random *rand.Rand, go
 		if random.IntN(8) == 0 {
 			busy += jobLock + jobBackoff
 		}
-		_ = pause(ctx, busy) // After Stop, the deliveries are recorded with an unknown outcome.
+		_ = sleep.For(ctx, busy) // After Stop, the deliveries are recorded with an unknown outcome.
 		for _, d := range deliveries {
 			d.asked, d.received, d.answered = asked, received, time.Now()
 			d.outcome = []string{accept, accept, accept, accept, accept, release, release, reject}[random.IntN(8)]

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -214,7 +215,7 @@ func (k *carelessWorker) runHandlers(ctx context.Context, crash func()) error {
 	defer cancel()
 	config := client.WorkerConfig{Topic: choreTopic, DrainTimeout: 100 * time.Millisecond}
 	return c.Queue(k.queue).Work(ctx, config, func(ctx context.Context, m *client.Message) error {
-		if err := pause(ctx, time.Duration(m.Offset)*200*time.Millisecond); err != nil {
+		if err := sleep.For(ctx, time.Duration(m.Offset)*200*time.Millisecond); err != nil {
 			return err
 		}
 		if string(m.Value) == badChore {

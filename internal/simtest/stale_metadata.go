@@ -12,6 +12,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // staleFor is how long a leader misses changes at least: more than a pass of retention.
@@ -61,7 +63,7 @@ func staleMetadata(c *Cluster, random *rand.Rand) (string, error) {
 		t.relaxAndWrite(ctx, client, controller)
 	}
 	sleepFor := staleFor + time.Duration(random.Int64N(int64(time.Minute)))
-	_ = pause(ctx, sleepFor) // the checks report a timeout
+	_ = sleep.For(ctx, sleepFor) // the checks report a timeout
 	reconnect()
 
 	var lost []error
@@ -94,7 +96,7 @@ func (c *Cluster) separateRoles(ctx context.Context, admin *kadm.Client, topic s
 				return 0, 0, err
 			}
 		}
-		_ = pause(ctx, time.Second) // the next request reports a timeout
+		_ = sleep.For(ctx, time.Second) // the next request reports a timeout
 	}
 	return 0, 0, nil
 }

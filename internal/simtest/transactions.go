@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -78,7 +79,7 @@ func (t *transactor) request(ctx context.Context, in kmsg.Request, code func(kms
 				return nil, err
 			}
 		}
-		if pause(ctx, 50*time.Millisecond) != nil {
+		if sleep.For(ctx, 50*time.Millisecond) != nil {
 			return nil, err
 		}
 	}
@@ -192,7 +193,7 @@ func (w *Workload) readTransfers(ctx context.Context, final *Final) error {
 		if time.Now().After(deadline) {
 			return fmt.Errorf("a transaction is still open %s after its producer has stopped", endedWithin)
 		}
-		if err := pause(ctx, time.Second); err != nil {
+		if err := sleep.For(ctx, time.Second); err != nil {
 			return err
 		}
 	}

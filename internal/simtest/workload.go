@@ -22,6 +22,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -62,9 +63,9 @@ func (w *Workload) SetBusy(on bool) { w.busy.Store(on) }
 func (w *Workload) idle(ctx context.Context, random *rand.Rand, most time.Duration) error {
 	for range 1 + random.IntN(20) {
 		if w.busy.Load() {
-			return pause(ctx, time.Duration(random.Int64N(int64(most))))
+			return sleep.For(ctx, time.Duration(random.Int64N(int64(most))))
 		}
-		if err := pause(ctx, time.Second); err != nil {
+		if err := sleep.For(ctx, time.Second); err != nil {
 			return err
 		}
 	}
@@ -191,17 +192,6 @@ func (w *Workload) produce(ctx context.Context, name string, started func()) {
 		if w.idle(ctx, random, 400*time.Millisecond) != nil {
 			break
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
 	}
 }
 

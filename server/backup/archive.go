@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // A node sends a single backup to a client as a tar archive, whose files are the objects of one chain in
@@ -29,7 +30,7 @@ func (s *Source) WriteArchive(ctx context.Context, w io.Writer, check func() err
 	out := &archiveWriter{archive: tar.NewWriter(w), check: check, turn: make(chan struct{}, 1)}
 	c := newChain(s, out, false)
 	for attempt := 1; ; attempt++ { // A cut or a snapshot fails while a leader changes.
-		if _, err = c.advance(ctx); err == nil || out.err != nil || attempt == archiveAttempts || !sleep(ctx, time.Second) {
+		if _, err = c.advance(ctx); err == nil || out.err != nil || attempt == archiveAttempts || sleep.For(ctx, time.Second) != nil {
 			break
 		}
 	}

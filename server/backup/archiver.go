@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/server/rpc"
 )
 
@@ -111,7 +112,7 @@ func (a *Archiver) Start() {
 }
 
 func (a *Archiver) run(ctx context.Context) {
-	for wait := time.Duration(0); sleep(ctx, wait); {
+	for wait := time.Duration(0); sleep.For(ctx, wait) == nil; {
 		began := time.Now()
 		if wait = pollInterval; !a.takeTurn(ctx) {
 			a.advanced = time.Time{} // Another node may continue the chain.
@@ -264,7 +265,7 @@ func (a *Archiver) completeChain(ctx context.Context) *chain {
 		if errors.Is(err, ErrDamaged) {
 			c = nil
 		}
-		if !sleep(ctx, pointInterval) {
+		if sleep.For(ctx, pointInterval) != nil {
 			return nil
 		}
 	}

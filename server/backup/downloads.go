@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // A download is repeated unless the store has done so, since even a wrong checksum may come from the transfer.
@@ -25,7 +26,7 @@ func download(ctx context.Context, store blob.Store, chain, key string, buffer [
 		if errors.Is(err, blob.ErrNotFound) {
 			return nil, buffer, &damageError{chain + key, "is missing"}
 		}
-		if err == nil || errors.Is(err, ErrNewerFormat) || errors.Is(err, blob.ErrGaveUp) || attempt == downloadAttempts-1 || !sleep(ctx, downloadPause<<attempt) {
+		if err == nil || errors.Is(err, ErrNewerFormat) || errors.Is(err, blob.ErrGaveUp) || attempt == downloadAttempts-1 || sleep.For(ctx, downloadPause<<attempt) != nil {
 			break
 		}
 	}

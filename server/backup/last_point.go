@@ -4,6 +4,8 @@ import (
 	"context"
 	"slices"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -56,7 +58,7 @@ func (a *Archiver) addLastPoint(wasUploading bool) bool {
 		if err == nil {
 			return true
 		}
-		if attempt == lastPointAttempts || a.config.Ready() != nil || !sleep(ctx, cutRetryPause) {
+		if attempt == lastPointAttempts || a.config.Ready() != nil || sleep.For(ctx, cutRetryPause) != nil {
 			a.config.Logger.Warn("backup: this node stops without adding a last point", "error", err)
 			return false
 		}

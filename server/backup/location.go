@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -21,7 +22,7 @@ func (a *Archiver) watchLocation(ctx context.Context) {
 	var applied []record.Index
 	var appliedAt time.Time
 	failures := 0 // in a row
-	for wait := pollInterval; sleep(ctx, wait); {
+	for wait := pollInterval; sleep.For(ctx, wait) == nil; {
 		if wait = pollInterval; a.config.Ready() != nil {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -75,7 +76,7 @@ func (s *Source) Bytes() (bytes int64) {
 func (s *Source) cut(ctx context.Context) (cut *replication.Cut, err error) {
 	for attempt := range cutAttempts {
 		// The random part keeps two nodes that take cuts from pausing each other's leaders every time.
-		if attempt > 0 && !sleep(ctx, cutRetryPause+rand.N(cutRetryPause)) {
+		if attempt > 0 && sleep.For(ctx, cutRetryPause+rand.N(cutRetryPause)) != nil {
 			break
 		}
 		if cut, err = s.Replication.Cut(ctx, firstPauseLimit<<attempt, s.now); err == nil {
@@ -83,17 +84,6 @@ func (s *Source) cut(ctx context.Context) (cut *replication.Cut, err error) {
 		}
 	}
 	return nil, fmt.Errorf("no consistent point of all shards: %w", err)
-}
-
-// sleep reports whether the time has passed before the context ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }
 
 // erasuresIn visits the erasures that an applied entry has requested.

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -207,7 +208,7 @@ func (c *Compactor) awaitRound() error {
 }
 
 // wait waits, or returns an error when the compactor is closed.
-func (c *Compactor) wait(d time.Duration) error { return wait(c.ctx, d) }
+func (c *Compactor) wait(d time.Duration) error { return sleep.For(c.ctx, d) }
 
 // A writer rewrites the runs of a shard that this node leads. Its rewrites are rejected once the
 // leadership that generation identifies has ended.

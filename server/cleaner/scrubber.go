@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log"
 )
 
@@ -56,19 +57,7 @@ func (s *Scrubber) run() {
 }
 
 // wait waits, or returns an error when the scrubber is closed.
-func (s *Scrubber) wait(d time.Duration) error { return wait(s.ctx, d) }
-
-// wait waits, or returns an error when ctx ends.
-func wait(ctx context.Context, d time.Duration) error {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
+func (s *Scrubber) wait(d time.Duration) error { return sleep.For(s.ctx, d) }
 
 // scrubAll checks all segments once. It begins at a random one, so that a node that is restarted often gets to all of them.
 func (s *Scrubber) scrubAll() {

@@ -22,6 +22,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -155,7 +156,7 @@ func (e *Eraser) repeat(wake signal, round func(context.Context) (finished bool)
 			delay = min(delay+delay/4, maxRetryDelay)
 		case <-e.ctx.Done():
 		}
-		if !sleep(e.ctx, gatherDelay) {
+		if sleep.For(e.ctx, gatherDelay) != nil {
 			return
 		}
 		early := e.leader.Shard.Applied() < record.Index(e.awaited.Load())
@@ -163,15 +164,6 @@ func (e *Eraser) repeat(wake signal, round func(context.Context) (finished bool)
 			retry = time.After(delay)
 		}
 	}
-}
-
-// sleep reports whether the time has passed before the context ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-	case <-ctx.Done():
-	}
-	return ctx.Err() == nil
 }
 
 // readRows returns all of the shard's rows of a kind.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -112,7 +113,7 @@ func (p *purger) round(ctx context.Context) bool {
 	}
 	if p.rewrote {
 		p.paidUntil = time.Now().Add(max(time.Until(p.paidUntil), 0) + purgeInterval)
-		sleep(ctx, max(minPurgePause, time.Until(p.paidUntil)-burstRounds*purgeInterval))
+		_ = sleep.For(ctx, max(minPurgePause, time.Until(p.paidUntil)-burstRounds*purgeInterval)) // The caller checks the context.
 	}
 	return err == nil
 }

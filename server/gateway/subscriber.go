@@ -10,6 +10,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/subscription"
 )
@@ -45,7 +46,7 @@ func (u *subscriber) Ready(ctx context.Context, busy time.Duration) (subscriptio
 		byteRate, share := quotas.ForClient(access.ConsumerByteRate, u.user, ""), quotas.ForClient(access.RequestPercentage, u.user, "")
 		wait := max(config.Meters.Add(&byteRate, float64(sent)), config.Meters.Add(&share, 100*busy.Seconds()))
 		if wait > 0 {
-			subscription.Sleep(ctx, min(wait, subscription.Heartbeat))
+			_ = sleep.For(ctx, min(wait, subscription.Heartbeat)) // The caller checks the context.
 			return subscription.Limits{}, nil
 		}
 		limits.Bytes = byteRate.AtOnce(limits.Bytes)

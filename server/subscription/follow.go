@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"runtime/debug"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 const (
@@ -83,7 +85,7 @@ func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 			continue
 		}
 		if woken && missed {
-			Sleep(ctx, restAfterMiss)
+			_ = sleep.For(ctx, restAfterMiss) // The loop checks the context.
 		}
 		wait, cancel := context.WithDeadline(ctx, due)
 		r.source().Await(wait, page.ends)
@@ -118,11 +120,6 @@ func (s *Scheduler) read(ctx context.Context, r Reader, limits Limits) (page Pag
 }
 
 // Sleep waits for a duration, or until ctx ends.
-func Sleep(ctx context.Context, d time.Duration) {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-timer.C:
-	case <-ctx.Done():
-	}
-}
+//
+// Deprecated: it has nothing to do with subscriptions; use a timer.
+func Sleep(ctx context.Context, d time.Duration) { _ = sleep.For(ctx, d) }

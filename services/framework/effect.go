@@ -196,15 +196,7 @@ func (r *rateLimiter) wait(ctx context.Context) bool {
 	}
 	r.free = r.free.Add(r.each)
 	wait := r.free.Sub(now)
-	if wait <= 0 {
-		return true
-	}
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(wait):
-		return true
-	}
+	return wait <= 0 || sleep(ctx, wait) == nil
 }
 
 // A circuitBreaker bounds retries of failed calls. It opens after some consecutive failures and then allows one retry

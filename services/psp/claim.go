@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/provider"
@@ -71,7 +72,7 @@ func (c Claim) Register(ctx context.Context, log *client.Client, address string)
 			return last.Address, nil
 		case last.ID == own.ID: // it has a new address
 		case time.Since(start) < startTimeout:
-			sleep(ctx)
+			_ = sleep.For(ctx, claimInterval) // The loop checks the context.
 			continue
 		case !c.Replace:
 			return "", fmt.Errorf("%w: last seen at %s on %q, not responding", ErrOtherProvider, last.Address, last.Host)
@@ -84,7 +85,7 @@ func (c Claim) Register(ctx context.Context, log *client.Client, address string)
 		}
 		if _, isConflict := errors.AsType[*client.ConflictError](err); !isConflict {
 			c.Logger.Warn("payment provider cannot be registered yet", "error", err)
-			sleep(ctx)
+			_ = sleep.For(ctx, claimInterval) // The loop checks the context.
 		}
 	}
 	return "", nil // ctx ended, which the caller knows
@@ -113,13 +114,6 @@ func hasPayments(ctx context.Context, log *client.Client, kinds ...event.Event) 
 		return true, nil
 	}
 	return false, err
-}
-
-func sleep(ctx context.Context) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(claimInterval):
-	}
 }
 
 // isServing reports whether the registered provider responds at its address, and not one of another log.

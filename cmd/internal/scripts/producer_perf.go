@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 var producerPerfScript = script{
@@ -93,7 +94,7 @@ func runProducerPerf(ctx context.Context, c *call) error {
 	stats.all = latencies{start: start, sampling: max(records/maxLatencySamples, 1)}
 	for i := range records {
 		if rate > 0 {
-			if err := waitUntil(ctx, start.Add(time.Duration(float64(i)/rate*float64(time.Second)))); err != nil {
+			if err := sleep.For(ctx, time.Until(start.Add(time.Duration(float64(i)/rate*float64(time.Second))))); err != nil {
 				break
 			}
 		}
@@ -153,20 +154,6 @@ func (t *perfTransactions) commit(ctx context.Context, cl *kgo.Client) error {
 		return fmt.Errorf("commit a transaction: %w", err)
 	}
 	return nil
-}
-
-// waitUntil waits until a time or the end of ctx.
-func waitUntil(ctx context.Context, at time.Time) error {
-	ahead := time.Until(at)
-	if ahead <= 0 {
-		return ctx.Err()
-	}
-	select {
-	case <-time.After(ahead):
-		return nil
-	case <-ctx.Done():
-		return ctx.Err()
-	}
 }
 
 // payloads returns a function for the value of each record.
