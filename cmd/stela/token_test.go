@@ -1,19 +1,14 @@
 package main
 
 import (
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"encoding/json"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
-	"github.com/go-jose/go-jose/v4"
-
 	"github.com/stela-db/stela/internal/certs"
+	"github.com/stela-db/stela/internal/testkit/testtoken"
 )
 
 // TestToken logs in with tokens of an OpenID provider whose keys are in a file, to Kafka's port and over HTTP.
@@ -35,36 +30,11 @@ func TestToken(t *testing.T) {
 		t.Fatal(err)
 	}
 	write("ca.pem", ca)
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	keys, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: "k"}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: "k"}}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	token := func(lifetime time.Duration) []byte {
-		claims, err := json.Marshal(map[string]any{"sub": administrator, "iss": "test", "aud": "stela", "exp": time.Now().Add(lifetime).Unix()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		signed, err := signer.Sign(claims)
-		if err != nil {
-			t.Fatal(err)
-		}
-		text, err := signed.CompactSerialize()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return []byte(text + "\n")
-	}
+	issuer := testtoken.New(t, "k")
+	token := func(lifetime time.Duration) []byte { return []byte(issuer.Token(administrator, lifetime) + "\n") }
 	valid, expired := write("valid", token(time.Hour)), write("expired", token(-time.Hour))
 	c := newTestCluster(t, 1, "--certs", folder, "--auth", "required",
-		"-c", "sasl.oauthbearer.jwks.endpoint.url=file://"+write("keys.json", keys), "-c", "sasl.oauthbearer.expected.audience=stela",
+		"-c", "sasl.oauthbearer.jwks.endpoint.url=file://"+testtoken.KeysFile(t, issuer), "-c", "sasl.oauthbearer.expected.audience=stela",
 		"-c", "sasl.oauthbearer.expected.issuer=test")
 	c.loginAs(folder)
 	c.StartAll()

@@ -122,7 +122,7 @@ var homes = map[string][]string{
 	"go.yaml.in/yaml/v3":                      {"cmd", "internal/testkit/routetest"},
 	"github.com/xdg-go/scram":                 {"server/access"},
 	"github.com/coreos/go-oidc/v3":            {"server/access"},
-	"github.com/go-jose/go-jose/v4":           {"server/access"},
+	"github.com/go-jose/go-jose/v4":           {"server/access", "internal/testkit/testtoken"},
 	"github.com/google/uuid":                  {"client", "services", "cmd", "server/meta", "server/group"},
 	"github.com/minio/minio-go/v7":            {"internal/blob", "internal/testkit/testbucket"},
 	"gopkg.in/ini.v1":                         {"internal/blob"},

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/internal/testkit/testtoken"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -25,12 +26,12 @@ func FuzzLogin(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	a := tokenAuthenticator(f, OAuthConfig{KeysURL: "file://" + keysFile(f, newProvider(f, "key"))})
+	a := tokenAuthenticator(f, OAuthConfig{KeysURL: "file://" + testtoken.KeysFile(f, testtoken.New(f, "key"))})
 	a.rules = func() *Rules { return rules }
 	f.Add(uint8(0), "n,,n=alice,r=nonce", "c=biws,r=NONCE,p=AAAA")
 	f.Add(uint8(1), "n,a=bob,n=id,r=nonce,tokenauth=true", "c=biws,r=NONCE,p=")
 	f.Add(uint8(2), "\x00alice\x00guess", "")
-	f.Add(uint8(3), "n,a=alice,\x01auth=Bearer "+newProvider(f, "key").issue(map[string]any{"sub": "alice"})+"\x01\x01", "\x01")
+	f.Add(uint8(3), "n,a=alice,\x01auth=Bearer "+testtoken.New(f, "key").Issue(map[string]any{"sub": "alice"})+"\x01\x01", "\x01")
 	mechanisms := a.Mechanisms(true, false)
 	f.Fuzz(func(t *testing.T, mechanism uint8, first, second string) {
 		e, err := a.Start(mechanisms[int(mechanism)%len(mechanisms)], true, false)
@@ -49,7 +50,7 @@ func FuzzLogin(f *testing.F) {
 }
 
 func FuzzKeySet(f *testing.F) {
-	f.Add(keys(f, newProvider(f, "key")))
+	f.Add(testtoken.Keys(f, testtoken.New(f, "key")))
 	f.Add([]byte(`{"keys":[{"kty":"oct","k":"AAAA"},{"kty":"RSA","n":"AQAB","e":"AQAB"}]}`))
 	f.Fuzz(func(t *testing.T, text []byte) {
 		parsed, err := parseKeys(text)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/testtoken"
 )
 
 // A hangingProvider serves its keys until hangs is set.
@@ -29,19 +30,19 @@ func (p *hangingProvider) RoundTrip(r *http.Request) (*http.Response, error) {
 
 func TestLoginsWhileTheProviderHangs(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
-		known, unknown := newProvider(t, "known"), newProvider(t, "unknown")
-		server := &hangingProvider{keys: keys(t, known)}
+		known, unknown := testtoken.New(t, "known"), testtoken.New(t, "unknown")
+		server := &hangingProvider{keys: testtoken.Keys(t, known)}
 		a := tokenAuthenticator(t, OAuthConfig{KeysURL: "https://provider.invalid/keys"})
 		a.OAuth.keys.client.Transport = server
 		claims := map[string]any{"sub": "alice", "exp": time.Now().Add(24 * time.Hour).Unix()}
-		check := func(p *provider, want error, within time.Duration) {
+		check := func(p *testtoken.Issuer, want error, within time.Duration) {
 			start := time.Now()
-			_, _, err := a.CheckToken(t.Context(), p.issue(claims))
+			_, _, err := a.CheckToken(t.Context(), p.Issue(claims))
 			if !errors.Is(err, want) || errors.Is(err, ErrAuthentication) || time.Since(start) > within {
-				t.Errorf("key %s: %v after %s, want %v within %s", p.id, err, time.Since(start), want, within)
+				t.Errorf("key %s: %v after %s, want %v within %s", p.KeyID, err, time.Since(start), want, within)
 			}
 		}
-		crowd := func(p *provider) {
+		crowd := func(p *testtoken.Issuer) {
 			var logins sync.WaitGroup
 			for range 8 {
 				logins.Go(func() { check(p, ErrProviderUnavailable, keysTimeout) })

@@ -7,6 +7,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/stela-db/stela/internal/testkit/testtoken"
 )
 
 func TestErrorsHideTheURLOfTheKeys(t *testing.T) {
@@ -15,7 +17,7 @@ func TestErrorsHideTheURLOfTheKeys(t *testing.T) {
 		a.OAuth.keys.client.Transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
 			return nil, errors.New("no route")
 		}}
-		_, _, err := a.CheckToken(t.Context(), newProvider(t, "key").issue(map[string]any{"sub": "alice"}))
+		_, _, err := a.CheckToken(t.Context(), testtoken.New(t, "key").Issue(map[string]any{"sub": "alice"}))
 		if err == nil || strings.Contains(err.Error(), "planted") || !strings.Contains(err.Error(), "localhost: no route") {
 			t.Errorf("%s: %v", address, err)
 		}

@@ -2,16 +2,10 @@ package access
 
 import (
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"encoding/json"
 	"errors"
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -19,72 +13,9 @@ import (
 	"time"
 
 	"github.com/go-jose/go-jose/v4"
+
+	"github.com/stela-db/stela/internal/testkit/testtoken"
 )
-
-// A provider issues tokens.
-type provider struct {
-	t   testing.TB
-	key *ecdsa.PrivateKey
-	id  string
-}
-
-func newProvider(t testing.TB, id string) *provider {
-	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return &provider{t, key, id}
-}
-
-// keys returns the public keys of providers, as a JWKS.
-func keys(t testing.TB, providers ...*provider) []byte {
-	t.Helper()
-	set := jose.JSONWebKeySet{}
-	for _, p := range providers {
-		set.Keys = append(set.Keys, jose.JSONWebKey{Key: p.key.Public(), KeyID: p.id, Algorithm: string(jose.ES256), Use: "sig"})
-	}
-	text, err := json.Marshal(set)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return text
-}
-
-func (p *provider) issue(claims map[string]any) string {
-	p.t.Helper()
-	return sign(p.t, jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: p.key, KeyID: p.id}}, claims)
-}
-
-func sign(t testing.TB, key jose.SigningKey, claims map[string]any) string {
-	t.Helper()
-	signer, err := jose.NewSigner(key, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	text, err := json.Marshal(claims)
-	if err != nil {
-		t.Fatal(err)
-	}
-	signed, err := signer.Sign(text)
-	if err != nil {
-		t.Fatal(err)
-	}
-	token, err := signed.CompactSerialize()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return token
-}
-
-func keysFile(t testing.TB, providers ...*provider) string {
-	t.Helper()
-	name := filepath.Join(t.TempDir(), "keys.json")
-	if err := os.WriteFile(name, keys(t, providers...), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return name
-}
 
 func tokenAuthenticator(t testing.TB, config OAuthConfig) *Authenticator {
 	t.Helper()
@@ -100,14 +31,14 @@ func tokenAuthenticator(t testing.TB, config OAuthConfig) *Authenticator {
 }
 
 func TestTokens(t *testing.T) {
-	p, other := newProvider(t, "one"), newProvider(t, "one")
+	p, other := testtoken.New(t, "one"), testtoken.New(t, "one")
 	a := tokenAuthenticator(t, OAuthConfig{
-		KeysURL: "file://" + keysFile(t, p), Audiences: []string{"stela", "kafka"}, Issuer: "https://login", SubjectClaim: "name", ClockSkew: 30 * time.Second,
+		KeysURL: "file://" + testtoken.KeysFile(t, p), Audiences: []string{"stela", "kafka"}, Issuer: "https://login", SubjectClaim: "name", ClockSkew: 30 * time.Second,
 	})
 	now := time.Now().Truncate(time.Second)
 	a.Clock = func() time.Time { return now }
 	good := map[string]any{"iss": "https://login", "aud": []string{"web", "kafka"}, "name": "alice", "exp": now.Add(time.Hour).Unix()}
-	principal, expires, err := a.CheckToken(t.Context(), p.issue(good))
+	principal, expires, err := a.CheckToken(t.Context(), p.Issue(good))
 	if left := time.Until(expires); err != nil || principal != "User:alice" || left > time.Hour+31*time.Second || left < time.Hour {
 		t.Errorf("%q until %s, %v", principal, expires, err)
 	}
@@ -128,18 +59,18 @@ func TestTokens(t *testing.T) {
 				delete(claims, name)
 			}
 		}
-		if principal, _, err := a.CheckToken(t.Context(), p.issue(claims)); !errors.Is(err, ErrAuthentication) || !strings.Contains(err.Error(), want) || principal != "" {
+		if principal, _, err := a.CheckToken(t.Context(), p.Issue(claims)); !errors.Is(err, ErrAuthentication) || !strings.Contains(err.Error(), want) || principal != "" {
 			t.Errorf("%s: %q, %v", want, principal, err)
 		}
 	}
 	withinSkew := maps.Clone(good)
 	withinSkew["exp"], withinSkew["nbf"] = now.Add(-20*time.Second).Unix(), now.Add(20*time.Second).Unix()
-	if _, _, err := a.CheckToken(t.Context(), p.issue(withinSkew)); err != nil {
+	if _, _, err := a.CheckToken(t.Context(), p.Issue(withinSkew)); err != nil {
 		t.Errorf("within the difference of the clocks: %v", err)
 	}
 	for what, token := range map[string]string{
-		"another key of the same name": other.issue(good),
-		"a password instead of a key":  sign(t, jose.SigningKey{Algorithm: jose.HS256, Key: keys(t, p)}, good),
+		"another key of the same name": other.Issue(good),
+		"a password instead of a key":  testtoken.Sign(t, jose.SigningKey{Algorithm: jose.HS256, Key: testtoken.Keys(t, p)}, good),
 		"no signature":                 "eyJhbGciOiJub25lIn0.eyJuYW1lIjoiYWxpY2UifQ.",
 		"text":                         "alice",
 		"too long":                     strings.Repeat("x", maxBearerBytes+1),
@@ -152,24 +83,24 @@ func TestTokens(t *testing.T) {
 
 // TestTokensForNobody: a token that is for others is not accepted because nobody configured who this is.
 func TestTokensForNobody(t *testing.T) {
-	p := newProvider(t, "")
-	a := tokenAuthenticator(t, OAuthConfig{KeysURL: "file://" + keysFile(t, p)})
+	p := testtoken.New(t, "")
+	a := tokenAuthenticator(t, OAuthConfig{KeysURL: "file://" + testtoken.KeysFile(t, p)})
 	exp := time.Now().Add(time.Hour).Unix()
-	if _, _, err := a.CheckToken(t.Context(), p.issue(map[string]any{"sub": "alice", "exp": exp, "aud": "web"})); !errors.Is(err, ErrAuthentication) {
+	if _, _, err := a.CheckToken(t.Context(), p.Issue(map[string]any{"sub": "alice", "exp": exp, "aud": "web"})); !errors.Is(err, ErrAuthentication) {
 		t.Errorf("a token for somebody else: %v", err)
 	}
-	if principal, _, err := a.CheckToken(t.Context(), p.issue(map[string]any{"sub": "alice", "exp": exp})); err != nil || principal != "User:alice" {
+	if principal, _, err := a.CheckToken(t.Context(), p.Issue(map[string]any{"sub": "alice", "exp": exp})); err != nil || principal != "User:alice" {
 		t.Errorf("a token without an audience: %q, %v", principal, err)
 	}
 }
 
 func TestOAuthBearer(t *testing.T) {
-	p := newProvider(t, "one")
-	a := tokenAuthenticator(t, OAuthConfig{KeysURL: "file://" + keysFile(t, p)})
+	p := testtoken.New(t, "one")
+	a := tokenAuthenticator(t, OAuthConfig{KeysURL: "file://" + testtoken.KeysFile(t, p)})
 	if _, err := a.Start(OAuthBearer, false, false); err == nil {
 		t.Error("a token was accepted without TLS from another machine")
 	}
-	token := p.issue(map[string]any{"sub": "a,b", "exp": time.Now().Add(time.Hour).Unix()})
+	token := p.Issue(map[string]any{"sub": "a,b", "exp": time.Now().Add(time.Hour).Unix()})
 	for _, test := range []struct {
 		message      string
 		want         Principal
@@ -239,10 +170,10 @@ func newKeyServer(t testing.TB) (s *keyServer, a *Authenticator, advance func(ti
 
 func TestKeysAreReadWhenNeeded(t *testing.T) {
 	s, a, advance := newKeyServer(t)
-	old, next := newProvider(t, "old"), newProvider(t, "new")
-	check := func(what string, p *provider, want bool, requests int32) {
+	old, next := testtoken.New(t, "old"), testtoken.New(t, "new")
+	check := func(what string, p *testtoken.Issuer, want bool, requests int32) {
 		t.Helper()
-		_, _, err := a.CheckToken(t.Context(), p.issue(map[string]any{"sub": "alice", "exp": time.Now().Add(time.Hour).Unix()}))
+		_, _, err := a.CheckToken(t.Context(), p.Issue(map[string]any{"sub": "alice", "exp": time.Now().Add(time.Hour).Unix()}))
 		if (err == nil) != want || s.requests.Load() != requests {
 			t.Errorf("%s: %v after %d requests", what, err, s.requests.Load())
 		}
@@ -254,10 +185,10 @@ func TestKeysAreReadWhenNeeded(t *testing.T) {
 	check("no keys", old, false, 1)
 	check("no keys, at once again", old, false, 1)
 	advance(keysRetry)
-	s.serve(keys(t, old))
+	s.serve(testtoken.Keys(t, old))
 	check("the first key", old, true, 2)
 	check("the same key", old, true, 2)
-	s.serve(keys(t, old, next))
+	s.serve(testtoken.Keys(t, old, next))
 	check("a new key, too early", next, false, 2)
 	advance(keysRetry)
 	check("a new key", next, true, 3)
@@ -266,22 +197,22 @@ func TestKeysAreReadWhenNeeded(t *testing.T) {
 	check("the provider is down", old, true, 4)
 	check("it is not asked by each login", next, true, 4)
 	advance(keysRefreshRetry)
-	s.serve(keys(t, next))
+	s.serve(testtoken.Keys(t, next))
 	check("a key was withdrawn", old, false, 5)
 	check("the other is left", next, true, 5)
 }
 
 func TestUnusableKeys(t *testing.T) {
-	p := newProvider(t, "one")
-	token := p.issue(map[string]any{"sub": "alice", "exp": time.Now().Add(time.Hour).Unix()})
-	many := make([]*provider, maxKeys+1)
+	p := testtoken.New(t, "one")
+	token := p.Issue(map[string]any{"sub": "alice", "exp": time.Now().Add(time.Hour).Unix()})
+	many := make([]*testtoken.Issuer, maxKeys+1)
 	for i := range many {
 		many[i] = p
 	}
 	for want, answer := range map[string]http.HandlerFunc{
 		"more than": func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(make([]byte, maxKeysBytes+10)) },
 		"invalid":   func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) },
-		"at most":   func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(keys(t, many...)) },
+		"at most":   func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write(testtoken.Keys(t, many...)) },
 		"no public key": func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write([]byte(`{"keys":[{"kty":"oct","k":"AAAA","kid":"one"}]}`))
 		},
@@ -299,10 +230,10 @@ func TestUnusableKeys(t *testing.T) {
 // TestHangingKeyServer: logins wait for it together, those with a known key do not wait, and Close ends the wait.
 func TestHangingKeyServer(t *testing.T) {
 	s, a, advance := newKeyServer(t)
-	known, unknown := newProvider(t, "known"), newProvider(t, "unknown")
+	known, unknown := testtoken.New(t, "known"), testtoken.New(t, "unknown")
 	claims := map[string]any{"sub": "alice", "exp": time.Now().Add(time.Hour).Unix()}
-	s.serve(keys(t, known))
-	if _, _, err := a.CheckToken(t.Context(), known.issue(claims)); err != nil {
+	s.serve(testtoken.Keys(t, known))
+	if _, _, err := a.CheckToken(t.Context(), known.Issue(claims)); err != nil {
 		t.Fatal(err)
 	}
 	asked := make(chan struct{})
@@ -312,7 +243,7 @@ func TestHangingKeyServer(t *testing.T) {
 	})
 	advance(keysRefresh)
 	var waiting sync.WaitGroup
-	token := unknown.issue(claims)
+	token := unknown.Issue(claims)
 	for range 3 {
 		waiting.Go(func() {
 			if _, _, err := a.CheckToken(t.Context(), token); !errors.Is(err, ErrProviderUnavailable) {
@@ -321,7 +252,7 @@ func TestHangingKeyServer(t *testing.T) {
 		})
 	}
 	<-asked
-	if _, _, err := a.CheckToken(t.Context(), known.issue(claims)); err != nil {
+	if _, _, err := a.CheckToken(t.Context(), known.Issue(claims)); err != nil {
 		t.Errorf("a known key: %v", err)
 	}
 	ended, cancel := context.WithCancel(t.Context())

@@ -3,25 +3,20 @@ package kafka_test
 import (
 	"cmp"
 	"context"
-	"crypto/ecdsa"
-	"crypto/elliptic"
-	"crypto/rand"
-	"encoding/json"
 	"errors"
-	"os"
 	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/go-jose/go-jose/v4"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 	"github.com/twmb/franz-go/pkg/sasl/oauth"
 
 	stela "github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/testkit/testtoken"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/meta"
@@ -30,40 +25,12 @@ import (
 // acceptTokens lets a node accept the tokens that issue returns.
 func acceptTokens(t *testing.T) (change func(*server.Config), issue func(user string, lifetime time.Duration) string) {
 	t.Helper()
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		t.Fatal(err)
-	}
-	keys, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: key.Public(), KeyID: "k"}}})
-	if err != nil {
-		t.Fatal(err)
-	}
-	name := filepath.Join(t.TempDir(), "keys.json")
-	if err := os.WriteFile(name, keys, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	signer, err := jose.NewSigner(jose.SigningKey{Algorithm: jose.ES256, Key: jose.JSONWebKey{Key: key, KeyID: "k"}}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
+	issuer := testtoken.New(t, "k")
+	name := testtoken.KeysFile(t, issuer)
 	change = func(c *server.Config) {
 		c.BrokerConfigs = map[string]string{meta.KeyOAuthKeysURL: "file://" + name, meta.KeyOAuthAudience: "stela", meta.KeyOAuthClockSkew: "0"}
 	}
-	return change, func(user string, lifetime time.Duration) string {
-		claims, err := json.Marshal(map[string]any{"sub": user, "aud": "stela", "exp": time.Now().Add(lifetime).Unix()})
-		if err != nil {
-			t.Fatal(err)
-		}
-		signed, err := signer.Sign(claims)
-		if err != nil {
-			t.Fatal(err)
-		}
-		token, err := signed.CompactSerialize()
-		if err != nil {
-			t.Fatal(err)
-		}
-		return token
-	}
+	return change, issuer.Token
 }
 
 func TestOAuthClients(t *testing.T) {

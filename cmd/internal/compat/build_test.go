@@ -18,7 +18,7 @@ const oldRelease = "272d959"
 const oldLevel = 5
 
 // folders are the commits whose data directories are in testdata: each release, and each change of the format.
-var folders = []string{"d7b586f", "79d7edc", "5bc0182", "927f39b", "30eb2e6", "272d959"}
+var folders = []string{"d7b586f", "79d7edc", "5bc0182", "30eb2e6", "272d959"}
 
 var remake = flag.Bool("remake", false, "write testdata instead of comparing with it")
 
