@@ -93,6 +93,8 @@ func (e *Endpoint) Peers() []PeerStatus {
 }
 
 // Reconnect retries all lost connections immediately.
+//
+// Deprecated: an Endpoint retries lost connections by itself.
 func (e *Endpoint) Reconnect() {
 	for _, remote := range e.peerMap() {
 		for _, p := range remote.connections {
