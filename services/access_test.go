@@ -19,9 +19,9 @@ import (
 	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -275,8 +275,8 @@ func TestSecuredShop(t *testing.T) {
 		return err
 	})
 	s.until("shipped", func() error {
-		view, err := calls.Order(t.Context(), "1", gateway.GetOptions{Until: query.Shipped, Wait: time.Second})
-		if err == nil && view.Status != query.Shipped {
+		view, err := calls.Order(t.Context(), "1", gateway.GetOptions{Until: api.Shipped, Wait: time.Second})
+		if err == nil && view.Status != api.Shipped {
 			err = errors.New(view.Status)
 		}
 		return err
@@ -295,7 +295,7 @@ func TestCancelTellsOnlyReadersWhyAnOrderFailed(t *testing.T) {
 	order := gateway.NewOrder{OrderID: "1", CustomerID: "ada", PaymentMethod: "declined", Lines: []gateway.NewLine{{SKU: "A", Quantity: 1}}}
 	_, token, err := calls.Submit(t.Context(), order, "")
 	if err == nil {
-		_, err = calls.Order(t.Context(), "1", gateway.GetOptions{Token: token, Until: query.Declined, Wait: query.MaxWait})
+		_, err = calls.Order(t.Context(), "1", gateway.GetOptions{Token: token, Until: api.Declined, Wait: api.MaxWait})
 	}
 	if err != nil {
 		t.Fatal(err)

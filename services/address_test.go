@@ -10,9 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/twmb/franz-go/pkg/kadm"
 
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -41,8 +41,8 @@ func TestRetriesCompareTheAddress(t *testing.T) {
 			s.expect("/v1/orders", orderTo(id, "null"), 422)
 		}
 	}
-	retry(s, query.Submitted)
-	retry(start(t, s.log, vfs.NewMem()), query.Shipped)
+	retry(s, api.Submitted)
+	retry(start(t, s.log, vfs.NewMem()), api.Shipped)
 
 	stored, err := s.connect().Stream(event.OrderCommands, "new").All(t.Context())
 	if err != nil || len(stored) != 1 {
@@ -65,7 +65,7 @@ func TestAddressNeedsReadOnTheKeys(t *testing.T) {
 	}
 	call("shop", web.Call{Method: http.MethodPost, Path: "/v1/orders", Body: []byte(orderTo("1", cork))})
 	for user, allowed := range map[string]bool{"shop": true, "clerk": false} {
-		var view query.View
+		var view api.View
 		var history []gateway.HistoryEvent
 		call(user, web.Call{Path: "/v1/orders/1?until=SHIPPED&wait=20", Into: &view})
 		call(user, web.Call{Path: "/v1/orders/1/events", Into: &history})

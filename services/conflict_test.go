@@ -8,9 +8,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -47,7 +47,7 @@ func TestAnotherOrderUnderTheSameID(t *testing.T) {
 	for _, id := range []string{"9827", "9828", "ours"} {
 		s.until("shipped: "+id, func() bool {
 			view, err := s.calls.Order(t.Context(), id, gateway.GetOptions{})
-			return err == nil && view.Status == query.Shipped
+			return err == nil && view.Status == api.Shipped
 		})
 	}
 	for _, id := range []string{"9827", "9828", "ours"} {
@@ -71,7 +71,7 @@ func TestAnotherOrderUnderTheSameID(t *testing.T) {
 		}
 		s.until("shipped: raw", func() bool {
 			view, err := s.calls.Order(t.Context(), "raw", gateway.GetOptions{})
-			return err == nil && view.Status == query.Shipped
+			return err == nil && view.Status == api.Shipped
 		})
 	}
 }

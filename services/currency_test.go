@@ -9,10 +9,11 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
-	"github.com/stela-db/stela/services/query"
 )
 
 // Amounts in currencies without a minor unit are charged correctly, for new orders and those of a release that counted
@@ -49,16 +50,16 @@ func TestCurrenciesWithoutCents(t *testing.T) {
 	}
 	s := start(t, config, vfs.NewMem())
 	for id, minor := range want {
-		var view query.View
+		var view api.View
 		s.until("shipped: "+id, func() bool {
 			view, err = s.calls.Order(t.Context(), id, gateway.GetOptions{})
-			return err == nil && view.Status == query.Shipped && view.Total != nil
+			return err == nil && view.Status == api.Shipped && view.Total != nil
 		})
 		if view.Total.Minor != minor || view.Payment.Captured.Minor != minor || view.Lines[0].UnitPrice.Minor != minor {
 			t.Errorf("%s: total %+v, payment %+v", id, view.Total, view.Payment.Captured)
 		}
 	}
-	ledger, err := psp.NewClient(s.address(psp.Name), nil).Ledger(t.Context(), "")
+	ledger, err := provider.NewClient(s.address(psp.Name), nil).Ledger(t.Context(), "")
 	if err != nil || ledger.Count != len(want) {
 		t.Fatalf("ledger %+v, %v", ledger, err)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
 	"github.com/stela-db/stela/services/state"
 )
@@ -23,8 +24,8 @@ func TestInstancesShareOneProvider(t *testing.T) {
 	third := start(t, log, vfs.NewMem(), event.Payment)
 	first.order("first", 5)
 	second.order("second", 5)
-	ledger := func(s *liveShop) (page psp.Ledger) {
-		c := psp.NewClient(s.address(psp.Name), nil)
+	ledger := func(s *liveShop) (page provider.Ledger) {
+		c := provider.NewClient(s.address(psp.Name), nil)
 		s.until("a ledger", func() (ok bool) {
 			var err error
 			page, err = c.Ledger(t.Context(), "")
@@ -35,7 +36,7 @@ func TestInstancesShareOneProvider(t *testing.T) {
 	if a, b := ledger(first), ledger(second); a.Count != 10 || a.ChargedMinor != 10_000 || b.Count != a.Count || b.ChargedMinor != a.ChargedMinor {
 		t.Errorf("the first provider charged %d for %d, the second %d for %d", a.ChargedMinor, a.Count, b.ChargedMinor, b.Count)
 	}
-	if _, err := psp.NewClient(second.address(psp.Name), nil).Void(t.Context(), "nothing"); err != nil {
+	if _, err := provider.NewClient(second.address(psp.Name), nil).Void(t.Context(), "nothing"); err != nil {
 		t.Error(err)
 	}
 	if page := ledger(first); page.Count != 11 {

@@ -20,8 +20,8 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -136,11 +136,11 @@ func testIsolatedNode(t *testing.T, shopUser string) {
 		shop := gateway.NewClient("shop:8088", dial, s.as("customer"))
 		defer shop.Close()
 		_, token, err := shop.Submit(t.Context(), gateway.NewOrder{OrderID: id, CustomerID: "c", Lines: []gateway.NewLine{{SKU: "A", Quantity: 1}}}, "")
-		var view query.View
+		var view api.View
 		if err == nil {
-			view, err = shop.Order(t.Context(), id, gateway.GetOptions{Token: token, Until: query.Shipped, Wait: 10 * time.Second})
+			view, err = shop.Order(t.Context(), id, gateway.GetOptions{Token: token, Until: api.Shipped, Wait: 10 * time.Second})
 		}
-		if err != nil || view.Status != query.Shipped {
+		if err != nil || view.Status != api.Shipped {
 			t.Errorf("order %s: status %q, error %v", id, view.Status, err)
 		}
 	}

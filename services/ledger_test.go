@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
 )
 
@@ -30,8 +31,8 @@ func tryRun(t *testing.T, config services.Config) error {
 	return err
 }
 
-func (s *liveShop) ledger() (page psp.Ledger) {
-	c := psp.NewClient(s.address(psp.Name), nil)
+func (s *liveShop) ledger() (page provider.Ledger) {
+	c := provider.NewClient(s.address(psp.Name), nil)
 	s.until("a ledger", func() bool {
 		var err error
 		page, err = c.Ledger(s.t.Context(), "")
@@ -124,7 +125,7 @@ func TestCopiedLedger(t *testing.T) {
 	}
 	second := start(t, log, copied)
 	second.order("second", 2)
-	if _, err := psp.NewClient(second.address(psp.Name), nil).Void(t.Context(), "nothing"); err != nil {
+	if _, err := provider.NewClient(second.address(psp.Name), nil).Void(t.Context(), "nothing"); err != nil {
 		t.Error(err)
 	}
 	if a, b := first.ledger(), second.ledger(); a.Count != 5 || b.Count != 5 {

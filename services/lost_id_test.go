@@ -14,7 +14,6 @@ import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -71,18 +70,18 @@ func TestAcceptedOrderLosesItsID(t *testing.T) {
 	s.write(event.OrderCommands, "7", "order.cancel", `{"orderId":"7"}`)
 	start(t, s.log, vfs.NewMem())
 
-	own := s.expect("/v1/orders/7?until=SHIPPED&wait=30", "", 200, query.Rejected, "id_taken", `"ada"`)
-	s.expect("/v1/orders/7?until=SHIPPED&wait=30&outside=true", "", 200, query.Shipped, `"bob"`)
+	own := s.expect("/v1/orders/7?until=SHIPPED&wait=30", "", 200, api.Rejected, "id_taken", `"ada"`)
+	s.expect("/v1/orders/7?until=SHIPPED&wait=30&outside=true", "", 200, api.Shipped, `"bob"`)
 	s.until("the rejection is in the log", func() bool {
 		return strings.Contains(s.expect("/v1/orders/7/events", "", 200), "order.rejected")
 	})
 	own += s.expect("/v1/orders/7/events", "", 200)
-	own += s.expect("/v1/orders?customerId=ada", "", 200, query.Rejected)
-	own += s.expect("/v1/orders/7?at=2200-01-01T00:00:00Z", "", 200, query.Rejected)
+	own += s.expect("/v1/orders?customerId=ada", "", 200, api.Rejected)
+	own += s.expect("/v1/orders/7?at=2200-01-01T00:00:00Z", "", 200, api.Rejected)
 	if strings.Contains(own, "CUSTOM") || strings.Contains(own, "shipment") {
 		t.Errorf("ada sees bob's order: %s", own)
 	}
-	other := s.expect("/v1/orders?customerId=bob", "", 200, query.Shipped, `"orderId":"7"`)
+	other := s.expect("/v1/orders?customerId=bob", "", 200, api.Shipped, `"orderId":"7"`)
 	other += s.expect("/v1/orders/7/events?outside=true", "", 200, "shipment.dispatched")
 	if strings.Contains(other, `"ada"`) || strings.Contains(other, "cancel") {
 		t.Errorf("ada's requests have reached bob's order: %s", other)

@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
 	"github.com/stela-db/stela/services/web"
 )
@@ -74,7 +75,7 @@ func TestShopOfSeparatePrograms(t *testing.T) {
 		defer testcluster.Stop(t, p)
 	}
 	s.order("o", 3)
-	if ledger, err := psp.NewClient(s.address(psp.Name), nil).Ledger(t.Context(), ""); err != nil || ledger.ChargedMinor != 3*450 {
+	if ledger, err := provider.NewClient(s.address(psp.Name), nil).Ledger(t.Context(), ""); err != nil || ledger.ChargedMinor != 3*450 {
 		t.Errorf("ledger %+v, %v", ledger, err)
 	}
 	outbox := web.NewClient(s.address(event.Mail), nil)

@@ -24,7 +24,6 @@ import (
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/mail"
 	"github.com/stela-db/stela/services/notification"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -125,7 +124,7 @@ func (s *mailShop) order(id, method, status string) {
 func (s *mailShop) ship(ids ...string) {
 	s.t.Helper()
 	for _, id := range ids {
-		s.order(id, "card", query.Shipped)
+		s.order(id, "card", api.Shipped)
 	}
 }
 
@@ -170,7 +169,7 @@ func TestEachShippedOrderGetsOneMail(t *testing.T) {
 		s.awaitQueue("two failures", func(q client.QueueStatus) bool { return q.Retried >= 2 })
 		stop()
 		s.ship("ada", "flaky-2")
-		s.order("poor", "declined", query.Declined)
+		s.order("poor", "declined", api.Declined)
 		stop = s.runPost()
 		defer s.run("twin", services.Config{Roles: []string{event.Notification, event.Mail}})()
 		s.expect(0, "ada", "flaky-1", "flaky-2")

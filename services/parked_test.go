@@ -9,9 +9,9 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -67,7 +67,7 @@ func TestEventsOfANewerRelease(t *testing.T) {
 	}
 	s.until("shipped after all", func() bool {
 		view, err := s.calls.Order(t.Context(), "unborn", gateway.GetOptions{})
-		return err == nil && view.Status == query.Shipped
+		return err == nil && view.Status == api.Shipped
 	})
 	for _, role := range services.Stateful() {
 		s.rebuild(role, false)

@@ -6,9 +6,10 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
-	"github.com/stela-db/stela/services/query"
 )
 
 // The result of an order follows from what the provider did, whatever it responded. Many payments that are refused, or
@@ -24,30 +25,30 @@ func TestPaymentsFollowWhatTheProviderDid(t *testing.T) {
 		want[id] = status
 	}
 	for i := range 80 {
-		submit(fmt.Sprintf("a-%d", i), "invalid", query.Declined)
+		submit(fmt.Sprintf("a-%d", i), "invalid", api.Declined)
 	}
 	for i := range 40 {
 		submit(fmt.Sprintf("b-%d", i), "broken", "")
 		submit(fmt.Sprintf("m-%d", i), "mute", "")
 	}
 	for method, status := range map[string]string{
-		"card": query.Shipped, "pending": query.Shipped, "silent": query.Shipped, "busy": query.Shipped,
-		"short": query.Declined, "late": query.Declined, "declined:stolen": query.Declined,
+		"card": api.Shipped, "pending": api.Shipped, "silent": api.Shipped, "busy": api.Shipped,
+		"short": api.Declined, "late": api.Declined, "declined:stolen": api.Declined,
 	} {
 		submit("z-"+method[:4], method, status)
 	}
-	calls := psp.NewClient(s.address(psp.Name), nil)
+	calls := provider.NewClient(s.address(psp.Name), nil)
 	for id, status := range want {
 		if status == "" { // it has no final status
 			continue
 		}
-		var view query.View
+		var view api.View
 		s.until("the end of "+id, func() bool {
 			var err error
 			view, err = s.calls.Order(t.Context(), id, gateway.GetOptions{})
-			return err == nil && query.IsFinal(view.Status)
+			return err == nil && api.IsFinal(view.Status)
 		})
-		if view.Status != status || status == query.Shipped && view.Payment.Captured.Minor != 4900 {
+		if view.Status != status || status == api.Shipped && view.Payment.Captured.Minor != 4900 {
 			t.Errorf("%s is %s with %+v, want %s", id, view.Status, view.Payment, status)
 		}
 	}
@@ -58,7 +59,7 @@ func TestPaymentsFollowWhatTheProviderDid(t *testing.T) {
 		}
 		for _, e := range ledger.Entries {
 			retained := int64(0)
-			if want[e.Key] == query.Shipped {
+			if want[e.Key] == api.Shipped {
 				retained = 4900
 			}
 			if e.AmountMinor-e.RefundedMinor != retained {

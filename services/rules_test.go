@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
@@ -501,7 +502,7 @@ func (w *world) rebuild() {
 func (w *world) compareViews(tx *state.Tx) {
 	for id := range w.totals {
 		d, found := query.Get(tx, id)
-		if !found || !query.IsFinal(d.Status()) {
+		if !found || !api.IsFinal(d.Status()) {
 			w.t.Errorf("%s: the read model says %s", id, d.Status())
 		}
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/gateway"
@@ -148,14 +149,14 @@ func (s *liveShop) order(prefix string, count int) {
 				_, token, err = s.calls.Submit(s.t.Context(), order, "")
 				return err
 			})
-			var view query.View
-			for start := time.Now(); err == nil && !query.IsFinal(view.Status) && time.Since(start) < testTimeout; {
+			var view api.View
+			for start := time.Now(); err == nil && !api.IsFinal(view.Status) && time.Since(start) < testTimeout; {
 				err = s.persist(func() (err error) {
-					view, err = s.calls.Order(s.t.Context(), id, gateway.GetOptions{Token: token, Until: query.Shipped, Wait: query.MaxWait})
+					view, err = s.calls.Order(s.t.Context(), id, gateway.GetOptions{Token: token, Until: api.Shipped, Wait: api.MaxWait})
 					return err
 				})
 			}
-			if err != nil || view.Status != query.Shipped {
+			if err != nil || view.Status != api.Shipped {
 				s.t.Errorf("order %s: %s, %v", id, view.Status, err)
 			}
 		})
@@ -276,7 +277,7 @@ func (s *liveShop) checkAPI() {
 		var page query.Page
 		get("/v1/orders?limit=20&status=SHIPPED&customerId=c&cursor="+cursor, &page)
 		for _, o := range page.Orders {
-			if ids[o.OrderID] || o.Status != query.Shipped {
+			if ids[o.OrderID] || o.Status != api.Shipped {
 				s.t.Errorf("order %s is listed twice, or is %s", o.OrderID, o.Status)
 			}
 			ids[o.OrderID] = true
@@ -288,7 +289,7 @@ func (s *liveShop) checkAPI() {
 	if len(ids) != 50 {
 		s.t.Errorf("%d orders are listed", len(ids))
 	}
-	var stock query.StockView
+	var stock api.StockView
 	get("/v1/stock/A", &stock)
 	if stock.Available+stock.Reserved+stock.Committed != 100_000 || stock.Committed+stock.Reserved != 50 {
 		s.t.Errorf("stock %+v", stock)
@@ -310,7 +311,7 @@ func (s *liveShop) checkAPI() {
 	if response, _ := c.Do(s.t.Context(), web.Call{Path: "/v1/orders/first-0", Headers: map[string]string{"Consistency-Token": "nonsense"}}); response.Status != 400 {
 		s.t.Errorf("token of another customer: %d", response.Status)
 	}
-	far := query.FormatToken(query.Token{Topic: event.OrderCommands, Offset: 1 << 40})
+	far := api.FormatToken(api.Token{Topic: event.OrderCommands, Offset: 1 << 40})
 	if response, _ := c.Do(s.t.Context(), web.Call{Path: "/v1/orders/first-0?wait=0", Headers: map[string]string{"Consistency-Token": far}}); response.Status != 503 || response.Headers["Retry-After"] == "" {
 		s.t.Errorf("a token of the future: %d", response.Status)
 	}
@@ -378,8 +379,8 @@ func (s *liveShop) checkSubmissions(c *web.Client) {
 		response = submit(`{"customerId":"waits","note":"gift","billTo":{},`+line+`}`, "wait=20")
 		return response.Status != 202 && response.Status < 500
 	})
-	var view query.View
-	if err := json.Unmarshal(response.Body, &view); err != nil || response.Status != 201 || view.Status != query.Shipped || response.Headers["Location"] != "/v1/orders/"+view.OrderID {
+	var view api.View
+	if err := json.Unmarshal(response.Body, &view); err != nil || response.Status != 201 || view.Status != api.Shipped || response.Headers["Location"] != "/v1/orders/"+view.OrderID {
 		s.t.Errorf("status %d, %v, %s", response.Status, err, response.Body)
 	}
 	if response := submit(`{"customerId":"c",`+line+`}`, "wait=soon"); response.Status != 400 {

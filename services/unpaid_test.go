@@ -8,10 +8,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
-	"github.com/stela-db/stela/services/query"
 )
 
 // The provider has charged, but payment is down and records nothing before the timeout.
@@ -27,14 +28,14 @@ func TestUnpaidOrderIsCancelledAndVoided(t *testing.T) {
 			}
 		})
 	}
-	await := func(what string, reached func(query.View) bool) {
+	await := func(what string, reached func(api.View) bool) {
 		s.until(what, func() bool {
 			view, err := s.calls.Order(t.Context(), "1", gateway.GetOptions{})
 			return err == nil && reached(view)
 		})
 	}
-	bank := psp.NewClient(s.address(psp.Name), nil)
-	if _, err := bank.Charge(t.Context(), psp.Charge{Key: "1", AmountMinor: 1000, Currency: "EUR"}); err != nil {
+	bank := provider.NewClient(s.address(psp.Name), nil)
+	if _, err := bank.Charge(t.Context(), provider.Charge{Key: "1", AmountMinor: 1000, Currency: "EUR"}); err != nil {
 		t.Fatal(err)
 	}
 	add(event.Order)
@@ -44,9 +45,9 @@ func TestUnpaidOrderIsCancelledAndVoided(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	await("cancelled", func(v query.View) bool { return v.Shipment != nil && v.Shipment.State == "cancelled" })
+	await("cancelled", func(v api.View) bool { return v.Shipment != nil && v.Shipment.State == "cancelled" })
 	add(event.Payment)
-	await("ended", func(v query.View) bool { return query.IsFinal(v.Status) })
+	await("ended", func(v api.View) bool { return api.IsFinal(v.Status) })
 	if ledger, err := bank.Ledger(t.Context(), ""); err != nil || ledger.ChargedMinor != 1000 || ledger.RefundedMinor != 1000 {
 		t.Errorf("ledger %+v, %v", ledger, err)
 	}

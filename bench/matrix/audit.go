@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -42,26 +42,26 @@ var questions = []question{
 		return r.view.Submitted != nil && between(*r.view.Submitted, r.due, r.due.Add(r.latency))
 	}},
 	{"How did it end?", "", func(r record) bool { return r.view.Status == r.expected }},
-	{"What was charged, under which reference?", query.Shipped, func(r record) bool {
+	{"What was charged, under which reference?", api.Shipped, func(r record) bool {
 		p := r.view.Payment
 		return p != nil && p.Captured != nil && p.Captured.Minor == r.charge.AmountMinor && p.Reference == r.charge.Reference
 	}},
-	{"Why was it declined?", query.Declined, func(r record) bool {
+	{"Why was it declined?", api.Declined, func(r record) bool {
 		return r.view.Payment != nil && r.view.Payment.Declined == declineCode
 	}},
-	{"Which article was short?", query.Refunded, func(r record) bool {
+	{"Which article was short?", api.Refunded, func(r record) bool {
 		sent := r.body.Lines[0]
 		return r.view.Stock != nil && slices.Equal(r.view.Stock.Missing, []event.Shortage{{SKU: sent.SKU, Wanted: sent.Quantity}})
 	}},
-	{"How much was refunded?", query.Refunded, func(r record) bool {
+	{"How much was refunded?", api.Refunded, func(r record) bool {
 		p := r.view.Payment
 		return p != nil && p.Refunded != nil && p.Refunded.Minor == r.charge.RefundedMinor
 	}},
-	{"When was it paid?", query.Shipped, func(r record) bool { return r.shows(event.PaymentCaptured{}) }},
-	{"How long was the money held before the refund?", query.Refunded, func(r record) bool {
+	{"When was it paid?", api.Shipped, func(r record) bool { return r.shows(event.PaymentCaptured{}) }},
+	{"How long was the money held before the refund?", api.Refunded, func(r record) bool {
 		return r.shows(event.PaymentCaptured{}, event.PaymentRefunded{})
 	}},
-	{"Which steps led to the shipment, and when?", query.Shipped, func(r record) bool {
+	{"Which steps led to the shipment, and when?", api.Shipped, func(r record) bool {
 		return r.shows(event.OrderPlaced{}, event.PaymentCaptured{}, event.StockReserved{}, event.ShipmentDispatched{})
 	}},
 }

@@ -11,10 +11,10 @@ import (
 
 	"github.com/stela-db/stela/bench/matrix/baseline"
 	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/psp"
-	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -43,19 +43,19 @@ type order struct {
 	body     gateway.NewOrder
 	expected string // the final status if nothing fails
 
-	view   query.View // empty if the system does not know the order
-	charge psp.Entry  // from the provider's ledger
+	view   api.View       // empty if the system does not know the order
+	charge provider.Entry // from the provider's ledger
 }
 
 func newOrder(customer string, i int) *order {
-	o := &order{key: strconv.Itoa(i), expected: query.Shipped, body: gateway.NewOrder{
+	o := &order{key: strconv.Itoa(i), expected: api.Shipped, body: gateway.NewOrder{
 		CustomerID: customer, Lines: []gateway.NewLine{{SKU: baseline.Article, Quantity: int64(1 + i%3)}},
 	}}
 	switch i % mix {
 	case 1:
-		o.body.PaymentMethod, o.expected = "declined:"+declineCode, query.Declined
+		o.body.PaymentMethod, o.expected = "declined:"+declineCode, api.Declined
 	case 2:
-		o.body.Lines[0].SKU, o.expected = baseline.SoldOut, query.Refunded
+		o.body.Lines[0].SKU, o.expected = baseline.SoldOut, api.Refunded
 	}
 	return o
 }
@@ -63,8 +63,8 @@ func newOrder(customer string, i int) *order {
 func (o *order) id() string    { return event.OrderID(o.body.CustomerID, o.key) }
 func (o *order) total() int64  { return o.body.Lines[0].Quantity * baseline.PriceMinor }
 func (o *order) paid() int64   { return o.charge.AmountMinor - o.charge.RefundedMinor }
-func (o *order) ended() bool   { return query.IsFinal(o.view.Status) }
-func (o *order) shipped() bool { return o.view.Status == query.Shipped }
+func (o *order) ended() bool   { return api.IsFinal(o.view.Status) }
+func (o *order) shipped() bool { return o.view.Status == api.Shipped }
 func (o *order) lost() bool    { return o.ok && o.view.Status != o.expected }
 
 func (o *order) shippedAfterError() bool { return !o.ok && o.shipped() }
@@ -124,7 +124,7 @@ func (s *system) submit(ctx context.Context, o *order) error {
 
 // refresh reads an order's view.
 func (s *system) refresh(ctx context.Context, o *order) error {
-	o.view = query.View{}
+	o.view = api.View{}
 	err := call(ctx, s.front, web.Call{Path: "/v1/orders/" + o.id(), Into: &o.view})
 	if problem, ok := errors.AsType[*web.Problem](err); ok && problem.Status == http.StatusNotFound {
 		return nil
@@ -223,10 +223,10 @@ func (s *system) settle(ctx context.Context, orders []*order) error {
 }
 
 func (s *system) readLedger(ctx context.Context, orders []*order) error {
-	provider := psp.NewClient(baseline.Address(s.port, baseline.Provider), nil)
-	entries := map[string]psp.Entry{}
+	calls := provider.NewClient(baseline.Address(s.port, baseline.Provider), nil)
+	entries := map[string]provider.Entry{}
 	for after, more := "", true; more; more = after != "" {
-		page, err := provider.Ledger(ctx, after)
+		page, err := calls.Ledger(ctx, after)
 		if err != nil {
 			return fmt.Errorf("read the provider's ledger: %w", err)
 		}

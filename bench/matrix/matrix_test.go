@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/psp"
-	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/provider"
 )
 
 func TestMarksFollowTheData(t *testing.T) {
@@ -47,18 +47,18 @@ func TestOutcomes(t *testing.T) {
 		charged, refunded     int64
 		lost, wrong, surprise bool
 	}{
-		"shipped":              {accepted: true, status: query.Shipped, charged: total},
-		"charged twice":        {accepted: true, status: query.Shipped, charged: 2 * total, wrong: true},
-		"shipped for free":     {accepted: true, status: query.Shipped, wrong: true},
+		"shipped":              {accepted: true, status: api.Shipped, charged: total},
+		"charged twice":        {accepted: true, status: api.Shipped, charged: 2 * total, wrong: true},
+		"shipped for free":     {accepted: true, status: api.Shipped, wrong: true},
 		"forgotten":            {accepted: true, lost: true},
-		"stuck":                {accepted: true, status: query.Paid, charged: total, lost: true, wrong: true},
+		"stuck":                {accepted: true, status: api.Paid, charged: total, lost: true, wrong: true},
 		"rejected":             {},
-		"rejected but charged": {status: query.Placed, charged: total, wrong: true},
-		"rejected and voided":  {status: query.Refunded, charged: total, refunded: total},
-		"rejected but shipped": {status: query.Shipped, charged: total, surprise: true},
+		"rejected but charged": {status: api.Placed, charged: total, wrong: true},
+		"rejected and voided":  {status: api.Refunded, charged: total, refunded: total},
+		"rejected but shipped": {status: api.Shipped, charged: total, surprise: true},
 	} {
 		o := newOrder("c", 0)
-		o.ok, o.view.Status, o.charge = c.accepted, c.status, psp.Entry{AmountMinor: c.charged, RefundedMinor: c.refunded}
+		o.ok, o.view.Status, o.charge = c.accepted, c.status, provider.Entry{AmountMinor: c.charged, RefundedMinor: c.refunded}
 		if o.lost() != c.lost || o.wronglyCharged() != c.wrong || o.shippedAfterError() != c.surprise {
 			t.Errorf("%s: lost %v, wrongly charged %v, shipped after an error %v", name, o.lost(), o.wronglyCharged(), o.shippedAfterError())
 		}
@@ -109,7 +109,7 @@ func TestPageAndTimeline(t *testing.T) {
 	for i, ok := range []bool{true, false, true} {
 		line.orders = append(line.orders, &order{request: request{due: start.Add(time.Duration(i) * bucket), ok: ok}})
 	}
-	line.orders[0].view = query.View{Status: query.Shipped, Updated: &line.from}
+	line.orders[0].view = api.View{Status: api.Shipped, Updated: &line.from}
 	var got []float64
 	for _, point := range slices.Concat(line.successes(line.submissions()), line.backlog()) {
 		got = append(got, point.Y)

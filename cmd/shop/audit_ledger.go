@@ -56,7 +56,7 @@ func (a *auditCommand) readLedger(ctx context.Context, log audit.Log) (audit.Led
 		return nil, err
 	}
 	ledger := audit.Ledger{}
-	add := func(e psp.Entry) {
+	add := func(e provider.Entry) {
 		ledger[e.Key] = audit.Entry{
 			Currency: e.Currency, ChargedMinor: e.AmountMinor, RefundedMinor: e.RefundedMinor,
 			ChargedAt: ledgerTime(e.ChargedAtMs), RefundedAt: ledgerTime(e.RefundedAtMs),
@@ -85,7 +85,7 @@ func ledgerTime(ms int64) time.Time {
 	return time.UnixMilli(ms).UTC()
 }
 
-func readStoppedProvider(dir string, registered provider.Registration, visit func(psp.Entry)) error {
+func readStoppedProvider(dir string, registered provider.Registration, visit func(provider.Entry)) error {
 	if err := psp.ReadEntries(dir, visit); err != nil {
 		return err
 	}
@@ -93,13 +93,13 @@ func readStoppedProvider(dir string, registered provider.Registration, visit fun
 	return cmp.Or(err, checkIdentity(registered, dir, id))
 }
 
-func (a *auditCommand) readRunningProvider(ctx context.Context, registered provider.Registration, visit func(psp.Entry)) error {
+func (a *auditCommand) readRunningProvider(ctx context.Context, registered provider.Registration, visit func(provider.Entry)) error {
 	besideGateway, err := services.AddressOf(a.Gateway, psp.Name)
 	if err != nil {
 		return err
 	}
 	address := cmp.Or(a.provider, registered.Address, besideGateway)
-	calls := psp.NewClient(address, nil, a.security)
+	calls := provider.NewClient(address, nil, a.security)
 	asking, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
 	status, err := calls.Status(asking)

@@ -9,6 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 
 	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
 )
 
@@ -36,7 +37,7 @@ func TestProcessAudit(t *testing.T) {
 	ledger, node := filepath.Join(s.data(), psp.Name), s.cluster.Directory(1)
 	expect(1, "in use.*--provider", "--ledger", ledger)
 
-	_, err := psp.NewClient(s.address(psp.Name), nil).Charge(t.Context(), psp.Charge{Key: "\x1b[2Jstranger", AmountMinor: 5, Currency: "EUR"})
+	_, err := provider.NewClient(s.address(psp.Name), nil).Charge(t.Context(), provider.Charge{Key: "\x1b[2Jstranger", AmountMinor: 5, Currency: "EUR"})
 	s.check(err)
 	const found = `(?s)money +payment-events +\S+stranger.*charged 0.05 EUR.*the audit failed \(violations: 1\)`
 	expect(1, found)

@@ -17,6 +17,7 @@ import (
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
 )
 
@@ -79,7 +80,7 @@ func TestProcessBackup(t *testing.T) {
 	s.orderAndAwait("same", 1, audit.Shipped)
 	s.orderAndAwait("other", 2, audit.Declined)
 	s.checkActions(map[string]audit.Action{"lost": audit.Refund, "same": audit.CheckOrder, "other": audit.NoAction})
-	_, err := psp.NewClient(s.address(psp.Name), nil).Void(t.Context(), "lost")
+	_, err := provider.NewClient(s.address(psp.Name), nil).Void(t.Context(), "lost")
 	s.check(err)
 	s.checkActions(map[string]audit.Action{"lost": audit.NoAction, "same": audit.CheckOrder, "other": audit.NoAction})
 

@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 )
 
 func newCancel(g *globalFlags) *cobra.Command {
@@ -47,8 +47,8 @@ fails for an order that was shipped, rejected or declined.`,
 }
 
 func (g *globalFlags) awaitCancellation(cmd *cobra.Command, id, token string) error {
-	view, err := g.show(cmd, id, gateway.GetOptions{Token: token, Until: query.Cancelled, Wait: query.MaxWait})
-	if err == nil && view.Status == query.Shipped {
+	view, err := g.show(cmd, id, gateway.GetOptions{Token: token, Until: api.Cancelled, Wait: api.MaxWait})
+	if err == nil && view.Status == api.Shipped {
 		return command.WithHint(fmt.Errorf("order %s shipped before the cancellation arrived, and is not refunded", id), "see 'shop history %s'", id)
 	}
 	return err

@@ -26,6 +26,7 @@ import (
 	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/audit"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
 )
 
@@ -156,7 +157,7 @@ func (d *disaster) awaitWrites(after time.Time) {
 // movedSince returns the orders that the provider has charged or refunded since a time.
 func (d *disaster) movedSince(since time.Time) map[string]bool {
 	orders := map[string]bool{}
-	d.check(psp.NewClient(d.address(psp.Name), nil).Entries(d.t.Context(), func(e psp.Entry) {
+	d.check(provider.NewClient(d.address(psp.Name), nil).Entries(d.t.Context(), func(e provider.Entry) {
 		if e.AmountMinor > 0 && max(e.ChargedAtMs, e.RefundedAtMs) >= since.UnixMilli() {
 			orders[e.Key] = true
 		}

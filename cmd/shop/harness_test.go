@@ -19,8 +19,8 @@ import (
 	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/services"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -126,7 +126,7 @@ func (s *shop) submit(order gateway.NewOrder, key string) (accepted gateway.Acce
 }
 
 // order returns the current state of an order.
-func (s *shop) order(id string, look gateway.GetOptions) (view query.View, err error) {
+func (s *shop) order(id string, look gateway.GetOptions) (view api.View, err error) {
 	s.t.Helper()
 	err = s.persist(func() (err error) {
 		view, err = s.gateway.Order(s.t.Context(), id, look)

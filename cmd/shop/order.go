@@ -16,9 +16,9 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/parse"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -94,7 +94,7 @@ func (s *submit) run(cmd *cobra.Command) error {
 		return err
 	}
 	if s.wait {
-		_, err = s.show(cmd, accepted.OrderID, gateway.GetOptions{Token: token, Until: query.Shipped, Wait: query.MaxWait})
+		_, err = s.show(cmd, accepted.OrderID, gateway.GetOptions{Token: token, Until: api.Shipped, Wait: api.MaxWait})
 		return err
 	}
 	t := &command.Table{Header: []string{"ORDER", "STATUS"}}
@@ -106,8 +106,8 @@ func (s *submit) run(cmd *cobra.Command) error {
 const unavailableRetryInterval = 250 * time.Millisecond
 
 // show prints an order. It returns an error if the order has not reached the requested status.
-func (g *globalFlags) show(cmd *cobra.Command, id string, look gateway.GetOptions) (query.View, error) {
-	var view query.View
+func (g *globalFlags) show(cmd *cobra.Command, id string, look gateway.GetOptions) (api.View, error) {
+	var view api.View
 	deadline := time.Now().Add(look.Wait)
 	err := g.callGatewayWithin(cmd, look.Wait+responseTimeout, func(ctx context.Context, c *gateway.Client) (err error) {
 		for {
@@ -126,9 +126,9 @@ func (g *globalFlags) show(cmd *cobra.Command, id string, look gateway.GetOption
 	if err == nil {
 		err = g.print(view, orderTable(view))
 	}
-	if err == nil && look.Until != "" && view.Status != look.Until && !query.IsFinal(view.Status) {
+	if err == nil && look.Until != "" && view.Status != look.Until && !api.IsFinal(view.Status) {
 		err = command.WithHint(fmt.Errorf("order %s is %s after %s", id, view.Status, look.Wait),
-			"continue to wait with 'shop get %s --until %s --wait %s'; 'shop status' says what is slow", id, look.Until, query.MaxWait)
+			"continue to wait with 'shop get %s --until %s --wait %s'; 'shop status' says what is slow", id, look.Until, api.MaxWait)
 	}
 	return view, err
 }
@@ -144,7 +144,7 @@ func parseAddress(text string) (json.RawMessage, error) {
 	return json.RawMessage(text), nil
 }
 
-func formatAddress(v query.View) string {
+func formatAddress(v api.View) string {
 	var fields map[string]string
 	switch {
 	case v.HasAddress && v.ShipTo == nil:
@@ -159,14 +159,14 @@ func formatAddress(v query.View) string {
 	return string(v.ShipTo)
 }
 
-func orderTable(v query.View) *command.Table {
+func orderTable(v api.View) *command.Table {
 	t := &command.Table{}
 	row := func(name, value string) {
 		if value != "" {
 			t.Add(name, value)
 		}
 	}
-	money := func(m *query.Money) string {
+	money := func(m *api.Money) string {
 		if m == nil {
 			return ""
 		}
@@ -225,11 +225,11 @@ func newGet(g *globalFlags) *cobra.Command {
 					return command.Usagef("--at: %w", err)
 				}
 			}
-			if until != "" && !slices.Contains(query.Statuses(), until) {
-				return command.Usagef("--until is %q; use one of %s", until, strings.Join(query.Statuses(), ", "))
+			if until != "" && !slices.Contains(api.Statuses(), until) {
+				return command.Usagef("--until is %q; use one of %s", until, strings.Join(api.Statuses(), ", "))
 			}
-			if wait < 0 || wait > query.MaxWait {
-				return command.Usagef("--wait is %s; use at most %s", wait, query.MaxWait)
+			if wait < 0 || wait > api.MaxWait {
+				return command.Usagef("--wait is %s; use at most %s", wait, api.MaxWait)
 			}
 			_, err := g.show(cmd, args[0], look)
 			return err

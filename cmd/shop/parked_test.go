@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 )
 
 // Events of a newer release stay parked through kill -9 and rebuilds, while orders are processed, until they are
@@ -58,7 +58,7 @@ func TestProcessParked(t *testing.T) {
 	for _, role := range []string{"payment", "inventory", "shipping", "query"} {
 		s.runJSON(&results, "parked", "drop", role, "--key", "future-1")
 	}
-	s.waitForFinalStatus(map[string][]string{"future-1": {query.Shipped}})
+	s.waitForFinalStatus(map[string][]string{"future-1": {api.Shipped}})
 	s.waitUntilIdle()
 	s.rebuild()
 	s.stopAll()

@@ -25,7 +25,6 @@ import (
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 )
 
 // submitOrders submits orders of all kinds and returns the expected statuses of each.
@@ -38,13 +37,13 @@ func (s *shop) submitOrders(prefix string, count int) map[string][]string {
 		order := gateway.NewOrder{OrderID: id, CustomerID: fmt.Sprintf("c%d", i%3), Lines: []gateway.NewLine{{SKU: "A", Quantity: 2}, {SKU: "B", Quantity: 1}}}
 		switch {
 		case i%7 == 3:
-			order.PaymentMethod, wanted[id] = "declined:stolen_card", []string{query.Declined}
+			order.PaymentMethod, wanted[id] = "declined:stolen_card", []string{api.Declined}
 		case i%7 == 4:
-			order.Lines[0].SKU, wanted[id] = "NOTHING", []string{query.Rejected}
+			order.Lines[0].SKU, wanted[id] = "NOTHING", []string{api.Rejected}
 		case i%7 == 5:
-			order.Lines[0].SKU, wanted[id] = "SCARCE", []string{query.Shipped, query.Refunded}
+			order.Lines[0].SKU, wanted[id] = "SCARCE", []string{api.Shipped, api.Refunded}
 		default:
-			wanted[id] = []string{query.Shipped}
+			wanted[id] = []string{api.Shipped}
 		}
 		wait.Go(func() {
 			if _, _, err := s.submit(order, ""); err != nil {
@@ -60,10 +59,10 @@ func (s *shop) submitOrders(prefix string, count int) map[string][]string {
 func (s *shop) waitForFinalStatus(wanted map[string][]string) {
 	s.t.Helper()
 	for id, ends := range wanted {
-		var view query.View
+		var view api.View
 		s.cluster.Eventually("the end of order "+id, func(ctx context.Context) (err error) {
-			view, err = s.gateway.Order(ctx, id, gateway.GetOptions{Until: query.Shipped, Wait: 5 * time.Second})
-			if err == nil && !query.IsFinal(view.Status) {
+			view, err = s.gateway.Order(ctx, id, gateway.GetOptions{Until: api.Shipped, Wait: 5 * time.Second})
+			if err == nil && !api.IsFinal(view.Status) {
 				err = fmt.Errorf("the order is %s", view.Status)
 			}
 			return err
@@ -97,7 +96,7 @@ func TestProcessOrders(t *testing.T) {
 	s.produce(`{"orderId":"9827","total":129.00,"status":"CREATED"}`)
 	s.produce(`{"orderId":"9828","total":"a lot"}`)
 	s.produce(`no json at all`)
-	wanted["9827"] = []string{query.Shipped}
+	wanted["9827"] = []string{api.Shipped}
 	s.roles["payment"].Kill()
 	s.check(os.RemoveAll(filepath.Join(s.data(), "payment")))
 	maps.Copy(wanted, s.submitOrders("second", 14)) // accepted while payment is down
@@ -176,7 +175,7 @@ func (s *shop) checkMoney(wanted map[string][]string) {
 	for id := range wanted {
 		view, err := s.order(id, gateway.GetOptions{})
 		s.check(err)
-		isShipped := view.Status == query.Shipped
+		isShipped := view.Status == api.Shipped
 		if isShipped != (report.Orders[id] == audit.Shipped) || isShipped && view.Payment.Captured.Minor != view.Total.Minor {
 			s.t.Errorf("the audit says %q about %+v", report.Orders[id], view)
 		}
@@ -198,9 +197,9 @@ func (s *shop) checkMoney(wanted map[string][]string) {
 // checkTheArticlesOrder checks the order from outside with all commands.
 func (s *shop) checkTheArticlesOrder() {
 	s.t.Helper()
-	var view query.View
+	var view api.View
 	s.runJSON(&view, "get", "9827")
-	if view.Status != query.Shipped || view.Total.Minor != 12900 || view.Total.Currency != "EUR" || view.Lines[0].SKU != "CUSTOM" {
+	if view.Status != api.Shipped || view.Total.Minor != 12900 || view.Total.Currency != "EUR" || view.Lines[0].SKU != "CUSTOM" {
 		s.t.Errorf("the article's order: %+v", view)
 	}
 	var history []gateway.HistoryEvent
@@ -220,7 +219,7 @@ func (s *shop) checkTheArticlesOrder() {
 		}
 	}
 	s.runJSON(&view, "get", "9827", "--version", "1")
-	if view.Status != query.Placed {
+	if view.Status != api.Placed {
 		s.t.Errorf("after its first event the order was %s", view.Status)
 	}
 	if _, problem, status := s.run("get", "9828"); status != 1 || !strings.Contains(problem, `no such order: "9828"`) || strings.Count(problem, "\n") != 1 {
@@ -274,7 +273,7 @@ func (s *shop) checkIdempotency() {
 	if err == nil || !strings.Contains(err.Error(), "http 422") {
 		s.t.Errorf("another delivery under the same reference: %v", err)
 	}
-	s.waitForFinalStatus(map[string][]string{first.OrderID: {query.Shipped}})
+	s.waitForFinalStatus(map[string][]string{first.OrderID: {api.Shipped}})
 }
 
 // directory returns a hash of all files below a directory.
@@ -367,7 +366,7 @@ func TestProcessArticleFirst(t *testing.T) {
 	s.cluster.StartAll()
 	s.produce(`{"orderId":"9827","total":129.00,"status":"CREATED"}`)
 	s.up("gateway", "order", "payment", "inventory", "shipping", "query", "psp")
-	s.waitForFinalStatus(map[string][]string{"9827": {query.Shipped}})
+	s.waitForFinalStatus(map[string][]string{"9827": {api.Shipped}})
 }
 
 // A topic that cannot become an event store ends the services with an explanation.

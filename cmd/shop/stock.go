@@ -12,7 +12,6 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/gateway"
-	"github.com/stela-db/stela/services/query"
 )
 
 func newStock(g *globalFlags) *cobra.Command {
@@ -104,7 +103,7 @@ func newStockShow(g *globalFlags) *cobra.Command {
 		Example: "  shop stock show\n  shop stock show BOOK LAMP",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			var stock []query.StockView
+			var stock []api.StockView
 			err := g.callGateway(cmd, func(ctx context.Context, c *gateway.Client) (err error) {
 				stock, err = c.Stock(ctx)
 				return err
@@ -123,15 +122,15 @@ func newStockShow(g *globalFlags) *cobra.Command {
 }
 
 // articles returns the stock of the named articles, by default all, and an error for each unknown one.
-func articles(stock []query.StockView, names []string) ([]query.StockView, error) {
+func articles(stock []api.StockView, names []string) ([]api.StockView, error) {
 	if len(names) == 0 {
 		return stock, nil
 	}
 	var missing command.Failures
 	for _, name := range names {
-		if !slices.ContainsFunc(stock, func(s query.StockView) bool { return s.SKU == name }) {
+		if !slices.ContainsFunc(stock, func(s api.StockView) bool { return s.SKU == name }) {
 			missing = append(missing, command.WithHint(fmt.Errorf("no such article: %s", name), "list all with 'shop stock show'"))
 		}
 	}
-	return slices.DeleteFunc(stock, func(s query.StockView) bool { return !slices.Contains(names, s.SKU) }), missing.Err()
+	return slices.DeleteFunc(stock, func(s api.StockView) bool { return !slices.Contains(names, s.SKU) }), missing.Err()
 }

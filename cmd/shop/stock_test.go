@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/api"
 )
 
 // TestArticles checks that an unknown article is an error.
@@ -15,7 +15,7 @@ func TestArticles(t *testing.T) {
 		{"X B", "B", "no such article: X"},
 		{"X", "", "no such article: X"},
 	} {
-		found, err := articles([]query.StockView{{SKU: "A"}, {SKU: "B"}, {SKU: "A"}}, strings.Fields(test.names))
+		found, err := articles([]api.StockView{{SKU: "A"}, {SKU: "B"}, {SKU: "A"}}, strings.Fields(test.names))
 		var names []string
 		for _, s := range found {
 			names = append(names, s.SKU)

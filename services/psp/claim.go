@@ -120,6 +120,6 @@ func hasPayments(ctx context.Context, log *client.Client, kinds ...event.Event) 
 func (c Claim) isServing(ctx context.Context, at provider.Registration) bool {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	status, err := NewClient(at.Address, c.Client.Dial, c.Client.Security).Status(ctx)
+	status, err := provider.NewClient(at.Address, c.Client.Dial, c.Client.Security).Status(ctx)
 	return err == nil && status.Service == Name && (status.Ledger == "" || status.Ledger == at.ID) // the release with feature level 0 does not report the ledger
 }

@@ -5,13 +5,14 @@ import (
 	"fmt"
 	"net/http"
 
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
 
 // serveEntries serves a page of the ledger without the totals, which take a scan of all entries.
 func (s *Server) serveEntries(r *web.Request, after string, limit int) error {
-	page := Ledger{Entries: []Entry{}}
+	page := provider.Ledger{Entries: []provider.Entry{}}
 	tx := s.database.Begin()
 	defer tx.Discard()
 	for _, entry := range ledger.ScanAfter(tx, nil, []string{after}) {
@@ -28,7 +29,7 @@ func (s *Server) serveEntries(r *web.Request, after string, limit int) error {
 }
 
 // ReadEntries visits all entries in the directory of a stopped provider.
-func ReadEntries(dir string, visit func(Entry)) error {
+func ReadEntries(dir string, visit func(provider.Entry)) error {
 	if !state.Exists(state.OSFS(), dir) {
 		return fmt.Errorf("%s has no ledger", dir)
 	}

@@ -7,7 +7,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
-	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/services/provider"
 )
 
 func TestEntriesSpanPages(t *testing.T) {
@@ -22,7 +22,7 @@ func TestEntriesSpanPages(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := c.Entries(t.Context(), func(e psp.Entry) { got = append(got, e.Key) }); err != nil || !slices.Equal(got, want) {
+	if err := c.Entries(t.Context(), func(e provider.Entry) { got = append(got, e.Key) }); err != nil || !slices.Equal(got, want) {
 		t.Errorf("%d of %d entries, %v", len(got), len(want), err)
 	}
 }

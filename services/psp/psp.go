@@ -34,6 +34,7 @@ import (
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
@@ -89,7 +90,7 @@ type Config struct {
 	TracerProvider trace.TracerProvider
 }
 
-var ledger = state.NewTable[Entry]("ledger")
+var ledger = state.NewTable[provider.Entry]("ledger")
 
 // A Server is the provider.
 type Server struct {
@@ -116,7 +117,7 @@ func New(config Config) *Server {
 	s.web.Handle(http.MethodGet, "/readyz", ok)
 	s.web.HandleMetrics(Name, func(context.Context) error { return nil })
 	s.web.Handle(http.MethodGet, "/ops/status", func(r *web.Request) error {
-		return r.JSON(http.StatusOK, Status{Status: framework.Status{Service: Name, State: "ready", Address: config.Address}, Ledger: s.identity})
+		return r.JSON(http.StatusOK, provider.Status{Status: framework.Status{Service: Name, State: "ready", Address: config.Address}, Ledger: s.identity})
 	})
 	s.web.Handle(http.MethodPost, "/v1/charges", s.delayed(s.serveCharge))
 	s.web.Handle(http.MethodPost, "/v1/voids", s.delayed(s.serveVoid))
@@ -169,7 +170,7 @@ func (s *Server) Run(ctx context.Context) error {
 }
 
 func (s *Server) serveCharge(r *web.Request) error {
-	var c Charge
+	var c provider.Charge
 	if err := r.DecodeJSON(&c); err != nil {
 		return err
 	}
@@ -189,16 +190,16 @@ func (s *Server) serveCharge(r *web.Request) error {
 		return web.NewProblem(http.StatusGatewayTimeout, "too late")
 	}
 	first := false
-	entry, err := s.updateEntry(c.Key, func(e Entry, known bool) (Entry, error) {
+	entry, err := s.updateEntry(c.Key, func(e provider.Entry, known bool) (provider.Entry, error) {
 		switch {
-		case known && e.Status == Charged && (requestedMinor(e) != c.AmountMinor || e.Currency != c.Currency):
+		case known && e.Status == provider.Charged && (requestedMinor(e) != c.AmountMinor || e.Currency != c.Currency):
 			problem := web.NewProblem(http.StatusConflict, "key %q was charged with another amount", c.Key)
-			problem.Type = TypeOtherCharge
+			problem.Type = provider.TypeOtherCharge
 			return e, problem
-		case known && e.Status == Pending && e.PendingResponses >= pendingResponses:
-			e.Status, e.AmountMinor = Charged, c.AmountMinor
+		case known && e.Status == provider.Pending && e.PendingResponses >= pendingResponses:
+			e.Status, e.AmountMinor = provider.Charged, c.AmountMinor
 			return e, nil
-		case known && e.Status == Pending:
+		case known && e.Status == provider.Pending:
 			e.PendingResponses++
 			return e, nil
 		case known:
@@ -210,27 +211,27 @@ func (s *Server) serveCharge(r *web.Request) error {
 	switch {
 	case err != nil:
 		return err
-	case entry.Status == Pending:
+	case entry.Status == provider.Pending:
 		return r.JSON(http.StatusAccepted, entry)
 	case c.Method == methodNoResponse && first:
 		return web.NewProblem(http.StatusInternalServerError, "something broke")
 	case c.Method == methodBusy && first:
 		return web.NewProblem(http.StatusConflict, "a request with key %q is in progress", c.Key)
-	case c.Method == methodDelayed && entry.Status == Charged:
-		return r.JSON(http.StatusOK, Entry{Key: c.Key, Status: Declined, Code: "try_later", Currency: c.Currency, Reference: entry.Reference})
+	case c.Method == methodDelayed && entry.Status == provider.Charged:
+		return r.JSON(http.StatusOK, provider.Entry{Key: c.Key, Status: provider.Declined, Code: "try_later", Currency: c.Currency, Reference: entry.Reference})
 	}
 	return r.JSON(http.StatusOK, entry)
 }
 
 // recordCharge returns the entry of a new charge.
-func (s *Server) recordCharge(c Charge) Entry {
-	e := Entry{Key: c.Key, Status: Charged, AmountMinor: c.AmountMinor, Currency: c.Currency, Reference: reference(c.Key)}
+func (s *Server) recordCharge(c provider.Charge) provider.Entry {
+	e := provider.Entry{Key: c.Key, Status: provider.Charged, AmountMinor: c.AmountMinor, Currency: c.Currency, Reference: reference(c.Key)}
 	code := s.declineReason(c)
 	switch {
 	case code != "":
-		e.Status, e.Code, e.AmountMinor = Declined, code, 0
+		e.Status, e.Code, e.AmountMinor = provider.Declined, code, 0
 	case c.Method == methodPending:
-		e.Status, e.AmountMinor, e.PendingResponses = Pending, 0, 1
+		e.Status, e.AmountMinor, e.PendingResponses = provider.Pending, 0, 1
 	case c.Method == methodShort:
 		e.AmountMinor, e.RequestedMinor = 1, c.AmountMinor
 	}
@@ -238,7 +239,7 @@ func (s *Server) recordCharge(c Charge) Entry {
 }
 
 // requestedMinor returns the requested amount of the entry's charge.
-func requestedMinor(e Entry) int64 {
+func requestedMinor(e provider.Entry) int64 {
 	if e.RequestedMinor > 0 {
 		return e.RequestedMinor
 	}
@@ -246,7 +247,7 @@ func requestedMinor(e Entry) int64 {
 }
 
 // declineReason returns why a charge is declined, "" if it is not.
-func (s *Server) declineReason(c Charge) string {
+func (s *Server) declineReason(c provider.Charge) string {
 	suffix, declined := strings.CutPrefix(c.Method, "declined")
 	switch {
 	case declined && strings.HasPrefix(suffix, ":") && len(suffix) > 1:
@@ -268,8 +269,8 @@ func (s *Server) serveVoid(r *web.Request) error {
 	if err := r.DecodeJSON(&v); err != nil || v.Key == "" {
 		return web.NewProblem(http.StatusBadRequest, "a void needs a key")
 	}
-	entry, err := s.updateEntry(v.Key, func(e Entry, _ bool) (Entry, error) {
-		e.Key, e.Status, e.Reference = v.Key, Voided, reference(v.Key)
+	entry, err := s.updateEntry(v.Key, func(e provider.Entry, _ bool) (provider.Entry, error) {
+		e.Key, e.Status, e.Reference = v.Key, provider.Voided, reference(v.Key)
 		e.RefundedMinor = e.AmountMinor
 		return e, nil
 	})
@@ -281,7 +282,7 @@ func (s *Server) serveVoid(r *web.Request) error {
 
 // updateEntry replaces a key's entry and returns it after a sync. It also syncs if the entry does not change, since a
 // concurrent call may still be syncing it.
-func (s *Server) updateEntry(key string, next func(Entry, bool) (Entry, error)) (Entry, error) {
+func (s *Server) updateEntry(key string, next func(provider.Entry, bool) (provider.Entry, error)) (provider.Entry, error) {
 	entry, err := s.replace(key, next)
 	if err != nil {
 		return entry, err
@@ -289,7 +290,7 @@ func (s *Server) updateEntry(key string, next func(Entry, bool) (Entry, error)) 
 	return entry, s.database.Sync()
 }
 
-func (s *Server) replace(key string, next func(Entry, bool) (Entry, error)) (Entry, error) {
+func (s *Server) replace(key string, next func(provider.Entry, bool) (provider.Entry, error)) (provider.Entry, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	tx := s.database.Begin()
@@ -321,7 +322,7 @@ func (s *Server) serveLedger(r *web.Request) error {
 	if r.Query("totals") == "false" {
 		return s.serveEntries(r, after, limit)
 	}
-	page := Ledger{Entries: []Entry{}}
+	page := provider.Ledger{Entries: []provider.Entry{}}
 	tx := s.database.Begin()
 	defer tx.Discard()
 	for key, entry := range ledger.Scan(tx) {

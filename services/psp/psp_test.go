@@ -10,12 +10,13 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
 	"github.com/stela-db/stela/services/state"
 )
 
 // run starts a provider on a file system and returns a client and a function to stop it.
-func run(t *testing.T, fs state.FS) (*psp.Client, func()) {
+func run(t *testing.T, fs state.FS) (*provider.Client, func()) {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -28,7 +29,7 @@ func run(t *testing.T, fs state.FS) (*psp.Client, func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
-	return psp.NewClient(listener.Addr().String(), nil), func() {
+	return provider.NewClient(listener.Addr().String(), nil), func() {
 		cancel()
 		if err := <-done; err != nil {
 			t.Error(err)
@@ -40,7 +41,7 @@ func TestProvider(t *testing.T) {
 	fs := vfs.NewMem()
 	c, stop := run(t, fs)
 	charge := func(key string, amount int64, method string) string {
-		e, err := c.Charge(t.Context(), psp.Charge{Key: key, AmountMinor: amount, Currency: "EUR", Method: method})
+		e, err := c.Charge(t.Context(), provider.Charge{Key: key, AmountMinor: amount, Currency: "EUR", Method: method})
 		if err != nil {
 			return err.Error()
 		}
@@ -109,7 +110,7 @@ func TestRace(t *testing.T) {
 	var wait sync.WaitGroup
 	for range 20 {
 		wait.Go(func() {
-			if _, err := c.Charge(t.Context(), psp.Charge{Key: "k", AmountMinor: 5, Currency: "EUR"}); err != nil {
+			if _, err := c.Charge(t.Context(), provider.Charge{Key: "k", AmountMinor: 5, Currency: "EUR"}); err != nil {
 				t.Error(err)
 			}
 		})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/parse"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/state"
@@ -47,16 +48,16 @@ func Serve(service *framework.Service, now func() time.Time) {
 func (a *server) get(r *web.Request) error {
 	id := r.Name("id")
 	wait, err := parse.Seconds(cmp.Or(r.Query("wait"), strconv.Itoa(defaultSec)))
-	if err != nil || wait < 0 || wait > MaxWait {
-		return web.NewProblem(http.StatusBadRequest, "wait=%.40s: expected seconds or a duration, at most %v", r.Query("wait"), MaxWait)
+	if err != nil || wait < 0 || wait > api.MaxWait {
+		return web.NewProblem(http.StatusBadRequest, "wait=%.40s: expected seconds or a duration, at most %v", r.Query("wait"), api.MaxWait)
 	}
 	until := r.Query("until")
-	if until != "" && !slices.Contains(Statuses(), until) {
-		return web.NewProblem(http.StatusBadRequest, "until=%s: expected one of %s", until, strings.Join(Statuses(), ", "))
+	if until != "" && !slices.Contains(api.Statuses(), until) {
+		return web.NewProblem(http.StatusBadRequest, "until=%s: expected one of %s", until, strings.Join(api.Statuses(), ", "))
 	}
-	token := Token{Offset: -1}
+	token := api.Token{Offset: -1}
 	if text := r.Header("Consistency-Token"); text != "" {
-		if token, err = ParseToken(text); err != nil {
+		if token, err = api.ParseToken(text); err != nil {
 			return web.NewProblem(http.StatusBadRequest, "%v", err)
 		}
 		written := client.Offsets{}
@@ -67,13 +68,13 @@ func (a *server) get(r *web.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), wait)
 	defer cancel()
-	var d Document
+	var d api.Document
 	var found, fresh, erased bool
 	err = a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
 		fresh = token.Offset < 0 || tx.Folded().Offset(token.Topic, token.Partition) > token.Offset
 		d, found = documents.Get(tx, id)
 		d = d.Select(r.Query("outside") == "true")
-		waits := until != "" && (!found || d.Status() != until && !IsFinal(d.Status()))
+		waits := until != "" && (!found || d.Status() != until && !api.IsFinal(d.Status()))
 		erased = framework.IsErased(tx, event.OrderEvents, id)
 		return erased || fresh && !waits, tx.Err()
 	})
@@ -83,7 +84,7 @@ func (a *server) get(r *web.Request) error {
 	case err != nil && !errors.Is(err, context.DeadlineExceeded):
 		return err
 	case erased:
-		return ErasedProblem(id)
+		return api.ErasedProblem(id)
 	case !found:
 		return web.NewProblem(http.StatusNotFound, "no such order: %q", id)
 	}
@@ -101,9 +102,9 @@ func (a *server) positions(r *web.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), defaultSec*time.Second)
 	defer cancel()
-	var list []Position
+	var list []api.Position
 	err = a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
-		list = []Position{}
+		list = []api.Position{}
 		for _, row := range timeline.Scan(tx, r.Name("id")) {
 			list = append(list, row)
 		}
@@ -120,8 +121,8 @@ func (a *server) positions(r *web.Request) error {
 
 // A Page is a page of orders. Next, if not "", is the cursor of the next one.
 type Page struct {
-	Orders []View `json:"orders"`
-	Next   string `json:"next,omitempty"`
+	Orders []api.View `json:"orders"`
+	Next   string     `json:"next,omitempty"`
 }
 
 // list responds with orders, newest first, optionally of one customer and one status.
@@ -131,8 +132,8 @@ func (a *server) list(r *web.Request) error {
 		return err
 	}
 	customer, status := r.Query("customerId"), r.Query("status")
-	if status != "" && !slices.Contains(Statuses(), status) {
-		return web.NewProblem(http.StatusBadRequest, "status=%s: expected one of %s", status, strings.Join(Statuses(), ", "))
+	if status != "" && !slices.Contains(api.Statuses(), status) {
+		return web.NewProblem(http.StatusBadRequest, "status=%s: expected one of %s", status, strings.Join(api.Statuses(), ", "))
 	}
 	table, prefix := byTime, []string{}
 	switch {
@@ -145,7 +146,7 @@ func (a *server) list(r *web.Request) error {
 	if err != nil {
 		return err
 	}
-	page := Page{Orders: []View{}}
+	page := Page{Orders: []api.View{}}
 	err = a.service.Read(func(tx *state.Tx) error {
 		rows := table.Scan(tx, prefix...)
 		if after != nil {
@@ -203,11 +204,11 @@ func (a *server) allStock(r *web.Request) error {
 	return r.JSON(http.StatusOK, map[string]any{"stock": list})
 }
 
-func (a *server) stockOf(sku ...string) ([]StockView, error) {
-	list := []StockView{}
+func (a *server) stockOf(sku ...string) ([]api.StockView, error) {
+	list := []api.StockView{}
 	err := a.service.Read(func(tx *state.Tx) error {
 		for key, row := range stocks.Scan(tx, sku...) {
-			list = append(list, StockView{SKU: key[0], Warehouse: key[1], StockRow: row})
+			list = append(list, api.StockView{SKU: key[0], Warehouse: key[1], StockRow: row})
 		}
 		return nil
 	})

@@ -3,6 +3,7 @@ package query
 import (
 	"strings"
 
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -11,7 +12,7 @@ import (
 const outsideSuffix = "~outside"
 
 // listingsOf returns the listings under an id, and under the id with outsideSuffix.
-func listingsOf(d *Document) (listings [2]listing) {
+func listingsOf(d *api.Document) (listings [2]listing) {
 	own := d.Select(false)
 	listings[0] = listingOf(&own)
 	if d.Contested() {
@@ -29,7 +30,7 @@ func relistBoth(tx *state.Tx, id string, before, after [2]listing) {
 }
 
 // listed returns the id and the document of an entry of the indexes.
-func listed(tx *state.Tx, entry string) (string, Document) {
+func listed(tx *state.Tx, entry string) (string, api.Document) {
 	id, outside := strings.CutSuffix(entry, outsideSuffix)
 	d, _ := documents.Get(tx, id)
 	return id, d.Select(outside)

@@ -1,6 +1,7 @@
 package query
 
 import (
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
@@ -41,7 +42,7 @@ func removePart(tx *state.Tx, topic, id string) {
 		d.Shipment = nil
 	}
 	relistBoth(tx, id, before, listingsOf(&d))
-	if d == (Document{}) {
+	if d == (api.Document{}) {
 		documents.Delete(tx, id)
 		return
 	}

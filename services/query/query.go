@@ -13,18 +13,19 @@ import (
 	"math"
 	"time"
 
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/state"
 )
 
 var (
-	documents  = state.NewTable[Document]("document")
-	byTime     = state.NewTable[struct{}]("by-time")     // time, order
-	byCustomer = state.NewTable[struct{}]("by-customer") // customer, time, order
-	byStatus   = state.NewTable[struct{}]("by-status")   // status, time, order
-	timeline   = state.NewTable[Position]("timeline")    // order, topic, stream, version
-	stocks     = state.NewTable[StockRow]("stock")       // article, warehouse
+	documents  = state.NewTable[api.Document]("document")
+	byTime     = state.NewTable[struct{}]("by-time")      // time, order
+	byCustomer = state.NewTable[struct{}]("by-customer")  // customer, time, order
+	byStatus   = state.NewTable[struct{}]("by-status")    // status, time, order
+	timeline   = state.NewTable[api.Position]("timeline") // order, topic, stream, version
+	stocks     = state.NewTable[api.StockRow]("stock")    // article, warehouse
 )
 
 // Definition returns the service.
@@ -52,13 +53,13 @@ func Fold(tx *state.Tx, e event.StoredEvent) error {
 	if id == "" {
 		return nil
 	}
-	documents.Update(tx, func(d *Document, _ bool) {
+	documents.Update(tx, func(d *api.Document, _ bool) {
 		before := listingsOf(d)
 		d.Apply(e)
 		relistBoth(tx, id, before, listingsOf(d))
 	}, id)
 	if e.Topic == event.InventoryEvents {
-		timeline.Put(tx, Position{Topic: e.Topic, Stream: e.Stream, Version: e.Version}, id, e.Topic, e.Stream, ascending(e.Version))
+		timeline.Put(tx, api.Position{Topic: e.Topic, Stream: e.Stream, Version: e.Version}, id, e.Topic, e.Stream, ascending(e.Version))
 	}
 	return nil
 }
@@ -69,7 +70,7 @@ type listing struct {
 	customer, status string
 }
 
-func listingOf(d *Document) listing { return listing{d.CreatedAt(), d.CustomerID(), d.Status()} }
+func listingOf(d *api.Document) listing { return listing{d.CreatedAt(), d.CustomerID(), d.Status()} }
 
 // relist writes the rows of the indexes in which two listings of an order differ.
 func relist(tx *state.Tx, id string, before, after listing) {
@@ -120,9 +121,9 @@ func orderOf(data event.Event) string {
 
 func foldStock(tx *state.Tx, e event.StoredEvent) {
 	for _, move := range event.StockMoves(e.Data) {
-		stocks.Update(tx, func(row *StockRow, _ bool) { row.Stock, row.Version = row.Add(move.Delta), e.Version }, move.SKU, e.Stream)
+		stocks.Update(tx, func(row *api.StockRow, _ bool) { row.Stock, row.Version = row.Add(move.Delta), e.Version }, move.SKU, e.Stream)
 	}
 }
 
 // Get returns the document of an order.
-func Get(tx *state.Tx, id string) (Document, bool) { return documents.Get(tx, id) }
+func Get(tx *state.Tx, id string) (api.Document, bool) { return documents.Get(tx, id) }

@@ -7,6 +7,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/query"
 	"github.com/stela-db/stela/services/state"
@@ -31,26 +32,26 @@ func TestStatus(t *testing.T) {
 		want   string
 		events []event.StoredEvent
 	}{
-		"nothing":                         {query.Submitted, nil},
-		"submitted":                       {query.Submitted, []event.StoredEvent{submitted}},
-		"rejected":                        {query.Rejected, []event.StoredEvent{submitted, rejected}},
-		"placed":                          {query.Placed, []event.StoredEvent{submitted, order}},
-		"requested":                       {query.AwaitingPayment, []event.StoredEvent{order, requested}},
-		"declined":                        {query.Declined, []event.StoredEvent{order, requested, payment(event.PaymentDeclined{})}},
-		"paid":                            {query.Paid, []event.StoredEvent{order, requested, captured}},
-		"prepared":                        {query.Paid, []event.StoredEvent{order, requested, captured, shipment(event.ShipmentPrepared{})}},
-		"reserved":                        {query.Confirmed, []event.StoredEvent{order, requested, captured, stock(event.StockReserved{})}},
-		"shipped":                         {query.Shipped, []event.StoredEvent{order, requested, captured, stock(event.StockReserved{}), shipment(event.ShipmentDispatched{})}},
-		"shipped and committed":           {query.Shipped, []event.StoredEvent{order, requested, captured, stock(event.StockReserved{}), shipment(event.ShipmentDispatched{}), stock(event.StockCommitted{})}},
-		"dispatched, read before payment": {query.Shipped, []event.StoredEvent{order, shipment(event.ShipmentDispatched{}), requested}},
-		"stock rejected":                  {query.Cancelling, []event.StoredEvent{order, requested, captured, stock(event.StockRejected{})}},
-		"refund requested":                {query.Cancelling, []event.StoredEvent{order, requested, captured, stock(event.StockRejected{}), refund}},
-		"cancelled, refund open":          {query.Cancelling, []event.StoredEvent{order, requested, captured, refund, shipment(event.ShipmentCancelled{})}},
-		"refunded":                        {query.Refunded, []event.StoredEvent{order, requested, captured, refund, refunded, shipment(event.ShipmentCancelled{})}},
-		"cancelled before it was charged": {query.Cancelled, []event.StoredEvent{order, requested, refund, refunded, shipment(event.ShipmentCancelled{})}},
+		"nothing":                         {api.Submitted, nil},
+		"submitted":                       {api.Submitted, []event.StoredEvent{submitted}},
+		"rejected":                        {api.Rejected, []event.StoredEvent{submitted, rejected}},
+		"placed":                          {api.Placed, []event.StoredEvent{submitted, order}},
+		"requested":                       {api.AwaitingPayment, []event.StoredEvent{order, requested}},
+		"declined":                        {api.Declined, []event.StoredEvent{order, requested, payment(event.PaymentDeclined{})}},
+		"paid":                            {api.Paid, []event.StoredEvent{order, requested, captured}},
+		"prepared":                        {api.Paid, []event.StoredEvent{order, requested, captured, shipment(event.ShipmentPrepared{})}},
+		"reserved":                        {api.Confirmed, []event.StoredEvent{order, requested, captured, stock(event.StockReserved{})}},
+		"shipped":                         {api.Shipped, []event.StoredEvent{order, requested, captured, stock(event.StockReserved{}), shipment(event.ShipmentDispatched{})}},
+		"shipped and committed":           {api.Shipped, []event.StoredEvent{order, requested, captured, stock(event.StockReserved{}), shipment(event.ShipmentDispatched{}), stock(event.StockCommitted{})}},
+		"dispatched, read before payment": {api.Shipped, []event.StoredEvent{order, shipment(event.ShipmentDispatched{}), requested}},
+		"stock rejected":                  {api.Cancelling, []event.StoredEvent{order, requested, captured, stock(event.StockRejected{})}},
+		"refund requested":                {api.Cancelling, []event.StoredEvent{order, requested, captured, stock(event.StockRejected{}), refund}},
+		"cancelled, refund open":          {api.Cancelling, []event.StoredEvent{order, requested, captured, refund, shipment(event.ShipmentCancelled{})}},
+		"refunded":                        {api.Refunded, []event.StoredEvent{order, requested, captured, refund, refunded, shipment(event.ShipmentCancelled{})}},
+		"cancelled before it was charged": {api.Cancelled, []event.StoredEvent{order, requested, refund, refunded, shipment(event.ShipmentCancelled{})}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var d query.Document
+			var d api.Document
 			for _, e := range c.events {
 				d.Apply(e)
 			}
@@ -140,7 +141,7 @@ func TestFoldInAnyInterleaving(t *testing.T) {
 
 func TestView(t *testing.T) {
 	at := time.Date(2026, 11, 22, 10, 0, 0, 0, time.UTC)
-	var d query.Document
+	var d api.Document
 	for _, e := range []event.StoredEvent{
 		{Topic: event.OrderCommands, Time: at, Data: event.OrderSubmitted{CustomerID: "c", Currency: "EUR", Lines: []event.RequestedLine{{SKU: "A", Quantity: 2}}}},
 		{Topic: event.OrderEvents, Time: at, Data: event.OrderPlaced{CustomerID: "c", Currency: "EUR", TotalMinor: 2000, Lines: []event.Line{{SKU: "A", Quantity: 2, UnitPriceMinor: 1000}}}},
@@ -149,7 +150,7 @@ func TestView(t *testing.T) {
 		d.Apply(e)
 	}
 	v := d.View("1", at.Add(time.Second))
-	if v.Status != query.AwaitingPayment || v.Degraded || v.Total == nil || v.Total.Minor != 2000 || v.Lines[0].UnitPrice.Minor != 1000 || v.Version != 0 {
+	if v.Status != api.AwaitingPayment || v.Degraded || v.Total == nil || v.Total.Minor != 2000 || v.Lines[0].UnitPrice.Minor != 1000 || v.Version != 0 {
 		t.Errorf("got %+v", v)
 	}
 	if v = d.View("1", at.Add(time.Minute)); !v.Degraded {
@@ -162,12 +163,12 @@ func TestView(t *testing.T) {
 }
 
 func TestToken(t *testing.T) {
-	token := query.Token{Topic: event.OrderCommands, Partition: 3, Offset: 17}
-	if got, err := query.ParseToken(query.FormatToken(token)); err != nil || got != token {
+	token := api.Token{Topic: event.OrderCommands, Partition: 3, Offset: 17}
+	if got, err := api.ParseToken(api.FormatToken(token)); err != nil || got != token {
 		t.Errorf("got %+v, %v", got, err)
 	}
 	for _, bad := range []string{"", "x", "order-commands:1", "order-commands:1:x", "order-commands:-1:1", "order-commands:1:-1", "nobody:1:1", "order-commands:99999999999:1"} {
-		if _, err := query.ParseToken(bad); err == nil {
+		if _, err := api.ParseToken(bad); err == nil {
 			t.Errorf("%q was accepted", bad)
 		}
 	}

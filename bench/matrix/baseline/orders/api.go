@@ -5,11 +5,11 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/order"
-	"github.com/stela-db/stela/services/psp"
-	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
@@ -78,19 +78,19 @@ func (s *service) getStock(r *web.Request) error {
 }
 
 func newRow(placed event.OrderPlaced) row {
-	view := query.View{
+	view := api.View{
 		OrderID: placed.OrderID, CustomerID: placed.CustomerID, Total: money(placed.TotalMinor), Submitted: new(time.Now()),
 	}
 	for _, line := range placed.Lines {
-		view.Lines = append(view.Lines, query.ViewLine{SKU: line.SKU, Quantity: line.Quantity, UnitPrice: money(line.UnitPriceMinor)})
+		view.Lines = append(view.Lines, api.ViewLine{SKU: line.SKU, Quantity: line.Quantity, UnitPrice: money(line.UnitPriceMinor)})
 	}
 	return row{Placed: placed, View: view}
 }
 
-func paymentView(entry psp.Entry) *query.ViewPayment {
-	return &query.ViewPayment{
+func paymentView(entry provider.Entry) *api.ViewPayment {
+	return &api.ViewPayment{
 		Captured: money(entry.AmountMinor), Refunded: money(entry.RefundedMinor), Declined: entry.Code, Reference: entry.Reference,
 	}
 }
 
-func money(minor int64) *query.Money { return &query.Money{Minor: minor, Currency: catalogue.Currency} }
+func money(minor int64) *api.Money { return &api.Money{Minor: minor, Currency: catalogue.Currency} }

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/bench/matrix/baseline"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/order"
-	"github.com/stela-db/stela/services/psp"
-	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -23,17 +23,17 @@ const workers = 64
 
 // Modules are the calls to the other modules.
 type Modules struct {
-	Charge   baseline.Call[psp.Charge, psp.Entry]
-	Refund   baseline.Call[string, psp.Entry]
+	Charge   baseline.Call[provider.Charge, provider.Entry]
+	Refund   baseline.Call[string, provider.Entry]
 	Reserve  baseline.Call[event.OrderPlaced, []event.Shortage]
 	Stock    baseline.Call[string, int64]
-	Dispatch baseline.Call[string, query.ViewShipment]
+	Dispatch baseline.Call[string, api.ViewShipment]
 }
 
 // A row is the current state of an order.
 type row struct {
 	Placed event.OrderPlaced
-	View   query.View
+	View   api.View
 }
 
 var (
@@ -66,13 +66,13 @@ func Start(p *baseline.Program, modules Modules) error {
 }
 
 // place stores an order, and either finishes it or leaves it to the job queue.
-func (s *service) place(ctx context.Context, placed event.OrderPlaced) (query.View, error) {
+func (s *service) place(ctx context.Context, placed event.OrderPlaced) (api.View, error) {
 	var o row
 	var known bool
 	err := s.Update(func(tx *state.Tx) {
 		if o, known = rows.Get(tx, placed.OrderID); !known {
 			o = newRow(placed)
-			s.put(tx, &o, query.Placed, placed)
+			s.put(tx, &o, api.Placed, placed)
 		}
 	})
 	// The order is on disk before the provider is called, so that every charge has an order.
@@ -84,8 +84,8 @@ func (s *service) place(ctx context.Context, placed event.OrderPlaced) (query.Vi
 		return o.View, nil
 	}
 	if err = s.finish(ctx, &o); err != nil && s.Resilient {
-		if o.View.Status == query.Placed { // A charge that timed out may still happen.
-			o.View.Status = query.Cancelling
+		if o.View.Status == api.Placed { // A charge that timed out may still happen.
+			o.View.Status = api.Cancelling
 		}
 		s.finishLater(o)
 	}
@@ -102,7 +102,7 @@ func (s *service) finishLater(o row) {
 
 // finish takes an order to a final status. One sync is enough, since every step can be repeated.
 func (s *service) finish(ctx context.Context, o *row) error {
-	for !query.IsFinal(o.View.Status) {
+	for !api.IsFinal(o.View.Status) {
 		next := *o
 		status, step, err := s.step(ctx, &next)
 		if err != nil {
@@ -121,30 +121,30 @@ func (s *service) finish(ctx context.Context, o *row) error {
 func (s *service) step(ctx context.Context, o *row) (string, event.Event, error) {
 	id, view := o.Placed.OrderID, &o.View
 	switch view.Status {
-	case query.Placed:
-		entry, err := s.Charge(ctx, psp.Charge{
+	case api.Placed:
+		entry, err := s.Charge(ctx, provider.Charge{
 			Key: id, AmountMinor: o.Placed.TotalMinor, Currency: o.Placed.Currency, Method: o.Placed.PaymentMethod,
 		})
 		view.Payment = paymentView(entry)
-		if entry.Status != psp.Charged {
-			return query.Declined, event.PaymentDeclined{OrderID: id, Code: entry.Code}, err
+		if entry.Status != provider.Charged {
+			return api.Declined, event.PaymentDeclined{OrderID: id, Code: entry.Code}, err
 		}
-		return query.Paid, event.PaymentCaptured{OrderID: id, AmountMinor: entry.AmountMinor, PSPRef: entry.Reference}, err
-	case query.Paid:
+		return api.Paid, event.PaymentCaptured{OrderID: id, AmountMinor: entry.AmountMinor, PSPRef: entry.Reference}, err
+	case api.Paid:
 		missing, err := s.Reserve(ctx, o.Placed)
 		if len(missing) > 0 {
-			view.Stock = &query.ViewStock{State: "rejected", Missing: missing}
-			return query.Cancelling, event.StockRejected{OrderID: id, Missing: missing}, err
+			view.Stock = &api.ViewStock{State: "rejected", Missing: missing}
+			return api.Cancelling, event.StockRejected{OrderID: id, Missing: missing}, err
 		}
-		return query.Confirmed, event.StockReserved{OrderID: id, Lines: event.Items(o.Placed.Lines)}, err
-	case query.Confirmed:
+		return api.Confirmed, event.StockReserved{OrderID: id, Lines: event.Items(o.Placed.Lines)}, err
+	case api.Confirmed:
 		parcel, err := s.Dispatch(ctx, id)
 		view.Shipment = &parcel
-		return query.Shipped, event.ShipmentDispatched{OrderID: id, ShipmentID: parcel.ShipmentID, Carrier: parcel.Carrier}, err
+		return api.Shipped, event.ShipmentDispatched{OrderID: id, ShipmentID: parcel.ShipmentID, Carrier: parcel.Carrier}, err
 	default:
 		entry, err := s.Refund(ctx, id)
 		view.Payment = paymentView(entry)
-		return query.Refunded, event.PaymentRefunded{OrderID: id, AmountMinor: entry.RefundedMinor, PSPRef: entry.Reference}, err
+		return api.Refunded, event.PaymentRefunded{OrderID: id, AmountMinor: entry.RefundedMinor, PSPRef: entry.Reference}, err
 	}
 }
 
@@ -154,9 +154,9 @@ func (s *service) put(tx *state.Tx, o *row, status string, step event.Event) {
 	o.View.Status, o.View.Updated = status, &now
 	o.View.Version++
 	rows.Put(tx, *o, id)
-	if s.Queue && status == query.Placed {
+	if s.Queue && status == api.Placed {
 		jobs.Put(tx, true, id)
-	} else if s.Queue && query.IsFinal(status) {
+	} else if s.Queue && api.IsFinal(status) {
 		jobs.Delete(tx, id)
 	}
 	if s.History {

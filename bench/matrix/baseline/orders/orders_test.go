@@ -10,9 +10,9 @@ import (
 	"github.com/stela-db/stela/bench/matrix/baseline/parcels"
 	"github.com/stela-db/stela/bench/matrix/baseline/warehouse"
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/psp"
-	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -24,11 +24,11 @@ func TestForms(t *testing.T) {
 		accepted bool
 		status   string
 	}{
-		"in stock":          {baseline.Options{}, baseline.Article, 0, true, query.Shipped},
-		"sold out":          {baseline.Options{}, baseline.SoldOut, 0, true, query.Refunded},
-		"plain gives up":    {baseline.Options{}, baseline.Article, 1, false, query.Placed},
-		"resilient voids":   {baseline.Options{Resilient: true}, baseline.Article, 1, false, query.Refunded},
-		"the queue retries": {baseline.Options{Queue: true}, baseline.Article, 3, true, query.Shipped},
+		"in stock":          {baseline.Options{}, baseline.Article, 0, true, api.Shipped},
+		"sold out":          {baseline.Options{}, baseline.SoldOut, 0, true, api.Refunded},
+		"plain gives up":    {baseline.Options{}, baseline.Article, 1, false, api.Placed},
+		"resilient voids":   {baseline.Options{Resilient: true}, baseline.Article, 1, false, api.Refunded},
+		"the queue retries": {baseline.Options{Queue: true}, baseline.Article, 3, true, api.Shipped},
 	} {
 		t.Run(name, func(t *testing.T) {
 			bubble.Test(t, func(t *testing.T) {
@@ -40,12 +40,14 @@ func TestForms(t *testing.T) {
 				p := baseline.NewProgram(c.options, database)
 				s := &service{Program: p, slots: make(chan struct{}, 1), Modules: Modules{
 					Reserve: warehouse.Reserve(p), Dispatch: parcels.Dispatch(p),
-					Refund: func(context.Context, string) (psp.Entry, error) { return psp.Entry{Status: psp.Voided}, nil },
-					Charge: func(context.Context, psp.Charge) (psp.Entry, error) {
+					Refund: func(context.Context, string) (provider.Entry, error) {
+						return provider.Entry{Status: provider.Voided}, nil
+					},
+					Charge: func(context.Context, provider.Charge) (provider.Entry, error) {
 						if c.failures--; c.failures >= 0 {
-							return psp.Entry{}, errors.New("the provider is down")
+							return provider.Entry{}, errors.New("the provider is down")
 						}
-						return psp.Entry{Status: psp.Charged}, nil
+						return provider.Entry{Status: provider.Charged}, nil
 					},
 				}}
 				_, err = s.place(t.Context(), event.OrderPlaced{OrderID: "1", Lines: []event.Line{{SKU: c.sku, Quantity: 1}}})

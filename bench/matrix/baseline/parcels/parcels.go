@@ -5,18 +5,18 @@ import (
 	"context"
 
 	"github.com/stela-db/stela/bench/matrix/baseline"
-	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/shipping"
 	"github.com/stela-db/stela/services/state"
 )
 
-var shipments = state.NewTable[query.ViewShipment]("shipment")
+var shipments = state.NewTable[api.ViewShipment]("shipment")
 
 // Dispatch returns the call that dispatches an order's parcel.
-func Dispatch(p *baseline.Program) baseline.Call[string, query.ViewShipment] {
-	return func(_ context.Context, id string) (query.ViewShipment, error) {
+func Dispatch(p *baseline.Program) baseline.Call[string, api.ViewShipment] {
+	return func(_ context.Context, id string) (api.ViewShipment, error) {
 		e := shipping.Dispatch(id)
-		parcel := query.ViewShipment{State: "dispatched", ShipmentID: e.ShipmentID, Carrier: e.Carrier, TrackingNo: e.TrackingNo}
+		parcel := api.ViewShipment{State: "dispatched", ShipmentID: e.ShipmentID, Carrier: e.Carrier, TrackingNo: e.TrackingNo}
 		return parcel, p.Update(func(tx *state.Tx) { shipments.Put(tx, parcel, id) })
 	}
 }

@@ -4,19 +4,19 @@ package main
 import (
 	"github.com/stela-db/stela/bench/matrix/baseline"
 	"github.com/stela-db/stela/bench/matrix/baseline/orders"
+	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/psp"
-	"github.com/stela-db/stela/services/query"
+	"github.com/stela-db/stela/services/provider"
 )
 
 func main() {
 	baseline.Main(baseline.Front, func(p *baseline.Program) error {
 		return orders.Start(p, orders.Modules{
-			Charge:   baseline.Remote[psp.Charge, psp.Entry](p, baseline.Payment, "/charge"),
-			Refund:   baseline.Remote[string, psp.Entry](p, baseline.Payment, "/refund"),
+			Charge:   baseline.Remote[provider.Charge, provider.Entry](p, baseline.Payment, "/charge"),
+			Refund:   baseline.Remote[string, provider.Entry](p, baseline.Payment, "/refund"),
 			Reserve:  baseline.Remote[event.OrderPlaced, []event.Shortage](p, baseline.Inventory, "/reserve"),
 			Stock:    baseline.Remote[string, int64](p, baseline.Inventory, "/stock"),
-			Dispatch: baseline.Remote[string, query.ViewShipment](p, baseline.Shipping, "/dispatch"),
+			Dispatch: baseline.Remote[string, api.ViewShipment](p, baseline.Shipping, "/dispatch"),
 		})
 	})
 }
