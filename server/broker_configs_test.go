@@ -19,7 +19,7 @@ import (
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -31,7 +31,7 @@ func TestBrokerConfigsTakeEffect(t *testing.T) {
 		config.BrokerConfigs = map[string]string{meta.KeyAutoCreateTopics: "false", meta.KeyNodeID: "7", meta.KeyNumPartitions: "4"}
 		s := open(t, config)
 		defer closeNode(t, s)
-		if _, err := s.broker.Metadata().AutoCreate(t.Context(), "t"); !errors.Is(err, broker.ErrUnknownTopicOrPartition) {
+		if _, err := s.broker.Metadata().AutoCreate(t.Context(), "t"); !errors.Is(err, apierr.ErrUnknownTopicOrPartition) {
 			t.Errorf("a topic is created though %s is false: %v", meta.KeyAutoCreateTopics, err)
 		}
 		want := map[string]string{

@@ -17,7 +17,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/fulldisk"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/admin"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -278,7 +278,7 @@ func TestJoinerLetsTransactionalProducersRetry(t *testing.T) {
 		c.pipes.SetLatency(2 * time.Millisecond)
 		c.start(2)
 		c.await("the join", func() bool {
-			if _, err := c.nodes[2].broker.Transactions("id"); errors.Is(err, broker.ErrUnsupported) {
+			if _, err := c.nodes[2].broker.Transactions("id"); errors.Is(err, apierr.ErrUnsupported) {
 				t.Fatal(err)
 			}
 			return c.nodes[2].Ready() == nil

@@ -18,6 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/crashdisk"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -83,7 +84,7 @@ func values(t *testing.T, s *Server, topic string) []string {
 		result := s.broker.Fetch(t.Context(), &broker.FetchRequest{
 			MaxBytes: 1 << 20, Partitions: []broker.FetchPartition{{Partition: p, Offset: from, MaxBytes: 1 << 20, LeaderEpoch: -1}},
 		})
-		if err := result.Partitions[0].Err; errors.Is(err, broker.ErrNotLeader) { // not yet
+		if err := result.Partitions[0].Err; errors.Is(err, apierr.ErrNotLeader) { // not yet
 			result.Release()
 			time.Sleep(10 * time.Millisecond)
 			continue

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/metrics"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/rpc"
@@ -67,8 +68,8 @@ func (a *Admin) askCoordinator(ctx context.Context, shard broker.CoordinatorShar
 		response, err = rpc.CallNew(ctx, a.config.Transport, node, kind, message)
 		return err
 	})
-	if readOnly && errors.Is(err, broker.ErrTimedOut) { // No outcome can be unknown.
-		return nil, fmt.Errorf("the leader of shard %d does not respond: %w", shard.ID(), broker.ErrLeaderNotAvailable)
+	if readOnly && errors.Is(err, apierr.ErrTimedOut) { // No outcome can be unknown.
+		return nil, fmt.Errorf("the leader of shard %d does not respond: %w", shard.ID(), apierr.ErrLeaderNotAvailable)
 	}
 	return response, err
 }
@@ -85,14 +86,14 @@ func (a *Admin) asCoordinator(handle func(context.Context, broker.CoordinatorSha
 		default:
 			err = handle(ctx, shards[number-1], r, w)
 		}
-		if errors.Is(err, broker.ErrNotCoordinator) || errors.Is(err, broker.ErrCoordinatorLoading) {
-			return broker.ErrNotLeader // The caller tries again after this error.
+		if errors.Is(err, apierr.ErrNotCoordinator) || errors.Is(err, apierr.ErrCoordinatorLoading) {
+			return apierr.ErrNotLeader // The caller tries again after this error.
 		}
 		return err
 	}
 }
 
-var errMalformed = fmt.Errorf("malformed message from another node: %w", broker.ErrInvalidRequest)
+var errMalformed = fmt.Errorf("malformed message from another node: %w", apierr.ErrInvalidRequest)
 
 // checkMessage returns an error if what was read of a message was malformed.
 func checkMessage(r *rpc.Reader) error {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
@@ -42,7 +43,7 @@ func (a *Admin) change(ctx context.Context, name string, kind uint8, rest rpc.Wr
 	}
 	switch i := r.Int(); {
 	case r.Invalid || i < 0 || i >= int64(len(rejections)):
-		return fmt.Errorf("unknown response of the coordinator: %w", broker.ErrTimedOut)
+		return fmt.Errorf("unknown response of the coordinator: %w", apierr.ErrTimedOut)
 	case i > 0:
 		return fmt.Errorf("group %.100q: %w", name, rejections[i])
 	}
@@ -81,7 +82,7 @@ func (a *Admin) SetOffsets(ctx context.Context, name string, topic *meta.Topic, 
 	seen := map[int32]bool{}
 	for _, m := range moves {
 		if m.Partition < 0 || int(m.Partition) >= len(topic.Partitions) || seen[m.Partition] {
-			return fmt.Errorf("partition %d: name each of the partitions 0 to %d at most once: %w", m.Partition, len(topic.Partitions)-1, broker.ErrInvalidRequest)
+			return fmt.Errorf("partition %d: name each of the partitions 0 to %d at most once: %w", m.Partition, len(topic.Partitions)-1, apierr.ErrInvalidRequest)
 		}
 		seen[m.Partition] = true
 		id := topic.Partitions[m.Partition].Partition
@@ -90,7 +91,7 @@ func (a *Admin) SetOffsets(ctx context.Context, name string, topic *meta.Topic, 
 			return err
 		}
 		if m.To < span.First || m.To > span.Next {
-			return fmt.Errorf("offset %d of partition %d: use %d to %d: %w", m.To, m.Partition, span.First, span.Next, broker.ErrInvalidRequest)
+			return fmt.Errorf("offset %d of partition %d: use %d to %d: %w", m.To, m.Partition, span.First, span.Next, apierr.ErrInvalidRequest)
 		}
 		from := record.Offset(-1)
 		if m.From != nil {
@@ -112,7 +113,7 @@ func (a *Admin) handleSetOffsets(ctx context.Context, shard broker.CoordinatorSh
 		id, conditional, from, to := record.Partition(r.Int()), r.Bool(), record.Offset(r.Int()), record.Offset(r.Int())
 		topic, number := view.Partition(id)
 		if topic == nil {
-			return broker.ErrUnknownTopicOrPartition
+			return apierr.ErrUnknownTopicOrPartition
 		}
 		if conditional {
 			commit.Expected[id] = from

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/rpc"
@@ -65,7 +66,7 @@ func (a *Admin) span(id record.Partition) (*broker.Partition, Span, error) {
 	if err == nil {
 		s.Next, err = p.HighWatermark()
 	}
-	if errors.Is(err, broker.ErrUnknownTopicOrPartition) {
+	if errors.Is(err, apierr.ErrUnknownTopicOrPartition) {
 		return nil, Span{}, nil
 	}
 	return p, s, err

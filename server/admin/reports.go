@@ -9,7 +9,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/metrics"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/membership"
 	"github.com/stela-db/stela/server/rpc"
 )
@@ -68,7 +68,7 @@ func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 
 func (a *Admin) report(ctx context.Context, node int32) Report {
 	r, err := rpc.CallNew(ctx, a.config.Transport, node, kinds.CallNodeReport, nil)
-	if errors.Is(err, broker.ErrUnsupported) {
+	if errors.Is(err, apierr.ErrUnsupported) {
 		return Report{Node: node, State: NodeOlder}
 	}
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
 )
@@ -17,7 +18,7 @@ import (
 // there. Only the node itself writes to these topics: fronts refuse to. A batch may be there twice after a leader change.
 func (b *Broker) AppendInternal(ctx context.Context, name string, partition int32, builder *record.Builder) error {
 	if !meta.IsInternal(name) {
-		return fmt.Errorf("topic %q is not internal: %w", name, ErrInvalidRequest)
+		return fmt.Errorf("topic %q is not internal: %w", name, apierr.ErrInvalidRequest)
 	}
 	topic, err := b.controller.AutoCreate(ctx, name)
 	if err == nil && int(partition) >= len(topic.Partitions) && !topic.Options.EventStore {
@@ -43,7 +44,7 @@ func (b *Broker) growInternal(ctx context.Context, name string, count int32) (*m
 	if topic := b.View().TopicByName(name); topic != nil && len(topic.Partitions) >= int(count) {
 		return topic, nil
 	}
-	return nil, errors.Join(ErrUnknownTopicOrPartition, result.Topics[0].Err)
+	return nil, errors.Join(apierr.ErrUnknownTopicOrPartition, result.Topics[0].Err)
 }
 
 // Append appends a batch to a partition, on whichever node leads it, and returns its first offset.
@@ -79,7 +80,7 @@ func (b *Broker) appendOnLeader(ctx context.Context, p *Partition, builder *reco
 		case slots <- struct{}{}:
 			defer func() { <-slots }()
 		case <-ctx.Done():
-			return fmt.Errorf("node %d has too many appends in flight: %w", node, ErrLeaderNotAvailable)
+			return fmt.Errorf("node %d has too many appends in flight: %w", node, apierr.ErrLeaderNotAvailable)
 		}
 		request := make(rpc.Writer, 0, builder.Bytes()+2*binary.MaxVarintLen64)
 		request.Int(int64(p.state.id))
@@ -121,7 +122,7 @@ func (b *Broker) appendLocal(ctx context.Context, p *Partition, f *frame.Frame) 
 		}
 		return result.BaseOffset, result.Err
 	case <-ctx.Done():
-		return -1, errors.Join(ErrTimedOut, ctx.Err())
+		return -1, errors.Join(apierr.ErrTimedOut, ctx.Err())
 	}
 }
 
@@ -130,11 +131,11 @@ func (b *Broker) appendHandler(internal bool) rpc.Handler {
 	return func(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
 		id, wait := record.Partition(r.Int()), r.Timeout()
 		if r.Invalid || record.CheckBatch(r.Buf) != nil {
-			return fmt.Errorf("malformed append request: %w", ErrInvalidRequest)
+			return fmt.Errorf("malformed append request: %w", apierr.ErrInvalidRequest)
 		}
 		p, err := b.lookupPartition(id)
 		if err == nil && meta.IsInternal(p.topic.Name) != internal {
-			err = fmt.Errorf("topic %q does not take this kind of append: %w", p.topic.Name, ErrInvalidRequest)
+			err = fmt.Errorf("topic %q does not take this kind of append: %w", p.topic.Name, apierr.ErrInvalidRequest)
 		}
 		if err != nil {
 			return err

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/browse"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
@@ -19,7 +20,7 @@ import (
 func (b *Broker) AppliedTopic(name string) (subscription.Topic, error) {
 	topic, err := replicaFinder{b}.Topic(name)
 	if err == nil && !topic.Options.EventStore {
-		err = ErrNotEventStore
+		err = apierr.ErrNotEventStore
 	}
 	if err != nil {
 		return nil, fmt.Errorf("topic %q: %w", name, err)
@@ -59,9 +60,9 @@ func (t appliedTopic) Offsets(partition int32) (start, end record.Offset, err er
 	switch {
 	case err != nil:
 	case p.shard.isClosed():
-		err = ErrShuttingDown
+		err = apierr.ErrShuttingDown
 	case p.shard.group.Leader().Node < 0:
-		err = fmt.Errorf("partition %d of topic %q: %w", partition, t.topic.Name, ErrLeaderNotAvailable)
+		err = fmt.Errorf("partition %d of topic %q: %w", partition, t.topic.Name, apierr.ErrLeaderNotAvailable)
 	default:
 		err = p.checkIndexed(t.topic)
 	}
@@ -87,7 +88,7 @@ func (t appliedTopic) read(partition int32, read func(*partitionState) error) er
 func (t appliedTopic) Versions(partition int32, key []byte, from int64, limit int, backward bool) (versions []index.StreamVersion, err error) {
 	err = t.read(partition, func(p *partitionState) error {
 		if versions, err = t.broker.config.Index.Versions(p.id, key, from, limit, backward); err != nil {
-			return fmt.Errorf("%w: %w", ErrStorage, err)
+			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		return nil
 	})
@@ -126,7 +127,7 @@ func (t appliedTopic) scan(p *partitionState, partition int32, from, to record.O
 		e.Transactional, e.Producer = batch.IsTransactional(), batch.ProducerID()
 		for rec, err := range t.broker.decompressor.records(batch) {
 			if err != nil {
-				return false, fmt.Errorf("%w: %w", ErrStorage, err)
+				return false, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 			}
 			e.Partition, e.Offset, e.Timestamp = partition, batch.Offset(&rec), batch.Timestamp(&rec)
 			e.Key, e.Value, e.Headers = rec.Key, rec.Value, rec.Headers
@@ -140,14 +141,14 @@ func (t appliedTopic) scan(p *partitionState, partition int32, from, to record.O
 	for from < to {
 		runs, err := t.broker.config.Index.Runs(p.id, from, int(min(to-from, runsPerLookup)), nil)
 		if err != nil {
-			return fmt.Errorf("%w: %w", ErrStorage, err)
+			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		if len(runs) == 0 && !t.topic.Options.EventStore {
 			return nil // Retention or compaction has removed the rest.
 		}
 		if len(runs) == 0 {
 			// The topic is being deleted. Without an error, the reader would skip these offsets.
-			return fmt.Errorf("partition %d has no batch at offset %d: %w", p.id, from, ErrStorage)
+			return fmt.Errorf("partition %d has no batch at offset %d: %w", p.id, from, apierr.ErrStorage)
 		}
 		for i := 0; i < len(runs) && from < to; i++ {
 			if more, err := p.visitRun(&runs[i], visitBatch); err != nil || !more {
@@ -183,7 +184,7 @@ func (t appliedTopic) Outcome(partition int32, producer int64, offset record.Off
 		}
 		aborted, err := t.broker.abortedBetween(p, known, offset, offset+1)
 		if errors.Is(err, errForgotten) {
-			return fmt.Errorf("%w: %w", ErrStorage, err)
+			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		outcome = browse.Committed
 		if slices.ContainsFunc(aborted, func(a AbortedTransaction) bool { return a.ProducerID == producer }) {

@@ -9,6 +9,7 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/rpc"
 )
 
@@ -27,7 +28,7 @@ func (s replicaSource) Batch(ctx context.Context, _ record.Shard, row *record.Ba
 	w.Int(int64(row.Partition))
 	w.Int(int64(row.BaseOffset))
 	w.Int(int64(row.NextOffset() - 1))
-	failure := fmt.Errorf("no other node is connected: %w", ErrStorage)
+	failure := fmt.Errorf("no other node is connected: %w", apierr.ErrStorage)
 	for _, peer := range s.broker.config.Replication.Peers() {
 		if !peer.Connected {
 			continue
@@ -53,7 +54,7 @@ func checkCopy(b []byte, row *record.BatchInfo) error {
 	}
 	batch := record.Batch(b)
 	if len(b) != int(row.Bytes) || batch.BaseOffset() != row.BaseOffset || batch.LastOffsetDelta() != row.LastOffsetDelta {
-		return fmt.Errorf("a batch of %d bytes at offset %d, wanted %d bytes at %d: %w", len(b), batch.BaseOffset(), row.Bytes, row.BaseOffset, ErrStorage)
+		return fmt.Errorf("a batch of %d bytes at offset %d, wanted %d bytes at %d: %w", len(b), batch.BaseOffset(), row.Bytes, row.BaseOffset, apierr.ErrStorage)
 	}
 	return nil
 }
@@ -68,7 +69,7 @@ func (s replicaSource) Entry(ctx context.Context, shard record.Shard, i record.I
 func (s replicaSource) handleBatch(_ context.Context, r *rpc.Reader, w *rpc.Writer) error {
 	id, first, last := record.Partition(r.Int()), record.Offset(r.Int()), record.Offset(r.Int())
 	if r.Invalid {
-		return fmt.Errorf("malformed batch request: %w", ErrInvalidRequest)
+		return fmt.Errorf("malformed batch request: %w", apierr.ErrInvalidRequest)
 	}
 	return s.writeStoredBatch(w, id, first, last)
 }
@@ -81,32 +82,32 @@ func (s replicaSource) writeStoredBatch(w *rpc.Writer, id record.Partition, firs
 	}
 	runs, err := s.broker.config.Index.Runs(id, first, 1, nil)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrStorage, err)
+		return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	if len(runs) == 0 || runs[0].First > first {
-		return fmt.Errorf("offset %d of partition %d is not here: %w", first, id, ErrOffsetOutOfRange)
+		return fmt.Errorf("offset %d of partition %d is not here: %w", first, id, apierr.ErrOffsetOutOfRange)
 	}
 	run := &runs[0]
 	stored, held, err := s.broker.config.Log.Shard(p.state.shard.id).ReadWithoutRepair(run.Index, run.Position, run.Start, run.Bytes)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrStorage, err)
+		return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	defer held.Release()
 	for len(stored) > 0 {
 		batch, rest, err := record.NextBatch(stored)
 		switch {
 		case err != nil:
-			return fmt.Errorf("%w: %w", ErrStorage, err)
+			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		case batch.BaseOffset() != first:
 			stored = rest
 		case batch.LastOffset() != last:
-			return fmt.Errorf("offsets %d to %d lie in another batch here: %w", first, last, ErrStorage)
+			return fmt.Errorf("offsets %d to %d lie in another batch here: %w", first, last, apierr.ErrStorage)
 		case len(batch) >= rpc.MaxBytes:
-			return fmt.Errorf("batch of %d bytes: %w", len(batch), ErrMessageTooLarge)
+			return fmt.Errorf("batch of %d bytes: %w", len(batch), apierr.ErrMessageTooLarge)
 		default:
 			w.Rest(batch)
 			return nil
 		}
 	}
-	return errors.Join(ErrOffsetOutOfRange, fmt.Errorf("offset %d of partition %d is not here", first, id))
+	return errors.Join(apierr.ErrOffsetOutOfRange, fmt.Errorf("offset %d of partition %d is not here", first, id))
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // flip changes a byte of the entry that holds a record, on the node's disk. at returns which one, counted from the entry's
@@ -256,7 +257,7 @@ func TestDamageWithoutCopies(t *testing.T) {
 			n.flip(n.partition("t", 0), 7, inBatch)
 		}
 		result := n.Fetch(context.Background(), &FetchRequest{MaxBytes: 1 << 20, Partitions: one(p, 7)})
-		checkError(t, "all copies are damaged", result.Partitions[0].Err, ErrStorage)
+		checkError(t, "all copies are damaged", result.Partitions[0].Err, apierr.ErrStorage)
 		result.Release()
 		if stats := n.log.Stats(); stats.Unrepaired != 1 {
 			t.Errorf("%d places are known to be damaged", stats.Unrepaired)

@@ -18,6 +18,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/clock"
 	"github.com/stela-db/stela/server/controller"
@@ -262,7 +263,7 @@ func (b *Broker) Replicas(ctx context.Context) *Replicas { return b.replicas.Sta
 func (b *Broker) Quorum(ctx context.Context) (replicas.ShardStatus, error) {
 	quorum, err := b.replicas.Quorum(ctx)
 	if err != nil {
-		return quorum, fmt.Errorf("%w: %w", ErrNotController, err)
+		return quorum, fmt.Errorf("%w: %w", apierr.ErrNotController, err)
 	}
 	return quorum, nil
 }

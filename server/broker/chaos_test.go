@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
 )
 
@@ -51,7 +52,7 @@ func TestAppendsUnderFaults(t *testing.T) {
 					<-nodes
 					counts.Lock()
 					switch {
-					case errors.Is(err, ErrVersionConflict):
+					case errors.Is(err, apierr.ErrVersionConflict):
 						conflicts++
 					case err != nil:
 						unknown++
@@ -76,7 +77,7 @@ func appendOne(c *testCluster, random *rand.Rand, key, id string, acked chan<- a
 	defer cancel()
 	n := c.nodes[int32(1+random.IntN(3))]
 	if n.Broker == nil {
-		return ErrShuttingDown
+		return apierr.ErrShuttingDown
 	}
 	slice, err := n.Streams().Read(ctx, &eventstore.ReadRequest{Topic: "es", Key: []byte(key), From: -1, Limit: 1, Backward: true, MinVersion: -1})
 	if err != nil {
@@ -89,7 +90,7 @@ func appendOne(c *testCluster, random *rand.Rand, key, id string, acked chan<- a
 			acked <- ackedEvent{key, result.FirstVersion, result.FirstOffset, id}
 			return nil
 		}
-		if errors.Is(err, ErrVersionConflict) {
+		if errors.Is(err, apierr.ErrVersionConflict) {
 			return err
 		}
 		if n = c.nodes[int32(1+random.IntN(3))]; n.Broker == nil { // the same event again, elsewhere

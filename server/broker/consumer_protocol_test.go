@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -29,7 +30,7 @@ func TestConsumerProtocolInARollingUpgrade(t *testing.T) {
 		old := true
 		c := newTestCluster(t, 3, func(c *testConfig) { c.settings.disableFeatures = old && c.node == 2 })
 		c.create("t", 4)
-		if _, err := c.consumerBeat(&group.ConsumerHeartbeat{MemberID: "m"}); !errors.Is(err, ErrUnsupported) {
+		if _, err := c.consumerBeat(&group.ConsumerHeartbeat{MemberID: "m"}); !errors.Is(err, apierr.ErrUnsupported) {
 			t.Fatalf("beside an old node: %v", err)
 		}
 		joined, err := callCoordinator[group.JoinResult](c.coordinator("g"), "g", &group.Join{
@@ -114,7 +115,7 @@ func TestRestartedNodeOffersTheConsumerProtocol(t *testing.T) {
 		if !alone.MayOffer(meta.ConsumerProtocol) {
 			t.Error("not offered by a node that cannot know")
 		}
-		if _, err := alone.Group(t.Context(), "g", &group.ConsumerHeartbeat{Group: "g", MemberID: "m"}); errors.Is(err, ErrUnsupported) {
+		if _, err := alone.Group(t.Context(), "g", &group.ConsumerHeartbeat{Group: "g", MemberID: "m"}); errors.Is(err, apierr.ErrUnsupported) {
 			t.Errorf("a heartbeat: %v", err)
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/conversion"
 	"github.com/stela-db/stela/server/layout"
@@ -19,7 +20,7 @@ import (
 const conversionEntryBytes = 256 << 10
 
 // errConverting is retriable for every client, and says that nothing was stored.
-var errConverting = fmt.Errorf("the partition's records are being indexed, because its topic has become an event store: %w", ErrLeaderNotAvailable)
+var errConverting = fmt.Errorf("the partition's records are being indexed, because its topic has become an event store: %w", apierr.ErrLeaderNotAvailable)
 
 func (b *Broker) converterConfig() conversion.Config {
 	return conversion.Config{
@@ -58,11 +59,11 @@ func (s *shard) checkMovable(run *index.Run) error {
 		return nil
 	}
 	if err := s.broker.partitions.get(run.Partition, s).checkIndexed(topic); err != nil {
-		return fmt.Errorf("%w: %w", ErrNotLeader, err) // The cleaner leaves it to its next pass.
+		return fmt.Errorf("%w: %w", apierr.ErrNotLeader, err) // The cleaner leaves it to its next pass.
 	}
 	runs, err := s.broker.config.Index.Runs(run.Partition, run.First, 1, nil)
 	if err == nil && (len(runs) == 0 || runs[0].Index != run.Index) {
-		return fmt.Errorf("%w: %w", ErrNotLeader, errMoved)
+		return fmt.Errorf("%w: %w", apierr.ErrNotLeader, errMoved)
 	}
 	return err
 }
@@ -91,7 +92,7 @@ func (s convertingShard) ReadAppendTimes(run *index.Run) ([]byte, error) {
 
 func (s convertingShard) BeginConversion(ctx context.Context, partition record.Partition) error {
 	if !s.supports(meta.ConvertedTopics) { // The shard's level follows the metadata's in a moment.
-		return ErrNotLeader
+		return apierr.ErrNotLeader
 	}
 	// From now on the sequencer rejects batches that were checked as those of an ordinary topic, so
 	// none follows the command in the log.

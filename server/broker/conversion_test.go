@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/conversion"
 	"github.com/stela-db/stela/server/layout"
@@ -233,7 +234,7 @@ func TestConversionWaitsForATransaction(t *testing.T) {
 			n.mustProduce(n.partition("es", number), keyedEvent("k", "after"))
 			c.convertUnchecked()
 			for range 3 {
-				if err := n.produce(n.partition("es", number), keyedEvent("k", "early")).Err; !errors.Is(err, ErrLeaderNotAvailable) {
+				if err := n.produce(n.partition("es", number), keyedEvent("k", "early")).Err; !errors.Is(err, apierr.ErrLeaderNotAvailable) {
 					t.Errorf("a write before the partition is indexed gave %v", err)
 				}
 				synctest.Wait()
@@ -264,7 +265,7 @@ func TestConvertedPartitionResistsStaleMetadata(t *testing.T) {
 		c.convert()
 		c.checkOrders("converted", want)
 
-		if err := n.produce(stale, keyedEvent("order-0", "unversioned")).Err; !errors.Is(err, ErrLeaderNotAvailable) {
+		if err := n.produce(stale, keyedEvent("order-0", "unversioned")).Err; !errors.Is(err, apierr.ErrLeaderNotAvailable) {
 			t.Errorf("a batch without versions gave %v", err)
 		}
 		if err := s.AdvanceLogStarts(t.Context(), []cleaner.LogStart{{Partition: stale.ID(), Offset: 5}}); err != nil {

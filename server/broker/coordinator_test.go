@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -141,7 +142,7 @@ func TestGroupOnOneNode(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want := []error{nil, ErrUnknownTopicOrPartition, nil, ErrUnknownTopicOrPartition}
+		want := []error{nil, apierr.ErrUnknownTopicOrPartition, nil, apierr.ErrUnknownTopicOrPartition}
 		i := 0
 		for _, topic := range result.Topics {
 			for _, p := range topic.Partitions {
@@ -242,7 +243,7 @@ func TestEveryNodeKnowsTheCoordinator(t *testing.T) {
 				if id, ok := o.Coordinator(name); !ok || id != n.id {
 					t.Errorf("node %d says that %d coordinates %s, not %d", o.id, id, name, n.id)
 				}
-				if _, err := o.Group(t.Context(), name, &group.Heartbeat{Group: name}); o != n && !errors.Is(err, ErrNotCoordinator) {
+				if _, err := o.Group(t.Context(), name, &group.Heartbeat{Group: name}); o != n && !errors.Is(err, apierr.ErrNotCoordinator) {
 					t.Errorf("node %d: error %v", o.id, err)
 				}
 			}
@@ -333,13 +334,13 @@ func TestIsolatedCoordinator(t *testing.T) {
 		}
 		if err := commitOffset(old, "g", "t", 6); err == nil {
 			t.Error("a commit without a majority is acknowledged")
-		} else if !errors.Is(err, ErrCoordinatorNotAvailable) && !errors.Is(err, ErrNotCoordinator) && !errors.Is(err, group.ErrUnknownMember) {
+		} else if !errors.Is(err, apierr.ErrCoordinatorNotAvailable) && !errors.Is(err, apierr.ErrNotCoordinator) && !errors.Is(err, group.ErrUnknownMember) {
 			t.Errorf("commit: %v", err)
 		}
 		if offset, err := fetchOffset(old, "g", "t"); err == nil {
 			t.Errorf("a coordinator that is cut off says that the offset is %d", offset)
 		}
-		if err := <-parked; !errors.Is(err, ErrNotCoordinator) {
+		if err := <-parked; !errors.Is(err, apierr.ErrNotCoordinator) {
 			t.Errorf("parked join: %v", err)
 		}
 		var next *testNode
@@ -459,10 +460,10 @@ func TestRefusedRecord(t *testing.T) {
 		synctest.Wait()
 		s := n.groupShard("g")
 		s.setLeading(false) // its sequencer refuses everything, although the node leads
-		if err := commitOffset(n, "h", "t", 1); !errors.Is(err, ErrNotCoordinator) {
+		if err := commitOffset(n, "h", "t", 1); !errors.Is(err, apierr.ErrNotCoordinator) {
 			t.Errorf("commit that is refused: %v", err)
 		}
-		if err := <-parked; !errors.Is(err, ErrNotCoordinator) {
+		if err := <-parked; !errors.Is(err, apierr.ErrNotCoordinator) {
 			t.Errorf("parked join: %v", err)
 		}
 		s.setLeading(true)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // Two topics are written in turns, so every segment has records of both.
@@ -35,7 +36,7 @@ func TestDeletedTopicFreesSharedSegments(t *testing.T) {
 				for i := range test.records {
 					topic := string(test.turns[i%len(test.turns)])
 					n := c.leader(topic, 0)
-					if err := n.produce(n.partition(topic, 0), batch).Err; errors.Is(err, ErrStorage) {
+					if err := n.produce(n.partition(topic, 0), batch).Err; errors.Is(err, apierr.ErrStorage) {
 						break
 					} else if err != nil {
 						t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/rpc"
@@ -75,7 +76,7 @@ func (b *Broker) ErasureStatus(ctx context.Context, topic string, key []byte) (s
 func (b *Broker) handleErasureStatus(ctx context.Context, r *rpc.Reader, w *rpc.Writer) error {
 	id, key := record.Partition(r.Int()), r.Bytes()
 	if r.Invalid {
-		return fmt.Errorf("malformed request for an erasure's status: %w", ErrInvalidRequest)
+		return fmt.Errorf("malformed request for an erasure's status: %w", apierr.ErrInvalidRequest)
 	}
 	p, err := b.lookupPartition(id)
 	if err != nil {
@@ -94,7 +95,7 @@ func (p *partitionState) erasureStatus(ctx context.Context, key []byte) (erasure
 	}
 	status, err := p.shard.eraser.Status(p.id, key)
 	if err != nil {
-		return erasure.Status{}, fmt.Errorf("%w: %w", ErrStorage, err)
+		return erasure.Status{}, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	if err := p.shard.verifyLeadership(ctx, generation); err != nil {
 		return erasure.Status{}, err

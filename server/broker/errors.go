@@ -8,7 +8,9 @@ import (
 	"github.com/stela-db/stela/server/streams"
 )
 
-// The errors of apierr, under the names by which the fronts know them.
+// The former names of the errors of apierr.
+//
+// Deprecated: use those of package apierr.
 var (
 	ErrUnknownTopicOrPartition      = apierr.ErrUnknownTopicOrPartition
 	ErrNotLeader                    = apierr.ErrNotLeader
@@ -46,20 +48,23 @@ var (
 	ErrNotEnoughReplicasAfterAppend = apierr.ErrNotEnoughReplicasAfterAppend
 )
 
-// Sentinels returns all errors above; fronts have to map each.
+// Sentinels returns all errors of apierr.
+//
+// Deprecated: use [apierr.Sentinels].
 func Sentinels() []error { return apierr.Sentinels() }
 
-type (
-	// A RecordError says which record of a batch was the reason to refuse all of it.
-	RecordError = apierr.RecordError
-	// A ConflictError says that an append found its stream at another version than it expected. It wraps ErrVersionConflict.
-	ConflictError = streams.ConflictError
-)
+// A RecordError says which record of a batch was the reason to reject all of it.
+//
+// Deprecated: use [apierr.RecordError].
+type RecordError = apierr.RecordError
+
+// A ConflictError says that an append found its stream at another version than it expected. It wraps ErrVersionConflict.
+type ConflictError = streams.ConflictError
 
 // MaxUnseen bounds ConflictError.Unseen.
 const MaxUnseen = streams.MaxUnseen
 
 // offsetRange returns an ErrOffsetOutOfRange that names the range.
 func offsetRange(offset, start, end record.Offset) error {
-	return fmt.Errorf("offset %d out of range %d to %d: %w", offset, start, end, ErrOffsetOutOfRange)
+	return fmt.Errorf("offset %d out of range %d to %d: %w", offset, start, end, apierr.ErrOffsetOutOfRange)
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/streams"
 )
@@ -37,13 +38,13 @@ func TestSourceIdentifiesEvent(t *testing.T) {
 			}
 		}
 		check("first", ExpectNone, eventstore.AppendResult{}, event("/a", "1"))
-		check("same id, other source", ExpectNone, ErrVersionConflict, event("/b", "1"))
-		check("no source", ExpectNone, ErrVersionConflict, eventstore.Event{ID: "1", Value: []byte("x")})
+		check("same id, other source", ExpectNone, apierr.ErrVersionConflict, event("/b", "1"))
+		check("no source", ExpectNone, apierr.ErrVersionConflict, eventstore.Event{ID: "1", Value: []byte("x")})
 		check("again", ExpectNone, eventstore.AppendResult{Duplicate: true}, event("/a", "1"))
 		check("where any version will do", ExpectAny, eventstore.AppendResult{FirstVersion: 1, LastVersion: 1, FirstOffset: 1}, event("/b", "1"))
 		n = c.transferLeadership(n) // the new leader reads the ids from the index, and the sources from the log
 		check("again after a change of leader", ExpectNone, eventstore.AppendResult{Duplicate: true}, event("/a", "1"))
-		check("other source after a change of leader", ExpectNone, ErrVersionConflict, event("/c", "1"))
+		check("other source after a change of leader", ExpectNone, apierr.ErrVersionConflict, event("/c", "1"))
 		check("any again", ExpectAny, eventstore.AppendResult{FirstVersion: 1, LastVersion: 1, FirstOffset: 1, Duplicate: true}, event("/b", "1"))
 		check("any, other source", ExpectAny, eventstore.AppendResult{FirstVersion: 2, LastVersion: 2, FirstOffset: 2}, event("/c", "1"))
 		if got, want := n.history("k"), []string{"/a 1", "/b 1", "/c 1"}; !slices.Equal(got, want) {
@@ -72,7 +73,7 @@ func TestStoredEventsAreLeftOut(t *testing.T) {
 		send(6, "b=2", "=", "=")                 // but these are new records
 		send(8, "a=1@none", "a=2", "a=3", "a=4") // the stream's last events are among those that are sent
 		send(9, "c=1", "c=1", "c=2")
-		checkError(t, "another event came between", n.produceKeyed(n.partition("es", 0), "a=1@none", "a=5").Err, ErrVersionConflict)
+		checkError(t, "another event came between", n.produceKeyed(n.partition("es", 0), "a=1@none", "a=5").Err, apierr.ErrVersionConflict)
 		for key, want := range map[string][]string{"a": {"v-1", "v-2", "v-3", "v-4"}, "b": {"v-1", "v-2"}, "c": {"v-1", "v-2"}} {
 			if got := n.history(key); !slices.Equal(got, want) {
 				t.Errorf("stream %s: %v, want %v", key, got, want)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -21,7 +22,7 @@ import (
 // metadata View.Supports.
 
 // errLevelPending makes a client retry while a shard's level is following the metadata's.
-var errLevelPending = fmt.Errorf("the shard has not reached the cluster's feature level yet: %w", ErrLeaderNotAvailable)
+var errLevelPending = fmt.Errorf("the shard has not reached the cluster's feature level yet: %w", apierr.ErrLeaderNotAvailable)
 
 // supports reports whether all replicas of the shard have a level with the feature: what is proposed from now on may use
 // it.

@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -178,7 +179,7 @@ func (c *testCluster) shardLeader(id record.Shard) *testNode {
 				return nil
 			}
 		}
-		return ErrLeaderNotAvailable
+		return apierr.ErrLeaderNotAvailable
 	})
 	return found
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 const (
@@ -232,10 +233,10 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 	for at := 0; offset < next; at++ {
 		if at == len(f.runs) {
 			if f.runs, err = f.broker.config.Index.Runs(p.id, offset, runsToFill(room, f.runs), f.runs[:0]); err != nil {
-				return offset, fmt.Errorf("%w: %w", ErrStorage, err)
+				return offset, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 			}
 			if at = 0; len(f.runs) == 0 {
-				return offset, fmt.Errorf("partition %d: the index has nothing at offset %d, the end is at %d: %w", p.id, offset, next, ErrStorage)
+				return offset, fmt.Errorf("partition %d: the index has nothing at offset %d, the end is at %d: %w", p.id, offset, next, apierr.ErrStorage)
 			}
 		}
 		run := &f.runs[at]
@@ -375,7 +376,7 @@ func sliceBatches(stored []byte, offset record.Offset, room int, first bool) (ta
 	for len(stored) > 0 {
 		batch, rest, err := record.NextBatch(stored)
 		if err != nil {
-			return nil, false, fmt.Errorf("%w: %w", ErrStorage, err)
+			return nil, false, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		if batch.LastOffset() >= offset {
 			break
@@ -389,7 +390,7 @@ func sliceBatches(stored []byte, offset record.Offset, room int, first bool) (ta
 	for rest := stored; len(rest) > 0; {
 		batch, after, err := record.NextBatch(rest)
 		if err != nil {
-			return nil, false, fmt.Errorf("%w: %w", ErrStorage, err)
+			return nil, false, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		if end+len(batch) > room && !(first && end == 0) {
 			break

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 func one(p *Partition, offset record.Offset) []FetchPartition {
@@ -144,11 +145,11 @@ func TestFetchErrors(t *testing.T) {
 			want   error
 		}{
 			{n, 1, epoch, nil},
-			{n, 2, -1, ErrOffsetOutOfRange},
-			{n, -1, -1, ErrOffsetOutOfRange},
-			{n, 0, epoch - 1, ErrFencedLeaderEpoch},
-			{n, 0, epoch + 1, ErrUnknownLeaderEpoch},
-			{c.nodes[n.id%3+1], 0, -1, ErrNotLeader},
+			{n, 2, -1, apierr.ErrOffsetOutOfRange},
+			{n, -1, -1, apierr.ErrOffsetOutOfRange},
+			{n, 0, epoch - 1, apierr.ErrFencedLeaderEpoch},
+			{n, 0, epoch + 1, apierr.ErrUnknownLeaderEpoch},
+			{c.nodes[n.id%3+1], 0, -1, apierr.ErrNotLeader},
 		} {
 			result := test.node.Fetch(context.Background(), &FetchRequest{MaxBytes: 1, Partitions: []FetchPartition{
 				{Partition: test.node.partition("t", 0), Offset: test.offset, MaxBytes: 1, LeaderEpoch: test.epoch},
@@ -175,7 +176,7 @@ func TestFetchWakesOnLeaderLoss(t *testing.T) {
 		start := time.Now()
 		result := <-answered
 		defer result.Release()
-		checkError(t, "fetch at the old leader", result.Partitions[0].Err, ErrNotLeader)
+		checkError(t, "fetch at the old leader", result.Partitions[0].Err, apierr.ErrNotLeader)
 		if waited := time.Since(start); waited > time.Second {
 			t.Errorf("woken after %v", waited)
 		}
@@ -407,6 +408,6 @@ func TestLeaderEpochs(t *testing.T) {
 		want(0, EpochEnd{0, next}) // of a client that left the epoch out
 		want(begins[0].epoch-1, EpochEnd{begins[0].epoch - 1, 0})
 		_, err := n.OffsetForLeaderEpoch(t.Context(), nil, p, last-1, last)
-		checkError(t, "old current epoch", err, ErrFencedLeaderEpoch)
+		checkError(t, "old current epoch", err, apierr.ErrFencedLeaderEpoch)
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -34,7 +35,7 @@ func (c *testCluster) fillUp(topic string) int {
 		c.checkHealthy()
 		n := c.leader(topic, 0)
 		switch err := n.produce(n.partition(topic, 0), testBatch{values: []string{value}}).Err; {
-		case errors.Is(err, ErrStorage):
+		case errors.Is(err, apierr.ErrStorage):
 			c.t.Logf("refused after %d: %v", taken, err)
 			return taken
 		case err != nil:

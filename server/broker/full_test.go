@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // TestNearlyFullDisk: before the disk is full, new records and offsets are refused, with errors after which clients try
@@ -27,8 +28,8 @@ func TestNearlyFullDisk(t *testing.T) {
 			time.Sleep(time.Second)
 		}
 		free(100 << 10) // and the log keeps 512 KiB
-		checkError(t, "produce", n.produce(p, testBatch{values: []string{"x"}}).Err, ErrStorage)
-		checkError(t, "commit", commitOffset(n, "g", "t", 5), ErrCoordinatorNotAvailable)
+		checkError(t, "produce", n.produce(p, testBatch{values: []string{"x"}}).Err, apierr.ErrStorage)
+		checkError(t, "commit", commitOffset(n, "g", "t", 5), apierr.ErrCoordinatorNotAvailable)
 		before := len(n.log.Segments())
 		_, next := bounds(t, p)
 		if _, err := n.DeleteRecords(context.Background(), p, next); err != nil {

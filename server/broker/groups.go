@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/transaction"
 )
@@ -48,7 +49,7 @@ func (b *Broker) CoordinatorShards() ([]CoordinatorShard, error) {
 		all = append(all, CoordinatorShard{s})
 	}
 	if len(all) == 0 || len(all) < b.config.Replication.Shards() {
-		return nil, ErrCoordinatorNotAvailable
+		return nil, apierr.ErrCoordinatorNotAvailable
 	}
 	return all, nil
 }
@@ -57,7 +58,7 @@ func (b *Broker) CoordinatorShards() ([]CoordinatorShard, error) {
 func (b *Broker) CoordinatorShardOf(groupID string) (CoordinatorShard, error) {
 	s := b.groupShard(groupID)
 	if s == nil {
-		return CoordinatorShard{}, ErrCoordinatorNotAvailable
+		return CoordinatorShard{}, apierr.ErrCoordinatorNotAvailable
 	}
 	return CoordinatorShard{s}, nil
 }
@@ -90,7 +91,7 @@ func (b *Broker) Group(ctx context.Context, groupID string, request group.Reques
 	}
 	s := b.groupShard(groupID)
 	if s == nil {
-		return nil, ErrCoordinatorNotAvailable
+		return nil, apierr.ErrCoordinatorNotAvailable
 	}
 	return s.coordinator.Handle(ctx, request)
 }
@@ -100,7 +101,7 @@ func (b *Broker) listGroups(ctx context.Context, request *group.List) (group.Res
 	var incomplete error
 	for _, s := range b.dataShards() {
 		response, err := s.coordinator.Handle(ctx, request)
-		if errors.Is(err, ErrNotCoordinator) {
+		if errors.Is(err, apierr.ErrNotCoordinator) {
 			incomplete = cmp.Or(incomplete, s.checkRemoteCoordinator())
 			continue
 		}
@@ -121,7 +122,7 @@ func (s *shard) checkRemoteCoordinator() error {
 		return nil
 	}
 	if !slices.ContainsFunc(s.broker.config.Replication.Peers(), func(p replication.PeerStatus) bool { return p.Node == leader.Node && p.Connected }) {
-		return ErrCoordinatorNotAvailable
+		return apierr.ErrCoordinatorNotAvailable
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/replicas"
 	"github.com/stela-db/stela/server/rpc"
 )
@@ -32,7 +33,7 @@ func (b *Broker) ElectPreferredLeader(ctx context.Context, id record.Shard) erro
 	case preferred:
 		return nil
 	case -1:
-		return fmt.Errorf("shard %d has no leader: %w", id, ErrLeaderNotAvailable)
+		return fmt.Errorf("shard %d has no leader: %w", id, apierr.ErrLeaderNotAvailable)
 	case b.Node():
 		err = b.transferLeadership(ctx, id, preferred)
 	default:
@@ -49,7 +50,7 @@ func (b *Broker) ElectPreferredLeader(ctx context.Context, id record.Shard) erro
 		case <-time.After(transferPollInterval):
 			leader, _ = b.ShardLeader(id)
 		case <-ctx.Done():
-			return fmt.Errorf("node %d has not become the leader of shard %d yet: %w", preferred, id, ErrTimedOut)
+			return fmt.Errorf("node %d has not become the leader of shard %d yet: %w", preferred, id, apierr.ErrTimedOut)
 		}
 	}
 	return nil
@@ -59,10 +60,10 @@ func (b *Broker) ElectPreferredLeader(ctx context.Context, id record.Shard) erro
 func (b *Broker) transferLeadership(ctx context.Context, id record.Shard, node int32) error {
 	s := b.shard(id)
 	if s == nil {
-		return fmt.Errorf("shard %d is being loaded: %w", id, ErrLeaderNotAvailable)
+		return fmt.Errorf("shard %d is being loaded: %w", id, apierr.ErrLeaderNotAvailable)
 	}
 	if err := s.group.TransferLeadershipTo(ctx, node); err != nil {
-		return fmt.Errorf("node %d cannot lead shard %d now: %w: %w", node, id, ErrLeaderNotAvailable, err)
+		return fmt.Errorf("node %d cannot lead shard %d now: %w: %w", node, id, apierr.ErrLeaderNotAvailable, err)
 	}
 	b.logger.Info("leadership was transferred on request", "shard", id, "node", node)
 	return nil
@@ -71,7 +72,7 @@ func (b *Broker) transferLeadership(ctx context.Context, id record.Shard, node i
 func (b *Broker) handleTransfer(ctx context.Context, r *rpc.Reader, _ *rpc.Writer) error {
 	id, node := r.Int(), r.Int()
 	if r.Invalid || id < 1 || id > int64(b.config.Replication.Shards()) {
-		return fmt.Errorf("malformed call to transfer leadership: %w", ErrInvalidRequest)
+		return fmt.Errorf("malformed call to transfer leadership: %w", apierr.ErrInvalidRequest)
 	}
 	return b.transferLeadership(ctx, record.Shard(id), int32(node))
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // verifyLeadership returns nil when, after the call began, this node still led in that generation, else ErrNotLeader. A
@@ -12,16 +13,16 @@ import (
 // holds, may be stale.
 func (s *shard) verifyLeadership(ctx context.Context, generation uint64) error {
 	if !s.leadsInGeneration(generation) {
-		return ErrNotLeader
+		return apierr.ErrNotLeader
 	}
 	err := s.group.VerifyLeader(ctx)
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return fmt.Errorf("%w: %w", ErrTimedOut, ctx.Err())
+		return fmt.Errorf("%w: %w", apierr.ErrTimedOut, ctx.Err())
 	case err != nil:
-		return fmt.Errorf("%w: %w", ErrNotLeader, err)
+		return fmt.Errorf("%w: %w", apierr.ErrNotLeader, err)
 	case !s.leadsInGeneration(generation):
-		return ErrNotLeader
+		return apierr.ErrNotLeader
 	}
 	return nil
 }
@@ -60,7 +61,7 @@ func (p *partitionState) leadership() (record.Term, uint64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.leading || s.closed {
-		return 0, 0, ErrNotLeader
+		return 0, 0, apierr.ErrNotLeader
 	}
 	return s.term, s.generation, nil
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // TestIsolatedLeader isolates a leader: its answer about the end of a partition would send consumers back that have read on
@@ -45,7 +46,7 @@ func TestIsolatedLeader(t *testing.T) {
 				p := old.partition("t", 0)
 				old.mustProduce(p, testBatch{values: []string{"a", "b"}})
 				_, epoch := old.Leader(p.ID())
-				if err := test.ask(old, p, epoch); err != nil && !errors.Is(err, ErrOffsetOutOfRange) {
+				if err := test.ask(old, p, epoch); err != nil && !errors.Is(err, apierr.ErrOffsetOutOfRange) {
 					t.Fatalf("of a leader: %v", err)
 				}
 				for _, n := range c.nodes {
@@ -54,7 +55,7 @@ func TestIsolatedLeader(t *testing.T) {
 						c.pipes.Block(fmt.Sprintf("n%d", n.id), fmt.Sprintf("n%d", old.id))
 					}
 				}
-				if err := test.ask(old, p, epoch); !errors.Is(err, ErrNotLeader) {
+				if err := test.ask(old, p, epoch); !errors.Is(err, apierr.ErrNotLeader) {
 					t.Errorf("of a leader that is cut off: %v", err)
 				}
 			})

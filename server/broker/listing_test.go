@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/group"
 )
 
@@ -31,7 +32,7 @@ func TestListsDuringAnElection(t *testing.T) {
 				}
 			}
 		}
-		check(ErrCoordinatorNotAvailable)
+		check(apierr.ErrCoordinatorNotAvailable)
 		dead.stop()
 		c.coordinator("g")
 		synctest.Wait() // The other node has heard from the new one.

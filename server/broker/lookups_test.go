@@ -4,9 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"go/ast"
-	"go/parser"
-	"go/token"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/streams"
 )
@@ -89,12 +87,12 @@ func TestBatchOfManyStreams(t *testing.T) {
 			{[]string{"b=40", "c=41@exists", "w=42@exists"}, 2}, // a stream without events
 		} {
 			r := n.produceKeyed(p, test.events...)
-			checkError(t, fmt.Sprint(test.events), r.Err, ErrVersionConflict)
+			checkError(t, fmt.Sprint(test.events), r.Err, apierr.ErrVersionConflict)
 			if len(r.RecordErrors) != 1 || r.RecordErrors[0].Index != test.culprit {
 				t.Errorf("%v: record errors %v, want record %d", test.events, r.RecordErrors, test.culprit)
 			}
 		}
-		checkError(t, "version header on a later record", n.produceKeyed(p, "b=60", "b=61@1").Err, ErrPolicyViolation)
+		checkError(t, "version header on a later record", n.produceKeyed(p, "b=60", "b=61@1").Err, apierr.ErrPolicyViolation)
 		if r := n.produceKeyed(p, "b=70@0", "g=71@exists"); r.Err != nil || r.BaseOffset != 11 {
 			t.Errorf("after refused batches: %+v", r)
 		}
@@ -138,7 +136,7 @@ func TestPartitionLookUp(t *testing.T) {
 		checkError(t, "unknown id", err, meta.ErrUnknownTopicID)
 		for _, number := range []int32{-1, 2} {
 			_, err = n.Partition("t", number)
-			checkError(t, "unknown partition", err, ErrUnknownTopicOrPartition)
+			checkError(t, "unknown partition", err, apierr.ErrUnknownTopicOrPartition)
 		}
 		if node, epoch := n.Leader(p.ID()); node != 1 || epoch < 1 || n.Controller() != 1 || len(n.Replicas(t.Context()).Nodes()) != 1 || n.ClusterID() == "" {
 			t.Errorf("leader %d epoch %d", node, epoch)
@@ -166,7 +164,7 @@ func TestLatestTimeOfWhatIsLeft(t *testing.T) {
 			t.Errorf("%+v, %v; want %+v", got, err, want)
 		}
 		_, err = n.ListOffsets(context.Background(), nil, p, -7)
-		checkError(t, "unknown kind", err, ErrUnsupported)
+		checkError(t, "unknown kind", err, apierr.ErrUnsupported)
 	})
 }
 
@@ -215,26 +213,4 @@ func TestUnreadableState(t *testing.T) {
 			t.Errorf("read %v", got)
 		}
 	})
-}
-
-// TestSentinelsAreAll: Sentinels returns every error of errors.go.
-func TestSentinelsAreAll(t *testing.T) {
-	file, err := parser.ParseFile(token.NewFileSet(), "errors.go", nil, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	count := 0
-	for _, decl := range file.Decls {
-		if group, ok := decl.(*ast.GenDecl); ok && group.Tok == token.VAR {
-			count += len(group.Specs)
-		}
-	}
-	if got := len(Sentinels()); got != count {
-		t.Errorf("%d sentinels of %d errors", got, count)
-	}
-	for i, err := range Sentinels() {
-		if slices.Index(Sentinels(), err) != i {
-			t.Errorf("%v is there twice", err)
-		}
-	}
 }

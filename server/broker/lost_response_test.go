@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -35,7 +36,7 @@ func TestControllerDiesBeforeItResponds(t *testing.T) {
 				}
 				leader.crash()
 				c.pipes.UnblockAll()
-				if err := <-outcome; !errors.Is(err, ErrTimedOut) {
+				if err := <-outcome; !errors.Is(err, apierr.ErrTimedOut) {
 					t.Errorf("got %v, want an unknown outcome", err)
 				}
 			})

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/controller"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -32,7 +33,7 @@ func (b *Broker) ConfirmMetadata(ctx context.Context) error {
 // reaches too few nodes to elect one.
 func (b *Broker) CheckQuorum() error {
 	if missing := b.config.Replication.Group(record.Metadata).MissingVoters(); missing != "" {
-		return fmt.Errorf("%s: %w", missing, ErrLeaderNotAvailable)
+		return fmt.Errorf("%s: %w", missing, apierr.ErrLeaderNotAvailable)
 	}
 	return nil
 }

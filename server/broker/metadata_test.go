@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -122,8 +123,8 @@ func TestLargeMetadataRequest(t *testing.T) {
 			_, err := n.Metadata().CreateTopics(t.Context(), request)
 			return err
 		}
-		checkError(t, "a request of 5 MB", create(5000, 1000), ErrInvalidRequest)
-		checkError(t, "records of more than a segment", create(1500, 0), ErrInvalidRequest)
+		checkError(t, "a request of 5 MB", create(5000, 1000), apierr.ErrInvalidRequest)
+		checkError(t, "records of more than a segment", create(1500, 0), apierr.ErrInvalidRequest)
 		checkError(t, "a few topics", create(5, 0), nil)
 	})
 }
@@ -195,7 +196,7 @@ func TestAutoCreateForbidden(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("there", 1)
-		if _, err := c.anyNode().Metadata().AutoCreate(t.Context(), "t"); !errors.Is(err, ErrUnknownTopicOrPartition) {
+		if _, err := c.anyNode().Metadata().AutoCreate(t.Context(), "t"); !errors.Is(err, apierr.ErrUnknownTopicOrPartition) {
 			t.Errorf("error %v", err)
 		}
 		if topic, err := c.anyNode().Metadata().AutoCreate(t.Context(), "there"); err != nil || topic.Name != "there" {
@@ -225,7 +226,7 @@ func TestMetadataSurvivesItsLeader(t *testing.T) {
 						ids[name] = result.Topics[0].ID
 					case err == nil:
 						t.Errorf("%s: %v", name, result.Topics[0].Err)
-					case !errors.Is(err, ErrTimedOut) && !errors.Is(err, ErrNotController):
+					case !errors.Is(err, apierr.ErrTimedOut) && !errors.Is(err, apierr.ErrNotController):
 						t.Errorf("%s: %v", name, err)
 					}
 					block, err := allocateProducerIDs(n)
@@ -361,7 +362,7 @@ func TestMetadataWithoutMajority(t *testing.T) {
 		defer cancel()
 		begun := time.Now()
 		_, err := survivor.Metadata().CreateTopics(ctx, &meta.CreateTopics{Topics: []meta.CreateTopic{plainTopic("t", 1)}})
-		if !errors.Is(err, ErrTimedOut) && !errors.Is(err, ErrNotController) {
+		if !errors.Is(err, apierr.ErrTimedOut) && !errors.Is(err, apierr.ErrNotController) {
 			t.Errorf("error %v", err)
 		}
 		if waited := time.Since(begun); waited > 4*time.Second {

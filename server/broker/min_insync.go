@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -35,7 +36,7 @@ func (p *Partition) requiredReplicas() (int, error) {
 	inSync, leads := s.broker.replicas.CountInSync(s.id)
 	if leads && inSync < options.MinInsyncReplicas {
 		return 0, fmt.Errorf("%d replicas are in sync, min.insync.replicas of topic %q is %d: %w",
-			inSync, p.topic.Name, options.MinInsyncReplicas, ErrNotEnoughReplicas)
+			inSync, p.topic.Name, options.MinInsyncReplicas, apierr.ErrNotEnoughReplicas)
 	}
 	return options.MinInsyncReplicas, nil
 }
@@ -60,7 +61,7 @@ func (s *shard) answerWhenReplicated(it *sequencerItem) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.waiting) == maxReplicaWaits {
-		it.respond(fmt.Errorf("%d batches wait already: %w", maxReplicaWaits, ErrNotEnoughReplicasAfterAppend))
+		it.respond(fmt.Errorf("%d batches wait already: %w", maxReplicaWaits, apierr.ErrNotEnoughReplicasAfterAppend))
 		return
 	}
 	w.waiting = append(w.waiting, replicaWait{*it, s.machine.Applied()})
@@ -108,9 +109,9 @@ func (s *shard) answerReplicated(everything bool) bool {
 		case others <= len(progress) && progress[others-1] >= wait.index:
 			wait.item.respond(nil)
 		case !leads:
-			wait.item.respond(fmt.Errorf("this node no longer leads: %w", ErrNotEnoughReplicasAfterAppend))
+			wait.item.respond(fmt.Errorf("this node no longer leads: %w", apierr.ErrNotEnoughReplicasAfterAppend))
 		case known && inSync < wait.item.replicas:
-			wait.item.respond(fmt.Errorf("%d replicas are in sync, %d are required: %w", inSync, wait.item.replicas, ErrNotEnoughReplicasAfterAppend))
+			wait.item.respond(fmt.Errorf("%d replicas are in sync, %d are required: %w", inSync, wait.item.replicas, apierr.ErrNotEnoughReplicasAfterAppend))
 		default:
 			left = append(left, *wait)
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/replicas"
 )
@@ -60,14 +61,14 @@ func TestMinInsyncReplicasWithoutAFollower(t *testing.T) {
 		away := c.other(leader)
 		away.crash()
 		c.eventually("refusal", func() error {
-			if r := leader.produce(leader.partition("three", 0), testBatch{values: []string{"b"}}); !errors.Is(r.Err, ErrNotEnoughReplicas) {
-				return fmt.Errorf("error %w, wanted %w", r.Err, ErrNotEnoughReplicas)
+			if r := leader.produce(leader.partition("three", 0), testBatch{values: []string{"b"}}); !errors.Is(r.Err, apierr.ErrNotEnoughReplicas) {
+				return fmt.Errorf("error %w, wanted %w", r.Err, apierr.ErrNotEnoughReplicas)
 			}
 			return nil
 		})
 		before := leader.read(leader.partition("three", 0), 0)
-		if r := leader.produce(leader.partition("three", 0), testBatch{values: []string{"c"}}); !errors.Is(r.Err, ErrNotEnoughReplicas) {
-			t.Errorf("error %v, wanted %v", r.Err, ErrNotEnoughReplicas)
+		if r := leader.produce(leader.partition("three", 0), testBatch{values: []string{"c"}}); !errors.Is(r.Err, apierr.ErrNotEnoughReplicas) {
+			t.Errorf("error %v, wanted %v", r.Err, apierr.ErrNotEnoughReplicas)
 		}
 		if after := leader.read(leader.partition("three", 0), 0); !slices.Equal(before, after) {
 			t.Errorf("a refused batch is stored: %v, before %v", after, before)
@@ -78,7 +79,7 @@ func TestMinInsyncReplicasWithoutAFollower(t *testing.T) {
 		leader.mustProduce(leader.partition("two", 0), testBatch{values: []string{"a"}})
 		away.start()
 		c.eventuallyProduces("three", testBatch{values: []string{"e"}})
-		if r := leader.produce(leader.partition("four", 0), testBatch{values: []string{"a"}}); !errors.Is(r.Err, ErrNotEnoughReplicas) {
+		if r := leader.produce(leader.partition("four", 0), testBatch{values: []string{"a"}}); !errors.Is(r.Err, apierr.ErrNotEnoughReplicas) {
 			t.Errorf("4 of 3 replicas: error %v", r.Err)
 		}
 	})
@@ -106,8 +107,8 @@ func TestMinInsyncReplicasOfASlowFollower(t *testing.T) {
 			t.Errorf("end %d, error %v: a committed batch cannot be read", end, err)
 		}
 		start := time.Now()
-		if r := <-waits; !errors.Is(r.Err, ErrNotEnoughReplicasAfterAppend) || time.Since(start) > replicas.MaxInSyncAge+time.Second {
-			t.Errorf("after %v: error %v, wanted %v", time.Since(start), r.Err, ErrNotEnoughReplicasAfterAppend)
+		if r := <-waits; !errors.Is(r.Err, apierr.ErrNotEnoughReplicasAfterAppend) || time.Since(start) > replicas.MaxInSyncAge+time.Second {
+			t.Errorf("after %v: error %v, wanted %v", time.Since(start), r.Err, apierr.ErrNotEnoughReplicasAfterAppend)
 		}
 		c.pipes.UnblockAll()
 		if offset := c.eventuallyProduces("t", testBatch{values: []string{"b"}, producer: 5, sequence: 1}); offset != 1 {
@@ -134,8 +135,8 @@ func TestMinInsyncReplicasWhenTheLeaderChanges(t *testing.T) {
 		waits := leader.send(p, testBatch{values: []string{"b"}, producer: 5, sequence: 1})
 		time.Sleep(20 * time.Millisecond)
 		next := c.transferLeadership(leader)
-		if r := <-waits; !errors.Is(r.Err, ErrNotEnoughReplicasAfterAppend) {
-			t.Errorf("error %v, wanted %v", r.Err, ErrNotEnoughReplicasAfterAppend)
+		if r := <-waits; !errors.Is(r.Err, apierr.ErrNotEnoughReplicasAfterAppend) {
+			t.Errorf("error %v, wanted %v", r.Err, apierr.ErrNotEnoughReplicasAfterAppend)
 		}
 		c.pipes.UnblockAll()
 		if offset := c.eventuallyProduces("t", testBatch{values: []string{"b"}, producer: 5, sequence: 1}); offset != 1 {
@@ -208,8 +209,8 @@ func TestMinInsyncReplicasOfOlderReleases(t *testing.T) {
 			t.Fatal(err, result)
 		}
 		c.eventually("refusal", func() error {
-			if r := leader.produce(leader.partition("t", 0), testBatch{values: []string{"b"}}); !errors.Is(r.Err, ErrNotEnoughReplicas) {
-				return fmt.Errorf("error %w, wanted %w", r.Err, ErrNotEnoughReplicas)
+			if r := leader.produce(leader.partition("t", 0), testBatch{values: []string{"b"}}); !errors.Is(r.Err, apierr.ErrNotEnoughReplicas) {
+				return fmt.Errorf("error %w, wanted %w", r.Err, apierr.ErrNotEnoughReplicas)
 			}
 			return nil
 		})
@@ -232,8 +233,8 @@ func TestMinInsyncReplicasOfStreams(t *testing.T) {
 				if n.Broker == nil {
 					continue
 				}
-				if _, err := n.append("k", 0, "second"); !errors.Is(err, ErrNotEnoughReplicas) {
-					return fmt.Errorf("error %w, wanted %w", err, ErrNotEnoughReplicas)
+				if _, err := n.append("k", 0, "second"); !errors.Is(err, apierr.ErrNotEnoughReplicas) {
+					return fmt.Errorf("error %w, wanted %w", err, apierr.ErrNotEnoughReplicas)
 				}
 			}
 			return nil

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -84,7 +85,7 @@ func (c *testCluster) checkStream(when string, firstThird time.Time) {
 	if result, err := n.append("s0", 0, "3"); err != nil || !result.Duplicate {
 		t.Errorf("%s: a repeated append gave %+v, %v", when, result, err)
 	}
-	if _, err := n.append("s0", ExpectNone, "other"); !errors.Is(err, ErrVersionConflict) {
+	if _, err := n.append("s0", ExpectNone, "other"); !errors.Is(err, apierr.ErrVersionConflict) {
 		t.Errorf("%s: an append to an empty stream gave %v", when, err)
 	}
 	if got := n.read(n.partition("es", 0), 0); len(got) != 90 || got[89] != "89=v-89" {
@@ -157,7 +158,7 @@ func TestOldestEventMovesAlone(t *testing.T) {
 		if err != nil || len(runs) != 2 || runs[0].Index < runs[1].Index {
 			t.Fatalf("runs %+v: %v", runs, err)
 		}
-		if _, err := n.append("s0", 0, "stale"); !errors.Is(err, ErrVersionConflict) {
+		if _, err := n.append("s0", 0, "stale"); !errors.Is(err, apierr.ErrVersionConflict) {
 			t.Errorf("an append after the first version gave %v", err)
 		}
 		if got := n.history("s0"); len(got) != 3 {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/layout"
 )
 
@@ -37,7 +38,7 @@ func (b *Broker) ListOffsets(ctx context.Context, checks LeadershipChecks, parti
 	case timestamp == TimestampMax:
 		return p.latestTime(ctx, start)
 	case timestamp < 0:
-		return ListedOffset{}, fmt.Errorf("timestamp %d: %w", timestamp, ErrUnsupported)
+		return ListedOffset{}, fmt.Errorf("timestamp %d: %w", timestamp, apierr.ErrUnsupported)
 	}
 	return p.offsetAtTime(ctx, start, timestamp)
 }
@@ -65,7 +66,7 @@ func (p *partitionState) offsetAtTime(ctx context.Context, start record.Offset, 
 	none := ListedOffset{-1, -1, -1}
 	run, ok, err := p.shard.broker.config.Index.RunAtTime(p.id, timestamp)
 	if err != nil {
-		return none, fmt.Errorf("%w: %w", ErrStorage, err)
+		return none, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	if !ok {
 		return none, nil
@@ -90,7 +91,7 @@ func (p *partitionState) latestTime(ctx context.Context, start record.Offset) (L
 	none := ListedOffset{-1, -1, -1}
 	last, ok, err := p.shard.broker.config.Index.LastRun(p.id)
 	if err != nil {
-		return none, fmt.Errorf("%w: %w", ErrStorage, err)
+		return none, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	if !ok || last.Last < start {
 		return none, nil
@@ -120,7 +121,7 @@ func (p *partitionState) recordAtTime(batch record.Batch, start record.Offset, t
 	}
 	for r, err := range p.shard.broker.decompressor.records(batch) {
 		if err != nil {
-			return -1, -1, fmt.Errorf("%w: %w", ErrStorage, err)
+			return -1, -1, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		if offset, at := batch.Offset(&r), batch.Timestamp(&r); offset >= start && at >= timestamp {
 			return offset, at, nil
@@ -158,7 +159,7 @@ func (b *Broker) OffsetForLeaderEpoch(ctx context.Context, checks LeadershipChec
 	end, found, ok, err := b.config.Index.EpochEnd(p.id, record.Term(epoch))
 	switch {
 	case err != nil:
-		return none, fmt.Errorf("%w: %w", ErrStorage, err)
+		return none, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	case !ok: // older than all that is there
 		return EpochEnd{epoch, start}, nil
 	case end < 0:
@@ -180,10 +181,10 @@ func (b *Broker) DeleteRecords(ctx context.Context, partition *Partition, before
 	}
 	topic, _ := view.Partition(p.id)
 	if topic == nil {
-		return -1, ErrUnknownTopicOrPartition
+		return -1, apierr.ErrUnknownTopicOrPartition
 	}
 	if options := &topic.Options; options.EventStore || options.Compact && !options.Delete {
-		return -1, fmt.Errorf("records of topic %s must not be deleted: %w", partition.topic.Name, ErrPolicyViolation)
+		return -1, fmt.Errorf("records of topic %s must not be deleted: %w", partition.topic.Name, apierr.ErrPolicyViolation)
 	}
 	start, next, err := p.offsets()
 	if err != nil {
@@ -213,6 +214,6 @@ func (s *shard) proposeAndWait(ctx context.Context, commands []byte) error {
 	case err := <-outcome:
 		return err
 	case <-ctx.Done():
-		return errors.Join(ErrTimedOut, ctx.Err())
+		return errors.Join(apierr.ErrTimedOut, ctx.Err())
 	}
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -87,12 +88,12 @@ func (p *partitionState) offsets() (start, next record.Offset, err error) {
 func (p *partitionState) load() error {
 	if !p.loaded {
 		if err := p.readIndex(); err != nil {
-			return fmt.Errorf("partition %d: %w: %w", p.id, ErrStorage, err)
+			return fmt.Errorf("partition %d: %w: %w", p.id, apierr.ErrStorage, err)
 		}
 		p.loaded = true
 	}
 	if p.row.Dropped {
-		return fmt.Errorf("partition %d was deleted: %w", p.id, ErrUnknownTopicOrPartition)
+		return fmt.Errorf("partition %d was deleted: %w", p.id, apierr.ErrUnknownTopicOrPartition)
 	}
 	return nil
 }
@@ -142,9 +143,9 @@ func checkLeaderEpoch(clientEpoch int32, term record.Term) error {
 	case !KnowsEpoch(clientEpoch) || clientEpoch == term.Epoch():
 		return nil
 	case clientEpoch < term.Epoch():
-		return fmt.Errorf("epoch %d, now it is %d: %w", clientEpoch, term.Epoch(), ErrFencedLeaderEpoch)
+		return fmt.Errorf("epoch %d, now it is %d: %w", clientEpoch, term.Epoch(), apierr.ErrFencedLeaderEpoch)
 	}
-	return fmt.Errorf("epoch %d, here it is %d: %w", clientEpoch, term.Epoch(), ErrUnknownLeaderEpoch)
+	return fmt.Errorf("epoch %d, here it is %d: %w", clientEpoch, term.Epoch(), apierr.ErrUnknownLeaderEpoch)
 }
 
 // partitionTable holds the partitions that were touched.
@@ -208,7 +209,7 @@ func (t *partitionTable) inShard(s *shard) []*partitionState {
 func (b *Broker) Partition(topic string, partition int32) (*Partition, error) {
 	t := b.View().TopicByName(topic)
 	if t == nil {
-		return nil, b.controller.NotFoundError(ErrUnknownTopicOrPartition)
+		return nil, b.controller.NotFoundError(apierr.ErrUnknownTopicOrPartition)
 	}
 	return b.PartitionOf(t, partition)
 }
@@ -226,12 +227,12 @@ func (b *Broker) PartitionByID(topic record.TopicID, partition int32) (*Partitio
 // PartitionOf returns a partition of a topic of a view, or ErrUnknownTopicOrPartition.
 func (b *Broker) PartitionOf(topic *meta.Topic, partition int32) (*Partition, error) {
 	if partition < 0 || int(partition) >= len(topic.Partitions) {
-		return nil, b.controller.NotFoundError(ErrUnknownTopicOrPartition)
+		return nil, b.controller.NotFoundError(apierr.ErrUnknownTopicOrPartition)
 	}
 	info := topic.Partitions[partition]
 	s := b.shard(info.Shard)
 	if s == nil {
-		return nil, ErrLeaderNotAvailable
+		return nil, apierr.ErrLeaderNotAvailable
 	}
 	state := b.partitions.get(info.Partition, s)
 	if h := state.handle.Load(); h != nil && h.topic == topic {
@@ -268,9 +269,9 @@ func (b *Broker) lookupPartition(id record.Partition) (*Partition, error) {
 	topic, number := view.Partition(id)
 	if topic == nil {
 		if view.IsDeleted(id) {
-			return nil, ErrUnknownTopicOrPartition
+			return nil, apierr.ErrUnknownTopicOrPartition
 		}
-		return nil, ErrLeaderNotAvailable
+		return nil, apierr.ErrLeaderNotAvailable
 	}
 	return b.PartitionOf(topic, number)
 }

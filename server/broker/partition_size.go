@@ -6,6 +6,7 @@ import (
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // A partitionSize is the sum of a partition's runs up to an offset. It never changes.
@@ -44,7 +45,7 @@ func (p *partitionState) measure(ctx context.Context) (int64, error) {
 		}
 		var err error
 		if runs, err = p.shard.broker.config.Index.Runs(p.id, size.end, runsPerSum, runs[:0]); err != nil {
-			return 0, fmt.Errorf("%w: %w", ErrStorage, err)
+			return 0, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		if len(runs) == 0 {
 			break

@@ -64,10 +64,10 @@ func (b *Broker) Produce(batches []ProduceBatch) {
 func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (sequencerItem, *apierr.Rejection) {
 	p := batch.Partition
 	if p.state.dropped.Load() {
-		return sequencerItem{}, &apierr.Rejection{Err: ErrUnknownTopicOrPartition}
+		return sequencerItem{}, &apierr.Rejection{Err: apierr.ErrUnknownTopicOrPartition}
 	}
 	if err := p.state.shard.broker.diskSpace.Reserve(now, len(batch.Batch)); err != nil {
-		return sequencerItem{}, &apierr.Rejection{Err: fmt.Errorf("%w: %w", ErrStorage, err)}
+		return sequencerItem{}, &apierr.Rejection{Err: fmt.Errorf("%w: %w", apierr.ErrStorage, err)}
 	}
 	if err := p.checkHeader(batch.Batch); err != nil {
 		return sequencerItem{}, &apierr.Rejection{Err: err}
@@ -111,7 +111,7 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (seque
 	if batchStreams != nil {
 		held += batchStreams.VersionBytes
 		if limit := p.state.shard.broker.config.Limits.MaxBatchBytes; held > limit {
-			return sequencerItem{}, &apierr.Rejection{Err: fmt.Errorf("batch and versions of %d bytes, limit %d: %w", held, limit, ErrMessageTooLarge)}
+			return sequencerItem{}, &apierr.Rejection{Err: fmt.Errorf("batch and versions of %d bytes, limit %d: %w", held, limit, apierr.ErrMessageTooLarge)}
 		}
 	}
 	it := sequencerItem{

@@ -6,12 +6,13 @@ import (
 
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/producers"
 )
 
 // errLostSequence tells a producer that all its batches in a partition were in a lost history. Any other
 // unknown producer may start at any sequence number, because its state has merely expired.
-var errLostSequence = fmt.Errorf("%w: %w", history.ErrLost, ErrOutOfOrderSequence)
+var errLostSequence = fmt.Errorf("%w: %w", history.ErrLost, apierr.ErrOutOfOrderSequence)
 
 // hasLostProducer reports whether a lost history is why a partition does not know a producer. Once
 // everything from before the fork has had time to expire, a missing state is no sign of a loss.
@@ -43,7 +44,7 @@ func (b *Broker) Producers(partition *Partition) ([]ActiveProducer, error) {
 		k, ok := producers.ParseKey(key)
 		state, err := producers.ParseState(value)
 		if err != nil || !ok {
-			return nil, fmt.Errorf("producer of partition %d: %w: %w", p.id, ErrStorage, err)
+			return nil, fmt.Errorf("producer of partition %d: %w: %w", p.id, apierr.ErrStorage, err)
 		}
 		producer := ActiveProducer{ID: k.ID, Epoch: state.Epoch(), LastSequence: state.LastSequence(), LastTimestamp: state.Time, TransactionStart: -1}
 		if state.Transaction.Number != 0 {
@@ -52,7 +53,7 @@ func (b *Broker) Producers(partition *Partition) ([]ActiveProducer, error) {
 		all = append(all, producer)
 	}
 	if err := scanError(); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrStorage, err)
+		return nil, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	return all, nil
 }

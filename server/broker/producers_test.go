@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/producers"
 )
 
@@ -38,25 +39,25 @@ func TestProducerWindow(t *testing.T) {
 		for i := range int32(7) {
 			r := n.produce(p, testBatch{values: []string{"x", "y"}, producer: 9, sequence: 2 * i})
 			if i < 2 { // older than the window
-				checkError(t, "repetition beyond the window", r.Err, ErrOutOfOrderSequence)
+				checkError(t, "repetition beyond the window", r.Err, apierr.ErrOutOfOrderSequence)
 			} else if r.Err != nil || r.BaseOffset != record.Offset(2*i) {
 				t.Errorf("repetition of batch %d: offset %d, %v", i, r.BaseOffset, r.Err)
 			}
 		}
 		r := n.produce(p, testBatch{values: []string{"x"}, producer: 9, sequence: 15})
-		checkError(t, "gap", r.Err, ErrOutOfOrderSequence)
+		checkError(t, "gap", r.Err, apierr.ErrOutOfOrderSequence)
 		r = n.produce(p, testBatch{values: []string{"x"}, producer: 9, sequence: 12})
-		checkError(t, "other count at a known sequence", r.Err, ErrOutOfOrderSequence)
+		checkError(t, "other count at a known sequence", r.Err, apierr.ErrOutOfOrderSequence)
 		if at := n.mustProduce(p, testBatch{values: []string{"x"}, producer: 9, sequence: 14}); at != 14 {
 			t.Errorf("after refused batches: offset %d, want 14", at)
 		}
 		r = n.produce(p, testBatch{values: []string{"x"}, producer: 9, epoch: 1, sequence: 15})
-		checkError(t, "new epoch that does not begin at 0", r.Err, ErrOutOfOrderSequence)
+		checkError(t, "new epoch that does not begin at 0", r.Err, apierr.ErrOutOfOrderSequence)
 		if at := n.mustProduce(p, testBatch{values: []string{"x"}, producer: 9, epoch: 1}); at != 15 {
 			t.Errorf("new epoch: offset %d, want 15", at)
 		}
 		r = n.produce(p, testBatch{values: []string{"x"}, producer: 9, sequence: 15})
-		checkError(t, "old epoch", r.Err, ErrInvalidProducerEpoch)
+		checkError(t, "old epoch", r.Err, apierr.ErrInvalidProducerEpoch)
 		if at := n.mustProduce(p, testBatch{values: []string{"x"}, producer: 10, sequence: 77}); at != 16 {
 			t.Errorf("unknown producer in the middle: offset %d, want 16", at)
 		}
@@ -99,8 +100,8 @@ func TestProducerAcrossRestartAndLeaderChange(t *testing.T) {
 		if r := m.produce(m.partition("t", 0), testBatch{values: []string{"x"}, producer: 3, sequence: 1}); r.Err != nil || r.BaseOffset != 1 {
 			t.Errorf("repetition at the new leader: offset %d, %v", r.BaseOffset, r.Err)
 		}
-		checkError(t, "gap at the new leader", m.produce(m.partition("t", 0), testBatch{values: []string{"x"}, producer: 3, sequence: 5}).Err, ErrOutOfOrderSequence)
-		checkError(t, "old leader", n.produce(n.partition("t", 0), testBatch{values: []string{"x"}, producer: 3, sequence: 4}).Err, ErrNotLeader)
+		checkError(t, "gap at the new leader", m.produce(m.partition("t", 0), testBatch{values: []string{"x"}, producer: 3, sequence: 5}).Err, apierr.ErrOutOfOrderSequence)
+		checkError(t, "old leader", n.produce(n.partition("t", 0), testBatch{values: []string{"x"}, producer: 3, sequence: 4}).Err, apierr.ErrNotLeader)
 		for _, node := range c.nodes {
 			node.stop()
 		}

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/subscription"
@@ -90,7 +91,7 @@ func (b *Broker) PartitionByNumber(id record.Partition) (*Partition, error) {
 func (c CoordinatorShard) Generation() (uint64, error) {
 	generation, leading := c.shard.Generation()
 	if !leading {
-		return 0, ErrNotLeader
+		return 0, apierr.ErrNotLeader
 	}
 	return generation, nil
 }

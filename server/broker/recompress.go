@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/streams"
 )
 
@@ -23,11 +24,11 @@ func (batch *ProduceBatch) recompress(inStreams *streams.Batch) error {
 	<-b.decompressor.semaphore
 	switch limit := batch.Partition.MaxBatchBytes(); {
 	case errors.Is(err, record.ErrTooLarge):
-		return fmt.Errorf("%w: %w", err, ErrMessageTooLarge)
+		return fmt.Errorf("%w: %w", err, apierr.ErrMessageTooLarge)
 	case err != nil:
-		return fmt.Errorf("%w: %w", err, ErrCorruptMessage)
+		return fmt.Errorf("%w: %w", err, apierr.ErrCorruptMessage)
 	case len(compressed) > limit: // as in Kafka, which checks the size before and after
-		return fmt.Errorf("batch of %d bytes when stored as compression.type says, limit %d: %w", len(compressed), limit, ErrMessageTooLarge)
+		return fmt.Errorf("batch of %d bytes when stored as compression.type says, limit %d: %w", len(compressed), limit, apierr.ErrMessageTooLarge)
 	}
 	f := b.config.Pool.Get(len(compressed))
 	copy(f.Bytes(), compressed)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -79,8 +80,8 @@ func TestSizeAfterCompression(t *testing.T) {
 		n := c.nodes[1]
 		c.create("t", 1, meta.KeyCompressionType, "uncompressed", meta.KeyMaxMessageBytes, "5000")
 		r := n.produce(n.partition("t", 0), testBatch{values: []string{strings.Repeat("a", 10_000)}, codec: record.CodecGzip})
-		if !errors.Is(r.Err, ErrMessageTooLarge) {
-			t.Errorf("error %v, wanted %v", r.Err, ErrMessageTooLarge)
+		if !errors.Is(r.Err, apierr.ErrMessageTooLarge) {
+			t.Errorf("error %v, wanted %v", r.Err, apierr.ErrMessageTooLarge)
 		}
 		n.mustProduce(n.partition("t", 0), testBatch{values: []string{strings.Repeat("a", 4000)}, codec: record.CodecGzip})
 	})
@@ -127,7 +128,7 @@ func TestMaxDecompressedMessageBytes(t *testing.T) {
 				}
 				continue
 			}
-			if !errors.Is(r.Err, ErrInvalidRecord) || len(r.RecordErrors) != 2 || r.RecordErrors[0].Index != 1 || r.RecordErrors[1].Index != 3 {
+			if !errors.Is(r.Err, apierr.ErrInvalidRecord) || len(r.RecordErrors) != 2 || r.RecordErrors[0].Index != 1 || r.RecordErrors[1].Index != 3 {
 				t.Errorf("error %v, records %v", r.Err, r.RecordErrors)
 			}
 		}

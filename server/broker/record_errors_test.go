@@ -33,11 +33,11 @@ func TestEveryInvalidRecordIsNamed(t *testing.T) {
 			wrong       func(i int) kind // of every tenth record
 			want        error
 		}{
-			{"ten without a key", "compact", 100, func(int) kind { return keyless }, ErrInvalidRecord},
-			{"ten from tomorrow", "streams", 100, func(int) kind { return early }, ErrInvalidTimestamp},
-			{"both", "compact", 100, func(i int) kind { return []kind{keyless, early}[i/10%2] }, ErrInvalidTimestamp},
-			{"long keys of streams", "streams", 100, func(int) kind { return long }, ErrPolicyViolation},
-			{"a single one", "compact", 10, func(int) kind { return keyless }, ErrInvalidRecord},
+			{"ten without a key", "compact", 100, func(int) kind { return keyless }, apierr.ErrInvalidRecord},
+			{"ten from tomorrow", "streams", 100, func(int) kind { return early }, apierr.ErrInvalidTimestamp},
+			{"both", "compact", 100, func(i int) kind { return []kind{keyless, early}[i/10%2] }, apierr.ErrInvalidTimestamp},
+			{"long keys of streams", "streams", 100, func(int) kind { return long }, apierr.ErrPolicyViolation},
+			{"a single one", "compact", 10, func(int) kind { return keyless }, apierr.ErrInvalidRecord},
 		} {
 			for _, codec := range []record.Codec{record.CodecNone, record.CodecZstd} {
 				b := record.NewBuilder()

@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/streams"
 )
 
@@ -40,20 +41,20 @@ func TestRejectedBatches(t *testing.T) {
 			change func(record.Batch)
 			want   error
 		}{
-			{"too large", testBatch{values: []string{strings.Repeat("x", 3000)}}, func(record.Batch) {}, ErrMessageTooLarge},
-			{"control", testBatch{values: []string{"x"}}, func(b record.Batch) { b[22] |= 0x20 }, ErrInvalidRecord},
-			{"transactional", testBatch{values: []string{"x"}}, func(b record.Batch) { b[22] |= 0x10 }, ErrInvalidTransaction},
-			{"unknown codec", testBatch{values: []string{"x"}}, func(b record.Batch) { b[22] |= 0x07 }, ErrUnsupportedCompression},
-			{"more records than it says", testBatch{values: []string{"x", "y"}}, func(b record.Batch) { b[26], b[60] = 0, 1 }, ErrCorruptMessage},
-			{"fewer records than it says", testBatch{values: []string{"x"}}, func(b record.Batch) { b[26], b[60] = 2, 3 }, ErrCorruptMessage},
-			{"no records", testBatch{values: []string{"x"}}, func(b record.Batch) { b[60] = 0 }, ErrInvalidRecord},
-			{"count and delta differ", testBatch{values: []string{"x"}}, func(b record.Batch) { b[26] = 4 }, ErrInvalidRecord},
-			{"wrong bytes for the codec", testBatch{values: []string{"x"}}, func(b record.Batch) { b[22] |= 0x04 }, ErrCorruptMessage},
-			{"far future", testBatch{values: []string{"x"}, time: time.Now().Add(48 * time.Hour).UnixMilli()}, func(record.Batch) {}, ErrInvalidTimestamp},
-			{"far future that the header hides", testBatch{values: []string{"x"}, time: time.Now().Add(48 * time.Hour).UnixMilli()}, withMaxTimestamp(-1), ErrInvalidTimestamp},
-			{"far past", testBatch{values: []string{"x"}, time: time.Now().Add(-48 * time.Hour).UnixMilli()}, withMaxTimestamp(time.Now().UnixMilli()), ErrInvalidTimestamp},
-			{"the broker's time from a client", testBatch{values: []string{"x"}}, func(b record.Batch) { b[22] |= 0x08 }, ErrInvalidTimestamp},
-			{"epoch without meaning", testBatch{values: []string{"x"}, epoch: -1}, func(record.Batch) {}, ErrInvalidRecord},
+			{"too large", testBatch{values: []string{strings.Repeat("x", 3000)}}, func(record.Batch) {}, apierr.ErrMessageTooLarge},
+			{"control", testBatch{values: []string{"x"}}, func(b record.Batch) { b[22] |= 0x20 }, apierr.ErrInvalidRecord},
+			{"transactional", testBatch{values: []string{"x"}}, func(b record.Batch) { b[22] |= 0x10 }, apierr.ErrInvalidTransaction},
+			{"unknown codec", testBatch{values: []string{"x"}}, func(b record.Batch) { b[22] |= 0x07 }, apierr.ErrUnsupportedCompression},
+			{"more records than it says", testBatch{values: []string{"x", "y"}}, func(b record.Batch) { b[26], b[60] = 0, 1 }, apierr.ErrCorruptMessage},
+			{"fewer records than it says", testBatch{values: []string{"x"}}, func(b record.Batch) { b[26], b[60] = 2, 3 }, apierr.ErrCorruptMessage},
+			{"no records", testBatch{values: []string{"x"}}, func(b record.Batch) { b[60] = 0 }, apierr.ErrInvalidRecord},
+			{"count and delta differ", testBatch{values: []string{"x"}}, func(b record.Batch) { b[26] = 4 }, apierr.ErrInvalidRecord},
+			{"wrong bytes for the codec", testBatch{values: []string{"x"}}, func(b record.Batch) { b[22] |= 0x04 }, apierr.ErrCorruptMessage},
+			{"far future", testBatch{values: []string{"x"}, time: time.Now().Add(48 * time.Hour).UnixMilli()}, func(record.Batch) {}, apierr.ErrInvalidTimestamp},
+			{"far future that the header hides", testBatch{values: []string{"x"}, time: time.Now().Add(48 * time.Hour).UnixMilli()}, withMaxTimestamp(-1), apierr.ErrInvalidTimestamp},
+			{"far past", testBatch{values: []string{"x"}, time: time.Now().Add(-48 * time.Hour).UnixMilli()}, withMaxTimestamp(time.Now().UnixMilli()), apierr.ErrInvalidTimestamp},
+			{"the broker's time from a client", testBatch{values: []string{"x"}}, func(b record.Batch) { b[22] |= 0x08 }, apierr.ErrInvalidTimestamp},
+			{"epoch without meaning", testBatch{values: []string{"x"}, epoch: -1}, func(record.Batch) {}, apierr.ErrInvalidRecord},
 		} {
 			test.batch.producer, test.batch.sequence = 5, sequence
 			r := n.produceChanged(p, test.batch, test.change)
@@ -67,7 +68,7 @@ func TestRejectedBatches(t *testing.T) {
 			sequence++
 		}
 		r := n.produce(n.partition("compact", 0), testBatch{values: []string{"x"}})
-		checkError(t, "keyless record for a compacted topic", r.Err, ErrInvalidRecord)
+		checkError(t, "keyless record for a compacted topic", r.Err, apierr.ErrInvalidRecord)
 		if len(r.RecordErrors) != 1 || r.RecordErrors[0].Index != 0 {
 			t.Errorf("record errors %v", r.RecordErrors)
 		}
@@ -127,11 +128,11 @@ func TestConflictKeepsProducerSequence(t *testing.T) {
 				headers: []record.Header{{Key: []byte(streams.HeaderExpected), Value: []byte(expected)}},
 			})
 		}
-		checkError(t, "conflict", send(0, "5").Err, ErrVersionConflict)
+		checkError(t, "conflict", send(0, "5").Err, apierr.ErrVersionConflict)
 		if r := send(0, "none"); r.Err != nil || r.BaseOffset != 0 {
 			t.Errorf("same sequence after a conflict: %+v", r)
 		}
-		checkError(t, "conflict", send(1, "none").Err, ErrVersionConflict)
+		checkError(t, "conflict", send(1, "none").Err, apierr.ErrVersionConflict)
 		if r := send(1, "0"); r.Err != nil || r.BaseOffset != 1 {
 			t.Errorf("same sequence after a conflict: %+v", r)
 		}
@@ -176,7 +177,7 @@ func TestBackPressure(t *testing.T) {
 			}
 		}
 		<-blocked
-		if counts[ErrNotLeader.Error()] == 0 || counts[ErrTimedOut.Error()] == 0 {
+		if counts[apierr.ErrNotLeader.Error()] == 0 || counts[apierr.ErrTimedOut.Error()] == 0 {
 			t.Errorf("answers %v, want both definite and unknown ones", counts)
 		}
 		p.state.shard.mu.Lock()

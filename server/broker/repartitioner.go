@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // A repartitioner takes batches whose keys belong to other partitions than their producer chose, and appends their
@@ -75,7 +76,7 @@ func (rp *repartitioner) enqueue(batch *ProduceBatch, it *sequencerItem) {
 		rp.space.Wait()
 	}
 	if rp.ctx.Err() != nil {
-		rp.respond(batch, ErrNotLeader)
+		rp.respond(batch, apierr.ErrNotLeader)
 		return
 	}
 	queue := rp.queues[state.id]

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/streams"
 )
 
@@ -120,7 +121,7 @@ func TestMisplacedKeyErrorNamesPartitioner(t *testing.T) {
 			"conditional": {key: []byte("k"), values: []string{"x"}, headers: []record.Header{{Key: []byte(streams.HeaderExpected), Value: []byte("none")}}},
 		} {
 			r := n.produce(wrong, batch)
-			if !errors.Is(r.Err, ErrPolicyViolation) || len(r.RecordErrors) != 1 || !strings.Contains(r.RecordErrors[0].Message, "partitioner=murmur2_random") {
+			if !errors.Is(r.Err, apierr.ErrPolicyViolation) || len(r.RecordErrors) != 1 || !strings.Contains(r.RecordErrors[0].Message, "partitioner=murmur2_random") {
 				t.Errorf("%s: %+v", name, r)
 			}
 		}

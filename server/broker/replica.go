@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
@@ -34,7 +35,7 @@ func (f replicaFinder) Supports(ctx context.Context, feature meta.Feature) bool 
 func (f replicaFinder) Topic(name string) (*meta.Topic, error) {
 	topic := f.broker.View().TopicByName(name)
 	if topic == nil {
-		return nil, f.broker.controller.NotFoundError(ErrUnknownTopicOrPartition)
+		return nil, f.broker.controller.NotFoundError(apierr.ErrUnknownTopicOrPartition)
 	}
 	return topic, nil
 }
@@ -137,7 +138,7 @@ func (r replica) store(ctx context.Context, batch ProduceBatch) ProduceResult {
 	case result := <-outcome:
 		return result
 	case <-ctx.Done():
-		return ProduceResult{Err: errors.Join(ErrTimedOut, ctx.Err())}
+		return ProduceResult{Err: errors.Join(apierr.ErrTimedOut, ctx.Err())}
 	}
 }
 
@@ -157,7 +158,7 @@ func (r replica) AwaitChange(ctx context.Context, highWatermark record.Offset) e
 	w := newDelayedFetch(1, 1)
 	defer w.unwatchAll(p.shard)
 	if !w.watchLeadership(p.shard) {
-		return ErrNotLeader
+		return apierr.ErrNotLeader
 	}
 	p.mu.Lock()
 	changed := p.highWatermark != highWatermark
@@ -170,7 +171,7 @@ func (r replica) AwaitChange(ctx context.Context, highWatermark record.Offset) e
 	case <-w.signal:
 		return nil
 	case <-ctx.Done():
-		return ErrTimedOut
+		return apierr.ErrTimedOut
 	}
 }
 
@@ -182,7 +183,7 @@ func (r replica) AppendTimes(offset record.Offset) ([]layout.AppendTime, record.
 	s := r.state.shard
 	runs, err := s.broker.config.Index.Runs(r.state.id, offset, 1, nil)
 	if err != nil || len(runs) == 0 {
-		return nil, 0, fmt.Errorf("partition %d has no batch at offset %d: %w", r.state.id, offset, errors.Join(ErrStorage, err))
+		return nil, 0, fmt.Errorf("partition %d has no batch at offset %d: %w", r.state.id, offset, errors.Join(apierr.ErrStorage, err))
 	}
 	tail, f, err := s.readTail(&runs[0])
 	if errors.Is(err, errMoved) {
@@ -194,11 +195,11 @@ func (r replica) AppendTimes(offset record.Offset) ([]layout.AppendTime, record.
 	defer f.Release()
 	footer, err := record.ParseFooter(tail)
 	if err != nil {
-		return nil, 0, fmt.Errorf("%w: %w", ErrStorage, err)
+		return nil, 0, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	times, err := layout.AppendTimes(&runs[0], footer)
 	if err != nil {
-		return nil, 0, fmt.Errorf("%w: %w", ErrStorage, err)
+		return nil, 0, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	return times, runs[0].Last, nil
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/streams"
 )
 
@@ -55,7 +56,7 @@ type ProduceResult struct {
 	BaseOffset     record.Offset // -1 with an error
 	LogStartOffset record.Offset // -1 with an error
 	LogAppendTime  int64         // milliseconds since 1970; -1 when the producer's times were kept
-	RecordErrors   []RecordError
+	RecordErrors   []apierr.RecordError
 
 	// Of a Conditional batch:
 	FirstVersion int64 // of its first record

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // runResponder answers what was proposed, in order, until the sequencer has ended.
@@ -79,7 +80,7 @@ func clientError(err error) error {
 	case err == nil:
 		return nil
 	case isNotApplied(err):
-		return ErrNotLeader
+		return apierr.ErrNotLeader
 	}
-	return fmt.Errorf("%w: %w", ErrTimedOut, err)
+	return fmt.Errorf("%w: %w", apierr.ErrTimedOut, err)
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -90,20 +91,20 @@ func TestDeleteRecords(t *testing.T) {
 			t.Errorf("read %v", got)
 		}
 		result := n.Fetch(context.Background(), &FetchRequest{MaxBytes: 1, Partitions: one(p, 3)})
-		checkError(t, "fetch before the begin", result.Partitions[0].Err, ErrOffsetOutOfRange)
+		checkError(t, "fetch before the begin", result.Partitions[0].Err, apierr.ErrOffsetOutOfRange)
 		if got := result.Partitions[0].LogStartOffset; got != 4 {
 			t.Errorf("log start %d", got)
 		}
 		result.Release()
 		_, err := n.DeleteRecords(context.Background(), p, 13)
-		checkError(t, "delete beyond the end", err, ErrOffsetOutOfRange)
+		checkError(t, "delete beyond the end", err, apierr.ErrOffsetOutOfRange)
 		del(-1, 12)
 		if r := n.produce(p, testBatch{values: []string{"d"}}); r.Err != nil || r.BaseOffset != 12 || r.LogStartOffset != 12 {
 			t.Errorf("produce: %+v", r)
 		}
 		n.mustProduce(n.partition("es", 0), testBatch{values: []string{"a"}})
 		_, err = n.DeleteRecords(context.Background(), n.partition("es", 0), 1)
-		checkError(t, "delete from an event store", err, ErrPolicyViolation)
+		checkError(t, "delete from an event store", err, apierr.ErrPolicyViolation)
 	})
 }
 
@@ -252,9 +253,9 @@ func TestDeletedTopicGoes(t *testing.T) {
 			t.Fatal(err, result)
 		}
 		fetched := <-waiting
-		checkError(t, "fetch that waited", fetched.Partitions[0].Err, ErrUnknownTopicOrPartition)
+		checkError(t, "fetch that waited", fetched.Partitions[0].Err, apierr.ErrUnknownTopicOrPartition)
 		fetched.Release()
-		checkError(t, "produce through an old handle", n.produce(old, testBatch{values: []string{"x"}}).Err, ErrUnknownTopicOrPartition)
+		checkError(t, "produce through an old handle", n.produce(old, testBatch{values: []string{"x"}}).Err, apierr.ErrUnknownTopicOrPartition)
 		c.create("t", 1)
 		n = c.leader("t", 0)
 		p := n.partition("t", 0)

@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
@@ -170,7 +171,7 @@ func (s *shard) Rewrite(ctx context.Context, r *cleaner.Rewrite) error {
 	case err := <-outcome:
 		return err
 	case <-bounded.Done():
-		return errors.Join(ErrTimedOut, bounded.Err())
+		return errors.Join(apierr.ErrTimedOut, bounded.Err())
 	}
 }
 
@@ -184,12 +185,12 @@ func (s *shard) lockEvents(ctx context.Context, p *partitionState, r *cleaner.Re
 	select {
 	case s.eventRewrite <- struct{}{}:
 	case <-ctx.Done():
-		return nil, errors.Join(ErrTimedOut, ctx.Err())
+		return nil, errors.Join(apierr.ErrTimedOut, ctx.Err())
 	}
 	unlock = func() { <-s.eventRewrite }
 	if outdated, err := r.IsOutdated(s.broker.config.Index); err != nil || outdated {
 		unlock()
-		return nil, cmp.Or(err, fmt.Errorf("%w: %w", ErrNotLeader, errMoved)) // The caller leaves it to its next pass.
+		return nil, cmp.Or(err, fmt.Errorf("%w: %w", apierr.ErrNotLeader, errMoved)) // The caller leaves it to its next pass.
 	}
 	return unlock, nil
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/layout"
 )
@@ -76,7 +77,7 @@ func TestRewriteOfChangedRuns(t *testing.T) {
 		if err := rewrite(0, 3); err != nil {
 			t.Fatal(err)
 		}
-		checkError(t, "a rewrite of half of the new run", rewrite(2, 5), ErrNotLeader)
+		checkError(t, "a rewrite of half of the new run", rewrite(2, 5), apierr.ErrNotLeader)
 		if got := n.read(p, 0); !slices.Equal(got, want) {
 			t.Errorf("%q, want %q", got, want)
 		}

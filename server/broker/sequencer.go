@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/streams"
@@ -155,7 +156,7 @@ func (sq *sequencer) rejectQueued() bool {
 	var bytes int64
 	for i := range items {
 		bytes += items[i].bytes
-		items[i].reject(ErrNotLeader)
+		items[i].reject(apierr.ErrNotLeader)
 	}
 	s.releaseInFlight(bytes, 0)
 	s.mu.Lock()
@@ -247,8 +248,8 @@ func (sq *sequencer) fillEntry() int {
 // setError sets why a batch is refused.
 func (it *sequencerItem) setError(err error) {
 	it.result = ProduceResult{Err: err, BaseOffset: -1, LogStartOffset: -1, LogAppendTime: -1}
-	if it.streams != nil && errors.Is(err, ErrVersionConflict) {
-		it.result.RecordErrors = []RecordError{{Index: it.streams.ConflictRecord, Message: err.Error()}}
+	if it.streams != nil && errors.Is(err, apierr.ErrVersionConflict) {
+		it.result.RecordErrors = []apierr.RecordError{{Index: it.streams.ConflictRecord, Message: err.Error()}}
 	}
 }
 
@@ -273,7 +274,7 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 	if key.ID >= 0 {
 		var err error
 		if producer, err = sq.producers.Find(key, &p.sequencing.producer); err != nil {
-			return false, fmt.Errorf("%w: %w", ErrStorage, err)
+			return false, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		if producer.Empty() && sequence.First != 0 && p.shard.broker.hasLostProducer(key.ID) {
 			return false, errLostSequence
@@ -295,7 +296,7 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 	}
 	sequence.Base = p.sequencing.endOffset
 	if seen, ok := batch.Copy(); ok && it.streams == nil && sequence.Base > seen {
-		return false, fmt.Errorf("the partition has records from offset %d on: %w", seen, ErrVersionConflict)
+		return false, fmt.Errorf("the partition has records from offset %d on: %w", seen, apierr.ErrVersionConflict)
 	}
 	accepted, shortened := true, false
 	if it.streams != nil {
@@ -349,11 +350,11 @@ func (sq *sequencer) removeStoredEvents(it *sequencerItem) (bool, error) {
 	b := sq.shard.broker
 	remaining, err := builder.AppendBatch(nil, &b.decompressor.codecs)
 	if err != nil {
-		return false, fmt.Errorf("leave out stored events: %w: %w", ErrStorage, err)
+		return false, fmt.Errorf("leave out stored events: %w: %w", apierr.ErrStorage, err)
 	}
 	bytes := len(remaining) + it.streams.VersionBytes
 	if limit := b.config.Limits.MaxBatchBytes; bytes > limit { // the producer may have compressed it better
-		return false, fmt.Errorf("batch and versions of %d bytes without the stored events, limit %d: %w", bytes, limit, ErrMessageTooLarge)
+		return false, fmt.Errorf("batch and versions of %d bytes without the stored events, limit %d: %w", bytes, limit, apierr.ErrMessageTooLarge)
 	}
 	if it.batch.IsLogAppendTime() {
 		record.Batch(remaining).StampLogAppendTime(it.batch.MaxTimestamp())
@@ -423,7 +424,7 @@ func (sq *sequencer) addCommands(it *sequencerItem) {
 		return
 	}
 	done := it.onCommit // another leader may have changed what it was made from
-	it.onCommit = func(error) { done(ErrNotLeader) }
+	it.onCommit = func(error) { done(apierr.ErrNotLeader) }
 }
 
 // proposeRewrite hands an entry with rewritten batches, which keep their offsets, to Raft.

@@ -7,6 +7,7 @@ import (
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/coordinator"
 	"github.com/stela-db/stela/server/erasure"
 	"github.com/stela-db/stela/server/producers"
@@ -92,7 +93,7 @@ func (it *sequencerItem) respond(err error) {
 	case err == nil:
 		it.result.BaseOffset = -1
 	case it.result.Err != nil: // refused because of batches before it, which were not stored either
-		it.result = ProduceResult{Err: ErrNotLeader, BaseOffset: -1, LogStartOffset: -1, LogAppendTime: -1}
+		it.result = ProduceResult{Err: apierr.ErrNotLeader, BaseOffset: -1, LogStartOffset: -1, LogAppendTime: -1}
 	default:
 		it.result = ProduceResult{Err: err, BaseOffset: -1, LogStartOffset: -1, LogAppendTime: -1}
 	}
@@ -214,7 +215,7 @@ func (s *shard) enqueue(items []sequencerItem) {
 	if !s.leading || s.closed {
 		s.mu.Unlock()
 		for i := range items {
-			items[i].reject(ErrNotLeader)
+			items[i].reject(apierr.ErrNotLeader)
 		}
 		return
 	}
@@ -234,7 +235,7 @@ func (s *shard) proposeIn(generation uint64, commands []byte, done func(error)) 
 	s.mu.Lock()
 	if !s.leading || s.closed {
 		s.mu.Unlock()
-		done(ErrNotLeader)
+		done(apierr.ErrNotLeader)
 		return
 	}
 	bytes := int64(len(commands))

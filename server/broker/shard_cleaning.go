@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
@@ -105,7 +106,7 @@ func (s *shard) LastLogStart(partition record.Partition) (record.Offset, bool, r
 	p := s.broker.partitions.get(partition, s)
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := p.load(); err != nil && !errors.Is(err, ErrUnknownTopicOrPartition) {
+	if err := p.load(); err != nil && !errors.Is(err, apierr.ErrUnknownTopicOrPartition) {
 		return 0, false, 0, err
 	}
 	return p.row.LogStart, p.row.Rewritten, p.row.LastIndex, nil

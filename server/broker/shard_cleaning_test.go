@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -51,7 +52,7 @@ func TestLeaderWithStaleMetadata(t *testing.T) {
 		}
 		stale := n.partition("trimmed", 0)
 		_, err := n.DeleteRecords(t.Context(), stale, -1)
-		checkError(t, "DeleteRecords without the controller", err, ErrTimedOut)
+		checkError(t, "DeleteRecords without the controller", err, apierr.ErrTimedOut)
 		time.Sleep(10 * time.Second)
 		if c.leader("expiring", 0) != n || n.View().Version() == controller.View().Version() {
 			t.Fatal("no leader had stale metadata")
@@ -63,7 +64,7 @@ func TestLeaderWithStaleMetadata(t *testing.T) {
 			return errorUnless(start == end)
 		})
 		_, err = n.DeleteRecords(t.Context(), stale, -1)
-		checkError(t, "DeleteRecords with the old policy", err, ErrPolicyViolation)
+		checkError(t, "DeleteRecords with the old policy", err, apierr.ErrPolicyViolation)
 		for _, topic := range protected {
 			if got := n.read(n.partition(topic, 0), 0); !slices.Equal(got, []string{"0=a", "1=b"}) {
 				t.Errorf("topic %s has %q", topic, got)

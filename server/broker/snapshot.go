@@ -7,6 +7,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/restore"
 )
 
@@ -50,7 +51,7 @@ func (m *shardStateMachine) Restore(state io.Reader, at record.Index, entries re
 }
 
 // errRestoring makes a reader use another node.
-var errRestoring = fmt.Errorf("this node is rebuilding its index: %w", ErrLeaderNotAvailable)
+var errRestoring = fmt.Errorf("this node is rebuilding its index: %w", apierr.ErrLeaderNotAvailable)
 
 // readComplete calls read, and fails if a restore overlapped it. A partial index would make events
 // look absent.

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/producers"
@@ -362,7 +363,7 @@ func (m *shardStateMachine) loadPartition(p *partitionState) (*appliedPartition,
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if err := p.load(); err != nil && !errors.Is(err, ErrUnknownTopicOrPartition) {
+	if err := p.load(); err != nil && !errors.Is(err, apierr.ErrUnknownTopicOrPartition) {
 		return nil, err
 	}
 	*a = appliedPartition{loaded: true, endOffset: p.highWatermark, term: p.row.Term, maxTimestamp: p.row.TimestampFloor}

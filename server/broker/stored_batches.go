@@ -8,6 +8,7 @@ import (
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // read returns a run's batches as they are stored. The caller releases the frame, which is nil with an error.
@@ -38,7 +39,7 @@ func (s *shard) copyWithEpoch(batches []byte, epoch int32) ([]byte, *frame.Frame
 		batch, after, err := record.NextBatch(rest)
 		if err != nil {
 			f.Release()
-			return nil, nil, fmt.Errorf("%w: %w", ErrStorage, err)
+			return nil, nil, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		batch.Stamp(batch.BaseOffset(), epoch)
 		rest = after
@@ -62,7 +63,7 @@ func (s *shard) logReadError(run *index.Run, b []byte, f *frame.Frame, err error
 			return nil, nil, errMoved
 		}
 		s.broker.logger.Error("cannot read stored batches", "shard", s.id, "partition", run.Partition, "offset", run.First, "error", err)
-		return nil, nil, fmt.Errorf("read offsets %d to %d: %w: %w", run.First, run.Last, ErrStorage, err)
+		return nil, nil, fmt.Errorf("read offsets %d to %d: %w: %w", run.First, run.Last, apierr.ErrStorage, err)
 	}
 	return b, f, nil
 }
@@ -72,11 +73,11 @@ func (p *partitionState) eachRun(ctx context.Context, offset record.Offset, visi
 	var runs []index.Run
 	for {
 		if ctx.Err() != nil {
-			return fmt.Errorf("%w: %w", ErrTimedOut, ctx.Err())
+			return fmt.Errorf("%w: %w", apierr.ErrTimedOut, ctx.Err())
 		}
 		var err error
 		if runs, err = p.shard.broker.config.Index.Runs(p.id, offset, maxRunsPerLookup, runs[:0]); err != nil {
-			return fmt.Errorf("%w: %w", ErrStorage, err)
+			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		if len(runs) == 0 {
 			return nil
@@ -97,7 +98,7 @@ func (p *partitionState) visitRun(run *index.Run, visit func(*index.Run, record.
 	for errors.Is(err, errMoved) {
 		runs, lookupError := p.shard.broker.config.Index.Runs(p.id, run.First, 1, nil)
 		if lookupError != nil || len(runs) == 0 {
-			return false, fmt.Errorf("%w: %w", ErrStorage, errors.Join(err, lookupError))
+			return false, fmt.Errorf("%w: %w", apierr.ErrStorage, errors.Join(err, lookupError))
 		}
 		*run = runs[0]
 		stored, held, err = p.shard.read(run)
@@ -109,7 +110,7 @@ func (p *partitionState) visitRun(run *index.Run, visit func(*index.Run, record.
 	for len(stored) > 0 {
 		batch, rest, err := record.NextBatch(stored)
 		if err != nil {
-			return false, fmt.Errorf("%w: %w", ErrStorage, err)
+			return false, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		if more, err := visit(run, batch); err != nil || !more {
 			return false, err
@@ -123,7 +124,7 @@ func (p *partitionState) visitRun(run *index.Run, visit func(*index.Run, record.
 func (s *shard) visitBatchAt(partition record.Partition, offset record.Offset, visit func(record.Batch) error) error {
 	runs, err := s.broker.config.Index.Runs(partition, offset, 1, nil)
 	if err != nil {
-		return fmt.Errorf("%w: %w", ErrStorage, err)
+		return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	found := false
 	p := s.broker.partitions.get(partition, s)
@@ -140,7 +141,7 @@ func (s *shard) visitBatchAt(partition record.Partition, offset record.Offset, v
 		}
 	}
 	if !found {
-		return fmt.Errorf("partition %d has no batch at offset %d: %w", partition, offset, ErrStorage)
+		return fmt.Errorf("partition %d has no batch at offset %d: %w", partition, offset, apierr.ErrStorage)
 	}
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/streams"
 )
@@ -141,7 +142,7 @@ func TestAppendsRace(t *testing.T) {
 		for range 50 {
 			if err := <-outcomes; err == nil {
 				won++
-			} else if !errors.Is(err, ErrVersionConflict) {
+			} else if !errors.Is(err, apierr.ErrVersionConflict) {
 				t.Error(err)
 			}
 		}
@@ -249,7 +250,7 @@ func TestReadStreamWaits(t *testing.T) {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
 		_, err := n.Streams().Read(ctx, &eventstore.ReadRequest{Topic: "es", Key: []byte("k"), Limit: 10, MinVersion: 2})
-		checkError(t, "a version that never comes", err, ErrTimedOut)
+		checkError(t, "a version that never comes", err, apierr.ErrTimedOut)
 	})
 }
 
@@ -269,7 +270,7 @@ func TestKafkaRecordsGetVersions(t *testing.T) {
 			t.Errorf("history %v, want %v", got, want)
 		}
 		r := n.produce(wrong, testBatch{key: key, values: []string{"x"}, producer: 3})
-		checkError(t, "wrong partition", r.Err, ErrPolicyViolation)
+		checkError(t, "wrong partition", r.Err, apierr.ErrPolicyViolation)
 		if len(r.RecordErrors) != 1 {
 			t.Errorf("record errors %v", r.RecordErrors)
 		}
@@ -281,9 +282,9 @@ func TestKafkaRecordsGetVersions(t *testing.T) {
 			return []record.Header{{Key: []byte(streams.HeaderExpected), Value: []byte(version)}}
 		}
 		r = n.produce(p, testBatch{key: key, values: []string{"x"}, headers: expect("3")})
-		checkError(t, "header with an old version", r.Err, ErrVersionConflict)
+		checkError(t, "header with an old version", r.Err, apierr.ErrVersionConflict)
 		r = n.produce(p, testBatch{key: key, values: []string{"x"}, headers: expect("soon")})
-		checkError(t, "header that is no version", r.Err, ErrPolicyViolation)
+		checkError(t, "header that is no version", r.Err, apierr.ErrPolicyViolation)
 		if r = n.produce(p, testBatch{key: key, values: []string{"v-last"}, headers: expect("4")}); r.Err != nil {
 			t.Errorf("header with the right version: %v", r.Err)
 		}
@@ -375,13 +376,13 @@ func TestAppendIsRefused(t *testing.T) {
 			request eventstore.AppendRequest
 			want    error
 		}{
-			"no topic":       {eventstore.AppendRequest{Topic: "nope", Key: []byte("k"), Expected: ExpectAny, Events: event}, ErrUnknownTopicOrPartition},
-			"plain topic":    {eventstore.AppendRequest{Topic: "plain", Key: []byte("k"), Expected: ExpectAny, Events: event}, ErrNotEventStore},
-			"no key":         {eventstore.AppendRequest{Topic: "es", Expected: ExpectAny, Events: event}, ErrInvalidRequest},
-			"no event":       {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny}, ErrInvalidRequest},
-			"no such expect": {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: -3, Events: event}, ErrInvalidRequest},
-			"long id":        {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny, Events: []eventstore.Event{{ID: string(make([]byte, MaxEventIDBytes+1))}}}, ErrInvalidRequest},
-			"large":          {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny, Events: []eventstore.Event{{Value: make([]byte, 2<<20)}}}, ErrMessageTooLarge},
+			"no topic":       {eventstore.AppendRequest{Topic: "nope", Key: []byte("k"), Expected: ExpectAny, Events: event}, apierr.ErrUnknownTopicOrPartition},
+			"plain topic":    {eventstore.AppendRequest{Topic: "plain", Key: []byte("k"), Expected: ExpectAny, Events: event}, apierr.ErrNotEventStore},
+			"no key":         {eventstore.AppendRequest{Topic: "es", Expected: ExpectAny, Events: event}, apierr.ErrInvalidRequest},
+			"no event":       {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny}, apierr.ErrInvalidRequest},
+			"no such expect": {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: -3, Events: event}, apierr.ErrInvalidRequest},
+			"long id":        {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny, Events: []eventstore.Event{{ID: string(make([]byte, MaxEventIDBytes+1))}}}, apierr.ErrInvalidRequest},
+			"large":          {eventstore.AppendRequest{Topic: "es", Key: []byte("k"), Expected: ExpectAny, Events: []eventstore.Event{{Value: make([]byte, 2<<20)}}}, apierr.ErrMessageTooLarge},
 		} {
 			_, err := n.Streams().Append(context.Background(), &r.request)
 			checkError(t, what, err, r.want)

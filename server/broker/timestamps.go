@@ -40,7 +40,7 @@ func (t *timestampValidator) check(i int, at int64) *apierr.Rejection {
 	}
 	t.latest = max(t.latest, at)
 	if ahead := at - t.now; ahead > t.after || -ahead > t.before {
-		return apierr.RejectRecord(i, fmt.Sprintf("time %d is %d ms from the broker's", at, ahead), ErrInvalidTimestamp)
+		return apierr.RejectRecord(i, fmt.Sprintf("time %d is %d ms from the broker's", at, ahead), apierr.ErrInvalidTimestamp)
 	}
 	return nil
 }

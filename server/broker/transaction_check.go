@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/producers"
 	"github.com/stela-db/stela/server/rpc"
 	"github.com/stela-db/stela/server/transaction"
@@ -141,25 +142,25 @@ func (p *partitionState) checkTransaction(batch record.Batch, producer *producer
 	open := producer.Transaction.Number != 0
 	switch {
 	case !batch.IsTransactional():
-		return 0, fmt.Errorf("producer %d has an open transaction, and this batch does not belong to it: %w", batch.ProducerID(), ErrInvalidTransaction)
+		return 0, fmt.Errorf("producer %d has an open transaction, and this batch does not belong to it: %w", batch.ProducerID(), apierr.ErrInvalidTransaction)
 	case open && producer.Epoch() == batch.ProducerEpoch():
 		return 0, nil
 	case open:
-		return 0, fmt.Errorf("the transaction of epoch %d is still open: %w", producer.Epoch(), ErrConcurrentTransactions)
+		return 0, fmt.Errorf("the transaction of epoch %d is still open: %w", producer.Epoch(), apierr.ErrConcurrentTransactions)
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	v := p.verified[batch.ProducerID()]
 	number := v.begins(batch.ProducerEpoch(), generation)
 	if number == 0 {
-		return 0, fmt.Errorf("not verified: %w", ErrConcurrentTransactions) // when it comes again, the coordinator is asked
+		return 0, fmt.Errorf("not verified: %w", apierr.ErrConcurrentTransactions) // when it comes again, the coordinator is asked
 	}
 	first := v.firstSequence
 	if number == 1 { // The producer id is new, so the partition cannot have forgotten it.
 		first = 0
 	}
 	if producer.Empty() && batch.BaseSequence() > first {
-		return 0, fmt.Errorf("sequence %d arrived before %d: %w", batch.BaseSequence(), first, ErrOutOfOrderSequence)
+		return 0, fmt.Errorf("sequence %d arrived before %d: %w", batch.BaseSequence(), first, apierr.ErrOutOfOrderSequence)
 	}
 	return number, nil
 }
@@ -167,7 +168,7 @@ func (p *partitionState) checkTransaction(batch record.Batch, producer *producer
 // verificationFailed forgets v unless it was replaced. If the producer will retry, v stays for its
 // firstSequence; it permits nothing until the coordinator has answered.
 func (p *partitionState) verificationFailed(producer int64, v *verifiedProducer, cause error) {
-	if isRetriableJoin(cause) || errors.Is(cause, ErrTimedOut) {
+	if isRetriableJoin(cause) || errors.Is(cause, apierr.ErrTimedOut) {
 		return
 	}
 	p.mu.Lock()
@@ -196,14 +197,14 @@ func (sq *sequencer) checkMarker(it *sequencerItem) (bool, error) {
 	p.endVerified(marker.ID, marker.Number)
 	producer, err := sq.producers.Get(marker.Key)
 	if err != nil {
-		return false, fmt.Errorf("%w: %w", ErrStorage, err)
+		return false, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	open := producer.Transaction.Number
 	switch {
 	case open == 0:
 		return false, nil // nothing was written here, or the marker was
 	case marker.Number == 0 && producer.Epoch() > marker.Epoch: // from an administrator
-		return false, fmt.Errorf("epoch %d, the transaction has %d: %w", marker.Epoch, producer.Epoch(), ErrInvalidProducerEpoch)
+		return false, fmt.Errorf("epoch %d, the transaction has %d: %w", marker.Epoch, producer.Epoch(), apierr.ErrInvalidProducerEpoch)
 	case marker.Number != 0 && marker.Number != open:
 		return false, nil // of an earlier one: it was sent twice
 	}
@@ -218,7 +219,7 @@ func (sq *sequencer) checkMarker(it *sequencerItem) (bool, error) {
 }
 
 func isRetriableJoin(err error) bool {
-	return errors.Is(err, ErrNotCoordinator) || errors.Is(err, ErrCoordinatorNotAvailable) || errors.Is(err, ErrConcurrentTransactions) ||
+	return errors.Is(err, apierr.ErrNotCoordinator) || errors.Is(err, apierr.ErrCoordinatorNotAvailable) || errors.Is(err, apierr.ErrConcurrentTransactions) ||
 		errors.Is(err, rpc.ErrConnectionLost)
 }
 
@@ -226,7 +227,7 @@ func isRetriableJoin(err error) bool {
 // It returns the transaction's number.
 func (b *Broker) joinTransaction(ctx context.Context, id string, producer transaction.Producer, members transaction.Members, joins bool) (uint64, error) {
 	if id == "" {
-		return 0, fmt.Errorf("batch without a transactional id: %w", ErrInvalidTransaction)
+		return 0, fmt.Errorf("batch without a transactional id: %w", apierr.ErrInvalidTransaction)
 	}
 	backoff := rpc.RetryBackoff
 	for {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/producers"
@@ -36,11 +37,11 @@ func (b *Broker) Transactions(id string) (*transaction.Coordinator, error) {
 	s := b.groupShard(id)
 	switch {
 	case s == nil:
-		return nil, ErrCoordinatorNotAvailable
+		return nil, apierr.ErrCoordinatorNotAvailable
 	case !b.MayOffer(meta.Transactions):
-		return nil, fmt.Errorf("transactions, as long as a node of the previous release may be in the cluster: %w", ErrUnsupported)
+		return nil, fmt.Errorf("transactions, as long as a node of the previous release may be in the cluster: %w", apierr.ErrUnsupported)
 	case !s.supports(meta.Transactions):
-		return nil, ErrCoordinatorLoading // its leader is about to write the level
+		return nil, apierr.ErrCoordinatorLoading // its leader is about to write the level
 	}
 	return s.transactions, nil
 }
@@ -64,7 +65,7 @@ func (b *Broker) ListTransactions() ([]transaction.Listed, error) {
 func (b *Broker) askCoordinator(ctx context.Context, id string, producer transaction.Producer, members transaction.Members, joins bool) (uint64, error) {
 	node, ok := b.Coordinator(id)
 	if !ok {
-		return 0, ErrCoordinatorNotAvailable
+		return 0, apierr.ErrCoordinatorNotAvailable
 	}
 	if node == b.config.Node {
 		return b.joinLocal(ctx, id, producer, members, joins)
@@ -76,8 +77,8 @@ func (b *Broker) askCoordinator(ctx context.Context, id string, producer transac
 	w.Members(members)
 	w.Timeout(ctx)
 	r, err := rpc.Call(ctx, b.config.Replication, node, kinds.CallJoinTransaction, w)
-	if errors.Is(err, ErrLeaderNotAvailable) {
-		return 0, fmt.Errorf("node %d cannot be reached: %w", node, ErrCoordinatorNotAvailable)
+	if errors.Is(err, apierr.ErrLeaderNotAvailable) {
+		return 0, fmt.Errorf("node %d cannot be reached: %w", node, apierr.ErrCoordinatorNotAvailable)
 	}
 	if err != nil {
 		return 0, err
@@ -85,7 +86,7 @@ func (b *Broker) askCoordinator(ctx context.Context, id string, producer transac
 	if number := r.Int(); !r.Invalid {
 		return uint64(number), nil
 	}
-	return 0, fmt.Errorf("malformed response from node %d: %w", node, ErrCoordinatorNotAvailable)
+	return 0, fmt.Errorf("malformed response from node %d: %w", node, apierr.ErrCoordinatorNotAvailable)
 }
 
 func (b *Broker) joinLocal(ctx context.Context, id string, producer transaction.Producer, members transaction.Members, joins bool) (uint64, error) {
@@ -103,7 +104,7 @@ func (b *Broker) handleJoinTransaction(ctx context.Context, r *rpc.Reader, w *rp
 	id, producer, joins := string(r.Bytes()), r.Producer(), r.Bool()
 	members, wait := r.Members(), r.Timeout()
 	if r.Invalid {
-		return fmt.Errorf("malformed request about a transaction: %w", ErrInvalidRequest)
+		return fmt.Errorf("malformed request about a transaction: %w", apierr.ErrInvalidRequest)
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -145,7 +146,7 @@ func (b *Broker) endEverywhere(ctx context.Context, id string, s *transaction.St
 		}
 		leader, _ := b.Leader(p)
 		if leader < 0 {
-			return fmt.Errorf("partition %d: %w", p, ErrLeaderNotAvailable)
+			return fmt.Errorf("partition %d: %w", p, apierr.ErrLeaderNotAvailable)
 		}
 		r := to(leader)
 		r.members.Partitions = append(r.members.Partitions, p)
@@ -153,7 +154,7 @@ func (b *Broker) endEverywhere(ctx context.Context, id string, s *transaction.St
 	for _, g := range s.Groups {
 		leader, ok := b.Coordinator(g)
 		if !ok {
-			return fmt.Errorf("group %s: %w", g, ErrCoordinatorNotAvailable)
+			return fmt.Errorf("group %s: %w", g, apierr.ErrCoordinatorNotAvailable)
 		}
 		r := to(leader)
 		r.members.Groups = append(r.members.Groups, g)
@@ -191,7 +192,7 @@ func (b *Broker) handleEndTransaction(ctx context.Context, r *rpc.Reader, _ *rpc
 	end := endRequest{producer: r.Producer(), number: uint64(r.Int()), commit: r.Bool(), coordinatorEpoch: int32(r.Int()), members: r.Members()}
 	wait := r.Timeout()
 	if r.Invalid {
-		return fmt.Errorf("malformed end of a transaction: %w", ErrInvalidRequest)
+		return fmt.Errorf("malformed end of a transaction: %w", apierr.ErrInvalidRequest)
 	}
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
@@ -209,7 +210,7 @@ func (b *Broker) endLocal(ctx context.Context, r *endRequest) error {
 		})
 	}
 	for _, err := range b.WriteMarkers(ctx, r.producer, r.number, r.commit, r.coordinatorEpoch, r.members.Partitions) {
-		if !errors.Is(err, ErrUnknownTopicOrPartition) { // deleted meanwhile
+		if !errors.Is(err, apierr.ErrUnknownTopicOrPartition) { // deleted meanwhile
 			failed = cmp.Or(failed, err)
 		}
 	}
@@ -243,7 +244,7 @@ func (b *Broker) WriteMarkers(ctx context.Context, producer transaction.Producer
 			errs[o.i] = o.err
 		case <-ctx.Done():
 			for i := range errs { // of those that have an outcome already, the caller asks again
-				errs[i] = cmp.Or(errs[i], fmt.Errorf("%w: %w", ErrTimedOut, ctx.Err()))
+				errs[i] = cmp.Or(errs[i], fmt.Errorf("%w: %w", apierr.ErrTimedOut, ctx.Err()))
 			}
 			return errs
 		}
@@ -270,7 +271,7 @@ func (b *Broker) writeMarker(p *Partition, marker *producers.Boundary, coordinat
 func (b *Broker) CommitInTransaction(ctx context.Context, id string, epoch int16, joins bool, r *group.TransactionalCommit) (group.Response, error) {
 	s := b.groupShard(r.Group)
 	if s == nil {
-		return nil, ErrCoordinatorNotAvailable
+		return nil, apierr.ErrCoordinatorNotAvailable
 	}
 	producer, members := transaction.Producer{ID: r.ProducerID, Epoch: epoch}, transaction.Members{Groups: []string{r.Group}}
 	return s.coordinator.CommitInTransaction(ctx, r, func(ctx context.Context) (uint64, error) {

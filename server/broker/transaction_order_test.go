@@ -8,6 +8,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/producers"
@@ -104,7 +105,7 @@ func TestFirstBatchOfTransactionIsNotOvertaken(t *testing.T) {
 				p := c.initTransactions("one")
 				prepare(p)
 				p.sequence[0] = 1
-				if err := p.send("t", 0, "second").Err; !errors.Is(err, ErrOutOfOrderSequence) {
+				if err := p.send("t", 0, "second").Err; !errors.Is(err, apierr.ErrOutOfOrderSequence) {
 					t.Fatalf("sequence 1 before sequence 0: %v", err)
 				}
 				p.sequence[0] = 0
@@ -144,9 +145,9 @@ func TestLowestSequenceOutlastsFailedVerification(t *testing.T) {
 			t.Fatal(err)
 		}
 		producer := transaction.Producer{ID: 7}
-		state.verificationFailed(producer.ID, state.needsVerification(producer, 40), ErrCoordinatorNotAvailable)
+		state.verificationFailed(producer.ID, state.needsVerification(producer, 40), apierr.ErrCoordinatorNotAvailable)
 		state.needsVerification(producer, 41).transaction = 2
-		for sequence, want := range map[int32]error{40: nil, 41: ErrOutOfOrderSequence} {
+		for sequence, want := range map[int32]error{40: nil, 41: apierr.ErrOutOfOrderSequence} {
 			builder := record.NewBuilder()
 			builder.ProducerID, builder.ProducerEpoch, builder.BaseSequence = producer.ID, 0, sequence
 			builder.Add(0, nil, nil, nil)

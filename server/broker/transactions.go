@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/producers"
 )
@@ -218,7 +219,7 @@ func (b *Broker) abortedBetween(p *partitionState, t *partitionTransactions, fro
 				chunk, err = layout.ParseAborted(row)
 			}
 			if err != nil {
-				return nil, fmt.Errorf("%w: %w", ErrStorage, err)
+				return nil, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 			}
 		}
 		for _, a := range chunk {

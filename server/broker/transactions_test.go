@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/transaction"
 )
 
@@ -48,11 +49,11 @@ func (p *testProducer) coordinate(what string, ask func(*transaction.Coordinator
 			if err == nil {
 				err = ask(t)
 			}
-			if !errors.Is(err, ErrNotCoordinator) {
+			if !errors.Is(err, apierr.ErrNotCoordinator) {
 				return err
 			}
 		}
-		return ErrNotCoordinator
+		return apierr.ErrNotCoordinator
 	})
 }
 
@@ -236,9 +237,9 @@ func TestLateBatch(t *testing.T) {
 		late.sequence = map[int32]int32{}
 		p.end(true)
 		c.mustHave("t", 0, "in time") // the marker is written
-		checkError(t, "in a partition that the transaction has not written to", late.send("t", 1, "late").Err, ErrProducerFenced)
+		checkError(t, "in a partition that the transaction has not written to", late.send("t", 1, "late").Err, apierr.ErrProducerFenced)
 		late.sequence[0] = 1
-		checkError(t, "in one that it has", late.send("t", 0, "late").Err, ErrProducerFenced)
+		checkError(t, "in one that it has", late.send("t", 0, "late").Err, apierr.ErrProducerFenced)
 		c.mustHave("t", 0, "in time")
 		c.mustHave("t", 1)
 	})
@@ -256,7 +257,7 @@ func TestTransactionTimeout(t *testing.T) {
 		c.mustHave("t", 0)
 		time.Sleep(65 * time.Second)
 		c.mustHave("t", 0, "after it")
-		if err := p.send("t", 0, "more").Err; !errors.Is(err, ErrProducerFenced) && !errors.Is(err, ErrInvalidProducerEpoch) {
+		if err := p.send("t", 0, "more").Err; !errors.Is(err, apierr.ErrProducerFenced) && !errors.Is(err, apierr.ErrInvalidProducerEpoch) {
 			t.Errorf("a producer whose transaction timed out: %v", err)
 		}
 		again := c.initTransactions("one")
@@ -288,7 +289,7 @@ func TestStreamsRefuseTransactions(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
 		c.create("t", 1, "eventstore.enable", "true")
 		err := c.initTransactions("one").send("t", 0, "x").Err
-		if checkError(t, "an event store", err, ErrPolicyViolation); err != nil && !strings.Contains(err.Error(), "without transactions") {
+		if checkError(t, "an event store", err, apierr.ErrPolicyViolation); err != nil && !strings.Contains(err.Error(), "without transactions") {
 			t.Errorf("the error does not say what to do: %v", err)
 		}
 	})

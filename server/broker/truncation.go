@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/layout"
 )
 
@@ -64,7 +65,7 @@ func (p *partitionState) streamStart(key []byte) (start layout.StreamStart, err 
 		return start, err
 	}
 	if start, err = layout.ReadStreamStart(p.shard.broker.config.Index, p.shard.id, p.id, key); err != nil {
-		return start, fmt.Errorf("%w: %w", ErrStorage, err)
+		return start, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	return start, nil
 }

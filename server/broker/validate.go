@@ -15,21 +15,21 @@ import (
 func (p *Partition) checkHeader(batch record.Batch) error {
 	switch limit := p.MaxBatchBytes(); {
 	case len(batch) > limit:
-		return fmt.Errorf("batch of %d bytes, limit %d: %w", len(batch), limit, ErrMessageTooLarge)
+		return fmt.Errorf("batch of %d bytes, limit %d: %w", len(batch), limit, apierr.ErrMessageTooLarge)
 	case batch.IsControl():
-		return fmt.Errorf("control batch from a client: %w", ErrInvalidRecord)
+		return fmt.Errorf("control batch from a client: %w", apierr.ErrInvalidRecord)
 	case batch.IsTransactional() && p.topic.Options.EventStore:
-		return fmt.Errorf("topic %s has streams, whose versions have no gaps: write to it without transactions: %w", p.topic.Name, ErrPolicyViolation)
+		return fmt.Errorf("topic %s has streams, whose versions have no gaps: write to it without transactions: %w", p.topic.Name, apierr.ErrPolicyViolation)
 	case batch.IsTransactional() && batch.ProducerID() < 0:
-		return fmt.Errorf("transactional batch without a producer: %w", ErrInvalidRecord)
+		return fmt.Errorf("transactional batch without a producer: %w", apierr.ErrInvalidRecord)
 	case batch.Codec() > record.CodecZstd:
-		return fmt.Errorf("codec %d: %w", batch.Codec(), ErrUnsupportedCompression)
+		return fmt.Errorf("codec %d: %w", batch.Codec(), apierr.ErrUnsupportedCompression)
 	case batch.RecordCount() <= 0 || batch.LastOffsetDelta() != batch.RecordCount()-1:
-		return fmt.Errorf("%d records up to offset delta %d: %w", batch.RecordCount(), batch.LastOffsetDelta(), ErrInvalidRecord)
+		return fmt.Errorf("%d records up to offset delta %d: %w", batch.RecordCount(), batch.LastOffsetDelta(), apierr.ErrInvalidRecord)
 	case batch.ProducerID() >= 0 && (batch.ProducerEpoch() < 0 || batch.BaseSequence() < 0):
-		return fmt.Errorf("producer epoch %d, sequence %d: %w", batch.ProducerEpoch(), batch.BaseSequence(), ErrInvalidRecord)
+		return fmt.Errorf("producer epoch %d, sequence %d: %w", batch.ProducerEpoch(), batch.BaseSequence(), apierr.ErrInvalidRecord)
 	case batch.IsLogAppendTime() && !p.topic.Options.LogAppendTime:
-		return fmt.Errorf("batch claims to have the broker's time: %w", ErrInvalidTimestamp)
+		return fmt.Errorf("batch claims to have the broker's time: %w", apierr.ErrInvalidTimestamp)
 	}
 	return nil
 }
@@ -63,12 +63,12 @@ func (p *Partition) validateRecords(batch record.Batch, now time.Time, reader *r
 		if limited {
 			size := left - reader.Left()
 			if left = reader.Left(); size > int(options.MaxRecordBytes) {
-				rejected = rejected.Merge(apierr.RejectRecord(i, fmt.Sprintf("%d bytes, max.decompressed.message.bytes is %d", size, options.MaxRecordBytes), ErrInvalidRecord))
+				rejected = rejected.Merge(apierr.RejectRecord(i, fmt.Sprintf("%d bytes, max.decompressed.message.bytes is %d", size, options.MaxRecordBytes), apierr.ErrInvalidRecord))
 				continue
 			}
 		}
 		if r.OffsetDelta != int32(i) {
-			return nil, apierr.RejectRecord(i, fmt.Sprintf("offset delta %d", r.OffsetDelta), ErrInvalidRecord)
+			return nil, apierr.RejectRecord(i, fmt.Sprintf("offset delta %d", r.OffsetDelta), apierr.ErrInvalidRecord)
 		}
 		if wrong := times.check(i, base+r.TimestampDelta); wrong != nil {
 			rejected = rejected.Merge(wrong)
@@ -76,13 +76,13 @@ func (p *Partition) validateRecords(batch record.Batch, now time.Time, reader *r
 		}
 		if options.Delays {
 			if err := p.checkDelay(r, base+r.TimestampDelta, now); err != nil {
-				rejected = rejected.Merge(apierr.RejectRecord(i, err.Error(), ErrInvalidRecord))
+				rejected = rejected.Merge(apierr.RejectRecord(i, err.Error(), apierr.ErrInvalidRecord))
 				continue
 			}
 		}
 		if r.Key == nil {
 			if options.Compact {
-				rejected = rejected.Merge(apierr.RejectRecord(i, "a compacted topic needs keys", ErrInvalidRecord))
+				rejected = rejected.Merge(apierr.RejectRecord(i, "a compacted topic needs keys", apierr.ErrInvalidRecord))
 			}
 			continue
 		}
@@ -113,7 +113,7 @@ func (p *Partition) validateRecords(batch record.Batch, now time.Time, reader *r
 // rejectBatch refuses a batch whose records cannot be read.
 func rejectBatch(err error) *apierr.Rejection {
 	if errors.Is(err, record.ErrTooLarge) {
-		return &apierr.Rejection{Err: fmt.Errorf("%w: %w", err, ErrMessageTooLarge)}
+		return &apierr.Rejection{Err: fmt.Errorf("%w: %w", err, apierr.ErrMessageTooLarge)}
 	}
-	return &apierr.Rejection{Err: fmt.Errorf("%w: %w", err, ErrCorruptMessage)}
+	return &apierr.Rejection{Err: fmt.Errorf("%w: %w", err, apierr.ErrCorruptMessage)}
 }
