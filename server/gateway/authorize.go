@@ -11,7 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // A permission is what a client needs for a route.
@@ -209,7 +209,7 @@ func (s *Server) awaitRules(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, rulesTimeout)
 	defer cancel()
 	if s.broker.awaitMetadata(ctx); ctx.Err() != nil {
-		return fmt.Errorf("users and ACLs are not known yet: %w", broker.ErrLeaderNotAvailable)
+		return fmt.Errorf("users and ACLs are not known yet: %w", apierr.ErrLeaderNotAvailable)
 	}
 	return nil
 }
@@ -264,7 +264,7 @@ func (s *Server) operationsOn(r *httpserver.Request, resource access.Resource) [
 func (s *Server) recordChange(r *httpserver.Request, o access.Operation, resource access.Resource, details map[string]any, err error) {
 	if s.config.Access != nil {
 		s.config.Access.Changed(clientOf(r), r.Route(), access.Change{Operation: o, Resource: resource, Details: details, Rejected: s.isRejection(err)}, err)
-	} else if err == nil || errors.Is(err, broker.ErrTimedOut) || errors.Is(err, errPartlyDone) {
+	} else if err == nil || errors.Is(err, apierr.ErrTimedOut) || errors.Is(err, errPartlyDone) {
 		s.logger.Info("http: administrative change", "route", r.Route(), "name", truncate(resource.Name), "remote", r.RemoteHost(),
 			"details", jsonOf(details), "confirmed", err == nil)
 	}

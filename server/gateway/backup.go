@@ -13,7 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // maxBackups bounds the memory and the disk reads of the backups that a node sends at a time.
@@ -32,7 +32,7 @@ func (s *Server) backup(r *httpserver.Request) error {
 		return s.reject(fasthttp.StatusForbidden, errors.New("pages of other sites may not start a backup; run 'stela backup create'"))
 	}
 	if err := s.config.Broker.Ready(); err != nil {
-		return fmt.Errorf("this node is not ready: %s: %w", err.Error(), broker.ErrLeaderNotAvailable)
+		return fmt.Errorf("this node is not ready: %s: %w", err.Error(), apierr.ErrLeaderNotAvailable)
 	}
 	r.HTTP.SetContentType("application/x-tar")
 	r.HTTP.Response.Header.Set("Cache-Control", "no-store")

@@ -14,6 +14,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
 )
@@ -251,14 +252,14 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		d.checkReply(path, "post", g.request("POST", streamPath, oneEvent, "Content-Type", "text/plain"))
 		unseen := []broker.StreamEvent{{Version: 5, Value: []byte(`{"a":1}`)}, {Version: 6}}
 		for _, err := range []error{
-			broker.ErrTimedOut, broker.ErrNotLeader, broker.ErrUnknownTopicOrPartition, broker.ErrNotEventStore,
-			broker.ErrMessageTooLarge, broker.ErrInvalidRecord,
+			apierr.ErrTimedOut, apierr.ErrNotLeader, apierr.ErrUnknownTopicOrPartition, apierr.ErrNotEventStore,
+			apierr.ErrMessageTooLarge, apierr.ErrInvalidRecord,
 			&broker.ConflictError{Expected: broker.ExpectNone, Actual: 6, Unseen: unseen},
 			&broker.ConflictError{Expected: 3, Actual: -1},
 		} {
 			failure = err
 			got := post()
-			if errors.Is(err, broker.ErrNotEventStore) {
+			if errors.Is(err, apierr.ErrNotEventStore) {
 				got.header.Set("Stream-Version", "-1") // not required when there is no stream
 			}
 			d.checkReply(path, "post", got)
@@ -273,7 +274,7 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		d.checkReply(path, "get", g.request("GET", streamPath+"?from=x", ""))
 		d.checkReply(path, "get", g.request("GET", streamPath+"?limit=1", "", "Accept", "text/event-stream"))
 		g.broker.read = func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error) {
-			return eventstore.Slice{}, broker.ErrLeaderNotAvailable
+			return eventstore.Slice{}, apierr.ErrLeaderNotAvailable
 		}
 		d.checkReply(path, "get", g.request("GET", streamPath, ""))
 		for _, target := range []string{"/health/live", "/health/ready", "/metrics", "/openapi.yaml"} {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/subscription"
 )
@@ -39,7 +39,7 @@ func identityOf(r *recordline.Record) eventIdentity {
 
 func (c *copySearch) run(ctx context.Context) error {
 	if err := subscription.AwaitOffset(ctx, c.replica, c.partition, c.end); err != nil {
-		return fmt.Errorf("%w: %w", broker.ErrLeaderNotAvailable, err)
+		return fmt.Errorf("%w: %w", apierr.ErrLeaderNotAvailable, err)
 	}
 	c.byID, c.byOffset, c.next = map[eventIdentity][]int{}, map[record.Offset]int{}, map[string]int64{}
 	ids, taken := map[streams.EventID]bool{}, map[record.Offset]bool{}
@@ -79,7 +79,7 @@ func (c *copySearch) run(ctx context.Context) error {
 		}
 	}
 	if ctx.Err() != nil {
-		return fmt.Errorf("search the streams: %w", broker.ErrTimedOut)
+		return fmt.Errorf("search the streams: %w", apierr.ErrTimedOut)
 	}
 	return c.checkMarkers()
 }

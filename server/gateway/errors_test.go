@@ -13,13 +13,13 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // Every error of the broker and the metadata has a response.
 func TestEverySentinelIsMapped(t *testing.T) {
 	s := newServer(Config{Logger: slog.New(slog.DiscardHandler)}.withDefaults(), brokerAPI{})
-	for _, sentinel := range broker.Sentinels() {
+	for _, sentinel := range apierr.Sentinels() {
 		if !slices.ContainsFunc(s.mappings, func(m errorMapping) bool { return errors.Is(m.cause, sentinel) }) {
 			t.Errorf("%q is not in the table", sentinel)
 		}

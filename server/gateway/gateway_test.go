@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
 )
@@ -224,7 +225,7 @@ func TestKeepAlive(t *testing.T) {
 func TestMetricsCountRequests(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
 		g.broker.append = func(context.Context, *eventstore.AppendRequest) (eventstore.AppendResult, error) {
-			return eventstore.AppendResult{}, fmt.Errorf("shard 1: %w", broker.ErrNotLeader)
+			return eventstore.AppendResult{}, fmt.Errorf("shard 1: %w", apierr.ErrNotLeader)
 		}
 		g.request("POST", streamPath, oneEvent, "Content-Type", contentBatch)
 		g.request("GET", "/nowhere", "")

@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/browse"
 	"github.com/stela-db/stela/server/meta"
@@ -103,7 +104,7 @@ func (s *Server) cancelMessage(r *httpserver.Request) error {
 		return err
 	}
 	err = s.config.Queues.Cancel(r.Context, r.Variable("group"), p, offset)
-	if err == nil || errors.Is(err, broker.ErrTimedOut) {
+	if err == nil || errors.Is(err, apierr.ErrTimedOut) {
 		s.recordChange(r, access.Read, groupOf(r), map[string]any{"topic": p.Topic().Name, "cancelled": fmt.Sprintf("%d/%d", p.Number(), offset)}, err)
 	}
 	if err != nil {

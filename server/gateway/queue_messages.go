@@ -15,7 +15,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/browse"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
@@ -141,7 +141,7 @@ func (s *Server) acknowledge(r *httpserver.Request) error {
 	stale, unconfirmed := []string{}, []string{}
 	for i := range acks {
 		switch a := &acks[i]; {
-		case errors.Is(a.Err, broker.ErrTimedOut):
+		case errors.Is(a.Err, apierr.ErrTimedOut):
 			unconfirmed, err = append(unconfirmed, a.Receipt.String()), a.Err
 		case a.Err != nil:
 			stale = append(stale, a.Receipt.String())
@@ -195,7 +195,7 @@ func (s *Server) parseAcknowledgements(r *httpserver.Request) (acks []queue.Ackn
 	case len(acks) == 0:
 		return nil, badRequest("there is no receipt; send JSON such as %s", example)
 	case len(body.Renew) > 0 && !s.config.Broker.View().Group(r.Variable("group")).Options.Renew:
-		return nil, fmt.Errorf("%w: %w", delivery.ErrNoRenewal, broker.ErrPolicyViolation)
+		return nil, fmt.Errorf("%w: %w", delivery.ErrNoRenewal, apierr.ErrPolicyViolation)
 	}
 	return acks, addNotes(acks, body.Errors, body.RetryAfter, s.config.Broker.Now().UTC())
 }

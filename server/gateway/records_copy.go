@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/streams"
 )
@@ -44,7 +44,7 @@ func (s *Server) copyEvents(r *httpserver.Request, u *upload) []error {
 		if errors.Join(failures...) == nil {
 			return []error{s.repeatTruncations(r, u)}
 		}
-		isOther := func(err error) bool { return err != nil && !errors.Is(err, broker.ErrVersionConflict) }
+		isOther := func(err error) bool { return err != nil && !errors.Is(err, apierr.ErrVersionConflict) }
 		if seen == nil || attempt == maxCopyAttempts || slices.ContainsFunc(failures, isOther) {
 			return failures
 		}
@@ -83,7 +83,7 @@ func (s *Server) findCopies(ctx context.Context, u *upload) (map[int32]record.Of
 		return nil, err
 	}
 	if topic.ID() != u.topic.ID {
-		return nil, fmt.Errorf("topic %q: %w", u.topic.Name, broker.ErrUnknownTopicOrPartition)
+		return nil, fmt.Errorf("topic %q: %w", u.topic.Name, apierr.ErrUnknownTopicOrPartition)
 	}
 	members, seen := map[int32][]int{}, map[int32]record.Offset{}
 	for i, number := range u.partitions {

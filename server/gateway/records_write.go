@@ -21,6 +21,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/streams"
@@ -187,11 +188,11 @@ func (s *Server) planWrites(u *upload) (writes []*partitionWrite, err error) {
 			at = now.UnixMilli()
 		}
 		if !w.partition.AcceptsTime(at, now) {
-			return nil, fmt.Errorf("record %d: its time is too far from now for this topic; leave it out: %w", i+1, broker.ErrInvalidTimestamp)
+			return nil, fmt.Errorf("record %d: its time is too far from now for this topic; leave it out: %w", i+1, apierr.ErrInvalidTimestamp)
 		}
 		alone.Reset()
 		if alone.Add(at, r.Key, r.Value, r.Headers); alone.Bytes() > limit {
-			return nil, fmt.Errorf("record %d has %d bytes, limit %d: %w", i+1, alone.Bytes(), limit, broker.ErrMessageTooLarge)
+			return nil, fmt.Errorf("record %d has %d bytes, limit %d: %w", i+1, alone.Bytes(), limit, apierr.ErrMessageTooLarge)
 		}
 		// The batch header in alone.Bytes covers the longer offset and time of a later record.
 		if len(w.batches) == 0 || w.batches[len(w.batches)-1].Bytes()+alone.Bytes() > limit {
@@ -270,7 +271,7 @@ func respondStored(r *httpserver.Request, u *upload, failures []error) error {
 	case failure == nil:
 		respondJSON(r, fasthttp.StatusCreated, fmt.Appendf(nil, `{"records":%s}`, positions))
 		return nil
-	case errors.Is(failure, broker.ErrTimedOut) || errors.Is(failure, broker.ErrNotEnoughReplicasAfterAppend):
+	case errors.Is(failure, apierr.ErrTimedOut) || errors.Is(failure, apierr.ErrNotEnoughReplicasAfterAppend):
 		p = newProblem(fasthttp.StatusGatewayTimeout, "outcome-unknown", "the outcome is unknown; a retry may store records twice", "%v", cause)
 		p.RetryAfter = 1
 	case u.written.Load():

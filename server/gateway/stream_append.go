@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/meta"
@@ -90,7 +91,7 @@ func (s *Server) append(r *httpserver.Request) error {
 // changes the topic for all its users, so it takes the permission to alter its configs.
 func (s *Server) appendOrConvert(r *httpserver.Request, request *eventstore.AppendRequest) (eventstore.AppendResult, error) {
 	result, err := s.broker.append(r.Context, request)
-	if !errors.Is(err, broker.ErrNotEventStore) {
+	if !errors.Is(err, apierr.ErrNotEventStore) {
 		return result, err
 	}
 	if !s.allows(r, access.AlterConfigs, topicOf(r)) {
@@ -104,19 +105,19 @@ func (s *Server) appendOrConvert(r *httpserver.Request, request *eventstore.Appe
 	case errors.Is(err, meta.ErrPolicyViolation):
 		return result, rejectedConversion{err.Error()}
 	case errors.Is(err, meta.ErrUnknownTopic):
-		return result, fmt.Errorf("topic %q: %w", request.Topic, broker.ErrUnknownTopicOrPartition)
+		return result, fmt.Errorf("topic %q: %w", request.Topic, apierr.ErrUnknownTopicOrPartition)
 	case err != nil: // No event was stored, so the client may simply try again.
-		return result, fmt.Errorf("%s: %w", err.Error(), broker.ErrLeaderNotAvailable)
+		return result, fmt.Errorf("%s: %w", err.Error(), apierr.ErrLeaderNotAvailable)
 	}
 	return s.broker.append(r.Context, request)
 }
 
-// A rejectedConversion is a broker.ErrNotEventStore with the reason why the topic stays ordinary.
+// A rejectedConversion is a apierr.ErrNotEventStore with the reason why the topic stays ordinary.
 type rejectedConversion struct{ message string }
 
 func (e rejectedConversion) Error() string { return e.message }
 
-func (rejectedConversion) Unwrap() error { return broker.ErrNotEventStore }
+func (rejectedConversion) Unwrap() error { return apierr.ErrNotEventStore }
 
 // appendError returns the response to an append that failed. For a conflict, it has the current version and
 // the events that the client has not seen, which saves the client a read. After If-Match or
@@ -125,7 +126,7 @@ func (s *Server) appendError(r *httpserver.Request, err error, conditions *appen
 	var conflict *broker.ConflictError
 	if !errors.As(err, &conflict) {
 		if errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) {
-			return errors.Join(broker.ErrTimedOut, err) // it may have been committed
+			return errors.Join(apierr.ErrTimedOut, err) // it may have been committed
 		}
 		return err
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
 )
@@ -241,14 +242,14 @@ func (s *Server) readProblem(request *eventstore.ReadRequest, err error) error {
 }
 
 func endedEarly(err error) bool {
-	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, broker.ErrTimedOut)
+	return errors.Is(err, context.DeadlineExceeded) || errors.Is(err, context.Canceled) || errors.Is(err, apierr.ErrTimedOut)
 }
 
 // definite returns the error of a request that changes nothing. Its outcome cannot be unknown, so
-// the result does not wrap broker.ErrTimedOut, which would give 504.
+// the result does not wrap apierr.ErrTimedOut, which would give 504.
 func definite(err error) error {
 	if endedEarly(err) {
-		return fmt.Errorf("%w: %s", broker.ErrLeaderNotAvailable, err.Error())
+		return fmt.Errorf("%w: %s", apierr.ErrLeaderNotAvailable, err.Error())
 	}
 	return err
 }

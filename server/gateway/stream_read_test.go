@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/eventstore"
 )
@@ -163,7 +164,7 @@ func TestReadWaitsForVersion(t *testing.T) {
 func TestReadOutOfTime(t *testing.T) {
 	withGateway(t, Config{}, func(g *testGateway) {
 		g.broker.read = func(context.Context, *eventstore.ReadRequest) (eventstore.Slice, error) {
-			return eventstore.Slice{}, fmt.Errorf("looking: %w", broker.ErrTimedOut)
+			return eventstore.Slice{}, fmt.Errorf("looking: %w", apierr.ErrTimedOut)
 		}
 		if got := g.request("GET", streamPath, ""); got.status != 503 || !strings.Contains(got.body, "no-leader") {
 			t.Errorf("%d %s", got.status, got.body)

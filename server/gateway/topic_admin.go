@@ -12,7 +12,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -134,7 +134,7 @@ func (s *Server) alterTopic(r *httpserver.Request) error {
 		}
 	}
 	for i, step := range steps {
-		if err := step(false); err != nil && i > 0 && !errors.Is(err, broker.ErrTimedOut) {
+		if err := step(false); err != nil && i > 0 && !errors.Is(err, apierr.ErrTimedOut) {
 			return newProblem(fasthttp.StatusConflict, "partly-stored", "the partitions were added, but the configs were not changed", "%v", err)
 		} else if err != nil {
 			return changeProblem(err)
@@ -212,7 +212,7 @@ func (s *Server) admitChange(r *httpserver.Request, partitions int) error {
 
 // changeProblem replaces the advice for appends, which is to retry with the same event ids.
 func changeProblem(err error) error {
-	if !errors.Is(err, broker.ErrTimedOut) {
+	if !errors.Is(err, apierr.ErrTimedOut) {
 		return err
 	}
 	p := newProblem(fasthttp.StatusGatewayTimeout, "outcome-unknown", "the outcome is unknown; check whether the change was made", "%v", err)

@@ -7,7 +7,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -56,7 +56,7 @@ func (r *request) reassign(name string, p *kmsg.AlterPartitionAssignmentsRequest
 	b := r.broker()
 	topic := b.View().TopicByName(name)
 	if _, ok := partitionNumber(topic, p.Partition); !ok {
-		return b.Metadata().NotFoundError(broker.ErrUnknownTopicOrPartition)
+		return b.Metadata().NotFoundError(apierr.ErrUnknownTopicOrPartition)
 	}
 	if p.Replicas == nil {
 		return errNoReassignment

@@ -10,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -151,7 +151,7 @@ func (r *request) setTokenExpiry(t *access.Token, after time.Duration) (timestam
 		return t.Expires.UnixMilli(), nil // An administrator may only shorten the validity.
 	}
 	err = r.alterAccess([]access.Row{t.ExpiryRow(expires)})
-	if errors.Is(err, broker.ErrInvalidRequest) || errors.Is(err, meta.ErrInvalidRequest) { // somebody has removed it meanwhile
+	if errors.Is(err, apierr.ErrInvalidRequest) || errors.Is(err, meta.ErrInvalidRequest) { // somebody has removed it meanwhile
 		err = fmt.Errorf("%w: %w", errNoToken, err)
 	}
 	if err != nil {

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -55,7 +55,7 @@ func configEntries(r *request, in *kmsg.DescribeConfigsRequestResource) ([]meta.
 		}
 		topic := view.TopicByName(in.ResourceName)
 		if topic == nil {
-			return nil, broker.ErrUnknownTopicOrPartition
+			return nil, apierr.ErrUnknownTopicOrPartition
 		}
 		return view.DescribeTopic(topic, in.ConfigNames...), nil
 	case kmsg.ConfigResourceTypeBroker:

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -98,7 +98,7 @@ func (r *request) partitionSizes(topic *meta.Topic, partitions []int32) (kmsg.De
 				out.Partitions = append(out.Partitions, p)
 			}
 		}
-		if err != nil && !errors.Is(err, broker.ErrUnknownTopicOrPartition) && !errors.Is(err, broker.ErrLeaderNotAvailable) {
+		if err != nil && !errors.Is(err, apierr.ErrUnknownTopicOrPartition) && !errors.Is(err, apierr.ErrLeaderNotAvailable) {
 			return out, err
 		}
 	}

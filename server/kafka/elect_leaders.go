@@ -8,7 +8,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // ElectLeaders (key 43), versions 0 to 2.
@@ -70,7 +70,7 @@ func electLeaders(r *request, in *kmsg.ElectLeadersRequest) kmsg.Response {
 			if !first(topicPartition{t.Topic, number}) {
 				continue
 			}
-			err := r.broker().Metadata().NotFoundError(broker.ErrUnknownTopicOrPartition)
+			err := r.broker().Metadata().NotFoundError(apierr.ErrUnknownTopicOrPartition)
 			if _, ok := partitionNumber(topic, number); ok {
 				err = e.elect(topic.Partitions[number].Shard)
 			}
@@ -128,7 +128,7 @@ func (e *election) electShard(id record.Shard) error {
 		return errElectionNotNeeded
 	}
 	err := b.ElectPreferredLeader(e.ctx, id)
-	if errors.Is(err, broker.ErrLeaderNotAvailable) {
+	if errors.Is(err, apierr.ErrLeaderNotAvailable) {
 		return fmt.Errorf("%w: %w", errPreferredLeader, err)
 	}
 	return err

@@ -9,7 +9,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
@@ -55,9 +55,9 @@ var kafkaCodes = []struct {
 	code *kerr.Error
 }{
 	// First, because an error with an unknown outcome may wrap one that says that nothing was done.
-	{broker.ErrTimedOut, kerr.RequestTimedOut},
+	{apierr.ErrTimedOut, kerr.RequestTimedOut},
 	// Early, because conflicts are common.
-	{broker.ErrVersionConflict, kerr.InvalidRecord},
+	{apierr.ErrVersionConflict, kerr.InvalidRecord},
 
 	{errReplicaOnly, kerr.ClusterAuthorizationFailed},
 	{errEmptyTransaction, kerr.InvalidRequest},
@@ -115,38 +115,38 @@ var kafkaCodes = []struct {
 	{errNameOrID, kerr.InvalidRequest},
 	{errTimestampKind, kerr.UnsupportedVersion},
 
-	{broker.ErrUnknownTopicOrPartition, kerr.UnknownTopicOrPartition},
-	{broker.ErrNotLeader, kerr.NotLeaderForPartition},
-	{broker.ErrLeaderNotAvailable, kerr.LeaderNotAvailable},
-	{broker.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},
-	{broker.ErrMessageTooLarge, kerr.MessageTooLarge},
-	{broker.ErrCorruptMessage, kerr.CorruptMessage},
-	{broker.ErrInvalidRecord, kerr.InvalidRecord},
-	{broker.ErrInvalidTimestamp, kerr.InvalidTimestamp},
-	{broker.ErrUnsupportedCompression, kerr.UnsupportedCompressionType},
-	{broker.ErrInvalidTransaction, kerr.InvalidTxnState},
-	{broker.ErrTransactionAbortable, kerr.TransactionAbortable},
-	{broker.ErrConcurrentTransactions, kerr.ConcurrentTransactions},
-	{broker.ErrProducerFenced, kerr.ProducerFenced},
-	{broker.ErrInvalidProducerIDMapping, kerr.InvalidProducerIDMapping},
-	{broker.ErrInvalidTransactionTimeout, kerr.InvalidTransactionTimeout},
-	{broker.ErrTransactionalIDNotFound, kerr.TransactionalIDNotFound},
-	{broker.ErrOutOfOrderSequence, kerr.OutOfOrderSequenceNumber},
-	{broker.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
-	{broker.ErrFencedLeaderEpoch, kerr.FencedLeaderEpoch},
-	{broker.ErrUnknownLeaderEpoch, kerr.UnknownLeaderEpoch},
-	{broker.ErrNotCoordinator, kerr.NotCoordinator},
-	{broker.ErrCoordinatorLoading, kerr.CoordinatorLoadInProgress},
-	{broker.ErrCoordinatorNotAvailable, kerr.CoordinatorNotAvailable},
-	{broker.ErrNotController, kerr.NotController},
-	{broker.ErrPolicyViolation, kerr.PolicyViolation},
-	{broker.ErrInvalidRequest, kerr.InvalidRequest},
-	{broker.ErrNotEventStore, kerr.PolicyViolation},
-	{broker.ErrUnsupported, kerr.UnsupportedVersion},
-	{broker.ErrStorage, kerr.KafkaStorageError},
-	{broker.ErrShuttingDown, kerr.NotController},
-	{broker.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
-	{broker.ErrNotEnoughReplicasAfterAppend, kerr.NotEnoughReplicasAfterAppend},
+	{apierr.ErrUnknownTopicOrPartition, kerr.UnknownTopicOrPartition},
+	{apierr.ErrNotLeader, kerr.NotLeaderForPartition},
+	{apierr.ErrLeaderNotAvailable, kerr.LeaderNotAvailable},
+	{apierr.ErrOffsetOutOfRange, kerr.OffsetOutOfRange},
+	{apierr.ErrMessageTooLarge, kerr.MessageTooLarge},
+	{apierr.ErrCorruptMessage, kerr.CorruptMessage},
+	{apierr.ErrInvalidRecord, kerr.InvalidRecord},
+	{apierr.ErrInvalidTimestamp, kerr.InvalidTimestamp},
+	{apierr.ErrUnsupportedCompression, kerr.UnsupportedCompressionType},
+	{apierr.ErrInvalidTransaction, kerr.InvalidTxnState},
+	{apierr.ErrTransactionAbortable, kerr.TransactionAbortable},
+	{apierr.ErrConcurrentTransactions, kerr.ConcurrentTransactions},
+	{apierr.ErrProducerFenced, kerr.ProducerFenced},
+	{apierr.ErrInvalidProducerIDMapping, kerr.InvalidProducerIDMapping},
+	{apierr.ErrInvalidTransactionTimeout, kerr.InvalidTransactionTimeout},
+	{apierr.ErrTransactionalIDNotFound, kerr.TransactionalIDNotFound},
+	{apierr.ErrOutOfOrderSequence, kerr.OutOfOrderSequenceNumber},
+	{apierr.ErrInvalidProducerEpoch, kerr.InvalidProducerEpoch},
+	{apierr.ErrFencedLeaderEpoch, kerr.FencedLeaderEpoch},
+	{apierr.ErrUnknownLeaderEpoch, kerr.UnknownLeaderEpoch},
+	{apierr.ErrNotCoordinator, kerr.NotCoordinator},
+	{apierr.ErrCoordinatorLoading, kerr.CoordinatorLoadInProgress},
+	{apierr.ErrCoordinatorNotAvailable, kerr.CoordinatorNotAvailable},
+	{apierr.ErrNotController, kerr.NotController},
+	{apierr.ErrPolicyViolation, kerr.PolicyViolation},
+	{apierr.ErrInvalidRequest, kerr.InvalidRequest},
+	{apierr.ErrNotEventStore, kerr.PolicyViolation},
+	{apierr.ErrUnsupported, kerr.UnsupportedVersion},
+	{apierr.ErrStorage, kerr.KafkaStorageError},
+	{apierr.ErrShuttingDown, kerr.NotController},
+	{apierr.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
+	{apierr.ErrNotEnoughReplicasAfterAppend, kerr.NotEnoughReplicasAfterAppend},
 
 	{meta.ErrTopicExists, kerr.TopicAlreadyExists},
 	{meta.ErrInvalidTopic, kerr.InvalidTopicException},

@@ -13,6 +13,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/group"
 )
@@ -85,12 +86,12 @@ func TestErrorCode(t *testing.T) {
 		err  error
 		code *kerr.Error
 	}{
-		{broker.ErrNotLeader, kerr.NotLeaderForPartition},
-		{fmt.Errorf("partition 3: %w", broker.ErrOffsetOutOfRange), kerr.OffsetOutOfRange},
+		{apierr.ErrNotLeader, kerr.NotLeaderForPartition},
+		{fmt.Errorf("partition 3: %w", apierr.ErrOffsetOutOfRange), kerr.OffsetOutOfRange},
 		{&broker.ConflictError{Actual: 4}, kerr.InvalidRecord},
 		{group.ErrMemberIDRequired, kerr.MemberIDRequired},
 		{errors.New("nobody knows"), kerr.UnknownServerError},
-		{fmt.Errorf("%w: %w", broker.ErrNotLeader, broker.ErrTimedOut), kerr.RequestTimedOut},
+		{fmt.Errorf("%w: %w", apierr.ErrNotLeader, apierr.ErrTimedOut), kerr.RequestTimedOut},
 	} {
 		if got := errorCode(c.err); got != c.code.Code {
 			t.Errorf("%v: code %d, wanted %d", c.err, got, c.code.Code)
@@ -100,9 +101,9 @@ func TestErrorCode(t *testing.T) {
 		err  error
 		code *kerr.Error
 	}{
-		{broker.ErrTimedOut, kerr.CoordinatorNotAvailable},
-		{broker.ErrNotLeader, kerr.NotCoordinator},
-		{broker.ErrShuttingDown, kerr.NotCoordinator},
+		{apierr.ErrTimedOut, kerr.CoordinatorNotAvailable},
+		{apierr.ErrNotLeader, kerr.NotCoordinator},
+		{apierr.ErrShuttingDown, kerr.NotCoordinator},
 		{group.ErrLeadershipLost, kerr.NotCoordinator},
 		{group.ErrUnknownMember, kerr.UnknownMemberID},
 	} {
@@ -126,10 +127,10 @@ func TestClientsKnowCoordinatorErrors(t *testing.T) {
 	)
 	// Errors that concern a node or its leadership, not the request.
 	passing := []error{
-		broker.ErrNotLeader, broker.ErrLeaderNotAvailable, broker.ErrTimedOut, broker.ErrNotCoordinator, broker.ErrCoordinatorLoading,
-		broker.ErrCoordinatorNotAvailable, broker.ErrNotController, broker.ErrStorage, broker.ErrShuttingDown, group.ErrLeadershipLost,
+		apierr.ErrNotLeader, apierr.ErrLeaderNotAvailable, apierr.ErrTimedOut, apierr.ErrNotCoordinator, apierr.ErrCoordinatorLoading,
+		apierr.ErrCoordinatorNotAvailable, apierr.ErrNotController, apierr.ErrStorage, apierr.ErrShuttingDown, group.ErrLeadershipLost,
 		group.ErrTooManyGroups, // until some group expires or is deleted
-		fmt.Errorf("%w: %w", broker.ErrNotCoordinator, broker.ErrStorage), fmt.Errorf("the disk: %w", broker.ErrCoordinatorNotAvailable),
+		fmt.Errorf("%w: %w", apierr.ErrNotCoordinator, apierr.ErrStorage), fmt.Errorf("the disk: %w", apierr.ErrCoordinatorNotAvailable),
 	}
 	for _, c := range []struct {
 		request string
@@ -150,8 +151,8 @@ func TestClientsKnowCoordinatorErrors(t *testing.T) {
 	}
 	fetched := []int16{unknownTopic, notLeader, storage, fenced, unknownEpoch, outOfRange, corrupt, unknown}
 	for _, err := range []error{
-		broker.ErrUnknownTopicOrPartition, broker.ErrLeaderNotAvailable, broker.ErrNotLeader, broker.ErrStorage, broker.ErrShuttingDown,
-		broker.ErrNotController, broker.ErrFencedLeaderEpoch, broker.ErrUnknownLeaderEpoch, broker.ErrOffsetOutOfRange,
+		apierr.ErrUnknownTopicOrPartition, apierr.ErrLeaderNotAvailable, apierr.ErrNotLeader, apierr.ErrStorage, apierr.ErrShuttingDown,
+		apierr.ErrNotController, apierr.ErrFencedLeaderEpoch, apierr.ErrUnknownLeaderEpoch, apierr.ErrOffsetOutOfRange,
 	} {
 		if got := partitionErrorCode(err); !slices.Contains(fetched, got) {
 			t.Errorf("a partition's leader: code %d for %q, clients know %v", got, err, fetched)
@@ -161,10 +162,10 @@ func TestClientsKnowCoordinatorErrors(t *testing.T) {
 		got, want int16
 		what      string
 	}{
-		{syncGroupErrorCode(broker.ErrCoordinatorLoading), rebalance, "sync while the coordinator loads"},
-		{heartbeatErrorCode(broker.ErrCoordinatorLoading), 0, "heartbeat while the coordinator loads"},
-		{offsetFetchErrorCode(broker.ErrCoordinatorNotAvailable), notCoordinator, "offsets behind a commit that was lost"},
-		{partitionErrorCode(broker.ErrLeaderNotAvailable), notLeader, "fetch of a topic that is not known yet"},
+		{syncGroupErrorCode(apierr.ErrCoordinatorLoading), rebalance, "sync while the coordinator loads"},
+		{heartbeatErrorCode(apierr.ErrCoordinatorLoading), 0, "heartbeat while the coordinator loads"},
+		{offsetFetchErrorCode(apierr.ErrCoordinatorNotAvailable), notCoordinator, "offsets behind a commit that was lost"},
+		{partitionErrorCode(apierr.ErrLeaderNotAvailable), notLeader, "fetch of a topic that is not known yet"},
 		{offsetCommitErrorCode(group.ErrGroupTooLarge), 28, "a commit that is too large"},
 	} {
 		if c.got != c.want {

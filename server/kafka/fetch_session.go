@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -274,7 +275,7 @@ func (p *sessionPartition) find(r *request, usesIDs bool, reads *topicAccess) (*
 		if r.broker().View().TopicByName(t.name) != nil {
 			return nil, errOtherTopicID
 		}
-		return nil, broker.ErrUnknownTopicOrPartition
+		return nil, apierr.ErrUnknownTopicOrPartition
 	}
 	return partition, err
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 )
 
@@ -113,7 +114,7 @@ func TestFetchResponses(t *testing.T) {
 					{name: "empty", id: record.TopicID{2}, first: 3},
 				},
 				slots:  []int{0, -1, 1},
-				errors: []error{nil, broker.ErrOffsetOutOfRange, nil},
+				errors: []error{nil, apierr.ErrOffsetOutOfRange, nil},
 			}
 			result := &broker.FetchResult{Partitions: []broker.FetchedPartition{
 				{HighWatermark: 10, StableOffset: 10, LogStartOffset: 2, Batches: [][]byte{batches[:100], batches[100:]}},

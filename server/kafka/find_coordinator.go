@@ -3,7 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 // FindCoordinator (key 10), versions 0 to 6.
@@ -58,11 +58,11 @@ func coordinator(r *request, kind int8, key string) (endpoint, error) {
 	}
 	node, ok := r.broker().Coordinator(key)
 	if !ok {
-		return none, broker.ErrCoordinatorNotAvailable
+		return none, apierr.ErrCoordinatorNotAvailable
 	}
 	e, ok := r.connection.endpoint(node)
 	if !ok {
-		return none, broker.ErrCoordinatorNotAvailable
+		return none, apierr.ErrCoordinatorNotAvailable
 	}
 	return e, nil
 }

@@ -6,7 +6,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/transaction"
 )
 
@@ -42,8 +42,8 @@ func (r *request) coordinatorOf(id string) (*transaction.Coordinator, error) {
 
 func idempotentProducer(r *request) (transaction.Producer, error) {
 	id, epoch, err := r.broker().Metadata().InitProducerID(r.ctx)
-	if errors.Is(err, broker.ErrNotController) || errors.Is(err, broker.ErrTimedOut) || errors.Is(err, broker.ErrShuttingDown) {
-		err = broker.ErrCoordinatorLoading // the node could not get a block of ids; Kafka returns the same code, and clients retry
+	if errors.Is(err, apierr.ErrNotController) || errors.Is(err, apierr.ErrTimedOut) || errors.Is(err, apierr.ErrShuttingDown) {
+		err = apierr.ErrCoordinatorLoading // the node could not get a block of ids; Kafka returns the same code, and clients retry
 	}
 	if err != nil {
 		return transaction.NoProducer, err

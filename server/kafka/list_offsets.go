@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 )
 
@@ -73,9 +74,9 @@ func checkLeaderEpoch(b *broker.Broker, partition record.Partition, known int32)
 	}
 	switch _, epoch := b.Leader(partition); {
 	case known < epoch:
-		return broker.ErrFencedLeaderEpoch
+		return apierr.ErrFencedLeaderEpoch
 	case known > epoch:
-		return broker.ErrUnknownLeaderEpoch
+		return apierr.ErrUnknownLeaderEpoch
 	}
 	return nil
 }

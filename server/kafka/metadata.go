@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -141,7 +142,7 @@ func (r *request) findTopic(name string, create bool) (*meta.Topic, error) {
 		return nil, err
 	}
 	if !create && !meta.IsInternal(name) {
-		return nil, b.Metadata().NotFoundError(broker.ErrUnknownTopicOrPartition)
+		return nil, b.Metadata().NotFoundError(apierr.ErrUnknownTopicOrPartition)
 	}
 	topic, err := b.Metadata().AutoCreate(r.ctx, name)
 	switch {
@@ -149,9 +150,9 @@ func (r *request) findTopic(name string, create bool) (*meta.Topic, error) {
 		if !meta.IsInternal(name) {
 			r.autoCreated = append(r.autoCreated, name)
 		}
-	case errors.Is(err, broker.ErrUnknownTopicOrPartition) || errors.Is(err, meta.ErrInvalidTopic):
-	case errors.Is(err, broker.ErrNotController) || errors.Is(err, broker.ErrTimedOut) || errors.Is(err, broker.ErrShuttingDown):
-		err = broker.ErrLeaderNotAvailable // clients retry
+	case errors.Is(err, apierr.ErrUnknownTopicOrPartition) || errors.Is(err, meta.ErrInvalidTopic):
+	case errors.Is(err, apierr.ErrNotController) || errors.Is(err, apierr.ErrTimedOut) || errors.Is(err, apierr.ErrShuttingDown):
+		err = apierr.ErrLeaderNotAvailable // clients retry
 	default:
 		r.connection.server.clientLog.warn("kafka: topic was not created", "topic", name, "error", err)
 	}
@@ -203,7 +204,7 @@ func (m *metadataResponse) topic(topic *meta.Topic) kmsg.MetadataResponseTopic {
 		p.OfflineReplicas = m.replicas.Offline(topic.Partitions[i].Shard)
 		if !m.reachable(p.Leader) {
 			p.Leader = -1
-			p.ErrorCode = m.request.code(broker.ErrLeaderNotAvailable)
+			p.ErrorCode = m.request.code(apierr.ErrLeaderNotAvailable)
 		}
 	}
 	return t

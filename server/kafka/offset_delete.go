@@ -3,7 +3,7 @@ package kafka
 import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/group"
 )
 
@@ -40,7 +40,7 @@ func offsetDelete(r *request, in *kmsg.OffsetDeleteRequest) kmsg.Response {
 			partition.Partition = p.Partition
 			partitionErr := results[topicPartition{topic.Topic, p.Partition}]
 			if _, ok := partitionNumber(known, p.Partition); !ok {
-				partitionErr = broker.ErrUnknownTopicOrPartition
+				partitionErr = apierr.ErrUnknownTopicOrPartition
 			}
 			partition.ErrorCode = r.code(partitionErr)
 			topic.Partitions = append(topic.Partitions, partition)

@@ -9,6 +9,7 @@ import (
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -260,7 +261,7 @@ func (p *produceDecoder) partition(topic *producedTopic, remaining int) error {
 		return err
 	}
 	if counted.given && accepted && history.ID(counted.value) != p.connection.server.config.Broker.View().Lineage().Present() {
-		p.withdrawLastBatch(fmt.Errorf("%w: %w", history.ErrLost, broker.ErrPolicyViolation))
+		p.withdrawLastBatch(fmt.Errorf("%w: %w", history.ErrLost, apierr.ErrPolicyViolation))
 	} else if expected.given && accepted {
 		slot.conditional = true
 		batch := &p.batches[len(p.batches)-1]
@@ -290,7 +291,7 @@ func (p *produceDecoder) lookupPartition(topic string, index int32, size int) (*
 	}
 	if size > min(largest, frame.MaxBytes) {
 		return nil, fmt.Errorf("batch of %d bytes, the topic takes %d (max.message.bytes, but never more than %d): %w",
-			size, largest, meta.MaxMessageBytes, broker.ErrMessageTooLarge)
+			size, largest, meta.MaxMessageBytes, apierr.ErrMessageTooLarge)
 	}
 	return partition, nil
 }
@@ -359,10 +360,10 @@ func checkBatch(b record.Batch, version int16) error {
 	}
 	const zstdVersion = 7
 	if version < zstdVersion && b.Codec() == record.CodecZstd {
-		return fmt.Errorf("zstd in version %d of produce: %w", version, broker.ErrUnsupportedCompression)
+		return fmt.Errorf("zstd in version %d of produce: %w", version, apierr.ErrUnsupportedCompression)
 	}
 	if b.IsControl() {
-		return fmt.Errorf("clients may not write control records: %w", broker.ErrInvalidRecord)
+		return fmt.Errorf("clients may not write control records: %w", apierr.ErrInvalidRecord)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 )
 
@@ -224,7 +225,7 @@ func (pr *produceResponse) appendPartition(out *responseWriter, r *request, topi
 		}
 		out.nullableString(errorMessage(result.Err))
 	}
-	if pr.version >= 10 && errors.Is(result.Err, broker.ErrNotLeader) {
+	if pr.version >= 10 && errors.Is(result.Err, apierr.ErrNotLeader) {
 		leaders.appendLeader(out, pr.connection, 0, topic.name, p.index)
 		return
 	}

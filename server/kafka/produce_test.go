@@ -17,6 +17,7 @@ import (
 	"github.com/stela-db/stela/internal/budget"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 )
 
@@ -40,7 +41,7 @@ func fakeProduce(t testing.TB, s *Server, stream []byte) (responses [][]byte, ba
 	c.producer = &produceState{
 		find: func(topic string, index int32) (*broker.Partition, int, error) {
 			if topic != "known" || index < 0 || index > 2 {
-				return nil, 0, broker.ErrUnknownTopicOrPartition
+				return nil, 0, apierr.ErrUnknownTopicOrPartition
 			}
 			return nil, 1000, nil
 		},

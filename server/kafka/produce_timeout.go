@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 const (
@@ -15,7 +15,7 @@ const (
 )
 
 // errProduceTimeout is the result of a batch that was neither committed nor rejected in time.
-var errProduceTimeout = fmt.Errorf("not committed within the request's timeout, and it may still be: %w", broker.ErrTimedOut)
+var errProduceTimeout = fmt.Errorf("not committed within the request's timeout, and it may still be: %w", apierr.ErrTimedOut)
 
 // produceTimeout returns the timeout of a Produce request, within the bounds above.
 func produceTimeout(timeoutMillis int32) time.Duration {

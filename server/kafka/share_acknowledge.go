@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
@@ -191,12 +192,12 @@ func (x *shareExchange) decodeAcks(batches []ackBatch) (acks []delivery.Ack, err
 		types := b.AcknowledgeTypes
 		if b.FirstOffset <= previous || b.LastOffset < b.FirstOffset || b.LastOffset >= math.MaxInt64>>1 ||
 			len(types) != 1 && int64(len(types)) != b.LastOffset-b.FirstOffset+1 {
-			return nil, fmt.Errorf("acknowledgements must ascend, and have one type or one for each offset: %w", broker.ErrInvalidRequest)
+			return nil, fmt.Errorf("acknowledgements must ascend, and have one type or one for each offset: %w", apierr.ErrInvalidRequest)
 		}
 		for i, kind := range types {
 			offset, outcome := record.Offset(b.FirstOffset)+record.Offset(i), delivery.Outcome(kind)
 			if outcome > highest || len(acks) >= maxPartitions {
-				return nil, fmt.Errorf("too many acknowledgements, or type %d is not allowed in this request: %w", kind, broker.ErrInvalidRequest)
+				return nil, fmt.Errorf("too many acknowledgements, or type %d is not allowed in this request: %w", kind, apierr.ErrInvalidRequest)
 			}
 			if i == 0 || kind != types[i-1] {
 				acks = append(acks, delivery.Ack{First: offset, Outcome: outcome})

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/queue"
@@ -76,7 +77,7 @@ func (x *shareExchange) prepareFetch(in *kmsg.ShareFetchRequest) (err error) {
 		for _, p := range in.Topics[i].Partitions {
 			named := sharePartition{in.Topics[i].TopicID, p.Partition}
 			if added = append(added, named); len(p.AcknowledgementBatches) > 0 && in.ShareSessionEpoch == initialEpoch {
-				return fmt.Errorf("a new session has nothing to acknowledge: %w", broker.ErrInvalidRequest)
+				return fmt.Errorf("a new session has nothing to acknowledge: %w", apierr.ErrInvalidRequest)
 			} else if len(p.AcknowledgementBatches) > 0 {
 				x.addAcks(named, p.AcknowledgementBatches)
 			} else if in.ShareSessionEpoch == initialEpoch {
@@ -137,7 +138,7 @@ func (x *shareExchange) addDelivered(fetched *queue.Fetched) error {
 	}
 	all := closing
 	if !c.server.noteLocks(x.session, fetched.Partitions) {
-		all = broker.ErrNotLeader
+		all = apierr.ErrNotLeader
 	}
 	rulesChanged := c.server.accessRules() != r.rules
 	lostGroup := rulesChanged && x.checkGroup() != nil

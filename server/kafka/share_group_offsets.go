@@ -4,7 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/log/record"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 )
@@ -88,9 +88,9 @@ func alterShareOffsets(r *request, in *kmsg.AlterShareGroupOffsetsRequest) kmsg.
 		for _, change := range asked.Partitions {
 			var err error
 			if _, exists := partitionNumber(t, change.Partition); !exists {
-				err = broker.ErrUnknownTopicOrPartition
+				err = apierr.ErrUnknownTopicOrPartition
 			} else if change.StartOffset < 0 {
-				err = broker.ErrOffsetOutOfRange
+				err = apierr.ErrOffsetOutOfRange
 			} else if offsets[t] == nil {
 				offsets[t] = map[int32]record.Offset{change.Partition: record.Offset(change.StartOffset)}
 			} else {
@@ -123,7 +123,7 @@ func deleteShareOffsets(r *request, in *kmsg.DeleteShareGroupOffsetsRequest) kms
 		topic := kmsg.NewDeleteShareGroupOffsetsResponseTopic()
 		topic.Topic, topic.TopicID = asked.Topic, r.topicID(asked.Topic)
 		if known.Subscription(topic.TopicID) == nil {
-			topic.ErrorCode, topic.ErrorMessage = r.code(broker.ErrUnknownTopicOrPartition), new("the group has no state in this topic")
+			topic.ErrorCode, topic.ErrorMessage = r.code(apierr.ErrUnknownTopicOrPartition), new("the group has no state in this topic")
 		} else {
 			ids = append(ids, topic.TopicID)
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
@@ -57,7 +58,7 @@ type shareSessions struct {
 // session fetches after the changes.
 func (r *request) enterShareSession(group, member string, epoch int32, added, forgotten []sharePartition) (*shareSession, []sharePartition, error) {
 	if meta.CheckGroupName(group) != nil || meta.CheckGroupName(member) != nil {
-		return nil, nil, fmt.Errorf("the group and the member need ids of at most 255 bytes: %w", broker.ErrInvalidRequest)
+		return nil, nil, fmt.Errorf("the group and the member need ids of at most 255 bytes: %w", apierr.ErrInvalidRequest)
 	}
 	c, server := r.connection, r.connection.server
 	key, all := shareSessionKey{group, member, c.client.Principal}, &server.shareSessions

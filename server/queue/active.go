@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
@@ -16,7 +17,7 @@ import (
 const maxShardPending = 1_000_000
 
 // errNotSubscribed makes a Kafka client retry until its heartbeat has subscribed the queue.
-var errNotSubscribed = fmt.Errorf("the queue does not consume this topic: %w", broker.ErrUnknownTopicOrPartition)
+var errNotSubscribed = fmt.Errorf("the queue does not consume this topic: %w", apierr.ErrUnknownTopicOrPartition)
 
 // An active is the delivery state of a queue in a partition that this node leads.
 type active struct {
@@ -59,7 +60,7 @@ func (c *commit) wait(ctx context.Context) error {
 	case <-c.done:
 		return c.err
 	case <-ctx.Done():
-		return fmt.Errorf("%w: %w", broker.ErrTimedOut, ctx.Err())
+		return fmt.Errorf("%w: %w", apierr.ErrTimedOut, ctx.Err())
 	}
 }
 
@@ -76,7 +77,7 @@ func (s *Service) take(l *leadership, id delivery.ID) (*active, error) {
 			return a, nil
 		}
 		if a.yield(); err != nil {
-			return nil, fmt.Errorf("%w: %w", broker.ErrStorage, err)
+			return nil, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 	}
 }
@@ -111,7 +112,7 @@ func (s *Service) use(ctx context.Context, group string, p *broker.Partition, wo
 
 func (s *Service) useIn(l *leadership, id delivery.ID, work func(*active) error) (*commit, error) {
 	if l.isOver() {
-		return nil, broker.ErrNotLeader
+		return nil, apierr.ErrNotLeader
 	}
 	a, err := s.take(l, id)
 	if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/rpc"
 )
@@ -19,7 +20,7 @@ const (
 	maxCallsPerNode = 24
 )
 
-var errMalformed = fmt.Errorf("malformed message from another node: %w", broker.ErrInvalidRequest)
+var errMalformed = fmt.Errorf("malformed message from another node: %w", apierr.ErrInvalidRequest)
 
 // A shardHandler answers a call to the leader of a shard.
 type shardHandler func(ctx context.Context, l *leadership, request *rpc.Reader, response *rpc.Writer) error
@@ -39,7 +40,7 @@ func (s *Service) handleCalls() {
 			shards, err := s.broker.CoordinatorShards()
 			switch {
 			case err != nil || version > s.broker.View().Version():
-				return fmt.Errorf("node %d is catching up: %w", s.broker.Node(), broker.ErrLeaderNotAvailable)
+				return fmt.Errorf("node %d is catching up: %w", s.broker.Node(), apierr.ErrLeaderNotAvailable)
 			case number < 1 || number > int64(len(shards)):
 				return errMalformed
 			}
@@ -75,8 +76,8 @@ func (s *Service) call(ctx context.Context, shard broker.CoordinatorShard, kind 
 
 // unavailable replaces a timeout of a call whose outcome cannot matter.
 func unavailable(shard broker.CoordinatorShard, err error) error {
-	if errors.Is(err, broker.ErrTimedOut) {
-		return fmt.Errorf("the leader of shard %d does not respond: %w", shard.ID(), broker.ErrLeaderNotAvailable)
+	if errors.Is(err, apierr.ErrTimedOut) {
+		return fmt.Errorf("the leader of shard %d does not respond: %w", shard.ID(), apierr.ErrLeaderNotAvailable)
 	}
 	return err
 }
@@ -85,7 +86,7 @@ func (s *Service) callNode(ctx context.Context, node int32, shard broker.Coordin
 	var w rpc.Writer
 	switch {
 	case node < 0:
-		return nil, fmt.Errorf("shard %d: %w", shard.ID(), broker.ErrLeaderNotAvailable)
+		return nil, fmt.Errorf("shard %d: %w", shard.ID(), apierr.ErrLeaderNotAvailable)
 	case node == s.broker.Node():
 		err := s.serve(ctx, shard, s.handlers[kind], rpc.NewReader(request), &w)
 		return rpc.NewReader(w), err
@@ -95,7 +96,7 @@ func (s *Service) callNode(ctx context.Context, node int32, shard broker.Coordin
 	case slots <- struct{}{}:
 		defer func() { <-slots }()
 	case <-ctx.Done():
-		return nil, fmt.Errorf("node %d has too many requests in flight: %w", node, broker.ErrLeaderNotAvailable)
+		return nil, fmt.Errorf("node %d has too many requests in flight: %w", node, apierr.ErrLeaderNotAvailable)
 	}
 	w.Int(int64(shard.ID()))
 	w.Int(int64(s.broker.View().Version()))
@@ -150,7 +151,7 @@ func callEach[T any](ctx context.Context, s *Service, kind uint8, items []T, par
 	}
 	var failed error
 	for range byShard {
-		if err := <-outcomes; failed == nil || errors.Is(err, broker.ErrTimedOut) {
+		if err := <-outcomes; failed == nil || errors.Is(err, apierr.ErrTimedOut) {
 			failed = err
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/rpc"
@@ -24,7 +25,7 @@ func (s *Service) appendCopy(ctx context.Context, target *broker.Partition, e *s
 	builder := record.NewBuilder()
 	builder.Add(s.broker.Now().UnixMilli(), e.Key, e.Value, append(withoutLetterHeaders(e.Headers), headers...))
 	if builder.Bytes() > target.MaxBatchBytes() {
-		return fmt.Errorf("a record of %d bytes exceeds max.message.bytes: %w", builder.Bytes(), broker.ErrMessageTooLarge)
+		return fmt.Errorf("a record of %d bytes exceeds max.message.bytes: %w", builder.Bytes(), apierr.ErrMessageTooLarge)
 	}
 	_, err := s.broker.Append(ctx, target, builder)
 	return err
@@ -59,10 +60,10 @@ func (s *Service) handleCopy(ctx context.Context, _ *leadership, r *rpc.Reader, 
 		}
 		e, err := s.readOne(ctx, source, offset)
 		if e == nil {
-			return cmp.Or(err, fmt.Errorf("the record has just been removed: %w", broker.ErrInvalidRecord))
+			return cmp.Or(err, fmt.Errorf("the record has just been removed: %w", apierr.ErrInvalidRecord))
 		}
 		if err = s.appendCopy(ctx, target, e, headers); isBadRecord(err) && target.Shard().Leader() != s.broker.Node() {
-			return broker.ErrNotLeader // The record was only too large to be forwarded.
+			return apierr.ErrNotLeader // The record was only too large to be forwarded.
 		}
 		return err
 	})

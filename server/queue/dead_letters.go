@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
@@ -49,7 +50,7 @@ func (s *Service) runBurials(a *active) {
 	for problem := ""; ; {
 		next, err := s.nextBurial(a, stored, problem)
 		switch {
-		case err == nil && len(next.dead) == 0, errors.Is(err, broker.ErrNotLeader):
+		case err == nil && len(next.dead) == 0, errors.Is(err, apierr.ErrNotLeader):
 			return
 		case errors.Is(err, errNotSubscribed):
 			if s.stopBurying(a) {
@@ -148,7 +149,7 @@ func (s *Service) storeLetters(name string, options *meta.GroupOptions, source *
 
 // isBadRecord reports whether a topic has rejected a batch for its contents.
 func isBadRecord(err error) bool {
-	return errors.Is(err, broker.ErrInvalidRecord) || errors.Is(err, broker.ErrMessageTooLarge)
+	return errors.Is(err, apierr.ErrInvalidRecord) || errors.Is(err, apierr.ErrMessageTooLarge)
 }
 
 // buildLetters returns a batch of at most so many letters and bytes, and the records that they are for.
@@ -254,7 +255,7 @@ func (s *Service) deadLetterPartition(ctx context.Context, name string, source i
 	}
 	topic := s.broker.View().TopicByName(name)
 	if topic == nil || !topic.Options.TakesDeadLetters {
-		return nil, fmt.Errorf("dead-letter topic %s: %w", name, broker.ErrUnknownTopicOrPartition)
+		return nil, fmt.Errorf("dead-letter topic %s: %w", name, apierr.ErrUnknownTopicOrPartition)
 	}
 	return s.broker.PartitionOf(topic, source%int32(len(topic.Partitions)))
 }

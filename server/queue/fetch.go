@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 )
@@ -36,7 +37,7 @@ type Acks struct {
 	Partition *broker.Partition
 	List      []delivery.Ack
 	Rejected  []error // for each of List; nil if there are none
-	Err       error   // of all of them; with broker.ErrTimedOut the outcome is unknown
+	Err       error   // of all of them; with apierr.ErrTimedOut the outcome is unknown
 
 	commit *commit
 }
@@ -213,7 +214,7 @@ func (s *Service) confirm(ctx context.Context, f *Fetch, result *Fetched, since 
 			proven[l] = d.Err == nil
 		}
 		if d.Err != nil {
-			s.Withdraw(f, d, broker.ErrNotLeader)
+			s.Withdraw(f, d, apierr.ErrNotLeader)
 		}
 	}
 }

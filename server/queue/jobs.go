@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
@@ -187,7 +188,7 @@ func (s *Service) Cancel(ctx context.Context, name string, p *broker.Partition, 
 	case result == delivery.InFlight:
 		return ErrInFlight
 	case result == delivery.TooManyCancelled:
-		return fmt.Errorf("the partition has %d cancelled messages that no worker has reached; start a worker, or reset the queue: %w", delivery.MaxPending, broker.ErrPolicyViolation)
+		return fmt.Errorf("the partition has %d cancelled messages that no worker has reached; start a worker, or reset the queue: %w", delivery.MaxPending, apierr.ErrPolicyViolation)
 	}
 	return ErrNotWaiting
 }
@@ -196,12 +197,12 @@ func (s *Service) checkCancellations(ctx context.Context) error {
 	if s.broker.View().Supports(meta.QueueOutcomes) || s.broker.Metadata().AwaitFeature(ctx, meta.QueueOutcomes) {
 		return nil
 	}
-	return fmt.Errorf("changes to single messages have to wait until every node runs this release: %w", broker.ErrUnsupported)
+	return fmt.Errorf("changes to single messages have to wait until every node runs this release: %w", apierr.ErrUnsupported)
 }
 
 func (s *Service) handleCancel(ctx context.Context, l *leadership, r *rpc.Reader, w *rpc.Writer) error {
 	if !l.shard.Supports(meta.QueueOutcomes) {
-		return fmt.Errorf("the shard has not reached the cluster's feature level: %w", broker.ErrLeaderNotAvailable)
+		return fmt.Errorf("the shard has not reached the cluster's feature level: %w", apierr.ErrLeaderNotAvailable)
 	}
 	return s.changeEach(ctx, l, r, func(a *active, log delivery.Log, offset record.Offset) error {
 		result, err := a.state.Cancel(log, offset)

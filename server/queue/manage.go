@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
@@ -17,7 +18,7 @@ import (
 var ErrConsumerGroup = errors.New("a consumer group has this name; choose another one for the queue, or delete that group")
 
 func isTransient(err error) bool {
-	return errors.Is(err, broker.ErrLeaderNotAvailable) || errors.Is(err, broker.ErrNotLeader)
+	return errors.Is(err, apierr.ErrLeaderNotAvailable) || errors.Is(err, apierr.ErrNotLeader)
 }
 
 // Find returns a queue, or an error that wraps group.ErrGroupNotFound.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
@@ -127,7 +127,7 @@ type Assignment struct {
 func (s *Service) Heartbeat(ctx context.Context, by Caller, name string, beat *Member) (Assignment, error) {
 	switch {
 	case beat.ID == "" || beat.Epoch < -1 || beat.Epoch == 0 && len(beat.Topics) == 0:
-		return Assignment{}, fmt.Errorf("a member needs an id, and topics when it joins: %w", broker.ErrInvalidRequest)
+		return Assignment{}, fmt.Errorf("a member needs an id, and topics when it joins: %w", apierr.ErrInvalidRequest)
 	case len(beat.ID) > maxNameBytes || len(beat.Rack) > maxNameBytes:
 		return Assignment{}, group.ErrNameTooLong
 	}
@@ -168,8 +168,8 @@ func (s *Service) Heartbeat(ctx context.Context, by Caller, name string, beat *M
 
 // coordinatorError makes a member retry after its topic was deleted under it.
 func coordinatorError(err error) error {
-	if errors.Is(err, meta.ErrUnknownTopicID) || errors.Is(err, broker.ErrUnknownTopicOrPartition) {
-		return broker.ErrCoordinatorLoading
+	if errors.Is(err, meta.ErrUnknownTopicID) || errors.Is(err, apierr.ErrUnknownTopicOrPartition) {
+		return apierr.ErrCoordinatorLoading
 	}
 	return err
 }
@@ -232,7 +232,7 @@ func (s *Service) handleMembers(ctx context.Context, l *leadership, r *rpc.Reade
 	if !s.broker.View().Group(name).IsQueue {
 		response, err := l.shard.Group(ctx, &group.Describe{Group: name})
 		if err != nil {
-			return fmt.Errorf("%s: %w", err.Error(), broker.ErrLeaderNotAvailable)
+			return fmt.Errorf("%s: %w", err.Error(), apierr.ErrLeaderNotAvailable)
 		}
 		taken = response.(*group.DescribeResult).State != group.StateDead
 	}

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -18,10 +18,10 @@ func TestWhichNotesAreInvalid(t *testing.T) {
 		want         error
 	}{
 		"none during an upgrade":  {mixed: true},
-		"error during an upgrade": {note: delivery.Note{Reason: "why"}, mixed: true, want: broker.ErrInvalidRequest},
-		"beyond retention":        {note: delivery.Note{Delay: 2 * time.Hour}, want: broker.ErrInvalidRequest},
+		"error during an upgrade": {note: delivery.Note{Reason: "why"}, mixed: true, want: apierr.ErrInvalidRequest},
+		"beyond retention":        {note: delivery.Note{Delay: 2 * time.Hour}, want: apierr.ErrInvalidRequest},
 		"beyond held retention":   {note: delivery.Note{Delay: 2 * time.Hour}, holds: true},
-		"in a century":            {note: delivery.Note{Delay: 100 * 365 * 24 * time.Hour}, holds: true, want: broker.ErrInvalidRequest},
+		"in a century":            {note: delivery.Note{Delay: 100 * 365 * 24 * time.Hour}, holds: true, want: apierr.ErrInvalidRequest},
 	} {
 		if err := checkNote(&c.note, &meta.GroupOptions{HoldsRetention: c.holds}, topic, !c.mixed); !errors.Is(err, c.want) {
 			t.Errorf("%s: got %v, want %v", name, err, c.want)

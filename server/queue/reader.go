@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 )
@@ -51,7 +52,7 @@ func (r *reader) Read(offset record.Offset) (delivery.Stored, error) {
 	got := &r.chunk.Partitions[0]
 	if r.from = offset; got.Err != nil {
 		got.Next = 0
-		if errors.Is(got.Err, broker.ErrOffsetOutOfRange) && offset < got.LogStartOffset { // Retention has just passed it.
+		if errors.Is(got.Err, apierr.ErrOffsetOutOfRange) && offset < got.LogStartOffset { // Retention has just passed it.
 			return delivery.Stored{First: got.LogStartOffset, Expired: true}, nil
 		}
 		return delivery.Stored{}, got.Err
@@ -59,7 +60,7 @@ func (r *reader) Read(offset record.Offset) (delivery.Stored, error) {
 	for len(r.slices) > 0 {
 		batch, rest, err := record.NextBatch(r.slices[0])
 		if err != nil {
-			return delivery.Stored{}, errors.Join(broker.ErrStorage, err)
+			return delivery.Stored{}, errors.Join(apierr.ErrStorage, err)
 		}
 		if batch.LastOffset() >= offset {
 			return delivery.Stored{First: max(offset, batch.BaseOffset()), Batch: batch, Aborted: isAborted(batch, got.Aborted)}, nil

@@ -14,6 +14,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
@@ -41,7 +42,7 @@ func (r Receipt) String() string {
 func ParseReceipt(text string) (Receipt, error) {
 	b, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	if err != nil || len(b) != receiptBytes || strings.ContainsAny(text, "\r\n") || binary.BigEndian.Uint64(b[12:]) >= 1<<62 {
-		return Receipt{}, fmt.Errorf("%.40q is not a receipt; send the one that came with the message: %w", text, broker.ErrInvalidRequest)
+		return Receipt{}, fmt.Errorf("%.40q is not a receipt; send the one that came with the message: %w", text, apierr.ErrInvalidRequest)
 	}
 	return Receipt{
 		Holder: delivery.Holder(binary.BigEndian.Uint64(b)), Partition: record.Partition(binary.BigEndian.Uint32(b[8:])),
@@ -55,7 +56,7 @@ type Acknowledgement struct {
 	Outcome delivery.Outcome
 	Note    delivery.Note
 	// Err is set by Acknowledge: nil if the outcome is confirmed, delivery.ErrNotHeld or
-	// delivery.ErrNoRenewal if it was refused, or else one that wraps broker.ErrTimedOut.
+	// delivery.ErrNoRenewal if it was refused, or else one that wraps apierr.ErrTimedOut.
 	Err error
 
 	partition *broker.Partition
@@ -73,7 +74,7 @@ func (s *Service) Acknowledge(ctx context.Context, group string, topic *meta.Top
 	}
 	for i := range acks {
 		if owner, _ := s.broker.View().Partition(acks[i].Receipt.Partition); owner == nil || owner.ID != topic.ID {
-			return fmt.Errorf("receipt %s is not from topic %s: %w", acks[i].Receipt, topic.Name, broker.ErrInvalidRequest)
+			return fmt.Errorf("receipt %s is not from topic %s: %w", acks[i].Receipt, topic.Name, apierr.ErrInvalidRequest)
 		}
 		if err := checkNote(&acks[i].Note, &g.Options, &topic.Options, s.broker.View().Supports(meta.QueueOutcomes)); err != nil {
 			return err
@@ -123,7 +124,7 @@ func (s *Service) checkAges(ctx context.Context, acks []Acknowledgement, retenti
 			age, delay := time.Now().UnixMilli()-e.Timestamp, byOffset[e.Offset]
 			if e.Timestamp > 0 && age+delay.Milliseconds() > retentionMs {
 				late = fmt.Errorf("record %d/%d is %d ms old and would expire before a retry after %v; shorten the delay or raise retention.ms (%d): %w",
-					p.Number(), e.Offset, age, delay, retentionMs, broker.ErrInvalidRequest)
+					p.Number(), e.Offset, age, delay, retentionMs, apierr.ErrInvalidRequest)
 			}
 			return late == nil
 		})
@@ -141,12 +142,12 @@ func checkNote(note *delivery.Note, queue *meta.GroupOptions, o *meta.TopicOptio
 	case !upgraded:
 		// Older nodes call the request invalid too, and workers then repeat it without notes. After
 		// ErrUnsupported they would look for another node, for as long as one is down for its upgrade.
-		return fmt.Errorf("errors and retry times have to wait until every node runs this release: %w", broker.ErrInvalidRequest)
+		return fmt.Errorf("errors and retry times have to wait until every node runs this release: %w", apierr.ErrInvalidRequest)
 	case note.Delay.Milliseconds() > delivery.MaxDelay:
-		return fmt.Errorf("the retry is more than ten years away; shorten the delay, or reject the message: %w", broker.ErrInvalidRequest)
+		return fmt.Errorf("the retry is more than ten years away; shorten the delay, or reject the message: %w", apierr.ErrInvalidRequest)
 	case expires(queue, o) && note.Delay.Milliseconds() > o.RetentionMs:
 		return fmt.Errorf("a retry after %v is later than the topic keeps the record; shorten the delay or raise retention.ms (%d): %w",
-			note.Delay, o.RetentionMs, broker.ErrInvalidRequest)
+			note.Delay, o.RetentionMs, apierr.ErrInvalidRequest)
 	}
 	note.Reason = strings.ToValidUTF8(note.Reason[:min(len(note.Reason), maxReasonBytes)], "")
 	return nil
@@ -192,7 +193,7 @@ func (s *Service) acknowledgeAll(ctx context.Context, group string, acks []Ackno
 		})
 	for _, a := range items {
 		if !a.answered {
-			a.Err = fmt.Errorf("%w: %w", broker.ErrTimedOut, cmp.Or(err, errMalformed))
+			a.Err = fmt.Errorf("%w: %w", apierr.ErrTimedOut, cmp.Or(err, errMalformed))
 		}
 	}
 	return nil

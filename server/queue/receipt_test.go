@@ -5,7 +5,7 @@ import (
 	"math"
 	"testing"
 
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/queue"
 )
 
@@ -18,7 +18,7 @@ func FuzzParseReceipt(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		receipt, err := queue.ParseReceipt(text)
 		switch {
-		case err != nil && (text == valid || !errors.Is(err, broker.ErrInvalidRequest)):
+		case err != nil && (text == valid || !errors.Is(err, apierr.ErrInvalidRequest)):
 			t.Fatal(err)
 		case err == nil && (receipt.String() != text || receipt.Offset < 0 || receipt.Offset > math.MaxInt64>>1):
 			t.Fatalf("%q is read as %#v", text, receipt)

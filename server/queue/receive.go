@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
@@ -109,7 +110,7 @@ func (s *Service) receive(ctx context.Context, request *Receive) ([]Message, err
 // CallQueueReceiveBusy appends whether the worker is busy to the request, and spare to the response.
 func (s *Service) receiveFrom(ctx context.Context, shard broker.CoordinatorShard, r *receiver) (time.Duration, error) {
 	if ctx.Err() != nil {
-		return 0, unavailable(shard, broker.ErrTimedOut)
+		return 0, unavailable(shard, apierr.ErrTimedOut)
 	}
 	// If this node's shutdown cut the call off, the records would stay locked and lose an attempt.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), attemptTimeout)
@@ -162,7 +163,7 @@ func (s *Service) handleReceive(ctx context.Context, l *leadership, r *rpc.Reade
 	}
 	topic := s.broker.View().TopicByID(record.TopicID(id))
 	if topic == nil {
-		return broker.ErrUnknownTopicOrPartition
+		return apierr.ErrUnknownTopicOrPartition
 	}
 	partitions, err := s.partitionsOf(topic)
 	if err != nil {
@@ -261,7 +262,7 @@ func (s *Service) readRanges(ctx context.Context, p *broker.Partition, ranges []
 		s.await(ctx, []*broker.Partition{p}, attemptTimeout, hasAll)
 	}
 	if done, _ := hasAll(); !done {
-		return fmt.Errorf("node %d is behind the leader: %w", s.broker.Node(), broker.ErrLeaderNotAvailable)
+		return fmt.Errorf("node %d is behind the leader: %w", s.broker.Node(), apierr.ErrLeaderNotAvailable)
 	}
 	for more := true; more && len(ranges) > 0; {
 		n := 1

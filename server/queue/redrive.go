@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
@@ -101,7 +102,7 @@ func (s *Service) RedriveOne(ctx context.Context, g *meta.Group, partition int32
 func (s *Service) openLetters(ctx context.Context, g *meta.Group) (*meta.Topic, error) {
 	topic := s.broker.View().TopicByName(g.Options.DeadLetterTopic)
 	if topic == nil {
-		return nil, fmt.Errorf("queue %q has no dead-letter topic; create one and name it in %s: %w", g.Name, meta.KeyDeadLetterTopic, broker.ErrInvalidRequest)
+		return nil, fmt.Errorf("queue %q has no dead-letter topic; create one and name it in %s: %w", g.Name, meta.KeyDeadLetterTopic, apierr.ErrInvalidRequest)
 	}
 	if subscription := g.Subscription(topic.ID); subscription != nil && subscription.Redrive {
 		return topic, nil

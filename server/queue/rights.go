@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/server/access"
-	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -138,7 +138,7 @@ func (s *Service) checkSponsor(o *meta.GroupOptions, source *meta.Topic) error {
 	case o.Sponsor.Principal == "":
 		return nil
 	case !s.accessKnown.Load():
-		return fmt.Errorf("the node is starting: %w", broker.ErrLeaderNotAvailable)
+		return fmt.Errorf("the node is starting: %w", apierr.ErrLeaderNotAvailable)
 	case s.access == nil:
 		return nil
 	}

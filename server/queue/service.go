@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/meta"
@@ -97,7 +98,7 @@ func (s *Service) checkLevel(ctx context.Context) error {
 	if s.broker.View().Supports(meta.Queues) || s.broker.Metadata().AwaitFeature(ctx, meta.Queues) {
 		return nil
 	}
-	return s.broker.Metadata().NotFoundError(fmt.Errorf("queues have to wait until every node runs this release: %w", broker.ErrUnsupported))
+	return s.broker.Metadata().NotFoundError(fmt.Errorf("queues have to wait until every node runs this release: %w", apierr.ErrUnsupported))
 }
 
 // A leadership holds what this node knows of a shard's queues during one generation of its
@@ -113,7 +114,7 @@ type leadership struct {
 	states map[delivery.ID]*active
 }
 
-// lead returns the current leadership of a shard, or broker.ErrNotLeader.
+// lead returns the current leadership of a shard, or apierr.ErrNotLeader.
 func (s *Service) lead(ctx context.Context, shard broker.CoordinatorShard) (*leadership, error) {
 	l, err := s.current(shard)
 	if err != nil || l.confirmed.Load() {
@@ -121,10 +122,10 @@ func (s *Service) lead(ctx context.Context, shard broker.CoordinatorShard) (*lea
 	}
 	// Older metadata would take the rows of a queue that was reset for outdated ones.
 	if err := s.broker.ConfirmMetadata(ctx); err != nil {
-		return nil, fmt.Errorf("%s: %w", err.Error(), broker.ErrLeaderNotAvailable)
+		return nil, fmt.Errorf("%s: %w", err.Error(), apierr.ErrLeaderNotAvailable)
 	}
 	if !shard.Supports(meta.Queues) {
-		return nil, fmt.Errorf("the shard has not reached the feature level of queues: %w", broker.ErrLeaderNotAvailable)
+		return nil, fmt.Errorf("the shard has not reached the feature level of queues: %w", apierr.ErrLeaderNotAvailable)
 	}
 	l.confirmed.Store(true)
 	return l, nil
@@ -136,7 +137,7 @@ func (s *Service) current(shard broker.CoordinatorShard) (*leadership, error) {
 	defer s.mu.Unlock()
 	generation, err := shard.Generation()
 	if s.ctx.Err() != nil {
-		err = broker.ErrNotLeader
+		err = apierr.ErrNotLeader
 	}
 	l := s.leading[shard.ID()]
 	if l != nil && (err != nil || l.generation != generation) {
@@ -153,7 +154,7 @@ func (s *Service) current(shard broker.CoordinatorShard) (*leadership, error) {
 
 func (l *leadership) isOver() bool {
 	generation, err := l.shard.Generation()
-	return errors.Is(err, broker.ErrNotLeader) || generation != l.generation
+	return errors.Is(err, apierr.ErrNotLeader) || generation != l.generation
 }
 
 // end stops the timers, which would keep the states in memory.

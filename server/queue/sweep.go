@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 )
@@ -24,11 +25,11 @@ func (s *Service) runSweeps() {
 		}
 		shards, err := s.broker.CoordinatorShards()
 		for _, shard := range shards {
-			if sweepError := s.sweep(shard); !errors.Is(sweepError, broker.ErrNotLeader) {
+			if sweepError := s.sweep(shard); !errors.Is(sweepError, apierr.ErrNotLeader) {
 				err = errors.Join(err, sweepError)
 			}
 		}
-		if failed = err != nil; errors.Is(err, broker.ErrStorage) {
+		if failed = err != nil; errors.Is(err, apierr.ErrStorage) {
 			s.config.Logger.Error("cannot read the state of queues", "error", err)
 		}
 	}
@@ -43,7 +44,7 @@ func (s *Service) sweep(shard broker.CoordinatorShard) error {
 	}
 	states, err := delivery.Summaries(shard.Rows)
 	if err != nil {
-		return errors.Join(broker.ErrStorage, err)
+		return errors.Join(apierr.ErrStorage, err)
 	}
 	l.mu.Lock()
 	loaded := slices.Collect(maps.Keys(l.states))
