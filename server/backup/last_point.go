@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -58,7 +59,7 @@ func (a *Archiver) addLastPoint(wasUploading bool) bool {
 			a.config.Logger.Info("backup: no majority is left for a last point; if the other nodes stopped cleanly, they have added it")
 			return true
 		}
-		if attempt == lastPointAttempts || !sleep(ctx, cutRetryPause) {
+		if attempt == lastPointAttempts || sleep.For(ctx, cutRetryPause) != nil {
 			a.config.Logger.Warn("backup: this node stops without adding a last point", "error", err)
 			return ctx.Err() == nil
 		}
