@@ -203,7 +203,7 @@ func decodeEvents(body []byte, request ReadRequest) ([]Event, error) {
 	}
 	events := make([]Event, 0, len(raw))
 	for i, one := range raw {
-		event, err := decodeEvent(one)
+		event, err := decodeReadEvent(one, request.Records)
 		if err != nil {
 			return nil, fmt.Errorf("parse event %d: %w", i, err)
 		}
@@ -217,12 +217,18 @@ func decodeEvents(body []byte, request ReadRequest) ([]Event, error) {
 
 // decodeEvent parses one event. Kafka producers can store anything, so a value that is invalid is
 // kept as well as possible: an error would make the whole stream unreadable.
-func decodeEvent(raw []byte) (Event, error) {
+func decodeEvent(raw []byte) (Event, error) { return decodeReadEvent(raw, false) }
+
+func decodeReadEvent(raw []byte, hasRecord bool) (Event, error) {
 	var fields map[string]json.RawMessage
 	if err := json.Unmarshal(raw, &fields); err != nil {
 		return Event{}, err
 	}
 	e := Event{Version: -1, Offset: -1}
+	if hasRecord {
+		e.Record = fields["@record"]
+		delete(fields, "@record")
+	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		if err := e.setField(name, fields[name]); err != nil {
 			return Event{}, fmt.Errorf("attribute %s: %w", name, err)

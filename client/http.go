@@ -177,7 +177,11 @@ func (request *ReadRequest) encode(types []string) string {
 // readPage reads the events of one response.
 func (s *Stream) readPage(ctx context.Context, request ReadRequest, target string) ([]Event, httpResponse, error) {
 	got, err := s.client.doHTTP(ctx, func(ctx context.Context, base string) (*http.Request, error) {
-		return http.NewRequestWithContext(ctx, http.MethodGet, base+target, nil)
+		get, err := http.NewRequestWithContext(ctx, http.MethodGet, base+target, nil)
+		if err == nil && request.Records {
+			get.Header.Set("Prefer", "records")
+		}
+		return get, err
 	})
 	if err != nil {
 		return nil, got, fmt.Errorf("read %s stream %q: %w", s.topic, s.key, err)
@@ -189,6 +193,7 @@ func (s *Stream) readPage(ctx context.Context, request ReadRequest, target strin
 		}
 		return nil, got, fmt.Errorf("read %s stream %q: %w", s.topic, s.key, rejection)
 	}
+	request.Records = got.header.Get("Preference-Applied") == "records" // Otherwise the member would be a producer's.
 	events, err := decodeEvents(got.body, request)
 	if err != nil {
 		return nil, got, fmt.Errorf("read %s stream %q: %w", s.topic, s.key, err)

@@ -75,6 +75,9 @@ type Event struct {
 	// Version and Offset are set on events that were read.
 	Version int64
 	Offset  int64
+	// Record is the stored record with all its bytes, as a line for 'stela topic import'. It is nil without
+	// ReadRequest.Records, and if the node runs an earlier release. An append ignores it.
+	Record []byte
 
 	// A read sets the remaining fields where necessary, so that the event can be appended to
 	// another stream as it is.
@@ -160,6 +163,8 @@ type ReadRequest struct {
 	// MinVersion waits until the stream has that version, 0 for its first event, or the call's context ends; nil: no
 	// wait.
 	MinVersion *int64
+	// Records asks for Event.Record, which doubles the size of the responses.
+	Records bool
 }
 
 // Read returns events and the stream's newest version. If there are fewer than the limit, the stream has no more. The

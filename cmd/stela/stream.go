@@ -46,12 +46,14 @@ type printedEvent struct {
 	Time       string            `json:"time,omitempty"`
 	Extensions map[string]string `json:"extensions,omitempty"`
 	Data       any               `json:"data"`
+	// Record is what an upload stores, since the other members lack some of its bytes.
+	Record json.RawMessage `json:"record,omitempty"`
 }
 
 func printEvent(event client.Event) printedEvent {
 	printed := printedEvent{
 		Version: event.Version, ID: event.ID, Type: event.Type, Source: event.Source, Subject: event.Subject,
-		Data: textOrBytes(event.Data),
+		Data: textOrBytes(event.Data), Record: event.Record,
 	}
 	if utf8.Valid(event.Data) && json.Valid(event.Data) {
 		printed.Data = json.RawMessage(event.Data) // decoding would round long numbers

@@ -52,7 +52,7 @@ func newStreamRead(g *globalFlags) *cobra.Command {
 const eventsPerPage = 1000
 
 func (c *streamRead) run(ctx context.Context, topic, key string) error {
-	request := client.ReadRequest{From: max(c.from, 0), FromEnd: c.backward && c.from < 0, Backward: c.backward}
+	request := client.ReadRequest{From: max(c.from, 0), FromEnd: c.backward && c.from < 0, Backward: c.backward, Records: c.Output == "json"}
 	if c.limit < 0 {
 		return command.Usagef("--limit is %d; use a positive number, or 0 for all", c.limit)
 	}

@@ -31,7 +31,8 @@ func newTopicImport(g *globalFlags) *cobra.Command {
 		Short: "Fill a topic from an export; safe to repeat and to resume",
 		Long: `Write the records of a file or of standard input to a topic, which is created
 like the exported one unless it exists. The input is an export, a download of
-the console, or the output of 'stela consume -o json', with or without gzip.
+the console, or the output of 'stela consume' or 'stela stream read' with
+-o json, with or without gzip.
 
 The whole input is checked first. Only the records that the topic lacks are
 written, so run the same command again to resume an interrupted import.`,
@@ -99,7 +100,7 @@ func (c *topicImport) upload(ctx context.Context, cluster *transfer.Cluster, lin
 	}
 	method, path, attempts := http.MethodPost, "/v1/topics/"+url.PathEscape(c.Topic)+"/records", 0
 	if lines == nil {
-		method, path = http.MethodGet, "/health/live"
+		method, path = http.MethodGet, "/v1/access?operation=delete&resource=topic:"+url.QueryEscape(c.Topic)
 	}
 	return transfer.Retry(ctx, func(ctx context.Context) (final bool, err error) {
 		request, err := http.NewRequestWithContext(ctx, method, api.scheme+"://"+api.named[attempts%len(api.named)]+path, bytes.NewReader(lines))

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 	"unicode/utf8"
 
@@ -87,10 +88,42 @@ func (d *Reader) readObject(text []byte, visit func(*Record) error) error {
 			})
 		}
 	}
-	if object.Get("events").IsArray() || object.Get("id").Exists() && object.Get("type").Exists() && object.Get("source").Exists() {
-		return errors.New("this shows events, without all bytes of their records; copy them with 'stela topic export', or download the topic's records with ?key=KEY")
+	if page := object.Get("events"); page.IsArray() {
+		return d.readEvents(page, visit)
+	}
+	if object.Get("id").Exists() && object.Get("type").Exists() && object.Get("source").Exists() {
+		return d.readEvents(gjson.Parse("["+object.Raw+"]"), visit)
 	}
 	return err
+}
+
+// readEvents visits the records of the events that 'stela stream read' prints, oldest first.
+func (d *Reader) readEvents(page gjson.Result, visit func(*Record) error) error {
+	var lines []string
+	err := each(page, func(_, event gjson.Result) error {
+		line := event.Get("record")
+		if !line.IsObject() || !line.Get("offset").Exists() {
+			return errors.New("this shows events, without all bytes of their records; copy them with 'stela topic export', or download the topic's records with ?key=KEY")
+		}
+		lines = append(lines, line.Raw)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	if page.Get("0.version").Int() > page.Get("1.version").Int() {
+		slices.Reverse(lines)
+	}
+	for _, line := range lines {
+		r, err := d.parseRecord(gjson.Parse(line))
+		if err == nil {
+			err = visit(r)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func checkSyntax(text []byte) error {

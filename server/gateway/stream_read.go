@@ -139,6 +139,7 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 	if versionOnly {
 		limit, next = 0, 0
 	}
+	withRecords := prefersRecords(r)
 	selected, skipped, skippedBytes := ofTypes(types), 0, 0
 	for first := true; ; first = false {
 		page := *request
@@ -181,7 +182,9 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 			if count++; count > 1 {
 				body = append(body, ',')
 			}
-			body = appendEvent(body, request.Topic, e)
+			if body = appendEvent(body, request.Topic, e); withRecords {
+				body = addRecord(body, request.Key, e)
+			}
 		}
 		if len(got.Events) == 0 || next < got.Start || next > lastVersion {
 			break

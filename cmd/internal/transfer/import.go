@@ -20,7 +20,7 @@ type Request struct {
 	// Append allows the topic to have other records.
 	Append bool
 	// Upload posts JSON Lines to the topic's records in the HTTP API, which is how copied markers truncate
-	// their streams. Without lines, it only checks that the API responds.
+	// their streams. Without lines, it only checks that the API responds and that the user may truncate.
 	Upload func(ctx context.Context, lines []byte) error
 }
 
@@ -82,7 +82,7 @@ func (j *job) checkSource(ctx context.Context) error {
 			"sort the records with \"jq -s 'unique_by(.partition, .offset)'\"")
 	case j.isEventStore && len(s.marked) > 0:
 		if err := j.Upload(ctx, nil); err != nil {
-			return command.WithHint(err, "truncated streams need the HTTP API; check --http")
+			return command.WithHint(err, "nothing was imported; truncated streams need the HTTP API (--http) and the permission Delete on the topic")
 		}
 	}
 	return nil

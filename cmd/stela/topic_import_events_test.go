@@ -1,0 +1,74 @@
+package main
+
+import (
+	"encoding/json"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/stela-db/stela/internal/certs"
+	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/server"
+)
+
+func TestImportOfPrintedEvents(t *testing.T) {
+	s := shellAt(t, testcluster.Embedded(t, 1))
+	const store = " -p 1 -c eventstore.enable=true"
+	s.expect(0, "", "topic create events"+store)
+	s.expect(0, "k:{ \"spaced\":  1.10 }\nk:\xff\n", "produce events -k : -H plain=1 -H plain=2")
+	s.expect(0, `k:{"id":"1","@record":{"value":"forged"}}`+"\n", "produce events -k : -H content-type=application/cloudevents+json")
+	s.expect(0, "\"<ä>\"\nnull\n", "stream append events k")
+	export := s.exported("events")
+	for topic, flags := range map[string]string{"forward": "", "backward": " --backward"} {
+		printed := s.expect(0, "", "stream read events k -o json"+flags)
+		s.expect(0, printed, "topic import "+topic+store, "imported 5")
+		s.expect(0, printed, "topic import "+topic, "imported 0")
+		s.wantExport(topic, export)
+	}
+
+	// The copy lacks the hidden event, so the marker must not hide another one.
+	s.expect(0, "", "stream truncate events k --before 1")
+	var page struct{ Events []json.RawMessage }
+	if err := json.Unmarshal([]byte(s.expect(0, "", "stream read events k -o json")), &page); err != nil {
+		t.Fatal(err)
+	}
+	var single strings.Builder
+	for _, event := range page.Events {
+		single.Write(append(event, '\n'))
+	}
+	s.expect(0, single.String(), "topic import rest"+store, "imported 5")
+	s.expect(0, "", "stream read rest k --from 0 -n 1 -o json", `"version": 0`)
+	s.expect(1, `{"events":[{"id":"1","type":"t","source":"/s"}]}`, "topic import rest", "stela topic export")
+}
+
+func TestImportChecksDeleteBeforeItWrites(t *testing.T) {
+	folder, public := t.TempDir(), t.TempDir()
+	if _, err := certs.Create(folder, certs.Set{Nodes: map[int32][]string{1: {"127.0.0.1"}}, Clients: []string{administrator}}); err != nil {
+		t.Fatal(err)
+	}
+	ca, err := os.ReadFile(filepath.Join(folder, "ca.pem"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, text := range map[string][]byte{"ca.pem": ca, "password": []byte("secret\n")} {
+		if err := os.WriteFile(filepath.Join(public, name), text, 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	s := shellAt(t, testcluster.Embedded(t, 1, func(c *server.Config) {
+		c.Certs, c.ClientCerts, c.Auth = folder, server.ClientCertsRequested, server.AuthRequired
+	}))
+	admin, alice := " --certs "+folder, " --user alice --certs "+public+" --password-file "+filepath.Join(public, "password")
+	s.expect(0, "secret\n", "user set alice"+admin)
+	s.expect(0, "", "acl allow alice read write create describe-configs --topic copy"+admin)
+	s.expect(0, "", "topic create events -p 1 -c eventstore.enable=true"+admin)
+	s.expect(0, "1\n2\n", "stream append events k"+admin)
+	s.expect(0, "", "stream truncate events k --before 1"+admin)
+	file := filepath.Join(public, "events.jsonl")
+	s.expect(0, "", "topic export events "+file+admin)
+	s.expect(1, "", "topic import copy "+file+alice, "Delete")
+	s.expect(1, "", "topic describe copy"+admin)
+	s.expect(0, "", "acl allow alice delete --topic copy"+admin)
+	s.expect(0, "", "topic import copy "+file+alice, "imported 3")
+}
