@@ -341,7 +341,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 			FetchSessions: cmp.Or(s.config.brokerNumber(meta.KeyMaxFetchSessions), -1),
 			ShareSessions: s.config.brokerNumber(meta.KeyMaxShareSessions),
 			Idle:          s.config.idleTimeout(),
-			Files:         limits.kafka, TotalResponseBytes: memoryDefault(256<<20, 4),
+			Files:         limits.kafka, TotalRequestBytes: memoryDefault(256<<20, 4), TotalResponseBytes: memoryDefault(256<<20, 4),
 		},
 	})
 	if err != nil {

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"time"
+
+	"github.com/stela-db/stela/server/meta"
 )
 
 // Limits bounds the resources that clients can use. Fields that are zero have their defaults. An idle connection holds a buffer of
@@ -43,8 +45,8 @@ func (l Limits) withDefaults() Limits {
 	l.Read = cmp.Or(l.Read, 30*time.Second)
 	l.Write = cmp.Or(l.Write, 30*time.Second)
 	l.Wait = cmp.Or(l.Wait, 30*time.Second)
-	// The largest request must fit, or it would wait forever.
-	l.TotalRequestBytes = max(l.TotalRequestBytes, int64(l.RequestBytes+maxDecodeMemory), 2*int64(l.ProduceBytes))
+	// The largest request must fit, or it would wait forever. A Produce request holds only a few batches at a time.
+	l.TotalRequestBytes = max(l.TotalRequestBytes, int64(l.RequestBytes+maxDecodeMemory), meta.MaxMessageBytes)
 	l.TotalResponseBytes = max(l.TotalResponseBytes, 2*int64(l.FetchResponseBytes))
 	return l
 }
