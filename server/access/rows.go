@@ -134,3 +134,13 @@ func (r *Rules) Rows(visit func(Row) error) error {
 	}
 	return nil
 }
+
+// Has reports whether the rules are already as some rows would make them.
+func (r *Rules) Has(wanted []Row) bool {
+	values := make(map[string][]byte, r.Count())
+	_ = r.Rows(func(row Row) error { // Only the visitor can fail.
+		values[string(row.Key)] = row.Value
+		return nil
+	})
+	return !slices.ContainsFunc(wanted, func(row Row) bool { return !slices.Equal(values[string(row.Key)], row.Value) })
+}

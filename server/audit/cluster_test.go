@@ -200,6 +200,12 @@ func TestAuditLog(t *testing.T) {
 	admin, alice := c.client("admin"), c.client("alice", kgo.DefaultProduceTopic("kept"), kgo.DisableIdempotentWrite())
 	var wanted []event
 	for _, action := range actions() {
+		if action.via == "delete_records" { // A trim of an empty partition changes nothing.
+			producer := c.client("admin", kgo.RecordPartitioner(kgo.ManualPartitioner()))
+			if err := producer.ProduceSync(ctx, &kgo.Record{Topic: "orders"}).FirstErr(); err != nil {
+				t.Fatal(err)
+			}
+		}
 		if _, err := alice.Broker(1).Request(ctx, action.request); err != nil {
 			t.Errorf("%s of alice: %v", action.via, err)
 		}

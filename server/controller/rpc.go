@@ -110,6 +110,7 @@ type wireResult struct {
 	ReplicationFactor int16             `json:",omitempty"`
 	Set               map[string]string `json:",omitempty"`
 	Err               *wireError        `json:",omitempty"`
+	Unchanged         bool              `json:",omitempty"`
 }
 
 // A wireError is an error by its sentinel's place in wireSentinels, from 1, and its text.
@@ -172,7 +173,7 @@ func encodeResponse(answer outcome) ([]byte, error) {
 	case *meta.AlterConfigsResult:
 		for i := range r.Resources {
 			item := &r.Resources[i]
-			wire.Items = append(wire.Items, wireResult{Name: item.Resource.Name, Type: item.Resource.Type, Err: toWireError(item.Err)})
+			wire.Items = append(wire.Items, wireResult{Name: item.Resource.Name, Type: item.Resource.Type, Err: toWireError(item.Err), Unchanged: item.Unchanged})
 		}
 	case *meta.ProducerIDBlock:
 		wire.IDs = r
@@ -233,7 +234,7 @@ func decodeResponse(request meta.Request, b []byte) outcome {
 		for i := range wire.Items {
 			item := &wire.Items[i]
 			r.Resources = append(r.Resources, meta.AlterConfigsResourceResult{
-				Resource: meta.Resource{Type: item.Type, Name: item.Name}, Err: item.Err.error(),
+				Resource: meta.Resource{Type: item.Type, Name: item.Name}, Err: item.Err.error(), Unchanged: item.Unchanged,
 			})
 		}
 		answer.response = r

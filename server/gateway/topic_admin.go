@@ -157,7 +157,7 @@ func (s *Server) alterConfigs(r *httpserver.Request, kind meta.ResourceType, of 
 	if err == nil {
 		err = result.Resources[0].Err
 	}
-	if !validateOnly {
+	if !validateOnly && (err != nil || !result.Resources[0].Unchanged) {
 		s.recordChange(r, access.AlterConfigs, of, map[string]any{"configs": s.auditedConfigs(kind, configs)}, err)
 	}
 	return err

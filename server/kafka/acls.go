@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/meta"
 )
 
 // DescribeAcls (key 29), versions 1 to 3.
@@ -70,7 +71,7 @@ func createACLs(r *request, in *kmsg.CreateACLsRequest) kmsg.Response {
 			rows = append(rows, access.ACLRow(a, false))
 		}
 	}
-	err := r.alterAccess(rows)
+	err := r.ensureAccess(rows)
 	for i := range in.Creations {
 		if rejections[i] == nil {
 			rejections[i] = err
@@ -94,6 +95,18 @@ func (r *request) alterAccess(rows []access.Row) error {
 		return nil
 	}
 	return r.broker().Metadata().AlterAccess(r.ctx, rows...)
+}
+
+// ensureAccess is alterAccess for rows that the cluster may have already. This node may be behind, so
+// only a view that the controller has confirmed proves that.
+func (r *request) ensureAccess(rows []access.Row) error {
+	if len(rows) > 0 && r.broker().View().Access().Has(rows) {
+		if view, err := r.broker().Metadata().ConfirmedView(r.ctx); err == nil && view.Supports(meta.AccessControl) && view.Access().Has(rows) {
+			r.noteUnchanged(wholeRequest{})
+			return nil
+		}
+	}
+	return r.alterAccess(rows)
 }
 
 // DeleteAcls (key 31), versions 1 to 3.

@@ -40,6 +40,7 @@ func alterConfigs(r *request, in *kmsg.AlterConfigsRequest) kmsg.Response {
 		wanted.Resources = append(wanted.Resources, replace)
 	}
 	result, err := r.broker().Metadata().AlterConfigs(r.ctx, wanted)
+	r.noteUnchangedConfigs(result, err)
 	for i := range in.Resources {
 		response := kmsg.NewAlterConfigsResponseResource()
 		response.ResourceType, response.ResourceName = in.Resources[i].ResourceType, in.Resources[i].ResourceName

@@ -152,6 +152,7 @@ type request struct {
 	connection     *connection
 	rules          *access.Rules   // when the request arrived; nil without access control
 	autoCreated    []string        // topics that this Metadata request created
+	unchanged      map[any]bool    // the configResources and topicPartitions that were as requested already, or wholeRequest
 	token          *access.Token   // that this request is to renew or expire; nil: there is none
 	ctx            context.Context // ends with the connection
 	failed         bool            // the response has an error code

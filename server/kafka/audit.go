@@ -69,7 +69,7 @@ func typedChanges[In kmsg.Request, Out kmsg.Response](f func(*request, In, Out) 
 // audit records the administrative actions of a request before it is answered.
 func (a *api) audit(r *request, in kmsg.Request, out kmsg.Response) {
 	auditor, changes := r.connection.server.config.Access.Auditor, auditedAPIs[a.key]
-	if auditor == nil || changes == nil {
+	if auditor == nil || changes == nil || r.unchanged[wholeRequest{}] {
 		return
 	}
 	if made := changes(r, in, out); len(made) > 0 {
@@ -77,6 +77,26 @@ func (a *api) audit(r *request, in kmsg.Request, out kmsg.Response) {
 			made[i].Rejected = isRejection(made[i].Error)
 		}
 		auditor.Changed(&r.connection.client, a.name, made...)
+	}
+}
+
+// wholeRequest is the key in request.unchanged that stands for all parts.
+type wholeRequest struct{}
+
+// noteUnchanged keeps a part of a request out of the audit log. Tools that reconcile a cluster repeat
+// their requests for ever, which would bury the changes.
+func (r *request) noteUnchanged(part any) {
+	if r.unchanged == nil {
+		r.unchanged = map[any]bool{}
+	}
+	r.unchanged[part] = true
+}
+
+func (r *request) noteUnchangedConfigs(result *meta.AlterConfigsResult, err error) {
+	for i := 0; err == nil && i < len(result.Resources); i++ {
+		if one := &result.Resources[i]; one.Unchanged {
+			r.noteUnchanged(configResource{kmsg.ConfigResourceType(one.Resource.Type), one.Resource.Name})
+		}
 	}
 }
 
@@ -172,7 +192,7 @@ func deletedTopics(_ *request, _ *kmsg.DeleteTopicsRequest, out *kmsg.DeleteTopi
 	return changes
 }
 
-func deletedRecords(_ *request, in *kmsg.DeleteRecordsRequest, out *kmsg.DeleteRecordsResponse) []access.Change {
+func deletedRecords(r *request, in *kmsg.DeleteRecordsRequest, out *kmsg.DeleteRecordsResponse) []access.Change {
 	results := codes[topicPartition]{}
 	for i := range out.Topics {
 		for _, p := range out.Topics[i].Partitions {
@@ -182,6 +202,9 @@ func deletedRecords(_ *request, in *kmsg.DeleteRecordsRequest, out *kmsg.DeleteR
 	var changes []access.Change
 	for i := range in.Topics {
 		for _, p := range in.Topics[i].Partitions {
+			if r.unchanged[topicPartition{in.Topics[i].Topic, p.Partition}] {
+				continue
+			}
 			changes = append(changes, access.Change{
 				Operation: access.Delete, Resource: access.Resource{Type: access.Topic, Name: in.Topics[i].Topic},
 				Error: results.of(topicPartition{in.Topics[i].Topic, p.Partition}), Details: map[string]any{"partition": p.Partition, "recordsBefore": p.Offset},
@@ -239,6 +262,9 @@ func reassignedPartitions(_ *request, in *kmsg.AlterPartitionAssignmentsRequest,
 	var changes []access.Change
 	for i := range in.Topics {
 		for _, p := range in.Topics[i].Partitions {
+			if results.of(topicPartition{in.Topics[i].Topic, p.Partition}) == "" {
+				continue // Only the assignment that a partition has already succeeds.
+			}
 			changes = append(changes, access.Change{
 				Operation: access.Alter, Resource: access.Resource{Type: access.Topic, Name: in.Topics[i].Topic},
 				Error: results.of(topicPartition{in.Topics[i].Topic, p.Partition}), Details: map[string]any{"partition": p.Partition, "replicas": p.Replicas},
@@ -279,6 +305,9 @@ func alteredConfigs(r *request, in *kmsg.AlterConfigsRequest, out *kmsg.AlterCon
 	var changes []access.Change
 	for i := range in.Resources {
 		resource := configResource{in.Resources[i].ResourceType, in.Resources[i].ResourceName}
+		if r.unchanged[resource] {
+			continue
+		}
 		configs := map[string]any{}
 		for _, c := range in.Resources[i].Configs {
 			configs[c.Name] = r.auditedValue(meta.ResourceType(resource.kind), c.Name, c.Value)
@@ -299,6 +328,9 @@ func incrementallyAlteredConfigs(r *request, in *kmsg.IncrementalAlterConfigsReq
 	var changes []access.Change
 	for i := range in.Resources {
 		resource := configResource{in.Resources[i].ResourceType, in.Resources[i].ResourceName}
+		if r.unchanged[resource] {
+			continue
+		}
 		configs := map[string]any{}
 		for _, c := range in.Resources[i].Configs {
 			configs[c.Name] = map[string]any{c.Op.String(): r.auditedValue(meta.ResourceType(resource.kind), c.Name, c.Value)}

@@ -99,7 +99,7 @@ func alterClientQuotas(r *request, in *kmsg.AlterClientQuotasRequest) kmsg.Respo
 	}
 	var err error
 	if !in.ValidateOnly {
-		err = r.alterAccess(rows)
+		err = r.ensureAccess(rows)
 	}
 	for i := range in.Entries {
 		if rejections[i] == nil {

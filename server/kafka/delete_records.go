@@ -18,6 +18,7 @@ func deleteRecords(r *request, in *kmsg.DeleteRecordsRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.DeleteRecordsResponse)
 	ctx, cancel := r.timeout(in.TimeoutMillis)
 	defer cancel()
+	first := firstTime[topicPartition]()
 	for i := range in.Topics {
 		topic := kmsg.NewDeleteRecordsResponseTopic()
 		topic.Topic = in.Topics[i].Topic
@@ -28,10 +29,17 @@ func deleteRecords(r *request, in *kmsg.DeleteRecordsRequest) kmsg.Response {
 			if meta.IsInternal(topic.Topic) {
 				err = internalTopic(topic.Topic)
 			}
-			if err == nil {
+			// The audit log has all entries of a partition that is named twice, since one of them may have had an effect.
+			place := topicPartition{topic.Topic, p.Partition}
+			delete(r.unchanged, place)
+			if isFirst := first(place); err == nil {
+				start, startErr := partition.LogStart()
 				low, deleteErr := r.broker().DeleteRecords(ctx, partition, record.Offset(p.Offset))
 				if err = deleteErr; err == nil {
 					response.LowWatermark = int64(low)
+				}
+				if isFirst && err == nil && startErr == nil && low == start {
+					r.noteUnchanged(place)
 				}
 			}
 			response.ErrorCode = r.code(err)

@@ -41,6 +41,7 @@ func incrementalAlterConfigs(r *request, in *kmsg.IncrementalAlterConfigsRequest
 		wanted.Resources = append(wanted.Resources, change)
 	}
 	result, err := r.broker().Metadata().IncrementalAlterConfigs(r.ctx, wanted)
+	r.noteUnchangedConfigs(result, err)
 	for i := range in.Resources {
 		response := kmsg.NewIncrementalAlterConfigsResponseResource()
 		response.ResourceType, response.ResourceName = in.Resources[i].ResourceType, in.Resources[i].ResourceName

@@ -178,7 +178,7 @@ func (m *StateMachine) alterResources(resources []Resource, validateOnly bool, c
 			response.Err = err
 			continue
 		}
-		if entry != nil && !validateOnly {
+		if response.Unchanged = entry == nil; entry != nil && !validateOnly {
 			records = append(records, entry)
 		}
 	}

@@ -178,6 +178,8 @@ type AlterConfigsResult struct {
 type AlterConfigsResourceResult struct {
 	Resource Resource
 	Err      error
+	// Unchanged says that the resource had these configs already. A controller of an earlier release never sets it.
+	Unchanged bool
 }
 
 // RegisterBroker registers a broker with its addresses. The response is nil.
