@@ -294,7 +294,7 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 			return stats.Age, stats.Problem
 		},
 	})
-	s.queues = queue.New(queue.Config{Broker: s.broker, Transport: s.replication, Logger: s.logger})
+	s.queues = queue.New(queue.Config{Broker: s.broker, Transport: s.replication, Logger: s.logger, Metrics: s.registry})
 	s.addCloser("queues", s.queues.Close)
 	if err := s.openBackup(); err != nil {
 		return err

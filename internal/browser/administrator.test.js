@@ -47,10 +47,14 @@ test('a topic is created, configured, extended and deleted, and the audit log ha
   const { configs, partitions } = await cluster.api('GET', '/topics/invoices');
   assert.deepEqual([configs['retention.ms'], partitions.length], ['7200000', 4]);
 
+  await cluster.api('PUT', '/queues/invoicing', { topics: ['invoices'] });
+  await cluster.api('POST', '/topics/invoices/records', 'unpaid');
   await tab.press('Delete');
+  await tab.sees('The queue invoicing loses 1 unsettled message.');
   await tab.confirm('invoices', 'Delete topic');
   await tab.sees('The topic invoices is deleted.');
   await assert.rejects(cluster.api('GET', '/topics/invoices'), /404/);
+  await cluster.api('DELETE', '/queues/invoicing');
   await tab.visit('access', { tab: 'audit' });
   await tab.sees(/Create Topic invoices/, /AlterConfigs Topic invoices/, /Alter Topic invoices/, /Delete Topic invoices/);
 });

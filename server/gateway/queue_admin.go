@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/valyala/fasthttp"
@@ -165,10 +166,12 @@ func (s *Server) resetQueue(r *httpserver.Request) error {
 	for partition, offset := range offsets {
 		starts[int32(partition)] = offset
 	}
+	backlog := s.config.Queues.BacklogOfQueue(r.Context, name)
 	err = s.config.Queues.Reset(r.Context, s.callerOf(r), name, map[*meta.Topic]map[int32]record.Offset{topics[0]: starts})
 	if s.recordChange(r, access.Read, groupOf(r), map[string]any{"topic": body.Topic, "resetTo": truncate(body.From)}, err); err != nil {
 		return changeProblem(err)
 	}
+	s.reportDiscards(r, backlog)
 	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
 	return nil
 }
@@ -178,12 +181,31 @@ func (s *Server) deleteQueue(r *httpserver.Request) error {
 	if err := cmp.Or(noQuery(r), s.config.Broker.CheckQuorum()); err != nil {
 		return err
 	}
+	backlog := s.config.Queues.BacklogOfQueue(r.Context, r.Variable("group"))
 	err := s.config.Queues.Delete(r.Context, r.Variable("group"), s.allows(r, access.AlterConfigs, groupOf(r)))
 	if s.recordChange(r, access.Delete, groupOf(r), nil, err); err != nil {
 		return changeProblem(err)
 	}
+	s.reportDiscards(r, backlog)
 	r.HTTP.SetStatusCode(fasthttp.StatusNoContent)
 	return nil
+}
+
+// reportDiscards says how many unsettled messages a change has discarded, in the queues and topics that the
+// client may describe. It uses a header, because released clients expect the status 204.
+func (s *Server) reportDiscards(r *httpserver.Request, backlog *queue.Backlog) {
+	discards, complete := backlog.Discarded()
+	var total int64
+	for _, d := range discards {
+		if s.allows(r, access.Describe, access.Resource{Type: access.Group, Name: d.Queue}) && s.allows(r, access.Describe, topicNamed(d.Topic)) {
+			total += d.Records
+		}
+	}
+	count := "unknown"
+	if complete {
+		count = strconv.FormatInt(total, 10)
+	}
+	r.SetHeader("Discarded-Messages", count)
 }
 
 // redrive returns dead letters to their queue. Since it may produce copies, it needs Write on the queue's topics.

@@ -195,9 +195,13 @@ func (s *Server) removeTopic(r *httpserver.Request) error {
 	if err := s.admitChange(r, len(topic.Partitions)); err != nil {
 		return err
 	}
+	backlog := s.config.Queues.BacklogOfTopics(r.Context, topic.ID)
 	result, err := s.config.Broker.Metadata().DeleteTopics(r.Context, &meta.DeleteTopics{Topics: []meta.TopicRef{{ID: topic.ID}}})
 	if err != nil {
 		return err
+	}
+	if result.Topics[0].Err == nil {
+		s.reportDiscards(r, backlog)
 	}
 	return result.Topics[0].Err
 }

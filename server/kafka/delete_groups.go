@@ -23,7 +23,7 @@ func deleteGroups(r *request, in *kmsg.DeleteGroupsRequest) kmsg.Response {
 		g.Group = id
 		var err error
 		if r.broker().View().Group(id).IsQueue {
-			err = r.queues().Delete(r.ctx, id, false)
+			err = r.changeQueue(id, func() error { return r.queues().Delete(r.ctx, id, false) })
 		} else {
 			_, err = r.broker().Group(r.ctx, id, &group.Delete{Group: id})
 		}

@@ -34,6 +34,7 @@ func deleteTopics(r *request, in *kmsg.DeleteTopicsRequest) kmsg.Response {
 		out.Topics = append(out.Topics, t)
 	}
 	view := r.broker().View()
+	var ids []record.TopicID
 	remove := func(ref meta.TopicRef) {
 		name := ref.Name
 		if topic := view.TopicByID(ref.ID); name == "" && topic != nil {
@@ -44,6 +45,9 @@ func deleteTopics(r *request, in *kmsg.DeleteTopicsRequest) kmsg.Response {
 			return
 		}
 		wanted.Topics = append(wanted.Topics, ref)
+		if topic := view.TopicByName(name); topic != nil {
+			ids = append(ids, topic.ID)
+		}
 	}
 	for _, name := range in.TopicNames {
 		ref := meta.TopicRef{Name: name}
@@ -68,9 +72,13 @@ func deleteTopics(r *request, in *kmsg.DeleteTopicsRequest) kmsg.Response {
 	if len(wanted.Topics) == 0 {
 		return out
 	}
+	backlog := r.queues().BacklogOfTopics(r.ctx, ids...)
 	ctx, cancel := r.timeout(in.TimeoutMillis)
 	defer cancel()
 	result, err := r.broker().Metadata().DeleteTopics(ctx, wanted)
+	if err == nil {
+		backlog.Discarded()
+	}
 	for i, ref := range wanted.Topics {
 		deleted := meta.DeleteTopicResult{TopicRef: ref, Err: err}
 		if err == nil {

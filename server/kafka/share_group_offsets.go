@@ -105,7 +105,7 @@ func alterShareOffsets(r *request, in *kmsg.AlterShareGroupOffsetsRequest) kmsg.
 	if len(offsets) == 0 {
 		return out
 	}
-	if err := r.queues().Reset(r.ctx, r.caller(), in.GroupID, offsets); err != nil {
+	if err := r.changeQueue(in.GroupID, func() error { return r.queues().Reset(r.ctx, r.caller(), in.GroupID, offsets) }); err != nil {
 		out.ErrorCode, out.ErrorMessage, out.Topics = r.groupCode(err), errorMessage(err), nil
 	}
 	return out
@@ -129,8 +129,18 @@ func deleteShareOffsets(r *request, in *kmsg.DeleteShareGroupOffsetsRequest) kms
 		}
 		out.Topics = append(out.Topics, topic)
 	}
-	if err := r.queues().Unsubscribe(r.ctx, in.GroupID, ids); err != nil {
+	if err := r.changeQueue(in.GroupID, func() error { return r.queues().Unsubscribe(r.ctx, in.GroupID, ids) }); err != nil {
 		out.ErrorCode, out.ErrorMessage, out.Topics = r.groupCode(err), errorMessage(err), nil
 	}
 	return out
+}
+
+// changeQueue counts the unsettled records that a change discards, for which no response has a field.
+func (r *request) changeQueue(name string, change func() error) error {
+	backlog := r.queues().BacklogOfQueue(r.ctx, name)
+	err := change()
+	if err == nil {
+		backlog.Discarded()
+	}
+	return err
 }

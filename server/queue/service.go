@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/broker"
@@ -25,6 +26,7 @@ type Config struct {
 	Broker    *broker.Broker
 	Transport rpc.Transport
 	Logger    *slog.Logger
+	Metrics   *metrics.Registry
 }
 
 // A Service is one node's part of all queues.
@@ -36,6 +38,8 @@ type Service struct {
 	commits  atomic.Uint64 // numbers the proposals
 	slots    sync.Map      // see callSlots
 	sessions sync.Map      // the open *Session of each Kafka worker
+
+	discarded *metrics.Counter // see Backlog
 
 	access      *access.Control // nil without access control; constant once accessKnown is set
 	accessKnown atomic.Bool
@@ -52,6 +56,8 @@ type Service struct {
 func New(config Config) *Service {
 	s := &Service{config: config, broker: config.Broker, started: time.Now(), leading: map[record.Shard]*leadership{}}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.discarded = config.Metrics.Counter("stela_queue_discarded_records_total",
+		"Unsettled records that queues lost because a request to this node deleted or reset them, or removed their topics.")
 	s.handleCalls()
 	s.spawn(s.runSweeps)
 	return s

@@ -12,7 +12,7 @@ import { changeNotice, recordCount, topicBadges, topicSize } from './topics.js';
 import { badge, button, field, notice } from './widgets.js';
 
 /** @import { Page } from './page.js' */
-/** @import { Partition, Setting, Topic } from './types.js' */
+/** @import { Partition, Queue, QueueSummary, Setting, Topic } from './types.js' */
 /** @import { Column } from './widgets.js' */
 /** @typedef {{ element: Node, update?: (topic: Topic) => void }} Tab */
 
@@ -45,11 +45,35 @@ export function topicView(page) {
   });
 }
 
+/**
+ * Says what each queue would lose with a topic.
+ * @param {string} topic
+ */
+async function queueLosses(topic) {
+  /** @type {{ queues: QueueSummary[] }} */
+  const { queues } = await get('/queues');
+  const texts = [];
+  for (const { name, topics, deadLetterTopic, deadLetters } of queues) {
+    if (deadLetterTopic === topic && deadLetters > 0) texts.push(`The queue ${shorten(name)} loses ${plural(deadLetters, 'dead letter')}.`);
+    if (!topics.includes(topic)) continue;
+    /** @type {Queue} */
+    const { partitions } = await get(path`/queues/${name}`);
+    const backlog = partitions.filter((p) => p.topic === topic).reduce((sum, p) => sum + p.backlog, 0);
+    if (backlog > 0) texts.push(`The queue ${shorten(name)} loses ${plural(backlog, 'unsettled message')}.`);
+  }
+  return texts;
+}
+
 /** @param {Topic} topic */
 function deleteTopic({ name, summary }) {
+  const losses = h('div');
+  queueLosses(name).then(
+    (texts) => show(losses, ...texts.map((text) => notice('warn', text))),
+    () => show(losses, notice('warn', 'The unsettled messages of its queues could not be counted.')),
+  );
   openDialog({
     title: `Delete ${name}`,
-    content: h('p', {}, `This deletes the topic, its ${plural(summary.records, 'record')} and the offsets of its groups. Queues lose the messages and dead letters in it. It cannot be undone.`),
+    content: [h('p', {}, `This deletes the topic, its ${plural(summary.records, 'record')} and the offsets of its groups. Queues lose the messages and dead letters in it. It cannot be undone.`), losses],
     confirm: name,
     action: 'Delete topic',
     async submit() {
