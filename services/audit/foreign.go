@@ -42,7 +42,7 @@ func (a *auditor) visitForeign(f *fact, e *event.StoredEvent) {
 	}
 }
 
-// hasDoubtfulMembers reports whether a valid order repeats a member, or lacks one and has a similar one.
+// hasDoubtfulMembers reports whether a valid order repeats a member, lacks one and has a similar one, or has an address.
 func hasDoubtfulMembers(object []byte) bool {
 	known := []string{"orderid", "total", "status", "currency", "customerid"}
 	given, unknown := map[string]bool{}, []string(nil) // A member that is null has the entry false.
@@ -62,7 +62,8 @@ func hasDoubtfulMembers(object []byte) bool {
 		}
 	}
 	given["currencycode"] = given["currency"]
-	return slices.ContainsFunc(append(known, "currencycode"), func(wanted string) bool {
+	addresses := []string{"shipto", "address", "shippingaddress", "shipaddress", "shiptoaddress", "deliveryaddress", "deliverto"}
+	return slices.ContainsFunc(slices.Concat(known, addresses, []string{"currencycode"}), func(wanted string) bool {
 		return !given[wanted] && slices.ContainsFunc(unknown, func(name string) bool { return hasLettersOf(name, wanted) })
 	})
 }

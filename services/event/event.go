@@ -50,8 +50,8 @@ type OrderSubmitted struct {
 	CustomerID    string          `json:"customerId"`
 	Lines         []RequestedLine `json:"lines"`
 	Currency      string          `json:"currency"`
-	ShipTo        json.RawMessage `json:"shipTo,omitempty"` // personal; see IsEncrypted
-	PaymentMethod string          `json:"paymentMethod,omitempty"`
+	ShipTo        json.RawMessage `json:"shipTo,omitempty" like:"address shippingAddress shipAddress shipToAddress deliveryAddress deliverTo"` // personal; see IsEncrypted
+	PaymentMethod string          `json:"paymentMethod,omitempty" like:"payment payMethod paymentType"`
 	RequestHash   string          `json:"requestHash"`           // SHA-256 of the request with ShipTo as it is stored
 	MinorDigits   *int            `json:"minorDigits,omitempty"` // of the amounts; see CurrencyDigits
 }

@@ -31,7 +31,7 @@ type foreignOrder struct {
 // foreignStream returns the stream of a record from outside: its order, or a new one without a valid id, so that
 // placeForeign rejects it.
 func foreignStream(in event.StoredEvent) string {
-	if o, err := parseForeign(in.Value); err == nil {
+	if o, _ := parseForeign(in.Value); o.id != "" {
 		return o.id
 	}
 	return in.ID
@@ -68,15 +68,19 @@ func placeForeign(d *framework.Decider, o Order, in event.StoredEvent) error {
 	})
 }
 
-// parseForeign parses an order from outside. Numbers are not converted to floats.
+type foreignMembers struct {
+	OrderID    json.RawMessage `json:"orderId"`
+	Total      *json.Number    `json:"total"`
+	Status     string          `json:"status"`
+	Currency   string          `json:"currency" like:"currencyCode"`
+	CustomerID string          `json:"customerId"`
+}
+
+// parseForeign parses an order from outside. Numbers are not converted to floats. If the only fault is a
+// member that would be dropped, it returns the order too: an earlier release has placed such orders, and
+// a replay recognizes their records only in the order's stream.
 func parseForeign(value []byte) (foreignOrder, error) {
-	var raw struct {
-		OrderID    json.RawMessage `json:"orderId"`
-		Total      *json.Number    `json:"total"`
-		Status     string          `json:"status"`
-		Currency   string          `json:"currency" like:"currencyCode"`
-		CustomerID string          `json:"customerId"`
-	}
+	var raw foreignMembers
 	if err := charset.CheckJSON(value); err != nil {
 		return foreignOrder{}, fmt.Errorf("parse order json: %w", err)
 	}
@@ -91,9 +95,23 @@ func parseForeign(value []byte) (foreignOrder, error) {
 	if _, err := decoder.Token(); !errors.Is(err, io.EOF) {
 		return foreignOrder{}, errors.New("more data after the order's json")
 	}
-	if err := cmp.Or(charset.CheckMembers(value, &raw), charset.CheckSpelling(value, &raw)); err != nil {
-		return foreignOrder{}, err
+	o, err := raw.order()
+	return o, cmp.Or(charset.CheckMembers(value, &raw), charset.CheckSpelling(value, &raw), checkNoAddress(value), err)
+}
+
+// checkNoAddress rejects an address instead of shipping without it. The order cannot keep it, because only
+// the gateway encrypts addresses, and a copy in plaintext would outlive the customer's erasure.
+func checkNoAddress(value []byte) error {
+	var address struct {
+		ShipTo any `json:"shipTo" like:"address shippingAddress shipAddress shipToAddress deliveryAddress deliverTo"`
 	}
+	if json.Unmarshal(value, &address) != nil || address.ShipTo != nil || charset.CheckSpelling(value, &address) != nil {
+		return errors.New("an order in this topic cannot have an address; send it as shipTo with POST /v1/orders, or leave it out")
+	}
+	return nil
+}
+
+func (raw *foreignMembers) order() (foreignOrder, error) {
 	o := foreignOrder{currency: raw.Currency, customer: raw.CustomerID}
 	if o.currency == "" {
 		o.currency = event.DefaultCurrency

@@ -11,6 +11,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 )
@@ -85,12 +87,30 @@ func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Or
 	return c
 }
 
-func (c Catalogue) place(d *framework.Decider, o Order, e event.OrderSubmitted) error {
+// A submission is an order.submitted, which a Kafka client may have written without the gateway's checks.
+type submission struct {
+	event.OrderSubmitted
+	Misspelled error `json:"-"`
+}
+
+// UnmarshalJSON notes a misspelling instead of failing, so that a replay still reads what an earlier release has placed.
+func (s *submission) UnmarshalJSON(text []byte) error {
+	if err := fastjson.Unmarshal(text, &s.OrderSubmitted); err != nil {
+		return err
+	}
+	s.Misspelled = charset.CheckSpelling(text, &s.OrderSubmitted)
+	return nil
+}
+
+func (c Catalogue) place(d *framework.Decider, o Order, s submission) error {
+	e := s.OrderSubmitted
 	switch {
 	case !event.IsOrderID(e.OrderID):
 		return framework.Refuse(fmt.Sprintf("order id %q: expected 1 to 64 letters, digits, dots, dashes and underscores", e.OrderID))
 	case o.Placed && !o.Content.Matches(e):
 		return once(d, o.TookID, event.IDTaken(e.OrderID))
+	case s.Misspelled != nil:
+		return once(d, o.Placed || o.Rejected, event.OrderRejected{OrderID: e.OrderID, Code: CodeMisspelled, Detail: s.Misspelled.Error()})
 	}
 	return once(d, o.Placed || o.Rejected, Price(c, e))
 }

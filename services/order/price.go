@@ -15,6 +15,7 @@ const (
 	CodePrice        = "price_changed"
 	CodeCurrency     = "currency"
 	CodeTotal        = "total_too_large"
+	CodeMisspelled   = "misspelled_member"
 )
 
 // A Catalogue is the price list. order.placed has the prices of the order, so folds do not need the list.
