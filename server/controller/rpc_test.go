@@ -35,7 +35,7 @@ func TestWire(t *testing.T) {
 		}},
 		&meta.DeleteTopicsResult{Topics: []meta.DeleteTopicResult{{TopicRef: meta.TopicRef{Name: "t", ID: id}, Err: meta.ErrUnknownTopicID}}},
 		&meta.CreatePartitionsResult{Topics: []meta.AddPartitionsResult{{Name: "t", Err: meta.ErrPolicyViolation}, {Name: "u"}}},
-		&meta.AlterConfigsResult{Resources: []meta.AlterConfigsResourceResult{{Resource: meta.Resource{Type: meta.ResourceBroker, Name: "1"}, Err: odd}}},
+		&meta.AlterConfigsResult{Resources: []meta.AlterConfigsResourceResult{{Resource: meta.Resource{Type: meta.ResourceBroker, Name: "1"}, Err: odd}, {Unchanged: true}}},
 		&meta.AlterConfigsResult{},
 		nil,
 		&meta.ProducerIDBlock{First: 1 << 40, Count: 1000},
