@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/certs"
-	"github.com/stela-db/stela/internal/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
 )
 
