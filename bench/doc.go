@@ -15,4 +15,6 @@
 // next run starts, so an interrupted benchmark keeps its results. A peer or workload
 // that cannot be run is a result too, with the reason. If a peer fails in a run, the benchmark continues with
 // the next one.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package bench

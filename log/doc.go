@@ -33,4 +33,6 @@
 //
 // All methods are safe for concurrent use. Close ends the log's goroutines: the writer, the segment preparer, the
 // repairer, and one for each extent that is being read ahead. DESIGN.md explains the design.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package log

@@ -32,4 +32,6 @@
 //	raft/shard-NNN/snapshots/*         see snapshotStore
 //
 // DESIGN.md explains the design.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package replication

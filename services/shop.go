@@ -15,6 +15,8 @@
 //
 // +N is the port, relative to that of the gateway. Each role with a state has its own directory below Config.Data. Roles share state only
 // through the log and HTTP, so each of them can run in a process of its own.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package services
 
 import (

@@ -4,6 +4,8 @@
 // A design is a column of the matrix, and an experiment is a group of its rows. For each pair, the
 // package compiles the design's programs from the repository, starts them on empty directories, and
 // observes them only through their public API, the provider's ledger and the kernel's counters.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package matrix
 
 import (

@@ -39,4 +39,6 @@
 // Background errors are reported to Config.Fatal. Hanging disks are detected by the log's watchdog,
 // since index and log share a data directory. An invalid row is an error that wraps record.ErrCorrupt
 // and contains the key.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package index

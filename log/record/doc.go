@@ -34,4 +34,6 @@
 //
 // All functions depend only on their arguments and are safe for concurrent use. Parsers never panic on
 // invalid input and never allocate more than the caller's limit; their errors wrap ErrCorrupt.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package record

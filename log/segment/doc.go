@@ -33,4 +33,6 @@
 // bytes are reported as a *CorruptError, which wraps record.ErrCorrupt; read errors are returned
 // unchanged and never taken for a torn write. Memory is bounded by one payload. Functions are safe for
 // concurrent use; a Cursor is not.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package segment

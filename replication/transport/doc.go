@@ -56,4 +56,6 @@
 //   - Invalid input closes the connection and logs a warning.
 //
 // All exported methods are safe for concurrent use.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package transport

@@ -4,6 +4,8 @@
 // Kafka's clients ask each coordinator themselves. An HTTP client talks to one node, so this package
 // asks the other nodes for it. It checks no permissions; the front end does. Its errors wrap those of
 // server/apierr and server/group, and all methods may be called concurrently.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package admin
 
 import (

@@ -9,4 +9,6 @@
 // The backup never holds anything back on the nodes. If retention or an erasure has removed entries
 // before they were uploaded, they were dead in the node's newest snapshot. The chain then gets that
 // snapshot, and its next point builds on it.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package backup

@@ -20,4 +20,6 @@
 //
 // Package internal/kinds lists the commands and rows that a data shard stores on disk, and
 // server/DESIGN.md explains the mechanisms.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package broker

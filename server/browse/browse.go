@@ -6,6 +6,8 @@
 // returns where to continue. Nothing runs between reads, so a client cancels by not asking again.
 //
 // The package knows nothing about HTTP or permissions.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package browse
 
 import (

@@ -4,6 +4,8 @@
 // /console, where a session cookie stands for the Authorization header. Every request therefore
 // passes the API's checks of credentials, ACLs and quotas, and a revocation applies to an open page
 // as it does to any client. The cookie is not valid for the API's own paths.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package console
 
 import (

@@ -8,6 +8,8 @@
 // can be reached. ErrNotController says that nothing was done, ErrTimedOut that nobody knows. View never blocks.
 //
 // All methods may be called from any goroutine. An entry that cannot be applied ends the node through Config.Fatal.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package controller
 
 import (

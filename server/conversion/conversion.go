@@ -9,6 +9,8 @@
 // The versions travel in the same entries as their batches, as those of any other event do. So all
 // replicas agree, and snapshots, index rebuilds and the cleaner need no rules of their own. The
 // progress is replicated too: after a leader change, the next request for the partition resumes it.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package conversion
 
 import (

@@ -6,6 +6,8 @@
 // apierr.ErrNotCoordinator and ErrCoordinatorLoading mean that nothing was done.
 //
 // Requests are decided on the goroutines of their callers, one at a time. The only goroutine of its own is the timer's.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package coordinator
 
 import (

@@ -11,6 +11,8 @@
 //
 // Every step handles all waiting erasures together, and can be repeated after a crash or by another
 // leader. docs/erasure.md describes the limits, and docs/reference/http.md the costs.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package erasure
 
 import (

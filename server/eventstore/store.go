@@ -7,6 +7,8 @@
 //
 // A read reflects every append that was acknowledged before it began. All methods may be called
 // concurrently, and their errors wrap those of server/apierr.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package eventstore
 
 import (

@@ -13,4 +13,6 @@
 // to reads. A read that waits for a version holds no memory.
 //
 // New, Serve and Close are called once each; Close may be called from any goroutine.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package gateway

@@ -29,4 +29,6 @@
 //
 // A malformed request closes its connection, with a log line whose rate is limited, and does not affect other
 // connections. errors.go maps the broker's errors to error codes.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package kafka

@@ -4,4 +4,6 @@
 //
 // Everything here is on disk and in snapshots, so a change needs a feature level. Malformed input
 // gives an error that wraps record.ErrCorrupt.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package layout

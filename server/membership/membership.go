@@ -6,6 +6,8 @@
 //
 // The package checks no permissions. All methods may be called concurrently. Errors match
 // registry.ErrRefused if the change is unsafe, and otherwise wrap those of server/apierr.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package membership
 
 import (

@@ -16,6 +16,8 @@
 //
 // Opening fails if another process uses the directory, if it is not a node's data directory, or if
 // acknowledged data cannot be read. A Reader must be used by one goroutine at a time.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package offline
 
 import (

@@ -8,6 +8,8 @@
 // was idle for so long that it is forgotten.
 //
 // A Table and its states are for one goroutine at a time. Refusals wrap errors of server/apierr.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package producers
 
 import (

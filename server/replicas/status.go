@@ -6,6 +6,8 @@
 // first question. Of a shard whose leader does not answer, the nodes that are connected count as in sync.
 //
 // Concurrency: all functions and methods may be called from any goroutine. A node that does not answer costs 0.3 s at most.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package replicas
 
 import (

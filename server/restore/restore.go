@@ -7,6 +7,8 @@
 // records that the snapshot knows about.
 //
 // The package works on the index alone. The caller must not apply entries to the shard meanwhile.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package restore
 
 import (

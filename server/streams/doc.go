@@ -11,4 +11,6 @@
 //
 // The package decides only: it proposes nothing, and knows neither who leads nor who asks. Sequencer and Heads are for one
 // goroutine each. Errors wrap those of server/apierr.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package streams

@@ -8,6 +8,8 @@
 // A subscription is one loop that reads from its position and waits at the end. It never switches
 // from history to live events, so it cannot miss an event in between, and nothing is queued for a
 // slow subscriber. Appends do no work for subscribers except to wake those that are waiting.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package subscription
 
 import (

@@ -8,6 +8,8 @@
 // A Condition is checked in two parts, so that a wide query cannot stall a shard. The goroutine of
 // the request searches the index up to the high watermark. The sequencer then searches only the
 // events after that, applied or proposed, which it keeps in a Tail.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package tags
 
 import (

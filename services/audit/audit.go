@@ -8,6 +8,8 @@
 // event before the first offsets has its cause before the second ones and its payment in the
 // ledger, and a ledger entry has its request before the second ones. Events between the two are
 // late: they count as evidence, but their own causes and payments may be out of sight.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package audit
 
 import (

@@ -17,6 +17,8 @@
 // new orders get 429. While a service is down, orders are accepted and wait in the log.
 //
 // A Gateway is safe for concurrent use. Run ends every goroutine that it started.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package gateway
 
 import (

@@ -7,6 +7,8 @@
 // every article:
 //
 //	received + adjusted = available + reserved + committed
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package inventory
 
 import (

@@ -7,6 +7,8 @@
 //	bounce   responds 422, and sends nothing
 //
 // Mode "ok" sends every mail, and mode "down" responds 503 to every one.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package mail
 
 import (

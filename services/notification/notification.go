@@ -2,6 +2,8 @@
 //
 // Its workers take order-events through a queue, which keeps the attempts and the dead letters, so
 // the service has no state. The mail server drops the repeats of a mail by their key.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package notification
 
 import (

@@ -5,6 +5,8 @@
 // long. Shipping decides on it, and payment then refunds or prevents the charge.
 //
 // Records that another program writes to order-events are orders too: see intake.go.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package order
 
 import (

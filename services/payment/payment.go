@@ -8,6 +8,8 @@
 //
 // The provider's response may differ from what it does. Only a charge of the full amount captures a payment. A pending charge is
 // requested again. After a refusal, or a charge of another amount, the payment is declined and voided, so that the customer pays nothing.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package payment
 
 import (

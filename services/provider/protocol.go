@@ -1,5 +1,7 @@
 // Package provider is the payment provider as its callers see it: the protocol, a client, and the
 // registration in the log through which they find it. Package psp is the provider itself.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package provider
 
 // Statuses of an entry.

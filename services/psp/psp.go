@@ -17,6 +17,8 @@
 //	invalid    responds 422, and charges nothing
 //
 // A response is sent after its ledger entry is synced to disk.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package psp
 
 import (

@@ -6,6 +6,8 @@
 // State: "document" per order; the indexes "by-time", "by-customer" and "by-status", newest first, which are derived from the
 // documents; "timeline", the positions of each order's events in inventory-events, where the stream is a warehouse and not the order;
 // "stock" per article and warehouse. All of it is independent of how the events of different topics interleave.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package query
 
 import (

@@ -2,6 +2,8 @@
 //
 // It prepares a parcel when the payment is captured and dispatches it when the stock is reserved. It alone decides whether an order can
 // still be cancelled: the refund and the release of stock follow from shipment.cancelled, and a dispatched parcel is never cancelled.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package shipping
 
 import (

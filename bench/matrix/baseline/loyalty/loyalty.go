@@ -1,4 +1,6 @@
 // Package loyalty is the module that the matrix adds to the running baselines.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package loyalty
 
 import (

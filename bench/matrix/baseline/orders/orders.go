@@ -1,5 +1,7 @@
 // Package orders is the baselines' module that takes an order through the other modules. It serves
 // the routes of the shop's gateway that the matrix uses.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package orders
 
 import (

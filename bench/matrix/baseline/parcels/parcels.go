@@ -1,4 +1,6 @@
 // Package parcels is the baselines' shipping module.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package parcels
 
 import (

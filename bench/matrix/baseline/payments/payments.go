@@ -1,4 +1,6 @@
 // Package payments is the baselines' module that charges and refunds at the provider.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package payments
 
 import (

@@ -1,4 +1,6 @@
 // Package warehouse is the baselines' inventory module.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
 package warehouse
 
 import (
