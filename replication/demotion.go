@@ -59,19 +59,29 @@ func (n *Node) mayDemote(node int32) bool {
 }
 
 // neededJoiner returns a failed node that should lose its vote, if a shard of two voters has no safe way to
-// take it. Otherwise it returns 0.
-func (n *Node) neededJoiner() int32 {
+// take it. Otherwise it returns 0, and also if there is a third node, which may have newer records than this one.
+func (n *Node) neededJoiner() (joiner int32) {
+	others := n.otherNodes()
 	for _, g := range n.allGroups() {
 		in := g.currentInstance()
-		if in == nil || g.MissingVoters() == "" || in.endsInSoleTerm() {
+		if in == nil {
 			continue
 		}
 		voters := in.voters()
-		if at := slices.Index(voters, n.self()); len(voters) == 2 && at >= 0 && n.mayDemote(voters[1-at].Node) {
-			return voters[1-at].Node
+		for _, voter := range voters {
+			if voter.Node != n.config.Node && !slices.Contains(others, voter.Node) {
+				others = append(others, voter.Node)
+			}
+		}
+		at := slices.Index(voters, n.self())
+		if len(voters) == 2 && at >= 0 && g.MissingVoters() != "" && !in.endsInSoleTerm() && n.mayDemote(voters[1-at].Node) {
+			joiner = voters[1-at].Node
 		}
 	}
-	return 0
+	if len(others) > 1 {
+		return 0
+	}
+	return joiner
 }
 
 func (g *Group) demote(node int32) {

@@ -42,9 +42,11 @@ func (n *Node) EndWrites() bool {
 	}
 	if len(voters) > 1 {
 		n.callStopping(voters, true)
-		n.spawn(func() { // ends at Close
+		n.spawn(func() { // ends at Close, or when a returning node gives the others a majority
 			for pause(holdRenewal, n.ctx.Done()) {
-				n.callStopping(voters, true)
+				if n.callStopping(voters, true) > len(voters)/2 {
+					return
+				}
 			}
 		})
 	}
