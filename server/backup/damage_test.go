@@ -55,6 +55,15 @@ func TestHealthNamesAWayPastALostRecord(t *testing.T) {
 				}
 			}
 		}
+		if in.nodes > 1 { // The operator must not delete what a node that is down may still have.
+			c.Stop(3)
+			c.store.down.Store(false)
+			time.Sleep(lossLimit)
+			if health := c.health(); strings.Contains(health, "topic trim") {
+				t.Errorf("without node 3 the health is %s", health)
+			}
+			c.Start(3)
+		}
 		c.store.down.Store(false)
 		time.Sleep(lossLimit)
 		if c.wantHealth(in.want); strings.Contains(c.health(), `\n`) {

@@ -86,8 +86,13 @@ func (s *Source) explainDamage(partition record.Partition, before record.Offset,
 		return err
 	}
 	cause, _, _ := strings.Cut(err.Error(), "\n") // The other lines say why the repair has failed.
-	return fmt.Errorf("topic %s has damaged records in partition %d before offset %d (%s); put the file back, or %s",
-		topic.Name, number, before, cause, giveUpRecords(topic, int(number), before))
+	next := "put the file back, or " + giveUpRecords(topic, int(number), before)
+	for _, p := range s.Replication.Peers() {
+		if !p.Connected {
+			next = fmt.Sprintf("start node %d, which may have an intact copy", p.Node)
+		}
+	}
+	return fmt.Errorf("topic %s has damaged records in partition %d before offset %d (%s); %s", topic.Name, number, before, cause, next)
 }
 
 // giveUpRecords returns how an operator deletes the records before an offset. Not every topic can be trimmed.
@@ -97,7 +102,7 @@ func giveUpRecords(topic *meta.Topic, number int, before record.Offset) string {
 	case meta.IsInternal(topic.Name):
 		return fmt.Sprintf("let them expire by lowering retention.ms with 'stela topic alter %s'", topic.Name)
 	case options.EventStore:
-		return fmt.Sprintf("delete the whole event store with 'stela topic delete %s'", topic.Name)
+		return fmt.Sprintf("save the readable streams with 'stela stream read -o json' and delete the whole event store with 'stela topic delete %s'", topic.Name)
 	case options.Compact && !options.Delete:
 		trim = fmt.Sprintf("'stela topic alter %s -c cleanup.policy=compact,delete -c retention.ms=-1' and %s", topic.Name, trim)
 	}
