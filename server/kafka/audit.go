@@ -69,10 +69,14 @@ func typedChanges[In kmsg.Request, Out kmsg.Response](f func(*request, In, Out) 
 // audit records the administrative actions of a request before it is answered.
 func (a *api) audit(r *request, in kmsg.Request, out kmsg.Response) {
 	auditor, changes := r.connection.server.config.Access.Auditor, auditedAPIs[a.key]
-	if auditor == nil || changes == nil || r.unchanged[wholeRequest{}] {
+	if auditor == nil || changes == nil {
 		return
 	}
-	if made := changes(r, in, out); len(made) > 0 {
+	made := changes(r, in, out)
+	if r.unchanged[wholeRequest{}] {
+		made = slices.DeleteFunc(made, func(c access.Change) bool { return c.Error == "" })
+	}
+	if len(made) > 0 {
 		for i := range made {
 			made[i].Rejected = isRejection(made[i].Error)
 		}
@@ -80,7 +84,7 @@ func (a *api) audit(r *request, in kmsg.Request, out kmsg.Response) {
 	}
 }
 
-// wholeRequest is the key in request.unchanged that stands for all parts.
+// wholeRequest is the key in request.unchanged that stands for all parts that have succeeded.
 type wholeRequest struct{}
 
 // noteUnchanged keeps a part of a request out of the audit log. Tools that reconcile a cluster repeat

@@ -202,7 +202,7 @@ func TestClientLeavesWhileItsFetchWaits(t *testing.T) {
 		t.Helper()
 		line := fmt.Sprintf("\nstela_kafka_connections %d\n", count)
 		cluster.Eventually(strings.TrimSpace(line), func(ctx context.Context) error {
-			page, err := testcluster.Get(ctx, cluster.Security, "http://"+cluster.HTTP(1)+"/metrics")
+			page, err := testcluster.Get(ctx, cluster.Security, cluster.HTTP(1)+"/metrics")
 			if err == nil && !strings.Contains(string(page), line) {
 				return errors.New("the metric has another value")
 			}

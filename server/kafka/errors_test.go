@@ -63,7 +63,7 @@ func TestEveryErrorHasACode(t *testing.T) {
 		}
 		return true
 	})
-	for _, folder := range []string{"broker", "group", "meta"} {
+	for _, folder := range []string{"apierr", "group", "meta"} {
 		names := declared(t, filepath.Join("..", folder))
 		if len(names) < 5 {
 			t.Errorf("%s declares %d errors", folder, len(names))

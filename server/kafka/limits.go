@@ -45,8 +45,9 @@ func (l Limits) withDefaults() Limits {
 	l.Read = cmp.Or(l.Read, 30*time.Second)
 	l.Write = cmp.Or(l.Write, 30*time.Second)
 	l.Wait = cmp.Or(l.Wait, 30*time.Second)
-	// The largest request must fit, or it would wait forever. A Produce request holds only a few batches at a time.
-	l.TotalRequestBytes = max(l.TotalRequestBytes, int64(l.RequestBytes+maxDecodeMemory), meta.MaxMessageBytes)
+	// The largest request must fit, or it would wait forever. A Produce request holds only a few batches at a
+	// time, but all requests queue behind one that waits, so two of the largest batches must leave room.
+	l.TotalRequestBytes = max(l.TotalRequestBytes, int64(l.RequestBytes+maxDecodeMemory), 2*meta.MaxMessageBytes+18<<20)
 	l.TotalResponseBytes = max(l.TotalResponseBytes, 2*int64(l.FetchResponseBytes))
 	return l
 }
