@@ -18,6 +18,7 @@ import (
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/order"
 )
 
 // searchProgressInterval is the time between two lines of progress in the search for addresses.
@@ -163,14 +164,22 @@ func (f *forget) search(ctx context.Context, log *client.Client) (count int, pla
 	}
 	readable := map[string]bool{} // by order
 	request.Visit = func(r client.Record) error {
-		var order struct {
+		var o struct {
 			CustomerID      string
 			OrderID, ShipTo json.RawMessage // A Kafka client's id may be a number.
 		}
-		if json.Unmarshal(r.Value, &order) == nil && order.CustomerID == f.customer {
-			id := strings.Trim(string(order.OrderID), `"`)
-			hasAddress := len(order.ShipTo) > 0 && string(order.ShipTo) != "null"
-			readable[id] = readable[id] || hasAddress && !event.IsEncrypted(order.ShipTo, f.customer)
+		if json.Unmarshal(r.Value, &o) != nil || o.CustomerID != f.customer {
+			return nil
+		}
+		id := strings.Trim(string(o.OrderID), `"`)
+		isPlain := order.HasAddress(r.Value) && !event.IsEncrypted(o.ShipTo, f.customer)
+		readable[id] = readable[id] || isPlain
+		switch {
+		case !isPlain || string(r.Key) == id:
+		case len(r.Key) == 0:
+			fmt.Fprintf(f.Err, "warning: order %q has an address in a record of %s without a key, which only deleting the topic removes\n", id, r.Topic)
+		default:
+			fmt.Fprintf(f.Err, "warning: order %q has an address under the key %q in %s; erase that stream too\n", id, r.Key, r.Topic)
 		}
 		return nil
 	}

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kgo"
+
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/event"
@@ -78,6 +80,18 @@ func TestForgetCustomer(t *testing.T) {
 	})
 	s.check(err)
 	expect(1, "in plain text: old", "forget", "eve")
+
+	// The order service refuses these orders, but their records stay in the log.
+	producer, err := kgo.NewClient(kgo.SeedBrokers(s.cluster.Brokers()...), kgo.DefaultProduceTopic(event.OrderEvents))
+	s.check(err)
+	defer producer.Close()
+	s.check(producer.ProduceSync(t.Context(),
+		kgo.StringRecord(`{"orderId":"d1","total":5,"customerId":"dan","shippingAddress":"Other Road"}`),
+		kgo.KeyStringRecord("k", `{"orderId":"d2","total":5,"customerId":"dan","ship_to":"Other Road"}`),
+	).FirstErr())
+	for _, want := range []string{"in plain text: d1, d2", "without a key", `under the key "k"`} {
+		expect(1, want, "forget", "dan")
+	}
 
 	s.stopAll()
 	// What must still be there shows that the search would find the rest.

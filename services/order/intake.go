@@ -102,13 +102,23 @@ func parseForeign(value []byte) (foreignOrder, error) {
 // checkNoAddress rejects an address instead of shipping without it. The order cannot keep it, because only
 // the gateway encrypts addresses, and a copy in plaintext would outlive the customer's erasure.
 func checkNoAddress(value []byte) error {
-	var address struct {
-		ShipTo any `json:"shipTo" like:"address shippingAddress shipAddress shipToAddress deliveryAddress deliverTo"`
-	}
-	if json.Unmarshal(value, &address) != nil || address.ShipTo != nil || charset.CheckSpelling(value, &address) != nil {
+	if HasAddress(value) {
 		return errors.New("an order in this topic cannot have an address; send it as shipTo with POST /v1/orders, or leave it out")
 	}
 	return nil
+}
+
+// HasAddress reports whether the JSON of an order has an address, under any of its usual names.
+func HasAddress(value []byte) bool {
+	var address struct {
+		ShipTo any `json:"shipTo" like:"address shippingAddress shipAddress shipToAddress deliveryAddress deliverTo"`
+	}
+	if json.Unmarshal(value, &address) != nil {
+		return false
+	}
+	object, isObject := address.ShipTo.(map[string]any)
+	isEmpty := address.ShipTo == nil || address.ShipTo == "" || isObject && len(object) == 0
+	return !isEmpty || charset.CheckSpelling(value, &address) != nil
 }
 
 func (raw *foreignMembers) order() (foreignOrder, error) {

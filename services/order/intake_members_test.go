@@ -24,6 +24,8 @@ func TestMembersOfAnOrderFromOutside(t *testing.T) {
 		`"shipTo":{"city":"Cork"}`:                                 "POST /v1/orders",
 		`"ship_to":{"city":"Cork"}`:                                "POST /v1/orders",
 		`"shipping_address":"Cork"`:                                "POST /v1/orders",
+		`"shipTo":""`:                                              "",
+		`"shipTo":{}`:                                              "",
 		`"shipTo":null,"shipping":5,"ipAddress":"::1"`:             "",
 	} {
 		t.Run(members, func(t *testing.T) {
