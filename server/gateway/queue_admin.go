@@ -191,15 +191,15 @@ func (s *Server) deleteQueue(r *httpserver.Request) error {
 	return nil
 }
 
-// reportDiscards says how many unsettled messages a change has discarded, in the queues and topics that the
-// client may describe. It uses a header, because released clients expect the status 204.
+// reportDiscards says how many unsettled messages a change has discarded, if the client may describe
+// their queues and topics. It uses a header, because released clients expect the status 204.
 func (s *Server) reportDiscards(r *httpserver.Request, backlog *queue.Backlog) {
 	discards, complete := backlog.Discarded()
 	var total int64
 	for _, d := range discards {
-		if s.allows(r, access.Describe, access.Resource{Type: access.Group, Name: d.Queue}) && s.allows(r, access.Describe, topicNamed(d.Topic)) {
-			total += d.Records
-		}
+		total += d.Records
+		complete = complete && s.allows(r, access.Describe, access.Resource{Type: access.Group, Name: d.Queue}) &&
+			s.allows(r, access.Describe, topicNamed(d.Topic))
 	}
 	count := "unknown"
 	if complete {

@@ -47,5 +47,11 @@ func TestDiscardedMessagesAreCounted(t *testing.T) {
 		if _, _, text := n.request("GET", "/metrics", ""); !strings.Contains(text, "\nstela_queue_discarded_records_total 18\n") {
 			t.Error("the metric does not count 18 messages")
 		}
+
+		n.createTopic("mail", 1, nil)
+		n.createTopic("dlq.mail", 1, map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
+		n.request("PUT", "/v1/queues/m", `{"topics":["mail"],"configs":{"errors.deadletterqueue.topic.name":"dlq.mail"}}`, "Content-Type", "application/json")
+		n.call(201, "POST", "/v1/topics/dlq.mail/records", `"letter"`)
+		discards("1", "DELETE", "/v1/topics/dlq.mail", "")
 	})
 }

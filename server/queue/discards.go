@@ -22,7 +22,7 @@ type Backlog struct {
 	err     error // why the counts are incomplete
 }
 
-// A Discard is at most how many unsettled records of a topic a queue has lost.
+// A Discard is at most how many unsettled records or dead letters in a topic a queue has lost.
 type Discard struct {
 	Queue, Topic string
 	Records      int64
@@ -40,7 +40,8 @@ func (s *Service) BacklogOfTopics(ctx context.Context, topics ...record.TopicID)
 		isDeleted[id] = true
 	}
 	return s.backlogOf(ctx, view, slices.DeleteFunc(slices.Collect(view.Groups()), func(g *meta.Group) bool {
-		return !slices.ContainsFunc(view.TopicsOf(g), func(t *meta.Topic) bool { return isDeleted[t.ID] })
+		letters := view.TopicByName(g.Options.DeadLetterTopic)
+		return (letters == nil || !isDeleted[letters.ID]) && !slices.ContainsFunc(view.TopicsOf(g), func(t *meta.Topic) bool { return isDeleted[t.ID] })
 	})...)
 }
 
@@ -75,6 +76,10 @@ func (b *Backlog) Discarded() (discards []Discard, complete bool) {
 			default:
 				discards = append(discards, Discard{Queue: p.queue, Topic: topic, Records: lost})
 			}
+		}
+		q := &b.queues[i]
+		if letters := b.before.TopicByName(q.Options.DeadLetterTopic); letters != nil && view.TopicByID(letters.ID) == nil && q.DeadLetters > 0 {
+			discards = append(discards, Discard{Queue: q.Name, Topic: letters.Name, Records: q.DeadLetters})
 		}
 	}
 	for _, d := range discards {
