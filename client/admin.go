@@ -101,6 +101,9 @@ func checkEventStore(ctx context.Context, admin *kadm.Client, topic Topic) error
 	if err == nil {
 		err = configs.Err
 	}
+	if errors.Is(err, kerr.TopicAuthorizationFailed) {
+		return fmt.Errorf("it exists already, and checking that it is an event store needs the permission DescribeConfigs: %w", err)
+	}
 	if err != nil {
 		return err
 	}

@@ -94,7 +94,10 @@ func explainPermission(cmd *cobra.Command, err error, user string) error {
 		}
 	}
 	if status, ok := errors.AsType[*client.StatusError](err); ok && status.Status == http.StatusForbidden && status.Kind != "foreign-site" {
-		if deniedOnGroup.MatchString(status.Detail) {
+		switch {
+		case strings.Contains(status.Detail, "set it again"): // No ACL helps a queue whose dead letters have no sponsor.
+			return nil
+		case deniedOnGroup.MatchString(status.Detail):
 			return command.WithHint(err, next+"%s OPERATION --group GROUP'", user)
 		}
 		return command.WithHint(err, next+"%s OPERATION --topic TOPIC'", user)

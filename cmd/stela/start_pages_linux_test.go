@@ -14,8 +14,8 @@ import (
 	"github.com/stela-db/stela/internal/process"
 )
 
-// readiness has the URLs that a reader waits for after starting a program in the background.
-var readiness = map[string]string{
+// awaitedURLs has the URLs that a reader waits for after starting a program in the background.
+var awaitedURLs = map[string]string{
 	"bin/stela cluster up &": ":9644/health/ready :9645/health/ready :9646/health/ready",
 	"bin/shop up &":          ":8088/readyz",
 	"stela serve &":          ":9644/health/ready",
@@ -86,10 +86,10 @@ func scriptOf(t *testing.T, page, dir string) (script string, shown map[string]s
 			commands, shown[file] = fmt.Sprintf("{ %s\n} >'%s'", commands, file), block[2]
 		}
 		lines = append(lines, commands)
-		if strings.HasSuffix(commands, "&") && readiness[commands] == "" {
-			t.Fatalf("add to readiness what a reader waits for after: %s", commands)
+		if strings.HasSuffix(commands, "&") && awaitedURLs[commands] == "" {
+			t.Fatalf("add to awaitedURLs what a reader waits for after: %s", commands)
 		}
-		for url := range strings.FieldsSeq(readiness[commands]) {
+		for url := range strings.FieldsSeq(awaitedURLs[commands]) {
 			lines = append(lines, "until curl -sf -o /dev/null 127.0.0.1"+url+"; do kill -0 $!; sleep 0.1; done")
 		}
 	}
