@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"math/rand/v2"
+	"net"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -202,7 +203,7 @@ func (c *Cluster) Boot(id int32) error {
 		Node: id, Data: dataFolder, DataShards: c.shards,
 		Kafka:   []server.Listener{{Bind: fmt.Sprintf("%s:%d", host, kafkaPort)}},
 		HTTP:    fmt.Sprintf("%s:%d", host, httpPort),
-		Storage: storage, Network: c.Pipes.Host(host), Logger: c.logger.With("node", id),
+		Storage: storage, Network: c.networkOf(host, process), Logger: c.logger.With("node", id),
 		SegmentBytes: simSegment, TailBytes: simTail, DirectIO: m.disk.direct, RelocationDistance: c.relocationDistance,
 		RecentBytes: c.recentBytes, Clock: m.now,
 		Fatal: func(err error) {
@@ -313,6 +314,20 @@ func (c *Cluster) Kill(id int32) {
 	m.disk.Detach()
 	c.Pipes.Crash(hostOf(id))
 	c.awaitExit(m)
+}
+
+// networkOf returns the network of one process. The goroutines of a killed process may keep running, and
+// must not connect to the peers beside its successor.
+func (c *Cluster) networkOf(host string, p *process) network.Network {
+	own := c.Pipes.Host(host)
+	dial := own.Dial
+	own.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+		if p.hasExited() {
+			return nil, net.ErrClosed
+		}
+		return dial(ctx, address)
+	}
+	return own
 }
 
 // KillAtOnce is Kill without waiting for the goroutines of the process. Its disk and network are gone, so they can do
