@@ -112,7 +112,7 @@ lint-web: $(WEB)/node_modules ## run ESLint and TypeScript's checker on the page
 .PHONY: tidy
 tidy: ## check the house rules: layers, wording and docs
 	$(GO) test -count=1 ./internal/tidy
-	$(GO) test -count=1 -run TestPages ./cmd/stela
+	$(GO) test $(TAGS) -vet=off -count=1 -run TestPages ./cmd/stela
 
 # Go does not cache linking, so this compiles all packages and links only the programs that are shipped.
 .PHONY: cross
@@ -186,7 +186,7 @@ mutants: ## plant bugs one at a time and check that the simulation finds them; M
 
 .PHONY: docs
 docs: ## write the tables in docs/ and the README that are generated from the code and the results
-	$(GO) test -count=1 -run TestPages ./cmd/stela -update
+	$(GO) test $(TAGS) -vet=off -count=1 -run TestPages ./cmd/stela -update
 	$(GO) test -count=1 -run TestFigures ./internal/tidy -update
 
 .PHONY: screenshots
