@@ -34,6 +34,10 @@ QUIET  := grep --line-buffered -v '^=== '
 # The seed of the property tests in the gate. `make soak` draws new seeds.
 SEED ?= 1
 
+# `make test` leaves out the tests that take the most CPU time, and the benchmark's drivers for other
+# systems. With ALL=1, as in `make ci`, it runs them too.
+SLOW := ^Test(Sim|OldFolder|API|Demo|GrowAndShrink|KillNodesAndWorkers|GatesOfRecords|BenchEventStore|RecoverInterrupted)$$
+
 # The files of browser tests to run, without .test.js.
 PAGES ?= *
 
@@ -74,14 +78,15 @@ dist: ## build archives, Debian packages and checksums in dist/; PLATFORMS=linux
 # Those that wait longest start first, or they would run alone at the end.
 # With -short, rapid runs a fifth of its checks, so 500 gives its usual 100.
 .PHONY: test
-test: build ## run the tests
-	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m ./cmd/stela ./services ./server/kafka ./...
-	@cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...
+test: build ## run the tests; ALL=1 adds the slowest ones
+	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m $(if $(ALL),,-skip '$(SLOW)') \
+		./cmd/stela ./services ./server/kafka ./...
+	@$(if $(ALL),cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...)
 	@cd examples && $(GOTEST) examples -short -timeout 10m ./...
 
 .PHONY: ci
 ci: ## what must pass before a change lands; stops at the first failure
-	@MAKE='$(MAKE)' PAGES='restricted shop' .ci/steps module vet lint lint-web cross test long smoke browser
+	@MAKE='$(MAKE)' ALL=1 PAGES='restricted shop' .ci/steps module vet lint lint-web cross test long smoke browser
 
 .PHONY: check
 check: ## the static checks: modules, vet, linters and house rules
@@ -112,7 +117,7 @@ lint-web: $(WEB)/node_modules ## run ESLint and TypeScript's checker on the page
 .PHONY: tidy
 tidy: ## check the house rules: layers, wording and docs
 	$(GO) test -count=1 ./internal/tidy
-	$(GO) test $(TAGS) -vet=off -count=1 -run TestPages ./cmd/stela
+	$(GO) test $(TAGS) -count=1 -run TestPages ./cmd/stela
 
 # Go does not cache linking, so this compiles all packages and links only the programs that are shipped.
 .PHONY: cross
@@ -186,7 +191,7 @@ mutants: ## plant bugs one at a time and check that the simulation finds them; M
 
 .PHONY: docs
 docs: ## write the tables in docs/ and the README that are generated from the code and the results
-	$(GO) test $(TAGS) -vet=off -count=1 -run TestPages ./cmd/stela -update
+	$(GO) test $(TAGS) -count=1 -run TestPages ./cmd/stela -update
 	$(GO) test -count=1 -run TestFigures ./internal/tidy -update
 
 .PHONY: screenshots
