@@ -66,6 +66,10 @@ func TestHealthNamesAWayPastALostRecord(t *testing.T) {
 		}
 		c.store.down.Store(false)
 		time.Sleep(lossLimit)
+		// The nodes take turns at the upload, and none has the problem during a change.
+		for deadline := time.Now().Add(lossLimit); !strings.Contains(c.health(), in.want) && time.Now().Before(deadline); {
+			time.Sleep(time.Second)
+		}
 		if c.wantHealth(in.want); strings.Contains(c.health(), `\n`) {
 			t.Errorf("the health has several lines: %s", c.health())
 		}

@@ -28,7 +28,10 @@ import (
 	"github.com/stela-db/stela/server/meta"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(leakCheckGrace{m}) }
+// httpClock ignores the goroutine that fasthttp starts with its first response, and never ends.
+var httpClock = goleak.IgnoreAnyFunction("github.com/valyala/fasthttp.updateServerDate.func1")
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(leakCheckGrace{m}, httpClock) }
 
 // leakCheckGrace gives goroutines time to end: goleak alone waits only half a second, which may be too short
 // on a busy machine.
@@ -36,7 +39,7 @@ type leakCheckGrace struct{ *testing.M }
 
 func (m leakCheckGrace) Run() int {
 	code := m.M.Run()
-	for start := time.Now(); time.Since(start) < time.Minute && goleak.Find() != nil; {
+	for start := time.Now(); time.Since(start) < time.Minute && goleak.Find(httpClock) != nil; {
 		continue
 	}
 	return code
