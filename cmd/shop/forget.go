@@ -168,7 +168,7 @@ func (f *forget) search(ctx context.Context, log *client.Client) (count int, pla
 			CustomerID      string
 			OrderID, ShipTo json.RawMessage // A Kafka client's id may be a number.
 		}
-		if json.Unmarshal(r.Value, &o) != nil || o.CustomerID != f.customer {
+		if isTheirs := json.Unmarshal(r.Value, &o) == nil && o.CustomerID == f.customer; !isTheirs {
 			return nil
 		}
 		id := strings.Trim(string(o.OrderID), `"`)
