@@ -92,7 +92,7 @@ linters:
     rules:
       - { path: '^internal/testkit/bubble/', linters: [forbidigo], text: 'synctest\.Test' }
       # Programs print.
-      - { path: '^cmd/', linters: [forbidigo], text: 'fmt\.Print' }
+      - { path: '^cmd/|^examples/hello/', linters: [forbidigo], text: 'fmt\.Print' }
       - { path: '^internal/clients/|example_test\.go$', linters: [forbidigo], text: 'fmt\.Print' }
       # Sleeping in tests is internal/tidy's: in virtual time it is right.
       - { path: '_test\.go$|^internal/simtest/', linters: [forbidigo], text: 'time\.Sleep' }
