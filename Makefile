@@ -159,7 +159,7 @@ full: build ## run the tests at their full length, with new seeds
 
 # The simulation and the processes that the commands' tests start would not run under the detector.
 .PHONY: race
-race: ## run the tests under the race detector (needs a C compiler)
+race: build ## run the tests under the race detector (needs a C compiler)
 	@CGO_ENABLED=1 $(GOTEST) race -race -timeout 40m $$($(GO) list ./... | grep -v -e /internal/simtest -e /internal/tidy -e /cmd/)
 	@cd bench/peers && CGO_ENABLED=1 $(GOTEST) race-peers -race -timeout 15m ./...
 

@@ -153,6 +153,8 @@ func TestJoinAbandonedAfterAnElectionNamesTheRemedy(t *testing.T) {
 			t.Fatal(err)
 		}
 		c.await("the election", func() bool { return group.Leader().Node == 2 })
+		// Until an entry of the new term arrives, the first node can still drop the second one.
+		time.Sleep(10 * time.Millisecond)
 		c.isolate("n1", 2)
 		c.stopNode(2)
 		time.Sleep(15 * time.Second)
