@@ -24,7 +24,9 @@ func node(t testing.TB, change ...func(*server.Config)) string {
 // nodeAddresses starts a single node in memory and returns its Kafka addresses by listener.
 func nodeAddresses(t testing.TB, change ...func(*server.Config)) map[string]string {
 	t.Helper()
-	return testcluster.Embedded(t, 1, change...).Server(1).Addresses().Kafka
+	// The tests' records are dated 1970, and must not expire when a test runs slowly.
+	keep := func(c *server.Config) { c.Timing.Retention = time.Hour }
+	return testcluster.Embedded(t, 1, append([]func(*server.Config){keep}, change...)...).Server(1).Addresses().Kafka
 }
 
 func dialNode(t testing.TB, address string) net.Conn {
