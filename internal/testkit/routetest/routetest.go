@@ -11,6 +11,8 @@ import (
 	"io"
 	"net/http"
 	"runtime"
+	"runtime/debug"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -48,6 +50,11 @@ func Check(t *testing.T, s *Server) {
 			t.Errorf("%s: a cut or denied request changed the state from %s to %s", o.route, state, now)
 			state = now
 		}
+	}
+	// With the race detector, the same code allocates more than it does in the product.
+	if info, _ := debug.ReadBuildInfo(); slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+		t.Log("NOT TESTED with the race detector: the memory that bodies take")
+		return
 	}
 	for _, o := range operations {
 		s.checkMemory(t, o)
