@@ -208,7 +208,7 @@ test('a group shows its lag, and is reset only as previewed and without members'
 
 test('a stream is live, and its story spans topics in the order of causes', async (t) => {
   await cluster.api('POST', '/topics', { name: 'ledger', configs: { 'eventstore.enable': true } });
-  await cluster.api('POST', '/topics', { name: 'mail' });
+  await cluster.api('POST', '/topics', { name: 'notices' });
   await cluster.api('POST', '/topics/ledger/streams/order-1', [event('e1', 'order.placed', { correlationid: 'c1' })]);
   const tab = await open(t, admin);
   await tab.follow('Streams');
@@ -220,7 +220,7 @@ test('a stream is live, and its story spans topics in the order of causes', asyn
 
   // This record has another key, and its writer's clock is an hour behind.
   const headers = Object.entries({ ce_type: 'mail.sent', 'X-Correlation-ID': 'c1', ce_causationid: 'e2' }).map(([name, value]) => ({ name, value }));
-  await cluster.api('POST', '/topics/mail/records', [{ key: 'ada', value: 'thanks', headers, time: new Date(Date.now() - 3_600_000).toISOString() }]);
+  await cluster.api('POST', '/topics/notices/records', [{ key: 'ada', value: 'thanks', headers, time: new Date(Date.now() - 3_600_000).toISOString() }]);
   await tab.follow('Story across all topics');
   await tab.sees(/3 records in 2 topics/, /caused by order.paid/);
   assert.deepEqual(await tab.page.locator('.timeline b').allInnerTexts(), ['order.placed', 'order.paid', 'mail.sent']);
