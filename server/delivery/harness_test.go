@@ -62,7 +62,7 @@ func plain(count int) []record.Record {
 func (p *partition) Read(offset record.Offset) (Stored, error) {
 	i, _ := slices.BinarySearchFunc(p.batches, offset, func(b record.Batch, offset record.Offset) int { return int(b.LastOffset() - offset) })
 	if i == len(p.batches) {
-		return Stored{First: p.end}, nil
+		return Stored{First: max(offset, p.end)}, nil
 	}
 	b := p.batches[i]
 	return Stored{First: max(offset, b.BaseOffset()), Batch: b, Aborted: p.aborted[b.BaseOffset()]}, nil
