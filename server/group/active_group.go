@@ -14,6 +14,7 @@ type activeGroup struct {
 	previous         State // before state
 	sinceMs          int64 // when it entered its state, see Config.Date
 	generation       int32
+	inherited        bool   // its members come from the previous leader, and no rebalance has completed since
 	protocolType     string // empty before the first member
 	protocol         string // chosen for this generation
 	leader           string // member id

@@ -20,8 +20,8 @@
 //     part by the records that are not committed yet, and is lost with the leadership.
 //
 // A new leader (Lead) continues with every group as it was stored. Members keep their generation and notice nothing;
-// each has a full session timeout to send its next request, less the silence that consumer_session.go has replicated. In classic groups a rebalance that was in progress is lost: its members get
-// ErrIllegalGeneration or ErrUnknownMember and join again.
+// each has a full session timeout to send its next request, less the silence that consumer_session.go has replicated. In classic groups a rebalance that was in progress is lost: its members
+// join again, after ErrRebalanceInProgress for a Sync of a stored group, and otherwise ErrIllegalGeneration or ErrUnknownMember.
 //
 // Guarantees: a response that is sent after its records were committed (see Effects) holds on every later leader. A
 // committed offset changes only by a later commit, by deletion, or when it expires. The generation of a

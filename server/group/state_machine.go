@@ -268,7 +268,7 @@ func (m *StateMachine) activate(id string, e *group, now time.Time) {
 	if len(s.members) == 0 {
 		return
 	}
-	g.state = StateStable
+	g.state, g.inherited = StateStable, true
 	for _, stored := range s.members {
 		member := &member{storedMember: stored}
 		g.insert(member)

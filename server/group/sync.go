@@ -1,6 +1,9 @@
 package group
 
-import "time"
+import (
+	"errors"
+	"time"
+)
 
 // respondSync answers a member's parked sync, if there is one.
 func (gr groupRequest) respondSync(member *member, result *SyncResult, err error) bool {
@@ -20,6 +23,11 @@ func (m *StateMachine) handleSync(now time.Time, token uint64, r *Sync) {
 		return
 	}
 	g, err := m.groupForMember(r.Group, r.MemberID, r.InstanceID, now)
+	if g != nil && g.inherited && r.Generation > g.generation && (err == nil || errors.Is(err, ErrUnknownMember)) {
+		// The previous leader has announced this generation. After any other error, clients would give up
+		// their partitions and report that to the application.
+		err = ErrRebalanceInProgress
+	}
 	if err == nil {
 		switch {
 		case r.Generation != g.generation:
@@ -88,6 +96,7 @@ func (gr groupRequest) assign(assignments []Assignment) {
 		return
 	}
 	gr.group.transition(StateStable, gr.config.Date(gr.now))
+	gr.group.inherited = false
 	gr.distributeAssignments(assigned, nil)
 	gr.store()
 }
