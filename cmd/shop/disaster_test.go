@@ -82,7 +82,8 @@ func TestDisaster(t *testing.T) {
 
 	// The bucket now also has the backup of the restored cluster.
 	past := testcluster.New(t, 1)
-	if got := d.restore(d.location, past.Directory(1), "--at", backup.FormatTime(early.Add(time.Second))); !got.Equal(early) {
+	beforeNext := points[slices.IndexFunc(points, early.Before)].Add(-time.Millisecond)
+	if got := d.restore(d.location, past.Directory(1), "--at", backup.FormatTime(beforeNext)); !got.Equal(early) {
 		t.Fatalf("--at chose the point %v, want %v", got, early)
 	}
 	past.StartAll()
