@@ -23,7 +23,7 @@ var regressions = []struct {
 	{6140, faultsOnly(), "the last entry of a segment stayed damaged, probably because the others had removed it with their next one"},
 	{7632, faultsOnly(), "the replicas were compared before a former leader had reconnected and replaced its uncommitted entries"},
 	{9032, faultsOnly(), "the clock stood still while a node waited for a mutex that Pebble held during a write stall"},
-	{40278, faultsOnly(), "no replicas were compared because a snapshot had replaced all entries of one"},
+	{40278, faultsOnly(), "no replicas were compared because a snapshot had replaced all entries of one; a job was given up after its workers had closed without a look at it"},
 	{3, "", "the clock stood still while a removed node closed its index on a slow disk"},
 	{42, "", "the copy of a node that had joined was restored under another number"},
 }

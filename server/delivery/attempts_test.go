@@ -58,9 +58,9 @@ func TestOrderlyCloseCountsOnlyTheFirstRecord(t *testing.T) {
 	p.use().Leave(1, true)
 	p.expect(1, 10, Range{0, 0, 2}, Range{1, 4, 1})
 	p.use().Leave(1, false)
-	for _, productive := range []bool{true, false} {
+	for i := range 1 + maxExcuses { // Even a worker that has done nothing may never have seen the record.
 		p.expect(1, 10, Range{0, 0, 3})
-		p.use().Leave(1, productive)
+		p.use().Leave(1, i == 0)
 	}
 	p.expect(1, 10, Range{1, 4, 2})
 }
