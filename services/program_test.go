@@ -45,13 +45,21 @@ func jars(name string) *framework.Entity[jar] {
 func runProgram(ctx context.Context, c framework.Component, args ...string) (int, string) {
 	var out testcluster.Output
 	getenv := func(variable string) string { return map[string]string{"JARS_PASSWORD": "secret"}[variable] }
-	status := framework.Program{Name: "program", Out: &out, Err: &out, Getenv: getenv}.Run(ctx, c, args)
-	return status, out.String()
+	program := framework.Program{Name: "program", Out: &out, Err: &out, Getenv: getenv}
+	if p, ok := c.(pantry); ok {
+		return program.RunAll(ctx, "pantry", p.components, args), out.String()
+	}
+	return program.Run(ctx, c, args), out.String()
 }
 
 func wantRun(t *testing.T, name, line string, status int, text string) {
 	t.Helper()
-	got, out := runProgram(t.Context(), jars(name), strings.Fields(line)...)
+	wantRunOf(t, jars(name), line, status, text)
+}
+
+func wantRunOf(t *testing.T, c framework.Component, line string, status int, text string) {
+	t.Helper()
+	got, out := runProgram(t.Context(), c, strings.Fields(line)...)
 	if got != status || !strings.Contains(out, text) || status != 0 && strings.Count(out, "\n") != 1 {
 		t.Errorf("%s: status %d, want %d and %q in:\n%s", line, got, status, text, out)
 	}
@@ -233,6 +241,17 @@ func TestProgramChecksCallers(t *testing.T) {
 	}
 	wantRun(t, "jars", "status --certs "+folder+" --service "+address, 0, "ready")
 	wantRun(t, "jars", "status --user ann --certs "+folder+" --service "+address, 1, "403")
+
+	// Each component of a program keeps its own permissions.
+	shared := web.NewClient(serveComponent(t, newPantry(), cluster, "--certs", folder), nil, client.Security{TLS: withoutCertificate, User: "ann", Password: "secret"})
+	defer shared.Close()
+	for path, status := range map[string]int{
+		"/jars/a": 200, "/pots/a": 403, "/jars/a?component=pots": 404, "/readyz?component=pots": 200,
+		"/metrics": 403, "/ops/status": 403, "/ops/parked?component=jars": 403,
+	} {
+		wantResponse(t, shared, web.Call{Path: path}, status, "")
+	}
+	wantResponse(t, shared, fillJar("a", "2", `{}`), 403, "")
 
 	// With personal fields, a reader also needs the key topic.
 	labelled, ann := jars("jars"), client.Security{TLS: withoutCertificate, User: "ann", Password: "secret"}

@@ -5,17 +5,37 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strings"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/web"
 )
 
 // A Client calls the operations API of a running service.
-type Client struct{ web *web.Client }
+type Client struct{ web componentCaller }
+
+// A componentCaller adds the name of a component to each call, if it has one.
+type componentCaller struct {
+	*web.Client
+	component string
+}
+
+func (c componentCaller) Do(ctx context.Context, call web.Call) (web.Response, error) {
+	if c.component != "" {
+		path, query, _ := strings.Cut(call.Path, "?")
+		call.Path = strings.TrimSuffix(path+"?component="+url.QueryEscape(c.component)+"&"+query, "&")
+	}
+	return c.Client.Do(ctx, call)
+}
 
 // NewClient returns a client of the service at address, "host:port"; for security see web.NewClient.
 func NewClient(address string, dial web.Dial, security ...client.Security) *Client {
-	return &Client{web: web.NewClient(address, dial, security...)}
+	return &Client{web: componentCaller{Client: web.NewClient(address, dial, security...)}}
+}
+
+// Component returns a client of one component of a program that runs MainAll.
+func (c *Client) Component(name string) *Client {
+	return &Client{web: componentCaller{c.web.Client, name}}
 }
 
 // Alive returns nil if the service responds. It does not wait for the log.

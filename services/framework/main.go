@@ -75,13 +75,16 @@ type commandLine struct {
 	Program
 	options
 	app        App
-	component  Component // nil for an App
+	components []Component // nil for an App
+	shared     bool        // the program runs MainAll
+	// definition is that of Main's component. Otherwise it has only the program's name, and says which
+	// folded topics may have personal data.
 	definition Definition
 	jsonLog    *slog.Logger // takes the warnings if the log is JSON, which a line of text would break; else nil
 }
 
 func newCommandLine(component Component) *commandLine {
-	c := &commandLine{component: component, definition: component.Definition()}
+	c := &commandLine{components: []Component{component}, definition: component.Definition()}
 	c.app = App{Address: defaultAddress, Data: "./" + c.definition.Name + "-data", Serve: c.serveComponent}
 	return c
 }
@@ -166,11 +169,8 @@ func (c *commandLine) serve(ctx context.Context) error {
 }
 
 func (c *commandLine) serveComponent(ctx context.Context, host Host) error {
-	c.definition = c.definition.WithKeys(personal.NewKeys(host.Client, c.keyTopic))
-	routes := newRoutes(c.component, c.definition)
-	host.Topics, host.Guard = c.component.Topics(), gatekeeper.New(host.Cluster, routes.permissions(), host.Logger)
-	routes.addTo(New(c.definition, host.Config))
-	return routes.service.Run(ctx)
+	r, _ := newRunner(c.components[0], host, personal.NewKeys(host.Client, c.keyTopic))
+	return r.Run(ctx)
 }
 
 // listen opens the service's listener, which speaks TLS if there are certificates.

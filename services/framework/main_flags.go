@@ -33,8 +33,9 @@ type options struct {
 	keyTopic, person string
 	waitOnly         bool
 
-	install bool
-	choice  ParkedChoice
+	component string
+	install   bool
+	choice    ParkedChoice
 }
 
 // A subcommand is one thing that a program can do.
@@ -46,12 +47,16 @@ type subcommand struct {
 
 // subcommands returns all subcommands. The first one is the default.
 func (c *commandLine) subcommands() []subcommand {
+	drop := "--key 42"
+	if c.shared {
+		drop += " --component " + c.componentNames()[0]
+	}
 	all := []subcommand{
 		{"serve", "Run the service until Ctrl-C (the default)", "--listen 127.0.0.1:8081 --data ./second", c.serveFlags, c.serve},
-		{"status", "Show the status and the lag of a running instance", "--service 127.0.0.1:8081", nil, c.calling(c.status)},
+		{"status", "Show the status and the lag of a running instance", "--service 127.0.0.1:8081", nil, c.status},
 		{"parked", "List the events that an instance cannot process", "", nil, c.calling(c.listParked)},
 		{"parked replay", "Retry the parked events", "", nil, c.calling(c.replayParked)},
-		{"parked drop", "Skip parked events permanently", "--key 42", c.dropFlags, c.dropParked},
+		{"parked drop", "Skip parked events permanently", drop, c.dropFlags, c.dropParked},
 		{"rebuild", "Rebuild an instance's state from the log and compare it with the live one", "--switch", c.rebuildFlags, c.calling(c.rebuild)},
 	}
 	if c.app.ServeOnly {
@@ -66,8 +71,10 @@ func (c *commandLine) subcommands() []subcommand {
 
 // run parses a command line and runs its subcommand.
 func (c *commandLine) run(ctx context.Context, args []string) error {
-	if err := c.definition.Validate(); err != nil && c.component != nil {
-		return err
+	for _, component := range c.components {
+		if err := new(component.Definition()).Validate(); err != nil {
+			return err
+		}
 	}
 	words := 0
 	for words < len(args) && !strings.HasPrefix(args[words], "-") {
@@ -88,7 +95,7 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	flags.SetOutput(io.Discard)
 	c.loginFlags(flags)
 	if c.address = c.app.Address; index > 0 && chosen.name != "forget" {
-		flags.StringVar(&c.address, "service", c.app.Address, "`address` of the running instance")
+		c.instanceFlags(flags)
 	}
 	if chosen.flags != nil {
 		chosen.flags(flags)
@@ -135,6 +142,13 @@ func (c *commandLine) checkFlags(flags *flag.FlagSet) (err error) {
 		return usagef("address %q is not host:port", c.address)
 	}
 	return err
+}
+
+func (c *commandLine) instanceFlags(flags *flag.FlagSet) {
+	flags.StringVar(&c.address, "service", c.app.Address, "`address` of the running instance")
+	if c.shared {
+		flags.StringVar(&c.component, "component", "", "only the component with this `name`: "+strings.Join(c.componentNames(), ", "))
+	}
 }
 
 func (c *commandLine) serveFlags(flags *flag.FlagSet) {
@@ -209,10 +223,12 @@ func (c *commandLine) help(subcommands []subcommand, flags *flag.FlagSet) error 
 	for _, s := range subcommands {
 		fmt.Fprintf(w, "  %s\t%s\n", s.name, s.summary)
 	}
-	if len(subcommands) > 1 && c.component != nil {
+	if len(subcommands) > 1 && c.components != nil {
 		fmt.Fprintf(w, "\nRoutes (a POST takes JSON and needs the header Idempotency-Key):\n")
-		for _, r := range newRoutes(c.component, c.definition).all() {
-			fmt.Fprintf(w, "  %s %s\n", r.method, r.path)
+		for _, component := range c.components {
+			for _, r := range newRoutes(component, component.Definition()).all() {
+				fmt.Fprintf(w, "  %s %s\n", r.method, r.path)
+			}
 		}
 	}
 	fmt.Fprintf(w, "\nExamples:\n")

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 
@@ -20,43 +22,94 @@ const (
 // An operation is a subcommand that calls a running instance, whose status it is given.
 type operation func(ctx context.Context, service *Client, status Status) error
 
-// calling returns a function that connects to the instance at --service and runs an operation. It
-// first checks the instance's name, so that a wrong port does not change another service.
+// calling returns a function that runs an operation on the chosen components. If there are several,
+// the output of each follows its name.
 func (c *commandLine) calling(run operation) func(context.Context) error {
 	return func(ctx context.Context) error {
-		security, err := c.security()
-		if err != nil {
-			return err
-		}
-		service := NewClient(c.address, nil, security)
-		defer service.web.Close()
-		limited, cancel := context.WithTimeout(ctx, statusTimeout)
-		defer cancel()
-		status, err := service.Status(limited)
-		problem, responded := errors.AsType[*web.Problem](err)
-		switch {
-		case responded && problem.Status == http.StatusUnauthorized:
-			return fmt.Errorf("%w; log in with --user, --token-file or --certs", err)
-		case responded && problem.Status == http.StatusForbidden:
-			return err
-		case err != nil:
-			return fmt.Errorf("%w; start the service, or name its address with --service", err)
-		case status.Service != c.definition.Name:
-			return fmt.Errorf("%s is the service %q, not %q; name the right address with --service", c.address, status.Service, c.definition.Name)
-		}
-		return run(ctx, service, status)
+		return c.callEach(ctx, func(ctx context.Context, service *Client, status Status) error {
+			if c.callsSeveral() {
+				fmt.Fprintf(c.Out, "%s:\n", status.Service)
+			}
+			return run(ctx, service, status)
+		})
 	}
 }
 
-func (c *commandLine) status(_ context.Context, _ *Client, s Status) error {
-	lag := fmt.Sprint(s.LagEvents)
-	if s.LagEvents < 0 {
-		lag = "?"
+func (c *commandLine) callsSeveral() bool { return len(c.components) > 1 && c.component == "" }
+
+func (c *commandLine) componentNames() (names []string) {
+	if !c.shared {
+		return []string{c.definition.Name}
 	}
+	for _, component := range c.components {
+		names = append(names, component.Definition().Name)
+	}
+	return names
+}
+
+// callEach connects to the instance at --service and runs an operation on the chosen components.
+// An operation that fails for one component still runs for the others.
+func (c *commandLine) callEach(ctx context.Context, run operation) (failed error) {
+	names := c.componentNames()
+	if c.component != "" {
+		if !slices.Contains(names, c.component) {
+			return usagef("there is no component %q: choose one of %s", c.component, strings.Join(names, ", "))
+		}
+		names = []string{c.component}
+	}
+	security, err := c.security()
+	if err != nil {
+		return err
+	}
+	instance := NewClient(c.address, nil, security)
+	defer instance.web.Close()
+	for _, name := range names {
+		service := instance.Component(name)
+		status, err := c.identify(ctx, service, name)
+		if err != nil {
+			return errors.Join(failed, err)
+		}
+		if err = run(ctx, service, status); err != nil && c.shared {
+			err = fmt.Errorf("%s: %w", name, err)
+		}
+		failed = errors.Join(failed, err)
+	}
+	return failed
+}
+
+// identify returns the status of a service and checks its name, so that a wrong port does not
+// change another service.
+func (c *commandLine) identify(ctx context.Context, service *Client, name string) (Status, error) {
+	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
+	defer cancel()
+	status, err := service.Status(ctx)
+	problem, responded := errors.AsType[*web.Problem](err)
+	switch {
+	case responded && problem.Status == http.StatusUnauthorized:
+		err = fmt.Errorf("%w; log in with --user, --token-file or --certs", err)
+	case responded && problem.Status == http.StatusForbidden:
+	case err != nil:
+		err = fmt.Errorf("%w; start the service, or name its address with --service", err)
+	case status.Service != name:
+		err = fmt.Errorf("%s is the service %q, not %q; name the right address with --service", c.address, status.Service, name)
+	}
+	return status, err
+}
+
+func (c *commandLine) status(ctx context.Context) error {
 	w := tabwriter.NewWriter(c.Out, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, "SERVICE\tSTATE\tLAG\tSECONDS\tREJECTED\tPARKED\tCALLS\tPARTITIONS\tDETAIL")
-	fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\t%d\t%d\t%d\t%s\t%s\n", s.Service, s.State, lag, s.LagSeconds, s.Aside, s.Parked, s.PendingCalls, cmp.Or(s.Partitions, "-"), s.Detail)
-	return w.Flush()
+	header := "SERVICE\tSTATE\tLAG\tSECONDS\tREJECTED\tPARKED\tCALLS\tPARTITIONS\tDETAIL\n"
+	err := c.callEach(ctx, func(_ context.Context, _ *Client, s Status) error {
+		lag := fmt.Sprint(s.LagEvents)
+		if s.LagEvents < 0 {
+			lag = "?"
+		}
+		fmt.Fprint(w, header)
+		header = ""
+		fmt.Fprintf(w, "%s\t%s\t%s\t%.1f\t%d\t%d\t%d\t%s\t%s\n", s.Service, s.State, lag, s.LagSeconds, s.Aside, s.Parked, s.PendingCalls, cmp.Or(s.Partitions, "-"), s.Detail)
+		return nil
+	})
+	return errors.Join(err, w.Flush())
 }
 
 func (c *commandLine) listParked(ctx context.Context, service *Client, _ Status) error {
@@ -87,6 +140,9 @@ func (c *commandLine) replayParked(ctx context.Context, service *Client, _ Statu
 func (c *commandLine) dropParked(ctx context.Context) error {
 	if c.choice.isEmpty() != c.choice.All {
 		return usagef("select the events with --key, --topic or --offset, or else give --all")
+	}
+	if c.callsSeveral() {
+		return usagef("a drop is permanent, so name one of %s with --component", strings.Join(c.componentNames(), ", "))
 	}
 	return c.calling(func(ctx context.Context, service *Client, _ Status) error {
 		change, err := service.DropParked(ctx, c.choice)

@@ -11,8 +11,14 @@ import (
 func (s *Service) serveMetrics(r *web.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
 	defer cancel()
-	status := s.Status(ctx)
 	m := &web.Metrics{Service: s.definition.Name}
+	s.addMetrics(ctx, m)
+	m.AddResponses(s.web)
+	return m.Respond(r)
+}
+
+func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
+	status := s.Status(ctx)
 	m.AddReady(s.Ready())
 	m.Add("gauge", "shop_lag_events", "Events in the log not processed yet, and pending calls; -1 when the log is not responding.", status.LagEvents)
 	m.Add("gauge", "shop_lag_seconds", "Age of the oldest input or call in progress, or time since the state last matched the log.", status.LagSeconds)
@@ -37,6 +43,4 @@ func (s *Service) serveMetrics(r *web.Request) error {
 	} {
 		m.Add("counter", counter.name, counter.help, counter.value)
 	}
-	m.AddResponses(s.web)
-	return m.Respond(r)
 }

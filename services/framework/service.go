@@ -112,8 +112,7 @@ func (s *Service) Run(ctx context.Context) error {
 	}
 	served := make(chan error, 1)
 	go func() { served <- s.web.Serve(listener) }() // ends with web.Close below
-	s.started = s.config.Now()
-	err = s.sessions(ctx)
+	err = s.work(ctx)
 	closing, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	return errors.Join(err, s.web.Close(closing), <-served)

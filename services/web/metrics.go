@@ -1,7 +1,6 @@
 package web
 
 import (
-	"bytes"
 	"context"
 	"fmt"
 	"net/http"
@@ -13,13 +12,33 @@ const metricsTimeout = 2 * time.Second
 
 // Metrics collects the metrics of one service in Prometheus's text format.
 type Metrics struct {
-	Service string
-	text    bytes.Buffer
+	Service  string
+	families []family
+}
+
+// A family has the samples of one metric, which the format wants together and under one header.
+type family struct{ kind, name, help, samples string }
+
+func (m *Metrics) add(f family) {
+	for i := range m.families {
+		if m.families[i].name == f.name {
+			m.families[i].samples += f.samples
+			return
+		}
+	}
+	m.families = append(m.families, f)
+}
+
+// Merge adds the metrics of another service.
+func (m *Metrics) Merge(other *Metrics) {
+	for _, f := range other.families {
+		m.add(f)
+	}
 }
 
 // Add adds a metric. kind is gauge or counter.
 func (m *Metrics) Add(kind, name, help string, value any) {
-	fmt.Fprintf(&m.text, "# HELP %s %s\n# TYPE %s %s\n%s{service=%q} %v\n", name, help, name, kind, name, m.Service, value)
+	m.add(family{kind, name, help, fmt.Sprintf("%s{service=%q} %v\n", name, m.Service, value)})
 }
 
 // AddReady adds whether the service is ready, which it is when err is nil.
@@ -34,15 +53,19 @@ func (m *Metrics) AddReady(err error) {
 // AddResponses adds the number of responses of a server by class of status.
 func (m *Metrics) AddResponses(s *Server) {
 	const name = "shop_http_answers_total"
-	fmt.Fprintf(&m.text, "# HELP %s Answers over HTTP, by the class of their status.\n# TYPE %s counter\n", name, name)
 	for class := 1; class < len(s.responses); class++ {
-		fmt.Fprintf(&m.text, "%s{service=%q,class=\"%dxx\"} %d\n", name, m.Service, class, s.responses[class].Load())
+		sample := fmt.Sprintf("%s{service=%q,class=\"%dxx\"} %d\n", name, m.Service, class, s.responses[class].Load())
+		m.add(family{"counter", name, "Answers over HTTP, by the class of their status.", sample})
 	}
 }
 
 // Respond sends the metrics.
 func (m *Metrics) Respond(r *Request) error {
-	r.Bytes(http.StatusOK, "text/plain; version=0.0.4; charset=utf-8", m.text.Bytes())
+	var text []byte
+	for _, f := range m.families {
+		text = fmt.Appendf(text, "# HELP %s %s\n# TYPE %s %s\n%s", f.name, f.help, f.name, f.kind, f.samples)
+	}
+	r.Bytes(http.StatusOK, "text/plain; version=0.0.4; charset=utf-8", text)
 	return nil
 }
 

@@ -35,7 +35,8 @@ type Handler func(*Request) error
 // A Server answers HTTP requests by routes. Add routes before Serve.
 type Server struct {
 	http      *httpserver.Server
-	guard     Guard // nil: none
+	handlers  map[string]Handler // by route
+	guard     Guard              // nil: none
 	tracer    spans.Tracer
 	hosts     httpserver.Hosts
 	responses [6]atomic.Int64 // by the class of the status; the first is unused
@@ -46,7 +47,7 @@ func NewServer(name string, logger *slog.Logger) *Server {
 	if logger == nil {
 		logger = slog.New(slog.DiscardHandler)
 	}
-	s := &Server{}
+	s := &Server{handlers: map[string]Handler{}}
 	s.http = httpserver.New(httpserver.Config{
 		Name:           name,
 		Logger:         logger,
@@ -92,6 +93,9 @@ func NewServer(name string, logger *slog.Logger) *Server {
 // request, the first one serves it.
 func (s *Server) Handle(method, path string, handler Handler) {
 	path = "/" + strings.Trim(path, "/")
+	if route := method + " " + path; s.handlers[route] == nil {
+		s.handlers[route] = handler
+	}
 	// Health checks need no login, so they must not take the memory for bodies.
 	isHealthCheck := method == http.MethodGet && (path == "/healthz" || path == "/readyz")
 	// The body is read after the guard has admitted the caller.
@@ -109,6 +113,10 @@ func (s *Server) Handle(method, path string, handler Handler) {
 		return s.callTraced(&Request{request: r}, path, complete)
 	}})
 }
+
+// Handler returns the handler of one of Routes, without the guard, so that another server can serve
+// it. It returns nil for any other route.
+func (s *Server) Handler(route string) Handler { return s.handlers[route] }
 
 // Routes returns the routes in the order in which they were added, as "GET /v1/orders/{id}".
 func (s *Server) Routes() []string {
