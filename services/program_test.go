@@ -243,10 +243,12 @@ func TestProgramChecksCallers(t *testing.T) {
 	wantRun(t, "jars", "status --user ann --certs "+folder+" --service "+address, 1, "403")
 
 	// Each component of a program keeps its own permissions.
-	shared := web.NewClient(serveComponent(t, newPantry(), cluster, "--certs", folder), nil, client.Security{TLS: withoutCertificate, User: "ann", Password: "secret"})
+	shelved := pantry{components: append(newPantry().components, shelf("jars"), shelf("pots"))}
+	shared := web.NewClient(serveComponent(t, shelved, cluster, "--certs", folder), nil, client.Security{TLS: withoutCertificate, User: "ann", Password: "secret"})
 	defer shared.Close()
 	for path, status := range map[string]int{
-		"/jars/a": 200, "/pots/a": 403, "/jars/a?component=pots": 404, "/readyz?component=pots": 200,
+		"/jars/a": 200, "/pots/a": 403, "/jars-shelf/by-beans/all": 200, "/pots-shelf/by-beans/all": 403,
+		"/jars/a?component=pots": 404, "/readyz?component=pots": 200,
 		"/metrics": 403, "/ops/status": 403, "/ops/parked?component=jars": 403,
 	} {
 		wantResponse(t, shared, web.Call{Path: path}, status, "")

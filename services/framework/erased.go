@@ -49,7 +49,7 @@ func (d *Definition) streamFor(in event.StoredEvent) string {
 // longer folded.
 func (d *Definition) endsStream(e *event.StoredEvent) bool {
 	r, _ := e.Data.(removal)
-	return r.erased && e.Stream != "" && (e.Topic == d.Topic || d.Erase != nil)
+	return r.erased && e.Stream != "" && (e.Topic == d.Topic || d.Erase != nil && d.sources.leavesErasure(e.Topic))
 }
 
 // IsErased reports whether a stream is no longer folded because events of it were erased.

@@ -58,6 +58,10 @@ func parkReason(e *event.StoredEvent, err error) string {
 // Recover folds the parked events that this build can process. A state that a release without parking has changed is
 // rebuilt from the start.
 func (c *Core) Recover() error {
+	if c.missedErasure() {
+		c.parkedEvents.Store(0)
+		return c.database.Reset()
+	}
 	if c.parkedEvents.Load() == 0 {
 		return nil
 	}

@@ -8,35 +8,40 @@ import (
 	"github.com/stela-db/stela/services/state"
 )
 
+// extendedVersions is added to the state version of a read model with an Index or ProjectEach. A release
+// without them compares only versions, and would change the rows and leave the indexes behind.
+const extendedVersions = 1 << 30
+
 // A ReadModel folds events of other topics into rows of type S, and appends nothing. Declare its
-// events with Project before it runs.
+// events with Project or ProjectEach, and its lists with Index, before it runs.
+//
+// Once any event of a stream is erased, the rows become what they would be without that stream, and
+// its later events are skipped. A projection of client.TruncatedType replaces this rule for its topic.
 type ReadModel[S any] struct {
 	name     string
 	version  int
 	rows     state.Table[S]
 	sources  sources
 	personal personalTypes
+
+	projections map[[2]string]projection // by topic and type
+	indexes     []index[S]
+	bases       state.Table[S] // each row as it was before its journal began
+
+	sharesRows bool // the declarations allow that several streams change one row
+	erases     bool // some topic leaves its erasures to the framework
+	extended   bool // see extendedVersions
 }
 
 // NewReadModel returns a read model. S is stored as JSON, so its fields must be exported.
 func NewReadModel[S any](name string) *ReadModel[S] {
 	checkName("read model", name, false)
-	m := &ReadModel[S]{name: name, rows: state.NewTable[S]("row"), sources: sources{}}
+	m := &ReadModel[S]{
+		name: name, rows: state.NewTable[S]("row"), bases: state.NewLocalTable[S]("base"),
+		sources: sources{}, projections: map[[2]string]projection{},
+	}
 	declare[S](&m.personal)
 	return m
-}
-
-// Project declares how events of one type in a topic change a row. Topic, type and row are as
-// topic, type and stream of On. Every record counts, also one that its writer sent twice. The
-// topic must keep all its records, because a new state is folded from offset 0.
-//
-// Events of one key arrive in order. If a row gets events of several keys or topics, it must not
-// depend on how they interleave, or a rebuild gives another result: count, or keep lists sorted.
-func Project[S, E any](m *ReadModel[S], topic, eventType string, row func(key string, e E) string, fold func(s *S, e E)) {
-	declareRecord[E](&m.personal, topic, eventType)
-	subscribe(m.sources, topic, eventType, row, func(e E, _ []byte) any {
-		return func(s *S, _ bool) { fold(s, e) }
-	})
 }
 
 // SetStateVersion is like Entity.SetStateVersion.
@@ -44,14 +49,14 @@ func (m *ReadModel[S]) SetStateVersion(version int) { m.version = version }
 
 // Definition implements Component.
 func (m *ReadModel[S]) Definition() Definition {
-	return Definition{Name: m.name, Folds: m.sources.topics(), Fold: m.fold, StateVersion: m.version, sources: m.sources, personal: m.personal}
-}
-
-func (m *ReadModel[S]) fold(tx *state.Tx, e event.StoredEvent) error {
-	if r, _ := e.Data.(routed); r.target != "" {
-		m.rows.Update(tx, r.value.(func(*S, bool)), r.target)
+	d := Definition{
+		Name: m.name, Folds: m.sources.topics(), Fold: m.fold, Erase: m.erase, StateVersion: m.version,
+		sources: m.sources, personal: m.personal,
 	}
-	return nil
+	if m.extended {
+		d.StateVersion += extendedVersions
+	}
+	return d
 }
 
 // Get returns a row, and whether it exists.

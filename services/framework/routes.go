@@ -57,6 +57,14 @@ func (a *routes) all() []route {
 		read = append(slices.Clip(read), keys.Topic().Name)
 	}
 	all := []route{{http.MethodGet, path, gatekeeper.OnTopics("read", read...), a.get}}
+	if model, ok := a.component.(lister); ok {
+		for _, index := range model.indexNames() {
+			all = append(all, route{
+				http.MethodGet, "/" + a.definition.Name + "/" + index + "/{list}", all[0].permission,
+				func(r *web.Request) error { return a.list(r, model, index) },
+			})
+		}
+	}
 	for _, name := range a.component.Commands() {
 		all = append(all, route{
 			http.MethodPost, path + "/" + name, gatekeeper.OnTopics("write", a.definition.Topic),
@@ -141,9 +149,23 @@ func keyProblem(err error) error {
 	return err
 }
 
-// get responds with a stream's state, which is at least as new as the request's Consistency-Token.
+// get responds with a stream's state, or with a row.
 func (a *routes) get(r *web.Request) error {
 	stream := r.Name("id")
+	return a.read(r, func(tx *state.Tx) (any, error) {
+		if value, found := a.component.State(tx, stream); found {
+			return value, nil
+		}
+		if slices.ContainsFunc(a.definition.foldedTopics(), func(topic string) bool { return IsErased(tx, topic, stream) }) {
+			return nil, web.NewProblem(http.StatusGone, "stream %q of %s was erased", stream, a.definition.Name)
+		}
+		return nil, web.NewProblem(http.StatusNotFound, "%s has no stream %q", a.definition.Name, stream)
+	})
+}
+
+// read responds with the result of a query on a state that is at least as new as the request's
+// Consistency-Token.
+func (a *routes) read(r *web.Request, query func(*state.Tx) (any, error)) error {
 	token := r.Header("Consistency-Token")
 	offsets, _ := history.Cut(token)
 	target, err := client.ParseOffsets(offsets)
@@ -163,22 +185,21 @@ func (a *routes) get(r *web.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), tokenTimeout)
 	defer cancel()
 	var value any
-	var found, erased bool
+	var problem error
 	err = a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
-		if value, found = a.component.State(tx, stream); !found {
-			erased = IsErased(tx, a.definition.Topic, stream)
+		reached := tx.Folded().Includes(target)
+		if reached {
+			value, problem = query(tx)
 		}
-		return tx.Folded().Includes(target), nil
+		return reached, nil
 	})
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return web.NewProblem(http.StatusServiceUnavailable, "this instance has not reached the Consistency-Token yet").WithRetryAfter(1)
 	case err != nil:
 		return unavailableProblem(err)
-	case erased:
-		return web.NewProblem(http.StatusGone, "stream %q of %s was erased", stream, a.definition.Name)
-	case !found:
-		return web.NewProblem(http.StatusNotFound, "%s has no stream %q", a.definition.Name, stream)
+	case problem != nil:
+		return problem
 	case a.definition.keys != nil:
 		return a.reveal(r, value)
 	}

@@ -26,7 +26,7 @@ func (t *Tx) Digest() (Digest, error) {
 	digest := Digest{Cut: t.Folded()}
 	hash := sha256.New()
 	var length [8]byte
-	for key, value := range t.scanSpace(spaceDomain) {
+	for key, value := range t.scanCompared(spaceDomain) {
 		digest.Keys++
 		for _, part := range [][]byte{key[1:], value} {
 			binary.BigEndian.PutUint64(length[:], uint64(len(part)))
@@ -63,9 +63,9 @@ func Compare(left, right *Tx) (*Difference, error) {
 }
 
 func compare(left, right *Tx, space byte) (*Difference, error) {
-	nextLeft, stopLeft := iter.Pull2(left.scanSpace(space))
+	nextLeft, stopLeft := iter.Pull2(left.scanCompared(space))
 	defer stopLeft()
-	nextRight, stopRight := iter.Pull2(right.scanSpace(space))
+	nextRight, stopRight := iter.Pull2(right.scanCompared(space))
 	defer stopRight()
 	for {
 		leftKey, leftValue, moreLeft := nextLeft()

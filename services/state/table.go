@@ -19,6 +19,23 @@ type Table[V any] struct{ name string }
 // NewTable returns the table with this name, which must be unique within a service.
 func NewTable[V any](name string) Table[V] { return Table[V]{name: name} }
 
+// localPrefix sorts the local tables after all others, since no name in UTF-8 has this byte.
+const localPrefix = 0xff
+
+// NewLocalTable returns a table that Digest and Compare leave out. It is for bookkeeping that depends
+// on the order in which one instance has folded the partitions.
+func NewLocalTable[V any](name string) Table[V] {
+	return NewTable[V](string([]byte{localPrefix}) + name)
+}
+
+// scanCompared is scanSpace without the local tables.
+func (t *Tx) scanCompared(space byte) iter.Seq2[[]byte, []byte] {
+	if space != spaceDomain {
+		return t.scanSpace(space)
+	}
+	return t.scan([]byte{t.space(space)}, []byte{t.space(space), localPrefix})
+}
+
 // Get returns the row at key. A row that cannot be decoded sets t.Err.
 func (table Table[V]) Get(t *Tx, key ...string) (V, bool) {
 	var row V
