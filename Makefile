@@ -83,6 +83,8 @@ test: build ## run the tests; ALL=1 adds the slowest ones
 		./cmd/stela ./services ./server/kafka ./...
 	@$(if $(ALL),cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...)
 	@cd examples && $(GOTEST) examples -short -timeout 10m ./...
+	@{ compgen -G '/usr/lib/postgresql/*/bin/initdb' || command -v initdb; } >/dev/null || \
+		echo 'SKIPPED: the tests of read models in PostgreSQL need its server: apt-get install postgresql'
 
 .PHONY: ci
 ci: ## what must pass before a change lands; stops at the first failure

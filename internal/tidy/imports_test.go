@@ -48,3 +48,12 @@ func TestClientKeepsTheServerOutOfGoSum(t *testing.T) {
 		}
 	}
 }
+
+// Only a program with a read model in PostgreSQL links the driver.
+func TestProgramsDoNotLinkPgx(t *testing.T) {
+	module := modulePath(t)
+	out, err := exec.Command("go", "list", "-deps", module+"/cmd/stela", module+"/cmd/shop", module+"/services/framework").Output()
+	if err != nil || strings.Contains(string(out), "github.com/jackc/") {
+		t.Errorf("stela, shop or the framework depends on pgx, or cannot be listed: %v", err)
+	}
+}

@@ -136,7 +136,7 @@ var homes = map[string][]string{
 	"github.com/HdrHistogram/hdrhistogram-go": {"bench"},
 	"gonum.org/v1/plot":                       {"bench"},
 	"github.com/nats-io/nats.go":              {"bench/peers"},
-	"github.com/jackc/pgx/v5":                 {"bench/peers"},
+	"github.com/jackc/pgx/v5":                 {"bench/peers", "services/framework/postgres", "internal/testkit/testpostgres", "examples"},
 	"github.com/rabbitmq/amqp091-go":          {"bench/peers"},
 	// Of the standard library: log has the same name as our package, and slog replaces it.
 	"log":    {},

@@ -60,6 +60,8 @@ type Definition struct {
 	timersOf  func(tx *state.Tx, stream string) map[string]timerState
 	timers    []schedule
 
+	external *External // nil unless the rows are in a database that the instances share
+
 	hasCommands bool // of an Entity; any instance may take them
 
 	personal personalTypes

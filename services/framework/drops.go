@@ -91,6 +91,9 @@ func (s *session) isDroppedInput(r *client.Record) bool {
 
 // drop skips the parked records that match, first in the log and then here, and returns how many.
 func (s *session) drop(ctx context.Context, match func(*state.Parked) bool) (int, error) {
+	if s.definition.external != nil {
+		return s.dropExternal(ctx, match)
+	}
 	tx := s.core.database.Begin()
 	defer tx.Discard()
 	chosen := map[state.RecordPosition]drop{}

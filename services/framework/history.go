@@ -47,5 +47,5 @@ func (s *session) checkHistory(ctx context.Context, tx *state.Tx) error {
 		}
 	}
 	return fmt.Errorf("%s: %w: delete %s to rebuild it%s",
-		s.definition.Name, ErrRestored, s.core.database.Path(), s.definition.lossHint("'stela recover'"))
+		s.definition.Name, ErrRestored, s.place(), s.definition.lossHint("'stela recover'"))
 }

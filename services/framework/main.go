@@ -86,6 +86,9 @@ type commandLine struct {
 func newCommandLine(component Component) *commandLine {
 	c := &commandLine{components: []Component{component}, definition: component.Definition()}
 	c.app = App{Address: defaultAddress, Data: "./" + c.definition.Name + "-data", Serve: c.serveComponent}
+	if c.definition.external != nil {
+		c.app.Data = ""
+	}
 	return c
 }
 

@@ -164,6 +164,8 @@ func (c *commandLine) rebuild(ctx context.Context, service *Client, _ Status) er
 	switch {
 	case err != nil:
 		return fmt.Errorf("rebuild: %w", err)
+	case report.State == RebuildMismatch && report.Error != "":
+		return errors.New(report.Error)
 	case report.State == RebuildMismatch:
 		where := ""
 		if report.FirstDifference != nil {

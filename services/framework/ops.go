@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -112,8 +113,8 @@ func (s *Service) Status(ctx context.Context) Status {
 			status.Detail = fmt.Sprintf("calls of %s fail and are retried", w.effect.Name)
 		}
 	}
-	if warning := current.warning.Load(); warning != nil && status.Detail == "" {
-		status.Detail = *warning
+	if warning := current.warning.Load(); warning != nil {
+		status.Detail = strings.TrimPrefix(status.Detail+"; "+*warning, "; ")
 	}
 	t := current.term.Load()
 	status.Partitions, status.OwnedPartitions = t.describe(), len(t.owned)
@@ -208,11 +209,7 @@ func (s *Service) serveDigest(r *web.Request) error {
 	if err != nil {
 		return unavailableProblem(err)
 	}
-	var digest state.Digest
-	err = s.Read(func(tx *state.Tx) (err error) {
-		digest, err = tx.Digest()
-		return err
-	})
+	digest, err := s.digest(r.Context())
 	if err != nil {
 		return unavailableProblem(err)
 	}
@@ -240,6 +237,9 @@ func (s *Service) startRebuild(r *web.Request) error {
 	}
 	if options.Switch != "" && options.Switch != "manual" && options.Switch != "when-equal" {
 		return web.NewProblem(http.StatusBadRequest, "switch %q: expected manual or when-equal", options.Switch)
+	}
+	if options.Switch == "when-equal" && s.definition.external != nil {
+		return web.NewProblem(http.StatusBadRequest, "a read model in PostgreSQL switches only to a new version: raise the version, or rebuild without switching")
 	}
 	s.mu.RLock()
 	defer s.mu.RUnlock()

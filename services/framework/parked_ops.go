@@ -157,11 +157,8 @@ func (s *Service) serveParked(r *web.Request) error {
 	if err != nil {
 		return err
 	}
-	var report ParkedReport
-	if err := s.Read(func(tx *state.Tx) (err error) {
-		report, err = ParkedOf(tx, limit)
-		return err
-	}); err != nil {
+	report, err := s.parkedReport(r.Context(), limit)
+	if err != nil {
 		return unavailableProblem(err)
 	}
 	for i := range report.Records {
@@ -174,6 +171,9 @@ func (s *Service) serveParked(r *web.Request) error {
 
 func (s *Service) replayParked(r *web.Request) error {
 	return s.changeParked(r, func(current *session) (int, error) {
+		if s.definition.external != nil {
+			return 0, current.replayExternal(current.queues.ctx)
+		}
 		_, err := current.core.Replay(nil)
 		return 0, err
 	})

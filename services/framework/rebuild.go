@@ -295,6 +295,10 @@ func (r *rebuildStatus) get() RebuildReport {
 // install, the service switches to the new one if they are equal. It ends with ctx, which ends with the session.
 func (s *Service) rebuildInBackground(ctx context.Context, current *session, install bool) {
 	defer s.rebuild.end()
+	if s.definition.external != nil {
+		s.rebuildExternal(ctx, current)
+		return
+	}
 	live := current.core.Database().Begin()
 	defer live.Discard()
 	started := s.config.Now()

@@ -58,7 +58,7 @@ func (s *session) bindFoldedTopics(ctx context.Context) error {
 	for topic, id := range ids {
 		if known := tx.FoldedTopicID(topic); known != "" && known != id && len(tx.Folded()[topic]) > 0 {
 			return fmt.Errorf("%s: topic %s was deleted and created again, or the local state belongs to another cluster: delete %s to rebuild it",
-				s.definition.Name, topic, s.core.database.Path())
+				s.definition.Name, topic, s.place())
 		}
 		tx.SetFoldedTopicID(topic, id)
 	}

@@ -56,6 +56,9 @@ func (a *routes) all() []route {
 	if keys := a.definition.keys; keys != nil { // The response has what only the keys reveal.
 		read = append(slices.Clip(read), keys.Topic().Name)
 	}
+	if a.definition.external != nil {
+		return a.queries(gatekeeper.OnTopics("read", read...))
+	}
 	all := []route{{http.MethodGet, path, gatekeeper.OnTopics("read", read...), a.get}}
 	if model, ok := a.component.(lister); ok {
 		for _, index := range model.indexNames() {

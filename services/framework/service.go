@@ -139,6 +139,9 @@ func (s *Service) runSession(outer context.Context) error {
 	ctx, cancel := context.WithCancelCause(outer)
 	defer cancel(nil)
 	config := s.config.State
+	if s.definition.external != nil {
+		config.FS, config.Dir = state.MemoryFS(), "copy"
+	}
 	config.Fatal = func(err error) {
 		cancel(err)
 		if s.config.State.Fatal != nil {
@@ -301,10 +304,13 @@ func (s *Service) Await(ctx context.Context, isDone func(tx *state.Tx) (bool, er
 func (s *Service) Ready() error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	switch {
-	case s.session == nil:
+	if s.session == nil {
 		return ErrNotReady
-	case !s.session.ready.Load():
+	}
+	if trouble := s.session.external.trouble.Load(); trouble != nil {
+		return *trouble
+	}
+	if !s.session.ready.Load() {
 		offsets, _ := s.session.folded.current()
 		return fmt.Errorf("%w: folded %d of %d events", ErrNotReady, offsets.Events(), s.session.target.Load())
 	}

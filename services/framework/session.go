@@ -64,6 +64,8 @@ type session struct {
 	topicIDs  sync.Map // the id that each topic had when the session began to read it
 	clusterID string   // marked with its history; set before any other goroutine of the session starts
 
+	external externalSession
+
 	keyFailure atomic.Pointer[error] // set while a decision is retried for want of the key topic
 
 	unsynced atomic.Int64 // records folded since the last sync; written by fold and sync
@@ -122,6 +124,9 @@ func (s *session) run(outer context.Context) error {
 }
 
 func (s *session) work(ctx context.Context) error {
+	if s.definition.external != nil {
+		return s.workExternal(ctx)
+	}
 	if err := s.bindFoldedTopics(ctx); err != nil {
 		return err
 	}
@@ -188,7 +193,7 @@ func (s *session) awaitEndOffsets(ctx context.Context, topics []string, checkpoi
 							return nil, errTopicRecreated
 						}
 						return nil, fmt.Errorf("%s: local state is at %s partition %d offset %d but the log ends at %d; it belongs to another cluster: delete %s to rebuild it%s",
-							s.definition.Name, topic, partition, at, offset, s.core.Database().Path(), s.definition.lossHint("a loss of events"))
+							s.definition.Name, topic, partition, at, offset, s.place(), s.definition.lossHint("a loss of events"))
 					}
 				}
 			}

@@ -1,0 +1,54 @@
+package postgres
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/stela-db/stela/services/framework/internal/external"
+)
+
+// SQLSTATE codes, and classes of them.
+const (
+	undefinedTable = "42P01"
+	noPrivilege    = "42501"
+	invalidSQL     = "42"
+	lockTimeout    = "55P03"
+	hasDependents  = "2BP01"
+)
+
+var (
+	// rejectedData are the errors that depend on an event: cardinality, data, constraints, triggers,
+	// check options, size limits, and exceptions that a function raises.
+	rejectedData = []string{"21", "22", "23", "27", "44", "54", "P0"}
+	// invalidInput are the errors for text that is not a value of its type.
+	invalidInput = []string{"22P02", "22007", "22008", "22021"}
+)
+
+func hasCode(err error, prefixes ...string) bool {
+	failure, ok := errors.AsType[*pgconn.PgError](err)
+	return ok && slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(failure.Code, prefix) })
+}
+
+// A rejection says that one of a transaction's events cannot be applied. Any other error would hit
+// every event, so the service waits instead of parking them all.
+type rejection struct{ error }
+
+// classify marks an error of the program's statements as a rejection if an event has caused it.
+func classify(err error) error {
+	// pgx has one type for arguments that it cannot encode and for connections that break while it
+	// prepares a statement. Only the text tells them apart.
+	early, ok := errors.AsType[pgx.ErrPreprocessingBatch](err)
+	if ok && strings.HasPrefix(early.Error(), "error preprocessing batch (build)") || hasCode(err, rejectedData...) {
+		return rejection{err}
+	}
+	return err
+}
+
+func mistakef(format string, args ...any) error {
+	return external.Mistake{Err: fmt.Errorf(format, args...)}
+}

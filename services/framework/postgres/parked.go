@@ -1,0 +1,107 @@
+package postgres
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/stela-db/stela/services/framework/internal/external"
+	"github.com/stela-db/stela/services/state"
+)
+
+// A parked event is stored as JSON in a bytea column, because jsonb rejects a zero byte in a string.
+type parked struct {
+	state.Parked
+	RawKey []byte `json:"rawKey"` // JSON would change a Key that is not UTF-8
+}
+
+// BytesValue implements pgtype.BytesValuer.
+func (p *parked) BytesValue() ([]byte, error) { return json.Marshal(parked{p.Parked, []byte(p.Key)}) }
+
+// ScanBytes implements pgtype.BytesScanner.
+func (p *parked) ScanBytes(data []byte) error {
+	err := json.Unmarshal(data, p)
+	p.Key = string(p.RawKey)
+	return err
+}
+
+type parkedRow struct {
+	Stream   pgtype.UUID
+	Sequence int64
+	Record   parked
+}
+
+// eachParked visits the parked events by stream and in order. It reads pages, so that it holds no
+// connection during a visit.
+func (s *store) eachParked(ctx context.Context, visit func(*parkedRow) (more bool, err error)) error {
+	for last := (parkedRow{Stream: pgtype.UUID{Valid: true}}); ; {
+		rows, _ := s.pool.Query(ctx, `select stream, sequence, record from stela_parked
+			where (stream, sequence) > ($1, $2) order by stream, sequence limit 100`, last.Stream, last.Sequence)
+		page, err := pgx.CollectRows(rows, pgx.RowToStructByPos[parkedRow])
+		if err != nil || len(page) == 0 {
+			return err
+		}
+		for _, last = range page {
+			if more, err := visit(&last); !more || err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// Parked implements external.Store.
+func (s *store) Parked(ctx context.Context, visit func(*state.Parked) bool) error {
+	return s.eachParked(ctx, func(row *parkedRow) (bool, error) { return visit(&row.Record.Parked), nil })
+}
+
+// Replay implements external.Store. It repeats its pass until nothing changes, because a fold may
+// meanwhile queue an event behind one that the pass then releases.
+func (s *store) Replay(ctx context.Context, decode func(*state.Parked) external.Event) (err error) {
+	for progress := true; progress && err == nil; {
+		progress = false
+		var stuck pgtype.UUID
+		err = s.eachParked(ctx, func(row *parkedRow) (_ bool, err error) {
+			e := decode(&row.Record.Parked)
+			if row.Stream == stuck && !e.Dropped {
+				return true, nil
+			}
+			if e.Reason == "" {
+				err := s.release(ctx, row, &e)
+				if !errors.As(err, new(rejection)) {
+					progress = true
+					return true, err
+				}
+				e.Reason = err.Error()
+			}
+			if stuck = row.Stream; e.Reason != row.Record.Reason {
+				row.Record.Reason = e.Reason
+				_, err = s.pool.Exec(ctx, `update stela_parked set record = $3 where stream = $1 and sequence = $2`, row.Stream, row.Sequence, &row.Record)
+			}
+			return true, err
+		})
+	}
+	return err
+}
+
+// release applies or drops a parked event, unless another instance has done that.
+func (s *store) release(ctx context.Context, row *parkedRow, e *external.Event) error {
+	_, err := s.write(ctx, nil, func(tx pgx.Tx, at *external.Checkpoint) error {
+		tag, err := tx.Exec(ctx, `delete from stela_parked where stream = $1 and sequence = $2
+			and ($3 or sequence = (select min(sequence) from stela_parked where stream = $1))`, row.Stream, row.Sequence, e.Dropped)
+		if err != nil || tag.RowsAffected() == 0 {
+			return err
+		}
+		if at.Parked--; e.Dropped {
+			at.Dropped = append(at.Dropped, row.Record.RecordPosition)
+		}
+		var batch Batch
+		if err := batch.project(e, row.Record.Version); err != nil {
+			return err
+		}
+		return batch.send(ctx, tx)
+	})
+	return err
+}

@@ -1,0 +1,168 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"regexp"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+)
+
+const (
+	// rollbackAfter is how long the published version must have had no instance before a lower one
+	// takes its place.
+	rollbackAfter = time.Minute
+	// removeAfter is how long an unpublished version is kept without an instance. It must go at some
+	// time, since erasures no longer reach it.
+	removeAfter = time.Hour
+	// settleTime lets the instances of other versions reconnect after an outage, before they count as gone.
+	settleTime = 15 * time.Second
+	// overtakeTime bounds the pause of the old version's fold in one attempt to take over.
+	overtakeTime = time.Second
+	// Readers queue behind a waiting change of a view, so it gives up soon and is tried again. The time is
+	// below the default deadlock_timeout, which would cancel a reader.
+	limitLockWait = `set local lock_timeout = '250ms'`
+)
+
+// Publish implements external.Store.
+func (s *store) Publish(ctx context.Context) error {
+	own, settled, switched := s.model.config.Version, time.Since(s.opened) > settleTime, false
+	err := s.changeSchemas(ctx, func(tx pgx.Tx) error {
+		published, idle, err := versionIn(ctx, tx, s.model.name)
+		switch {
+		case err != nil:
+			return err
+		case published == own:
+			if !settled || time.Since(s.swept) < time.Minute {
+				return nil
+			}
+			s.swept = time.Now()
+			return s.sweep(ctx, tx)
+		case published > own && (!settled || idle < rollbackAfter):
+			return fmt.Errorf("version %d has taken over, so this instance can be stopped", published)
+		case published >= 0:
+			if err := s.overtake(ctx, tx, published); err != nil {
+				return fmt.Errorf("version %d stays published: %w", published, err)
+			}
+		}
+		switched = true
+		return s.replaceViews(ctx, tx, published)
+	})
+	if failure, ok := errors.AsType[*pgconn.PgError](err); ok && failure.Code == hasDependents {
+		err = fmt.Errorf("%q; drop that object, and create it again afterwards", failure.Detail)
+	}
+	if switched && err != nil {
+		return fmt.Errorf("version %d cannot take over yet: %w", own, err)
+	}
+	if switched {
+		s.Logger.Info("published the version", "service", s.model.name, "version", own)
+	}
+	return err
+}
+
+// versionIn returns the version that a schema has or shows, or -1, and for how long it has had no instance.
+func versionIn(ctx context.Context, tx pgx.Tx, schema string) (version int, idle time.Duration, err error) {
+	var exists bool
+	err = tx.QueryRow(ctx, `select exists (select from pg_class c join pg_namespace n on n.oid = c.relnamespace
+		where nspname = $1 and relname = 'stela_version')`, schema).Scan(&exists)
+	if err != nil || !exists {
+		return -1, 0, err
+	}
+	err = tx.QueryRow(ctx, `select version, now() - seen from `+quote(schema, "stela_version")).Scan(&version, &idle)
+	return version, idle, err
+}
+
+// overtake stops the fold of the published version until tx ends, and waits until this version has
+// all its events. Readers therefore never go back in time.
+func (s *store) overtake(ctx context.Context, tx pgx.Tx, published int) error {
+	old, err := scanCheckpoint(tx.QueryRow(ctx, `select checkpoint from `+quote(s.model.schemaOf(published), "stela_checkpoint")+` for update`))
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(old.Folded, func(topic string, _ []int64) bool {
+		return old.Origin.Cluster != s.origin.Cluster || old.Origin.Topics[topic] != s.origin.Topics[topic]
+	})
+	for started := time.Now(); time.Since(started) < overtakeTime; {
+		at, err := scanCheckpoint(tx.QueryRow(ctx, `select checkpoint from stela_checkpoint, pg_sleep(0.005)`))
+		switch {
+		case err != nil:
+			return err
+		case at.Parked > old.Parked:
+			return errors.New("it has fewer parked events; correct this version, or drop the events")
+		case at.Folded.Includes(old.Folded):
+			return nil
+		}
+	}
+	return errors.New("this version has not caught up with it")
+}
+
+// replaceViews points the views at this version's tables.
+func (s *store) replaceViews(ctx context.Context, tx pgx.Tx, published int) error {
+	if _, err := tx.Exec(ctx, limitLockWait+"; create schema if not exists "+quote(s.model.name)); err != nil {
+		return err
+	}
+	before, err := tables(ctx, tx, s.model.schemaOf(published))
+	if err != nil {
+		return err
+	}
+	names, err := tables(ctx, tx, s.schema)
+	if err != nil {
+		return err
+	}
+	for _, name := range before {
+		if !slices.Contains(names, name) {
+			if _, err := tx.Exec(ctx, "drop view if exists "+quote(s.model.name, name)); err != nil {
+				return err
+			}
+		}
+	}
+	for _, name := range append(names, "stela_version") {
+		if err := replaceView(ctx, tx, quote(s.model.name, name), quote(s.schema, name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// replaceView keeps the view, and what depends on it, if the table has only gained columns. Otherwise
+// it creates a new view with the same readers.
+func replaceView(ctx context.Context, tx pgx.Tx, view, table string) error {
+	create := "create or replace view " + view + " as table " + table
+	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
+		_, err := tx.Exec(ctx, create)
+		return err
+	})
+	if !hasCode(err, invalidSQL) {
+		return err
+	}
+	var grants string
+	if err := tx.QueryRow(ctx, `select coalesce(string_agg(format('grant select on %s to %s', $1::text,
+		case grantee when 0 then 'public' else grantee::regrole::text end), ';'), '')
+		from pg_class, aclexplode(relacl) where oid = to_regclass($1) and privilege_type = 'SELECT'`, view).Scan(&grants); err != nil {
+		return err
+	}
+	_, err = tx.Exec(ctx, "drop view if exists "+view+";"+create+";"+grants)
+	return err
+}
+
+// sweep drops the schemas of unused versions and of interrupted rebuilds.
+func (s *store) sweep(ctx context.Context, tx pgx.Tx) error {
+	rows, _ := tx.Query(ctx, `select nspname::text from pg_namespace where nspname ~ $1 and nspname <> $2`, "^"+regexp.QuoteMeta(s.model.name)+versionSuffix, s.schema)
+	schemas, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	for _, schema := range schemas {
+		_, idle, err := versionIn(ctx, tx, schema)
+		if err == nil && idle > removeAfter {
+			s.Logger.Info("dropping an unused version", "service", s.model.name, "schema", schema)
+			_, err = tx.Exec(ctx, limitLockWait+"; drop schema "+quote(schema)+" cascade")
+		}
+		if err != nil {
+			return fmt.Errorf("drop the unused schema %s: %w", schema, err)
+		}
+	}
+	return err
+}

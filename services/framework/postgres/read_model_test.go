@@ -1,0 +1,281 @@
+package postgres_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testport"
+	"github.com/stela-db/stela/internal/testkit/testpostgres"
+	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/framework/postgres"
+	"github.com/stela-db/stela/services/web"
+)
+
+// The cases share their servers and mostly wait, so they all run at once.
+func TestReadModel(t *testing.T) {
+	server, cluster := testpostgres.Start(t), testcluster.Embedded(t, 1)
+	var cases sync.WaitGroup
+	for name, test := range map[string]func(*fixture){
+		"instances": twoInstances, "parking": parking, "erasure": erasure, "versions": versions, "rollbacks": rollback,
+		"restored": restored, "mistakes": mistakes, "plain": plainTopic, "secrets": personalValues, "drops": dropsReachVersions,
+		"frozen": frozenInstance,
+	} {
+		cases.Go(func() { t.Run(name, func(t *testing.T) { test(newFixture(t, name, server, cluster)) }) })
+	}
+	cases.Wait()
+	t.Run("outage", func(t *testing.T) { outage(newFixture(t, "outage", server, cluster)) })
+}
+
+func twoInstances(f *fixture) {
+	both := []*instance{f.serve(f.model(1)), f.serve(f.model(1))}
+	i := both[0].ready()
+	both[1].ready()
+	for n := 1; n <= 20; n++ {
+		f.add("a", 1, 2)
+		f.contains(both[n%2].getNewest("a"), fmt.Sprintf("200 %d.", 3*n))
+	}
+	f.awaitRows("table NAME.totals", "[a 60 39 t]")
+	f.contains(i.get("b", nil), "404 ")
+	f.contains(i.get("a", client.Offsets{f.name: {1000}}), "has not reached the Consistency-Token")
+	f.contains(i.command("rebuild"), "rebuilt from 40 events: equal to the live state")
+	f.contains(i.command("rebuild --switch"), "switches only to a new version")
+	f.exec("update NAME_v1.totals set total = 61")
+	f.contains(i.command("rebuild"), "the rebuilt tables differ")
+	f.awaitRows("select nspname from pg_namespace where nspname like '%rebuild%'", "")
+}
+
+func parking(f *fixture) {
+	f.add("check", 5, -1, 2)
+	f.add("good", 1, 2, 3)
+	f.add("huge", 1<<40, 1)
+	f.add("json", `"text"`, 1)
+	f.add("panic", panicAmount, 1)
+	i := f.serve(f.model(1)).ready()
+	f.add("check", 10)
+	i.await("parked", "9 parked")
+	f.awaitTotals("[check 5][good 6]")
+	for _, reason := range []string{"violates check constraint", "greater than maximum", "parse the value", "unlucky", "waits behind"} {
+		f.contains(i.command("parked"), reason)
+	}
+	f.contains(i.command("status"), "9 events are parked")
+	f.contains(i.command("rebuild"), "equal to the live state")
+	f.contains(i.command("parked replay"), "0 replayed, 9 left")
+	f.exec("alter table NAME_v1.totals drop constraint totals_total_check")
+	f.contains(i.command("parked replay"), "3 replayed, 6 left")
+	f.awaitRows("select * from NAME.totals where id = 'check'", "[check 16 3 t]")
+	f.contains(i.command("parked drop --all"), "3 dropped, 0 left")
+	f.awaitTotals("[check 16][good 6][huge 1][json 1][panic 1]")
+	// The drops outlive the schema, and the new one has the constraint again.
+	f.exec("drop schema NAME_v1 cascade")
+	f.awaitTotals("[check 5][good 6][huge 1][json 1][panic 1]")
+}
+
+func dropsReachVersions(f *fixture) {
+	f.add("a", 1, 50, 2)
+	lenient := f.serve(f.model(1)).ready()
+	const limit = "alter table totals add check (total < 50)"
+	second, third := f.serve(f.model(2, limit)), f.serve(f.model(3, limit))
+	second.ready()
+	third.await("status", "version 1 stays published")
+	f.contains(f.exec("select total from NAME.totals"), "[53]")
+	f.contains(second.command("parked drop --key a"), "1 dropped, 0 left")
+	f.awaitRows("select v.version, total from NAME.totals, NAME.stela_version v", "[3 3]")
+	lenient.await("status", "was dropped afterwards")
+}
+
+func erasure(f *fixture) {
+	f.add("a", 1, -5)
+	f.add("b", 2)
+	f.add("c", 3)
+	erase := func(key string, before int64) {
+		_, err := f.log.Stream(f.name, key).Erase(f.Context(), client.ExpectAny, before)
+		f.check(err)
+		f.add(key, 7)
+	}
+	i := f.serve(f.model(1)).ready()
+	erase("a", 2)
+	i.await("parked", "declare OnErase for topic erasure\"\n1 parked").stop()
+	m := f.model(1)
+	postgres.OnErase(m, f.name, func(b *postgres.Batch, key string) { b.Exec(`delete from totals where id = $1`, key) })
+	i = f.serve(m).ready()
+	erase("b", 1)
+	f.contains(i.getNewest("b"), "404 ")
+	f.awaitTotals("[c 3]")
+	f.awaitRows("select count(*) from NAME_v1.stela_parked", "[0]")
+	f.contains(i.command("rebuild"), "equal to the live state")
+}
+
+func versions(f *fixture) {
+	f.add("a", 1)
+	old := f.serve(f.model(1, "create table obsolete ()")).ready()
+	f.exec(`create role analyst; grant usage on schema NAME to analyst; grant select on NAME.totals to analyst;
+		create view report as select total from NAME.totals`)
+	f.serve(f.model(2, "alter table totals alter total type bigint")).await("status", "view report depends on")
+	f.awaitRows("table NAME.obsolete; table report", "[1]")
+	f.exec("drop view report")
+	f.awaitRows("set role analyst; select pg_typeof(total), to_regclass('NAME.obsolete') is null from NAME.totals", "[bigint t]")
+	f.add("a", 2)
+	f.contains(old.getNewest("a"), "200 3.")
+	old.await("status", "version 2 has taken over")
+}
+
+func rollback(f *fixture) {
+	if testing.Short() {
+		f.Skip("an instance waits 15 seconds for the others")
+	}
+	f.serve(f.model(2)).ready().stop()
+	f.serve(f.model(3)).ready().stop()
+	f.exec("update NAME_v2.stela_version set seen = now() - interval '2 hours'; update NAME_v3.stela_version set seen = now() - interval '2 minutes'")
+	f.add("a", 1)
+	f.serve(f.model(1))
+	f.awaitTotals("[a 1]")
+	f.awaitRows("select right(nspname, 2) from pg_namespace where nspname like 'NAME_v%' order by 1", "[v1][v3]")
+}
+
+func frozenInstance(f *fixture) {
+	if testing.Short() {
+		f.Skip("an instance waits 5 seconds for the lock")
+	}
+	f.serve(f.model(1)).ready()
+	frozen, err := pgx.Connect(f.Context(), f.url+"&application_name=frozen_v1")
+	f.check(err)
+	defer frozen.Close(f.Context())
+	_, err = frozen.Exec(f.Context(), "begin; select from frozen_v1.stela_checkpoint for update; insert into frozen_v1.totals values ('a', 1)")
+	f.check(err)
+	f.add("a", 1)
+	f.awaitTotals("[a 1]")
+}
+
+func restored(f *fixture) {
+	f.add("a", 1)
+	f.serve(f.model(1)).ready().stop()
+	f.admin("create database backup template NAME")
+	f.exec("create table c as table NAME_v1.stela_checkpoint")
+	f.add("a", 2)
+	i := f.serve(f.model(1)).ready()
+	// A restore in place breaks no connection, so only the checkpoint shows it.
+	f.exec(`set search_path = NAME_v1; update stela_checkpoint set checkpoint = (table public.c);
+		update totals set total = 1, version = 0; update stela_streams set events = 1`)
+	if got := i.get("a", nil); got == "200 1." {
+		f.Error("a query has gone back in time")
+	}
+	f.add("a", 4)
+	f.awaitRows("table NAME.totals", "[a 7 2 t]")
+	for _, template := range []string{"backup", "template1"} {
+		f.admin("drop database NAME with (force)")
+		i.await("status", `database "restored" does not exist`)
+		f.admin("create database NAME template " + template)
+		f.awaitRows("table NAME.totals", "[a 7 2 t]")
+	}
+}
+
+func outage(f *fixture) {
+	i := f.serve(f.model(1)).ready()
+	f.server.Crash()
+	f.add("a", 1)
+	f.contains(i.get("a", nil), "503 ")
+	i.await("status", "waiting for PostgreSQL: failed to connect")
+	f.server.Restart()
+	f.awaitTotals("[a 1]")
+}
+
+func mistakes(f *fixture) {
+	f.wantExit(totals(f.name, postgres.Config{}), "is empty: set it, as in postgres://user@host/database")
+	f.wantExit(totals("public", postgres.Config{URL: f.url}), "without a version")
+	f.wantExit(f.model(1, "create tabel x"), "correct Config.Tables")
+	f.wantExit(f.model(1, "create table public.shared ()"), "neither unlogged nor temporary")
+	f.wantExit(f.model(1, "create unlogged table lossy ()"), "neither unlogged nor temporary")
+	f.add("a", 1)
+	const rename = "alter table totals rename total to sum"
+	i := f.serve(f.model(1, rename)).await("status", `column "total" of relation "totals" does not exist`)
+	f.exec("alter table NAME_v1.totals rename sum to total")
+	f.awaitTotals("[a 1]")
+	i.stop()
+	f.wantExit(f.model(1), "raise Config.Version")
+	f.exec(`update NAME_v1.stela_checkpoint set checkpoint = jsonb_set(checkpoint, '{origin,cluster}', '"earlier"')`)
+	f.wantExit(f.model(1, rename), "the log has lost: delete the PostgreSQL schema mistakes_v1 to rebuild it")
+}
+
+// plainTopic covers what only Kafka producers and administrators do.
+func plainTopic(f *fixture) {
+	ctx, topic := f.Context(), client.Topic{Name: "clicks", Partitions: 1}
+	f.check(f.log.CreateTopics(ctx, topic))
+	connect := func() *kgo.Client {
+		kafka, err := kgo.NewClient(kgo.SeedBrokers(f.cluster.Brokers()...), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.TransactionalID("clicks"))
+		f.check(err)
+		f.Cleanup(kafka.Close)
+		return kafka
+	}
+	produce := func(partition int32, value string, end kgo.TransactionEndTry) {
+		kafka := connect()
+		f.check(kafka.BeginTransaction())
+		f.check(kafka.ProduceSync(ctx, &kgo.Record{Topic: topic.Name, Partition: partition, Value: []byte(value)}).FirstErr())
+		f.check(kafka.EndTransaction(ctx, end))
+	}
+	m := f.model(1)
+	postgres.Project(m, topic.Name, "", func(b *postgres.Batch, at framework.Envelope, n int) { b.Exec(upsert, "all", n, at.Version) })
+	produce(0, "1", kgo.TryCommit)
+	produce(0, "10", kgo.TryAbort)
+	i, admin := f.serve(m).ready(), kadm.NewClient(connect())
+	_, err := admin.CreatePartitions(ctx, 1, topic.Name)
+	f.check(err)
+	produce(1, "2", kgo.TryCommit)
+	f.awaitRows("select total, version from NAME.totals", "[3 -1]")
+	i.stop()
+	_, err = admin.DeleteTopic(ctx, topic.Name)
+	f.check(err)
+	f.check(f.log.CreateTopics(ctx, topic))
+	f.wantExit(m, "another cluster: delete the PostgreSQL schema plain_v1 to rebuild it")
+}
+
+// personalValues also runs the model beside another component.
+func personalValues(f *fixture) {
+	type joined struct {
+		Mail personal.Value[string] `personal:"stream"`
+	}
+	ctx, keys := f.Context(), personal.NewKeys(f.log, personal.DefaultTopic)
+	f.check(f.log.CreateTopics(ctx, keys.Topic()))
+	sealed, err := keys.Marshal(ctx, "ann", joined{personal.Of("ann@example.org")})
+	f.check(err)
+	for key, data := range map[string][]byte{"ann": sealed, "bob": []byte(`{"Mail":"bob@example.org"}`)} {
+		_, err = f.log.Stream(f.name, key).Append(ctx, client.ExpectAny, client.Event{ID: "1", Type: "joined", Source: "/test", Data: data})
+		f.check(err)
+	}
+	m := f.model(1, "create table members (mail jsonb)")
+	postgres.Project(m, f.name, "joined", func(b *postgres.Batch, _ framework.Envelope, e joined) {
+		b.Exec(`insert into members values ($1)`, e.Mail)
+	})
+	postgres.Query(m, "/all/members", func(ctx context.Context, tx pgx.Tx, _ *web.Request) ([]joined, error) {
+		rows, _ := tx.Query(ctx, `table members`)
+		return pgx.CollectRows(rows, pgx.RowToStructByName[joined])
+	})
+	other := framework.NewReadModel[int]("other")
+	framework.Project(other, f.name, "added", nil, func(*int, added) {})
+	i := &instance{fixture: f, address: testport.Address(f)}
+	var running sync.WaitGroup
+	args := append(f.flags(i.address), "--data", f.TempDir())
+	f.Cleanup(running.Wait)
+	running.Go(func() {
+		framework.Program{Name: "test", Out: f.Output(), Err: f.Output(), Getenv: os.Getenv}.RunAll(ctx, "both", []framework.Component{m, other}, args)
+	})
+	testcluster.Eventually(f, "both are ready", func(ctx context.Context) error {
+		_, err := testcluster.Get(ctx, client.Security{}, i.address+"/readyz")
+		return err
+	})
+	f.contains(i.get("all/members", nil), `200 [{"Mail":"ann@example.org"}]`)
+	if stored := f.exec("table NAME.members"); strings.Contains(stored, "example.org") {
+		f.Errorf("the table has plaintext: %s", stored)
+	}
+	f.awaitRows("select convert_from(record, 'UTF8')::jsonb ? 'value' from NAME_v1.stela_parked", "[f]")
+}
