@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -51,6 +53,8 @@ type jobInstance struct {
 	ops        *framework.Client
 	disk       vfs.FS
 	stop, kill func()
+	logged     logBuffer
+	failure    atomic.Pointer[error] // of Run, until the test takes it
 }
 
 func withFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
@@ -68,7 +72,9 @@ func withFleet(t *testing.T, test func(t *testing.T, f *fleet)) {
 		succeed(t, f.log.CreateTopics(t.Context(), client.Topic{Name: "requests", Partitions: 2}))
 		defer func() {
 			for _, i := range f.started {
-				i.stop()
+				if i.stop(); i.failure.Load() != nil {
+					t.Error(*i.failure.Load())
+				}
 			}
 		}()
 		test(t, f)
@@ -129,13 +135,14 @@ func (f *fleet) run(c framework.Component, disk vfs.FS) *jobInstance {
 	i := &jobInstance{disk: disk, ops: framework.NewClient(host+":80", f.dial("test", dead))}
 	i.Service = framework.New(c.Definition(), framework.Config{
 		Client: log, Topics: c.Topics(), Address: host + ":80", Listen: f.pipes.Host(host).Listen, State: state.Config{FS: disk, Dir: "jobs"},
+		Logger: slog.New(slog.NewTextHandler(&i.logged, nil)),
 	})
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var wait sync.WaitGroup
 	wait.Go(func() {
 		defer log.Close()
 		if err := i.Run(ctx); err != nil && !dead.Load() {
-			f.t.Error(err)
+			i.failure.Store(&err)
 		}
 	})
 	i.stop = func() { cancel(); wait.Wait() }
@@ -212,4 +219,31 @@ func (f *fleet) divide(instances ...*jobInstance) {
 func (f *fleet) digest(i *jobInstance) string {
 	report, _ := i.ops.Digest(f.t.Context(), "") // An instance that is starting has none.
 	return report.Digest
+}
+
+// A logBuffer keeps what an instance logs.
+type logBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (b *logBuffer) Write(line []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(line)
+}
+
+func (b *logBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
+}
+
+// expectFailure waits until an instance has exited with an error that contains text.
+func (f *fleet) expectFailure(i *jobInstance, text string) {
+	f.t.Helper()
+	f.within(10*time.Second, "the instance exits", func() bool { return i.failure.Load() != nil })
+	if err := *i.failure.Swap(nil); !strings.Contains(err.Error(), text) {
+		f.t.Errorf("got %q, want %q", err, text)
+	}
 }

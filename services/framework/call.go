@@ -5,7 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
+	"reflect"
 	"strconv"
 
 	"github.com/stela-db/stela/client/personal"
@@ -18,8 +18,10 @@ import (
 var pendingCalls = state.NewTable[callState]("call")
 
 type call[S any] struct {
-	request func(S) (any, bool)
-	effect  Effect
+	request      func(S) (any, bool)
+	effect       Effect
+	types        [2]reflect.Type                       // of the request and the response
+	handle, late func(*Decider, S, callResponse) error // late is nil without OnLate
 }
 
 // A callState is the newest call of one name and stream, for as long as the state asks for it.
@@ -38,7 +40,8 @@ func (c *callState) intent(stream string) Intent {
 
 // Call declares an external call. When request first returns true for a stream's state, send is
 // called with that request until it returns no error, and handle then decides on the response.
-// The call is repeated until handle appends an event or request returns false.
+// The call is repeated until handle appends an event or request returns false. handle runs only while
+// the state still asks for the call; see OnLate.
 //
 // Every attempt, on any instance, has the same key and request, so the other side must use the key
 // to act once. A later call has a new key. It starts when request returns true after false, or
@@ -47,7 +50,7 @@ func (c *callState) intent(stream string) Intent {
 func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 	send func(ctx context.Context, key string, request Q) (R, error), handle func(d *Decider, s S, response R) error, tune ...func(*Effect),
 ) {
-	checkName("call", name, slices.ContainsFunc(c.calls, func(other call[S]) bool { return other.effect.Name == name }))
+	checkName("call", name, c.callNamed(name) != nil)
 	marking := declare[Q](&c.personal)
 	effect := Effect{ownIDs: true}
 	for _, f := range tune {
@@ -70,6 +73,29 @@ func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 		row, found := pendingCalls.Get(tx, name, stream)
 		return row.intent(stream), found
 	}
+	effect.withSender = func(other any) (Effect, error) {
+		if other, ok := other.(func(context.Context, string, Q) (R, error)); ok {
+			return sending(effect, marking, other), nil
+		}
+		return Effect{}, fmt.Errorf("call %s is sent by a %T, not by a %T", name, send, other)
+	}
+	c.shape = append(c.shape, fmt.Sprintln("call", name, effect.ownIDs, describeType(reflect.TypeFor[Q]())))
+	c.calls = append(c.calls, call[S]{
+		request: func(s S) (any, bool) {
+			q, wanted := request(s)
+			return &q, wanted
+		},
+		handle: func(d *Decider, s S, r callResponse) error {
+			response, _ := r.value.(R) // It is nil if R is an interface without a value.
+			return handle(d, s, response)
+		},
+		effect: sending(effect, marking, send), types: [2]reflect.Type{reflect.TypeFor[Q](), reflect.TypeFor[R]()},
+	})
+}
+
+// sending returns the effect of a Call with the function that sends its requests.
+func sending[Q, R any](effect Effect, marking personal.Marking, send func(context.Context, string, Q) (R, error)) Effect {
+	name := effect.Name
 	attempt := func(ctx context.Context, keys *personal.Keys, intent Intent) (_ event.Event, err error) {
 		defer func() {
 			if cause := recover(); cause != nil {
@@ -91,21 +117,20 @@ func Call[S, Q, R any](c *Entity[S], name string, request func(s S) (Q, bool),
 		if err != nil {
 			return nil, err
 		}
-		return named{name, handler[S](func(d *Decider, s S) error { return handle(d, s, response) })}, nil
+		return named{name, callResponse{name, intent.Row.(json.RawMessage), response}}, nil
 	}
 	effect.withKeys = func(keys *personal.Keys) func(context.Context, Intent) (event.Event, error) {
 		return func(ctx context.Context, intent Intent) (event.Event, error) { return attempt(ctx, keys, intent) }
 	}
 	effect.Call = effect.withKeys(nil)
-	c.calls = append(c.calls, call[S]{func(s S) (any, bool) { return request(s) }, effect})
+	return effect
 }
 
 // KeyedByStream tunes a Call for another side that keeps one record per stream, such as the payment
 // of an order. The key is the stream's id, and a changed request replaces a pending one at once.
 //
-// The handler may then get repeated responses and responses to replaced requests, so it must check
-// the state. It may append each event type once per stream, because the ids derive from type and
-// stream. The cause of its events is the event that led to the request.
+// The response to a replaced request is late. The ids of the handler's events derive from their type
+// and stream, and their cause is the event that led to the request.
 func KeyedByStream(e *Effect) { e.ownIDs = false }
 
 // Input returns the outcome of a call as an input for Core.Decide.
@@ -122,7 +147,7 @@ func (c *Entity[S]) foldCalls(tx *state.Tx, row *entityRow[S], e *event.StoredEv
 		name := call.effect.Name
 		current, known := row.Calls[name]
 		request, wanted := call.request(row.State)
-		if known && !current.Done && (!wanted || current.Key == e.Causation) {
+		if known && !current.Done && (!wanted || c.isOutcome(tx, &call, current.Key, e)) {
 			pendingCalls.Delete(tx, name, e.Stream)
 			current.Done = true
 			row.Calls[name] = current

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
@@ -17,8 +18,12 @@ import (
 const commandOrigin = "command"
 
 // causeOf returns the cause under which an input is remembered, and false for an input that may
-// take effect repeatedly: one without an id, or an outcome, which has the id of the call's cause.
+// take effect repeatedly: one without an id, or the outcome of a plain Effect, which has the id of
+// the call's cause.
 func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
+	if r, ok := in.response(); ok && in.Outcome {
+		return keyedCause(stream, r.name, in.ID), true
+	}
 	if in.Outcome || in.ID == "" {
 		return state.Cause{}, false
 	}
@@ -42,31 +47,55 @@ func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
 	return cause, true
 }
 
-// rememberCause stores the cause of a record of the service's topic. The cause has taken effect
+// hasTakenEffect reports whether an input has led to events. A release with or without Trust for its
+// topic has remembered it under another id.
+func (c *Core) hasTakenEffect(tx *state.Tx, cause state.Cause, in *Input) bool {
+	if _, found := tx.Cause(cause); found || in.record == nil || in.Foreign {
+		return found
+	}
+	if c.definition.sources[in.Topic] == nil {
+		cause.ID = untrustedID(&in.StoredEvent, in.ID)
+	} else if id, _ := in.record.Header(event.HeaderID); strings.HasPrefix(in.Source, event.Source("")) {
+		cause.ID = string(id)
+	}
+	_, found := tx.Cause(cause)
+	return found
+}
+
+// rememberCause stores the cause and the watermarks of a record of the service's topic. The cause has taken effect
 // even if the event is parked or dropped.
 func (c *Core) rememberCause(tx *state.Tx, r *client.Record, e *event.StoredEvent) {
-	if e.Topic != c.definition.Topic || e.Foreign || e.Causation == "" {
+	if e.Topic != c.definition.Topic || e.Causation == "" {
 		return
 	}
 	origin, found := r.Header("ce_" + originAttribute)
+	if e.Foreign {
+		if found {
+			noteOtherWriter(tx, e)
+		}
+		return
+	}
+	storeWatermarks(tx, r, e.Stream)
 	if !found && e.ID == event.StepID(c.definition.Name, e.Type, e.Stream) {
 		return // the event records an outcome
 	}
 	tx.PutCause(state.Cause{Stream: e.Stream, ID: e.Causation, Origin: string(origin)}, e.Time)
 }
 
-// advanceCausesOf records that a partition's causes are complete up to its new checkpoint, if they
+// advanceCauses records that a partition's causes are complete up to its new checkpoint, if they
 // were complete up to the old one. Otherwise the hole stays visible.
-func (c *Core) advanceCausesOf(tx *state.Tx, partition int32, before, after int64) {
-	if at := tx.CausesCompleteAt(c.definition.Topic, partition); at >= before && at < after {
-		tx.SetCausesComplete(c.definition.Topic, partition, after)
+func advanceCauses(tx *state.Tx, topic string, partition int32, before, after int64) {
+	if at := tx.CausesCompleteAt(topic, partition); at >= before && at < after {
+		tx.SetCausesComplete(topic, partition, after)
 	}
 }
 
 // completeCauses records that the causes are complete up to the offsets.
 func (c *Core) completeCauses(tx *state.Tx, offsets client.Offsets) {
-	for partition, next := range offsets[c.definition.Topic] {
-		c.advanceCausesOf(tx, int32(partition), 0, next)
+	for topic := range offsets {
+		for partition, next := range offsets[topic] {
+			advanceCauses(tx, topic, int32(partition), 0, next)
+		}
 	}
 }
 

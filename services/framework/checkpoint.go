@@ -97,3 +97,27 @@ func (c checkpoint) within(ids map[string]string, own string) checkpoint {
 	}
 	return valid
 }
+
+// A track is a series of checkpoints for one partition of the service's topic. Each added reaction
+// has its own, and the one with the zero reaction is for all others.
+type track struct {
+	partition int32
+	reaction  reaction
+}
+
+func (t track) isAdded() bool { return t.reaction.Topic != "" }
+
+// restrict returns the offsets of the topics that a track is about.
+func (t track) restrict(offsets client.Offsets) client.Offsets {
+	if topic := t.reaction.Topic; t.isAdded() {
+		return client.Offsets{topic: offsets[topic]}
+	}
+	return offsets
+}
+
+func (t track) entry(c checkpoint) logEntry {
+	if t.isAdded() {
+		return logEntry{Partition: t.partition, Added: &addedCheckpoint{t.reaction, c}}
+	}
+	return logEntry{Partition: t.partition, Checkpoint: &c}
+}

@@ -22,14 +22,30 @@ func (d *Definition) checkpointTopic() string {
 
 // A logEntry is the value of a record in the checkpoint topic.
 type logEntry struct {
-	Partition  int32       `json:"partition,omitempty"`
-	Checkpoint *checkpoint `json:"checkpoint,omitempty"`
-	Drop       *drop       `json:"drop,omitempty"`
+	Partition  int32             `json:"partition,omitempty"`
+	Checkpoint *checkpoint       `json:"checkpoint,omitempty"`
+	Drop       *drop             `json:"drop,omitempty"`
+	Added      *addedCheckpoint  `json:"added,omitempty"`
+	Reaction   *declaredReaction `json:"reaction,omitempty"`
+	Event      *declaredEvent    `json:"event,omitempty"`
+}
+
+// An addedCheckpoint is that of an added reaction.
+type addedCheckpoint struct {
+	reaction
+	checkpoint
 }
 
 func (e logEntry) key() []byte {
-	if d := e.Drop; d != nil {
+	switch d := e.Drop; {
+	case d != nil:
 		return fmt.Appendf(nil, "drop/%s/%d/%d/%d", d.TopicID, d.Partition, d.Offset, d.InputTime)
+	case e.Added != nil:
+		return fmt.Appendf(nil, "checkpoint/%d/%s", e.Partition, e.Added.reaction)
+	case e.Reaction != nil:
+		return fmt.Appendf(nil, "reaction/%s", e.Reaction.reaction)
+	case e.Event != nil:
+		return fmt.Appendf(nil, "event/%s", e.Event.Type)
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
 }
@@ -42,13 +58,18 @@ type checkpointLog struct {
 	dropped  atomic.Int64 // the size of drops
 
 	mu          sync.Mutex // guards all below
-	checkpoints map[int32]checkpoint
+	checkpoints map[track]checkpoint
 	seen        map[int32]time.Time // when each checkpoint was read
 	drops       map[drop]bool
+	reactions   map[reaction]declaredReaction
+	events      map[string]declaredEvent
 }
 
 func newCheckpointLog() *checkpointLog {
-	return &checkpointLog{checkpoints: map[int32]checkpoint{}, seen: map[int32]time.Time{}, drops: map[drop]bool{}}
+	return &checkpointLog{
+		checkpoints: map[track]checkpoint{}, seen: map[int32]time.Time{}, drops: map[drop]bool{},
+		reactions: map[reaction]declaredReaction{}, events: map[string]declaredEvent{},
+	}
 }
 
 // apply adds a record. It skips one that it does not understand, which only repeats work.
@@ -60,7 +81,16 @@ func (l *checkpointLog) apply(r *client.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if entry.Checkpoint != nil {
-		l.checkpoints[entry.Partition], l.seen[entry.Partition] = *entry.Checkpoint, time.Now()
+		l.checkpoints[track{partition: entry.Partition}], l.seen[entry.Partition] = *entry.Checkpoint, time.Now()
+	}
+	if added := entry.Added; added != nil {
+		l.checkpoints[track{entry.Partition, added.reaction}] = added.checkpoint
+	}
+	if entry.Reaction != nil {
+		l.reactions[entry.Reaction.reaction] = *entry.Reaction
+	}
+	if entry.Event != nil {
+		l.events[entry.Event.Type] = *entry.Event
 	}
 	if entry.Drop != nil {
 		l.drops[*entry.Drop] = true
@@ -68,10 +98,10 @@ func (l *checkpointLog) apply(r *client.Record) {
 	}
 }
 
-func (l *checkpointLog) checkpoint(partition int32) (checkpoint, time.Time) {
+func (l *checkpointLog) checkpoint(t track) (checkpoint, time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.checkpoints[partition], l.seen[partition]
+	return l.checkpoints[t], l.seen[t.partition]
 }
 
 // load reads the topic up to its end.
@@ -197,6 +227,17 @@ func (s *session) publish(ctx context.Context, entries []logEntry) error {
 				return err
 			}
 		}
+	}
+	return nil
+}
+
+// awaitPublished repeats publish until it succeeds or ctx ends.
+func (s *session) awaitPublished(ctx context.Context, entries []logEntry) error {
+	for err := s.publish(ctx, entries); err != nil; err = s.publish(ctx, entries) {
+		if err := sleep(ctx, publishPeriod); err != nil {
+			return err
+		}
+		s.logger.Warn("checkpoints cannot be written yet", "service", s.definition.Name, "error", err)
 	}
 	return nil
 }

@@ -42,9 +42,9 @@ func (p *parkedPositions) of(c *Core) ([]state.RecordPosition, error) {
 	return list, nil
 }
 
-// logged returns a partition's checkpoint in the log, and when it arrived.
-func (s *session) logged(t *term, partition int32) (checkpoint, time.Time) {
-	c, seen := s.shared.checkpoint(partition)
+// logged returns a track's checkpoint in the log, and when it arrived.
+func (s *session) logged(t *term, of track) (checkpoint, time.Time) {
+	c, seen := s.shared.checkpoint(of)
 	return c.within(t.topicIDs, s.definition.Topic), seen
 }
 
@@ -63,20 +63,21 @@ func (s *session) saveProgress(ctx context.Context) error {
 		return err
 	}
 	local := read
-	var entries []logEntry
 	for partition := range t.partitions {
-		logged, _ := s.logged(t, partition)
-		start, owned := t.owned[partition]
-		if !owned {
+		if !t.owned[partition] {
+			logged, _ := s.logged(t, track{partition: partition})
 			local = combine(local, logged.resume(nil), lower)
-			continue
-		}
-		c := start.advance(read, parked).bounded().within(t.topicIDs, s.definition.Topic)
-		if !logged.Offsets.Includes(c.Offsets) || c.Offsets.Includes(logged.Offsets) && !slices.Equal(c.Parked, logged.Parked) {
-			entries = append(entries, logEntry{Partition: partition, Checkpoint: &c})
 		}
 	}
-	if err := s.saveLocal(local); err != nil {
+	var entries []logEntry
+	for track, start := range t.checkpoints {
+		logged, _ := s.logged(t, track)
+		c := start.advance(track.restrict(read), parked).bounded().within(t.topicIDs, s.definition.Topic)
+		if !logged.Offsets.Includes(c.Offsets) || c.Offsets.Includes(logged.Offsets) && !slices.Equal(c.Parked, logged.Parked) {
+			entries = append(entries, track.entry(c))
+		}
+	}
+	if err := s.saveLocal(t, local); err != nil {
 		return err
 	}
 	if err := s.publish(ctx, entries); err != nil && ctx.Err() == nil { // The next period tries again.
@@ -91,9 +92,11 @@ func (s *session) localCheckpoint() (client.Offsets, error) {
 	return tx.Inputs(), tx.Err()
 }
 
-func (s *session) saveLocal(offsets client.Offsets) error {
+func (s *session) saveLocal(t *term, offsets client.Offsets) error {
+	s.localMu.Lock()
+	defer s.localMu.Unlock()
 	saved, err := s.localCheckpoint()
-	if err != nil || saved.Includes(offsets) {
+	if err != nil || saved.Includes(offsets) || s.term.Load() != t {
 		return err
 	}
 	defer s.unsynced.Add(1)

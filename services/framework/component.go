@@ -1,7 +1,6 @@
 package framework
 
 import (
-	"encoding"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -49,13 +48,15 @@ func checkName(kind, name string, taken bool) {
 
 // checkFields rejects a type with fields that JSON would drop without an error.
 func checkFields(t reflect.Type, seen map[reflect.Type]bool) {
-	pointer := reflect.PointerTo(t)
-	if seen[t] || pointer.Implements(reflect.TypeFor[json.Marshaler]()) || pointer.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
+	if seen[t] || hasOwnJSON(t) {
 		return
 	}
 	seen[t] = true
 	switch t.Kind() {
 	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		if t.Kind() == reflect.Map && t.Elem().Kind() == reflect.Struct && hasOwnJSON(t.Elem()) && !isMarshaler(t.Elem()) {
+			mistake("the values of %s would be lost in JSON: make them pointers", t)
+		}
 		checkFields(t.Elem(), seen)
 	case reflect.Struct:
 		for field := range t.Fields() {
@@ -78,7 +79,7 @@ type named struct {
 }
 
 func (n named) EventType() string            { return n.name }
-func (n named) MarshalJSON() ([]byte, error) { return json.Marshal(n.value) }
+func (n named) MarshalJSON() ([]byte, error) { return json.Marshal(addressable(n.value)) }
 
 // An encoded event is one that a handler has appended, with its JSON.
 type encoded struct {
@@ -91,7 +92,7 @@ func marshal(e event.Event) ([]byte, error) {
 	if e, ok := e.(encoded); ok {
 		return e.data, nil
 	}
-	return fastjson.Marshal(e)
+	return fastjson.Marshal(addressable(e))
 }
 
 // bindInput returns a handler for a decoded input. The handler may change its argument and then run

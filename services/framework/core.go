@@ -27,6 +27,11 @@ type Core struct {
 	database   *state.Database
 	decoders   map[string]event.Decoder
 	openErr    error // from NewCore; every fold and decision fails with it
+	outdated   bool  // see Outdated
+
+	tags      map[reaction]string // stand for the reactions in watermarks
+	topicTags map[string]string   // all tags of each input topic
+	progress  progress
 
 	foldMu       sync.Mutex   // guards writes of the domain rows, checkpoints and parked events
 	parkedEvents atomic.Int64 // number of parked events; written while holding foldMu
@@ -45,7 +50,14 @@ func NewCore(definition Definition, database *state.Database) *Core {
 	for _, topic := range slices.Concat(definition.foldedTopics(), definition.Inputs) {
 		c.decoders[topic], _ = definition.decoder(topic)
 	}
-	c.openErr = database.SetVersion(definition.StateVersion)
+	c.tags, c.topicTags, c.progress.holes = map[reaction]string{}, map[string]string{}, map[holeKey][]int64{}
+	for _, r := range definition.reactions() {
+		c.tags[r] = shortHash(r.String(), tagLength)
+		c.topicTags[r.Topic] += c.tags[r]
+	}
+	if c.openErr = database.SetVersion(definition.StateVersion); c.openErr == nil {
+		c.openErr = c.checkShape()
+	}
 	tx := database.Begin()
 	defer tx.Discard() // the next transaction reports the error again
 	c.parkedEvents.Store(tx.CountParked(state.ParkedEvents))
@@ -54,6 +66,11 @@ func NewCore(definition Definition, database *state.Database) *Core {
 	for range erasedStreams.Scan(tx) {
 		c.anyErased.Store(true)
 		break
+	}
+	for queue := range tx.ParkedStreams(state.ParkedInputs) {
+		for p := range tx.Parked(state.ParkedInputs, queue) {
+			c.setHoles(queue, &p, true)
+		}
 	}
 	c.twice.changes.Store(1) // differs from known, so that the first call counts
 	return c
@@ -90,20 +107,23 @@ type Draft struct {
 	//
 	// Deprecated: use Rejected.
 	Asides []state.RejectedInput
+
+	watermarks watermarks // that hold once the draft stands; its last event has them
 }
 
 // A Verdict is one input's part of a Draft.
 type Verdict struct {
 	// Events is the number of the input's events. They follow those of the inputs before it.
 	Events int
-	// Duplicate says that the input has already taken effect, in the log or earlier in the draft.
+	// Duplicate says that the input has already taken effect, in the log or earlier in the draft, or
+	// that the stream has read past it.
 	Duplicate bool
 	// Refusal is the reason why the input is rejected, or "".
 	Refusal string
 }
 
 // Decide decides on inputs of one stream, each on the state that results from the previous ones, so that all events can
-// be appended together. It skips an input that has already led to events in the stream.
+// be appended together. It skips an input that the stream has already decided on.
 func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, error) {
 	return c.decide(context.Background(), stream, inputs, now)
 }
@@ -120,28 +140,28 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []Input, now ti
 	}
 	version := c.version(tx, c.definition.Topic, stream)
 	draft := Draft{Stream: stream, Expected: client.Expected(version), Verdicts: make([]Verdict, len(inputs))}
+	draft.watermarks = c.progress.unwrittenFor(&draft)
 	for i := range inputs {
-		in := inputs[i].withRecorded()
+		in, seed := inputs[i].withRecorded().forStream(stream)
 		cause, remembered := c.causeOf(stream, in)
-		if remembered {
-			if _, draft.Verdicts[i].Duplicate = tx.Cause(cause); draft.Verdicts[i].Duplicate {
-				continue
-			}
+		if c.hasPassed(tx, &draft, in) || remembered && version >= 0 && c.hasTakenEffect(tx, cause, in) {
+			draft.Verdicts[i].Duplicate = true
+			continue
 		}
+		c.pass(&draft, in)
 		decision, err := c.decideOne(ctx, tx, stream, in, now)
 		if err != nil {
 			return Draft{}, err
 		}
 		if decision.Aside != "" {
-			draft.Rejected = append(draft.Rejected, rejectedInput(&in.StoredEvent, decision.Aside))
+			draft.Rejected = append(draft.Rejected, c.rejection(in, decision.Aside))
 			draft.Verdicts[i].Refusal = decision.Aside
 			continue
 		}
 		draft.Verdicts[i].Events = len(decision.Events)
-		seed := in.ID // of the events' ids, which must differ from those of another input with this id
 		if remembered && len(decision.Events) > 0 {
-			if tx.HasCauseID(stream, in.ID) {
-				seed = cause.Origin + "\x00" + in.ID
+			if tx.HasCauseID(stream, in.ID) { // The events' ids must differ from those of that input.
+				seed = cause.Origin + "\x00" + seed
 			}
 			tx.PutCause(cause, now)
 		}
@@ -167,6 +187,10 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []Input, now ti
 		return Draft{}, fmt.Errorf("%s: %w: %w", c.definition.Name, errUndecidable, err)
 	} else if err != nil {
 		return Draft{}, fmt.Errorf("%s: decide: %w", c.definition.Name, err)
+	}
+	if len(draft.Events) > 0 && len(draft.watermarks) > 0 {
+		last := &draft.Events[len(draft.Events)-1]
+		last.Extensions = append(last.Extensions, client.Attribute{Name: watermarkAttribute, Value: draft.watermarks.String()})
 	}
 	draft.Asides = draft.Rejected
 	return draft, nil
@@ -235,11 +259,4 @@ func (c *Core) SaveCheckpoint(inputs client.Offsets, rejected []state.RejectedIn
 		return fmt.Errorf("%s: record inputs: %w", c.definition.Name, err)
 	}
 	return nil
-}
-
-func rejectedInput(e *event.StoredEvent, reason string) state.RejectedInput {
-	return state.RejectedInput{
-		Topic: e.Topic, Partition: e.Partition, Offset: e.Offset, Reason: reason,
-		Preview: string(e.Value[:min(len(e.Value), 256)]), At: e.Time,
-	}
 }

@@ -39,8 +39,8 @@ func (d *Decider) Exists() bool { return d.exists }
 func (d *Decider) Now() time.Time { return d.now }
 
 // Append adds events, whose types Event has declared, to the decision. They are appended together
-// if the handler returns nil. Append encrypts their personal fields. The folds may get these very
-// values, so the handler must not change or share their slices and maps afterwards.
+// if the handler returns nil. Append encrypts their personal fields. It fails for an event that would
+// not read back from its JSON as written.
 func (d *Decider) Append(events ...any) error {
 	for _, value := range events {
 		e, err := d.eventOf(d.ctx, d.keys, d.stream, value)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
@@ -62,7 +63,10 @@ type Definition struct {
 
 	external *External // nil unless the rows are in a database that the instances share
 
-	hasCommands bool // of an Entity; any instance may take them
+	// shape describes the declarations that the rows depend on. A state with another one is folded again.
+	shape       string
+	eventFields map[string][]string    // the jsonFields of each event type
+	starts      map[reaction]time.Time // from StartAt
 
 	personal personalTypes
 	keys     *personal.Keys // nil unless personal.used
@@ -136,6 +140,9 @@ type Input struct {
 	//
 	// Deprecated: use StoredEvent.
 	Recorded event.StoredEvent
+
+	record    *client.Record // nil for commands, timers and outcomes
+	partition string         // as in a watermark; "" if the input has no position
 }
 
 // An Intent is an external call that the log says is to be made.
@@ -175,7 +182,9 @@ type Effect struct {
 	// pendingOf, if set, returns the intent of one stream, which only that stream's events change.
 	pendingOf func(tx *state.Tx, stream string) (Intent, bool)
 	// withKeys returns a Call that decrypts its request with the keys.
-	withKeys func(*personal.Keys) func(context.Context, Intent) (event.Event, error)
+	withKeys    func(*personal.Keys) func(context.Context, Intent) (event.Event, error)
+	withSender  func(send any) (Effect, error)
+	handlesLate bool
 }
 
 func (e Effect) withDefaults() Effect {

@@ -11,8 +11,8 @@ import (
 	"github.com/stela-db/stela/services/state"
 )
 
-// errRefold ends a session whose state includes an event that another instance has dropped.
-var errRefold = fmt.Errorf("%w: an event in its state was dropped", ErrNotReady)
+// errRefold ends a session whose state is outdated, or includes an event that another instance has dropped.
+var errRefold = fmt.Errorf("%w: its state is folded again", ErrNotReady)
 
 // A drop says that all instances skip a record.
 type drop struct {

@@ -3,6 +3,7 @@ package framework
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"net/http"
 	"sync"
 	"sync/atomic"
@@ -20,14 +21,15 @@ const (
 
 // A worker makes the pending calls of one effect.
 type worker struct {
-	session *session
-	effect  Effect
-	slots   chan struct{} // one per call in flight
-	wait    sync.WaitGroup
-	breaker circuitBreaker
-	limiter *rateLimiter
-	longest bool         // the last retry was the longest overdue one; used by run's goroutine only
-	failing atomic.Int64 // retries in flight
+	session  *session
+	effect   Effect
+	slots    chan struct{} // one per call in flight
+	wait     sync.WaitGroup
+	breaker  circuitBreaker
+	limiter  *rateLimiter
+	failures throttle
+	longest  bool         // the last retry was the longest overdue one; used by run's goroutine only
+	failing  atomic.Int64 // retries in flight
 
 	backlog  *backlog
 	wake     wakeup      // raised when a stream was touched or a slot is free
@@ -136,7 +138,11 @@ func (w *worker) call(ctx context.Context, intent Intent, isRetry, failed bool) 
 	<-w.slots
 	if err != nil {
 		w.session.counts.callsFailed.Add(1)
-		w.session.logger.Debug("call failed", "effect", w.effect.Name, "stream", intent.Stream, "error", err)
+		level := slog.LevelDebug
+		if !errors.Is(err, ErrUndecided) && w.session.queues.ctx.Err() == nil && w.failures.allows(err.Error()) {
+			level = slog.LevelWarn
+		}
+		w.session.logger.Log(ctx, level, "call failed", "effect", w.effect.Name, "stream", intent.Stream, "error", err)
 		w.endCall(intent.Stream, true, outage)
 		return
 	}

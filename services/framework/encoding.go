@@ -14,10 +14,12 @@ const (
 	correlationAttribute = "correlationid"
 	causationAttribute   = "causationid"
 	originAttribute      = "causationorigin" // see state.Cause
+	watermarkAttribute   = "watermarks"
 	traceAttribute       = "traceparent"
 )
 
 // decode decodes a record. Topic, partition, offset and stream are set even if it returns an error.
+// It converts a record in structured mode to binary mode.
 func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 	e := event.StoredEvent{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset, Stream: string(r.Key), Version: -1, Time: r.Time.UTC()}
 	if removed, ok := c.definition.removalOf(r); ok {
@@ -28,6 +30,9 @@ func (c *Core) decode(r *client.Record) (event.StoredEvent, error) {
 	if c.definition.sources[r.Topic] != nil {
 		err = c.definition.sources.decode(&e, r)
 	} else {
+		if r.Topic != c.definition.Topic {
+			unwrapOf(c.decoders[r.Topic].Writer, r)
+		}
 		err = e.DecodeBy(c.decoders[r.Topic], r.Header, r.Value)
 	}
 	if trusted := c.definition.trusted[r.Topic]; trusted != nil && err == nil {
@@ -68,7 +73,7 @@ func Encode(e *event.StoredEvent) (client.Event, error) {
 	}
 	wire := client.Event{
 		ID: e.ID, Type: e.Type, Source: e.Source, Subject: e.Stream, Time: e.Time,
-		Extensions: append(make([]client.Attribute, 0, 4), // with room for the trace and the origin
+		Extensions: append(make([]client.Attribute, 0, 5), // with room for the trace, the origin and the watermarks
 			client.Attribute{Name: correlationAttribute, Value: e.Correlation}, client.Attribute{Name: causationAttribute, Value: e.Causation}),
 		Data: data,
 		// The subject and the causes come from inputs, which may contain any characters. Rejecting

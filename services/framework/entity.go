@@ -2,9 +2,11 @@ package framework
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"reflect"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -36,6 +38,9 @@ type Entity[S any] struct {
 	timers    []timer[S]
 	calls     []call[S]
 	personal  personalTypes
+	starts    map[reaction]time.Time
+	fields    map[string][]string // of each event type that JSON decodes by its fields
+	shape     []string            // describes each declaration that the rows depend on
 }
 
 // An entityRow is everything that the fold keeps for one stream.
@@ -58,6 +63,7 @@ func NewEntity[S any](name string) *Entity[S] {
 		topic: client.EventStoreTopic(name, entityPartitions), trusted: map[string]*trustedTopic{},
 		decoders: map[string]func([]byte) (event.Event, error){}, folds: map[string]func(Folder, *S, any){},
 		names: map[reflect.Type]string{}, commands: map[string]func([]byte) (handler[S], error){}, sources: sources{},
+		starts: map[reaction]time.Time{}, fields: map[string][]string{}, shape: []string{"entity " + name + " " + describeType(reflect.TypeFor[S]())},
 	}
 	declare[S](&c.personal)
 	return c
@@ -73,8 +79,9 @@ func (c *Entity[S]) SetTopic(name string, partitions int32) {
 	c.topic = client.EventStoreTopic(name, partitions)
 }
 
-// SetStateVersion sets Definition.StateVersion. Raise it after a change to S or to a fold, and each
-// instance folds its state again at its next start.
+// SetStateVersion sets Definition.StateVersion. Raise it after a change to the code of a fold, and
+// each instance folds its state again at its next start. A change to the type of the state or of Rows,
+// or a new timer or call, has that effect by itself.
 func (c *Entity[S]) SetStateVersion(version int) { c.version = version }
 
 // Event declares an event type and how it changes the state. The fold must be pure: no clock, no
@@ -96,6 +103,9 @@ func EventWithRows[S, E any](c *Entity[S], name string, fold func(f Folder, s *S
 	}
 	if t := reflect.TypeFor[E](); c.names[t] == "" {
 		c.names[t] = name
+	}
+	if _, custom := any(new(E)).(json.Unmarshaler); !custom {
+		c.fields[name] = jsonFields(reflect.TypeFor[E]())
 	}
 	c.folds[name] = func(f Folder, s *S, e any) { fold(f, s, e.(E)) }
 	c.decoders[name] = func(data []byte) (event.Event, error) {
@@ -122,17 +132,21 @@ func (c *Entity[S]) storedEvent(ctx context.Context, keys *personal.Keys, stream
 	name := e.EventType()
 	var data []byte
 	if keys != nil {
-		data, err = keys.Marshal(ctx, stream, value)
+		data, err = keys.Marshal(ctx, stream, addressable(value))
 	} else {
-		data, err = fastjson.Marshal(value)
+		data, err = fastjson.Marshal(addressable(value))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", name, err)
 	}
-	if keys != nil { // The fold must get the ciphertext, as it will from the log.
-		e, err = c.decoders[name](data)
+	// The fold must get what it will get from the log.
+	if e, err = c.decoders[name](data); err != nil {
+		return nil, fmt.Errorf("%T would not read back from its JSON: %w", value, err)
 	}
-	return encoded{e.(named), data}, err
+	if path, lost := firstLoss(reflect.ValueOf(value), reflect.ValueOf(e.(named).value)); lost {
+		return nil, fmt.Errorf("%T%s would not read back from its JSON as written: give it a JSON name of its own, and a type that keeps the value", value, path)
+	}
+	return encoded{e.(named), data}, nil
 }
 
 // Definition implements Component.
@@ -141,7 +155,8 @@ func (c *Entity[S]) Definition() Definition {
 		Name: c.name, Topic: c.topic.Name, Inputs: c.sources.topics(), Unordered: c.unordered,
 		StateVersion: c.version, Partitioned: []string{c.topic.Name},
 		Decoders: map[string]event.Decoder{c.topic.Name: {Writer: c.name, Types: c.decoders}},
-		Fold:     c.fold, Stream: targetOf, Erase: c.erase, hasCommands: len(c.commands) > 0,
+		Fold:     c.fold, Stream: targetOf, Erase: c.erase,
+		shape: strings.Join(slices.Sorted(slices.Values(c.shape)), "\n"), eventFields: c.fields, starts: c.starts,
 		DecideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 			return c.decide(context.Background(), nil, tx, in, now)
 		},
@@ -161,6 +176,7 @@ func (c *Entity[S]) Definition() Definition {
 		d.timers = append(d.timers, t.schedule)
 	}
 	for _, call := range c.calls {
+		call.effect.handlesLate = call.late != nil
 		d.Effects = append(d.Effects, call.effect)
 	}
 	return d
@@ -224,6 +240,8 @@ func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.T
 	switch value := n.value.(type) {
 	case handler[S]:
 		return d.decision(value(d, row.State))
+	case callResponse:
+		return d.decision(c.respond(d, &row, value, in.ID))
 	case dueTimer:
 		return d.decision(c.fire(d, &row, value.name, in.ID))
 	}

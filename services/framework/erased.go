@@ -66,6 +66,9 @@ func (c *Core) isErased(tx *state.Tx, topic, stream string) bool {
 func (c *Core) erase(tx *state.Tx, topic, stream string) {
 	c.anyErased.Store(true)
 	erasedStreams.Put(tx, struct{}{}, topic, stream)
+	if topic == c.definition.Topic {
+		tx.EraseRejected(state.RecordPosition{Topic: topic, Partition: -1, Offset: -1}, stream)
+	}
 	if c.definition.Erase != nil {
 		c.definition.Erase(tx, topic, stream)
 	}

@@ -70,14 +70,14 @@ func (s *session) followLog(ctx context.Context, wait *sync.WaitGroup) error {
 	if err := s.openCheckpoints(ctx); err != nil {
 		return err
 	}
-	wait.Go(func() { s.fail(s.watchExternal(ctx, end)) })
+	wait.Go(func() { s.fail(s.watchExternal(ctx)) })
 	if err := s.retryExternal(ctx, func() error { return s.replayExternal(ctx) }); err != nil {
 		return err
 	}
 	decoded := make(chan []external.Event)
 	wait.Go(func() { s.fail(s.readExternal(ctx, atCheckpoints(end, folded), decoded)) })
 	wait.Go(func() { s.fail(s.foldExternal(ctx, folded, decoded)) })
-	wait.Go(func() { s.watchLog(ctx) })
+	wait.Go(func() { s.watchLog(ctx, end) })
 	if s.shared.producer != nil {
 		wait.Go(func() { s.fail(s.followCheckpoints(ctx)) })
 	}
@@ -222,19 +222,11 @@ func (s *session) foldExternal(ctx context.Context, from client.Offsets, decoded
 }
 
 // watchExternal ends the session when the database is gone or has gone back, which an idle fold would
-// not notice, and when a topic has more partitions than in read.
-func (s *session) watchExternal(ctx context.Context, read client.Offsets) error {
+// not notice.
+func (s *session) watchExternal(ctx context.Context) error {
 	for sleep(ctx, monitorInterval) == nil {
 		if _, err := s.refreshExternal(ctx); err != nil {
 			return s.reopenExternal(ctx, err)
-		}
-		limited, cancel := context.WithTimeout(ctx, monitorTimeout)
-		end, _ := s.client.EndOffsets(limited, s.definition.foldedTopics()...) // The log's monitor reports errors.
-		cancel()
-		for topic, offsets := range end {
-			if len(offsets) > len(read[topic]) {
-				return s.reopenExternal(ctx, fmt.Errorf("topic %s has new partitions", topic))
-			}
 		}
 	}
 	return context.Cause(ctx)

@@ -120,7 +120,7 @@ func (c *Core) foldSome(records []client.Record) (int, error) {
 // that reason. It returns the number of records before the first that failed, and the change in
 // the number of parked events.
 func (c *Core) foldInto(tx *state.Tx, records []client.Record, lastErr error) (done int, parked int64, err error) {
-	tx.Reserve(3 * len(records)) // a version, a cause and a row
+	tx.Reserve(4 * len(records)) // a version, a cause, a watermark and a row
 	for run := range partitionRuns(records) {
 		topic, partition := run[0].Topic, run[0].Partition
 		before := tx.FoldedAt(topic, partition)
@@ -140,8 +140,8 @@ func (c *Core) foldInto(tx *state.Tx, records []client.Record, lastErr error) (d
 			done++
 		}
 		tx.SetFolded(topic, partition, next)
-		if topic == c.definition.Topic {
-			c.advanceCausesOf(tx, partition, before, next)
+		if topic == c.definition.Topic || c.definition.shape != "" {
+			advanceCauses(tx, topic, partition, before, next)
 		}
 	}
 	return done, parked, nil

@@ -114,8 +114,8 @@ func (s *session) suspectsOwner() bool {
 	waiting := s.othersTimers.Load() || slices.ContainsFunc(s.workers, func(w *worker) bool { return w.othersCalls.Load() })
 	read := t.inputs.checkpoints()
 	for partition := range t.partitions {
-		if _, owned := t.owned[partition]; !owned {
-			if c, seen := s.logged(t, partition); time.Since(seen) > maxSilence && (waiting || !c.Offsets.Includes(read)) {
+		if !t.owned[partition] {
+			if c, seen := s.logged(t, track{partition: partition}); time.Since(seen) > maxSilence && (waiting || !c.Offsets.Includes(read)) {
 				return true
 			}
 		}

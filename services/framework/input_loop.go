@@ -3,6 +3,8 @@ package framework
 import (
 	"context"
 	"errors"
+	"slices"
+	"sync/atomic"
 
 	"github.com/google/uuid"
 
@@ -32,53 +34,60 @@ func (s *session) readInputs(ctx context.Context, t *term) error {
 	})
 }
 
-// enqueueInput queues one input record for its stream. It blocks while too many inputs are in progress.
+// enqueueInput queues one input record for its streams. It blocks while too many inputs are in progress.
 func (s *session) enqueueInput(ctx context.Context, t *term, r *client.Record) error {
 	t.inputs.start(r.Topic, r.Partition, r.Offset, r.Time)
-	if r.Marker || s.core.ignores(r) {
-		t.inputs.end(r.Topic, r.Partition, r.Offset)
-		return nil
-	}
-	in, err := s.core.decode(r)
-	reason := parkReason(&in, err)
-	if err := s.core.countForeignInput(r, in); err != nil {
-		return err
-	}
-	stream := ""
-	if reason == "" {
-		stream = s.definition.streamFor(in)
-	}
-	if !t.needs(stream, positionOf(r)) || s.isDroppedInput(r) {
-		t.inputs.end(r.Topic, r.Partition, r.Offset)
-		return nil
-	}
-	parked, err := s.core.parkInput(s.definition.inputStream(r), r, reason)
-	if err != nil {
-		return err
-	}
-	if parked {
-		s.logger.Log(ctx, logLevel(reason), "input parked", "topic", r.Topic, "partition", r.Partition, "offset", r.Offset, "key", string(r.Key), "reason", reason)
-		t.inputs.end(r.Topic, r.Partition, r.Offset)
-		return nil
-	}
-	if stream == "" {
-		t.inputs.end(r.Topic, r.Partition, r.Offset)
-		return nil
-	}
-	select {
-	case s.slots <- struct{}{}:
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	s.queues.enqueue(stream, task{input: Input{StoredEvent: in}, record: r, callback: func(_ Result, err error) {
-		<-s.slots
-		// An input without a decision is read again after a restart.
-		if err == nil || errors.Is(err, errRejected) {
-			s.counts.decided.Add(1)
+	in, streams, err := s.admit(ctx, t, r)
+	if len(streams) == 0 {
+		if err == nil {
 			t.inputs.end(r.Topic, r.Partition, r.Offset)
 		}
-	}})
+		return err
+	}
+	var decided atomic.Int64
+	for _, stream := range streams {
+		select {
+		case s.slots <- struct{}{}:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		s.queues.enqueue(stream, task{input: in, callback: func(_ Result, err error) {
+			<-s.slots
+			// An input without a decision is read again after a restart.
+			if (err == nil || errors.Is(err, errRejected)) && decided.Add(1) == int64(len(streams)) {
+				s.counts.decided.Add(1)
+				t.inputs.end(r.Topic, r.Partition, r.Offset)
+			}
+		}})
+	}
 	return nil
+}
+
+// admit returns the streams that have to decide on a record now. It parks a record that has to wait.
+func (s *session) admit(ctx context.Context, t *term, r *client.Record) (in Input, streams []string, err error) {
+	if r.Marker || s.core.ignores(r) {
+		return in, nil, nil
+	}
+	in, reason := s.core.readInput(r, t.topicIDs[r.Topic])
+	if err := errors.Join(s.core.countForeignInput(r, in.StoredEvent), s.forgetErased(ctx, t, r)); err != nil {
+		return in, nil, err
+	}
+	if reason == "" {
+		streams = s.core.Streams(&in)
+	}
+	isNeeded := len(streams) == 0 && t.needs("", &in)
+	streams = slices.DeleteFunc(slices.Clone(streams), func(stream string) bool { return !t.needs(stream, &in) })
+	if len(streams) == 0 && !isNeeded || s.isDroppedInput(r) {
+		return in, nil, nil
+	}
+	parked, err := s.core.parkInput(s.definition.inputStream(r), r, reason)
+	if parked {
+		s.logger.Log(ctx, logLevel(reason), "input parked", "topic", r.Topic, "partition", r.Partition, "offset", r.Offset, "key", string(r.Key), "reason", reason)
+	}
+	if parked || err != nil {
+		return in, nil, err
+	}
+	return in, streams, nil
 }
 
 // submit queues an input for its stream and waits for the result.

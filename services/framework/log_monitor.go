@@ -12,6 +12,7 @@ import (
 const (
 	monitorInterval = time.Second     // between two requests for the end of the log
 	monitorTimeout  = 2 * time.Second // of one request
+	inputCheckTicks = 3               // intervals between two requests for the partitions of the inputs
 	// maxLag is how long the log may be unavailable, and how long the state may lag behind it, before a service is not
 	// ready. A change of leader takes less.
 	maxLag = 5 * time.Second
@@ -81,11 +82,11 @@ func (l *logMonitor) check(now time.Time, folded client.Offsets) error {
 	return nil
 }
 
-// watchLog requests the ends of the folded topics until ctx ends.
-func (s *session) watchLog(ctx context.Context) {
+// watchLog requests the ends of the folded topics until ctx ends. folding has the partitions that are folded.
+func (s *session) watchLog(ctx context.Context, folding client.Offsets) {
 	ticker := time.NewTicker(monitorInterval)
 	defer ticker.Stop()
-	for {
+	for tick := 1; ; tick++ {
 		select {
 		case <-ctx.Done():
 			return
@@ -99,8 +100,30 @@ func (s *session) watchLog(ctx context.Context) {
 		}
 		folded, _ := s.folded.current()
 		s.monitor.recordEnd(s.now(), end, folded)
-		if s.hasRecreatedTopic(ctx) {
+		if s.hasRecreatedTopic(ctx) || s.hasNewPartitions(end, folding) || tick%inputCheckTicks == 0 && s.hasNewInputPartitions(ctx) {
 			s.fail(errTopicRecreated)
 		}
 	}
+}
+
+// hasNewPartitions reports whether a topic has more partitions than the session reads.
+func (s *session) hasNewPartitions(end, read client.Offsets) bool {
+	for topic := range end {
+		if len(end[topic]) > len(read[topic]) {
+			s.logger.Info("a topic has new partitions", "service", s.definition.Name, "topic", topic, "partitions", len(end[topic]))
+			return true
+		}
+	}
+	return false
+}
+
+func (s *session) hasNewInputPartitions(ctx context.Context) bool {
+	t := s.term.Load()
+	if t.topicIDs == nil { // The term does not read inputs yet.
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, monitorTimeout)
+	defer cancel()
+	end, _ := s.client.EndOffsets(ctx, s.definition.Inputs...) // The reader reports a failure.
+	return s.hasNewPartitions(end, t.inputs.checkpoints())
 }

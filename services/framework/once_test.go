@@ -96,7 +96,8 @@ func newHallInstance(t *testing.T, log *client.Client) hallInstance {
 	return hallInstance{t: t, session: &session{
 		definition: &definition, client: log, core: NewCore(definition, database), counts: &counts{},
 		logger: slog.New(slog.DiscardHandler), now: time.Now, folded: newPosition(client.Offsets{}),
-		cancel: func(err error) { t.Errorf("the session ended: %v", err) },
+		catchUps: catchUps{turn: make(chan struct{}, 1)},
+		cancel:   func(err error) { t.Errorf("the session ended: %v", err) },
 	}}
 }
 

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -110,7 +111,7 @@ func (s *Service) Status(ctx context.Context) Status {
 	for _, w := range current.workers {
 		w.backlog.addTo(&status, s.config.Now())
 		if w.breaker.isOpen() {
-			status.Detail = fmt.Sprintf("calls of %s fail and are retried", w.effect.Name)
+			status.Detail = fmt.Sprintf("calls of %s fail and are retried; the service's log says why", w.effect.Name)
 		}
 	}
 	if warning := current.warning.Load(); warning != nil {
@@ -123,9 +124,10 @@ func (s *Service) Status(ctx context.Context) Status {
 	if oldest := t.inputs.oldest(); !oldest.IsZero() {
 		status.LagSeconds = max(status.LagSeconds, s.config.Now().Sub(oldest).Seconds())
 	}
+	status.Detail = cmp.Or(current.stallReason(), status.Detail)
 	lag, err := current.lag(ctx)
 	if err != nil {
-		status.LagEvents, status.Detail = -1, err.Error()
+		status.LagEvents, status.Detail = -1, cmp.Or(current.stallReason(), err.Error())
 		return status
 	}
 	status.LagEvents = lag + status.PendingCalls
@@ -173,7 +175,7 @@ func (s *Service) serveRejected(r *web.Request) error {
 	}
 	for i := range asides {
 		if input := &asides[i]; !r.MayRead(input.Topic) {
-			input.Preview, input.Reason = "", hiddenReason(input.Topic)
+			input.Key, input.ID, input.Preview, input.Reason = "", "", "", hiddenReason(input.Topic)
 		}
 	}
 	return r.JSON(http.StatusOK, map[string]any{"count": count, "records": asides})

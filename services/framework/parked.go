@@ -58,6 +58,13 @@ func parkReason(e *event.StoredEvent, err error) string {
 // Recover folds the parked events that this build can process. A state that a release without parking has changed is
 // rebuilt from the start.
 func (c *Core) Recover() error {
+	if c.outdated { // A fold would misread the rows.
+		return nil
+	}
+	return c.recoverParked()
+}
+
+func (c *Core) recoverParked() error {
 	if c.missedErasure() {
 		c.parkedEvents.Store(0)
 		return c.database.Reset()
@@ -197,6 +204,8 @@ func (c *Core) drop(guard sync.Locker, count *atomic.Int64, queue state.Queue, m
 					if n++; queue == state.ParkedEvents {
 						tx.Drop(p.RecordPosition)
 						c.dropped.Store(true)
+					} else {
+						c.setHoles(stream, &p, false)
 					}
 				}
 			}
@@ -242,7 +251,10 @@ func (c *Core) parkInput(stream state.Stream, r *client.Record, reason string) (
 	if tx.HasParked(state.ParkedInputs, stream, positionOf(r)) { // it is read again after a crash
 		added = 0
 	}
-	tx.Park(state.ParkedInputs, stream, c.newParked(r, -1, reason))
+	p := c.newParked(r, -1, reason)
+	p.TopicID = tx.InputTopicID(r.Topic)
+	c.setHoles(stream, &p, true)
+	tx.Park(state.ParkedInputs, stream, p)
 	if err := tx.Commit(); err != nil {
 		return false, fmt.Errorf("%s: park: %w", c.definition.Name, err)
 	}

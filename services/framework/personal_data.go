@@ -80,9 +80,10 @@ func (c *Core) newParked(r *client.Record, version int64, reason string) state.P
 const withheldReason = "its value is not kept, since it may have personal data in plaintext; drop it, or correct its Go type and delete the service's directory"
 
 // parkedRecord returns the record of a parked input, from the log if its value was withheld.
+// An earlier release has ignored erasures, so its copies count only if the log has lost the record.
 func (s *session) parkedRecord(ctx context.Context, p *state.Parked) (client.Record, error) {
 	r := p.Record()
-	if !p.Withheld || s.definition.sources.skips(&r) {
+	if !p.Withheld && p.TopicID != "" || s.definition.sources.skips(&r) && !isStructured(&r) {
 		return r, nil
 	}
 	from, to, found := client.Offsets{}, client.Offsets{}, false
@@ -92,6 +93,9 @@ func (s *session) parkedRecord(ctx context.Context, p *state.Parked) (client.Rec
 		r, found = stored, stored.Time.Equal(p.Time) // A recreated topic has another record there.
 		return nil
 	}})
+	if !found && !p.Withheld {
+		return p.Record(), nil
+	}
 	if err == nil && !found {
 		err = client.ErrOutOfRange
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -15,8 +16,8 @@ import (
 
 // On declares the reaction to events of one type in another topic, from any writer. The type "" is
 // that of records without a ce_type header, as plain Kafka producers write them. Other types are
-// skipped. The topic's owner creates it; reactions and timers wait until it exists. A new state
-// starts at the oldest retained record, and records of aborted transactions are left out.
+// skipped. The topic's owner creates it; reactions and timers wait until it exists. Records of
+// aborted transactions are left out. See StartAt for where a reaction starts.
 //
 // stream returns the stream to decide on, given the record's key, or "" to skip the event. If
 // stream is nil, it is the key. A refusal is recorded as a rejected input. An event that is not
@@ -29,6 +30,40 @@ func On[S, E any](c *Entity[S], topic, eventType string, stream func(key string,
 	subscribe(c.sources, topic, eventType, stream, func(e E, data []byte) any {
 		return bindInput(e, func() (E, error) { return unmarshal[E](eventType, data) }, handle)
 	})
+}
+
+// OnEach is like On, for an event that concerns several streams. Each of them decides on it once,
+// independently of the others, so one may refuse it while another appends events.
+func OnEach[S, E any](c *Entity[S], topic, eventType string, streams func(key string, e E) []string, handle func(d *Decider, s S, e E) error) {
+	if streams == nil {
+		mistake("OnEach for type %q needs a function that returns the streams", eventType)
+	}
+	On(c, topic, eventType, func(string, E) string { return "" }, handle)
+	read := c.sources[topic][eventType]
+	c.sources[topic][eventType] = func(key string, data []byte) (r routed, err error) {
+		defer recoverRouting(&err)
+		if r, err = read(key, data); err != nil {
+			return r, err
+		}
+		e, err := unmarshal[E](eventType, data)
+		r.targets = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(streams(key, e)))), func(s string) bool { return s == "" })
+		return r, err
+	}
+}
+
+// StartAt makes a reaction get the records whose timestamps are at or after a fixed time, even if
+// the service has already read past them. The zero time selects all records.
+//
+// Without it, a reaction to a new topic starts at the oldest retained record. One to a topic that the
+// service already reads starts where the service is when the first instance with the reaction starts.
+func (c *Entity[S]) StartAt(topic, eventType string, start time.Time) {
+	if c.sources[topic][eventType] == nil {
+		mistake("StartAt comes after the On for type %q of topic %s", eventType, topic)
+	}
+	if start != start.Round(0) { // Only a reading of the clock has a monotonic part.
+		mistake("StartAt needs a fixed time: with time.Now, each start would skip the events that wait for it")
+	}
+	c.starts[reaction{Topic: topic, Type: eventType}] = start
 }
 
 // Unordered says that the events of an input topic may be decided on in any order. A parked event
@@ -49,7 +84,8 @@ func (s sources) skips(r *client.Record) bool {
 // A routed event is an event of another topic with the stream or row that it concerns, "" for none.
 type routed struct {
 	named
-	target string
+	target  string
+	targets []string // of OnEach, in place of target
 }
 
 // An unread event has a type whose JSON was not decoded, because no reaction needs it.
@@ -90,7 +126,7 @@ func subscribe[E any](s sources, topic, eventType string, target func(string, E)
 		case key == "":
 			return routed{}, errors.New("the record has no key: declare a function that takes the stream from the value")
 		}
-		return routed{named{eventType, bind(e, data)}, key}, nil
+		return routed{named: named{eventType, bind(e, data)}, target: key}, nil
 	}
 }
 
@@ -102,6 +138,9 @@ func recoverRouting(err *error) {
 
 // decode completes e, which has the position, key and time of r. Every header is optional.
 func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
+	if err := s.unwrap(r); err != nil {
+		return fmt.Errorf("%s partition %d offset %d: %w: %w", r.Topic, r.Partition, r.Offset, err, event.ErrUnreadable)
+	}
 	text := func(name string) string {
 		value, _ := r.Header(name)
 		return string(value)
@@ -115,8 +154,7 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 	if id := text(event.HeaderID); id == "" {
 		e.ID = event.ExternalID(r.Topic, r.Partition, r.Offset)
 	} else {
-		// A writer's id is unique only for its source and stream.
-		e.ID = event.StepID(r.Topic, fmt.Sprintf("%q %q", e.Source, id), e.Stream)
+		e.ID = untrustedID(e, id)
 	}
 	if correlation := text(event.HeaderCorrelation); isText(correlation) {
 		e.Correlation = correlation
@@ -132,17 +170,19 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 	}
 	data, err := read(e.Stream, r.Value)
 	if err != nil {
+		if quoted, isText := quotedText(r); isText {
+			data, err = read(e.Stream, quoted)
+		}
+	}
+	if err != nil {
 		return fmt.Errorf("%s partition %d offset %d: %w: %w", r.Topic, r.Partition, r.Offset, err, event.ErrUnreadable)
 	}
 	e.Data = data
 	return nil
 }
 
-// Input decodes a record of one of the definition's Inputs for Decide.
-func (c *Core) Input(r *client.Record) (Input, error) {
-	in, err := c.decode(r)
-	if reason := parkReason(&in, err); reason != "" {
-		return Input{}, errors.New(reason)
-	}
-	return Input{StoredEvent: in}, nil
+// untrustedID returns the id of an input from any writer, whose own id is unique only for its source
+// and stream.
+func untrustedID(e *event.StoredEvent, id string) string {
+	return event.StepID(e.Topic, strconv.Quote(e.Source)+" "+strconv.Quote(id), e.Stream)
 }

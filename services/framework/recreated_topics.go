@@ -11,8 +11,8 @@ import (
 // recovered from the loss of its majority.
 var ErrRestored = errors.New("the cluster was restored or recovered, and the local state may have events that the log has lost")
 
-// errTopicRecreated ends a session, so that the next one deals with the new topic at its start.
-var errTopicRecreated = errors.New("a topic was deleted and created again")
+// errTopicRecreated ends a session, so that the next one deals with the new topic or partition at its start.
+var errTopicRecreated = errors.New("a topic was deleted and created again, or has new partitions")
 
 // awaitTopicIDs returns the ids of topics. It retries until all of them exist.
 func (s *session) awaitTopicIDs(ctx context.Context, topics []string) (map[string]string, error) {

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"reflect"
 	"slices"
 
 	"github.com/stela-db/stela/services/state"
@@ -21,7 +22,7 @@ type Folder struct {
 func NewRows[V, S any](c *Entity[S], name string) Rows[V] {
 	checkName("rows", name, slices.Contains(c.tables, name))
 	declare[V](&c.personal)
-	c.tables = append(c.tables, name)
+	c.tables, c.shape = append(c.tables, name), append(c.shape, "rows "+name+" "+describeType(reflect.TypeFor[V]()))
 	return Rows[V]{rowsTable[V](name)}
 }
 

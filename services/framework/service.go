@@ -181,6 +181,7 @@ func (s *Service) newSession(core *Core) *session {
 		logger: s.config.Logger, now: s.config.Now, counts: &s.counts, alarm: alarm{wake: make(wakeup, 1)},
 		initialCommands: s.config.First, monitor: logMonitor{lastResponse: s.config.Now()},
 		folded: newPosition(tx.Folded()), shared: newCheckpointLog(), slots: make(chan struct{}, maxOpenInputs),
+		catchUps: catchUps{turn: make(chan struct{}, 1)},
 	}
 	current.term.Store(&term{inputs: newTracker(tx.Inputs())})
 	for _, effect := range s.definition.Effects {
@@ -311,6 +312,9 @@ func (s *Service) Ready() error {
 		return *trouble
 	}
 	if !s.session.ready.Load() {
+		if reason := s.session.stallReason(); reason != "" {
+			return fmt.Errorf("%w: %s", ErrNotReady, reason)
+		}
 		offsets, _ := s.session.folded.current()
 		return fmt.Errorf("%w: folded %d of %d events", ErrNotReady, offsets.Events(), s.session.target.Load())
 	}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -43,11 +44,12 @@ type session struct {
 	counts          *counts
 	initialCommands []event.StoredEvent // submitted before the inputs
 
-	folded  *foldPosition
-	monitor logMonitor
-	queues  *streamQueues
-	workers []*worker
-	alarm   alarm
+	folded   *foldPosition
+	catchUps catchUps
+	monitor  logMonitor
+	queues   *streamQueues
+	workers  []*worker
+	alarm    alarm
 	// background has the rebuilds and replays, which end with the session.
 	background background
 	slots      chan struct{} // one per open input
@@ -57,6 +59,8 @@ type session struct {
 	identity     string // of the instance's directory
 	term         atomic.Pointer[term]
 	shared       *checkpointLog
+	added        []reaction // that have checkpoints of their own; set before the first term
+	localMu      sync.Mutex // guards the database's checkpoint of the inputs
 	parkedInputs parkedPositions
 	othersTimers atomic.Bool            // a timer of another instance is due
 	warning      atomic.Pointer[string] // why the instances cannot share their work
@@ -66,6 +70,8 @@ type session struct {
 
 	external externalSession
 
+	stall      atomic.Pointer[stall]
+	stalls     throttle
 	keyFailure atomic.Pointer[error] // set while a decision is retried for want of the key topic
 
 	unsynced atomic.Int64 // records folded since the last sync; written by fold and sync
@@ -144,6 +150,12 @@ func (s *session) work(ctx context.Context) error {
 	if err := s.openCheckpoints(ctx); err != nil {
 		return err
 	}
+	if err := s.declare(ctx, int32(len(end[s.definition.Topic]))); err != nil {
+		return err
+	}
+	if err := s.refoldOutdated(ctx); err != nil {
+		return err
+	}
 	if err := s.exchangeDrops(ctx); err != nil {
 		return err
 	}
@@ -161,7 +173,7 @@ func (s *session) work(ctx context.Context) error {
 	defer cancel()
 	wait.Go(func() { s.runFold(ctx, reader) })
 	wait.Go(func() { s.runSync(ctx) })
-	wait.Go(func() { s.watchLog(ctx) })
+	wait.Go(func() { s.watchLog(ctx, end) })
 	if s.shared.producer != nil {
 		wait.Go(func() {
 			if err := s.followCheckpoints(ctx); ctx.Err() == nil {
@@ -170,6 +182,9 @@ func (s *session) work(ctx context.Context) error {
 		})
 	}
 	if err := s.folded.awaitOffsets(ctx, end); err != nil {
+		return err
+	}
+	if err := s.checkWriter(); err != nil {
 		return err
 	}
 	if err := s.submitInitial(ctx); err != nil {
@@ -199,11 +214,7 @@ func (s *session) awaitEndOffsets(ctx context.Context, topics []string, checkpoi
 			}
 			return end, nil
 		}
-		if ctx.Err() != nil {
-			return nil, context.Cause(ctx)
-		}
-		s.logger.Warn("log is not responding", "service", s.definition.Name, "error", err)
-		if err := sleep(ctx, 4*retryBackoff); err != nil {
+		if err := s.pauseAfter(ctx, err, topics...); err != nil {
 			return nil, err
 		}
 	}
@@ -244,7 +255,7 @@ func (s *session) poll(ctx context.Context, reader *client.Reader, limit int, vi
 		}
 		if err != nil {
 			s.monitor.recordReadError(s.now(), err)
-			s.logger.Warn("log is not responding", "service", s.definition.Name, "error", err)
+			s.reportFailure(ctx, err, slices.Concat(s.definition.foldedTopics(), s.definition.Inputs)...)
 			if err := sleep(ctx, retryBackoff); err != nil {
 				return err
 			}

@@ -23,25 +23,12 @@ func (s *session) reader(from client.Offsets) (*client.Reader, error) {
 // retained record. If retention has overtaken the database's checkpoint, that stays an error,
 // because inputs were missed. The checkpoints have reached past parked inputs, so the expiry of one
 // of those does not stop the instance that takes over.
-func (s *session) skipExpired(ctx context.Context, from, reached, local client.Offsets) error {
-	if len(s.definition.sources) == 0 {
-		return nil
-	}
-	start, err := s.client.StartOffsets(ctx, s.definition.sources.topics()...)
-	for err != nil {
-		if ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		s.logger.Warn("log is not responding", "service", s.definition.Name, "error", err)
-		if err := sleep(ctx, 4*retryBackoff); err != nil {
-			return err
-		}
-		start, err = s.client.StartOffsets(ctx, s.definition.sources.topics()...)
-	}
+func (s *session) skipExpired(start, from, reached, local client.Offsets) {
 	for topic, offsets := range start {
 		for i, first := range offsets {
 			partition := int32(i)
-			if at := from.Offset(topic, partition); at < first && (local.Offset(topic, partition) == 0 || reached.Offset(topic, partition) >= first) {
+			isUnread := s.definition.sources[topic] != nil && local.Offset(topic, partition) == 0
+			if at := from.Offset(topic, partition); at < first && (isUnread || reached.Offset(topic, partition) >= first) {
 				if at > 0 {
 					s.logger.Warn("inputs expired before they were decided on", "service", s.definition.Name, "topic", topic, "partition", partition, "from", at, "to", first)
 				}
@@ -49,5 +36,17 @@ func (s *session) skipExpired(ctx context.Context, from, reached, local client.O
 			}
 		}
 	}
-	return nil
+}
+
+// awaitStartOffsets returns the first retained offsets of topics. It retries until ctx ends.
+func (s *session) awaitStartOffsets(ctx context.Context, topics []string) (client.Offsets, error) {
+	for {
+		start, err := s.client.StartOffsets(ctx, topics...)
+		if err == nil {
+			return start, nil
+		}
+		if err := s.pauseAfter(ctx, err, topics...); err != nil {
+			return nil, err
+		}
+	}
 }

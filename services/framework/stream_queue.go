@@ -5,7 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
+	"sync/atomic"
 
 	"go.opentelemetry.io/otel/trace"
 
@@ -35,8 +37,6 @@ type Result struct {
 // A task is an input and the callback for its result.
 type task struct {
 	input Input
-	// record is the log record of the input; nil for commands and outcomes.
-	record *client.Record
 	// wasParked says that the input was parked before.
 	wasParked bool
 	// callback is called once, with the result or the reason why no decision was taken.
@@ -45,7 +45,10 @@ type task struct {
 	span trace.Span
 }
 
-func (t *task) isCommand() bool { return t.record == nil && !t.input.Outcome }
+func (t *task) isCommand() bool {
+	_, isResponse := t.input.response()
+	return t.input.record == nil && !t.input.Outcome && !isResponse
+}
 
 // streamQueues process the inputs of one stream in order, and different streams concurrently. An idle stream uses no
 // memory.
@@ -181,7 +184,7 @@ func (s *session) decide(ctx context.Context, stream string, tasks []task) {
 			return
 		}
 		s.logger.Warn("input rejected: the log rejected the resulting events", "stream", stream, "type", tasks[0].input.Type, "error", err)
-		record := rejectedInput(&tasks[0].input.StoredEvent, err.Error())
+		record := s.core.rejection(&tasks[0].input, err.Error())
 		if err = s.core.SaveCheckpoint(nil, []state.RejectedInput{record}); err == nil {
 			tasks[0].callback(Result{}, fmt.Errorf("%w: %w", errRejected, rejected))
 			return
@@ -227,12 +230,15 @@ func isInputError(kind string) bool {
 // decideOnce returns one result per task. It reports and records nothing that is based on a state
 // which the log has not confirmed.
 func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) ([]Result, error) {
+	if ctx.Err() != nil { // An earlier input may have no decision, and a watermark must not pass it.
+		return nil, context.Cause(ctx)
+	}
 	inputs := make([]Input, len(tasks))
 	for i := range tasks {
 		inputs[i] = tasks[i].input
 	}
 	draft, err := s.core.decide(ctx, stream, inputs, s.now())
-	if err == nil && s.needsConfirmation(&draft, tasks) {
+	if err == nil && draft.needsConfirmation() {
 		if err = s.catchUp(ctx); err == nil {
 			draft, err = s.core.decide(ctx, stream, inputs, s.now())
 		}
@@ -244,6 +250,7 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 	if err != nil {
 		return nil, err
 	}
+	s.core.Confirm(&draft)
 	results := make([]Result, len(tasks))
 	var rejected []state.RejectedInput
 	for i, verdict := range draft.Verdicts {
@@ -255,8 +262,11 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 			appended.FirstOffset += n
 		}
 		if in := &inputs[i]; verdict.Refusal != "" && !tasks[i].isCommand() { // a command's caller gets the reason
-			s.logger.Warn("input rejected", "topic", in.Topic, "partition", in.Partition, "offset", in.Offset, "reason", verdict.Refusal)
-			rejected = append(rejected, rejectedInput(&in.StoredEvent, verdict.Refusal))
+			if in.Time.IsZero() {
+				in.Time = s.now().UTC()
+			}
+			s.logger.Warn("input rejected", "stream", stream, "type", in.Type, "topic", in.Topic, "partition", in.Partition, "offset", in.Offset, "reason", verdict.Refusal)
+			rejected = append(rejected, s.core.rejection(in, verdict.Refusal))
 		}
 	}
 	if len(rejected) > 0 {
@@ -266,28 +276,40 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 }
 
 // needsConfirmation reports whether a draft has a result that a stale state could have caused, and
-// no append whose expected version would reveal that. Doing nothing about an input from a topic is
-// exempt, because that decision is based on an event that exists, unless the input may follow
-// from a command that another instance of an Entity took.
-func (s *session) needsConfirmation(draft *Draft, tasks []task) bool {
-	if len(draft.Events) > 0 {
-		return false
-	}
-	for i, verdict := range draft.Verdicts {
-		if verdict.Refusal != "" || (tasks[i].isCommand() || s.definition.hasCommands) && !verdict.Duplicate {
-			return true
-		}
-	}
-	return false
+// no append whose expected version would reveal that.
+func (d *Draft) needsConfirmation() bool {
+	return len(d.Events) == 0 && slices.ContainsFunc(d.Verdicts, func(v Verdict) bool { return !v.Duplicate })
+}
+
+// catchUps lets all streams that wait for catchUp share one request.
+type catchUps struct {
+	started  atomic.Int64  // numbers the requests
+	turn     chan struct{} // has an element while one runs, and guards finished
+	finished int64         // the number of the last one that has succeeded
 }
 
 // catchUp waits until the state has every event that the service's topic has now.
 func (s *session) catchUp(ctx context.Context) error {
-	end, err := s.awaitEndOffsets(ctx, []string{s.definition.Topic}, nil)
-	if err != nil {
-		return err
+	c := &s.catchUps
+	before := c.started.Load()
+	select {
+	case c.turn <- struct{}{}:
+		defer func() { <-c.turn }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
 	}
-	return s.folded.awaitOffsets(ctx, end)
+	if c.finished > before {
+		return nil
+	}
+	number := c.started.Add(1)
+	end, err := s.awaitEndOffsets(ctx, []string{s.definition.Topic}, nil)
+	if err == nil {
+		err = s.folded.awaitOffsets(ctx, end)
+	}
+	if err == nil {
+		c.finished = number
+	}
+	return err
 }
 
 // appendDraft appends the events of a draft and waits until they are folded.

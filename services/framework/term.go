@@ -9,27 +9,33 @@ import (
 	"sync"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/state"
 )
 
 // A term is the time in which an instance owns one set of partitions of the service's topic.
 // Ownership only saves work: decisions of two owners are told apart by their expected versions.
 type term struct {
-	partitions int32                // of the topic; 0 before the first assignment
-	owned      map[int32]checkpoint // as of the term's start
-	topicIDs   map[string]string    // nil until the checkpoints are known
-	inputs     *tracker
+	partitions  int32 // of the topic; 0 before the first assignment
+	owned       map[int32]bool
+	checkpoints map[track]checkpoint // of the owned partitions, as of the term's start
+	topicIDs    map[string]string    // nil until the checkpoints are known
+	inputs      *tracker
 }
 
 // needs reports whether this instance has to look at an input for a stream. An input whose stream
 // is unknown, "", may concern any partition.
-func (t *term) needs(stream string, p state.RecordPosition) bool {
-	if stream != "" {
-		c, owned := t.owned[client.PartitionOf(stream, t.partitions)]
-		return owned && c.needs(p)
+func (t *term) needs(stream string, in *Input) bool {
+	needs := func(partition int32) bool {
+		c, added := t.checkpoints[track{partition, in.reaction()}]
+		if !added {
+			c = t.checkpoints[track{partition: partition}]
+		}
+		return t.owned[partition] && c.needs(positionOf(in.record))
 	}
-	for _, c := range t.owned {
-		if c.needs(p) {
+	if stream != "" {
+		return needs(client.PartitionOf(stream, t.partitions))
+	}
+	for partition := range t.owned {
+		if needs(partition) {
 			return true
 		}
 	}
@@ -40,8 +46,7 @@ func (t *term) owns(stream string) bool {
 	if len(t.owned) == 0 || len(t.owned) == int(t.partitions) {
 		return len(t.owned) > 0
 	}
-	_, owned := t.owned[client.PartitionOf(stream, t.partitions)]
-	return owned
+	return t.owned[client.PartitionOf(stream, t.partitions)]
 }
 
 // describe returns the value of Status.Partitions.
@@ -67,9 +72,9 @@ func (s *session) runTerm(ctx context.Context, assigned []int32, partitions int3
 	}
 	// Calls need no inputs, so they start even if an input topic is missing.
 	former := s.term.Load()
-	calling := &term{partitions: partitions, owned: map[int32]checkpoint{}, inputs: former.inputs}
+	calling := &term{partitions: partitions, owned: map[int32]bool{}, inputs: former.inputs}
 	for _, partition := range assigned {
-		calling.owned[partition] = checkpoint{}
+		calling.owned[partition] = true
 	}
 	s.term.Store(calling)
 	s.touchAll()
@@ -102,46 +107,54 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 	if err := s.bindInputs(ctx); err != nil {
 		return nil, err
 	}
+	s.localMu.Lock()
 	local, err := s.localCheckpoint()
+	s.localMu.Unlock()
 	if err != nil {
 		return nil, err
 	}
-	t := &term{partitions: assigned.partitions, owned: maps.Clone(assigned.owned), topicIDs: map[string]string{}}
+	t := &term{partitions: assigned.partitions, owned: assigned.owned, checkpoints: map[track]checkpoint{}, topicIDs: map[string]string{}}
 	for _, topic := range slices.Concat(d.Inputs, []string{d.Topic}) {
 		t.topicIDs[topic] = s.topicID(topic)
 	}
 	for partition := range t.owned {
-		t.owned[partition], _ = s.logged(t, partition)
+		for _, r := range append([]reaction{{}}, s.added...) {
+			t.checkpoints[track{partition, r}], _ = s.logged(t, track{partition, r})
+		}
 	}
 	end, err := s.awaitEndOffsets(ctx, d.Inputs, local)
 	if err != nil {
 		return nil, err
 	}
 	local = atCheckpoints(end, local)
-	from, reached := end, end
+	from, reached := end.Clone(), end
 	if len(t.owned) == 0 { // A standby reads only to see whether the owners keep up.
-		logged, _ := s.logged(t, 0)
+		logged, _ := s.logged(t, track{})
 		from = combine(end, combine(local, logged.Offsets, higher), lower)
 	}
 	var resets []logEntry
-	for partition, c := range t.owned {
+	for track, c := range t.checkpoints {
 		// The log has lost inputs. Others will take their offsets, and the checkpoint would then look
 		// valid again.
 		if !end.Includes(c.Offsets) {
-			c, resets = checkpoint{TopicIDs: t.topicIDs}, append(resets, logEntry{Partition: partition, Checkpoint: &checkpoint{}})
+			c, resets = checkpoint{TopicIDs: t.topicIDs}, append(resets, track.entry(checkpoint{}))
 		}
-		// Parked inputs below the database's checkpoint are in the database.
-		c = c.advance(local, nil)
-		t.owned[partition], from = c, combine(from, c.resume(nil), lower)
-		reached = combine(reached, c.Offsets, lower)
-	}
-	for err := s.publish(ctx, resets); err != nil; err = s.publish(ctx, resets) {
-		if err := sleep(ctx, publishPeriod); err != nil {
-			return nil, err
+		if !track.isAdded() {
+			// Parked inputs below the database's checkpoint are in the database.
+			c = c.advance(local, nil)
+			reached = combine(reached, c.Offsets, lower)
 		}
-		s.logger.Warn("checkpoints cannot be written yet", "service", d.Name, "error", err)
+		t.checkpoints[track] = c
+		maps.Copy(from, combine(track.restrict(from), c.resume(nil), lower))
 	}
-	err = s.skipExpired(ctx, from, reached, local)
+	if err := s.awaitPublished(ctx, resets); err != nil {
+		return nil, err
+	}
+	start, err := s.awaitStartOffsets(ctx, d.Inputs)
+	s.skipExpired(start, from, reached, local)
+	if s.core.hasCopies() { // The instance must see each erasure, also one that other instances have passed.
+		from = combine(from, combine(local, start, higher), lower)
+	}
 	t.inputs = newTracker(from)
 	return t, err
 }

@@ -54,8 +54,8 @@ func timerCause(stream, name, setBy string) state.Cause {
 // growing delay of up to 30 s, for as long as the timer stays set.
 //
 // A timer waits until the entity has caught up with the topics of On, and fires late after an
-// outage, so commands must check deadlines with Decider.Now. A new or changed due function applies
-// to a stream from its next event on, and to all streams after a rebuild.
+// outage, so commands must check deadlines with Decider.Now. A new timer applies to all streams. A
+// changed due function applies to a stream from its next event on, or after SetStateVersion.
 func Timer[S any](c *Entity[S], name string, due func(s S) (time.Time, bool), handle func(d *Decider, s S) error) {
 	c.addTimer(timer[S]{schedule{name, 0}, func(s S, _ time.Time) (time.Time, bool) { return due(s) }, handle})
 }
@@ -71,7 +71,7 @@ func Timeout[S any](c *Entity[S], name string, limit time.Duration, waiting func
 
 func (c *Entity[S]) addTimer(t timer[S]) {
 	checkName("timer", t.name, slices.ContainsFunc(c.timers, func(other timer[S]) bool { return other.name == t.name }))
-	c.timers = append(c.timers, t)
+	c.timers, c.shape = append(c.timers, t), append(c.shape, "timer "+t.name)
 }
 
 // foldTimers updates the timers of a stream whose state e has just changed.

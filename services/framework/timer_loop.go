@@ -138,7 +138,7 @@ func (l *timerLoop) scan(now time.Time) (due []event.StoredEvent, wait time.Dura
 // during an outage would be cancelled as unpaid.
 func (l *timerLoop) fire(ctx context.Context, due []event.StoredEvent) error {
 	s := l.session
-	if err := s.awaitInputs(ctx); err != nil {
+	if _, err := s.awaitInputs(ctx); err != nil {
 		return err
 	}
 	var wait sync.WaitGroup
@@ -161,16 +161,21 @@ func (l *timerLoop) fire(ctx context.Context, due []event.StoredEvent) error {
 	return nil
 }
 
-// awaitInputs waits until every input that the log has now is decided on or parked.
-func (s *session) awaitInputs(ctx context.Context) error {
+// awaitInputs waits until a term has decided on or parked every input that the log has now, and returns it.
+func (s *session) awaitInputs(ctx context.Context) (*term, error) {
 	if len(s.definition.Inputs) == 0 {
-		return nil
+		return s.term.Load(), nil
 	}
 	end, err := s.awaitEndOffsets(ctx, s.definition.Inputs, nil)
-	for err == nil && !s.term.Load().inputs.checkpoints().Includes(end) {
-		err = sleep(ctx, inputsPoll)
+	for started := time.Now(); err == nil; err = sleep(ctx, inputsPoll) {
+		if t := s.term.Load(); t.topicIDs != nil && t.inputs.checkpoints().Includes(end) {
+			return t, nil
+		}
+		if time.Since(started) > 2*maxLag {
+			s.reportStall("timers and parked inputs wait for the inputs up to " + end.String() + ", which a backlog or an open transaction holds up")
+		}
 	}
-	return err
+	return nil, err
 }
 
 // hasParkedInput reports whether an input waits for a stream. An input that cannot be decoded names

@@ -41,10 +41,10 @@ func (s *session) decideTraced(ctx context.Context, stream string, tasks []task)
 func (s *session) startDecision(t *task) (context.Context, trace.Span) {
 	in := &t.input
 	ctx := spans.Extract(context.Background(), in.TraceParent)
-	if t.record != nil {
+	if in.record != nil {
 		ctx, span := s.tracer.StartMessaging(ctx, spans.Process, in.Topic, append(spans.Position(in.Partition, in.Offset),
 			attribute.String("messaging.consumer.group.name", s.definition.Name+"."+s.definition.Topic))...)
-		if id, _ := t.record.Header(event.HeaderID); isText(string(id)) && len(id) > 0 {
+		if id, _ := in.record.Header(event.HeaderID); isText(string(id)) && len(id) > 0 {
 			span.SetAttributes(attribute.String("messaging.message.id", string(id)), attribute.String("cloudevents.event_type", in.Type))
 		}
 		return ctx, span

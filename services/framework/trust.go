@@ -41,7 +41,7 @@ func OnForeign[S any](c *Entity[S], topic string, stream func(record event.Store
 	}
 	t.foreign = func(record event.StoredEvent) routed {
 		bound := handler[S](func(d *Decider, s S) error { return handle(d, s, record) })
-		return routed{named{record.Type, bound}, stream(record)}
+		return routed{named: named{record.Type, bound}, target: stream(record)}
 	}
 }
 

@@ -61,6 +61,8 @@ func New(provider Provider, calls int) *framework.Entity[Payment] {
 	framework.On(c, event.ShippingEvents, "shipment.cancelled", event.OrderOf, refund[event.ShipmentCancelled])
 	framework.Call(c, "psp", Payment.pending, provider.send, record, framework.KeyedByStream,
 		func(e *framework.Effect) { e.Concurrency = calls })
+	// A charge is late if it has raced with a refund, whose void gives it back.
+	framework.OnLate(c, "psp", func(*framework.Decider, Payment, Request, Outcome) error { return nil })
 	return c
 }
 
@@ -95,9 +97,6 @@ func record(d *framework.Decider, p Payment, outcome Outcome) error {
 	if voided, ok := outcome.(Voided); ok {
 		return recordVoid(d, p, voided)
 	}
-	if p.Captured || p.Declined || p.RefundRequested {
-		return nil // If the charge has raced with a refund, the void gives it back.
-	}
 	switch o := outcome.(type) {
 	case Charged:
 		amount, exact := event.FromMinor(o.AmountMinor, p.Charge.Currency, p.Charge.MinorDigits)
@@ -114,10 +113,7 @@ func record(d *framework.Decider, p Payment, outcome Outcome) error {
 }
 
 func recordVoid(d *framework.Decider, p Payment, o Voided) error {
-	switch {
-	case p.Refunded:
-		return nil
-	case p.Captured && p.Charge.AmountMinor > 0 && o.AmountMinor == 0:
+	if p.Captured && p.Charge.AmountMinor > 0 && o.AmountMinor == 0 {
 		// The call stays pending until the provider finds the charge.
 		return framework.Refuse("order " + d.Stream() + ": the provider refunded nothing and does not know the charge")
 	}

@@ -75,3 +75,18 @@ func (t *Tx) CausesComplete() client.Offsets { return t.checkpoints(spaceCausesC
 func (t *Tx) CausesCompleteAt(topic string, partition int32) int64 {
 	return t.checkpoint(checkpointKey(spaceCausesComplete, topic, partition))
 }
+
+// HasCauses reports whether any cause is stored.
+func (t *Tx) HasCauses() bool { return !t.isEmpty(spaceCause) }
+
+// Watermarks returns how far a stream has read an input partition, in the framework's notation.
+// Like causes, watermarks are derived from the log and are not part of the digest.
+func (t *Tx) Watermarks(stream, partition string) string {
+	text, _ := t.get(t.key(spaceWatermark, stream, partition))
+	return string(text)
+}
+
+// SetWatermarks replaces them.
+func (t *Tx) SetWatermarks(stream, partition, text string) {
+	t.set(t.key(spaceWatermark, stream, partition), []byte(text))
+}

@@ -9,13 +9,17 @@
 //	d table parts   domain rows: a pure function of the folded topics up to the checkpoint
 //	f topic part.   checkpoint of a folded topic: next offset, 8 bytes big-endian
 //	i topic part.   checkpoint of an input topic, likewise
-//	a topic part. offset   a rejected input and the reason (JSON)
+//	a topic part. offset   a rejected input and the reason (JSON); without a position, offset is a hash of its id
 //	p topic key position   a parked event of a folded topic (JSON); position is topic part. offset
 //	q topic key position   a parked input, under the stream that it waits for (JSON)
 //	x topic part. offset   an event that is skipped permanently
 //	c                      the checkpoints at which events were last parked, as text
 //	e stream id [origin]   a cause: the time of its events (Unix nanoseconds, 8 bytes) and its origin
-//	k topic part.          the offset below which all causes are stored
+//	w stream input         the stream's watermarks in an input partition, as text
+//	j topic part.          the offset below which all causes and watermarks are stored
+//	k topic part.          the same for a release without watermarks, which alone writes it
+//	r                      another service that has appended to the service's topic
+//	s                      the shape of the rows, as text
 //	o topic part.          skipped foreign records of a folded topic: newest offset and count, 8 bytes each
 //	n topic part.          the same for an input topic
 //	u topic                the id of a folded topic, as text

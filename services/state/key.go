@@ -21,7 +21,10 @@ const (
 	spaceParkedOffsets = 'c'
 
 	spaceCause          = 'e'
-	spaceCausesComplete = 'k'
+	spaceWatermark      = 'w'
+	spaceCausesComplete = 'j'
+	spaceOldCauses      = 'k'
+	spaceOtherWriter    = 'r'
 	spaceForeignEvents  = 'o'
 	spaceForeignInputs  = 'n'
 
@@ -29,6 +32,7 @@ const (
 	spaceInputTopic  = 't'
 	spaceCluster     = 'l'
 
+	spaceShape   = 's'
 	spaceVersion = 'v'
 	toUpper      = 'a' - 'A' // see Tx.space
 )

@@ -41,19 +41,22 @@ type Parked struct {
 	Value   []byte          `json:"value,omitempty"`
 	// Withheld says that Value was left out, because it may have personal data in plaintext.
 	Withheld bool `json:"withheld,omitempty"`
+	// TopicID and LeaderEpoch complete the position of an input. Earlier releases have not stored them.
+	TopicID     string `json:"topicId,omitempty"`
+	LeaderEpoch int32  `json:"leaderEpoch,omitempty"`
 }
 
 // NewParked returns the parked form of a record.
 func NewParked(r *client.Record, version int64, reason string) Parked {
 	return Parked{
 		RecordPosition: RecordPosition{r.Topic, r.Partition, r.Offset}, Key: string(r.Key), Version: version, Reason: reason,
-		Time: r.Time.UTC(), Headers: r.Headers, Value: r.Value,
+		Time: r.Time.UTC(), Headers: r.Headers, Value: r.Value, LeaderEpoch: r.LeaderEpoch,
 	}
 }
 
 // Record returns the original record.
 func (p *Parked) Record() client.Record {
-	r := client.Record{Topic: p.Topic, Partition: p.Partition, Offset: p.Offset, Value: p.Value, Headers: p.Headers, Time: p.Time}
+	r := client.Record{Topic: p.Topic, Partition: p.Partition, Offset: p.Offset, LeaderEpoch: p.LeaderEpoch, Value: p.Value, Headers: p.Headers, Time: p.Time}
 	if p.Key != "" {
 		r.Key = []byte(p.Key)
 	}

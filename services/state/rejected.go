@@ -1,6 +1,8 @@
 package state
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"time"
@@ -14,6 +16,10 @@ type RejectedInput struct {
 	Reason    string    `json:"reason"`
 	Preview   string    `json:"preview"` // the first bytes of the value
 	At        time.Time `json:"at"`
+	// Key is the record's key. An input that is in no topic, such as a response, has the partition and
+	// the offset -1, the topic and the key of its stream, and an ID.
+	Key string `json:"key"`
+	ID  string `json:"id,omitempty"`
 }
 
 const maxPreviewBytes = 256
@@ -28,7 +34,30 @@ func (t *Tx) PutRejected(input RejectedInput) {
 		t.fail(fmt.Errorf("rejected input: %w", err))
 		return
 	}
+	if input.ID != "" {
+		sum := sha256.Sum256([]byte(input.Key + "\x00" + input.ID))
+		input.Offset = int64(binary.BigEndian.Uint64(sum[:]))
+	}
 	t.set(rejectedKey(input.Topic, input.Partition, input.Offset), value)
+}
+
+// HasRejected reports whether any rejected input is stored.
+func (t *Tx) HasRejected() bool { return !t.isEmpty(spaceRejected) }
+
+// EraseRejected removes a key's rejected inputs below a position. An earlier release has not stored
+// the keys, so its entries lose their previews instead.
+func (t *Tx) EraseRejected(below RecordPosition, key string) {
+	key = string([]rune(key)) // JSON has replaced invalid UTF-8 in the same way.
+	for row, value := range t.scan(rejectedKey(below.Topic, below.Partition, 0), positionKey(spaceRejected, below)) {
+		var input RejectedInput
+		switch err := json.Unmarshal(value, &input); {
+		case err != nil || input.Key == key:
+			t.delete(row)
+		case input.Key == "" && input.Preview != "":
+			input.Preview = ""
+			t.PutRejected(input)
+		}
+	}
 }
 
 // Rejected returns at most limit rejected inputs, in log order, and their total number.

@@ -57,7 +57,7 @@ func (table Table[V]) read(t *Tx, row *V, key []string) bool {
 
 // Put writes the row at key.
 func (table Table[V]) Put(t *Tx, row V, key ...string) {
-	value, err := fastjson.Marshal(row)
+	value, err := fastjson.Marshal(&row)
 	if err != nil {
 		t.fail(fmt.Errorf("write row %q of table %s: %w: %w", slices.Clone(key), table.name, ErrRow, err))
 		return

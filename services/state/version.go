@@ -45,11 +45,19 @@ func (d *Database) SetVersion(version int) error {
 	tx := d.Begin()
 	used := !tx.isEmpty(spaceFolded) || !tx.isEmpty(spaceFolded-toUpper)
 	tx.Discard()
-	if err := d.Reset(); err != nil || !used {
-		return err
+	if !used {
+		return d.Reset()
 	}
 	d.config.Logger.Info("the state has another version and is folded again from the log", "directory", d.path, "from", before, "to", version)
-	// The old rows may have personal data that the new version leaves out.
+	return d.Discard()
+}
+
+// Discard is Reset, and also compacts the files, because the old rows may have personal data that
+// the new ones leave out.
+func (d *Database) Discard() error {
+	if err := d.Reset(); err != nil {
+		return err
+	}
 	d.filter.Wait() // Its snapshot would keep them.
 	if err := d.pebble.Compact(context.Background(), []byte{0}, []byte{0xff}, false); err != nil {
 		return fmt.Errorf("compact state database %s: %w", d.path, err)

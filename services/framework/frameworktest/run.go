@@ -32,13 +32,19 @@ type run struct {
 	mode       mode
 	definition framework.Definition
 	core       *framework.Core
-	log        []client.Record   // the records of the folded topics
-	next       map[string]int64  // the next offset of each topic
-	effective  []framework.Input // the inputs that led to events
+	log        []client.Record  // the records of the folded topics
+	next       map[string]int64 // the next offset of each topic
+	effective  []delivery       // the inputs that led to events
 
 	// The outcome of the last step.
 	appended, refusals []string
 	err                error
+}
+
+// A delivery is an input for one stream.
+type delivery struct {
+	framework.Input
+	target string
 }
 
 func (r *run) outcome() string {
@@ -71,7 +77,7 @@ func (r *run) disturb(now time.Time) error {
 		return r.rebuild()
 	case twice:
 		for _, in := range r.effective {
-			draft, err := r.core.Decide(r.definition.Stream(in.StoredEvent), []framework.Input{in}, now)
+			draft, err := r.core.Decide(in.target, []framework.Input{in.Input}, now)
 			if err != nil {
 				return err
 			}
@@ -146,10 +152,15 @@ func (r *run) append(stream string, events []client.Event) error {
 
 // submit decides on an input and appends the events.
 func (r *run) submit(in framework.Input, now time.Time) error {
-	stream := r.definition.Stream(in.StoredEvent)
-	if stream == "" {
-		return nil
+	for _, stream := range r.core.Streams(&in) {
+		if err := r.submitTo(stream, in, now); err != nil {
+			return err
+		}
 	}
+	return nil
+}
+
+func (r *run) submitTo(stream string, in framework.Input, now time.Time) error {
 	inputs := []framework.Input{in}
 	if r.mode == twice {
 		inputs = append(inputs, in)
@@ -162,7 +173,7 @@ func (r *run) submit(in framework.Input, now time.Time) error {
 		r.refusals = append(r.refusals, draft.Rejected[0].Reason)
 	}
 	if len(draft.Events) > 0 {
-		r.effective = append(r.effective, in)
+		r.effective = append(r.effective, delivery{in, stream})
 	}
 	return r.append(stream, draft.Events)
 }

@@ -1,0 +1,127 @@
+package framework
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"strconv"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
+)
+
+// A reaction names the inputs that one handler gets.
+type reaction struct {
+	Topic   string `json:"topic"`
+	Type    string `json:"type,omitempty"`
+	Foreign bool   `json:"foreign,omitempty"`
+}
+
+func (r reaction) String() string {
+	if r.Foreign {
+		return r.Topic + " foreign"
+	}
+	return r.Topic + " " + strconv.Quote(r.Type)
+}
+
+func (in *Input) reaction() reaction {
+	if in.Foreign {
+		return reaction{Topic: in.Topic, Foreign: true}
+	}
+	return reaction{Topic: in.Topic, Type: in.Type}
+}
+
+// reactions returns all reactions in a fixed order. A plain Definition may react to all that it decodes.
+func (d *Definition) reactions() (all []reaction) {
+	for _, topic := range d.Inputs {
+		decoder, _ := d.decoder(topic)
+		types, foreign := maps.Keys(decoder.Types), true
+		if t := d.trusted[topic]; t != nil {
+			types, foreign = maps.Keys(t.reactions), t.foreign != nil
+		} else if d.sources[topic] != nil {
+			types, foreign = maps.Keys(d.sources[topic]), false
+		}
+		for _, name := range slices.Sorted(types) {
+			all = append(all, reaction{Topic: topic, Type: name})
+		}
+		if foreign {
+			all = append(all, reaction{Topic: topic, Foreign: true})
+		}
+	}
+	return all
+}
+
+// Input decodes a record of one of the definition's Inputs for Decide. If the database knows the
+// topic's id, the decision records the input's position. A stream must then get the inputs of each
+// partition in order.
+func (c *Core) Input(r *client.Record) (Input, error) {
+	tx := c.database.Begin()
+	defer tx.Discard()
+	in, reason := c.readInput(new(*r), tx.InputTopicID(r.Topic))
+	if reason != "" {
+		return Input{}, errors.New(reason)
+	}
+	return in, tx.Err()
+}
+
+// readInput decodes a record, or says why it has to be parked. Without the id of its topic, the
+// input has no position that a watermark could cover.
+func (c *Core) readInput(r *client.Record, topicID string) (in Input, reason string) {
+	var err error
+	in.StoredEvent, err = c.decode(r)
+	if in.record = r; topicID != "" {
+		in.partition = shortHash(topicID, 8) + "." + strconv.Itoa(int(r.Partition))
+	}
+	if start, set := c.definition.starts[in.reaction()]; set && r.Time.Before(start) {
+		in.Data, err = unread(in.Type), nil
+	}
+	return in, parkReason(&in.StoredEvent, err)
+}
+
+// Streams returns the streams that decide on an input. Only an input of OnEach has several.
+func (c *Core) Streams(in *Input) []string {
+	if r, ok := in.Data.(routed); ok && r.targets != nil {
+		return r.targets
+	}
+	if stream := c.definition.streamFor(in.StoredEvent); stream != "" {
+		return []string{stream}
+	}
+	return nil
+}
+
+// parkedTargets is Streams for a parked input. In the queue of one of its streams, it waits only for that one.
+func (c *Core) parkedTargets(queue state.Stream, in *Input) []string {
+	streams := c.Streams(in)
+	if queue.Topic == c.definition.Topic && slices.Contains(streams, queue.Key) {
+		return []string{queue.Key}
+	}
+	return streams
+}
+
+// forStream returns the input as one of its streams gets it, and the seed of its events' ids.
+func (in *Input) forStream(stream string) (_ *Input, seed string) {
+	r, ok := in.Data.(routed)
+	if !ok || r.targets == nil {
+		return in, in.ID
+	}
+	single := *in
+	single.Data = routed{named: r.named, target: stream}
+	return &single, stream + "\x00" + in.ID
+}
+
+// rejection returns the entry for the list of rejected inputs.
+func (c *Core) rejection(in *Input, reason string) state.RejectedInput {
+	rejected := state.RejectedInput{
+		Topic: cmp.Or(in.Topic, c.definition.Topic), Partition: in.Partition, Offset: in.Offset, Key: in.Stream,
+		Reason: reason, Preview: string(in.Value[:min(len(in.Value), 256)]), At: in.Time,
+	}
+	if in.Topic == "" {
+		rejected.Partition, rejected.Offset = -1, -1
+		rejected.ID = in.Type + " " + in.ID
+	}
+	if r, ok := in.response(); ok && !c.definition.personal.used {
+		rejected.Preview = r.preview()
+	}
+	return rejected
+}

@@ -1,0 +1,138 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"sync"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
+)
+
+// A release is one attempt to decide on the parked inputs.
+type release struct {
+	*session
+
+	// caughtUp has read all inputs and erasures that came before the release.
+	caughtUp *term
+	// retained has the first offsets that the log still has.
+	retained client.Offsets
+}
+
+// releaseParked decides on the parked inputs that can be decided on now, in the order of each stream. It ends with ctx.
+func (s *session) releaseParked(ctx context.Context) {
+	if s.core.parkedInputs.Load() == 0 {
+		return
+	}
+	r := release{session: s}
+	var err error
+	if r.caughtUp, err = s.awaitInputs(ctx); err == nil {
+		r.retained, err = s.awaitStartOffsets(ctx, s.definition.Inputs)
+	}
+	if err == nil {
+		// An input in the queue of a stream is older than those in the queue of its key.
+		r.runQueues(ctx, true)
+		r.runQueues(ctx, false)
+	}
+}
+
+// runQueues releases either the queues of the service's own streams or all others.
+func (r *release) runQueues(ctx context.Context, own bool) {
+	tx := r.core.Database().Begin()
+	defer tx.Discard()
+	slots := make(chan struct{}, maxActiveStreams)
+	var wait sync.WaitGroup
+	defer wait.Wait()
+	for queue := range tx.ParkedStreams(state.ParkedInputs) {
+		if own != (queue.Topic == r.definition.Topic) {
+			continue
+		}
+		select {
+		case slots <- struct{}{}:
+		case <-ctx.Done():
+			return
+		}
+		wait.Go(func() {
+			defer func() { <-slots }()
+			if err := r.runQueue(ctx, queue); err != nil && ctx.Err() == nil {
+				r.fail(err)
+			}
+		})
+	}
+}
+
+func (r *release) runQueue(ctx context.Context, queue state.Stream) error {
+	for {
+		page, err := r.core.parkedInputsOf(queue)
+		if err != nil || len(page) == 0 {
+			return err
+		}
+		for i := range page {
+			if done, err := r.decideParked(ctx, queue, &page[i]); !done || err != nil {
+				return err
+			}
+		}
+	}
+}
+
+// decideParked decides on one parked input, and reports whether it has left its queue.
+func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state.Parked) (done bool, err error) {
+	record, err := r.parkedRecord(ctx, p)
+	if err != nil {
+		return false, errors.Join(ctx.Err(), r.core.setParkReason(queue, *p, err.Error()))
+	}
+	topicID := p.TopicID
+	if topicID != r.caughtUp.topicIDs[p.Topic] || isBelow(p.RecordPosition, r.retained) {
+		topicID = "" // This may be the only copy, so no other instance can be left to decide on it.
+	}
+	in, reason := r.core.readInput(&record, topicID)
+	if reason != "" {
+		return false, r.core.setParkReason(queue, *p, reason)
+	}
+	hasOtherOwner := false
+	for _, stream := range r.core.parkedTargets(queue, &in) {
+		if topicID != "" && !r.caughtUp.owns(stream) {
+			hasOtherOwner = true
+			continue
+		}
+		finished := make(chan error, 1)
+		r.queues.enqueue(stream, task{input: in, wasParked: true, callback: func(_ Result, err error) { finished <- err }})
+		select {
+		case err = <-finished:
+		case <-ctx.Done():
+			return false, context.Cause(ctx)
+		}
+		switch {
+		case errors.Is(err, errUndecidable):
+			return false, r.core.setParkReason(queue, *p, err.Error())
+		case errors.Is(err, ErrParked), errors.Is(err, ErrNotReady):
+			return false, r.core.setParkReason(queue, *p, "")
+		case err != nil && !errors.Is(err, errRejected):
+			return false, err
+		}
+	}
+	if hasOtherOwner {
+		return r.handOver(queue, p.RecordPosition)
+	}
+	if !p.Withheld || len(r.core.Streams(&in)) < 2 { // Such copies share one hole among all queues.
+		r.core.setHoles(queue, p, false)
+	}
+	return true, r.core.unparkInputs(queue, []state.RecordPosition{p.RecordPosition})
+}
+
+// handOver leaves an input to the owner of its stream, because only the owner has seen the inputs
+// before it. The database's checkpoint goes back, so that this instance reads the input again if it
+// takes over before there is a decision.
+func (r *release) handOver(queue state.Stream, p state.RecordPosition) (done bool, err error) {
+	r.localMu.Lock()
+	defer r.localMu.Unlock()
+	local, err := r.localCheckpoint()
+	if err != nil || r.term.Load() != r.caughtUp { // The next term has a release of its own.
+		return false, err
+	}
+	local.Set(p.Topic, p.Partition, min(p.Offset, local.Offset(p.Topic, p.Partition)))
+	if err := r.core.SaveCheckpoint(local, nil); err != nil {
+		return false, err
+	}
+	return true, r.core.unparkInputs(queue, []state.RecordPosition{p})
+}

@@ -1,0 +1,126 @@
+package framework
+
+import (
+	"cmp"
+	"context"
+	"encoding"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/state"
+)
+
+// describeType returns a text that changes when the JSON of a type does.
+func describeType(t reflect.Type) string { return strings.Join(jsonFields(t), ",") }
+
+// jsonFields returns the path and the kind of each value in a type's JSON, such as ".lines[].sku string".
+func jsonFields(t reflect.Type) (fields []string) {
+	var walk func(t reflect.Type, path string, parents []reflect.Type)
+	walk = func(t reflect.Type, path string, parents []reflect.Type) {
+		if hasOwnJSON(t) || slices.Contains(parents, t) {
+			fields = append(fields, path+" "+t.Name())
+			return
+		}
+		switch parents = append(parents, t); t.Kind() {
+		case reflect.Pointer:
+			walk(t.Elem(), path, parents)
+		case reflect.Slice, reflect.Array:
+			walk(t.Elem(), path+"[]", parents)
+		case reflect.Map:
+			walk(t.Elem(), path+"{}", parents)
+		case reflect.Struct:
+			for field := range t.Fields() {
+				switch name, options, _ := strings.Cut(field.Tag.Get("json"), ","); {
+				case name == "-":
+				case field.Anonymous && name == "":
+					walk(field.Type, path, parents)
+				default:
+					if walk(field.Type, path+"."+cmp.Or(name, field.Name), parents); options != "" && len(fields) > 0 {
+						fields[len(fields)-1] += " " + options
+					}
+				}
+			}
+		default:
+			fields = append(fields, path+" "+t.Kind().String())
+		}
+	}
+	walk(t, "", nil)
+	return fields
+}
+
+// hasOwnJSON reports whether a type's methods encode it.
+func hasOwnJSON(t reflect.Type) bool { return isMarshaler(reflect.PointerTo(t)) }
+
+func isMarshaler(t reflect.Type) bool {
+	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())
+}
+
+// checkShape sets outdated if the rows may have been written for other declarations. A release that
+// knows no shapes leaves the causes incomplete, so its folds are noticed too.
+func (c *Core) checkShape() error {
+	tx := c.database.Begin()
+	if folded := tx.Folded(); len(folded) == 0 {
+		tx.SetShape(c.definition.shape)
+	} else {
+		c.outdated = tx.Shape() != c.definition.shape || c.definition.shape != "" && !tx.CausesComplete().Includes(folded)
+	}
+	return tx.Commit()
+}
+
+// Outdated reports whether the database was folded for other declarations, such as another type of
+// the state. It must then be reset and get a new Core. A Service does that at its start.
+func (c *Core) Outdated() bool { return c.outdated }
+
+// refoldOutdated resets an outdated state and ends the session, if the log can rebuild the state.
+func (s *session) refoldOutdated(ctx context.Context) error {
+	d, database := s.definition, s.core.database
+	if !s.core.outdated {
+		return nil
+	}
+	start, err := s.awaitStartOffsets(ctx, d.foldedTopics())
+	if err != nil {
+		return err
+	}
+	tx := database.Begin()
+	defer tx.Discard()
+	for topic := range tx.Folded() {
+		if d.Topic != "" && !slices.Contains(d.foldedTopics(), topic) {
+			return fmt.Errorf("%s: %s has the state of topic %s, not of %s: keep the service's name and topic, or give a new service its own directory",
+				d.Name, database.Path(), topic, d.Topic)
+		}
+	}
+	switch {
+	case start.Events() == 0:
+		s.logger.Info("the declarations have changed, so the state is folded again from the log", "service", d.Name)
+		tx.Discard()
+		return errors.Join(errRefold, database.Discard())
+	case tx.Shape() == "" || tx.Shape() == d.shape: // Nothing is known to have changed.
+		tx.SetShape(d.shape)
+		return errors.Join(tx.Commit(), s.core.recoverParked())
+	}
+	return fmt.Errorf("%s: the state's types have changed, but it cannot be folded again without the oldest events (the log starts at %s): keep the types of the previous version", d.Name, start)
+}
+
+// checkWriter returns an error if all decisions in the service's topic are those of another service.
+// They would be skipped as foreign, which hides every stream after a change of the name.
+func (s *session) checkWriter() error {
+	tx := s.core.database.Begin()
+	defer tx.Discard()
+	if other := tx.OtherWriter(); other != "" && !tx.HasCauses() {
+		return fmt.Errorf("%s: topic %s has the events of service %q, which this one would skip: keep that name, or choose another topic",
+			s.definition.Name, s.definition.Topic, other)
+	}
+	return tx.Err()
+}
+
+// noteOtherWriter stores the name of the service that has written a foreign record, if one has.
+func noteOtherWriter(tx *state.Tx, e *event.StoredEvent) {
+	if name, ok := strings.CutPrefix(e.Source, event.Source("")); ok {
+		tx.SetOtherWriter(name)
+	}
+}
