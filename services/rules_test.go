@@ -86,10 +86,10 @@ func newWorld(t *testing.T, seed uint64) *world {
 		if name == event.Payment {
 			definition = payment.New(payment.Provider{
 				Charge: func(_ context.Context, key string, r payment.Request) (payment.Outcome, error) {
-					return w.provide(w.provider[key], r), nil
+					return provide(w.random, w.provider[key], r), nil
 				},
 				Void: func(_ context.Context, key string) (payment.Outcome, error) {
-					return w.provide(w.provider[key], payment.Request{Void: true}), nil
+					return provide(w.random, w.provider[key], payment.Request{Void: true}), nil
 				},
 			}, 1).Definition()
 		}
@@ -409,7 +409,7 @@ func (w *world) call(i *instance) bool {
 	return true
 }
 
-func (w *world) provide(a *account, row payment.Request) payment.Outcome {
+func provide(random *rand.Rand, a *account, row payment.Request) payment.Outcome {
 	switch {
 	case row.Void:
 		a.void, a.refunded = true, a.charged
@@ -417,12 +417,12 @@ func (w *world) provide(a *account, row payment.Request) payment.Outcome {
 	case a.void:
 		return payment.Refused{Code: "voided"}
 	case row.Method == "declined":
-		if w.random.IntN(2) == 0 {
+		if random.IntN(2) == 0 {
 			a.charged = row.AmountMinor // it responds with a refusal, but charges
 		}
 		return payment.GivenUp{Code: "card_declined"}
-	case a.charged == 0 && w.random.IntN(10) == 0:
-		a.charged = 1 + w.random.Int64N(2*row.AmountMinor)
+	case a.charged == 0 && random.IntN(10) == 0:
+		a.charged = 1 + random.Int64N(2*row.AmountMinor)
 	case a.charged == 0:
 		a.charged = row.AmountMinor
 	}
@@ -454,12 +454,17 @@ func (w *world) quiesce() {
 	}
 }
 
-// audit checks the invariants, and that each shipped order cost what its customer expected.
-func (w *world) audit() {
+func ledgerOf(accounts map[string]*account) audit.Ledger {
 	ledger := audit.Ledger{}
-	for id, a := range w.provider {
+	for id, a := range accounts {
 		ledger[id] = audit.Entry{Currency: event.DefaultCurrency, ChargedMinor: a.charged, RefundedMinor: a.refunded}
 	}
+	return ledger
+}
+
+// audit checks the invariants, and that each shipped order cost what its customer expected.
+func (w *world) audit() {
+	ledger := ledgerOf(w.provider)
 	report, err := audit.Run(w.t.Context(), audit.Request{Log: w.log, Ledger: func(context.Context) (audit.Ledger, error) { return ledger, nil }})
 	w.check(err)
 	for _, violation := range report.Violations {

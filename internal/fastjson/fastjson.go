@@ -5,6 +5,7 @@ package fastjson
 import (
 	"bytes"
 	"encoding/json"
+	"reflect"
 
 	fast "github.com/goccy/go-json"
 )
@@ -26,3 +27,15 @@ func Unmarshal(data []byte, pointer any) error {
 	}
 	return json.Unmarshal(data, pointer)
 }
+
+// Addressable returns a pointer to a copy of a value. Without an address, JSON ignores the methods
+// with which types such as big.Int encode themselves.
+func Addressable(value any) any {
+	if value == nil {
+		return nil
+	}
+	pointer := reflect.New(reflect.TypeOf(value))
+	pointer.Elem().Set(reflect.ValueOf(value))
+	return pointer.Interface()
+}
+

@@ -31,6 +31,36 @@ var mutants = []mutant{
 		faults: "power,power-all", seeds: 20,
 	},
 	{
+		name: "services: a refused input is decided on again", file: "services/framework/progress.go",
+		from: "Input) bool {\n\tif in.partition == \"\" {",
+		to:   "Input) bool {\n\tif in != nil {",
+		test: "./services/framework/frameworktest TestSimulatedPurses",
+	},
+	{
+		name: "services: a late response is handled", file: "services/framework/call_response.go",
+		from: "return Refuse(RefusalLate)",
+		to:   "return call.handle(d, row.State, r)",
+		test: "./services/framework/frameworktest TestSimulatedPurses",
+	},
+	{
+		name: "services: Trust forgets the inputs before it", file: "services/framework/causes.go",
+		from: "found || in.record == nil || in.Foreign {",
+		to:   "in != nil {",
+		test: "./services/framework/frameworktest TestSimulatedPurses",
+	},
+	{
+		name: "services: a state of another type is kept", file: "services/framework/shape.go",
+		from: "tx.Shape() != c.definition.shape || ",
+		to:   "",
+		test: "./services/framework/frameworktest TestSimulatedPurses",
+	},
+	{
+		name: "services: an old instance passes the inputs of a new reaction", file: "services/framework/progress.go",
+		from: " && w.hasReaction(c.tags[in.reaction()])",
+		to:   "",
+		test: "./services/framework/frameworktest TestSimulatedPurses",
+	},
+	{
 		name: "http: a body that ends between two chunks is accepted", file: "internal/httpserver/body.go",
 		from: "ok && served.readFailed {",
 		to:   "ok && served.readFailed && false {",
@@ -520,6 +550,7 @@ func (m *mutant) runTest(t *testing.T) string {
 		arguments = append([]string{"test", "-tags", "grpcnotrace,synctests", "-count=1", "-run", "^" + name + "$"}, append(arguments, directory)...)
 		command := exec.CommandContext(t.Context(), "go", arguments...)
 		command.Dir = filepath.Join("..", "..")
+		command.Env = append(command.Environ(), "RAPID_CHECKS=200", "RAPID_NOFAILFILE=true")
 		output, err := command.CombinedOutput()
 		return string(output), err
 	}

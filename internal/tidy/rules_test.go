@@ -103,6 +103,7 @@ var homes = map[string][]string{
 	"github.com/hashicorp/go-hclog":           {"replication"},
 	"github.com/cockroachdb/pebble/v2":        {"log/index", "services/state"},
 	"github.com/cockroachdb/pebble/v2/vfs":    {"log", "services/state", "services/framework/frameworktest", "internal/testkit/crashdisk", "internal/testkit/directdisk", "internal/fsync", "internal/testkit/fulldisk", "internal/privatefs", "internal/simtest", "internal/testkit/testcluster"},
+	"pgregory.net/rapid":                      {"services/framework/frameworktest"},
 	"github.com/goccy/go-json":                {"internal/fastjson"},
 	"github.com/valyala/fasthttp":             {"internal/httpserver", "server/gateway", "services/web"},
 	"github.com/klauspost/compress":           {"log/record"},

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 
+	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
@@ -26,9 +27,9 @@ func (in *Input) response() (callResponse, bool) {
 	return r, ok
 }
 
-func (r callResponse) preview() string {
-	text, _ := json.Marshal(addressable(r.value)) // A response need not have JSON.
-	return string(text)
+// MarshalJSON returns the JSON of the response alone.
+func (r callResponse) MarshalJSON() ([]byte, error) {
+	return json.Marshal(fastjson.Addressable(r.value))
 }
 
 // keyedCause returns the cause of the events of a KeyedByStream call. Its origin tells apart the

@@ -79,7 +79,7 @@ type named struct {
 }
 
 func (n named) EventType() string            { return n.name }
-func (n named) MarshalJSON() ([]byte, error) { return json.Marshal(addressable(n.value)) }
+func (n named) MarshalJSON() ([]byte, error) { return json.Marshal(fastjson.Addressable(n.value)) }
 
 // An encoded event is one that a handler has appended, with its JSON.
 type encoded struct {
@@ -92,7 +92,7 @@ func marshal(e event.Event) ([]byte, error) {
 	if e, ok := e.(encoded); ok {
 		return e.data, nil
 	}
-	return fastjson.Marshal(addressable(e))
+	return fastjson.Marshal(fastjson.Addressable(e))
 }
 
 // bindInput returns a handler for a decoded input. The handler may change its argument and then run

@@ -132,9 +132,9 @@ func (c *Entity[S]) storedEvent(ctx context.Context, keys *personal.Keys, stream
 	name := e.EventType()
 	var data []byte
 	if keys != nil {
-		data, err = keys.Marshal(ctx, stream, addressable(value))
+		data, err = keys.Marshal(ctx, stream, fastjson.Addressable(value))
 	} else {
-		data, err = fastjson.Marshal(addressable(value))
+		data, err = fastjson.Marshal(fastjson.Addressable(value))
 	}
 	if err != nil {
 		return nil, fmt.Errorf("encode %s: %w", name, err)

@@ -121,7 +121,8 @@ func (c *Core) rejection(in *Input, reason string) state.RejectedInput {
 		rejected.ID = in.Type + " " + in.ID
 	}
 	if r, ok := in.response(); ok && !c.definition.personal.used {
-		rejected.Preview = r.preview()
+		text, _ := r.MarshalJSON() // A response need not have JSON.
+		rejected.Preview = string(text)
 	}
 	return rejected
 }

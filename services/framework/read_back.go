@@ -6,18 +6,8 @@ import (
 	"reflect"
 
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/fastjson"
 )
-
-// addressable returns a pointer to a copy of a value. Without an address, JSON ignores the methods
-// with which types such as big.Int encode themselves.
-func addressable(value any) any {
-	if value == nil {
-		return nil
-	}
-	pointer := reflect.New(reflect.TypeOf(value))
-	pointer.Elem().Set(reflect.ValueOf(value))
-	return pointer.Interface()
-}
 
 // firstLoss compares a value with what its JSON has decoded to, and returns the path of the first
 // difference. Nil equals empty, and types that encode themselves are compared by their JSON.
@@ -59,7 +49,7 @@ func firstLoss(written, read reflect.Value) (path string, lost bool) {
 func haveSameJSON(a, b any) bool {
 	var decoded [2]any
 	for i, value := range [...]any{a, b} {
-		data, err := json.Marshal(addressable(value))
+		data, err := json.Marshal(fastjson.Addressable(value))
 		decoder := json.NewDecoder(bytes.NewReader(data))
 		if decoder.UseNumber(); err != nil || decoder.Decode(&decoded[i]) != nil {
 			return false

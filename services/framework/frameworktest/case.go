@@ -98,15 +98,7 @@ func (c *Case) When(stream, command string, body any) *Case {
 func (c *Case) WhenEvent(topic, key, eventType string, data any) *Case {
 	c.t.Helper()
 	record := client.Record{Topic: topic, Key: []byte(key), Value: c.encrypt(key, data), Time: c.now}
-	if eventType != "" {
-		record.Headers = []client.Header{{Name: event.HeaderType, Value: []byte(eventType)}}
-		if writer := c.runs[0].definition.Decoders[topic].Writer; writer != "" {
-			record.Headers = append(record.Headers,
-				client.Header{Name: event.HeaderSource, Value: []byte(event.Source(writer))},
-				client.Header{Name: event.HeaderID, Value: []byte("event-" + strconv.Itoa(c.steps))},
-				client.Header{Name: event.HeaderTime, Value: []byte(c.now.Format(time.RFC3339Nano))})
-		}
-	}
+	record.Headers = inputHeaders(eventType, c.runs[0].definition.Decoders[topic].Writer, "event-"+strconv.Itoa(c.steps), c.now)
 	return c.WhenRecord(record)
 }
 
@@ -237,10 +229,7 @@ func (c *Case) eventOf(value any) event.Event {
 
 func (c *Case) encode(value any) []byte {
 	c.t.Helper()
-	if data, ok := value.([]byte); ok {
-		return data
-	}
-	data, err := personal.Reveal(value)
+	data, err := plainJSON(value)
 	c.must(err)
 	return data
 }
@@ -248,10 +237,7 @@ func (c *Case) encode(value any) []byte {
 // encrypt is like encode, but returns a value as the log stores it.
 func (c *Case) encrypt(stream string, value any) []byte {
 	c.t.Helper()
-	if data, ok := value.([]byte); ok {
-		return data
-	}
-	data, err := c.keys.Marshal(c.t.Context(), stream, value)
+	data, err := storedJSON(c.t.Context(), c.keys, stream, value)
 	c.must(err)
 	return data
 }

@@ -11,4 +11,6 @@
 // lost and rebuilt from the log around every step. All three must meet each expectation and end
 // each step with the same state. This finds handlers and folds that depend on a clock, on chance
 // or on a variable outside the state.
+//
+// [Simulate] runs several components together, with random inputs and faults, and checks an invariant.
 package frameworktest

@@ -132,17 +132,7 @@ func (r *run) fold(record client.Record) error {
 // append stores events in the form that the server gives them.
 func (r *run) append(stream string, events []client.Event) error {
 	for _, e := range events {
-		record := client.Record{Topic: r.definition.Topic, Key: []byte(stream), Value: e.Data, Time: e.Time}
-		attributes := []client.Attribute{
-			{Name: "id", Value: e.ID},
-			{Name: "type", Value: e.Type},
-			{Name: "source", Value: e.Source},
-			{Name: "time", Value: e.Time.Format(time.RFC3339Nano)},
-		}
-		for _, a := range slices.Concat(attributes, e.Extensions) {
-			record.Headers = append(record.Headers, client.Header{Name: "ce_" + a.Name, Value: []byte(a.Value)})
-		}
-		if err := r.fold(record); err != nil {
+		if err := r.fold(storedRecord(r.definition.Topic, stream, &e)); err != nil {
 			return err
 		}
 		r.appended = append(r.appended, e.Type+" "+string(e.Data))

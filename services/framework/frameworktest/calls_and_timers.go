@@ -1,0 +1,132 @@
+package frameworktest
+
+import (
+	"fmt"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/state"
+)
+
+// A response is on its way to the instance that has made the call.
+type response struct {
+	task
+
+	caller *instance
+	effect *framework.Effect
+}
+
+func (w *World) pending(i *instance, effect *framework.Effect) (intents []framework.Intent) {
+	w.catchUp(i)
+	read(i.core, func(tx *state.Tx) {
+		intents = slices.DeleteFunc(effect.Pending(tx, "", math.MaxInt), func(intent framework.Intent) bool {
+			return tx.IsParked(state.ParkedEvents, state.Stream{Topic: i.version.Topic, Key: intent.Stream})
+		})
+	})
+	return intents
+}
+
+// makeCalls sends the pending calls of all owners, and reports whether there were any.
+func (w *World) makeCalls() (called bool) {
+	for _, s := range w.services {
+		for n := range s.owner.version.Effects {
+			effect := &s.owner.version.Effects[n]
+			for _, intent := range w.pending(s.owner, effect) {
+				if !slices.ContainsFunc(w.responses, func(r response) bool { return r.caller == s.owner && r.effect == effect && r.stream == intent.Stream }) {
+					w.call(s.owner, effect, intent)
+					called = true
+				}
+			}
+		}
+	}
+	return called
+}
+
+func (w *World) call(i *instance, effect *framework.Effect, intent framework.Intent) {
+	outcome, err := effect.Call(w.ctx, intent)
+	if err != nil {
+		w.tell("%s %s: calls %s, which fails: %v", i.name, intent.Stream, effect.Name, err)
+		return
+	}
+	w.tell("%s %s: calls %s %s", i.name, intent.Stream, effect.Name, intent.Row)
+	text, _ := plainJSON(outcome) // A response need not have JSON.
+	t := task{decided{intent.Stream, "call " + effect.Name + intent.Cause.ID}, effect.Input(intent, outcome), effect.Name + " responds " + string(text)}
+	w.responses = append(w.responses, response{t, i, effect})
+}
+
+func (w *World) respond(s step) {
+	r, found := take(s, &w.responses)
+	if !found {
+		return
+	}
+	isWanted := slices.ContainsFunc(w.pending(r.caller, r.effect), func(i framework.Intent) bool { return i.Stream == r.stream && i.Cause.ID == r.input.ID })
+	if w.submit(r.caller, &r.task) && !isWanted && !r.effect.HandlesLate() {
+		fail("%s %s has handled the response to a call of %s that it no longer asked for", r.caller.service.name, r.stream, r.effect.Name)
+	}
+}
+
+func (w *World) loseResponse(s step) {
+	if r, found := take(s, &w.responses); found {
+		w.tell("%s %s: the response of %s is lost", r.caller.name, r.stream, r.effect.Name)
+	}
+}
+
+// firing names a timer together with the state of its stream. A handler that has done nothing is not
+// asked again until that changes.
+func (w *World) firing(s *service, in *framework.Input) string {
+	return fmt.Sprintln(s.owner.version == s.newest(), in.Type, in.Stream, w.lengths[state.Stream{Topic: s.owner.version.Topic, Key: in.Stream}])
+}
+
+// nextTimer returns the earliest timer of all services.
+func (w *World) nextTimer() (of *service, next framework.Input, found bool) {
+	for _, s := range w.services {
+		if s.owner.version.Topic == "" {
+			continue
+		}
+		w.catchUp(s.owner)
+		read(s.owner.core, func(tx *state.Tx) {
+			for in := range s.owner.core.Timers(tx) {
+				if !s.fired[w.firing(s, &in)] {
+					if !found || in.Time.Before(next.Time) {
+						of, next, found = s, in, true
+					}
+					return
+				}
+			}
+		})
+	}
+	return of, next, found
+}
+
+// fireTimer waits for the next timer, while calls and the other services make no progress. As in a
+// real service, the timer runs after its own service's inputs.
+func (w *World) fireTimer(step) {
+	s, in, found := w.nextTimer()
+	if !found {
+		return
+	}
+	w.waitUntil(in.Time)
+	w.drainOnly(s)
+	s.fired[w.firing(s, &in)] = true
+	if !slices.ContainsFunc(w.backlog(), func(c cursor) bool { return c.service == s }) {
+		w.submit(s.owner, &task{decided{in.Stream, "timer " + in.Type + in.ID}, in, "timer " + in.Type})
+	}
+}
+
+// passTime makes the next timer late, or lets some seconds pass if there is none.
+func (w *World) passTime(s step) {
+	until := w.now
+	if _, in, found := w.nextTimer(); found && in.Time.After(until) {
+		until = in.Time
+	}
+	w.waitUntil(until.Add(time.Duration(1+s.choice) * time.Second))
+}
+
+func (w *World) waitUntil(at time.Time) {
+	if at.After(w.now) {
+		w.now = at
+		w.tell("the clock reaches %v", at.Sub(Start))
+	}
+}

@@ -1,0 +1,210 @@
+package frameworktest
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/state"
+)
+
+// A service is a component with its instances. All of them take commands, and the owner also
+// decides on inputs, makes calls and fires timers.
+type service struct {
+	name      string
+	versions  []*version // one or two
+	instances []*instance
+	owner     *instance
+	read      client.Offsets  // where the owner continues in the inputs
+	fired     map[string]bool // timers that have run, by the version of their stream
+	decisions map[decided][]decision
+
+	observer *framework.Core // of the newest version; it folds in the order of the appends and never fails
+	observed int             // how many of the world's records it has seen
+}
+
+func (s *service) newest() *version { return s.versions[len(s.versions)-1] }
+
+type version struct {
+	framework.Definition
+
+	component framework.Component
+	folds     []string
+	decoder   *framework.Core // any of its cores, to see where it sends an input
+	// Each version has a checkpoint of its own, since the other one's passes over its new reactions.
+	// start is where its first instance began. Both are nil before that.
+	start, checkpoint client.Offsets
+}
+
+type instance struct {
+	name    string
+	service *service
+	version *version
+	core    *framework.Core
+	folded  client.Offsets
+
+	backwards bool // it folds the last partition first
+}
+
+func read(core *framework.Core, visit func(tx *state.Tx)) {
+	tx := core.Database().Begin()
+	defer tx.Discard()
+	visit(tx)
+	check(tx.Err())
+}
+
+func (w *World) startServices(seed uint64) {
+	senders := map[[2]string]any{}
+	for _, r := range w.system.Calls {
+		senders[[2]string{r.component, r.call}] = r.sender(seed)
+	}
+	for _, c := range w.system.Components {
+		v := w.newVersion(c, senders)
+		v.start, v.checkpoint = client.Offsets{}, client.Offsets{}
+		w.services = append(w.services, &service{name: v.Name, versions: []*version{v}, read: client.Offsets{}, fired: map[string]bool{}, decisions: map[decided][]decision{}})
+	}
+	for _, c := range w.system.Upgrades {
+		v := w.newVersion(c, senders)
+		s := w.service(v.Name)
+		s.versions = append(s.versions, v)
+	}
+	for _, s := range w.services {
+		if w.service(s.name) != s || len(s.versions) > 2 {
+			fail("%s may be in Components once, and in Upgrades once", s.name)
+		}
+		s.observer = framework.NewCore(s.newest().Definition, w.newDatabase())
+		for n := range 2 {
+			i := &instance{name: fmt.Sprintf("%s#%d", s.name, n+1), service: s, version: s.versions[0], backwards: n == 1}
+			w.start(i, w.newDatabase())
+			s.instances, w.instances = append(s.instances, i), append(w.instances, i)
+		}
+		s.owner = s.instances[0]
+	}
+}
+
+func (w *World) newVersion(c framework.Component, senders map[[2]string]any) *version {
+	d := c.Definition()
+	check(d.Validate())
+	for i, effect := range d.Effects {
+		send := senders[[2]string{d.Name, effect.Name}]
+		if send == nil {
+			fail("a call has no stand-in: add StandIn(%q, %q, ...) to System.Calls", d.Name, effect.Name)
+		}
+		var err error
+		d.Effects[i], err = effect.WithSender(send)
+		check(err)
+	}
+	v := &version{Definition: d.WithKeys(w.keys), component: c, folds: d.Folds}
+	if len(v.folds) == 0 {
+		v.folds = []string{d.Topic}
+	}
+	return v
+}
+
+func (w *World) newDatabase() *state.Database {
+	database, err := state.Open(state.Config{FS: vfs.NewMem(), Dir: "state", CacheBytes: 16 << 10})
+	check(err)
+	w.databases = append(w.databases, database)
+	return database
+}
+
+// start runs an instance on a database, with nothing in its memory.
+func (w *World) start(i *instance, database *state.Database) {
+	if i.core = framework.NewCore(i.version.Definition, database); i.core.Outdated() {
+		check(database.Reset())
+		i.core = framework.NewCore(i.version.Definition, database)
+	}
+	check(i.core.Recover())
+	tx := database.Begin()
+	for _, topic := range i.version.Inputs {
+		tx.SetInputTopicID(topic, topic)
+	}
+	i.folded, i.version.decoder = tx.Folded(), i.core
+	check(tx.Commit())
+	w.catchUp(i)
+	w.responses = slices.DeleteFunc(w.responses, func(r response) bool { return r.caller == i })
+	if i.service.owner == i {
+		i.own()
+	}
+}
+
+// catchUp folds one partition after the other, and thus in another order than the observer.
+func (w *World) catchUp(i *instance) {
+	var order []partition
+	for _, topic := range i.version.folds {
+		for number := range int32(partitions) {
+			order = append(order, partition{topic, number})
+		}
+	}
+	if i.backwards {
+		slices.Reverse(order)
+	}
+	for _, p := range order {
+		check(i.core.Fold(slices.Clone(w.log[p][i.folded.Offset(p.topic, p.number):])))
+		i.folded.Set(p.topic, p.number, int64(len(w.log[p])))
+	}
+}
+
+// own makes an instance the owner, which continues at the checkpoint.
+func (i *instance) own() {
+	s := i.service
+	s.owner, s.read = i, i.version.checkpoint.Clone()
+	for _, v := range s.versions { // Real versions share the checkpoint of their common reactions.
+		for topic, offsets := range v.checkpoint {
+			for number := range offsets {
+				offsets[number] = min(offsets[number], s.read.Offset(topic, int32(number)))
+			}
+		}
+	}
+}
+
+func (w *World) crash(s step) {
+	i := pick(s, w.instances)
+	w.tell("%s crashes and restarts", i.name)
+	w.start(i, i.core.Database())
+}
+
+func (w *World) loseDisk(s step) {
+	i := pick(s, w.instances)
+	w.tell("%s restarts with an empty disk", i.name)
+	check(i.core.Database().Reset())
+	w.start(i, i.core.Database())
+}
+
+func (w *World) upgrade(s step) {
+	old := slices.DeleteFunc(slices.Clone(w.instances), func(i *instance) bool { return i.version == i.service.newest() })
+	if len(old) == 0 {
+		return
+	}
+	i := pick(s, old)
+	w.tell("%s is upgraded", i.name)
+	next := i.service.newest()
+	if next.start == nil {
+		next.start, next.checkpoint = i.version.checkpoint.Clone(), i.version.checkpoint.Clone()
+	}
+	i.version = next
+	w.start(i, i.core.Database())
+}
+
+func (w *World) takeOver(s step) { w.replaceOwner(pick(s, w.services)) }
+
+func (w *World) replaceOwner(s *service) {
+	s.instances[1-slices.Index(s.instances, s.owner)].own()
+	w.tell("%s takes over", s.owner.name)
+}
+
+func (w *World) saveCheckpoint(at step) {
+	s := pick(at, w.services)
+	w.tell("%s saves its checkpoint", s.owner.name)
+	s.owner.version.checkpoint = s.read.Clone()
+}
+
+func (w *World) loseCheckpoints(at step) {
+	s := pick(at, w.services)
+	w.tell("%s restarts without its checkpoints", s.owner.name)
+	clear(s.owner.version.checkpoint)
+	w.start(s.owner, s.owner.core.Database())
+}

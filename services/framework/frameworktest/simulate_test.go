@@ -1,0 +1,166 @@
+package frameworktest_test
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"pgregory.net/rapid"
+
+	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/framework/frameworktest"
+)
+
+type (
+	changed  struct{ By int }
+	held     struct{}
+	released struct{}
+	purse    struct{ Cents, Holds int }
+	// newPurse is the state of the second version.
+	newPurse struct {
+		Cents int `json:"balance"`
+		Holds int
+	}
+)
+
+// purses are written without any defensive check.
+func purses[S purse | newPurse](overdraft int) *framework.Entity[S] {
+	c := framework.NewEntity[S]("purses")
+	add := func(s *S, cents, holds int) { *s = S(purse{purse(*s).Cents + cents, purse(*s).Holds + holds}) }
+	framework.Event(c, "changed", func(s *S, e changed) { add(s, e.By, 0) })
+	framework.Event(c, "held", func(s *S, _ held) { add(s, 0, 1) })
+	framework.Event(c, "released", func(s *S, _ released) { add(s, 0, -1) })
+	change := func(d *framework.Decider, s S, e changed) error {
+		if purse(s).Cents+e.By < -overdraft {
+			return framework.Refuse("no-funds")
+		}
+		return d.Append(e)
+	}
+	isHeld := func(s S) bool { return purse(s).Holds > 0 }
+	framework.Command(c, "change", change)
+	framework.On(c, "bank", "change", nil, change)
+	framework.OnEach(c, "bank", "all", func(string, changed) []string { return []string{"ann", "bob"} }, change)
+	framework.Command(c, "hold", func(d *framework.Decider, s S, e held) error {
+		if isHeld(s) {
+			return nil
+		}
+		return d.Append(e)
+	})
+	framework.Call(c, "check", func(s S) (int, bool) { return 0, isHeld(s) },
+		func(context.Context, string, int) (bool, error) { panic("a real call") },
+		func(d *framework.Decider, _ S, _ bool) error { return d.Append(released{}) })
+	framework.Timeout(c, "slow", time.Minute, isHeld, func(d *framework.Decider, _ S) error { return d.Append(released{}) })
+	if _, upgraded := any(c).(*framework.Entity[newPurse]); upgraded {
+		c.Trust("bank", "bank")
+		framework.On(c, "bank", "bonus", nil, change)
+	}
+	return c
+}
+
+func purseSystem(overdraft int) frameworktest.System {
+	return frameworktest.System{
+		Components: []framework.Component{purses[purse](overdraft)},
+		Upgrades:   []framework.Component{purses[newPurse](overdraft)},
+		Generate: func(t *rapid.T) frameworktest.Input {
+			who, e := rapid.SampledFrom([]string{"ann", "bob"}).Draw(t, "who"), changed{rapid.IntRange(-9, 9).Draw(t, "by")}
+			return rapid.SampledFrom([]frameworktest.Input{
+				frameworktest.Event("bank", who, "change", e),
+				frameworktest.Command("purses", who, "hold", held{}),
+				frameworktest.Command("purses", who, "change", e),
+				frameworktest.Event("bank", who, "bonus", e),
+				frameworktest.Event("bank", who, "all", e),
+			}).Draw(t, "input")
+		},
+		Calls: []frameworktest.Responder{frameworktest.StandIn("purses", "check", func(random *rand.Rand, _ string, _ int) (bool, error) {
+			if random.IntN(4) == 0 {
+				return false, errors.New("busy")
+			}
+			return true, nil
+		})},
+		Invariant: func(w *frameworktest.World) error {
+			for _, p := range frameworktest.States[newPurse](w, "purses") {
+				if p.Cents < 0 || p.Holds != 0 {
+					return errors.New("a purse is overdrawn or held")
+				}
+			}
+			return nil
+		},
+	}
+}
+
+// `make mutants` plants faults in the framework, which this test must find.
+func TestSimulatedPurses(t *testing.T) {
+	frameworktest.Simulate(t, func() frameworktest.System { return purseSystem(0) })
+}
+
+// A transcript keeps the output of a simulation that is meant to fail.
+type transcript struct {
+	rapid.TB
+
+	text   strings.Builder
+	failed bool
+}
+
+func (o *transcript) Logf(format string, args ...any) { fmt.Fprintf(&o.text, format+"\n", args...) }
+func (o *transcript) Log(args ...any)                 { fmt.Fprintln(&o.text, args...) }
+func (o *transcript) Errorf(string, ...any)           { o.failed = true }
+func (o *transcript) Failed() bool                    { return o.failed }
+func (o *transcript) FailNow()                        { runtime.Goexit() }
+
+func storyOf(t *testing.T, change func(*frameworktest.System)) string {
+	for name, value := range map[string]string{"rapid.seed": "7", "rapid.nofailfile": "true", "rapid.shrinktime": "5m"} {
+		defer flag.Set(name, flag.Lookup(name).Value.String())
+		flag.Set(name, value)
+	}
+	out := &transcript{TB: t}
+	var wait sync.WaitGroup
+	wait.Go(func() {
+		frameworktest.Simulate(out, func() frameworktest.System {
+			s := purseSystem(0)
+			change(&s)
+			return s
+		})
+	})
+	if wait.Wait(); !out.failed {
+		t.Fatalf("the simulation has passed: %s", &out.text)
+	}
+	return out.text.String()
+}
+
+func TestSimulatedFailureIsShortAndRepeats(t *testing.T) {
+	careless := func(s *frameworktest.System) { *s = purseSystem(5) }
+	story := storyOf(t, careless)
+	if strings.Count(story, "\n") > 8 || !strings.Contains(story, `-> changed {"By":-1}`) || !strings.Contains(story, "overdrawn") {
+		t.Errorf("the story is:\n%s", story)
+	}
+	if again := storyOf(t, careless); again != story {
+		t.Errorf("the same seed gave\n%s\nand\n%s", story, again)
+	}
+}
+
+func TestSimulatedMistakes(t *testing.T) {
+	last := framework.NewReadModel[int]("last")
+	for _, topic := range [][2]string{{"bank", "change"}, {"purses", "changed"}} {
+		framework.Project(last, topic[0], topic[1], func(string, changed) string { return "row" }, func(n *int, e changed) { *n = e.By })
+	}
+	for want, change := range map[string]func(*frameworktest.System){
+		"has no stand-in":        func(s *frameworktest.System) { s.Calls = nil },
+		"how streams interleave": func(s *frameworktest.System) { s.Components = append(s.Components, last) },
+		"purses parks bank/ann": func(s *frameworktest.System) {
+			s.Given = []frameworktest.Input{frameworktest.Event("bank", "ann", "change", "text")}
+		},
+	} {
+		t.Run(want, func(t *testing.T) {
+			if story := storyOf(t, change); !strings.Contains(story, want) {
+				t.Errorf("the story is:\n%s", story)
+			}
+		})
+	}
+}
