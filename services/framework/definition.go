@@ -65,6 +65,7 @@ type Definition struct {
 
 	// shape describes the declarations that the rows depend on. A state with another one is folded again.
 	shape       string
+	hasIndexes  bool                   // which a release without shapes does not maintain
 	eventFields map[string][]string    // the jsonFields of each event type
 	starts      map[reaction]time.Time // from StartAt
 

@@ -13,10 +13,6 @@ func (s *session) runFold(ctx context.Context, reader *client.Reader) {
 		if err := s.core.Fold(records); err != nil {
 			return err
 		}
-		if s.core.missedErasure() {
-			s.logger.Info("the state does not say which rows an erased stream has changed, and is folded again", "service", s.definition.Name)
-			return errRefold // Recover resets the state.
-		}
 		s.touch(records)
 		s.folded.advance(records)
 		s.counts.folded.Add(int64(len(records)))

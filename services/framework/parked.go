@@ -65,10 +65,6 @@ func (c *Core) Recover() error {
 }
 
 func (c *Core) recoverParked() error {
-	if c.missedErasure() {
-		c.parkedEvents.Store(0)
-		return c.database.Reset()
-	}
 	if c.parkedEvents.Load() == 0 {
 		return nil
 	}

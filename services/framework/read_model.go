@@ -2,15 +2,14 @@ package framework
 
 import (
 	"fmt"
+	"reflect"
+	"slices"
+	"strings"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
-
-// extendedVersions is added to the state version of a read model with an Index or ProjectEach. A release
-// without them compares only versions, and would change the rows and leave the indexes behind.
-const extendedVersions = 1 << 30
 
 // A ReadModel folds events of other topics into rows of type S, and appends nothing. Declare its
 // events with Project or ProjectEach, and its lists with Index, before it runs.
@@ -24,13 +23,13 @@ type ReadModel[S any] struct {
 	sources  sources
 	personal personalTypes
 
+	shape       []string                 // describes each declaration that the rows depend on
 	projections map[[2]string]projection // by topic and type
 	indexes     []index[S]
 	bases       state.Table[S] // each row as it was before its journal began
 
 	sharesRows bool // the declarations allow that several streams change one row
 	erases     bool // some topic leaves its erasures to the framework
-	extended   bool // see extendedVersions
 }
 
 // NewReadModel returns a read model. S is stored as JSON, so its fields must be exported.
@@ -39,6 +38,7 @@ func NewReadModel[S any](name string) *ReadModel[S] {
 	m := &ReadModel[S]{
 		name: name, rows: state.NewTable[S]("row"), bases: state.NewLocalTable[S]("base"),
 		sources: sources{}, projections: map[[2]string]projection{},
+		shape: []string{"read model " + name + " " + describeType(reflect.TypeFor[S]())},
 	}
 	declare[S](&m.personal)
 	return m
@@ -49,14 +49,11 @@ func (m *ReadModel[S]) SetStateVersion(version int) { m.version = version }
 
 // Definition implements Component.
 func (m *ReadModel[S]) Definition() Definition {
-	d := Definition{
+	return Definition{
 		Name: m.name, Folds: m.sources.topics(), Fold: m.fold, Erase: m.erase, StateVersion: m.version,
 		sources: m.sources, personal: m.personal,
+		shape: strings.Join(slices.Sorted(slices.Values(m.shape)), "\n"), hasIndexes: len(m.indexes) > 0,
 	}
-	if m.extended {
-		d.StateVersion += extendedVersions
-	}
-	return d
 }
 
 // Get returns a row, and whether it exists.

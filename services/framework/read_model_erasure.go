@@ -16,7 +16,6 @@ var (
 	rowOrigins   = state.NewLocalTable[rowOrigin]("origin")     // by row
 	rowJournals  = state.NewLocalTable[journalEntry]("journal") // by row and number of the entry
 	rowsOfStream = state.NewLocalTable[struct{}]("rows")        // by topic, key and row
-	rowTracking  = state.NewLocalTable[tracking]("tracking")    // one row
 )
 
 // A rowOrigin names the first stream that changed a row. Keys are bytes, since JSON has only UTF-8.
@@ -50,45 +49,19 @@ func (e *journalEntry) envelope() Envelope {
 	}
 }
 
-// tracking says whether the origins of all rows are known. A release without origins may have
-// written the state, which then stays in use until the first erasure.
-type tracking struct{ Complete, MissedErasure bool }
-
-// missedErasure reports whether the state has to be folded again to forget an erased stream.
-func (c *Core) missedErasure() bool {
-	if !c.anyErased.Load() {
-		return false
-	}
-	tx := c.database.Begin()
-	defer tx.Discard()
-	t, _ := rowTracking.Get(tx)
-	return t.MissedErasure
-}
-
 // leavesErasure reports whether the framework deals with a topic's erasures. A component that asks
 // for the markers does so itself.
 func (s sources) leavesErasure(topic string) bool { return s[topic][client.TruncatedType] == nil }
 
-func (m *ReadModel[S]) isTracked(tx *state.Tx) (complete bool) {
-	rowTracking.Update(tx, func(t *tracking, found bool) {
-		if !found {
-			t.Complete = true
-			for range m.rows.Scan(tx) {
-				t.Complete = false
-				break
-			}
-		}
-		complete = t.Complete
-	})
-	return complete
-}
-
 // track notes an event before it changes a row.
 func (m *ReadModel[S]) track(tx *state.Tx, id string, at Envelope, data func() []byte) {
-	if !m.sharesRows || !m.erases || !m.isTracked(tx) {
+	if !m.sharesRows || !m.erases {
 		return
 	}
 	rowOrigins.Update(tx, func(origin *rowOrigin, found bool) {
+		if !found { // A release without origins may have written the row, which then has no stream.
+			_, found = m.rows.Get(tx, id)
+		}
 		switch {
 		case !found:
 			origin.Topic, origin.Key = at.Topic, []byte(at.Key)
@@ -109,16 +82,13 @@ func (m *ReadModel[S]) track(tx *state.Tx, id string, at Envelope, data func() [
 
 // erase implements Definition.Erase.
 func (m *ReadModel[S]) erase(tx *state.Tx, topic, stream string) {
-	switch {
-	case !m.sharesRows:
+	if !m.sharesRows {
 		m.change(tx, stream, (*Row[S]).Delete)
-	case !m.isTracked(tx):
-		rowTracking.Put(tx, tracking{MissedErasure: true})
-	default:
-		for key := range rowsOfStream.Scan(tx, topic, stream) {
-			rowsOfStream.Delete(tx, key...)
-			m.refoldWithout(tx, key[2], topic, stream)
-		}
+		return
+	}
+	for key := range rowsOfStream.Scan(tx, topic, stream) {
+		rowsOfStream.Delete(tx, key...)
+		m.refoldWithout(tx, key[2], topic, stream)
 	}
 }
 

@@ -41,7 +41,7 @@ type index[S any] struct {
 //	GET /MODEL/NAME/{list}?limit=100&after=CURSOR&order=desc&from=VALUE&to=VALUE
 func Index[S any, K Sortable](m *ReadModel[S], name string, place func(s S) (list string, order K)) {
 	checkName("index", name, slices.Contains(m.indexNames(), name))
-	m.extended = true
+	m.shape = append(m.shape, "index "+name+" "+describeType(reflect.TypeFor[K]()))
 	m.indexes = append(m.indexes, index[S]{name: name, bound: parseBound[K], place: func(s S) (string, string) {
 		list, order := place(s)
 		return list, sortable(order)

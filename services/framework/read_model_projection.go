@@ -2,6 +2,7 @@ package framework
 
 import (
 	"encoding/json"
+	"fmt"
 	"reflect"
 	"slices"
 
@@ -24,6 +25,10 @@ func (r *Row[S]) Exists() bool { return r.exists }
 // Delete removes the row, or keeps a new one from being stored. A later event can create it again.
 func (r *Row[S]) Delete() { r.deleted = true }
 
+// A projection applies the JSON of an event to one row. It never sees a second row, which is why an
+// erasure can compute a row again from that row's events alone.
+type projection func(tx *state.Tx, id string, at Envelope, data []byte) error
+
 // Project declares how events of one type in a topic change a row. Topic, type and row are as
 // topic, type and stream of On. Every record counts, also one that its writer sent twice. The
 // topic must keep all its records, because a new state is folded from offset 0.
@@ -35,23 +40,15 @@ func Project[S, E any](m *ReadModel[S], topic, eventType string, row func(key st
 	if row != nil {
 		rows = func(at Envelope, e E) []string { return []string{row(at.Key, e)} }
 	}
-	project(m, topic, eventType, rows, func(r *Row[S], _ Envelope, e E) { fold(&r.State, e) })
+	ProjectEach(m, topic, eventType, rows, func(r *Row[S], _ Envelope, e E) { fold(&r.State, e) })
 }
 
 // ProjectEach is Project for a projection that needs the event's Envelope, changes several rows or
 // deletes one. It calls fold once for each distinct id that rows returns, except "". If rows is nil,
 // the id is the record's key. Readers see the changes of all the rows or of none.
 func ProjectEach[S, E any](m *ReadModel[S], topic, eventType string, rows func(at Envelope, e E) []string, fold func(row *Row[S], at Envelope, e E)) {
-	m.extended = true
-	project(m, topic, eventType, rows, fold)
-}
-
-// A projection applies the JSON of an event to one row. It never sees a second row, which is why an
-// erasure can compute a row again from that row's events alone.
-type projection func(tx *state.Tx, id string, at Envelope, data []byte) error
-
-func project[S, E any](m *ReadModel[S], topic, eventType string, rows func(Envelope, E) []string, fold func(*Row[S], Envelope, E)) {
 	declareRecord[E](&m.personal, topic, eventType)
+	m.shape = append(m.shape, fmt.Sprintf("projection %s %q %t %s", topic, eventType, rows == nil, describeType(reflect.TypeFor[E]())))
 	var target func(string, E) string
 	if rows == nil {
 		rows = func(at Envelope, _ E) []string { return []string{at.Key} }

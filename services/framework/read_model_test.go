@@ -1,7 +1,6 @@
 package framework
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -164,21 +163,30 @@ func TestErasureOfStreamsThatOnlyDeletedARow(t *testing.T) {
 	}
 }
 
-func TestStateWithoutOriginsIsKeptUntilAnErasure(t *testing.T) {
-	m := NewReadModel[int]("sums")
-	Project(m, "notes", "added", func(string, int) string { return "all" }, func(s *int, n int) { *s += n })
-	log := []client.Record{keyedNote("x", "added", "1"), keyedNote("y", "added", "2"), erasureOf("x")}
-	log[1].Offset, log[2].Offset = 1, 2
+func TestErasureKeepsARowWithoutOrigin(t *testing.T) {
+	m := scores()
 	m.erases = false // as in a release without origins
-	core, _ := foldNotes(t, m.Definition(), log[0])
+	core, _ := foldNotes(t, m.Definition(), keyedNote("x", "scored", `{"Rows":["a"],"Points":1}`))
 	m.erases = true
-	for _, step := range []struct{ from, to, want int }{{1, 2, 3}, {2, 3, 0}, {0, 3, 2}} {
-		err := cmp.Or(core.Fold(log[step.from:step.to]), core.Recover())
-		tx := core.database.Begin()
-		if sum, _ := m.Get(tx, "all"); sum != step.want || err != nil {
-			t.Errorf("%+v: the sum is %d, %v", step, sum, err)
+	log := []client.Record{keyedNote("y", "scored", `{"Rows":["a"],"Points":2}`), erasureOf("y")}
+	log[0].Offset, log[1].Offset = 1, 2
+	err := core.Fold(log)
+	tx := core.database.Begin()
+	defer tx.Discard()
+	if row, _ := m.Get(tx, "a"); row.Points != 1 || err != nil {
+		t.Errorf("the row is %+v, %v", row, err)
+	}
+}
+
+func TestNewDeclarationsOutdateAReadModel(t *testing.T) {
+	indexed, projected := scores(), scores()
+	Index(indexed, "second", scoreRow.place)
+	Project(projected, "notes", "second", nil, func(*scoreRow, score) {})
+	core, _ := foldNotes(t, scores().Definition(), keyedNote("x", "scored", `{"Rows":["a"],"Points":1}`))
+	for m, want := range map[*ReadModel[scoreRow]]bool{scores(): false, indexed: true, projected: true} {
+		if got := NewCore(m.Definition(), core.database).Outdated(); got != want {
+			t.Errorf("outdated is %t for %q", got, m.shape)
 		}
-		tx.Discard()
 	}
 }
 

@@ -99,7 +99,7 @@ func (s *session) refoldOutdated(ctx context.Context) error {
 		s.logger.Info("the declarations have changed, so the state is folded again from the log", "service", d.Name)
 		tx.Discard()
 		return errors.Join(errRefold, database.Discard())
-	case tx.Shape() == "" || tx.Shape() == d.shape: // Nothing is known to have changed.
+	case !d.hasIndexes && (tx.Shape() == "" || tx.Shape() == d.shape): // Nothing is known to have changed.
 		tx.SetShape(d.shape)
 		return errors.Join(tx.Commit(), s.core.recoverParked())
 	}
