@@ -270,6 +270,13 @@ func TestScaleWithoutPermissions(t *testing.T) {
 		})
 	}
 	worksAlone("Read on group payment.payment-events")
+	s.until("the idle service has nothing more to write", func() error {
+		ends, err := s.admin.ListEndOffsets(t.Context(), "payment-checkpoints")
+		if end := ends["payment-checkpoints"][0].Offset; err == nil && end < 6 {
+			err = fmt.Errorf("%d checkpoints", end)
+		}
+		return err
+	})
 	s.allow(kadm.NewACLs().Topics("payment-checkpoints").Deny("User:shop").DenyHosts().Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternLiteral))
 	worksAlone("Write on topic payment-checkpoints")
 }

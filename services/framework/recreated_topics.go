@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+
+	"github.com/stela-db/stela/client"
 )
 
 // ErrRestored says that a service's state is from before its cluster was restored from a backup, or
@@ -102,6 +104,10 @@ func (s *session) hasRecreatedTopic(ctx context.Context) bool {
 	ids, err := s.client.TopicIDs(ctx, topics...)
 	if cluster, err := s.client.ClusterID(ctx); err == nil && s.client.MarkHistory(cluster) != s.clusterID {
 		return true
+	}
+	if client.IsDenied(err) && s.topicID(shared) != "" {
+		_, err := s.client.TopicIDs(ctx, shared)
+		return client.IsDenied(err) // The next session keeps its checkpoints in its directory.
 	}
 	if err == nil && len(ids) > 0 && ids[shared] != s.topicID(shared) {
 		return true // The next session creates the topic again if it is gone.
