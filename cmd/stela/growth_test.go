@@ -8,8 +8,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/internal/testkit/testcluster"
 )
@@ -105,9 +107,12 @@ func TestGrowAndShrink(t *testing.T) {
 	c.AwaitReady()
 	c.createTopic(loadTopic, loadPartitions, nil)
 	fillBytes(t, c.testCluster, 40<<20)
-	c.load = startLoad(c.testCluster)
+	// A client learns of new nodes only when it refreshes its metadata, and this test replaces all
+	// nodes in far less than the usual five minutes.
+	refresh := kgo.MetadataMaxAge(250 * time.Millisecond)
+	c.load = startLoad(c.testCluster, refresh)
 	group := &groupReaders{seen: map[int64]int{}, committed: map[int32]int64{}}
-	leave := group.start(c.testCluster)
+	leave := group.start(c.testCluster, refresh)
 	admin := kadm.NewClient(c.client())
 
 	c.join(2, 1)
