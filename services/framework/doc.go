@@ -6,24 +6,24 @@
 //	                          ↑                                  ↓
 //	                    private state  ←  Fold  ←  the own topic, as read back
 //
-// Three rules make it correct when a service crashes, repeats inputs or runs twice:
+// Three mechanisms make it correct when a service crashes, repeats inputs or runs twice:
 //
 //  1. Decide uses only the state of the stream that it appends to, and the append expects the version of that state. After a conflict
 //     the service catches up and decides again.
 //  2. An event's id is derived from its cause. A decision that is taken twice is appended once: the server recognizes the ids at the
 //     expected version, and after that the service finds the cause in its state and skips the input.
-//  3. A decision to do nothing is based on an event that exists (the order is paid), never on one that is missing. Where the absence
-//     of something matters, an event records it.
+//  3. An event records how far its stream has read its input's partition, so an earlier input that
+//     was refused or changed nothing is not decided on again.
 //
-// State and checkpoint change atomically. Every input is decided on at least once and takes effect once, in partition order per stream.
+// State and checkpoint change atomically. A stream's events are those of a run that decides on each input once, in partition order.
 // An external call is made at least once, after its intent is in the log, with the stream as its idempotency key. Folds cannot make
 // calls. The inputs in memory are bounded in number and bytes. A service starts to decide when it has folded its topic up to the end
 // that the topic had at the start.
 //
 // A command is recognized by its stream and id, and an input of a topic also by that topic and its
-// key. Only inputs that led to events are remembered. The outcomes of an Effect are not, so Decide
-// must check the state for them. Each command gets its own [Result]. Before a service rejects an
-// input or does nothing about a command, it confirms at the log that its state is current.
+// key. Only the ids of inputs that led to events are remembered. The outcomes of a plain Effect are not, so
+// Decide must check the state for them. Each command gets its own [Result]. Before a service rejects an
+// input or does nothing about it, it confirms at the log that its state is current.
 //
 // A record whose source is not the Writer of its topic is foreign. Fold never gets it, and Decide
 // only if Stream returns a stream for it. [Status] counts the foreign records that were skipped.
@@ -49,10 +49,11 @@
 //   - [Event] says how an event changes the state of its stream, also under an old type name.
 //   - [Command] decides on a request, and appends events or returns [Refuse].
 //   - [On] decides on an event of another topic, from any writer. [Entity.Trust] admits only
-//     the topic's owner, and [OnForeign] decides on the other records.
+//     the topic's owner, and [OnForeign] decides on the other records. [OnEach] reaches several streams.
 //   - [Timer] decides at a time that is a function of the state, and [Timeout] when a state has
 //     lasted too long.
-//   - [Call] makes an external call that the state asks for, and decides on the response.
+//   - [Call] makes an external call that the state asks for, and decides on the response. [OnLate]
+//     gets a response that the state no longer asks for.
 //
 // [NewReadModel] and [Project] fold other topics into rows. Package frameworktest tests both kinds
 // without a server. An entity's state is one row per stream, read and written with each event, so

@@ -28,6 +28,13 @@ func (w *World) pending(i *instance, effect *framework.Effect) (intents []framew
 	return intents
 }
 
+// callOut makes the calls that the inputs so far lead to. Half of the time, a timer beats their responses.
+func (w *World) callOut(s step) {
+	if w.drain(); w.makeCalls() && s.choice%2 == 1 {
+		w.fireTimer(s)
+	}
+}
+
 // makeCalls sends the pending calls of all owners, and reports whether there were any.
 func (w *World) makeCalls() (called bool) {
 	for _, s := range w.services {

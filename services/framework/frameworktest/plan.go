@@ -41,7 +41,7 @@ func pick[T any](s step, from []T) T { return from[s.choice%len(from)] }
 var actions = []func(*World, step){
 	(*World).send,
 	func(w *World, _ step) { w.drain() },
-	func(w *World, _ step) { w.drain(); w.makeCalls() },
+	(*World).callOut,
 	(*World).fireTimer,
 	(*World).crash,
 	(*World).respond,
