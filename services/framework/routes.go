@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/state"
@@ -206,7 +207,7 @@ func (a *routes) read(r *web.Request, query func(*state.Tx) (any, error)) error 
 	case a.definition.keys != nil:
 		return a.reveal(r, value)
 	}
-	return r.JSON(http.StatusOK, value)
+	return r.JSON(http.StatusOK, fastjson.Addressable(value))
 }
 
 // reveal responds with a state whose personal values are decrypted.
@@ -216,7 +217,7 @@ func (a *routes) reveal(r *web.Request, value any) error {
 	if err := a.definition.keys.Open(ctx, &value); err != nil {
 		return keyProblem(err)
 	}
-	body, err := personal.Reveal(value)
+	body, err := personal.Reveal(fastjson.Addressable(value))
 	if err != nil {
 		return err
 	}

@@ -20,7 +20,7 @@ type response struct {
 
 func (w *World) pending(i *instance, effect *framework.Effect) (intents []framework.Intent) {
 	w.catchUp(i)
-	read(i.core, func(tx *state.Tx) {
+	w.read(i.core, func(tx *state.Tx) {
 		intents = slices.DeleteFunc(effect.Pending(tx, "", math.MaxInt), func(intent framework.Intent) bool {
 			return tx.IsParked(state.ParkedEvents, state.Stream{Topic: i.version.Topic, Key: intent.Stream})
 		})
@@ -70,7 +70,7 @@ func (w *World) respond(s step) {
 	}
 	isWanted := slices.ContainsFunc(w.pending(r.caller, r.effect), func(i framework.Intent) bool { return i.Stream == r.stream && i.Cause.ID == r.input.ID })
 	if w.submit(r.caller, &r.task) && !isWanted && !r.effect.HandlesLate() {
-		fail("%s %s has handled the response to a call of %s that it no longer asked for", r.caller.service.name, r.stream, r.effect.Name)
+		w.fail("%s %s has handled the response to a call of %s that it no longer asked for", r.caller.service.name, r.stream, r.effect.Name)
 	}
 }
 
@@ -93,7 +93,7 @@ func (w *World) nextTimer() (of *service, next framework.Input, found bool) {
 			continue
 		}
 		w.catchUp(s.owner)
-		read(s.owner.core, func(tx *state.Tx) {
+		w.read(s.owner.core, func(tx *state.Tx) {
 			for in := range s.owner.core.Timers(tx) {
 				if !s.fired[w.firing(s, &in)] {
 					if !found || in.Time.Before(next.Time) {

@@ -33,9 +33,9 @@ func describe(r *client.Record) string {
 	return fmt.Sprintf("%s/%s %s %s", r.Topic, r.Key, eventType, r.Value)
 }
 
-func (s *service) record(t *task, d decision) {
+func (w *World) record(s *service, t *task, d decision) {
 	if hasEvents(d) && slices.ContainsFunc(s.decisions[t.decided], hasEvents) {
-		fail("%s has taken effect twice in %s %s", t.text, s.name, t.stream)
+		w.fail("%s has taken effect twice in %s %s", t.text, s.name, t.stream)
 	}
 	s.decisions[t.decided] = append(s.decisions[t.decided], d)
 }
@@ -66,7 +66,7 @@ func (w *World) checkGuarantee(s *service) {
 		r := &w.records[n]
 		streams, err := s.newest().streamsOf(r)
 		if err != nil {
-			fail("%s parks %s: %w", s.name, describe(r), err)
+			w.fail("%s parks %s: %w", s.name, describe(r), err)
 		}
 		former, _ := s.versions[0].streamsOf(r) // The first version may have parked it.
 		for _, stream := range streams {
@@ -83,9 +83,9 @@ func (w *World) checkGuarantee(s *service) {
 			i := slices.IndexFunc(all, func(d decision) bool { return d.offset == r.Offset && d.before >= reached[o] })
 			switch {
 			case len(all) == 0:
-				fail("%s %s has never decided on %s", s.name, stream, describe(r))
+				w.fail("%s %s has never decided on %s", s.name, stream, describe(r))
 			case i < 0:
-				fail("%s %s has decided on %s before an earlier input of that partition", s.name, stream, describe(r))
+				w.fail("%s %s has decided on %s before an earlier input of that partition", s.name, stream, describe(r))
 			}
 			reached[o] = all[i].before + all[i].events
 		}
@@ -96,7 +96,7 @@ func (w *World) checkParked(s *service) {
 	w.Read(s.name, func(tx *state.Tx) {
 		for stream := range tx.ParkedStreams(state.ParkedEvents) {
 			for p := range tx.Parked(state.ParkedEvents, stream) {
-				fail("%s parks %s: %s", s.name, describe(new(p.Record())), p.Reason)
+				w.fail("%s parks %s: %s", s.name, describe(new(p.Record())), p.Reason)
 			}
 		}
 	})
@@ -107,10 +107,10 @@ func (w *World) checkStates(s *service) {
 	for _, i := range s.instances {
 		w.catchUp(i)
 		w.Read(s.name, func(rebuilt *state.Tx) {
-			read(i.core, func(live *state.Tx) {
+			w.read(i.core, func(live *state.Tx) {
 				difference, err := state.Compare(live, rebuilt)
-				if check(err); difference != nil {
-					fail("row %s is %s in %s, but %s after a rebuild: a fold must depend only on its arguments, not on how streams interleave, and a changed fold needs SetStateVersion",
+				if w.check(err); difference != nil {
+					w.fail("row %s is %s in %s, but %s after a rebuild: a fold must depend only on its arguments, not on how streams interleave, and a changed fold needs SetStateVersion",
 						difference.Key, difference.Left, i.name, difference.Right)
 				}
 			})

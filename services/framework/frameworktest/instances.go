@@ -49,11 +49,11 @@ type instance struct {
 	backwards bool // it folds the last partition first
 }
 
-func read(core *framework.Core, visit func(tx *state.Tx)) {
+func (w *World) read(core *framework.Core, visit func(tx *state.Tx)) {
 	tx := core.Database().Begin()
 	defer tx.Discard()
 	visit(tx)
-	check(tx.Err())
+	w.check(tx.Err())
 }
 
 func (w *World) startServices(seed uint64) {
@@ -73,7 +73,7 @@ func (w *World) startServices(seed uint64) {
 	}
 	for _, s := range w.services {
 		if w.service(s.name) != s || len(s.versions) > 2 {
-			fail("%s may be in Components once, and in Upgrades once", s.name)
+			w.fail("%s may be in Components once, and in Upgrades once", s.name)
 		}
 		s.observer = framework.NewCore(s.newest().Definition, w.newDatabase())
 		for n := range 2 {
@@ -87,15 +87,15 @@ func (w *World) startServices(seed uint64) {
 
 func (w *World) newVersion(c framework.Component, senders map[[2]string]any) *version {
 	d := c.Definition()
-	check(d.Validate())
+	w.check(d.Validate())
 	for i, effect := range d.Effects {
 		send := senders[[2]string{d.Name, effect.Name}]
 		if send == nil {
-			fail("a call has no stand-in: add StandIn(%q, %q, ...) to System.Calls", d.Name, effect.Name)
+			w.fail("a call has no stand-in: add StandIn(%q, %q, ...) to System.Calls", d.Name, effect.Name)
 		}
 		var err error
 		d.Effects[i], err = effect.WithSender(send)
-		check(err)
+		w.check(err)
 	}
 	v := &version{Definition: d.WithKeys(w.keys), component: c, folds: d.Folds}
 	if len(v.folds) == 0 {
@@ -106,7 +106,7 @@ func (w *World) newVersion(c framework.Component, senders map[[2]string]any) *ve
 
 func (w *World) newDatabase() *state.Database {
 	database, err := state.Open(state.Config{FS: vfs.NewMem(), Dir: "state", CacheBytes: 16 << 10})
-	check(err)
+	w.check(err)
 	w.databases = append(w.databases, database)
 	return database
 }
@@ -114,16 +114,16 @@ func (w *World) newDatabase() *state.Database {
 // start runs an instance on a database, with nothing in its memory.
 func (w *World) start(i *instance, database *state.Database) {
 	if i.core = framework.NewCore(i.version.Definition, database); i.core.Outdated() {
-		check(database.Reset())
+		w.check(database.Reset())
 		i.core = framework.NewCore(i.version.Definition, database)
 	}
-	check(i.core.Recover())
+	w.check(i.core.Recover())
 	tx := database.Begin()
 	for _, topic := range i.version.Inputs {
 		tx.SetInputTopicID(topic, topic)
 	}
 	i.folded, i.version.decoder = tx.Folded(), i.core
-	check(tx.Commit())
+	w.check(tx.Commit())
 	w.catchUp(i)
 	w.responses = slices.DeleteFunc(w.responses, func(r response) bool { return r.caller == i })
 	if i.service.owner == i {
@@ -143,7 +143,7 @@ func (w *World) catchUp(i *instance) {
 		slices.Reverse(order)
 	}
 	for _, p := range order {
-		check(i.core.Fold(slices.Clone(w.log[p][i.folded.Offset(p.topic, p.number):])))
+		w.check(i.core.Fold(slices.Clone(w.log[p][i.folded.Offset(p.topic, p.number):])))
 		i.folded.Set(p.topic, p.number, int64(len(w.log[p])))
 	}
 }
@@ -170,7 +170,7 @@ func (w *World) crash(s step) {
 func (w *World) loseDisk(s step) {
 	i := pick(s, w.instances)
 	w.tell("%s restarts with an empty disk", i.name)
-	check(i.core.Database().Reset())
+	w.check(i.core.Database().Reset())
 	w.start(i, i.core.Database())
 }
 

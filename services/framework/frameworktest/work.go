@@ -38,7 +38,7 @@ func (w *World) decide(i *instance, t *task) (commit func() bool) {
 	}
 	if err != nil {
 		w.tell("%s %s: %s -> fails", i.name, t.stream, t.text)
-		check(err)
+		w.check(err)
 	}
 	return func() bool {
 		verdict, version := draft.Verdicts[0], w.lengths[state.Stream{Topic: topic, Key: t.stream}]
@@ -56,7 +56,7 @@ func (w *World) decide(i *instance, t *task) (commit func() bool) {
 			results = []string{"refused: " + verdict.Refusal}
 		}
 		w.tell("%s %s: %s -> %s", i.name, t.stream, t.text, cmp.Or(strings.Join(results, ", "), "nothing"))
-		i.service.record(t, decision{offset: t.input.Offset, before: version, events: int64(len(records))})
+		w.record(i.service, t, decision{offset: t.input.Offset, before: version, events: int64(len(records))})
 		if len(records) > 0 {
 			w.store(records...)
 		}
@@ -92,11 +92,11 @@ func (w *World) repeat(s step) {
 
 func (w *World) deliver(in sent, at step) {
 	body, err := plainJSON(in.data)
-	check(err)
+	w.check(err)
 	if in.topic != "" {
 		w.tell("topic %s gets %s %s for %s", in.topic, in.name, body, in.key)
 		value, err := storedJSON(w.ctx, w.keys, in.key, in.data)
-		check(err)
+		w.check(err)
 		w.store(client.Record{Topic: in.topic, Key: []byte(in.key), Value: value, Time: w.now, Headers: inputHeaders(in.name, w.writerOf(in.topic), in.id, w.now)})
 		return
 	}
@@ -112,7 +112,7 @@ func (w *World) deliver(in sent, at step) {
 			return // The client gets an error, because the command is one of the other version.
 		}
 	}
-	check(err)
+	w.check(err)
 }
 
 // writerOf returns the service that a component trusts to write a topic, or any other name.
@@ -125,7 +125,7 @@ func (w *World) writerOf(topic string) (writer string) {
 		}
 	}
 	if !isRead {
-		fail("no component reads topic %q: declare it with On or Project", topic)
+		w.fail("no component reads topic %q: declare it with On or Project", topic)
 	}
 	return cmp.Or(writer, "outside")
 }

@@ -2,8 +2,12 @@ package frameworktest
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"runtime"
+	"runtime/debug"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -30,6 +34,7 @@ type World struct {
 	keys   *personal.Keys
 	now    time.Time
 	story  []string
+	err    error
 
 	log      map[partition][]client.Record
 	records  []client.Record        // of all topics, in the order of their appends
@@ -48,16 +53,15 @@ type partition struct {
 	number int32
 }
 
-// A failure ends a run as a panic, which run turns into its error.
-type failure struct{ error }
-
-func fail(format string, args ...any) { panic(failure{fmt.Errorf(format, args...)}) }
-
-func check(err error) {
+// check ends the run after an error, as testing.T.Fatal ends a test.
+func (w *World) check(err error) {
 	if err != nil {
-		panic(failure{err})
+		w.err = err
+		runtime.Goexit()
 	}
 }
+
+func (w *World) fail(format string, args ...any) { w.check(fmt.Errorf(format, args...)) }
 
 func newWorld(ctx context.Context, system System) *World {
 	return &World{
@@ -70,19 +74,26 @@ func (w *World) tell(format string, args ...any) {
 	w.story = append(w.story, fmt.Sprintf(format, args...))
 }
 
-func (w *World) run(p plan) (err error) {
-	defer func() {
-		for _, database := range w.databases {
-			_ = database.Close() // It is in memory.
-		}
-		switch cause := recover().(type) {
-		case nil:
-		case failure:
-			err = cause.error
-		default:
-			panic(cause)
-		}
-	}()
+func (w *World) run(p plan) error {
+	var wait sync.WaitGroup
+	wait.Go(func() {
+		defer func() {
+			if cause := recover(); cause != nil {
+				w.err = fmt.Errorf("panic: %v", cause)
+				w.tell("%s", debug.Stack())
+			}
+		}()
+		w.err = errors.New("the run was ended by t.Fatal: return an error instead") // stays unless check or follow replaces it
+		w.err = w.follow(p)
+	})
+	wait.Wait()
+	for _, database := range w.databases {
+		_ = database.Close() // It is in memory.
+	}
+	return w.err
+}
+
+func (w *World) follow(p plan) error {
 	w.startServices(p.seed)
 	for i, in := range w.system.Given {
 		w.deliver(sent{in, fmt.Sprint("given-", i)}, step{})
@@ -140,17 +151,17 @@ func (w *World) store(records ...client.Record) {
 	}
 	if len(w.records) > maxRecords {
 		w.story = w.story[:min(len(w.story), 100)]
-		fail("the log has over %d records: check that the reactions and calls come to an end", maxRecords)
+		w.fail("the log has over %d records: check that the reactions and calls come to an end", maxRecords)
 	}
 	if w.system.Always != nil {
-		check(w.system.Always(w))
+		w.check(w.system.Always(w))
 	}
 }
 
 func (w *World) service(name string) *service {
 	i := slices.IndexFunc(w.services, func(s *service) bool { return s.name == name })
 	if i < 0 {
-		fail("the System has no component %q", name)
+		w.fail("the System has no component %q", name)
 	}
 	return w.services[i]
 }
@@ -167,9 +178,9 @@ func (w *World) Records(topic string) []client.Record {
 func (w *World) Read(component string, visit func(tx *state.Tx)) {
 	s := w.service(component)
 	unread := slices.DeleteFunc(slices.Clone(w.records[s.observed:]), func(r client.Record) bool { return !slices.Contains(s.newest().folds, r.Topic) })
-	check(s.observer.Fold(unread))
+	w.check(s.observer.Fold(unread))
 	s.observed = len(w.records)
-	read(s.observer, visit)
+	w.read(s.observer, visit)
 }
 
 // State returns the state of an entity's stream or the row of a read model, and whether it exists.
@@ -178,7 +189,7 @@ func State[S any](w *World, component, id string) (s S, found bool) {
 	w.Read(component, func(tx *state.Tx) { value, found = w.service(component).newest().component.State(tx, id) })
 	s, ok := value.(S)
 	if !ok {
-		fail("the state of %s is a %T, not a %T", component, value, s)
+		w.fail("the state of %s is a %T, not a %T", component, value, s)
 	}
 	return s, found
 }
@@ -187,7 +198,7 @@ func State[S any](w *World, component, id string) (s S, found bool) {
 func States[S any](w *World, entity string) map[string]S {
 	topic, states := w.service(entity).newest().Topic, map[string]S{}
 	if topic == "" {
-		fail("%s is a read model and has no streams: get its rows with State", entity)
+		w.fail("%s is a read model and has no streams: get its rows with State", entity)
 	}
 	for stream := range w.lengths {
 		if stream.Topic == topic {
