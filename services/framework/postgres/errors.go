@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/stela-db/stela/services/framework/internal/external"
@@ -37,17 +36,6 @@ func hasCode(err error, prefixes ...string) bool {
 // A rejection says that one of a transaction's events cannot be applied. Any other error would hit
 // every event, so the service waits instead of parking them all.
 type rejection struct{ error }
-
-// classify marks an error of the program's statements as a rejection if an event has caused it.
-func classify(err error) error {
-	// pgx has one type for arguments that it cannot encode and for connections that break while it
-	// prepares a statement. Only the text tells them apart.
-	early, ok := errors.AsType[pgx.ErrPreprocessingBatch](err)
-	if ok && strings.HasPrefix(early.Error(), "error preprocessing batch (build)") || hasCode(err, rejectedData...) {
-		return rejection{err}
-	}
-	return err
-}
 
 func mistakef(format string, args ...any) error {
 	return external.Mistake{Err: fmt.Errorf(format, args...)}

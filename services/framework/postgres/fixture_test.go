@@ -20,6 +20,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/internal/testkit/testpostgres"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/framework/postgres"
 	"github.com/stela-db/stela/services/web"
@@ -31,12 +32,13 @@ func TestMain(m *testing.M) {
 		version, _ := strconv.Atoi(os.Getenv("MODEL_VERSION"))
 		framework.Main(totals(name, postgres.Config{URL: os.Getenv("MODEL_URL"), Version: version, Tables: totalsTable}))
 	}
-	m.Run()
+	os.Exit(testprogram.With(m.Run))
 }
 
 // The column in_order turns false if an event is repeated, skipped or out of order.
 const (
-	totalsTable = `create table totals (id text primary key, total integer not null check (total >= 0), version bigint, in_order boolean default true)`
+	totalsTable = `create table totals (id text primary key, total integer not null, version bigint, in_order boolean default true)`
+	notNegative = `; alter table totals add check (total >= 0);`
 	upsert      = `insert into totals as t (id, total, version) values ($1, $2, $3) on conflict (id) do update
 		set total = t.total + $2, version = $3, in_order = t.in_order and t.version + 1 = $3`
 )
@@ -88,7 +90,7 @@ func (f *fixture) check(err error) {
 }
 
 func (f *fixture) model(version int, moreTables ...string) *postgres.ReadModel {
-	return totals(f.name, postgres.Config{URL: f.url, Version: version, Tables: totalsTable + ";" + strings.Join(moreTables, ";")})
+	return totals(f.name, postgres.Config{URL: f.url, Version: version, Tables: totalsTable + notNegative + strings.Join(moreTables, ";")})
 }
 
 // sql runs statements in which NAME stands for the fixture's name, and returns their rows as text.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
-	"fmt"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -70,15 +69,13 @@ func (s *store) fold(ctx context.Context, tx pgx.Tx, at *external.Checkpoint, ev
 	if err := advanceStreams(ctx, tx, streams, at.Parked > 0); err != nil {
 		return err
 	}
-	var batch Batch
-	for i, stream := range streamOf {
-		if stream != nil {
-			if err := s.foldOne(&batch, at, stream, &events[i]); err != nil {
-				return err
+	return runBatch(ctx, tx, func(b *Batch) {
+		for i, stream := range streamOf {
+			if stream != nil {
+				s.foldOne(b, at, stream, &events[i])
 			}
 		}
-	}
-	return batch.send(ctx, tx)
+	})
 }
 
 // advanceStreams counts the streams' new events, and reads what is stored about the streams.
@@ -111,14 +108,14 @@ func advanceStreams(ctx context.Context, tx pgx.Tx, streams map[pgtype.UUID]*str
 	return err
 }
 
-func (s *store) foldOne(b *Batch, at *external.Checkpoint, stream *stream, e *external.Event) error {
+func (s *store) foldOne(b *Batch, at *external.Checkpoint, stream *stream, e *external.Event) {
 	version := stream.next
 	stream.next++
 	if e.Dropped {
 		at.Dropped = append(at.Dropped, state.RecordPosition{Topic: e.Record.Topic, Partition: e.Record.Partition, Offset: e.Record.Offset})
 	}
 	if stream.erased {
-		return nil
+		return
 	}
 	if e.Erases {
 		b.Exec(`update stela_streams set erased = true where id = $1`, stream.id)
@@ -127,7 +124,8 @@ func (s *store) foldOne(b *Batch, at *external.Checkpoint, stream *stream, e *ex
 		stream.parked, stream.erased = 0, true
 	}
 	if e.Reason == "" && (stream.parked == 0 || e.Project == nil) {
-		return b.project(e, version)
+		b.project(e, version)
+		return
 	}
 	reason := e.Reason
 	if stream.parked > 0 {
@@ -136,24 +134,4 @@ func (s *store) foldOne(b *Batch, at *external.Checkpoint, stream *stream, e *ex
 	stream.parked++
 	at.Parked++
 	b.Exec(`insert into stela_parked (stream, record) values ($1, $2)`, stream.id, &parked{Parked: s.Park(e.Record, version, reason)})
-	return nil
-}
-
-func (b *Batch) project(e *external.Event, version int64) (err error) {
-	defer func() {
-		if cause := recover(); cause != nil {
-			err = rejection{fmt.Errorf("the projection panicked: %v", cause)}
-		}
-	}()
-	if e.Project != nil {
-		e.Project(b, version)
-	}
-	return nil
-}
-
-func (b *Batch) send(ctx context.Context, tx pgx.Tx) error {
-	if b.statements.Len() == 0 {
-		return nil
-	}
-	return classify(tx.SendBatch(ctx, &b.statements).Close())
 }

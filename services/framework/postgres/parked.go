@@ -97,11 +97,7 @@ func (s *store) release(ctx context.Context, row *parkedRow, e *external.Event) 
 		if at.Parked--; e.Dropped {
 			at.Dropped = append(at.Dropped, row.Record.RecordPosition)
 		}
-		var batch Batch
-		if err := batch.project(e, row.Record.Version); err != nil {
-			return err
-		}
-		return batch.send(ctx, tx)
+		return runBatch(ctx, tx, func(b *Batch) { b.project(e, row.Record.Version) })
 	})
 	return err
 }

@@ -49,13 +49,6 @@ func (m *ReadModel) fingerprint() string {
 	return fmt.Sprintf("%x", sha256.Sum256(fmt.Appendf(nil, "%q %q", strings.Fields(m.config.Tables), slices.Sorted(slices.Values(m.projected)))))
 }
 
-// A Batch collects the statements of events. It is valid only during the call that gets it.
-type Batch struct{ statements pgx.Batch }
-
-// Exec adds one statement. Statements run later, in order, in the transaction that moves the
-// checkpoint. If PostgreSQL rejects the data, none of the event's statements count and it is parked.
-func (b *Batch) Exec(sql string, arguments ...any) { b.statements.Queue(sql, arguments...) }
-
 // Project declares the statements for events of one type in a topic. The rules of framework.Project
 // apply. project may be called more than once for an event, but its statements take effect once.
 func Project[E any](m *ReadModel, topic, eventType string, project func(b *Batch, at framework.Envelope, e E)) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -29,7 +30,7 @@ func TestReadModel(t *testing.T) {
 	for name, test := range map[string]func(*fixture){
 		"instances": twoInstances, "parking": parking, "erasure": erasure, "versions": versions, "rollbacks": rollback,
 		"restored": restored, "mistakes": mistakes, "plain": plainTopic, "secrets": personalValues, "drops": dropsReachVersions,
-		"frozen": frozenInstance,
+		"frozen": frozenInstance, "chunks": longBatch,
 	} {
 		cases.Go(func() { t.Run(name, func(t *testing.T) { test(newFixture(t, name, server, cluster)) }) })
 	}
@@ -81,6 +82,20 @@ func parking(f *fixture) {
 	f.awaitTotals("[check 5][good 6][huge 1][json 1][panic 1]")
 }
 
+// longBatch has a rejected event in a later chunk, and more different statements than a connection keeps.
+func longBatch(f *fixture) {
+	amounts := slices.Repeat([]any{1}, 700)
+	amounts[690] = -1
+	f.add("a", amounts...)
+	m := postgres.NewReadModel(f.name, postgres.Config{URL: f.url, Tables: totalsTable + notNegative})
+	postgres.Project(m, f.name, "added", func(b *postgres.Batch, at framework.Envelope, e added) {
+		b.Exec(fmt.Sprint("select ", at.Version))
+		b.Exec(upsert, at.Key, e.Amount, at.Version)
+	})
+	f.serve(m).await("parked", "10 parked")
+	f.awaitRows("table NAME.totals", "[a 690 689 t]")
+}
+
 func dropsReachVersions(f *fixture) {
 	f.add("a", 1, 50, 2)
 	lenient := f.serve(f.model(1)).ready()
@@ -107,7 +122,9 @@ func erasure(f *fixture) {
 	erase("a", 2)
 	i.await("parked", "declare OnErase for topic erasure\"\n1 parked").stop()
 	m := f.model(1)
-	postgres.OnErase(m, f.name, func(b *postgres.Batch, key string) { b.Exec(`delete from totals where id = $1`, key) })
+	postgres.OnErase(m, f.name, func(b *postgres.Batch, key string) {
+		b.Exec(`delete from totals where id = @key`, pgx.NamedArgs{"key": key})
+	})
 	i = f.serve(m).ready()
 	erase("b", 1)
 	f.contains(i.getNewest("b"), "404 ")
