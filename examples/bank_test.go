@@ -1,0 +1,229 @@
+package examples_test
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/internal/testkit/testport"
+	"github.com/stela-db/stela/internal/testkit/testpostgres"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
+	"github.com/stela-db/stela/services/web"
+)
+
+var (
+	bankTransfers = flag.Int("bank.transfers", 600, "number of transfers")
+	bankKills     = flag.Int("bank.kills", 6, "number of kills; every third is that of a node")
+	bankSeed      = flag.Uint64("bank.seed", 1, "seed of the transfers and of the moments of the kills")
+	bankProgram   = flag.String("bank.program", "", "another bank with the same accounts and transfers, in place of the example")
+	bankRoles     = flag.String("bank.roles", "", "its components, comma separated, if it runs only the one in $ROLE")
+)
+
+const (
+	bankAccounts   = 20
+	openingBalance = 1000
+	// killPeriod is the time over which the transfers of one kill are spread.
+	killPeriod = 3 * time.Second
+)
+
+// A bank is a cluster with two instances of each component.
+type bank struct {
+	t        *testing.T
+	cluster  *testcluster.Cluster
+	branches []*branch
+
+	firstChecks sync.Map     // by transfer: when its fraud check was first asked for
+	late        atomic.Int64 // approvals sent to a waiting caller after the transfer's timeout
+}
+
+// A branch is one process of the bank. Only the test's goroutine uses process.
+type branch struct {
+	role    string // "" for all components
+	config  process.Config
+	process *process.Process
+	web     *web.Client
+}
+
+type move struct {
+	From   string `json:"from"`
+	To     string `json:"to"`
+	Amount int    `json:"amount"`
+}
+
+func TestMain(m *testing.M) {
+	if flag.Parse(); testing.Short() { // Only the bank's test runs nodes as processes.
+		os.Exit(m.Run())
+	}
+	os.Exit(testprogram.With(m.Run))
+}
+
+func TestBankUnderKills(t *testing.T) {
+	if testing.Short() {
+		t.Skip("kills real processes for half a minute")
+	}
+	if *bankKills < 1 || *bankTransfers < *bankKills {
+		t.Fatal("give at least one kill, and at least one transfer for each")
+	}
+	b, random := startBank(t), rand.New(rand.NewPCG(*bankSeed, 0))
+	for n := range bankAccounts {
+		b.command(n, "accounts", fmt.Sprintf("a%d/open", n), map[string]any{"owner": "ann", "balance": openingBalance})
+	}
+	moves := make([]move, *bankTransfers)
+	for n := range moves { // One of the payees has no account.
+		moves[n] = move{fmt.Sprint("a", random.IntN(bankAccounts)), fmt.Sprint("a", random.IntN(bankAccounts+1)), 1 + random.IntN(100)}
+	}
+	var customers sync.WaitGroup
+	t.Cleanup(customers.Wait)
+	for round := range *bankKills {
+		for n := round * len(moves) / *bankKills; n < (round+1)*len(moves) / *bankKills; n++ {
+			delay := time.Duration(random.Int64N(int64(killPeriod)))
+			customers.Go(func() {
+				pause(t.Context(), delay)
+				b.command(n, "transfers", fmt.Sprintf("t%d/request", n), moves[n])
+			})
+		}
+		pause(t.Context(), time.Duration(random.Int64N(int64(killPeriod*2/3))))
+		b.kill(round, time.Duration(random.Int64N(int64(killPeriod*2/3))))
+		customers.Wait()
+	}
+	b.audit(moves)
+}
+
+// pause shapes the load and the faults. No assertion depends on its length.
+func pause(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}
+
+func startBank(t *testing.T) *bank {
+	t.Helper()
+	b, program, database := &bank{t: t, cluster: testcluster.New(t, 3)}, *bankProgram, ""
+	if program == "" {
+		database, program = testpostgres.Start(t).URL, build(t, "bank")
+	}
+	b.cluster.StartAll()
+	fraud := httptest.NewUnstartedServer(http.HandlerFunc(b.checkFraud))
+	t.Cleanup(fraud.Close)
+	for range 2 {
+		for role := range strings.SplitSeq(*bankRoles, ",") {
+			address := testport.Address(t)
+			p := &branch{role: role, web: web.NewClient(address, nil), config: process.Config{
+				Path: program,
+				Env:  append(process.Environment(), "ROLE="+role, "FRAUD=http://"+fraud.Listener.Addr().String(), "DATABASE_URL="+database),
+				Args: []string{
+					"--brokers", strings.Join(b.cluster.Brokers(), ","), "--http", strings.Join(b.cluster.HTTPAddresses(), ","),
+					"--listen", address, "--data", t.TempDir(),
+				},
+			}}
+			t.Cleanup(p.web.Close)
+			p.process, _ = testcluster.Run(t, p.config)
+			b.branches = append(b.branches, p)
+		}
+	}
+	fraud.Start()
+	return b
+}
+
+// kill kills the next node or instance, and starts it again after a while.
+func (b *bank) kill(round int, down time.Duration) {
+	b.checkRunning()
+	if round%3 == 2 {
+		b.cluster.Kill(1 + round/3%3)
+		pause(b.t.Context(), down)
+		b.cluster.StartAll()
+		return
+	}
+	number := round - round/3
+	p := b.branches[number%len(b.branches)]
+	p.process.Kill()
+	if number%5 == 3 { // The instance also loses its directory.
+		p.config.Args[len(p.config.Args)-1] = b.t.TempDir()
+	}
+	pause(b.t.Context(), down)
+	p.process, _ = testcluster.Run(b.t, p.config)
+}
+
+func (b *bank) checkRunning() {
+	b.cluster.CheckRunning()
+	for _, p := range b.branches {
+		if err := testcluster.Exited(p.process); err != nil {
+			b.t.Fatalf("an instance has exited by itself: %v", err)
+		}
+	}
+}
+
+func (b *bank) instancesOf(component string) (instances []*web.Client) {
+	for _, p := range b.branches {
+		if p.role == "" || p.role == component {
+			instances = append(instances, p.web)
+		}
+	}
+	return instances
+}
+
+// command sends a command to the instances in turn until one accepts it.
+func (b *bank) command(turn int, component, path string, body any) {
+	call := web.Call{Method: http.MethodPost, Path: "/" + component + "/" + path, Headers: map[string]string{"Idempotency-Key": "1"}, Body: body}
+	if err := testcluster.Poll(b.t.Context(), func(ctx context.Context) error {
+		turn++
+		response, err := b.instancesOf(component)[turn%2].Do(ctx, call)
+		if response.Status/100 == 4 {
+			b.t.Errorf("%s: %v", call.Path, err)
+			return nil
+		}
+		return err
+	}); err != nil && b.t.Context().Err() == nil {
+		b.t.Errorf("%s: %v", call.Path, err)
+	}
+}
+
+// checkFraud serves GET /TRANSFER/AMOUNT. It rejects some transfers, and is slow for others.
+func (b *bank) checkFraud(w http.ResponseWriter, r *http.Request) {
+	var n int
+	if _, err := fmt.Sscanf(r.URL.Path, "/t%d/", &n); err != nil {
+		b.t.Errorf("fraud check %s: %v", r.URL.Path, err)
+	}
+	switch {
+	case n%25 == 0:
+		// A call is given up after five seconds too, so only a retry can outlast the transfer's timeout.
+		first, retried := b.firstChecks.LoadOrStore(n, time.Now())
+		if !retried {
+			pause(r.Context(), 2*time.Second)
+			w.WriteHeader(http.StatusServiceUnavailable)
+			return
+		}
+		pause(r.Context(), time.Until(first.(time.Time).Add(4950*time.Millisecond)))
+		if n%50 == 0 { // The others race with the timer.
+			b.awaitReversal(r.Context(), n)
+		}
+	case n%20 == 1:
+		w.WriteHeader(http.StatusForbidden)
+	case n%10 == 2:
+		pause(r.Context(), 500*time.Millisecond)
+	}
+}
+
+func (b *bank) awaitReversal(caller context.Context, n int) {
+	for turn := 0; caller.Err() == nil; turn++ {
+		var transfer struct{ Step string }
+		_, _ = b.instancesOf("transfers")[turn%2].Do(caller, web.Call{Path: fmt.Sprint("/transfers/t", n), Into: &transfer}) // It may be down.
+		if (transfer.Step == "reversed" || transfer.Step == "refunded") && caller.Err() == nil {
+			b.late.Add(1)
+			return
+		}
+		pause(caller, 50*time.Millisecond)
+	}
+}
