@@ -168,6 +168,9 @@ func readAppendResult(b *kbin.Reader) (result appendResult) {
 			result.outcome = outcomeConflict
 		}
 	}
+	if code == kerr.NotLeaderForPartition.Code {
+		result.outcome = outcomeNotStored
+	}
 	return result
 }
 

@@ -80,7 +80,7 @@ func TestAppendResponse(t *testing.T) {
 	want := []partitionResult{
 		{"a", 1, appendResult{outcomeStored, 9, 41, true}},
 		{"a", 2, appendResult{outcomeConflict, 4, 42, false}},
-		{"a", 3, appendResult{}},
+		{"a", 3, appendResult{outcome: outcomeNotStored}},
 		{"b", 0, appendResult{outcomeStored, 0, 40, false}},
 	}
 	if diff := cmp.Diff(want, got.results, cmp.AllowUnexported(partitionResult{}, appendResult{})); diff != "" || got.throttle != 5 {

@@ -53,12 +53,12 @@ func (s *Stream) path() string {
 	return "/v1/topics/" + url.PathEscape(s.topic) + "/streams/" + url.PathEscape(s.key)
 }
 
-func (s *Stream) appendHTTP(ctx context.Context, expected Expected, events []Event) (AppendResult, error) {
+func (s *Stream) appendHTTP(ctx context.Context, expected Expected, events []Event, unknown bool) (AppendResult, error) {
 	body, err := encodeEvents(events)
 	if err != nil {
 		return AppendResult{}, fmt.Errorf("append to %s stream %q: %w", s.topic, s.key, err)
 	}
-	got, err := s.client.doHTTP(ctx, func(ctx context.Context, base string) (*http.Request, error) {
+	got, err := s.post(ctx, func(ctx context.Context, base string) (*http.Request, error) {
 		r, err := http.NewRequestWithContext(ctx, http.MethodPost, base+s.path(), bytes.NewReader(body))
 		if err != nil {
 			return nil, err
@@ -66,7 +66,7 @@ func (s *Stream) appendHTTP(ctx context.Context, expected Expected, events []Eve
 		r.Header.Set("Content-Type", cloudEventsBatch)
 		r.Header.Set("Expected-Version", expected.String())
 		return r, nil
-	})
+	}, unknown)
 	if err != nil {
 		return AppendResult{}, fmt.Errorf("append to %s stream %q: %w", s.topic, s.key, err)
 	}
@@ -205,11 +205,18 @@ func (s *Stream) readPage(ctx context.Context, request ReadRequest, target strin
 // each round, until ctx ends: after connection errors, 503 (no leader), 504 (unknown outcome) and 429 (a quota, or too many
 // connections), and for a short time after an unknown topic.
 func (c *Client) doHTTP(ctx context.Context, build requestBuilder) (httpResponse, error) {
+	return c.retryHTTP(ctx, func(ctx context.Context, address string) (httpResponse, error) {
+		return c.sendToCluster(ctx, address, build)
+	})
+}
+
+// retryHTTP is doHTTP with a function that makes each attempt.
+func (c *Client) retryHTTP(ctx context.Context, try func(ctx context.Context, address string) (httpResponse, error)) (httpResponse, error) {
 	backoff, start := minBackoff, time.Now()
 	for attempt := 1; ; attempt++ {
 		node := c.httpNode.Load()
 		address := c.config.HTTP[int(node)%len(c.config.HTTP)]
-		got, err := c.sendToCluster(ctx, address, build)
+		got, err := try(ctx, address)
 		if err == nil {
 			rejection := got.statusError()
 			if !rejection.isRetriable(attempt, time.Since(start)) {
@@ -307,13 +314,18 @@ const (
 	unknownGroup  = "unknown-group"
 )
 
-// isRetriable reports whether another attempt may succeed.
-func (e *StatusError) isRetriable(attempts int, waited time.Duration) bool {
+// isUnavailable reports whether the node cannot serve the request at present.
+func (e *StatusError) isUnavailable() bool {
 	switch e.Status {
 	case http.StatusServiceUnavailable, http.StatusGatewayTimeout, http.StatusBadGateway, http.StatusTooManyRequests:
 		return true
 	}
-	return (e.Kind == unknownTopic || e.Kind == unknownGroup) && (waited < unknownTopicTimeout || attempts < minUnknownTopicAttempts)
+	return false
+}
+
+// isRetriable reports whether another attempt may succeed.
+func (e *StatusError) isRetriable(attempts int, waited time.Duration) bool {
+	return e.isUnavailable() || (e.Kind == unknownTopic || e.Kind == unknownGroup) && (waited < unknownTopicTimeout || attempts < minUnknownTopicAttempts)
 }
 
 // statusError returns the problem document (RFC 9457) of the response, or else its status.

@@ -42,40 +42,39 @@ type topicLeaders struct {
 	partitioner kgo.TopicPartitioner
 }
 
-// append stores the events or finds a conflict. ok is false if the outcome is unknown.
-func (k *kafkaAppender) append(ctx context.Context, s *Stream, expected Expected, events []Event) (at AppendResult, conflict *ConflictError, ok bool) {
+// append makes one attempt to store the events, and returns what is known about it.
+func (k *kafkaAppender) append(ctx context.Context, s *Stream, expected Expected, events []Event) (at AppendResult, conflict *ConflictError, known outcome) {
 	pending, _ := k.pending.Get().(*pendingAppend)
 	if pending == nil {
 		pending = &pendingAppend{result: make(chan appendResult, 1)}
 	}
 	var err error
 	if pending.batch, err = encodeBatch(pending.batch[:0], s.key, events, time.Now()); err != nil || len(pending.batch) > maxKafkaAppendBytes {
-		return at, nil, false //nolint:nilerr // the HTTP API explains the error
+		return at, nil, outcomeNotStored //nolint:nilerr // the HTTP API explains the error
 	}
 	topic := k.topicLeaders(ctx, s.topic)
 	if topic == nil {
-		return at, nil, false
+		return at, nil, outcomeNotStored
 	}
 	pending.key.Key = append(pending.key.Key[:0], s.key...)
 	at.Partition = int32(topic.partitioner.Partition(&pending.key, len(topic.leaders)))
 	pending.topic, pending.partition, pending.expected = s.topic, at.Partition, expected
 	pending.history = k.client.histories.accepted.Load()
 	result := k.appendOnNode(ctx, topic.leaders[at.Partition], pending)
-	if result.outcome != outcomeUnknown {
+	if result.outcome.isFinal() {
 		k.pending.Put(pending)
 	}
 	switch result.outcome {
 	case outcomeStored:
 		at.FirstVersion, at.LastVersion = result.version, result.version+int64(len(events))-1
 		at.FirstOffset, at.Duplicate = result.offset, result.duplicate
-		return at, nil, true
 	case outcomeConflict:
 		conflict := &ConflictError{Topic: s.topic, Key: s.key, Expected: expected, Actual: result.version}
 		k.addUnseen(ctx, s, conflict)
-		return at, conflict, true
-	case outcomeUnknown:
+		return at, conflict, outcomeConflict
+	case outcomeUnknown, outcomeNotStored:
 	}
-	return at, nil, false
+	return at, nil, result.outcome
 }
 
 // addUnseen reads the events that the writer has not seen. An error leaves them out.

@@ -2,6 +2,8 @@ package client
 
 import (
 	"context"
+	"errors"
+	"net"
 	"runtime"
 	"slices"
 	"sync"
@@ -54,7 +56,11 @@ const (
 	outcomeUnknown outcome = iota
 	outcomeStored
 	outcomeConflict
+	outcomeNotStored // the append was not sent, or reached a node that does not lead
 )
+
+// isFinal reports whether the append needs no further attempt.
+func (o outcome) isFinal() bool { return o == outcomeStored || o == outcomeConflict }
 
 // An appendResult is the position of the stored events, or the actual version after a conflict.
 type appendResult struct {
@@ -74,25 +80,26 @@ func (k *kafkaAppender) appendOnNode(ctx context.Context, node int32, a *pending
 	}
 	k.mu.Unlock()
 	if w == nil { // closed
-		return appendResult{}
+		return appendResult{outcome: outcomeNotStored}
 	}
 	w.enqueue(a)
 	select {
 	case p := <-a.result:
 		return p
 	case <-ctx.Done():
-		w.cancel(a)
-		return appendResult{}
+		return appendResult{outcome: w.cancel(a)}
 	}
 }
 
 // cancel removes an append from the queue if it has not been sent.
-func (b *nodeBatcher) cancel(a *pendingAppend) {
+func (b *nodeBatcher) cancel(a *pendingAppend) outcome {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if at := slices.Index(b.queue, a); at >= 0 {
 		b.queue = slices.Delete(b.queue, at, at+1)
+		return outcomeNotStored
 	}
+	return outcomeUnknown
 }
 
 func (b *nodeBatcher) enqueue(a *pendingAppend) {
@@ -139,7 +146,7 @@ func (b *nodeBatcher) sendLoop(appends []*pendingAppend) {
 		shouldLinger := len(appends) > maxUnbatchedAppends && b.startLinger(results) // before callers get their results
 		for i, a := range appends {
 			a.result <- results[i]
-			if results[i].outcome == outcomeUnknown {
+			if !results[i].outcome.isFinal() {
 				b.appender.invalidate(a.topic, !reached)
 			}
 		}
@@ -198,14 +205,14 @@ func (b *nodeBatcher) linger(timeout time.Duration) {
 	b.lingerTarget = 0
 }
 
-// failQueued ends all queued appends with an unknown outcome: HTTP may find another node before this one responds.
+// failQueued ends all queued appends without sending them: HTTP may find another node before this one responds.
 func (b *nodeBatcher) failQueued() {
 	b.mu.Lock()
 	waiting := b.queue
 	b.queue = nil
 	b.mu.Unlock()
 	for _, a := range waiting {
-		a.result <- appendResult{}
+		a.result <- appendResult{outcome: outcomeNotStored}
 	}
 }
 
@@ -234,6 +241,11 @@ func (b *nodeBatcher) sendProduce(request *appendRequest, appends []*pendingAppe
 	request.encode(appends)
 	got, err := b.kafka.Broker(int(b.node)).Request(ctx, request)
 	if err != nil {
+		if failed, ok := errors.AsType[*net.OpError](err); ok && failed.Op == "dial" {
+			for i := range results {
+				results[i].outcome = outcomeNotStored
+			}
+		}
 		return results, false
 	}
 	response, ok := got.(*appendResponse)

@@ -112,7 +112,7 @@ func TestCanceledAppendIsNotSent(t *testing.T) {
 	d := &kafkaAppender{batchers: map[int32]*nodeBatcher{1: w}}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if got := d.appendOnNode(ctx, 1, &pendingAppend{result: make(chan appendResult, 1)}); got.outcome != outcomeUnknown || len(w.queue) != 0 {
+	if got := d.appendOnNode(ctx, 1, &pendingAppend{result: make(chan appendResult, 1)}); got.outcome != outcomeNotStored || len(w.queue) != 0 {
 		t.Errorf("%+v, and %d appends are still queued", got, len(w.queue))
 	}
 }

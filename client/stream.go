@@ -118,6 +118,8 @@ type Stream struct {
 	client *Client
 	topic  string
 	key    string
+	// leaderWait is set by FailFast, and 0 otherwise.
+	leaderWait time.Duration
 }
 
 // Stream returns the stream of a key. It sends no request.
@@ -125,7 +127,8 @@ func (c *Client) Stream(topic, key string) *Stream { return &Stream{client: c, t
 
 // Append stores all events, or none and returns a *ConflictError if the stream does not meet the condition. Without a
 // leader, and after an unknown outcome, it retries until ctx ends. The server recognizes repeated events by their ids:
-// always if the condition is a version or ExpectNone, otherwise see ExpectAny.
+// always if the condition is a version or ExpectNone, otherwise see ExpectAny. If ctx ends, the events may still be
+// stored; see FailFast.
 func (s *Stream) Append(ctx context.Context, expected Expected, events ...Event) (AppendResult, error) {
 	if len(events) == 0 {
 		return AppendResult{}, errors.New("append needs at least one event")
@@ -137,14 +140,17 @@ func (s *Stream) Append(ctx context.Context, expected Expected, events ...Event)
 }
 
 func (s *Stream) append(ctx context.Context, expected Expected, events []Event) (AppendResult, error) {
-	if s.client.kafkaAppender != nil {
-		if at, conflict, ok := s.client.kafkaAppender.append(ctx, s, expected, events); ok && conflict != nil {
-			return AppendResult{}, conflict
-		} else if ok {
-			return at, nil
-		}
+	if s.client.kafkaAppender == nil {
+		return s.appendHTTP(ctx, expected, events, false)
 	}
-	return s.appendHTTP(ctx, expected, events)
+	at, conflict, known := s.client.kafkaAppender.append(ctx, s, expected, events)
+	if conflict != nil {
+		return AppendResult{}, conflict
+	}
+	if known == outcomeStored {
+		return at, nil
+	}
+	return s.appendHTTP(ctx, expected, events, known == outcomeUnknown)
 }
 
 // ReadRequest says which events to read. The zero value reads the first 100 events.

@@ -6,13 +6,16 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"slices"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
+	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/parse"
@@ -88,7 +91,7 @@ func (s *submit) run(cmd *cobra.Command) error {
 	var token string
 	err = s.callGateway(cmd, func(ctx context.Context, c *gateway.Client) (err error) {
 		accepted, token, err = c.Submit(ctx, order, s.key)
-		return err
+		return s.explainUnknown(err)
 	})
 	if err != nil {
 		return err
@@ -100,6 +103,29 @@ func (s *submit) run(cmd *cobra.Command) error {
 	t := &command.Table{Header: []string{"ORDER", "STATUS"}}
 	t.Add(accepted.OrderID, accepted.Status)
 	return s.print(accepted, t)
+}
+
+// explainUnknown says how to retry an order that may have been placed. The same command would get a
+// new key and place a second order.
+func (s *submit) explainUnknown(err error) error {
+	var dial *net.OpError
+	problem, responded := errors.AsType[*web.Problem](err)
+	switch {
+	case err == nil, errors.As(err, &dial) && dial.Op == "dial":
+		return err
+	case responded && (problem.Status < http.StatusInternalServerError || problem.Type == gateway.ProblemNotStored):
+		return err
+	case responded:
+		cause, _, _ := strings.Cut(cmp.Or(problem.Detail, problem.Title), ";") // The rest is advice for HTTP clients.
+		err = errors.New(cause)
+	case !command.IsTimeout(err) && !errors.Is(err, fasthttp.ErrConnectionClosed) && !errors.Is(err, syscall.ECONNRESET):
+		return err // The request was not sent, as after a failed TLS handshake.
+	}
+	same := fmt.Sprintf("--key %q", s.key)
+	if s.id != "" {
+		same = "--id " + s.id
+	}
+	return command.WithHint(err, "the order may have been placed: repeat the command with %s, which places it once", same)
 }
 
 // unavailableRetryInterval is the time between attempts to read an order while the services are starting.

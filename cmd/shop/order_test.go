@@ -52,3 +52,25 @@ func TestWaiting(t *testing.T) {
 		}
 	}
 }
+
+// A plain repetition of the command would place a second order.
+func TestSubmitNamesItsKeyIfTheOutcomeIsUnknown(t *testing.T) {
+	for kind, want := range map[string]bool{"outcome-unknown": true, "no response": true, "not-stored": false} {
+		keys := make(chan string, 10)
+		gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			keys <- r.Header.Get("Idempotency-Key")
+			if kind == "no response" {
+				panic(http.ErrAbortHandler)
+			}
+			w.WriteHeader(http.StatusServiceUnavailable)
+			fmt.Fprintf(w, `{"type":"urn:stela:problem:%s","detail":"the log is not responding"}`, kind)
+		}))
+		var out bytes.Buffer
+		args := []string{"submit", "--sku", "A", "--gateway", strings.TrimPrefix(gateway.URL, "http://")}
+		exit := run(t.Context(), terminal{Out: &out, Err: &out, Getenv: func(string) (string, bool) { return "", false }}, args)
+		gateway.Close()
+		if exit != 1 || strings.Contains(out.String(), <-keys) != want {
+			t.Errorf("%s: status %d, %q", kind, exit, out.String())
+		}
+	}
+}

@@ -64,7 +64,7 @@ func (g *Gateway) keyProblem(err error) error {
 	}
 	g.config.Logger.Warn("a customer's key is unavailable", "error", err)
 	return web.NewProblem(http.StatusServiceUnavailable,
-		"the log is not responding, or the gateway cannot use topic %s; send the same request again, it is accepted once", event.OrderKeys).WithRetryAfter(1)
+		"the log is not responding, or the gateway cannot use topic %s", event.OrderKeys).WithRetryAfter(1)
 }
 
 // decrypt returns the plaintext of a stored address, or personal.ErrForgotten.

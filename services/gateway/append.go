@@ -19,12 +19,13 @@ import (
 )
 
 // appendOrder appends the order to the log once and returns the token of its position.
-func (g *Gateway) appendOrder(r *web.Request, submitted event.OrderSubmitted, key string) (string, error) {
-	ctx, cancel := context.WithTimeout(r.Context(), appendTimeout)
-	defer cancel()
-	err := g.checkExistingOrder(ctx, submitted, key)
-	if err != nil {
-		return "", appendProblem(ctx, err)
+func (g *Gateway) appendOrder(r *web.Request, submitted event.OrderSubmitted, key string) (token string, err error) {
+	ctx, stop := writeContext(r)
+	defer stop()
+	unknown := false
+	defer func() { err = writeProblem(ctx, err, unknown) }()
+	if err := g.checkExistingOrder(ctx, submitted, key); err != nil {
+		return "", err
 	}
 	stored := submitted
 	if stored.ShipTo, err = g.encrypt(ctx, submitted.ShipTo, submitted.CustomerID); err != nil {
@@ -37,14 +38,15 @@ func (g *Gateway) appendOrder(r *web.Request, submitted event.OrderSubmitted, ke
 	if err != nil {
 		return "", err
 	}
-	stream := g.config.Client.Stream(event.OrderCommands, submitted.OrderID)
+	stream := g.commands(submitted.OrderID)
 	appended, err := stream.Append(ctx, client.ExpectNone, wire)
+	unknown = mayBeStored(err)
 	if _, ok := errors.AsType[*client.ConflictError](err); ok {
 		if wire.ID, err = g.matchIdempotentOrder(ctx, stream, submitted); err == nil {
 			appended, err = stream.Append(ctx, client.ExpectNone, wire) // a duplicate: returns its position
 		}
 	}
-	return g.tokenOf(appended), appendProblem(ctx, err)
+	return g.tokenOf(appended), err
 }
 
 // requestHash hashes a request with its address as the log stores it. A hash of the plaintext would
@@ -68,14 +70,6 @@ func (g *Gateway) encode(r *web.Request, order, id string, command event.Event) 
 
 func (g *Gateway) tokenOf(appended client.AppendResult) string {
 	return g.config.Client.MarkHistory(api.FormatToken(api.Token{Topic: event.OrderCommands, Partition: appended.Partition, Offset: appended.FirstOffset}))
-}
-
-// appendProblem asks the client to retry if err says that the log is unavailable.
-func appendProblem(ctx context.Context, err error) error {
-	if err != nil && (ctx.Err() != nil || client.IsUnknownTopic(err)) {
-		return web.NewProblem(http.StatusServiceUnavailable, "the log is not responding; send the same request again, it is accepted once").WithRetryAfter(1)
-	}
-	return err
 }
 
 // checkExistingOrder rejects an order whose id was placed with other content. This also covers orders from outside,

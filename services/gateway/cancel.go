@@ -46,22 +46,24 @@ func (g *Gateway) cancel(r *web.Request) error {
 	if !event.IsOrderID(request.OrderID) {
 		return web.NewProblem(http.StatusNotFound, "no such order: %.80q", request.OrderID)
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), appendTimeout)
-	defer cancel()
+	ctx, stop := writeContext(r)
+	defer stop()
+	unknown := false
 	for {
-		err := g.tryCancel(ctx, r, request)
+		err := g.tryCancel(ctx, r, request, &unknown)
 		_, again := errors.AsType[*client.ConflictError](err)
 		if errors.Is(err, client.ErrLostHistory) { // The gateway keeps no versions between attempts.
 			g.config.Client.AcceptHistory()
 			again = true
 		}
 		if !again || ctx.Err() != nil {
-			return appendProblem(ctx, err)
+			return writeProblem(ctx, err, unknown)
 		}
 	}
 }
 
-func (g *Gateway) tryCancel(ctx context.Context, r *web.Request, request event.OrderCancel) error {
+// tryCancel sets unknown once the log may have the request.
+func (g *Gateway) tryCancel(ctx context.Context, r *web.Request, request event.OrderCancel, unknown *bool) error {
 	id := request.OrderID
 	events, err := g.ownEvents(ctx, id)
 	if err != nil {
@@ -102,8 +104,9 @@ func (g *Gateway) tryCancel(ctx context.Context, r *web.Request, request event.O
 			expected = client.Expected(e.Version)
 		}
 	}
-	appended, err := g.config.Client.Stream(event.OrderCommands, id).Append(ctx, expected, wire)
+	appended, err := g.commands(id).Append(ctx, expected, wire)
 	if err != nil {
+		*unknown = *unknown || mayBeStored(err)
 		return err
 	}
 	r.SetHeader("Consistency-Token", g.tokenOf(appended))
