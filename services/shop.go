@@ -400,6 +400,7 @@ func (c Config) newGateway(log *client.Client, address string, logger *slog.Logg
 		}
 	}
 	return gateway.New(gateway.Config{
+		Local:  slices.DeleteFunc(Stateful(), func(role string) bool { return !slices.Contains(c.Roles, role) }),
 		Client: log, Topics: Topics(), Services: others, Currency: c.Currency, AllowedHosts: c.AllowedHosts,
 		Address: address, Listen: c.Listen, Dial: c.Client.Dial, Security: c.Client.Security, Guard: c.guard, Now: c.Now, Logger: logger,
 	})

@@ -8,6 +8,9 @@
 // the condition that the stream is new. Otherwise the request is compared with the stored one: the
 // same request gets the same response, and another body with the same id or key gets 422.
 //
+// Outages: a command waits for a leader in the gateway, and only while its customer is connected. A
+// 503 has the type ProblemNotStored or ProblemOutcomeUnknown.
+//
 // Addresses are encrypted with the customer's key before they reach the log.
 //
 // Read your own writes: responses have a Consistency-Token. A read with this token is answered from a view that includes the write, or
@@ -63,6 +66,9 @@ type Config struct {
 	// Services are the services in /v1/status. They must include query, inventory and order.
 	// Repeat a name for each instance: calls then fail over between them.
 	Services []Service
+	// Local names the services that run in the gateway's process. /readyz speaks for the process, so it
+	// waits for them. It does not wait for the others, since the gateway accepts orders without them.
+	Local []string
 	// Currency is the default currency of orders.
 	Currency string
 	// Address is the gateway's address, "host:port".
@@ -122,7 +128,7 @@ func New(config Config) (*Gateway, error) {
 		}
 		s.clients = append(s.clients, web.NewClient(service.Address, config.Dial, config.Security))
 	}
-	for _, name := range []string{event.Query, event.Inventory, event.Order} {
+	for _, name := range append([]string{event.Query, event.Inventory, event.Order}, config.Local...) {
 		if g.services[name] == nil {
 			return nil, fmt.Errorf("gateway: no address for %s", name)
 		}
@@ -162,14 +168,7 @@ func (g *Gateway) routes() {
 		return r.JSON(http.StatusOK, map[string]string{"status": "ok"})
 	})
 	g.web.HandleMetrics(event.Gateway, g.config.Client.Ping)
-	g.web.Handle(http.MethodGet, "/readyz", func(r *web.Request) error {
-		ctx, cancel := context.WithTimeout(r.Context(), statusTimeout)
-		defer cancel()
-		if err := g.config.Client.Ping(ctx); err != nil {
-			return web.NewProblem(http.StatusServiceUnavailable, "%v", err).WithRetryAfter(1)
-		}
-		return r.JSON(http.StatusOK, map[string]string{"status": "ready"})
-	})
+	g.web.Handle(http.MethodGet, "/readyz", g.ready)
 }
 
 // Routes returns all routes.

@@ -55,6 +55,21 @@ func (g *Gateway) status(r *web.Request) error {
 	return r.JSON(http.StatusOK, status)
 }
 
+// ready responds with 200 if the log responds and the services of this process have caught up.
+func (g *Gateway) ready(r *web.Request) error {
+	ctx, cancel := context.WithTimeout(r.Context(), statusTimeout)
+	defer cancel()
+	if err := g.config.Client.Ping(ctx); err != nil {
+		return web.NewProblem(http.StatusServiceUnavailable, "%v", err).WithRetryAfter(1)
+	}
+	for _, name := range g.config.Local {
+		if _, err := g.services[name].do(ctx, web.Call{Path: "/readyz"}); err != nil {
+			return web.NewProblem(http.StatusServiceUnavailable, "%s: %v", name, err).WithRetryAfter(1)
+		}
+	}
+	return r.JSON(http.StatusOK, map[string]string{"status": "ready"})
+}
+
 // trouble says why an instance may hold up orders, or returns "".
 func trouble(s framework.Status) string {
 	switch {

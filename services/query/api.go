@@ -69,22 +69,34 @@ func (a *server) get(r *web.Request) error {
 	ctx, cancel := context.WithTimeout(r.Context(), wait)
 	defer cancel()
 	var d api.Document
-	var found, fresh, erased bool
-	err = a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
+	var found, fresh, erased, parked bool
+	find := func(tx *state.Tx) bool {
 		fresh = token.Offset < 0 || tx.Folded().Offset(token.Topic, token.Partition) > token.Offset
 		d, found = documents.Get(tx, id)
 		d = d.Select(r.Query("outside") == "true")
-		waits := until != "" && (!found || d.Status() != until && !api.IsFinal(d.Status()))
 		erased = framework.IsErased(tx, event.OrderEvents, id)
-		return erased || fresh && !waits, tx.Err()
-	})
-	switch {
-	case errors.Is(err, framework.ErrNotReady), errors.Is(err, context.Canceled), err != nil && !fresh:
-		return web.NewProblem(http.StatusServiceUnavailable, "the read model has not processed this order yet").WithRetryAfter(1)
-	case err != nil && !errors.Is(err, context.DeadlineExceeded):
-		return err
+		parked = !found && isOrderParked(tx, id)
+		return found || erased || !fresh // A state that is behind the token needs no confirmation of that.
+	}
+	if token.Offset >= 0 || until != "" {
+		err = a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
+			find(tx)
+			waits := until != "" && (!found || d.Status() != until && !api.IsFinal(d.Status()))
+			return erased || fresh && !waits, nil
+		})
+		if err != nil && !errors.Is(err, context.DeadlineExceeded) {
+			return notReady(err)
+		}
+	}
+	switch err := a.service.Lookup(r.Context(), find); {
+	case err != nil:
+		return notReady(err)
 	case erased:
 		return api.ErasedProblem(id)
+	case !fresh:
+		return web.NewProblem(http.StatusServiceUnavailable, "the read model has not processed this order yet").WithRetryAfter(1)
+	case parked:
+		return parkedProblem("this order")
 	case !found:
 		return web.NewProblem(http.StatusNotFound, "no such order: %q", id)
 	}
@@ -147,7 +159,7 @@ func (a *server) list(r *web.Request) error {
 		return err
 	}
 	page := Page{Orders: []api.View{}}
-	err = a.service.Read(func(tx *state.Tx) error {
+	err = a.service.Lookup(r.Context(), func(tx *state.Tx) bool {
 		rows := table.Scan(tx, prefix...)
 		if after != nil {
 			rows = table.ScanAfter(tx, prefix, after)
@@ -161,12 +173,12 @@ func (a *server) list(r *web.Request) error {
 			}
 			if len(page.Orders) == limit {
 				page.Next = last
-				return nil
+				break
 			}
 			page.Orders = append(page.Orders, d.View(id, a.now()))
 			last = at + "." + entry
 		}
-		return nil
+		return len(page.Orders) > 0
 	})
 	if err != nil {
 		return notReady(err)
@@ -186,7 +198,7 @@ func parseCursor(text string) ([]string, error) {
 }
 
 func (a *server) stock(r *web.Request) error {
-	list, err := a.stockOf(r.Name("sku"))
+	list, err := a.stockOf(r, r.Name("sku"))
 	switch {
 	case err != nil:
 		return err
@@ -197,27 +209,31 @@ func (a *server) stock(r *web.Request) error {
 }
 
 func (a *server) allStock(r *web.Request) error {
-	list, err := a.stockOf()
+	list, err := a.stockOf(r)
 	if err != nil {
 		return err
 	}
 	return r.JSON(http.StatusOK, map[string]any{"stock": list})
 }
 
-func (a *server) stockOf(sku ...string) ([]api.StockView, error) {
-	list := []api.StockView{}
-	err := a.service.Read(func(tx *state.Tx) error {
+func (a *server) stockOf(r *web.Request, sku ...string) ([]api.StockView, error) {
+	list, parked := []api.StockView{}, false
+	err := a.service.Lookup(r.Context(), func(tx *state.Tx) bool {
 		for key, row := range stocks.Scan(tx, sku...) {
 			list = append(list, api.StockView{SKU: key[0], Warehouse: key[1], StockRow: row})
 		}
-		return nil
+		parked = len(list) == 0 && isStockParked(tx)
+		return len(list) > 0
 	})
+	if err == nil && parked {
+		return nil, parkedProblem("the warehouse")
+	}
 	return list, notReady(err)
 }
 
 func notReady(err error) error {
-	if errors.Is(err, framework.ErrNotReady) {
-		return web.NewProblem(http.StatusServiceUnavailable, "%v", err).WithRetryAfter(1)
+	if errors.Is(err, framework.ErrNotReady) || errors.Is(err, context.Canceled) {
+		return web.NewProblem(http.StatusServiceUnavailable, "read model: %v", err).WithRetryAfter(1)
 	}
 	return err
 }
