@@ -2,13 +2,20 @@ package matrix
 
 import (
 	"context"
+	"fmt"
+	"os"
+	"slices"
 	"time"
 
 	"github.com/stela-db/stela/bench"
 	"github.com/stela-db/stela/bench/matrix/baseline"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/web"
 )
+
+// leaderLease is how long a leader takes to notice that it has lost its followers.
+const leaderLease = 400 * time.Millisecond
 
 // A fault breaks a system, and returns the function that repairs it.
 type fault func(context.Context, *system) (repair func() error, err error)
@@ -26,7 +33,15 @@ stores the orders gets SIGKILL and is restarted at once, which assumes that its 
 		{"quorum", "The quorum is lost", `Two of the three nodes get SIGKILL and stay down for the fault. The baselines have no quorum. Their
 closest counterpart is that the process with the only copy of the orders stays down as long. That
 process also serves their public API; behind a separate gateway, the HTTP services could still answer
-stock reads.`, fault(loseQuorum).run},
+stock reads. A leader keeps taking writes for 400 ms after it has lost its followers, and may commit
+them when the followers return. The gateway cannot take those orders back, and
+reports their outcome as unknown to a customer who waits long enough.`, runWithoutQuorum},
+		{"disk", "A disk is lost", `The processes that store orders get SIGKILL, lose their directories and start again at once. In a
+baseline, that is the monolith or the order service. In the event-driven design, it is the node that
+leads the first partition of the submitted orders, the order service and the read model. The baselines
+have neither a replica nor a backup, so they lose every earlier order, however many there are. Their
+wrong charges are payments for those orders, whose parcels may have left. A replicated database would
+protect them too, at a cost that this page does not measure.`, fault(loseDisk).run},
 	}
 }
 
@@ -45,9 +60,7 @@ func killLeader(ctx context.Context, s *system) (func() error, error) {
 		restart := s.kill(s.processes[baseline.Front])
 		return func() error { return nil }, restart()
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
-	defer cancel()
-	leader, err := s.cluster.Leader(ctx, event.OrderCommands)
+	leader, err := s.leader(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -59,6 +72,52 @@ func loseQuorum(_ context.Context, s *system) (func() error, error) {
 		return s.kill(s.processes[baseline.Front]), nil
 	}
 	return s.kill(s.cluster.Nodes[:nodes/2+1]...), nil
+}
+
+// runWithoutQuorum also shows when the orders that shipped after an error were sent, and checks the
+// promise of the errors.
+func runWithoutQuorum(ctx context.Context, r *runner, s *system) (result, error) {
+	measured, err := fault(loseQuorum).run(ctx, r, s)
+	if err != nil {
+		return result{}, err
+	}
+	orders, noticed := measured.timeline.orders, measured.timeline.from.Add(leaderLease)
+	measured.figures = append(measured.figures,
+		detail(fmt.Sprintf("orders shipped after an error, sent over %d ms into the fault", leaderLease.Milliseconds()), counted,
+			count(orders, func(o *order) bool { return o.shippedAfterError() && o.due.After(noticed) })),
+		detail("orders stored although their error denied it", counted,
+			count(orders, func(o *order) bool { return o.notStored && o.view.Status != "" })))
+	return measured, nil
+}
+
+func loseDisk(ctx context.Context, s *system) (func() error, error) {
+	victims, repair := []*bench.Node{s.processes[baseline.Front]}, func() error { return nil }
+	if s.design.onLog {
+		leader, err := s.leader(ctx)
+		if err != nil {
+			return nil, err
+		}
+		victims = []*bench.Node{leader, s.processes[baseline.Order], s.processes[baseline.Query]}
+		repair = func() error { // The node is ready once it has copied the data from its peers.
+			node := web.NewClient(s.cluster.HTTP[slices.Index(s.cluster.Nodes, leader)], nil)
+			defer node.Close()
+			return s.await(ctx, func() error { return call(ctx, node, web.Call{Path: "/health/ready"}) })
+		}
+	}
+	restart := s.kill(victims...)
+	for _, victim := range victims {
+		if err := os.RemoveAll(victim.Data); err != nil {
+			return nil, err
+		}
+	}
+	return repair, restart()
+}
+
+// leader returns the node that leads the first partition of the submitted orders.
+func (s *system) leader(ctx context.Context) (*bench.Node, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
+	defer cancel()
+	return s.cluster.Leader(ctx, event.OrderCommands)
 }
 
 func (s *system) kill(processes ...*bench.Node) (restart func() error) {

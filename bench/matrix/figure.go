@@ -6,7 +6,7 @@ import (
 	"github.com/stela-db/stela/bench"
 )
 
-// A scale says how the values of a figure compare.
+// A scale says how the values of a figure compare. Its numbers are saved with the figures.
 type scale int
 
 const (

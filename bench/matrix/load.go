@@ -31,9 +31,10 @@ const (
 
 // A request is what a customer saw.
 type request struct {
-	due     time.Time
-	latency time.Duration // from due, so that a slow system cannot hide its queue
-	ok      bool
+	due       time.Time
+	latency   time.Duration // from due, so that a slow system cannot hide its queue
+	ok        bool
+	notStored bool // the response promised that the request has no effect
 }
 
 // An order is a request, and what became of it.
@@ -164,8 +165,9 @@ func (s *system) load(ctx context.Context, customer string, rate int, steps ...s
 	var running sync.WaitGroup
 	send := func(r *request, due time.Time, do func() error) {
 		running.Go(func() {
-			ok := do() == nil
-			*r = request{due: due, latency: time.Since(due), ok: ok}
+			err := do()
+			problem, responded := errors.AsType[*web.Problem](err)
+			*r = request{due: due, latency: time.Since(due), ok: err == nil, notStored: responded && problem.Type == gateway.ProblemNotStored}
 		})
 	}
 	sending, stop := context.WithCancel(ctx)
@@ -215,7 +217,7 @@ func (s *system) settle(ctx context.Context, orders []*order) error {
 			}
 		}
 		quiet := time.Since(progress) > quietTime
-		return count(orders, func(o *order) bool { return !o.ended() && (o.ok || !quiet) }) == 0
+		return count(orders, func(o *order) bool { return !o.ended() && (o.ok && o.view.Status != "" || !quiet) }) == 0
 	}); err != nil || unread != nil {
 		return errors.Join(err, unread)
 	}

@@ -23,7 +23,7 @@ import (
 // MinPhase is the shortest fault, which has to outlast the patience of customers.
 const MinPhase = customerTimeout + time.Second
 
-// Settings say what to measure. All fields are required.
+// Settings say what to measure. All fields but Update are required.
 type Settings struct {
 	Designs     []string      // some of Designs
 	Rows        []string      // some of Rows
@@ -32,6 +32,7 @@ type Settings struct {
 	Source      string        // the repository's root
 	Data        string        // where a directory for binaries and data is created, and later removed
 	Port        int           // the first to try
+	Update      string        // a page whose other rows the report keeps
 	Environment bench.Environment
 	Progress    func(string)
 }
@@ -74,7 +75,6 @@ func Rows() (ids []string) {
 // A Report has the results of a run.
 type Report struct {
 	settings Settings
-	duration time.Duration
 	designs  []design
 	sections []section
 }
@@ -82,8 +82,12 @@ type Report struct {
 // A section has an experiment's result for each design.
 type section struct {
 	experiment
-	results []result
+	results   []result
+	origin    string // the command, commit and machine of the run, in Markdown
+	keptChart bool   // an earlier run has drawn the chart, and the results have no timelines
 }
+
+func (s section) hasChart() bool { return s.keptChart || s.results[0].timeline != nil }
 
 type runner struct {
 	Settings
@@ -92,17 +96,29 @@ type runner struct {
 
 // Run measures the matrix. No process outlives it. After an error, the report has the experiments
 // that were completed, and the output of the last processes stays on disk.
-func Run(ctx context.Context, settings Settings) (*Report, error) {
+func Run(ctx context.Context, settings Settings) (_ *Report, err error) {
 	report := &Report{settings: settings}
+	report.designs = slices.DeleteFunc(designs(), func(d design) bool { return !slices.Contains(settings.Designs, d.id) })
+	var earlier []section
+	if settings.Update != "" {
+		if earlier, err = report.load(settings.Update); err != nil {
+			return report, err
+		}
+	}
 	r, err := newRunner(settings)
 	if err != nil {
 		return report, err
 	}
 	start := time.Now()
 	report.settings.Environment.DescribeMachine(r.dir)
-	report.designs = slices.DeleteFunc(designs(), func(d design) bool { return !slices.Contains(r.Designs, d.id) })
 	err = r.fill(ctx, report)
-	report.duration = time.Since(start)
+	origin := describeRun(report.settings.Environment, time.Since(start))
+	for i := range report.sections {
+		report.sections[i].origin = origin
+	}
+	if err == nil {
+		report.keep(earlier)
+	}
 	if err != nil && ctx.Err() == nil {
 		err = fmt.Errorf("%w; the output of the processes is in %s", err, r.dir)
 		return report, errors.Join(err, os.RemoveAll(filepath.Join(r.dir, "bin")))

@@ -124,7 +124,7 @@ func TestPageAndTimeline(t *testing.T) {
 	}
 	for row, report := range map[string]*Report{
 		"| lost | **0 (better)** | 1 (equal) | 2 | 3 | 4 | 1 |": {designs: designs(), sections: []section{s}},
-		"| lost | 0 | 1 |": {designs: designs()[:2], sections: []section{{s.experiment, s.results[:2]}}},
+		"| lost | 0 | 1 |": {designs: designs()[:2], sections: []section{{experiment: s.experiment, results: s.results[:2]}}},
 	} {
 		dir := t.TempDir()
 		if err := report.Write(filepath.Join(dir, "m.md")); err != nil {
@@ -137,5 +137,47 @@ func TestPageAndTimeline(t *testing.T) {
 		if svg, err := os.ReadFile(filepath.Join(dir, "m-charts", "provider.svg")); !strings.Contains(string(svg), "monolith-queue") {
 			t.Errorf("the chart lacks a design: %v", err)
 		}
+	}
+}
+
+func TestUpdateOfThePublishedPage(t *testing.T) {
+	const published = "../../docs/shop/architecture-matrix.md"
+	settings := Settings{Rate: 100, Phase: 6 * time.Second}
+	rewrite := func(measured ...section) string {
+		report, file := &Report{settings: settings, designs: designs(), sections: measured}, filepath.Join(t.TempDir(), filepath.Base(published))
+		earlier, err := report.load(published)
+		if err != nil {
+			t.Fatal(err)
+		}
+		report.keep(earlier)
+		if err := report.Write(file); err != nil {
+			t.Fatal(err)
+		}
+		if again, err := report.load(file); err != nil || len(again) != len(Rows()) {
+			t.Errorf("%d rows were saved: %v", len(again), err)
+		}
+		page, _ := os.ReadFile(file)
+		return string(page)
+	}
+	if page, err := os.ReadFile(published); rewrite() != string(page) {
+		t.Errorf("the published page does not follow from its figures and this package's texts: %v", err)
+	}
+
+	disk := section{experiment: experiments()[slices.Index(Rows(), "disk")], origin: "a new run"}
+	for _, lost := range []float64{5, 9, 3, 4, 4, 1} {
+		disk.results = append(disk.results, result{figures: []figure{headline("orders lost", counted, lost)}})
+	}
+	page := rewrite(disk)
+	for _, want := range []string{"costs it 1 orders, and the unreplicated baselines 3 to 9.", "Rows `disk`:\n\na new run", "## A disk is lost", "## Cost"} {
+		if strings.Count(page, want) != 1 {
+			t.Errorf("the page does not have %q once", want)
+		}
+	}
+	if text := (&Report{designs: designs(), sections: []section{disk}}).conclusion(); text != "" {
+		t.Errorf("a single row led to the conclusion %q", text)
+	}
+	settings.Update, settings.Designs, settings.Rate = published, Designs(), 50
+	if _, err := Run(t.Context(), settings); err == nil || !strings.Contains(err.Error(), "--rate 100") {
+		t.Errorf("an update at another rate: %v", err)
 	}
 }

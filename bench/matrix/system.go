@@ -64,9 +64,10 @@ func (r *runner) prepare(ctx context.Context, d design) (s *system, err error) {
 
 // install returns the process that runs a program from a directory. In the log, its port names it.
 func (s *system) install(p program, bin string) *bench.Node {
-	s.processes[p.role] = &bench.Node{ID: int32(s.port + int(p.role)), Command: process.Config{
+	data := filepath.Join(s.dir, p.name())
+	s.processes[p.role] = &bench.Node{ID: int32(s.port + int(p.role)), Data: data, Command: process.Config{
 		Path: filepath.Join(bin, p.name()), Env: []string{}, // The user's variables must not configure it.
-		Args: s.design.arguments(p.role, s.port, filepath.Join(s.dir, p.name()), s.cluster),
+		Args: s.design.arguments(p.role, s.port, data, s.cluster),
 	}}
 	return s.processes[p.role]
 }

@@ -27,6 +27,7 @@ type benchMatrix struct {
 	*globalFlags
 	settings matrix.Settings
 	out      string
+	update   bool
 }
 
 func newBenchMatrix(g *globalFlags) *cobra.Command {
@@ -39,7 +40,7 @@ services on three nodes. Measure each while it is redeployed, broken, extended
 and audited, and write a Markdown page with charts.
 
 The command compiles the programs, so it needs Go and Stela's source. A full run
-takes about eight minutes. Keep the machine otherwise idle.
+takes about ten minutes. Keep the machine otherwise idle.
 
 Designs: ` + strings.Join(matrix.Designs(), ", ") + `
 Rows:    ` + strings.Join(matrix.Rows(), ", "),
@@ -54,6 +55,7 @@ Rows:    ` + strings.Join(matrix.Rows(), ", "),
 	flags.IntVar(&s.Rate, "rate", 100, "orders per second")
 	flags.DurationVar(&s.Phase, "phase", 6*time.Second, "how long each fault lasts; the other periods scale with it")
 	flags.StringVar(&c.out, "out", filepath.Join(benchFolder, "architecture-matrix.md"), "the `file` to write the page to; the charts go beside it")
+	flags.BoolVar(&c.update, "update", false, "replace only the --rows of the page in --out, and keep its other rows")
 	flags.StringVar(&s.Source, "source", ".", "the `directory` with Stela's source")
 	flags.StringVar(&s.Data, "data", benchFolder, "the `directory` for temporary binaries and data")
 	flags.IntVar(&s.Port, "port", benchPort, "first port to try when looking for free ports")
@@ -63,6 +65,9 @@ Rows:    ` + strings.Join(matrix.Rows(), ", "),
 func (c *benchMatrix) run(ctx context.Context) error {
 	if err := c.check(); err != nil {
 		return err
+	}
+	if c.update {
+		c.settings.Update = c.out
 	}
 	start := time.Now()
 	c.settings.Environment = bench.Environment{Command: commandLine(), Commit: commitOf(ctx, currentVersion())}
