@@ -105,6 +105,10 @@ func TestOrdersWithoutAQuorum(t *testing.T) {
 			t.Errorf("cancellation: the customer learned %q", got)
 		}
 		expect("finds no leader", "503 not-stored")
+		if got := s.submit("after the loss is known", 500*time.Millisecond); got != "503 not-stored" {
+			t.Errorf("the gateway knows of the loss, but its customer learned %q", got)
+		}
+		time.Sleep(5 * time.Second) // Orders wait for an election again.
 
 		// Impatient customers keep coming while the cluster recovers.
 		var customers sync.WaitGroup

@@ -38,12 +38,11 @@ func (g *Gateway) appendOrder(r *web.Request, submitted event.OrderSubmitted, ke
 	if err != nil {
 		return "", err
 	}
-	stream := g.commands(submitted.OrderID)
-	appended, err := stream.Append(ctx, client.ExpectNone, wire)
+	appended, err := g.appendCommand(ctx, submitted.OrderID, client.ExpectNone, wire)
 	unknown = mayBeStored(err)
 	if _, ok := errors.AsType[*client.ConflictError](err); ok {
-		if wire.ID, err = g.matchIdempotentOrder(ctx, stream, submitted); err == nil {
-			appended, err = stream.Append(ctx, client.ExpectNone, wire) // a duplicate: returns its position
+		if wire.ID, err = g.matchIdempotentOrder(ctx, submitted); err == nil {
+			appended, err = g.appendCommand(ctx, submitted.OrderID, client.ExpectNone, wire) // a duplicate: returns its position
 		}
 	}
 	return g.tokenOf(appended), err
@@ -104,8 +103,8 @@ func conflictProblem(order string) error {
 }
 
 // matchIdempotentOrder compares a request with the one that created the order, and returns the id of its event.
-func (g *Gateway) matchIdempotentOrder(ctx context.Context, stream *client.Stream, submitted event.OrderSubmitted) (string, error) {
-	events, _, err := stream.Read(ctx, client.ReadRequest{Limit: 1})
+func (g *Gateway) matchIdempotentOrder(ctx context.Context, submitted event.OrderSubmitted) (string, error) {
+	events, _, err := g.config.Client.Stream(event.OrderCommands, submitted.OrderID).Read(ctx, client.ReadRequest{Limit: 1})
 	if err != nil {
 		return "", err
 	}

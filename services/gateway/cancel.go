@@ -104,7 +104,7 @@ func (g *Gateway) tryCancel(ctx context.Context, r *web.Request, request event.O
 			expected = client.Expected(e.Version)
 		}
 	}
-	appended, err := g.commands(id).Append(ctx, expected, wire)
+	appended, err := g.appendCommand(ctx, id, expected, wire)
 	if err != nil {
 		*unknown = *unknown || mayBeStored(err)
 		return err

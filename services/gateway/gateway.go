@@ -33,6 +33,7 @@ import (
 	"net"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -98,6 +99,8 @@ type Gateway struct {
 
 	keys      *personal.Keys
 	keysReady chan struct{} // closed once the key topic exists
+
+	noLeaderAt atomic.Pointer[time.Time] // when a command last found no leader; nil if none has failed
 
 	mu           sync.Mutex // guards lag, lagCheckedAt
 	lag          float64    // the last known backlog in seconds

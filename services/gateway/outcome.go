@@ -19,9 +19,14 @@ const (
 	ProblemOutcomeUnknown = "urn:stela:problem:outcome-unknown"
 )
 
-// leaderWait outlasts an election, which takes about a second at most. After that time the quorum is
-// probably lost, and the customer should hear so before giving up.
-const leaderWait = 1500 * time.Millisecond
+const (
+	// leaderWait outlasts an election, which takes about a second at most. After that time the quorum is
+	// probably lost, and the customer should hear so before giving up.
+	leaderWait = 1500 * time.Millisecond
+	// outageWait replaces leaderWait while commands keep failing. Otherwise they would pile up and reach
+	// the recovering log in one burst, just as their customers give up.
+	outageWait = 250 * time.Millisecond
+)
 
 // writeContext returns the context for storing a command. It ends when the customer leaves, who
 // would otherwise get an order that they believe has failed.
@@ -31,9 +36,17 @@ func writeContext(r *web.Request) (ctx context.Context, stop func()) {
 	return ctx, func() { cancel(); stopWatching() }
 }
 
-// commands returns the stream of an order's commands.
-func (g *Gateway) commands(order string) *client.Stream {
-	return g.config.Client.Stream(event.OrderCommands, order).FailFast(leaderWait)
+// appendCommand appends to the stream of an order's commands.
+func (g *Gateway) appendCommand(ctx context.Context, order string, expected client.Expected, command client.Event) (client.AppendResult, error) {
+	wait := leaderWait
+	if failed := g.noLeaderAt.Load(); failed != nil && time.Since(*failed) < leaderWait {
+		wait = outageWait
+	}
+	appended, err := g.config.Client.Stream(event.OrderCommands, order).FailFast(wait).Append(ctx, expected, command)
+	if errors.Is(err, client.ErrNotStored) && ctx.Err() == nil { // A customer who leaves early proves no outage.
+		g.noLeaderAt.Store(new(time.Now()))
+	}
+	return appended, err
 }
 
 // mayBeStored reports whether the log may have the command after an append that returned err. A
