@@ -9,7 +9,7 @@ import (
 // conclusionText refers to a cell as {row/design/figure}. The design "baselines" stands for the
 // range of all baselines.
 const conclusionText = `- **A service fails:** without payment, the event-driven shop accepts {payment/events/orders accepted} of orders, a monolith {payment/monolith/orders accepted}, and HTTP services with a job queue {payment/http-queue/orders accepted}.
-- **Storage fails:** a lost disk costs it {disk/events/orders lost} orders, and the unreplicated baselines {disk/baselines/orders lost}. Without a quorum it accepts {quorum/events/orders accepted}, and ships {quorum/events/orders shipped after an error} after an error.
+- **Storage fails:** a lost disk costs it {disk/events/orders lost} orders, and the unreplicated baselines {disk/baselines/orders lost}. Without a quorum it accepts {quorum/events/orders accepted}, and ships {quorum/events/orders shipped after an error} orders after an error.
 - **The shop grows:** a new consumer changes {integration/events/lines changed in existing code} lines of its existing code, against {integration/baselines/lines changed in existing code}.
 - **It costs** {cost/events/processes} processes against {cost/baselines/processes}, {cost/events/CPU-seconds per 1,000 orders} CPU-seconds per 1,000 orders against {cost/baselines/CPU-seconds per 1,000 orders}, {cost/events/MB written to disk per 1,000 orders} MB of writes against {cost/baselines/MB written to disk per 1,000 orders}, and {cost/events/p50 from submission to the last step, ms} ms per order against {cost/baselines/p50 from submission to the last step, ms}.
 - **Choose it** if orders must survive a disk and consumers keep being added. Otherwise a job queue and an audit table give most of the benefit for less.
