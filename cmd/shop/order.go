@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -10,12 +11,10 @@ import (
 	"net/http"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
-	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/parse"
@@ -118,8 +117,8 @@ func (s *submit) explainUnknown(err error) error {
 	case responded:
 		cause, _, _ := strings.Cut(cmp.Or(problem.Detail, problem.Title), ";") // The rest is advice for HTTP clients.
 		err = errors.New(cause)
-	case !command.IsTimeout(err) && !errors.Is(err, fasthttp.ErrConnectionClosed) && !errors.Is(err, syscall.ECONNRESET):
-		return err // The request was not sent, as after a failed TLS handshake.
+	case errors.As(err, new(*tls.CertificateVerificationError)), errors.As(err, new(tls.RecordHeaderError)):
+		return err // The handshake failed, so the request was not sent.
 	}
 	same := fmt.Sprintf("--key %q", s.key)
 	if s.id != "" {
