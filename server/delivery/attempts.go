@@ -111,13 +111,13 @@ func (st *State) ReleaseAll(holder Holder) {
 // Leave ends the locks of a worker that closes in good order. That alone does not clear its records,
 // because a program that panics closes its client too. But if the worker was productive, which means
 // that it has accepted records, it has at most begun the first one and only fetched the others ahead.
-// Any worker may have closed before it looked at the first one, so a last attempt is always excused.
+// Any worker may have closed before it looked at the first one, so the last of several attempts is excused.
 func (st *State) Leave(holder Holder, productive bool) {
 	held := st.heldBy(holder)
 	if len(held) == 0 {
 		return
 	}
-	if first := st.clip(held[0], held[0].first, held[0].first); !st.excuse(first) {
+	if first := st.clip(held[0], held[0].first, held[0].first); !productive && first.failures == 0 || !st.excuse(first) {
 		st.fail(first, Note{})
 	}
 	for _, s := range st.heldBy(holder) {

@@ -125,3 +125,12 @@ func TestReturnedRecordKeepsItsAge(t *testing.T) {
 		t.Errorf("the age counts from time %d or offset %d", due, first)
 	}
 }
+
+func TestOrderlyCloseUsesTheOnlyAttempt(t *testing.T) {
+	p := newPartition(t)
+	p.options.DeliveryLimit = 1
+	p.append(plain(1)...)
+	p.expect(1, 10, Range{0, 0, 1})
+	p.use().Leave(1, false)
+	p.expect(1, 10)
+}
