@@ -10,6 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 )
 
@@ -194,5 +195,65 @@ func TestWalletsEachGetAnInputOnce(t *testing.T) {
 		b.loseCheckpoints()
 		b.up(c)
 		b.expect("2 13 3", walletKeys...)
+	})
+}
+
+func TestWalletsKeepParkedInputsWhoseStreamWasWrong(t *testing.T) {
+	for _, lost := range []bool{false, true} {
+		withBank(t, func(b *bank) {
+			routed := func(route func(string) string) framework.Component {
+				c := b.wallets()
+				framework.On(c, "in", "pay", func(key string, _ moved) string { return route(key) }, b.move)
+				return c
+			}
+			b.send("A", "pay", unlucky, 5)
+			b.send("a", "move", 2)
+			i := b.up(routed(strings.Clone))
+			b.cured.Store(true)
+			if i.stop(); lost {
+				b.up(routed(strings.ToLower))
+			} else {
+				b.run(routed(strings.ToLower), i.disk)
+			}
+			b.expect("2 13 5", "a")
+		})
+	}
+}
+
+func TestWalletsReleaseParkedInputsInOrder(t *testing.T) {
+	withBank(t, func(b *bank) {
+		c := b.wallets()
+		framework.On(c, "in", "pay", func(string, moved) string { return "a" }, b.move)
+		b.send("x", "pay", unlucky, "malformed", -1, 2, 3)
+		b.send("y", "pay", "malformed", -17)
+		i := b.up(c)
+		for _, offset := range []int64{5, 1} {
+			_, err := i.ops.DropParked(b.t.Context(), framework.ParkedChoice{Offset: &offset})
+			succeed(b.t, err)
+		}
+		b.cured.Store(true)
+		_, err := i.ops.ReplayParked(b.t.Context())
+		succeed(b.t, err)
+		b.expect("13 -1 2 3 -17", "a")
+	})
+}
+
+// An earlier release records the response to a KeyedByStream call without naming the call.
+func TestWalletsTakeNoRepeatedResponseForALateOne(t *testing.T) {
+	withBank(t, func(b *bank) {
+		i := b.up(slowCheck(b.wallets(), framework.KeyedByStream))
+		b.command(i, "a", 1)
+		time.Sleep(500 * time.Millisecond)
+		stream := b.log.Stream("wallets", "a")
+		events, _, err := stream.Read(b.t.Context(), client.ReadRequest{})
+		succeed(b.t, err)
+		_, err = stream.Append(b.t.Context(), 0, client.Event{
+			ID: event.StepID("wallets", "moved", "a"), Type: "moved", Source: event.Source("wallets"), Time: time.Now(),
+			Data: []byte(`{"N":4711}`), Extensions: []client.Attribute{{Name: "causationid", Value: events[0].ID}},
+		})
+		succeed(b.t, err)
+		if b.expect("1 4711", "a"); strings.Contains(b.rejected(i), "4711") {
+			t.Errorf("listed %s", b.rejected(i))
+		}
 	})
 }

@@ -147,7 +147,7 @@ func (c *Entity[S]) foldCalls(tx *state.Tx, row *entityRow[S], e *event.StoredEv
 		name := call.effect.Name
 		current, known := row.Calls[name]
 		request, wanted := call.request(row.State)
-		if known && !current.Done && (!wanted || c.isOutcome(tx, &call, current.Key, e)) {
+		if known && !current.Done && (!wanted || call.effect.isOutcome(tx, current.Key, e)) {
 			pendingCalls.Delete(tx, name, e.Stream)
 			current.Done = true
 			row.Calls[name] = current

@@ -70,7 +70,7 @@ func (c *Entity[S]) callNamed(name string) *call[S] {
 func (c *Entity[S]) respond(d *Decider, row *entityRow[S], r callResponse, key string) error {
 	call, current := c.callNamed(r.name), row.Calls[r.name]
 	switch {
-	case current.Key == key && current.Done:
+	case current.Key == key && current.Done, hasResponded(d.tx, d.stream, r.name, key):
 		return nil
 	case current.Key == key:
 		return call.handle(d, row.State, r)
@@ -81,16 +81,17 @@ func (c *Entity[S]) respond(d *Decider, row *entityRow[S], r callResponse, key s
 }
 
 // isOutcome reports whether an event records the response to a call.
-func (c *Entity[S]) isOutcome(tx *state.Tx, of *call[S], key string, e *event.StoredEvent) bool {
-	if key != e.Causation || of.effect.ownIDs {
-		return key == e.Causation
+func (e *Effect) isOutcome(tx *state.Tx, key string, stored *event.StoredEvent) bool {
+	return key == stored.Causation && (e.ownIDs || hasResponded(tx, stored.Stream, e.Name, key))
+}
+
+// hasResponded reports whether a KeyedByStream call has its outcome. Earlier releases do not name the call.
+func hasResponded(tx *state.Tx, stream, name, key string) bool {
+	_, found := tx.Cause(keyedCause(stream, name, key))
+	if !found {
+		_, found = tx.Cause(keyedCause(stream, "", key))
 	}
-	hasResponded := func(other call[S]) bool {
-		_, found := tx.Cause(keyedCause(e.Stream, other.effect.Name, key))
-		return found
-	}
-	// The events of earlier releases do not name their call.
-	return hasResponded(*of) || e.ID == event.StepID(c.name, e.Type, e.Stream) && !slices.ContainsFunc(c.calls, hasResponded)
+	return found
 }
 
 // WithSender returns the effect of a Call with another function in place of send, for tests. The

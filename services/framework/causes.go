@@ -77,7 +77,11 @@ func (c *Core) rememberCause(tx *state.Tx, r *client.Record, e *event.StoredEven
 	}
 	storeWatermarks(tx, r, e.Stream)
 	if !found && e.ID == event.StepID(c.definition.Name, e.Type, e.Stream) {
-		return // the event records an outcome
+		// The event records the outcome of a plain Effect, or an earlier release has not named its call.
+		if c.definition.shape != "" {
+			tx.PutCause(keyedCause(e.Stream, "", e.Causation), e.Time)
+		}
+		return
 	}
 	tx.PutCause(state.Cause{Stream: e.Stream, ID: e.Causation, Origin: string(origin)}, e.Time)
 }

@@ -83,11 +83,15 @@ func (s *session) declareEvents() (entries []logEntry, err error) {
 	return entries, nil
 }
 
-// missingField returns the first path that only one of two results of jsonFields has. JSON ignores case.
+// missingField returns the first path of fields that from has neither as a value nor with members of
+// its own. JSON ignores case.
 func missingField(fields, from []string) string {
 	for _, field := range fields {
 		path, _, _ := strings.Cut(field, " ")
-		if !slices.ContainsFunc(from, func(other string) bool { return strings.HasPrefix(strings.ToLower(other), strings.ToLower(path)+" ") }) {
+		if !slices.ContainsFunc(from, func(other string) bool {
+			rest, found := strings.CutPrefix(strings.ToLower(other), strings.ToLower(path))
+			return found && strings.IndexAny(rest, " .[{") == 0
+		}) {
 			return strings.TrimPrefix(path, ".")
 		}
 	}

@@ -3,6 +3,7 @@ package framework
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 
 	"github.com/stela-db/stela/client"
@@ -24,15 +25,21 @@ func (s *session) releaseParked(ctx context.Context) {
 	if s.core.parkedInputs.Load() == 0 {
 		return
 	}
+	select {
+	case s.releasing <- struct{}{}:
+		defer func() { <-s.releasing }()
+	case <-ctx.Done():
+		return
+	}
 	r := release{session: s}
 	var err error
 	if r.caughtUp, err = s.awaitInputs(ctx); err == nil {
 		r.retained, err = s.awaitStartOffsets(ctx, s.definition.Inputs)
 	}
 	if err == nil {
-		// An input in the queue of a stream is older than those in the queue of its key.
-		r.runQueues(ctx, true)
+		// The inputs first move from the queues of their keys to those of their streams, which sort them.
 		r.runQueues(ctx, false)
+		r.runQueues(ctx, true)
 	}
 }
 
@@ -89,12 +96,19 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 	if reason != "" {
 		return false, r.core.setParkReason(queue, *p, reason)
 	}
-	hasOtherOwner := false
-	for _, stream := range r.core.parkedTargets(queue, &in) {
-		if topicID != "" && !r.caughtUp.owns(stream) {
-			hasOtherOwner = true
-			continue
+	streams := r.core.parkedTargets(queue, &in)
+	switch {
+	case queue.Topic != r.definition.Topic:
+		return true, r.core.moveParked(queue, *p, streams)
+	case !slices.Contains(streams, queue.Key):
+		in.partition = "" // Its streams have changed, so their watermarks may have passed it.
+	case topicID != "" && !r.caughtUp.owns(queue.Key):
+		if !p.Withheld {
+			r.core.progress.setHole(&record, "", false)
 		}
+		return r.handOver(queue, p.RecordPosition)
+	}
+	for _, stream := range streams {
 		finished := make(chan error, 1)
 		r.queues.enqueue(stream, task{input: in, wasParked: true, callback: func(_ Result, err error) { finished <- err }})
 		select {
@@ -111,13 +125,35 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 			return false, err
 		}
 	}
-	if hasOtherOwner {
-		return r.handOver(queue, p.RecordPosition)
-	}
 	if !p.Withheld || len(r.core.Streams(&in)) < 2 { // Such copies share one hole among all queues.
 		r.core.setHoles(queue, p, false)
 	}
 	return true, r.core.unparkInputs(queue, []state.RecordPosition{p.RecordPosition})
+}
+
+// moveParked moves an input from the queue of its key to those of its streams.
+func (c *Core) moveParked(from state.Stream, p state.Parked, streams []string) error {
+	c.inputsMu.Lock()
+	defer c.inputsMu.Unlock()
+	tx := c.database.Begin()
+	defer tx.Discard()
+	if !tx.HasParked(state.ParkedInputs, from, p.RecordPosition) { // It was dropped in the meantime.
+		return tx.Err()
+	}
+	tx.Unpark(state.ParkedInputs, from, p.RecordPosition)
+	p.Reason = ""
+	change := int64(-1)
+	for _, stream := range streams {
+		if to := (state.Stream{Topic: c.definition.Topic, Key: stream}); !tx.HasParked(state.ParkedInputs, to, p.RecordPosition) {
+			tx.Park(state.ParkedInputs, to, p)
+			change++
+		}
+	}
+	if err := tx.Commit(); err != nil {
+		return err
+	}
+	c.count(&c.parkedInputs, change)
+	return nil
 }
 
 // handOver leaves an input to the owner of its stream, because only the owner has seen the inputs

@@ -30,7 +30,7 @@ type unwritten struct {
 	list    watermarks
 }
 
-// A holeKey has the stream "" for inputs that cannot be decoded, and may thus concern any stream.
+// A holeKey has the stream "" for inputs that may concern any stream, such as those that cannot be decoded.
 type holeKey struct {
 	partitionKey
 	stream string
@@ -65,7 +65,14 @@ func (p *progress) holesBelow(r *client.Record, stream string) (holes []int64) {
 		holes = append(holes, p.holes[key][:min(n, maxHoles+1)]...)
 	}
 	slices.Sort(holes)
-	return holes
+	return slices.Compact(holes)
+}
+
+// commonHoles returns the number of holes in a record's partition that apply to all streams.
+func (p *progress) commonHoles(r *client.Record) int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.holes[holeKeyOf(r, "")])
 }
 
 func (p *progress) unwrittenFor(draft *Draft) watermarks {
@@ -90,6 +97,10 @@ func (c *Core) setHoles(queue state.Stream, p *state.Parked, open bool) {
 	default:
 		for _, stream := range c.parkedTargets(queue, &in) {
 			c.progress.setHole(&r, stream, open)
+		}
+		// The fix may send the input to another stream. Every event pays for such holes, so they are few.
+		if len(c.Streams(&in)) == 1 && (!open || c.progress.commonHoles(&r) < maxHoles/4) {
+			c.progress.setHole(&r, "", open)
 		}
 	}
 }

@@ -181,7 +181,7 @@ func (s *Service) newSession(core *Core) *session {
 		logger: s.config.Logger, now: s.config.Now, counts: &s.counts, alarm: alarm{wake: make(wakeup, 1)},
 		initialCommands: s.config.First, monitor: logMonitor{lastResponse: s.config.Now()},
 		folded: newPosition(tx.Folded()), shared: newCheckpointLog(), slots: make(chan struct{}, maxOpenInputs),
-		catchUps: catchUps{turn: make(chan struct{}, 1)},
+		catchUps: catchUps{turn: make(chan struct{}, 1)}, releasing: make(chan struct{}, 1),
 	}
 	current.term.Store(&term{inputs: newTracker(tx.Inputs())})
 	for _, effect := range s.definition.Effects {

@@ -62,6 +62,7 @@ type session struct {
 	added        []reaction // that have checkpoints of their own; set before the first term
 	localMu      sync.Mutex // guards the database's checkpoint of the inputs
 	parkedInputs parkedPositions
+	releasing    chan struct{}          // has an element while parked inputs are released
 	othersTimers atomic.Bool            // a timer of another instance is due
 	warning      atomic.Pointer[string] // why the instances cannot share their work
 
