@@ -35,12 +35,9 @@ func (c *commandLine) calling(run operation) func(context.Context) error {
 	}
 }
 
-func (c *commandLine) callsSeveral() bool { return len(c.components) > 1 && c.component == "" }
+func (c *commandLine) callsSeveral() bool { return c.shared && c.component == "" }
 
 func (c *commandLine) componentNames() (names []string) {
-	if !c.shared {
-		return []string{c.definition.Name}
-	}
 	for _, component := range c.components {
 		names = append(names, component.Definition().Name)
 	}
@@ -50,26 +47,23 @@ func (c *commandLine) componentNames() (names []string) {
 // callEach connects to the instance at --service and runs an operation on the chosen components.
 // An operation that fails for one component still runs for the others.
 func (c *commandLine) callEach(ctx context.Context, run operation) (failed error) {
-	names := c.componentNames()
-	if c.component != "" {
-		if !slices.Contains(names, c.component) {
-			return usagef("there is no component %q: choose one of %s", c.component, strings.Join(names, ", "))
-		}
-		names = []string{c.component}
-	}
 	security, err := c.security()
 	if err != nil {
 		return err
 	}
 	instance := NewClient(c.address, nil, security)
 	defer instance.web.Close()
+	names, err := c.chooseComponents(ctx, instance)
+	if err != nil {
+		return err
+	}
 	for _, name := range names {
 		service := instance.Component(name)
 		status, err := c.identify(ctx, service, name)
 		if err != nil {
 			return errors.Join(failed, err)
 		}
-		if err = run(ctx, service, status); err != nil && c.shared {
+		if err = run(ctx, service, status.Status); err != nil && c.shared {
 			err = fmt.Errorf("%s: %w", name, err)
 		}
 		failed = errors.Join(failed, err)
@@ -77,12 +71,40 @@ func (c *commandLine) callEach(ctx context.Context, run operation) (failed error
 	return failed
 }
 
+// chooseComponents asks the instance for its components, which may differ from this program's own
+// because of another version or environment.
+func (c *commandLine) chooseComponents(ctx context.Context, instance *Client) (names []string, err error) {
+	if !c.shared {
+		return []string{c.definition.Name}, nil
+	}
+	program, err := c.identify(ctx, instance, c.definition.Name)
+	for _, component := range program.Components {
+		names = append(names, component.Service)
+	}
+	if names == nil { // The instance runs Main.
+		names = []string{program.Service}
+	}
+	switch {
+	case err != nil || c.component == "":
+		return names, err
+	case !slices.Contains(names, c.component):
+		return nil, usagef("there is no component %q: choose one of %s", c.component, strings.Join(names, ", "))
+	}
+	return []string{c.component}, nil
+}
+
+// A programStatus is the status of a service, or the name and the components of a program with MainAll.
+type programStatus struct {
+	Status
+	Components []Status `json:"components"`
+}
+
 // identify returns the status of a service and checks its name, so that a wrong port does not
 // change another service.
-func (c *commandLine) identify(ctx context.Context, service *Client, name string) (Status, error) {
+func (c *commandLine) identify(ctx context.Context, service *Client, name string) (status programStatus, err error) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	status, err := service.Status(ctx)
+	_, err = service.web.Do(ctx, web.Call{Path: "/ops/status", Into: &status})
 	problem, responded := errors.AsType[*web.Problem](err)
 	switch {
 	case responded && problem.Status == http.StatusUnauthorized:
