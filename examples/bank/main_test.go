@@ -6,10 +6,9 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"pgregory.net/rapid"
-
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/framework/frameworktest"
+	"pgregory.net/rapid"
 )
 
 func TestMoneyIsConserved(t *testing.T) {

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/framework/postgres"
 	"github.com/stela-db/stela/services/web"
