@@ -64,8 +64,11 @@ func (f *fixture) fill(events int) {
 	for n := range events {
 		key, _ := nthEvent(n, events)
 		producer.ProduceAsync(f.Context(), &client.Record{Topic: f.name, Key: []byte(key), Value: newEvent(1).Data, Headers: []client.Header{
-			{Name: "ce_specversion", Value: []byte("1.0")}, {Name: "ce_type", Value: []byte("added")}, {Name: "ce_source", Value: []byte("/test")},
-			{Name: "ce_id", Value: fmt.Appendf(nil, "%036d", n)}, {Name: "ce_time", Value: time.Now().AppendFormat(nil, time.RFC3339Nano)},
+			{Name: "ce_specversion", Value: []byte("1.0")},
+			{Name: "ce_type", Value: []byte("added")},
+			{Name: "ce_source", Value: []byte("/test")},
+			{Name: "ce_id", Value: fmt.Appendf(nil, "%036d", n)},
+			{Name: "ce_time", Value: time.Now().AppendFormat(nil, time.RFC3339Nano)},
 		}}, func(*client.Record, error) {})
 	}
 	f.check(producer.Flush(f.Context()))
