@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 )
 
 const (
@@ -36,7 +37,6 @@ type walker struct {
 	rest []byte // not read yet
 	room int    // bytes that further elements of slices and maps may take
 
-	structs map[reflect.Type][]member // the members of the types seen so far
 }
 
 // token returns the next bracket, string or literal. At the end of the text it returns closing brackets.
@@ -157,13 +157,11 @@ type member struct {
 // fieldOf returns the field that receives a member, or the zero member. Like encoding/json, it
 // ignores the case unless a name matches exactly.
 func (w *walker) fieldOf(t reflect.Type, name string) (found member) {
-	if w.structs == nil {
-		w.structs = map[reflect.Type][]member{}
+	members, known := structMembers.Load(t)
+	if !known {
+		members, _ = structMembers.LoadOrStore(t, membersOf(t))
 	}
-	if _, known := w.structs[t]; !known {
-		w.structs[t] = membersOf(t)
-	}
-	for _, m := range w.structs[t] {
+	for _, m := range members.([]member) {
 		if m.name == name {
 			return m
 		}
@@ -173,6 +171,9 @@ func (w *walker) fieldOf(t reflect.Type, name string) (found member) {
 	}
 	return found
 }
+
+// structMembers caches membersOf, which would otherwise take longer than the decoding.
+var structMembers sync.Map
 
 // membersOf lists a struct's own fields before those of embedded structs, which they hide.
 func membersOf(t reflect.Type) (members []member) {

@@ -20,7 +20,7 @@ func (c *Core) Settle(inputs client.Offsets, rejected []state.RejectedInput) err
 // an old program may fill Recorded and then set in.ID, which now belongs to StoredEvent.
 func (in *Input) withRecorded() *Input {
 	recorded := reflect.ValueOf(&in.Recorded).Elem()
-	if recorded.IsZero() {
+	if in.record != nil || recorded.IsZero() {
 		return in
 	}
 	merged := *in

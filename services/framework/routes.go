@@ -197,6 +197,9 @@ func (a *routes) read(r *web.Request, query func(*state.Tx) (any, error)) error 
 		}
 		return reached, nil
 	})
+	if missing, ok := errors.AsType[*web.Problem](problem); ok && missing.Status == http.StatusNotFound && err == nil {
+		err = a.service.Ready() // A state that has fallen behind must not deny that something exists.
+	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return web.NewProblem(http.StatusServiceUnavailable, "this instance has not reached the Consistency-Token yet").WithRetryAfter(1)

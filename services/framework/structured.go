@@ -57,7 +57,7 @@ func (s sources) unwrap(r *client.Record) error {
 		return nil
 	}
 	binary, err := inBinaryMode(*r)
-	if !s.skips(r) && (err != nil || s.skips(&binary)) {
+	if isDeclared := err == nil && !s.skips(&binary); !isDeclared && !s.skips(r) {
 		return nil
 	}
 	if err == nil {
