@@ -151,7 +151,9 @@ func TestWalletsSayWhyTheyWait(t *testing.T) {
 		c := b.wallets()
 		framework.On(c, "misspelled", "move", nil, b.move)
 		framework.Call(c, "check", func(s wallet) (int, bool) { return s.Balance, true },
-			func(_ context.Context, _ string, n int) (moved, error) { return moved{1 / n}, errors.New("wrong API key") }, b.move)
+			func(_ context.Context, _ string, n int) (moved, error) {
+				return moved{1 / n}, errors.New("wrong API key")
+			}, b.move)
 		i := b.up(c)
 		if detail := i.Status(b.t.Context()).Detail; !strings.Contains(detail, "misspelled does not exist") {
 			t.Errorf("the status says %q", detail)

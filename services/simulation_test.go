@@ -33,7 +33,8 @@ func TestSimulatedShop(t *testing.T) {
 		return frameworktest.System{
 			Components: []framework.Component{
 				order.New(order.Catalogue{Currency: event.DefaultCurrency, Prices: map[string]int64{"A": 1000}}, order.DefaultPaymentTimeout),
-				payment.New(payment.Provider{}, 1), inventory.New(inventory.DefaultRules()), shipping.New(), orderViews{},
+				payment.New(payment.Provider{}, 1), inventory.New(inventory.DefaultRules()), shipping.New(),
+				orderViews{},
 			},
 			Given: []frameworktest.Input{
 				frameworktest.Command(event.Inventory, event.DefaultWarehouse, inventory.CommandReceive, event.StockReceived{SKU: "A", Quantity: 6, Reference: "opening"}),

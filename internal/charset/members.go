@@ -36,7 +36,6 @@ func CheckMembersWithin(text []byte, into any, limit int) error {
 type walker struct {
 	rest []byte // not read yet
 	room int    // bytes that further elements of slices and maps may take
-
 }
 
 // token returns the next bracket, string or literal. At the end of the text it returns closing brackets.

@@ -38,4 +38,3 @@ func Addressable(value any) any {
 	pointer.Elem().Set(reflect.ValueOf(value))
 	return pointer.Interface()
 }
-
