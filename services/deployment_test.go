@@ -122,3 +122,16 @@ func TestWalletsStartAReactionInThePast(t *testing.T) {
 		b.expectFailure(b.up(from(time.Time{})), "already started")
 	})
 }
+
+func TestWalletsWarnOfAMemberThatTheirInputsLack(t *testing.T) {
+	withBank(t, func(b *bank) {
+		view := framework.NewReadModel[int]("view")
+		framework.Project(view, "in", "move", nil, func(*int, struct{ Cents int }) {})
+		framework.Project(view, "in", "sweep", nil, func(*int, struct{ N, Added int }) {})
+		b.send("a", "move", 1, 2)
+		b.send("a", "sweep", 1)
+		if logged := b.up(view).logged.String(); strings.Count(logged, "member=") != 1 || !strings.Contains(logged, "member=Cents") {
+			t.Errorf("logged %s", logged)
+		}
+	})
+}

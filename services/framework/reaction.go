@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"reflect"
 	"slices"
 	"strconv"
 	"time"
@@ -84,8 +85,9 @@ func (s sources) skips(r *client.Record) bool {
 // A routed event is an event of another topic with the stream or row that it concerns, "" for none.
 type routed struct {
 	named
-	target  string
-	targets []string // of OnEach, in place of target
+	target   string
+	targets  []string     // of OnEach, in place of target
+	declared reflect.Type // that the data was decoded into
 }
 
 // An unread event has a type whose JSON was not decoded, because no reaction needs it.
@@ -126,7 +128,7 @@ func subscribe[E any](s sources, topic, eventType string, target func(string, E)
 		case key == "":
 			return routed{}, errors.New("the record has no key: declare a function that takes the stream from the value")
 		}
-		return routed{named: named{eventType, bind(e, data)}, target: key}, nil
+		return routed{named: named{eventType, bind(e, data)}, target: key, declared: reflect.TypeFor[E]()}, nil
 	}
 }
 

@@ -173,11 +173,12 @@ func (a *routes) read(r *web.Request, query func(*state.Tx) (any, error)) error 
 	token := r.Header("Consistency-Token")
 	offsets, _ := history.Cut(token)
 	target, err := client.ParseOffsets(offsets)
-	valid := err == nil
 	for topic := range target {
-		valid = valid && slices.Contains(a.definition.foldedTopics(), topic)
+		if !slices.Contains(a.definition.foldedTopics(), topic) {
+			return web.NewProblem(http.StatusBadRequest, "header Consistency-Token is invalid here: it is for topic %q, which %s does not fold; read without it", topic, a.definition.Name)
+		}
 	}
-	if !valid {
+	if err != nil {
 		return web.NewProblem(http.StatusBadRequest, "header Consistency-Token is invalid: send the one from a command's response, unchanged")
 	}
 	if !a.service.hasCaughtUp() {

@@ -243,6 +243,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 
 // poll calls visit with new records until ctx ends or visit fails.
 func (s *session) poll(ctx context.Context, reader *client.Reader, limit int, visit func([]client.Record) error) error {
+	members := s.definition.newMemberCheck()
 	for {
 		records, err := reader.Poll(ctx, limit)
 		if ctx.Err() != nil {
@@ -265,6 +266,7 @@ func (s *session) poll(ctx context.Context, reader *client.Reader, limit int, vi
 		if len(records) == 0 {
 			continue
 		}
+		members.run(s, records)
 		if err := visit(records); err != nil {
 			return err
 		}

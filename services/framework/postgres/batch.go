@@ -65,6 +65,9 @@ func (b *Batch) Exec(sql string, arguments ...any) {
 		}
 	}
 	statement := b.prepare(sql)
+	if b.err == nil && invalid == nil && len(arguments) != len(statement.ParamOIDs) {
+		b.err = fmt.Errorf("a statement has %d parameters and %d arguments: %s", len(statement.ParamOIDs), len(arguments), sql)
+	}
 	if b.err != nil {
 		return
 	}

@@ -16,6 +16,7 @@ const (
 	undefinedTable = "42P01"
 	noPrivilege    = "42501"
 	invalidSQL     = "42"
+	severalRows    = "21000"
 	lockTimeout    = "55P03"
 	hasDependents  = "2BP01"
 )
@@ -25,7 +26,7 @@ var (
 	// check options, size limits, and exceptions that a function raises.
 	rejectedData = []string{"21", "22", "23", "27", "44", "54", "P0"}
 	// invalidInput are the errors for text that is not a value of its type.
-	invalidInput = []string{"22P02", "22007", "22008", "22021"}
+	invalidInput = []string{"22P02", "22003", "22007", "22008", "22021"}
 )
 
 func hasCode(err error, prefixes ...string) bool {

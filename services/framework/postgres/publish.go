@@ -92,7 +92,7 @@ func (s *store) overtake(ctx context.Context, tx pgx.Tx, published int) error {
 		switch {
 		case err != nil:
 			return err
-		case at.Parked > old.Parked:
+		case at.Parked > old.Parked && published < s.model.config.Version: // In a rollback, the other version has stopped.
 			return errors.New("it has fewer parked events; correct this version, or drop the events")
 		case at.Folded.Includes(old.Folded):
 			return nil

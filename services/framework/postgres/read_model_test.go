@@ -30,7 +30,7 @@ func TestReadModel(t *testing.T) {
 	for name, test := range map[string]func(*fixture){
 		"instances": twoInstances, "parking": parking, "erasure": erasure, "versions": versions, "rollbacks": rollback,
 		"restored": restored, "mistakes": mistakes, "plain": plainTopic, "secrets": personalValues, "drops": dropsReachVersions,
-		"frozen": frozenInstance, "chunks": longBatch,
+		"frozen": frozenInstance, "chunks": longBatch, "careless": careless,
 	} {
 		cases.Go(func() { t.Run(name, func(t *testing.T) { test(newFixture(t, name, server, cluster)) }) })
 	}
@@ -155,6 +155,7 @@ func rollback(f *fixture) {
 	f.serve(f.model(3)).ready().stop()
 	f.exec("update NAME_v2.stela_version set seen = now() - interval '2 hours'; update NAME_v3.stela_version set seen = now() - interval '2 minutes'")
 	f.add("a", 1)
+	f.add("parked", -1)
 	f.serve(f.model(1))
 	f.awaitTotals("[a 1]")
 	f.awaitRows("select right(nspname, 2) from pg_namespace where nspname like 'NAME_v%' order by 1", "[v1][v3]")
@@ -222,6 +223,24 @@ func mistakes(f *fixture) {
 	f.wantExit(f.model(1), "raise Config.Version")
 	f.exec(`update NAME_v1.stela_checkpoint set checkpoint = jsonb_set(checkpoint, '{origin,cluster}', '"earlier"')`)
 	f.wantExit(f.model(1, rename), "the log has lost: delete the PostgreSQL schema mistakes_v1 to rebuild it")
+}
+
+func careless(f *fixture) {
+	running := func(statement string) framework.Component {
+		m := postgres.NewReadModel(f.name, postgres.Config{URL: f.url, Version: 2, Tables: totalsTable})
+		postgres.Project(m, f.name, "added", func(b *postgres.Batch, _ framework.Envelope, _ added) { b.Exec(statement) })
+		return m
+	}
+	f.add("a", 1)
+	f.serve(f.model(1)).ready().stop()
+	f.exec("create table public.shared as select 1 as n")
+	for _, statement := range []string{"update shared set n = 2", "truncate shared", "update careless.totals set total = 2"} {
+		f.wantExit(running(statement), "name it without a schema")
+	}
+	f.awaitRows("select n, total from shared, NAME.totals", "[1 1]")
+	f.serve(running("select $1::int from shared")).await("status", "1 parameters and 0 arguments").stop()
+	f.exec("insert into NAME_v1.stela_checkpoint table NAME_v1.stela_checkpoint")
+	f.wantExit(f.model(1), "drop the schema to rebuild it")
 }
 
 // plainTopic covers what only Kafka producers and administrators do.

@@ -160,9 +160,14 @@ func (s *store) Close() {
 	s.pool.Close()
 }
 
+// The subquery fails if there is more than one row.
+const selectCheckpoint = `select checkpoint from stela_checkpoint where (select true from stela_checkpoint)`
+
 func scanCheckpoint(row pgx.Row) (at external.Checkpoint, err error) {
 	if err = row.Scan(&at); hasCode(err, undefinedTable) || errors.Is(err, pgx.ErrNoRows) {
 		err = external.ErrReplaced
+	} else if hasCode(err, severalRows) {
+		err = mistakef("the version's schema has two checkpoints, so a restore has added rows to existing tables: drop the schema to rebuild it")
 	}
 	return at, err
 }
@@ -171,7 +176,7 @@ func scanCheckpoint(row pgx.Row) (at external.Checkpoint, err error) {
 func (s *store) Checkpoint(ctx context.Context) (external.Checkpoint, error) {
 	return scanCheckpoint(s.pool.QueryRow(ctx, `
 		with alive as (update stela_version set seen = now() where seen < now() - interval '5 seconds')
-		select checkpoint from stela_checkpoint`))
+		`+selectCheckpoint))
 }
 
 // Bind implements external.Store.
@@ -198,7 +203,7 @@ func (s *store) check(at *external.Checkpoint, least client.Offsets) error {
 func (s *store) write(ctx context.Context, least client.Offsets, change func(pgx.Tx, *external.Checkpoint) error) (at external.Checkpoint, err error) {
 	// A deferred constraint would make the result depend on where a batch happens to end.
 	err = pgx.BeginTxFunc(ctx, s.pool, pgx.TxOptions{BeginQuery: "begin; set constraints all immediate; set local lock_timeout = '5s'"}, func(tx pgx.Tx) error {
-		if at, err = scanCheckpoint(tx.QueryRow(ctx, `select checkpoint from stela_checkpoint for update`)); err != nil {
+		if at, err = scanCheckpoint(tx.QueryRow(ctx, selectCheckpoint+" for update")); err != nil {
 			return err
 		}
 		if err := s.check(&at, least); err != nil {
@@ -207,7 +212,16 @@ func (s *store) write(ctx context.Context, least client.Offsets, change func(pgx
 		if err := change(tx, &at); err != nil {
 			return err
 		}
-		_, err := tx.Exec(ctx, `update stela_checkpoint set checkpoint = $1 where checkpoint <> $1`, at)
+		// The locks show every table that was written, also through a view or a trigger.
+		var outside *string
+		err := tx.QueryRow(ctx, `with saved as (update stela_checkpoint set checkpoint = $1 where checkpoint <> $1)
+			select min(relnamespace::regnamespace || '.' || relname) from pg_class
+			where oid = any(array(select relation from pg_locks where pid = pg_backend_pid() and mode in ('RowExclusiveLock', 'AccessExclusiveLock')))
+			and relkind in ('r', 'p', 'f') and relpersistence <> 't' and relnamespace not in (to_regnamespace($2), 'pg_catalog'::regnamespace)`,
+			at, quote(s.schema)).Scan(&outside)
+		if outside != nil {
+			return mistakef("a projection writes to %s, where each rebuild and version would count the events again: create the table in Config.Tables, and name it without a schema", *outside)
+		}
 		return err
 	})
 	if hasCode(err, lockTimeout) {
