@@ -18,7 +18,11 @@ var walletSeeds = flag.Uint64("wallets.seeds", 2, "how many seeds TestWalletsUnd
 // The simulator only models parking, checkpoints and ownership, so this test runs the real ones. All
 // inputs are in one partition, so the guarantee allows exactly one result.
 func TestWalletsUnderRandomFaults(t *testing.T) {
+	seeds := []uint64{146} // A former owner decided again on its copy of a refused input.
 	for seed := range *walletSeeds {
+		seeds = append(seeds, seed)
+	}
+	for _, seed := range seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			withBank(t, func(b *bank) { b.runRandomly(rand.New(rand.NewPCG(seed, 1))) })
 		})

@@ -121,3 +121,15 @@ func (t track) entry(c checkpoint) logEntry {
 	}
 	return logEntry{Partition: t.partition, Checkpoint: &c}
 }
+
+// tracks has one checkpoint of each track.
+type tracks map[track]checkpoint
+
+// need reports whether a partition still has to decide on an input.
+func (t tracks) need(partition int32, in *Input) bool {
+	c, added := t[track{partition, in.reaction()}]
+	if !added {
+		c = t[track{partition: partition}]
+	}
+	return c.needs(positionOf(in.record))
+}

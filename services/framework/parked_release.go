@@ -107,6 +107,8 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 			r.core.progress.setHole(&record, "", false)
 		}
 		return r.handOver(queue, p.RecordPosition)
+	case topicID != "" && !r.caughtUp.inherited.need(client.PartitionOf(queue.Key, r.caughtUp.partitions), &in):
+		streams = nil // Another owner has decided on its own copy.
 	}
 	for _, stream := range streams {
 		finished := make(chan error, 1)

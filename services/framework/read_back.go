@@ -13,11 +13,11 @@ import (
 // difference. Nil equals empty, and types that encode themselves are compared by their JSON.
 func firstLoss(written, read reflect.Value) (path string, lost bool) {
 	switch t := written.Type(); {
-	case (t.Kind() <= reflect.Float64 || t.Kind() == reflect.String) && written.Equal(read):
+	case written.CanInterface() && reflect.DeepEqual(written.Interface(), read.Interface()):
 		return "", false
 	case written.CanInterface() && (t.Kind() == reflect.Interface || t.PkgPath() != "" && hasOwnJSON(t)):
 		isPersonal := t.PkgPath() == reflect.TypeFor[personal.Keys]().PkgPath() // It is read back encrypted.
-		return "", !isPersonal && !reflect.DeepEqual(written.Interface(), read.Interface()) && !haveSameJSON(written.Interface(), read.Interface())
+		return "", !isPersonal && !haveSameJSON(written.Interface(), read.Interface())
 	case t.Kind() == reflect.Struct:
 		for i := range t.NumField() {
 			if path, lost := firstLoss(written.Field(i), read.Field(i)); lost && t.Field(i).Tag.Get("json") != "-" {

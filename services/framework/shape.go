@@ -10,7 +10,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
@@ -55,16 +54,7 @@ func jsonFields(t reflect.Type) (fields []string) {
 }
 
 // hasOwnJSON reports whether a type's methods encode it.
-func hasOwnJSON(t reflect.Type) bool {
-	has, known := ownJSON.Load(t)
-	if !known {
-		has, _ = ownJSON.LoadOrStore(t, isMarshaler(reflect.PointerTo(t)))
-	}
-	return has.(bool)
-}
-
-// ownJSON caches hasOwnJSON, since every appended event asks for it.
-var ownJSON sync.Map
+func hasOwnJSON(t reflect.Type) bool { return isMarshaler(reflect.PointerTo(t)) }
 
 func isMarshaler(t reflect.Type) bool {
 	return t.Implements(reflect.TypeFor[json.Marshaler]()) || t.Implements(reflect.TypeFor[encoding.TextMarshaler]())

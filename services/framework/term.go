@@ -16,21 +16,16 @@ import (
 type term struct {
 	partitions  int32 // of the topic; 0 before the first assignment
 	owned       map[int32]bool
-	checkpoints map[track]checkpoint // of the owned partitions, as of the term's start
-	topicIDs    map[string]string    // nil until the checkpoints are known
+	checkpoints tracks            // of the owned partitions, as of the term's start
+	inherited   tracks            // the same as the log had them, with the parked inputs that the database has too
+	topicIDs    map[string]string // nil until the checkpoints are known
 	inputs      *tracker
 }
 
 // needs reports whether this instance has to look at an input for a stream. An input whose stream
 // is unknown, "", may concern any partition.
 func (t *term) needs(stream string, in *Input) bool {
-	needs := func(partition int32) bool {
-		c, added := t.checkpoints[track{partition, in.reaction()}]
-		if !added {
-			c = t.checkpoints[track{partition: partition}]
-		}
-		return t.owned[partition] && c.needs(positionOf(in.record))
-	}
+	needs := func(partition int32) bool { return t.owned[partition] && t.checkpoints.need(partition, in) }
 	if stream != "" {
 		return needs(client.PartitionOf(stream, t.partitions))
 	}
@@ -113,7 +108,7 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 	if err != nil {
 		return nil, err
 	}
-	t := &term{partitions: assigned.partitions, owned: assigned.owned, checkpoints: map[track]checkpoint{}, topicIDs: map[string]string{}}
+	t := &term{partitions: assigned.partitions, owned: assigned.owned, checkpoints: tracks{}, inherited: tracks{}, topicIDs: map[string]string{}}
 	for _, topic := range slices.Concat(d.Inputs, []string{d.Topic}) {
 		t.topicIDs[topic] = s.topicID(topic)
 	}
@@ -139,6 +134,7 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 		if !end.Includes(c.Offsets) {
 			c, resets = checkpoint{TopicIDs: t.topicIDs}, append(resets, track.entry(checkpoint{}))
 		}
+		t.inherited[track] = c
 		if !track.isAdded() {
 			// Parked inputs below the database's checkpoint are in the database.
 			c = c.advance(local, nil)
