@@ -8,7 +8,6 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"sync"
 )
 
 const (
@@ -36,6 +35,8 @@ func CheckMembersWithin(text []byte, into any, limit int) error {
 type walker struct {
 	rest []byte // not read yet
 	room int    // bytes that further elements of slices and maps may take
+
+	structs map[reflect.Type][]member // the members of the types seen so far
 }
 
 // token returns the next bracket, string or literal. At the end of the text it returns closing brackets.
@@ -156,11 +157,13 @@ type member struct {
 // fieldOf returns the field that receives a member, or the zero member. Like encoding/json, it
 // ignores the case unless a name matches exactly.
 func (w *walker) fieldOf(t reflect.Type, name string) (found member) {
-	members, known := structMembers.Load(t)
-	if !known {
-		members, _ = structMembers.LoadOrStore(t, membersOf(t))
+	if w.structs == nil {
+		w.structs = map[reflect.Type][]member{}
 	}
-	for _, m := range members.([]member) {
+	if _, known := w.structs[t]; !known {
+		w.structs[t] = membersOf(t)
+	}
+	for _, m := range w.structs[t] {
 		if m.name == name {
 			return m
 		}
@@ -171,13 +174,14 @@ func (w *walker) fieldOf(t reflect.Type, name string) (found member) {
 	return found
 }
 
-// structMembers caches membersOf, which would otherwise take longer than the decoding.
-var structMembers sync.Map
-
 // membersOf lists a struct's own fields before those of embedded structs, which they hide.
 func membersOf(t reflect.Type) (members []member) {
-	fields := reflect.VisibleFields(t)
-	slices.SortStableFunc(fields, func(a, b reflect.StructField) int { return len(a.Index) - len(b.Index) })
+	fields := slices.AppendSeq(make([]reflect.StructField, 0, t.NumField()), t.Fields())
+	if slices.ContainsFunc(fields, func(f reflect.StructField) bool { return f.Anonymous }) { // The search takes longer than the decoding.
+		fields = reflect.VisibleFields(t)
+		slices.SortStableFunc(fields, func(a, b reflect.StructField) int { return len(a.Index) - len(b.Index) })
+	}
+	members = make([]member, 0, len(fields))
 	for _, f := range fields {
 		name, _, _ := strings.Cut(f.Tag.Get("json"), ",")
 		if f.IsExported() && name != "-" && (name != "" || !f.Anonymous) {
