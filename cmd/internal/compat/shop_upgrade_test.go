@@ -197,10 +197,12 @@ func loggedCheckpoints(ctx context.Context, log *client.Client, service string) 
 	err = log.Replay(ctx, client.ReplayRequest{To: end, Visit: func(r client.Record) error {
 		var entry struct {
 			Partition  int32
-			Checkpoint struct{ Offsets client.Offsets }
+			Checkpoint *struct{ Offsets client.Offsets }
 		}
 		err := json.Unmarshal(r.Value, &entry)
-		logged[entry.Partition] = entry.Checkpoint.Offsets
+		if entry.Checkpoint != nil { // The topic also has declarations.
+			logged[entry.Partition] = entry.Checkpoint.Offsets
+		}
 		return err
 	}})
 	return logged, err
