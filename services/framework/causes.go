@@ -172,11 +172,11 @@ func (s *session) skipRemovedCauses(ctx context.Context) error {
 // isOwnAppend reports whether the folded events of a draft are the draft's own. The log takes an
 // append for a repetition by its ids alone, so they may also be those of another instance that
 // decided at another time, or on another input with the same id.
-func (c *Core) isOwnAppend(draft *Draft, inputs []Input) (bool, error) {
+func (c *Core) isOwnAppend(draft *Draft, inputs []*Input) (bool, error) {
 	tx := c.database.Begin()
 	defer tx.Discard()
 	for i, verdict := range draft.Verdicts {
-		if cause, remembered := c.causeOf(draft.Stream, &inputs[i]); remembered && verdict.Events > 0 {
+		if cause, remembered := c.causeOf(draft.Stream, inputs[i]); remembered && verdict.Events > 0 {
 			if at, found := tx.Cause(cause); !found || !at.Equal(draft.Events[0].Time) {
 				return false, tx.Err()
 			}

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -19,6 +20,15 @@ func TestCausesInARecreatedTopic(t *testing.T) {
 			if cause, _ := c.causeOf("a", &next); (cause == first) != wantSame {
 				t.Errorf("id %q: causes %+v and %+v, want the same: %t", id, first, cause, wantSame)
 			}
+		}
+	}
+}
+
+// The ids are in the log, so they must stay those of earlier releases.
+func TestUntrustedIDsAreStable(t *testing.T) {
+	for _, text := range []string{"", "/a b-1", `"`, `\`, "\n", "\x7f", "é\u200b", "\xff"} {
+		if untrustedID(&event.StoredEvent{Topic: "t", Stream: "s", Source: text}, text) != event.StepID("t", fmt.Sprintf("%q %q", text, text), "s") {
+			t.Errorf("the id for %q has changed", text)
 		}
 	}
 }

@@ -125,11 +125,15 @@ type Verdict struct {
 // Decide decides on inputs of one stream, each on the state that results from the previous ones, so that all events can
 // be appended together. It skips an input that the stream has already decided on.
 func (c *Core) Decide(stream string, inputs []Input, now time.Time) (Draft, error) {
-	return c.decide(context.Background(), stream, inputs, now)
+	pointers := make([]*Input, len(inputs))
+	for i := range inputs {
+		pointers[i] = &inputs[i]
+	}
+	return c.decide(context.Background(), stream, pointers, now)
 }
 
 // decide is Decide with a context, which ends the wait for the keys of personal data.
-func (c *Core) decide(ctx context.Context, stream string, inputs []Input, now time.Time) (Draft, error) {
+func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now time.Time) (Draft, error) {
 	if c.openErr != nil {
 		return Draft{}, c.openErr
 	}

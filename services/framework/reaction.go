@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -186,5 +187,14 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 // untrustedID returns the id of an input from any writer, whose own id is unique only for its source
 // and stream.
 func untrustedID(e *event.StoredEvent, id string) string {
-	return event.StepID(e.Topic, strconv.Quote(e.Source)+" "+strconv.Quote(id), e.Stream)
+	return event.StepID(e.Topic, `"`+escape(e.Source)+`" "`+escape(id)+`"`, e.Stream)
+}
+
+// escape is strconv.Quote without the quotes, and without its cost for ordinary ids.
+func escape(text string) string {
+	if !strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' || r == '"' || r == '\\' }) {
+		return text
+	}
+	quoted := strconv.Quote(text)
+	return quoted[1 : len(quoted)-1]
 }

@@ -233,9 +233,9 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 	if ctx.Err() != nil { // An earlier input may have no decision, and a watermark must not pass it.
 		return nil, context.Cause(ctx)
 	}
-	inputs := make([]Input, len(tasks))
+	inputs := make([]*Input, len(tasks))
 	for i := range tasks {
-		inputs[i] = tasks[i].input
+		inputs[i] = &tasks[i].input
 	}
 	draft, err := s.core.decide(ctx, stream, inputs, s.now())
 	if err == nil && draft.needsConfirmation() {
@@ -261,7 +261,7 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 			appended.FirstVersion += n
 			appended.FirstOffset += n
 		}
-		if in := &inputs[i]; verdict.Refusal != "" && !tasks[i].isCommand() { // a command's caller gets the reason
+		if in := inputs[i]; verdict.Refusal != "" && !tasks[i].isCommand() { // a command's caller gets the reason
 			if in.Time.IsZero() {
 				in.Time = s.now().UTC()
 			}
@@ -313,7 +313,7 @@ func (s *session) catchUp(ctx context.Context) error {
 }
 
 // appendDraft appends the events of a draft and waits until they are folded.
-func (s *session) appendDraft(ctx context.Context, draft *Draft, inputs []Input) (client.AppendResult, error) {
+func (s *session) appendDraft(ctx context.Context, draft *Draft, inputs []*Input) (client.AppendResult, error) {
 	topic := s.definition.Topic
 	appended, err := s.client.Stream(topic, draft.Stream).Append(ctx, draft.Expected, draft.Events...)
 	var conflict *client.ConflictError

@@ -59,6 +59,9 @@ func (r *recentValues) remember(key, value []byte, commit uint64) {
 }
 
 func (r *recentValues) put(key string, value []byte) {
+	if key[0] == spaceCause { // Only a repeated input reads a cause again.
+		return
+	}
 	if r.young == nil || r.bytes > recentBytes {
 		r.young, r.old, r.bytes = make(map[string]recentValue, len(r.young)), r.young, 0
 	}
