@@ -86,17 +86,20 @@ func advanceStreams(ctx context.Context, tx pgx.Tx, streams map[pgtype.UUID]*str
 	ids, added := make([]pgtype.UUID, 0, len(streams)), make([]int64, 0, len(streams))
 	for id, s := range streams {
 		ids, added = append(ids, id), append(added, s.added)
+		s.next = 0
 	}
 	var id pgtype.UUID
 	var count int64
 	var erased bool
-	rows, _ := tx.Query(ctx, `insert into stela_streams as s (id, events) select unnest($1::uuid[]), unnest($2::bigint[])
-		on conflict (id) do update set events = s.events + excluded.events returning id, events, erased`, ids, added)
+	rows, _ := tx.Query(ctx, `select * from stela_advance($1, $2)`, ids, added)
 	_, err := pgx.ForEachRow(rows, []any{&id, &count, &erased}, func() error {
 		s := streams[id]
 		s.next, s.erased = count-s.added, erased
 		return nil
 	})
+	if err == nil {
+		err = insertStreams(ctx, tx, streams)
+	}
 	if err != nil || !anyParked {
 		return err
 	}
@@ -105,6 +108,21 @@ func advanceStreams(ctx context.Context, tx pgx.Tx, streams map[pgtype.UUID]*str
 		streams[id].parked = count
 		return nil
 	})
+	return err
+}
+
+// insertStreams adds the streams without earlier events. The checkpoint's lock keeps other writers
+// out, so this needs no upsert, which would lock each row before its update.
+func insertStreams(ctx context.Context, tx pgx.Tx, streams map[pgtype.UUID]*stream) (err error) {
+	var rows [][]any
+	for id, s := range streams {
+		if s.next == 0 {
+			rows = append(rows, []any{id, s.added})
+		}
+	}
+	if len(rows) > 0 {
+		_, err = tx.CopyFrom(ctx, pgx.Identifier{"stela_streams"}, []string{"id", "events"}, pgx.CopyFromRows(rows))
+	}
 	return err
 }
 

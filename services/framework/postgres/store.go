@@ -31,11 +31,15 @@ var reservedName = regexp.MustCompile(`^(pg_.*|public|information_schema)$|` + v
 
 const versionSuffix = `_(v|rebuild)[0-9]+$`
 
-// Half-empty pages let PostgreSQL update a stream's row without touching the index.
+// Half-empty pages let PostgreSQL update a stream's row without touching the index. The settings of
+// stela_advance make it use that index, even while the statistics are those of an empty table.
 const ownTables = `
 create table stela_checkpoint (checkpoint jsonb not null);
 insert into stela_checkpoint values ('{"folded": {}}');
 create table stela_streams (id uuid primary key, events bigint not null, erased boolean not null default false) with (fillfactor = 50);
+create function stela_advance(ids uuid[], added bigint[]) returns setof stela_streams language sql
+	set enable_seqscan = off set enable_hashjoin = off set enable_mergejoin = off set jit = off
+	as 'update stela_streams s set events = s.events + u.n from unnest(ids, added) u (id, n) where s.id = u.id returning s.*';
 create table stela_parked (stream uuid, sequence bigserial, record bytea not null, primary key (stream, sequence));
 create table stela_version (version integer not null, fingerprint text not null, seen timestamptz not null default now())`
 
