@@ -6,12 +6,15 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"regexp"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
 )
 
 var notInTopicName = regexp.MustCompile(`[^a-zA-Z0-9._-]`)
@@ -28,6 +31,8 @@ type logEntry struct {
 	Added      *addedCheckpoint  `json:"added,omitempty"`
 	Reaction   *declaredReaction `json:"reaction,omitempty"`
 	Event      *declaredEvent    `json:"event,omitempty"`
+	Routing    *routingSamples   `json:"routing,omitempty"`
+	Route      *declaredRoute    `json:"route,omitempty"`
 }
 
 // An addedCheckpoint is that of an added reaction.
@@ -46,6 +51,10 @@ func (e logEntry) key() []byte {
 		return fmt.Appendf(nil, "reaction/%s", e.Reaction.reaction)
 	case e.Event != nil:
 		return fmt.Appendf(nil, "event/%s", e.Event.Type)
+	case e.Routing != nil:
+		return fmt.Appendf(nil, "routing/%s", e.Routing.reaction)
+	case e.Route != nil:
+		return fmt.Appendf(nil, "route/%s/%d/%s", e.Route.reaction, e.Route.From.UnixNano(), e.Route.Voter)
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
 }
@@ -63,12 +72,14 @@ type checkpointLog struct {
 	drops       map[drop]bool
 	reactions   map[reaction]declaredReaction
 	events      map[string]declaredEvent
+	samples     map[reaction]*routingSamples
+	routes      declaredRoutes
 }
 
 func newCheckpointLog() *checkpointLog {
 	return &checkpointLog{
 		checkpoints: map[track]checkpoint{}, seen: map[int32]time.Time{}, drops: map[drop]bool{},
-		reactions: map[reaction]declaredReaction{}, events: map[string]declaredEvent{},
+		reactions: map[reaction]declaredReaction{}, events: map[string]declaredEvent{}, samples: map[reaction]*routingSamples{},
 	}
 }
 
@@ -92,6 +103,12 @@ func (l *checkpointLog) apply(r *client.Record) {
 	if entry.Event != nil {
 		l.events[entry.Event.Type] = *entry.Event
 	}
+	if entry.Routing != nil {
+		l.samples[entry.Routing.reaction] = entry.Routing
+	}
+	if entry.Route != nil {
+		l.routes = l.routes.with(*entry.Route)
+	}
 	if entry.Drop != nil {
 		l.drops[*entry.Drop] = true
 		l.dropped.Store(int64(len(l.drops)))
@@ -102,6 +119,24 @@ func (l *checkpointLog) checkpoint(t track) (checkpoint, time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.checkpoints[t], l.seen[t.partition]
+}
+
+func (l *checkpointLog) declaredRoutes() declaredRoutes {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.routes
+}
+
+// parkedAnywhere returns a test for the inputs that this or another instance may have parked.
+func (l *checkpointLog) parkedAnywhere(here []state.RecordPosition) func(state.RecordPosition) bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	listing := slices.DeleteFunc(slices.Collect(maps.Values(l.checkpoints)), func(c checkpoint) bool { return len(c.Parked) == 0 })
+	return func(p state.RecordPosition) bool {
+		return hasPosition(here, p) || slices.ContainsFunc(listing, func(c checkpoint) bool {
+			return hasPosition(c.Parked, p) || len(c.Parked) == maxListedParked && c.needs(p)
+		})
+	}
 }
 
 // load reads the topic up to its end.

@@ -69,7 +69,7 @@ func (s *session) saveProgress(ctx context.Context) error {
 			local = combine(local, logged.resume(nil), lower)
 		}
 	}
-	var entries []logEntry
+	entries := s.sampler.due(s.shared.parkedAnywhere(parked))
 	for track, start := range t.checkpoints {
 		logged, _ := s.logged(t, track)
 		c := start.advance(track.restrict(read), parked).bounded().within(t.topicIDs, s.definition.Topic)

@@ -43,6 +43,11 @@ func (s *session) declare(ctx context.Context, partitions int32) error {
 		if known && hasStart && declared.Added && (declared.Start == nil || start.Before(*declared.Start)) {
 			return fmt.Errorf("%s: the reaction to %s has already started at a later event, and its streams cannot go back: restore its previous StartAt, or remove the call", d.Name, r)
 		}
+		routes, err := s.declareRoutes(r, known)
+		if err != nil {
+			return err
+		}
+		entries = append(entries, routes...)
 		if !known {
 			declared = declaredReaction{reaction: r, Added: hasStart || len(log.reactions) > 0}
 			if hasStart {
@@ -58,6 +63,9 @@ func (s *session) declare(ctx context.Context, partitions int32) error {
 		if declared.Added {
 			s.added = append(s.added, r)
 		}
+	}
+	if err := s.checkRouting(ctx); err != nil {
+		return err
 	}
 	return s.awaitPublished(ctx, entries)
 }

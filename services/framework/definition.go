@@ -68,6 +68,8 @@ type Definition struct {
 	hasIndexes  bool                   // which a release without shapes does not maintain
 	eventFields map[string][]string    // the jsonFields of each event type
 	starts      map[reaction]time.Time // from StartAt
+	routes      map[reaction][]reroute // from Reroute, oldest first
+	routers     []any                  // the functions that choose streams
 
 	personal personalTypes
 	keys     *personal.Keys // nil unless personal.used

@@ -39,6 +39,8 @@ type Entity[S any] struct {
 	calls     []call[S]
 	personal  personalTypes
 	starts    map[reaction]time.Time
+	routes    map[reaction][]reroute
+	routers   []any
 	fields    map[string][]string // of each event type that JSON decodes by its fields
 	shape     []string            // describes each declaration that the rows depend on
 }
@@ -63,7 +65,8 @@ func NewEntity[S any](name string) *Entity[S] {
 		topic: client.EventStoreTopic(name, entityPartitions), trusted: map[string]*trustedTopic{},
 		decoders: map[string]func([]byte) (event.Event, error){}, folds: map[string]func(Folder, *S, any){},
 		names: map[reflect.Type]string{}, commands: map[string]func([]byte) (handler[S], error){}, sources: sources{},
-		starts: map[reaction]time.Time{}, fields: map[string][]string{}, shape: []string{"entity " + name + " " + describeType(reflect.TypeFor[S]())},
+		starts: map[reaction]time.Time{}, routes: map[reaction][]reroute{}, fields: map[string][]string{},
+		shape: []string{"entity " + name + " " + describeType(reflect.TypeFor[S]())},
 	}
 	declare[S](&c.personal)
 	return c
@@ -157,6 +160,7 @@ func (c *Entity[S]) Definition() Definition {
 		Decoders: map[string]event.Decoder{c.topic.Name: {Writer: c.name, Types: c.decoders}},
 		Fold:     c.fold, Stream: targetOf, Erase: c.erase,
 		shape: strings.Join(slices.Sorted(slices.Values(c.shape)), "\n"), eventFields: c.fields, starts: c.starts,
+		routes: c.routes, routers: c.routers,
 		DecideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 			return c.decide(context.Background(), nil, tx, in, now)
 		},

@@ -76,6 +76,9 @@ func (c *Core) readInput(r *client.Record, topicID string) (in Input, reason str
 	if start, set := c.definition.starts[in.reaction()]; set && r.Time.Before(start) {
 		in.Data, err = unread(in.Type), nil
 	}
+	if err == nil {
+		err = c.definition.reroute(&in)
+	}
 	return in, parkReason(&in.StoredEvent, err)
 }
 

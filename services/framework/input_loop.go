@@ -72,8 +72,14 @@ func (s *session) admit(ctx context.Context, t *term, r *client.Record) (in Inpu
 	if err := errors.Join(s.core.countForeignInput(r, in.StoredEvent), s.forgetErased(ctx, t, r)); err != nil {
 		return in, nil, err
 	}
+	if err := s.agreeOnRoutes(ctx, &in); err != nil {
+		return in, nil, err
+	}
 	if reason == "" {
 		streams = s.core.Streams(&in)
+	}
+	if len(streams) > 0 {
+		s.sampler.add(in.reaction(), [2]string{t.topicIDs[r.Topic], t.topicIDs[s.definition.Topic]}, sampleOf(r, streams))
 	}
 	isNeeded := len(streams) == 0 && t.needs("", &in)
 	streams = slices.DeleteFunc(slices.Clone(streams), func(stream string) bool { return !t.needs(stream, &in) })

@@ -22,13 +22,15 @@ import (
 // aborted transactions are left out. See StartAt for where a reaction starts.
 //
 // stream returns the stream to decide on, given the record's key, or "" to skip the event. If
-// stream is nil, it is the key. A refusal is recorded as a rejected input. An event that is not
-// JSON of type E, or whose handler fails, is parked. Trust makes these rules stricter for a topic.
+// stream is nil, it is the key. Its result must depend on nothing else, and later releases change it
+// with Reroute. A refusal is recorded as a rejected input. An event that is not JSON of type E, or
+// whose handler fails, is parked. Trust makes these rules stricter for a topic.
 func On[S, E any](c *Entity[S], topic, eventType string, stream func(key string, e E) string, handle func(d *Decider, s S, e E) error) {
 	if topic == c.topic.Name {
 		mistake("%s cannot react to its own topic: append both events in one decision, or use a second entity", c.name)
 	}
 	declareRecord[E](&c.personal, topic, eventType)
+	c.routers = append(c.routers, stream)
 	subscribe(c.sources, topic, eventType, stream, func(e E, data []byte) any {
 		return bindInput(e, func() (E, error) { return unmarshal[E](eventType, data) }, handle)
 	})
@@ -41,6 +43,7 @@ func OnEach[S, E any](c *Entity[S], topic, eventType string, streams func(key st
 		mistake("OnEach for type %q needs a function that returns the streams", eventType)
 	}
 	On(c, topic, eventType, func(string, E) string { return "" }, handle)
+	c.routers = append(c.routers, streams)
 	read := c.sources[topic][eventType]
 	c.sources[topic][eventType] = func(key string, data []byte) (r routed, err error) {
 		defer recoverRouting(&err)
@@ -48,9 +51,13 @@ func OnEach[S, E any](c *Entity[S], topic, eventType string, streams func(key st
 			return r, err
 		}
 		e, err := unmarshal[E](eventType, data)
-		r.targets = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(streams(key, e)))), func(s string) bool { return s == "" })
+		r.targets = distinctStreams(streams(key, e))
 		return r, err
 	}
+}
+
+func distinctStreams(streams []string) []string {
+	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(streams))), func(s string) bool { return s == "" })
 }
 
 // StartAt makes a reaction get the records whose timestamps are at or after a fixed time, even if
@@ -89,6 +96,7 @@ type routed struct {
 	target   string
 	targets  []string     // of OnEach, in place of target
 	declared reflect.Type // that the data was decoded into
+	data     []byte
 }
 
 // An unread event has a type whose JSON was not decoded, because no reaction needs it.
@@ -129,7 +137,7 @@ func subscribe[E any](s sources, topic, eventType string, target func(string, E)
 		case key == "":
 			return routed{}, errors.New("the record has no key: declare a function that takes the stream from the value")
 		}
-		return routed{named: named{eventType, bind(e, data)}, target: key, declared: reflect.TypeFor[E]()}, nil
+		return routed{named: named{eventType, bind(e, data)}, target: key, declared: reflect.TypeFor[E](), data: data}, nil
 	}
 }
 

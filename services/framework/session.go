@@ -60,6 +60,7 @@ type session struct {
 	term         atomic.Pointer[term]
 	shared       *checkpointLog
 	added        []reaction // that have checkpoints of their own; set before the first term
+	sampler      sampler
 	localMu      sync.Mutex // guards the database's checkpoint of the inputs
 	parkedInputs parkedPositions
 	releasing    chan struct{}          // has an element while parked inputs are released
