@@ -39,6 +39,7 @@ import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/services/internal/feed"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/internal/roles"
 	"github.com/stela-db/stela/services/inventory"
@@ -236,6 +237,9 @@ func Run(ctx context.Context, config Config) error {
 	defer closeAll()
 	if config, err = config.startOrProxyProvider(ctx); err != nil {
 		return err
+	}
+	if len(config.Roles) > 1 {
+		ctx = feed.Share(ctx)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -206,7 +206,7 @@ func (s *session) warn(cause error, format string, args ...any) {
 // followCheckpoints reads new records of the checkpoint topic until ctx ends.
 func (s *session) followCheckpoints(ctx context.Context) error {
 	from, _ := s.shared.read.current()
-	reader, err := s.reader(from)
+	reader, err := s.reader(ctx, from)
 	if err != nil {
 		return err
 	}

@@ -187,7 +187,7 @@ func (s *session) copyCheckpoint(at external.Checkpoint) error {
 // readExternal decodes the next records while the database works on the previous ones.
 func (s *session) readExternal(ctx context.Context, from client.Offsets, decoded chan<- []external.Event) error {
 	defer close(decoded)
-	reader, err := s.reader(from)
+	reader, err := s.reader(ctx, from)
 	if err == nil {
 		defer reader.Close()
 		err = s.poll(ctx, reader, maxExternalRecords, func(records []client.Record) error {

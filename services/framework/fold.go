@@ -150,6 +150,9 @@ func (c *Core) foldInto(tx *state.Tx, records []client.Record, lastErr error) (d
 // foldOne folds a record, or parks it, for the given reason or because its stream is parked. It
 // returns the change in the number of parked events. An error is from Fold.
 func (c *Core) foldOne(tx *state.Tx, r *client.Record, reason string, anyParked bool) (parked int64, err error) {
+	if r.Marker {
+		return 0, nil
+	}
 	e, err := c.decode(r)
 	e.Version = -1
 	if e.Stream != "" {

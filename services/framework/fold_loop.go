@@ -5,10 +5,11 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/internal/feed"
 )
 
 // runFold folds new records until ctx ends. An error ends the session.
-func (s *session) runFold(ctx context.Context, reader *client.Reader) {
+func (s *session) runFold(ctx context.Context, reader feed.Source) {
 	err := s.poll(ctx, reader, maxFoldRecords, func(records []client.Record) error {
 		if err := s.core.Fold(records); err != nil {
 			return err

@@ -19,7 +19,7 @@ func (s *session) readInputs(ctx context.Context, t *term) error {
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
-	reader, err := s.reader(t.inputs.checkpoints())
+	reader, err := s.reader(ctx, t.inputs.checkpoints())
 	if err != nil {
 		return err
 	}

@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/services/internal/feed"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/web"
 )
@@ -102,7 +103,7 @@ func (c *commandLine) serveAll(ctx context.Context, host Host) error {
 	}
 	router.web.Protect(gatekeeper.New(host.Cluster, permissions, host.Logger))
 
-	ctx, stop := context.WithCancel(ctx)
+	ctx, stop := context.WithCancel(feed.Share(ctx))
 	defer stop()
 	failures := make([]error, len(tasks))
 	var running sync.WaitGroup

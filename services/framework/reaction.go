@@ -159,7 +159,7 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 	e.Type, e.Source, e.Value = text(event.HeaderType), text(event.HeaderSource), r.Value
 	e.Data = unread(e.Type)
 	read, wanted := s[r.Topic][e.Type]
-	if !wanted || r.Marker {
+	if !wanted {
 		return nil
 	}
 	if id := text(event.HeaderID); id == "" {

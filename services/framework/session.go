@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/feed"
 )
 
 // Limits of a session.
@@ -164,7 +165,7 @@ func (s *session) work(ctx context.Context) error {
 	if err := s.recoverCauses(ctx); err != nil {
 		return err
 	}
-	reader, err := s.reader(atCheckpoints(end, folded))
+	reader, err := s.reader(ctx, atCheckpoints(end, folded))
 	if err != nil {
 		return err
 	}
@@ -243,7 +244,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 // poll calls visit with new records until ctx ends or visit fails.
-func (s *session) poll(ctx context.Context, reader *client.Reader, limit int, visit func([]client.Record) error) error {
+func (s *session) poll(ctx context.Context, reader feed.Source, limit int, visit func([]client.Record) error) error {
 	members := s.definition.newMemberCheck()
 	for {
 		records, err := reader.Poll(ctx, limit)

@@ -2,21 +2,31 @@ package framework
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/internal/feed"
 )
 
-// reader opens a reader of folded topics or inputs. Any Kafka producer may write the topics of On
-// and Project, so their transactions count only when committed, and their markers are read so that
-// the checkpoints reach the end.
-func (s *session) reader(from client.Offsets) (*client.Reader, error) {
-	config := client.ReaderConfig{From: from, FetchBytes: prefetchBytes}
-	for topic := range from {
-		if s.definition.sources[topic] != nil || s.definition.trusted[topic] != nil && topic != s.definition.Topic {
-			config.ReadCommitted, config.Markers = true, true
-		}
+// reader opens a reader of folded topics or inputs. It shares its fetches with the other services of
+// the process, if there are any. As in a rebuild, transactions count only when committed. Their markers
+// are read so that the checkpoints reach the end; a converted event store may have them too.
+func (s *session) reader(ctx context.Context, from client.Offsets) (feed.Source, error) {
+	open := func(from client.Offsets) (feed.Source, error) {
+		return s.client.Reader(client.ReaderConfig{From: from, FetchBytes: prefetchBytes, ReadCommitted: true, Markers: true})
 	}
-	return s.client.Reader(config)
+	feeds := feed.FromContext(ctx)
+	if feeds == nil {
+		return open(from)
+	}
+	topics := make([]feed.Topic, 0, len(from))
+	for name, offsets := range from {
+		topics = append(topics, feed.Topic{
+			Key: fmt.Sprintln(s.clusterID, name, s.topicID(name)), From: offsets,
+			Open: func(from []int64) (feed.Source, error) { return open(client.Offsets{name: from}) },
+		})
+	}
+	return feeds.Reader(topics...)
 }
 
 // skipExpired moves the partitions of On's topics that this database has never read to their oldest
