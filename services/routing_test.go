@@ -150,3 +150,23 @@ func TestWalletsRerouteInAStalledDeployment(t *testing.T) {
 		}
 	})
 }
+
+// The new streams have passed the inputs, some on another instance, and no directory survives.
+func TestWalletsMoveParkedInputsBetweenInstances(t *testing.T) {
+	withBank(t, func(b *bank) {
+		running := []*jobInstance{b.up(b.paying(nil)), b.up(b.paying(nil))}
+		for _, key := range walletKeys {
+			b.send(key, "pay", unlucky, -5)
+			b.send("eu-"+key, "move", 2)
+		}
+		for _, cured := range []bool{false, true} {
+			b.expectRouted("", "2")
+			b.cured.Store(cured)
+			for i, old := range running {
+				running[i] = b.up(b.paying(inEurope))
+				old.stop()
+			}
+		}
+		b.expectRouted("", "2 13 -5")
+	})
+}

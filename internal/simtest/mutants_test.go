@@ -61,6 +61,18 @@ var mutants = []mutant{
 		test: "./services/framework/frameworktest TestSimulatedPurses",
 	},
 	{
+		name: "services: a release with other streams starts", file: "services/framework/routing_check.go",
+		from: "now.Streams == sum || len(streams) == 0 {",
+		to:   "found {",
+		test: "./services TestWalletsRejectOtherStreams",
+	},
+	{
+		name: "services: a parked input is lost when its stream changes", file: "services/framework/parked_moved.go",
+		from: "if !listed || ",
+		to:   "if !listed || r != nil || ",
+		test: "./services TestWalletsMoveParkedInputsBetweenInstances",
+	},
+	{
 		name: "http: a body that ends between two chunks is accepted", file: "internal/httpserver/body.go",
 		from: "ok && served.readFailed {",
 		to:   "ok && served.readFailed && false {",

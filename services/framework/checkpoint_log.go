@@ -127,15 +127,13 @@ func (l *checkpointLog) declaredRoutes() declaredRoutes {
 	return l.routes
 }
 
-// parkedAnywhere returns a test for the inputs that this or another instance may have parked.
+// parkedAnywhere returns a test for the inputs that are parked here or in any checkpoint.
 func (l *checkpointLog) parkedAnywhere(here []state.RecordPosition) func(state.RecordPosition) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	listing := slices.DeleteFunc(slices.Collect(maps.Values(l.checkpoints)), func(c checkpoint) bool { return len(c.Parked) == 0 })
 	return func(p state.RecordPosition) bool {
-		return hasPosition(here, p) || slices.ContainsFunc(listing, func(c checkpoint) bool {
-			return hasPosition(c.Parked, p) || len(c.Parked) == maxListedParked && c.needs(p)
-		})
+		return hasPosition(here, p) || slices.ContainsFunc(listing, func(c checkpoint) bool { return hasPosition(c.Parked, p) })
 	}
 }
 

@@ -19,27 +19,33 @@ type parkedPositions struct {
 	mu      sync.Mutex // guards all below
 	changes int64
 	list    []state.RecordPosition
+	streams map[state.RecordPosition]uint32 // of those in a stream's queue
 }
 
-func (p *parkedPositions) of(c *Core) ([]state.RecordPosition, error) {
+func (p *parkedPositions) of(c *Core) ([]state.RecordPosition, map[state.RecordPosition]uint32, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	changes := c.twice.changes.Load()
 	if changes == p.changes {
-		return p.list, nil
+		return p.list, p.streams, nil
 	}
 	tx := c.database.Begin()
 	defer tx.Discard()
 	var list []state.RecordPosition
-	for parked := range allParked(tx, state.ParkedInputs) {
-		list = append(list, parked.RecordPosition)
+	streams := map[state.RecordPosition]uint32{}
+	for queue := range tx.ParkedStreams(state.ParkedInputs) {
+		for parked := range tx.Parked(state.ParkedInputs, queue) {
+			if list = append(list, parked.RecordPosition); queue.Topic == c.definition.Topic {
+				streams[parked.RecordPosition] = streamChecksum(queue.Key)
+			}
+		}
 	}
 	if err := tx.Err(); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	slices.SortFunc(list, byPosition)
-	p.changes, p.list = changes, list
-	return list, nil
+	p.changes, p.list, p.streams = changes, list, streams
+	return list, streams, nil
 }
 
 // logged returns a track's checkpoint in the log, and when it arrived.
@@ -58,7 +64,7 @@ func (s *session) saveProgress(ctx context.Context) error {
 	}
 	// An input is parked before the tracker passes it, so this order misses none.
 	read := t.inputs.checkpoints()
-	parked, err := s.parkedInputs.of(s.core)
+	parked, streams, err := s.parkedInputs.of(s.core)
 	if err != nil {
 		return err
 	}
@@ -69,11 +75,12 @@ func (s *session) saveProgress(ctx context.Context) error {
 			local = combine(local, logged.resume(nil), lower)
 		}
 	}
-	entries := s.sampler.due(s.shared.parkedAnywhere(parked))
+	entries := s.sampler.due(s.shared.parkedAnywhere(nil))
 	for track, start := range t.checkpoints {
 		logged, _ := s.logged(t, track)
-		c := start.advance(track.restrict(read), parked).bounded().within(t.topicIDs, s.definition.Topic)
-		if !logged.Offsets.Includes(c.Offsets) || c.Offsets.Includes(logged.Offsets) && !slices.Equal(c.Parked, logged.Parked) {
+		c := start.advance(track.restrict(read), parked).bounded().within(t.topicIDs, s.definition.Topic).withStreams(streams)
+		isSame := slices.Equal(c.Parked, logged.Parked) && slices.Equal(c.Streams, logged.Streams)
+		if !logged.Offsets.Includes(c.Offsets) || c.Offsets.Includes(logged.Offsets) && !isSame {
 			entries = append(entries, track.entry(c))
 		}
 	}

@@ -78,6 +78,9 @@ func (s *session) admit(ctx context.Context, t *term, r *client.Record) (in Inpu
 	if reason == "" {
 		streams = s.core.Streams(&in)
 	}
+	if moved, err := s.parkMoved(t, r, streams); moved || err != nil {
+		return in, nil, err
+	}
 	if len(streams) > 0 {
 		s.sampler.add(in.reaction(), [2]string{t.topicIDs[r.Topic], t.topicIDs[s.definition.Topic]}, sampleOf(r, streams))
 	}

@@ -34,7 +34,7 @@ func (d *Definition) newMemberCheck() memberCheck {
 func (unseen memberCheck) run(s *session, records []client.Record) {
 	for i := 0; i < len(records) && len(unseen) > 0; i++ {
 		eventType, _ := records[i].Header(event.HeaderType)
-		if !unseen[reaction{Topic: records[i].Topic, Type: string(eventType)}] {
+		if records[i].Marker || !unseen[reaction{Topic: records[i].Topic, Type: string(eventType)}] {
 			continue
 		}
 		r := records[i]

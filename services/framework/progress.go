@@ -68,13 +68,6 @@ func (p *progress) holesBelow(r *client.Record, stream string) (holes []int64) {
 	return slices.Compact(holes)
 }
 
-// commonHoles returns the number of holes in a record's partition that apply to all streams.
-func (p *progress) commonHoles(r *client.Record) int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return len(p.holes[holeKeyOf(r, "")])
-}
-
 func (p *progress) unwrittenFor(draft *Draft) watermarks {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -98,9 +91,8 @@ func (c *Core) setHoles(queue state.Stream, p *state.Parked, open bool) {
 		for _, stream := range c.parkedTargets(queue, &in) {
 			c.progress.setHole(&r, stream, open)
 		}
-		// The fix may send the input to another stream. Every event pays for such holes, so they are few.
-		if len(c.Streams(&in)) == 1 && (!open || c.progress.commonHoles(&r) < maxHoles/4) {
-			c.progress.setHole(&r, "", open)
+		if !open && len(c.Streams(&in)) == 1 { // It may have been parked before it could be decoded.
+			c.progress.setHole(&r, "", false)
 		}
 	}
 }

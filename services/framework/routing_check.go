@@ -119,7 +119,7 @@ var errRouting = errors.New("inputs could be skipped or decided on twice")
 // checkRouting routes the recorded samples again. It must run before the instance follows the checkpoints.
 func (s *session) checkRouting(ctx context.Context) error {
 	d := s.definition
-	parked, err := s.parkedInputs.of(s.core)
+	parked, _, err := s.parkedInputs.of(s.core)
 	if err != nil {
 		return err
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
 )
 
 // A term is the time in which an instance owns one set of partitions of the service's topic.
@@ -20,6 +21,7 @@ type term struct {
 	inherited   tracks            // the same as the log had them, with the parked inputs that the database has too
 	topicIDs    map[string]string // nil until the checkpoints are known
 	inputs      *tracker
+	parkedFor   map[state.RecordPosition]uint32 // the streams of the checkpoints' parked inputs
 }
 
 // needs reports whether this instance has to look at an input for a stream. An input whose stream
@@ -127,6 +129,7 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 		logged, _ := s.logged(t, track{})
 		from = combine(end, combine(local, logged.Offsets, higher), lower)
 	}
+	t.parkedFor = map[state.RecordPosition]uint32{}
 	var resets []logEntry
 	for track, c := range t.checkpoints {
 		// The log has lost inputs. Others will take their offsets, and the checkpoint would then look
@@ -141,6 +144,9 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 			reached = combine(reached, c.Offsets, lower)
 		}
 		t.checkpoints[track] = c
+		for _, p := range c.withStreams(nil).Streams {
+			t.parkedFor[p.RecordPosition] = p.Stream
+		}
 		maps.Copy(from, combine(track.restrict(from), c.resume(nil), lower))
 	}
 	if err := s.awaitPublished(ctx, resets); err != nil {

@@ -98,7 +98,7 @@ func (s *Set) start(topic Topic, from []int64) (*feed, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	f := &feed{key: topic.Key, next: slices.Clone(from), wanted: make(chan struct{}, 1), stop: stop, stopped: make(chan struct{})}
 	s.feeds = append(s.feeds, f)
-	go func() {
+	go func() { // The last member to leave stops it.
 		defer close(f.stopped)
 		defer source.Close()
 		for {

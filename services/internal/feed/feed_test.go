@@ -6,10 +6,10 @@ import (
 	"math/rand/v2"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 // A testLog is one topic with two partitions of large records.
@@ -95,7 +95,7 @@ func (l *testLog) expectSources(t *testing.T, want int64) {
 
 func TestReadersGetEveryRecordOnce(t *testing.T) {
 	for seed := range uint64(50) {
-		synctest.Test(t, func(t *testing.T) {
+		bubble.Test(t, func(t *testing.T) {
 			l, random := &testLog{}, rand.New(rand.NewPCG(seed, 0))
 			readers := make([]*testReader, 4)
 			for i := range readers {
@@ -124,7 +124,7 @@ func TestReadersGetEveryRecordOnce(t *testing.T) {
 }
 
 func TestSlowReaderLeavesAndReturns(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l := &testLog{}
 		fast, slow := l.reader(t, "", [2]int64{}), l.reader(t, "", [2]int64{})
 		l.end[0].Add(10)
@@ -144,7 +144,7 @@ func TestSlowReaderLeavesAndReturns(t *testing.T) {
 }
 
 func TestErrorsFollowTheRecords(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		l := &testLog{}
 		readers := []*testReader{l.reader(t, "", [2]int64{}), l.reader(t, "", [2]int64{})}
 		l.end[0].Add(5)
