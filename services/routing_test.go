@@ -99,6 +99,12 @@ func TestWalletsRestartWithStreamsFromAClock(t *testing.T) {
 		if logged := b.up(c).logged.String(); !strings.Contains(logged, "not repeatable") {
 			t.Errorf("logged %s", logged)
 		}
+		for _, i := range b.started {
+			i.stop()
+		}
+		b.up(b.paying(nil))
+		b.payAll(2)
+		b.expectRouted("2", "")
 	})
 }
 
@@ -168,5 +174,28 @@ func TestWalletsMoveParkedInputsBetweenInstances(t *testing.T) {
 			}
 		}
 		b.expectRouted("", "2 13 -5")
+	})
+}
+
+func TestWalletsRejectAnEditedReroute(t *testing.T) {
+	withBank(t, func(b *bank) {
+		b.payAll(1)
+		b.up(b.paying(nil))
+		from := time.Now().Add(time.Hour).Truncate(time.Second)
+		b.up(b.rerouted(from))
+		edited := b.paying(nil)
+		framework.Reroute(edited, "in", "pay", from, func(key string, _ moved) string { return "us-" + key })
+		b.expectFailure(b.up(edited), "a later time")
+	})
+}
+
+func TestWalletsRerouteRecordsThatTheOldFunctionRejects(t *testing.T) {
+	withBank(t, func(b *bank) {
+		c := b.paying(nil)
+		framework.Reroute(c, "in", "pay", time.Unix(1, 0).In(time.FixedZone("", 3600)), func(string, moved) []string { return walletKeys })
+		b.send("", "pay", 1)
+		b.up(c).stop()
+		b.up(c)
+		b.expectRouted("1", "")
 	})
 }

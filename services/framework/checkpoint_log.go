@@ -25,14 +25,16 @@ func (d *Definition) checkpointTopic() string {
 
 // A logEntry is the value of a record in the checkpoint topic.
 type logEntry struct {
-	Partition  int32             `json:"partition,omitempty"`
-	Checkpoint *checkpoint       `json:"checkpoint,omitempty"`
-	Drop       *drop             `json:"drop,omitempty"`
-	Added      *addedCheckpoint  `json:"added,omitempty"`
-	Reaction   *declaredReaction `json:"reaction,omitempty"`
-	Event      *declaredEvent    `json:"event,omitempty"`
-	Routing    *routingSamples   `json:"routing,omitempty"`
-	Route      *declaredRoute    `json:"route,omitempty"`
+	Partition    int32             `json:"partition,omitempty"`
+	Checkpoint   *checkpoint       `json:"checkpoint,omitempty"`
+	Drop         *drop             `json:"drop,omitempty"`
+	Added        *addedCheckpoint  `json:"added,omitempty"`
+	Reaction     *declaredReaction `json:"reaction,omitempty"`
+	Event        *declaredEvent    `json:"event,omitempty"`
+	Routing      *routingSamples   `json:"routing,omitempty"`
+	Route        *routeID          `json:"route,omitempty"`
+	Vote         *routeVote        `json:"vote,omitempty"`
+	Unrepeatable *unrepeatable     `json:"unrepeatable,omitempty"`
 }
 
 // An addedCheckpoint is that of an added reaction.
@@ -52,9 +54,13 @@ func (e logEntry) key() []byte {
 	case e.Event != nil:
 		return fmt.Appendf(nil, "event/%s", e.Event.Type)
 	case e.Routing != nil:
-		return fmt.Appendf(nil, "routing/%s", e.Routing.reaction)
+		return fmt.Appendf(nil, "routing/%s/%s", e.Routing.reaction, e.Routing.time())
 	case e.Route != nil:
-		return fmt.Appendf(nil, "route/%s/%d/%s", e.Route.reaction, e.Route.From.UnixNano(), e.Route.Voter)
+		return fmt.Appendf(nil, "route/%s/%s", e.Route.reaction, e.Route.time())
+	case e.Vote != nil:
+		return fmt.Appendf(nil, "vote/%s", e.Vote.ID)
+	case e.Unrepeatable != nil:
+		return fmt.Appendf(nil, "unrepeatable/%s/%s", e.Unrepeatable.reaction, e.Unrepeatable.Program)
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
 }
@@ -66,20 +72,22 @@ type checkpointLog struct {
 	denied   atomic.Bool  // the topic cannot be read, or cannot be written
 	dropped  atomic.Int64 // the size of drops
 
-	mu          sync.Mutex // guards all below
-	checkpoints map[track]checkpoint
-	seen        map[int32]time.Time // when each checkpoint was read
-	drops       map[drop]bool
-	reactions   map[reaction]declaredReaction
-	events      map[string]declaredEvent
-	samples     map[reaction]*routingSamples
-	routes      declaredRoutes
+	mu           sync.Mutex // guards all below
+	checkpoints  map[track]checkpoint
+	seen         map[int32]time.Time // when each checkpoint was read
+	drops        map[drop]bool
+	reactions    map[reaction]declaredReaction
+	events       map[string]declaredEvent
+	samples      map[routeID]*routingSamples
+	unrepeatable map[unrepeatable]bool
+	routes       declaredRoutes
 }
 
 func newCheckpointLog() *checkpointLog {
 	return &checkpointLog{
 		checkpoints: map[track]checkpoint{}, seen: map[int32]time.Time{}, drops: map[drop]bool{},
-		reactions: map[reaction]declaredReaction{}, events: map[string]declaredEvent{}, samples: map[reaction]*routingSamples{},
+		reactions: map[reaction]declaredReaction{}, events: map[string]declaredEvent{},
+		samples: map[routeID]*routingSamples{}, unrepeatable: map[unrepeatable]bool{},
 	}
 }
 
@@ -104,10 +112,16 @@ func (l *checkpointLog) apply(r *client.Record) {
 		l.events[entry.Event.Type] = *entry.Event
 	}
 	if entry.Routing != nil {
-		l.samples[entry.Routing.reaction] = entry.Routing
+		l.samples[entry.Routing.routeID] = entry.Routing
 	}
 	if entry.Route != nil {
-		l.routes = l.routes.with(*entry.Route)
+		l.routes = l.routes.withRoute(*entry.Route)
+	}
+	if entry.Vote != nil {
+		l.routes = l.routes.withVote(entry.Vote)
+	}
+	if entry.Unrepeatable != nil {
+		l.unrepeatable[*entry.Unrepeatable] = true
 	}
 	if entry.Drop != nil {
 		l.drops[*entry.Drop] = true

@@ -36,6 +36,9 @@ func (s *session) declare(ctx context.Context, partitions int32) error {
 	if err != nil {
 		return err
 	}
+	if err := s.checkRouting(ctx); err != nil {
+		return err
+	}
 	d, log := s.definition, s.shared
 	for _, r := range d.reactions() {
 		start, hasStart := d.starts[r]
@@ -63,9 +66,6 @@ func (s *session) declare(ctx context.Context, partitions int32) error {
 		if declared.Added {
 			s.added = append(s.added, r)
 		}
-	}
-	if err := s.checkRouting(ctx); err != nil {
-		return err
 	}
 	return s.awaitPublished(ctx, entries)
 }

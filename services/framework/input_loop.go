@@ -72,7 +72,7 @@ func (s *session) admit(ctx context.Context, t *term, r *client.Record) (in Inpu
 	if err := errors.Join(s.core.countForeignInput(r, in.StoredEvent), s.forgetErased(ctx, t, r)); err != nil {
 		return in, nil, err
 	}
-	if err := s.agreeOnRoutes(ctx, &in); err != nil {
+	if err := s.agreeOnRoutes(ctx, t, &in); err != nil {
 		return in, nil, err
 	}
 	if reason == "" {
@@ -81,9 +81,7 @@ func (s *session) admit(ctx context.Context, t *term, r *client.Record) (in Inpu
 	if moved, err := s.parkMoved(t, r, streams); moved || err != nil {
 		return in, nil, err
 	}
-	if len(streams) > 0 {
-		s.sampler.add(in.reaction(), [2]string{t.topicIDs[r.Topic], t.topicIDs[s.definition.Topic]}, sampleOf(r, streams))
-	}
+	s.sampleInput(&in, streams, [2]string{t.topicIDs[r.Topic], t.topicIDs[s.definition.Topic]})
 	isNeeded := len(streams) == 0 && t.needs("", &in)
 	streams = slices.DeleteFunc(slices.Clone(streams), func(stream string) bool { return !t.needs(stream, &in) })
 	if len(streams) == 0 && !isNeeded || s.isDroppedInput(r) {

@@ -97,6 +97,7 @@ type routed struct {
 	targets  []string     // of OnEach, in place of target
 	declared reflect.Type // that the data was decoded into
 	data     []byte
+	failure  error // of choosing the streams, if a Reroute may choose them instead
 }
 
 // An unread event has a type whose JSON was not decoded, because no reaction needs it.
@@ -129,15 +130,16 @@ func subscribe[E any](s sources, topic, eventType string, target func(string, E)
 	s[topic][eventType] = func(key string, data []byte) (r routed, err error) {
 		defer recoverRouting(&err)
 		e, err := unmarshal[E]("the value", data)
-		switch {
-		case err != nil:
+		if err != nil {
 			return routed{}, err
-		case target != nil:
-			key = target(key, e)
-		case key == "":
-			return routed{}, errors.New("the record has no key: declare a function that takes the stream from the value")
 		}
-		return routed{named: named{eventType, bind(e, data)}, target: key, declared: reflect.TypeFor[E](), data: data}, nil
+		r = routed{named: named{eventType, bind(e, data)}, target: key, declared: reflect.TypeFor[E](), data: data}
+		if target != nil {
+			r.target = target(key, e)
+		} else if key == "" {
+			err = errors.New("the record has no key: declare a function that takes the stream from the value")
+		}
+		return r, err
 	}
 }
 

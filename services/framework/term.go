@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/state"
@@ -22,6 +23,7 @@ type term struct {
 	topicIDs    map[string]string // nil until the checkpoints are known
 	inputs      *tracker
 	parkedFor   map[state.RecordPosition]uint32 // the streams of the checkpoints' parked inputs
+	routesRead  time.Time                       // all earlier announcements of routes are known; used only by readInputs
 }
 
 // needs reports whether this instance has to look at an input for a stream. An input whose stream
