@@ -200,28 +200,6 @@ func TestWalletsEachGetAnInputOnce(t *testing.T) {
 	})
 }
 
-func TestWalletsKeepParkedInputsWhoseStreamWasWrong(t *testing.T) {
-	for _, lost := range []bool{false, true} {
-		withBank(t, func(b *bank) {
-			routed := func(route func(string) string) framework.Component {
-				c := b.wallets()
-				framework.On(c, "in", "pay", func(key string, _ moved) string { return route(key) }, b.move)
-				return c
-			}
-			b.send("A", "pay", unlucky, 5)
-			b.send("a", "move", 2)
-			i := b.up(routed(strings.Clone))
-			b.cured.Store(true)
-			if i.stop(); lost {
-				b.up(routed(strings.ToLower))
-			} else {
-				b.run(routed(strings.ToLower), i.disk)
-			}
-			b.expect("2 13 5", "a")
-		})
-	}
-}
-
 func TestWalletsReleaseParkedInputsInOrder(t *testing.T) {
 	withBank(t, func(b *bank) {
 		c := b.wallets()

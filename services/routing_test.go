@@ -58,10 +58,9 @@ func TestWalletsRejectOtherStreams(t *testing.T) {
 
 func TestWalletsAcceptHarmlessChangesOfStreams(t *testing.T) {
 	for name, prepare := range map[string]func(*bank){
-		"parked": func(b *bank) {
-			b.send("a", "pay", unlucky)
+		"failed": func(b *bank) {
+			b.send("", "pay", 1)
 			b.up(b.paying(nil)).stop()
-			b.cured.Store(true)
 		},
 		"skipped": func(b *bank) {
 			b.payAll(1)
@@ -99,12 +98,18 @@ func TestWalletsRestartWithStreamsFromAClock(t *testing.T) {
 		if logged := b.up(c).logged.String(); !strings.Contains(logged, "not repeatable") {
 			t.Errorf("logged %s", logged)
 		}
+		b.payAll(1)
+		time.Sleep(5 * time.Second)
+		b.expectFailure(b.up(b.paying(nil)), "Reroute")
 		for _, i := range b.started {
 			i.stop()
 		}
-		b.up(b.paying(nil))
+		from := time.Now().Add(20 * time.Second).Truncate(time.Second)
+		framework.Reroute(c, "in", "pay", from, inEurope)
+		b.up(c)
+		time.Sleep(time.Until(from))
 		b.payAll(2)
-		b.expectRouted("2", "")
+		b.expectRouted("", "2")
 	})
 }
 
@@ -157,23 +162,22 @@ func TestWalletsRerouteInAStalledDeployment(t *testing.T) {
 	})
 }
 
-// The new streams have passed the inputs, some on another instance, and no directory survives.
-func TestWalletsMoveParkedInputsBetweenInstances(t *testing.T) {
+// The other stream has passed the inputs, so they would be lost there.
+func TestWalletsKeepTheStreamsOfParkedInputs(t *testing.T) {
 	withBank(t, func(b *bank) {
-		running := []*jobInstance{b.up(b.paying(nil)), b.up(b.paying(nil))}
-		for _, key := range walletKeys {
-			b.send(key, "pay", unlucky, -5)
-			b.send("eu-"+key, "move", 2)
+		b.send("A", "pay", unlucky, 5)
+		for range 30 {
+			b.payAll(1)
 		}
-		for _, cured := range []bool{false, true} {
-			b.expectRouted("", "2")
-			b.cured.Store(cured)
-			for i, old := range running {
-				running[i] = b.up(b.paying(inEurope))
-				old.stop()
-			}
-		}
-		b.expectRouted("", "2 13 -5")
+		i := b.up(b.paying(nil))
+		time.Sleep(time.Minute)
+		i.stop()
+		b.cured.Store(true)
+		lower := b.paying(func(key string, _ moved) string { return strings.ToLower(key) })
+		b.expectFailure(b.up(lower), "offset 0 ")
+		b.expectFailure(b.run(lower, i.disk), "offset 0 ")
+		b.up(b.paying(nil))
+		b.expect("13 5", "A")
 	})
 }
 
@@ -181,10 +185,12 @@ func TestWalletsRejectAnEditedReroute(t *testing.T) {
 	withBank(t, func(b *bank) {
 		b.payAll(1)
 		b.up(b.paying(nil))
-		from := time.Now().Add(time.Hour).Truncate(time.Second)
+		from := time.Now().Add(time.Minute).Truncate(time.Second)
 		b.up(b.rerouted(from))
 		edited := b.paying(nil)
 		framework.Reroute(edited, "in", "pay", from, func(key string, _ moved) string { return "us-" + key })
+		b.expectFailure(b.up(edited), "a later time")
+		time.Sleep(time.Until(from))
 		b.expectFailure(b.up(edited), "a later time")
 	})
 }

@@ -67,10 +67,10 @@ var mutants = []mutant{
 		test: "./services TestWalletsRejectOtherStreams",
 	},
 	{
-		name: "services: a parked input is lost when its stream changes", file: "services/framework/parked_moved.go",
-		from: "if !listed || ",
-		to:   "if !listed || r != nil || ",
-		test: "./services TestWalletsMoveParkedInputsBetweenInstances",
+		name: "services: a parked input is lost when its stream changes", file: "services/framework/routing_check.go",
+		from: "len(parked.Samples) > 0 {",
+		to:   "recent == nil {",
+		test: "./services TestWalletsKeepTheStreamsOfParkedInputs",
 	},
 	{
 		name: "http: a body that ends between two chunks is accepted", file: "internal/httpserver/body.go",

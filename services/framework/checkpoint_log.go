@@ -6,15 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
 	"regexp"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/state"
 )
 
 var notInTopicName = regexp.MustCompile(`[^a-zA-Z0-9._-]`)
@@ -139,16 +136,6 @@ func (l *checkpointLog) declaredRoutes() declaredRoutes {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.routes
-}
-
-// parkedAnywhere returns a test for the inputs that are parked here or in any checkpoint.
-func (l *checkpointLog) parkedAnywhere(here []state.RecordPosition) func(state.RecordPosition) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	listing := slices.DeleteFunc(slices.Collect(maps.Values(l.checkpoints)), func(c checkpoint) bool { return len(c.Parked) == 0 })
-	return func(p state.RecordPosition) bool {
-		return hasPosition(here, p) || slices.ContainsFunc(listing, func(c checkpoint) bool { return hasPosition(c.Parked, p) })
-	}
 }
 
 // load reads the topic up to its end.

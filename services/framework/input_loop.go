@@ -78,9 +78,6 @@ func (s *session) admit(ctx context.Context, t *term, r *client.Record) (in Inpu
 	if reason == "" {
 		streams = s.core.Streams(&in)
 	}
-	if moved, err := s.parkMoved(t, r, streams); moved || err != nil {
-		return in, nil, err
-	}
 	s.sampleInput(&in, streams, [2]string{t.topicIDs[r.Topic], t.topicIDs[s.definition.Topic]})
 	isNeeded := len(streams) == 0 && t.needs("", &in)
 	streams = slices.DeleteFunc(slices.Clone(streams), func(stream string) bool { return !t.needs(stream, &in) })

@@ -22,7 +22,7 @@ type release struct {
 
 // releaseParked decides on the parked inputs that can be decided on now, in the order of each stream. It ends with ctx.
 func (s *session) releaseParked(ctx context.Context) {
-	if s.core.parkedInputs.Load() == 0 && len(s.term.Load().parkedFor) == 0 {
+	if s.core.parkedInputs.Load() == 0 {
 		return
 	}
 	select {

@@ -9,10 +9,9 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/state"
 )
 
-// unrepeatable says that a build has disagreed with its own samples, which then bind no other build.
+// unrepeatable says that a build has disagreed with its own samples, so a Reroute cannot agree with them either.
 type unrepeatable struct {
 	reaction
 	Program string `json:"program"`
@@ -23,21 +22,20 @@ var errRouting = errors.New("inputs could be skipped or decided on twice")
 // checkRouting routes the recorded samples again. It must run before the instance follows the checkpoints.
 func (s *session) checkRouting(ctx context.Context) error {
 	d := s.definition
-	parked, _, err := s.parkedInputs.of(s.core)
-	if err := cmp.Or(err, s.checkVotes()); err != nil {
+	if err := s.checkVotes(); err != nil {
 		return err
 	}
-	isParked := s.shared.parkedAnywhere(parked)
 	s.sampler.program, s.sampler.reactions = programID(d.routers), map[routeID]*routingSamples{}
 	var entries []logEntry
-	for r, recorded := range s.shared.samples {
+	for _, recorded := range s.shared.recordedSamples() {
+		r := recorded.routeID
 		build := unrepeatable{r.reaction, recorded.Program}
-		isCurrent := r.From.IsZero() && s.core.tags[r.reaction] != "" || d.hasRoute(r) && s.now().Before(r.From)
-		if !isCurrent || recorded.Program != s.sampler.program && s.shared.unrepeatable[build] {
+		isCurrent := r.From.IsZero() && s.core.tags[r.reaction] != "" || d.hasRoute(r)
+		if !isCurrent || recorded.Program != s.sampler.program && s.shared.unrepeatable[build] && len(d.routes[r.reaction]) > 0 {
 			continue
 		}
-		err := s.routeSamples(ctx, recorded, isParked)
-		for ; err != nil && !errors.Is(err, errRouting) && !client.IsDenied(err); err = s.routeSamples(ctx, recorded, isParked) {
+		err := s.routeSamples(ctx, recorded)
+		for ; err != nil && !errors.Is(err, errRouting) && !client.IsDenied(err); err = s.routeSamples(ctx, recorded) {
 			if err := s.pauseAfter(ctx, err, r.Topic); err != nil {
 				return err
 			}
@@ -47,17 +45,35 @@ func (s *session) checkRouting(ctx context.Context) error {
 		case recorded.Program != s.sampler.program:
 			return fmt.Errorf("%s: %w: keep the previous function, and declare the new one with Reroute and a later time", d.Name, err)
 		default: // No release is left to go back to, so exiting would turn every restart into an outage.
-			detail := fmt.Sprintf("%v: choose the streams from the event alone, without a clock, randomness or settings", err)
+			detail := fmt.Sprintf("%v: undo any changed setting, and use Reroute to choose the streams from the event alone", err)
 			entries = append(entries, logEntry{Unrepeatable: &build})
 			s.warning.Store(&detail)
 			s.logger.Error("routing is not repeatable", "service", d.Name, "detail", detail)
 		}
 	}
-	return s.awaitPublished(ctx, append(entries, s.sampler.due(isParked)...))
+	return s.awaitPublished(ctx, append(entries, s.sampler.due()...))
+}
+
+// recordedSamples returns the samples of parked inputs, and then those of recent ones.
+func (l *checkpointLog) recordedSamples() (all []*routingSamples) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for id, recent := range l.samples {
+		parked := *recent
+		parked.Samples = nil
+		for _, c := range l.checkpoints {
+			parked.Samples = append(parked.Samples, c.Samples[id.reaction.String()]...)
+		}
+		if id.From.IsZero() && len(parked.Samples) > 0 {
+			all = append(all, &parked)
+		}
+		all = append(all, recent)
+	}
+	return all
 }
 
 // routeSamples compares the samples that the log still has, and keeps them for the next record.
-func (s *session) routeSamples(ctx context.Context, recorded *routingSamples, isParked func(state.RecordPosition) bool) error {
+func (s *session) routeSamples(ctx context.Context, recorded *routingSamples) error {
 	topic := recorded.Topic
 	ids, err := s.client.TopicIDs(ctx, topic)
 	if err != nil || recorded.TopicIDs != [2]string{ids[topic], s.topicID(s.definition.Topic)} {
@@ -71,7 +87,7 @@ func (s *session) routeSamples(ctx context.Context, recorded *routingSamples, is
 	s.sampler.reactions[recorded.routeID] = &routingSamples{routeID: recorded.routeID, TopicIDs: recorded.TopicIDs, Program: s.sampler.program}
 	left := slices.DeleteFunc(slices.Clone(recorded.Samples), func(sample sample) bool {
 		p := sample.position(topic)
-		return isBelow(p, start) || !isBelow(p, end) || isParked(p)
+		return isBelow(p, start) || !isBelow(p, end)
 	})
 	var mismatch error
 	for range maxSampleReplays {

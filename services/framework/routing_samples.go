@@ -7,7 +7,6 @@ import (
 	"os"
 	"reflect"
 	"runtime"
-	"slices"
 	"sync"
 	"time"
 
@@ -93,16 +92,11 @@ func (p *sampler) add(of routeID, topicIDs [2]string, s sample) {
 	list.added++
 }
 
-// due returns the lists that have changed enough to be recorded again. It first removes the parked
-// inputs, whose fix may send them to other streams.
-func (p *sampler) due(isParked func(state.RecordPosition) bool) (entries []logEntry) {
+// due returns the lists that have changed enough to be recorded again.
+func (p *sampler) due() (entries []logEntry) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, list := range p.reactions {
-		parked := func(s sample) bool { return isParked(s.position(list.Topic)) }
-		if slices.ContainsFunc(list.Samples, parked) {
-			list.Samples, list.published = slices.DeleteFunc(slices.Clone(list.Samples), parked), time.Time{}
-		}
 		isGrowing := len(list.Samples) < maxSamples && 4*list.added >= len(list.Samples)
 		if list.published.IsZero() || list.added > 0 && (isGrowing || time.Since(list.published) >= samplePeriod) {
 			list.added, list.published = 0, time.Now()

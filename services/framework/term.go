@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/state"
 )
 
 // A term is the time in which an instance owns one set of partitions of the service's topic.
@@ -22,8 +21,7 @@ type term struct {
 	inherited   tracks            // the same as the log had them, with the parked inputs that the database has too
 	topicIDs    map[string]string // nil until the checkpoints are known
 	inputs      *tracker
-	parkedFor   map[state.RecordPosition]uint32 // the streams of the checkpoints' parked inputs
-	routesRead  time.Time                       // all earlier announcements of routes are known; used only by readInputs
+	routesRead  time.Time // all earlier announcements of routes are known; used only by readInputs
 }
 
 // needs reports whether this instance has to look at an input for a stream. An input whose stream
@@ -131,7 +129,6 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 		logged, _ := s.logged(t, track{})
 		from = combine(end, combine(local, logged.Offsets, higher), lower)
 	}
-	t.parkedFor = map[state.RecordPosition]uint32{}
 	var resets []logEntry
 	for track, c := range t.checkpoints {
 		// The log has lost inputs. Others will take their offsets, and the checkpoint would then look
@@ -146,9 +143,6 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 			reached = combine(reached, c.Offsets, lower)
 		}
 		t.checkpoints[track] = c
-		for _, p := range c.withStreams(nil).Streams {
-			t.parkedFor[p.RecordPosition] = p.Stream
-		}
 		maps.Copy(from, combine(track.restrict(from), c.resume(nil), lower))
 	}
 	if err := s.awaitPublished(ctx, resets); err != nil {
