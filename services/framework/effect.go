@@ -125,6 +125,7 @@ func (w *worker) begin(ctx context.Context, stream string, failed bool) bool {
 
 // call makes one call and frees its slot.
 func (w *worker) call(ctx context.Context, intent Intent, isRetry, failed bool) {
+	growStack(0)
 	ctx, cancel := context.WithTimeout(ctx, w.effect.Timeout)
 	outcome, err := w.attempt(ctx, &intent)
 	cancel()

@@ -96,6 +96,7 @@ func (q *streamQueues) enqueue(stream string, t task) {
 // goroutine costs a fifth of a decision.
 func (q *streamQueues) runStreams(stream string) {
 	for more := true; more; <-q.idle {
+		growStack(0)
 		q.run(stream)
 		select {
 		case q.idle <- struct{}{}:
