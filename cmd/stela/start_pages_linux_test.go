@@ -44,6 +44,10 @@ func TestStartPages(t *testing.T) {
 	if out, err := copying.CombinedOutput(); err != nil {
 		t.Fatalf("copy the repository: %v: %s", err, out)
 	}
+	// The tutorial runs `go mod tidy` without a network, which also needs the modules of its dependencies' tests.
+	if out, err := exec.Command("go", "-C", filepath.Join(clone, "examples"), "mod", "tidy").CombinedOutput(); err != nil {
+		t.Fatalf("download the modules: %v: %s", err, out)
+	}
 	for _, page := range []string{"README.md", "docs/install.md", "docs/event-sourcing.md"} {
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			script, shown := scriptOf(t, filepath.Join(clone, page), outputs)
@@ -51,7 +55,6 @@ func TestStartPages(t *testing.T) {
 			defer cancel()
 			cmd := exec.CommandContext(ctx, "unshare", append(isolate, script)...)
 			cmd.Dir = clone
-			// The modules are in Go's cache, because `make module` has checked the examples.
 			cmd.Env = append(process.Environment(), "DEMOFLAGS=--exit", "GOPROXY=off", "GONOSUMDB=*", "TMPDIR="+t.TempDir())
 			if out, err := cmd.CombinedOutput(); err != nil {
 				t.Fatalf("%v\n%s", err, out)
