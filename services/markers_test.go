@@ -3,6 +3,7 @@ package services_test
 import (
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -20,6 +21,7 @@ func (b *bank) commit(r *kgo.Record) {
 	succeed(b.t, kafka.BeginTransaction())
 	succeed(b.t, kafka.ProduceSync(b.t.Context(), r).FirstErr())
 	succeed(b.t, kafka.EndTransaction(b.t.Context(), kgo.TryCommit))
+	time.Sleep(time.Second) // The coordinator responds before it writes the marker.
 }
 
 func TestWalletsStartOnATopicThatEndsWithAMarker(t *testing.T) {
