@@ -2,17 +2,23 @@ package services_test
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework"
 )
 
-func inEurope(key string, _ moved) string { return "eu-" + key }
+func prefixed(prefix string) func(string, moved) string {
+	return func(key string, _ moved) string { return prefix + key }
+}
 
 func (b *bank) paying(stream func(string, moved) string) *framework.Entity[wallet] {
 	c := b.wallets()
@@ -20,188 +26,211 @@ func (b *bank) paying(stream func(string, moved) string) *framework.Entity[walle
 	return c
 }
 
-func (b *bank) rerouted(from time.Time) *framework.Entity[wallet] {
-	c := b.paying(nil)
-	framework.Reroute(c, "in", "pay", from, inEurope)
+// choosing returns wallets that choose their streams in one of several ways.
+func (b *bank) choosing(way string) *framework.Entity[wallet] {
+	c := framework.NewEntity[wallet]("wallets")
+	framework.Event(c, "moved", func(s *wallet, e moved) { s.Balance += e.N })
+	var stream func(string, moved) string
+	switch way {
+	case "key":
+	case "member":
+		c.RouteByMember("N", "in")
+	case "fixed":
+		c.RouteTo("all", "in")
+	case "each":
+		framework.OnEach(c, "in", "pay", func(key string, _ moved) []string { return []string{"each-" + key, "fees"} }, b.move)
+		return c
+	case "unstable":
+		var calls atomic.Int64
+		stream = func(string, moved) string { return fmt.Sprint("unstable-", calls.Add(1)%7) }
+	default:
+		stream = prefixed(way)
+	}
+	framework.On(c, "in", "pay", stream, b.move)
 	return c
 }
 
-func (b *bank) payAll(n int) {
-	for _, key := range walletKeys {
-		b.send(key, "pay", n)
-	}
-}
-
-func (b *bank) expectRouted(home, europe string) {
-	b.t.Helper()
-	b.expect(home, walletKeys...)
-	b.expect(europe, strings.Fields("eu-"+strings.Join(walletKeys, " eu-"))...)
-}
-
-func TestWalletsRejectOtherStreams(t *testing.T) {
-	withBank(t, func(b *bank) {
-		b.payAll(1)
-		old := b.up(b.paying(nil))
-		several := b.wallets()
-		framework.OnEach(several, "in", "pay", func(key string, _ moved) []string { return []string{key, "fees"} }, b.move)
-		oneKey := b.paying(func(key string, _ moved) string { return strings.ReplaceAll(key, "c", "eu-c") })
-		for _, changed := range []framework.Component{b.paying(inEurope), several, oneKey} {
-			i := b.up(changed)
-			b.payAll(2)
-			b.expectFailure(i, "Reroute")
+// streamsByAmount also checks that each stream has its amounts in ascending order.
+func (b *bank) streamsByAmount() map[int][]string {
+	time.Sleep(10 * time.Second)
+	end, err := b.log.EndOffsets(b.t.Context(), "wallets")
+	succeed(b.t, err)
+	streams, last := map[int][]string{}, map[string]int{}
+	succeed(b.t, b.log.Replay(b.t.Context(), client.ReplayRequest{To: end, Visit: func(r client.Record) error {
+		n, key := 0, string(r.Key)
+		if _, err := fmt.Sscanf(string(r.Value), `{"N":%d}`, &n); err != nil || n <= last[key] {
+			return fmt.Errorf("%s has %s after %d", key, r.Value, last[key])
 		}
-		b.expectRouted("1 2 2 2", "")
-		old.stop()
-		b.expectFailure(b.run(b.paying(inEurope), old.disk), "Reroute")
-	})
+		streams[n], last[key] = append(streams[n], key), n
+		slices.Sort(streams[n])
+		return nil
+	}}))
+	return streams
 }
 
-func TestWalletsAcceptHarmlessChangesOfStreams(t *testing.T) {
-	for name, prepare := range map[string]func(*bank){
-		"failed": func(b *bank) {
-			b.send("", "pay", 1)
-			b.up(b.paying(nil)).stop()
-		},
-		"skipped": func(b *bank) {
-			b.payAll(1)
-			b.up(b.paying(func(string, moved) string { return "" })).stop()
-		},
-		"expired": func(b *bank) {
-			b.send("a", "pay", 1)
-			b.up(b.paying(nil)).stop()
-			_, err := b.admin.DeleteRecords(b.t.Context(), kadm.Offsets{"in": {0: {Topic: "in", At: 1}}})
-			succeed(b.t, err)
-		},
-		"recreated": func(b *bank) {
-			b.payAll(1)
-			b.up(b.paying(nil)).stop()
-			b.deleteTopic("in")
-			succeed(b.t, b.log.CreateTopics(b.t.Context(), client.Topic{Name: "in", Partitions: 1}))
-		},
+func TestWalletsChangeStreamsUnderFaults(t *testing.T) {
+	const payments = 200
+	for _, change := range [][3]string{ // The last element starts the name of the last payment's stream.
+		{"us-", "eu-", "eu-a"}, {"key", "eu-", "eu-a"}, {"eu-", "key", "a"}, {"eu-", "each", "each-a"},
+		{"each", "member", "200"}, {"member", "fixed", "all"}, {"fixed", "key", "a"}, {"unstable", "unstable", "unstable"},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(change[0]+" to "+change[1], func(t *testing.T) {
 			withBank(t, func(b *bank) {
-				prepare(b)
-				b.send("z", "pay", 5)
-				b.up(b.paying(inEurope))
-				b.expect("5", "eu-z")
+				old := b.up(b.choosing(change[0]))
+				var wait sync.WaitGroup
+				wait.Go(func() {
+					for n := 1; n <= payments; n++ { // The unlucky one stays parked until the end.
+						b.send(walletKeys[n%len(walletKeys)], "pay", n)
+						time.Sleep(230 * time.Millisecond)
+					}
+				})
+				time.Sleep(5500 * time.Millisecond)
+				b.up(b.choosing(change[1])).kill()
+				b.up(b.choosing(change[1]))
+				old.kill()
+				wait.Wait()
+				b.cured.Store(true)
+				b.up(b.choosing(change[1]))
+				got := b.streamsByAmount()
+				for n := 1; n <= payments; n++ {
+					isPair := slices.Equal(got[n], []string{"each-" + walletKeys[n%len(walletKeys)], "fees"})
+					if !isPair && (len(got[n]) != 1 || got[n][0] == "fees" || strings.HasPrefix(got[n][0], "each-")) {
+						b.t.Fatalf("payment %d went to %v", n, got[n])
+					}
+				}
+				if !strings.HasPrefix(got[payments][0], change[2]) {
+					b.t.Errorf("the last payment went to %v", got[payments])
+				}
+				b.loseCheckpoints()
+				b.up(b.choosing("third-"))
+				if again := b.streamsByAmount(); !maps.EqualFunc(got, again, slices.Equal) {
+					b.t.Errorf("reading the inputs again has changed %v to %v", got, again)
+				}
 			})
 		})
 	}
 }
 
-func TestWalletsRestartWithStreamsFromAClock(t *testing.T) {
-	withBank(t, func(b *bank) {
-		c := b.paying(func(string, moved) string { return fmt.Sprint(time.Now().Unix()) })
-		b.payAll(1)
-		b.up(c).stop()
-		if logged := b.up(c).logged.String(); !strings.Contains(logged, "not repeatable") {
-			t.Errorf("logged %s", logged)
-		}
-		b.payAll(1)
-		time.Sleep(5 * time.Second)
-		b.expectFailure(b.up(b.paying(nil)), "Reroute")
-		for _, i := range b.started {
-			i.stop()
-		}
-		from := time.Now().Add(20 * time.Second).Truncate(time.Second)
-		framework.Reroute(c, "in", "pay", from, inEurope)
-		b.up(c)
-		time.Sleep(time.Until(from))
-		b.payAll(2)
-		b.expectRouted("", "2")
-	})
+func TestWalletsStoreNoRoutesForRules(t *testing.T) {
+	for way, stream := range map[string]string{"key": "a", "member": "5", "fixed": "all"} {
+		withBank(t, func(b *bank) {
+			b.up(b.choosing(way))
+			b.up(b.choosing(way))
+			b.send("a", "pay", 5)
+			b.expect("5", stream)
+			if end, err := b.log.EndOffsets(b.t.Context(), "wallets-input-routes"); end.Events() != 1 {
+				b.t.Errorf("%s: the topic ends at %v (%v)", way, end, err)
+			}
+		})
+	}
 }
 
-func TestWalletsRerouteInARollingDeployment(t *testing.T) {
-	withBank(t, func(b *bank) {
-		b.payAll(1)
-		old := b.up(b.paying(nil))
-		b.expectFailure(b.up(b.rerouted(time.Now().Round(0))), "too late")
-		from := time.Now().Add(20 * time.Second).Truncate(time.Second)
-		b.up(b.rerouted(from))
-		b.payAll(2)
-		old.stop()
-		time.Sleep(time.Until(from))
-		b.payAll(3)
-		b.expectRouted("1 2", "3")
-		b.expectFailure(b.run(b.paying(nil), old.disk), "with that Reroute")
-		b.loseCheckpoints()
-		b.up(b.rerouted(from))
-		b.expectRouted("1 2", "3")
-	})
-}
-
-func TestWalletsRerouteAfterARollback(t *testing.T) {
-	withBank(t, func(b *bank) {
-		b.up(b.paying(nil))
-		from := time.Now().Add(20 * time.Second).Truncate(time.Second)
-		b.up(b.rerouted(from)).stop()
-		time.Sleep(time.Until(from))
-		b.payAll(1)
-		b.expectRouted("1", "")
-		b.expectFailure(b.up(b.rerouted(from)), "still ran")
-	})
-}
-
-func TestWalletsRerouteInAStalledDeployment(t *testing.T) {
-	withBank(t, func(b *bank) {
-		old := b.up(b.paying(nil))
-		from := time.Now().Add(20 * time.Second).Truncate(time.Second)
-		young := b.up(b.rerouted(from))
-		time.Sleep(time.Until(from))
-		b.payAll(1)
-		time.Sleep(5 * time.Second)
-		if old.failure.Load() != nil {
-			b.expectFailure(old, "with that Reroute")
-			b.expectRouted("", "1")
-		} else {
-			b.expectFailure(young, "still ran")
-			b.expectRouted("1", "")
-		}
-	})
+func TestWalletsFollowTheNewFunction(t *testing.T) {
+	for name, prepare := range map[string]func(*bank){
+		"the old rule has failed": func(b *bank) {
+			b.send("", "pay", 5)
+			b.up(b.paying(nil)).stop()
+		},
+		"no instance has read it": func(b *bank) {
+			b.up(b.paying(prefixed("us-"))).stop()
+			b.send("", "pay", 5)
+		},
+		"the input was recreated": func(b *bank) {
+			b.send("", "pay", 1)
+			b.up(b.paying(prefixed("us-"))).stop()
+			b.deleteTopic("in")
+			succeed(b.t, b.log.CreateTopics(b.t.Context(), client.Topic{Name: "in", Partitions: 1}))
+			b.send("", "pay", 5)
+		},
+		"the service starts over": func(b *bank) {
+			b.send("", "pay", 5)
+			b.up(b.paying(prefixed("us-"))).stop()
+			b.deleteTopic("wallets")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBank(t, func(b *bank) {
+				prepare(b)
+				b.up(b.paying(prefixed("eu-")))
+				b.expect("5", "eu-")
+			})
+		})
+	}
 }
 
 // The other stream has passed the inputs, so they would be lost there.
 func TestWalletsKeepTheStreamsOfParkedInputs(t *testing.T) {
+	for _, keepsDisk := range []bool{false, true} {
+		withBank(t, func(b *bank) {
+			b.send("A", "pay", unlucky, 5)
+			b.send("a", "pay", 1)
+			i := b.up(b.paying(prefixed("")))
+			if i.stop(); !keepsDisk {
+				i.disk = vfs.NewMem()
+			}
+			b.cured.Store(true)
+			b.run(b.paying(func(key string, _ moved) string { return strings.ToLower(key) }), i.disk)
+			b.send("A", "pay", 2)
+			b.expect("13 5", "A")
+			b.expect("1 2", "a")
+		})
+	}
+}
+
+func TestWalletsKeepTheStreamOfAnInputBehindAFailedOne(t *testing.T) {
 	withBank(t, func(b *bank) {
-		b.send("A", "pay", unlucky, 5)
-		for range 30 {
-			b.payAll(1)
+		failing := func(stream string) framework.Component {
+			return b.paying(func(key string, e moved) string {
+				if e.N == unlucky && !b.cured.Load() {
+					panic("unlucky")
+				}
+				return map[string]string{"a": stream, "b": "old"}[key]
+			})
 		}
-		i := b.up(b.paying(nil))
-		time.Sleep(time.Minute)
+		b.send("a", "pay", unlucky, 5)
+		i := b.up(failing("old"))
+		i.stop()
+		i = b.run(failing("new"), i.disk)
+		b.send("b", "pay", 1)
+		b.expect("1", "old")
 		i.stop()
 		b.cured.Store(true)
-		lower := b.paying(func(key string, _ moved) string { return strings.ToLower(key) })
-		b.expectFailure(b.up(lower), "offset 0 ")
-		b.expectFailure(b.run(lower, i.disk), "offset 0 ")
-		b.up(b.paying(nil))
-		b.expect("13 5", "A")
+		b.run(failing("new"), i.disk)
+		b.expect("1 5", "old")
+		b.expect("13", "new")
 	})
 }
 
-func TestWalletsRejectAnEditedReroute(t *testing.T) {
+// Without its routes, a service is where an upgrade leaves it.
+func TestWalletsStoreTheRoutesOfEarlierInputs(t *testing.T) {
 	withBank(t, func(b *bank) {
-		b.payAll(1)
-		b.up(b.paying(nil))
-		from := time.Now().Add(time.Minute).Truncate(time.Second)
-		b.up(b.rerouted(from))
-		edited := b.paying(nil)
-		framework.Reroute(edited, "in", "pay", from, func(key string, _ moved) string { return "us-" + key })
-		b.expectFailure(b.up(edited), "a later time")
-		time.Sleep(time.Until(from))
-		b.expectFailure(b.up(edited), "a later time")
+		b.send("a", "pay", 1)
+		b.up(b.paying(prefixed("us-")))
+		b.deleteTopic("wallets-input-routes")
+		b.send("a", "pay", 2)
+		b.expect("1 2", "us-a")
+		b.loseCheckpoints()
+		b.up(b.paying(prefixed("eu-")))
+		b.send("a", "pay", 3)
+		b.expect("3", "eu-a")
 	})
 }
 
-func TestWalletsRerouteRecordsThatTheOldFunctionRejects(t *testing.T) {
-	withBank(t, func(b *bank) {
-		c := b.paying(nil)
-		framework.Reroute(c, "in", "pay", time.Unix(1, 0).In(time.FixedZone("", 3600)), func(string, moved) []string { return walletKeys })
-		b.send("", "pay", 1)
-		b.up(c).stop()
-		b.up(c)
-		b.expectRouted("1", "")
-	})
+func TestWalletsRejectRulesThatCannotWork(t *testing.T) {
+	on := func(c *framework.Entity[wallet]) { framework.On(c, "in", "pay", nil, new(bank).move) }
+	for want, declare := range map[string]func(*framework.Entity[wallet]){
+		"no top-level member": func(c *framework.Entity[wallet]) { c.RouteByMember("payer", "in"); on(c) },
+		"cannot use the name": func(c *framework.Entity[wallet]) { c.RouteByMember("payer.id", "in") },
+		"before its first On": func(c *framework.Entity[wallet]) { on(c); c.RouteTo("all", "in") },
+		"no reaction":         func(c *framework.Entity[wallet]) { c.RouteTo("all", "inn"); on(c); c.Definition() },
+	} {
+		t.Run(want, func(t *testing.T) {
+			defer func() {
+				if got := fmt.Sprint(recover()); !strings.Contains(got, want) {
+					t.Errorf("got %s", got)
+				}
+			}()
+			declare(framework.NewEntity[wallet]("wallets"))
+		})
+	}
 }

@@ -19,8 +19,6 @@ type checkpoint struct {
 	TopicIDs map[string]string      `json:"topicIds"`
 	Offsets  client.Offsets         `json:"offsets"`
 	Parked   []state.RecordPosition `json:"parked,omitempty"` // sorted by byPosition
-	// Samples has some of the parked inputs, by reaction. They may be far older than the recent ones.
-	Samples map[string][]sample `json:"samples,omitempty"`
 }
 
 func byPosition(a, b state.RecordPosition) int {
@@ -86,7 +84,7 @@ func (c checkpoint) bounded() checkpoint {
 
 // within returns the part of a checkpoint that applies to the topics with the given ids.
 func (c checkpoint) within(ids map[string]string, own string) checkpoint {
-	valid := checkpoint{TopicIDs: ids, Offsets: client.Offsets{}, Samples: c.Samples}
+	valid := checkpoint{TopicIDs: ids, Offsets: client.Offsets{}}
 	for topic, offsets := range c.Offsets {
 		if c.TopicIDs[own] == ids[own] && c.TopicIDs[topic] == ids[topic] {
 			valid.Offsets[topic] = offsets

@@ -22,16 +22,14 @@ func (d *Definition) checkpointTopic() string {
 
 // A logEntry is the value of a record in the checkpoint topic.
 type logEntry struct {
-	Partition    int32             `json:"partition,omitempty"`
-	Checkpoint   *checkpoint       `json:"checkpoint,omitempty"`
-	Drop         *drop             `json:"drop,omitempty"`
-	Added        *addedCheckpoint  `json:"added,omitempty"`
-	Reaction     *declaredReaction `json:"reaction,omitempty"`
-	Event        *declaredEvent    `json:"event,omitempty"`
-	Routing      *routingSamples   `json:"routing,omitempty"`
-	Route        *routeID          `json:"route,omitempty"`
-	Vote         *routeVote        `json:"vote,omitempty"`
-	Unrepeatable *unrepeatable     `json:"unrepeatable,omitempty"`
+	Partition  int32             `json:"partition,omitempty"`
+	Checkpoint *checkpoint       `json:"checkpoint,omitempty"`
+	Drop       *drop             `json:"drop,omitempty"`
+	Added      *addedCheckpoint  `json:"added,omitempty"`
+	Reaction   *declaredReaction `json:"reaction,omitempty"`
+	Event      *declaredEvent    `json:"event,omitempty"`
+	// HasRoutes says that some instance relies on the topic of the routes, so all of them must use it.
+	HasRoutes bool `json:"hasRoutes,omitempty"`
 }
 
 // An addedCheckpoint is that of an added reaction.
@@ -50,41 +48,32 @@ func (e logEntry) key() []byte {
 		return fmt.Appendf(nil, "reaction/%s", e.Reaction.reaction)
 	case e.Event != nil:
 		return fmt.Appendf(nil, "event/%s", e.Event.Type)
-	case e.Routing != nil:
-		return fmt.Appendf(nil, "routing/%s/%s", e.Routing.reaction, e.Routing.time())
-	case e.Route != nil:
-		return fmt.Appendf(nil, "route/%s/%s", e.Route.reaction, e.Route.time())
-	case e.Vote != nil:
-		return fmt.Appendf(nil, "vote/%s", e.Vote.ID)
-	case e.Unrepeatable != nil:
-		return fmt.Appendf(nil, "unrepeatable/%s/%s", e.Unrepeatable.reaction, e.Unrepeatable.Program)
+	case e.HasRoutes:
+		return []byte("routes")
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
 }
 
 // A checkpointLog is the content of the compacted topic that the instances of a service share.
 type checkpointLog struct {
-	producer *client.Producer // nil if the topic cannot be read
-	read     *foldPosition
-	denied   atomic.Bool  // the topic cannot be read, or cannot be written
-	dropped  atomic.Int64 // the size of drops
+	producer  *client.Producer // nil if the topic cannot be read
+	read      *foldPosition
+	denied    atomic.Bool  // the topic cannot be read, or cannot be written
+	dropped   atomic.Int64 // the size of drops
+	hasRoutes atomic.Bool
 
-	mu           sync.Mutex // guards all below
-	checkpoints  map[track]checkpoint
-	seen         map[int32]time.Time // when each checkpoint was read
-	drops        map[drop]bool
-	reactions    map[reaction]declaredReaction
-	events       map[string]declaredEvent
-	samples      map[routeID]*routingSamples
-	unrepeatable map[unrepeatable]bool
-	routes       declaredRoutes
+	mu          sync.Mutex // guards all below
+	checkpoints map[track]checkpoint
+	seen        map[int32]time.Time // when each checkpoint was read
+	drops       map[drop]bool
+	reactions   map[reaction]declaredReaction
+	events      map[string]declaredEvent
 }
 
 func newCheckpointLog() *checkpointLog {
 	return &checkpointLog{
 		checkpoints: map[track]checkpoint{}, seen: map[int32]time.Time{}, drops: map[drop]bool{},
 		reactions: map[reaction]declaredReaction{}, events: map[string]declaredEvent{},
-		samples: map[routeID]*routingSamples{}, unrepeatable: map[unrepeatable]bool{},
 	}
 }
 
@@ -108,17 +97,8 @@ func (l *checkpointLog) apply(r *client.Record) {
 	if entry.Event != nil {
 		l.events[entry.Event.Type] = *entry.Event
 	}
-	if entry.Routing != nil {
-		l.samples[entry.Routing.routeID] = entry.Routing
-	}
-	if entry.Route != nil {
-		l.routes = l.routes.withRoute(*entry.Route)
-	}
-	if entry.Vote != nil {
-		l.routes = l.routes.withVote(entry.Vote)
-	}
-	if entry.Unrepeatable != nil {
-		l.unrepeatable[*entry.Unrepeatable] = true
+	if entry.HasRoutes {
+		l.hasRoutes.Store(true)
 	}
 	if entry.Drop != nil {
 		l.drops[*entry.Drop] = true
@@ -130,12 +110,6 @@ func (l *checkpointLog) checkpoint(t track) (checkpoint, time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.checkpoints[t], l.seen[t.partition]
-}
-
-func (l *checkpointLog) declaredRoutes() declaredRoutes {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.routes
 }
 
 // load reads the topic up to its end.

@@ -19,36 +19,27 @@ type parkedPositions struct {
 	mu      sync.Mutex // guards all below
 	changes int64
 	list    []state.RecordPosition
-	samples map[string][]sample
 }
 
-func (p *parkedPositions) of(c *Core) ([]state.RecordPosition, map[string][]sample, error) {
+func (p *parkedPositions) of(c *Core) ([]state.RecordPosition, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	changes := c.twice.changes.Load()
 	if changes == p.changes {
-		return p.list, p.samples, nil
+		return p.list, nil
 	}
 	tx := c.database.Begin()
 	defer tx.Discard()
 	var list []state.RecordPosition
-	samples, failed := map[string][]sample{}, 0
 	for parked := range allParked(tx, state.ParkedInputs) {
 		list = append(list, parked.RecordPosition)
-		if parked.Reason == "" || failed == maxSamples { // A fix is for the inputs that fail, not for those behind them.
-			continue
-		}
-		failed++
-		if in, streams := c.routeAt(parked.Record(), time.Time{}); len(streams) > 0 {
-			samples[in.reaction().String()] = append(samples[in.reaction().String()], sampleOf(in.record, streams))
-		}
 	}
 	if err := tx.Err(); err != nil {
-		return nil, nil, err
+		return nil, err
 	}
 	slices.SortFunc(list, byPosition)
-	p.changes, p.list, p.samples = changes, list, samples
-	return list, samples, nil
+	p.changes, p.list = changes, list
+	return list, nil
 }
 
 // logged returns a track's checkpoint in the log, and when it arrived.
@@ -67,7 +58,7 @@ func (s *session) saveProgress(ctx context.Context) error {
 	}
 	// An input is parked before the tracker passes it, so this order misses none.
 	read := t.inputs.checkpoints()
-	parked, samples, err := s.parkedInputs.of(s.core)
+	parked, err := s.parkedInputs.of(s.core)
 	if err != nil {
 		return err
 	}
@@ -78,13 +69,10 @@ func (s *session) saveProgress(ctx context.Context) error {
 			local = combine(local, logged.resume(nil), lower)
 		}
 	}
-	entries := s.sampler.due()
+	var entries []logEntry
 	for track, start := range t.checkpoints {
 		logged, _ := s.logged(t, track)
 		c := start.advance(track.restrict(read), parked).bounded().within(t.topicIDs, s.definition.Topic)
-		if len(samples) > 0 || len(c.Parked) == 0 { // Otherwise the former owner's inputs are not parked here yet.
-			c.Samples = samples
-		}
 		if !logged.Offsets.Includes(c.Offsets) || c.Offsets.Includes(logged.Offsets) && !slices.Equal(c.Parked, logged.Parked) {
 			entries = append(entries, track.entry(c))
 		}

@@ -29,6 +29,7 @@ type Core struct {
 	openErr    error // from NewCore; every fold and decision fails with it
 	outdated   bool  // see Outdated
 
+	names     map[reaction]string // stand for the reactions in the topic of the routes
 	tags      map[reaction]string // stand for the reactions in watermarks
 	topicTags map[string]string   // all tags of each input topic
 	progress  progress
@@ -51,8 +52,9 @@ func NewCore(definition Definition, database *state.Database) *Core {
 		c.decoders[topic], _ = definition.decoder(topic)
 	}
 	c.tags, c.topicTags, c.progress.holes = map[reaction]string{}, map[string]string{}, map[holeKey][]int64{}
+	c.names = map[reaction]string{}
 	for _, r := range definition.reactions() {
-		c.tags[r] = shortHash(r.String(), tagLength)
+		c.names[r], c.tags[r] = r.String(), shortHash(r.String(), tagLength)
 		c.topicTags[r.Topic] += c.tags[r]
 	}
 	if c.openErr = database.SetVersion(definition.StateVersion); c.openErr == nil {
@@ -212,6 +214,8 @@ func (c *Core) decideOne(ctx context.Context, tx *state.Tx, stream string, in *I
 	switch d := &c.definition; {
 	case c.isErased(tx, d.Topic, stream):
 		decision = Reject(RefusalErased)
+	case in.record != nil && d.streamFor(in.StoredEvent) != stream: // A plain Definition would read the wrong state.
+		err = errors.New("another release has chosen this stream for it: run that release, or drop the input")
 	case d.keys != nil:
 		if decision, err = d.decideWithKeys(ctx, d.keys, tx, in.StoredEvent, now); ctx.Err() != nil {
 			return decision, context.Cause(ctx) // The input is not to blame, so it must not be parked.

@@ -36,9 +36,6 @@ func (s *session) declare(ctx context.Context, partitions int32) error {
 	if err != nil {
 		return err
 	}
-	if err := s.checkRouting(ctx); err != nil {
-		return err
-	}
 	d, log := s.definition, s.shared
 	for _, r := range d.reactions() {
 		start, hasStart := d.starts[r]
@@ -46,11 +43,6 @@ func (s *session) declare(ctx context.Context, partitions int32) error {
 		if known && hasStart && declared.Added && (declared.Start == nil || start.Before(*declared.Start)) {
 			return fmt.Errorf("%s: the reaction to %s has already started at a later event, and its streams cannot go back: restore its previous StartAt, or remove the call", d.Name, r)
 		}
-		routes, err := s.declareRoutes(r, known)
-		if err != nil {
-			return err
-		}
-		entries = append(entries, routes...)
 		if !known {
 			declared = declaredReaction{reaction: r, Added: hasStart || len(log.reactions) > 0}
 			if hasStart {

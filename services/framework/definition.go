@@ -9,6 +9,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -52,7 +53,8 @@ type Definition struct {
 	// the same row. Their partitions are folded in parallel.
 	Partitioned []string
 	// CheckpointTopic is the compacted topic in which the instances share their checkpoints and
-	// dropped events. No other service may use it. Default: Name + "-checkpoints".
+	// dropped events. No other service may use it. Default: Name + "-checkpoints". The topic with
+	// the streams of the inputs has the same name, but ends in "-input-routes".
 	CheckpointTopic string
 
 	sources   sources // the topics of On and Project, which need no Decoders
@@ -65,11 +67,10 @@ type Definition struct {
 
 	// shape describes the declarations that the rows depend on. A state with another one is folded again.
 	shape       string
-	hasIndexes  bool                   // which a release without shapes does not maintain
-	eventFields map[string][]string    // the jsonFields of each event type
-	starts      map[reaction]time.Time // from StartAt
-	routes      map[reaction][]reroute // from Reroute, oldest first
-	routers     []any                  // the functions that choose streams
+	hasIndexes  bool                      // which a release without shapes does not maintain
+	eventFields map[string][]string       // the jsonFields of each event type
+	starts      map[reaction]time.Time    // from StartAt
+	rules       map[reaction]routing.Rule // of the reactions without a function
 
 	personal personalTypes
 	keys     *personal.Keys // nil unless personal.used

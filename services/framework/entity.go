@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -23,26 +24,26 @@ const entityPartitions = 6
 // Declare its parts with Event, Command, On, Timer and Call before it runs. These functions panic
 // on a wrong declaration.
 type Entity[S any] struct {
-	name      string
-	topic     client.Topic
-	version   int
-	rows      state.Table[entityRow[S]]
-	decoders  map[string]func([]byte) (event.Event, error)
-	folds     map[string]func(Folder, *S, any)
-	names     map[reflect.Type]string // the name under which a Go type is appended
-	commands  map[string]func(body []byte) (handler[S], error)
-	sources   sources
-	trusted   map[string]*trustedTopic
-	unordered []string
-	tables    []string // the names of the Rows
-	timers    []timer[S]
-	calls     []call[S]
-	personal  personalTypes
-	starts    map[reaction]time.Time
-	routes    map[reaction][]reroute
-	routers   []any
-	fields    map[string][]string // of each event type that JSON decodes by its fields
-	shape     []string            // describes each declaration that the rows depend on
+	name       string
+	topic      client.Topic
+	version    int
+	rows       state.Table[entityRow[S]]
+	decoders   map[string]func([]byte) (event.Event, error)
+	folds      map[string]func(Folder, *S, any)
+	names      map[reflect.Type]string // the name under which a Go type is appended
+	commands   map[string]func(body []byte) (handler[S], error)
+	sources    sources
+	trusted    map[string]*trustedTopic
+	unordered  []string
+	tables     []string // the names of the Rows
+	timers     []timer[S]
+	calls      []call[S]
+	personal   personalTypes
+	starts     map[reaction]time.Time
+	rules      map[reaction]routing.Rule
+	topicRules map[string]routing.Rule
+	fields     map[string][]string // of each event type that JSON decodes by its fields
+	shape      []string            // describes each declaration that the rows depend on
 }
 
 // An entityRow is everything that the fold keeps for one stream.
@@ -65,7 +66,8 @@ func NewEntity[S any](name string) *Entity[S] {
 		topic: client.EventStoreTopic(name, entityPartitions), trusted: map[string]*trustedTopic{},
 		decoders: map[string]func([]byte) (event.Event, error){}, folds: map[string]func(Folder, *S, any){},
 		names: map[reflect.Type]string{}, commands: map[string]func([]byte) (handler[S], error){}, sources: sources{},
-		starts: map[reaction]time.Time{}, routes: map[reaction][]reroute{}, fields: map[string][]string{},
+		starts: map[reaction]time.Time{}, fields: map[string][]string{},
+		rules: map[reaction]routing.Rule{}, topicRules: map[string]routing.Rule{},
 		shape: []string{"entity " + name + " " + describeType(reflect.TypeFor[S]())},
 	}
 	declare[S](&c.personal)
@@ -159,8 +161,7 @@ func (c *Entity[S]) Definition() Definition {
 		StateVersion: c.version, Partitioned: []string{c.topic.Name},
 		Decoders: map[string]event.Decoder{c.topic.Name: {Writer: c.name, Types: c.decoders}},
 		Fold:     c.fold, Stream: targetOf, Erase: c.erase,
-		shape: strings.Join(slices.Sorted(slices.Values(c.shape)), "\n"), eventFields: c.fields, starts: c.starts,
-		routes: c.routes, routers: c.routers,
+		shape: strings.Join(slices.Sorted(slices.Values(c.shape)), "\n"), eventFields: c.fields, starts: c.starts, rules: c.rules,
 		DecideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 			return c.decide(context.Background(), nil, tx, in, now)
 		},
@@ -171,6 +172,7 @@ func (c *Entity[S]) Definition() Definition {
 		return row.Timers
 	}
 	c.addTrusted(&d)
+	c.checkRules()
 	for _, topic := range c.unordered {
 		if !slices.Contains(d.Inputs, topic) {
 			mistake("%s does not read the unordered topic %s: declare a reaction with On", c.name, topic)

@@ -9,6 +9,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/external"
+	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 	"github.com/stela-db/stela/services/web"
 )
@@ -45,7 +46,7 @@ func ProjectExternal[B, E any](m *External, topic, eventType string, project fun
 	}
 	declareRecord[E](&m.personal, topic, eventType)
 	anyRow := func(string, E) string { return m.name } // The projection chooses its rows, so it needs no key.
-	subscribe(m.sources, topic, eventType, anyRow, func(e E, data []byte) any {
+	subscribe(m.sources, topic, eventType, anyRow, routing.Rule{Key: true}, func(e E, data []byte) any {
 		used := false
 		return externalProjection(func(batch any, at Envelope) {
 			if used { // The run that was rolled back may have changed e.

@@ -76,13 +76,10 @@ func (c *Core) readInput(r *client.Record, topicID string) (in Input, reason str
 	if start, set := c.definition.starts[in.reaction()]; set && r.Time.Before(start) {
 		in.Data, err = unread(in.Type), nil
 	}
-	if err == nil {
-		err = c.definition.reroute(&in)
-	}
 	return in, parkReason(&in.StoredEvent, err)
 }
 
-// Streams returns the streams that decide on an input. Only an input of OnEach has several.
+// Streams returns the streams that this release chooses for an input. Only an input of OnEach has several.
 func (c *Core) Streams(in *Input) []string {
 	if r, ok := in.Data.(routed); ok && r.targets != nil {
 		return r.targets
@@ -93,19 +90,10 @@ func (c *Core) Streams(in *Input) []string {
 	return nil
 }
 
-// parkedTargets is Streams for a parked input. In the queue of one of its streams, it waits only for that one.
-func (c *Core) parkedTargets(queue state.Stream, in *Input) []string {
-	streams := c.Streams(in)
-	if queue.Topic == c.definition.Topic && slices.Contains(streams, queue.Key) {
-		return []string{queue.Key}
-	}
-	return streams
-}
-
 // forStream returns the input as one of its streams gets it, and the seed of its events' ids.
 func (in *Input) forStream(stream string) (_ *Input, seed string) {
 	r, ok := in.Data.(routed)
-	if !ok || r.targets == nil {
+	if !ok || r.targets == nil && r.target == stream {
 		return in, in.ID
 	}
 	single := *in

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/routing"
 )
 
 // readInputs reads the inputs of a term until ctx ends. It reads all their partitions, because any
@@ -24,20 +25,30 @@ func (s *session) readInputs(ctx context.Context, t *term) error {
 		return err
 	}
 	defer reader.Close()
+	route, buffer := s.newRouter(), []routedInput(nil)
 	return s.poll(ctx, reader, inputPoll, func(records []client.Record) error {
+		buffer = slices.Grow(buffer, len(records))
+		inputs := buffer[:len(records)]
+		defer clear(inputs)
 		for i := range records {
-			if err := s.enqueueInput(ctx, t, &records[i]); err != nil {
-				return err
+			if r := &records[i]; !r.Marker && !s.core.ignores(r) {
+				if inputs[i] = s.core.propose(r, t.topicIDs[r.Topic]); !t.needs("", &inputs[i].Input) {
+					inputs[i].route = routing.Input{}
+				}
 			}
 		}
-		return nil
+		err := route(ctx, inputs)
+		for i := 0; i < len(records) && err == nil; i++ {
+			err = s.enqueueInput(ctx, t, &records[i], &inputs[i])
+		}
+		return err
 	})
 }
 
 // enqueueInput queues one input record for its streams. It blocks while too many inputs are in progress.
-func (s *session) enqueueInput(ctx context.Context, t *term, r *client.Record) error {
+func (s *session) enqueueInput(ctx context.Context, t *term, r *client.Record, in *routedInput) error {
 	t.inputs.start(r.Topic, r.Partition, r.Offset, r.Time)
-	in, streams, err := s.admit(ctx, t, r)
+	streams, err := s.admit(ctx, t, r, in)
 	if len(streams) == 0 {
 		if err == nil {
 			t.inputs.end(r.Topic, r.Partition, r.Offset)
@@ -51,7 +62,7 @@ func (s *session) enqueueInput(ctx context.Context, t *term, r *client.Record) e
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		s.queues.enqueue(stream, task{input: in, callback: func(_ Result, err error) {
+		s.queues.enqueue(stream, task{input: in.Input, callback: func(_ Result, err error) {
 			<-s.slots
 			// An input without a decision is read again after a restart.
 			if (err == nil || errors.Is(err, errRejected)) && decided.Add(1) == int64(len(streams)) {
@@ -64,34 +75,29 @@ func (s *session) enqueueInput(ctx context.Context, t *term, r *client.Record) e
 }
 
 // admit returns the streams that have to decide on a record now. It parks a record that has to wait.
-func (s *session) admit(ctx context.Context, t *term, r *client.Record) (in Input, streams []string, err error) {
-	if r.Marker || s.core.ignores(r) {
-		return in, nil, nil
+func (s *session) admit(ctx context.Context, t *term, r *client.Record, in *routedInput) ([]string, error) {
+	if in.record == nil {
+		if r.Marker || s.core.ignores(r) {
+			return nil, nil
+		}
+		*in = s.core.propose(r, t.topicIDs[r.Topic]) // It has no reaction, but may wait behind one that was just parked.
 	}
-	in, reason := s.core.readInput(r, t.topicIDs[r.Topic])
 	if err := errors.Join(s.core.countForeignInput(r, in.StoredEvent), s.forgetErased(ctx, t, r)); err != nil {
-		return in, nil, err
+		return nil, err
 	}
-	if err := s.agreeOnRoutes(ctx, t, &in); err != nil {
-		return in, nil, err
-	}
-	if reason == "" {
-		streams = s.core.Streams(&in)
-	}
-	s.sampleInput(&in, streams, [2]string{t.topicIDs[r.Topic], t.topicIDs[s.definition.Topic]})
-	isNeeded := len(streams) == 0 && t.needs("", &in)
-	streams = slices.DeleteFunc(slices.Clone(streams), func(stream string) bool { return !t.needs(stream, &in) })
+	isNeeded := len(in.route.Streams) == 0 && t.needs("", &in.Input)
+	streams := slices.DeleteFunc(slices.Clone(in.route.Streams), func(stream string) bool { return !t.needs(stream, &in.Input) })
 	if len(streams) == 0 && !isNeeded || s.isDroppedInput(r) {
-		return in, nil, nil
+		return nil, nil
 	}
-	parked, err := s.core.parkInput(s.definition.inputStream(r), r, reason)
+	parked, err := s.core.parkInput(s.definition.inputStream(r), r, in.reason, in.parkedStreams()...)
 	if parked {
-		s.logger.Log(ctx, logLevel(reason), "input parked", "topic", r.Topic, "partition", r.Partition, "offset", r.Offset, "key", string(r.Key), "reason", reason)
+		s.logger.Log(ctx, logLevel(in.reason), "input parked", "topic", r.Topic, "partition", r.Partition, "offset", r.Offset, "key", string(r.Key), "reason", in.reason)
 	}
 	if parked || err != nil {
-		return in, nil, err
+		return nil, err
 	}
-	return in, streams, nil
+	return streams, nil
 }
 
 // submit queues an input for its stream and waits for the result.

@@ -231,7 +231,7 @@ func (c *Core) isParked(stream string) (bool, error) {
 
 // parkInput parks an input if it has a reason, if others of its stream are parked, or if the stream's events are. It
 // reports whether it did.
-func (c *Core) parkInput(stream state.Stream, r *client.Record, reason string) (bool, error) {
+func (c *Core) parkInput(stream state.Stream, r *client.Record, reason string, targets ...[]byte) (bool, error) {
 	if reason == "" && c.parkedInputs.Load() == 0 && c.parkedEvents.Load() == 0 {
 		return false, nil
 	}
@@ -248,7 +248,7 @@ func (c *Core) parkInput(stream state.Stream, r *client.Record, reason string) (
 		added = 0
 	}
 	p := c.newParked(r, -1, reason)
-	p.TopicID = tx.InputTopicID(r.Topic)
+	p.TopicID, p.Streams = tx.InputTopicID(r.Topic), targets
 	c.setHoles(stream, &p, true)
 	tx.Park(state.ParkedInputs, stream, p)
 	if err := tx.Commit(); err != nil {

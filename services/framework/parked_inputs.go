@@ -24,7 +24,7 @@ func (s *session) parkBehind(stream string, tasks []task) []task {
 			if parked, err = s.core.isParked(stream); parked {
 				t.callback(Result{}, ErrParked)
 			}
-		} else if parked, err = s.core.parkInput(state.Stream{Topic: s.definition.Topic, Key: stream}, t.input.record, ""); parked {
+		} else if parked, err = s.core.parkInput(state.Stream{Topic: s.definition.Topic, Key: stream}, t.input.record, "", []byte(stream)); parked {
 			t.markParked()
 			t.callback(Result{}, nil)
 		}
@@ -58,7 +58,7 @@ func (s *session) parkUndecidable(ctx context.Context, stream string, tasks []ta
 		t.callback(Result{}, cause)
 		return
 	}
-	_, err := s.core.parkInput(state.Stream{Topic: s.definition.Topic, Key: stream}, t.input.record, cause.Error())
+	_, err := s.core.parkInput(state.Stream{Topic: s.definition.Topic, Key: stream}, t.input.record, cause.Error(), []byte(stream))
 	if err != nil {
 		s.fail(err)
 	}

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -18,6 +19,16 @@ type release struct {
 	caughtUp *term
 	// retained has the first offsets that the log still has.
 	retained client.Offsets
+
+	mu     sync.Mutex // guards router
+	router func(context.Context, []routedInput) error
+}
+
+// route lets the queues take turns, because their appends to one block of routes would conflict.
+func (r *release) route(ctx context.Context, inputs []routedInput) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.router(ctx, inputs)
 }
 
 // releaseParked decides on the parked inputs that can be decided on now, in the order of each stream. It ends with ctx.
@@ -31,7 +42,7 @@ func (s *session) releaseParked(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	r := release{session: s}
+	r := release{session: s, router: s.newRouter()}
 	var err error
 	if r.caughtUp, err = s.awaitInputs(ctx); err == nil {
 		r.retained, err = s.awaitStartOffsets(ctx, s.definition.Inputs)
@@ -96,16 +107,22 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 	if reason != "" {
 		return false, r.core.setParkReason(queue, *p, reason)
 	}
-	streams := r.core.parkedTargets(queue, &in)
+	streams, known := r.core.parkedTargets(queue, p)
+	if _, skipped := in.Data.(unread); skipped || isRemoval(&in.StoredEvent) || r.core.tags[in.reaction()] == "" {
+		streams = nil
+	} else if !known {
+		proposed := []routedInput{r.core.propose(&record, cmp.Or(p.TopicID, r.caughtUp.topicIDs[p.Topic]))}
+		if err := r.route(ctx, proposed); err != nil || proposed[0].reason != "" {
+			return false, cmp.Or(err, r.core.setParkReason(queue, *p, proposed[0].reason))
+		}
+		streams = proposed[0].route.Streams
+	}
 	switch {
 	case queue.Topic != r.definition.Topic:
 		return true, r.core.moveParked(queue, *p, streams)
 	case !slices.Contains(streams, queue.Key):
-		in.partition = "" // Its streams have changed, so their watermarks may have passed it.
+		in.partition = "" // An input of the own topic waits under its key, out of the order of its stream.
 	case topicID != "" && !r.caughtUp.owns(queue.Key):
-		if !p.Withheld {
-			r.core.progress.setHole(&record, "", false)
-		}
 		return r.handOver(queue, p.RecordPosition)
 	case topicID != "" && !r.caughtUp.inherited.need(client.PartitionOf(queue.Key, r.caughtUp.partitions), &in):
 		streams = nil // Another owner has decided on its own copy.
@@ -127,9 +144,7 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 			return false, err
 		}
 	}
-	if !p.Withheld || len(r.core.Streams(&in)) < 2 { // Such copies share one hole among all queues.
-		r.core.setHoles(queue, p, false)
-	}
+	r.core.setHoles(queue, p, false)
 	return true, r.core.unparkInputs(queue, []state.RecordPosition{p.RecordPosition})
 }
 
@@ -145,7 +160,10 @@ func (c *Core) moveParked(from state.Stream, p state.Parked, streams []string) e
 	tx.Unpark(state.ParkedInputs, from, p.RecordPosition)
 	p.Reason = ""
 	change := int64(-1)
+	record := p.Record()
 	for _, stream := range streams {
+		p.Streams = [][]byte{[]byte(stream)}
+		c.progress.setHole(&record, stream, true)
 		if to := (state.Stream{Topic: c.definition.Topic, Key: stream}); !tx.HasParked(state.ParkedInputs, to, p.RecordPosition) {
 			tx.Park(state.ParkedInputs, to, p)
 			change++
@@ -154,6 +172,7 @@ func (c *Core) moveParked(from state.Stream, p state.Parked, streams []string) e
 	if err := tx.Commit(); err != nil {
 		return err
 	}
+	c.progress.setHole(&record, "", false)
 	c.count(&c.parkedInputs, change)
 	return nil
 }

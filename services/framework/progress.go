@@ -79,21 +79,29 @@ func (p *progress) unwrittenFor(draft *Draft) watermarks {
 	return nil
 }
 
+// parkedTargets returns the streams that a parked input waits for, and whether they are known.
+func (c *Core) parkedTargets(queue state.Stream, p *state.Parked) (streams []string, known bool) {
+	if own := c.definition.Topic; queue.Topic == own && p.Topic != own { // Earlier releases have stored no streams.
+		return []string{queue.Key}, true
+	}
+	for _, stream := range p.Streams {
+		streams = append(streams, string(stream))
+	}
+	return streams, p.Streams != nil
+}
+
 // setHoles adds or removes the holes of an input that is parked in a queue.
 func (c *Core) setHoles(queue state.Stream, p *state.Parked, open bool) {
 	r := p.Record()
-	in, reason := c.readInput(&r, "")
-	switch {
-	case c.tags[in.reaction()] == "":
-	case reason != "" || p.Withheld:
+	if in, _ := c.readInput(&r, ""); c.tags[in.reaction()] == "" {
+		return
+	}
+	streams, known := c.parkedTargets(queue, p)
+	for _, stream := range streams {
+		c.progress.setHole(&r, stream, open)
+	}
+	if !known || !open && queue.Topic == p.Topic { // It may have been parked there before it could be decoded.
 		c.progress.setHole(&r, "", open)
-	default:
-		for _, stream := range c.parkedTargets(queue, &in) {
-			c.progress.setHole(&r, stream, open)
-		}
-		if !open && len(c.Streams(&in)) == 1 { // It may have been parked before it could be decoded.
-			c.progress.setHole(&r, "", false)
-		}
 	}
 }
 

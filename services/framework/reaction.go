@@ -2,7 +2,6 @@ package framework
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"reflect"
@@ -14,6 +13,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/routing"
 )
 
 // On declares the reaction to events of one type in another topic, from any writer. The type "" is
@@ -22,16 +22,21 @@ import (
 // aborted transactions are left out. See StartAt for where a reaction starts.
 //
 // stream returns the stream to decide on, given the record's key, or "" to skip the event. If
-// stream is nil, it is the key. Its result must depend on nothing else, and later releases change it
-// with Reroute. A refusal is recorded as a rejected input. An event that is not JSON of type E, or
-// whose handler fails, is parked. Trust makes these rules stricter for a topic.
+// stream is nil, it is the key, or what RouteByMember or RouteTo say. An event keeps the stream that it
+// got first, so the results of a function are stored, at the cost of one more write before the decision.
+//
+// A refusal is recorded as a rejected input. An event that is not JSON of type E, or whose handler
+// fails, is parked. Trust makes these rules stricter for a topic.
 func On[S, E any](c *Entity[S], topic, eventType string, stream func(key string, e E) string, handle func(d *Decider, s S, e E) error) {
 	if topic == c.topic.Name {
 		mistake("%s cannot react to its own topic: append both events in one decision, or use a second entity", c.name)
 	}
 	declareRecord[E](&c.personal, topic, eventType)
-	c.routers = append(c.routers, stream)
-	subscribe(c.sources, topic, eventType, stream, func(e E, data []byte) any {
+	var rule routing.Rule
+	if stream == nil {
+		rule = c.ruleFor(reaction{Topic: topic, Type: eventType}, reflect.TypeFor[E]())
+	}
+	subscribe(c.sources, topic, eventType, stream, rule, func(e E, data []byte) any {
 		return bindInput(e, func() (E, error) { return unmarshal[E](eventType, data) }, handle)
 	})
 }
@@ -43,7 +48,6 @@ func OnEach[S, E any](c *Entity[S], topic, eventType string, streams func(key st
 		mistake("OnEach for type %q needs a function that returns the streams", eventType)
 	}
 	On(c, topic, eventType, func(string, E) string { return "" }, handle)
-	c.routers = append(c.routers, streams)
 	read := c.sources[topic][eventType]
 	c.sources[topic][eventType] = func(key string, data []byte) (r routed, err error) {
 		defer recoverRouting(&err)
@@ -51,13 +55,9 @@ func OnEach[S, E any](c *Entity[S], topic, eventType string, streams func(key st
 			return r, err
 		}
 		e, err := unmarshal[E](eventType, data)
-		r.targets = distinctStreams(streams(key, e))
+		r.targets = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(streams(key, e)))), func(s string) bool { return s == "" })
 		return r, err
 	}
-}
-
-func distinctStreams(streams []string) []string {
-	return slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(streams))), func(s string) bool { return s == "" })
 }
 
 // StartAt makes a reaction get the records whose timestamps are at or after a fixed time, even if
@@ -96,8 +96,6 @@ type routed struct {
 	target   string
 	targets  []string     // of OnEach, in place of target
 	declared reflect.Type // that the data was decoded into
-	data     []byte
-	failure  error // of choosing the streams, if a Reroute may choose them instead
 }
 
 // An unread event has a type whose JSON was not decoded, because no reaction needs it.
@@ -116,8 +114,9 @@ func targetOf(in event.StoredEvent) string {
 	return in.Stream
 }
 
-// subscribe adds a type to s. bind returns the function that later handles an event's data.
-func subscribe[E any](s sources, topic, eventType string, target func(string, E) string, bind func(e E, data []byte) any) {
+// subscribe adds a type to s. The rule applies if target is nil. bind returns the function that later
+// handles an event's data.
+func subscribe[E any](s sources, topic, eventType string, target func(string, E) string, rule routing.Rule, bind func(e E, data []byte) any) {
 	if topic == "" {
 		mistake("type %q needs the name of its topic", eventType)
 	}
@@ -127,17 +126,18 @@ func subscribe[E any](s sources, topic, eventType string, target func(string, E)
 	if s[topic] == nil {
 		s[topic] = map[string]func(string, []byte) (routed, error){}
 	}
+	choose := rule.Chooser()
 	s[topic][eventType] = func(key string, data []byte) (r routed, err error) {
 		defer recoverRouting(&err)
 		e, err := unmarshal[E]("the value", data)
 		if err != nil {
 			return routed{}, err
 		}
-		r = routed{named: named{eventType, bind(e, data)}, target: key, declared: reflect.TypeFor[E](), data: data}
+		r = routed{named: named{eventType, bind(e, data)}, declared: reflect.TypeFor[E]()}
 		if target != nil {
 			r.target = target(key, e)
-		} else if key == "" {
-			err = errors.New("the record has no key: declare a function that takes the stream from the value")
+		} else {
+			r.target, err = choose(key, data)
 		}
 		return r, err
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -55,7 +56,7 @@ func ProjectEach[S, E any](m *ReadModel[S], topic, eventType string, rows func(a
 	} else {
 		target = func(key string, _ E) string { return key } // With a function, a record needs no key.
 	}
-	subscribe(m.sources, topic, eventType, target, func(e E, data []byte) any {
+	subscribe(m.sources, topic, eventType, target, routing.Rule{Key: true}, func(e E, data []byte) any {
 		return func(tx *state.Tx, at Envelope) (err error) {
 			for i, id := range distinctIDs(rows(at, e)) {
 				if i > 0 { // The previous row may have kept or changed a part of the event.

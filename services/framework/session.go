@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/internal/feed"
+	"github.com/stela-db/stela/services/internal/routing"
 )
 
 // Limits of a session.
@@ -60,9 +61,9 @@ type session struct {
 	identity     string // of the instance's directory
 	term         atomic.Pointer[term]
 	shared       *checkpointLog
-	added        []reaction // that have checkpoints of their own; set before the first term
-	sampler      sampler
-	localMu      sync.Mutex // guards the database's checkpoint of the inputs
+	added        []reaction   // that have checkpoints of their own; set before the first term
+	routeLog     *routing.Log // nil without reactions or permissions; set before the instance is ready
+	localMu      sync.Mutex   // guards the database's checkpoint of the inputs
 	parkedInputs parkedPositions
 	releasing    chan struct{}          // has an element while parked inputs are released
 	othersTimers atomic.Bool            // a timer of another instance is due
@@ -157,6 +158,9 @@ func (s *session) work(ctx context.Context) error {
 		return err
 	}
 	if err := s.refoldOutdated(ctx); err != nil {
+		return err
+	}
+	if err := s.openRoutes(ctx, end.Events() > 0); err != nil {
 		return err
 	}
 	if err := s.exchangeDrops(ctx); err != nil {

@@ -7,7 +7,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/stela-db/stela/client"
 )
@@ -21,7 +20,6 @@ type term struct {
 	inherited   tracks            // the same as the log had them, with the parked inputs that the database has too
 	topicIDs    map[string]string // nil until the checkpoints are known
 	inputs      *tracker
-	routesRead  time.Time // all earlier announcements of routes are known; used only by readInputs
 }
 
 // needs reports whether this instance has to look at an input for a stream. An input whose stream
@@ -91,6 +89,9 @@ func (s *session) runTerm(ctx context.Context, assigned []int32, partitions int3
 	defer cancel()
 	if s.definition.hasTimers {
 		wait.Go(func() { s.runTimers(ctx) })
+	}
+	if s.routeLog != nil && len(assigned) > 0 {
+		wait.Go(func() { s.backfillRoutes(ctx, t) })
 	}
 	return s.readInputs(ctx, t)
 }

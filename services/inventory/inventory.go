@@ -61,6 +61,7 @@ func New(rules Rules) *Warehouses {
 	c.SetStateVersion(1)
 	c.Trust(event.PaymentEvents, event.Payment, event.Types()...)
 	c.Trust(event.ShippingEvents, event.Shipping, event.Types()...)
+	c.RouteTo(rules.Warehouse, event.PaymentEvents, event.ShippingEvents)
 
 	w := &Warehouses{
 		Entity: c, rules: rules,
@@ -89,9 +90,9 @@ func New(rules Rules) *Warehouses {
 
 	framework.Command(c, CommandReceive, w.receive)
 	framework.Command(c, CommandAdjust, w.adjust)
-	framework.On(c, event.PaymentEvents, "payment.captured", func(string, event.PaymentCaptured) string { return rules.Warehouse }, w.reserve)
-	framework.On(c, event.ShippingEvents, "shipment.cancelled", func(string, event.ShipmentCancelled) string { return rules.Warehouse }, w.release)
-	framework.On(c, event.ShippingEvents, "shipment.dispatched", func(string, event.ShipmentDispatched) string { return rules.Warehouse }, w.commit)
+	framework.On(c, event.PaymentEvents, "payment.captured", nil, w.reserve)
+	framework.On(c, event.ShippingEvents, "shipment.cancelled", nil, w.release)
+	framework.On(c, event.ShippingEvents, "shipment.dispatched", nil, w.commit)
 	return w
 }
 

@@ -56,6 +56,7 @@ func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Or
 	c.Trust(event.PaymentEvents, event.Payment, event.Types()...)
 	c.Trust(event.InventoryEvents, event.Inventory, event.Types()...)
 	c.Trust(event.ShippingEvents, event.Shipping, event.Types()...)
+	c.RouteByMember("orderId", event.OrderCommands, event.PaymentEvents, event.InventoryEvents, event.ShippingEvents)
 	c.Unordered(event.InventoryEvents) // A warehouse is one stream, and its orders must not wait for each other.
 
 	framework.Event(c, "order.placed", func(o *Order, e event.OrderPlaced) {
@@ -76,8 +77,8 @@ func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Or
 	framework.Event(c, "order.stock_rejected", func(o *Order, _ event.OrderStockRejected) { o.StockRejected = true })
 	framework.Event(c, "order.shipped", func(o *Order, _ event.OrderShipped) { o.Shipped = true })
 
-	framework.On(c, event.OrderCommands, "order.submitted", event.OrderOf, catalogue.place)
-	framework.On(c, event.OrderCommands, "order.cancel", event.OrderOf, func(d *framework.Decider, o Order, e event.OrderCancel) error {
+	framework.On(c, event.OrderCommands, "order.submitted", nil, catalogue.place)
+	framework.On(c, event.OrderCommands, "order.cancel", nil, func(d *framework.Decider, o Order, e event.OrderCancel) error {
 		return once(d, o.CancelRequested || o.Rejected || o.TookID, event.OrderCancelRequested{OrderID: e.OrderID, Reason: e.Reason})
 	})
 	framework.Timeout(c, "unpaid", paymentTimeout, Order.awaitsPayment, func(d *framework.Decider, _ Order) error {
@@ -126,31 +127,31 @@ func (o Order) awaitsPayment() bool {
 
 // recordProgress declares the reactions that copy the other services' results into the order.
 func recordProgress(c *framework.Entity[Order]) {
-	framework.On(c, event.PaymentEvents, "payment.captured", event.OrderOf, func(d *framework.Decider, o Order, e event.PaymentCaptured) error {
+	framework.On(c, event.PaymentEvents, "payment.captured", nil, func(d *framework.Decider, o Order, e event.PaymentCaptured) error {
 		return once(d, o.Paid, event.OrderPaid{OrderID: e.OrderID, PaymentID: e.OrderID, AmountMinor: e.AmountMinor})
 	})
-	framework.On(c, event.PaymentEvents, "payment.declined", event.OrderOf, func(d *framework.Decider, o Order, e event.PaymentDeclined) error {
+	framework.On(c, event.PaymentEvents, "payment.declined", nil, func(d *framework.Decider, o Order, e event.PaymentDeclined) error {
 		return once(d, o.Declined, event.OrderDeclined{OrderID: e.OrderID, Code: e.Code})
 	})
-	framework.On(c, event.PaymentEvents, "payment.refunded", event.OrderOf, func(d *framework.Decider, o Order, e event.PaymentRefunded) error {
+	framework.On(c, event.PaymentEvents, "payment.refunded", nil, func(d *framework.Decider, o Order, e event.PaymentRefunded) error {
 		return once(d, o.Refunded, event.OrderRefunded{OrderID: e.OrderID, AmountMinor: e.AmountMinor})
 	})
-	framework.On(c, event.InventoryEvents, "stock.reserved", event.OrderOf, func(d *framework.Decider, o Order, e event.StockReserved) error {
+	framework.On(c, event.InventoryEvents, "stock.reserved", nil, func(d *framework.Decider, o Order, e event.StockReserved) error {
 		return once(d, o.StockConfirmed, event.OrderStockConfirmed{OrderID: e.OrderID, Warehouse: d.Key()})
 	})
-	framework.On(c, event.InventoryEvents, "stock.rejected", event.OrderOf, func(d *framework.Decider, o Order, e event.StockRejected) error {
+	framework.On(c, event.InventoryEvents, "stock.rejected", nil, func(d *framework.Decider, o Order, e event.StockRejected) error {
 		return once(d, o.StockRejected, event.OrderStockRejected(e))
 	})
-	framework.On(c, event.ShippingEvents, "shipment.dispatched", event.OrderOf, func(d *framework.Decider, o Order, e event.ShipmentDispatched) error {
+	framework.On(c, event.ShippingEvents, "shipment.dispatched", nil, func(d *framework.Decider, o Order, e event.ShipmentDispatched) error {
 		return once(d, o.Shipped, event.OrderShipped{
 			OrderID: e.OrderID, ShipmentID: e.ShipmentID, TrackingNo: e.TrackingNo,
 			CustomerID: o.Content.CustomerID, TotalMinor: o.Content.TotalMinor,
 		})
 	})
-	framework.On(c, event.ShippingEvents, "shipment.cancelled", event.OrderOf, func(d *framework.Decider, o Order, e event.ShipmentCancelled) error {
+	framework.On(c, event.ShippingEvents, "shipment.cancelled", nil, func(d *framework.Decider, o Order, e event.ShipmentCancelled) error {
 		return once(d, o.Cancelled, event.OrderCancelled(e))
 	})
-	framework.On(c, event.ShippingEvents, "shipment.cancel_refused", event.OrderOf, func(d *framework.Decider, o Order, e event.ShipmentCancelRefused) error {
+	framework.On(c, event.ShippingEvents, "shipment.cancel_refused", nil, func(d *framework.Decider, o Order, e event.ShipmentCancelRefused) error {
 		return once(d, o.CancelRefused, event.OrderCancelRefused(e))
 	})
 }

@@ -45,6 +45,7 @@ func New(provider Provider, calls int) *framework.Entity[Payment] {
 	c.Trust(event.OrderEvents, event.Order, event.Types()...)
 	c.Trust(event.InventoryEvents, event.Inventory, event.Types()...)
 	c.Trust(event.ShippingEvents, event.Shipping, event.Types()...)
+	c.RouteByMember("orderId", event.OrderEvents, event.InventoryEvents, event.ShippingEvents)
 	c.Unordered(event.InventoryEvents) // A warehouse is one stream, and its orders must not wait for each other.
 
 	framework.Event(c, "payment.requested", func(p *Payment, e event.PaymentRequested) {
@@ -56,9 +57,9 @@ func New(provider Provider, calls int) *framework.Entity[Payment] {
 	framework.Event(c, "payment.refund_requested", func(p *Payment, _ event.PaymentRefundRequested) { p.RefundRequested = true })
 	framework.Event(c, "payment.refunded", func(p *Payment, _ event.PaymentRefunded) { p.Refunded = true })
 
-	framework.On(c, event.OrderEvents, "order.placed", event.OrderOf, request)
-	framework.On(c, event.InventoryEvents, "stock.rejected", event.OrderOf, refund[event.StockRejected])
-	framework.On(c, event.ShippingEvents, "shipment.cancelled", event.OrderOf, refund[event.ShipmentCancelled])
+	framework.On(c, event.OrderEvents, "order.placed", nil, request)
+	framework.On(c, event.InventoryEvents, "stock.rejected", nil, refund[event.StockRejected])
+	framework.On(c, event.ShippingEvents, "shipment.cancelled", nil, refund[event.ShipmentCancelled])
 	framework.Call(c, "psp", Payment.pending, provider.send, record, framework.KeyedByStream,
 		func(e *framework.Effect) { e.Concurrency = calls })
 	// A charge is late if it has raced with a refund, whose void gives it back.

@@ -34,6 +34,7 @@ func New() *framework.Entity[Shipment] {
 	c.Trust(event.OrderEvents, event.Order, event.Types()...)
 	c.Trust(event.PaymentEvents, event.Payment, event.Types()...)
 	c.Trust(event.InventoryEvents, event.Inventory, event.Types()...)
+	c.RouteByMember("orderId", event.OrderEvents, event.PaymentEvents, event.InventoryEvents)
 	c.Unordered(event.InventoryEvents) // A warehouse is one stream, and its orders must not wait for each other.
 
 	framework.Event(c, "shipment.prepared", func(s *Shipment, _ event.ShipmentPrepared) { s.Prepared = true })
@@ -41,10 +42,10 @@ func New() *framework.Entity[Shipment] {
 	framework.Event(c, "shipment.cancelled", func(s *Shipment, _ event.ShipmentCancelled) { s.Cancelled = true })
 	framework.Event(c, "shipment.cancel_refused", func(s *Shipment, _ event.ShipmentCancelRefused) { s.CancelRefused = true })
 
-	framework.On(c, event.PaymentEvents, "payment.captured", event.OrderOf, prepare)
-	framework.On(c, event.InventoryEvents, "stock.reserved", event.OrderOf, dispatch)
-	framework.On(c, event.InventoryEvents, "stock.rejected", event.OrderOf, giveUp)
-	framework.On(c, event.OrderEvents, "order.cancel_requested", event.OrderOf, cancel)
+	framework.On(c, event.PaymentEvents, "payment.captured", nil, prepare)
+	framework.On(c, event.InventoryEvents, "stock.reserved", nil, dispatch)
+	framework.On(c, event.InventoryEvents, "stock.rejected", nil, giveUp)
+	framework.On(c, event.OrderEvents, "order.cancel_requested", nil, cancel)
 	return c
 }
 

@@ -44,6 +44,8 @@ type Parked struct {
 	// TopicID and LeaderEpoch complete the position of an input. Earlier releases have not stored them.
 	TopicID     string `json:"topicId,omitempty"`
 	LeaderEpoch int32  `json:"leaderEpoch,omitempty"`
+	// Streams are those that an input waits for in this queue; nil if they are not chosen yet.
+	Streams [][]byte `json:"streams,omitzero"`
 }
 
 // NewParked returns the parked form of a record.

@@ -69,8 +69,8 @@ func (w *World) checkGuarantee(s *service) {
 			w.fail("%s parks %s: %w", s.name, describe(r), err)
 		}
 		former, _ := s.versions[0].streamsOf(r) // The first version may have parked it.
-		for _, stream := range streams {
-			o := order{partition{r.Topic, r.Partition}, stream, !slices.Contains(former, stream)}
+		for _, stream := range s.route(r, streams) {
+			o := order{partition{r.Topic, r.Partition}, stream, len(former) == 0}
 			if o.added && r.Offset < s.newest().start.Offset(r.Topic, r.Partition) {
 				continue
 			}

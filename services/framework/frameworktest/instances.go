@@ -21,6 +21,7 @@ type service struct {
 	read      client.Offsets  // where the owner continues in the inputs
 	fired     map[string]bool // timers that have run, by the version of their stream
 	decisions map[decided][]decision
+	routes    map[state.RecordPosition][]string // the streams that each input got first
 
 	observer *framework.Core // of the newest version; it folds in the order of the appends and never fails
 	observed int             // how many of the world's records it has seen
@@ -64,7 +65,10 @@ func (w *World) startServices(seed uint64) {
 	for _, c := range w.system.Components {
 		v := w.newVersion(c, senders)
 		v.start, v.checkpoint = client.Offsets{}, client.Offsets{}
-		w.services = append(w.services, &service{name: v.Name, versions: []*version{v}, read: client.Offsets{}, fired: map[string]bool{}, decisions: map[decided][]decision{}})
+		w.services = append(w.services, &service{
+			name: v.Name, versions: []*version{v}, read: client.Offsets{}, fired: map[string]bool{},
+			decisions: map[decided][]decision{}, routes: map[state.RecordPosition][]string{},
+		})
 	}
 	for _, c := range w.system.Upgrades {
 		v := w.newVersion(c, senders)

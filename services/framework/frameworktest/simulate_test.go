@@ -46,7 +46,8 @@ func purses[S purse | newPurse](overdraft int) *framework.Entity[S] {
 	isHeld := func(s S) bool { return purse(s).Holds > 0 }
 	framework.Command(c, "change", change)
 	framework.On(c, "bank", "change", nil, change)
-	framework.OnEach(c, "bank", "all", func(string, changed) []string { return []string{"ann", "bob"} }, change)
+	everyone := []string{"ann", "bob"}
+	framework.OnEach(c, "bank", "all", func(string, changed) []string { return everyone }, change)
 	framework.Command(c, "hold", func(d *framework.Decider, s S, e held) error {
 		if isHeld(s) {
 			return nil
@@ -58,6 +59,7 @@ func purses[S purse | newPurse](overdraft int) *framework.Entity[S] {
 		func(d *framework.Decider, _ S, _ bool) error { return d.Append(released{}) })
 	framework.Timeout(c, "slow", time.Minute, isHeld, func(d *framework.Decider, _ S) error { return d.Append(released{}) })
 	if _, upgraded := any(c).(*framework.Entity[newPurse]); upgraded {
+		everyone = []string{"bob", "eve"}
 		c.Trust("bank", "bank")
 		framework.On(c, "bank", "bonus", nil, change)
 	}

@@ -150,6 +150,19 @@ func (w *World) backlog() (open []cursor) {
 	return open
 }
 
+// route returns the streams of an input, given the choice of one version. A version that skips the input
+// may lack its reaction, and leaves it to the other one.
+func (s *service) route(r *client.Record, chosen []string) []string {
+	if len(chosen) == 0 {
+		return nil
+	}
+	at := state.RecordPosition{Topic: r.Topic, Partition: r.Partition, Offset: r.Offset}
+	if s.routes[at] == nil {
+		s.routes[at] = chosen
+	}
+	return s.routes[at]
+}
+
 // draftNext decides on the next input, unless the owner has to park it.
 func (w *World) draftNext(c cursor) (commits []func() bool, ok bool) {
 	r := &w.log[c.partition][c.read.Offset(c.topic, c.number)]
@@ -157,7 +170,7 @@ func (w *World) draftNext(c cursor) (commits []func() bool, ok bool) {
 	if err != nil {
 		return nil, false // The end of the run reports an input that stays parked.
 	}
-	for _, stream := range c.owner.core.Streams(&in) {
+	for _, stream := range c.route(r, c.owner.core.Streams(&in)) {
 		commit := w.decide(c.owner, &task{decided{stream, identityOf(r)}, in, describe(r)})
 		if commit == nil {
 			return nil, false

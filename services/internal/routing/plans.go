@@ -1,0 +1,233 @@
+package routing
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"reflect"
+	"sync/atomic"
+	"time"
+
+	"github.com/stela-db/stela/client"
+)
+
+const (
+	// lease is how long an instance applies a rule before it checks for a change.
+	lease = 5 * time.Second
+	// notice is how long a change waits for all leases to end.
+	notice = lease + time.Second
+
+	eventSource = "/services/routing"
+)
+
+// ErrDeleted says that the topic has lost what Open found there.
+var ErrDeleted = errors.New("the topic of the routes was deleted")
+
+// A Reaction is what one release declares.
+type Reaction struct {
+	Topic string
+	Rule  Rule
+}
+
+// Config describes a service to Open.
+type Config struct {
+	Client *client.Client
+	Logger *slog.Logger
+	// Topic has the routes.
+	Topic string
+	// ServiceID is the id of the service's own topic. Routes end with the streams that they lead to.
+	ServiceID string
+	// HasEvents says that the service has run before.
+	HasEvents bool
+	// Reactions are by name.
+	Reactions map[string]Reaction
+}
+
+// A plan says how the inputs of one reaction get their streams.
+type plan struct {
+	// Rule is that of the first release with the reaction.
+	Rule Rule `json:"rule,omitzero"`
+	// Recorded says that each input's route is stored. It never becomes false again.
+	Recorded bool `json:"recorded,omitempty"`
+	// End is set once the rule has changed.
+	End *ruleEnd `json:"end,omitempty"`
+	// Backfill says that inputs were decided on before the plan existed, and have no routes yet.
+	Backfill bool `json:"backfill,omitempty"`
+}
+
+// A ruleEnd bounds the inputs that may have followed a rule without a stored route.
+type ruleEnd struct {
+	TopicID string         `json:"topicId"`
+	Offsets client.Offsets `json:"offsets"`
+}
+
+// plans is the data of each event in the service's stream of plans. The newest one counts.
+type plans struct {
+	// ID starts the key of each block of routes.
+	ID        string          `json:"id"`
+	Reactions map[string]plan `json:"reactions"`
+
+	version client.Expected
+	read    time.Time
+}
+
+// A Log is the routes of one service. It is safe for concurrent use.
+type Log struct {
+	config Config
+	plans  atomic.Pointer[plans]
+}
+
+// Open creates the topic and declares the reactions. It takes a few seconds if a rule has changed.
+func Open(ctx context.Context, config Config) (*Log, error) {
+	l := &Log{config: config}
+	ids, err := config.Client.TopicIDs(ctx, config.Topic)
+	if err == nil && ids[config.Topic] == "" { // Using an existing topic needs no permission to create it.
+		err = config.Client.CreateTopics(ctx, client.EventStoreTopic(config.Topic, 1))
+	}
+	if err != nil {
+		return nil, err
+	}
+	err = l.update(ctx, func(all *plans) {
+		for name, r := range config.Reactions {
+			p, known := all.Reactions[name]
+			if !known {
+				p = plan{Rule: r.Rule, Backfill: r.Rule.isFunction() && config.HasEvents && all.version == client.ExpectNone}
+			}
+			p.Recorded = p.Recorded || r.Rule.isFunction() || r.Rule != p.Rule
+			all.Reactions[name] = p
+		}
+	})
+	if err == nil {
+		err = l.endRules(ctx)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return l, nil
+}
+
+// endRules ends the rules that this release has changed. An instance reads its inputs before it checks
+// its lease, so all inputs without a stored route are in the log when the notice is over.
+func (l *Log) endRules(ctx context.Context) error {
+	over := time.Now().Add(notice)
+	ends := map[string]*ruleEnd{}
+	for name, r := range l.config.Reactions {
+		if p := l.plans.Load().Reactions[name]; p.Rule.isFunction() || p.Rule == r.Rule || p.End != nil {
+			continue
+		}
+		l.config.Logger.Warn("a reaction chooses its streams in a new way, which applies to the records that are written once this instance is ready", "reaction", name, "wait", notice)
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-time.After(time.Until(over)):
+		}
+		ids, err := l.config.Client.TopicIDs(ctx, r.Topic)
+		ends[name] = &ruleEnd{TopicID: ids[r.Topic]}
+		if err == nil && ids[r.Topic] != "" {
+			ends[name].Offsets, err = l.config.Client.EndOffsets(ctx, r.Topic)
+		}
+		if err != nil { // Only the text is kept, because a denial is not about the topic of the routes.
+			return errors.New("find the end of topic " + r.Topic + ": " + err.Error())
+		}
+	}
+	if len(ends) == 0 {
+		return nil
+	}
+	return l.update(ctx, func(all *plans) {
+		for name, p := range all.Reactions {
+			if p.End == nil {
+				p.End = ends[name]
+				all.Reactions[name] = p
+			}
+		}
+	})
+}
+
+// Unfilled returns the topics with earlier inputs that have no routes yet.
+func (l *Log) Unfilled() map[string]bool {
+	topics := map[string]bool{}
+	for name, r := range l.config.Reactions {
+		if l.plans.Load().Reactions[name].Backfill {
+			topics[r.Topic] = true
+		}
+	}
+	return topics
+}
+
+// MarkFilled notes that all earlier inputs of a topic have been routed.
+func (l *Log) MarkFilled(ctx context.Context, topic string) error {
+	return l.update(ctx, func(all *plans) {
+		for name, p := range all.Reactions {
+			p.Backfill = p.Backfill && l.config.Reactions[name].Topic != topic
+			all.Reactions[name] = p
+		}
+	})
+}
+
+func (l *Log) planStream() *client.Stream {
+	return l.config.Client.Stream(l.config.Topic, "plans/"+l.config.ServiceID)
+}
+
+// read returns the newest plans.
+func (l *Log) read(ctx context.Context) (*plans, error) {
+	all := &plans{ID: rand.Text()[:8], Reactions: map[string]plan{}, version: client.ExpectNone, read: time.Now()}
+	known := l.plans.Load()
+	events, _, err := l.planStream().Read(ctx, client.ReadRequest{FromEnd: true, Backward: true, Limit: 1})
+	if len(events) > 0 {
+		all.version, err = client.Expected(events[0].Version), json.Unmarshal(events[0].Data, all)
+	}
+	isGone := known != nil && client.IsUnknownTopic(err)
+	switch {
+	case err != nil && !isGone && !errors.Is(err, client.ErrStreamNotFound):
+		return nil, fmt.Errorf("read the plans: %w", err)
+	case known != nil && (known.ID != all.ID || known.version > all.version):
+		return nil, ErrDeleted
+	}
+	return all, nil
+}
+
+// update changes the newest plans, and starts over if another instance was faster.
+func (l *Log) update(ctx context.Context, change func(*plans)) error {
+	for {
+		all, err := l.read(ctx)
+		if err != nil {
+			return err
+		}
+		before := maps.Clone(all.Reactions)
+		if change(all); !reflect.DeepEqual(before, all.Reactions) {
+			e := client.Event{ID: rand.Text(), Type: "plans", Source: eventSource}
+			if e.Data, err = json.Marshal(all); err == nil {
+				_, err = l.planStream().Append(ctx, all.version, e)
+				all.version++
+			}
+		}
+		if err == nil {
+			l.plans.Store(all)
+		}
+		if !isConflict(err) {
+			return err
+		}
+	}
+}
+
+// leased returns plans that were the newest less than a lease ago. It asks both clocks, since the
+// monotonic one may stop while a machine is suspended.
+func (l *Log) leased(ctx context.Context) (*plans, error) {
+	if all := l.plans.Load(); max(time.Since(all.read), time.Since(all.read.Round(0))) < lease {
+		return all, nil
+	}
+	all, err := l.read(ctx)
+	if err == nil {
+		l.plans.Store(all)
+	}
+	return all, err
+}
+
+func isConflict(err error) bool {
+	var conflict *client.ConflictError
+	return errors.As(err, &conflict)
+}
