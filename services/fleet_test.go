@@ -45,6 +45,8 @@ type fleet struct {
 	slots            int         // calls in flight per instance
 	cured            atomic.Bool // poisoned inputs can be decided on
 	calls, decisions atomic.Int64
+
+	blocksHTTP atomic.Bool
 }
 
 type jobInstance struct {
@@ -85,7 +87,7 @@ type dialer = func(context.Context, string, string) (net.Conn, error)
 
 func (f *fleet) dial(host string, dead *atomic.Bool) dialer {
 	return func(ctx context.Context, _, address string) (net.Conn, error) {
-		if dead.Load() {
+		if dead.Load() || address == "n:9644" && f.blocksHTTP.Load() {
 			return nil, net.ErrClosed
 		}
 		return f.pipes.Host(host).Dial(ctx, address)

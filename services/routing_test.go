@@ -216,6 +216,36 @@ func TestWalletsStoreTheRoutesOfEarlierInputs(t *testing.T) {
 	})
 }
 
+func TestWalletsNeedNoChoiceForAnInputWithStreams(t *testing.T) {
+	for way, stream := range map[string]string{"us-": "us-", "fixed": "all"} {
+		withBank(t, func(b *bank) {
+			b.send("", "pay", unlucky, 5) // The next release fails on records without a key.
+			b.up(b.choosing(way)).stop()
+			b.cured.Store(true)
+			b.up(b.choosing("key"))
+			b.expect("13 5", stream)
+		})
+	}
+}
+
+func TestWalletsStartWithoutHTTP(t *testing.T) {
+	withBank(t, func(b *bank) {
+		b.blocksHTTP.Store(true)
+		i := b.up(b.choosing("us-"))
+		b.send("a", "pay", 1)
+		if got, logged := b.streamsByAmount(), i.logged.String(); len(got[1]) != 1 || !strings.Contains(logged, "give --http") {
+			b.t.Fatalf("got %v, and the log:\n%s", got, logged)
+		}
+		b.blocksHTTP.Store(false)
+		b.up(b.choosing("us-")).stop()
+		b.send("a", "pay", 2) // The first instance stores routes from here on.
+		b.expect("1 2", "us-a")
+		b.loseCheckpoints()
+		b.up(b.choosing("eu-"))
+		b.expect("", "eu-a")
+	})
+}
+
 func TestWalletsRejectRulesThatCannotWork(t *testing.T) {
 	on := func(c *framework.Entity[wallet]) { framework.On(c, "in", "pay", nil, new(bank).move) }
 	for want, declare := range map[string]func(*framework.Entity[wallet]){

@@ -62,7 +62,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "services: an instance ignores a stored route", file: "services/internal/routing/block.go",
-		from: "in.Streams = streams",
+		from: "in.Streams, in.Failure = streams, nil",
 		to:   "_ = streams",
 		test: "./services TestWalletsChangeStreamsUnderFaults",
 	},
@@ -73,9 +73,9 @@ var mutants = []mutant{
 		test: "./services TestWalletsChangeStreamsUnderFaults",
 	},
 	{
-		name: "services: inputs from before the routes get none", file: "services/framework/session.go",
-		from: "end.Events() > 0",
-		to:   "false",
+		name: "services: inputs from before the routes get none", file: "services/framework/input_backfill.go",
+		from: "c.RoutesID == t.routesID",
+		to:   "t != nil",
 		test: "./services TestWalletsStoreTheRoutesOfEarlierInputs",
 	},
 	{

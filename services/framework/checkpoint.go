@@ -19,6 +19,8 @@ type checkpoint struct {
 	TopicIDs map[string]string      `json:"topicIds"`
 	Offsets  client.Offsets         `json:"offsets"`
 	Parked   []state.RecordPosition `json:"parked,omitempty"` // sorted by byPosition
+	// RoutesID names the routes that its writer has stored; "" for none.
+	RoutesID string `json:"routesId,omitempty"`
 }
 
 func byPosition(a, b state.RecordPosition) int {
@@ -84,7 +86,7 @@ func (c checkpoint) bounded() checkpoint {
 
 // within returns the part of a checkpoint that applies to the topics with the given ids.
 func (c checkpoint) within(ids map[string]string, own string) checkpoint {
-	valid := checkpoint{TopicIDs: ids, Offsets: client.Offsets{}}
+	valid := checkpoint{TopicIDs: ids, Offsets: client.Offsets{}, RoutesID: c.RoutesID}
 	for topic, offsets := range c.Offsets {
 		if c.TopicIDs[own] == ids[own] && c.TopicIDs[topic] == ids[topic] {
 			valid.Offsets[topic] = offsets

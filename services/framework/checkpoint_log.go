@@ -28,8 +28,7 @@ type logEntry struct {
 	Added      *addedCheckpoint  `json:"added,omitempty"`
 	Reaction   *declaredReaction `json:"reaction,omitempty"`
 	Event      *declaredEvent    `json:"event,omitempty"`
-	// HasRoutes says that some instance relies on the topic of the routes, so all of them must use it.
-	HasRoutes bool `json:"hasRoutes,omitempty"`
+	Routes     *announcedRoutes  `json:"routes,omitempty"`
 }
 
 // An addedCheckpoint is that of an added reaction.
@@ -48,7 +47,7 @@ func (e logEntry) key() []byte {
 		return fmt.Appendf(nil, "reaction/%s", e.Reaction.reaction)
 	case e.Event != nil:
 		return fmt.Appendf(nil, "event/%s", e.Event.Type)
-	case e.HasRoutes:
+	case e.Routes != nil:
 		return []byte("routes")
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
@@ -56,11 +55,11 @@ func (e logEntry) key() []byte {
 
 // A checkpointLog is the content of the compacted topic that the instances of a service share.
 type checkpointLog struct {
-	producer  *client.Producer // nil if the topic cannot be read
-	read      *foldPosition
-	denied    atomic.Bool  // the topic cannot be read, or cannot be written
-	dropped   atomic.Int64 // the size of drops
-	hasRoutes atomic.Bool
+	producer *client.Producer // nil if the topic cannot be read
+	read     *foldPosition
+	denied   atomic.Bool  // the topic cannot be read, or cannot be written
+	dropped  atomic.Int64 // the size of drops
+	routes   atomic.Pointer[announcedRoutes]
 
 	mu          sync.Mutex // guards all below
 	checkpoints map[track]checkpoint
@@ -97,8 +96,8 @@ func (l *checkpointLog) apply(r *client.Record) {
 	if entry.Event != nil {
 		l.events[entry.Event.Type] = *entry.Event
 	}
-	if entry.HasRoutes {
-		l.hasRoutes.Store(true)
+	if entry.Routes != nil {
+		l.routes.Store(entry.Routes)
 	}
 	if entry.Drop != nil {
 		l.drops[*entry.Drop] = true

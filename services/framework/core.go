@@ -214,6 +214,7 @@ func (c *Core) decideOne(ctx context.Context, tx *state.Tx, stream string, in *I
 	switch d := &c.definition; {
 	case c.isErased(tx, d.Topic, stream):
 		decision = Reject(RefusalErased)
+	case in.record != nil && d.streamFor(in.StoredEvent) == "": // Only another release reacts to it.
 	case in.record != nil && d.streamFor(in.StoredEvent) != stream: // A plain Definition would read the wrong state.
 		err = errors.New("another release has chosen this stream for it: run that release, or drop the input")
 	case d.keys != nil:

@@ -62,7 +62,8 @@ func (c *Core) Input(r *client.Record) (Input, error) {
 	if reason != "" {
 		return Input{}, errors.New(reason)
 	}
-	return in, tx.Err()
+	chosen, _ := in.Data.(routed)
+	return in, cmp.Or(chosen.failure, tx.Err())
 }
 
 // readInput decodes a record, or says why it has to be parked. Without the id of its topic, the
@@ -98,6 +99,9 @@ func (in *Input) forStream(stream string) (_ *Input, seed string) {
 	}
 	single := *in
 	single.Data = routed{named: r.named, target: stream}
+	if r.targets == nil {
+		return &single, in.ID
+	}
 	return &single, stream + "\x00" + in.ID
 }
 

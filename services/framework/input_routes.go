@@ -29,14 +29,12 @@ func (c *Core) propose(r *client.Record, topicID string) (in routedInput) {
 		return in
 	}
 	streams := c.Streams(&in.Input)
-	if _, reacts := in.Data.(routed); !reacts && streams == nil {
-		return in
-	}
-	if err := routing.Check(streams); err != nil {
-		in.reason = err.Error()
+	chosen, reacts := in.Data.(routed)
+	if !reacts && streams == nil {
 		return in
 	}
 	in.route = routing.Input{Reaction: c.names[in.reaction()], TopicID: topicID, Record: r, Streams: streams}
+	in.route.Failure = cmp.Or(chosen.failure, routing.Check(streams))
 	return in
 }
 
@@ -52,13 +50,13 @@ func (in *routedInput) parkedStreams() [][]byte {
 	return streams
 }
 
-// openRoutes must run before the instance is ready. Users of earlier releases have no permissions for
-// the topic, so a service that has never had routes goes on without them.
-func (s *session) openRoutes(ctx context.Context, hasEvents bool) (err error) {
+// openRoutes must run before the instance is ready. Earlier releases could do without permissions for the
+// topic, and mostly without HTTP, so a service that has never had routes goes on without them.
+func (s *session) openRoutes(ctx context.Context) (err error) {
 	d := s.definition
 	config := routing.Config{
 		Client: s.client, Logger: s.logger.With("service", d.Name), Topic: d.routesTopic(), ServiceID: s.topicID(d.Topic),
-		HasEvents: hasEvents, Reactions: map[string]routing.Reaction{},
+		Reactions: map[string]routing.Reaction{},
 	}
 	for r, name := range s.core.names {
 		config.Reactions[name] = routing.Reaction{Topic: r.Topic, Rule: d.rules[r]}
@@ -66,22 +64,61 @@ func (s *session) openRoutes(ctx context.Context, hasEvents bool) (err error) {
 	if len(config.Reactions) == 0 || d.Topic == "" {
 		return nil
 	}
-	for {
+	for lacksHTTP := false; ; {
 		switch s.routeLog, err = routing.Open(ctx, config); {
-		case err == nil && s.shared.hasRoutes.Load():
-			return nil
 		case err == nil:
-			return s.awaitPublished(ctx, []logEntry{{HasRoutes: true}})
-		case client.IsDenied(err) && !s.shared.hasRoutes.Load():
-			detail := "a release that chooses other streams could skip or repeat inputs: " + d.routesAdvice() + ", and restart"
-			s.warning.CompareAndSwap(nil, &detail)
-			s.logger.Warn("the routes of inputs are not stored", "service", d.Name, "detail", detail, "error", err)
+			return s.announceRoutes(ctx)
+		case s.shared.routes.Load() != nil:
+		case client.IsDenied(err):
+			s.warnWithoutRoutes(err, d.routesAdvice())
 			return nil
+		case errors.Is(err, routing.ErrUnreachable) && lacksHTTP:
+			s.warnWithoutRoutes(err, "give --http the addresses of the nodes")
+			return nil
+		}
+		if lacksHTTP = errors.Is(err, routing.ErrUnreachable); lacksHTTP {
+			_, outage := s.client.EndOffsets(ctx, config.Topic)
+			lacksHTTP = outage == nil
 		}
 		if err := s.pauseForRoutes(ctx, err); err != nil {
 			return err
 		}
 	}
+}
+
+// announcedRoutes say that some instance relies on the topic of the routes, so all of them must use it.
+type announcedRoutes struct {
+	ID      string `json:"id"`
+	TopicID string `json:"topicId"` // of the service
+}
+
+func (s *session) announceRoutes(ctx context.Context) error {
+	now := announcedRoutes{s.routeLog.ID(), s.topicID(s.definition.Topic)}
+	switch before := s.shared.routes.Load(); {
+	case before == nil || before.TopicID != now.TopicID:
+	case before.ID == now.ID:
+		return nil
+	default:
+		s.logger.Error("the routes of earlier inputs were deleted: if a release has chosen other streams than this one, reading all inputs again would repeat its decisions",
+			"service", s.definition.Name, "topic", s.definition.routesTopic())
+	}
+	return s.awaitPublished(ctx, []logEntry{{Routes: &now}})
+}
+
+func (s *session) warnWithoutRoutes(cause error, advice string) {
+	detail := "a release that chooses other streams could skip or repeat inputs: " + advice + ", and restart"
+	s.warning.CompareAndSwap(nil, &detail)
+	s.logger.Warn("the routes of inputs are not stored", "service", s.definition.Name, "detail", detail, "error", cause)
+}
+
+// retryRoutes repeats a request about the routes until it succeeds, or the session has to end.
+func (s *session) retryRoutes(ctx context.Context, request func() error) error {
+	for err := request(); err != nil; err = request() {
+		if err := s.pauseForRoutes(ctx, err); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (d *Definition) routesAdvice() string {
@@ -90,7 +127,7 @@ func (d *Definition) routesAdvice() string {
 
 func (s *session) pauseForRoutes(ctx context.Context, err error) error {
 	switch {
-	case errors.Is(err, routing.ErrDeleted):
+	case errors.Is(err, routing.ErrDeleted), errors.Is(err, errTopicRecreated):
 		return errTopicRecreated
 	case client.IsDenied(err):
 		s.reportStall(s.definition.routesAdvice())
@@ -103,61 +140,25 @@ func (s *session) pauseForRoutes(ctx context.Context, err error) error {
 // newRouter returns a function for one goroutine, which gives inputs the streams that count.
 func (s *session) newRouter() func(context.Context, []routedInput) error {
 	router := s.routeLog.Router()
-	return func(ctx context.Context, inputs []routedInput) error {
+	return func(ctx context.Context, inputs []routedInput) (err error) {
 		var routes []*routing.Input
 		for i := range inputs {
 			if inputs[i].route.Record != nil {
 				routes = append(routes, &inputs[i].route)
 			}
 		}
-		if s.routeLog == nil || routes == nil {
-			return nil
+		switch {
+		case routes == nil:
+		case s.routeLog != nil:
+			err = s.retryRoutes(ctx, func() error { return router.Route(ctx, routes) })
+		case s.shared.routes.Load() != nil: // The next session opens the topic too.
+			err = errTopicRecreated
 		}
-		for err := router.Route(ctx, routes); err != nil; err = router.Route(ctx, routes) {
-			if err := s.pauseForRoutes(ctx, err); err != nil {
-				return err
+		for i := range inputs {
+			if in := &inputs[i]; in.route.Failure != nil {
+				in.reason, in.route = in.route.Failure.Error(), routing.Input{}
 			}
 		}
-		return nil
-	}
-}
-
-// backfillRoutes stores the routes of the inputs from before the topic of the routes, which a later release
-// may be told to read again. It returns when that is done or ctx ends.
-func (s *session) backfillRoutes(ctx context.Context, t *term) {
-	for topic := range s.routeLog.Unfilled() {
-		s.logger.Info("storing the routes of earlier inputs", "service", s.definition.Name, "topic", topic)
-		for err := s.backfillTopic(ctx, t, topic); err != nil; err = s.backfillTopic(ctx, t, topic) {
-			if errors.Is(err, errTopicRecreated) || errors.Is(err, routing.ErrDeleted) || s.pauseAfter(ctx, err, topic) != nil {
-				return
-			}
-		}
-		s.logger.Info("stored the routes of earlier inputs", "service", s.definition.Name, "topic", topic)
-	}
-}
-
-func (s *session) backfillTopic(ctx context.Context, t *term, topic string) error {
-	from, startErr := s.client.StartOffsets(ctx, topic)
-	to, err := s.client.StableOffsets(ctx, topic)
-	if err := cmp.Or(startErr, err); err != nil {
 		return err
 	}
-	route := s.newRouter()
-	var inputs []routedInput
-	err = s.client.Replay(ctx, client.ReplayRequest{From: from, To: to, Visit: func(r client.Record) (err error) {
-		if !r.Marker && !s.core.ignores(&r) {
-			inputs = append(inputs, s.core.propose(&r, t.topicIDs[topic]))
-		}
-		if len(inputs) == maxOpenInputs {
-			inputs, err = inputs[:0], route(ctx, inputs)
-		}
-		return err
-	}})
-	if err == nil {
-		err = route(ctx, inputs)
-	}
-	if err != nil {
-		return err
-	}
-	return s.routeLog.MarkFilled(ctx, topic)
 }

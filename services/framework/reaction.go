@@ -39,6 +39,14 @@ func On[S, E any](c *Entity[S], topic, eventType string, stream func(key string,
 	subscribe(c.sources, topic, eventType, stream, rule, func(e E, data []byte) any {
 		return bindInput(e, func() (E, error) { return unmarshal[E](eventType, data) }, handle)
 	})
+	read := c.sources[topic][eventType]
+	c.sources[topic][eventType] = func(key string, data []byte) (routed, error) {
+		r, err := read(key, data)
+		if isDecoded := r.declared != nil; isDecoded {
+			r.failure, err = err, nil
+		}
+		return r, err
+	}
 }
 
 // OnEach is like On, for an event that concerns several streams. Each of them decides on it once,
@@ -50,7 +58,7 @@ func OnEach[S, E any](c *Entity[S], topic, eventType string, streams func(key st
 	On(c, topic, eventType, func(string, E) string { return "" }, handle)
 	read := c.sources[topic][eventType]
 	c.sources[topic][eventType] = func(key string, data []byte) (r routed, err error) {
-		defer recoverRouting(&err)
+		defer recoverRouting(&r.failure)
 		if r, err = read(key, data); err != nil {
 			return r, err
 		}
@@ -96,6 +104,7 @@ type routed struct {
 	target   string
 	targets  []string     // of OnEach, in place of target
 	declared reflect.Type // that the data was decoded into
+	failure  error        // of choosing the streams, which matters only if the input has none yet
 }
 
 // An unread event has a type whose JSON was not decoded, because no reaction needs it.

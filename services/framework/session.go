@@ -160,7 +160,7 @@ func (s *session) work(ctx context.Context) error {
 	if err := s.refoldOutdated(ctx); err != nil {
 		return err
 	}
-	if err := s.openRoutes(ctx, end.Events() > 0); err != nil {
+	if err := s.openRoutes(ctx); err != nil {
 		return err
 	}
 	if err := s.exchangeDrops(ctx); err != nil {

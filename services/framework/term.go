@@ -20,6 +20,7 @@ type term struct {
 	inherited   tracks            // the same as the log had them, with the parked inputs that the database has too
 	topicIDs    map[string]string // nil until the checkpoints are known
 	inputs      *tracker
+	routesID    string // for its checkpoints
 }
 
 // needs reports whether this instance has to look at an input for a stream. An input whose stream
@@ -91,7 +92,7 @@ func (s *session) runTerm(ctx context.Context, assigned []int32, partitions int3
 		wait.Go(func() { s.runTimers(ctx) })
 	}
 	if s.routeLog != nil && len(assigned) > 0 {
-		wait.Go(func() { s.backfillRoutes(ctx, t) })
+		wait.Go(func() { s.fillGaps(ctx, t) })
 	}
 	return s.readInputs(ctx, t)
 }
@@ -147,6 +148,9 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 		maps.Copy(from, combine(track.restrict(from), c.resume(nil), lower))
 	}
 	if err := s.awaitPublished(ctx, resets); err != nil {
+		return nil, err
+	}
+	if err := s.noteGaps(ctx, t); err != nil {
 		return nil, err
 	}
 	start, err := s.awaitStartOffsets(ctx, d.Inputs)

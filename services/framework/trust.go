@@ -39,9 +39,12 @@ func OnForeign[S any](c *Entity[S], topic string, stream func(record event.Store
 	if t == nil || t.foreign != nil {
 		mistake("the foreign records of %s take one reaction, which comes after Trust", topic)
 	}
-	t.foreign = func(record event.StoredEvent) routed {
+	t.foreign = func(record event.StoredEvent) (r routed) {
+		defer recoverRouting(&r.failure)
 		bound := handler[S](func(d *Decider, s S) error { return handle(d, s, record) })
-		return routed{named: named{record.Type, bound}, target: stream(record)}
+		r.named = named{record.Type, bound}
+		r.target = stream(record)
+		return r
 	}
 }
 
@@ -71,7 +74,6 @@ func (c *Entity[S]) addTrusted(d *Definition) {
 
 // route binds a record to its reaction, if it has one.
 func (t *trustedTopic) route(e *event.StoredEvent) (err error) {
-	defer recoverRouting(&err)
 	switch read := t.reactions[e.Type]; {
 	case e.Foreign && t.foreign != nil:
 		e.Data = t.foreign(*e)

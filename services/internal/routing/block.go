@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -51,12 +52,17 @@ type block struct {
 // settle stores the routes that the block lacks, and gives each input the stored one. The expected
 // version keeps an input from getting two.
 func (b *block) settle(ctx context.Context, inputs []*Input) error {
+	if slices.ContainsFunc(inputs, func(in *Input) bool { return in.Failure != nil }) { // No conflict would reveal its route.
+		if err := b.read(ctx); err != nil {
+			return err
+		}
+	}
 	for {
 		var text []byte
 		for _, in := range inputs {
 			if streams, found := b.routes[idOf(in.Record)]; found {
-				in.Streams = streams
-			} else if len(text) < fullEventBytes {
+				in.Streams, in.Failure = streams, nil
+			} else if in.Failure == nil && len(text) < fullEventBytes {
 				text = appendRoute(text, idOf(in.Record), in.Streams)
 			}
 		}
@@ -69,7 +75,7 @@ func (b *block) settle(ctx context.Context, inputs []*Input) error {
 			ID: hex.EncodeToString(id[:12]), Type: "routes", Source: eventSource, ContentType: "text/plain", Data: text,
 		})
 		if conflict, ok := errors.AsType[*client.ConflictError](err); ok {
-			err = b.readUpTo(ctx, conflict.Actual)
+			err = b.resolve(ctx, conflict)
 		} else if err == nil {
 			err = b.add(b.events, text)
 		}
@@ -79,14 +85,35 @@ func (b *block) settle(ctx context.Context, inputs []*Input) error {
 	}
 }
 
-func (b *block) readUpTo(ctx context.Context, version int64) error {
-	if version < b.events {
+// resolve adds the events that an append had not seen.
+func (b *block) resolve(ctx context.Context, conflict *client.ConflictError) error {
+	if conflict.Actual < b.events {
 		return ErrDeleted
 	}
-	events, _, err := b.stream.Read(ctx, client.ReadRequest{From: b.events, Limit: blockOffsets})
-	if err == nil && len(events) == 0 { // The log has lost them.
-		b.events = version + 1
+	if err := b.addAll(conflict.Unseen); err != nil || conflict.Actual < b.events {
+		return err
 	}
+	return b.read(ctx)
+}
+
+// read adds all newer events. The log may have lost some, so it takes the version from the response.
+func (b *block) read(ctx context.Context) error {
+	for {
+		events, version, err := b.stream.Read(ctx, client.ReadRequest{From: b.events, Limit: blockOffsets})
+		if errors.Is(err, client.ErrStreamNotFound) {
+			return nil
+		}
+		if err := errors.Join(err, b.addAll(events)); err != nil {
+			return err
+		}
+		if len(events) == 0 || version < b.events {
+			b.events = max(b.events, version+1)
+			return nil
+		}
+	}
+}
+
+func (b *block) addAll(events []client.Event) (err error) {
 	for i := 0; i < len(events) && err == nil; i++ {
 		err = b.add(events[i].Version, events[i].Data)
 	}

@@ -20,12 +20,17 @@ const (
 	lease = 5 * time.Second
 	// notice is how long a change waits for all leases to end.
 	notice = lease + time.Second
+	// requestTimeout lets the caller say why it waits, since the client retries until its context ends.
+	requestTimeout = 5 * time.Second
 
 	eventSource = "/services/routing"
 )
 
 // ErrDeleted says that the topic has lost what Open found there.
 var ErrDeleted = errors.New("the topic of the routes was deleted")
+
+// ErrUnreachable says that no node has responded over HTTP.
+var ErrUnreachable = errors.New("no node responds over HTTP (see --http)")
 
 // A Reaction is what one release declares.
 type Reaction struct {
@@ -41,8 +46,6 @@ type Config struct {
 	Topic string
 	// ServiceID is the id of the service's own topic. Routes end with the streams that they lead to.
 	ServiceID string
-	// HasEvents says that the service has run before.
-	HasEvents bool
 	// Reactions are by name.
 	Reactions map[string]Reaction
 }
@@ -55,8 +58,6 @@ type plan struct {
 	Recorded bool `json:"recorded,omitempty"`
 	// End is set once the rule has changed.
 	End *ruleEnd `json:"end,omitempty"`
-	// Backfill says that inputs were decided on before the plan existed, and have no routes yet.
-	Backfill bool `json:"backfill,omitempty"`
 }
 
 // A ruleEnd bounds the inputs that may have followed a rule without a stored route.
@@ -70,6 +71,7 @@ type plans struct {
 	// ID starts the key of each block of routes.
 	ID        string          `json:"id"`
 	Reactions map[string]plan `json:"reactions"`
+	Gaps      map[string]Gap  `json:"gaps,omitempty"` // by the id of the topic
 
 	version client.Expected
 	read    time.Time
@@ -95,7 +97,7 @@ func Open(ctx context.Context, config Config) (*Log, error) {
 		for name, r := range config.Reactions {
 			p, known := all.Reactions[name]
 			if !known {
-				p = plan{Rule: r.Rule, Backfill: r.Rule.isFunction() && config.HasEvents && all.version == client.ExpectNone}
+				p.Rule = r.Rule
 			}
 			p.Recorded = p.Recorded || r.Rule.isFunction() || r.Rule != p.Rule
 			all.Reactions[name] = p
@@ -119,18 +121,15 @@ func (l *Log) endRules(ctx context.Context) error {
 		if p := l.plans.Load().Reactions[name]; p.Rule.isFunction() || p.Rule == r.Rule || p.End != nil {
 			continue
 		}
-		l.config.Logger.Warn("a reaction chooses its streams in a new way, which applies to the records that are written once this instance is ready", "reaction", name, "wait", notice)
+		l.config.Logger.Warn("a reaction chooses its streams in a new way, which applies to the records that are written after this wait", "reaction", name, "wait", notice)
 		select {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		case <-time.After(time.Until(over)):
 		}
-		ids, err := l.config.Client.TopicIDs(ctx, r.Topic)
-		ends[name] = &ruleEnd{TopicID: ids[r.Topic]}
-		if err == nil && ids[r.Topic] != "" {
-			ends[name].Offsets, err = l.config.Client.EndOffsets(ctx, r.Topic)
-		}
-		if err != nil { // Only the text is kept, because a denial is not about the topic of the routes.
+		var err error
+		if ends[name], err = l.endOf(ctx, r.Topic); err != nil {
+			// Only the text is kept, because a denial is not about the topic of the routes.
 			return errors.New("find the end of topic " + r.Topic + ": " + err.Error())
 		}
 	}
@@ -147,26 +146,25 @@ func (l *Log) endRules(ctx context.Context) error {
 	})
 }
 
-// Unfilled returns the topics with earlier inputs that have no routes yet.
-func (l *Log) Unfilled() map[string]bool {
-	topics := map[string]bool{}
-	for name, r := range l.config.Reactions {
-		if l.plans.Load().Reactions[name].Backfill {
-			topics[r.Topic] = true
-		}
+// endOf takes a topic for missing only if two requests say so, since one node may lag behind.
+func (l *Log) endOf(ctx context.Context, topic string) (*ruleEnd, error) {
+	ids, err := l.config.Client.TopicIDs(ctx, topic)
+	if err != nil {
+		return nil, err
 	}
-	return topics
+	offsets, err := l.config.Client.EndOffsets(ctx, topic)
+	switch {
+	case ids[topic] != "":
+	case client.IsUnknownTopic(err):
+		err = nil
+	case err == nil:
+		err = errors.New("not all nodes know it yet")
+	}
+	return &ruleEnd{ids[topic], offsets}, err
 }
 
-// MarkFilled notes that all earlier inputs of a topic have been routed.
-func (l *Log) MarkFilled(ctx context.Context, topic string) error {
-	return l.update(ctx, func(all *plans) {
-		for name, p := range all.Reactions {
-			p.Backfill = p.Backfill && l.config.Reactions[name].Topic != topic
-			all.Reactions[name] = p
-		}
-	})
-}
+// ID changes when the routes are lost, or the service starts over.
+func (l *Log) ID() string { return l.plans.Load().ID }
 
 func (l *Log) planStream() *client.Stream {
 	return l.config.Client.Stream(l.config.Topic, "plans/"+l.config.ServiceID)
@@ -174,9 +172,15 @@ func (l *Log) planStream() *client.Stream {
 
 // read returns the newest plans.
 func (l *Log) read(ctx context.Context) (*plans, error) {
-	all := &plans{ID: rand.Text()[:8], Reactions: map[string]plan{}, version: client.ExpectNone, read: time.Now()}
+	all := &plans{ID: rand.Text()[:8], Reactions: map[string]plan{}, Gaps: map[string]Gap{}, version: client.ExpectNone, read: time.Now()}
 	known := l.plans.Load()
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	events, _, err := l.planStream().Read(ctx, client.ReadRequest{FromEnd: true, Backward: true, Limit: 1})
+	var rejection *client.StatusError
+	if err != nil && !errors.As(err, &rejection) && !errors.Is(err, client.ErrStreamNotFound) {
+		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
+	}
 	if len(events) > 0 {
 		all.version, err = client.Expected(events[0].Version), json.Unmarshal(events[0].Data, all)
 	}
@@ -197,8 +201,8 @@ func (l *Log) update(ctx context.Context, change func(*plans)) error {
 		if err != nil {
 			return err
 		}
-		before := maps.Clone(all.Reactions)
-		if change(all); !reflect.DeepEqual(before, all.Reactions) {
+		reactions, gaps := maps.Clone(all.Reactions), maps.Clone(all.Gaps)
+		if change(all); !maps.Equal(reactions, all.Reactions) || !reflect.DeepEqual(gaps, all.Gaps) {
 			e := client.Event{ID: rand.Text(), Type: "plans", Source: eventSource}
 			if e.Data, err = json.Marshal(all); err == nil {
 				_, err = l.planStream().Append(ctx, all.version, e)

@@ -15,6 +15,8 @@ type Input struct {
 	Record   *client.Record
 	// Streams is this instance's choice, which must pass Check. Route replaces it with the one that counts.
 	Streams []string
+	// Failure is why this instance has no choice. Route clears it if the input already has its streams.
+	Failure error
 }
 
 // A Router routes inputs for one goroutine. It keeps the last block of each partition in memory.
@@ -49,6 +51,8 @@ func (r *Router) Route(ctx context.Context, inputs []*Input) error {
 	if len(open) == 0 {
 		return nil
 	}
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
 	failures := make(chan error, len(open))
 	var wait sync.WaitGroup
 	for b, inputs := range open { // The client sends these appends in one request.
@@ -63,19 +67,18 @@ func (r *Router) Route(ctx context.Context, inputs []*Input) error {
 	return <-failures
 }
 
-// applyRule chooses the stream of an input from before a change. If the rule fails, the instances
-// that had it have parked the input, so the new choice stands.
+// applyRule chooses the stream of an input from before a change.
 func (p plan) applyRule(in *Input) {
 	r := in.Record
 	if p.End == nil || p.End.TopicID != in.TopicID || r.Offset >= p.End.Offsets.Offset(r.Topic, r.Partition) {
 		return
 	}
 	switch stream, err := p.Rule.Chooser()(string(r.Key), r.Value); {
-	case err != nil:
-	case stream == "" || Check([]string{stream}) != nil: // No stream can have so long a name.
+	case err != nil || Check([]string{stream}) != nil: // The instances with the rule have parked it.
+	case stream != "":
+		in.Streams, in.Failure = []string{stream}, nil
+	case len(in.Streams) > 1: // Those instances may have skipped it for some of the streams only.
 		in.Streams = nil
-	default:
-		in.Streams = []string{stream}
 	}
 }
 
