@@ -32,6 +32,7 @@ type securedShop struct {
 	tls   *tls.Config // without a certificate of the client's own
 	kafka *kgo.Client // of the administrator
 	admin *kadm.Client
+	log   client.Config // of the services
 }
 
 func startSecuredShop(t *testing.T) *securedShop {
@@ -70,6 +71,7 @@ func startSecuredShop(t *testing.T) *securedShop {
 	s.allow(kadm.NewACLs().Groups("notification").Allow("User:shop").AllowHosts().Operations(kadm.OpRead, kadm.OpAlterConfigs).ResourcePatternType(kadm.ACLPatternLiteral))
 	s.allow(kadm.NewACLs().Topics("dlq.notification").Allow("User:shop").AllowHosts().Operations(kadm.OpCreate, kadm.OpRead).ResourcePatternType(kadm.ACLPatternLiteral))
 	log.Security = s.as("shop")
+	s.log = log
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan error, 1)
 	go func() {

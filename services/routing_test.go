@@ -1,8 +1,11 @@
 package services_test
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -11,9 +14,12 @@ import (
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/state"
 )
 
 func prefixed(prefix string) func(string, moved) string {
@@ -243,6 +249,65 @@ func TestWalletsStartWithoutHTTP(t *testing.T) {
 		b.loseCheckpoints()
 		b.up(b.choosing("eu-"))
 		b.expect("", "eu-a")
+	})
+}
+
+func TestRoutesWithoutPermissions(t *testing.T) {
+	s := startSecuredShop(t)
+	on := func(topics ...string) *kadm.ACLBuilder {
+		return kadm.NewACLs().Topics(topics...).Operations(kadm.OpAll).ResourcePatternType(kadm.ACLPatternLiteral)
+	}
+	runUntil := func(pattern string) {
+		log, err := client.New(s.log)
+		succeed(t, err)
+		defer log.Close()
+		c, logged := new(bank).choosing("us-"), new(logBuffer)
+		service := framework.New(c.Definition(), framework.Config{
+			Client: log, Topics: c.Topics(), Address: "127.0.0.1:0", State: state.Config{FS: vfs.NewMem(), Dir: "wallets"},
+			Logger: slog.New(slog.NewTextHandler(logged, nil)),
+		})
+		var wait sync.WaitGroup
+		defer wait.Wait()
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		wait.Go(func() { _ = service.Run(ctx) }) // The log shows how far it got.
+		s.until(pattern, func() error {
+			if !regexp.MustCompile(pattern).MatchString(logged.String()) {
+				return fmt.Errorf("logged %s", logged)
+			}
+			return nil
+		})
+	}
+	s.allow(on("in", "wallets", "wallets-checkpoints").Allow("User:shop").AllowHosts())
+	runUntil(`(?s)not stored.*on topic wallets-input-routes.*caught up`)
+	s.allow(on("wallets-input-routes").Allow("User:shop").AllowHosts())
+	runUntil(`caught up`)
+	s.allow(on("wallets-input-routes").Deny("User:shop").DenyHosts())
+	runUntil(`is waiting.*on topic wallets-input-routes`)
+}
+
+// plainWallets choose their streams as a plain Definition does, which cannot be told another one.
+type plainWallets struct {
+	framework.Component
+
+	stream string
+}
+
+func (p plainWallets) Definition() framework.Definition {
+	d := p.Component.Definition()
+	d.Stream = func(event.StoredEvent) string { return p.stream }
+	return d
+}
+
+func TestWalletsParkWhatAPlainDefinitionWouldMisread(t *testing.T) {
+	withBank(t, func(b *bank) {
+		b.send("a", "pay", unlucky)
+		b.up(plainWallets{b.choosing("us-"), "old"}).stop()
+		b.cured.Store(true)
+		b.up(plainWallets{b.choosing("us-"), "new"}).stop()
+		b.expect("", "old", "new")
+		b.up(plainWallets{b.choosing("us-"), "old"})
+		b.expect("13", "old")
 	})
 }
 
