@@ -247,15 +247,20 @@ func (c *Cluster) Boot(id int32) error {
 }
 
 // addPeers tells a node of the others. The first nodes keep their list of peers, however outdated it is.
+// The last of them also gets --join, without which it could not return with an empty disk.
 func (c *Cluster) addPeers(config *server.Config) {
 	addresses := map[int32]string{}
 	for id := range int32(c.founders) {
 		addresses[id+1] = fmt.Sprintf("%s:%d", hostOf(id+1), clusterPort)
 	}
-	if config.Node > maxHosts {
-		config.Join = slices.Sorted(maps.Values(addresses))
-	} else if c.founders > 1 {
+	if config.Node <= maxHosts && c.founders > 1 {
 		config.Peers = addresses
+	}
+	isPeer := func(m *machine) bool {
+		return m.id != config.Node && addresses[m.id] != "" && !m.retired && !m.leaving.Load()
+	}
+	if config.Node > maxHosts || config.Peers != nil && !slices.ContainsFunc(c.machines, isPeer) {
+		config.Join = slices.Sorted(maps.Values(addresses))
 	}
 }
 

@@ -26,6 +26,7 @@ var regressions = []struct {
 	{40278, faultsOnly(), "no replicas were compared because a snapshot had replaced all entries of one; a job was given up after its workers had closed without a look at it"},
 	{3, "", "the clock stood still while a removed node closed its index on a slow disk"},
 	{42, "", "the copy of a node that had joined was restored under another number"},
+	{581748605, "", "the last founder lost its disk and was started without --join"},
 }
 
 // faultsOnly names all types of faults, which leaves out backups and changes of the nodes.
