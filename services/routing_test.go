@@ -56,17 +56,22 @@ func (b *bank) choosing(way string) *framework.Entity[wallet] {
 	return c
 }
 
-// streamsByAmount also checks that each stream has its amounts in ascending order.
+// streamsByAmount also checks that each stream has its amounts in ascending order, and that ids are unique.
 func (b *bank) streamsByAmount() map[int][]string {
 	time.Sleep(10 * time.Second)
 	end, err := b.log.EndOffsets(b.t.Context(), "wallets")
 	succeed(b.t, err)
-	streams, last := map[int][]string{}, map[string]int{}
+	streams, last, ids := map[int][]string{}, map[string]int{}, map[string]bool{}
 	succeed(b.t, b.log.Replay(b.t.Context(), client.ReplayRequest{To: end, Visit: func(r client.Record) error {
 		n, key := 0, string(r.Key)
 		if _, err := fmt.Sscanf(string(r.Value), `{"N":%d}`, &n); err != nil || n <= last[key] {
 			return fmt.Errorf("%s has %s after %d", key, r.Value, last[key])
 		}
+		id, _ := r.Header(event.HeaderID)
+		if ids[string(id)] {
+			return fmt.Errorf("two events have the id %s", id)
+		}
+		ids[string(id)] = true
 		streams[n], last[key] = append(streams[n], key), n
 		slices.Sort(streams[n])
 		return nil
@@ -136,6 +141,11 @@ func TestWalletsFollowTheNewFunction(t *testing.T) {
 		"the old rule has failed": func(b *bank) {
 			b.send("", "pay", 5)
 			b.up(b.paying(nil)).stop()
+		},
+		"the old function has skipped it": func(b *bank) {
+			b.send("", "pay", 5)
+			b.up(b.paying(prefixed("")))
+			b.loseCheckpoints()
 		},
 		"no instance has read it": func(b *bank) {
 			b.up(b.paying(prefixed("us-"))).stop()
@@ -234,6 +244,16 @@ func TestWalletsNeedNoChoiceForAnInputWithStreams(t *testing.T) {
 	}
 }
 
+func TestWalletsKeepAnInputWithoutItsMember(t *testing.T) {
+	withBank(t, func(b *bank) {
+		b.send("a", "pay", "null")
+		b.up(b.choosing("member")).stop()
+		b.send("a", "pay", "null")
+		b.up(b.choosing("each"))
+		b.expect("0 0", "each-a", "fees")
+	})
+}
+
 func TestWalletsStartWithoutHTTP(t *testing.T) {
 	withBank(t, func(b *bank) {
 		b.blocksHTTP.Store(true)
@@ -247,8 +267,30 @@ func TestWalletsStartWithoutHTTP(t *testing.T) {
 		b.send("a", "pay", 2) // The first instance stores routes from here on.
 		b.expect("1 2", "us-a")
 		b.loseCheckpoints()
+		b.blocksHTTP.Store(true)
 		b.up(b.choosing("eu-"))
-		b.expect("", "eu-a")
+		time.Sleep(time.Minute)
+		b.blocksHTTP.Store(false)
+		b.send("a", "pay", 3)
+		b.expect("3", "eu-a")
+	})
+}
+
+func TestWalletsAreNotReadyAfterLosingHTTP(t *testing.T) {
+	withBank(t, func(b *bank) {
+		i := b.up(b.choosing("key"))
+		b.blocksHTTP.Store(true)
+		time.Sleep(2 * time.Minute) // The idle connection closes.
+		b.send("a", "pay", 1)
+		time.Sleep(20 * time.Second)
+		for range 6 {
+			if status := i.Status(b.t.Context()); i.Ready() == nil || status.OwnedPartitions > 0 || !strings.Contains(status.Detail, "--http") {
+				b.t.Fatalf("the status is %+v", status)
+			}
+			time.Sleep(time.Second)
+		}
+		b.blocksHTTP.Store(false)
+		b.expect("1", "a")
 	})
 }
 

@@ -91,6 +91,15 @@ func (c *Core) Streams(in *Input) []string {
 	return nil
 }
 
+// shareAmong marks an input of On to which another release may have given several streams, so that their
+// events get different ids.
+func (in *Input) shareAmong(streams []string) {
+	if r, ok := in.Data.(routed); ok && r.targets == nil {
+		r.targets = streams
+		in.Data = r
+	}
+}
+
 // forStream returns the input as one of its streams gets it, and the seed of its events' ids.
 func (in *Input) forStream(stream string) (_ *Input, seed string) {
 	r, ok := in.Data.(routed)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/internal/routing"
@@ -64,6 +65,7 @@ func (s *session) openRoutes(ctx context.Context) (err error) {
 	if len(config.Reactions) == 0 || d.Topic == "" {
 		return nil
 	}
+	defer s.stall.Store(nil)
 	for lacksHTTP := false; ; {
 		switch s.routeLog, err = routing.Open(ctx, config); {
 		case err == nil:
@@ -77,8 +79,8 @@ func (s *session) openRoutes(ctx context.Context) (err error) {
 			return nil
 		}
 		if lacksHTTP = errors.Is(err, routing.ErrUnreachable); lacksHTTP {
-			_, outage := s.client.EndOffsets(ctx, config.Topic)
-			lacksHTTP = outage == nil
+			end, outage := s.routesEnd(ctx)
+			lacksHTTP = outage == nil && end.Events() == 0 // The announcement goes when the checkpoints are deleted.
 		}
 		if err := s.pauseForRoutes(ctx, err); err != nil {
 			return err
@@ -111,14 +113,34 @@ func (s *session) warnWithoutRoutes(cause error, advice string) {
 	s.logger.Warn("the routes of inputs are not stored", "service", s.definition.Name, "detail", detail, "error", cause)
 }
 
-// retryRoutes repeats a request about the routes until it succeeds, or the session has to end.
+// retryRoutes repeats a request about the routes until it succeeds, or the session has to end. An instance
+// that has lost only HTTP starts over, which leaves its partitions to the others.
 func (s *session) retryRoutes(ctx context.Context, request func() error) error {
-	for err := request(); err != nil; err = request() {
+	err := request()
+	if err != nil {
+		defer s.stall.Store(nil)
+	}
+	for lacksHTTP := false; err != nil; err = request() {
+		again := lacksHTTP
+		if lacksHTTP = errors.Is(err, routing.ErrUnreachable); lacksHTTP {
+			_, outage := s.routesEnd(ctx)
+			lacksHTTP = outage == nil
+		}
+		if lacksHTTP && again {
+			return errTopicRecreated
+		}
 		if err := s.pauseForRoutes(ctx, err); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// routesEnd uses the Kafka API, so it tells an outage of the cluster from one of HTTP.
+func (s *session) routesEnd(ctx context.Context) (client.Offsets, error) {
+	ctx, cancel := context.WithTimeout(ctx, monitorTimeout)
+	defer cancel()
+	return s.client.EndOffsets(ctx, s.definition.routesTopic())
 }
 
 func (d *Definition) routesAdvice() string {
@@ -132,7 +154,9 @@ func (s *session) pauseForRoutes(ctx context.Context, err error) error {
 	case client.IsDenied(err):
 		s.reportStall(s.definition.routesAdvice())
 	case ctx.Err() == nil && !client.IsUnknownTopic(err): // The topic has just been created or deleted.
-		s.reportStall(fmt.Sprintf("topic %s cannot be used: %v", s.definition.routesTopic(), err))
+		reason := fmt.Sprintf("topic %s cannot be used: %v", s.definition.routesTopic(), err)
+		s.reportStall(reason)
+		s.stall.Store(&stall{reason, time.Now().Add(routing.RequestTimeout)}) // It must outlast the next attempt.
 	}
 	return sleep(ctx, retryBackoff)
 }
@@ -157,6 +181,8 @@ func (s *session) newRouter() func(context.Context, []routedInput) error {
 		for i := range inputs {
 			if in := &inputs[i]; in.route.Failure != nil {
 				in.reason, in.route = in.route.Failure.Error(), routing.Input{}
+			} else if len(in.route.Streams) > 1 {
+				in.shareAmong(in.route.Streams)
 			}
 		}
 		return err

@@ -14,7 +14,7 @@ var memberName = regexp.MustCompile(`^[\pL\d_$@][\pL\d_$@:-]*$`)
 
 // RouteByMember makes each On of these topics that has no function take its stream from a top-level
 // member of the event's JSON, in place of the key. The member is a string or a number, and an event
-// without it is skipped. This is faster than a function, whose results have to be stored.
+// without it is parked. This is faster than a function, whose results have to be stored.
 func (c *Entity[S]) RouteByMember(member string, topics ...string) {
 	if !memberName.MatchString(member) {
 		mistake("RouteByMember cannot use the name %q: give On a function", member)
@@ -65,7 +65,7 @@ func (c *Entity[S]) ruleFor(r reaction, event reflect.Type) routing.Rule {
 	return rule
 }
 
-// mayHaveMember catches a misspelled or nested member, with which all events would be skipped.
+// mayHaveMember catches a misspelled or nested member, with which all events would be parked.
 func mayHaveMember(t reflect.Type, member string) bool {
 	for t.Kind() == reflect.Pointer {
 		t = t.Elem()

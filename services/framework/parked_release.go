@@ -127,6 +127,9 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 	case topicID != "" && !r.caughtUp.inherited.need(client.PartitionOf(queue.Key, r.caughtUp.partitions), &in):
 		streams = nil // Another owner has decided on its own copy.
 	}
+	if !slices.Equal(streams, r.core.Streams(&in)) {
+		in.shareAmong(streams)
+	}
 	for _, stream := range streams {
 		finished := make(chan error, 1)
 		r.queues.enqueue(stream, task{input: in, wasParked: true, callback: func(_ Result, err error) { finished <- err }})

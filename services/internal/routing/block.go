@@ -60,7 +60,10 @@ func (b *block) settle(ctx context.Context, inputs []*Input) error {
 	for {
 		var text []byte
 		for _, in := range inputs {
-			if streams, found := b.routes[idOf(in.Record)]; found {
+			// A corrected function may give a skipped input a stream. It may not give it several, because their
+			// owners may have skipped it for only some of them.
+			streams, found := b.routes[idOf(in.Record)]
+			if found && (len(streams) > 0 || len(in.Streams) != 1 || in.Failure != nil) {
 				in.Streams, in.Failure = streams, nil
 			} else if in.Failure == nil && len(text) < fullEventBytes {
 				text = appendRoute(text, idOf(in.Record), in.Streams)

@@ -20,8 +20,8 @@ const (
 	lease = 5 * time.Second
 	// notice is how long a change waits for all leases to end.
 	notice = lease + time.Second
-	// requestTimeout lets the caller say why it waits, since the client retries until its context ends.
-	requestTimeout = 5 * time.Second
+	// RequestTimeout lets the caller say why it waits, since the client retries until its context ends.
+	RequestTimeout = 5 * time.Second
 
 	eventSource = "/services/routing"
 )
@@ -174,7 +174,7 @@ func (l *Log) planStream() *client.Stream {
 func (l *Log) read(ctx context.Context) (*plans, error) {
 	all := &plans{ID: rand.Text()[:8], Reactions: map[string]plan{}, Gaps: map[string]Gap{}, version: client.ExpectNone, read: time.Now()}
 	known := l.plans.Load()
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	events, _, err := l.planStream().Read(ctx, client.ReadRequest{FromEnd: true, Backward: true, Limit: 1})
 	var rejection *client.StatusError
@@ -186,6 +186,8 @@ func (l *Log) read(ctx context.Context) (*plans, error) {
 	}
 	isGone := known != nil && client.IsUnknownTopic(err)
 	switch {
+	case rejection != nil && rejection.Kind == "not-event-store":
+		return nil, errors.New("it is not an event store: set eventstore.enable=true on it")
 	case err != nil && !isGone && !errors.Is(err, client.ErrStreamNotFound):
 		return nil, fmt.Errorf("read the plans: %w", err)
 	case known != nil && (known.ID != all.ID || known.version > all.version):

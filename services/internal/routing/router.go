@@ -51,7 +51,7 @@ func (r *Router) Route(ctx context.Context, inputs []*Input) error {
 	if len(open) == 0 {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
 	failures := make(chan error, len(open))
 	var wait sync.WaitGroup
@@ -73,12 +73,9 @@ func (p plan) applyRule(in *Input) {
 	if p.End == nil || p.End.TopicID != in.TopicID || r.Offset >= p.End.Offsets.Offset(r.Topic, r.Partition) {
 		return
 	}
-	switch stream, err := p.Rule.Chooser()(string(r.Key), r.Value); {
-	case err != nil || Check([]string{stream}) != nil: // The instances with the rule have parked it.
-	case stream != "":
+	// If the rule fails, the instances that had it have parked the input.
+	if stream, err := p.Rule.Chooser()(string(r.Key), r.Value); err == nil && Check([]string{stream}) == nil {
 		in.Streams, in.Failure = []string{stream}, nil
-	case len(in.Streams) > 1: // Those instances may have skipped it for some of the streams only.
-		in.Streams = nil
 	}
 }
 

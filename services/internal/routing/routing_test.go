@@ -31,7 +31,7 @@ func TestSizeOfRoutes(t *testing.T) {
 func TestMemberRule(t *testing.T) {
 	for value, want := range map[string]string{
 		`{"id":"a"}`: "a", `{"ID" : "\u00e9"}`: "é", `{"id":"a","id":"b"}`: "b", `{"id":"a","id":null}`: "a",
-		`{"id":9007199254740993}`: "9007199254740993", `{"in":{"id":"a"}}`: "", `{"id":null}`: "", `null`: "", ``: "",
+		`{"id":9007199254740993}`: "9007199254740993", `{"in":{"id":"a"}}`: "fails", `{"id":null}`: "fails", `null`: "fails", ``: "fails",
 		`{"id":true}`: "fails", `{"id":{}}`: "fails", `[]`: "fails", `{"id":`: "fails",
 	} {
 		got, err := Rule{Member: "id"}.Chooser()("key", []byte(value))

@@ -22,7 +22,8 @@ type Rule struct {
 
 func (r Rule) isFunction() bool { return r == Rule{} }
 
-// A Chooser returns the stream of a record, or "" to skip it.
+// A Chooser returns the stream of a record. It never skips one, so that a later release can still route
+// any record on which it fails.
 type Chooser func(key string, value []byte) (string, error)
 
 // Chooser returns the function that applies the rule. Its results must never change, because releases
@@ -49,14 +50,14 @@ func byMember(name string) Chooser {
 		{Name: "Member", Type: reflect.TypeFor[memberText](), Tag: reflect.StructTag(fmt.Sprintf("json:%q", name))},
 	})
 	return func(_ string, value []byte) (string, error) {
-		if len(value) == 0 {
-			return "", nil
-		}
 		decoded := reflect.New(holder)
 		if err := fastjson.Unmarshal(value, decoded.Interface()); err != nil {
 			return "", fmt.Errorf("member %s names no stream: %w", name, err)
 		}
-		return decoded.Elem().Field(0).String(), nil
+		if stream := decoded.Elem().Field(0).String(); stream != "" {
+			return stream, nil
+		}
+		return "", fmt.Errorf("member %s is missing or empty: drop the input, or declare a function that chooses its stream", name)
 	}
 }
 
