@@ -82,8 +82,14 @@ func (b *bank) streamsByAmount() map[int][]string {
 func TestWalletsChangeStreamsUnderFaults(t *testing.T) {
 	const payments = 200
 	for _, change := range [][3]string{ // The last element starts the name of the last payment's stream.
-		{"us-", "eu-", "eu-a"}, {"key", "eu-", "eu-a"}, {"eu-", "key", "a"}, {"eu-", "each", "each-a"},
-		{"each", "member", "200"}, {"member", "fixed", "all"}, {"fixed", "key", "a"}, {"unstable", "unstable", "unstable"},
+		{"us-", "eu-", "eu-a"},
+		{"key", "eu-", "eu-a"},
+		{"eu-", "key", "a"},
+		{"eu-", "each", "each-a"},
+		{"each", "member", "200"},
+		{"member", "fixed", "all"},
+		{"fixed", "key", "a"},
+		{"unstable", "unstable", "unstable"},
 	} {
 		t.Run(change[0]+" to "+change[1], func(t *testing.T) {
 			withBank(t, func(b *bank) {
