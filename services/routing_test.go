@@ -282,6 +282,17 @@ func TestWalletsStartWithoutHTTP(t *testing.T) {
 	})
 }
 
+func TestWalletsDoNotReadAgainWithoutRoutes(t *testing.T) {
+	withBank(t, func(b *bank) {
+		b.blocksHTTP.Store(true)
+		b.send("a", "pay", 1)
+		b.up(b.choosing("us-"))
+		time.Sleep(10 * time.Second)
+		b.loseCheckpoints()
+		b.expectFailure(b.up(b.choosing("eu-")), "without their routes")
+	})
+}
+
 func TestWalletsAreNotReadyAfterLosingHTTP(t *testing.T) {
 	withBank(t, func(b *bank) {
 		i := b.up(b.choosing("key"))

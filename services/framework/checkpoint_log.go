@@ -111,6 +111,12 @@ func (l *checkpointLog) checkpoint(t track) (checkpoint, time.Time) {
 	return l.checkpoints[t], l.seen[t.partition]
 }
 
+func (l *checkpointLog) hasCheckpoints() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return len(l.seen) > 0
+}
+
 // load reads the topic up to its end.
 func (l *checkpointLog) load(ctx context.Context, source Source, topic string) (err error) {
 	request := client.ReplayRequest{Visit: func(r client.Record) error { l.apply(&r); return nil }}

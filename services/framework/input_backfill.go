@@ -36,7 +36,10 @@ func (s *session) fillGaps(ctx context.Context, t *term) {
 			continue
 		}
 		s.logger.Info("storing the routes of earlier inputs", "service", s.definition.Name, "topic", topic)
-		if s.retryRoutes(ctx, func() error { return s.fillGap(ctx, topic, t.topicIDs[topic]) }) != nil {
+		if err := s.retryRoutes(ctx, func() error { return s.fillGap(ctx, topic, t.topicIDs[topic]) }); err != nil {
+			if ctx.Err() == nil {
+				s.fail(err)
+			}
 			return
 		}
 		s.logger.Info("stored the routes of earlier inputs", "service", s.definition.Name, "topic", topic)

@@ -113,6 +113,20 @@ func (s *session) warnWithoutRoutes(cause error, advice string) {
 	s.logger.Warn("the routes of inputs are not stored", "service", s.definition.Name, "detail", detail, "error", cause)
 }
 
+// checkReadAgain keeps an instance without routes from reading all inputs again. Nothing else is left to
+// tell it that the topic has some. It must run after the state has caught up.
+func (s *session) checkReadAgain() error {
+	if s.routeLog != nil || len(s.core.names) == 0 || s.shared.denied.Load() || s.shared.hasCheckpoints() {
+		return nil
+	}
+	tx := s.core.database.Begin()
+	defer tx.Discard()
+	if len(tx.Inputs()) == 0 && tx.HasWatermarks() {
+		return fmt.Errorf("%s: reading all inputs again without their routes could repeat decisions: check --http, and %s", s.definition.Name, s.definition.routesAdvice())
+	}
+	return tx.Err()
+}
+
 // retryRoutes repeats a request about the routes until it succeeds, or the session has to end. An instance
 // that has lost only HTTP starts over, which leaves its partitions to the others.
 func (s *session) retryRoutes(ctx context.Context, request func() error) error {

@@ -191,7 +191,7 @@ func (s *session) work(ctx context.Context) error {
 	if err := s.folded.awaitOffsets(ctx, end); err != nil {
 		return err
 	}
-	if err := s.checkWriter(); err != nil {
+	if err := errors.Join(s.checkWriter(), s.checkReadAgain()); err != nil {
 		return err
 	}
 	if err := s.submitInitial(ctx); err != nil {

@@ -86,6 +86,9 @@ func (t *Tx) Watermarks(stream, partition string) string {
 	return string(text)
 }
 
+// HasWatermarks reports whether any stream has some.
+func (t *Tx) HasWatermarks() bool { return !t.isEmpty(spaceWatermark) }
+
 // SetWatermarks replaces them.
 func (t *Tx) SetWatermarks(stream, partition, text string) {
 	t.set(t.key(spaceWatermark, stream, partition), []byte(text))

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/http"
 	"reflect"
 	"sync/atomic"
 	"time"
@@ -178,7 +179,8 @@ func (l *Log) read(ctx context.Context) (*plans, error) {
 	defer cancel()
 	events, _, err := l.planStream().Read(ctx, client.ReadRequest{FromEnd: true, Backward: true, Limit: 1})
 	var rejection *client.StatusError
-	if err != nil && !errors.As(err, &rejection) && !errors.Is(err, client.ErrStreamNotFound) {
+	isFromNode := errors.As(err, &rejection) && rejection.Status < http.StatusBadGateway // The others may be a proxy's.
+	if err != nil && !isFromNode && !errors.Is(err, client.ErrStreamNotFound) {
 		return nil, fmt.Errorf("%w: %w", ErrUnreachable, err)
 	}
 	if len(events) > 0 {

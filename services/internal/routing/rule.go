@@ -51,7 +51,7 @@ func byMember(name string) Chooser {
 	})
 	return func(_ string, value []byte) (string, error) {
 		decoded := reflect.New(holder)
-		if err := fastjson.Unmarshal(value, decoded.Interface()); err != nil {
+		if err := fastjson.Unmarshal(value, decoded.Interface()); err != nil && len(value) > 0 {
 			return "", fmt.Errorf("member %s names no stream: %w", name, err)
 		}
 		if stream := decoded.Elem().Field(0).String(); stream != "" {
