@@ -284,12 +284,20 @@ func TestWalletsStartWithoutHTTP(t *testing.T) {
 
 func TestWalletsDoNotReadAgainWithoutRoutes(t *testing.T) {
 	withBank(t, func(b *bank) {
-		b.blocksHTTP.Store(true)
 		b.send("a", "pay", 1)
 		b.up(b.choosing("us-"))
-		time.Sleep(10 * time.Second)
 		b.loseCheckpoints()
-		b.expectFailure(b.up(b.choosing("eu-")), "without their routes")
+		b.deleteTopic("wallets-input-routes")
+		i := b.up(b.choosing("eu-"))
+		b.expect("", "eu-a")
+		if err := i.Ready(); !strings.Contains(fmt.Sprint(err), "could repeat decisions") {
+			b.t.Errorf("got %v", err)
+		}
+		i.stop()
+		b.up(b.choosing("us-"))
+		succeed(b.t, b.log.CreateTopics(b.t.Context(), client.EventStoreTopic("wallets-input-routes", 1)))
+		b.send("a", "pay", 2)
+		b.expect("1 2", "us-a")
 	})
 }
 

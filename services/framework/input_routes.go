@@ -51,7 +51,7 @@ func (in *routedInput) parkedStreams() [][]byte {
 	return streams
 }
 
-// openRoutes must run before the instance is ready. Earlier releases could do without permissions for the
+// openRoutes runs once the state has caught up. Earlier releases could do without permissions for the
 // topic, and mostly without HTTP, so a service that has never had routes goes on without them.
 func (s *session) openRoutes(ctx context.Context) (err error) {
 	d := s.definition
@@ -65,12 +65,15 @@ func (s *session) openRoutes(ctx context.Context) (err error) {
 	if len(config.Reactions) == 0 || d.Topic == "" {
 		return nil
 	}
+	if config.MustExist, err = s.readsAgain(); err != nil {
+		return err
+	}
 	defer s.stall.Store(nil)
 	for lacksHTTP := false; ; {
 		switch s.routeLog, err = routing.Open(ctx, config); {
 		case err == nil:
 			return s.announceRoutes(ctx)
-		case s.shared.routes.Load() != nil:
+		case s.shared.routes.Load() != nil || config.MustExist:
 		case client.IsDenied(err):
 			s.warnWithoutRoutes(err, d.routesAdvice())
 			return nil
@@ -113,18 +116,12 @@ func (s *session) warnWithoutRoutes(cause error, advice string) {
 	s.logger.Warn("the routes of inputs are not stored", "service", s.definition.Name, "detail", detail, "error", cause)
 }
 
-// checkReadAgain keeps an instance without routes from reading all inputs again. Nothing else is left to
-// tell it that the topic has some. It must run after the state has caught up.
-func (s *session) checkReadAgain() error {
-	if s.routeLog != nil || len(s.core.names) == 0 || s.shared.denied.Load() || s.shared.hasCheckpoints() {
-		return nil
-	}
+// readsAgain reports whether all checkpoints are gone although inputs were decided on. The announcement
+// of the routes has gone with them.
+func (s *session) readsAgain() (bool, error) {
 	tx := s.core.database.Begin()
 	defer tx.Discard()
-	if len(tx.Inputs()) == 0 && tx.HasWatermarks() {
-		return fmt.Errorf("%s: reading all inputs again without their routes could repeat decisions: check --http, and %s", s.definition.Name, s.definition.routesAdvice())
-	}
-	return tx.Err()
+	return !s.shared.denied.Load() && !s.shared.hasCheckpoints() && len(tx.Inputs()) == 0 && tx.HasWatermarks(), tx.Err()
 }
 
 // retryRoutes repeats a request about the routes until it succeeds, or the session has to end. An instance

@@ -42,12 +42,13 @@ func (s *session) releaseParked(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	r := release{session: s, router: s.newRouter()}
+	r := release{session: s}
 	var err error
 	if r.caughtUp, err = s.awaitInputs(ctx); err == nil {
 		r.retained, err = s.awaitStartOffsets(ctx, s.definition.Inputs)
 	}
 	if err == nil {
+		r.router = s.newRouter() // The routes are open once there is a term.
 		// The inputs first move from the queues of their keys to those of their streams, which sort them.
 		r.runQueues(ctx, false)
 		r.runQueues(ctx, true)

@@ -160,9 +160,6 @@ func (s *session) work(ctx context.Context) error {
 	if err := s.refoldOutdated(ctx); err != nil {
 		return err
 	}
-	if err := s.openRoutes(ctx); err != nil {
-		return err
-	}
 	if err := s.exchangeDrops(ctx); err != nil {
 		return err
 	}
@@ -191,7 +188,10 @@ func (s *session) work(ctx context.Context) error {
 	if err := s.folded.awaitOffsets(ctx, end); err != nil {
 		return err
 	}
-	if err := errors.Join(s.checkWriter(), s.checkReadAgain()); err != nil {
+	if err := s.checkWriter(); err != nil {
+		return err
+	}
+	if err := s.openRoutes(ctx); err != nil {
 		return err
 	}
 	if err := s.submitInitial(ctx); err != nil {

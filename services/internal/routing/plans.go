@@ -47,6 +47,8 @@ type Config struct {
 	Topic string
 	// ServiceID is the id of the service's own topic. Routes end with the streams that they lead to.
 	ServiceID string
+	// MustExist keeps Open from creating the topic.
+	MustExist bool
 	// Reactions are by name.
 	Reactions map[string]Reaction
 }
@@ -89,6 +91,9 @@ func Open(ctx context.Context, config Config) (*Log, error) {
 	l := &Log{config: config}
 	ids, err := config.Client.TopicIDs(ctx, config.Topic)
 	if err == nil && ids[config.Topic] == "" { // Using an existing topic needs no permission to create it.
+		if config.MustExist {
+			return nil, errors.New("it is missing, so reading all inputs again could repeat decisions: if no release has chosen other streams, create it with eventstore.enable=true")
+		}
 		err = config.Client.CreateTopics(ctx, client.EventStoreTopic(config.Topic, 1))
 	}
 	if err != nil {
