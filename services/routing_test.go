@@ -229,6 +229,7 @@ func TestWalletsStoreTheRoutesOfEarlierInputs(t *testing.T) {
 		b.send("a", "pay", 1)
 		b.up(b.paying(prefixed("us-")))
 		b.deleteTopic("wallets-input-routes")
+		b.createRoutes()
 		b.send("a", "pay", 2)
 		b.expect("1 2", "us-a")
 		b.loseCheckpoints()
@@ -282,22 +283,55 @@ func TestWalletsStartWithoutHTTP(t *testing.T) {
 	})
 }
 
-func TestWalletsDoNotReadAgainWithoutRoutes(t *testing.T) {
+func (b *bank) createRoutes() {
+	succeed(b.t, b.log.CreateTopics(b.t.Context(), client.EventStoreTopic("wallets-input-routes", 1)))
+}
+
+func TestWalletsWaitForDeletedRoutes(t *testing.T) {
+	for _, kept := range []string{"nothing", "checkpoints", "disk"} {
+		t.Run("keeping "+kept, func(t *testing.T) {
+			withBank(t, func(b *bank) {
+				b.send("a", "pay", 1)
+				i := b.up(b.choosing("us-"))
+				if i.stop(); kept != "disk" {
+					i.disk = vfs.NewMem()
+				}
+				if kept != "checkpoints" {
+					b.loseCheckpoints()
+				}
+				b.deleteTopic("wallets-input-routes")
+				i = b.run(b.choosing("eu-"), i.disk)
+				b.expect("", "eu-a")
+				if err := i.Ready(); !strings.Contains(fmt.Sprint(err), "could repeat decisions") {
+					b.t.Fatalf("got %v", err)
+				}
+				i.stop()
+				b.up(b.choosing("us-"))
+				b.createRoutes()
+				b.send("a", "pay", 2)
+				b.expect("1 2", "us-a")
+			})
+		})
+	}
+}
+
+func TestWalletsWithoutRoutesSurviveAKillBeforeTheFirstCheckpoint(t *testing.T) {
 	withBank(t, func(b *bank) {
+		b.blocksHTTP.Store(true)
 		b.send("a", "pay", 1)
-		b.up(b.choosing("us-"))
-		b.loseCheckpoints()
-		b.deleteTopic("wallets-input-routes")
-		i := b.up(b.choosing("eu-"))
-		b.expect("", "eu-a")
-		if err := i.Ready(); !strings.Contains(fmt.Sprint(err), "could repeat decisions") {
-			b.t.Errorf("got %v", err)
+		i := b.run(b.choosing("us-"), vfs.NewMem())
+		for range 6000 {
+			if end, err := b.log.EndOffsets(b.t.Context(), "wallets"); err == nil && end.Events() > 0 {
+				break
+			}
+			time.Sleep(10 * time.Millisecond)
 		}
-		i.stop()
+		i.kill()
 		b.up(b.choosing("us-"))
-		succeed(b.t, b.log.CreateTopics(b.t.Context(), client.EventStoreTopic("wallets-input-routes", 1)))
 		b.send("a", "pay", 2)
-		b.expect("1 2", "us-a")
+		if got := b.streamsByAmount(); len(got[1]) != 1 || len(got[2]) != 1 {
+			b.t.Errorf("got %v", got)
+		}
 	})
 }
 

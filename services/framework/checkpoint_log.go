@@ -29,6 +29,8 @@ type logEntry struct {
 	Reaction   *declaredReaction `json:"reaction,omitempty"`
 	Event      *declaredEvent    `json:"event,omitempty"`
 	Routes     *announcedRoutes  `json:"routes,omitempty"`
+	// Unrouted says that an instance has begun to decide without routes.
+	Unrouted bool `json:"unrouted,omitempty"`
 }
 
 // An addedCheckpoint is that of an added reaction.
@@ -49,6 +51,8 @@ func (e logEntry) key() []byte {
 		return fmt.Appendf(nil, "event/%s", e.Event.Type)
 	case e.Routes != nil:
 		return []byte("routes")
+	case e.Unrouted:
+		return []byte("unrouted")
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
 }
@@ -60,6 +64,7 @@ type checkpointLog struct {
 	denied   atomic.Bool  // the topic cannot be read, or cannot be written
 	dropped  atomic.Int64 // the size of drops
 	routes   atomic.Pointer[announcedRoutes]
+	inUse    atomic.Bool // inputs were read since the topic was created
 
 	mu          sync.Mutex // guards all below
 	checkpoints map[track]checkpoint
@@ -99,6 +104,9 @@ func (l *checkpointLog) apply(r *client.Record) {
 	if entry.Routes != nil {
 		l.routes.Store(entry.Routes)
 	}
+	if entry.Checkpoint != nil || entry.Unrouted {
+		l.inUse.Store(true)
+	}
 	if entry.Drop != nil {
 		l.drops[*entry.Drop] = true
 		l.dropped.Store(int64(len(l.drops)))
@@ -109,12 +117,6 @@ func (l *checkpointLog) checkpoint(t track) (checkpoint, time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.checkpoints[t], l.seen[t.partition]
-}
-
-func (l *checkpointLog) hasCheckpoints() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return len(l.seen) > 0
 }
 
 // load reads the topic up to its end.

@@ -65,7 +65,7 @@ func (s *session) openRoutes(ctx context.Context) (err error) {
 	if len(config.Reactions) == 0 || d.Topic == "" {
 		return nil
 	}
-	if config.MustExist, err = s.readsAgain(); err != nil {
+	if config.MustExist, err = s.mayHaveRoutes(); err != nil {
 		return err
 	}
 	defer s.stall.Store(nil)
@@ -75,11 +75,9 @@ func (s *session) openRoutes(ctx context.Context) (err error) {
 			return s.announceRoutes(ctx)
 		case s.shared.routes.Load() != nil || config.MustExist:
 		case client.IsDenied(err):
-			s.warnWithoutRoutes(err, d.routesAdvice())
-			return nil
+			return s.runWithoutRoutes(ctx, err, d.routesAdvice())
 		case errors.Is(err, routing.ErrUnreachable) && lacksHTTP:
-			s.warnWithoutRoutes(err, "give --http the addresses of the nodes")
-			return nil
+			return s.runWithoutRoutes(ctx, err, "give --http the addresses of the nodes")
 		}
 		if lacksHTTP = errors.Is(err, routing.ErrUnreachable); lacksHTTP {
 			end, outage := s.routesEnd(ctx)
@@ -99,6 +97,11 @@ type announcedRoutes struct {
 
 func (s *session) announceRoutes(ctx context.Context) error {
 	now := announcedRoutes{s.routeLog.ID(), s.topicID(s.definition.Topic)}
+	tx := s.core.database.Begin()
+	tx.SetInputTopicID(s.definition.routesTopic(), now.TopicID) // Routes count as long as the service's topic lives.
+	if err := tx.Commit(); err != nil {
+		return err
+	}
 	switch before := s.shared.routes.Load(); {
 	case before == nil || before.TopicID != now.TopicID:
 	case before.ID == now.ID:
@@ -110,18 +113,24 @@ func (s *session) announceRoutes(ctx context.Context) error {
 	return s.awaitPublished(ctx, []logEntry{{Routes: &now}})
 }
 
-func (s *session) warnWithoutRoutes(cause error, advice string) {
+func (s *session) runWithoutRoutes(ctx context.Context, cause error, advice string) error {
 	detail := "a release that chooses other streams could skip or repeat inputs: " + advice + ", and restart"
 	s.warning.CompareAndSwap(nil, &detail)
 	s.logger.Warn("the routes of inputs are not stored", "service", s.definition.Name, "detail", detail, "error", cause)
+	// Otherwise a crash before the first checkpoint would look as if the checkpoints had been deleted.
+	return s.awaitPublished(ctx, []logEntry{{Unrouted: true}})
 }
 
-// readsAgain reports whether all checkpoints are gone although inputs were decided on. The announcement
-// of the routes has gone with them.
-func (s *session) readsAgain() (bool, error) {
+// mayHaveRoutes reports whether earlier decisions may rely on routes. The checkpoint topic and the directory
+// both remember that. If both are gone although inputs were decided on, it has to be assumed.
+func (s *session) mayHaveRoutes() (bool, error) {
 	tx := s.core.database.Begin()
 	defer tx.Discard()
-	return !s.shared.denied.Load() && !s.shared.hasCheckpoints() && len(tx.Inputs()) == 0 && tx.HasWatermarks(), tx.Err()
+	id, announced := s.topicID(s.definition.Topic), s.shared.routes.Load()
+	if announced != nil && announced.TopicID == id || tx.InputTopicID(s.definition.routesTopic()) == id {
+		return true, tx.Err()
+	}
+	return !s.shared.denied.Load() && !s.shared.inUse.Load() && len(tx.Inputs()) == 0 && tx.HasWatermarks(), tx.Err()
 }
 
 // retryRoutes repeats a request about the routes until it succeeds, or the session has to end. An instance

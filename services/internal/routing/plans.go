@@ -92,7 +92,7 @@ func Open(ctx context.Context, config Config) (*Log, error) {
 	ids, err := config.Client.TopicIDs(ctx, config.Topic)
 	if err == nil && ids[config.Topic] == "" { // Using an existing topic needs no permission to create it.
 		if config.MustExist {
-			return nil, errors.New("it is missing, so reading all inputs again could repeat decisions: if no release has chosen other streams, create it with eventstore.enable=true")
+			return nil, errors.New("it is missing, so going on could repeat decisions: if no release has chosen other streams, create it with eventstore.enable=true")
 		}
 		err = config.Client.CreateTopics(ctx, client.EventStoreTopic(config.Topic, 1))
 	}
