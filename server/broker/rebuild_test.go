@@ -65,16 +65,15 @@ func (n *testNode) segments() []string {
 			if !segment.Sealed || s.machine.currentSegment.number.Load() <= segment.Number {
 				continue
 			}
-			sums, err := s.SummarizeSegment(segment.Number)
+			rows, err := n.index.Segment(segment.Number)
 			if err != nil {
 				n.cluster.t.Fatal(err)
 			}
-			if len(sums) == 0 {
-				rows, err := n.index.Segment(segment.Number)
-				if err != nil {
+			sums, known := rows[s.id]
+			if !known {
+				if sums, err = s.SummarizeSegment(segment.Number); err != nil {
 					n.cluster.t.Fatal(err)
 				}
-				sums = rows[s.id]
 			}
 			lines = append(lines, fmt.Sprintf("segment %d shard %d %+v", segment.Number, s.id, sums))
 		}
