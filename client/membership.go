@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -27,6 +28,8 @@ const (
 	memberTimeout    = 2 * time.Second  // of a request that does not wait for other members
 	joinTimeout      = 15 * time.Second // of one that does
 	memberProtocol   = "stela-share"
+	// cohortMark comes before the cohort in a client id, which every member can see at any time.
+	cohortMark = ".cohort-"
 )
 
 // A Membership describes a member of a consumer group that divides a topic's partitions without
@@ -38,6 +41,9 @@ type Membership struct {
 	Partitions int32
 	// Instance identifies the member across restarts.
 	Instance string
+	// Cohort, if set, keeps the member from sharing the work with members of another cohort, or of none.
+	// It has no partitions until they have left the group.
+	Cohort string
 	// Assign is called with the member's partitions after each rebalance. A member that finds no
 	// other one at its start gets all partitions at once. Assign must not block.
 	Assign func(partitions []int32)
@@ -67,6 +73,8 @@ type member struct {
 	Membership
 
 	kafka      *kgo.Client
+	name       string // the client id without the cohort
+	waits      bool   // for another cohort to leave
 	session    time.Duration
 	id         string
 	generation int32
@@ -77,14 +85,14 @@ type member struct {
 // the cluster is unavailable, and returns an error if the group rejects the member.
 func (c *Client) Share(ctx context.Context, membership Membership) error {
 	name := c.config.ClientID + "-" + membership.Instance
-	k, err := c.kafka(kgo.ClientID(name))
+	k, err := c.kafka(kgo.ClientID(strings.TrimSuffix(name+cohortMark+membership.Cohort, cohortMark)))
 	if err != nil {
 		return err
 	}
 	defer k.Close()
-	m := &member{Membership: membership, kafka: k, session: memberSession}
+	m := &member{Membership: membership, kafka: k, name: name, session: memberSession}
 	defer m.leave(context.WithoutCancel(ctx))
-	if !m.findsOthers(ctx, name) {
+	if others, err := m.otherCohorts(ctx); len(others) == 0 && (err == nil || m.Cohort == "") {
 		m.Assign(m.share(0, 1)) // The first rebalance of a group takes seconds.
 	}
 	for ctx.Err() == nil {
@@ -93,6 +101,14 @@ func (c *Client) Share(ctx context.Context, membership Membership) error {
 		}
 		switch {
 		case err == nil, errors.Is(err, kerr.MemberIDRequired), errors.Is(err, kerr.RebalanceInProgress), errors.Is(err, kerr.IllegalGeneration):
+		case errors.Is(err, errOtherCohort):
+			if !m.waits {
+				c.config.Logger.Info("standing by until the instances that cannot share their work have stopped", "group", m.Group)
+				m.Assign(nil)
+			}
+			m.leave(ctx)
+			m.id, m.waits = "", true
+			awaitHeartbeat(ctx)
 		case errors.Is(err, kerr.UnknownMemberID):
 			m.id = ""
 		case errors.Is(err, kerr.InvalidSessionTimeout) && m.session < maxMemberSession:
@@ -117,12 +133,36 @@ func awaitHeartbeat(ctx context.Context) bool {
 	}
 }
 
-// findsOthers reports whether the group is known to have a member with another client id.
-func (m *member) findsOthers(ctx context.Context, name string) bool {
+// otherCohorts returns the cohort of each other instance in the group.
+func (m *member) otherCohorts(ctx context.Context) (cohorts []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTimeout)
 	defer cancel()
-	groups, _ := kadm.NewClient(m.kafka).DescribeGroups(ctx, m.Group) // The join reports the error.
-	return slices.ContainsFunc(groups[m.Group].Members, func(other kadm.DescribedGroupMember) bool { return other.ClientID != name })
+	groups, err := kadm.NewClient(m.kafka).DescribeGroups(ctx, m.Group)
+	group := groups[m.Group]
+	for i := range group.Members {
+		if name, cohort, _ := strings.Cut(group.Members[i].ClientID, cohortMark); name != m.name {
+			cohorts = append(cohorts, cohort)
+		}
+	}
+	if errors.Is(group.Err, kerr.GroupIDNotFound) {
+		return nil, nil
+	}
+	return cohorts, cmp.Or(err, group.Err)
+}
+
+var errOtherCohort = errors.New("the group has members of another cohort")
+
+// checkCohort keeps a member out of another cohort's group. If two have joined at once, the lower one
+// stays, since members without a cohort never leave.
+func (m *member) checkCohort(ctx context.Context) error {
+	if m.Cohort == "" {
+		return nil
+	}
+	others, err := m.otherCohorts(ctx)
+	if slices.ContainsFunc(others, func(other string) bool { return other < m.Cohort || other > m.Cohort && m.id == "" }) {
+		return errOtherCohort
+	}
+	return err
 }
 
 // share returns the partitions of the member with the given rank.
@@ -136,6 +176,9 @@ func (m *member) share(rank, members int) (partitions []int32) {
 func (m *member) join(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, joinTimeout)
 	defer cancel()
+	if err := m.checkCohort(ctx); err != nil {
+		return err
+	}
 	m.joins++ // A join with unchanged metadata would not start a rebalance.
 	metadata := kmsg.ConsumerMemberMetadata{Topics: []string{m.Topic}, UserData: strconv.AppendInt(nil, m.joins, 10)}
 	request := kmsg.NewPtrJoinGroupRequest()
@@ -150,6 +193,10 @@ func (m *member) join(ctx context.Context) error {
 	if err := kerr.ErrorForCode(joined.ErrorCode); err != nil {
 		return err
 	}
+	if err := m.checkCohort(ctx); err != nil {
+		return err
+	}
+	m.waits = false
 	return m.sync(ctx, joined.Members)
 }
 

@@ -2,6 +2,7 @@ package services_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
@@ -224,18 +226,85 @@ func TestWalletsKeepTheStreamOfAnInputBehindAFailedOne(t *testing.T) {
 }
 
 // Without its routes, a service is where an upgrade leaves it.
-func TestWalletsStoreTheRoutesOfEarlierInputs(t *testing.T) {
+func TestWalletsKeepTheStreamsOfInputsWithoutRoutes(t *testing.T) {
+	for _, change := range [][2]string{{"us-", "eu-"}, {"us-", "key"}, {"key", "each"}, {"each", "fixed"}} {
+		withBank(t, func(b *bank) {
+			b.send("a", "pay", 1, 2)
+			b.up(b.choosing(change[0]))
+			before := b.streamsByAmount()
+			b.loseCheckpoints()
+			b.deleteTopic("wallets-input-routes")
+			b.send("a", "pay", 3)
+			b.up(b.choosing(change[1]))
+			before[3] = b.streamsByAmount()[3]
+			b.loseCheckpoints()
+			b.up(b.choosing(change[0]))
+			if got := b.streamsByAmount(); !maps.EqualFunc(got, before, slices.Equal) {
+				b.t.Errorf("%v: got %v, want %v", change, got, before)
+			}
+		})
+	}
+}
+
+func TestWalletsTellApartRecordsWithOneID(t *testing.T) {
 	withBank(t, func(b *bank) {
 		b.send("a", "pay", 1)
-		b.up(b.paying(prefixed("us-")))
-		b.deleteTopic("wallets-input-routes")
-		b.createRoutes()
-		b.send("a", "pay", 2)
-		b.expect("1 2", "us-a")
+		i := b.up(b.choosing("member"))
 		b.loseCheckpoints()
-		b.up(b.paying(prefixed("eu-")))
-		b.send("a", "pay", 3)
-		b.expect("3", "eu-a")
+		b.sent--
+		b.send("a", "pay", 2)
+		b.run(b.choosing("member"), i.disk)
+		b.expect("2", "2")
+	})
+}
+
+func TestWalletsChangeStreamsWithoutRoutes(t *testing.T) {
+	const payments = 200
+	withBank(t, func(b *bank) {
+		b.blocksHTTP.Store(true)
+		b.cured.Store(true)
+		old := b.up(b.choosing("us-"))
+		b.up(b.choosing("eu-"))
+		for n := 1; n <= payments; n++ {
+			b.send(walletKeys[n%len(walletKeys)], "pay", n)
+			if time.Sleep(130 * time.Millisecond); n == payments/2 {
+				old.kill()
+			}
+		}
+		got := b.streamsByAmount()
+		for n := 1; n <= payments; n++ {
+			if len(got[n]) != 1 {
+				b.t.Errorf("payment %d went to %v", n, got[n])
+			}
+		}
+	})
+}
+
+// One owner of an earlier release has stopped before the other, and left the second payment of each key.
+func TestWalletsChangeStreamsAtUnevenCheckpoints(t *testing.T) {
+	withBank(t, func(b *bank) {
+		b.send("a", "pay", 1)
+		b.up(b.choosing("fixed"))
+		b.loseCheckpoints()
+		b.deleteTopic("wallets-input-routes")
+		for _, key := range walletKeys {
+			b.send(key, "pay", 2)
+		}
+		succeed(b.t, b.log.CreateTopics(b.t.Context(), client.Topic{Name: "wallets-checkpoints", Partitions: 1}))
+		ids, err := b.log.TopicIDs(b.t.Context(), "in", "wallets")
+		succeed(b.t, err)
+		partitions := b.choosing("key").Topics()[0].Partitions
+		for partition := range partitions {
+			offsets := client.Offsets{"in": {int64(b.sent)}}
+			if partition == client.PartitionOf("all", partitions) {
+				offsets.Set("in", 0, 1)
+			}
+			value, err := json.Marshal(map[string]any{"partition": partition, "checkpoint": map[string]any{"topicIds": ids, "offsets": offsets}})
+			succeed(b.t, err)
+			b.produce(&kgo.Record{Topic: "wallets-checkpoints", Value: value})
+		}
+		b.up(b.choosing("key"))
+		b.expect("2", walletKeys...)
 	})
 }
 
@@ -283,36 +352,19 @@ func TestWalletsStartWithoutHTTP(t *testing.T) {
 	})
 }
 
-func (b *bank) createRoutes() {
-	succeed(b.t, b.log.CreateTopics(b.t.Context(), client.EventStoreTopic("wallets-input-routes", 1)))
-}
-
 func TestWalletsWaitForDeletedRoutes(t *testing.T) {
-	for _, kept := range []string{"nothing", "checkpoints", "disk"} {
-		t.Run("keeping "+kept, func(t *testing.T) {
-			withBank(t, func(b *bank) {
-				b.send("a", "pay", 1)
-				i := b.up(b.choosing("us-"))
-				if i.stop(); kept != "disk" {
-					i.disk = vfs.NewMem()
-				}
-				if kept != "checkpoints" {
-					b.loseCheckpoints()
-				}
-				b.deleteTopic("wallets-input-routes")
-				i = b.run(b.choosing("eu-"), i.disk)
-				b.expect("", "eu-a")
-				if err := i.Ready(); !strings.Contains(fmt.Sprint(err), "could repeat decisions") {
-					b.t.Fatalf("got %v", err)
-				}
-				i.stop()
-				b.up(b.choosing("us-"))
-				b.createRoutes()
-				b.send("a", "pay", 2)
-				b.expect("1 2", "us-a")
-			})
-		})
-	}
+	withBank(t, func(b *bank) {
+		b.send("a", "pay", 1)
+		i := b.up(b.choosing("us-"))
+		b.deleteTopic("wallets-input-routes")
+		b.send("a", "pay", 2)
+		b.expect("1", "us-a")
+		if err := i.Ready(); !strings.Contains(fmt.Sprint(err), "was deleted") {
+			b.t.Fatalf("got %v", err)
+		}
+		succeed(b.t, b.log.CreateTopics(b.t.Context(), client.EventStoreTopic("wallets-input-routes", 1)))
+		b.expect("1 2", "us-a")
+	})
 }
 
 func TestWalletsWithoutRoutesSurviveAKillBeforeTheFirstCheckpoint(t *testing.T) {

@@ -73,10 +73,10 @@ var mutants = []mutant{
 		test: "./services TestWalletsChangeStreamsUnderFaults",
 	},
 	{
-		name: "services: inputs from before the routes get none", file: "services/framework/input_backfill.go",
-		from: "c.RoutesID == t.routesID",
-		to:   "t != nil",
-		test: "./services TestWalletsStoreTheRoutesOfEarlierInputs",
+		name: "services: inputs from before the routes are decided on again", file: "services/framework/input_history.go",
+		from: "t.moved = movedInputs{moved, end}",
+		to:   "",
+		test: "./services TestWalletsKeepTheStreamsOfInputsWithoutRoutes",
 	},
 	{
 		name: "http: a body that ends between two chunks is accepted", file: "internal/httpserver/body.go",

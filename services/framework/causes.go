@@ -53,13 +53,20 @@ func (c *Core) hasTakenEffect(tx *state.Tx, cause state.Cause, in *Input) bool {
 	if _, found := tx.Cause(cause); found || in.record == nil || in.Foreign {
 		return found
 	}
-	if c.definition.sources[in.Topic] == nil {
-		cause.ID = untrustedID(&in.StoredEvent, in.ID)
-	} else if id, _ := in.record.Header(event.HeaderID); strings.HasPrefix(in.Source, event.Source("")) {
-		cause.ID = string(id)
-	}
+	cause.ID = c.otherID(in)
 	_, found := tx.Cause(cause)
 	return found
+}
+
+// otherID returns the id that a record gets if Trust for its topic is added or removed.
+func (c *Core) otherID(in *Input) string {
+	if c.definition.sources[in.Topic] == nil {
+		return untrustedID(&in.StoredEvent, in.ID)
+	}
+	if id, _ := in.record.Header(event.HeaderID); strings.HasPrefix(in.Source, event.Source("")) {
+		return string(id)
+	}
+	return in.ID
 }
 
 // rememberCause stores the cause and the watermarks of a record of the service's topic. The cause has taken effect

@@ -19,7 +19,7 @@ type checkpoint struct {
 	TopicIDs map[string]string      `json:"topicIds"`
 	Offsets  client.Offsets         `json:"offsets"`
 	Parked   []state.RecordPosition `json:"parked,omitempty"` // sorted by byPosition
-	// RoutesID names the routes that its writer has stored; "" for none.
+	// RoutesID names the routes that all decisions on later inputs have followed; "" for none.
 	RoutesID string `json:"routesId,omitempty"`
 }
 
@@ -71,6 +71,14 @@ func (c checkpoint) advance(read client.Offsets, parked []state.RecordPosition) 
 	c.Offsets = combine(read, c.Offsets, higher)
 	c.Parked = slices.DeleteFunc(slices.Clone(c.Parked), func(p state.RecordPosition) bool { return isBelow(p, read) })
 	c.Parked = append(c.Parked, parked...)
+	slices.SortFunc(c.Parked, byPosition)
+	c.Parked = slices.Compact(c.Parked)
+	return c
+}
+
+// intersect returns a checkpoint that needs all that either one needs.
+func (c checkpoint) intersect(other checkpoint) checkpoint {
+	c.Offsets, c.Parked = combine(c.Offsets, other.Offsets, lower), slices.Concat(c.Parked, other.Parked)
 	slices.SortFunc(c.Parked, byPosition)
 	c.Parked = slices.Compact(c.Parked)
 	return c

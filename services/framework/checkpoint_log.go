@@ -29,8 +29,6 @@ type logEntry struct {
 	Reaction   *declaredReaction `json:"reaction,omitempty"`
 	Event      *declaredEvent    `json:"event,omitempty"`
 	Routes     *announcedRoutes  `json:"routes,omitempty"`
-	// Unrouted says that an instance has begun to decide without routes.
-	Unrouted bool `json:"unrouted,omitempty"`
 }
 
 // An addedCheckpoint is that of an added reaction.
@@ -51,8 +49,6 @@ func (e logEntry) key() []byte {
 		return fmt.Appendf(nil, "event/%s", e.Event.Type)
 	case e.Routes != nil:
 		return []byte("routes")
-	case e.Unrouted:
-		return []byte("unrouted")
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
 }
@@ -64,7 +60,6 @@ type checkpointLog struct {
 	denied   atomic.Bool  // the topic cannot be read, or cannot be written
 	dropped  atomic.Int64 // the size of drops
 	routes   atomic.Pointer[announcedRoutes]
-	inUse    atomic.Bool // inputs were read since the topic was created
 
 	mu          sync.Mutex // guards all below
 	checkpoints map[track]checkpoint
@@ -103,9 +98,6 @@ func (l *checkpointLog) apply(r *client.Record) {
 	}
 	if entry.Routes != nil {
 		l.routes.Store(entry.Routes)
-	}
-	if entry.Checkpoint != nil || entry.Unrouted {
-		l.inUse.Store(true)
 	}
 	if entry.Drop != nil {
 		l.drops[*entry.Drop] = true

@@ -73,7 +73,9 @@ func (s *session) saveProgress(ctx context.Context) error {
 	for track, start := range t.checkpoints {
 		logged, _ := s.logged(t, track)
 		c := start.advance(track.restrict(read), parked).bounded().within(t.topicIDs, s.definition.Topic)
-		c.RoutesID = t.routesID
+		if read.Includes(t.moved.end) { // Until then, the next owner has to find them too.
+			c.RoutesID = t.routesID
+		}
 		if !logged.Offsets.Includes(c.Offsets) || c.Offsets.Includes(logged.Offsets) && !slices.Equal(c.Parked, logged.Parked) {
 			entries = append(entries, track.entry(c))
 		}

@@ -85,7 +85,8 @@ func (s *session) runMember(ctx context.Context, partitions int32, assignments c
 	if !s.shared.denied.Load() {
 		group := s.definition.Name + "." + s.definition.Topic
 		err := s.client.Share(ctx, client.Membership{
-			Group: group, Topic: s.definition.Topic, Partitions: partitions, Instance: s.identity, Assign: assign, RollCall: s.suspectsOwner,
+			Group: group, Topic: s.definition.Topic, Partitions: partitions, Instance: s.identity, Cohort: s.cohort,
+			Assign: assign, RollCall: s.suspectsOwner,
 		})
 		switch {
 		case err == nil:

@@ -87,7 +87,7 @@ func (s *session) admit(ctx context.Context, t *term, r *client.Record, in *rout
 	}
 	isNeeded := len(in.route.Streams) == 0 && t.needs("", &in.Input)
 	streams := slices.DeleteFunc(slices.Clone(in.route.Streams), func(stream string) bool { return !t.needs(stream, &in.Input) })
-	if len(streams) == 0 && !isNeeded || s.isDroppedInput(r) {
+	if len(streams) == 0 && !isNeeded || s.isDroppedInput(r) || t.moved.has(s.core, &in.Input) {
 		return nil, nil
 	}
 	parked, err := s.core.parkInput(s.definition.inputStream(r), r, in.reason, in.parkedStreams()...)

@@ -65,19 +65,21 @@ func (s *session) openRoutes(ctx context.Context) (err error) {
 	if len(config.Reactions) == 0 || d.Topic == "" {
 		return nil
 	}
-	if config.MustExist, err = s.mayHaveRoutes(); err != nil {
-		return err
-	}
+	announced := s.shared.routes.Load()
+	config.MustExist = announced != nil && announced.TopicID == config.ServiceID
 	defer s.stall.Store(nil)
 	for lacksHTTP := false; ; {
 		switch s.routeLog, err = routing.Open(ctx, config); {
 		case err == nil:
+			s.cohort = s.routeLog.ID()
 			return s.announceRoutes(ctx)
-		case s.shared.routes.Load() != nil || config.MustExist:
+		case s.shared.routes.Load() != nil:
 		case client.IsDenied(err):
-			return s.runWithoutRoutes(ctx, err, d.routesAdvice())
+			s.runWithoutRoutes(err, d.routesAdvice())
+			return nil
 		case errors.Is(err, routing.ErrUnreachable) && lacksHTTP:
-			return s.runWithoutRoutes(ctx, err, "give --http the addresses of the nodes")
+			s.runWithoutRoutes(err, "give --http the addresses of the nodes")
+			return nil
 		}
 		if lacksHTTP = errors.Is(err, routing.ErrUnreachable); lacksHTTP {
 			end, outage := s.routesEnd(ctx)
@@ -97,40 +99,17 @@ type announcedRoutes struct {
 
 func (s *session) announceRoutes(ctx context.Context) error {
 	now := announcedRoutes{s.routeLog.ID(), s.topicID(s.definition.Topic)}
-	tx := s.core.database.Begin()
-	tx.SetInputTopicID(s.definition.routesTopic(), now.TopicID) // Routes count as long as the service's topic lives.
-	if err := tx.Commit(); err != nil {
-		return err
-	}
-	switch before := s.shared.routes.Load(); {
-	case before == nil || before.TopicID != now.TopicID:
-	case before.ID == now.ID:
+	if before := s.shared.routes.Load(); before != nil && *before == now {
 		return nil
-	default:
-		s.logger.Error("the routes of earlier inputs were deleted: if a release has chosen other streams than this one, reading all inputs again would repeat its decisions",
-			"service", s.definition.Name, "topic", s.definition.routesTopic())
 	}
 	return s.awaitPublished(ctx, []logEntry{{Routes: &now}})
 }
 
-func (s *session) runWithoutRoutes(ctx context.Context, cause error, advice string) error {
-	detail := "a release that chooses other streams could skip or repeat inputs: " + advice + ", and restart"
+func (s *session) runWithoutRoutes(cause error, advice string) {
+	s.cohort = s.identity
+	detail := "only one instance at a time decides on inputs: " + advice + ", and restart"
 	s.warning.CompareAndSwap(nil, &detail)
 	s.logger.Warn("the routes of inputs are not stored", "service", s.definition.Name, "detail", detail, "error", cause)
-	// Otherwise a crash before the first checkpoint would look as if the checkpoints had been deleted.
-	return s.awaitPublished(ctx, []logEntry{{Unrouted: true}})
-}
-
-// mayHaveRoutes reports whether earlier decisions may rely on routes. The checkpoint topic and the directory
-// both remember that. If both are gone although inputs were decided on, it has to be assumed.
-func (s *session) mayHaveRoutes() (bool, error) {
-	tx := s.core.database.Begin()
-	defer tx.Discard()
-	id, announced := s.topicID(s.definition.Topic), s.shared.routes.Load()
-	if announced != nil && announced.TopicID == id || tx.InputTopicID(s.definition.routesTopic()) == id {
-		return true, tx.Err()
-	}
-	return !s.shared.denied.Load() && !s.shared.inUse.Load() && len(tx.Inputs()) == 0 && tx.HasWatermarks(), tx.Err()
 }
 
 // retryRoutes repeats a request about the routes until it succeeds, or the session has to end. An instance

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/state"
@@ -19,6 +20,8 @@ type release struct {
 	caughtUp *term
 	// retained has the first offsets that the log still has.
 	retained client.Offsets
+	// changedQueue says that an input has moved from one stream to another.
+	changedQueue atomic.Bool
 
 	mu     sync.Mutex // guards router
 	router func(context.Context, []routedInput) error
@@ -52,6 +55,9 @@ func (s *session) releaseParked(ctx context.Context) {
 		// The inputs first move from the queues of their keys to those of their streams, which sort them.
 		r.runQueues(ctx, false)
 		r.runQueues(ctx, true)
+		if r.changedQueue.Load() {
+			r.runQueues(ctx, true)
+		}
 	}
 }
 
@@ -120,6 +126,10 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 	}
 	switch {
 	case queue.Topic != r.definition.Topic:
+		return true, r.core.moveParked(queue, *p, streams)
+	case !known && p.Topic != queue.Topic && !slices.Equal(streams, []string{queue.Key}):
+		// An earlier release has parked it without a route, so the other instances do not know its choice.
+		r.changedQueue.Store(true)
 		return true, r.core.moveParked(queue, *p, streams)
 	case !slices.Contains(streams, queue.Key):
 		in.partition = "" // An input of the own topic waits under its key, out of the order of its stream.

@@ -81,7 +81,7 @@ func (p *progress) unwrittenFor(draft *Draft) watermarks {
 
 // parkedTargets returns the streams that a parked input waits for, and whether they are known.
 func (c *Core) parkedTargets(queue state.Stream, p *state.Parked) (streams []string, known bool) {
-	if own := c.definition.Topic; queue.Topic == own && p.Topic != own { // Earlier releases have stored no streams.
+	if own := c.definition.Topic; queue.Topic == own && p.Topic != own && p.Streams != nil {
 		return []string{queue.Key}, true
 	}
 	for _, stream := range p.Streams {

@@ -63,6 +63,7 @@ type session struct {
 	shared       *checkpointLog
 	added        []reaction   // that have checkpoints of their own; set before the first term
 	routeLog     *routing.Log // nil without reactions or permissions; set before the instance is ready
+	cohort       string       // the same for all instances that are known to choose the same streams
 	localMu      sync.Mutex   // guards the database's checkpoint of the inputs
 	parkedInputs parkedPositions
 	releasing    chan struct{}          // has an element while parked inputs are released

@@ -21,6 +21,7 @@ type term struct {
 	topicIDs    map[string]string // nil until the checkpoints are known
 	inputs      *tracker
 	routesID    string // for its checkpoints
+	moved       movedInputs
 }
 
 // needs reports whether this instance has to look at an input for a stream. An input whose stream
@@ -91,9 +92,6 @@ func (s *session) runTerm(ctx context.Context, assigned []int32, partitions int3
 	if s.definition.hasTimers {
 		wait.Go(func() { s.runTimers(ctx) })
 	}
-	if s.routeLog != nil && len(assigned) > 0 {
-		wait.Go(func() { s.fillGaps(ctx, t) })
-	}
 	return s.readInputs(ctx, t)
 }
 
@@ -113,6 +111,9 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 		return nil, err
 	}
 	t := &term{partitions: assigned.partitions, owned: assigned.owned, checkpoints: tracks{}, inherited: tracks{}, topicIDs: map[string]string{}}
+	if s.routeLog != nil {
+		t.routesID = s.routeLog.ID()
+	}
 	for _, topic := range slices.Concat(d.Inputs, []string{d.Topic}) {
 		t.topicIDs[topic] = s.topicID(topic)
 	}
@@ -130,6 +131,8 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 	if len(t.owned) == 0 { // A standby reads only to see whether the owners keep up.
 		logged, _ := s.logged(t, track{})
 		from = combine(end, combine(local, logged.Offsets, higher), lower)
+	} else if err := s.reconcile(ctx, t, local, end); err != nil {
+		return nil, err
 	}
 	var resets []logEntry
 	for track, c := range t.checkpoints {
@@ -148,9 +151,6 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 		maps.Copy(from, combine(track.restrict(from), c.resume(nil), lower))
 	}
 	if err := s.awaitPublished(ctx, resets); err != nil {
-		return nil, err
-	}
-	if err := s.noteGaps(ctx, t); err != nil {
 		return nil, err
 	}
 	start, err := s.awaitStartOffsets(ctx, d.Inputs)

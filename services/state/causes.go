@@ -3,6 +3,7 @@ package state
 import (
 	"encoding/binary"
 	"fmt"
+	"iter"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -62,6 +63,23 @@ func (t *Tx) cause(key []byte) (at time.Time, origin string, found bool) {
 	return time.Unix(0, int64(binary.BigEndian.Uint64(value))), string(value[8:]), true
 }
 
+// Causes yields all stored causes.
+func (t *Tx) Causes() iter.Seq[Cause] {
+	return func(yield func(Cause) bool) {
+		for key, value := range t.scanSpace(spaceCause) {
+			stream, rest, streamErr := parsePart(key[1:])
+			id, _, err := parsePart(rest)
+			if streamErr != nil || err != nil || len(value) < 8 {
+				t.fail(fmt.Errorf("read cause %q from state database %s: %w", key, t.database.path, errKey))
+				return
+			}
+			if !yield(Cause{stream, id, string(value[8:])}) {
+				return
+			}
+		}
+	}
+}
+
 // SetCausesComplete records that the causes of a partition's events below next are stored.
 func (t *Tx) SetCausesComplete(topic string, partition int32, next int64) {
 	t.set(checkpointKey(spaceCausesComplete, topic, partition), binary.BigEndian.AppendUint64(nil, uint64(next)))
@@ -85,9 +103,6 @@ func (t *Tx) Watermarks(stream, partition string) string {
 	text, _ := t.get(t.key(spaceWatermark, stream, partition))
 	return string(text)
 }
-
-// HasWatermarks reports whether any stream has some.
-func (t *Tx) HasWatermarks() bool { return !t.isEmpty(spaceWatermark) }
 
 // SetWatermarks replaces them.
 func (t *Tx) SetWatermarks(stream, partition, text string) {

@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
-	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -74,7 +73,6 @@ type plans struct {
 	// ID starts the key of each block of routes.
 	ID        string          `json:"id"`
 	Reactions map[string]plan `json:"reactions"`
-	Gaps      map[string]Gap  `json:"gaps,omitempty"` // by the id of the topic
 
 	version client.Expected
 	read    time.Time
@@ -92,7 +90,7 @@ func Open(ctx context.Context, config Config) (*Log, error) {
 	ids, err := config.Client.TopicIDs(ctx, config.Topic)
 	if err == nil && ids[config.Topic] == "" { // Using an existing topic needs no permission to create it.
 		if config.MustExist {
-			return nil, errors.New("it is missing, so going on could repeat decisions: if no release has chosen other streams, create it with eventstore.enable=true")
+			return nil, errors.New("it was deleted, so parked inputs may lose their streams: run the release that parked them, and create it with eventstore.enable=true")
 		}
 		err = config.Client.CreateTopics(ctx, client.EventStoreTopic(config.Topic, 1))
 	}
@@ -178,7 +176,7 @@ func (l *Log) planStream() *client.Stream {
 
 // read returns the newest plans.
 func (l *Log) read(ctx context.Context) (*plans, error) {
-	all := &plans{ID: rand.Text()[:8], Reactions: map[string]plan{}, Gaps: map[string]Gap{}, version: client.ExpectNone, read: time.Now()}
+	all := &plans{ID: rand.Text()[:8], Reactions: map[string]plan{}, version: client.ExpectNone, read: time.Now()}
 	known := l.plans.Load()
 	ctx, cancel := context.WithTimeout(ctx, RequestTimeout)
 	defer cancel()
@@ -210,8 +208,8 @@ func (l *Log) update(ctx context.Context, change func(*plans)) error {
 		if err != nil {
 			return err
 		}
-		reactions, gaps := maps.Clone(all.Reactions), maps.Clone(all.Gaps)
-		if change(all); !maps.Equal(reactions, all.Reactions) || !reflect.DeepEqual(gaps, all.Gaps) {
+		reactions := maps.Clone(all.Reactions)
+		if change(all); !maps.Equal(reactions, all.Reactions) {
 			e := client.Event{ID: rand.Text(), Type: "plans", Source: eventSource}
 			if e.Data, err = json.Marshal(all); err == nil {
 				_, err = l.planStream().Append(ctx, all.version, e)

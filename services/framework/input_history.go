@@ -1,0 +1,183 @@
+package framework
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"hash/maphash"
+	"maps"
+	"slices"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
+)
+
+// lookBack is the number of decided inputs per partition that can reveal a changed choice of streams.
+const lookBack = 4096
+
+// movedInputs have taken effect in other streams than they get now. That happens if an earlier release has
+// stored no routes, or if they were lost. Only the service's own events still tell.
+type movedInputs struct {
+	streams map[state.Cause][]string // by a cause without its stream
+	end     client.Offsets           // all of them are below it; nil if there are none
+}
+
+func (m *movedInputs) has(c *Core, in *Input) bool {
+	return len(m.streams) > 0 && in.record != nil && isBelow(positionOf(in.record), m.end) &&
+		slices.ContainsFunc(c.possibleCauses(in), func(cause state.Cause) bool { return m.streams[cause] != nil })
+}
+
+// possibleCauses returns all causes, without a stream, under which some release may remember an input.
+func (c *Core) possibleCauses(in *Input) []state.Cause {
+	cause, remembered := c.causeOf("", in)
+	if !remembered {
+		return nil
+	}
+	other := c.otherID(in)
+	return []state.Cause{cause, {ID: cause.ID}, {ID: other, Origin: cause.Origin}, {ID: other}}
+}
+
+// reconcile prepares a term that takes over from instances that did not share its routes.
+func (s *session) reconcile(ctx context.Context, t *term, local, end client.Offsets) error {
+	foreign, lowest, from := tracks{}, map[reaction]checkpoint{}, end.Clone()
+	for _, r := range append([]reaction{{}}, s.added...) {
+		for partition := range t.partitions {
+			of := track{partition, r}
+			c, _ := s.logged(t, of)
+			if t.routesID != "" && c.RoutesID == t.routesID {
+				continue
+			}
+			foreign[of] = c
+			low, found := lowest[r]
+			if !found {
+				low = c
+			}
+			lowest[r] = low.intersect(c)
+			if !of.isAdded() {
+				c = c.advance(local, nil)
+			}
+			maps.Copy(from, combine(of.restrict(from), c.resume(nil), lower))
+		}
+	}
+	maps.DeleteFunc(foreign, func(of track, c checkpoint) bool {
+		return lowest[of.reaction].Offsets.Includes(c.Offsets) && slices.Equal(lowest[of.reaction].Parked, c.Parked)
+	})
+	if len(foreign) > 0 {
+		from = combine(from, nil, func(offset, _ int64) int64 { return max(0, offset-lookBack) })
+	}
+	for {
+		moved, err := s.findMoved(ctx, t, from, end)
+		if err == nil && len(moved) == 0 {
+			return nil
+		}
+		if err == nil {
+			t.moved = movedInputs{moved, end}
+			break
+		}
+		if errors.Is(err, errTopicRecreated) {
+			return err
+		}
+		if err := s.pauseAfter(ctx, err, s.definition.Inputs...); err != nil {
+			return err
+		}
+	}
+	s.logger.Warn("inputs have taken effect in other streams than this release chooses, and stay there", "service", s.definition.Name, "inputs", len(t.moved.streams))
+	// An input that one partition still needs may now belong to a partition that has passed it. Going back
+	// can repeat an earlier release's refusals, so it is done only after a change.
+	var entries []logEntry
+	for of := range foreign {
+		if entries = append(entries, of.entry(lowest[of.reaction])); t.owned[of.partition] {
+			t.checkpoints[of] = lowest[of.reaction]
+		}
+	}
+	return s.awaitPublished(ctx, entries)
+}
+
+// findMoved searches a range of inputs. Causes are sorted by stream, so it has to scan all of them.
+func (s *session) findMoved(ctx context.Context, t *term, from, end client.Offsets) (map[state.Cause][]string, error) {
+	tx := s.core.database.Begin()
+	defer tx.Discard()
+	if from.Includes(end) || !tx.HasCauses() {
+		return nil, tx.Err()
+	}
+	stable, err := s.client.StableOffsets(ctx, s.definition.Inputs...) // A replay would wait for open transactions.
+	if err != nil {
+		return nil, err
+	}
+	end = combine(end, stable, lower)
+	from = combine(from, end, lower)
+	s.logger.Info("comparing the inputs with earlier decisions", "service", s.definition.Name, "inputs", end.Events()-from.Events())
+	seed, open := maphash.MakeSeed(), map[uint64]struct{}{} // Hashes keep a large backlog small.
+	err = s.replayRouted(ctx, t, from, end, func(in *routedInput) {
+		cause, _ := s.core.causeOf("", &in.Input)
+		if in.reason != "" || slices.ContainsFunc(in.route.Streams, func(stream string) bool {
+			cause.Stream = stream
+			return !s.core.hasTakenEffect(tx, cause, &in.Input)
+		}) {
+			open[maphash.String(seed, in.ID)], open[maphash.String(seed, s.core.otherID(&in.Input))] = struct{}{}, struct{}{}
+		}
+	})
+	if err != nil || len(open) == 0 {
+		return nil, cmp.Or(err, tx.Err())
+	}
+	candidates, moved := map[state.Cause][]string{}, map[state.Cause][]string{}
+	for cause := range tx.Causes() {
+		if _, found := open[maphash.String(seed, cause.ID)]; found {
+			key := state.Cause{ID: cause.ID, Origin: cause.Origin}
+			candidates[key] = append(candidates[key], cause.Stream)
+		}
+	}
+	// A writer may give one id to several records, such as a debit and its credit, so an effect does not
+	// count if any record explains it.
+	explain := func(in *routedInput) {
+		for _, cause := range s.core.possibleCauses(&in.Input) {
+			streams := slices.Concat(moved[cause], candidates[cause])
+			delete(candidates, cause)
+			moved[cause] = slices.DeleteFunc(streams, func(stream string) bool { return slices.Contains(in.route.Streams, stream) })
+			if len(moved[cause]) == 0 {
+				delete(moved, cause)
+			}
+		}
+	}
+	if len(candidates) > 0 {
+		err = s.replayRouted(ctx, t, from, end, explain)
+	}
+	if clear(candidates); err == nil && len(moved) > 0 {
+		err = s.replayRouted(ctx, t, nil, from, explain)
+	}
+	return moved, cmp.Or(err, tx.Err())
+}
+
+// replayRouted visits the retained inputs of a range that have a reaction, with the streams that they get.
+func (s *session) replayRouted(ctx context.Context, t *term, from, to client.Offsets, visit func(*routedInput)) error {
+	start, err := s.client.StartOffsets(ctx, s.definition.Inputs...)
+	if err != nil {
+		return err
+	}
+	route, inputs := s.newRouter(), []routedInput(nil)
+	flush := func() error {
+		err := route(ctx, inputs)
+		for i := range inputs {
+			visit(&inputs[i])
+		}
+		inputs = inputs[:0]
+		return err
+	}
+	from = combine(to, combine(start, from, higher), lower)
+	err = s.client.Replay(ctx, client.ReplayRequest{From: from, To: to, Visit: func(r client.Record) error {
+		if r.Marker || s.core.ignores(&r) {
+			return nil
+		}
+		if in := s.core.propose(&r, t.topicIDs[r.Topic]); in.route.Record != nil {
+			inputs = append(inputs, in)
+		}
+		if len(inputs) < maxOpenInputs {
+			return nil
+		}
+		return flush()
+	}})
+	if err != nil {
+		return err
+	}
+	return flush()
+}
