@@ -246,6 +246,43 @@ func TestWalletsKeepTheStreamsOfInputsWithoutRoutes(t *testing.T) {
 	}
 }
 
+func TestWalletsRefuseOtherStreamsBeforeTheyHaveRoutes(t *testing.T) {
+	withBank(t, func(b *bank) {
+		b.blocksHTTP.Store(true)
+		b.send("a", "pay", 1)
+		b.up(b.choosing("us-"))
+		b.streamsByAmount()
+		b.blocksHTTP.Store(false)
+		i := b.up(b.choosing("eu-"))
+		if err := i.failure.Swap(nil); err == nil || !strings.Contains((*err).Error(), "previous choice first") {
+			b.t.Errorf("the instance has logged:\n%s", i.logged.String())
+		}
+	})
+}
+
+func TestWalletsRouteParkedInputsAgainWithoutTheirRoutes(t *testing.T) {
+	for decided, stream := range map[bool]string{false: "eu-", true: "us-"} {
+		withBank(t, func(b *bank) {
+			for _, key := range walletKeys {
+				b.send(key, "pay", unlucky)
+			}
+			i := b.up(b.choosing("us-"))
+			i.stop()
+			if b.cured.Store(true); decided {
+				b.up(b.choosing("us-"))
+			}
+			b.loseCheckpoints()
+			b.deleteTopic("wallets-input-routes")
+			b.run(b.choosing("eu-"), i.disk)
+			b.up(b.choosing("eu-"))
+			got := b.streamsByAmount()[unlucky]
+			if len(got) != len(walletKeys) || slices.ContainsFunc(got, func(s string) bool { return !strings.HasPrefix(s, stream) }) {
+				b.t.Errorf("got %v, want one of %s for each key", got, stream)
+			}
+		})
+	}
+}
+
 func TestWalletsTellApartRecordsWithOneID(t *testing.T) {
 	withBank(t, func(b *bank) {
 		b.send("a", "pay", 1)
@@ -284,6 +321,7 @@ func TestWalletsChangeStreamsWithoutRoutes(t *testing.T) {
 func TestWalletsChangeStreamsAtUnevenCheckpoints(t *testing.T) {
 	withBank(t, func(b *bank) {
 		b.send("a", "pay", 1)
+		b.send("all", "pay", 1) // Both choices agree on the newest input, so the release starts.
 		b.up(b.choosing("fixed"))
 		b.loseCheckpoints()
 		b.deleteTopic("wallets-input-routes")
@@ -297,7 +335,7 @@ func TestWalletsChangeStreamsAtUnevenCheckpoints(t *testing.T) {
 		for partition := range partitions {
 			offsets := client.Offsets{"in": {int64(b.sent)}}
 			if partition == client.PartitionOf("all", partitions) {
-				offsets.Set("in", 0, 1)
+				offsets.Set("in", 0, 2)
 			}
 			value, err := json.Marshal(map[string]any{"partition": partition, "checkpoint": map[string]any{"topicIds": ids, "offsets": offsets}})
 			succeed(b.t, err)

@@ -15,6 +15,10 @@ import (
 // lookBack is the number of decided inputs per partition that can reveal a changed choice of streams.
 const lookBack = 4096
 
+func lookBackFrom(offsets client.Offsets) client.Offsets {
+	return combine(offsets, nil, func(offset, _ int64) int64 { return max(0, offset-lookBack) })
+}
+
 // movedInputs have taken effect in other streams than they get now. That happens if an earlier release has
 // stored no routes, or if they were lost. Only the service's own events still tell.
 type movedInputs struct {
@@ -35,6 +39,17 @@ func (c *Core) possibleCauses(in *Input) []state.Cause {
 	}
 	other := c.otherID(in)
 	return []state.Cause{cause, {ID: cause.ID}, {ID: other, Origin: cause.Origin}, {ID: other}}
+}
+
+// effects returns the number of an input's streams in which it has taken effect.
+func (c *Core) effects(tx *state.Tx, in *routedInput) (count int) {
+	cause, _ := c.causeOf("", &in.Input)
+	for _, cause.Stream = range in.route.Streams {
+		if c.hasTakenEffect(tx, cause, &in.Input) {
+			count++
+		}
+	}
+	return count
 }
 
 // reconcile prepares a term that takes over from instances that did not share its routes.
@@ -63,7 +78,10 @@ func (s *session) reconcile(ctx context.Context, t *term, local, end client.Offs
 		return lowest[of.reaction].Offsets.Includes(c.Offsets) && slices.Equal(lowest[of.reaction].Parked, c.Parked)
 	})
 	if len(foreign) > 0 {
-		from = combine(from, nil, func(offset, _ int64) int64 { return max(0, offset-lookBack) })
+		from = lookBackFrom(from)
+	}
+	if err := s.core.includeUnrouted(from); err != nil {
+		return err
 	}
 	for {
 		moved, err := s.findMoved(ctx, t, from, end)
@@ -109,11 +127,7 @@ func (s *session) findMoved(ctx context.Context, t *term, from, end client.Offse
 	s.logger.Info("comparing the inputs with earlier decisions", "service", s.definition.Name, "inputs", end.Events()-from.Events())
 	seed, open := maphash.MakeSeed(), map[uint64]struct{}{} // Hashes keep a large backlog small.
 	err = s.replayRouted(ctx, t, from, end, func(in *routedInput) {
-		cause, _ := s.core.causeOf("", &in.Input)
-		if in.reason != "" || slices.ContainsFunc(in.route.Streams, func(stream string) bool {
-			cause.Stream = stream
-			return !s.core.hasTakenEffect(tx, cause, &in.Input)
-		}) {
+		if in.reason != "" || s.core.effects(tx, in) < len(in.route.Streams) {
 			open[maphash.String(seed, in.ID)], open[maphash.String(seed, s.core.otherID(&in.Input))] = struct{}{}, struct{}{}
 		}
 	})

@@ -65,6 +65,9 @@ func (s *session) openRoutes(ctx context.Context) (err error) {
 	if len(config.Reactions) == 0 || d.Topic == "" {
 		return nil
 	}
+	if err := s.checkChoices(ctx); err != nil {
+		return err
+	}
 	announced := s.shared.routes.Load()
 	config.MustExist = announced != nil && announced.TopicID == config.ServiceID
 	defer s.stall.Store(nil)
@@ -107,7 +110,7 @@ func (s *session) announceRoutes(ctx context.Context) error {
 
 func (s *session) runWithoutRoutes(cause error, advice string) {
 	s.cohort = s.identity
-	detail := "only one instance at a time decides on inputs: " + advice + ", and restart"
+	detail := "instances cannot divide the inputs, nor change their streams: " + advice + ", and restart"
 	s.warning.CompareAndSwap(nil, &detail)
 	s.logger.Warn("the routes of inputs are not stored", "service", s.definition.Name, "detail", detail, "error", cause)
 }

@@ -115,7 +115,7 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 		return false, r.core.setParkReason(queue, *p, reason)
 	}
 	streams, known := r.core.parkedTargets(queue, p)
-	if _, skipped := in.Data.(unread); skipped || isRemoval(&in.StoredEvent) || r.core.tags[in.reaction()] == "" {
+	if _, skipped := in.Data.(unread); skipped || isRemoval(&in.StoredEvent) || r.core.tags[in.reaction()] == "" || r.caughtUp.moved.has(r.core, &in) {
 		streams = nil
 	} else if !known {
 		proposed := []routedInput{r.core.propose(&record, cmp.Or(p.TopicID, r.caughtUp.topicIDs[p.Topic]))}
@@ -127,9 +127,12 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 	switch {
 	case queue.Topic != r.definition.Topic:
 		return true, r.core.moveParked(queue, *p, streams)
-	case !known && p.Topic != queue.Topic && !slices.Equal(streams, []string{queue.Key}):
-		// An earlier release has parked it without a route, so the other instances do not know its choice.
-		r.changedQueue.Store(true)
+	case !known && p.Topic != queue.Topic:
+		// It was parked without a route, so the other instances do not know its stream.
+		if len(r.caughtUp.owned) == 0 { // Only an owner has looked for its earlier effects.
+			return false, nil
+		}
+		r.changedQueue.CompareAndSwap(false, !slices.Equal(streams, []string{queue.Key}))
 		return true, r.core.moveParked(queue, *p, streams)
 	case !slices.Contains(streams, queue.Key):
 		in.partition = "" // An input of the own topic waits under its key, out of the order of its stream.

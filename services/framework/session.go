@@ -195,6 +195,9 @@ func (s *session) work(ctx context.Context) error {
 	if err := s.openRoutes(ctx); err != nil {
 		return err
 	}
+	if err := s.core.bindParkedStreams(s.cohort); err != nil {
+		return err
+	}
 	if err := s.submitInitial(ctx); err != nil {
 		return err
 	}
