@@ -170,7 +170,7 @@ func (b *bench) skipReason(r *run) string {
 		return notSupported
 	case r.peer.System != nil && slices.Contains(stelaKinds, r.config.Kind) && !isStela(r.peer.System):
 		return notSupported
-	case r.peer.System != nil && (r.config.Kind == KindBackup || r.config.Kind == KindContinuous) && r.peer.System.Name() != systemStela:
+	case r.peer.System != nil && (r.config.Kind == KindBackup || r.config.Kind == KindContinuous) && r.peer.System.Name() != systemStela && r.peer.Name != peerBaseline:
 		return notSupported
 	case len(r.peer.TopicConfigs) > 0 && (r.config.NeedsOwnCluster() || r.config.Kind == KindCatchUp || r.config.Kind == KindCompact):
 		return sameProcesses

@@ -117,11 +117,14 @@ func (k kernel) Unwritten() int64 {
 }
 
 // field returns a value of a file of lines such as "VmRSS:  123 kB", in bytes.
-func (k kernel) field(name string, path ...string) int64 {
+func (k kernel) field(name string, path ...string) int64 { return k.count(name, path...) << 10 }
+
+// count is like field, but returns the number as it is.
+func (k kernel) count(name string, path ...string) int64 {
 	for line := range strings.Lines(k.read(path...)) {
 		if value, ok := strings.CutPrefix(line, name); ok {
-			kib, _ := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(value), " kB"), 10, 64) // Zero means unknown.
-			return kib << 10
+			n, _ := strconv.ParseInt(strings.TrimSuffix(strings.TrimSpace(value), " kB"), 10, 64) // Zero means unknown.
+			return n
 		}
 	}
 	return 0

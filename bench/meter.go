@@ -29,6 +29,7 @@ type reading struct {
 	servers float64
 	client  float64
 	disk    diskCounts
+	counts  processCounts
 	metrics map[string]float64
 }
 
@@ -60,7 +61,7 @@ func (m *meter) read(ctx context.Context) (reading, error) {
 	}
 	return reading{
 		at: time.Now(), cpu: m.kernel.CPU(), servers: m.kernel.ProcessCPU(m.subject.pids),
-		client: m.subject.client(), disk: m.kernel.Disk(m.subject.disk), metrics: metrics,
+		client: m.subject.client(), disk: m.kernel.Disk(m.subject.disk), counts: m.kernel.Counts(m.subject.pids), metrics: metrics,
 	}, nil
 }
 
@@ -125,6 +126,7 @@ func (m *meter) end(ctx context.Context) (Figures, error) {
 	}
 	after.at = finished
 	figures := compare(m.before, after, m.records.Load(), m.bytes.Load())
+	figures.addCounts(&m.before, &after, float64(m.records.Load()))
 	figures[FigureErrors] = float64(m.errors.Load())
 	if peak := m.peak.Load(); peak > 0 {
 		figures[FigurePeakMemory] = float64(peak) / megabyte
@@ -187,9 +189,12 @@ func compare(before, after reading, records, bytes int64) Figures {
 	return figures
 }
 
-// dropCPU removes the CPU time per GB and per record.
+// dropCPU removes the CPU time per GB and per record, and the counts that explain it.
 func (f Figures) dropCPU() {
-	for _, name := range []string{FigureMachineCPU, FigureServerCPU, FigureClientCPU, FigureServerRecordCPU, FigureClientRecordCPU, FigureRecordCPU} {
+	for _, name := range []string{
+		FigureMachineCPU, FigureServerCPU, FigureClientCPU, FigureServerRecordCPU, FigureClientRecordCPU, FigureRecordCPU,
+		FigureMessagesEach, FigureRequestsEach, FigureSyncsEach, FigureCallsEach, FigureSwitchesEach,
+	} {
 		delete(f, name)
 	}
 }

@@ -13,6 +13,8 @@ import (
 // The series of a node's /metrics that are used for results.
 const (
 	seriesSyncs       = "stela_log_syncs_total"
+	seriesMessages    = "stela_cluster_messages_total"
+	seriesRequests    = "stela_kafka_request_latency_seconds_count"
 	seriesLogBytes    = "stela_log_written_bytes_total"
 	seriesRecentBytes = "stela_log_recent_bytes"
 	seriesReadCache   = "stela_log_extent_bytes"

@@ -55,6 +55,13 @@ var columns = [][]column{
 		{head: "both, CPU-µs/record", figure: FigureRecordCPU},
 	},
 	{
+		{head: "messages between nodes, each", figure: FigureMessagesEach},
+		{head: "Kafka requests, each", figure: FigureRequestsEach},
+		{head: "syncs, each", figure: FigureSyncsEach},
+		{head: "reads and writes, each", figure: FigureCallsEach},
+		{head: "context switches, each", figure: FigureSwitchesEach},
+	},
+	{
 		{head: "p50 ms", figure: FigureP50},
 		{head: "p99 ms", figure: FigureP99},
 		{head: "p99.9 ms", figure: FigureP999},

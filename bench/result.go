@@ -73,6 +73,15 @@ const (
 	FigureRecordCPU       = "cpu_us_record"    // of both
 )
 
+// The names of the Figures that count the work of all nodes per record or order.
+const (
+	FigureMessagesEach = "messages_each" // requests and responses between nodes
+	FigureRequestsEach = "requests_each" // Kafka requests of clients
+	FigureSyncsEach    = "syncs_each"    // of the logs
+	FigureCallsEach    = "syscalls_each" // system calls that read or write
+	FigureSwitchesEach = "switches_each" // context switches
+)
+
 // The names of the Figures for the bare disk, with one file for each node in use at once.
 const (
 	FigureDiskWrite   = "disk_write_mb_s"      // large synced writes, all files together

@@ -23,7 +23,10 @@ import (
 
 // shopRoles are the order services in the order of their ports. The benchmark knows the shop only
 // through its commands, routes and topics, so that it can measure other releases too.
-var shopRoles = []string{"gateway", "order", "payment", "inventory", "shipping", "query", "psp"}
+var shopRoles = []string{"gateway", "order", "payment", "inventory", "shipping", "query", "psp", "notification", "mail"}
+
+// coreRoles is the number of roles without those that send mails.
+const coreRoles = 7
 
 // shopPollInterval is long enough that polling costs the shop little CPU time.
 const shopPollInterval = 50 * time.Millisecond

@@ -1,12 +1,15 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"os/exec"
 	"strings"
 	"time"
+
+	"github.com/stela-db/stela/internal/sleep"
 )
 
 // The parts of KindOrders after the orders themselves.
@@ -18,9 +21,13 @@ const (
 // rebuiltRoles are the services whose state comes from the log.
 var rebuiltRoles = []string{"order", "payment", "inventory", "shipping", "query"}
 
-// orders measures a saturated shop in one process, and then the rebuild of each service.
+// orders measures a shop in one process. If the load saturates it, the rebuild of each service follows.
 func (s *shop) orders(ctx context.Context) error {
-	s.add("shop", s.port, shopRoles...)
+	if s.config.Rate > 0 {
+		s.add("shop", s.port, shopRoles...)
+		return s.withLoad(ctx, orderShipped, func(l *orderLoad) error { return l.measureOrders(ctx) })
+	}
+	s.add("shop", s.port, shopRoles[:coreRoles]...)
 	if err := s.withLoad(ctx, orderShipped, func(l *orderLoad) error { return l.measureOrders(ctx) }); err != nil {
 		return err
 	}
@@ -35,8 +42,19 @@ func (l *orderLoad) measureOrders(ctx context.Context) error {
 			FigureOrderClientCPU: processCPUSeconds(),
 		}
 	}
-	machine, before, start := l.kernel.CPU(), cpu(), time.Now()
-	if err := l.saturate(ctx, "measure", int(l.config.Records)); err != nil {
+	m := newMeter(l.kernel, l.subject(l.cluster.Cluster))
+	first, err := m.read(ctx)
+	if err != nil {
+		return err
+	}
+	machine, before, start := first.cpu, cpu(), time.Now()
+	if l.config.Rate == 0 {
+		err = l.saturate(ctx, "measure", int(l.config.Records))
+	} else {
+		l.reportProgress("measure", 0)
+		err = l.steady(ctx, func() error { return sleep.For(ctx, l.config.Limit) })
+	}
+	if err := cmp.Or(err, l.rejection); err != nil {
 		return err
 	}
 	if err := l.drain(ctx); err != nil {
@@ -53,9 +71,11 @@ func (l *orderLoad) measureOrders(ctx context.Context) error {
 		figures[FigureStolen] = (after.stolen - machine.stolen) / (after.total - machine.total)
 		figures[FigureBusy] = (after.busy - machine.busy) / (after.total - machine.total)
 	}
-	if err := l.check(); err != nil {
+	last, err := m.read(ctx)
+	if err := cmp.Or(err, l.check()); err != nil {
 		return err
 	}
+	figures.addCounts(&first, &last, orders)
 	return l.report(measurement{started: start, config: l.config, figures: figures})
 }
 

@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -21,10 +22,11 @@ const host = "127.0.0.1"
 
 // Stela runs nodes of Stela with their default settings.
 type Stela struct {
-	Path  string   // the binary
-	Build string   // its version, for the report
-	Extra []string // additional flags for "stela serve"
-	TLS   bool     // for clients and between nodes
+	Path   string   // the binary
+	Build  string   // its version, for the report
+	Extra  []string // additional flags for "stela serve"
+	Shards int      // of data; 0 for one per node, which is the default on separate machines
+	TLS    bool     // for clients and between nodes
 
 	Profiles string // the directory to which nodes write their profiles when they stop; "" for none
 	Baseline bool   // an earlier commit, which is installed beside the other peers
@@ -40,6 +42,8 @@ func (s *Stela) Name() string {
 	switch {
 	case s.TLS:
 		return systemStela + "-tls"
+	case s.Shards > 0:
+		return fmt.Sprintf("%s-%d-shard", systemStela, s.Shards)
 	case s.Baseline:
 		return systemStela + "-baseline"
 	}
@@ -85,7 +89,7 @@ func (s *Stela) Prepare(_ context.Context, layout Layout) (*Cluster, error) {
 		data := filepath.Join(layout.Dir, "node-"+strconv.Itoa(node))
 		args := []string{"serve", "--node", strconv.Itoa(node), "--data", data, "--kafka", kafka, "--http", web}
 		if layout.Nodes > 1 {
-			args = append(args, "--peers", strings.Join(peers, ","))
+			args = append(args, "--peers", strings.Join(peers, ","), "--data-shards", strconv.Itoa(cmp.Or(s.Shards, layout.Nodes)))
 		}
 		if s.Profiles != "" {
 			name := filepath.Join(s.Profiles, "node-"+strconv.Itoa(node))

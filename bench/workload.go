@@ -157,6 +157,10 @@ func Workloads() []Config {
 			Records: 8_000, Warm: 200, Keys: 1_000, Outstanding: 1_024,
 		},
 		{
+			Name: "light-orders", ID: "B19l", Title: "20 orders/s through the whole shop", Kind: KindOrders, Nodes: 3,
+			Warm: 200, Keys: 1_000, Outstanding: 1_024, Rate: 20, Limit: 10 * time.Second,
+		},
+		{
 			Name: "scaling", ID: "B20", Title: "1 and 3 payment instances with a slow provider; join and kill -9", Kind: KindScaling, Nodes: 3,
 			Records: 10 * paymentCalls, Warm: 30, Keys: 1_000, Outstanding: 1_024, Delay: time.Second, Rate: 40, Limit: 2 * time.Second,
 		},

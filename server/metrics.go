@@ -38,6 +38,7 @@ func (s *Server) observeNodes() {
 	var (
 		shards   = metrics.NewDesc(metrics.KindGauge, "stela_cluster_data_shards", "Data shards that this node runs.")
 		changing = metrics.NewDesc(metrics.KindGauge, "stela_cluster_nodes_changing", "Nodes that are joining, draining or leaving.")
+		messages = metrics.NewDesc(metrics.KindCounter, "stela_cluster_messages_total", "Requests and responses sent to other nodes.")
 		paused   = metrics.NewDesc(metrics.KindGauge, "stela_retention_paused", "1 while log.retention.paused keeps records from expiring, otherwise 0.")
 	)
 	s.registry.Observe(func(tell metrics.Emit) {
@@ -47,6 +48,7 @@ func (s *Server) observeNodes() {
 				count++
 			}
 		}
+		tell(messages, float64(s.replication.SentMessages()))
 		tell(changing, float64(count))
 		tell(shards, float64(s.replication.Shards()))
 		if s.broker.View().IsRetentionPaused() {

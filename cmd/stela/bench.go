@@ -31,10 +31,13 @@ func benchPeers() []*bench.Peer {
 	}}
 	secured := stela
 	secured.TLS = true
+	oneShard := stela
+	oneShard.Shards = 1
 	baseline := stela
 	baseline.Baseline, baseline.Path = true, bench.Baseline()
 	return append([]*bench.Peer{
 		{Name: "stela", Durability: "synced by a majority", System: &stela},
+		{Name: "stela-1-shard", Durability: "synced by a majority", System: &oneShard},
 		{Name: "stela-tls", Durability: "synced by a majority, with TLS", System: &secured, Workloads: bench.TLSWorkloads()},
 		{Name: "stela-baseline", Durability: "synced by a majority", System: &baseline, Workloads: bench.BaselineWorkloads()},
 	}, bench.OtherPeers(bench.PeersDir())...)

@@ -154,6 +154,7 @@ func (c *clientConn) write(buffers net.Buffers) error {
 	case <-c.done:
 		return c.closeError()
 	}
+	c.owner.endpoint.sent.Add(1)
 	err := c.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 	if err == nil {
 		_, err = network.WriteBuffers(c.conn, &buffers)

@@ -211,6 +211,7 @@ func (c *serverConn) write(buffers net.Buffers) error {
 	case <-c.ctx.Done():
 		return net.ErrClosed
 	}
+	c.endpoint.sent.Add(1)
 	err := c.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
 	if err == nil {
 		_, err = network.WriteBuffers(c.conn, &buffers)
