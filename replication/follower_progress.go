@@ -41,6 +41,3 @@ func (g *Group) FollowerProgressed() <-chan struct{} {
 	}
 	return nil
 }
-
-// SentMessages returns the number of requests and responses that this node has sent to the others.
-func (n *Node) SentMessages() int64 { return n.endpoint.SentMessages() }

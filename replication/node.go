@@ -62,6 +62,9 @@ type Config struct {
 	// Safeguards are the settings with which the node keeps clients out. A new node needs all that the
 	// member has through which it joins.
 	Safeguards []string
+	// Load returns the node's average load since the last call, where 1 is busy. If it is nil, the leaders are
+	// always spread over the nodes.
+	Load func() float64
 }
 
 func (c *Config) setDefaults() error {
@@ -128,6 +131,9 @@ type Node struct {
 	stranger        atomic.Int32 // see onStranger
 	hasWaited       atomic.Bool  // for strangers
 	wasRestored     atomic.Bool  // set by NoteRestore
+	calm            atomic.Bool  // see calmDelay
+	spreadsLeaders  atomic.Bool  // set by SpreadLeaders
+	slowestLeader   atomic.Int32 // the last to confirm the pause of the previous cut
 
 	stopping  atomic.Bool               // set by EndWrites
 	heldUntil atomic.Pointer[time.Time] // No proposal passes a group's proposeGate before then.
@@ -496,3 +502,6 @@ func (n *Node) Close() error {
 	n.running.Wait()
 	return errors.Join(errs...)
 }
+
+// Sent returns the counters of the requests and responses to other nodes.
+func (n *Node) Sent() *transport.Traffic { return n.endpoint.Sent() }

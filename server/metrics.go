@@ -48,7 +48,7 @@ func (s *Server) observeNodes() {
 				count++
 			}
 		}
-		tell(messages, float64(s.replication.SentMessages()))
+		tell(messages, float64(s.replication.Sent().Messages.Load()))
 		tell(changing, float64(count))
 		tell(shards, float64(s.replication.Shards()))
 		if s.broker.View().IsRetentionPaused() {

@@ -12,7 +12,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/network"
 )
 
 const (
@@ -26,14 +25,14 @@ const (
 
 // clientConn is a connection that this node has dialed. It sends requests and receives responses.
 type clientConn struct {
-	owner     *peerConn
-	conn      net.Conn
-	peer      Peer
-	id        raft.ServerID
-	unjoined  bool          // this node or the peer belongs to no cluster yet
-	cluster   [16]byte      // this node's cluster in the handshake
-	writeLock chan struct{} // used as a mutex; held during writes
-	done      chan struct{} // closed when the connection has failed or was closed
+	owner    *peerConn
+	conn     net.Conn
+	peer     Peer
+	id       raft.ServerID
+	unjoined bool     // this node or the peer belongs to no cluster yet
+	cluster  [16]byte // this node's cluster in the handshake
+	outbox   *outbox
+	done     chan struct{} // closed when the connection has failed or was closed
 
 	mu          sync.Mutex // guards the fields below
 	pending     map[uint64]responseFunc
@@ -47,9 +46,10 @@ type clientConn struct {
 type responseFunc func(m *message, err error)
 
 func newClientConn(p *peerConn, conn net.Conn, peer Peer) *clientConn {
+	done := make(chan struct{})
 	return &clientConn{
 		owner: p, conn: conn, peer: peer, id: peer.ServerID(),
-		writeLock: make(chan struct{}, 1), done: make(chan struct{}), pending: map[uint64]responseFunc{},
+		outbox: newOutbox(conn, done, &p.endpoint.sent), done: done, pending: map[uint64]responseFunc{},
 	}
 }
 
@@ -149,18 +149,7 @@ func (c *clientConn) cancelRequest(id uint64) bool {
 
 // write sends a complete message. An error closes the connection.
 func (c *clientConn) write(buffers net.Buffers) error {
-	select {
-	case c.writeLock <- struct{}{}:
-	case <-c.done:
-		return c.closeError()
-	}
-	c.owner.endpoint.sent.Add(1)
-	err := c.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	if err == nil {
-		_, err = network.WriteBuffers(c.conn, &buffers)
-	}
-	<-c.writeLock
-	if err != nil {
+	if err := c.outbox.send(buffers); err != nil {
 		c.closeWithError(err)
 		return c.closeError()
 	}

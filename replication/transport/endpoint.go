@@ -71,7 +71,7 @@ type Endpoint struct {
 	handlers [256]handler
 	peers    atomic.Pointer[map[int32]*peer] // the other nodes; replaced under mu
 	running  sync.WaitGroup                  // all goroutines; Close waits for them
-	sent     atomic.Int64                    // messages
+	sent     Traffic
 
 	mu          sync.Mutex // guards the fields below
 	cluster     [16]byte
@@ -302,5 +302,5 @@ func (e *Endpoint) Close() error {
 	return nil
 }
 
-// SentMessages returns the number of requests and responses that were sent to other nodes.
-func (e *Endpoint) SentMessages() int64 { return e.sent.Load() }
+// Sent returns the counters of the requests and responses to other nodes.
+func (e *Endpoint) Sent() *Traffic { return &e.sent }

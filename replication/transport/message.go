@@ -170,7 +170,7 @@ type reader struct {
 
 func newReader(r io.Reader, pool *frame.Pool) *reader {
 	conn, _ := r.(net.Conn)
-	return &reader{conn: conn, buffered: bufio.NewReaderSize(r, 16<<10), pool: pool}
+	return &reader{conn: conn, buffered: bufio.NewReaderSize(r, maxGatheredBytes), pool: pool}
 }
 
 // next reads and verifies a message. A small head is only valid until the next call.

@@ -12,7 +12,6 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -55,7 +54,7 @@ type serverConn struct {
 	conn          net.Conn
 	ctx           context.Context // ends when the connection is closed
 	cancel        context.CancelFunc
-	writeLock     chan struct{} // used as a mutex; held during writes
+	outbox        *outbox
 	calls         chan struct{} // one element per running call
 	queues        map[*Shard]*requestQueue
 	queuesDone    sync.WaitGroup
@@ -69,9 +68,10 @@ type serverConn struct {
 func newServerConn(e *Endpoint, conn net.Conn) *serverConn {
 	c := &serverConn{
 		endpoint: e, conn: conn,
-		writeLock: make(chan struct{}, 1), calls: make(chan struct{}, maxConcurrentCalls), queues: map[*Shard]*requestQueue{},
+		calls: make(chan struct{}, maxConcurrentCalls), queues: map[*Shard]*requestQueue{},
 	}
 	c.ctx, c.cancel = context.WithCancel(e.ctx)
+	c.outbox = newOutbox(conn, c.ctx.Done(), &e.sent)
 	return c
 }
 
@@ -206,17 +206,7 @@ func (c *serverConn) sendError(to header, err error) error {
 }
 
 func (c *serverConn) write(buffers net.Buffers) error {
-	select {
-	case c.writeLock <- struct{}{}:
-	case <-c.ctx.Done():
-		return net.ErrClosed
-	}
-	c.endpoint.sent.Add(1)
-	err := c.conn.SetWriteDeadline(time.Now().Add(writeTimeout))
-	if err == nil {
-		_, err = network.WriteBuffers(c.conn, &buffers)
-	}
-	<-c.writeLock
+	err := c.outbox.send(buffers)
 	if err != nil {
 		c.close()
 	}

@@ -1,7 +1,9 @@
 package broker
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
@@ -27,7 +29,6 @@ func (b *Broker) Produce(batches []ProduceBatch) {
 	}
 	queued := (*pooled)[:0]
 	var reader record.Reader
-	var shard *shard
 	for i := range batches {
 		it, rejected := batches[i].validate(now, &reader)
 		if rejected != nil {
@@ -37,27 +38,32 @@ func (b *Broker) Produce(batches []ProduceBatch) {
 			})
 			continue
 		}
-		misplaced := b.repartitioner.accepts(&it)
-		if (shard != it.state.shard || misplaced) && len(queued) > 0 {
-			shard.enqueue(queued)
-			clear(queued)
-			queued = queued[:0]
-		}
-		if misplaced {
+		if b.repartitioner.accepts(&it) {
+			queued = enqueueByShard(queued)
 			b.repartitioner.enqueue(&batches[i], &it)
 			continue
 		}
-		shard = it.state.shard
 		queued = append(queued, it)
 	}
-	if len(queued) > 0 {
-		shard.enqueue(queued)
-		clear(queued)
-	}
+	queued = enqueueByShard(queued)
 	if cap(queued) <= maxPooledItems {
 		*pooled = queued
 		b.itemPool.Put(pooled)
 	}
+}
+
+// enqueueByShard gives each shard all of its items at once, so that they share an entry. It returns the
+// emptied slice.
+func enqueueByShard(items []sequencerItem) []sequencerItem {
+	slices.SortStableFunc(items, func(a, b sequencerItem) int { return cmp.Compare(a.state.shard.id, b.state.shard.id) })
+	for first, i := 0, 1; i <= len(items); i++ {
+		if shard := items[first].state.shard; i == len(items) || items[i].state.shard != shard {
+			shard.enqueue(items[first:i])
+			first = i
+		}
+	}
+	clear(items)
+	return items[:0]
 }
 
 // validate checks a batch and makes a sequencer's item of it.
