@@ -75,6 +75,7 @@ func (n *Node) registerHandlers() {
 	n.endpoint.Handle(kinds.CallProcess, true, n.handleProcess)
 	n.endpoint.Handle(kinds.CallCaughtUp, false, n.handleCaughtUp)
 	n.endpoint.Handle(kinds.CallPause, false, n.handlePause)
+	n.endpoint.Handle(kinds.CallCalm, false, n.handleCalm)
 	n.endpoint.Handle(kinds.CallResume, false, n.handleResume)
 	n.endpoint.Handle(kinds.CallStopping, false, n.handleStopping)
 	n.endpoint.Handle(kinds.CallRegistry, false, n.handleRegistry)
@@ -217,8 +218,8 @@ func (n *Node) createCluster(others []transport.Peer) error {
 	return nil
 }
 
-// electInitialLeaders announces the new cluster to the other members, and starts one election per shard. The
-// members take turns, so that each of them leads some shards.
+// electInitialLeaders announces the new cluster to the other members, and starts one election per shard. If the
+// leaders are always spread, the members take turns.
 func (n *Node) electInitialLeaders(info *clusterInfo) {
 	_, errs := n.exchangeClusterInfoWithAll(n.otherNodes(), joinTimeout)
 	for _, err := range errs {
@@ -232,6 +233,9 @@ func (n *Node) electInitialLeaders(info *clusterInfo) {
 			continue
 		}
 		candidate := info.members[(max(int(g.number), 1)-1)%len(info.members)]
+		if n.config.Load != nil {
+			candidate = n.self()
+		}
 		if candidate == n.self() {
 			in.startElection()
 			continue

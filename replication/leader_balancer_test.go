@@ -2,7 +2,9 @@ package replication
 
 import (
 	"fmt"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/stela-db/stela/log/record"
 )
@@ -57,5 +59,34 @@ func TestSingleShardIsNotMoved(t *testing.T) {
 		if now := before.node.Group(1).Leader(); !now.Local || now.Term != term {
 			t.Errorf("leadership of term %d went to node %d in term %d", term, now.Node, now.Term)
 		}
+	})
+}
+
+func TestLeadersStayTogetherUntilTheirNodeIsBusy(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		const shards = 3
+		var percent atomic.Int64
+		c := newCluster(t, 3, func(config *Config) {
+			config.DataShards, config.Load = shards, func() float64 { return float64(percent.Load()) / 100 }
+			config.HeartbeatTimeout, config.CommitTimeout = 10*time.Second, 10*time.Second // Idle minutes then cost little.
+		})
+		c.startAll()
+		want := c.fill(1, "before", 3, nil)
+		expect := func(load int64, after time.Duration, nodes int) {
+			t.Helper()
+			percent.Store(load)
+			if pass(after); len(c.led(shards)) != nodes {
+				t.Fatalf("after %v at a load of %d %%, the shards are led by %v", after, load, c.led(shards))
+			}
+		}
+		expect(90, 3*balanceDelay, 1)
+		expect(100, 3*balanceDelay, 3)
+		expect(30, calmDelay+time.Minute, 3)
+		expect(20, calmDelay-time.Minute, 3)
+		expect(20, 2*time.Minute, 1)
+		expect(100, 3*balanceDelay, 3)
+		c.nodes[3].node.SpreadLeaders()
+		expect(0, calmDelay+time.Minute, 3)
+		c.agree(1, c.fill(1, "after", 3, want))
 	})
 }

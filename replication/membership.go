@@ -29,7 +29,7 @@ func (n *Node) wakeMembership() {
 // cluster's nodes and their current incarnations. It also runs the leader balancer and logs missing leaders.
 // It runs until the node is closed.
 func (n *Node) runMembership() {
-	balance := balancer{node: n}
+	balance := balancer{node: n, measured: time.Now(), restless: time.Now()}
 	leaderless := leaderlessMonitor{node: n}
 	demotions, advice := demoter{node: n}, adviser{node: n}
 	timer := time.NewTimer(membershipInterval)

@@ -44,15 +44,16 @@ type Listener struct {
 // Config configures a node. The zero value is a single node on the operating system's disk and network, with the default
 // addresses, that creates topics when clients first name them.
 type Config struct {
-	Node         int32            // 1 to 2^31-1; default 1
-	Data         string           // directory; default DefaultData
-	Kafka        []Listener       // default: one on DefaultKafkaAddress
-	HTTP         string           // host:port; default DefaultHTTPAddress
-	Cluster      string           // host:port to listen on for other nodes; with it, a single node lets others join
-	Join         []string         // cluster addresses of nodes whose cluster this node joins
-	Peers        map[int32]string // node to cluster address of every node, this one included; empty: a single node
-	DataShards   int              // of a new cluster; default: one for each machine that Peers name
-	NoAutoCreate bool             // clients must create topics before they use them
+	Node          int32            // 1 to 2^31-1; default 1
+	Data          string           // directory; default DefaultData
+	Kafka         []Listener       // default: one on DefaultKafkaAddress
+	HTTP          string           // host:port; default DefaultHTTPAddress
+	Cluster       string           // host:port to listen on for other nodes; with it, a single node lets others join
+	Join          []string         // cluster addresses of nodes whose cluster this node joins
+	Peers         map[int32]string // node to cluster address of every node, this one included; empty: a single node
+	DataShards    int              // of a new cluster; default: one for each machine that Peers name
+	SpreadLeaders bool             // over all nodes, even while one could lead all shards
+	NoAutoCreate  bool             // clients must create topics before they use them
 
 	// Certs is a directory with certificates that 'stela cert' made, or any with the same names. With it, clients and other nodes
 	// connect over TLS.
@@ -74,7 +75,7 @@ type Config struct {
 	TailBytes    int64 // of the newest part of the log, kept in memory; default 32 MiB, or 1/8 of Go's memory limit if that is less
 	ReadBytes    int64 // of the read cache for consumers that are behind; default 128 MiB, or 1/8 of Go's memory limit; -1 for none
 	ScrubBytes   int64 // of the log that are read each second to find and repair damage; default 8 MiB; -1 for none
-	IndexBytes   int64 // of Pebble's block cache; default 16 MiB
+	IndexBytes   int64 // of Pebble's block cache; default 128 MiB
 
 	// RecentBytes is the most memory for what the node wrote as a leader in the last minutes. On
 	// Linux the node stays within a share of the free memory too. Default and -1: none.
@@ -179,7 +180,7 @@ func (c Config) withDefaults() Config {
 		c.ScrubBytes = 8 << 20
 	}
 	if c.IndexBytes == 0 {
-		c.IndexBytes = memoryDefault(16<<20, 16)
+		c.IndexBytes = memoryDefault(128<<20, 16) // It fills on demand, and has to hold the Bloom filters.
 	}
 	if c.Timing.DiskHang == 0 {
 		c.Timing.DiskHang = DefaultDiskHang

@@ -239,7 +239,7 @@ func (s *Server) openStorage() error {
 		Identity: *identity, Peers: c.peers(), Listen: c.ClusterAddress(), Join: c.Join, Level: meta.NewestLevel, Safeguards: c.safeguards(),
 		Network: s.nodeNetwork, FS: s.ballast.FS(false), Dir: c.Data,
 		Log: s.log, Pool: s.pool, Logger: s.logger, Fatal: s.fatal,
-		HeartbeatTimeout: c.Timing.Heartbeat, DataShards: c.DataShards,
+		HeartbeatTimeout: c.Timing.Heartbeat, DataShards: c.DataShards, Load: s.loadMeter(),
 		SnapshotEntries: c.Timing.Raft.SnapshotEntries, TrailingEntries: c.Timing.Raft.TrailingEntries,
 	})
 	if err != nil {

@@ -16,9 +16,11 @@ import (
 	"syscall"
 
 	"github.com/stela-db/stela/cmd/internal/backups"
+	"github.com/stela-db/stela/internal/timerslack"
 )
 
 func main() {
+	timerslack.Raise()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	status := run(ctx, terminal{Out: os.Stdout, Err: os.Stderr, Getenv: os.LookupEnv}, os.Args[1:])
 	stop()

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/timerslack"
 	"github.com/stela-db/stela/server"
 )
 
@@ -35,6 +36,7 @@ type serve struct {
 	secure      bool
 	insecure    bool
 	dataShards  int
+	spread      bool
 	autoCreate  bool
 	settings    []string
 	segment     byteCount
@@ -58,7 +60,7 @@ type diagnostics struct {
 }
 
 func newServe(g *globalFlags) *cobra.Command {
-	c := &serve{globalFlags: g, segment: 64 << 20, indexCache: 16 << 20, scrubRate: 8 << 20, catchUp: 4 << 30}
+	c := &serve{globalFlags: g, segment: 64 << 20, scrubRate: 8 << 20, catchUp: 4 << 30}
 	cmd := &cobra.Command{
 		Use:   "serve",
 		Short: "Run one node",
@@ -110,6 +112,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.StringVar(&c.auth, "auth", string(server.AuthOff), "whether clients must log in: off, optional (anonymous clients keep full access) or required")
 	flags.BoolVar(&c.secure, "secure", false, "require TLS and authentication; a single node without --certs creates certificates in its data directory")
 	flags.BoolVar(&c.insecure, "insecure", false, "let other machines connect without TLS or authentication")
+	flags.BoolVar(&c.spread, "spread-leaders", false, "spread the shards' leaders over all nodes, instead of keeping them together until their node is busy")
 	flags.IntVar(&c.dataShards, "data-shards", 0, "number of data shards (Raft groups for partitions) in a new cluster (default one per machine in --peers)")
 	flags.BoolVar(&c.autoCreate, "auto-create", true, "create a topic when a client first uses it")
 	flags.StringArrayVarP(&c.settings, "broker-config", "c", nil, "a broker config `name=value`, such as num.partitions=6; may be repeated")
@@ -118,7 +121,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.Var(&c.readCache, "read-cache-bytes", "memory for consumers that read older records, including read-ahead; -1 disables the cache (default 128MiB, or an eighth of the memory limit if that is less)")
 	flags.Var(&c.recentCache, "recent-cache-bytes", "the most free memory to use for records of the last five minutes; -1 disables the cache (default a third of the free memory, or none with --tail-bytes, --read-cache-bytes or --direct-io=false)")
 	flags.BoolVar(&c.directIO, "direct-io", true, "bypass the page cache for the log, if the file system supports it")
-	flags.Var(&c.indexCache, "index-cache-bytes", "memory for the index's block cache")
+	flags.Var(&c.indexCache, "index-cache-bytes", "memory for the index's block cache (default 128MiB, or 1/16 of a memory limit)")
 	flags.Var(&c.scrubRate, "scrub-rate", "how much of the log to check per second for damage, which is then repaired from other nodes; -1 disables the check")
 	flags.Var(&c.catchUp, "catch-up-bytes", "how much expired data to keep for a node that is catching up; -1 for none")
 	flags.DurationVar(&c.heartbeat, "heartbeat", 0, "heartbeat and election timeout (default 500ms, 50ms for a single node without --raft)")
@@ -159,7 +162,8 @@ func (c *serve) config() (server.Config, error) {
 	}
 	config := server.Config{
 		Node: c.node, Data: c.data, HTTP: c.http, Cluster: c.raft, Certs: c.Certs, TLS: server.TLS(c.tls), ClientCerts: server.ClientCerts(c.clientCerts), Auth: server.Auth(c.auth),
-		Join: c.join, Backup: c.backup, DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts, Console: server.Console(c.console),
+		SpreadLeaders: c.spread,
+		Join:          c.join, Backup: c.backup, DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts, Console: server.Console(c.console),
 		SegmentBytes: int64(c.segment), TailBytes: int64(c.tail), ReadBytes: int64(c.readCache), IndexBytes: int64(c.indexCache), CatchUpBytes: zeroDisables(c.catchUp),
 		ScrubBytes: zeroDisables(c.scrubRate), DirectIO: c.directIO, RecentBytes: c.recentBytes(),
 		Timing: server.Timing{Heartbeat: c.heartbeat, DiskHang: c.diskHang, Retention: c.retainEvery},
@@ -232,6 +236,7 @@ func (c *serve) run(ctx context.Context) error {
 	defer stop()
 	logger := config.Logger
 	config.Fatal = func(err error) { exitAfterReport(c.Err, err, os.Exit) } // no shutdown, since the disk may hang
+	timerslack.Raise()
 	node, err := newNode(ctx, config)
 	if err != nil {
 		return explainServe(err)

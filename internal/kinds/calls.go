@@ -136,4 +136,6 @@ const (
 	CallProcess uint8 = 213
 	// CallStopping asks whether a node stops too, and can make it hold back its proposals.
 	CallStopping uint8 = 214
+	// CallCalm asks whether a node has had so little load that the leaders may gather on one node.
+	CallCalm uint8 = 215
 )

@@ -35,6 +35,8 @@ var errStopped = errors.New("the process was ended while it started")
 
 // Cluster is a set of simulated machines, each with a disk, a clock, and a node while it is running.
 type Cluster struct {
+	gathersLeaders bool // as by default; otherwise they are spread, as in a busy cluster
+
 	Pipes              *network.Pipes
 	machines           []*machine
 	founders           int // how many nodes it was formed with
@@ -115,6 +117,10 @@ func (c *Cluster) machine(id int32) *machine { return c.machines[id%maxHosts-1] 
 func (m *machine) wasRemoved(err error) bool {
 	return m.leaving.Load() && errors.Is(err, server.ErrRemoved)
 }
+
+// firstGatheringSeed begins the seeds with three shards whose leaders stay together. A range of their own
+// leaves the saved seeds as they are.
+const firstGatheringSeed = 1_000_000_000
 
 // NewCluster returns the given number of machines, not running and with empty disks.
 func NewCluster(nodes, dataShards int, logger *slog.Logger) *Cluster {
@@ -200,7 +206,7 @@ func (c *Cluster) Boot(id int32) error {
 	}
 	process := m.disk.running()
 	config := server.Config{
-		Node: id, Data: dataFolder, DataShards: c.shards,
+		Node: id, Data: dataFolder, DataShards: c.shards, SpreadLeaders: !c.gathersLeaders,
 		Kafka:   []server.Listener{{Bind: fmt.Sprintf("%s:%d", host, kafkaPort)}},
 		HTTP:    fmt.Sprintf("%s:%d", host, httpPort),
 		Storage: storage, Network: c.networkOf(host, process), Logger: c.logger.With("node", id),

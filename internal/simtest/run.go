@@ -77,6 +77,9 @@ func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, 
 		random: rand.New(rand.NewPCG(seed, 1)), start: time.Now(), progress: progress,
 	}
 	r.cluster = NewCluster(3, 1+r.random.IntN(2), logger)
+	if r.Seed >= firstGatheringSeed {
+		r.cluster.shards, r.cluster.gathersLeaders = 3, true
+	}
 	if seed%2 == 0 {
 		r.cluster.SnapshotOften()
 	}

@@ -26,6 +26,7 @@ func (b *Broker) PreferredLeader(id record.Shard) int32 { return b.Assignment(id
 // ElectPreferredLeader makes the preferred leader of a data shard lead all its partitions, and returns when this node knows of
 // it. It is ErrLeaderNotAvailable when that node cannot lead now, and ErrTimedOut when ctx ends before it does.
 func (b *Broker) ElectPreferredLeader(ctx context.Context, id record.Shard) error {
+	b.config.Replication.SpreadLeaders() // Otherwise a calm cluster would undo the election.
 	preferred := b.PreferredLeader(id)
 	leader, _ := b.ShardLeader(id)
 	var err error

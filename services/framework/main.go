@@ -23,6 +23,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/private"
+	"github.com/stela-db/stela/internal/timerslack"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
 	"github.com/stela-db/stela/services/state"
 )
@@ -44,6 +45,7 @@ const (
 func Main(component Component) { runProcess(newCommandLine(component)) }
 
 func runProcess(c *commandLine) {
+	timerslack.Raise()
 	signal.Ignore(syscall.SIGHUP) // systemd would take it for a clean exit, and certificates reload by themselves.
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	context.AfterFunc(ctx, stop) // A second signal ends the process at once.
