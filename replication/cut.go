@@ -20,7 +20,8 @@ import (
 // failure could have left. Reading each shard's position at about the same time would not do: one shard
 // could then have a transaction's commit, or a group's offset, without the records in another.
 //
-//  1. The node that takes the cut asks all leaders to hold back new proposals.
+//  1. The node that takes the cut asks all leaders to hold back new proposals. The one that was slowest
+//     last time has to confirm before the others are asked, so that they do not wait for it.
 //  2. When all have confirmed, no shard is proposing. That instant is the time of the cut.
 //  3. It lets them resume. Each responds with its last proposal before the pause, once that is committed
 //     and a majority has confirmed that it still leads in the same term. The confirmation rules out a
@@ -59,10 +60,10 @@ func (n *Node) Cut(ctx context.Context, limit time.Duration, now func() time.Tim
 		requests[leader] = append(requests[leader], byte(shard))
 	}
 	pausing, stop := context.WithTimeout(ctx, limit)
-	_, pauseErr := n.callLeaders(pausing, kinds.CallPause, requests)
+	pauseErr := n.pauseLeaders(pausing, requests)
 	stop()
 	cut.Time = now()
-	responses, err := n.callLeaders(ctx, kinds.CallResume, requests)
+	responses, err := n.callLeaders(ctx, kinds.CallResume, requests, func(int32) {})
 	if pauseErr != nil {
 		return nil, fmt.Errorf("pause the leaders: %w", pauseErr)
 	}
@@ -81,13 +82,32 @@ func (n *Node) Cut(ctx context.Context, limit time.Duration, now func() time.Tim
 	return cut, n.awaitCut(ctx, cut)
 }
 
-// callLeaders uses the control connections, on which the calls do not wait behind entries.
-func (n *Node) callLeaders(ctx context.Context, kind uint8, requests map[int32][]byte) (map[int32][]byte, error) {
+func (n *Node) pauseLeaders(ctx context.Context, requests map[int32][]byte) error {
+	others, slowest, start := maps.Clone(requests), n.slowestLeader.Load(), time.Now()
+	if request := requests[slowest]; request != nil {
+		if _, err := n.callLeaders(ctx, kinds.CallPause, map[int32][]byte{slowest: request}, func(int32) {}); err != nil {
+			return err
+		}
+		delete(others, slowest)
+	}
+	asLong := time.Now().Add(time.Since(start))
+	_, err := n.callLeaders(ctx, kinds.CallPause, others, func(leader int32) {
+		if time.Now().After(asLong) {
+			n.slowestLeader.Store(leader)
+		}
+	})
+	return err
+}
+
+// callLeaders uses the control connections, on which the calls do not wait behind entries. It calls ended
+// after each call.
+func (n *Node) callLeaders(ctx context.Context, kind uint8, requests map[int32][]byte, ended func(leader int32)) (map[int32][]byte, error) {
 	peers, leaders := n.endpoint.Peers(), slices.Collect(maps.Keys(requests))
 	responses, errs := make([][]byte, len(leaders)), make([]error, len(leaders))
 	var calls sync.WaitGroup
 	for i, leader := range leaders {
 		calls.Go(func() {
+			defer ended(leader)
 			if at := slices.IndexFunc(peers, func(p transport.PeerStatus) bool { return p.Node == leader }); at >= 0 {
 				responses[i], errs[i] = n.endpoint.CallControl(ctx, peers[at].Peer, kind, requests[leader])
 			} else {

@@ -115,3 +115,24 @@ func TestAbandonedCutEnds(t *testing.T) {
 		}
 	})
 }
+
+func TestSlowLeaderPausesNoOther(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		writeInTurns(c)()
+		slow, other := c.nodes[1].node.Group(0).proposeGate, c.nodes[2].node.Group(1).proposeGate
+		slow <- struct{}{}
+		if cut, err := c.nodes[3].node.Cut(t.Context(), 20*time.Millisecond, time.Now); err == nil {
+			t.Errorf("cut %+v", cut)
+		}
+		time.AfterFunc(300*time.Millisecond, func() {
+			if len(other) > 0 {
+				t.Error("the other leader waits for the slow one")
+			}
+			<-slow
+		})
+		if _, err := c.nodes[3].node.Cut(t.Context(), time.Second, time.Now); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/stela-db/stela/internal/private"
 )
@@ -26,7 +27,7 @@ type Directory string
 func (d Directory) path(key string) string { return filepath.Join(string(d), filepath.FromSlash(key)) }
 
 // Put implements Store.
-func (d Directory) Put(_ context.Context, key string, data []byte) error {
+func (d Directory) Put(ctx context.Context, key string, data []byte) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
@@ -38,16 +39,34 @@ func (d Directory) Put(_ context.Context, key string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	if _, err = f.Write(data); err == nil {
-		err = f.Sync()
-	}
-	if err = errors.Join(err, f.Close()); err == nil {
+	if err = errors.Join(writeInSteps(ctx, f, data), f.Close()); err == nil {
 		err = os.Rename(f.Name(), d.path(key))
 	}
 	if err != nil {
 		return errors.Join(err, os.Remove(f.Name()))
 	}
 	return syncDirectory(dir)
+}
+
+// writeInSteps writes and syncs data. Paced uploads take turns, one step each.
+func writeInSteps(ctx context.Context, f *os.File, data []byte) error {
+	for p := paceOf(ctx); p != nil && len(data) > StepBytes; p, data = paceOf(ctx), data[StepBytes:] {
+		p.turn <- struct{}{}
+		start := time.Now()
+		err := writeAndSync(f, data[:StepBytes])
+		Rest(ctx, start)
+		if <-p.turn; err != nil {
+			return err
+		}
+	}
+	return writeAndSync(f, data)
+}
+
+func writeAndSync(f *os.File, data []byte) error {
+	if _, err := f.Write(data); err != nil {
+		return err
+	}
+	return f.Sync()
 }
 
 // makeDirectory durably creates a directory and its parents.

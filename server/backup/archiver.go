@@ -19,6 +19,8 @@ const (
 	// pointInterval is the time between two points. A disaster loses that much and the time of an upload,
 	// and a few seconds more if the uploading node has just failed.
 	pointInterval = 10 * time.Second
+	// pacedTime is how long the upload of a point gives way to the producers.
+	pacedTime = 4 * time.Second
 	// pollInterval is how often a node checks whether it has to take over, and the pause after a failure.
 	pollInterval = 2 * time.Second
 	// A chain that has not advanced for this long is read from the store again, since another node may
@@ -118,7 +120,7 @@ func (a *Archiver) run(ctx context.Context) {
 			a.advanced = time.Time{} // Another node may continue the chain.
 			continue
 		}
-		if err := a.round(ctx); err != nil {
+		if err := a.round(blob.WithPace(ctx, pacedTime)); err != nil {
 			a.noteFailure(ctx, err)
 			a.update(func(s *status) { s.failedRounds++ })
 			continue

@@ -4,7 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 )
@@ -20,6 +22,8 @@ type spanWriter struct {
 	object []byte
 	first  record.Index // of the object
 	sparse bool         // It lacks entries or records.
+
+	stepStart time.Time // of the present part of blob.StepBytes of the object
 }
 
 // makeRoom begins another object if an entry of some size does not fit.
@@ -63,7 +67,14 @@ func (w *spanWriter) append(info log.EntryInfo, payload []byte) {
 	if len(w.object)+len(payload) > cap(w.object) && len(w.object) > objectBytes/16 {
 		w.object = slices.Grow(w.object, objectBytes-len(w.object)) // Growing in small steps would copy it many times.
 	}
-	w.object = appendEntry(w.object, info, payload)
+	before := len(w.object)
+	if before == headerBytes {
+		w.stepStart = time.Now()
+	}
+	if w.object = appendEntry(w.object, info, payload); len(w.object)/blob.StepBytes > before/blob.StepBytes {
+		blob.Rest(w.uploads.ctx, w.stepStart)
+		w.stepStart = time.Now()
+	}
 	w.progress.Index, w.progress.Term, w.progress.Fingerprint = info.Index, info.Term, fingerprint(info, payload)
 }
 
