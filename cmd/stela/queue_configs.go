@@ -21,6 +21,7 @@ const (
 var queueConfigOf = map[string]string{
 	deadLettersFlag:  "errors.deadletterqueue.topic.name",
 	"max-deliveries": "share.delivery.count.limit",
+	"event-types":    "share.event.types",
 	"lock":           "share.record.lock.duration.ms",
 	"backoff":        "share.retry.backoff.ms",
 	"max-backoff":    "share.retry.backoff.max.ms",
@@ -44,6 +45,7 @@ func (q *queueConfigFlags) add(flags *pflag.FlagSet) {
 	flags.Duration("lock", 0, "how long a worker may keep a message without renewing its lock; normally 30s")
 	flags.Duration("backoff", 0, "the wait before the first retry, which doubles with each further one; normally none")
 	flags.Duration("max-backoff", 0, "the longest wait before a retry; normally 5m")
+	flags.String("event-types", "", "pass over the events that have none of these `types`, separated by commas")
 	flags.Bool("delays", false, "hold messages back as 'stela produce --delay' or the header deliver-at says")
 	flags.Bool("order-by-key", false, "deliver a message only after the previous one of its key is settled")
 	flags.Bool("hold-retention", false, "keep retention and compaction from removing messages that are not settled")

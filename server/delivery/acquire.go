@@ -11,6 +11,9 @@ const (
 	maxScanBytes = 8 << 20
 	// maxDirty is how many spans may change without an acknowledgement before a command stores them.
 	maxDirty = 4096
+	// maxUnstoredSkip is how many milliseconds a cursor that has passed other event types waits for an
+	// acknowledgement to store it. A new leader would merely pass them again.
+	maxUnstoredSkip = 10_000
 )
 
 // A Log reads the partition.
@@ -180,7 +183,7 @@ func (st *State) scan(log Log, stored *Stored, room int) error {
 	if len(st.ahead) > 0 {
 		end = min(end, st.ahead[0])
 	}
-	if !st.options.Delays && !st.options.KeyOrder && batch.RecordCount() == batch.LastOffsetDelta()+1 {
+	if !st.options.Delays && !st.options.KeyOrder && st.options.EventTypes == "" && batch.RecordCount() == batch.LastOffsetDelta()+1 {
 		st.add(&span{first: st.cursor, last: end - 1}, nil)
 		st.moveCursor(end)
 		return nil
@@ -195,10 +198,13 @@ func (st *State) scan(log Log, stored *Stored, room int) error {
 			continue
 		}
 		due, keyed := st.dueTime(&r), r.Key != nil && st.chains != nil
-		if previous != nil && previous.last+1 == offset && previous.due == due && previous.key == 0 && !keyed {
+		switch eventType, _ := r.Header("ce_type"); {
+		case !st.options.Delivers(eventType):
+			st.storeWithin(maxUnstoredSkip)
+		case previous != nil && previous.last+1 == offset && previous.due == due && previous.key == 0 && !keyed:
 			previous.last++
 			st.counts[previous.phase]++
-		} else {
+		default:
 			previous = &span{first: offset, last: offset, due: due}
 			st.add(previous, r.Key)
 		}

@@ -24,7 +24,7 @@ func (st *State) lock(s *span) {
 	st.enter(s, locked, st.now.Uptime+st.options.LockDuration.Milliseconds())
 	if s.durable {
 		st.touch(s)
-		st.storeAt = cmp.Or(st.storeAt, st.now.Uptime+storeLocksAfter)
+		st.storeWithin(storeLocksAfter)
 	}
 }
 
@@ -43,10 +43,16 @@ func (st *State) adoptLocks(now Now, longest time.Duration) {
 	}
 }
 
-// NextExpiry returns the uptime at which the next lock ends or has to be stored, or 0.
+// storeWithin asks for a command after at most so many milliseconds.
+func (st *State) storeWithin(delay int64) {
+	at := st.now.Uptime + delay
+	st.storeAt = min(at, cmp.Or(st.storeAt, at))
+}
+
+// NextExpiry returns the uptime at which the next lock ends or something has to be stored, or 0.
 func (st *State) NextExpiry() int64 {
 	if s := st.top(locked); s != nil {
 		return min(s.rank, cmp.Or(st.storeAt, s.rank))
 	}
-	return 0
+	return st.storeAt
 }

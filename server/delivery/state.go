@@ -59,7 +59,7 @@ type State struct {
 	newAhead []record.Offset
 	changed  bool
 	wake     bool
-	storeAt  int64 // the uptime by which a lock needs the command; 0 if none does
+	storeAt  int64 // the uptime by which a lock or the cursor needs the command; 0 if neither does
 }
 
 // Epoch returns the epoch of the start that the state began with, or 0 if it has none.

@@ -236,7 +236,7 @@ func RequiredFeature(name string, value *string) Feature {
 		if parseLong(word, 0) > SmallBatchBytes {
 			return LargeBatches
 		}
-	case KeyHoldRetention:
+	case KeyHoldRetention, keyEventTypes:
 		return QueueOutcomes
 	case KeyEventTags:
 		return AtomicAppends

@@ -19,12 +19,24 @@ type GroupOptions struct {
 	Backoff, MaxBackoff          time.Duration
 	ReadCommitted, Renew         bool
 	Delays, KeyOrder             bool
+	EventTypes                   string // separated by commas; see Delivers
 	HoldsRetention               bool
 	DeadLetterTopic              string // empty for none
 	CopyDeadLetters              bool
 	// Sponsor is the client that set the last two configs. The nodes store dead letters only while it
 	// could copy the records itself. It is zero if that client was anonymous, or before QueueOutcomes.
 	Sponsor access.Client
+}
+
+// Delivers reports whether a queue wants records of a type. It gets those without one, because their type
+// may be in the value, where only a worker can see it.
+func (o *GroupOptions) Delivers(eventType []byte) bool {
+	for wanted := range strings.SplitSeq(o.EventTypes, ",") {
+		if strings.TrimSpace(wanted) == string(eventType) {
+			return true
+		}
+	}
+	return o.EventTypes == "" || len(eventType) == 0
 }
 
 // A Sponsorship names the client that sets a group's dead-letter configs.
@@ -52,7 +64,8 @@ func (v *View) groupOptions(configs map[string]string) GroupOptions {
 	return GroupOptions{
 		ConsumerSession: milliseconds(configs[keyConsumerSession]), ConsumerHeartbeat: milliseconds(configs[keyConsumerHeartbeat]),
 		ShareSession: milliseconds(value(keyShareSession)), ShareHeartbeat: milliseconds(value(keyShareHeartbeat)),
-		Reset: reset, LockDuration: milliseconds(value(keyLockDuration)),
+		EventTypes: strings.Trim(value(keyEventTypes), ", "),
+		Reset:      reset, LockDuration: milliseconds(value(keyLockDuration)),
 		MaxLocks: int(parseLong(value(keyMaxLocks), 0)), DeliveryLimit: int(parseLong(value(keyDeliveryLimit), 0)),
 		Backoff: milliseconds(value(keyBackoff)), MaxBackoff: milliseconds(value(keyMaxBackoff)),
 		ReadCommitted: value(keyIsolation) == "read_committed", Renew: isOn(keyRenew), Delays: isOn(keyDelays), KeyOrder: isOn(keyKeyOrder),

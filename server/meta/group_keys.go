@@ -19,6 +19,7 @@ const (
 	keyConsumerSession   = "consumer.session.timeout.ms"
 	keyDelays            = "share.delays.enable"
 	keyDeliveryLimit     = "share.delivery.count.limit"
+	keyEventTypes        = "share.event.types"
 	keyShareHeartbeat    = "share.heartbeat.interval.ms"
 	keyIsolation         = "share.isolation.level"
 	keyKeyOrder          = "share.key.order.enable"
@@ -74,6 +75,10 @@ func GroupKeys() []ConfigKey {
 		{
 			Name: keyDeliveryLimit, Type: TypeInt, Default: "5", check: validateRange(1, 10_000), synonyms: groupDefault("group.share.delivery.count.limit"),
 			Documentation: "How often a record is delivered before the queue gives it up.",
+		},
+		{
+			Name: keyEventTypes, Type: TypeList, Default: "",
+			Documentation: "The event types to deliver, or empty for all. The queue passes over records whose header ce_type names another.",
 		},
 		{
 			Name: keyShareHeartbeat, Type: TypeInt, Default: "5000", check: validateRange(100, hour), synonyms: groupDefault("group.share.heartbeat.interval.ms"),

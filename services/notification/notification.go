@@ -44,6 +44,8 @@ func (s *Service) work(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	// This only saves work, so it may fail, as it does until all nodes are upgraded.
+	_, _ = queue.Declare(ctx, client.QueueConfig{Configs: map[string]string{"share.event.types": event.OrderShipped{}.EventType()}})
 	s.setWaiting("")
 	defer func() { s.started = time.Now() }() // The queue may have been deleted.
 	return queue.Work(ctx, client.WorkerConfig{Topic: event.OrderEvents}, s.confirm)
