@@ -9,51 +9,80 @@ import (
 	"sync/atomic"
 )
 
-// keysPerWord is the load at which a filter lets a sixth of all missing keys pass.
-const keysPerWord = 16
+const (
+	// keysPerWord is the load at which a layer lets about 1 % of all missing keys pass.
+	keysPerWord = 4
+	// maxLayers bounds a filter at 63 times its first size. Further keys overfill the last layer.
+	maxLayers = 6
+	// maxOverload is the load, relative to keysPerWord, from which a filter is not worth loading.
+	maxOverload = 2
+)
 
 // A Filter tells that a key is certainly missing. It is safe for concurrent use.
 type Filter struct {
 	seed     maphash.Seed
-	words    []atomic.Uint64
+	newest   atomic.Pointer[layer]
+	maxWords int         // of a layer
 	complete atomic.Bool // Load has added all stored keys.
 
 	loading sync.WaitGroup
 	stopped atomic.Bool
 }
 
-// New returns a filter that uses about that many bytes, and is effective for up to twice as many
-// keys. It excludes nothing until Load has finished.
+// A layer takes keys until it is full. One of twice the size follows it, so no key has to be added again.
+type layer struct {
+	words []atomic.Uint64
+	keys  atomic.Int64
+	older *layer
+}
+
+// New returns a filter that begins with about that many bytes, and grows by two to four bytes per key. It
+// excludes nothing until Load has finished.
 func New(bytes int64) *Filter {
-	return &Filter{seed: maphash.MakeSeed(), words: make([]atomic.Uint64, max(bytes/8, 1))}
+	first := &layer{words: make([]atomic.Uint64, max(bytes/8, 1))}
+	f := &Filter{seed: maphash.MakeSeed(), maxWords: len(first.words) << (maxLayers - 1)}
+	f.newest.Store(first)
+	return f
 }
 
 // locate returns the bits of a key. They are in one word, so that a lookup misses the cache once.
-func (f *Filter) locate(key []byte) (word *atomic.Uint64, bits uint64) {
-	h := maphash.Bytes(f.seed, key)
-	return &f.words[h>>32*uint64(len(f.words))>>32], 1<<(h&63) | 1<<(h>>6&63) | 1<<(h>>12&63)
+func (l *layer) locate(h uint64) (word *atomic.Uint64, bits uint64) {
+	return &l.words[h>>32*uint64(len(l.words))>>32], 1<<(h&63) | 1<<(h>>6&63) | 1<<(h>>12&63) | 1<<(h>>18&63)
+}
+
+func (f *Filter) has(h uint64) bool {
+	for l := f.newest.Load(); l != nil; l = l.older {
+		if word, bits := l.locate(h); word.Load()&bits == bits {
+			return true
+		}
+	}
+	return false
 }
 
 // Add adds a key.
 func (f *Filter) Add(key []byte) {
-	word, bits := f.locate(key)
+	h := maphash.Bytes(f.seed, key)
+	if f.has(h) {
+		return
+	}
+	l := f.newest.Load()
+	word, bits := l.locate(h)
 	word.Or(bits)
+	if l.keys.Add(1) == int64(keysPerWord*len(l.words)) && len(l.words) < f.maxWords {
+		f.newest.Store(&layer{words: make([]atomic.Uint64, 2*len(l.words)), older: l})
+	}
 }
 
 // Excludes reports whether a key was neither loaded nor added.
 func (f *Filter) Excludes(key []byte) bool {
-	if !f.complete.Load() {
-		return false
-	}
-	word, bits := f.locate(key)
-	return word.Load()&bits != bits
+	return f.complete.Load() && !f.has(maphash.Bytes(f.seed, key))
 }
 
 // Load calls scan in the background, which passes the stored keys to add until that returns false.
 // The filter stays unused if there are too many, or if scan fails.
 func (f *Filter) Load(scan func(add func(key []byte) bool) error) {
 	f.loading.Go(func() {
-		room, abandoned := keysPerWord*len(f.words), false
+		room, abandoned := maxOverload*keysPerWord*2*f.maxWords, false
 		err := scan(func(key []byte) bool {
 			f.Add(key)
 			room--

@@ -52,10 +52,20 @@ func TestIncompleteFilterExcludesNothing(t *testing.T) {
 	for name, f := range map[string]*keyfilter.Filter{
 		"not loaded":    keyfilter.New(8 << 10),
 		"failed scan":   load(10, errors.New("unreadable")),
-		"too many keys": load(20_000, nil),
+		"too many keys": load(600_000, nil),
 	} {
-		if n := excluded(f, 0, 30_000); n > 0 {
+		if n := excluded(f, -30_000, 30_000); n > 0 {
 			t.Errorf("%s: %d keys are excluded", name, n)
 		}
+	}
+}
+
+func TestFilterGrows(t *testing.T) {
+	f := load(50_000, nil)
+	for i := 50_000; i < 200_000; i++ {
+		f.Add(key(i))
+	}
+	if stored, missing := excluded(f, 0, 200_000), excluded(f, -10_000, 0); stored > 0 || missing < 9500 {
+		t.Errorf("%d stored keys and %d of 10,000 missing ones are excluded", stored, missing)
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -35,7 +36,7 @@ const (
 	indexBlockBytes = 64 << 10
 	// l0CompactionThreshold is the number of overlapping tables that triggers a compaction. Rows are
 	// few and small, so fewer compactions save more than lookups in additional tables cost.
-	l0CompactionThreshold = 8
+	l0CompactionThreshold = 16
 )
 
 var errFailed = errors.New("an earlier write to the index failed")
@@ -44,7 +45,7 @@ var errFailed = errors.New("an earlier write to the index failed")
 type Config struct {
 	FS         vfs.FS
 	Dir        string
-	CacheBytes int64 // of Pebble's block cache; default 16 MiB. The filter of streams takes another half of that.
+	CacheBytes int64 // of Pebble's block cache; default 16 MiB.
 	// MemtableBytes is how much Pebble collects before it writes to the disk; default 8 MiB. The index hands over three quarters
 	// of that at a time.
 	MemtableBytes int64
@@ -94,7 +95,7 @@ func Open(config Config) (*Index, error) {
 	}
 	x := &Index{logger: config.Logger, memtables: newMemtables(config.MemtableBytes / 4 * 3), failed: make(chan struct{})}
 	x.writer = make(chan struct{}, 1)
-	x.streamFilter.bytes = config.CacheBytes / 2
+	x.streamFilter.bytes = min(config.CacheBytes, defaultCacheBytes) / 2
 	options := &pebble.Options{
 		FS:                          config.FS,
 		Comparer:                    newComparer(),
@@ -111,7 +112,7 @@ func Open(config Config) (*Index, error) {
 			if !x.opened.Load() { // a compaction that runs when Pebble cannot be opened after all would panic
 				return 0, 1
 			}
-			return 1, 1
+			return 1, max(1, runtime.GOMAXPROCS(0)/2) // Pebble adds compactions only while it falls behind.
 		},
 		EventListener: &pebble.EventListener{
 			DataCorruption: func(info pebble.DataCorruptionInfo) {

@@ -130,7 +130,7 @@ func (c *TagCursor) seekRecent(hash TagHash, from record.Offset, backward bool) 
 func (c *TagCursor) seekStored(hash TagHash, from record.Offset, backward bool) (_ record.Offset, err error) {
 	if c.stored == nil {
 		prefix := partitionPrefix(kindTag, c.partition)
-		if c.stored, err = c.index.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)}); err != nil {
+		if c.stored, err = c.index.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix), UseL6Filters: true}); err != nil {
 			return -1, fmt.Errorf("read index: %w", err)
 		}
 	}

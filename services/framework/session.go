@@ -19,12 +19,12 @@ import (
 
 // Limits of a session.
 const (
-	maxFoldRecords = 1000                   // folded in one transaction
-	maxOpenInputs  = 1024                   // inputs read and not processed yet
-	inputPoll      = 256                    // inputs per poll
-	prefetchBytes  = 1 << 20                // size of a fetch response
-	syncPeriod     = 200 * time.Millisecond // a crash of the machine repeats the folds of this time
-	syncRecords    = 1000                   // likewise
+	maxFoldRecords = 1000        // folded in one transaction
+	maxOpenInputs  = 1024        // inputs read and not processed yet
+	inputPoll      = 256         // inputs per poll
+	prefetchBytes  = 1 << 20     // size of a fetch response
+	syncPeriod     = time.Second // a crash of the machine repeats the folds of this time
+	syncRecords    = 1000        // likewise
 	retryBackoff   = 250 * time.Millisecond
 )
 

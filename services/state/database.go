@@ -146,7 +146,7 @@ func open(config Config, name string) (*Database, error) {
 			if !opened.Load() { // a compaction that runs when Pebble cannot be opened after all would panic
 				return 0, 1
 			}
-			return 1, 1
+			return 1, max(1, runtime.GOMAXPROCS(0)/4)
 		},
 	}
 	// Most lookups are for new streams and causes, which no table has. Deeper levels inherit this.
