@@ -31,10 +31,10 @@ var headlines = []headline{
 	{what: "reading what was just written, MB/s", workload: "catch-up", part: partMemory, figure: FigureThroughput},
 	{what: "reading beside a producer, MB/s", workload: "catch-up", part: partProducing, figure: FigureThroughput},
 	{what: "reading from a cold disk, MB/s", workload: "catch-up", part: partCold, figure: FigureThroughput},
-	{what: "compaction after 10 GB of updates, s", workload: "compaction", figure: FigureShrinkTime, smallerIsBetter: true},
 	{what: "conditional appends, records/s", workload: "appends", figure: FigureRate},
 	{what: "first replay (Stela with franz-go), records/s", workload: "appends", part: partReplay, figure: FigureRate},
 	{what: "replay (Stela again, with its Go client), records/s", workload: "appends", part: partGoClient, peerPart: partReplay, figure: FigureRate},
+	{what: "queued messages acknowledged per second", workload: "queue", figure: FigureRate},
 }
 
 // headlinePeers are the columns of the summary. Stela is the first.
@@ -44,6 +44,7 @@ var headlinePeers = []struct{ name, title string }{
 	{peerKafkaSync, "Kafka, sync"},
 	{peerNATSSync, "NATS, sync"},
 	{peerPostgres, "PostgreSQL"},
+	{peerRabbitMQ, "RabbitMQ"},
 }
 
 // row returns the runs of a peer, or nil.

@@ -1,7 +1,6 @@
 package bench
 
 import (
-	"cmp"
 	"slices"
 	"time"
 )
@@ -10,60 +9,42 @@ import (
 const (
 	PresetName      = "readme"
 	PresetPairs     = 3
-	PresetTimeLimit = 30 * time.Minute
+	PresetTimeLimit = 90 * time.Minute
 )
 
-// preset lists the preset's workloads, which keep their full size. Three turns of every peer would
-// take over an hour, so the first round has only the README's columns, and only the main comparisons
-// have later rounds.
+// preset lists the preset's workloads, which keep their full size, with the peers besides Stela.
 var preset = []struct {
 	workload string
-	first    []string // the peers besides Stela in the first round
-	later    []string // and in later ones
+	peers    []string
 }{
 	// A workload with its own clusters stops the shared ones, so it runs before their warm-up.
-	{"failover", []string{peerKafka}, nil},
-	// Compaction's fill also warms up Kafka for the workloads after it.
-	{"compaction", []string{peerKafka}, []string{peerKafka}},
-	{"bulk", []string{peerKafka, peerKafkaSync}, []string{peerBaseline, peerKafka}},
-	{"no-linger", []string{peerKafka, peerKafkaSync}, []string{peerBaseline, peerKafka}},
-	{"one-in-flight", []string{peerKafka, peerKafkaSync}, []string{peerKafka}},
-	{"busy-disk", []string{peerKafka, peerKafkaSync}, nil},
-	{"steady", []string{peerKafka, peerKafkaSync}, nil},
-	{"appends", []string{peerNATSSync, peerPostgres}, []string{peerBaseline}},
-	{"partitions-5000", nil, []string{peerBaseline}},
-	{"catch-up", []string{peerKafka}, []string{peerKafka}},
-	{"partitions-1000", []string{peerKafka, peerKafkaSync}, nil},
+	{"failover", []string{peerKafka}},
+	{"light-orders", []string{peerBaseline}},
+	{"continuous-backup", nil},
+	{"appends", []string{peerOneShard, peerSpread, peerBaseline, peerNATSSync, peerPostgres}},
+	{"no-linger", []string{peerOneShard, peerSpread, peerBaseline, peerKafka, peerKafkaSync}},
+	{"one-in-flight", []string{peerBaseline, peerKafka, peerKafkaSync}},
+	{"busy-disk", []string{peerKafka}},
+	{"steady", []string{peerKafka}},
+	// The heavy loads come last, because Stela's leaders stay spread for ten minutes after them.
+	{"bulk", []string{peerBaseline, peerKafka, peerKafkaSync}},
+	{"catch-up", []string{peerKafka}},
+	{"queue", []string{peerKafka, peerRabbitMQ}},
+	{"partitions-1000", []string{peerKafka}},
 }
 
 // PresetPeers returns the names of the peers that the preset measures.
 func PresetPeers() []string {
-	return []string{peerStela, peerBaseline, peerKafka, peerKafkaSync, peerNATSSync, peerPostgres}
+	return []string{peerStela, peerOneShard, peerSpread, peerBaseline, peerKafka, peerKafkaSync, peerNATSSync, peerPostgres, peerRabbitMQ}
 }
 
-// presetRounds returns the first round of every workload, followed by the later rounds.
-func presetRounds(peers []*Peer, pairs int) []round {
-	withStela := func(names []string) []*Peer {
-		return slices.DeleteFunc(slices.Clone(peers), func(p *Peer) bool {
-			return len(names) == 0 || p.Name != peerStela && !slices.Contains(names, p.Name)
-		})
-	}
-	var first, later []round
+func presetRounds(peers []*Peer, pairs int) (rounds []round) {
 	for _, entry := range preset {
 		config := workloadNamed(entry.workload)
-		if entry.later == nil {
-			config.Pairs = 1
+		chosen := slices.DeleteFunc(slices.Clone(peers), func(p *Peer) bool { return p.Name != peerStela && !slices.Contains(entry.peers, p.Name) })
+		for pair := 1; len(chosen) > 0 && pair <= config.turnsPerPeer(pairs); pair++ {
+			rounds = append(rounds, round{config, pair, chosen})
 		}
-		first = append(first, round{config, 1, withStela(entry.first)})
-		// A peer that has missed the first round gets its last turn in an extra one.
-		extra := slices.DeleteFunc(slices.Clone(entry.later), func(name string) bool { return slices.Contains(entry.first, name) })
-		turns := config.turnsPerPeer(pairs)
-		for pair := 2; pair <= turns; pair++ {
-			later = append(later, round{config, pair, withStela(entry.later)})
-		}
-		later = append(later, round{config, turns + 1, withStela(extra)})
 	}
-	// Workloads that first have to fill the disk take longest.
-	slices.SortStableFunc(later, func(a, b round) int { return cmp.Compare(a.config.DataBytes, b.config.DataBytes) })
-	return slices.DeleteFunc(slices.Concat(first, later), func(r round) bool { return len(r.peers) == 0 })
+	return rounds
 }

@@ -67,15 +67,15 @@ func TestBudget(t *testing.T) {
 	})
 }
 
-func TestPresetMeasuresEveryHeadlineFirst(t *testing.T) {
+func TestPresetMeasuresEveryHeadlineThreeTimes(t *testing.T) {
 	var peers []*Peer
 	for _, name := range PresetPeers() {
 		peers = append(peers, &Peer{Name: name})
 	}
 	rounds := presetRounds(peers, PresetPairs)
 	for _, h := range headlines {
-		if !slices.ContainsFunc(rounds, func(r round) bool { return r.pair == 1 && r.config.Name == h.workload }) {
-			t.Errorf("no first round measures %q", h.what)
+		if !slices.ContainsFunc(rounds, func(r round) bool { return r.pair == 3 && r.config.Name == h.workload }) {
+			t.Errorf("no third round measures %q", h.what)
 		}
 	}
 	baseline := map[string]int{}
@@ -83,14 +83,11 @@ func TestPresetMeasuresEveryHeadlineFirst(t *testing.T) {
 		if slices.ContainsFunc(r.peers, func(p *Peer) bool { return p.Name == peerBaseline }) {
 			baseline[r.config.Name]++
 		}
-		if i > 0 && r.pair == 1 && rounds[i-1].pair > 1 {
-			t.Errorf("a first round follows a later one: %+v", r)
-		}
-		if r.config.Kind == "" || len(r.peers) < 2 || i > 0 && r.config.NeedsOwnCluster() {
-			t.Errorf("round %d is unknown, compares nothing or stops warm clusters: %+v", i, r)
+		if r.config.Kind == "" || i > 0 && r.config.NeedsOwnCluster() && !rounds[i-1].config.NeedsOwnCluster() {
+			t.Errorf("round %d is unknown or stops warm clusters: %+v", i, r)
 		}
 	}
-	for _, workload := range []string{"bulk", "no-linger", "appends", "partitions-5000"} {
+	for _, workload := range []string{"bulk", "no-linger", "appends", "light-orders"} {
 		if baseline[workload] != PresetPairs {
 			t.Errorf("the baseline has %d turns at %s", baseline[workload], workload)
 		}

@@ -26,6 +26,7 @@ type Stela struct {
 	Build  string   // its version, for the report
 	Extra  []string // additional flags for "stela serve"
 	Shards int      // of data; 0 for one per node, which is the default on separate machines
+	Spread bool     // the leaders, as in a busy cluster
 	TLS    bool     // for clients and between nodes
 
 	Profiles string // the directory to which nodes write their profiles when they stop; "" for none
@@ -42,6 +43,8 @@ func (s *Stela) Name() string {
 	switch {
 	case s.TLS:
 		return systemStela + "-tls"
+	case s.Spread:
+		return peerSpread
 	case s.Shards > 0:
 		return fmt.Sprintf("%s-%d-shard", systemStela, s.Shards)
 	case s.Baseline:
@@ -90,6 +93,9 @@ func (s *Stela) Prepare(_ context.Context, layout Layout) (*Cluster, error) {
 		args := []string{"serve", "--node", strconv.Itoa(node), "--data", data, "--kafka", kafka, "--http", web}
 		if layout.Nodes > 1 {
 			args = append(args, "--peers", strings.Join(peers, ","), "--data-shards", strconv.Itoa(cmp.Or(s.Shards, layout.Nodes)))
+		}
+		if s.Spread {
+			args = append(args, "--spread-leaders")
 		}
 		if s.Profiles != "" {
 			name := filepath.Join(s.Profiles, "node-"+strconv.Itoa(node))

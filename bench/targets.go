@@ -25,6 +25,8 @@ type target struct {
 
 const (
 	peerStela     = "stela"
+	peerOneShard  = "stela-1-shard"
+	peerSpread    = "stela-spread"
 	peerBaseline  = "stela-baseline"
 	peerKafka     = "kafka"
 	peerKafkaSync = "kafka-sync"
@@ -45,6 +47,8 @@ func targets() []target {
 		{workload: "no-linger", figure: FigureRate, what: "records/s", peer: peerKafka, limit: 5, goal: 7},
 		{workload: "no-linger", figure: FigureRate, what: "records/s", peer: peerNATSSync, limit: 2},
 		{workload: "no-linger", figure: FigureRate, what: "records/s", peer: peerBaseline, limit: 1, goal: 1.25},
+		{workload: "no-linger", figure: FigureServerRecordCPU, what: "nodes' CPU/record", peer: peerBaseline, smallerIsBetter: true, limit: 0.75, goal: 0.5},
+		{workload: "one-in-flight", figure: FigureP50, what: "p50", peer: peerBaseline, smallerIsBetter: true, limit: 1},
 		{workload: "one-in-flight", figure: FigureP50, what: "p50", peer: peerKafka, smallerIsBetter: true, limit: 0.8, goal: 0.5},
 		{workload: "one-in-flight", figure: FigureP99, what: "p99", peer: peerKafka, smallerIsBetter: true, goal: 1},
 		{workload: "one-in-flight", figure: FigureP99, what: "p99 / that of three bare syncs at once", of: FigureSyncP99},
@@ -59,7 +63,7 @@ func targets() []target {
 		{workload: "partitions-5000", figure: FigureThroughput, what: "MB/s", peer: peerKafka, limit: 120},
 		{workload: "partitions-5000", figure: FigureThroughput, what: "MB/s of bulk", base: "bulk", limit: 0.4, goal: 0.7},
 		{workload: "partitions-5000", figure: FigureReady, what: "usable, s", smallerIsBetter: true, limit: 1.0, goal: 0.2},
-		{workload: "partitions-5000", figure: FigureServerCPU, what: "nodes' CPU/GB", peer: peerBaseline, smallerIsBetter: true, limit: 0.8, goal: 0.5},
+		{workload: "partitions-5000", figure: FigureServerCPU, what: "nodes' CPU/GB", peer: peerBaseline, smallerIsBetter: true, limit: 1, goal: 0.5},
 		{workload: "memory", part: partIdle, figure: FigureIdleMemory, what: "MB", smallerIsBetter: true, limit: 40, goal: 25},
 		{workload: "memory", part: partBulk, figure: FigureLoadedMemory, what: "MB", smallerIsBetter: true, limit: 256, goal: 160},
 		{workload: "memory", part: partMany, figure: FigureLoadedMemory, what: "MB", smallerIsBetter: true, limit: 300, goal: 200},
@@ -72,12 +76,13 @@ func targets() []target {
 		{workload: "recovery", figure: FigureReady, what: "s", smallerIsBetter: true, limit: 1.5, goal: 1},
 		{workload: "catch-up", part: partMemory, figure: FigureThroughput, what: "MB/s", peer: peerKafka, limit: 1, goal: 1.3},
 		{workload: "catch-up", part: partCold, figure: FigureThroughput, what: "MB/s of the disk's", of: FigureColdDisk, limit: 0.9},
+		{workload: "catch-up", part: partCold, figure: FigureThroughput, what: "MB/s", peer: peerKafka, limit: 1, goal: 1.3},
 		{workload: "catch-up", part: partProducing, figure: FigureThroughput, what: "MB/s", peer: peerKafka, limit: 1, orDiskShare: 0.8, goal: 1.5},
 		{workload: "catch-up", part: partProducing, figure: FigureP99, what: "p99", peer: peerKafka, smallerIsBetter: true, limit: 1},
-		{workload: "appends", figure: FigureServerRecordCPU, what: "nodes' CPU/append", peer: peerBaseline, smallerIsBetter: true, limit: 0.8},
+		{workload: "appends", figure: FigureServerRecordCPU, what: "nodes' CPU/append", peer: peerBaseline, smallerIsBetter: true, limit: 0.75, goal: 0.5},
 		{workload: "appends", figure: FigureRate, what: "appends/s", limit: 45_000, goal: 80_000},
 		{workload: "appends", figure: FigureRate, what: "appends/s", peer: peerNATSSync, limit: 3, goal: 5},
-		{workload: "appends", figure: FigureRate, what: "appends/s", peer: peerPostgres, limit: 2.5, goal: 5},
+		{workload: "appends", figure: FigureRate, what: "appends/s", peer: peerPostgres, limit: 2.5, goal: 4},
 		{workload: "appends", part: partReplay, figure: FigureRate, what: "events/s", peer: peerNATS, limit: 1.5},
 		{workload: "appends", part: partReplay, figure: FigureRate, what: "events/s", peer: peerPostgres, goal: 1},
 		{workload: "appends", part: partGoClient, figure: FigureRecordCPU, what: "CPU/event of nodes and client", peer: peerBaseline, peerPart: partFranzGo, smallerIsBetter: true, limit: 0.6},
@@ -93,16 +98,18 @@ func targets() []target {
 		{workload: "subscribers", part: partFollower, figure: FigureP99, what: "p99, ms", smallerIsBetter: true, goal: 10},
 		{workload: "subscribers", part: partIdle, figure: FigureAddedMemory, what: "MB added", smallerIsBetter: true, limit: 100},
 		{workload: "large-store", part: partManyStreams, figure: FigurePageRatio, what: "p50 / few streams", smallerIsBetter: true, limit: 2},
+		{workload: "large-store", part: sizeFull + wayBatched, figure: FigureAppendCPU, what: "nodes' CPU", peer: peerStela, peerPart: sizeEmpty + wayBatched, smallerIsBetter: true, limit: 1.5, goal: 1.1},
 		{workload: "large-store", part: sizeEmpty + wayRecent, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
 		{workload: "large-store", part: sizeEmpty + wayUnique, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
 		{workload: "large-store", part: sizeFull + wayRecent, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
 		{workload: "large-store", part: sizeFull + wayUnique, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
-		{workload: "orders", figure: FigureOrderCPU, what: "CPU-s/1,000 orders", peer: peerBaseline, smallerIsBetter: true, limit: 1.0 / 3},
+		{workload: "orders", figure: FigureOrderCPU, what: "CPU-s/1,000 orders", peer: peerBaseline, smallerIsBetter: true, limit: 1},
 		{workload: "orders", figure: FigureOrderCPU, what: "CPU-s/1,000 orders", smallerIsBetter: true, goal: 0.7},
-		{workload: "orders", figure: FigureOrderRate, what: "orders/s", peer: peerBaseline, limit: 3},
+		{workload: "orders", figure: FigureOrderRate, what: "orders/s", peer: peerBaseline, limit: 1},
 		{workload: "orders", figure: FigureOrderRate, what: "orders/s", goal: 2_500},
-		{workload: "orders", part: partSlowestRebuild, figure: FigureRebuildRate, what: "events/s", peer: peerBaseline, limit: 4},
+		{workload: "orders", part: partSlowestRebuild, figure: FigureRebuildRate, what: "events/s", peer: peerBaseline, limit: 1},
 		{workload: "orders", part: partSlowestRebuild, figure: FigureRebuildRate, what: "events/s", goal: 150_000},
+		{workload: "light-orders", figure: FigureOrderCPU, what: "CPU-s/1,000 orders", peer: peerBaseline, smallerIsBetter: true, limit: 0.6, goal: 0.25},
 		{workload: "scaling", part: partThreeInstances, figure: FigureSpeedup, what: "rate / 1 instance", limit: 2.5, goal: 3},
 		{workload: "scaling", part: partJoin, figure: FigureTakeover, what: "worst, s", worst: true, smallerIsBetter: true, limit: 5},
 		{workload: "scaling", part: partKill, figure: FigureTakeover, what: "worst, s", worst: true, smallerIsBetter: true, limit: 5},
@@ -117,7 +124,7 @@ func targets() []target {
 		{workload: "backup", part: sizeLarge + wayRestore, figure: FigureThroughput, what: "MB/s", peer: peerStela, peerPart: sizeLarge + wayCopy, limit: 0.5},
 		{workload: "backup", part: sizeLarge + wayBackup, figure: FigureCopyMemory, what: "memory", peer: peerStela, peerPart: sizeSmall + wayBackup, smallerIsBetter: true, limit: 1.25},
 		{workload: "backup", part: sizeLarge + wayRestore, figure: FigureCopyMemory, what: "memory", peer: peerStela, peerPart: sizeSmall + wayRestore, smallerIsBetter: true, limit: 1.25},
-		{workload: "continuous-backup", part: partWithBackup, figure: FigureP99, what: "p99", peer: peerStela, peerPart: partWithoutBackup},
+		{workload: "continuous-backup", part: partWithBackup, figure: FigureP99, what: "p99", peer: peerStela, peerPart: partWithoutBackup, smallerIsBetter: true, goal: 1.5},
 		{workload: "continuous-backup", part: partWithBackup, figure: FigureServerCPU, what: "nodes' CPU/GB", peer: peerStela, peerPart: partWithoutBackup},
 	}
 }

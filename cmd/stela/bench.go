@@ -31,6 +31,8 @@ func benchPeers() []*bench.Peer {
 	}}
 	secured := stela
 	secured.TLS = true
+	spread := stela
+	spread.Spread = true
 	oneShard := stela
 	oneShard.Shards = 1
 	baseline := stela
@@ -38,6 +40,7 @@ func benchPeers() []*bench.Peer {
 	return append([]*bench.Peer{
 		{Name: "stela", Durability: "synced by a majority", System: &stela},
 		{Name: "stela-1-shard", Durability: "synced by a majority", System: &oneShard},
+		{Name: "stela-spread", Durability: "synced by a majority", System: &spread},
 		{Name: "stela-tls", Durability: "synced by a majority, with TLS", System: &secured, Workloads: bench.TLSWorkloads()},
 		{Name: "stela-baseline", Durability: "synced by a majority", System: &baseline, Workloads: bench.BaselineWorkloads()},
 	}, bench.OtherPeers(bench.PeersDir())...)

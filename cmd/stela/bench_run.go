@@ -61,8 +61,8 @@ warmed up with 8 GB of records, because a cold JVM is two to three times slower,
 and Stela with 1 GB. A turn in which the hypervisor stole more than 5 % of the
 CPU time is repeated, at most twice.
 
-'readme' measures the README's rows with their peers. Every row gets one round,
-and the main comparisons get up to three while --time-limit allows.
+'readme' measures the README's rows with their peers. Every row gets three
+rounds, or only one after --time-limit.
 
 Keep the machine otherwise idle. Each row of the output is one run.`,
 		Example: `  stela bench run readme

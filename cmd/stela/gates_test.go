@@ -31,6 +31,9 @@ const (
 	mostSyncsPerMegabyte = 2.5
 	// Per node, with 256 concurrent requests of one record each.
 	mostSyncsPerSingleRecord = 0.5
+	// Of all nodes, for a lone write. The minimum is 4 and 3; the rest is for heartbeats and other background work.
+	mostMessagesPerWrite = 5.5
+	mostSyncsPerWrite    = 3.5
 
 	mostHeapPerIdlePartition = 256     // bytes, for one that was not used since the start
 	mostHeapPerUsedPartition = 8 << 10 // bytes, for one with a batch, whose frame stays in the pool
@@ -72,6 +75,21 @@ func TestGatesOfRecords(t *testing.T) {
 		gate(t, "allocations per record, mean of the nodes", cost.mean, mostAllocationsMean)
 		gate(t, "allocations per record, the leader", cost.most, mostAllocationsLeader)
 		gate(t, "bytes written per byte produced, three nodes", cost.written, mostBytesWritten)
+	})
+
+	t.Run("one at a time", func(t *testing.T) {
+		const records = 500
+		l := &rawLoad{address: c.Kafka(leader), topic: "gates", partitions: 1, records: 1, recordBytes: 300, connections: 1, inFlight: 1}
+		before := c.scrape(t)
+		l.run(t, records)
+		after := c.scrape(t)
+		for series, limit := range map[string]float64{"stela_cluster_messages_total": mostMessagesPerWrite, "stela_log_syncs_total": mostSyncsPerWrite} {
+			count := 0.0
+			for node := range after {
+				count += after[node].get(t, series) - before[node].get(t, series)
+			}
+			gate(t, series+" per lone write", count/records, limit)
+		}
 	})
 
 	t.Run("single records", func(t *testing.T) {

@@ -212,7 +212,7 @@ func chosenSeeds(t *testing.T) func() (uint64, bool) {
 		if err != nil {
 			t.Fatalf("STELA_SIM_TIME=%q: %v", duration, err)
 		}
-		seed, start := 1+rand.Uint64N(1e9), time.Now()
+		seed, start := 1+rand.Uint64N(2*firstGatheringSeed), time.Now()
 		t.Logf("new seeds, from %d on", seed+1)
 		return func() (uint64, bool) { seed++; return seed, time.Since(start) < budget }
 	}

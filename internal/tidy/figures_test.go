@@ -14,16 +14,10 @@ var update = flag.Bool("update", false, "write the README's figures instead of c
 // TestFigures checks that the README's tables are those that the benchmark's results give.
 func TestFigures(t *testing.T) {
 	summary := tableAfter(t, "bench/RESULTS.md", "## Summary")
-	queues := tableAfter(t, "docs/reference/benchmarks.md", "## Queues")
-	rates := [][]string{
-		{"[queues](docs/reference/benchmarks.md#queues), in a separate run"},
-		{"messages sent, delivered and acknowledged per second"},
-	}
-	for _, peer := range queues[1:] {
-		rates[0], rates[1] = append(rates[0], peer[0]), append(rates[1], peer[1])
-	}
+	queues := against(summary, "RabbitMQ", "Kafka")
+	summary = slices.DeleteFunc(summary, func(row []string) bool { return row[0] == queues[1][0] })
 	figures := markdown(against(summary, "Kafka", "Kafka, sync")) + "\n" +
-		markdown(against(summary, "PostgreSQL", "NATS, sync")) + "\n" + markdown(rates)
+		markdown(against(summary, "PostgreSQL", "NATS, sync")) + "\n" + markdown(queues)
 
 	const begin, end = "<!-- generated: figures -->\n", "<!-- end -->"
 	before, rest, _ := strings.Cut(read(t, "README.md"), begin)
