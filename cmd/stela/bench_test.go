@@ -167,9 +167,10 @@ func TestBenchReplay(t *testing.T) {
 // Tiny versions of the shop's workloads complete their orders and yield their figures.
 func TestBenchShop(t *testing.T) {
 	for id, want := range map[string][]string{
-		"B19": {bench.FigureOrderRate, bench.FigureRebuildRate},
-		"B20": {bench.FigureSpeedup, bench.FigureCalls, bench.FigureTakeover},
-		"B21": {bench.FigureAccepted, bench.FigureBacklog},
+		"B19":  {bench.FigureOrderRate, bench.FigureRebuildRate},
+		"B19l": {bench.FigureOrderRate, bench.FigureSyncsEach},
+		"B20":  {bench.FigureSpeedup, bench.FigureCalls, bench.FigureTakeover},
+		"B21":  {bench.FigureAccepted, bench.FigureBacklog},
 	} {
 		t.Run(id, func(t *testing.T) {
 			if testing.Short() && id == "B20" {
@@ -181,7 +182,7 @@ func TestBenchShop(t *testing.T) {
 			}
 			w := &workloads[0]
 			w.Nodes, w.Records, w.Warm, w.Outstanding = 1, 200, 10, 8
-			w.Rate, w.Delay, w.Limit = 10, time.Millisecond, time.Second
+			w.Rate, w.Delay, w.Limit = min(w.Rate, 10), time.Millisecond, time.Second
 			folder, figures := t.TempDir(), bench.Figures{}
 			err = bench.Run(t.Context(), bench.Settings{
 				Workloads: workloads, Pairs: 1, Quick: true, Out: folder, Data: filepath.Join(folder, "data"), Port: testport.Reserve(t, 24),

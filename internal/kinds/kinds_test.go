@@ -75,6 +75,7 @@ var released = map[string]int64{
 	"CallCaughtUp":           212,
 	"CallProcess":            213,
 	"CallStopping":           214,
+	"CallCalm":               215,
 
 	"CommandStamp":            1,
 	"CommandLogStart":         2,

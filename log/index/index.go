@@ -141,6 +141,8 @@ func Open(config Config) (*Index, error) {
 			},
 		},
 	}
+	// A usual level 0 must not count as a backlog, for which Pebble adds a compaction even during Open.
+	options.Experimental.L0CompactionConcurrency = l0CompactionThreshold + 4
 	for i := range options.Levels {
 		options.Levels[i].IndexBlockSize = indexBlockBytes
 		options.Levels[i].FilterPolicy = bloom.FilterPolicy(filterBits)

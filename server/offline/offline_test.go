@@ -1,6 +1,7 @@
 package offline_test
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -240,9 +241,10 @@ func TestFoldersThatCannotBeRead(t *testing.T) {
 	// Damage some bytes of acknowledged data.
 	f, err := fs.OpenReadWrite("data/log/000000000001.segment", vfs.WriteCategoryUnspecified)
 	check(t, err)
-	info, err := f.Stat()
+	stored, err := io.ReadAll(f)
 	check(t, err)
-	for offset := info.Size() / 2; offset < info.Size()/2+1024; offset += 64 { // in some record, padding apart
+	event := int64(bytes.Index(stored, []byte("ce_")))
+	for offset := event; offset < event+16; offset += 2 {
 		var b [1]byte
 		_, err = f.ReadAt(b[:], offset)
 		check(t, err)

@@ -43,6 +43,8 @@ func (c *Cluster) serverConfig(number int, disk vfs.FS) server.Config {
 		Kafka: []server.Listener{{Bind: c.Kafka(number)}}, HTTP: c.HTTP(number),
 		Logger: slog.New(slog.NewTextHandler(c.Output(number), nil)),
 		Fatal:  func(err error) { c.t.Errorf("node %d failed: %v", number, err) },
+		// Requests then have to find their way to several nodes.
+		SpreadLeaders: true,
 		// Under the race detector even writes to memory can take many seconds.
 		Timing: server.Timing{DiskHang: time.Minute},
 	}
