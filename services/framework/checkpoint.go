@@ -19,8 +19,10 @@ type checkpoint struct {
 	TopicIDs map[string]string      `json:"topicIds"`
 	Offsets  client.Offsets         `json:"offsets"`
 	Parked   []state.RecordPosition `json:"parked,omitempty"` // sorted by byPosition
-	// RoutesID names the routes that all decisions on later inputs have followed; "" for none.
+	// RoutesID names the routes that its writer has stored; "" for none.
 	RoutesID string `json:"routesId,omitempty"`
+	// Moved says that later inputs have taken effect without those routes, so the next owner has to find them too.
+	Moved bool `json:"moved,omitempty"`
 }
 
 func byPosition(a, b state.RecordPosition) int {
@@ -94,7 +96,7 @@ func (c checkpoint) bounded() checkpoint {
 
 // within returns the part of a checkpoint that applies to the topics with the given ids.
 func (c checkpoint) within(ids map[string]string, own string) checkpoint {
-	valid := checkpoint{TopicIDs: ids, Offsets: client.Offsets{}, RoutesID: c.RoutesID}
+	valid := checkpoint{TopicIDs: ids, Offsets: client.Offsets{}, RoutesID: c.RoutesID, Moved: c.Moved}
 	for topic, offsets := range c.Offsets {
 		if c.TopicIDs[own] == ids[own] && c.TopicIDs[topic] == ids[topic] {
 			valid.Offsets[topic] = offsets

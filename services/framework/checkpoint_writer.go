@@ -73,10 +73,8 @@ func (s *session) saveProgress(ctx context.Context) error {
 	for track, start := range t.checkpoints {
 		logged, _ := s.logged(t, track)
 		c := start.advance(track.restrict(read), parked).bounded().within(t.topicIDs, s.definition.Topic)
-		if read.Includes(t.moved.end) { // Until then, the next owner has to find them too.
-			c.RoutesID = t.routesID
-		}
-		if !logged.Offsets.Includes(c.Offsets) || c.Offsets.Includes(logged.Offsets) && !slices.Equal(c.Parked, logged.Parked) {
+		c.RoutesID, c.Moved = t.routesID, !read.Includes(t.moved.end)
+		if !logged.Offsets.Includes(c.Offsets) || c.Offsets.Includes(logged.Offsets) && (!slices.Equal(c.Parked, logged.Parked) || logged.RoutesID == "" && c.RoutesID != "") {
 			entries = append(entries, track.entry(c))
 		}
 	}

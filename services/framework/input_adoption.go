@@ -15,20 +15,18 @@ import (
 // Nothing could then keep a paused or restarted instance of the previous release from using its own choices.
 func (s *session) checkChoices(ctx context.Context) error {
 	d := s.definition
-	if s.shared.routes.Load() != nil {
-		return nil
-	}
 	logged, _ := s.shared.checkpoint(track{})
-	if logged.Offsets == nil && !s.shared.denied.Load() {
+	if logged.RoutesID != "" || logged.Offsets == nil && !s.shared.denied.Load() {
 		return nil
 	}
 	for {
 		changed, err := s.changedReaction(ctx, logged.Offsets)
 		switch {
 		case changed != "":
-			return fmt.Errorf("%s: the reaction to %s chooses other streams than the previous release, which has stored no routes: deploy the previous choice first, with access to topic %s",
-				d.Name, changed, d.routesTopic())
-		case err == nil, client.IsUnknownTopic(err), client.IsDenied(err), s.shared.routes.Load() != nil:
+			return fmt.Errorf("%s: the reaction to %s chooses another stream than its newest input got, and no routes are stored yet: "+
+				"let all instances handle an input with the previous choice first, with access to the topics %s and %s",
+				d.Name, changed, d.checkpointTopic(), d.routesTopic())
+		case err == nil, client.IsUnknownTopic(err), client.IsDenied(err):
 			return nil // Commands do not wait for inputs.
 		}
 		if err := s.pauseAfter(ctx, err, d.Inputs...); err != nil {

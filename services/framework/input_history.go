@@ -59,7 +59,7 @@ func (s *session) reconcile(ctx context.Context, t *term, local, end client.Offs
 		for partition := range t.partitions {
 			of := track{partition, r}
 			c, _ := s.logged(t, of)
-			if t.routesID != "" && c.RoutesID == t.routesID {
+			if t.routesID != "" && c.RoutesID == t.routesID && !c.Moved {
 				continue
 			}
 			foreign[of] = c
@@ -169,8 +169,10 @@ func (s *session) replayRouted(ctx context.Context, t *term, from, to client.Off
 		return err
 	}
 	route, inputs := s.newRouter(), []routedInput(nil)
-	flush := func() error {
-		err := route(ctx, inputs)
+	flush := func() (err error) {
+		if t.topicIDs != nil { // Before the first term, only this release's choices are of interest.
+			err = route(ctx, inputs)
+		}
 		for i := range inputs {
 			visit(&inputs[i])
 		}

@@ -127,12 +127,11 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 	switch {
 	case queue.Topic != r.definition.Topic:
 		return true, r.core.moveParked(queue, *p, streams)
-	case !known && p.Topic != queue.Topic:
-		// It was parked without a route, so the other instances do not know its stream.
-		if len(r.caughtUp.owned) == 0 { // Only an owner has looked for its earlier effects.
-			return false, nil
-		}
-		r.changedQueue.CompareAndSwap(false, !slices.Equal(streams, []string{queue.Key}))
+	case !known && topicID == "" && len(r.caughtUp.owned) == 0:
+		return false, nil // Only an owner has looked for its earlier effects.
+	case !known && p.Topic != queue.Topic && !slices.Contains(streams, queue.Key):
+		// It was parked without a route, and the other instances give it another stream.
+		r.changedQueue.Store(true)
 		return true, r.core.moveParked(queue, *p, streams)
 	case !slices.Contains(streams, queue.Key):
 		in.partition = "" // An input of the own topic waits under its key, out of the order of its stream.
@@ -140,6 +139,10 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 		return r.handOver(queue, p.RecordPosition)
 	case topicID != "" && !r.caughtUp.inherited.need(client.PartitionOf(queue.Key, r.caughtUp.partitions), &in):
 		streams = nil // Another owner has decided on its own copy.
+	}
+	if p.Topic != queue.Topic && len(streams) > 1 { // Each of the other streams has its own copy.
+		in.shareAmong(streams)
+		streams = []string{queue.Key}
 	}
 	if !slices.Equal(streams, r.core.Streams(&in)) {
 		in.shareAmong(streams)
