@@ -66,12 +66,13 @@ type QueueCounts struct {
 	Delayed     int64  `json:"delayed"` // waiting for their due time or their next retry
 	Dying       int64  `json:"dying"`   // given up, but their dead letters are not stored yet
 	OldestAgeMs int64  `json:"oldestAgeMs"`
-	Accepted    int64  `json:"accepted"` // since the queue was created or reset, like the next five
+	Accepted    int64  `json:"accepted"` // since the queue was created or reset, like the next six
 	Retried     int64  `json:"retried"`
 	Failed      int64  `json:"failed"`  // rejected, or over the delivery limit
 	Expired     int64  `json:"expired"` // removed by retention before they were settled
 	Removed     int64  `json:"removed"` // by compaction or erasure, before they were settled
 	Cancelled   int64  `json:"cancelled"`
+	Skipped     int64  `json:"skipped"`           // for their event type
 	Problem     string `json:"problem,omitempty"` // why dead letters cannot be stored
 }
 

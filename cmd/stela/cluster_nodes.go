@@ -116,7 +116,7 @@ func newClusterResume(g *globalFlags) *cobra.Command {
 	c := &nodeChange{
 		globalFlags: g, method: http.MethodDelete, suffix: "/drain", isDone: func(n clusterMember) bool { return n.Role != "draining" },
 		outcome: func(_ *clusterMembers, node int32) string {
-			return fmt.Sprintf("Node %d may lead again, and gets its share of the shards within minutes.", node)
+			return fmt.Sprintf("Node %d may lead again, and gets shards when another node is busy.", node)
 		},
 	}
 	return c.command(&cobra.Command{Use: "resume NODE", Short: "Let a drained node lead shards again", Example: "  stela cluster resume 2"})

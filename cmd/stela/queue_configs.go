@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -45,7 +46,7 @@ func (q *queueConfigFlags) add(flags *pflag.FlagSet) {
 	flags.Duration("lock", 0, "how long a worker may keep a message without renewing its lock; normally 30s")
 	flags.Duration("backoff", 0, "the wait before the first retry, which doubles with each further one; normally none")
 	flags.Duration("max-backoff", 0, "the longest wait before a retry; normally 5m")
-	flags.String("event-types", "", "pass over the events that have none of these `types`, separated by commas")
+	flags.StringSlice("event-types", nil, "pass over the events that have none of these `types`, separated by commas")
 	flags.Bool("delays", false, "hold messages back as 'stela produce --delay' or the header deliver-at says")
 	flags.Bool("order-by-key", false, "deliver a message only after the previous one of its key is settled")
 	flags.Bool("hold-retention", false, "keep retention and compaction from removing messages that are not settled")
@@ -65,7 +66,9 @@ func (q *queueConfigFlags) changes() (set map[string]string, unset []string, err
 		if _, ok := set[name]; ok {
 			return nil, nil, command.Usagef("--%s and -c both set %s; give one", flag, name)
 		}
-		if set[name], err = configValue(q.flags.Lookup(flag)); err != nil {
+		if list, ok := q.flags.Lookup(flag).Value.(pflag.SliceValue); ok {
+			set[name] = strings.Join(list.GetSlice(), ",")
+		} else if set[name], err = configValue(q.flags.Lookup(flag)); err != nil {
 			return nil, nil, err
 		}
 	}

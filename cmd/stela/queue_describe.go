@@ -61,6 +61,9 @@ func queueTables(q *client.QueueStatus) []*command.Table {
 	head.Add("expired", q.Expired)
 	head.Add("removed", q.Removed)
 	head.Add("cancelled", q.Cancelled)
+	if q.Skipped > 0 {
+		head.Add("skipped", fmt.Sprint(q.Skipped, " of other event types"))
+	}
 	head.Add("dead letters", letters)
 	partitions := &command.Table{Header: []string{"TOPIC", "PARTITION", "OFFSET", "BACKLOG", "IN-FLIGHT", "DELAYED", "OLDEST", "FAILED"}}
 	for i := range q.Partitions {

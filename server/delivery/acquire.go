@@ -13,7 +13,7 @@ const (
 	maxDirty = 4096
 	// maxUnstoredSkip is how many milliseconds a cursor that has passed other event types waits for an
 	// acknowledgement to store it. A new leader would merely pass them again.
-	maxUnstoredSkip = 10_000
+	maxUnstoredSkip = 1000
 )
 
 // A Log reads the partition.
@@ -200,6 +200,7 @@ func (st *State) scan(log Log, stored *Stored, room int) error {
 		due, keyed := st.dueTime(&r), r.Key != nil && st.chains != nil
 		switch eventType, _ := r.Header("ce_type"); {
 		case !st.options.Delivers(eventType):
+			st.totals.Skipped++
 			st.storeWithin(maxUnstoredSkip)
 		case previous != nil && previous.last+1 == offset && previous.due == due && previous.key == 0 && !keyed:
 			previous.last++

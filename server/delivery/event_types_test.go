@@ -11,13 +11,13 @@ func TestOtherEventTypesArePassedOver(t *testing.T) {
 		return record.Record{Value: []byte("v"), Headers: []record.Header{{Key: []byte("ce_type"), Value: []byte(name)}}}
 	}
 	p := newPartition(t)
-	p.options.EventTypes = "paid, shipped"
-	p.append(typed("paid"), typed("placed"), typed("shipped"), plain(1)[0], typed("paid.late"))
+	p.options.EventTypes = "shipped, paid"
+	p.append(typed("paid"), typed("placed"), typed("stela.stream.truncated"), plain(1)[0], typed("paid.late"))
 	for range 2 {
 		p.failOver()
 		p.expect(1, 10, Range{0, 0, 1}, Range{2, 3, 1})
 	}
-	if status := p.use().Status(5); status.Backlog != 3 || status.Totals != (Totals{}) {
+	if status := p.use().Status(5); status.Backlog != 3 || status.Totals != (Totals{Skipped: 2}) {
 		t.Errorf("the status is %+v", status)
 	}
 }

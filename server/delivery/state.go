@@ -28,6 +28,7 @@ type Totals struct {
 	Expired   int64 // removed by retention before they were settled
 	Removed   int64 // by compaction or erasure, before they were settled
 	Cancelled int64
+	Skipped   int64 // for their event type
 }
 
 // A State is the delivery state of one queue in one partition.

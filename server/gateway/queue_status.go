@@ -24,6 +24,7 @@ type (
 		Expired     int64  `json:"expired"`
 		Removed     int64  `json:"removed"`
 		Cancelled   int64  `json:"cancelled"`
+		Skipped     int64  `json:"skipped"` // for their event type
 		Problem     string `json:"problem,omitempty"`
 	}
 	queueSummary struct {
@@ -55,7 +56,7 @@ type (
 )
 
 func countsOf(s *queue.Status, nowMillis int64) queueCounts {
-	counts := queueCounts{s.Backlog, s.Locked, s.Delayed, s.Dead, 0, s.Accepted, s.Retried, s.Failed, s.Expired, s.Removed, s.Cancelled, s.Problem}
+	counts := queueCounts{s.Backlog, s.Locked, s.Delayed, s.Dead, 0, s.Accepted, s.Retried, s.Failed, s.Expired, s.Removed, s.Cancelled, s.Skipped, s.Problem}
 	if s.OldestTime != 0 {
 		counts.OldestAgeMs = max(0, nowMillis-s.OldestTime)
 	}

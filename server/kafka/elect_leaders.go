@@ -124,10 +124,13 @@ func (e *election) electShard(id record.Shard) error {
 	switch {
 	case e.unclean && leader < 0:
 		return errNoEligibleLeader
-	case e.unclean || leader == b.PreferredLeader(id):
+	case e.unclean:
 		return errElectionNotNeeded
 	}
-	err := b.ElectPreferredLeader(e.ctx, id)
+	err := b.ElectPreferredLeader(e.ctx, id) // It also keeps a preferred leader in place.
+	if leader == b.PreferredLeader(id) {
+		return errElectionNotNeeded
+	}
 	if errors.Is(err, apierr.ErrLeaderNotAvailable) {
 		return fmt.Errorf("%w: %w", errPreferredLeader, err)
 	}

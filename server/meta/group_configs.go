@@ -1,6 +1,7 @@
 package meta
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -29,14 +30,22 @@ type GroupOptions struct {
 }
 
 // Delivers reports whether a queue wants records of a type. It gets those without one, because their type
-// may be in the value, where only a worker can see it.
+// may be in the value, where only a worker can see it. It also gets the notices of erasures.
 func (o *GroupOptions) Delivers(eventType []byte) bool {
 	for wanted := range strings.SplitSeq(o.EventTypes, ",") {
 		if strings.TrimSpace(wanted) == string(eventType) {
 			return true
 		}
 	}
-	return o.EventTypes == "" || len(eventType) == 0
+	return o.EventTypes == "" || len(eventType) == 0 || string(eventType) == "stela.stream.truncated"
+}
+
+// checkEventTypes rejects what looks like a pattern or another separator, with which all events would be skipped.
+func checkEventTypes(value string) error {
+	if strings.ContainsAny(value, `*;|["`) {
+		return errors.New("must be whole event types, separated by commas")
+	}
+	return nil
 }
 
 // A Sponsorship names the client that sets a group's dead-letter configs.

@@ -77,7 +77,7 @@ func GroupKeys() []ConfigKey {
 			Documentation: "How often a record is delivered before the queue gives it up.",
 		},
 		{
-			Name: keyEventTypes, Type: TypeList, Default: "",
+			Name: keyEventTypes, Type: TypeList, Default: "", check: checkEventTypes,
 			Documentation: "The event types to deliver, or empty for all. The queue passes over records whose header ce_type names another.",
 		},
 		{

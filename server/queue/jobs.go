@@ -99,6 +99,8 @@ func (s *Service) readJobs(ctx context.Context, g *meta.Group, l *listing, visit
 			count, _ := strconv.ParseInt(string(text), 10, 32) // Any producer may have written the record.
 			job.Stage, job.Failures = stageDead, int32(count)
 			job.Error, _ = letter.Header(headerMessage)
+		} else if eventType, _ := letter.Header("ce_type"); job.Stage == delivery.StageReady && failures == 0 && !g.Options.Delivers(eventType) {
+			return true
 		} else if g.Options.Delays && job.Due == 0 { // The leader has not read the headers beyond its cursor.
 			job.Due = dueTime(e)
 		}

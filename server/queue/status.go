@@ -34,11 +34,11 @@ func (s *Status) Add(other *Status) {
 }
 
 // CallQueueStatus has the first of Status.numbers, and CallQueueReport all.
-const firstNumbers, allNumbers = 8, 10
+const firstNumbers, allNumbers = 8, 11
 
 // numbers returns the fields that add up, in the order in which nodes exchange them.
 func (s *Status) numbers() []*int64 {
-	return []*int64{&s.Backlog, &s.Locked, &s.Delayed, &s.Dead, &s.Accepted, &s.Retried, &s.Failed, &s.Expired, &s.Removed, &s.Cancelled}
+	return []*int64{&s.Backlog, &s.Locked, &s.Delayed, &s.Dead, &s.Accepted, &s.Retried, &s.Failed, &s.Expired, &s.Removed, &s.Cancelled, &s.Skipped}
 }
 
 // A PartitionStatus is the status of a queue in one partition.
