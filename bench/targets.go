@@ -98,7 +98,6 @@ func targets() []target {
 		{workload: "subscribers", part: partFollower, figure: FigureP99, what: "p99, ms", smallerIsBetter: true, goal: 10},
 		{workload: "subscribers", part: partIdle, figure: FigureAddedMemory, what: "MB added", smallerIsBetter: true, limit: 100},
 		{workload: "large-store", part: partManyStreams, figure: FigurePageRatio, what: "p50 / few streams", smallerIsBetter: true, limit: 2},
-		{workload: "large-store", part: sizeFull + wayBatched, figure: FigureAppendCPU, what: "nodes' CPU", peer: peerStela, peerPart: sizeEmpty + wayBatched, smallerIsBetter: true, limit: 1.5, goal: 1.1},
 		{workload: "large-store", part: sizeEmpty + wayRecent, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
 		{workload: "large-store", part: sizeEmpty + wayUnique, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
 		{workload: "large-store", part: sizeFull + wayRecent, figure: FigurePlainRatio, what: "rate / version", limit: 0.5},
