@@ -82,7 +82,7 @@ func targets() []target {
 		{workload: "appends", figure: FigureServerRecordCPU, what: "nodes' CPU/append", peer: peerBaseline, smallerIsBetter: true, limit: 0.75, goal: 0.5},
 		{workload: "appends", figure: FigureRate, what: "appends/s", limit: 45_000, goal: 80_000},
 		{workload: "appends", figure: FigureRate, what: "appends/s", peer: peerNATSSync, limit: 3, goal: 5},
-		{workload: "appends", figure: FigureRate, what: "appends/s", peer: peerPostgres, limit: 2.5, goal: 4},
+		{workload: "appends", figure: FigureRate, what: "appends/s", peer: peerPostgres, limit: 2.5, goal: 5},
 		{workload: "appends", part: partReplay, figure: FigureRate, what: "events/s", peer: peerNATS, limit: 1.5},
 		{workload: "appends", part: partReplay, figure: FigureRate, what: "events/s", peer: peerPostgres, goal: 1},
 		{workload: "appends", part: partGoClient, figure: FigureRecordCPU, what: "CPU/event of nodes and client", peer: peerBaseline, peerPart: partFranzGo, smallerIsBetter: true, limit: 0.6},
