@@ -60,7 +60,10 @@ func (st *State) takeChanges() []byte {
 		header = appendNumbers(header, int64(st.epoch), int64(st.counts[dead]), int64(st.cursor))
 		header = appendNumbers(header, st.totals.Accepted, st.totals.Retried, st.totals.Failed, st.totals.Expired)
 		if st.Extended && st.totals.Removed+st.totals.Cancelled+st.totals.Skipped > 0 {
-			header = appendNumbers(header, st.totals.Removed, st.totals.Cancelled, st.totals.Skipped)
+			header = appendNumbers(header, st.totals.Removed, st.totals.Cancelled)
+			if st.totals.Skipped > 0 {
+				header = appendNumbers(header, st.totals.Skipped)
+			}
 		}
 	}
 	body := st.id.append(make([]byte, 0, 128))
@@ -148,7 +151,10 @@ func Load(id ID, scan Scanner) (*State, error) {
 		st.epoch, _, st.cursor = d.Uint(), d.Uint(), readOffset(&d)
 		st.totals = Totals{Accepted: int64(d.Uint()), Retried: int64(d.Uint()), Failed: int64(d.Uint()), Expired: int64(d.Uint())}
 		if st.Extended = len(d.Remaining()) > 0; st.Extended {
-			st.totals.Removed, st.totals.Cancelled, st.totals.Skipped = int64(d.Uint()), int64(d.Uint()), int64(d.Uint())
+			st.totals.Removed, st.totals.Cancelled = int64(d.Uint()), int64(d.Uint())
+		}
+		if len(d.Remaining()) > 0 {
+			st.totals.Skipped = int64(d.Uint())
 		}
 		err = d.Finish()
 	}
