@@ -132,7 +132,7 @@ func (s *Shard) sendHeartbeat(id raft.ServerID, request *raft.AppendEntriesReque
 	return parseAppendReply(b, response)
 }
 
-// send sends a request without copying the payloads. Raft only limits the number of entries in a request, so
+// send sends a request without copying large payloads. Raft only limits the number of entries in a request, so
 // large requests are split into messages of about maxAppendBytes, and the response to the last one counts for
 // all. send blocks while the window is full. done is called exactly once.
 func (s *Shard) send(w *sendWindow, request *raft.AppendEntriesRequest, done responseFunc) {
