@@ -46,7 +46,8 @@ type fleet struct {
 	cured            atomic.Bool // poisoned inputs can be decided on
 	calls, decisions atomic.Int64
 
-	blocksHTTP atomic.Bool
+	blocksHTTP       atomic.Bool
+	skipsStreamCheck bool
 }
 
 type jobInstance struct {
@@ -137,7 +138,7 @@ func (f *fleet) run(c framework.Component, disk vfs.FS) *jobInstance {
 	i := &jobInstance{disk: disk, ops: framework.NewClient(host+":80", f.dial("test", dead))}
 	i.Service = framework.New(c.Definition(), framework.Config{
 		Client: log, Topics: c.Topics(), Address: host + ":80", Listen: f.pipes.Host(host).Listen, State: state.Config{FS: disk, Dir: "jobs"},
-		Logger: slog.New(slog.NewTextHandler(&i.logged, nil)),
+		Logger: slog.New(slog.NewTextHandler(&i.logged, nil)), SkipStreamCheck: f.skipsStreamCheck,
 	})
 	ctx, cancel := context.WithCancel(f.t.Context())
 	var wait sync.WaitGroup

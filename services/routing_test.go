@@ -2,7 +2,6 @@ package services_test
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -16,7 +15,6 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
@@ -321,26 +319,15 @@ func TestWalletsChangeStreamsWithoutRoutes(t *testing.T) {
 func TestWalletsChangeStreamsAtUnevenCheckpoints(t *testing.T) {
 	withBank(t, func(b *bank) {
 		b.send("a", "pay", 1)
-		b.send("all", "pay", 1) // Both choices agree on the newest input, so the release starts.
+		b.send("all", "pay", 1)
+		b.skipsStreamCheck = true
 		b.up(b.choosing("fixed"))
 		b.loseCheckpoints()
 		b.deleteTopic("wallets-input-routes")
 		for _, key := range walletKeys {
 			b.send(key, "pay", 2)
 		}
-		succeed(b.t, b.log.CreateTopics(b.t.Context(), client.Topic{Name: "wallets-checkpoints", Partitions: 1}))
-		ids, err := b.log.TopicIDs(b.t.Context(), "in", "wallets")
-		succeed(b.t, err)
-		partitions := b.choosing("key").Topics()[0].Partitions
-		for partition := range partitions {
-			offsets := client.Offsets{"in": {int64(b.sent)}}
-			if partition == client.PartitionOf("all", partitions) {
-				offsets.Set("in", 0, 2)
-			}
-			value, err := json.Marshal(map[string]any{"partition": partition, "checkpoint": map[string]any{"topicIds": ids, "offsets": offsets}})
-			succeed(b.t, err)
-			b.produce(&kgo.Record{Topic: "wallets-checkpoints", Value: value})
-		}
+		b.writeOldCheckpoints(map[string]int{"all": 2})
 		b.up(b.choosing("key"))
 		b.expect("2", walletKeys...)
 	})

@@ -29,6 +29,7 @@ type logEntry struct {
 	Reaction   *declaredReaction `json:"reaction,omitempty"`
 	Event      *declaredEvent    `json:"event,omitempty"`
 	Routes     *announcedRoutes  `json:"routes,omitempty"`
+	Rollout    *rollout          `json:"rollout,omitempty"`
 }
 
 // An addedCheckpoint is that of an added reaction.
@@ -49,6 +50,8 @@ func (e logEntry) key() []byte {
 		return fmt.Appendf(nil, "event/%s", e.Event.Type)
 	case e.Routes != nil:
 		return []byte("routes")
+	case e.Rollout != nil:
+		return []byte("rollout")
 	}
 	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
 }
@@ -60,6 +63,7 @@ type checkpointLog struct {
 	denied   atomic.Bool  // the topic cannot be read, or cannot be written
 	dropped  atomic.Int64 // the size of drops
 	routes   atomic.Pointer[announcedRoutes]
+	rollout  atomic.Pointer[rollout]
 
 	mu          sync.Mutex // guards all below
 	checkpoints map[track]checkpoint
@@ -98,6 +102,9 @@ func (l *checkpointLog) apply(r *client.Record) {
 	}
 	if entry.Routes != nil {
 		l.routes.Store(entry.Routes)
+	}
+	if entry.Rollout != nil {
+		l.rollout.Store(entry.Rollout)
 	}
 	if entry.Drop != nil {
 		l.drops[*entry.Drop] = true

@@ -37,6 +37,9 @@ func (s *session) declare(ctx context.Context, partitions int32) error {
 		return err
 	}
 	d, log := s.definition, s.shared
+	if len(d.reactions()) > 0 {
+		entries = append(entries, log.beginRollout(partitions)...)
+	}
 	for _, r := range d.reactions() {
 		start, hasStart := d.starts[r]
 		declared, known := log.reactions[r]

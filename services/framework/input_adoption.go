@@ -16,15 +16,16 @@ import (
 func (s *session) checkChoices(ctx context.Context) error {
 	d := s.definition
 	logged, _ := s.shared.checkpoint(track{})
-	if logged.RoutesID != "" || logged.Offsets == nil && !s.shared.denied.Load() {
+	if s.skipStreamCheck || logged.RoutesID != "" || logged.Offsets == nil && !s.shared.denied.Load() {
 		return nil
 	}
 	for {
 		changed, err := s.changedReaction(ctx, logged.Offsets)
 		switch {
 		case changed != "":
-			return fmt.Errorf("%s: the reaction to %s chooses another stream than its newest input got, and no routes are stored yet: "+
-				"let all instances handle an input with the previous choice first, with access to the topics %s and %s",
+			return fmt.Errorf("%s: the reaction to %s chooses other streams than recent inputs got, and no routes are stored yet: "+
+				"let all instances handle an input with the previous choice first, with access to the topics %s and %s; "+
+				"if the choice has not changed, or all old instances have exited, use --skip-stream-check",
 				d.Name, changed, d.checkpointTopic(), d.routesTopic())
 		case err == nil, client.IsUnknownTopic(err), client.IsDenied(err):
 			return nil // Commands do not wait for inputs.
@@ -35,8 +36,7 @@ func (s *session) checkChoices(ctx context.Context) error {
 	}
 }
 
-// changedReaction returns a reaction whose newest input with an effect would now get other streams. Older
-// inputs do not count, because the choice may have changed long ago.
+// changedReaction returns a reaction whose recent inputs would now get other streams.
 func (s *session) changedReaction(ctx context.Context, decided client.Offsets) (string, error) {
 	end, err := s.client.StableOffsets(ctx, s.definition.Inputs...)
 	if err != nil {
@@ -52,24 +52,39 @@ func (s *session) changedReaction(ctx context.Context, decided client.Offsets) (
 	}
 	tx := s.core.database.Begin()
 	defer tx.Discard()
-	moved, lastMoved, lastKept := movedInputs{streams, end}, map[string]time.Time{}, map[string]time.Time{}
+	moved, choices := movedInputs{streams, end}, map[string][]pastChoice{}
 	err = s.replayRouted(ctx, &term{}, from, end, func(in *routedInput) {
-		last := lastKept
-		if moved.has(s.core, &in.Input) {
-			last = lastMoved
-		} else if s.core.effects(tx, in) == 0 {
-			return
-		}
-		if name := s.core.names[in.reaction()]; in.record.Time.After(last[name]) {
-			last[name] = in.record.Time
+		if differs := moved.has(s.core, &in.Input); differs || s.core.effects(tx, in) > 0 {
+			name := s.core.names[in.reaction()]
+			choices[name] = append(choices[name], pastChoice{in.record.Time, differs})
 		}
 	})
-	for name, at := range lastMoved {
-		if err == nil && at.After(lastKept[name]) {
+	for name, list := range choices {
+		if err == nil && stillDiffers(list) {
 			return name, nil
 		}
 	}
 	return "", cmp.Or(err, tx.Err())
+}
+
+// A pastChoice says whether an input has taken effect in another stream than it would get now.
+type pastChoice struct {
+	at      time.Time
+	differs bool
+}
+
+// stillDiffers tells a change that concerns only some inputs from one that was deployed long ago. Only the
+// latter is followed by a far longer run of equal choices than any before.
+func stillDiffers(choices []pastChoice) bool {
+	const margin = 8
+	slices.SortStableFunc(choices, func(a, b pastChoice) int { return a.at.Compare(b.at) })
+	run, required := 0, 0
+	for _, c := range choices {
+		if run++; c.differs {
+			run, required = 0, max(required, margin*run)
+		}
+	}
+	return run < required
 }
 
 // bindParkedStreams makes the parked inputs get their streams anew if they got them in another cohort.

@@ -169,7 +169,7 @@ func (c *commandLine) serve(ctx context.Context) error {
 	return c.app.Serve(ctx, Host{Cluster: cluster, Config: Config{
 		Client: log, State: state.Config{FS: state.OSFS(), Dir: c.data, Logger: logger},
 		Address: c.address, AllowedHosts: hosts, Listen: func(string) (net.Listener, error) { return listener, nil },
-		Guard: gatekeeper.New(cluster, nil, logger), Logger: logger,
+		Guard: gatekeeper.New(cluster, nil, logger), Logger: logger, SkipStreamCheck: c.skipStreamCheck,
 	}})
 }
 

@@ -32,6 +32,7 @@ type options struct {
 
 	keyTopic, person string
 	waitOnly         bool
+	skipStreamCheck  bool
 
 	component string
 	install   bool
@@ -159,6 +160,7 @@ func (c *commandLine) serveFlags(flags *flag.FlagSet) {
 		flags.StringVar(&c.data, "data", c.app.Data, "`directory` with this instance's database")
 	}
 	flags.StringVar(&c.allowedHosts, "allowed-hosts", "", "further host `names` that requests may have in Host and Origin, comma separated")
+	flags.BoolVar(&c.skipStreamCheck, "skip-stream-check", false, "start although an upgrade seems to change the streams of inputs")
 	flags.TextVar(&c.logLevel, "log-level", slog.LevelInfo, "`level` of the log: debug, info, warn or error")
 }
 

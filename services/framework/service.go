@@ -43,6 +43,9 @@ type Config struct {
 	// First are commands that are submitted at every start, before the inputs and before the service is ready. Their
 	// ids make them take effect once.
 	First []event.StoredEvent
+	// SkipStreamCheck starts a service without stored routes although recent inputs would now get other streams.
+	// That is safe if the running instances choose as this one does, or if all of them have exited.
+	SkipStreamCheck bool
 	// Now is the clock for the time of events. Default: time.Now.
 	Now func() time.Time
 	// Logger defaults to no logging.
@@ -179,7 +182,7 @@ func (s *Service) newSession(core *Core) *session {
 	current := &session{
 		definition: &s.definition, client: s.config.Client, core: core, tracer: spans.New(s.config.Client.TracerProvider()),
 		logger: s.config.Logger, now: s.config.Now, counts: &s.counts, alarm: alarm{wake: make(wakeup, 1)},
-		initialCommands: s.config.First, monitor: logMonitor{lastResponse: s.config.Now()},
+		initialCommands: s.config.First, skipStreamCheck: s.config.SkipStreamCheck, monitor: logMonitor{lastResponse: s.config.Now()},
 		folded: newPosition(tx.Folded()), shared: newCheckpointLog(), slots: make(chan struct{}, maxOpenInputs),
 		catchUps: catchUps{turn: make(chan struct{}, 1)}, releasing: make(chan struct{}, 1),
 	}

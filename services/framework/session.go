@@ -45,6 +45,7 @@ type session struct {
 	now             func() time.Time
 	counts          *counts
 	initialCommands []event.StoredEvent // submitted before the inputs
+	skipStreamCheck bool
 
 	folded   *foldPosition
 	catchUps catchUps
@@ -61,7 +62,7 @@ type session struct {
 	identity     string // of the instance's directory
 	term         atomic.Pointer[term]
 	shared       *checkpointLog
-	added        []reaction   // that have checkpoints of their own; set before the first term
+	added        []reaction   // that have checkpoints of their own; changed only at the start of a term
 	routeLog     *routing.Log // nil without reactions or permissions; set before the instance is ready
 	cohort       string       // the same for all instances that are known to choose the same streams
 	localMu      sync.Mutex   // guards the database's checkpoint of the inputs

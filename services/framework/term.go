@@ -117,6 +117,9 @@ func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, e
 	for _, topic := range slices.Concat(d.Inputs, []string{d.Topic}) {
 		t.topicIDs[topic] = s.topicID(topic)
 	}
+	if err := s.endRollout(ctx, t); err != nil {
+		return nil, err
+	}
 	for partition := range t.owned {
 		for _, r := range append([]reaction{{}}, s.added...) {
 			t.checkpoints[track{partition, r}], _ = s.logged(t, track{partition, r})
