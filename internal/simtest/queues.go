@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -32,6 +33,9 @@ const (
 	kafkaQueue   = "shared"
 	// idleQueue has no workers, so retention removes the records of its topic.
 	idleQueue = "idle"
+
+	// unwantedType is that of the jobs that only plainQueue delivers.
+	unwantedType = "unwanted"
 
 	jobLock       = 4 * time.Second
 	jobBackoff    = 2 * time.Second
@@ -65,10 +69,14 @@ func (w *Workload) createQueues(ctx context.Context) error {
 	_, err := c.Queue(idleQueue).Declare(ctx, client.QueueConfig{Topics: []string{trimmedTopic}})
 	for _, name := range jobQueues {
 		ordered := strconv.FormatBool(name == orderedQueue)
-		_, failure := c.Queue(name).Declare(ctx, client.QueueConfig{Topics: []string{jobTopic}, DeadLetters: letterTopic, Configs: map[string]string{
+		configs := map[string]string{
 			"share.record.lock.duration.ms": fmt.Sprint(jobLock.Milliseconds()), "share.retry.backoff.ms": fmt.Sprint(jobBackoff.Milliseconds()),
 			"share.delivery.count.limit": fmt.Sprint(jobDeliveries), "share.delays.enable": ordered, "share.key.order.enable": ordered,
-		}})
+		}
+		if w.seed >= firstGatheringSeed && name != plainQueue {
+			configs["share.event.types"] = "wanted"
+		}
+		_, failure := c.Queue(name).Declare(ctx, client.QueueConfig{Topics: []string{jobTopic}, DeadLetters: letterTopic, Configs: configs})
 		err = errors.Join(err, failure)
 	}
 	return err
@@ -133,6 +141,9 @@ func (w *Workload) sendJobs(ctx context.Context, random *rand.Rand) {
 			headers := ""
 			if random.IntN(4) == 0 {
 				headers = fmt.Sprintf(`{"name":"deliver-at","value":"%d"}`, time.Now().UnixMilli()+random.Int64N(15_000))
+			}
+			if w.seed >= firstGatheringSeed {
+				headers = strings.TrimPrefix(fmt.Sprintf(`%s,{"name":"ce_type","value":%q}`, headers, []string{"wanted", "wanted", unwantedType}[random.IntN(3)]), ",")
 			}
 			lines = fmt.Appendf(lines, `{"key":"k%d","value":"job","headers":[%s]}`+"\n", random.IntN(8), headers)
 		}

@@ -149,8 +149,15 @@ func (h *History) checkQueues(final *finalQueues) {
 	}
 	for _, queue := range jobQueues {
 		previous := map[string]job{} // by key
+		skipped := int64(0)
 		for _, r := range final.jobs {
 			j := job{queue, recordPosition{r.Partition, r.Offset}}
+			if queue != plainQueue && header(r, "ce_type") == unwantedType {
+				if skipped++; len(h.deliveries[j]) > 0 || final.letters[j] {
+					h.violate("%s has passed the filter", j)
+				}
+				continue
+			}
 			h.checkEnd(j, final.letters[j])
 			for _, d := range h.deliveries[j] {
 				h.checkDelivery(j, d)
@@ -163,8 +170,8 @@ func (h *History) checkQueues(final *finalQueues) {
 				previous[string(r.Key)] = j
 			}
 		}
-		if s := final.status[queue]; s.Backlog != 0 || s.Accepted+s.Failed != int64(len(final.jobs)) {
-			h.violate("queue %s ends with a backlog of %d, %d accepted and %d failed, of %d jobs", queue, s.Backlog, s.Accepted, s.Failed, len(final.jobs))
+		if s := final.status[queue]; s.Backlog != 0 || s.Skipped != skipped || s.Accepted+s.Failed+skipped != int64(len(final.jobs)) {
+			h.violate("queue %s ends with a backlog of %d, %d accepted, %d failed and %d skipped, of %d jobs", queue, s.Backlog, s.Accepted, s.Failed, s.Skipped, len(final.jobs))
 		}
 	}
 }

@@ -170,7 +170,7 @@ func (s *sample) checkQueues(ctx context.Context, w *Workload) error {
 		if err != nil {
 			return fmt.Errorf("describe queue %s: %w", name, err)
 		}
-		if status.Accepted < accepted[name] || status.Accepted+status.Failed+status.Backlog-status.Dying != jobs { // Dying jobs count twice.
+		if status.Accepted < accepted[name] || status.Accepted+status.Failed+status.Skipped+status.Backlog-status.Dying != jobs { // Dying jobs count twice.
 			s.known.violate("LOST: of %d jobs, %d were accepted in queue %s, which has %+v", jobs, accepted[name], name, status.QueueCounts)
 		}
 	}
