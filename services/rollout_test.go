@@ -3,6 +3,7 @@ package services_test
 import (
 	"context"
 	"encoding/json"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -11,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
 )
 
 // writeOldCheckpoints says, as the third release does, that all inputs are decided on, except in the partitions of some streams.
@@ -72,8 +74,21 @@ func TestWalletsAddAReactionWithTheUpgrade(t *testing.T) {
 	})
 }
 
+func TestWalletsKeepTheRefusalsOfAReactionWithoutEffects(t *testing.T) {
+	withBank(t, func(b *bank) {
+		b.up(b.paying(nil))
+		leave := b.becomeOld()
+		i := b.up(b.paying(nil))
+		b.send("a", "pay", -3) // The old instance refuses it.
+		b.writeOldCheckpoints(nil)
+		b.command(i, "a", 5)
+		leave()
+		b.expect("5", "a")
+	})
+}
+
 func TestWalletsRefuseAnUpgradeThatMovesSomeKeys(t *testing.T) {
-	for keys, isRefused := range map[string]bool{"abbabbb": true, "ab": true, "bbbbabbbbbbbbbb": true, "aaabbbbbbbb": false, "bb": false} {
+	for keys, isRefused := range map[string]bool{"abbabbb": true, "ab": true, "aaabbbbbbbb": true, "bb": false} {
 		withBank(t, func(b *bank) {
 			for _, key := range keys {
 				b.send(string(key), "pay", 1)
@@ -104,5 +119,26 @@ func TestWalletsReleaseInputsThatWereParkedBeforeTheUpgrade(t *testing.T) {
 		b.cured.Store(true)
 		b.run(b.paying(byAmount), i.disk)
 		b.expect("13", "stuck")
+	})
+}
+
+func TestWalletsDoNotDecideAgainOnAnOldParkedCopy(t *testing.T) {
+	withBank(t, func(b *bank) {
+		b.send("a", "move", unlucky, -20, 30)
+		i := b.up(b.wallets())
+		i.stop()
+		database, err := state.Open(state.Config{FS: i.disk, Dir: "jobs"})
+		succeed(b.t, err)
+		tx, queue := database.Begin(), state.Stream{Topic: "wallets", Key: "a"}
+		for _, p := range slices.Collect(tx.Parked(state.ParkedInputs, queue)) {
+			p.TopicID, p.LeaderEpoch, p.Streams = "", 0, nil // The third release has not stored them.
+			tx.Park(state.ParkedInputs, queue, p)
+		}
+		succeed(b.t, tx.Commit())
+		succeed(b.t, database.Close())
+		b.cured.Store(true)
+		b.up(b.wallets())
+		b.run(b.wallets(), i.disk)
+		b.expect("13 30", "a")
 	})
 }

@@ -143,7 +143,7 @@ func (w *worker) call(ctx context.Context, intent Intent, isRetry, failed bool) 
 		if !errors.Is(err, ErrUndecided) && w.session.queues.ctx.Err() == nil && w.failures.allows(err.Error()) {
 			level = slog.LevelWarn
 		}
-		w.session.logger.Log(ctx, level, "call failed", "effect", w.effect.Name, "stream", intent.Stream, "error", err)
+		w.session.logger.Log(ctx, level, "call failed", "service", w.session.definition.Name, "effect", w.effect.Name, "stream", intent.Stream, "error", err)
 		w.endCall(intent.Stream, true, outage)
 		return
 	}

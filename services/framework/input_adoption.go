@@ -1,11 +1,9 @@
 package framework
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/state"
@@ -36,7 +34,8 @@ func (s *session) checkChoices(ctx context.Context) error {
 	}
 }
 
-// changedReaction returns a reaction whose recent inputs would now get other streams.
+// changedReaction returns a reaction whose recent inputs would now get other streams. The change may be an
+// earlier release's, but that looks the same as a new one that concerns only rare inputs.
 func (s *session) changedReaction(ctx context.Context, decided client.Offsets) (string, error) {
 	end, err := s.client.StableOffsets(ctx, s.definition.Inputs...)
 	if err != nil {
@@ -50,41 +49,13 @@ func (s *session) changedReaction(ctx context.Context, decided client.Offsets) (
 	if err != nil || len(streams) == 0 {
 		return "", err
 	}
-	tx := s.core.database.Begin()
-	defer tx.Discard()
-	moved, choices := movedInputs{streams, end}, map[string][]pastChoice{}
+	moved, changed := movedInputs{streams, end}, ""
 	err = s.replayRouted(ctx, &term{}, from, end, func(in *routedInput) {
-		if differs := moved.has(s.core, &in.Input); differs || s.core.effects(tx, in) > 0 {
-			name := s.core.names[in.reaction()]
-			choices[name] = append(choices[name], pastChoice{in.record.Time, differs})
+		if moved.has(s.core, &in.Input) {
+			changed = s.core.names[in.reaction()]
 		}
 	})
-	for name, list := range choices {
-		if err == nil && stillDiffers(list) {
-			return name, nil
-		}
-	}
-	return "", cmp.Or(err, tx.Err())
-}
-
-// A pastChoice says whether an input has taken effect in another stream than it would get now.
-type pastChoice struct {
-	at      time.Time
-	differs bool
-}
-
-// stillDiffers tells a change that concerns only some inputs from one that was deployed long ago. Only the
-// latter is followed by a far longer run of equal choices than any before.
-func stillDiffers(choices []pastChoice) bool {
-	const margin = 8
-	slices.SortStableFunc(choices, func(a, b pastChoice) int { return a.at.Compare(b.at) })
-	run, required := 0, 0
-	for _, c := range choices {
-		if run++; c.differs {
-			run, required = 0, max(required, margin*run)
-		}
-	}
-	return run < required
+	return changed, err
 }
 
 // bindParkedStreams makes the parked inputs get their streams anew if they got them in another cohort.

@@ -4,10 +4,15 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
 )
+
+// maxWitnesses bounds the inputs that are kept in memory to find new reactions.
+const maxWitnesses = 10_000
 
 // A rollout replaces instances that have not recorded their reactions. Until it ends, nothing says
 // whether they decide on a reaction's inputs or pass over them.
@@ -66,7 +71,7 @@ func (s *session) rewindMissed(ctx context.Context, t *term, since checkpoint) (
 		c, _ := s.logged(t, track{partition: partition})
 		passed, rewound[partition] = combine(passed, c.Offsets, higher), c.intersect(since)
 	}
-	missed, err := s.missedReactions(ctx, combine(end, since.Offsets, lower), combine(end, passed, lower))
+	missed, err := s.missedReactions(ctx, t, combine(end, since.Offsets, lower), combine(end, passed, lower))
 	for r := range missed {
 		s.logger.Info("a new reaction catches up on the inputs of the rollout", "service", s.definition.Name, "reaction", r.String())
 		for partition := range t.partitions {
@@ -77,29 +82,87 @@ func (s *session) rewindMissed(ctx context.Context, t *term, since checkpoint) (
 	return entries, err
 }
 
-// missedReactions returns the reactions that have inputs in a range, but have never had an effect. The old
-// instances knew any other one, and their refusals must stand.
-func (s *session) missedReactions(ctx context.Context, from, to client.Offsets) (map[reaction]bool, error) {
+// A witness is an input of the rollout that has had no effect. If its handler accepts it in each state that
+// its stream has had since, the old instances cannot have run that handler.
+type witness struct {
+	stream   string
+	reaction reaction
+}
+
+// missedReactions returns the reactions that the old instances have provably passed over in a range of inputs.
+// They may have refused the inputs of any other one, and that must stand.
+func (s *session) missedReactions(ctx context.Context, t *term, from, to client.Offsets) (map[reaction]bool, error) {
+	if from.Includes(to) || s.definition.Erase == nil {
+		return map[reaction]bool{}, nil
+	}
 	tx := s.core.database.Begin()
 	defer tx.Discard()
-	missed, known, isRollout := map[reaction]bool{}, map[reaction]bool{}, true
-	visit := func(in *routedInput) {
-		switch r := in.reaction(); {
-		case known[r], !isRollout && !missed[r], slices.Contains(s.added, r):
-		case s.core.effects(tx, in) > 0:
-			known[r] = true
+	witnesses, known := map[witness]*Input{}, map[reaction]bool{}
+	err := s.replayRouted(ctx, &term{}, lookBackFrom(from), to, func(in *routedInput) {
+		r := in.reaction()
+		known[r] = known[r] || s.core.effects(tx, in) > 0 || slices.Contains(s.added, r)
+		if known[r] || isBelow(positionOf(in.record), from) || s.isDroppedInput(in.record) || len(witnesses) >= maxWitnesses {
+			return
+		}
+		for _, stream := range in.route.Streams {
+			c, _ := s.logged(t, track{partition: client.PartitionOf(stream, t.partitions)})
+			if !c.needs(positionOf(in.record)) && s.core.accepts(ctx, tx, stream, &in.Input) {
+				witnesses[witness{stream, r}] = new(in.Input)
+			}
+		}
+	})
+	maps.DeleteFunc(witnesses, func(w witness, _ *Input) bool { return known[w.reaction] })
+	missed := map[reaction]bool{}
+	for w := range witnesses {
+		missed[w.reaction] = false
+	}
+	if err == nil && len(witnesses) > 0 {
+		err = s.removeRefusable(ctx, tx, witnesses)
+	}
+	for w := range witnesses {
+		missed[w.reaction] = true
+	}
+	for r, isProven := range missed {
+		if !isProven {
 			delete(missed, r)
-		default:
-			missed[r] = true
+			s.logger.Warn("inputs of the rollout count as refused; if their reaction is new, send them again", "service", s.definition.Name,
+				"reaction", r.String(), "from", from[r.Topic], "to", to[r.Topic])
 		}
 	}
-	err := s.replayRouted(ctx, &term{}, from, to, visit)
-	// Most reactions have had an effect lately, so the search goes backwards.
-	isRollout = false
-	for step := int64(lookBack); err == nil && len(missed) > 0 && from.Events() > 0; step *= 2 {
-		from, to = combine(from, nil, func(offset, _ int64) int64 { return max(0, offset-step) }), from
-		s.logger.Info("checking which reactions are new", "service", s.definition.Name, "inputs_left", to.Events())
-		err = s.replayRouted(ctx, &term{}, from, to, visit)
+	return missed, errors.Join(err, tx.Err(), ctx.Err())
+}
+
+// removeRefusable folds the witnesses' streams again in tx, and removes those that some state would have refused.
+func (s *session) removeRefusable(ctx context.Context, tx *state.Tx, witnesses map[witness]*Input) error {
+	d, byStream := s.definition, map[string][]witness{}
+	for w := range witnesses {
+		byStream[w.stream] = append(byStream[w.stream], w)
+		d.Erase(tx, d.Topic, w.stream)
 	}
-	return missed, errors.Join(err, tx.Err())
+	end := client.Offsets{d.Topic: tx.Folded()[d.Topic]}
+	s.logger.Info("checking which reactions are new", "service", d.Name, "events", end.Events())
+	return s.client.Replay(ctx, client.ReplayRequest{To: end, Visit: func(r client.Record) error {
+		concerned := byStream[string(r.Key)]
+		if concerned == nil {
+			return nil
+		}
+		for _, w := range concerned {
+			if in := witnesses[w]; in != nil && !r.Time.Before(in.record.Time) && !s.core.accepts(ctx, tx, w.stream, in) {
+				delete(witnesses, w)
+			}
+		}
+		if e, err := s.core.decode(&r); !e.Foreign && (err != nil || s.core.apply(tx, e) != nil) {
+			for _, w := range concerned {
+				delete(witnesses, w)
+			}
+		}
+		return nil
+	}})
+}
+
+// accepts reports whether an input would lead to events.
+func (c *Core) accepts(ctx context.Context, tx *state.Tx, stream string, in *Input) bool {
+	in, _ = in.withRecorded().forStream(stream)
+	decision, err := c.decideOne(ctx, tx, stream, in, in.record.Time)
+	return err == nil && len(decision.Events) > 0
 }

@@ -15,6 +15,7 @@ var memberName = regexp.MustCompile(`^[\pL\d_$@][\pL\d_$@:-]*$`)
 // RouteByMember makes each On of these topics that has no function take its stream from a top-level
 // member of the event's JSON, in place of the key. The member is a string or a number, and an event
 // without it is parked. This is faster than a function, whose results have to be stored.
+// Call it once per topic, before the topic's first On.
 func (c *Entity[S]) RouteByMember(member string, topics ...string) {
 	if !memberName.MatchString(member) {
 		mistake("RouteByMember cannot use the name %q: give On a function", member)

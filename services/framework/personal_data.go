@@ -93,6 +93,9 @@ func (s *session) parkedRecord(ctx context.Context, p *state.Parked) (client.Rec
 		r, found = stored, stored.Time.Equal(p.Time) // A recreated topic has another record there.
 		return nil
 	}})
+	if found && p.TopicID == "" { // With it, the watermarks tell whether another instance has decided on its own copy.
+		p.TopicID = s.topicID(p.Topic)
+	}
 	if !found && !p.Withheld {
 		return p.Record(), nil
 	}

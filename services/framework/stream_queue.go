@@ -266,7 +266,7 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 			if in.Time.IsZero() {
 				in.Time = s.now().UTC()
 			}
-			s.logger.Warn("input rejected", "stream", stream, "type", in.Type, "topic", in.Topic, "partition", in.Partition, "offset", in.Offset, "reason", verdict.Refusal)
+			s.logger.Warn("input rejected", "service", s.definition.Name, "stream", stream, "type", in.Type, "topic", in.Topic, "partition", in.Partition, "offset", in.Offset, "reason", verdict.Refusal)
 			rejected = append(rejected, s.core.rejection(in, verdict.Refusal))
 		}
 	}
