@@ -79,7 +79,9 @@ func TestWalletsKeepTheRefusalsOfAReactionWithoutEffects(t *testing.T) {
 		b.up(b.paying(nil))
 		leave := b.becomeOld()
 		i := b.up(b.paying(nil))
-		b.send("a", "pay", -3) // The old instance refuses it.
+		refused := b.event("a", "pay", -3)
+		refused.Timestamp = time.Now().Add(10 * time.Minute) // The writer's clock is ahead.
+		b.produce(refused)
 		b.writeOldCheckpoints(nil)
 		b.command(i, "a", 5)
 		leave()

@@ -38,7 +38,7 @@ func (s *session) declare(ctx context.Context, partitions int32) error {
 	}
 	d, log := s.definition, s.shared
 	if len(d.reactions()) > 0 {
-		entries = append(entries, log.beginRollout(partitions)...)
+		entries = append(entries, log.beginRollout(partitions, s.now())...)
 	}
 	for _, r := range d.reactions() {
 		start, hasStart := d.starts[r]

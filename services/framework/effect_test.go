@@ -35,7 +35,7 @@ func callAll(t *testing.T, streams, good []string, arrive map[string]time.Durati
 		var mu sync.Mutex // guards pending, waited
 		pending := slices.Sorted(slices.Values(streams))
 		start := time.Now()
-		s := &session{core: NewCore(toy(), database), logger: slog.New(slog.DiscardHandler), now: time.Now, counts: &counts{}, folded: newPosition(nil)}
+		s := &session{definition: &Definition{}, core: NewCore(toy(), database), logger: slog.New(slog.DiscardHandler), now: time.Now, counts: &counts{}, folded: newPosition(nil)}
 		s.term.Store(&term{partitions: 1, owned: map[int32]bool{0: true}})
 		s.queues = newStreamQueues(ctx, func(_ context.Context, stream string, tasks []task) {
 			mu.Lock()

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/state"
@@ -19,10 +20,12 @@ const maxWitnesses = 10_000
 type rollout struct {
 	// Since is how far those instances were when the first new one started; nil once they are gone.
 	Since *checkpoint `json:"since"`
+	// After is a time before all later decisions. The times of inputs come from other clocks.
+	After time.Time `json:"after,omitzero"`
 }
 
 // beginRollout returns the entry with which the first instance that declares reactions notes its start.
-func (l *checkpointLog) beginRollout(partitions int32) []logEntry {
+func (l *checkpointLog) beginRollout(partitions int32, now time.Time) []logEntry {
 	var since *checkpoint
 	for partition := range partitions {
 		if c, _ := l.checkpoint(track{partition: partition}); c.Offsets != nil {
@@ -33,14 +36,14 @@ func (l *checkpointLog) beginRollout(partitions int32) []logEntry {
 		return nil
 	}
 	since.Parked = nil // The later checkpoints have those that are still parked.
-	return []logEntry{{Rollout: &rollout{since}}}
+	return []logEntry{{Rollout: &rollout{since, now.Add(-time.Minute)}}}
 }
 
 // endRollout gives the reactions that the old instances have passed over checkpoints of their own, which go
 // back to the rollout's start. Several new owners may do so at once.
 func (s *session) endRollout(ctx context.Context, t *term) error {
 	for current := s.shared.rollout.Load(); current != nil && current.Since != nil && len(t.owned) > 0; {
-		entries, err := s.rewindMissed(ctx, t, current.Since.within(t.topicIDs, s.definition.Topic))
+		entries, err := s.rewindMissed(ctx, t, current.Since.within(t.topicIDs, s.definition.Topic), current.After)
 		if err == nil {
 			if err := cmp.Or(s.awaitPublished(ctx, entries), s.awaitPublished(ctx, []logEntry{{Rollout: &rollout{}}}), s.awaitCheckpoints(ctx)); err != nil {
 				return err
@@ -61,7 +64,7 @@ func (s *session) endRollout(ctx context.Context, t *term) error {
 	return nil
 }
 
-func (s *session) rewindMissed(ctx context.Context, t *term, since checkpoint) (entries []logEntry, err error) {
+func (s *session) rewindMissed(ctx context.Context, t *term, since checkpoint, after time.Time) (entries []logEntry, err error) {
 	end, err := s.client.StableOffsets(ctx, s.definition.Inputs...)
 	if err != nil {
 		return nil, err
@@ -71,7 +74,7 @@ func (s *session) rewindMissed(ctx context.Context, t *term, since checkpoint) (
 		c, _ := s.logged(t, track{partition: partition})
 		passed, rewound[partition] = combine(passed, c.Offsets, higher), c.intersect(since)
 	}
-	missed, err := s.missedReactions(ctx, t, combine(end, since.Offsets, lower), combine(end, passed, lower))
+	missed, err := s.missedReactions(ctx, t, combine(end, since.Offsets, lower), combine(end, passed, lower), after)
 	for r := range missed {
 		s.logger.Info("a new reaction catches up on the inputs of the rollout", "service", s.definition.Name, "reaction", r.String())
 		for partition := range t.partitions {
@@ -91,7 +94,7 @@ type witness struct {
 
 // missedReactions returns the reactions that the old instances have provably passed over in a range of inputs.
 // They may have refused the inputs of any other one, and that must stand.
-func (s *session) missedReactions(ctx context.Context, t *term, from, to client.Offsets) (map[reaction]bool, error) {
+func (s *session) missedReactions(ctx context.Context, t *term, from, to client.Offsets, after time.Time) (map[reaction]bool, error) {
 	if from.Includes(to) || s.definition.Erase == nil {
 		return map[reaction]bool{}, nil
 	}
@@ -106,7 +109,7 @@ func (s *session) missedReactions(ctx context.Context, t *term, from, to client.
 		}
 		for _, stream := range in.route.Streams {
 			c, _ := s.logged(t, track{partition: client.PartitionOf(stream, t.partitions)})
-			if !c.needs(positionOf(in.record)) && s.core.accepts(ctx, tx, stream, &in.Input) {
+			if !c.needs(positionOf(in.record)) && s.accepts(ctx, tx, stream, &in.Input) {
 				witnesses[witness{stream, r}] = new(in.Input)
 			}
 		}
@@ -117,7 +120,9 @@ func (s *session) missedReactions(ctx context.Context, t *term, from, to client.
 		missed[w.reaction] = false
 	}
 	if err == nil && len(witnesses) > 0 {
-		err = s.removeRefusable(ctx, tx, witnesses)
+		if err = s.removeRefusable(ctx, tx, witnesses, after); errors.Is(err, client.ErrOutOfRange) {
+			witnesses, err = nil, nil
+		}
 	}
 	for w := range witnesses {
 		missed[w.reaction] = true
@@ -133,7 +138,7 @@ func (s *session) missedReactions(ctx context.Context, t *term, from, to client.
 }
 
 // removeRefusable folds the witnesses' streams again in tx, and removes those that some state would have refused.
-func (s *session) removeRefusable(ctx context.Context, tx *state.Tx, witnesses map[witness]*Input) error {
+func (s *session) removeRefusable(ctx context.Context, tx *state.Tx, witnesses map[witness]*Input, after time.Time) error {
 	d, byStream := s.definition, map[string][]witness{}
 	for w := range witnesses {
 		byStream[w.stream] = append(byStream[w.stream], w)
@@ -147,7 +152,7 @@ func (s *session) removeRefusable(ctx context.Context, tx *state.Tx, witnesses m
 			return nil
 		}
 		for _, w := range concerned {
-			if in := witnesses[w]; in != nil && !r.Time.Before(in.record.Time) && !s.core.accepts(ctx, tx, w.stream, in) {
+			if in := witnesses[w]; in != nil && (r.Time.After(after) || !r.Time.Before(in.record.Time)) && !s.accepts(ctx, tx, w.stream, in) {
 				delete(witnesses, w)
 			}
 		}
@@ -160,9 +165,11 @@ func (s *session) removeRefusable(ctx context.Context, tx *state.Tx, witnesses m
 	}})
 }
 
-// accepts reports whether an input would lead to events.
-func (c *Core) accepts(ctx context.Context, tx *state.Tx, stream string, in *Input) bool {
+// accepts reports whether an input would lead to events, both at its own time and now.
+func (s *session) accepts(ctx context.Context, tx *state.Tx, stream string, in *Input) bool {
 	in, _ = in.withRecorded().forStream(stream)
-	decision, err := c.decideOne(ctx, tx, stream, in, in.record.Time)
-	return err == nil && len(decision.Events) > 0
+	return !slices.ContainsFunc([]time.Time{in.record.Time, s.now()}, func(at time.Time) bool {
+		decision, err := s.core.decideOne(ctx, tx, stream, in, at)
+		return err != nil || len(decision.Events) == 0
+	})
 }
