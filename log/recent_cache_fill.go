@@ -21,7 +21,7 @@ const (
 	// The cache spends at most one part in growthDivisor of the time on first touches of memory. On
 	// virtual machines that return free pages to their host, those cost several times as much as
 	// the copy. Unused time accumulates for at most growthWindow.
-	growthDivisor = 50
+	growthDivisor = 16
 	growthWindow  = 2 * time.Second
 	// A cache that may not grow reuses its oldest chunk, unless that is newer than minRecentSpan.
 	// Copying everything for so short a time would slow producers and help few consumers.
