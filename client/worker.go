@@ -183,7 +183,10 @@ func (w *worker) start(ctx context.Context, m *Message) {
 	go func() { // ends with the handler
 		defer cancel(nil)
 		defer expiry.Stop()
-		err := w.handle(ctx, m)
+		err := context.Cause(ctx) // The last receive may outlast a short DrainTimeout.
+		if err == nil {
+			err = w.handle(ctx, m)
+		}
 		if err != nil && errors.Is(context.Cause(ctx), errDrainTimeout) {
 			err = errors.Join(err, ErrReturn)
 		}
