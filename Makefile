@@ -88,7 +88,7 @@ test: build ## run the tests; ALL=1 adds the slowest ones
 
 .PHONY: ci
 ci: ## what must pass before a change lands; stops at the first failure
-	@MAKE='$(MAKE)' ALL=1 PAGES='restricted shop' .ci/steps module vet lint lint-web cross test long smoke browser
+	@MAKE='$(MAKE)' ALL=1 PAGES='restricted shop' .ci/steps module vet lint lint-web cross test long smoke polyglot browser
 
 .PHONY: check
 check: ## the static checks: modules, vet, linters and house rules
@@ -138,7 +138,28 @@ long: build ## the simulation's saved seeds, upgrades (need git), full disks (ne
 
 .PHONY: smoke
 smoke: build ## run franz-go, sarama and kafka-go against three processes
-	@cd internal/clients && $(GOTEST) smoke -short -timeout 10m ./...
+	@cd internal/clients && $(GOTEST) smoke -short -timeout 10m .
+
+PYTHON ?= python3
+
+client/typescript/node_modules: client/typescript/package-lock.json
+	npm --prefix $(@D) ci --ignore-scripts --no-audit --no-fund && touch $@
+
+client/python/.venv/installed: client/python/test/requirements.txt
+	$(PYTHON) -m venv $(@D) && $(@D)/bin/pip install --quiet --no-compile --requirement $< && touch $@
+
+.PHONY: lint-clients
+lint-clients: client/typescript/node_modules client/python/.venv/installed ## lint and type-check the clients for TypeScript and Python
+	cd client/typescript && npx eslint . && npx tsc --strict
+	cd client/python && .venv/bin/ruff check && .venv/bin/ruff format --check --quiet && .venv/bin/mypy .
+
+.PHONY: polyglot
+polyglot: build lint-clients ## test the clients for Go, TypeScript and Python on three processes; FULL=1 for the long runs
+	@cd internal/clients && $(GOTEST) polyglot $(if $(FULL),,-short) -parallel 4 -timeout 20m ./polyglot
+
+.PHONY: bench-clients
+bench-clients: build lint-clients ## compare the appends of those for TypeScript and Python with their bare HTTP libraries
+	cd internal/clients && STELA_TEST_PROGRAMS='$(CURDIR)/bin' $(GO) test -run '^$$' -bench Appends -benchtime 15x ./polyglot
 
 .PHONY: browser
 browser: build $(WEB)/node_modules ## test the console and the shop's page (needs Node.js and Chromium); PAGES=shop for one file

@@ -1,0 +1,52 @@
+from collections.abc import Sequence
+from typing import Any
+
+import httpx
+
+from ._events import Event
+
+PROBLEM = "urn:stela:problem:"
+
+
+class StelaError(Exception):
+    """The base of the client's errors."""
+
+
+class UnavailableError(StelaError):
+    """No node has served the request in time. Nothing was stored."""
+
+
+class OutcomeUnknownError(StelaError):
+    """A write may have been stored. To find out about an append, repeat it with `events`, which have their ids."""
+
+    events: Sequence[Event] = ()
+
+
+class RejectedError(StelaError):
+    """The cluster has rejected the request. `kind` names the problem, and is empty if a proxy has responded."""
+
+    def __init__(self, status: int, problem: dict[str, Any]) -> None:
+        super().__init__(status, problem)
+        self.status, self.problem = status, problem
+        self.kind = str(problem.get("type")).partition(PROBLEM)[2]
+
+    def __str__(self) -> str:
+        return ": ".join(str(part) for part in (self.status, self.problem.get("title"), self.problem.get("detail")) if part)
+
+
+class ConflictError(RejectedError):
+    """The stream `key` was at the version `actual`, or an event matched the condition. Read and decide again."""
+
+    def __init__(self, status: int, problem: dict[str, Any]) -> None:
+        super().__init__(status, problem)
+        self.key: str | None = problem.get("stream")
+        self.actual: int | None = problem.get("actual")
+
+
+def rejection(response: httpx.Response) -> RejectedError:
+    try:
+        problem = dict(response.json())
+    except (ValueError, TypeError):
+        problem = {"title": " ".join(response.text.split())[:200]}
+    is_conflict = problem.get("type") in (PROBLEM + "version-conflict", PROBLEM + "condition-failed")
+    return (ConflictError if is_conflict else RejectedError)(response.status_code, problem)

@@ -1,0 +1,146 @@
+"""Chooses the node for each attempt, without doing any I/O.
+
+An operation is a generator. It yields requests and pauses, and gets the responses, so that both clients can run it.
+"""
+
+import logging
+import os
+import random
+import re
+import ssl
+import time
+from base64 import b64encode
+from collections.abc import Callable, Generator, Mapping, Sequence
+from typing import Any, Literal, TypeVar
+
+import httpx
+
+from ._errors import ConflictError, OutcomeUnknownError, RejectedError, UnavailableError, rejection
+from ._events import names, to_json
+
+T = TypeVar("T")
+Operation = Generator[httpx.Request | float, Any, T]
+
+EVENT_STREAM = "text/event-stream"
+MAX_SILENCE = 15.0  # A node sends a heartbeat every three seconds.
+UNSENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
+
+logger = logging.getLogger("stela")
+
+
+def backoff(failures: float) -> float:
+    return random.uniform(0, min(1, 0.01 * 2 ** min(failures, 7)))
+
+
+class Nodes:
+    def __init__(
+        self,
+        nodes: str | Sequence[str] | None = None,
+        *,
+        source: str = "/stela-client",
+        timeout: float = 30,
+        ca: str | os.PathLike[str] | None = None,
+        cert: str | os.PathLike[str] | None = None,
+        user: str | None = None,
+        password: str | None = None,
+        token: str | Callable[[], str] | None = None,
+    ) -> None:
+        """Creates a client, which connects when it is first used.
+
+        Args:
+            nodes: The HTTP addresses of the nodes, as host:port or as URLs. Default: the local node.
+            source: Names this program in its events.
+            timeout: For how many seconds a call tries the nodes.
+            ca: A PEM file with the cluster's authority.
+            cert: A PEM file with a client's certificate and key.
+            token: An OpenID token, or a function that is asked for one before each request.
+        """
+        if bool(user) != bool(password) or (user and token):
+            raise ValueError("give either a user with a password, or a token")
+        if not timeout > 0:
+            raise ValueError("the timeout must be a positive number of seconds")
+        self._urls: list[str] = []
+        for node in map(str.strip, ",".join(names("127.0.0.1:9644" if nodes is None else nodes)).split(",")):
+            url = httpx.URL(node if "://" in node else f"{'https' if ca or cert else 'http'}://{node}")
+            if not url.host or url.userinfo or url.scheme not in ("http", "https"):
+                raise ValueError("an address must be host:port, or an HTTP URL without a login")
+            if url.scheme == "http" and (
+                ca or cert or (user or token) and not re.fullmatch(r"localhost|127\.[\d.]+|::1", url.host)
+            ):
+                raise ValueError(f"{url} is not encrypted: use https://")
+            self._urls.append(str(url).rstrip("/"))
+        self._tls = ssl.create_default_context(cafile=ca)
+        if cert:
+            self._tls.load_cert_chain(cert)
+        self._source, self._timeout, self._token, self._node = source, timeout, token, 0
+        self._headers = {"content-type": "application/json"}
+        if user:
+            self._headers["authorization"] = "Basic " + b64encode(f"{user}:{password}".encode()).decode()
+        self._connect()
+
+    def _connect(self) -> None:
+        raise NotImplementedError
+
+    def _http_options(self) -> dict[str, Any]:
+        # Each subscription holds a connection, so a limit would let them block all other calls.
+        return {"verify": self._tls, "trust_env": False, "limits": httpx.Limits(max_keepalive_connections=32)}
+
+    def _avoid(self, request: httpx.Request) -> None:
+        """Sends later requests to the next node."""
+        if request.extensions["node"] == self._node:
+            self._node = (self._node + 1) % len(self._urls)
+
+    def _request(self, method: str, path: str, content: bytes | None, extra: Mapping[str, str], limit: float) -> httpx.Request:
+        headers, node = {**self._headers, **extra}, self._node
+        if self._token:
+            headers["authorization"] = "Bearer " + (self._token if isinstance(self._token, str) else self._token()).strip()
+        live = headers.get("accept") == EVENT_STREAM
+        timeout = {"connect": limit, "write": limit, "pool": limit, "read": MAX_SILENCE if live else limit}
+        extensions = {"timeout": timeout, "node": node, "live": live}
+        return httpx.Request(method, f"{self._urls[node]}/v1{path}", content=content, headers=headers, extensions=extensions)
+
+    def _send(
+        self,
+        method: str,
+        path: str,
+        body: object = None,
+        headers: Mapping[str, str] | None = None,
+        *,
+        write: Literal["repeatable", "once"] | None = None,
+        timeout: float | None = None,
+        stopped: Callable[[], bool] = lambda: False,
+    ) -> Operation[httpx.Response]:
+        """Tries the nodes. `write` says that the request stores something, and whether the cluster recognizes a repeat."""
+        content, timeout = None if body is None else to_json(body).encode(), timeout or self._timeout
+        deadline, may_be_stored, failures, bad_handshakes = time.monotonic() + timeout, False, 0, 0
+        while True:
+            limit = max(0.05, min(deadline - time.monotonic(), timeout / min(3, len(self._urls))))
+            request = self._request(method, path, content, headers or {}, limit)
+            result: httpx.Response | Exception = yield request
+            if isinstance(result, httpx.Response) and result.is_success:
+                if path.startswith("/topics/") and not request.extensions["live"]:
+                    # The program's versions are counted in this history. A restore begins another one.
+                    self._headers.setdefault("stela-history", result.headers.get("stela-history", "0"))
+                return result
+            error, failures = rejection(result) if isinstance(result, httpx.Response) else result, failures + 1
+            is_final, wait = False, backoff(failures / len(self._urls))
+            if isinstance(error, RejectedError):
+                is_final = error.status not in (408, 429, 502, 503, 504)
+                # A proxy's 503 may follow a request that it has passed on.
+                may_be_stored |= error.status >= 500 and not (error.kind and error.status in (501, 503))
+                wait = 1 if error.status == 429 else wait
+            elif re.search("CERTIFICATE|WRONG_VERSION|UNKNOWN_CA", str(error)):
+                bad_handshakes += 1
+            else:
+                may_be_stored |= not isinstance(error, UNSENT)
+            # The cluster looks for a repeat before it reports a conflict.
+            if isinstance(error, ConflictError) or is_final and not (write and may_be_stored):
+                raise error
+            self._avoid(request)
+            is_final |= bad_handshakes >= len(self._urls) or may_be_stored and write == "once"
+            if is_final or stopped() or time.monotonic() + 2 * wait + 0.05 > deadline:
+                reason = f"{request.url.netloc.decode()}: {str(error) or type(error).__name__}"
+                if write and may_be_stored:
+                    raise OutcomeUnknownError(f"the write may have been stored: {reason}") from error
+                raise UnavailableError(f"no node has served the request: {reason}") from error
+            yield wait

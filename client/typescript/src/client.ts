@@ -1,0 +1,37 @@
+import { Connection } from './connection.js';
+import { Topic } from './topic.js';
+
+export interface ClientOptions {
+  /** The HTTP addresses of the nodes, as host:port or as URLs. Default: the local node. */
+  nodes?: string | string[];
+  /** Names this program in its events. */
+  source?: string;
+  /** For how many milliseconds a call tries the nodes. Default: 30,000. */
+  timeout?: number;
+  /** The contents of PEM files. Stela's client.pem is both the cert and the key. */
+  tls?: { ca?: string | Buffer; cert?: string | Buffer; key?: string | Buffer };
+  user?: string;
+  password?: string;
+  /** An OpenID token, or a function that is asked for one before each request. */
+  token?: string | (() => string | Promise<string>);
+  /** Gets the problems that subscriptions and workers outlast. Default: console.warn. */
+  warn?: (message: string) => void;
+}
+
+/** A client of one cluster. It connects when it is first used. */
+export class Client {
+  readonly #connection: Connection;
+
+  constructor(options: ClientOptions = {}) {
+    this.#connection = new Connection(options);
+  }
+
+  topic<Data = unknown>(name: string): Topic<Data> {
+    return new Topic(this.#connection, name);
+  }
+
+  /** Closes the connections. Stop the workers first. */
+  close(): Promise<void> {
+    return this.#connection.close();
+  }
+}

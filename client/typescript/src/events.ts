@@ -1,0 +1,66 @@
+import { randomUUID } from 'node:crypto';
+import type { Connection, Reply } from './connection.js';
+import { OutcomeUnknownError } from './errors.js';
+
+/** The version that a stream must be at. -1 is the same as "none". */
+export type Expected = number | 'none' | 'exists' | 'any';
+
+/** A CloudEvent to append. */
+export interface NewEvent<Data = unknown> {
+  type: string;
+  /** A Uint8Array is stored as it is, and anything else as JSON. */
+  data?: Data;
+  /** With the source, it lets the cluster recognize a repeat. Default: random. */
+  id?: string;
+  /** Default: that of the client. */
+  source?: string;
+  tags?: string[];
+  /** The event's stream, in an append to a topic. */
+  key?: string;
+  /** Further attributes, such as subject, time, datacontenttype or extensions. */
+  attributes?: Record<string, string | number | boolean>;
+}
+
+/** An event that was read. The data of an erased one is undefined. */
+export interface StoredEvent<Data = unknown> extends Required<NewEvent<Data>> {
+  version: number;
+  offset: number;
+}
+
+/** An event in the JSON format of CloudEvents. */
+export type WireEvent = Record<'specversion' | 'id' | 'type' | 'source' | 'sequence' | 'offset', string> &
+  Partial<Record<'data_base64' | 'tags' | 'partitionkey', string>> & { data?: unknown };
+
+export function decode<Data>(wire: WireEvent, key = wire.partitionkey ?? ''): StoredEvent<Data> {
+  const { id, type, source, sequence, offset, data, data_base64: binary, tags, ...attributes } = wire;
+  return {
+    id, type, source, key, attributes, version: Number(sequence), offset: Number(offset), tags: tags ? String(tags).split(',') : [],
+    data: (binary === undefined ? data : Buffer.from(binary, 'base64')) as Data,
+  };
+}
+
+const members = new Set(['type', 'data', 'id', 'source', 'tags', 'key', 'attributes', 'version', 'offset']);
+
+export function encode(event: NewEvent): object {
+  const { id, type, source, data, tags, attributes } = event;
+  const unknown = Object.keys(event).find((name) => !members.has(name));
+  if (unknown) throw new TypeError(`an event has no member "${unknown}": move it into data or attributes`);
+  if (tags?.some((tag) => tag.includes(','))) throw new TypeError('a tag cannot contain a comma');
+  const content = data instanceof Uint8Array ? { data_base64: Buffer.from(data).toString('base64') } : { data };
+  return { ...attributes, specversion: '1.0', id, type, source, ...(tags?.length ? { tags: tags.join(',') } : {}), ...content };
+}
+
+export function expectation(expected: Expected): string {
+  return expected === -1 ? 'none' : String(expected);
+}
+
+/** Gives events their ids before the first attempt to send them. */
+export async function identified(connection: Connection, events: NewEvent[], send: (events: NewEvent[]) => Promise<Reply>): Promise<Reply> {
+  events = events.map((event) => ({ ...event, id: event.id ?? randomUUID(), source: event.source ?? connection.source }));
+  try {
+    return await send(events);
+  } catch (error) {
+    if (error instanceof OutcomeUnknownError) error.events = events;
+    throw error;
+  }
+}
