@@ -48,8 +48,11 @@ func (s *Stream) Handle(ctx context.Context, command Command) (HandleResult, err
 			events[i].ID = command.ID + "/" + strconv.Itoa(i)
 		}
 		stored, err := s.Append(ctx, Expected(result.Version), events...)
-		if _, isConflict := errors.AsType[*ConflictError](err); !isConflict || sleep.For(ctx, rand.N(backoff)) != nil {
+		if _, isConflict := errors.AsType[*ConflictError](err); !isConflict {
 			return HandleResult{stored.LastVersion, stored.Duplicate}, err
+		}
+		if ended := sleep.For(ctx, rand.N(backoff)); ended != nil {
+			return HandleResult{}, errors.Join(ended, err)
 		}
 	}
 }

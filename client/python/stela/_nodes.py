@@ -94,8 +94,10 @@ class Nodes:
         headers, node = {**self._headers, **extra}, self._node
         if self._token:
             headers["authorization"] = "Bearer " + (self._token if isinstance(self._token, str) else self._token()).strip()
+            if re.search("[^ -~]", headers["authorization"]):
+                raise ValueError("the token must be one line of ASCII")
         live = headers.get("accept") == EVENT_STREAM
-        timeout = {"connect": limit, "write": limit, "pool": limit, "read": MAX_SILENCE if live else limit}
+        timeout = {"connect": limit, "write": limit, "pool": limit, "read": limit}
         extensions = {"timeout": timeout, "node": node, "live": live}
         return httpx.Request(method, f"{self._urls[node]}/v1{path}", content=content, headers=headers, extensions=extensions)
 
@@ -121,6 +123,7 @@ class Nodes:
                 if path.startswith("/topics/") and not request.extensions["live"]:
                     # The program's versions are counted in this history. A restore begins another one.
                     self._headers.setdefault("stela-history", result.headers.get("stela-history", "0"))
+                request.extensions["timeout"]["read"] = MAX_SILENCE  # This concerns only the body of a subscription.
                 return result
             error, failures = rejection(result) if isinstance(result, httpx.Response) else result, failures + 1
             is_final, wait = False, backoff(failures / len(self._urls))
@@ -140,6 +143,8 @@ class Nodes:
             is_final |= bad_handshakes >= len(self._urls) or may_be_stored and write == "once"
             if is_final or stopped() or time.monotonic() + 2 * wait + 0.05 > deadline:
                 reason = f"{request.url.netloc.decode()}: {str(error) or type(error).__name__}"
+                if "stela-history" not in self._headers and not isinstance(error, RejectedError):
+                    reason += "; check the HTTP port, and whether it needs TLS"
                 if write and may_be_stored:
                     raise OutcomeUnknownError(f"the write may have been stored: {reason}") from error
                 raise UnavailableError(f"no node has served the request: {reason}") from error

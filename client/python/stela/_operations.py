@@ -79,6 +79,8 @@ def _store(nodes: Nodes, path: str, events: list[Event], body: object, headers: 
 
 
 def append(nodes: Nodes, path: str, expected: Expected, events: Sequence[Event]) -> Operation[Appended]:
+    if any(event.key and not isinstance(event, StoredEvent) and not path.endswith("/" + segment(event.key)) for event in events):
+        raise ValueError("an event has another key: use Topic.append")
     events = _identified(nodes, events)
     response = yield from _store(nodes, path, events, list(map(encode, events)), {"expected-version": _expectation(expected)})
     return Appended(response.json()["lastVersion"], response.status_code == 200 and bool(events))

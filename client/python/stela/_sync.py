@@ -27,7 +27,7 @@ class Client(Nodes):
         return Topic(self, name)
 
     def close(self) -> None:
-        """Closes the connections. Stop the workers first."""
+        """Closes the connections, which ends the subscriptions. Stop the workers first."""
         self._http.close()
 
     def __enter__(self) -> "Client":
@@ -55,7 +55,7 @@ class Client(Nodes):
                 result = error
 
     def _follow(self, subscription: Subscription) -> Generator[Batch, None, None]:
-        while True:
+        while not self._http.is_closed:
             with closing(self._run(subscription.connect())) as response, suppress(httpx.TransportError):
                 for chunk in response.iter_bytes():
                     yield from subscription.feed(chunk)
@@ -109,7 +109,7 @@ class Topic:
         """Declares a queue on this topic, and calls the handler in threads until `stop` is set or Ctrl-C.
 
         A handler accepts its message by returning, and has it delivered again by raising. The worker finishes its
-        messages before it returns. After `drain_timeout` it sets their `cancelled`, and a failure uses no attempt.
+        messages before it returns. After `drain_timeout` it sets their `cancelled`, and hands them back.
         """
         if not callable(handler) or inspect.iscoroutinefunction(handler):
             raise TypeError("the handler must be a plain function; use AsyncClient for a coroutine")
@@ -120,6 +120,9 @@ class Topic:
                     raise TypeError("the handler has returned a coroutine; use AsyncClient")
             except StopIteration as error:  # A future cannot carry it.
                 raise RuntimeError("the handler raised StopIteration") from error
+            except SystemExit as error:  # The other handlers finish first.
+                exits.append(error)
+                raise RuntimeError("the handler has ended the program") from error
 
         async def call_in_thread(message: Message) -> None:
             running = asyncio.wrap_future(threads.submit(call, message))
@@ -130,17 +133,23 @@ class Topic:
         async def work() -> None:
             async with httpx.AsyncClient(**self._client._http_options()) as http:
                 worker = Worker(
-                    self._client, partial(_async.run, http), call_in_thread, lambda: ended or bool(stop and stop.is_set())
+                    self._client,
+                    partial(_async.run, http),
+                    call_in_thread,
+                    lambda: ended or bool(exits or stop and stop.is_set()),
                 )
                 await worker.work(self.name, queue, concurrency, drain_timeout, configs)
 
         ended = False
+        exits: list[SystemExit] = []
         # The event loop has a thread of its own, so that Ctrl-C interrupts only this wait.
         with ThreadPoolExecutor(concurrency) as threads, ThreadPoolExecutor(1) as loop:
             try:
                 loop.submit(asyncio.run, work()).result()
             finally:
                 ended = True
+        if exits:
+            raise exits[0]
 
 
 class Stream:

@@ -57,6 +57,8 @@ class Job:
 
     async def _call(self, handler: Callable[[Message], Awaitable[object]]) -> None:
         await handler(self.message)
+        if self.message.cancelled.is_set():  # The handler may have returned early.
+            raise asyncio.CancelledError
 
     def cancel(self) -> None:
         if not self.message.cancelled.is_set():
@@ -171,7 +173,7 @@ class Worker:
 
     async def _renew(self, job: Job) -> None:
         ends = job.started + self._lock
-        while (left := ends - time.monotonic()) > 0:
+        while (left := ends - time.monotonic()) > 0 and not self._out_of_time:
             await asyncio.sleep(min(self._lock / 3, left))
             sent = time.monotonic()
             try:

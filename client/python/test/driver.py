@@ -74,9 +74,9 @@ async def work(topic: Any, step: Step) -> list[str]:
             stop.set()
         if message.json() == "bad":
             raise stela.Reject
-        if message.json() == "flaky" and message.deliveries == 1 or not IS_ASYNC and message.cancelled.wait(busy):
+        if message.json() == "flaky" and message.deliveries == 1:
             raise RuntimeError("failed")
-        return asyncio.sleep(busy) if IS_ASYNC else None
+        return asyncio.sleep(busy) if IS_ASYNC else message.cancelled.wait(busy)  # An early return must not accept the job.
 
     await done(topic.work(step["topic"], handle, stop=stop, drain_timeout=(step["drain"] or 30_000) / 1000))
     return sorted(seen)

@@ -16,7 +16,7 @@ export interface Request {
   /** Leaves the body of a successful response unread. */
   live?: boolean;
   timeout?: number;
-  /** Ends the retries, but not an attempt. */
+  /** Ends the retries, and any attempt but a POST, whose response may have locked messages. */
   signal?: AbortSignal;
 }
 
@@ -54,6 +54,7 @@ export class Connection {
   readonly #options: ClientOptions;
   #node = 0;
   #closed = false;
+  #hasResponded = false;
   /** The history in which the program's versions were counted. A restore begins another one. */
   #history?: string;
 
@@ -69,6 +70,9 @@ export class Connection {
       if (url.protocol !== 'https:' && (url.protocol !== 'http:' || tls || ((user || token) && !isLocal))) throw new TypeError(`${url} is not encrypted: use https://`);
       return url.href.replace(/\/$/, '');
     });
+    if (!Object.values(tls ?? {}).every((pem) => pem === undefined || String(pem).includes('-----BEGIN'))) {
+      throw new TypeError('tls takes the contents of PEM files: use readFileSync');
+    }
     this.source = source;
     this.timeout = timeout;
     this.warn = warn;
@@ -117,7 +121,7 @@ export class Connection {
           await pause(wait, signal);
           if (!signal?.aborted) continue;
         }
-        const reason = `${this.#nodes[node]}: ${cause.message || cause.code}`;
+        const reason = `${this.#nodes[node]}: ${cause.message || cause.code}${this.#hasResponded ? '' : '; check the HTTP port, and whether it needs TLS'}`;
         throw write && mayBeStored ? new OutcomeUnknownError(`the write may have been stored: ${reason}`, { cause }) : new UnavailableError(`no node has served the request: ${reason}`, { cause });
       }
     }
@@ -140,22 +144,27 @@ export class Connection {
     if (this.#history) headers['stela-history'] = this.#history;
     if (user) headers.authorization = `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
     if (token) headers.authorization = `Bearer ${(typeof token === 'string' ? token : await token()).trim()}`;
+    if (/[^ -~]/.test(headers.authorization ?? '')) throw new TypeError('the token must be one line of ASCII');
     return headers;
   }
 
-  async #attempt(node: number, { path, method, live }: Request, headers: Record<string, string>, body: string | undefined, limit: number): Promise<Reply> {
+  async #attempt(node: number, { path, method, live, signal }: Request, headers: Record<string, string>, body: string | undefined, limit: number): Promise<Reply> {
     const abort = new AbortController();
     const timer = setTimeout(() => abort.abort(new Error('no response in time')), limit);
+    const stop = () => abort.abort(new Error('stopped'));
+    if (method !== 'POST') signal?.addEventListener('abort', stop);
     try {
       // A redirect would turn an append into a read that succeeds.
       const init = { method, headers, body, signal: abort.signal, dispatcher: this.#agent, redirect: 'manual' } as const;
       const response = await fetch(`${this.#nodes[node]}/v1${path}`, init);
+      this.#hasResponded = true;
       const text = live && response.ok ? '' : await response.text();
       if (!response.ok) throw rejection(response.status, text);
       if (!live && path.startsWith('/topics/')) this.#history ??= response.headers.get('stela-history') ?? '0';
       return { response, text, node };
     } finally {
       clearTimeout(timer);
+      signal?.removeEventListener('abort', stop);
     }
   }
 }

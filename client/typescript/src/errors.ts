@@ -60,3 +60,7 @@ export function rejection(status: number, body: string): RejectedError {
 export function isKind(error: unknown, kind: string): boolean {
   return error instanceof RejectedError && error.kind === kind;
 }
+
+export function rejectUnknown(options: object): void {
+  if (Object.keys(options).length > 0) throw new TypeError(`unknown options: ${Object.keys(options)}`);
+}

@@ -1,5 +1,5 @@
 import { backoff, pause, segment, type Connection } from './connection.js';
-import { ConflictError, isKind, RejectedError } from './errors.js';
+import { ConflictError, isKind, RejectedError, rejectUnknown } from './errors.js';
 import { decode, encode, expectation, identified, type Expected, type NewEvent, type StoredEvent, type WireEvent } from './events.js';
 import { parse } from './json.js';
 import { follow } from './subscription.js';
@@ -20,7 +20,8 @@ interface Selection {
   types?: string[];
 }
 
-function queryOf({ from, types = [] }: Selection): URLSearchParams {
+function queryOf({ from, types = [], ...unknown }: Selection): URLSearchParams {
+  rejectUnknown(unknown);
   const query = new URLSearchParams(from === undefined ? {} : { from: String(from) });
   for (const type of [types].flat()) query.append('type', type);
   return query;
@@ -40,6 +41,7 @@ export class Stream<Data = unknown> {
 
   /** Stores all events, or throws a ConflictError if the stream is at another version. */
   async append(expected: Expected, events: NewEvent<Data>[]): Promise<Appended> {
+    if (events.some((event) => event.key && event.key !== this.key && !('offset' in event))) throw new TypeError('an event has another key: use topic.append');
     const headers = { 'expected-version': expectation(expected) };
     const { response, text } = await identified(this.#connection, events, (all) =>
       this.#connection.send({ method: 'POST', path: this.#path, headers, body: all.map(encode), write: 'repeatable' }));
@@ -47,10 +49,10 @@ export class Stream<Data = unknown> {
   }
 
   /** Yields the stream's events, including all that were acknowledged before the call. */
-  async *read(options: Selection & { backward?: boolean } = {}): AsyncGenerator<StoredEvent<Data>> {
+  async *read({ backward, ...options }: Selection & { backward?: boolean } = {}): AsyncGenerator<StoredEvent<Data>> {
     const query = queryOf(options);
     query.set('limit', '1000');
-    if (options.backward) query.set('direction', 'backward');
+    if (backward) query.set('direction', 'backward');
     try {
       for await (const { text } of this.#connection.pages(this.#path, query)) {
         for (const event of parse<WireEvent[]>(text)) yield decode(event, this.key);
@@ -61,14 +63,14 @@ export class Stream<Data = unknown> {
   }
 
   /** Yields stored events and then new ones, each once, until the signal aborts. */
-  async *subscribe(options: Selection & { signal?: AbortSignal } = {}): AsyncGenerator<StoredEvent<Data>> {
+  async *subscribe({ signal, ...options }: Selection & { signal?: AbortSignal } = {}): AsyncGenerator<StoredEvent<Data>> {
     // Unlike a version, a cursor is rejected once the topic has been recreated.
     let cursor = 'end';
     const check = async () => {
-      const { response } = await this.#connection.send({ path: `${this.#topic}/events?limit=1&after=${cursor}`, signal: options.signal });
+      const { response } = await this.#connection.send({ path: `${this.#topic}/events?limit=1&after=${cursor}`, signal });
       if (cursor === 'end') cursor = response.headers.get('cursor') ?? cursor;
     };
-    for await (const [, events] of follow(this.#connection, `${this.#path}?${queryOf(options)}`, options.signal, check)) {
+    for await (const [, events] of follow(this.#connection, `${this.#path}?${queryOf(options)}`, signal, check)) {
       for (const event of events) yield decode(event, this.key);
     }
   }

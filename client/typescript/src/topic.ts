@@ -1,5 +1,5 @@
 import { segment, type Connection } from './connection.js';
-import { isKind } from './errors.js';
+import { isKind, rejectUnknown } from './errors.js';
 import { decode, encode, expectation, identified, type Expected, type NewEvent, type StoredEvent, type WireEvent } from './events.js';
 import { parse, stringify } from './json.js';
 import { Stream } from './stream.js';
@@ -27,10 +27,6 @@ export interface Filter {
 export interface Batch<Data = unknown> {
   events: StoredEvent<Data>[];
   cursor: string;
-}
-
-function rejectUnknown(options: object): void {
-  if (Object.keys(options).length > 0) throw new TypeError(`unknown options: ${Object.keys(options)}`);
 }
 
 function queryOf({ query, prefix, after, ...unknown }: Filter): URLSearchParams {
@@ -107,8 +103,12 @@ export class Topic<Data = unknown> {
     const { signal, concurrency = 16, drainTimeout = 30_000, configs, ...unknown } = options;
     rejectUnknown(unknown);
     if (typeof handler !== 'function' || !Number.isInteger(concurrency) || concurrency < 1) throw new TypeError('a worker needs a handler, and a concurrency from 1');
-    const { text } = await this.#connection.send({ method: 'PUT', path: `/queues/${segment(queue)}`, body: { topics: [this.name], configs }, signal });
-    for (const warning of JSON.parse(text).warnings ?? []) this.#connection.warn(`stela: ${warning}`);
+    try {
+      const { text } = await this.#connection.send({ method: 'PUT', path: `/queues/${segment(queue)}`, body: { topics: [this.name], configs }, signal });
+      for (const warning of JSON.parse(text).warnings ?? []) this.#connection.warn(`stela: ${warning}`);
+    } catch (error) {
+      if (!signal?.aborted) throw error;
+    }
     await new Worker(this.#connection, `${this.#path}/queues/${segment(queue)}`, handler, signal).run(concurrency, drainTimeout);
   }
 }

@@ -14,7 +14,7 @@ export interface Message<Data = unknown> {
   /** The number of this attempt, from 1. */
   deliveries: number;
   transaction?: 'committed' | 'open' | 'aborted';
-  /** Aborts when the lock is lost, or a shutdown has run out of time. */
+  /** Aborts when the lock is lost, or a shutdown has run out of time. The message is then delivered again. */
   signal: AbortSignal;
   json(): Data;
 }
@@ -41,6 +41,7 @@ interface Job {
   delivery: Delivery;
   started: number;
   abort: AbortController;
+  abandon?: (reason: Error) => void;
 }
 
 function bytes(text?: string | null, base64?: string | null): Buffer | undefined {
@@ -73,6 +74,8 @@ export class Worker<Data> {
     } finally {
       await this.#awaitAtMost(0, drainTimeout);
       for (const job of this.#jobs) job.abort.abort(this.#shutdown);
+      await this.#awaitAtMost(0, 1000);
+      for (const job of this.#jobs) job.abandon?.(this.#shutdown);
       await this.#awaitAtMost(0, Infinity);
     }
   }
@@ -127,12 +130,16 @@ export class Worker<Data> {
   }
 
   async #process(delivery: Delivery): Promise<void> {
-    const job = { delivery, started: performance.now(), abort: new AbortController() };
+    const job: Job = { delivery, started: performance.now(), abort: new AbortController() };
     const settled = new AbortController();
     this.#jobs.add(job);
     void this.#renew(job, settled.signal);
     try {
-      await this.handler(messageOf(job));
+      await new Promise((resolve, reject) => {
+        job.abandon = reject;
+        Promise.resolve(this.handler(messageOf(job))).then(resolve, reject);
+      });
+      job.abort.signal.throwIfAborted(); // The handler may have returned early.
       await this.#settle(delivery.receipt, 'accept');
     } catch (error) {
       if (job.abort.signal.reason === this.#shutdown) return await this.#settle(delivery.receipt, 'return');

@@ -52,7 +52,7 @@ async function work(topic: stela.Topic, step: Step) {
     if (seen.push(`${job} ${message.deliveries}`) >= step.count) stop.abort();
     if (job === 'bad') throw new stela.Reject('bad');
     if (job === 'flaky' && message.deliveries === 1) throw new Error('flaky');
-    await sleep(step.busy, undefined, { signal: message.signal });
+    await sleep(step.busy, undefined, { signal: message.signal }).catch(() => {}); // An early return must not accept the job.
   }, { signal: stop.signal, drainTimeout: step.drain });
   return seen.sort();
 }
@@ -90,8 +90,8 @@ async function run(step: Step): Promise<unknown> {
     }
     case 'append': return stream.append(step.expected, eventsOf(step));
     case 'atomic': return topic.append(eventsOf(step), { expected: step.versions, condition: step.query && { query: step.query, after } });
-    case 'read': return collect(stream.read(step));
-    case 'follow': return collect(stream.subscribe(step), step.count);
+    case 'read': return collect(stream.read({ from: step.from, types: step.types, backward: step.backward }));
+    case 'follow': return collect(stream.subscribe({ from: step.from }), step.count);
     case 'query': return collect(topic.read({ query: step.query, after }));
     case 'subscribe': return collect(topic.subscribe({ query: step.query, after }), step.count);
     case 'increment': return stream.handle(step.id, (history) => [{ type: 't', data: BigInt((history.at(-1)?.data as bigint | undefined) ?? 0) + 1n }]);

@@ -94,6 +94,8 @@ func (c *securedCluster) route(t *testing.T, s *step) {
 	switch strings.TrimSuffix(s.Via, " first") {
 	case "a dead node":
 		s.Nodes = []string{testport.Address(t)}
+	case "a frozen node":
+		s.Nodes = []string{c.proxy(t, func(r *http.Response) error { <-r.Request.Context().Done(); return nil })}
 	case "lost responses":
 		s.Nodes = []string{c.proxy(t, loseWrites)}
 	case "cut subscriptions":
