@@ -20,8 +20,8 @@ import (
 // failure could have left. Reading each shard's position at about the same time would not do: one shard
 // could then have a transaction's commit, or a group's offset, without the records in another.
 //
-//  1. The node that takes the cut asks all leaders to hold back new proposals. The one that was slowest
-//     last time has to confirm before the others are asked, so that they do not wait for it.
+//  1. The node that takes the cut asks all leaders to hold back new proposals. Those that were slow
+//     last time have to confirm before the others are asked, so that they do not wait for them.
 //  2. When all have confirmed, no shard is proposing. That instant is the time of the cut.
 //  3. It lets them resume. Each responds with its last proposal before the pause, once that is committed
 //     and a majority has confirmed that it still leads in the same term. The confirmation rules out a
@@ -83,20 +83,21 @@ func (n *Node) Cut(ctx context.Context, limit time.Duration, now func() time.Tim
 }
 
 func (n *Node) pauseLeaders(ctx context.Context, requests map[int32][]byte) error {
-	others, slowest, start := maps.Clone(requests), n.slowestLeader.Load(), time.Now()
-	if request := requests[slowest]; request != nil {
-		if _, err := n.callLeaders(ctx, kinds.CallPause, map[int32][]byte{slowest: request}, func(int32) {}); err != nil {
+	took, longest := map[int32]time.Duration{}, time.Duration(0)
+	for leader := range requests {
+		if last, found := n.pauseTimes.Load(leader); found {
+			took[leader] = last.(time.Duration)
+			longest = max(longest, took[leader])
+		}
+	}
+	for _, slow := range []bool{true, false} {
+		wave, start := maps.Clone(requests), time.Now()
+		maps.DeleteFunc(wave, func(leader int32, _ []byte) bool { return slow != (took[leader] > longest/2) })
+		if _, err := n.callLeaders(ctx, kinds.CallPause, wave, func(leader int32) { n.pauseTimes.Store(leader, time.Since(start)) }); err != nil {
 			return err
 		}
-		delete(others, slowest)
 	}
-	asLong := time.Now().Add(time.Since(start))
-	_, err := n.callLeaders(ctx, kinds.CallPause, others, func(leader int32) {
-		if time.Now().After(asLong) {
-			n.slowestLeader.Store(leader)
-		}
-	})
-	return err
+	return nil
 }
 
 // callLeaders uses the control connections, on which the calls do not wait behind entries. It calls ended

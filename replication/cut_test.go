@@ -136,3 +136,29 @@ func TestSlowLeaderPausesNoOther(t *testing.T) {
 		}
 	})
 }
+
+// To a node with a slow link, all other leaders are slow.
+func TestSlowLeadersPauseTogether(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		c := newCluster(t, 3, nil)
+		writeInTurns(c)()
+		gates := []chan struct{}{c.nodes[1].node.Group(0).proposeGate, c.nodes[2].node.Group(1).proposeGate}
+		for late := range gates {
+			gates[0] <- struct{}{}
+			gates[1] <- struct{}{}
+			if cut, err := c.nodes[3].node.Cut(t.Context(), 20*time.Millisecond, time.Now); err == nil {
+				t.Errorf("cut %+v", cut)
+			}
+			time.AfterFunc(200*time.Millisecond, func() {
+				<-gates[1-late]
+				if len(gates[1-late]) == 0 {
+					t.Error("one slow leader is asked only after the other")
+				}
+				<-gates[late]
+			})
+			if _, err := c.nodes[3].node.Cut(t.Context(), time.Second, time.Now); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}

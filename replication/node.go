@@ -133,7 +133,7 @@ type Node struct {
 	wasRestored     atomic.Bool  // set by NoteRestore
 	calm            atomic.Bool  // see calmDelay
 	spreadsLeaders  atomic.Bool  // set by SpreadLeaders
-	slowestLeader   atomic.Int32 // the last to confirm the pause of the previous cut
+	pauseTimes      sync.Map     // how long each leader took to confirm its last pause for a cut
 
 	stopping  atomic.Bool               // set by EndWrites
 	heldUntil atomic.Pointer[time.Time] // No proposal passes a group's proposeGate before then.
