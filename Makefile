@@ -148,7 +148,7 @@ browser: build $(WEB)/node_modules ## test the console and the shop's page (need
 
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
-	@MAKE='$(MAKE)' .ci/steps --keep-going setup full browser race sim cuts fuzz clients packages
+	@MAKE='$(MAKE)' .ci/steps --keep-going setup full browser race sim cuts fuzz clients schemas packages
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
@@ -169,6 +169,12 @@ race: build ## run the tests under the race detector (needs a C compiler)
 .PHONY: sim
 sim: ## simulate clusters under faults: make sim SEEDS=1-500, or SIMTIME=30m, or FAULTS=power,lost-log
 	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(SIM) -run 'TestSim$$' ./internal/simtest | $(QUIET)
+
+SCRIPTS += internal/schemas/karapace/run
+
+.PHONY: schemas
+schemas: build ## decode records of Confluent's serializers with Karapace; RECORD=1 renews the Go tests' fixtures
+	@internal/schemas/karapace/run $(if $(RECORD),--record)
 
 .PHONY: cuts
 cuts: ## cut the power of every set of nodes before every disk operation

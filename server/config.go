@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log"
 )
 
@@ -67,6 +68,8 @@ type Config struct {
 	AllowedHosts []string
 	// Console is what the web console at /console offers. Default: ConsoleOn.
 	Console Console
+	// SchemaRegistry, unless nil, lets the console and searches decode records. The program stela sets it.
+	SchemaRegistry *schemas.Config
 
 	// BrokerConfigs are settings under Kafka's names, such as num.partitions, message.max.bytes, log.retention.ms.
 	BrokerConfigs map[string]string

@@ -23,6 +23,7 @@ import (
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/internal/registry"
+	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/replication"
@@ -349,11 +350,14 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	}
 	s.addCloser("kafka front", s.kafka.Close)
 	opened := network.Network{Listen: func(string) (net.Listener, error) { return web, nil }, Dial: s.config.Network.Dial}
+	decoding := schemas.New(s.config.SchemaRegistry, s.registry)
+	s.addCloser("schema registry", func() error { decoding.Close(); return nil })
 	s.gateway, err = gateway.New(gateway.Config{
 		Broker: s.broker, Network: opened, Address: s.config.HTTP, Metrics: s.registry, Version: s.config.Version, Logger: s.logger,
 		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Queues: s.queues,
 		Membership: s.membership, Backup: s.backupSource, Extend: s.config.Console.mount(),
 		MaxConnections: limits.http, MaxSubscriptions: limits.subscribers, MaxBytesInFlight: httpBytesInFlight(),
+		Schemas: decoding,
 	})
 	if err != nil {
 		return err

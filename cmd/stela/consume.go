@@ -29,6 +29,8 @@ type consume struct {
 	count         int64
 	exit          bool
 	isolation     string
+	registry      registryFlags
+	raw           bool
 
 	committed bool // of isolation
 	printer   *format
@@ -48,6 +50,8 @@ func newConsume(g *globalFlags) *cobra.Command {
 it prints. The output includes records of open and aborted transactions, unless
 --isolation-level is read_committed. --tail counts offsets, so it prints fewer
 records if transactions or compaction have left gaps.
+
+With --schema-registry, Avro, Protobuf and JSON Schema records appear as JSON.
 
 Format: ` + formatHelp + `.`,
 		Example: `  stela consume orders --from-beginning --exit
@@ -75,6 +79,8 @@ Format: ` + formatHelp + `.`,
 	flags.Int64VarP(&c.count, "count", "n", 0, "exit after this `number` of records")
 	flags.BoolVar(&c.exit, "exit", false, "exit after the records that existed when the command started")
 	flags.StringVar(&c.isolation, "isolation-level", "read_uncommitted", "read_uncommitted, or read_committed to leave out aborted and open transactions")
+	c.registry.add(flags)
+	flags.BoolVar(&c.raw, "raw", false, "print the stored bytes although --schema-registry is set")
 	return cmd
 }
 
@@ -94,6 +100,11 @@ func (c *consume) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	registry, err := c.startDecoding(ctx)
+	if err != nil {
+		return err
+	}
+	defer registry.Close()
 	c.out = bufio.NewWriterSize(c.Out, 64<<10)
 	command.SurviveClosedOutput()
 	err = c.read(ctx, from)

@@ -21,6 +21,8 @@ const formatHelp = `%t topic, %p partition, %o offset, %k key, %v value, %h head
 type format struct {
 	parts    []formatPart
 	onScreen bool // control characters in keys, values and headers are escaped
+	// decoder is nil without a schema registry. part is "key" or "value".
+	decoder func(r *kgo.Record, part string, data []byte) *printedDecoding
 }
 
 // A formatPart is literal text or, when verb is not 0, a field.
@@ -67,7 +69,7 @@ func parseFormat(text string) (*format, error) {
 // append adds the printed record to dst.
 func (f *format) append(dst []byte, r *kgo.Record) []byte {
 	if f.parts == nil {
-		return appendJSON(dst, r)
+		return f.appendJSON(dst, r)
 	}
 	for _, part := range f.parts {
 		switch part.verb {
@@ -80,9 +82,9 @@ func (f *format) append(dst []byte, r *kgo.Record) []byte {
 		case 'o':
 			dst = strconv.AppendInt(dst, r.Offset, 10)
 		case 'k':
-			dst = f.appendData(dst, r.Key)
+			dst = f.appendData(dst, f.shown(r, "key", r.Key))
 		case 'v':
-			dst = f.appendData(dst, r.Value)
+			dst = f.appendData(dst, f.shown(r, "value", r.Value))
 		case 'h':
 			for i, header := range r.Headers {
 				if i > 0 {
@@ -131,6 +133,9 @@ type printedRecord struct {
 
 	Deliveries  int    `json:"deliveries,omitempty"`  // only for a message of a queue
 	Transaction string `json:"transaction,omitempty"` // likewise
+
+	KeyDecoded   *printedDecoding `json:"keyDecoded,omitempty"`
+	ValueDecoded *printedDecoding `json:"valueDecoded,omitempty"`
 }
 
 // printRecord returns the JSON output of a record. Bytes that are not UTF-8 become {"base64": ...}.
@@ -154,8 +159,10 @@ func printRecord(r *kgo.Record) printedRecord {
 }
 
 // appendJSON prints one record as one line.
-func appendJSON(dst []byte, r *kgo.Record) []byte {
-	line, err := json.Marshal(printRecord(r))
+func (f *format) appendJSON(dst []byte, r *kgo.Record) []byte {
+	printed := printRecord(r)
+	printed.KeyDecoded, printed.ValueDecoded = f.decode(r, "key", r.Key), f.decode(r, "value", r.Value)
+	line, err := json.Marshal(printed)
 	if err != nil {
 		return fmt.Appendf(dst, "{\"error\": %q}\n", err)
 	}

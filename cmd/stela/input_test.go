@@ -87,7 +87,7 @@ func TestHeadersInTheirForms(t *testing.T) {
 	if got := string(f.append(nil, record)); got != "x=1,y=\xff=,x=2,z,e=" {
 		t.Errorf("%q", got)
 	}
-	if got := string(appendJSON(nil, record)); !strings.Contains(got, `"headers":{"e":"","x":["1","2"],"y":{"base64":"/z0="},"z":null}`) {
+	if got := string(new(format).appendJSON(nil, record)); !strings.Contains(got, `"headers":{"e":"","x":["1","2"],"y":{"base64":"/z0="},"z":null}`) {
 		t.Errorf("%s", got)
 	}
 	if _, err := parseHeaders([]string{"=1"}); err == nil {

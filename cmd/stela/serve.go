@@ -51,6 +51,7 @@ type serve struct {
 	diskHang    time.Duration
 	retainEvery time.Duration
 	diagnostics diagnostics
+	registry    registryFlags
 }
 
 // diagnostics has the flags for logging and profiling.
@@ -131,6 +132,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.StringVar(&c.diagnostics.format, "log-format", "text", "text or json")
 	flags.StringVar(&c.diagnostics.profiles.block, "block-profile", "", "write a goroutine blocking profile to this `file` when the node exits")
 	flags.StringVar(&c.diagnostics.profiles.cpu, "cpu-profile", "", "write a CPU profile of the whole run to this `file`, for 'go tool pprof'")
+	c.registry.add(flags)
 	return cmd
 }
 
@@ -179,6 +181,9 @@ func (c *serve) config() (server.Config, error) {
 	}
 	if config.Peers, err = parsePeers(c.peers); err != nil {
 		return config, wrongSetting("peers", err)
+	}
+	if config.SchemaRegistry, err = c.registry.config(c.Getenv); err != nil {
+		return config, err
 	}
 	for _, text := range c.settings {
 		name, value, ok := strings.Cut(text, "=")

@@ -21,10 +21,10 @@ const example = `; a line is like {"key":"k","value":"v","headers":[{"name":"n",
 // headerOverhead is the size of a record.Header.
 const headerOverhead = 48
 
-// recordMembers ends with those that describe a delivery by a queue, and mean nothing for a copy.
+// recordMembers ends with those that describe a delivery by a queue or a decoding, and mean nothing for a copy.
 var recordMembers = []string{
 	"partition", "offset", "time", "key", "value", "headers", "keyBase64", "valueBase64", "timestamp", "topic",
-	"transaction", "version", "effect", "clippedFrom", "receipt", "deliveries", "alone", "spare",
+	"transaction", "version", "effect", "clippedFrom", "receipt", "deliveries", "alone", "spare", "keyDecoded", "valueDecoded",
 }
 
 func (d *Reader) parseRecord(object gjson.Result) (*Record, error) {

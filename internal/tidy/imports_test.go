@@ -57,3 +57,14 @@ func TestProgramsDoNotLinkPgx(t *testing.T) {
 		t.Errorf("stela, shop or the framework depends on pgx, or cannot be listed: %v", err)
 	}
 }
+
+// The shop embeds a node, so the server must not import the decoders either.
+func TestOnlyStelaLinksTheDecoders(t *testing.T) {
+	module := modulePath(t)
+	out, err := exec.Command("go", "list", "-deps", module+"/cmd/shop", module+"/services/...", module+"/client/...").Output()
+	for _, library := range []string{"github.com/twmb/avro", "github.com/bufbuild/"} {
+		if err != nil || strings.Contains(string(out), library) {
+			t.Errorf("the shop, a service or the client depends on %s, or cannot be listed: %v", library, err)
+		}
+	}
+}

@@ -15,6 +15,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/subscription"
 )
@@ -45,9 +46,12 @@ type Record struct {
 	Outcome Outcome
 	Bytes   int  // of the key, the value and the headers, as they are stored
 	Clipped bool // something was cut off; see Limits.Clip
+
+	// KeyDecoded and ValueDecoded are nil unless the bytes name a schema and the read decodes.
+	KeyDecoded, ValueDecoded *schemas.Decoded
 }
 
-// Limits bound one read. All but Clip must be positive.
+// Limits bound one read. All numbers but Clip must be positive.
 type Limits struct {
 	Records int
 	Bytes   int // of the records of a page, which may exceed it by one record
@@ -57,6 +61,10 @@ type Limits struct {
 	Deadline  time.Time
 	// Clip, unless 0, cuts keys, values and headers to at most this many bytes, and keeps maxClippedHeaders headers.
 	Clip int
+	// Decoding is that of the filter, whose work counts towards ScanBytes. Unless BytesOnly is set, it also
+	// decodes the records of the page.
+	Decoding  *Decoding
+	BytesOnly bool
 }
 
 const (
@@ -105,5 +113,9 @@ func clip(b []byte, limit int) []byte {
 // CopyOf returns a clipped copy of a record.
 func (l *Limits) CopyOf(e *subscription.Event) Record {
 	c := l.clipped(e)
-	return Record{Event: c.Clone(), Bytes: sizeOf(e), Clipped: sizeOf(c) < sizeOf(e) || len(c.Headers) < len(e.Headers)}
+	r := Record{Event: c.Clone(), Bytes: sizeOf(e), Clipped: sizeOf(c) < sizeOf(e) || len(c.Headers) < len(e.Headers)}
+	if !l.BytesOnly {
+		r.KeyDecoded, r.ValueDecoded = l.Decoding.show(&r, e.Key, l.Clip), l.Decoding.show(&r, e.Value, l.Clip)
+	}
+	return r
 }

@@ -17,11 +17,16 @@ type Search struct {
 	Key    *string // equals the key
 	Header string  // the name of a header, or name=value
 	Text   string  // occurs in the key, the value or a header, in any case
+	Field  *Field
+
+	// Decoding lets Key, Text and Field see what keys and values decode to.
+	Decoding *Decoding
 }
 
 // Filter returns the filter of a search, for one goroutine. It is nil if there is no condition.
 func (s Search) Filter() subscription.Filter {
-	if s == (Search{}) {
+	d := s.Decoding
+	if s == (Search{Decoding: d}) {
 		return nil
 	}
 	name, value, hasValue := strings.Cut(s.Header, "=")
@@ -29,9 +34,11 @@ func (s Search) Filter() subscription.Filter {
 	text := newFinder(s.Text)
 	inHeader := func(h record.Header) bool { return text.in(h.Key) || text.in(h.Value) }
 	return func(e *subscription.Event) bool {
-		return (s.Key == nil || e.Key != nil && string(e.Key) == *s.Key) &&
-			(s.Header == "" || slices.ContainsFunc(e.Headers, isHeader)) &&
-			(s.Text == "" || text.in(e.Value) || text.in(e.Key) || slices.ContainsFunc(e.Headers, inHeader))
+		return (s.Header == "" || slices.ContainsFunc(e.Headers, isHeader)) &&
+			(s.Key == nil || e.Key != nil && string(e.Key) == *s.Key || d.isKey(e.Key, *s.Key)) &&
+			(s.Field == nil || d.hasField(e, s.Field)) &&
+			(s.Text == "" || text.in(e.Value) || text.in(e.Key) || slices.ContainsFunc(e.Headers, inHeader) ||
+				text.in(d.search(e.Value)) || text.in(d.search(e.Key)))
 	}
 }
 

@@ -58,8 +58,8 @@ func (l *lane) next() record.Offset {
 
 // examine adds a record to matches if the read selects it.
 func (l *lane) examine(e *subscription.Event, matches []match) []match {
-	l.scannedBytes += costOf(e)
-	if filter := l.request.Filter; filter != nil && !filter(e) {
+	selected := l.request.Filter == nil || l.request.Filter(e)
+	if l.scannedBytes += costOf(e) + l.request.Decoding.takeWork(); !selected {
 		return matches
 	}
 	return append(matches, match{offset: e.Offset, timestamp: e.Timestamp, cost: costOf(l.request.clipped(e))})

@@ -136,8 +136,8 @@ func (s *Story) readTopic(t StoryTopic, at *StoryPosition, limits Limits) (Page,
 		}
 	}
 	return Read(topic, Request{From: from, Backward: true, Limits: limits, Filter: func(e *subscription.Event) bool {
-		if string(e.Key) == s.ID {
-			wanted := at.Pass == passScan && !t.EventStore
+		if isKey := string(e.Key) == s.ID; isKey || limits.Decoding.isKey(e.Key, s.ID) {
+			wanted := at.Pass == passScan && (!t.EventStore || !isKey)
 			if wanted {
 				s.follow(e, at, &at.Late)
 			}

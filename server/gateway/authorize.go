@@ -196,7 +196,7 @@ func (s *Server) checkLease(r *httpserver.Request) error {
 // discardEvents removes everything that a response says about a stream.
 func discardEvents(response *fasthttp.Response) {
 	response.ResetBody()
-	for _, name := range []string{"ETag", "Stream-Version", streamStartHeader, "Link", "Remaining", cursorHeader, positionHeader} {
+	for _, name := range []string{"ETag", "Stream-Version", streamStartHeader, "Link", "Remaining", "Undecoded", cursorHeader, positionHeader} {
 		response.Header.Del(name)
 	}
 }

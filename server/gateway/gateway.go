@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/admin"
 	"github.com/stela-db/stela/server/backup"
@@ -44,6 +45,8 @@ type Config struct {
 	Quotas func() *access.Quotas
 	// Meters count what clients have used of them. Default: new ones.
 	Meters *access.Meters
+	// Schemas decodes the records that reads and searches return. It may be nil.
+	Schemas *schemas.Registry
 	// Extend, if not nil, is called with the HTTP server once it has the routes of the API. Its own
 	// routes get their metrics from the second argument.
 	Extend func(*httpserver.Server, *metrics.Gateway)

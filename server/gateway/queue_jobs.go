@@ -70,11 +70,15 @@ func (s *Server) listMessages(r *httpserver.Request) error {
 		return err
 	}
 	messages := []json.RawMessage{}
-	err = s.config.Queues.List(r.Context, r.Variable("group"), p, offset, int(limit), func(job queue.Job) {
-		listed := (&browse.Limits{Clip: maxListedBytes}).CopyOf(job.Event)
-		listed.Clipped, listed.Headers = listed.Clipped || len(listed.Headers) > 0, nil
-		quotaOf(r).add(listed.Bytes)
-		messages = append(messages, appendJob(appendRecord(nil, &listed), job))
+	err = s.withDecoding(r, func(d *browse.Decoding, complete func() error) error {
+		messages = messages[:0]
+		err := s.config.Queues.List(r.Context, r.Variable("group"), p, offset, int(limit), func(job queue.Job) {
+			listed := (&browse.Limits{Clip: maxListedBytes, Decoding: d}).CopyOf(job.Event)
+			listed.Clipped, listed.Headers = listed.Clipped || len(listed.Headers) > 0, nil
+			quotaOf(r).add(listed.Bytes)
+			messages = append(messages, appendJob(appendRecord(nil, &listed), job))
+		})
+		return cmp.Or(err, complete())
 	})
 	if err != nil {
 		return definite(err)

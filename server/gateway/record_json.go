@@ -22,7 +22,7 @@ func appendRecord(b []byte, r *browse.Record) []byte {
 	if b = line.Append(b); r.Clipped {
 		b = append(strconv.AppendInt(append(b[:len(b)-1], `,"clippedFrom":`...), int64(r.Bytes), 10), '}')
 	}
-	return b
+	return appendDecoded(appendDecoded(b, "keyDecoded", r.KeyDecoded), "valueDecoded", r.ValueDecoded)
 }
 
 // recordLines returns a download, in which the markers of truncations say what an upload has to repeat.

@@ -16,6 +16,7 @@ import (
 	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/browse"
+	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/subscription"
 )
 
@@ -32,6 +33,7 @@ type recordsRead struct {
 	browse.Request
 	query     map[string]string
 	topic     browse.Topic
+	search    browse.Search
 	partition int32 // -1 for all
 	wait      time.Duration
 }
@@ -63,8 +65,9 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 	if isLines(r.Header("Accept")) {
 		contentType = contentLines
 	}
-	return s.respondWithScan(r, contentType, read.Limits, func(limits browse.Limits) (scanResult, error) {
-		read.Limits = limits
+	return s.respondWithDecodedScan(r, contentType, read.Limits, func(limits browse.Limits) (scanResult, error) {
+		read.Limits, read.search.Decoding = limits, limits.Decoding
+		read.Filter = read.search.Filter()
 		page, err := browse.Read(topic, read.Request)
 		if err != nil {
 			return scanResult{}, err
@@ -79,7 +82,7 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 			r.SetHeader("Remaining", strconv.FormatInt(page.Remaining, 10))
 			result.body, err = s.recordLines(r.Variable("topic"), page.Records)
 		} else {
-			result.body = appendRecordsPage(nil, &page, s.recordsCursor(read, read.From), next)
+			result.body = appendRecordsPage(nil, &page, s.recordsCursor(read, read.From), next, limits.Decoding.Undecoded)
 		}
 		return result, err
 	})
@@ -93,16 +96,21 @@ func isLines(media string) bool {
 }
 
 func parseRecordsRead(r *httpserver.Request, topic browse.Topic) (*recordsRead, error) {
-	query, err := parseQuery(r.HTTP.URI().QueryString(), "partition", "offset", "time", "zone", "after", "direction", "key", "header", "text", "limit", "clip", "wait")
+	query, err := parseQuery(r.HTTP.URI().QueryString(), "partition", "offset", "time", "zone", "after", "direction", "key", "header", "text", "field", "stream", "limit", "clip", "wait")
 	if err != nil {
 		return nil, err
 	}
-	read := &recordsRead{query: query, topic: topic}
-	search := browse.Search{Header: query["header"], Text: query["text"]}
-	if key, ok := query["key"]; ok {
-		search.Key = &key
+	if err := expandStream(query, topic); err != nil {
+		return nil, err
 	}
-	read.Filter = search.Filter()
+	read := &recordsRead{query: query, topic: topic}
+	read.search = browse.Search{Header: query["header"], Text: query["text"]}
+	if key, ok := query["key"]; ok {
+		read.search.Key = &key
+	}
+	if read.search.Field, err = browse.ParseField(query["field"]); err != nil {
+		return nil, fmt.Errorf("field %q: %w", truncate(query["field"]), err)
+	}
 	if read.Backward, err = isBackward(query["direction"]); err != nil {
 		return nil, err
 	}
@@ -131,6 +139,21 @@ func parseRecordsRead(r *httpserver.Request, topic browse.Topic) (*recordsRead, 
 		return nil, errors.New("only a forward read can wait")
 	}
 	return read, err
+}
+
+// expandStream replaces the parameter stream with its key and partition. An event has an offset but no
+// partition, so this leads from an event to its record.
+func expandStream(query map[string]string, topic browse.Topic) error {
+	stream, given := query["stream"]
+	if !given {
+		return nil
+	}
+	if _, hasKey := query["key"]; hasKey || query["partition"] != "" {
+		return errors.New("stream stands for a key and its partition; leave those two out")
+	}
+	delete(query, "stream")
+	query["key"], query["partition"] = stream, strconv.Itoa(int(streams.PartitionFor([]byte(stream), topic.Partitions())))
+	return nil
 }
 
 // startOf returns the position at which a read starts.
@@ -236,7 +259,7 @@ func (read *recordsRead) queryAfter(cursor string) string {
 	return values.Encode()
 }
 
-func appendRecordsPage(b []byte, page *browse.Page, start, next string) []byte {
+func appendRecordsPage(b []byte, page *browse.Page, start, next, undecoded string) []byte {
 	b = append(b, `{"records":[`...)
 	for i := range page.Records {
 		if i > 0 {
@@ -245,5 +268,8 @@ func appendRecordsPage(b []byte, page *browse.Page, start, next string) []byte {
 		b = appendRecord(b, &page.Records[i])
 	}
 	b = appendMember(appendMember(append(b, ']'), "start", start), "next", next)
+	if undecoded != "" {
+		b = appendMember(b, "undecoded", undecoded)
+	}
 	return fmt.Appendf(b, `,"scanned":%d,"remaining":%d}`+"\n", page.Scanned, page.Remaining)
 }

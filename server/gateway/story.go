@@ -34,7 +34,7 @@ func (s *Server) story(r *httpserver.Request) error {
 	if err != nil {
 		return cursorProblem(err)
 	}
-	return s.respondWithScan(r, contentJSON, limits, func(limits browse.Limits) (scanResult, error) {
+	return s.respondWithDecodedScan(r, contentJSON, limits, func(limits browse.Limits) (scanResult, error) {
 		story := browse.Story{ID: query["id"], Open: s.config.Broker.AppliedRecords}
 		for topic := range s.config.Broker.View().Topics() {
 			if !meta.IsInternal(topic.Name) && s.allows(r, access.Read, topicNamed(topic.Name)) {

@@ -19,6 +19,7 @@ func WarnAboutSecrets(cmd *cobra.Command, w io.Writer) {
 		return ""
 	}
 	files := []string{value("password-file"), value("token-file")}
+	files = append(files, value("schema-registry-password-file"), value("schema-registry-token-file"), value("schema-registry-key-file"))
 	// The logger is nil for a command without these flags.
 	logger, _ := NewLogger(w, value("log-level"), value("log-format"))
 	if folder := value("certs"); folder != "" && logger == nil { // A server checks its own certificates.

@@ -1,6 +1,7 @@
 // A list of a topic's records that loads more on request, searches with progress, and follows new ones.
 
 import { get, path, persist } from './api.js';
+import { undecodedNotice } from './decoded.js';
 import { h, patch, show } from './dom.js';
 import { count, plural } from './format.js';
 import { emptyState, progress } from './parts.js';
@@ -38,6 +39,7 @@ export class Feed {
   #rowsToKeep = maxTailRows;
   #trimmed = false;
   #problem = h('div');
+  #undecoded = h('div');
   /** @param {unknown} error The page's own polls would remove it from the page's place for errors. */
   #report = (error) => this.#page.report(error, this.#problem);
 
@@ -53,11 +55,12 @@ export class Feed {
     this.#route = path`/topics/${topic}/records`;
     this.#query = { ...query, clip };
     this.#rowOf = rowOf;
-    this.#isSearch = Boolean(query.text || query.key || query.header);
+    this.#isSearch = Boolean(query.text || query.key || query.header || query.field);
     this.#empty = query.offset || query.time || query.partition ? emptyState('There are no messages from this place on.') : empty;
     // A search reports above its matches, where the progress stays in sight.
     const parts = this.#isSearch ? [this.#status, this.#list] : [this.#list, this.#status];
     this.element = h('div', { class: 'stack tight' }, this.#problem, this.#tailStatus, parts);
+    if (this.#isSearch) this.#status.before(this.#undecoded);
     void this.#load();
   }
 
@@ -66,8 +69,11 @@ export class Feed {
    * @param {AbortSignal} signal
    * @returns {Promise<RecordsPage>}
    */
-  #read(query, signal) {
-    return get(this.#route, { ...this.#query, ...query }, signal);
+  async #read(query, signal) {
+    /** @type {RecordsPage} */
+    const page = await get(this.#route, { ...this.#query, ...query }, signal);
+    if (page.undecoded) patch(this.#undecoded, undecodedNotice(page.undecoded));
+    return page;
   }
 
   /** Reads until it has another page of records, the topic ends or the user cancels. */

@@ -1,6 +1,7 @@
 // The unsettled messages of a queue in one topic, or its dead letters.
 
 import { change, get, path } from './api.js';
+import { previewOf } from './decoded.js';
 import { openDialog } from './dialog.js';
 import { h, patch } from './dom.js';
 import { count, shorten } from './format.js';
@@ -8,7 +9,6 @@ import { href, link, navigate, reload } from './page.js';
 import { emptyState, listing } from './parts.js';
 import { timeCell } from './record.js';
 import { redriveOne } from './redrive.js';
-import { decode, preview } from './value.js';
 import { button, field, form, notice } from './widgets.js';
 
 /** @import { Page } from './page.js' */
@@ -59,7 +59,7 @@ function columnsOf(page, queue, topic) {
     !['in-flight', 'dying'].includes(job.state) && button(areLetters ? 'Discard' : 'Cancel', () => cancel(queue.name, topic, job), 'small'));
   return [
     { title: 'Position', cell: (job) => link('topic', { name: topic, partition: job.partition, at: job.offset, order: 'oldest' }, `${job.partition} / ${count(job.offset)}`) },
-    { title: 'Key', minor: true, cell: (job) => h('code', {}, preview(decode(job.key, job.keyBase64), '')) },
+    { title: 'Key', minor: true, cell: (job) => h('code', {}, previewOf(job, 'key', '')) },
     { title: 'Value', cell: valueOf },
     { title: 'Failures', numeric: true, minor: true, cell: (job) => count(job.failures) },
     areLetters ? { title: 'Error', cell: (job) => h('bdi', {}, shorten(job.error ?? '', 300)) } : { title: 'State', cell: (job) => [job.state, job.due && h('div', { class: 'muted' }, 'due ', timeCell(job.due))] },
@@ -69,7 +69,7 @@ function columnsOf(page, queue, topic) {
 
 /** @param {Job} job */
 function valueOf(job) {
-  return h('code', {}, preview(decode(job.value, job.valueBase64), 'none'));
+  return h('code', {}, previewOf(job, 'value', 'none'));
 }
 
 /**

@@ -1,6 +1,7 @@
 // A topic's messages: the form that selects them, and their download.
 
 import { path, persist, urlOf } from './api.js';
+import { undecodedNotice } from './decoded.js';
 import { h, patch, show } from './dom.js';
 import { Feed } from './feed.js';
 import { bytes, shorten } from './format.js';
@@ -70,7 +71,7 @@ function queryOf(page, topic) {
   const [text, key, header, partition, at, order] = ['text', 'key', 'header', 'partition', 'at', 'order'].map((name) => page.parameter(name));
   const start = parseStart(at ?? '');
   if (start.offset && !partition && topic.partitions.length > 1) throw new Error('Each partition has its own offsets, so choose a partition too');
-  return { text, key, header, partition, ...start, direction: order === 'oldest' ? 'forward' : 'backward' };
+  return { text, key, header, field: page.parameter('field'), partition, ...start, direction: order === 'oldest' ? 'forward' : 'backward' };
 }
 
 /**
@@ -83,6 +84,7 @@ function searchForm(page, topic) {
   const fields = {
     text: input('text', 'In key, value or headers', 'search'),
     key: input('key', 'Exactly'),
+    field: input('field', 'path.name=value'),
     header: input('header', 'name=value'),
     partition: input('partition', 'All', 'number'),
     at: input('at', 'Offset or time'),
@@ -108,6 +110,7 @@ function searchForm(page, topic) {
     submit,
     field('Text', fields.text),
     field('Key', fields.key),
+    field('Field', fields.field),
     field('Header', fields.header),
     field('Partition', fields.partition),
     field('Jump to', fields.at),
@@ -135,6 +138,7 @@ async function download(page, topic, query, status) {
   /** @type {Blob[]} */
   const parts = [];
   let [size, total, remaining] = [0, 0, Infinity];
+  let undecoded = false;
   try {
     while (remaining > 0 && size < maxDownloadBytes) {
       patch(status, progress(`Downloading: ${bytes(size)}`, total ? 1 - remaining / total : undefined, () => cancel.abort()));
@@ -143,6 +147,7 @@ async function download(page, topic, query, status) {
       let part = await response.blob();
       if (isBefore) part = new Blob((await part.text()).split(/(?<=\n)/).reverse());
       parts.splice(isBefore ? 0 : parts.length, 0, part);
+      undecoded ||= response.headers.has('Undecoded');
       remaining = Number(response.headers.get('Remaining'));
       [size, total] = [size + part.size, Math.max(total, remaining)];
       next = { ...next, offset: '', time: '', after: response.headers.get('Cursor') };
@@ -150,6 +155,7 @@ async function download(page, topic, query, status) {
     save(parts, `${shorten(topic, 200)}.jsonl`);
     const rest = ['Narrow the search, or run ', h('code', {}, `stela topic export ${topic} ${topic}.jsonl`)];
     show(status, remaining > 0 && notice('warn', `The download has only ${bytes(size)} of the messages.`, rest));
+    if (undecoded) status.append(undecodedNotice('The download lacks those matches.'));
   } catch (error) {
     show(status, !signal.aborted && errorNotice(error));
   }

@@ -1,6 +1,7 @@
 // One record as a row that opens to its contents.
 
 import { get, path } from './api.js';
+import { decodedParts, previewOf } from './decoded.js';
 import { h, show } from './dom.js';
 import { count, localTime, shorten } from './format.js';
 import { link } from './page.js';
@@ -64,8 +65,8 @@ export function recordRow(page, topic, record) {
   return expandable([
     timeCell(record.time),
     h('span', { class: 'position', title: 'Partition and offset' }, `${record.partition} / ${count(record.offset)}`),
-    h('span', { class: 'key' }, preview(decode(record.key, record.keyBase64), '')),
-    h('span', { class: 'preview' }, transactionBadge(record), preview(decode(record.value, record.valueBase64), 'tombstone')),
+    h('span', { class: 'key' }, previewOf(record, 'key', '')),
+    h('span', { class: 'preview' }, transactionBadge(record), previewOf(record, 'value', 'tombstone')),
   ], () => storedContents(page, topic, record));
 }
 
@@ -80,7 +81,7 @@ export async function storedContents(page, topic, record) {
   /** @type {{ records: StoredRecord[] }} */
   const { records: [whole] } = record.clippedFrom ? await get(path`/topics/${topic}/records`, { partition, offset, limit: 1 }, page.signal) : { records: [record] };
   if (whole?.offset !== offset) throw new Error('Retention or compaction has removed this record');
-  return contents(whole, link('topic', { name: topic, partition, at: offset, order: 'oldest' }, 'Link to this record'));
+  return [...decodedParts(whole), ...contents(whole, link('topic', { name: topic, partition, at: offset, order: 'oldest' }, 'Link to this record'))];
 }
 
 /**

@@ -1,12 +1,12 @@
 // The story of one key or correlation id across all topics, as a timeline with causes.
 
 import { get, persist } from './api.js';
+import { previewOf } from './decoded.js';
 import { h, patch, show } from './dom.js';
 import { count, duration, localTime, plural, shorten } from './format.js';
 import { href, link, navigate } from './page.js';
 import { emptyState, progress } from './parts.js';
 import { expandable, headerOf, storedContents, transactionBadge } from './record.js';
-import { decode, preview } from './value.js';
 import { button, field, form, notice } from './widgets.js';
 
 /** @import { Page } from './page.js' */
@@ -85,7 +85,7 @@ function stepOf(page, record) {
   const summary = [
     h('b', {}, title),
     h('span', { class: 'topic' }, shorten(record.topic, 60)),
-    h('span', { class: 'preview' }, transactionBadge(record), preview(decode(record.value, record.valueBase64), 'tombstone')),
+    h('span', { class: 'preview' }, transactionBadge(record), previewOf(record, 'value', 'tombstone')),
   ];
   return { record, title, at: Date.parse(record.time ?? '') || 0, row: expandable(summary, () => storedContents(page, record.topic, record)) };
 }

@@ -3,6 +3,7 @@
 import { path, persist, urlOf } from './api.js';
 import { h, show } from './dom.js';
 import { shorten } from './format.js';
+import { decodedParts, decodeEvent } from './decoded.js';
 import { link } from './page.js';
 import { emptyState } from './parts.js';
 import { contents, expandable, timeCell } from './record.js';
@@ -104,7 +105,10 @@ function eventRow({ data, data_base64: valueBase64, ...attributes }) {
     h('span', { class: 'position' }, `version ${attributes.sequence}`),
     h('span', { class: 'key' }, shorten(attributes.type ?? '')),
     h('span', { class: 'preview' }, preview(decode(value, valueBase64), 'no data')),
-  ], () => contents({ value: value ?? '', valueBase64, headers }));
+  ], async () => [
+    ...decodedParts({ valueDecoded: await decodeEvent(valueBase64, attributes.offset) }),
+    ...contents({ value: value ?? '', valueBase64, headers }),
+  ]);
   row.dataset.version = attributes.sequence;
   return row;
 }

@@ -81,12 +81,22 @@ export interface Header {
   valueBase64?: string;
 }
 
+/** A key or value that names a schema. It has either a text or an error. */
+export interface Decoded {
+  schemaId: number;
+  format?: 'AVRO' | 'PROTOBUF' | 'JSON';
+  text?: string;
+  error?: string;
+}
+
 /** What a record has, apart from its position. */
 export interface Contents {
   key?: string | null;
   keyBase64?: string;
   value?: string | null;
   valueBase64?: string;
+  keyDecoded?: Decoded;
+  valueDecoded?: Decoded;
   headers: Header[];
 }
 
@@ -104,6 +114,7 @@ export interface RecordsPage {
   next: string;
   scanned: number;
   remaining: number;
+  undecoded?: string;
 }
 
 export interface StoryRecord extends StoredRecord {

@@ -53,8 +53,9 @@ export function preview(value, absent) {
  * Returns a whole value with its kind and size.
  * @param {string} label
  * @param {string | Uint8Array<ArrayBuffer>} value
+ * @param {string} [origin] replaces the kind and size
  */
-export function viewer(label, value) {
+export function viewer(label, value, origin) {
   const data = typeof value === 'string' ? new TextEncoder().encode(value) : value;
   const text = typeof value === 'string' && !binaryOf(value) ? value : null;
   const json = text !== null && isJSON(text);
@@ -78,7 +79,7 @@ export function viewer(label, value) {
     'div',
     { class: 'row' },
     h('h3', {}, label),
-    h('small', { class: 'grow' }, `${kind}, ${bytes(data.length)}`),
+    h('small', { class: 'grow' }, origin ?? `${kind}, ${bytes(data.length)}`),
     showAll,
     button('Save', () => save([data], `${label.toLowerCase()}.${json ? 'json' : text === null ? 'bin' : 'txt'}`), 'small'),
   );

@@ -1,0 +1,150 @@
+package schemas
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+)
+
+// These bound one schema together with its references and its list of subjects.
+const (
+	maxSchemaBytes = 2 << 20
+	maxReferences  = 100
+)
+
+var (
+	errUnknown = errors.New("the schema registry does not have it, or hides it from this login")
+	// errUnavailable starts the errors that any other id would get too.
+	errUnavailable = errors.New("the schema registry")
+)
+
+// A schema is the result of a lookup. It never changes.
+type schema struct {
+	format   string
+	subjects []string
+	decode   Decoder
+	invalid  error // why decode is nil; it may quote the schema, so the permission rule covers it
+	bytes    int   // of the registry's responses
+}
+
+type reference struct {
+	Name, Subject string
+	Version       int
+}
+
+type schemaResponse struct {
+	Schema, SchemaType string
+	References         []reference
+}
+
+// A download collects one schema and its references.
+type download struct {
+	registry *Registry
+	bytes    int
+	seen     map[reference]bool
+	sources  []Source
+}
+
+func (r *Registry) fetch(id int32) (*schema, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, lookupTimeout)
+	defer cancel()
+	d := download{registry: r, seen: map[reference]bool{}}
+	var root schemaResponse
+	if err := d.get(ctx, fmt.Sprintf("/schemas/ids/%d", id), &root); err != nil {
+		return nil, err
+	}
+	var versions []reference
+	if err := d.get(ctx, fmt.Sprintf("/schemas/ids/%d/versions?deleted=true", id), &versions); errors.Is(err, errUnavailable) {
+		return nil, err // After other errors the schema has no subjects, which grants nothing.
+	}
+	s := &schema{format: cmp.Or(root.SchemaType, "AVRO")}
+	for _, version := range versions {
+		s.subjects = append(s.subjects, version.Subject)
+	}
+	if s.format == "JSON" {
+		root.References = nil // JSON describes itself.
+	}
+	if s.invalid = d.add(ctx, fmt.Sprint("schema-", id), root); errors.Is(s.invalid, errUnavailable) {
+		return nil, s.invalid
+	}
+	if s.bytes = d.bytes; s.invalid == nil {
+		s.decode, s.invalid = r.config.Compile(s.format, d.sources)
+	}
+	return s, nil
+}
+
+// add appends a schema to the sources, after its references.
+func (d *download) add(ctx context.Context, name string, response schemaResponse) error {
+	for _, to := range response.References {
+		if d.seen[to] {
+			continue
+		}
+		if d.seen[to] = true; len(d.seen) > maxReferences {
+			return fmt.Errorf("it has more than %d references", maxReferences)
+		}
+		var referenced schemaResponse
+		err := d.get(ctx, fmt.Sprintf("/subjects/%s/versions/%d?deleted=true", url.PathEscape(to.Subject), to.Version), &referenced)
+		if errors.Is(err, errUnavailable) {
+			return err // All users see this error, so it must not name the subject.
+		} else if err != nil {
+			return fmt.Errorf("reference %q: %w", to.Subject, err)
+		}
+		if err := d.add(ctx, to.Name, referenced); err != nil {
+			return err
+		}
+	}
+	d.sources = append(d.sources, Source{Name: name, Text: response.Schema})
+	return nil
+}
+
+func (d *download) get(ctx context.Context, path string, into any) error {
+	config := d.registry.config
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(config.URL, "/")+path, nil)
+	if err != nil {
+		return unreachable(err)
+	}
+	request.Header.Set("Accept", "application/vnd.schemaregistry.v1+json, application/json")
+	if config.Authorization != nil {
+		authorization, err := config.Authorization()
+		if err != nil {
+			return fmt.Errorf("%w needs a login: %w", errUnavailable, err)
+		}
+		request.Header.Set("Authorization", authorization)
+	}
+	// A transport follows no redirects, so the login goes only to the configured address.
+	response, err := config.Transport.RoundTrip(request)
+	if err != nil {
+		return unreachable(err)
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, int64(maxSchemaBytes-d.bytes+1)))
+	d.bytes += len(body)
+	switch status := response.StatusCode; {
+	case err != nil:
+		return unreachable(err)
+	case status == http.StatusNotFound, status == http.StatusForbidden:
+		return errUnknown
+	case status == http.StatusUnauthorized:
+		return fmt.Errorf("%w rejects the login; check --schema-registry-user and its password, or the token", errUnavailable)
+	case status != http.StatusOK:
+		return fmt.Errorf("%w responds with status %d; check --schema-registry and the registry's log", errUnavailable, status)
+	case d.bytes > maxSchemaBytes:
+		return fmt.Errorf("it is larger than %d MiB", maxSchemaBytes>>20)
+	case json.Unmarshal(body, into) != nil:
+		return fmt.Errorf("%w does not respond with a schema; check --schema-registry", errUnavailable)
+	}
+	return nil
+}
+
+func unreachable(err error) error {
+	if errors.Is(err, context.DeadlineExceeded) {
+		return fmt.Errorf("%w did not respond within %s", errUnavailable, lookupTimeout)
+	}
+	return fmt.Errorf("%w cannot be reached: %w", errUnavailable, err)
+}

@@ -1,0 +1,220 @@
+package formats
+
+import (
+	"cmp"
+	"encoding/binary"
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/twmb/avro"
+
+	"github.com/stela-db/stela/internal/schemas"
+)
+
+// compileAvro parses schemas with the library, but reads the data itself. The library builds a whole
+// value in memory, and in nested arrays or records of nulls, a few bytes can stand for gigabytes.
+func compileAvro(sources []schemas.Source) (converter, error) {
+	var cache avro.SchemaCache
+	var root *avro.SchemaNode
+	names := avroNames{}
+	for _, source := range sources {
+		// Registries accept names that the specification does not, such as those with dashes.
+		schema, err := cache.Parse(source.Text, avro.WithLaxNames(func(string) error { return nil }))
+		if err != nil {
+			return nil, err
+		}
+		root = schema.Root()
+		names.link(root, "")
+	}
+	if root.Type == "bytes" && root.LogicalType == "" {
+		return (*writer).binary, nil // Confluent's serializers write these without a length.
+	}
+	return func(w *writer, data []byte) {
+		r := avroReader{writer: w, data: data}
+		if r.value(root); r.ok() && len(r.data) > 0 {
+			r.mismatch("%d bytes are left over", len(r.data))
+		}
+	}, nil
+}
+
+// avroNames has the named types by their full names.
+type avroNames map[string]*avro.SchemaNode
+
+// link replaces each reference with its definition, which may form cycles, and removes invalid logical types.
+func (names avroNames) link(node *avro.SchemaNode, namespace string) {
+	if node.LogicalType != "" && !node.OkLogicalType() {
+		node.LogicalType = ""
+	}
+	switch node.Type {
+	case "null", "boolean", "int", "long", "float", "double", "bytes", "string":
+	case "record", "error", "enum", "fixed":
+		name := fullName(node.Namespace, node.Name)
+		names[name] = node
+		for i := range node.Fields {
+			names.link(&node.Fields[i].Type, name[:strings.LastIndexByte(name, '.')])
+		}
+	case "array":
+		names.link(node.Items, namespace)
+	case "map":
+		names.link(node.Values, namespace)
+	case "union":
+		for i := range node.Branches {
+			names.link(&node.Branches[i], namespace)
+		}
+	default:
+		*node = *cmp.Or(names[fullName(namespace, node.Type)], names[fullName("", node.Type)], node)
+	}
+}
+
+// fullName returns a name with at least one dot.
+func fullName(namespace, name string) string {
+	if strings.Contains(name, ".") {
+		return name
+	}
+	return namespace + "." + name
+}
+
+// An avroReader converts Avro's binary encoding. After an error, its methods return zeros.
+type avroReader struct {
+	*writer
+	data []byte // not yet read
+}
+
+func (r *avroReader) long() int64 {
+	n, size := binary.Varint(r.data)
+	if size <= 0 {
+		r.mismatch("a number is incomplete or too long")
+		return 0
+	}
+	r.data = r.data[size:]
+	return n
+}
+
+func (r *avroReader) take(n int64) []byte {
+	if n < 0 || n > int64(len(r.data)) {
+		r.mismatch("a value needs %d bytes, and %d are left", n, len(r.data))
+		return make([]byte, 16) // enough for any type of a fixed size that is interpreted
+	}
+	taken := r.data[:n]
+	r.data = r.data[n:]
+	return taken
+}
+
+func (r *avroReader) choice(choices int) (int64, bool) {
+	i := r.long()
+	if i < 0 || i >= int64(choices) {
+		r.mismatch("a union or enum has no alternative %d", i)
+	}
+	return i, r.ok()
+}
+
+func (r *avroReader) value(node *avro.SchemaNode) {
+	switch node.Type {
+	case "null":
+		r.raw("null")
+	case "boolean":
+		r.raw(strconv.FormatBool(r.take(1)[0] == 1))
+	case "int", "long":
+		r.integer(node.LogicalType, r.long())
+	case "float":
+		r.float(float64(math.Float32frombits(binary.LittleEndian.Uint32(r.take(4)))), 32)
+	case "double":
+		r.float(math.Float64frombits(binary.LittleEndian.Uint64(r.take(8))), 64)
+	case "string":
+		r.quoted(string(r.take(r.long())))
+	case "bytes":
+		r.bytes(node, r.take(r.long()))
+	case "fixed":
+		r.bytes(node, r.take(int64(node.Size)))
+	case "enum":
+		if i, ok := r.choice(len(node.Symbols)); ok {
+			r.quoted(node.Symbols[i])
+		}
+	case "union":
+		if i, ok := r.choice(len(node.Branches)); ok {
+			r.value(&node.Branches[i])
+		}
+	case "array":
+		r.blocks("[", "]", node.Items, r.item)
+	case "map":
+		r.blocks("{", "}", node.Values, func() { r.member(string(r.take(r.long()))) })
+	case "record", "error":
+		r.begin("{")
+		for i := 0; i < len(node.Fields) && r.ok(); i++ {
+			r.member(node.Fields[i].Name)
+			r.value(&node.Fields[i].Type)
+		}
+		r.end("}")
+	default:
+		r.fail(fmt.Errorf("it uses the type %q before its definition", node.Type))
+	}
+}
+
+// blocks converts an array or a map, and calls start before each element.
+func (r *avroReader) blocks(opening, closing string, element *avro.SchemaNode, start func()) {
+	r.begin(opening)
+	for count := r.long(); count != 0 && r.ok(); count = r.long() {
+		if count < 0 {
+			count = -count
+			r.long() // the size of the block
+		}
+		for ; count != 0 && r.ok(); count-- {
+			start()
+			r.value(element)
+		}
+	}
+	r.end(closing)
+}
+
+func (r *avroReader) bytes(node *avro.SchemaNode, b []byte) {
+	switch node.LogicalType {
+	case "decimal":
+		r.decimal(b, node.Scale)
+	case "big-decimal":
+		inner := avroReader{writer: r.writer, data: b}
+		r.decimal(inner.take(inner.long()), int(int32(inner.long())))
+	case "uuid":
+		r.quoted(fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:]))
+	case "duration":
+		part := binary.LittleEndian.Uint32
+		r.raw(fmt.Sprintf(`{"months":%d,"days":%d,"milliseconds":%d}`, part(b), part(b[4:]), part(b[8:])))
+	default:
+		r.binary(b)
+	}
+}
+
+const (
+	clockLayout   = "15:04:05.999999999"
+	localLayout   = time.DateOnly + "T" + clockLayout
+	secondsPerDay = 24 * 60 * 60
+)
+
+// avroTimes are the logical types that count fractions of a second.
+var avroTimes = map[string]struct {
+	perSecond int64
+	layout    string
+}{
+	"time-millis": {1e3, clockLayout}, "time-micros": {1e6, clockLayout},
+	"timestamp-millis": {1e3, time.RFC3339Nano}, "timestamp-micros": {1e6, time.RFC3339Nano}, "timestamp-nanos": {1e9, time.RFC3339Nano},
+	"local-timestamp-millis": {1e3, localLayout}, "local-timestamp-micros": {1e6, localLayout}, "local-timestamp-nanos": {1e9, localLayout},
+}
+
+// integer writes a number, or the time for which it stands. A time outside its range stays a number.
+func (r *avroReader) integer(logical string, n int64) {
+	var at time.Time
+	kind, isTime := avroTimes[logical]
+	if isTime {
+		at = time.Unix(n/kind.perSecond, n%kind.perSecond*(1e9/kind.perSecond)).UTC()
+		isTime = kind.layout != clockLayout || n >= 0 && at.Unix() < secondsPerDay
+	} else if logical == "date" {
+		at, kind.layout, isTime = time.Unix(n*secondsPerDay, 0).UTC(), time.DateOnly, n == int64(int32(n))
+	}
+	if isTime && at.Year() >= 0 && at.Year() <= 9999 {
+		r.quoted(at.Format(kind.layout))
+	} else {
+		r.text = strconv.AppendInt(r.text, n, 10)
+	}
+}

@@ -1,0 +1,133 @@
+package formats
+
+import (
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math"
+	"runtime"
+	"strings"
+	"testing"
+
+	"google.golang.org/protobuf/encoding/protowire"
+
+	"github.com/stela-db/stela/internal/schemas"
+)
+
+const (
+	avroList  = `{"type":"record","name":"a.L","fields":[{"name":"next","type":["null","L"]}]}`
+	avroNulls = `{"type":"array","items":{"type":"array","items":"null"}}`
+	protoMaps = `syntax = "proto3"; message M { map<int32, bool> m = 1; repeated ABEntry a_b = 2;
+		message ABEntry { option map_entry = true; string key = 1; int32 value = 2; } }`
+	protoTree = `syntax = "proto2"; import "google/protobuf/any.proto"; import "google/protobuf/struct.proto";
+		import "google/protobuf/wrappers.proto"; import "confluent/type/decimal.proto"; import "confluent/meta.proto";
+		message T { repeated T t = 1; optional google.protobuf.Any any = 2; optional group G = 3 { repeated int32 n = 1; }
+			optional confluent.type.Decimal d = 4 [(confluent.field_meta) = {doc: "x"}];
+			optional google.protobuf.Int64Value i = 5; optional google.protobuf.Value v = 6; }`
+)
+
+func long(n int64) string { return string(binary.AppendVarint(nil, n)) }
+
+func field(number protowire.Number, content string) string {
+	return string(protowire.AppendString(protowire.AppendTag(nil, number, protowire.BytesType), content))
+}
+
+func nest(times int, text string, wrap func(int, string) string) string {
+	for i := range times {
+		text = wrap(i, text)
+	}
+	return text
+}
+
+// compile takes schemas that are separated by vertical bars.
+func compile(t testing.TB, format, texts string) schemas.Decoder {
+	t.Helper()
+	var sources []schemas.Source
+	for i, text := range strings.Split(texts, "|") {
+		sources = append(sources, schemas.Source{Name: fmt.Sprint(i), Text: text})
+	}
+	decode, err := Compile(format, sources)
+	if err != nil {
+		t.Fatalf("%.200s: %v", texts, err)
+	}
+	return decode
+}
+
+var examples = []struct{ format, schema, data, want string }{
+	{"AVRO", avroList, "\x02\x00", `{"next":{"next":null}}`},
+	{"AVRO", avroList + `|{"type":"record","name":"b.R","fields":[{"name":"x-y","type":"a.L"},{"name":"z","type":"a.L"}]}`, "\x00\x02\x00", `{"x-y":{"next":null},"z":{"next":{"next":null}}}`},
+	{"AVRO", `{"type":"map","values":"string"}`, "\x01\x0a\x02{\x04\x1b\"\x00", `{"{":"\u001b\""}`},
+	{"AVRO", `"bytes"`, "\xff", `"/w=="`},
+	{"AVRO", `{"type":"bytes","logicalType":"decimal","precision":5,"scale":3}`, "\x02\xfb", `-0.005`},
+	{"AVRO", `{"type":"bytes","logicalType":"big-decimal"}`, "\x06\x02\x0f\x02", `1.5`},
+	{"AVRO", `{"type":"long","logicalType":"timestamp-nanos"}`, long(-1), `"1969-12-31T23:59:59.999999999Z"`},
+	{"AVRO", `{"type":"long","logicalType":"timestamp-millis"}`, long(math.MaxInt64), `9223372036854775807`},
+	{"AVRO", `{"type":"fixed","name":"U","size":16,"logicalType":"uuid"}`, "0123456789abcdef", `"30313233-3435-3637-3839-616263646566"`},
+	{"AVRO", `{"type":"fixed","name":"U","size":1,"logicalType":"uuid"}`, "\xff", `"/w=="`},
+	{"AVRO", `{"type":"fixed","name":"D","size":12,"logicalType":"duration"}`, "\x01\x00\x00\x00\x02\x00\x00\x00\x03\x00\x00\x00", `{"months":1,"days":2,"milliseconds":3}`},
+	{"PROTOBUF", protoTree, "\x00\x1b\x08\x07\x1c\x78\x01", `{"t":[],"g":{"n":[7]},"@unknown":"eAE="}`},
+	{"PROTOBUF", protoTree, "\x00" + field(4, field(1, "\x0f")+"\x18\x01") + field(5, "\x08\x02") + field(6, field(3, "x")), `{"t":[],"d":1.5,"i":2,"v":"x"}`},
+	{"PROTOBUF", protoTree, "\x00" + field(2, field(1, "x/Other")), `{"t":[],"any":{"type_url":"x/Other","value":""}}`},
+	{"PROTOBUF", protoMaps, "\x00" + field(1, "\x08\x02") + field(1, "\x08\x01") + field(2, field(1, "k")), `{"m":{"1":false,"2":false},"a_b":{"k":0}}`},
+	{"PROTOBUF", protoMaps, long(2) + long(0) + long(0), `{"key":"","value":0}`},
+	{"PROTOBUF", protoMaps, long(2) + long(0) + long(1), `{"key":"","value":0}`},
+	{"JSON", `{}`, "{ \"a\":\n1e400 }", `{"a":1e400}`},
+}
+
+func TestExamples(t *testing.T) {
+	for _, e := range examples {
+		if text, _, err := compile(t, e.format, e.schema)([]byte(e.data)); string(text) != e.want {
+			t.Errorf("got %s, %v; want %s", text, err, e.want)
+		}
+	}
+}
+
+func TestHostileData(t *testing.T) {
+	doubling := nest(40, `{"type":"record","name":"R0","fields":[]}`, func(i int, inner string) string {
+		return fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a","type":%s},{"name":"b","type":"R%d"}]}`, i+1, inner, i)
+	})
+	for name, test := range map[string]struct {
+		format, schema, data string
+		want                 error
+	}{
+		"huge count":     {"AVRO", avroNulls, long(1) + long(math.MaxInt64), errTooLarge},
+		"least count":    {"AVRO", avroNulls, long(1) + long(math.MinInt64) + long(0), errTooLarge},
+		"many counts":    {"AVRO", avroNulls, long(1e5) + strings.Repeat(long(4000)+long(0), 1e5), errTooLarge},
+		"huge string":    {"AVRO", `"string"`, long(1 << 40), errMismatch},
+		"huge scale":     {"AVRO", `{"type":"bytes","logicalType":"big-decimal"}`, long(6) + long(0) + long(math.MaxInt32), errTooLarge},
+		"doubling":       {"AVRO", doubling, "", errTooLarge},
+		"long list":      {"AVRO", avroList, strings.Repeat("\x02", 1e6), errTooDeep},
+		"left over":      {"AVRO", `"int"`, "\x00\x00", errMismatch},
+		"many indexes":   {"PROTOBUF", protoTree, long(math.MaxInt64) + "\x00\x00\x00", errMismatch},
+		"negative index": {"PROTOBUF", protoTree, long(-1), errMismatch},
+		"many messages":  {"PROTOBUF", protoTree, "\x00" + strings.Repeat(field(1, ""), 1e6), errTooLarge},
+		"deep messages":  {"PROTOBUF", protoTree, "\x00" + nest(500, "", func(_ int, s string) string { return field(1, s) }), errTooDeep},
+		"deep any":       {"PROTOBUF", protoTree, "\x00" + nest(500, "", func(_ int, s string) string { return field(2, field(1, "x/T")+field(2, s)) }), errTooDeep},
+		"deep groups":    {"PROTOBUF", protoTree, "\x00" + strings.Repeat("\x7b", 1e6), errMismatch},
+		"deep JSON":      {"JSON", `{}`, strings.Repeat("[", 1e6), errMismatch},
+	} {
+		var before, after runtime.MemStats
+		decode := compile(t, test.format, test.schema)
+		runtime.ReadMemStats(&before)
+		_, _, err := decode([]byte(test.data))
+		runtime.ReadMemStats(&after)
+		if allocated := after.TotalAlloc - before.TotalAlloc; !errors.Is(err, test.want) || allocated > 64<<20 {
+			t.Errorf("%s: %v after allocating %d bytes, want %v", name, err, allocated, test.want)
+		}
+	}
+}
+
+func FuzzDecode(f *testing.F) {
+	var decoders []schemas.Decoder
+	for i, e := range examples {
+		decoders = append(decoders, compile(f, e.format, e.schema))
+		f.Add(uint8(i), []byte(e.data))
+	}
+	f.Fuzz(func(t *testing.T, which uint8, data []byte) {
+		text, _, err := decoders[int(which)%len(decoders)](data)
+		if !json.Valid(text) && !errors.Is(err, errMismatch) && !errors.Is(err, errTooDeep) && !errors.Is(err, errTooLarge) {
+			t.Errorf("%q, %v", text, err)
+		}
+	})
+}

@@ -1,0 +1,68 @@
+// Package schemas decodes keys and values in Confluent's wire format to JSON: a zero byte, the id of a
+// schema in a registry, and the data.
+//
+// A Registry fetches schemas in the background and caches them. A Session decodes for one reader. It
+// applies the permission rule, and waits for the registry only in Await, so that a caller can decode
+// while it holds a lock.
+//
+// The decoders are in the package formats and arrive through Config.Compile, so a program that embeds a
+// node does not link their libraries.
+package schemas
+
+import (
+	"encoding/binary"
+	"strings"
+)
+
+// A Source is the text of a schema.
+type Source struct {
+	Name string // by which other schemas refer to this one
+	Text string
+}
+
+// A Compiler returns the decoder of a schema whose format is AVRO, PROTOBUF or JSON. Each source follows
+// those to which it refers, so the schema itself is the last one.
+type Compiler func(format string, sources []Source) (Decoder, error)
+
+// A Decoder converts the bytes after a schema's id to JSON. It is safe for concurrent use. Even after an
+// error, work is the number of bytes that it has read and written.
+type Decoder func(data []byte) (text []byte, work int, err error)
+
+// Decoded is the result for one key or value. It has either Text or Error.
+type Decoded struct {
+	SchemaID int32
+	Format   string
+	Text     string // JSON
+	Error    string
+}
+
+const headerBytes = 5
+
+// ID returns the id of the schema that a key or value names, if it names one. Ids start at 1, so a small
+// number in eight bytes, which is a common key, names none.
+func ID(data []byte) (int32, bool) {
+	if len(data) < headerBytes || data[0] != 0 {
+		return 0, false
+	}
+	id := int32(binary.BigEndian.Uint32(data[1:]))
+	return id, id > 0
+}
+
+// registryTopic is where registries keep all schemas.
+const registryTopic = "_schemas"
+
+// mayUse is the permission rule: a reader may use a schema if it may read a topic to which the schema
+// belongs. Otherwise a user could learn any schema through the node's login, by writing the schema's id
+// to a topic of their own.
+func mayUse(subjects []string, mayRead func(topic string) bool) bool {
+	for _, subject := range subjects {
+		// A subject is TOPIC-key, TOPIC-value, TOPIC-RECORD or RECORD, and a record's name has no dash.
+		if i := strings.LastIndexByte(subject, '-'); i > 0 {
+			subject = subject[:i]
+		}
+		if mayRead(subject) {
+			return true
+		}
+	}
+	return mayRead(registryTopic)
+}
