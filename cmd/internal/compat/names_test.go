@@ -60,7 +60,7 @@ func namesOf(t *testing.T, tree, programs string) []string {
 		names = append(names, "config "+key.Name)
 	}
 	names = append(names, literals(t, tree, "services", "route", regexp.MustCompile(`Handle\(http\.Method(\w+), "([^"]+)"`))...)
-	for _, folder := range []string{"server", "services", "internal/metrics"} {
+	for _, folder := range []string{"server", "services", "internal/metrics", "internal/schemas"} {
 		names = append(names, literals(t, tree, folder, "metric", regexp.MustCompile(`"((?:stela|kafka|shop)_[a-z0-9_]+)"`))...)
 	}
 	names = append(names, routes(t, filepath.Join(tree, "server/gateway/openapi.yaml"))...)

@@ -118,6 +118,17 @@ func TestHostileData(t *testing.T) {
 	}
 }
 
+func TestRejectedProtobufSchemas(t *testing.T) {
+	for schema, want := range map[string]string{
+		"option (x) = " + strings.Repeat(`{ b: "}" /* } */ a `, 200): "levels deep",
+		`import "formats.go";`: "no reference is named",
+	} {
+		if _, err := Compile("PROTOBUF", []schemas.Source{{Name: "s", Text: schema}}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%.40s: %v, want %s", schema, err, want)
+		}
+	}
+}
+
 func FuzzDecode(f *testing.F) {
 	var decoders []schemas.Decoder
 	for i, e := range examples {

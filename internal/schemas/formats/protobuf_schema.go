@@ -50,6 +50,9 @@ var mapEntryOption = regexp.MustCompile(`\boption\s+map_entry\s*=\s*\w+\s*;`)
 func compileProtobuf(sources []schemas.Source) (converter, error) {
 	texts := map[string]string{}
 	for _, source := range sources {
+		if isTooDeep(source.Text) {
+			return nil, fmt.Errorf("%s is nested more than %d levels deep", source.Name, maxDepth)
+		}
 		texts[source.Name] = mapEntryOption.ReplaceAllString(source.Text, "")
 	}
 	// An import never reads a file of the node.
@@ -76,6 +79,24 @@ func compileProtobuf(sources []schemas.Source) (converter, error) {
 			r.convert(message, rest)
 		}
 	}, nil
+}
+
+var commentOrString = regexp.MustCompile(`(?s)//[^\n]*|/\*.*?(?:\*/|$)|"(?:[^"\\\n]|\\.)*"?|'(?:[^'\\\n]|\\.)*'?`)
+
+// isTooDeep protects the compiler's recursion, because a stack overflow cannot be recovered.
+func isTooDeep(schema string) bool {
+	depth := 0
+	for _, c := range commentOrString.ReplaceAllString(schema, "") {
+		switch c {
+		case '{', '[', '<':
+			if depth++; depth > maxDepth {
+				return true
+			}
+		case '}', ']', '>':
+			depth = max(0, depth-1)
+		}
+	}
+	return false
 }
 
 func isCommonFile(path string) bool {
