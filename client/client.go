@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"go.opentelemetry.io/otel/trace"
 
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/spans"
 )
 
@@ -43,7 +44,8 @@ type Config struct {
 	// require Security.TLS. Default: DefaultBroker.
 	Brokers []string
 	// HTTP are the nodes' HTTP addresses, "host:port". Any node serves every stream; if one does not respond, the next
-	// one is tried. Default: DefaultHTTP.
+	// one is tried. An address may also be a proxy's URL, such as https://example.com/stela. Without Security.TLS,
+	// the system's authorities verify its certificate. Default: DefaultHTTP.
 	HTTP []string
 	// SameCluster makes HTTP calls fail with ErrOtherCluster unless the node is in the cluster of the
 	// brokers, which must be reachable for the first call. It is implied when Brokers is set and HTTP
@@ -72,15 +74,37 @@ func (c Config) Validate() error {
 		return err
 	}
 	c.Brokers = plainAddresses(c.Brokers)
-	for name, addresses := range map[string][]string{"broker": c.Brokers, "http address": c.HTTP} {
-		for _, address := range addresses {
-			if _, _, err := net.SplitHostPort(address); err != nil {
-				return fmt.Errorf("%s %q is not host:port: %w", name, address, err)
-			}
+	for _, address := range c.Brokers {
+		if _, _, err := net.SplitHostPort(address); err != nil {
+			return fmt.Errorf("broker %q is not host:port: %w", address, err)
+		}
+	}
+	for _, address := range c.HTTP {
+		if err := c.checkHTTPAddress(address); err != nil {
+			return err
 		}
 	}
 	return c.Security.validate(c.Brokers)
 }
+
+func (c Config) checkHTTPAddress(address string) error {
+	if !network.IsURL(address) {
+		if _, _, err := net.SplitHostPort(address); err != nil {
+			return fmt.Errorf("http address %q is not host:port: %w", address, err)
+		}
+		return nil
+	}
+	switch scheme, _, _, err := network.SplitURL(address); {
+	case err != nil:
+		return fmt.Errorf("invalid http address; %w", err)
+	case scheme == "http" && c.Security.TLS != nil:
+		return fmt.Errorf("http address %q would bypass the certificates; use https://", address)
+	}
+	return nil
+}
+
+// baseURL returns what precedes the API's paths at an address of Config.HTTP.
+func (c *Client) baseURL(address string) string { return network.BaseURL(c.scheme, address) }
 
 // checkListenerNames rejects an address that asks for TLS if the connection would be in plaintext.
 func (c Config) checkListenerNames() error {

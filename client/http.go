@@ -141,6 +141,8 @@ func (s *Stream) read(ctx context.Context, request ReadRequest, types ...string)
 			return all, version, nil
 		}
 		request.From += int64(len(events))
+		_, query, _ := strings.Cut(target, "?") // The link's path may have a proxy's prefix.
+		target = s.path() + "?" + query
 	}
 }
 
@@ -280,7 +282,7 @@ type requestBuilder func(ctx context.Context, base string) (*http.Request, error
 
 // send sends a request once. If cluster is not empty, only a node of that cluster serves it.
 func (c *Client) send(ctx context.Context, address, cluster string, build requestBuilder) (httpResponse, error) {
-	request, err := build(ctx, c.scheme+"://"+address)
+	request, err := build(ctx, c.baseURL(address))
 	if err != nil {
 		return httpResponse{}, err
 	}

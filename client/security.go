@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -100,7 +101,7 @@ func (c *Config) dial(ctx context.Context, network, address string) (net.Conn, e
 func (c *Config) dialTLS(ctx context.Context, protocol, address string) (net.Conn, error) {
 	return network.DialTLS(ctx, address, func(ctx context.Context, address string) (net.Conn, error) {
 		return c.Dial(ctx, protocol, address)
-	}, c.Security.TLS)
+	}, cmp.Or(c.Security.TLS, &tls.Config{MinVersion: tls.VersionTLS12}))
 }
 
 // KafkaOptions returns the options with which franz-go connects as this configuration says.

@@ -49,7 +49,7 @@ func (c *Client) openEventSource(ctx context.Context, address, target, lastID st
 		}
 		own.CloseIdleConnections()
 	}
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.scheme+"://"+address+target, nil)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, c.baseURL(address)+target, nil)
 	if err != nil {
 		s.close()
 		return nil, finalError{err}

@@ -13,7 +13,8 @@ import (
 )
 
 // A Cursor is a position among the events of one topic. It is opaque text that may be stored, and
-// every node of the cluster accepts it. The zero value is the start of the topic.
+// every node of the cluster accepts it. The zero value is the start of the topic. In a topic with
+// one partition, a position in decimal digits is also a Cursor.
 type Cursor string
 
 // CursorEnd stands for the position after the events that the topic has at the time of the call. A
@@ -80,8 +81,8 @@ type EventPage struct {
 	Events []TopicEvent
 	// Cursor is the position after these events.
 	Cursor Cursor
-	// Position is the Cursor as a number, the offset of the next event. Only reads of a topic with
-	// one partition set it.
+	// Position is that of the newest event that the read has passed, in either direction: its offset
+	// plus 1. Only reads of a topic with one partition set it.
 	Position int64
 }
 

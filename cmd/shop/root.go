@@ -19,6 +19,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/gateway"
@@ -161,7 +162,7 @@ func (g *globalFlags) callGateway(cmd *cobra.Command, call func(ctx context.Cont
 }
 
 func (g *globalFlags) callGatewayWithin(cmd *cobra.Command, limit time.Duration, call func(ctx context.Context, c *gateway.Client) error) error {
-	if _, err := services.AddressOf(g.Gateway, services.Roles()[0]); err != nil {
+	if _, err := services.AddressOf(g.Gateway, services.Roles()[0]); err != nil && !network.IsURL(g.Gateway) {
 		return command.Usage(err)
 	}
 	ctx, cancel := context.WithTimeout(cmd.Context(), limit)

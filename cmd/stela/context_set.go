@@ -12,6 +12,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/network"
 )
 
 // contextSet is both 'context add' and 'context set'.
@@ -130,7 +131,7 @@ func (c *contextSet) check(saved *command.Context) error {
 		if err != nil {
 			return err
 		}
-		if _, _, err := net.SplitHostPort(address); err != nil {
+		if _, _, err := net.SplitHostPort(address); err != nil && !network.IsURL(address) {
 			return command.Usagef("--http is %q; use host:port", text)
 		}
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/network"
 )
 
 // maxDocumentBytes bounds one response. The metrics of a node with many partitions are the largest.
@@ -42,12 +43,14 @@ func (g *globalFlags) nodeAPI() (*nodeAPI, error) {
 	return &nodeAPI{web: web, scheme: scheme, named: config.HTTP}, nil
 }
 
+func (a *nodeAPI) baseURL(address string) string { return network.BaseURL(a.scheme, address) }
+
 func (a *nodeAPI) close() { a.web.CloseIdleConnections() }
 
 // send makes a request without a body. It returns a successful response, whose body the caller closes.
 // If the node responds with an error, that is a *client.StatusError.
 func (a *nodeAPI) send(ctx context.Context, method, address, path string) (*http.Response, error) {
-	request, err := http.NewRequestWithContext(ctx, method, a.scheme+"://"+address+path, http.NoBody)
+	request, err := http.NewRequestWithContext(ctx, method, a.baseURL(address)+path, http.NoBody)
 	if err != nil {
 		return nil, err
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/network"
 )
 
 const (
@@ -54,7 +55,7 @@ func readiness(ctx context.Context, address string, security client.Security) er
 	defer cancel()
 	web, scheme := client.Config{Security: security}.HTTPClient()
 	defer web.CloseIdleConnections()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, scheme+"://"+address+"/health/ready", http.NoBody)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, network.BaseURL(scheme, address)+"/health/ready", http.NoBody)
 	if err != nil {
 		return fmt.Errorf("ask %s: %w", address, err)
 	}

@@ -103,7 +103,7 @@ func (c *topicImport) upload(ctx context.Context, cluster *transfer.Cluster, lin
 		method, path = http.MethodGet, "/v1/access?operation=delete&resource=topic:"+url.QueryEscape(c.Topic)
 	}
 	return transfer.Retry(ctx, func(ctx context.Context) (final bool, err error) {
-		request, err := http.NewRequestWithContext(ctx, method, api.scheme+"://"+api.named[attempts%len(api.named)]+path, bytes.NewReader(lines))
+		request, err := http.NewRequestWithContext(ctx, method, api.baseURL(api.named[attempts%len(api.named)])+path, bytes.NewReader(lines))
 		if attempts++; err != nil {
 			return true, err
 		}

@@ -27,6 +27,7 @@ const defaultTimeout = 30 * time.Second
 // A Client calls one HTTP server. It may be used from any goroutine.
 type Client struct {
 	address  string
+	prefix   string // of all paths, if the server is behind a proxy
 	http     *fasthttp.Client
 	security *client.Security // to log in; a pointer, so that a Client can be compared
 }
@@ -37,7 +38,7 @@ type Dial func(ctx context.Context, network, address string) (net.Conn, error)
 // dialTimeout bounds how long connecting may take.
 const dialTimeout = 3 * time.Second
 
-// NewClient returns a client of the server at address, "host:port". Its security, if there is any, is that of the log.
+// NewClient returns a client of the server at address, "host:port" or a proxy's URL. Its security, if there is any, is that of the log.
 func NewClient(address string, dial Dial, security ...client.Security) *Client {
 	if dial == nil {
 		dial = (&net.Dialer{}).DialContext
@@ -46,10 +47,17 @@ func NewClient(address string, dial Dial, security ...client.Security) *Client {
 	if len(security) > 0 {
 		login = security[0]
 	}
+	scheme, host, prefix, err := network.SplitURL(address)
+	if err == nil {
+		address = host
+	}
+	if scheme == "https" && login.TLS == nil {
+		login.TLS = &tls.Config{MinVersion: tls.VersionTLS12}
+	}
 	if login.TLS != nil {
 		dial = encrypted(dial, login.TLS)
 	}
-	return &Client{address: address, security: &login, http: &fasthttp.Client{
+	return &Client{address: address, prefix: prefix, security: &login, http: &fasthttp.Client{
 		MaxResponseBodySize:    64 << 20,
 		DisablePathNormalizing: true, // an encoded slash belongs to a segment
 		MaxIdleConnDuration:    time.Minute,
@@ -146,7 +154,7 @@ func (c *Client) do(ctx context.Context, call Call) (Response, error) {
 	if parent := spans.TraceParent(ctx); parent != "" {
 		request.Header.Set(spans.Header, parent)
 	}
-	request.SetRequestURI("http://" + c.address + call.Path)
+	request.SetRequestURI("http://" + c.address + c.prefix + call.Path)
 	for name, value := range call.Headers {
 		request.Header.Set(name, value)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +15,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/internal/network"
 )
 
 // BrokerAddress returns host:port of a broker, with brackets around an IPv6 address.
@@ -21,19 +24,22 @@ func BrokerAddress(host string, port int32) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
 
-// HTTPAddress returns host:port of a flag's value, which may also be a URL without a path.
+// HTTPAddress checks a flag's value, which is host:port or a URL. It returns host:port, unless the URL
+// says more than that and --certs do: a proxy's path, or TLS with the system's authorities.
 func (l *Login) HTTPAddress(flag, text string) (string, error) {
-	scheme, address, isURL := strings.Cut(strings.TrimSpace(text), "://")
-	if !isURL {
-		return scheme, nil
+	if text = strings.TrimSpace(text); !network.IsURL(text) {
+		return text, nil
 	}
-	switch address, scheme = strings.TrimSuffix(address, "/"), strings.ToLower(scheme); {
-	case scheme != "http" && scheme != "https" || strings.Contains(address, "/"):
-		return "", Usagef("--%s is %q; use host:port", flag, text)
-	case scheme == "https" && l.Certs == "":
-		return "", Usagef("--%s is %s, which needs TLS; name the certificates with --certs", flag, text)
+	scheme, address, prefix, err := network.SplitURL(text)
+	switch {
+	case err != nil:
+		return "", Usagef("--%s is invalid; %v", flag, err)
+	case strings.HasSuffix(prefix, "/v1") || strings.HasSuffix(prefix, "/console"):
+		return "", Usagef("--%s is %q; leave out /%s", flag, text, path.Base(prefix))
 	case scheme == "http" && l.Certs != "":
 		return "", Usagef("--%s is %s, but --certs turns on TLS; use https:// or leave out --certs", flag, text)
+	case prefix != "" || scheme == "https" && l.Certs == "":
+		return scheme + "://" + address + prefix, nil
 	}
 	return address, nil
 }

@@ -38,7 +38,12 @@ func TestHTTPAddress(t *testing.T) {
 		{"a:1", "", "a:1"},
 		{" http://a:1/", "", "a:1"},
 		{"HTTPS://[::1]:1", "certs", "[::1]:1"},
-		{"https://a:1", "", ""},
+		{"https://a:1", "", "https://a:1"},
+		{"https://a", "certs", "a:443"},
+		{"https://a/stela/", "certs", "https://a:443/stela"},
+		{"https://a/stela/console", "", ""},
+		{"https://ada:secret@a", "", ""},
+		{"ftp://a:1", "", ""},
 		{"http://a:1", "certs", ""},
 		{"http://a:1/v1", "", ""},
 	} {

@@ -11,7 +11,6 @@ import (
 	"io"
 	"log/slog"
 	"maps"
-	"net"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -21,6 +20,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/services/web"
 )
 
@@ -206,13 +206,13 @@ func (g *gatekeeper) ask(ctx context.Context, asked question, authorization, cer
 func (g *gatekeeper) askNode(ctx context.Context, node, query, authorization, certificate string) (answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	request, err := http.NewRequestWithContext(ctx, http.MethodGet, g.scheme+"://"+node+"/v1/access?"+query, http.NoBody)
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, network.BaseURL(g.scheme, node)+"/v1/access?"+query, http.NoBody)
 	if err != nil {
 		return answer{}, err
 	}
 	from := g.own
 	if authorization != "" {
-		if host, _, err := net.SplitHostPort(node); g.scheme != "https" && (err != nil || !httpserver.IsLocalHost(host)) {
+		if request.URL.Scheme != "https" && !httpserver.IsLocalHost(request.URL.Hostname()) {
 			return answer{}, httpserver.ErrClearCredentials
 		}
 		from = g.caller
