@@ -52,7 +52,7 @@ The events of one key are in order. If a node fails, the command resumes on anot
 	flags.StringArrayVar(&c.filter.Types, "type", nil, "only events of this `type`; repeat it for several")
 	flags.StringArrayVar(&c.filter.Tags, "tag", nil, "only events with this `tag`; repeat it to require several")
 	flags.StringVar(&c.filter.Prefix, "prefix", "", "only keys that start with this `text`")
-	flags.StringVar(&c.from, "from", "start", "begin at this `position`: start, end, or a version of KEY")
+	flags.StringVar(&c.from, "from", "start", "begin at this `position`: start, end, a version of KEY, or the position of an event in a topic with one partition")
 	flags.IntVarP(&c.limit, "limit", "n", 0, "exit after this number of events; 0 for no limit")
 	flags.DurationVar(&c.timeout, "timeout", responseTimeout, "how long to retry while the cluster is not responding; 0 for no limit")
 	return cmd
@@ -72,18 +72,20 @@ func (c *streamFollow) run(ctx context.Context, topic string, keys []string) err
 	if len(keys) > 0 {
 		err = c.followStream(ctx, cl.Stream(topic, keys[0]), version)
 	} else {
-		err = c.followTopic(ctx, cl, topic)
+		err = c.followTopic(ctx, cl, topic, version)
 	}
 	switch {
 	case ctx.Err() != nil || command.IsClosedOutput(err): // Ctrl-C is the normal end.
 		return nil
+	case errors.Is(err, client.ErrInvalidCursor) && len(keys) == 0 && version > 0 && c.printed == 0:
+		return command.Usagef("--from is %q, which is no position in this topic; use start, end, or a version together with KEY", c.from)
 	case errors.Is(err, client.ErrInvalidCursor):
 		return command.WithHint(err, "run the command again to follow the new topic")
 	}
 	return explainStream(err)
 }
 
-// checkFlags returns the version that --from names, or 0.
+// checkFlags returns the version or position that --from names, or 0.
 func (c *streamFollow) checkFlags(hasKey bool) (int64, error) {
 	switch {
 	case c.limit < 0:
@@ -98,8 +100,8 @@ func (c *streamFollow) checkFlags(hasKey bool) (int64, error) {
 		return 0, nil
 	}
 	version, err := strconv.ParseInt(c.from, 10, 64)
-	if err != nil || version < 0 || !hasKey {
-		return 0, command.Usagef("--from is %q; use start, end, or a version together with KEY", c.from)
+	if err != nil || version < 0 {
+		return 0, command.Usagef("--from is %q; use start, end, a version of KEY, or the position of an event", c.from)
 	}
 	return version, nil
 }
@@ -137,10 +139,12 @@ func (c *streamFollow) newestVersion(ctx context.Context, stream *client.Stream)
 	return version, err
 }
 
-func (c *streamFollow) followTopic(ctx context.Context, cl *client.Client, topic string) error {
+func (c *streamFollow) followTopic(ctx context.Context, cl *client.Client, topic string, position int64) error {
 	request := client.TopicSubscription{Filter: c.filter, Timeout: c.timeout}
 	if c.from == "end" {
 		request.After = client.CursorEnd
+	} else if position > 0 {
+		request.After = client.Cursor(strconv.FormatInt(position-1, 10))
 	}
 	for page, err := range cl.Subscribe(ctx, topic, request) {
 		if err != nil {

@@ -53,7 +53,7 @@ func TestStreamFollow(t *testing.T) {
 		{"missing", "stela topic create", 1},
 		{"missing a --from end", "stela topic create", 1},
 		{"t a --prefix b", "leave out either it or KEY", 2},
-		{"t --from 3", "a version together with KEY", 2},
+		{"t --from third", "the position of an event", 2},
 		{"t a --from -1", "use start, end", 2},
 		{"t -n -1", "--limit is -1", 2},
 		{"t --timeout -1s", "--timeout is -1s", 2},

@@ -86,6 +86,9 @@ func isLoopback(address net.Addr) bool {
 func (s *Server) checkSite(r *Request) error {
 	header := &r.HTTP.Request.Header
 	switch origin := header.Peek("Origin"); {
+	case len(origin) > 0 && string(header.Peek("Sec-Fetch-Site")) == "same-origin":
+		// A proxy may have replaced Host. Pages cannot set this header, and browsers send it only over
+		// TLS or to localhost, where a name cannot be rebound.
 	case len(origin) > 0:
 		_, host, _ := strings.Cut(string(origin), "://")
 		if host == "" || !strings.EqualFold(host, string(header.Host())) && !s.hosts.allows(host) {

@@ -38,6 +38,9 @@ func TestOriginAndHost(t *testing.T) {
 		{remote, "POST", "server", "Origin: https://other.example", "403"},
 		{login, "POST", "localhost", "Origin: https://other.example", "403"},
 		{remote, "POST", "server", "Sec-Fetch-Site: cross-site", "403"},
+		{local, "POST", "localhost", "Origin: https://other.example\r\nSec-Fetch-Site: same-origin", "200"},
+		{local, "POST", "localhost", "Origin: https://other.example\r\nSec-Fetch-Site: same-site", "403"},
+		{local, "POST", "other.example", "Origin: https://other.example\r\nSec-Fetch-Site: same-origin", "403"},
 		{remote, "GET", "server", "Sec-Fetch-Site: cross-site", "200"},
 	} {
 		bubble.Test(t, func(t *testing.T) {

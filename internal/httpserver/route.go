@@ -64,6 +64,7 @@ type Request struct {
 	server   *Server
 	body     requestBody
 	route    *Route
+	path     string    // still encoded, and without the prefix of a proxy
 	segments []string  // of the path, decoded
 	buffer   [8]string // of segments, so that few paths need an allocation
 
@@ -128,9 +129,9 @@ func (route *Route) matches(path []string) bool {
 	return true
 }
 
-// find returns the route of a request, or the problem to answer.
-func (s *Server) find(r *Request) (*Route, error) {
-	path, err := s.splitPath(r.buffer[:0], string(r.HTTP.URI().PathOriginal()))
+// match returns the route of r.path, or the problem to answer.
+func (s *Server) match(r *Request) (*Route, error) {
+	path, err := s.splitPath(r.buffer[:0], r.path)
 	if err != nil {
 		return nil, s.config.Reject(fasthttp.StatusBadRequest, err)
 	}

@@ -115,7 +115,7 @@ func (d *document) check(where string, schema, value any) error {
 		}
 	}
 	if items, ok := object["items"]; ok {
-		for i, item := range value.([]any) {
+		for i, item := range asList(value) {
 			errs = append(errs, d.check(where+"["+strconv.Itoa(i)+"]", items, item))
 		}
 	}
@@ -283,4 +283,29 @@ func TestResponsesMatchOpenAPI(t *testing.T) {
 		g.broker.ready = func() error { return errors.New("no leader") }
 		d.checkReply("/health/ready", "get", g.request("GET", "/health/ready", ""))
 	})
+}
+
+// The specification avoids what breaks generated clients. `make openapi` runs such clients.
+func TestContractSuitsGenerators(t *testing.T) {
+	d := readContract(t)
+	var visit func(where string, value any)
+	visit = func(where string, value any) {
+		for _, item := range asList(value) {
+			visit(where, item)
+		}
+		object, _ := value.(map[string]any)
+		for name, member := range object {
+			visit(where+"/"+name, member)
+		}
+		bodies, _ := d.at(object, "requestBody", "content").(map[string]any)
+		switch {
+		case slices.Contains(append(asList(object["type"]), object["type"]), "array") && object["items"] == nil:
+			t.Errorf("%s: Python omits operations with an array without items", where)
+		case object["properties"] != nil && d.at(object, "additionalProperties", "type") != nil:
+			t.Errorf("%s: TypeScript applies the type of additionalProperties to all properties", where)
+		case bodies[contentJSON] != nil && bodies[contentBatch] != nil:
+			t.Errorf("%s: Python cannot choose between JSON types", where)
+		}
+	}
+	visit("#", d.root)
 }

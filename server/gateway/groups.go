@@ -23,6 +23,7 @@ type (
 		Members *int     `json:"members,omitempty"`
 		Topics  []string `json:"topics,omitempty"`
 		Lag     *int64   `json:"lag,omitempty"`
+		Lags    []int64  `json:"lags,omitempty"`
 	}
 	groupDetails struct {
 		groupHead
@@ -80,6 +81,10 @@ func (s *Server) groups(r *httpserver.Request) error {
 			for _, p := range s.describablePartitions(r, g) {
 				summary.Topics = append(summary.Topics, p.Topic)
 				*summary.Lag += max(0, p.Lag())
+				summary.Lags = append(summary.Lags, p.Lag())
+			}
+			if *summary.Lag == 0 {
+				summary.Lags = nil
 			}
 			summary.Topics = slices.Compact(summary.Topics)
 		} else if !seesAll {

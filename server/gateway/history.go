@@ -55,16 +55,6 @@ func (s *Server) historyOf(r *httpserver.Request) history.ID {
 	return s.lineage().Present()
 }
 
-// parseCursor returns the offsets of a marked cursor, provided that the present history shares them.
-func (s *Server) parseCursor(topic subscription.Topic, marked string) ([]int64, error) {
-	cursor, id := history.Cut(marked)
-	offsets, err := subscription.ParseCursor(topic, cursor)
-	if err != nil {
-		return nil, cursorProblem(err)
-	}
-	return offsets, s.lineage().Check(id, topic.ID(), 0, offsets...)
-}
-
 // checkVersion returns an error unless a stream of the request's topic has the same event at a
 // version as it had in a history. A negative version names no event.
 func (s *Server) checkVersion(r *httpserver.Request, id history.ID, stream string, version int64) error {

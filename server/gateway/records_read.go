@@ -72,7 +72,7 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 		next := s.recordsCursor(read, page.Next)
 		r.SetHeader(cursorHeader, next)
 		if page.Remaining > 0 {
-			r.SetHeader("Link", "<"+string(r.HTTP.URI().PathOriginal())+"?"+read.queryAfter(next)+`>; rel="next"`)
+			r.SetHeader("Link", "<"+r.PublicPath()+"?"+read.queryAfter(next)+`>; rel="next"`)
 		}
 		result := scanResult{scanned: page.ScannedBytes}
 		if contentType == contentLines {
@@ -172,7 +172,7 @@ func (s *Server) startOf(ctx context.Context, read *recordsRead) (browse.Positio
 // partitions cannot misread it.
 func (s *Server) recordsCursor(read *recordsRead, p browse.Position) string {
 	numbers := append([]int64{int64(read.partition) + 1}, p.Offsets...)
-	return s.scans.cursors.shorten(recordsCursorKind + s.mark(subscription.FormatCursor(read.topic.ID(), numbers)))
+	return s.scans.cursors.shorten(recordsCursorKind + s.issue(subscription.FormatCursor(read.topic.ID(), numbers)))
 }
 
 func (s *Server) parseRecordsCursor(read *recordsRead, cursor string) (browse.Position, error) {

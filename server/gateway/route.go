@@ -14,7 +14,10 @@ import (
 // addRoutes adds all routes.
 func (s *Server) addRoutes() {
 	serve := func(method, path, name string, handler httpserver.Handler) {
-		handler = s.keepBrowsersTrying(s.forThisCluster(s.guard(name, s.withHistory(afterBody(handler)))))
+		handler = s.forThisCluster(s.guard(name, s.withHistory(afterBody(handler))))
+		if name == "stream_read" || name == "topic_read" {
+			handler = s.keepSubscribersTrying(handler)
+		}
 		s.http.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: s.counted.Route(name)})
 	}
 	hint := func(method, path, hint string) {
@@ -91,6 +94,9 @@ func noRoute(r *httpserver.Request, allowed []string, hint string) *problem {
 	if len(allowed) == 0 {
 		if hint == "" {
 			hint = "the routes are listed in /openapi.yaml"
+			if !strings.HasPrefix(r.Path(), "/v1/") {
+				hint += "; a proxy that serves them below a path must name that path in the header " + httpserver.PrefixHeader
+			}
 		}
 		return newProblem(fasthttp.StatusNotFound, "no-route", "no such route", "%s", hint)
 	}

@@ -61,7 +61,7 @@ func (s *Server) listStreams(r *httpserver.Request) error {
 		if request.Prefix != "" {
 			query.Set("prefix", request.Prefix)
 		}
-		r.HTTP.Response.Header.Set("Link", "<"+string(r.HTTP.URI().PathOriginal())+"?"+query.Encode()+`>; rel="next"`)
+		r.HTTP.Response.Header.Set("Link", "<"+r.PublicPath()+"?"+query.Encode()+`>; rel="next"`)
 	}
 	if !r.HTTP.IsHead() {
 		use.add(len(body))

@@ -230,7 +230,7 @@ func setNextLink(r *httpserver.Request, request *eventstore.ReadRequest, types [
 	if !request.Until.IsZero() {
 		query.Set("until", request.Until.Format(time.RFC3339Nano))
 	}
-	r.HTTP.Response.Header.Set("Link", "<"+string(r.HTTP.URI().PathOriginal())+"?"+query.Encode()+">; rel="+relation)
+	r.HTTP.Response.Header.Set("Link", "<"+r.PublicPath()+"?"+query.Encode()+">; rel="+relation)
 }
 
 // readProblem returns the error of a read. A wait for a version that ended too early has an error of its own.

@@ -53,7 +53,7 @@ func (s *Server) truncateStream(r *httpserver.Request) error {
 	status := fasthttp.StatusOK
 	if request.Erase {
 		status = fasthttp.StatusAccepted
-		r.HTTP.Response.Header.Set("Location", string(r.HTTP.URI().PathOriginal())+"/erasure")
+		r.HTTP.Response.Header.Set("Location", r.PublicPath()+"/erasure")
 	}
 	s.setVersion(&r.HTTP.Response, conditions.topic, result.Version)
 	respondJSON(r, status, fmt.Appendf(nil, `{"start":%d,"version":%d}`, result.Start, result.Version))

@@ -1,7 +1,6 @@
 package gateway
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -166,12 +165,12 @@ func (s *Server) problemMessage(p *problem) []byte {
 	return fmt.Appendf(nil, "event: problem\nretry: %d\ndata: %s\n", 1000*max(p.RetryAfter, 1), p.Document())
 }
 
-// keepBrowsersTrying sends a browser the temporary failure of a subscription as a message with status
+// keepSubscribersTrying sends the temporary failure of a subscription as a message with status
 // 200. An EventSource reconnects after that, but gives up for good after any other status.
-func (s *Server) keepBrowsersTrying(next httpserver.Handler) httpserver.Handler {
+func (s *Server) keepSubscribersTrying(next httpserver.Handler) httpserver.Handler {
 	return func(r *httpserver.Request) error {
 		err := next(r)
-		if err == nil || !bytes.HasPrefix(r.HTTP.UserAgent(), []byte("Mozilla/")) || !wantsEventStream(r) || r.IsStream() {
+		if err == nil || !wantsEventStream(r) || r.IsStream() {
 			return err
 		}
 		p := s.asProblem(err)

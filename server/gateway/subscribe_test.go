@@ -105,7 +105,7 @@ func TestSubscribersHaveTheirOwnConnections(t *testing.T) {
 		if got := g.request("GET", "/health/live", ""); got.status != 200 {
 			t.Errorf("beside subscribers: %+v", got)
 		}
-		if got := g.request("GET", streamPath, "", "Accept", contentEventStream); got.status != 503 || !strings.Contains(got.body, "too many subscriptions") {
+		if got := g.request("GET", streamPath, "", "Accept", contentEventStream); got.status != 200 || !strings.Contains(got.body, "too many subscriptions") {
 			t.Errorf("above the limit: %+v", got)
 		}
 		got := g.request("GET", streamPath, "", "Accept", contentEventStream, "User-Agent", "Mozilla/5.0")
@@ -187,7 +187,7 @@ func TestSubscriptionAheadOfTheNode(t *testing.T) {
 		g.serveEvents(5, 10)
 		cursor := g.request("GET", events, "").header.Get(cursorHeader)
 		g.serveEvents(2, 10)
-		if got := g.request("GET", events+"?after="+cursor, "", "Accept", contentEventStream); got.status != 503 || !strings.Contains(got.body, "cursor-not-reached") {
+		if got := g.request("GET", events+"?after="+cursor, "", "Accept", contentEventStream); got.status != 200 || !strings.Contains(got.body, "cursor-not-reached") {
 			t.Errorf("%d %s", got.status, got.body)
 		}
 	})

@@ -137,7 +137,7 @@ func (u *subscriber) release() {
 func (u *subscriber) encode(page *subscription.Page) []byte {
 	mark := u.server.mark("")
 	if len(page.Events) == 0 {
-		return []byte("id: " + page.Position + mark + "\n\n")
+		return []byte("id: " + u.server.issue(page.Position) + "\n\n")
 	}
 	var flush, event []byte
 	for i := range page.Events {
@@ -146,7 +146,7 @@ func (u *subscriber) encode(page *subscription.Page) []byte {
 			event = appendEvent(event[:0], u.topic, &e.StoredEvent)
 			flush = fmt.Appendf(flush, "id: %d%s\n", e.Version, mark)
 		} else if event = appendTopicEvent(event[:0], u.topic, e); i == len(page.Events)-1 {
-			flush = fmt.Appendf(flush, "id: %s%s\n", page.Position, mark)
+			flush = fmt.Appendf(flush, "id: %s\n", u.server.issue(page.Position))
 		}
 		flush = appendDataLines(flush, event)
 	}

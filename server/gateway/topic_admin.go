@@ -85,7 +85,7 @@ func (s *Server) createTopic(r *httpserver.Request) error {
 	if err != nil {
 		return changeProblem(err)
 	}
-	r.SetHeader("Location", "/v1/topics/"+url.PathEscape(body.Name))
+	r.SetHeader("Location", r.Prefix()+"/v1/topics/"+url.PathEscape(body.Name))
 	return s.respondChanged(r, fasthttp.StatusCreated, meta.ResourceTopic, topicNamed(body.Name))
 }
 

@@ -77,9 +77,9 @@ func (s *Server) resolvePositions(r *httpserver.Request, request *eventstore.Ato
 	if cursor == "" {
 		return s.lineage().Check(id, topic.ID(), 0, int64(request.After))
 	}
-	offsets, err := s.parseCursor(topic, cursor)
+	from, err := s.parseCursor(topic, cursor)
 	if err == nil {
-		request.TopicID, request.After = topic.ID(), record.Offset(offsets[0])
+		request.TopicID, request.After = topic.ID(), record.Offset(from.seen)
 	}
 	return err
 }

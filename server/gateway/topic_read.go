@@ -11,7 +11,6 @@ import (
 
 	"github.com/valyala/fasthttp"
 
-	"github.com/stela-db/stela/internal/history"
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/subscription"
@@ -21,7 +20,7 @@ import (
 const (
 	// cursorHeader has the position after a page of a topic's events.
 	cursorHeader = "Cursor"
-	// positionHeader has the same position as a number, if the topic has one partition.
+	// positionHeader has the position of the newest event that a read has passed, if the topic has one partition.
 	positionHeader = "Position"
 )
 
@@ -30,6 +29,7 @@ type topicRead struct {
 	query    url.Values
 	after    string
 	backward bool
+	seen     int64 // where the first page of a backward read began
 	limit    int
 	selected tags.Query
 }
@@ -56,15 +56,17 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 		return err
 	}
 	if request.after != "" && request.after != subscription.AtEnd {
-		if _, err := s.parseCursor(topic, request.after); err != nil {
+		from, err := s.parsePlace(r, topic, request.after)
+		if err != nil {
 			return err
 		}
-		request.after, _ = history.Cut(request.after)
+		request.after, request.seen = subscription.FormatCursor(topic.ID(), from.offsets), from.seen
 	}
 	reader, err := subscription.NewTopicReader(topic, request.after, filterOf(request.query.Get("prefix"), request.selected))
 	if err != nil {
 		return cursorProblem(err)
 	}
+	request.seen = max(request.seen, reader.Offset(0))
 	reader.UseIndex(request.selected)
 	if err := reader.AwaitCursor(r.Context); err != nil {
 		return cursorProblem(err)
@@ -98,16 +100,8 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 	if !r.HTTP.IsHead() {
 		use.add(len(body))
 	}
-	header := &r.HTTP.Response.Header
-	header.SetContentType(contentBatch)
-	header.Set(cursorHeader, s.mark(page.Position))
-	if topic.Partitions() == 1 {
-		header.Set(positionHeader, strconv.FormatInt(int64(page.Offset(0)), 10))
-	}
-	if page.More {
-		request.query.Set("after", s.mark(page.Position))
-		header.Set("Link", "<"+string(r.HTTP.URI().PathOriginal())+"?"+request.query.Encode()+`>; rel="next"`)
-	}
+	r.HTTP.SetContentType(contentBatch)
+	s.setPlace(r, request, topic, &page)
 	needed := min(held, int64(len(body)))
 	held -= needed
 	httpserver.SetBody(&r.HTTP.Response, body, func() { s.responseMemory.Release(needed) })

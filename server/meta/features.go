@@ -51,6 +51,8 @@ const (
 	NodeRegistry Feature = 5
 	// Forks allows the metadata to say where a restore or a recovery began a new history.
 	Forks Feature = 6
+	// CursorForms allows packed cursors, and cursors that say where a backward read began.
+	CursorForms Feature = 6
 	// QueueOutcomes allows further fields in the rows of queues, such as a lock and a handler's error.
 	QueueOutcomes Feature = 6
 )

@@ -1,13 +1,13 @@
 package subscription
 
 import (
-	"bytes"
 	"encoding/base64"
 	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"math"
+	"slices"
 
 	"github.com/stela-db/stela/log/record"
 )
@@ -22,10 +22,15 @@ const cursorFormat = 1
 
 // FormatCursor returns the cursor before an offset of each partition.
 func FormatCursor(id record.TopicID, offsets []int64) string {
-	b := append([]byte{cursorFormat}, id[:]...)
+	var b []byte
 	for _, offset := range offsets {
 		b = binary.AppendUvarint(b, uint64(offset))
 	}
+	return sealCursor(cursorFormat, id, b)
+}
+
+func sealCursor(format byte, id record.TopicID, offsets []byte) string {
+	b := slices.Concat([]byte{format}, id[:], offsets)
 	return base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(b, crc32.ChecksumIEEE(b)))
 }
 
@@ -40,18 +45,32 @@ func ParseCursor(topic Topic, text string) ([]int64, error) {
 
 var errDamagedCursor = fmt.Errorf("%w: pass a cursor exactly as the server sent it, or end", ErrInvalidCursor)
 
-// DecodeCursor is the inverse of FormatCursor, for any number of offsets.
+// DecodeCursor is the inverse of FormatCursor and PackCursor, for any number of offsets.
 func DecodeCursor(id record.TopicID, text string) ([]int64, error) {
-	b, err := base64.RawURLEncoding.DecodeString(text)
-	body := len(b) - crc32.Size
-	if err != nil || body < 1+len(id) || b[0] != cursorFormat || crc32.ChecksumIEEE(b[:body]) != binary.BigEndian.Uint32(b[body:]) {
-		return nil, errDamagedCursor
-	}
-	b, ok := bytes.CutPrefix(b[1:body], id[:])
-	if !ok {
+	owner, offsets, err := decodeCursor(text)
+	if err == nil && owner != id {
 		return nil, fmt.Errorf("%w: it belongs to another topic, or to a deleted one of this name; start again without it", ErrInvalidCursor)
 	}
-	var offsets []int64
+	return offsets, err
+}
+
+func decodeCursor(text string) (id record.TopicID, offsets []int64, _ error) {
+	b, err := base64.RawURLEncoding.DecodeString(text)
+	head, body := 1+len(id), len(b)-crc32.Size
+	switch {
+	case err != nil || body < head || crc32.ChecksumIEEE(b[:body]) != binary.BigEndian.Uint32(b[body:]):
+		return id, nil, errDamagedCursor
+	case b[0] == cursorFormat:
+		offsets, err = plainOffsets(b[head:body])
+	case b[0] == packedFormat:
+		offsets, err = unpackOffsets(b[head:body])
+	default:
+		err = errDamagedCursor
+	}
+	return record.TopicID(b[1:head]), offsets, err
+}
+
+func plainOffsets(b []byte) (offsets []int64, _ error) {
 	for len(b) > 0 {
 		offset, n := binary.Uvarint(b)
 		if n <= 0 || offset > math.MaxInt64 {

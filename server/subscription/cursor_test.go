@@ -1,10 +1,8 @@
 package subscription
 
 import (
-	"encoding/base64"
-	"encoding/binary"
 	"errors"
-	"hash/crc32"
+	"math/rand/v2"
 	"slices"
 	"testing"
 
@@ -19,10 +17,10 @@ func FuzzCursor(f *testing.F) {
 	for _, seed := range []string{"", "~1", good, good + "~", good + "~0", good + "~A", history.ID(99).Mark(good), "\x05\x80", "\xff\xff\xff\xff\xff\xff\xff\xff\xff\x01"} {
 		f.Add(seed)
 	}
+	f.Add(string(packOffsets([]int64{0, 3, 900})))
 	lineage := history.Lineage{{ID: 99, Ends: map[[16]byte][]int64{topic: {5}}}}
 	f.Fuzz(func(t *testing.T, text string) {
-		body := slices.Concat([]byte{cursorFormat}, topic[:], []byte(text))
-		for _, marked := range []string{text, base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(body, crc32.ChecksumIEEE(body)))} {
+		for _, marked := range []string{text, sealCursor(cursorFormat, topic, []byte(text)), sealCursor(packedFormat, topic, []byte(text))} {
 			cursor, id := history.Cut(marked)
 			if id.Mark(cursor) != marked {
 				t.Fatalf("%q was cut into %q and history %s", marked, cursor, id)
@@ -45,4 +43,31 @@ func FuzzCursor(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestPackCursor(t *testing.T) {
+	random, topic := rand.New(rand.NewPCG(1, 2)), record.TopicID{7}
+	for name, test := range map[string]struct {
+		offset    func() int64
+		maxLength int
+	}{
+		"empty":                  {func() int64 { return 0 }, 250},
+		"similar":                {func() int64 { return 1e9 + random.Int64N(500) }, 1500},
+		"half read":              {func() int64 { return random.Int64N(2) * (1e9 + random.Int64N(500)) }, 1500},
+		"uneven":                 {func() int64 { return random.Int64N(1 << 20) }, 3600},
+		"largest that is packed": {func() int64 { return 1<<maxPackedBits - 1 - random.Int64N(1<<maxPackedBits)>>random.IntN(60) }, 12_000},
+		"too large to pack":      {random.Int64, 12_100},
+	} {
+		offsets := make([]int64, 1000)
+		for i := range offsets {
+			offsets[i] = test.offset()
+		}
+		cursor := PackCursor(FormatCursor(topic, offsets))
+		if got, err := DecodeCursor(topic, cursor); err != nil || !slices.Equal(got, offsets) || len(cursor) > test.maxLength {
+			t.Errorf("%s: %d characters, the same offsets: %t, error %v", name, len(cursor), slices.Equal(got, offsets), err)
+		}
+	}
+	if short := FormatCursor(topic, make([]int64, 100)); PackCursor(short) != short {
+		t.Error("a short cursor has left the format that every release reads")
+	}
 }

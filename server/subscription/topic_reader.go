@@ -74,6 +74,9 @@ func AwaitOffset(ctx context.Context, topic Topic, partition int32, offset recor
 	}
 }
 
+// Offset returns where the reader is in a partition.
+func (r *TopicReader) Offset(partition int32) int64 { return r.offsets[partition] }
+
 // Read returns the events after the reader's cursor. It does not move the reader.
 func (r *TopicReader) Read(limits Limits) (Page, error) { return r.read(limits, false) }
 

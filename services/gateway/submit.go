@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/charset"
+	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/internal/jsonbody"
@@ -74,7 +75,7 @@ func (g *Gateway) submit(r *web.Request) error {
 	if err != nil {
 		return err
 	}
-	self := "/v1/orders/" + url.PathEscape(submitted.OrderID)
+	self := httpserver.CleanPrefix(r.Header(httpserver.PrefixHeader)) + "/v1/orders/" + url.PathEscape(submitted.OrderID)
 	r.SetHeader("Location", self)
 	r.SetHeader("Consistency-Token", token)
 	if wait > 0 {

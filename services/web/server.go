@@ -171,7 +171,7 @@ func (r *Request) Context() context.Context {
 func (r *Request) Method() string { return string(r.request.HTTP.Method()) }
 
 // Path returns the path as it was sent, without query parameters.
-func (r *Request) Path() string { return string(r.request.HTTP.URI().PathOriginal()) }
+func (r *Request) Path() string { return r.request.Path() }
 
 // Name returns the path segment at {name}.
 func (r *Request) Name(name string) string { return r.request.Variable(name) }
