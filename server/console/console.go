@@ -9,6 +9,7 @@
 package console
 
 import (
+	"bytes"
 	"embed"
 	"encoding/json"
 	"fmt"
@@ -62,17 +63,24 @@ func (c *Console) Mount(server *httpserver.Server, registered *metrics.Gateway) 
 	serve(http.MethodDelete, Path+"/session", c.logOut)
 	serve(http.MethodGet, Path+"/assets/{file}", func(r *httpserver.Request) error { return serveFile(r, r.Variable("file")) })
 	// All views are one page, which reads the view from its URL.
-	for _, path := range []string{Path, Path + "/{view}"} {
-		serve(http.MethodGet, path, func(r *httpserver.Request) error { return serveFile(r, "index.html") })
-	}
+	serve(http.MethodGet, Path+"/{view}", func(r *httpserver.Request) error { return serveFile(r, "index.html") })
+	serve(http.MethodGet, Path, func(r *httpserver.Request) error { return serveFile(fromParent{r}, "index.html") })
 	serve(http.MethodGet, "/", func(r *httpserver.Request) error {
-		r.SetHeader("Location", Path)
+		r.SetHeader("Location", "."+Path)
 		r.Bytes(http.StatusFound, "text/plain", []byte("The console is at "+Path+", and the API is described at /openapi.yaml.\n"))
 		return nil
 	})
 }
 
-func serveFile(r *httpserver.Request, name string) error {
+// The page's links are relative, so that a proxy can serve it below any path. A fromParent is a
+// request for Path without a final slash, where such links start one directory higher.
+type fromParent struct{ *httpserver.Request }
+
+func (r fromParent) Bytes(status int, contentType string, page []byte) {
+	r.Request.Bytes(status, contentType, bytes.ReplaceAll(page, []byte(`"assets/`), []byte(`".`+Path+`/assets/`)))
+}
+
+func serveFile(r webui.Exchange, name string) error {
 	if !webui.Serve(r, assets, name) {
 		return problem(http.StatusNotFound, "no-route", "no such file", "reload the page")
 	}
@@ -97,14 +105,25 @@ func (c *Console) withSession(api httpserver.Handler) httpserver.Handler {
 		if token := tokenOf(r); token != "" {
 			authorization, valid := c.sessions.find(token)
 			if !valid { // Without this, the page would carry on as somebody else.
-				setCookie(r, "")
+				setCookie(r, r.Prefix()+Path, "")
 				return problem(http.StatusUnauthorized, "not-authenticated", "the session has ended", "log in again")
 			}
 			r.HTTP.Request.Header.Set("Authorization", authorization)
 			r.Session = sessionHandle{&c.sessions, token}
 			r.SetHeader("Stela-Session", "true")
 		}
+		defer dropUnusedCursors(r)
 		return api(r)
+	}
+}
+
+// dropUnusedCursors removes the copies of a cursor that the pages do not read. With many partitions,
+// they would exceed a proxy's limit for headers.
+func dropUnusedCursors(r *httpserver.Request) {
+	header := &r.HTTP.Response.Header
+	header.Del("Link")
+	if string(header.ContentType()) == "application/json" { // The body has the cursor.
+		header.Del("Cursor")
 	}
 }
 
@@ -127,7 +146,7 @@ func (c *Console) logIn(self httpserver.Handler) httpserver.Handler {
 			return fmt.Errorf("parse the response of %s: %w", selfRoute, err)
 		}
 		c.sessions.end(tokenOf(r))
-		setCookie(r, c.sessions.start(client.Principal, authorization))
+		setCookie(r, besideRequest, c.sessions.start(client.Principal, authorization))
 		return nil
 	}
 }
@@ -138,7 +157,7 @@ func (c *Console) logOut(r *httpserver.Request) error {
 		return err
 	}
 	c.sessions.end(tokenOf(r))
-	setCookie(r, "")
+	setCookie(r, besideRequest, "")
 	r.HTTP.SetStatusCode(http.StatusNoContent)
 	return nil
 }

@@ -99,9 +99,13 @@ func tokenOf(r *httpserver.Request) string {
 	return string(r.HTTP.Request.Header.Cookie(cookieName(r)))
 }
 
+// besideRequest is the path of a cookie for the directory of the request's URL. For a login, that is
+// the console as the browser sees it, also behind a proxy that does not name its prefix.
+const besideRequest = ""
+
 // setCookie stores a token in the browser until it closes, or with "" removes it.
-func setCookie(r *httpserver.Request, token string) {
-	cookie := http.Cookie{Name: cookieName(r), Value: token, Path: Path, HttpOnly: true, Secure: r.IsTLS(), SameSite: http.SameSiteStrictMode}
+func setCookie(r *httpserver.Request, path, token string) {
+	cookie := http.Cookie{Name: cookieName(r), Value: token, Path: path, HttpOnly: true, Secure: r.UsesHTTPS(), SameSite: http.SameSiteStrictMode}
 	if token == "" {
 		cookie.MaxAge = -1
 	}

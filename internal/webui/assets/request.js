@@ -15,6 +15,11 @@ export class Problem extends Error {
     this.retryAfter = retryAfter;
   }
 
+  /** Whether no response came from the server itself, as during its restart. */
+  get unreachable() {
+    return this.status === 0 || this.kind === 'proxy';
+  }
+
   /** Whether the same request may succeed later. */
   get temporary() {
     return this.status === 0 || this.status === 429 || this.status >= 500;
@@ -39,8 +44,21 @@ export async function request(url, options = {}) {
     throw new Problem(0, { title: 'the server is not responding' });
   }
   if (response.ok) return response;
-  const body = await response.json().catch(() => ({}));
+  const body = await response.json().catch(() => proxyProblem(response.status));
   throw new Problem(response.status, body, Number(response.headers.get('Retry-After')));
+}
+
+/**
+ * Explains an error that has no problem document, and so comes from a proxy.
+ * @param {number} status
+ */
+function proxyProblem(status) {
+  if (status >= 502) {
+    const detail = `the proxy reports status ${status}; if the server is running, check the proxy's log and its limit for headers (proxy_buffer_size in nginx)`;
+    return { type: 'proxy', title: 'the server is not responding', detail };
+  }
+  const detail = status === 413 ? 'raise its limit for bodies (client_max_body_size in nginx)' : 'its log has the cause';
+  return { title: `a proxy rejected the request with status ${status}`, detail };
 }
 
 /**
@@ -62,7 +80,8 @@ export function sleep(ms, signal) {
 }
 
 /**
- * Calls refresh at an interval until the signal aborts. A hidden page asks for nothing.
+ * Calls refresh at an interval until the signal aborts. A hidden page asks for nothing. Live pages
+ * use short requests, because over HTTP/1.1 all tabs of a browser share six connections to a server.
  * @param {number} ms
  * @param {AbortSignal} signal
  * @param {() => Promise<unknown>} refresh

@@ -5,6 +5,9 @@ import { Problem, request, sleep } from './request.js';
 /** @import { Self } from './types.js' */
 /** @typedef {Record<string, string | number | null | undefined>} Query */
 
+/** The console's path, which is longer than /console if a proxy serves the node below a path. */
+export const root = new URL('..', import.meta.url).pathname.slice(0, -1);
+
 /**
  * Returns a query string without the parameters that are empty.
  * @param {Query} query
@@ -33,7 +36,7 @@ export function path(texts, ...names) {
  * @param {Query} query
  */
 export function urlOf(route, query = {}) {
-  return `/console/v1${route}${queryString(query)}`;
+  return `${root}/v1${route}${queryString(query)}`;
 }
 
 /**
@@ -48,7 +51,7 @@ export async function get(route, query, signal) {
 }
 
 /**
- * Repeats a read while it is throttled or the cluster elects a leader, so that a long search survives that.
+ * Repeats a read while it is throttled, the node restarts or the cluster elects a leader.
  * @template Result
  * @param {AbortSignal} signal
  * @param {(error: unknown) => void} report gets each error, and undefined after a success
@@ -61,9 +64,9 @@ export async function persist(signal, report, read) {
       report(undefined);
       return result;
     } catch (error) {
-      if (!(error instanceof Problem && error.retryAfter > 0)) throw error;
+      if (!(error instanceof Problem && (error.retryAfter > 0 || error.unreachable))) throw error;
       report(error);
-      await sleep(1000 * error.retryAfter, signal);
+      await sleep(1000 * (error.retryAfter || 1), signal);
     }
   }
 }

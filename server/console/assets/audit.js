@@ -27,7 +27,7 @@ export function auditTab(page) {
   // The topic is created with its first record.
   get(path`/topics/${topic}`, {}, page.signal).then(
     () => {
-      const feed = new Feed(page, topic, { text: text.value, partition: kind.value, direction: 'backward' }, (record) => entryRow(page, record), empty);
+      const feed = new Feed(page, topic, { text: text.value, partition: kind.value, direction: 'backward' }, (record) => entryRow(page, record), empty, ['Time', 'Outcome', 'User', 'Action']);
       void feed.follow();
       show(content, feed.element);
     },

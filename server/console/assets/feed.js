@@ -4,6 +4,7 @@ import { get, path, persist } from './api.js';
 import { h, patch, show } from './dom.js';
 import { count, plural } from './format.js';
 import { emptyState, progress } from './parts.js';
+import { withHeadings } from './record.js';
 import { poll } from './request.js';
 import { button } from './widgets.js';
 
@@ -47,8 +48,9 @@ export class Feed {
    * @param {Query} query
    * @param {(record: StoredRecord) => HTMLElement} rowOf
    * @param {Node} empty is shown if there are no records at all
+   * @param {string[]} headings of the cells that rowOf makes
    */
-  constructor(page, topic, query, rowOf, empty) {
+  constructor(page, topic, query, rowOf, empty, headings = ['Time', 'Partition / offset', 'Key', 'Value']) {
     this.#page = page;
     this.#route = path`/topics/${topic}/records`;
     this.#query = { ...query, clip };
@@ -56,7 +58,8 @@ export class Feed {
     this.#isSearch = Boolean(query.text || query.key || query.header);
     this.#empty = query.offset || query.time || query.partition ? emptyState('There are no messages from this place on.') : empty;
     // A search reports above its matches, where the progress stays in sight.
-    const parts = this.#isSearch ? [this.#status, this.#list] : [this.#list, this.#status];
+    const list = withHeadings(headings, this.#list);
+    const parts = this.#isSearch ? [this.#status, list] : [list, this.#status];
     this.element = h('div', { class: 'stack tight' }, this.#problem, this.#tailStatus, parts);
     void this.#load();
   }
@@ -134,7 +137,7 @@ export class Feed {
   /** @param {AbortSignal} signal */
   async #readNewest(signal) {
     if (!this.#newest) return;
-    const page = await this.#read({ direction: 'forward', after: this.#newest, limit: 4 * pageSize, wait: 5 }, signal);
+    const page = await this.#read({ direction: 'forward', after: this.#newest, limit: 4 * pageSize }, signal);
     let { records } = page;
     this.#newest = page.next;
     // Thousands of rows a second are too many to read, so the tail stays at the end and says what it left out.

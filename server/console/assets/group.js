@@ -54,7 +54,7 @@ export function groupView(page) {
     /** @type {Group} */
     const group = await get(path`/groups/${name}`, {}, page.signal);
     const lag = group.partitions.reduce((sum, p) => sum + Math.max(0, p.lag), 0);
-    trends.record([['', lag], ...group.partitions.map((p) => /** @type {[string, number]} */ ([idOf(p), p.lag]))]);
+    trends.record([['', lag, group.partitions.map((p) => p.lag)], ...group.partitions.map((p) => /** @type {[string, number]} */ ([idOf(p), p.lag]))]);
     clients = new Map(group.members.map((m) => [m.id, m.clientId]));
     page.setTitle(name || '(empty name)', {
       parent,

@@ -38,7 +38,7 @@ export function groupsView(page) {
   page.poll(3000, async () => {
     /** @type {{ groups: GroupSummary[] }} */
     const { groups } = await get('/groups', {}, page.signal);
-    trends.record(groups.map((g) => [g.name, g.lag ?? -1]));
+    trends.record(groups.map((g) => [g.name, g.lag ?? -1, g.lags]));
     list.update(groups);
   });
 }

@@ -1,10 +1,11 @@
 // The login form. The node answers it with a cookie that scripts cannot read.
 
+import { root } from './api.js';
 import { h, show } from './dom.js';
 import { request } from './request.js';
 import { button, errorNotice, field, form } from './widgets.js';
 
-const session = '/console/session';
+const session = `${root}/session`;
 
 /**
  * @param {() => void} done
@@ -30,7 +31,7 @@ export function loginForm(done, cancel) {
   return h('main', { class: 'login' }, form(
     'card stack',
     submit,
-    h('h1', { class: 'brand' }, h('img', { src: '/console/assets/icon.svg', alt: '', width: 30, height: 30 }), 'Log in to Stela'),
+    h('h1', { class: 'brand' }, h('img', { src: `${root}/assets/icon.svg`, alt: '', width: 30, height: 30 }), 'Log in to Stela'),
     problem,
     field('User', user),
     field('Password', password, 'For an OpenID token, paste it here and leave the user empty.'),

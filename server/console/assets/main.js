@@ -1,7 +1,7 @@
 // The frame of the console: navigation, keyboard shortcuts, and the choice of the view from the URL.
 
 import { accessView } from './access.js';
-import { identify } from './api.js';
+import { identify, root } from './api.js';
 import { h, show } from './dom.js';
 import { shorten } from './format.js';
 import { groupView } from './group.js';
@@ -39,7 +39,7 @@ const main = h('main', { id: 'main', tabindex: -1 });
 const menu = h('nav', { 'aria-label': 'Sections' });
 const account = h('div', { class: 'account' });
 const theme = themeButton();
-const brand = h('a', { class: 'brand', href: '/console' }, h('img', { src: '/console/assets/icon.svg', alt: '', width: 26, height: 26 }), 'Stela');
+const brand = h('a', { class: 'brand', href: root }, h('img', { src: `${root}/assets/icon.svg`, alt: '', width: 26, height: 26 }), 'Stela');
 const frame = h('div', { class: 'frame' }, button('Skip to content', () => main.focus()), h('aside', {}, brand, menu, account), main);
 
 let visit = new AbortController();
@@ -102,7 +102,7 @@ async function open(message) {
 
 /** @param {Page} page */
 async function showView(page) {
-  const name = location.pathname.split('/')[2] || (page.viewer.operations.includes('Describe') ? 'overview' : 'topics');
+  const name = location.pathname.slice(root.length + 1) || (page.viewer.operations.includes('Describe') ? 'overview' : 'topics');
   const current = sections.find((section) => Object.hasOwn(section.views, name));
   show(menu, sections.map((section) => h('a', { href: urlOfSection(section), 'aria-current': section === current && 'page' }, section.title)));
   showAccount(page.viewer);
@@ -114,6 +114,9 @@ async function showView(page) {
     await (current?.views[name] ?? missingView)(page);
   } catch (error) {
     page.report(error);
+    if (!(error instanceof Problem && error.unreachable)) return;
+    await sleep(2000, page.signal);
+    if (!page.signal.aborted) void open();
   }
 }
 
@@ -126,7 +129,7 @@ function missingView(page) {
 document.addEventListener('click', (event) => {
   const anchor = event.target instanceof Element ? event.target.closest('a') : null;
   const opensElsewhere = event.ctrlKey || event.metaKey || event.shiftKey || event.altKey;
-  if (anchor && !opensElsewhere && anchor.origin === location.origin && anchor.pathname.startsWith('/console')) {
+  if (anchor && !opensElsewhere && anchor.origin === location.origin && anchor.pathname.startsWith(root)) {
     event.preventDefault();
     navigate(anchor.pathname + anchor.search);
   }
@@ -149,4 +152,5 @@ document.addEventListener('keydown', (event) => {
 addEventListener('navigated', (event) => void open(/** @type {CustomEvent} */ (event).detail));
 addEventListener('popstate', () => void open());
 addEventListener('loggedout', () => showLogin());
+show(document.body);
 void open();

@@ -1,6 +1,6 @@
 // A Page is one visit of one view. Everything that it starts ends when the user leaves.
 
-import { queryString } from './api.js';
+import { queryString, root } from './api.js';
 import { h, patch, show, visible } from './dom.js';
 import { shorten } from './format.js';
 import { Problem, poll } from './request.js';
@@ -15,7 +15,7 @@ import { errorNotice } from './widgets.js';
  * @param {Query} query
  */
 export function href(view, query = {}) {
-  return `/console/${view}${queryString(query)}`;
+  return `${root}/${view}${queryString(query)}`;
 }
 
 /**
@@ -123,8 +123,8 @@ export class Page {
 
   /** @param {unknown} error */
   #otherNodes(error) {
-    const isCutOff = error instanceof Problem && (error.status === 0 || error.kind === 'stale-access-rules');
-    const links = this.viewer.otherNodes.map((address) => [' ', h('a', { href: `//${address}${location.pathname}${location.search}` }, address)]);
+    const isCutOff = error instanceof Problem && (error.unreachable || error.kind === 'stale-access-rules');
+    const links = this.viewer.otherNodes.map((address) => [' ', h('a', { href: `//${address}/console${location.pathname.slice(root.length)}${location.search}` }, address)]);
     return isCutOff && links.length > 0 && h('p', {}, 'The same page on other nodes:', links);
   }
 

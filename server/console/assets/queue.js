@@ -60,7 +60,7 @@ function overview(page) {
   page.poll(2000, async () => {
     /** @type {Queue} */
     const queue = await get(path`/queues/${name}`, {}, page.signal);
-    trends.record([['Backlog', queue.backlog], ['In flight', queue.inFlight], ['Delayed', queue.delayed]]);
+    trends.record([['Backlog', queue.backlog, queue.partitions.map((p) => p.backlog)], ['In flight', queue.inFlight], ['Delayed', queue.delayed]]);
     page.setTitle(name, {
       parent,
       actions: [

@@ -1,6 +1,6 @@
 // The list of queues.
 
-import { get } from './api.js';
+import { get, root } from './api.js';
 import { count, duration, shorten } from './format.js';
 import { link } from './page.js';
 import { emptyState, listing } from './parts.js';
@@ -38,7 +38,7 @@ export function queuesView(page) {
     { title: 'Dead letters', numeric: true, sort: (q) => q.deadLetters, cell: (q) => (q.deadLetterTopic ? count(q.deadLetters) : '–') },
   ];
   const list = listing(page, columns, {
-    empty: emptyState('There are no queues that you may see. Create one:', `stela queue create mailer --topic mail --http ${location.host}${page.connectionFlags}`),
+    empty: emptyState('There are no queues that you may see. Create one:', `stela queue create mailer --topic mail --http ${location.origin}${root.replace(/\/console$/, '')}${page.connectionFlags}`),
     search: { label: 'Filter by queue or topic', textOf: (q) => `${q.name} ${q.topics.join(' ')}` },
   });
   page.show(list.element);

@@ -45,6 +45,15 @@ export function expandable(summary, contentOf) {
   return row;
 }
 
+/**
+ * Returns a list of expandable rows below the names of their cells.
+ * @param {string[]} headings
+ * @param {HTMLElement} list
+ */
+export function withHeadings(headings, list) {
+  return h('div', { class: 'headed' }, h('div', { class: 'headings' }, headings.map((text) => h('span', {}, text))), list);
+}
+
 /** @param {string | undefined} time */
 export function timeCell(time) {
   return h('time', { title: time }, time ? shorten(localTime(time), 30) : 'no time');
@@ -95,11 +104,11 @@ export function contents(record, place) {
   const story = (id, text) => typeof id === 'string' && id !== '' && id.length <= maxStoryId && link('story', { id }, text);
   /** @type {(label: string, part: typeof key) => Node} */
   const inline = (label, part) => {
-    if (part !== null && (typeof part !== 'string' || part.length > maxInlineLength)) return viewer(label, part);
+    if (part !== null && (typeof part !== 'string' || new Blob([part]).size > maxInlineLength)) return viewer(label, part);
     return h('code', {}, preview(part, 'null'));
   };
   return [
-    key !== null && h('div', { class: 'row' }, key.length <= maxInlineLength && typeof key === 'string' && h('h3', {}, 'Key'), h('div', { class: 'grow' }, inline('Key', key))),
+    key !== null && h('div', { class: 'row' }, new Blob([key]).size <= maxInlineLength && typeof key === 'string' && h('h3', {}, 'Key'), h('div', { class: 'grow' }, inline('Key', key))),
     value === null ? h('p', {}, 'This is a tombstone: a record without a value. In a compacted topic, it deletes its key.') : viewer('Value', value),
     headers.length > 0 && table([
       { title: 'Header', cell: (header) => inline('Name', header.name) },

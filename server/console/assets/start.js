@@ -10,6 +10,7 @@ const maxTimeLength = 200;
  * @param {string} text
  */
 export function localTime(text) {
+  if (/^\d{13,19}$/.test(text)) return { time: text, zone: '+00:00' }; // A Unix time does not start with a year.
   // The offset depends on the season, so it is taken on the day of the text.
   const clock = /\d\d:\d\d/.exec(text)?.[0] ?? '00:00';
   const day = /^(\d{4})\D?(\d\d?)\D?(\d\d?)/.exec(text)?.slice(1).map((part) => part.padStart(2, '0')).join('-');

@@ -1,11 +1,11 @@
 // One stream: its events, newest first, with new ones as they are appended.
 
 import { path, persist, urlOf } from './api.js';
-import { h, show } from './dom.js';
+import { h, patch, show } from './dom.js';
 import { shorten } from './format.js';
 import { link } from './page.js';
 import { emptyState } from './parts.js';
-import { contents, expandable, timeCell } from './record.js';
+import { contents, expandable, timeCell, withHeadings } from './record.js';
 import { Problem, request } from './request.js';
 import { decode, preview } from './value.js';
 import { badge, moreButton } from './widgets.js';
@@ -15,9 +15,10 @@ import { badge, moreButton } from './widgets.js';
 
 const pageSize = 50;
 const maxRows = 500;
+const liveInterval = 500;
 
 /** @param {Page} page */
-export async function streamView(page) {
+export function streamView(page) {
   const topic = page.parameter('topic');
   const key = decode(page.parameter('key'), page.parameter('key64') || undefined) ?? '';
   const isText = typeof key === 'string';
@@ -30,7 +31,9 @@ export async function streamView(page) {
   });
   setTitle(false);
   const [list, footer] = [h('div', { class: 'records' }), h('div')];
-  page.show(list, footer);
+  page.show(withHeadings(['Time', 'Version', 'Type', 'Data'], list), footer);
+  // The newest version in the list, and the topic and history in which it was counted.
+  let [version, origin] = [-1, ''];
 
   /**
    * Adds older events, and returns the stream's version.
@@ -41,6 +44,7 @@ export async function streamView(page) {
     const response = await persist(page.signal, page.report, () => request(url, { signal: page.signal }));
     /** @type {StreamEvent[]} */
     const events = parseExactly(await response.text());
+    if (from === 'end') origin = originOf(response);
     list.append(...events.map(eventRow));
     offerOlder(Number(events.at(-1)?.sequence ?? 0), Number(response.headers.get('Stream-Start')));
     return Number(response.headers.get('Stream-Version'));
@@ -52,34 +56,50 @@ export async function streamView(page) {
     show(footer, oldest > start ? moreButton(() => loadOlder(oldest - 1).catch(page.report)) : truncated);
   }
 
-  const version = await loadOlder('end').catch((/** @type {unknown} */ error) => {
-    if (!(error instanceof Problem && error.kind === 'no-stream')) throw error;
-    show(footer, emptyState('The stream has no events yet. They appear here as soon as they are appended.'));
-    return -1;
-  });
-  if (page.signal.aborted) return;
+  /** Replaces the list with the newest events. */
+  async function restart() {
+    show(list);
+    version = -1;
+    version = await loadOlder('end').catch((/** @type {unknown} */ error) => {
+      if (!(error instanceof Problem && error.kind === 'no-stream')) throw error;
+      patch(footer, emptyState('The stream has no events yet. They appear here as soon as they are appended.'));
+      return -1;
+    });
+  }
 
-  const source = new EventSource(urlOf(route, { from: String(version + 1) }));
-  page.signal.addEventListener('abort', () => source.close());
-  source.onopen = () => {
-    setTitle(true);
-    page.report(undefined);
-  };
-  source.onerror = () => setTitle(false);
-  source.addEventListener('problem', ({ data }) => {
-    const body = JSON.parse(data);
-    page.report(new Problem(body.status, body));
-  });
-  source.onmessage = ({ data }) => {
-    /** @type {StreamEvent} */
-    const event = parseExactly(data);
-    if (list.childElementCount === 0) show(footer);
-    list.prepend(eventRow(event));
-    if (list.childElementCount > maxRows) {
-      list.lastElementChild?.remove();
-      offerOlder(Number(list.lastElementChild?.getAttribute('data-version')), 0);
+  /** Adds the new events, and reports whether they continue the list. */
+  async function loadNewer() {
+    const response = await request(urlOf(route, { from: version + 1, limit: maxRows }), { signal: page.signal });
+    if (originOf(response) !== origin || Number(response.headers.get('Stream-Version')) > version + maxRows) return false;
+    for (const event of parseExactly(await response.text())) {
+      list.prepend(eventRow(event));
+      version = Number(event.sequence);
+      if (list.childElementCount > maxRows) {
+        list.lastElementChild?.remove();
+        offerOlder(Number(list.lastElementChild?.getAttribute('data-version')), 0);
+      }
     }
-  };
+    return true;
+  }
+
+  page.poll(liveInterval, async () => {
+    try {
+      if (version < 0 || !(await loadNewer())) await restart();
+      setTitle(true);
+    } catch (error) {
+      setTitle(false);
+      if (error instanceof Problem && [404, 410].includes(error.status)) version = -1;
+      throw error;
+    }
+  });
+}
+
+/**
+ * Returns the entity tag without the version. It changes with a restore, and if the topic is created again.
+ * @param {Response} response
+ */
+function originOf(response) {
+  return response.headers.get('ETag')?.replace(/^\D*\d+/, '') ?? '';
 }
 
 /**

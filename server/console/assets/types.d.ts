@@ -147,6 +147,7 @@ export interface GroupSummary {
   members?: number;
   topics?: string[];
   lag?: number;
+  lags?: number[];
 }
 
 export interface GroupPartition extends Span {

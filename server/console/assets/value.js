@@ -44,7 +44,7 @@ function hex(data) {
  */
 export function preview(value, absent) {
   const binary = binaryOf(value);
-  if (binary) return [badge('binary'), ' ', hex(binary.subarray(0, 40))];
+  if (binary) return [badge('binary'), ' ', hex(binary.subarray(0, 240)), binary.length > 240 ? ' …' : ''];
   if (typeof value !== 'string') return absent ? badge(absent, 'warn') : h('span', { class: 'muted' }, '–');
   return value === '' ? badge('empty') : h('bdi', {}, value.slice(0, 240));
 }

@@ -28,7 +28,7 @@ export function checkout(placed) {
     if (body !== attempt.body) attempt = { body, key: randomKey() };
     submit.disabled = true;
     try {
-      const response = await request('/v1/orders', { method: 'POST', body, headers: { 'Content-Type': 'application/json', 'Idempotency-Key': attempt.key } });
+      const response = await request('v1/orders', { method: 'POST', body, headers: { 'Content-Type': 'application/json', 'Idempotency-Key': attempt.key } });
       /** @type {{ orderId: string }} */
       const { orderId } = await response.json();
       attempt = { body: '', key: '' };
@@ -42,7 +42,7 @@ export function checkout(placed) {
 
   async function suggestArticles() {
     /** @type {{ stock: { sku: string, available: number }[] | null }} */
-    const { stock } = await (await request('/v1/stock')).json();
+    const { stock } = await (await request('v1/stock')).json();
     show(articles, (stock ?? []).map(({ sku, available }) => h('option', { value: sku }, `${count(available)} in stock`)));
     article.value ||= stock?.[0]?.sku ?? '';
   }

@@ -43,7 +43,7 @@ export function watchOrder(parent, id, signal) {
   const [content, failure] = [h('div', { class: 'stack tight' }), h('div')];
   show(parent, content, failure);
   const finished = new AbortController();
-  const path = `/v1/orders/${encodeURIComponent(id)}`;
+  const path = `v1/orders/${encodeURIComponent(id)}`;
   let lastCount = -1;
   let historyDenied = false;
   // The history needs more permissions than the order. The page does not repeat a denied request,

@@ -37,7 +37,7 @@ export function watchServices() {
   async function rebuild({ service, address }) {
     rebuilding.abort();
     const own = (rebuilding = new AbortController());
-    const path = `/v1/services/${encodeURIComponent(service)}/rebuild?${new URLSearchParams({ address })}`;
+    const path = `v1/services/${encodeURIComponent(service)}/rebuild?${new URLSearchParams({ address })}`;
     try {
       await request(path, { method: 'POST' });
     } catch (error) {
@@ -54,7 +54,7 @@ export function watchServices() {
 
   async function refresh() {
     /** @type {{ causes?: string[], services: Instance[] }} */
-    const { causes, services } = await (await request('/v1/status')).json();
+    const { causes, services } = await (await request('v1/status')).json();
     patch(trouble, causes && notice('warn', 'Orders may take longer.', causes.map((cause) => h('p', {}, shorten(cause, 300)))));
     patch(list, table([
       { title: 'Service', cell: (s) => s.service },

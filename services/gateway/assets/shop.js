@@ -30,7 +30,7 @@ function placed(id) {
 addEventListener('popstate', showOrder);
 show(
   document.body,
-  h('header', { class: 'row' }, h('h1', { class: 'brand grow' }, h('img', { src: '/assets/icon.svg', alt: '', width: 24, height: 24 }), 'Stela shop'), themeButton()),
+  h('header', { class: 'row' }, h('h1', { class: 'brand grow' }, h('img', { src: 'assets/icon.svg', alt: '', width: 24, height: 24 }), 'Stela shop'), themeButton()),
   h('main', { class: 'stack' }, h('div', { class: 'columns' }, section('New order', checkout(placed)), section('Your order', order)), section('Services', watchServices())),
 );
 showOrder();
