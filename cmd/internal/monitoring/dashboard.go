@@ -66,5 +66,5 @@ func (p panel) object() object {
 		// Grafana's default thresholds would turn any number above 80 red.
 		kind, defaults = "stat", object{"decimals": 0, "noValue": "unknown", "color": object{"mode": "fixed", "fixedColor": "text"}}
 	}
-	return object{"type": kind, "title": p.title, "datasource": dataSource(), "targets": targets, "fieldConfig": object{"defaults": defaults}}
+	return object{"type": kind, "title": p.title, "datasource": dataSource(), "targets": targets, "fieldConfig": object{"defaults": defaults, "overrides": []object{}}}
 }

@@ -26,9 +26,10 @@ func TestMain(m *testing.M) { os.Exit(testprogram.With(m.Run)) }
 
 type dashboard struct {
 	Panels []struct {
-		Title   string
-		GridPos struct{ X, Y, W, H int }
-		Targets []struct{ Expr string }
+		Title       string
+		GridPos     struct{ X, Y, W, H int }
+		Targets     []struct{ Expr string }
+		FieldConfig *struct{ Overrides []any }
 	}
 }
 
@@ -54,6 +55,17 @@ func TestPanelsDoNotOverlap(t *testing.T) {
 			if p, q := a.GridPos, b.GridPos; p.X < q.X+q.W && q.X < p.X+p.W && p.Y < q.Y+q.H && q.Y < p.Y+p.H {
 				t.Errorf("%q overlaps %q", a.Title, b.Title)
 			}
+		}
+	}
+}
+
+// Grafana's schema requires the list, even if it is empty.
+func TestPanelsHaveOverrides(t *testing.T) {
+	var d dashboard
+	must(t, json.Unmarshal(generate(t, "grafana-dashboard"), &d))
+	for _, p := range d.Panels {
+		if len(p.Targets) > 0 && (p.FieldConfig == nil || p.FieldConfig.Overrides == nil) {
+			t.Errorf("%q has no fieldConfig.overrides", p.Title)
 		}
 	}
 }
