@@ -18,7 +18,7 @@ export GOFLAGS     += '-toolexec=env GOGC=400'
 
 PLATFORMS := linux/amd64 linux/arm64 darwin/arm64
 MODULES   := . examples internal/clients bench/peers
-SCRIPTS   := $(wildcard .ci/*) internal/clients/install packaging/dist packaging/check $(wildcard packaging/deb/p*)
+SCRIPTS   := $(wildcard .ci/*) internal/clients/install internal/openapi/check packaging/dist packaging/check $(wildcard packaging/deb/p*)
 WEB       := internal/browser
 LINT      := $(GO) tool -modfile='$(CURDIR)/internal/tools/go.mod' golangci-lint
 CONFIG    := --config '$(CURDIR)/.golangci.yml'
@@ -148,11 +148,20 @@ browser: build $(WEB)/node_modules ## test the console and the shop's page (need
 
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
-	@MAKE='$(MAKE)' .ci/steps --keep-going setup full browser race sim cuts fuzz clients packages
+	@MAKE='$(MAKE)' .ci/steps --keep-going setup full browser proxy openapi race sim cuts fuzz clients packages
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
 	internal/clients/install
+
+.PHONY: proxy
+proxy: build $(WEB)/node_modules ## run the browser tests through the manual's nginx, with TLS and a sub-path (installs nginx)
+	PATH=$$PATH:/usr/sbin command -v nginx || { apt-get update -qq && apt-get install -y -qq --no-install-recommends nginx openssl; }
+	cd $(WEB) && STELA_TEST_NGINX=1 node --test --test-concurrency=1 --test-reporter=spec nginx.soak.js $(addsuffix .test.js,$(PAGES))
+
+.PHONY: openapi
+openapi: build ## check openapi.yaml against a node with generated clients and schemathesis; EXAMPLES=500 for more
+	internal/openapi/check
 
 .PHONY: full
 full: build ## run the tests at their full length, with new seeds

@@ -30,11 +30,11 @@ export class Tab {
 
   /**
    * @param {Browser} browser
-   * @param {string} origin
+   * @param {string} origin may end in a path
    * @param {BrowserContextOptions} options
    */
   static async open(browser, origin, options = {}) {
-    const context = await browser.newContext({ ignoreHTTPSErrors: true, baseURL: origin, viewport: { width: 1280, height: 800 }, ...options });
+    const context = await browser.newContext({ ignoreHTTPSErrors: true, baseURL: `${origin}/`, viewport: { width: 1280, height: 800 }, ...options });
     context.setDefaultTimeout(30_000);
     return new Tab(await context.newPage(), origin);
   }
@@ -45,6 +45,7 @@ export class Tab {
    */
   constructor(page, origin) {
     this.page = page;
+    this.site = origin;
     page.on('pageerror', (error) => this.#faults.push(`uncaught: ${error.stack}`));
     page.on('dialog', (dialog) => this.#faults.push(`a script opened ${dialog.type()}`));
     page.on('console', (message) => /Content.Security.Policy|Trusted ?(Type|HTML)/i.test(message.text()) && this.#faults.push(message.text()));
@@ -56,7 +57,7 @@ export class Tab {
    * @param {Record<string, string>} query
    */
   async visit(view, query = {}) {
-    await this.page.goto(`/console/${view}?${new URLSearchParams(query)}`);
+    await this.page.goto(`console/${view}?${new URLSearchParams(query)}`);
   }
 
   /** @param {string} user */

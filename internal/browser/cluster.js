@@ -15,7 +15,7 @@ import { request } from 'playwright-core';
 
 /** @import { ChildProcess } from 'node:child_process' */
 
-const programs = process.env.STELA_TEST_PROGRAMS ?? fileURLToPath(new URL('../../bin', import.meta.url));
+export const programs = process.env.STELA_TEST_PROGRAMS ?? fileURLToPath(new URL('../../bin', import.meta.url));
 // Linux takes the ports of outgoing connections from 32768 on.
 const firstPort = Number(process.env.STELA_TEST_PORT ?? 21000);
 const portsPerCluster = 20;
@@ -44,7 +44,7 @@ async function isFree(port) {
   return free;
 }
 
-async function freePorts() {
+export async function freePorts() {
   for (let first = firstPort; first < 32000; first += portsPerCluster) {
     const free = await Promise.all(Array.from({ length: portsPerCluster }, (_, i) => isFree(first + i)));
     if (free.every(Boolean)) return first;
@@ -67,7 +67,7 @@ export class Cluster {
   static async start({ secure = false } = {}) {
     const cluster = new Cluster(await freePorts(), secure);
     process.once('exit', () => cluster.#processes.forEach((child) => child.kill('SIGKILL')));
-    if (secure) await cluster.stela(['cert', ...[1, 2, 3].flatMap((node) => ['--node', `${node}=127.0.0.1`])]);
+    if (secure) await cluster.stela(['cert', ...[1, 2, 3].flatMap((node) => ['--node', `${node}=127.0.0.1,localhost`])]);
     await Promise.all([1, 2, 3].map((node) => cluster.startNode(node)));
     if (secure) await cluster.addUser('admin');
     await eventually(() => cluster.api('GET', '/groups')); // It needs the user on this node, and every coordinator.
@@ -88,6 +88,10 @@ export class Cluster {
 
   get brokers() {
     return [1, 2, 3].map(this.#address);
+  }
+
+  get authority() {
+    return join(this.#certs, 'ca.pem');
   }
 
   get #login() {
@@ -137,7 +141,7 @@ export class Cluster {
     const [gateway, http] = [this.#address(10), [4, 5, 6].map(this.#address).join()];
     const args = ['up', '-b', this.brokers.join(), '--http', http, '--gateway', gateway, '--data', join(this.#directory, 'shop'), ...flags];
     const origin = `${this.#secure ? 'https' : 'http'}://${gateway}`;
-    if (this.#secure) await this.stela(['cert', '--service', '127.0.0.1']);
+    if (this.#secure) await this.stela(['cert', '--service', '127.0.0.1,localhost']);
     await this.#run('shop', 'shop', args, `${origin}/readyz`);
     await eventually(async () => {
       const { stock } = await this.api('GET', '/stock', undefined, origin);
@@ -206,7 +210,7 @@ export class Cluster {
   kafka(clientId) {
     process.env.KAFKAJS_NO_PARTITIONER_WARNING = '1';
     const login = this.#secure && {
-      ssl: { ca: readFileSync(join(this.#certs, 'ca.pem')) },
+      ssl: { ca: readFileSync(this.authority) },
       sasl: /** @type {const} */ ({ mechanism: 'scram-sha-256', username: 'admin', password }),
     };
     return new Kafka({ clientId, brokers: this.brokers, logLevel: logLevel.NOTHING, connectionTimeout: 10_000, ...login });

@@ -16,7 +16,7 @@ test('every page and action works without the leader', async (t) => {
   const { controller } = await cluster.api('GET', '/cluster');
   const origin = cluster.url(controller === 2 ? 3 : 2);
   const [overview, tail, tab] = [await open(t, { origin }), await open(t, { origin }), await open(t, { origin })];
-  await overview.page.goto('/');
+  await overview.page.goto('./');
   await overview.sees('All 3 nodes are ready');
   await tail.visit('topic', { name: 'orders', live: 'on' });
   await tail.sees('The topic has no messages.');
@@ -92,7 +92,7 @@ test('a page whose node is killed points to the others, and carries on after its
 
 test('the overview shows how far a node is in draining, joining and leaving', async (t) => {
   const tab = await open(t);
-  await tab.page.goto('/');
+  await tab.page.goto('./');
   await eventually(() => cluster.stela(['cluster', 'drain', '2']));
   await tab.sees(/^draining leads 0 of \d+ shards$/);
   await cluster.stela(['cluster', 'resume', '2']);
@@ -110,7 +110,7 @@ test('the overview shows how far a node is in draining, joining and leaving', as
 test('without a majority, the overview says so and a change fails with the cause', async (t) => {
   const tab = await open(t);
   await Promise.all([cluster.kill(2), cluster.kill(3)]);
-  await tab.page.goto('/');
+  await tab.page.goto('./');
   await tab.sees('Nodes 2 and 3 are unreachable, so this node has no majority and takes no writes.');
   await tab.visit('topic', { name: 'orders' });
   await tab.press('Produce');
@@ -119,6 +119,6 @@ test('without a majority, the overview says so and a change fails with the cause
 });
 
 test('an open node refuses a foreign name that resolves to it', async (t) => {
-  const tab = await open(t, { origin: cluster.url().replace('127.0.0.1', 'rebound.test') });
+  const tab = await open(t, { site: cluster.url().replace('127.0.0.1', 'rebound.test') });
   for (const url of ['/console', '/console/v1/topics']) assert.equal((await tab.page.goto(url))?.status(), 403, url);
 });

@@ -9,7 +9,7 @@ import { event, setUp } from './setup.js';
 
 /** @import { Tab } from './browser.js' */
 
-const { cluster, open } = await setUp({ secure: true });
+const { cluster, open, siteOf } = await setUp({ secure: true });
 for (const name of ['orders', 'salaries']) {
   await cluster.api('POST', '/topics', { name, partitions: 1, configs: { 'eventstore.enable': true } });
   await cluster.api('POST', `/topics/${name}/streams/ada`, [event('e1', `${name}.changed`)]);
@@ -30,7 +30,7 @@ await cluster.stela(['acl', 'allow', 'alice', 'describe', '--group', 'orders-rea
  * @param {string} url
  */
 function statusOf(tab, method, url) {
-  return tab.page.evaluate(async ([method, url]) => (await fetch(url ?? '', { method })).status, [method, url]);
+  return tab.page.evaluate(async ([method, url]) => (await fetch(url ?? '', { method })).status, [method, tab.site + url]);
 }
 
 /** @param {Tab} tab */
@@ -46,7 +46,7 @@ test('the login leads to the page that was asked for, and a logout ends the sess
   await tab.logIn('alice');
   await tab.sees('{"id":"e1"}');
   const cookies = await tab.page.context().cookies();
-  assert.deepEqual(cookies.map((c) => [c.httpOnly, c.secure, c.sameSite, c.path]), [[true, true, 'Strict', '/console']]);
+  assert.deepEqual(cookies.map((c) => [c.httpOnly, c.secure, c.sameSite, c.path]), [[true, true, 'Strict', new URL(`${tab.site}/console`).pathname]]);
   await tab.press('Log out');
   await tab.sees('Log in to Stela');
   await tab.page.context().addCookies(cookies);
@@ -124,8 +124,8 @@ test('a logout in another tab ends a live stream', async (t) => {
 test('a page of another origin cannot use the session', async (t) => {
   const tab = await open(t, { user: 'admin' });
   // Another port of the same host is the same site, so the browser sends the cookie along.
-  await tab.page.goto(`${cluster.url(2)}/health/live`);
-  const url = `${cluster.url(1)}/console/v1/topics`;
+  await tab.page.goto(`${await siteOf(cluster.url(2))}/health/live`);
+  const url = `${tab.site}/console/v1/topics`;
   const [response] = await Promise.all([
     tab.page.waitForResponse(url),
     tab.page.evaluate((url) => fetch(url, { method: 'POST', mode: 'no-cors', credentials: 'include', body: '{"name":"forged"}' }).catch(() => undefined), url),
@@ -147,7 +147,7 @@ test('--console=read-only and --console=off', async (t) => {
   await assertNoActions(tab);
   await cluster.kill(3);
   await cluster.startNode(3, ['--console=off']);
-  for (const url of ['/', '/console', '/console/assets/main.js', '/console/v1/topics']) assert.equal((await tab.page.goto(url))?.status(), 404, url);
+  for (const url of ['/', '/console', '/console/assets/main.js', '/console/v1/topics']) assert.equal((await tab.page.goto(tab.site + url))?.status(), 404, url);
 });
 
 test("the manual's customer places an order on the shop's page and sees it ship", async (t) => {
@@ -155,10 +155,10 @@ test("the manual's customer places an order on the shop's page and sees it ship"
   const manual = readFileSync(new URL('../../docs/shop/README.md', import.meta.url), 'utf8');
   for (const [line] of manual.matchAll(/acl allow ada .*/g)) await cluster.stela(line.split(' '));
   const tab = await open(t, { origin: await cluster.startShop(), httpCredentials: { username: 'ada', password } });
-  await tab.page.goto('/');
+  await tab.page.goto('./');
   await tab.fill({ Article: 'BOOK' });
   await tab.press('Place order');
   await tab.sees('SHIPPED', "To see the order's history", 'To see the services');
-  await tab.page.goto('/?order=mistyped');
+  await tab.page.goto('./?order=mistyped');
   await tab.sees('NOT SEEN YET');
 });

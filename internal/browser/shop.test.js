@@ -11,7 +11,7 @@ const origin = await cluster.startShop(['--psp-delay', '1s']);
 
 test('an order is placed and watched until it has shipped', async (t) => {
   const tab = await open(t, { origin });
-  await tab.page.goto('/');
+  await tab.page.goto('./');
   await tab.waitFor(tab.page.locator('datalist:has(option) + label'));
   await tab.press('Place order');
   await tab.sees('order.submitted', 'SHIPPED', 'shipment.dispatched');
@@ -36,7 +36,7 @@ test('an order is placed and watched until it has shipped', async (t) => {
 
 test('each service shows its lag, and each button rebuilds its service', async (t) => {
   const tab = await open(t, { origin });
-  await tab.page.goto('/');
+  await tab.page.goto('./');
   const services = ['order', 'payment', 'inventory', 'shipping', 'query'];
   for (const service of services) await tab.waitFor(tab.row(new RegExp(`^${service}`)).getByText('0 events'));
   assert.equal(await tab.page.getByRole('button', { name: 'Rebuild' }).count(), services.length);
@@ -49,7 +49,7 @@ test('each service shows its lag, and each button rebuilds its service', async (
 test('markup stays text, and a huge value is rejected', async (t) => {
   const markup = '<img class=injected src=x onerror=alert(1)>';
   const tab = await open(t, { origin, viewport: { width: 390, height: 800 } });
-  await tab.page.goto(`/?order=${encodeURIComponent(markup)}`);
+  await tab.page.goto(`./?order=${encodeURIComponent(markup)}`);
   await tab.sees('no such order');
   await tab.fill({ Customer: `${markup}\u202e`, Article: markup });
   await tab.press('Place order');
@@ -63,7 +63,7 @@ test('markup stays text, and a huge value is rejected', async (t) => {
 
 test('the page says when the shop is gone', async (t) => {
   const tab = await open(t, { origin });
-  await tab.page.goto('/');
+  await tab.page.goto('./');
   await tab.sees('inventory');
   await cluster.kill('shop');
   await tab.sees('The server is not responding.');
