@@ -349,7 +349,7 @@ func TestUnknownTopic(t *testing.T) {
 }
 
 func TestConfig(t *testing.T) {
-	for _, bad := range []client.Config{{Brokers: []string{"nowhere"}}, {HTTP: []string{"http://x:1/"}}} {
+	for _, bad := range []client.Config{{Brokers: []string{"nowhere"}}, {HTTP: []string{"ftp://x:1/"}}} {
 		if _, err := client.New(bad); err == nil {
 			t.Errorf("%+v was accepted", bad)
 		}

@@ -113,6 +113,10 @@ func explainHandshake(err error, folder string) error {
 	_, invalid := errors.AsType[x509.CertificateInvalidError](err)
 	_, alert := errors.AsType[tls.AlertError](err)
 	switch {
+	case folder == "" && unknown:
+		return command.WithHint(err, "the system does not trust the certificate: name a directory with its ca.pem with --certs")
+	case folder == "":
+		return command.WithHint(err, "check that the address in --http serves TLS under that name; a client certificate needs --certs")
 	case unknown:
 		return command.WithHint(err, "%s/ca.pem is not the node's: copy the node's ca.pem there", folder)
 	case wrongHost:

@@ -40,7 +40,7 @@ test("the command line verifies a proxy with the system's authorities", async (t
   assert.match(await stela('stream read ledger a/b'), /closed[^]*reopened/);
   assert.match(await stela('stream follow ledger --from 2 --limit 1'), /closed/);
   assert.match(await stela('cluster health'), /3/);
-  await assert.rejects(run('stela', `stream read ledger a/b --http ${url}`), /certificate/);
+  await assert.rejects(run('stela', `stream read ledger a/b --http ${url}`), /does not trust the certificate/);
 });
 
 for (const [name, from, to] of /** @type {const} */ ([['at the root', '/stela/', '/'], ['that removes its path', ':9644;', ':9644/;']])) {
@@ -70,5 +70,5 @@ test('a page that cannot work names what is missing', async (t) => {
 
 test("the shop's command line reaches its gateway", async (t) => {
   const { url, certificate } = await proxy(t, undefined, await cluster.startShop());
-  assert.match(await run('shop', `stock --gateway ${url}`, certificate), /BOOK/);
+  assert.match(await run('shop', `stock show --gateway ${url}`, certificate), /BOOK/);
 });

@@ -88,6 +88,9 @@ func (r *rollbackRun) call(ctx context.Context, path, body string, headers ...st
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, err
 	}
+	if line == "event: problem\n" {
+		return nil, errors.New("the subscription cannot start yet")
+	}
 	// A version conflict says that the token was understood, and that the stream has moved on.
 	if response.StatusCode >= http.StatusBadRequest && !strings.Contains(line, "version-conflict") {
 		return nil, errors.New(line)

@@ -45,6 +45,7 @@ func FuzzCursor(f *testing.F) {
 	})
 }
 
+// Two cursors of 1,800 characters fit into the 4 KiB of headers that nginx allows by default.
 func TestPackCursor(t *testing.T) {
 	random, topic := rand.New(rand.NewPCG(1, 2)), record.TopicID{7}
 	for name, test := range map[string]struct {
@@ -52,8 +53,8 @@ func TestPackCursor(t *testing.T) {
 		maxLength int
 	}{
 		"empty":                  {func() int64 { return 0 }, 250},
-		"similar":                {func() int64 { return 1e9 + random.Int64N(500) }, 1500},
-		"half read":              {func() int64 { return random.Int64N(2) * (1e9 + random.Int64N(500)) }, 1500},
+		"similar":                {func() int64 { return 1e9 + random.Int64N(500) }, 1800},
+		"half read":              {func() int64 { return random.Int64N(2) * (1e9 + random.Int64N(500)) }, 1800},
 		"uneven":                 {func() int64 { return random.Int64N(1 << 20) }, 3600},
 		"largest that is packed": {func() int64 { return 1<<maxPackedBits - 1 - random.Int64N(1<<maxPackedBits)>>random.IntN(60) }, 12_000},
 		"too large to pack":      {random.Int64, 12_100},
