@@ -28,6 +28,7 @@ type joinResponse struct {
 	Registry *registry.Registry `json:"registry,omitempty"`
 	Error    string             `json:"error,omitempty"`
 	Refused  bool               `json:"refused,omitempty"` // Another attempt would fail too.
+	Retired  bool               `json:"retired,omitempty"` // The reason is that the applicant was removed.
 	RunsAt   string             `json:"runsAt,omitempty"`  // where another process has the sender's incarnation
 	Location location           `json:"location,omitzero"` // of the node that responds to a greeting
 }
@@ -60,6 +61,7 @@ func (n *Node) handleJoin(ctx context.Context, from transport.Peer, message []by
 	}
 	if err != nil {
 		response.Registry, response.Error, response.Refused = nil, err.Error(), errors.Is(err, registry.ErrRefused)
+		response.Retired = errors.Is(err, registry.ErrRetired)
 	}
 	b, _ := json.Marshal(response) // It has only strings and numbers.
 	return b
@@ -129,6 +131,8 @@ func (n *Node) applyAt(address string) error {
 	switch {
 	case err != nil:
 		return err
+	case response.Retired:
+		return registry.Retired(errors.New(response.Error))
 	case response.Refused:
 		return registry.Refuse("%s", response.Error)
 	case response.Registry == nil:

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"fmt"
 	"log/slog"
 	"net"
@@ -94,6 +95,10 @@ type Config struct {
 	DirectIO bool
 
 	Backup Backup
+
+	// HoldFeatureLevel keeps the cluster from raising its feature level above this one, so that all nodes
+	// can return to the release of that level. Default: no limit.
+	HoldFeatureLevel uint32
 
 	Timing  Timing
 	Storage log.FS          // default: the operating system's
@@ -230,7 +235,7 @@ func (c Config) Validate() error {
 	if err := httpserver.CheckAllowedHosts(c.AllowedHosts); err != nil {
 		return err
 	}
-	if err := c.Console.validate(); err != nil {
+	if err := cmp.Or(c.Console.validate(), c.validateHeldLevel()); err != nil {
 		return err
 	}
 	if err := c.validatePeers(); err != nil {

@@ -273,6 +273,7 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 			TransactionalIDExpiry: s.config.brokerMillis(meta.KeyTransactionalIDExpiryMs),
 			MaxCatchUpBytes:       s.config.CatchUpBytes,
 			ScrubBytesPerSecond:   s.config.ScrubBytes,
+			HeldLevel:             s.config.HoldFeatureLevel,
 			BrokerConfigs:         s.metaConfigs(bound),
 		},
 		Listeners: advertised, HTTPAddress: s.addresses.HTTP, Logger: s.logger, Fatal: s.fatal, Clock: s.config.Clock,

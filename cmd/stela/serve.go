@@ -50,6 +50,9 @@ type serve struct {
 	heartbeat   time.Duration
 	diskHang    time.Duration
 	retainEvery time.Duration
+	holdLevel   uint32
+	podDomain   string
+	podCA       string
 	diagnostics diagnostics
 }
 
@@ -89,6 +92,9 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
   STELA_DATA=/srv/stela stela serve --config /etc/stela.yaml`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if c.podDomain != "" || c.podCA != "" {
+				return c.runPod(cmd)
+			}
 			if err := c.applySecure(cmd); err != nil {
 				return err
 			}
@@ -107,6 +113,9 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.StringVar(&c.backup.Location, "backup", "", "back up continuously to this `location`, a directory or s3://BUCKET/PREFIX; give all nodes the same one")
 	flags.DurationVar(&c.backup.Retention, "backup-retention", 0, "how far back the continuous backup can restore, such as 36h or 30d (default 7d)")
 	flags.StringArrayVar(&c.peers, "peers", nil, "all nodes as `1=host:port,2=host:port,...`, including this one; omit for a single node")
+	flags.Uint32Var(&c.holdLevel, "hold-feature-level", 0, "keep the cluster's feature level from rising above this `level`, so that a finished upgrade can be undone")
+	flags.StringVar(&c.podDomain, "pod-domain", "", "run as a pod of the Helm chart, whose headless service has this `domain`; replaces --node, --peers, --join and --raft")
+	flags.StringVar(&c.podCA, "pod-ca", "", "the `directory` with ca.pem and ca.key from which a pod issues its certificates into --certs")
 	flags.StringVar(&c.tls, "tls", "", "whether connections use TLS: off, optional (TLS and plaintext on the same ports) or required (default required with --certs, else off)")
 	flags.StringVar(&c.clientCerts, "client-certs", "", "whether clients must present a certificate: none, requested or required (default requested with --certs and --auth, else none)")
 	flags.StringVar(&c.auth, "auth", string(server.AuthOff), "whether clients must log in: off, optional (anonymous clients keep full access) or required")
@@ -162,8 +171,8 @@ func (c *serve) config() (server.Config, error) {
 	}
 	config := server.Config{
 		Node: c.node, Data: c.data, HTTP: c.http, Cluster: c.raft, Certs: c.Certs, TLS: server.TLS(c.tls), ClientCerts: server.ClientCerts(c.clientCerts), Auth: server.Auth(c.auth),
-		SpreadLeaders: c.spread,
-		Join:          c.join, Backup: c.backup, DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts, Console: server.Console(c.console),
+		SpreadLeaders: c.spread, HoldFeatureLevel: c.holdLevel,
+		Join: c.join, Backup: c.backup, DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts, Console: server.Console(c.console),
 		SegmentBytes: int64(c.segment), TailBytes: int64(c.tail), ReadBytes: int64(c.readCache), IndexBytes: int64(c.indexCache), CatchUpBytes: zeroDisables(c.catchUp),
 		ScrubBytes: zeroDisables(c.scrubRate), DirectIO: c.directIO, RecentBytes: c.recentBytes(),
 		Timing: server.Timing{Heartbeat: c.heartbeat, DiskHang: c.diskHang, Retention: c.retainEvery},

@@ -34,6 +34,7 @@ const DefaultValidity = 825 * 24 * time.Hour
 
 // Set is what Create makes.
 type Set struct {
+	CA       string             // the directory of an existing CA, whose certificate is copied; default: the CA is beside the certificates
 	Cluster  string             // a name like a host's; default that of the certificates there, or "stela"
 	Nodes    map[int32][]string // node to the hosts, names and IP addresses, at which clients and other nodes reach it
 	Clients  []string           // names; the certificate of a single one is client.pem unless that is another's, and else client-NAME.pem
@@ -74,7 +75,7 @@ func Create(folder string, set Set) ([]Created, error) {
 	if err := os.MkdirAll(folder, private.DirMode); err != nil {
 		return nil, err
 	}
-	ca, created, err := openCA(folder, set.Cluster)
+	ca, created, err := set.authority(folder)
 	if err != nil {
 		return nil, err
 	}
@@ -122,6 +123,25 @@ type authority struct {
 }
 
 func caName(cluster string) string { return cluster + " CA" }
+
+// authority returns the CA that signs the set's certificates in a directory.
+func (s *Set) authority(folder string) (*authority, *Created, error) {
+	if s.CA == "" {
+		return openCA(folder, s.Cluster)
+	}
+	trusted, err := os.ReadFile(filepath.Join(s.CA, caFile))
+	if err != nil {
+		return nil, nil, err
+	}
+	ca, _, err := openCA(s.CA, s.Cluster)
+	if err != nil {
+		return nil, nil, err
+	}
+	if !ca.certificate.IsCA {
+		return nil, nil, fmt.Errorf("the certificate in %s cannot sign others: use that of a CA, such as ca.pem from 'stela cert'", s.CA)
+	}
+	return ca, nil, writeFile(filepath.Join(folder, caFile), trusted, 0o644)
+}
 
 // openCA reads the directory's CA, or makes one, which it then returns as created.
 func openCA(folder, cluster string) (*authority, *Created, error) {

@@ -25,6 +25,16 @@ func (r refusal) Is(target error) bool { return target == ErrRefused }
 // Refuse returns an error that matches ErrRefused and has only the given text.
 func Refuse(format string, arguments ...any) error { return refusal(fmt.Sprintf(format, arguments...)) }
 
+// ErrRetired matches the refusal of an applicant whose removal is complete.
+var ErrRetired = errors.New("the node's number is retired")
+
+type retirement struct{ error }
+
+func (retirement) Is(target error) bool { return target == ErrRefused || target == ErrRetired }
+
+// Retired returns a refusal with the text of err that also matches ErrRetired.
+func Retired(err error) error { return retirement{err} }
+
 // An Applicant is a node that asks to join.
 type Applicant struct {
 	Node        int32    `json:"-"` // The handshake gives the number and the incarnation.
@@ -72,7 +82,7 @@ func (r *Registry) Admit(a Applicant, hasItsData bool) error {
 	case known.State == Leaving && hasItsData:
 		return nil // Its vote may be needed until the removal is complete.
 	case known.State.IsGoing():
-		return Refuse("node %d was removed, and its number is never used again; pass --node %d and an empty directory", a.Node, r.freeNumber())
+		return r.refuseGoing(known)
 	case known.State != "" && known.Address != a.Address && !hasItsData:
 		return Refuse("the cluster has a node %d already, at %s; pass --node %d and an empty directory", a.Node, known.Address, r.freeNumber())
 	case known.State == "" && len(addresses) >= MaxNodes:
@@ -90,6 +100,14 @@ func (r *Registry) Admit(a Applicant, hasItsData bool) error {
 	}
 	r.Put(Node{Node: a.Node, Address: a.Address, State: cmp.Or(known.State, Joining)})
 	return nil
+}
+
+func (r *Registry) refuseGoing(n Node) error {
+	err := Refuse("node %d was removed, and its number is never used again; pass --node %d and an empty directory", n.Node, r.freeNumber())
+	if n.State == Removed {
+		return Retired(err)
+	}
+	return err
 }
 
 // freeNumber returns a number that no node has had.

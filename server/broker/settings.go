@@ -41,15 +41,20 @@ type Settings struct {
 	MaxCatchUpBytes int64
 	// BrokerConfigs are broker configs that this node was started with, under Kafka's names, see meta.Config.BrokerConfigs.
 	BrokerConfigs map[string]string
+	// HeldLevel is the highest feature level to which this node agrees. Default: the newest.
+	HeldLevel uint32
 
 	disableFeatures bool   // in tests: this node has feature level 0
 	missingLevels   uint32 // in tests: it lacks so many of the newest levels
 }
 
-// featureLevel returns the newest feature level that this node knows.
+// featureLevel returns the newest feature level that this node knows and agrees to.
 func (s Settings) featureLevel() uint32 {
 	if s.disableFeatures {
 		return 0
+	}
+	if s.HeldLevel != 0 {
+		return s.HeldLevel
 	}
 	return meta.NewestLevel - s.missingLevels
 }

@@ -41,7 +41,7 @@ type Config struct {
 	HTTPAddress   string
 	BrokerConfigs map[string]string // see meta.Config.BrokerConfigs
 	AutoCreate    bool              // topics are created when a client first names them
-	Level         uint32            // the newest feature level that this node knows
+	Level         uint32            // the newest feature level that this node knows and agrees to
 	OnChange      func()            // called after each change of the metadata; it must not block
 	Fatal         func(error)       // the node cannot go on
 	Logger        *slog.Logger

@@ -31,8 +31,13 @@ func (c *Controller) AgreedLevel() uint32 {
 // runLevelUpgrades raises the level of the metadata whenever this node leads it and all nodes know a newer one, until Close.
 func (c *Controller) runLevelUpgrades() {
 	var missing []int32 // the nodes that were logged last
+	warned := false
 	for c.ctx.Err() == nil {
 		changed := c.watch()
+		if level := c.View().Level(); level > c.config.Level && !warned {
+			c.config.Logger.Warn("the feature level is already above the held one, and cannot be lowered: do not downgrade", "level", level, "held", c.config.Level)
+			warned = true
+		}
 		if !c.isLeading() || c.View().Level() >= c.config.Level {
 			missing = nil
 			select {
@@ -48,7 +53,7 @@ func (c *Controller) runLevelUpgrades() {
 				continue
 			}
 		} else if !slices.Equal(missing, without) {
-			c.config.Logger.Info("feature level unchanged until these nodes are upgraded", "level", c.View().Level(), "nodes", without)
+			c.config.Logger.Info("feature level unchanged until these nodes are upgraded and do not hold it", "level", c.View().Level(), "nodes", without)
 			missing = without
 		}
 		timer := time.NewTimer(levelRetryBackoff)

@@ -1,0 +1,28 @@
+package server
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/stela-db/stela/server/meta"
+)
+
+// Cluster returns the cluster's ID, and whether the node belongs to a cluster yet.
+func (s *Server) Cluster() (id string, formed bool) { return s.replication.Cluster() }
+
+// Nodes returns the numbers of the cluster's nodes, and of those that have finished joining. Both
+// include this node, and must not be modified.
+func (s *Server) Nodes() (all, voters []int32) { return s.replication.Nodes(), s.replication.Voters() }
+
+// Remove begins to remove a node for good, unless the others could not carry on without it.
+func (s *Server) Remove(ctx context.Context, node int32) error { return s.membership.Remove(ctx, node) }
+
+// previousLevel is the feature level of the previous release.
+const previousLevel = meta.NewestLevel - 1
+
+func (c Config) validateHeldLevel() error {
+	if level := c.HoldFeatureLevel; level != 0 && (level < previousLevel || level > meta.NewestLevel) {
+		return fmt.Errorf("cannot hold feature level %d: use %d for the previous release, %d for this one, or 0 for no limit", level, previousLevel, meta.NewestLevel)
+	}
+	return nil
+}

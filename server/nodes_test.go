@@ -1,0 +1,48 @@
+package server
+
+import (
+	"testing"
+	"time"
+
+	"github.com/cockroachdb/pebble/v2/vfs"
+
+	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/meta"
+)
+
+func TestLevelRisesWhenNoNodeHoldsIt(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		held := previousLevel
+		c := &trio{t: t, pipes: network.NewPipes(), disks: map[int32]vfs.FS{}, nodes: map[int32]*Server{}}
+		c.change = func(config *Config) { config.HoldFeatureLevel = held }
+		t.Cleanup(c.stop)
+		for id := range int32(3) {
+			c.disks[id+1] = vfs.NewMem()
+			c.start(id + 1)
+		}
+		c.ready()
+		time.Sleep(5 * time.Second)
+		for _, step := range []struct {
+			node       int32
+			held, want uint32
+		}{{1, 0, previousLevel}, {2, 0, previousLevel}, {3, 0, meta.NewestLevel}, {1, previousLevel, meta.NewestLevel}} {
+			held = step.held
+			c.stopNode(step.node)
+			c.start(step.node)
+			c.ready()
+			time.Sleep(5 * time.Second)
+			if got := c.nodes[1].broker.View().Level(); got != step.want {
+				t.Fatalf("level %d after %+v", got, step)
+			}
+		}
+	})
+}
+
+func TestLevelOfAnotherReleaseCannotBeHeld(t *testing.T) {
+	for _, level := range []uint32{previousLevel - 1, meta.NewestLevel + 1} {
+		if (Config{HoldFeatureLevel: level}).Validate() == nil {
+			t.Errorf("level %d is accepted", level)
+		}
+	}
+}
