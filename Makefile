@@ -148,7 +148,7 @@ browser: build $(WEB)/node_modules ## test the console and the shop's page (need
 
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
-	@MAKE='$(MAKE)' .ci/steps --keep-going setup full browser race sim cuts fuzz clients packages
+	@MAKE='$(MAKE)' .ci/steps --keep-going setup full browser race sim cuts fuzz clients packages chart
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
@@ -185,6 +185,13 @@ clients: setup build ## run all clients, their own test suites, Kafka's tools, S
 .PHONY: packages
 packages: ## run the demo from the archive, the Debian package (installs it; needs root) and `go install`
 	@packaging/check
+
+.PHONY: chart
+chart: ## run the Helm chart's pods as processes under Kubernetes' control plane (needs root and micromamba)
+	@.ci/build stela
+	@internal/clients/install kubernetes
+	STELA_KUBERNETES="$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}/kubernetes/env/bin" STELA_TEST_PROGRAMS='$(CURDIR)/bin' \
+		$(SIM) -vet=off ./internal/charttest
 
 .PHONY: mutants
 mutants: ## plant bugs one at a time and check that the simulation finds them; MUTANT='lost log' for one

@@ -89,12 +89,13 @@ var layers = map[string][]string{
 	"internal/recordline":          {"log/record"},
 	"internal/testkit/directdisk":  {"log"},
 	"internal/simtest":             {"client", "log", "log/index", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta", "server/recovery", "server/backup"},
+	"internal/charttest":           {"client"},
 	"internal/clients":             {"client", "server"},
 	"internal/testkit/testcluster": {"client", "server", "services"},
 }
 
 // testOnly are the packages below internal that only tests and other such packages may import.
-var testOnly = []string{"internal/simtest", "internal/tidy", "internal/clients", "internal/testkit"}
+var testOnly = []string{"internal/simtest", "internal/tidy", "internal/clients", "internal/charttest", "internal/testkit"}
 
 // homes says which directories may import an external package; the longest key wins. Product code may not import
 // packages that are not in this table.

@@ -1,0 +1,49 @@
+{{- define "stela.name" -}}
+{{ .Release.Name }}{{ if not (contains "stela" .Release.Name) }}-stela{{ end }}
+{{- end }}
+
+{{- define "stela.domain" -}}
+{{ include "stela.name" . }}-pods.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}
+{{- end }}
+
+{{- define "stela.caSecret" -}}
+{{ .Values.security.caSecret | default (printf "%s-ca" (include "stela.name" .)) }}
+{{- end }}
+
+{{- define "stela.labels" -}}
+{app.kubernetes.io/name: stela, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end }}
+
+{{- define "stela.metadata" -}}
+namespace: {{ quote .Release.Namespace }}
+  labels: {{ include "stela.labels" . }}
+{{- end }}
+
+{{/* Pods that differ in this text cannot connect to each other. */}}
+{{- define "stela.trust" -}}
+{{ if .Values.security.enabled }}the CA {{ include "stela.caSecret" . }}{{ else }}no TLS{{ end }}
+{{- end }}
+
+{{- define "stela.check" -}}
+{{- $name := include "stela.name" . }}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
+  {{- fail (printf "%s cannot name pods: choose a release name that starts with a letter, has no dots and has at most 46 characters" $name) }}
+{{- end }}
+{{- with .Values.backup }}
+  {{- if and .location (or .claim (not (hasPrefix "s3://" .location))) }}
+    {{- fail "a backup must outlive the pods: set either backup.location to s3://BUCKET/PREFIX, or backup.claim" }}
+  {{- else if or (and .credentialsSecret (not .location)) (and .retention (not (or .location .claim))) }}
+    {{- fail "the backup has settings but no location: set backup.location" }}
+  {{- end }}
+{{- end }}
+{{- if and (not .Values.external.domain) (or .Values.external.annotations .Values.external.sourceRanges) }}
+  {{- fail "outside clients need names for the pods: set external.domain" }}
+{{- end }}
+{{- if and (not .Values.security.enabled) (or .Values.security.caSecret .Values.external.domain) }}
+  {{- fail "security.caSecret and external.domain need TLS and logins: set security.enabled" }}
+{{- end }}
+{{- $trust := dig "metadata" "annotations" "stela/trust" "" (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+{{- if and $trust (ne $trust (include "stela.trust" .)) }}
+  {{- fail (printf "the running pods use %s and would reject the new ones: keep the security values, or uninstall first, which keeps the volumes" $trust) }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,9 @@
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ include "stela.name" . }}
+  {{ include "stela.metadata" . }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{ include "stela.labels" . }}

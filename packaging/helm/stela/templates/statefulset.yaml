@@ -1,0 +1,153 @@
+{{- include "stela.check" . }}
+{{- $name := include "stela.name" . }}
+{{- $service := printf "%s.%s" $name .Release.Namespace }}
+{{- $hosts := list $name $service (printf "%s.svc" $service) (printf "%s.svc.%s" $service .Values.clusterDomain) }}
+{{- $secure := .Values.security.enabled }}
+{{- $scheme := ternary "HTTPS" "HTTP" $secure }}
+{{- $config := deepCopy .Values.config }}
+{{- if and $secure (not .Values.security.caSecret) }}
+  {{- /* The chart's CA signs only this cluster's users, so a common name is a user's name. */}}
+  {{- $config = merge $config (dict "ssl.principal.mapping.rules" "RULE:^CN=([^,]+)$/$1/,DEFAULT") }}
+{{- end -}}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  {{ include "stela.metadata" . }}
+  annotations:
+    stela/trust: {{ include "stela.trust" . }}
+spec:
+  replicas: {{ .Values.replicas }}
+  serviceName: {{ $name }}-pods
+  # No pod is ready without a majority, so the pods cannot start one by one.
+  podManagementPolicy: Parallel
+  selector:
+    matchLabels: {{ include "stela.labels" . }}
+  template:
+    metadata:
+      labels: {{ include "stela.labels" . }}
+      annotations: {{ toJson .Values.podAnnotations }}
+    spec:
+      serviceAccountName: {{ $name }}
+      # Stela would read a service's variables, which can begin with STELA_, as flags.
+      enableServiceLinks: false
+      terminationGracePeriodSeconds: {{ int .Values.terminationGracePeriodSeconds }}
+      securityContext: {{ toJson .Values.podSecurityContext }}
+      imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
+      nodeSelector: {{ toJson .Values.nodeSelector }}
+      tolerations: {{ toJson .Values.tolerations }}
+      topologySpreadConstraints:
+        {{- range $key, $action := dict "topology.kubernetes.io/zone" .Values.spread.zones "kubernetes.io/hostname" .Values.spread.machines }}
+        - topologyKey: {{ $key }}
+          whenUnsatisfiable: {{ $action }}
+          maxSkew: 1
+          nodeTaintsPolicy: Honor
+          labelSelector:
+            matchLabels: {{ include "stela.labels" $ }}
+        {{- end }}
+      containers:
+        - name: stela
+          image: {{ required "the chart needs an image: build packaging/Containerfile, and set image=REPOSITORY:TAG" .Values.image | quote }}
+          command: [/usr/local/bin/stela]
+          args:
+            - serve
+            - --pod-domain={{ include "stela.domain" . }}
+            - --data=/var/lib/stela
+            - --http=:9644
+            - --kafka=internal://:9092,$(POD_NAME).{{ include "stela.domain" . }}:9092
+            {{- with .Values.external.domain }}
+            - --kafka=external://:9094,$(POD_NAME).{{ . }}:9094
+            {{- end }}
+            - --allowed-hosts={{ concat $hosts .Values.extraHosts | join "," }}
+            {{- if $secure }}
+            - --pod-ca=/etc/stela/ca
+            - --auth=required
+            {{- else }}
+            - --insecure
+            {{- end }}
+            {{- with .Values.holdFeatureLevel }}
+            - --hold-feature-level={{ . }}
+            {{- end }}
+            {{- if or .Values.backup.location .Values.backup.claim }}
+            - {{ printf "--backup=%s" (.Values.backup.location | default "/backup/stela") | quote }}
+            {{- end }}
+            {{- with .Values.backup.retention }}
+            - --backup-retention={{ . }}
+            {{- end }}
+            {{- range $key, $value := $config }}
+            {{- /* Without toJson, a large number would get an exponent. */}}
+            - {{ printf "--broker-config=%s=%s" $key (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
+            {{- end }}
+            {{- range .Values.extraArgs }}
+            - {{ quote . }}
+            {{- end }}
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            {{- if $secure }}
+            - {name: STELA_CERTS, value: /tmp/certs}
+            {{- end }}
+          {{- with .Values.backup.credentialsSecret }}
+          envFrom:
+            - secretRef: {name: {{ quote . }}}
+          {{- end }}
+          ports:
+            - {name: kafka, containerPort: 9092}
+            - {name: http, containerPort: 9644}
+            - {name: raft, containerPort: 33145}
+          # A node may replay its log or wait for others before it responds. A restart would not help.
+          startupProbe:
+            httpGet: {path: /health/live, port: 9644, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+            failureThreshold: 43200
+          livenessProbe:
+            httpGet: {path: /health/live, port: 9644, scheme: {{ $scheme }}}
+            timeoutSeconds: 5
+            failureThreshold: 6
+            terminationGracePeriodSeconds: 30
+          # A ready node has caught up and votes in every shard.
+          readinessProbe:
+            httpGet: {path: /health/ready, port: 9644, scheme: {{ $scheme }}}
+            periodSeconds: 2
+            timeoutSeconds: 2
+          resources: {{ toJson .Values.resources }}
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities: {drop: [ALL]}
+          volumeMounts:
+            - {name: data, mountPath: /var/lib/stela}
+            - {name: tmp, mountPath: /tmp}
+            {{- if $secure }}
+            - {name: ca, mountPath: /etc/stela/ca, readOnly: true}
+            {{- end }}
+            {{- if .Values.backup.claim }}
+            - {name: backup, mountPath: /backup}
+            {{- end }}
+      volumes:
+        - name: tmp
+          emptyDir: {medium: Memory, sizeLimit: 64Mi}
+        {{- if $secure }}
+        - name: ca
+          secret:
+            secretName: {{ include "stela.caSecret" . | quote }}
+            defaultMode: 0440
+            items:
+              - {key: tls.crt, path: ca.pem}
+              - {key: tls.key, path: ca.key}
+        {{- end }}
+        {{- with .Values.backup.claim }}
+        - name: backup
+          persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .Values.storage.size }}}

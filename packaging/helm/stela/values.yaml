@@ -1,0 +1,69 @@
+# The image that you built from packaging/Containerfile, with its tag. Required.
+image: ""
+imagePullSecrets: []
+
+# From 3 to 9. The cluster adds and removes nodes to match. 0 stops it and removes none.
+replicas: 3
+
+# Keeps the feature level from rising above this one, so that an upgrade can be rolled back. 0: no limit.
+holdFeatureLevel: 0
+
+# Each pod's volume. Kubernetes does not let an upgrade change these.
+storage:
+  size: 20Gi
+  className: ""
+
+# An upgrade cannot change these.
+security:
+  # Requires TLS and a login. Without them, every client has full access.
+  enabled: true
+  # A TLS Secret with a CA for this cluster alone. By default, 'helm install' creates one.
+  caSecret: ""
+
+# A continuous backup, to either a bucket or a volume.
+backup:
+  # s3://BUCKET/PREFIX
+  location: ""
+  # A Secret with environment variables, such as AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  credentialsSecret: ""
+  # An existing claim with the access mode ReadWriteMany.
+  claim: ""
+  # How far back a restore can go, such as 30d. The default is 7d.
+  retention: ""
+
+# With a domain, each pod gets a load balancer and advertises POD.DOMAIN:9094 to outside clients.
+external:
+  domain: ""
+  annotations: {}
+  sourceRanges: []
+
+# Further names for the certificates and for HTTP requests, such as a proxy's.
+extraHosts: []
+# Broker configs, such as num.partitions: 6
+config: {}
+# Further flags of 'stela serve', such as --log-format=json
+extraArgs: []
+
+resources:
+  requests: {cpu: "1", memory: 2Gi}
+  limits: {memory: 2Gi}
+
+# DoNotSchedule or ScheduleAnyway, if the pods cannot be spread evenly.
+spread:
+  zones: ScheduleAnyway
+  machines: DoNotSchedule
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+serviceAccountAnnotations: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}
+
+# How long a terminating pod may keep serving while the cluster would have no majority without it.
+terminationGracePeriodSeconds: 3600
+clusterDomain: cluster.local
