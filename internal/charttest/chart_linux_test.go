@@ -17,7 +17,7 @@ import (
 
 const (
 	install  = `helm install stela "$STELA_CHART" --set image=stela:1,backup.claim=backups,external.domain=outside.test,extraArgs={--segment-bytes=16MiB} `
-	upgrade  = `helm upgrade stela "$STELA_CHART" --reuse-values `
+	upgrade  = `helm upgrade stela "$STELA_CHART" --reuse-values --force-conflicts `
 	template = `helm template other "$STELA_CHART" --set image=stela:1 `
 )
 
@@ -48,8 +48,8 @@ func TestChart(t *testing.T) {
 		{"lose the first volume", r.loseFirstVolume, []int{1, 2, 3}},
 		{"grow with Helm", func() { run(t, upgrade+"--set replicas=5") }, []int{1, 2, 3, 4, 5}},
 		{"shrink with kubectl", func() { r.scale(3) }, []int{1, 2, 3}},
-		{"grow with an old and a new volume", func() { run(t, "kubectl delete pvc data-stela-4"); r.scale(5) }, []int{1, 2, 3, 104, 105}},
-		{"shrink with Helm while a pod is down", func() { r.hold("stela-4"); r.kill("stela-4"); run(t, upgrade+"--set replicas=3") }, []int{1, 2, 3}},
+		{"grow with old and new volumes", func() { run(t, "kubectl delete pvc data-stela-4"); r.scale(7) }, []int{1, 2, 3, 6, 7, 104, 105}},
+		{"shrink by a majority with a rollback, while a pod is down", func() { r.hold("stela-4"); r.kill("stela-4"); run(t, "helm rollback stela 2 --force-conflicts") }, []int{1, 2, 3}},
 		{"scale to one and back", r.scaleToOne, []int{1, 2, 3}},
 		{"remove the first node by hand", func() { r.exec("cluster remove 1") }, []int{2, 3, 101}},
 		{"uninstall and install", func() { r.uninstall(); run(t, install) }, []int{2, 3, 101}},
@@ -63,6 +63,14 @@ func TestChart(t *testing.T) {
 	}
 	r.restore()
 	t.Logf("lose all volumes and restore: all %d records", r.load.verify(t))
+	run(t, "stela cert; kubectl create secret tls my-ca --cert certs/ca.pem --key certs/ca.key")
+	for _, values := range []string{"security.caSecret=my-ca", "security.enabled=false,external.domain="} {
+		r.uninstall()
+		run(t, install+"--set "+values)
+		r.settles(1, 2, 3)
+		r.exec("topic describe load")
+		t.Logf("install again with %s", values)
+	}
 }
 
 func validate(t *testing.T) {
@@ -148,6 +156,7 @@ func (r *release) scaleToOne() {
 	r.logs("stela-1", "keeps serving")
 	r.load.advances(r.t)
 	r.scale(3)
+	r.await("restart stela-1", func() bool { s := r.pods["stela-1"]; return s != nil && !s.terminating })
 }
 
 func (r *release) uninstall() {
