@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"os"
+	"path/filepath"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -106,7 +107,7 @@ func (c *serve) runPodNode(ctx context.Context, p *pod.Pod, config server.Config
 	if err := cmp.Or(c.checkExposure(config), checkTokenScope(config), c.issuePodCertificates(config)); err != nil {
 		return err
 	}
-	node, err := newNode(ctx, config)
+	node, err := newPodNode(ctx, config)
 	if err != nil {
 		return explainServe(err)
 	}
@@ -125,6 +126,21 @@ func (c *serve) runPodNode(ctx context.Context, p *pod.Pod, config server.Config
 	}()
 	config.Logger.Info("node is up", "node", config.Node, "data", config.Data, "kafka", node.Addresses().Kafka, "version", config.Version)
 	return p.Run(ctx, node, config.Node)
+}
+
+// newPodNode is newNode, but repeats the first start after a restore. That start fails unless the other
+// pods connect within seconds, and DNS may still give them this pod's previous address.
+func newPodNode(ctx context.Context, config server.Config) (*server.Server, error) {
+	for {
+		node, err := newNode(ctx, config)
+		if _, missing := os.Stat(filepath.Join(config.Data, server.RestoredFile)); err == nil || missing != nil {
+			return node, err
+		}
+		config.Logger.Warn("the restored node has not started: trying again", "error", err)
+		if err := sleep.For(ctx, time.Second); err != nil {
+			return nil, err
+		}
+	}
 }
 
 // issuePodCertificates writes the certificates of the node, and of the administrator for 'kubectl exec'.

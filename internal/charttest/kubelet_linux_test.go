@@ -1,7 +1,9 @@
 package charttest
 
 import (
+	"bytes"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"sync"
@@ -21,6 +23,7 @@ type kubelet struct {
 	mu      sync.Mutex          // guards the fields below
 	pods    map[string]*sandbox // by name
 	held    []string            // pods that may not start
+	hosts   []byte              // as last published
 	started int
 	fewest  int // the fewest processes that have run at once
 }
@@ -98,9 +101,7 @@ func (k *kubelet) remove(s *sandbox) error {
 func (k *kubelet) probe(s *sandbox) error {
 	container := s.Spec.Containers[0]
 	if !s.live {
-		if s.live = container.StartupProbe.succeeds(s.ip) && container.LivenessProbe.succeeds(s.ip); !s.live {
-			return nil
-		}
+		s.live = container.StartupProbe.succeeds(s.ip) && container.LivenessProbe.succeeds(s.ip)
 		return k.publish()
 	}
 	if container.ReadinessProbe.succeeds(s.ip) == s.ready {
@@ -111,15 +112,20 @@ func (k *kubelet) probe(s *sandbox) error {
 		`{"status":{"phase":"Running","conditions":[{"type":"Ready","status":%q}]}}`, map[bool]string{true: "True", false: "False"}[s.ready]), nil)
 }
 
-// publish writes the hosts file that all processes share. A name appears only after its node has started,
+// publish writes the hosts file that all processes share. A name appears only after its node has begun to log,
 // and Go's resolver keeps old contents for five seconds, as a DNS cache would.
 func (k *kubelet) publish() error {
 	hosts := []byte("127.0.0.1 localhost\n")
-	for _, s := range k.pods {
-		if s.live {
+	for _, name := range slices.Sorted(maps.Keys(k.pods)) {
+		s := k.pods[name]
+		if log, err := os.Stat(s.log()); err == nil && log.Size() > 0 {
 			hosts = fmt.Appendf(hosts, "%s %s.%s.default.svc.cluster.local %[2]s.outside.test\n", s.ip, s.Spec.Hostname, s.Spec.Subdomain)
 		}
 	}
+	if bytes.Equal(hosts, k.hosts) {
+		return nil
+	}
+	k.hosts = hosts
 	return os.WriteFile("hosts", hosts, 0o644)
 }
 
