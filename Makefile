@@ -141,6 +141,8 @@ smoke: build ## run franz-go, sarama and kafka-go against three processes
 	@cd internal/clients && $(GOTEST) smoke -short -timeout 10m .
 
 PYTHON ?= python3
+# These import packages that only `make soak` installs or generates.
+PYTHON_TESTS := internal/schemas/karapace/check.py internal/openapi/generated.py
 
 client/typescript/node_modules: client/typescript/package-lock.json
 	npm --prefix $(@D) ci --ignore-scripts --no-audit --no-fund && touch $@
@@ -152,6 +154,8 @@ client/python/.venv/installed: client/python/test/requirements.txt
 lint-clients: client/typescript/node_modules client/python/.venv/installed ## lint and type-check the clients for TypeScript and Python
 	cd client/typescript && npx eslint . && npx tsc --strict
 	cd client/python && .venv/bin/ruff check && .venv/bin/ruff format --check --quiet && .venv/bin/mypy .
+	client/python/.venv/bin/ruff check $(PYTHON_TESTS)
+	client/python/.venv/bin/mypy --strict --python-version 3.11 --ignore-missing-imports $(PYTHON_TESTS)
 
 .PHONY: polyglot
 polyglot: build lint-clients ## test the clients for Go, TypeScript and Python on three processes; FULL=1 for the long runs
