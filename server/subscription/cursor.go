@@ -20,6 +20,10 @@ var ErrInvalidCursor = errors.New("invalid cursor")
 // a mistyped cursor could skip events silently.
 const cursorFormat = 1
 
+// maxCursorOffsets is far above the partitions of a topic. It bounds the memory for a cursor in a
+// request body, where each bit may stand for an offset.
+const maxCursorOffsets = 1 << 16
+
 // FormatCursor returns the cursor before an offset of each partition.
 func FormatCursor(id record.TopicID, offsets []int64) string {
 	var b []byte
@@ -73,7 +77,7 @@ func decodeCursor(text string) (id record.TopicID, offsets []int64, _ error) {
 func plainOffsets(b []byte) (offsets []int64, _ error) {
 	for len(b) > 0 {
 		offset, n := binary.Uvarint(b)
-		if n <= 0 || offset > math.MaxInt64 {
+		if n <= 0 || offset > math.MaxInt64 || len(offsets) == maxCursorOffsets {
 			return nil, errDamagedCursor
 		}
 		offsets, b = append(offsets, int64(offset)), b[n:]

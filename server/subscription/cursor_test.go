@@ -72,3 +72,18 @@ func TestPackCursor(t *testing.T) {
 		t.Error("a short cursor has left the format that every release reads")
 	}
 }
+
+func TestCursorWithTooManyOffsets(t *testing.T) {
+	topic := record.TopicID{7}
+	for count, want := range map[int]error{maxCursorOffsets: nil, maxCursorOffsets + 1: ErrInvalidCursor} {
+		offsets := make([]int64, count)
+		for name, cursor := range map[string]string{
+			"plain":  FormatCursor(topic, offsets),
+			"packed": sealCursor(packedFormat, topic, packOffsets(offsets)),
+		} {
+			if _, err := DecodeCursor(topic, cursor); !errors.Is(err, want) {
+				t.Errorf("%d %s offsets: got error %v, want %v", count, name, err, want)
+			}
+		}
+	}
+}

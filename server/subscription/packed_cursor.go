@@ -96,7 +96,7 @@ func unpackOffsets(b []byte) (offsets []int64, _ error) {
 		if code -= 1 << order; code > 0 {
 			offset = median + (int64((code-1)>>1) ^ -int64((code-1)&1))
 		}
-		if offset < 0 {
+		if offset < 0 || len(offsets) == maxCursorOffsets {
 			return nil, errDamagedCursor
 		}
 		offsets, zeros = append(offsets, offset), 0
