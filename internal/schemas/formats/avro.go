@@ -3,11 +3,13 @@ package formats
 import (
 	"cmp"
 	"encoding/binary"
+	"encoding/json"
 	"fmt"
 	"math"
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/twmb/avro"
 
@@ -21,8 +23,12 @@ func compileAvro(sources []schemas.Source) (converter, error) {
 	var root *avro.SchemaNode
 	names := avroNames{}
 	for _, source := range sources {
+		text, err := plainAvro(source.Text)
+		if err != nil {
+			return nil, err
+		}
 		// Registries accept names that the specification does not, such as those with dashes.
-		schema, err := cache.Parse(source.Text, avro.WithLaxNames(func(string) error { return nil }))
+		schema, err := cache.Parse(text, avro.WithLaxNames(func(string) error { return nil }))
 		if err != nil {
 			return nil, err
 		}
@@ -38,6 +44,44 @@ func compileAvro(sources []schemas.Source) (converter, error) {
 			r.mismatch("%d bytes are left over", len(r.data))
 		}
 	}, nil
+}
+
+// plainAvro returns a schema without defaults and aliases, which decoding does not need. The library
+// expands defaults, and those of nested records take exponential time.
+func plainAvro(text string) (string, error) {
+	var schema any
+	decoder := json.NewDecoder(strings.NewReader(text))
+	decoder.UseNumber()
+	if err := decoder.Decode(&schema); err != nil {
+		return "", err
+	}
+	if err := pruneAvro(schema); err != nil {
+		return "", err
+	}
+	plain, err := json.Marshal(schema)
+	return string(plain), err
+}
+
+func pruneAvro(node any) (err error) {
+	switch node := node.(type) {
+	case []any:
+		for _, child := range node {
+			err = cmp.Or(err, pruneAvro(child))
+		}
+	case map[string]any:
+		for key, child := range node {
+			is := func(name string) bool { return strings.EqualFold(key, name) }
+			switch text, _ := child.(string); {
+			case is("default"), is("aliases"):
+				delete(node, key)
+			case len(text) > maxNameBytes && (is("name") || is("namespace")):
+				return errLongName
+			default:
+				err = cmp.Or(err, pruneAvro(child))
+			}
+		}
+	}
+	return err
 }
 
 // avroNames has the named types by their full names.
@@ -103,6 +147,21 @@ func (r *avroReader) take(n int64) []byte {
 	return taken
 }
 
+func (r *avroReader) within(n, least, most int64) int64 {
+	if n < least || n > most {
+		r.mismatch("%d is outside the range of its type", n)
+	}
+	return n
+}
+
+func (r *avroReader) characters() string {
+	b := r.take(r.long())
+	if !utf8.Valid(b) {
+		r.mismatch("a string is not UTF-8")
+	}
+	return string(b)
+}
+
 func (r *avroReader) choice(choices int) (int64, bool) {
 	i := r.long()
 	if i < 0 || i >= int64(choices) {
@@ -116,15 +175,17 @@ func (r *avroReader) value(node *avro.SchemaNode) {
 	case "null":
 		r.raw("null")
 	case "boolean":
-		r.raw(strconv.FormatBool(r.take(1)[0] == 1))
-	case "int", "long":
+		r.raw(strconv.FormatBool(r.within(int64(r.take(1)[0]), 0, 1) == 1))
+	case "int":
+		r.integer(node.LogicalType, r.within(r.long(), math.MinInt32, math.MaxInt32))
+	case "long":
 		r.integer(node.LogicalType, r.long())
 	case "float":
 		r.float(float64(math.Float32frombits(binary.LittleEndian.Uint32(r.take(4)))), 32)
 	case "double":
 		r.float(math.Float64frombits(binary.LittleEndian.Uint64(r.take(8))), 64)
 	case "string":
-		r.quoted(string(r.take(r.long())))
+		r.quoted(r.characters())
 	case "bytes":
 		r.bytes(node, r.take(r.long()))
 	case "fixed":
@@ -140,7 +201,7 @@ func (r *avroReader) value(node *avro.SchemaNode) {
 	case "array":
 		r.blocks("[", "]", node.Items, r.item)
 	case "map":
-		r.blocks("{", "}", node.Values, func() { r.member(string(r.take(r.long()))) })
+		r.blocks("{", "}", node.Values, func() { r.member(r.characters()) })
 	case "record", "error":
 		r.begin("{")
 		for i := 0; i < len(node.Fields) && r.ok(); i++ {

@@ -25,10 +25,13 @@ const (
 	maxTextBytes  = 8 << 20
 	// maxDecimal bounds the bytes and the scale of a decimal, whose conversion takes more than linear time.
 	maxDecimal = 1000
+	// maxNameBytes bounds a name in a schema, because the libraries copy it for everything in its scope.
+	maxNameBytes = 1000
 )
 
 var (
 	errTooDeep  = fmt.Errorf("the data is nested more than %d levels deep", maxDepth)
+	errLongName = fmt.Errorf("a name is longer than %d bytes", maxNameBytes)
 	errTooLarge = errors.New("the data is too large to decode")
 	errMismatch = errors.New("the data does not fit the schema")
 )

@@ -85,7 +85,7 @@ func TestExamples(t *testing.T) {
 
 func TestHostileData(t *testing.T) {
 	doubling := nest(40, `{"type":"record","name":"R0","fields":[]}`, func(i int, inner string) string {
-		return fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a","type":%s},{"name":"b","type":"R%d"}]}`, i+1, inner, i)
+		return fmt.Sprintf(`{"type":"record","name":"R%d","fields":[{"name":"a","type":%s,"default":{}},{"name":"b","type":"R%d","default":{}}]}`, i+1, inner, i)
 	})
 	for name, test := range map[string]struct {
 		format, schema, data string
@@ -98,6 +98,9 @@ func TestHostileData(t *testing.T) {
 		"huge scale":     {"AVRO", `{"type":"bytes","logicalType":"big-decimal"}`, long(6) + long(0) + long(math.MaxInt32), errTooLarge},
 		"doubling":       {"AVRO", doubling, "", errTooLarge},
 		"long list":      {"AVRO", avroList, strings.Repeat("\x02", 1e6), errTooDeep},
+		"bad boolean":    {"AVRO", `"boolean"`, "\x02", errMismatch},
+		"bad int":        {"AVRO", `"int"`, long(1 << 31), errMismatch},
+		"bad string":     {"AVRO", `"string"`, "\x02\xff", errMismatch},
 		"left over":      {"AVRO", `"int"`, "\x00\x00", errMismatch},
 		"many indexes":   {"PROTOBUF", protoTree, long(math.MaxInt64) + "\x00\x00\x00", errMismatch},
 		"negative index": {"PROTOBUF", protoTree, long(-1), errMismatch},
@@ -121,11 +124,20 @@ func TestHostileData(t *testing.T) {
 func TestRejectedProtobufSchemas(t *testing.T) {
 	for schema, want := range map[string]string{
 		"option (x) = " + strings.Repeat(`{ b: "}" /* } */ a `, 200): "levels deep",
-		`import "formats.go";`: "no reference is named",
+		strings.Repeat(";", maxTokens+1):                             "words and signs",
+		strings.Repeat("message "+strings.Repeat("M", 200)+" {", 6):  "name is longer",
+		`import "formats.go";`:                                       "no reference is named",
 	} {
 		if _, err := Compile("PROTOBUF", []schemas.Source{{Name: "s", Text: schema}}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.40s: %v, want %s", schema, err, want)
 		}
+	}
+}
+
+func TestLongAvroNamespace(t *testing.T) {
+	schema := `[{"type":"fixed","size":1,"name":"F","namespace":"` + strings.Repeat("n", maxNameBytes+1) + `"}]`
+	if _, err := Compile("AVRO", []schemas.Source{{Text: schema}}); !errors.Is(err, errLongName) {
+		t.Errorf("got %v, want %v", err, errLongName)
 	}
 }
 

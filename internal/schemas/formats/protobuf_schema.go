@@ -49,11 +49,17 @@ var mapEntryOption = regexp.MustCompile(`\boption\s+map_entry\s*=\s*\w+\s*;`)
 
 func compileProtobuf(sources []schemas.Source) (converter, error) {
 	texts := map[string]string{}
+	tokensLeft := maxTokens
 	for _, source := range sources {
-		if isTooDeep(source.Text) {
-			return nil, fmt.Errorf("%s is nested more than %d levels deep", source.Name, maxDepth)
+		text := mapEntryOption.ReplaceAllString(source.Text, "")
+		tokens := protobufToken.FindAllString(commentOrString.ReplaceAllString(text, " _ "), tokensLeft+1)
+		if tokensLeft -= len(tokens); tokensLeft < 0 {
+			return nil, fmt.Errorf("it has more than %d words and signs", maxTokens)
 		}
-		texts[source.Name] = mapEntryOption.ReplaceAllString(source.Text, "")
+		if err := checkScopes(tokens); err != nil {
+			return nil, fmt.Errorf("%s: %w", source.Name, err)
+		}
+		texts[source.Name] = text
 	}
 	// An import never reads a file of the node.
 	find := func(path string) (protocompile.SearchResult, error) {
@@ -83,20 +89,35 @@ func compileProtobuf(sources []schemas.Source) (converter, error) {
 
 var commentOrString = regexp.MustCompile(`(?s)//[^\n]*|/\*.*?(?:\*/|$)|"(?:[^"\\\n]|\\.)*"?|'(?:[^'\\\n]|\\.)*'?`)
 
-// isTooDeep protects the compiler's recursion, because a stack overflow cannot be recovered.
-func isTooDeep(schema string) bool {
-	depth := 0
-	for _, c := range commentOrString.ReplaceAllString(schema, "") {
-		switch c {
-		case '{', '[', '<':
-			if depth++; depth > maxDepth {
-				return true
+var protobufToken = regexp.MustCompile(`\w+|\S`)
+
+// maxTokens bounds the compiler's memory for a schema and its references.
+const maxTokens = 300_000
+
+// checkScopes bounds the length of nested names, and the compiler's recursion, because a stack overflow
+// cannot be recovered. The longest word of a declaration stands for its name.
+func checkScopes(tokens []string) error {
+	var lengths [maxDepth + 2]int // of the full name at each open level
+	level := 1
+	for _, token := range tokens {
+		switch token {
+		case "{", "[", "<":
+			if level > maxDepth {
+				return fmt.Errorf("it is nested more than %d levels deep", maxDepth)
 			}
-		case '}', ']', '>':
-			depth = max(0, depth-1)
+			level++
+			lengths[level] = 0
+		case "}", "]", ">":
+			level = max(1, level-1)
+		}
+		if token == ";" || token == "}" {
+			lengths[level] = 0
+		}
+		if lengths[level] = max(lengths[level], lengths[level-1]+len(token)); lengths[level] > maxNameBytes {
+			return errLongName
 		}
 	}
-	return false
+	return nil
 }
 
 func isCommonFile(path string) bool {
