@@ -103,6 +103,7 @@ func (c *Cluster) retire(m *machine) {
 func (o *operator) join(ctx context.Context, m *machine) error {
 	o.joins++
 	m.id, m.retired = o.joins*maxHosts+m.id%maxHosts, false
+	m.stopAtStep = 0 // A fault may have aimed at the next start of the dead node, which never came.
 	m.leaving.Store(false)
 	if err := o.cluster.Boot(m.id); err != nil {
 		return err

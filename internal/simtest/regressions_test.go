@@ -27,6 +27,7 @@ var regressions = []struct {
 	{3, "", "the clock stood still while a removed node closed its index on a slow disk"},
 	{42, "", "the copy of a node that had joined was restored under another number"},
 	{581748605, "", "the last founder lost its disk and was started without --join"},
+	{1000000054, "", "a fault that was meant for a dead node ended the start of its successor"},
 }
 
 // faultsOnly names all types of faults, which leaves out backups and changes of the nodes.
