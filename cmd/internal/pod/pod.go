@@ -19,8 +19,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/stela-db/stela/internal/fsync"
 	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/server"
 )
 
@@ -139,8 +141,13 @@ func hasJoined(directory string) bool {
 // whose node has its own directory locked.
 func (p *Pod) adoptRestored(node int32) error {
 	restored := filepath.Join(p.Volume, "restored")
+	_, missing := os.Stat(restored)
+	_, incomplete := os.Stat(filepath.Join(restored, server.RestoredFile))
 	switch {
-	case !hasJoined(restored):
+	case errors.Is(missing, fs.ErrNotExist):
+		return nil
+	case incomplete != nil: // The node would exit, and leave no container in which to continue.
+		p.Logger.Warn("the restore is not complete: run 'stela restore' again, and then delete the pod", "directory", restored)
 		return nil
 	case node != 1 || hasJoined(p.directory(node)):
 		p.Logger.Warn("the restored directory is not used: only the first pod takes one, and only on an empty volume", "directory", restored)
@@ -149,7 +156,10 @@ func (p *Pod) adoptRestored(node int32) error {
 	if err := os.RemoveAll(p.directory(node)); err != nil {
 		return err
 	}
-	return os.Rename(restored, p.directory(node))
+	if err := os.Rename(restored, p.directory(node)); err != nil {
+		return err
+	}
+	return fsync.Dir(log.OSFS(), p.Volume)
 }
 
 // Renumber gives the pod a new node in place of a removed one, as soon as the StatefulSet wants the pod.
@@ -165,7 +175,7 @@ func (p *Pod) Renumber(ctx context.Context, removed int32) error {
 		return err
 	}
 	p.Logger.Info("the pod's node was removed: joining with a new number", "removed", removed, "node", removed+numberStep)
-	return os.Mkdir(p.directory(removed+numberStep), private.DirMode)
+	return fsync.MkdirAll(log.OSFS(), p.directory(removed+numberStep), private.DirMode)
 }
 
 // retry calls attempt until it succeeds or ctx ends.

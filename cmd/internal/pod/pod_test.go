@@ -69,8 +69,9 @@ func TestConfigure(t *testing.T) {
 		"successor":             {1, "node-2 node-102", fakeAPI{}, "node=102 joins=true"},
 		"another pod's volume":  {1, "node-1", fakeAPI{}, "another pod"},
 		"plain data directory":  {0, "identity", fakeAPI{}, "move its contents"},
-		"restored":              {0, "node-1/log restored/raft", fakeAPI{}, "data=true restored=false"},
-		"restored beside data":  {0, "node-1/raft restored/raft", fakeAPI{}, "data=true restored=true"},
+		"restored":              {0, "node-1/log restored/raft restored/restored", fakeAPI{}, "data=true restored=false"},
+		"interrupted restore":   {0, "restored/raft restored/restoring", fakeAPI{cluster: "id"}, "data=false restored=true"},
+		"restored beside data":  {0, "node-1/raft restored/raft restored/restored", fakeAPI{}, "data=true restored=true"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := &Pod{Ordinal: test.ordinal, Volume: t.TempDir(), API: test.api, Logger: slog.New(slog.DiscardHandler)}
@@ -93,6 +94,20 @@ func TestConfigure(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestRemovedDataStaysUntilSuccessorIsReady(t *testing.T) {
+	p := &Pod{Volume: t.TempDir(), API: fakeAPI{}}
+	if err := os.MkdirAll(filepath.Join(p.directory(4), "raft"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	for _, unready := range []error{errDown, nil} {
+		m := member{Pod: p, self: 104, node: &fakeNode{unready: unready}}
+		err := m.recordJoin(t.Context(), "id")
+		if kept := hasJoined(p.directory(4)); err != nil || kept != (unready != nil) {
+			t.Errorf("readiness %v: kept %t, error %v", unready, kept, err)
+		}
 	}
 }
 

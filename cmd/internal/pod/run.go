@@ -64,11 +64,14 @@ func (m *member) follow(ctx context.Context) {
 }
 
 // recordJoin records that the cluster exists. It also deletes the data of the pod's removed nodes,
-// which is safe now that a majority has admitted their successor.
+// once their successor has caught up. Until then, that data may be the last copy from which to recover.
 func (m *member) recordJoin(ctx context.Context, id string) error {
 	recorded, err := m.API.Cluster(ctx) // A forced upgrade empties the ConfigMap.
 	if err == nil && recorded != id {
 		err = m.API.SetCluster(ctx, id)
+	}
+	if m.node.Ready() != nil {
+		return err
 	}
 	for removed := m.self - numberStep; removed > 0; removed -= numberStep {
 		err = errors.Join(err, os.RemoveAll(m.directory(removed)))
