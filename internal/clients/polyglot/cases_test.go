@@ -8,7 +8,7 @@ import (
 	"encoding/json"
 	"errors"
 	"io"
-	"log"
+	"log/slog"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -57,7 +57,7 @@ func startSecured(t *testing.T) *securedCluster {
 func (c *securedCluster) proxy(t *testing.T, fault func(*http.Response) error) string {
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: c.HTTP(1)})
 	proxy.Transport = &http.Transport{TLSClientConfig: c.Security.TLS, DisableKeepAlives: true}
-	proxy.ModifyResponse, proxy.ErrorLog = fault, log.New(io.Discard, "", 0)
+	proxy.ModifyResponse, proxy.ErrorLog = fault, slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
 	server := httptest.NewServer(proxy)
 	t.Cleanup(server.Close)
 	return server.Listener.Addr().String()
@@ -70,24 +70,23 @@ func loseWrites(r *http.Response) error {
 	return nil
 }
 
-// cutFirstConnection ends a subscription in the middle of its second event.
-func cutFirstConnection() func(*http.Response) error {
-	var cut sync.Map
-	return func(r *http.Response) error {
-		if r.Header.Get("Content-Type") != "text/event-stream" {
-			return nil
-		}
-		if _, again := cut.LoadOrStore(r.Request.URL.Path, true); again {
-			return nil
-		}
-		defer r.Body.Close()
-		var text []byte
-		for lines := bufio.NewScanner(r.Body); bytes.Count(text, []byte("data:")) < 2 && lines.Scan(); {
-			text = append(append(text, lines.Bytes()...), '\n')
-		}
-		r.Body = io.NopCloser(bytes.NewReader(text[:max(0, len(text)-10)]))
+// A cutter ends the first connection of each subscription in the middle of its second event.
+type cutter struct{ paths sync.Map }
+
+func (c *cutter) cut(r *http.Response) error {
+	if r.Header.Get("Content-Type") != "text/event-stream" {
 		return nil
 	}
+	if _, again := c.paths.LoadOrStore(r.Request.URL.Path, true); again {
+		return nil
+	}
+	defer r.Body.Close()
+	var text []byte
+	for lines := bufio.NewScanner(r.Body); bytes.Count(text, []byte("data:")) < 2 && lines.Scan(); {
+		text = append(append(text, lines.Bytes()...), '\n')
+	}
+	r.Body = io.NopCloser(bytes.NewReader(text[:max(0, len(text)-10)]))
+	return nil
 }
 
 func (c *securedCluster) route(t *testing.T, s *step) {
@@ -99,7 +98,7 @@ func (c *securedCluster) route(t *testing.T, s *step) {
 	case "lost responses":
 		s.Nodes = []string{c.proxy(t, loseWrites)}
 	case "cut subscriptions":
-		s.Nodes = []string{c.proxy(t, cutFirstConnection())}
+		s.Nodes = []string{c.proxy(t, new(cutter).cut)}
 	default:
 		if s.Nodes, s.CA = c.HTTPAddresses(), filepath.Join(c.onlyCA, "ca.pem"); s.User == "" {
 			s.CA, s.Cert = filepath.Join(c.certs, "ca.pem"), filepath.Join(c.certs, "client.pem")
