@@ -14,6 +14,9 @@ func (s *Server) Cluster() (id string, formed bool) { return s.replication.Clust
 // include this node, and must not be modified.
 func (s *Server) Nodes() (all, voters []int32) { return s.replication.Nodes(), s.replication.Voters() }
 
+// NodeAddress returns the address at which the other nodes reach a node, or "" for an unknown one.
+func (s *Server) NodeAddress(node int32) string { return s.replication.Addresses()[node] }
+
 // Remove begins to remove a node for good, unless the others could not carry on without it.
 func (s *Server) Remove(ctx context.Context, node int32) error { return s.membership.Remove(ctx, node) }
 

@@ -63,6 +63,8 @@ func TestChart(t *testing.T) {
 	}
 	r.restore()
 	t.Logf("lose all volumes and restore: all %d records", r.load.verify(t))
+	r.recoverFromOneVolume()
+	t.Logf("lose two volumes and recover: all %d records", r.load.verify(t))
 	run(t, "stela cert; kubectl create secret tls my-ca --cert certs/ca.pem --key certs/ca.key")
 	for _, values := range []string{"security.caSecret=my-ca", "security.enabled=false,external.domain="} {
 		r.uninstall()
@@ -102,6 +104,9 @@ func (r *release) install() {
 	check(t, err)
 	rejects(t, "mkdir anonymous; cp pod1/tmp/certs/ca.pem anonymous; stela cluster health --certs anonymous --http 10.77.1.1:9644", "--user")
 	rejects(t, upgrade+"--set security.caSecret=other", "would reject the new ones")
+	forgetful := `helm upgrade stela "$STELA_CHART" --set image=stela:2`
+	rejects(t, forgetful, "would drop backup")
+	rejects(t, forgetful+",unset={backup}", "would drop holdFeatureLevel")
 	r.exec(fmt.Sprint("topic create load --partitions ", partitions))
 	r.load = startLoad(t, r.login.TLS)
 	r.load.advances(t)
@@ -160,7 +165,7 @@ func (r *release) scaleToOne() {
 }
 
 func (r *release) uninstall() {
-	run(r.t, "helm uninstall stela")
+	run(r.t, "helm uninstall stela; kubectl get configmap stela -o yaml | grep ' cluster: '")
 	r.await("stop all pods", func() bool { return len(r.pods) == 0 })
 }
 
@@ -177,6 +182,16 @@ func (r *release) restore() {
 	_, err := r.stela("stela-0", "restore", "--from", "/backup/stela", "--data", "/var/lib/stela/restored")
 	check(t, err)
 	r.kill("stela-0")
+	r.settles(1, 2, 3)
+}
+
+func (r *release) recoverFromOneVolume() {
+	r.scale(0)
+	r.await("stop all pods", func() bool { return len(r.pods) == 0 })
+	volume, err := r.volume("data-stela-1")
+	check(r.t, err)
+	run(r.t, fmt.Sprintf("kubectl delete pvc data-stela-0 data-stela-2; stela recover --data %s/node-2 --accept-loss; chown -R 10001 %[1]s/node-2", volume))
+	r.startInOrder(func() { r.scale(3) }, "stela-1", "stela-0", "stela-2")
 	r.settles(1, 2, 3)
 }
 

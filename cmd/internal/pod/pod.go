@@ -123,7 +123,7 @@ func (p *Pod) Configure(ctx context.Context, config *server.Config) error {
 	return p.retry(ctx, "the volume is empty, and the pod cannot tell whether its cluster exists", func() error {
 		id, err := p.API.Cluster(ctx)
 		if id != "" {
-			p.Logger.Info("the volume is empty: joining the cluster; if most volumes are lost, restore a backup", "cluster", id)
+			p.Logger.Info("the volume is empty: joining the cluster; if most volumes are lost, recover from the last one or restore a backup", "cluster", id)
 		} else if err == nil {
 			config.Join = nil
 		}

@@ -38,6 +38,16 @@ func (n *fakeNode) Ready() error                 { return n.unready }
 func (n *fakeNode) Cluster() (string, bool)      { return "id", true }
 func (n *fakeNode) Nodes() (all, voters []int32) { return n.nodes, n.nodes }
 
+// outsider has joined from outside Kubernetes.
+const outsider = 10
+
+func (n *fakeNode) NodeAddress(node int32) string {
+	if node == outsider {
+		return "elsewhere:33145"
+	}
+	return new(Pod).address(node)
+}
+
 func (n *fakeNode) Remove(_ context.Context, node int32) error {
 	n.removed = append(n.removed, node)
 	return nil
@@ -113,7 +123,7 @@ func TestRemovedDataStaysUntilSuccessorIsReady(t *testing.T) {
 
 func TestShrink(t *testing.T) {
 	for replicas, want := range map[int32][]int32{0: nil, 1: {5, 104}, 3: {5, 104}, 4: {5}, 5: nil} {
-		node := &fakeNode{nodes: []int32{2, 3, 5, 101, 104}}
+		node := &fakeNode{nodes: []int32{2, 3, 5, outsider, 101, 104}}
 		m := member{Pod: &Pod{API: fakeAPI{replicas: replicas}}, node: node}
 		if err := m.shrink(t.Context()); (err != nil) != (replicas == 1) || !slices.Equal(node.removed, want) {
 			t.Errorf("%d replicas: removed %v, want %v; error %v", replicas, node.removed, want, err)

@@ -24,6 +24,7 @@ type Node interface {
 	Ready() error
 	Cluster() (id string, formed bool)
 	Nodes() (all, voters []int32)
+	NodeAddress(node int32) string
 	Remove(ctx context.Context, node int32) error
 }
 
@@ -96,8 +97,11 @@ func (m *member) shrink(ctx context.Context) error {
 	if replicas > 0 && replicas < founders {
 		err = fmt.Errorf("%d replicas are too few: scale to %d or more", replicas, founders)
 	}
+	if replicas >= founders && int(replicas) <= len(all)/2 && m.node.Ready() != nil {
+		err = fmt.Errorf("%d pods are no majority of %d nodes: scale back up, and shrink while they run", replicas, len(all))
+	}
 	for _, node := range all {
-		if !isSurplus(node, replicas) {
+		if !isSurplus(node, replicas) || m.node.NodeAddress(node) != m.address(node) { // A node may have joined from outside.
 			continue
 		}
 		if failure := m.node.Remove(ctx, node); failure != nil {

@@ -6,7 +6,10 @@ imagePullSecrets: []
 replicas: 3
 
 # Keeps the feature level from rising above this one, so that an upgrade can be rolled back. 0: no limit.
-holdFeatureLevel: 0
+# holdFeatureLevel: 6
+
+# An upgrade drops the backup, its retention or a broker config only if it is listed here.
+unset: []
 
 # Each pod's volume. Kubernetes does not let an upgrade change these.
 storage:

@@ -24,6 +24,14 @@ namespace: {{ quote .Release.Namespace }}
 {{ if .Values.security.enabled }}the CA {{ include "stela.caSecret" . }}{{ else }}no TLS{{ end }}
 {{- end }}
 
+{{/* Losing one of these settings can cost data or the way back, and Helm drops all that an upgrade does not repeat. */}}
+{{- define "stela.settings" -}}
+{{ if or .Values.backup.location .Values.backup.claim }}backup {{ end }}
+{{- if .Values.backup.retention }}backup.retention {{ end }}
+{{- if .Values.holdFeatureLevel }}holdFeatureLevel {{ end }}
+{{- range $key, $_ := .Values.config }}{{ $key }} {{ end }}
+{{- end }}
+
 {{- define "stela.check" -}}
 {{- $name := include "stela.name" . }}
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
@@ -42,7 +50,14 @@ namespace: {{ quote .Release.Namespace }}
 {{- if and (not .Values.security.enabled) (or .Values.security.caSecret .Values.external.domain) }}
   {{- fail "security.caSecret and external.domain need TLS and logins: set security.enabled" }}
 {{- end }}
-{{- $trust := dig "metadata" "annotations" "stela/trust" "" (lookup "apps/v1" "StatefulSet" .Release.Namespace $name) }}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $meant := concat (splitList " " (include "stela.settings" .)) .Values.unset }}
+{{- range dig "metadata" "annotations" "stela/settings" "" $running | splitList " " }}
+  {{- if not (or (has . $meant) (and (eq . "holdFeatureLevel") (hasKey $.Values .))) }}
+    {{- fail (printf "the upgrade would drop %s: add --reuse-values to keep it, or --set unset={%s}" . .) }}
+  {{- end }}
+{{- end }}
+{{- $trust := dig "metadata" "annotations" "stela/trust" "" $running }}
 {{- if and $trust (ne $trust (include "stela.trust" .)) }}
   {{- fail (printf "the running pods use %s and would reject the new ones: keep the security values, or uninstall first, which keeps the volumes" $trust) }}
 {{- end }}

@@ -5,6 +5,7 @@ kind: ConfigMap
 metadata:
   name: {{ $name }}
   {{ include "stela.metadata" . }}
+  annotations: {helm.sh/resource-policy: keep}
 ---
 apiVersion: v1
 kind: ServiceAccount

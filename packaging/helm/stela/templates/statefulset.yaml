@@ -16,6 +16,7 @@ metadata:
   {{ include "stela.metadata" . }}
   annotations:
     stela/trust: {{ include "stela.trust" . }}
+    stela/settings: {{ include "stela.settings" . | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-pods
