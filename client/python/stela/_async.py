@@ -58,7 +58,7 @@ class AsyncClient(Nodes):
         return await run(self._http, operation)
 
     async def _follow(self, subscription: Subscription) -> AsyncGenerator[Batch, None]:
-        while True:
+        while not self._http.is_closed:
             async with aclosing(await self._run(subscription.connect())) as response:
                 with suppress(*BROKEN):
                     async for chunk in response.aiter_bytes():

@@ -121,7 +121,9 @@ class Worker:
         received = response.json()
         self._lock = received["lockMs"] / 1000
         for wire in received["messages"]:
-            if wire.get("alone"):
+            if self._stopped():
+                await self._settle(wire["receipt"], "return")
+            elif wire.get("alone"):
                 await self._start_alone(wire, busy)
             else:
                 self._start(wire)
@@ -157,10 +159,14 @@ class Worker:
     async def _process(self, job: Job) -> None:
         renewal = asyncio.create_task(self._renew(job))
         try:
-            await job.handling
+            try:
+                await asyncio.wait([job.handling])
+            except asyncio.CancelledError:  # The event loop is closing, and has cancelled the handler too.
+                self._out_of_time = True
+                raise
+            job.handling.result()
         except (Exception, asyncio.CancelledError) as error:
-            # The event loop cancels all tasks when it closes, and that is no fault of the message.
-            if self._out_of_time or isinstance(error, asyncio.CancelledError) and self._stopped():
+            if self._out_of_time:
                 return await self._settle(job.receipt, "return")
             logger.warning("message %d/%d failed", job.message.partition, job.message.offset, exc_info=error)
             await self._settle(

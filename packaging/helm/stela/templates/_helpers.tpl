@@ -52,10 +52,14 @@ namespace: {{ quote .Release.Namespace }}
 {{- end }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
 {{- $meant := concat (splitList " " (include "stela.settings" .)) .Values.unset }}
+{{- $dropped := list }}
 {{- range dig "metadata" "annotations" "stela/settings" "" $running | splitList " " }}
   {{- if not (or (has . $meant) (and (eq . "holdFeatureLevel") (hasKey $.Values .))) }}
-    {{- fail (printf "the upgrade would drop %s: add --reuse-values to keep it, or --set unset={%s}" . .) }}
+    {{- $dropped = append $dropped . }}
   {{- end }}
+{{- end }}
+{{- with $dropped }}
+  {{- fail (printf "the upgrade would drop %s: add --reuse-values, or confirm with --set 'unset={%s}'" (join ", " .) (concat $.Values.unset . | join ",")) }}
 {{- end }}
 {{- $trust := dig "metadata" "annotations" "stela/trust" "" $running }}
 {{- if and $trust (ne $trust (include "stela.trust" .)) }}
