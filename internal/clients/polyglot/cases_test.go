@@ -158,6 +158,15 @@ func TestCases(t *testing.T) {
 	}
 }
 
+func TestClosingEventLoop(t *testing.T) {
+	c := testcluster.New(t, 1)
+	admin := startCluster(t, c)
+	output(t, clients+"python", "env", "PYTHONPATH=.", absolute(t, python), "test/closing_loop.py", c.HTTP(1))
+	if status, err := admin.Queue("jobs").Describe(t.Context()); status.Backlog != 1 || status.InFlight != 0 {
+		t.Errorf("got %+v (%v), want the job back in its queue", status.QueueCounts, err)
+	}
+}
+
 func expect(t testing.TB, s step, result []byte) {
 	t.Helper()
 	var got, want any
