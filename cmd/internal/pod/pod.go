@@ -147,7 +147,7 @@ func (p *Pod) adoptRestored(node int32) error {
 	case errors.Is(missing, fs.ErrNotExist):
 		return nil
 	case incomplete != nil: // The node would exit, and leave no container in which to continue.
-		p.Logger.Warn("the restore is not complete: run 'stela restore' again, and then delete the pod", "directory", restored)
+		p.Logger.Warn("the restore is not complete: run 'stela restore' again, and then delete the pod", "reason", incomplete)
 		return nil
 	case node != 1 || hasJoined(p.directory(node)):
 		p.Logger.Warn("the restored directory is not used: only the first pod takes one, and only on an empty volume", "directory", restored)
