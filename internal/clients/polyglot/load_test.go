@@ -112,7 +112,7 @@ func TestSubscriberMemory(t *testing.T) {
 // BenchmarkAppends lets each client take turns with the bare HTTP library below it, and reports the medians.
 func BenchmarkAppends(b *testing.B) {
 	const appends = 400
-	c := testcluster.New(b, 3, "--shards", "3")
+	c := testcluster.New(b, 3, "--data-shards", "3")
 	createTopic(b, c, startCluster(b, c), client.EventStoreTopic("appends", 3))
 	for _, language := range languages[1:] {
 		b.Run(language, func(b *testing.B) {
