@@ -38,6 +38,9 @@ SEED ?= 1
 # systems. With ALL=1, as in `make ci`, it runs them too.
 SLOW := ^Test(Sim|OldFolder|API|Demo|GrowAndShrink|KillNodesAndWorkers|GatesOfRecords|BenchEventStore|RecoverInterrupted)$$
 
+# Only `make chart` has what this test needs.
+CHART := ^TestChart$$
+
 # The files of browser tests to run, without .test.js.
 PAGES ?= *
 
@@ -79,7 +82,7 @@ dist: ## build archives, Debian packages and checksums in dist/; PLATFORMS=linux
 # With -short, rapid runs a fifth of its checks, so 500 gives its usual 100.
 .PHONY: test
 test: build ## run the tests; ALL=1 adds the slowest ones
-	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m $(if $(ALL),,-skip '$(SLOW)') \
+	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m -skip '$(CHART)$(if $(ALL),,|$(SLOW))' \
 		./cmd/stela ./services ./server/kafka ./...
 	@$(if $(ALL),cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...)
 	@cd examples && $(GOTEST) examples -short -timeout 10m ./...
@@ -159,7 +162,7 @@ lint-clients: client/typescript/node_modules client/python/.venv/installed ## li
 
 .PHONY: polyglot
 polyglot: build lint-clients ## test the clients for Go, TypeScript and Python on three processes; FULL=1 for the long runs
-	@cd internal/clients && $(GOTEST) polyglot $(if $(FULL),,-short) -parallel 4 -timeout 20m ./polyglot
+	@cd internal/clients && $(GOTEST) polyglot $(if $(FULL),,-short -skip TestSubscriberMemory) -parallel 4 -timeout 20m ./polyglot
 
 .PHONY: bench-clients
 bench-clients: build lint-clients ## compare the appends of those for TypeScript and Python with their bare HTTP libraries
@@ -190,14 +193,14 @@ openapi: build ## check openapi.yaml against a node with generated clients and s
 
 .PHONY: full
 full: build ## run the tests at their full length, with new seeds
-	@$(GOTEST) full $(TAGS) -p 3 -timeout 40m ./...
+	@$(GOTEST) full $(TAGS) -p 3 -timeout 40m -skip '$(CHART)' ./...
 	@cd bench/peers && $(GOTEST) full-peers -timeout 15m ./...
 	@cd examples && $(GOTEST) full-examples -timeout 15m ./...
 
 # The simulation and the processes that the commands' tests start would not run under the detector.
 .PHONY: race
 race: build ## run the tests under the race detector (needs a C compiler)
-	@CGO_ENABLED=1 $(GOTEST) race -race -timeout 40m $$($(GO) list ./... | grep -v -e /internal/simtest -e /internal/tidy -e /cmd/)
+	@CGO_ENABLED=1 $(GOTEST) race -race -timeout 40m -skip '$(CHART)' $$($(GO) list ./... | grep -v -e /internal/simtest -e /internal/tidy -e /cmd/)
 	@cd bench/peers && CGO_ENABLED=1 $(GOTEST) race-peers -race -timeout 15m ./...
 
 .PHONY: sim

@@ -32,7 +32,11 @@ func isolate(t *testing.T) bool {
 	}
 	tools := os.Getenv("STELA_KUBERNETES")
 	if tools == "" {
-		t.Skip("needs root and Kubernetes' programs: run 'make chart'")
+		const text = "NOT TESTED: the chart needs root and Kubernetes' programs: run 'make chart'"
+		if os.Getenv("CI") == "true" {
+			t.Fatal(text)
+		}
+		t.Skip(text)
 	}
 	chart, err := filepath.Abs("../../packaging/helm/stela")
 	check(t, err)

@@ -117,8 +117,7 @@ func (s *sandbox) mount(p plane, v volume, target string) error {
 		if err != nil {
 			return err
 		}
-		// Other pods may delete files of a shared volume meanwhile.
-		script = fmt.Sprintf("mkdir -p %s/lost+found; mount --bind %[1]s $to; chmod -Rf g+rwX $to || true; chmod g+s $to", source)
+		script = fmt.Sprintf("mkdir -p %s/lost+found; mount --bind %[1]s $to; retry chmod -R g+rwX $to; chmod g+s $to", source)
 	case v.Projected != nil:
 		var request struct{ Status struct{ Token string } }
 		if err := p.call("POST", core+"/serviceaccounts/"+s.Spec.ServiceAccountName+"/token", "{}", &request); err != nil {
@@ -137,7 +136,9 @@ func (s *sandbox) mount(p plane, v volume, target string) error {
 		}
 		script = "chmod 555 $to"
 	}
-	_, err := shell(fmt.Sprintf("to=%s; %s; chgrp -Rf %d $to || true", target, script, s.Spec.SecurityContext.FSGroup))
+	// Other pods may delete files of a shared volume meanwhile.
+	const retry = `retry() { "$@" || "$@" || "$@"; }; `
+	_, err := shell(retry + fmt.Sprintf("to=%s; %s; retry chgrp -R %d $to", target, script, s.Spec.SecurityContext.FSGroup))
 	return err
 }
 

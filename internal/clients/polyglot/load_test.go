@@ -90,9 +90,6 @@ func checkIncrements(t *testing.T, admin *client.Client, topic string, streams, 
 }
 
 func TestSubscriberMemory(t *testing.T) {
-	if testing.Short() {
-		t.Skip("reads a million events in each language; `make polyglot FULL=1` runs it")
-	}
 	const events = 1_000_000
 	c := testcluster.New(t, 3)
 	admin := startCluster(t, c)
