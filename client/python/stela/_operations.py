@@ -70,9 +70,16 @@ def _identified(nodes: Nodes, events: Sequence[Event]) -> list[Event]:
     return [replace(event, id=event.id or str(uuid4()), source=event.source or nodes._source) for event in events]
 
 
-def _store(nodes: Nodes, path: str, events: list[Event], body: object, headers: Mapping[str, str]) -> Operation[httpx.Response]:
+def _is_version(expected: Expected | None) -> bool:
+    return expected == "none" or isinstance(expected, int)
+
+
+def _store(
+    nodes: Nodes, path: str, events: list[Event], body: object, headers: Mapping[str, str], *, is_conditional: bool
+) -> Operation[httpx.Response]:
+    # Without a condition, the cluster may not recognize a repeat in a busy stream.
     try:
-        return (yield from nodes._send("POST", path, body, headers, write="repeatable"))
+        return (yield from nodes._send("POST", path, body, headers, write="repeatable" if is_conditional else "once"))
     except OutcomeUnknownError as error:
         error.events = events
         raise
@@ -82,7 +89,8 @@ def append(nodes: Nodes, path: str, expected: Expected, events: Sequence[Event])
     if any(event.key and not isinstance(event, StoredEvent) and not path.endswith("/" + segment(event.key)) for event in events):
         raise ValueError("an event has another key: use Topic.append")
     events = _identified(nodes, events)
-    response = yield from _store(nodes, path, events, list(map(encode, events)), {"expected-version": _expectation(expected)})
+    headers = {"expected-version": _expectation(expected)}
+    response = yield from _store(nodes, path, events, list(map(encode, events)), headers, is_conditional=_is_version(expected))
     return Appended(response.json()["lastVersion"], response.status_code == 200 and bool(events))
 
 
@@ -95,7 +103,8 @@ def commit(
         body["expected"] = {key: _expectation(version) for key, version in expected.items()}
     if condition is not None:
         body["condition"] = {"failIfEventsMatch": encode_query(condition.query), "after": condition.after}
-    response = yield from _store(nodes, path + "/append", events, body, {})
+    is_conditional = condition is not None or any(_is_version((expected or {}).get(event.key or "")) for event in events)
+    response = yield from _store(nodes, path + "/append", events, body, {}, is_conditional=is_conditional)
     result = response.json()
     return Committed(result["versions"], result["cursor"], response.status_code == 200)
 

@@ -54,6 +54,11 @@ export function expectation(expected: Expected): string {
   return expected === -1 ? 'none' : String(expected);
 }
 
+/** Without a version, the cluster may not recognize a repeat in a busy stream, so such a write is sent once. */
+export function isVersion(expected: Expected | undefined): boolean {
+  return expected === 'none' || typeof expected === 'number';
+}
+
 /** Gives events their ids before the first attempt to send them. */
 export async function identified(connection: Connection, events: NewEvent[], send: (events: NewEvent[]) => Promise<Reply>): Promise<Reply> {
   events = events.map((event) => ({ ...event, id: event.id ?? randomUUID(), source: event.source ?? connection.source }));

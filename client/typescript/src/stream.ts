@@ -1,6 +1,6 @@
 import { backoff, pause, segment, type Connection } from './connection.js';
 import { ConflictError, isKind, RejectedError, rejectUnknown } from './errors.js';
-import { decode, encode, expectation, identified, type Expected, type NewEvent, type StoredEvent, type WireEvent } from './events.js';
+import { decode, encode, expectation, identified, isVersion, type Expected, type NewEvent, type StoredEvent, type WireEvent } from './events.js';
 import { parse } from './json.js';
 import { follow } from './subscription.js';
 
@@ -44,7 +44,7 @@ export class Stream<Data = unknown> {
     if (events.some((event) => event.key && event.key !== this.key && !('offset' in event))) throw new TypeError('an event has another key: use topic.append');
     const headers = { 'expected-version': expectation(expected) };
     const { response, text } = await identified(this.#connection, events, (all) =>
-      this.#connection.send({ method: 'POST', path: this.#path, headers, body: all.map(encode), write: 'repeatable' }));
+      this.#connection.send({ method: 'POST', path: this.#path, headers, body: all.map(encode), write: isVersion(expected) ? 'repeatable' : 'once' }));
     return { version: JSON.parse(text).lastVersion, duplicate: response.status === 200 && events.length > 0 };
   }
 

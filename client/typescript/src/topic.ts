@@ -1,6 +1,6 @@
 import { segment, type Connection } from './connection.js';
 import { isKind, rejectUnknown } from './errors.js';
-import { decode, encode, expectation, identified, type Expected, type NewEvent, type StoredEvent, type WireEvent } from './events.js';
+import { decode, encode, expectation, identified, isVersion, type Expected, type NewEvent, type StoredEvent, type WireEvent } from './events.js';
 import { parse, stringify } from './json.js';
 import { Stream } from './stream.js';
 import { follow } from './subscription.js';
@@ -68,9 +68,10 @@ export class Topic<Data = unknown> {
       expected: Object.fromEntries(Object.entries(expected).map(([key, version]) => [key, expectation(version)])),
       condition: condition && { failIfEventsMatch: { items: condition.query }, after: condition.after },
     };
+    const write = condition || events.some((event) => isVersion(expected[event.key ?? ''])) ? 'repeatable' : 'once';
     const { response, text } = await identified(this.#connection, events, (all) => {
       const body = { events: all.map((event) => ({ ...encode(event), partitionkey: event.key })), ...checks };
-      return this.#connection.send({ method: 'POST', path: `${this.#path}/append`, body, write: 'repeatable' });
+      return this.#connection.send({ method: 'POST', path: `${this.#path}/append`, body, write });
     });
     const { versions, cursor } = JSON.parse(text);
     return { versions, cursor, duplicate: response.status === 200 };
