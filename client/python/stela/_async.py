@@ -40,7 +40,7 @@ class AsyncClient(Nodes):
     """Like Client, for asyncio. A write that you cancel may still be stored."""
 
     def _connect(self) -> None:
-        self._http = httpx.AsyncClient(**self._http_options())
+        self._http: httpx.AsyncClient = httpx.AsyncClient(**self._http_options())
 
     def topic(self, name: str) -> "AsyncTopic":
         return AsyncTopic(self, name)

@@ -17,7 +17,10 @@ class UnavailableError(StelaError):
 
 
 class OutcomeUnknownError(StelaError):
-    """A write may have been stored. To find out about an append, repeat it with `events`, which have their ids."""
+    """A write may have been stored.
+
+    Repeat the command, or append `events` at the same version. Without one, first look for their ids in the stream.
+    """
 
     events: Sequence[Event] = ()
 

@@ -3,6 +3,7 @@
 An operation is a generator. It yields requests and pauses, and gets the responses, so that both clients can run it.
 """
 
+import inspect
 import logging
 import os
 import random
@@ -24,6 +25,7 @@ Operation = Generator[httpx.Request | float, Any, T]
 EVENT_STREAM = "text/event-stream"
 MAX_SILENCE = 15.0  # A node sends a heartbeat every three seconds.
 UNSENT = (httpx.ConnectError, httpx.ConnectTimeout, httpx.PoolTimeout)
+ASYNC_TOKEN = "the token function must return a string and cannot be async: refresh the token in a task, and return the latest"
 
 logger = logging.getLogger("stela")
 
@@ -32,7 +34,13 @@ def backoff(failures: float) -> float:
     return random.uniform(0, min(1, 0.01 * 2 ** min(failures, 7)))
 
 
+class TokenError(Exception):
+    """The token function has raised an exception, so the attempt was not sent."""
+
+
 class Nodes:
+    _http: httpx.Client | httpx.AsyncClient
+
     def __init__(
         self,
         nodes: str | Sequence[str] | None = None,
@@ -53,10 +61,13 @@ class Nodes:
             timeout: For how many seconds a call tries the nodes.
             ca: A PEM file with the cluster's authority.
             cert: A PEM file with a client's certificate and key.
-            token: An OpenID token, or a function that is asked for one before each request.
+            token: An OpenID token, or a function that is asked for one before each request. The function cannot be async.
+                If it raises an exception, the call retries until its timeout.
         """
         if bool(user) != bool(password) or (user and token):
             raise ValueError("give either a user with a password, or a token")
+        if inspect.iscoroutinefunction(token):
+            raise TypeError(ASYNC_TOKEN)
         if not timeout > 0:
             raise ValueError("the timeout must be a positive number of seconds")
         self._urls: list[str] = []
@@ -90,10 +101,21 @@ class Nodes:
         if request.extensions["node"] == self._node:
             self._node = (self._node + 1) % len(self._urls)
 
+    def _current_token(self) -> str:
+        try:
+            token = self._token() if callable(self._token) else self._token
+        except Exception as error:
+            if self._http.is_closed:  # Otherwise a closed client would keep retrying.
+                raise RuntimeError("the client is closed") from error
+            raise TokenError(f"the token function failed: {type(error).__name__}: {error}") from error
+        if not isinstance(token, str):
+            raise TypeError(ASYNC_TOKEN)
+        return token.strip()
+
     def _request(self, method: str, path: str, content: bytes | None, extra: Mapping[str, str], limit: float) -> httpx.Request:
         headers, node = {**self._headers, **extra}, self._node
         if self._token:
-            headers["authorization"] = "Bearer " + (self._token if isinstance(self._token, str) else self._token()).strip()
+            headers["authorization"] = "Bearer " + self._current_token()
             if re.search("[^ -~]", headers["authorization"]):
                 raise ValueError("the token must be one line of ASCII")
         live = headers.get("accept") == EVENT_STREAM
@@ -115,9 +137,28 @@ class Nodes:
         """Tries the nodes. `write` says that the request stores something, and whether the cluster recognizes a repeat."""
         content, timeout = None if body is None else to_json(body).encode(), timeout or self._timeout
         deadline, may_be_stored, failures, bad_handshakes = time.monotonic() + timeout, False, 0, 0
+
+        def may_retry(wait: float) -> bool:
+            return not stopped() and time.monotonic() + 2 * wait + 0.05 <= deadline
+
+        def failure(reason: str) -> Exception:
+            if write and may_be_stored:
+                return OutcomeUnknownError(f"the write may have been stored: {reason}")
+            return UnavailableError(f"no node has served the request: {reason}")
+
         while True:
             limit = max(0.05, min(deadline - time.monotonic(), timeout / min(3, len(self._urls))))
-            request = self._request(method, path, content, headers or {}, limit)
+            try:
+                request = self._request(method, path, content, headers or {}, limit)
+            except Exception as unsent:
+                failures += 1
+                wait = backoff(failures)
+                if isinstance(unsent, TokenError) and may_retry(wait):
+                    yield wait
+                    continue
+                if isinstance(unsent, TokenError) or write and may_be_stored:
+                    raise failure(str(unsent)) from unsent
+                raise
             result: httpx.Response | Exception = yield request
             if isinstance(result, httpx.Response) and result.is_success:
                 if path.startswith("/topics/") and not request.extensions["live"]:
@@ -141,11 +182,9 @@ class Nodes:
                 raise error
             self._avoid(request)
             is_final |= bad_handshakes >= len(self._urls) or may_be_stored and write == "once"
-            if is_final or stopped() or time.monotonic() + 2 * wait + 0.05 > deadline:
+            if is_final or not may_retry(wait):
                 reason = f"{request.url.netloc.decode()}: {str(error) or type(error).__name__}"
                 if "stela-history" not in self._headers and not isinstance(error, RejectedError):
                     reason += "; check the HTTP port, and whether it needs TLS"
-                if write and may_be_stored:
-                    raise OutcomeUnknownError(f"the write may have been stored: {reason}") from error
-                raise UnavailableError(f"no node has served the request: {reason}") from error
+                raise failure(reason) from error
             yield wait

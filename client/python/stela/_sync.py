@@ -21,7 +21,7 @@ class Client(Nodes):
     """A client of one cluster. Threads may share it."""
 
     def _connect(self) -> None:
-        self._http = httpx.Client(**self._http_options())
+        self._http: httpx.Client = httpx.Client(**self._http_options())
 
     def topic(self, name: str) -> "Topic":
         return Topic(self, name)

@@ -49,6 +49,12 @@ def shown(event: stela.StoredEvent) -> dict[str, Any]:
     return fields
 
 
+def next_token(tokens: list[str]) -> str:
+    if token := tokens.pop(0) if len(tokens) > 1 else tokens[0]:
+        return token
+    raise OSError("the issuer is down")
+
+
 async def audit(topic: Any, count: int) -> dict[str, int]:
     expected: dict[str, int] = {}
     result = {"events": 0, "misplaced": 0}
@@ -120,6 +126,8 @@ class Driver:
     async def connect(self, step: Step) -> None:
         await done(self.client.close())
         login = {name: step[name] for name in ("ca", "cert", "user", "password")}
+        if step["tokens"]:
+            login["token"] = lambda: next_token(step["tokens"])
         self.client = (stela.AsyncClient if IS_ASYNC else stela.Client)(
             step["nodes"], source="/test", timeout=step["timeout"] / 1000, **login
         )

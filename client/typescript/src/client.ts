@@ -12,7 +12,7 @@ export interface ClientOptions {
   tls?: { ca?: string | Buffer; cert?: string | Buffer; key?: string | Buffer };
   user?: string;
   password?: string;
-  /** An OpenID token, or a function that is asked for one before each request. */
+  /** An OpenID token, or a function that is asked for one before each request. If it throws, the call retries until its timeout. */
   token?: string | (() => string | Promise<string>);
   /** Gets the problems that subscriptions and workers outlast. Default: console.warn. */
   warn?: (message: string) => void;

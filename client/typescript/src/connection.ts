@@ -45,6 +45,17 @@ export function backoff(failures: number): number {
 const unreachable = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/;
 const handshake = /CERT|UNABLE_TO_|WRONG_VERSION|UNKNOWN_CA/;
 
+/** The token function has thrown, so the attempt was not sent. */
+class TokenError extends Error {}
+
+async function askForToken(token: () => string | Promise<string>): Promise<string> {
+  try {
+    return await token();
+  } catch (cause) {
+    throw new TokenError(`the token function failed: ${cause}`, { cause });
+  }
+}
+
 export class Connection {
   readonly source: string;
   readonly timeout: number;
@@ -104,7 +115,9 @@ export class Connection {
       } catch (error) {
         const cause = ((error as Error).cause ?? error) as NodeJS.ErrnoException;
         let [isFinal, wait] = [!headers, backoff(failures / this.#nodes.length)];
-        if (error instanceof RejectedError) {
+        if (error instanceof TokenError) {
+          [isFinal, wait] = [false, backoff(failures)];
+        } else if (error instanceof RejectedError) {
           isFinal = ![408, 429, 502, 503, 504].includes(error.status);
           // A proxy's 503 may follow a request that it has passed on.
           mayBeStored ||= error.status >= 500 && !(error.kind && [501, 503].includes(error.status));
@@ -116,12 +129,13 @@ export class Connection {
         }
         // The cluster looks for a repeat before it reports a conflict.
         if (error instanceof ConflictError || (isFinal && !(write && mayBeStored))) throw error;
-        this.avoid(node);
+        if (headers) this.avoid(node);
         if (!isFinal && badHandshakes < this.#nodes.length && !(mayBeStored && write === 'once') && performance.now() + 2 * wait + 50 < deadline) {
           await pause(wait, signal);
           if (!signal?.aborted) continue;
         }
-        const reason = `${this.#nodes[node]}: ${cause.message || cause.code}${this.#hasResponded ? '' : '; check the HTTP port, and whether it needs TLS'}`;
+        const reason = !headers ? (error as Error).message
+          : `${this.#nodes[node]}: ${cause.message || cause.code}${this.#hasResponded ? '' : '; check the HTTP port, and whether it needs TLS'}`;
         throw write && mayBeStored ? new OutcomeUnknownError(`the write may have been stored: ${reason}`, { cause }) : new UnavailableError(`no node has served the request: ${reason}`, { cause });
       }
     }
@@ -143,7 +157,7 @@ export class Connection {
     const headers: Record<string, string> = { 'content-type': 'application/json', ...request.headers };
     if (this.#history) headers['stela-history'] = this.#history;
     if (user) headers.authorization = `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
-    if (token) headers.authorization = `Bearer ${(typeof token === 'string' ? token : await token()).trim()}`;
+    if (token) headers.authorization = `Bearer ${(typeof token === 'string' ? token : await askForToken(token)).trim()}`;
     if (/[^ -~]/.test(headers.authorization ?? '')) throw new TypeError('the token must be one line of ASCII');
     return headers;
   }

@@ -10,7 +10,7 @@ export class UnavailableError extends StelaError {}
 
 /** A write may have been stored. */
 export class OutcomeUnknownError extends StelaError {
-  /** The events of an append with their ids. Append these again to find out. */
+  /** The events of an append with their ids. Append them again at the same version. Without one, first look for their ids in the stream. */
   events: NewEvent[] = [];
 }
 

@@ -11,7 +11,7 @@ import { parse, stringify } from '../src/json.js';
 type Step = Record<'op' | 'topic' | 'key' | 'id' | 'ca' | 'cert' | 'user' | 'password', string> &
   Record<'timeout' | 'from' | 'count' | 'busy' | 'drain', number> &
   Record<'resume' | 'backward' | 'bare', boolean> & {
-    nodes: string[]; types?: string[]; query?: stela.Query; expected: stela.Expected; versions?: Record<string, stela.Expected>;
+    nodes: string[]; tokens?: string[]; types?: string[]; query?: stela.Query; expected: stela.Expected; versions?: Record<string, stela.Expected>;
     events: (stela.NewEvent & { bytes?: string })[];
   };
 
@@ -28,6 +28,12 @@ async function collect(source: AsyncIterable<stela.StoredEvent | stela.Batch>, c
     if (events.push(...('cursor' in item ? item.events : [item]).map(shown)) >= count) break;
   }
   return events;
+}
+
+function nextToken(tokens: string[]) {
+  const token = tokens.length > 1 ? tokens.shift() : tokens[0];
+  if (!token) throw new Error('the issuer is down');
+  return token;
 }
 
 async function audit(topic: stela.Topic, count: number) {
@@ -84,8 +90,9 @@ async function run(step: Step): Promise<unknown> {
   switch (step.op) {
     case 'connect': {
       const [ca, cert] = [step.ca, step.cert].map((file) => (file ? readFileSync(file) : undefined));
+      const token = step.tokens && nextToken.bind(null, step.tokens);
       await client.close();
-      client = new stela.Client({ nodes: step.nodes, source: '/test', timeout: step.timeout, tls: ca && { ca, cert, key: cert }, user: step.user, password: step.password });
+      client = new stela.Client({ nodes: step.nodes, source: '/test', timeout: step.timeout, tls: ca && { ca, cert, key: cert }, user: step.user, password: step.password, token });
       return;
     }
     case 'append': return stream.append(step.expected, eventsOf(step));

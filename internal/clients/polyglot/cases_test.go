@@ -58,7 +58,10 @@ func (c *securedCluster) proxy(t *testing.T, fault func(*http.Response) error) s
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "https", Host: c.HTTP(1)})
 	proxy.Transport = &http.Transport{TLSClientConfig: c.Security.TLS, DisableKeepAlives: true}
 	proxy.ModifyResponse, proxy.ErrorLog = fault, slog.NewLogLogger(slog.DiscardHandler, slog.LevelError)
-	server := httptest.NewServer(proxy)
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		r.Header.Del("Authorization") // The proxy logs in with its certificate, so the tests need no issuer of tokens.
+		proxy.ServeHTTP(w, r)
+	}))
 	t.Cleanup(server.Close)
 	return server.Listener.Addr().String()
 }
@@ -147,6 +150,9 @@ func TestCases(t *testing.T) {
 			for _, name := range slices.Sorted(maps.Keys(cases)) {
 				if language == "go" && strings.HasSuffix(name, "sent once") {
 					continue // Released Go programs rely on these retries.
+				}
+				if language == "go" && strings.HasPrefix(name, "a token function") {
+					continue // The Go driver has no token function.
 				}
 				t.Run(name, func(t *testing.T) {
 					topic := strings.ReplaceAll(t.Name(), "/", ".")

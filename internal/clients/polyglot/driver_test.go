@@ -51,6 +51,7 @@ type step struct {
 	Cert     string   `json:"cert,omitempty"`
 	User     string   `json:"user,omitempty"`
 	Password string   `json:"password,omitempty"`
+	Tokens   []string `json:"tokens,omitempty"` // the results of a token function: "" throws, and the last one repeats
 
 	// Want is the result. Its objects may leave out members.
 	Want json.RawMessage `json:"want,omitempty"`
