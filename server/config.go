@@ -98,6 +98,7 @@ type Config struct {
 	DirectIO bool
 
 	Backup Backup
+	Tier   Tier
 
 	// HoldFeatureLevel keeps the cluster from raising its feature level above this one, so that all nodes
 	// can return to the release of that level. Default: no limit.
@@ -245,6 +246,9 @@ func (c Config) Validate() error {
 		return err
 	}
 	if _, err := c.Backup.open(); err != nil {
+		return err
+	}
+	if err := c.validateTier(); err != nil {
 		return err
 	}
 	if err := c.validateTLS(); err != nil {

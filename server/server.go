@@ -261,7 +261,10 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 		advertised[i] = bound[i].Advertised
 	}
 	s.addresses.HTTP = advertisedHTTP(web, advertised)
-	var err error
+	tiering, err := s.config.Tier.settings()
+	if err != nil {
+		return err
+	}
 	s.broker, err = broker.New(broker.Config{
 		Node: s.config.Node, Replication: s.replication, Log: s.log, Index: s.index, Pool: s.pool,
 		Limits: broker.Settings{
@@ -276,6 +279,7 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 			ScrubBytesPerSecond:   s.config.ScrubBytes,
 			HeldLevel:             s.config.HoldFeatureLevel,
 			BrokerConfigs:         s.metaConfigs(bound),
+			Tier:                  tiering,
 		},
 		Listeners: advertised, HTTPAddress: s.addresses.HTTP, Logger: s.logger, Fatal: s.fatal, Clock: s.config.Clock,
 	})

@@ -30,6 +30,7 @@ type serve struct {
 	peers       []string
 	join        []string
 	backup      server.Backup
+	tier        server.Tier
 	tls         string
 	clientCerts string
 	auth        string
@@ -112,6 +113,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.StringVar(&c.raft, "raft", "", "the `address` to listen on for other nodes (default this node's address in --peers, or with --join the host of --kafka and port "+server.DefaultClusterPort+")")
 	flags.StringSliceVar(&c.join, "join", nil, "the --raft `addresses` of nodes whose running cluster this node joins")
 	flags.StringVar(&c.backup.Location, "backup", "", "back up continuously to this `location`, a directory or s3://BUCKET/PREFIX; give all nodes the same one")
+	flags.StringVar(&c.tier.Location, "tier", "", "keep the old records of topics with remote.storage.enable at this `location`, a shared directory or s3://BUCKET/PREFIX; give all nodes the same one")
 	flags.DurationVar(&c.backup.Retention, "backup-retention", 0, "how far back the continuous backup can restore, such as 36h or 30d (default 7d)")
 	flags.StringArrayVar(&c.peers, "peers", nil, "all nodes as `1=host:port,2=host:port,...`, including this one; omit for a single node")
 	flags.Uint32Var(&c.holdLevel, "hold-feature-level", 0, "keep the cluster's feature level from rising above this `level`, so that a finished upgrade can be undone")
@@ -174,7 +176,7 @@ func (c *serve) config() (server.Config, error) {
 	config := server.Config{
 		Node: c.node, Data: c.data, HTTP: c.http, Cluster: c.raft, Certs: c.Certs, TLS: server.TLS(c.tls), ClientCerts: server.ClientCerts(c.clientCerts), Auth: server.Auth(c.auth),
 		SpreadLeaders: c.spread, HoldFeatureLevel: c.holdLevel,
-		Join: c.join, Backup: c.backup, DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts, Console: server.Console(c.console),
+		Join: c.join, Backup: c.backup, Tier: c.tier, DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts, Console: server.Console(c.console),
 		SegmentBytes: int64(c.segment), TailBytes: int64(c.tail), ReadBytes: int64(c.readCache), IndexBytes: int64(c.indexCache), CatchUpBytes: zeroDisables(c.catchUp),
 		ScrubBytes: zeroDisables(c.scrubRate), DirectIO: c.directIO, RecentBytes: c.recentBytes(),
 		Timing: server.Timing{Heartbeat: c.heartbeat, DiskHang: c.diskHang, Retention: c.retainEvery},

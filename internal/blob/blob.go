@@ -16,6 +16,9 @@ import (
 // ErrNotFound is wrapped by the error for an object that does not exist.
 var ErrNotFound = errors.New("no such object")
 
+// ErrTooShort is wrapped by the error for a range that an object does not have.
+var ErrTooShort = errors.New("the object is too short")
+
 // A Putter accepts objects.
 type Putter interface {
 	// Put stores an object durably, whole or not at all. After an error it may still appear. Put does not
@@ -28,6 +31,8 @@ type Store interface {
 	Putter
 	// Get returns an object, in the memory of buffer if it fits. The caller must check it for damage.
 	Get(ctx context.Context, key string, buffer []byte) ([]byte, error)
+	// GetRange fills a buffer with the bytes of an object from an offset on.
+	GetRange(ctx context.Context, key string, offset int64, buffer []byte) error
 	// List returns what is directly below a directory, which is "" or ends with a slash, sorted by name.
 	// Some vendors keep listing a directory after its last object was deleted.
 	List(ctx context.Context, dir string) ([]Entry, error)

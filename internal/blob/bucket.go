@@ -8,6 +8,7 @@ import (
 	"encoding/base64"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"slices"
@@ -68,6 +69,33 @@ func (b *bucket) Get(ctx context.Context, key string, buffer []byte) ([]byte, er
 		return nil, err
 	}
 	return buffer, nil
+}
+
+// GetRange implements Store.
+func (b *bucket) GetRange(ctx context.Context, key string, offset int64, buffer []byte) error {
+	if err := checkKey(key); err != nil || len(buffer) == 0 {
+		return err
+	}
+	var options minio.GetObjectOptions
+	if err := options.SetRange(offset, offset+int64(len(buffer))-1); err != nil {
+		return err
+	}
+	return b.retry(ctx, key, nil, func(client minio.Core) error {
+		body, info, _, err := client.GetObject(ctx, b.name, b.prefix+key, options)
+		if err == nil {
+			defer body.Close()
+		}
+		switch size := int64(len(buffer)); {
+		case minio.ToErrorResponse(err).StatusCode == http.StatusRequestedRangeNotSatisfiable, err == nil && info.Size >= 0 && info.Size < size:
+			return ErrTooShort
+		case err != nil:
+			return err
+		case info.Size > size:
+			return errors.New("the server ignores the header Range")
+		}
+		_, err = io.ReadFull(body, buffer)
+		return err
+	})
 }
 
 // List implements Store.

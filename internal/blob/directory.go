@@ -21,6 +21,15 @@ import (
 // partialPrefix begins the names of files that are being written, or whose writer has crashed.
 const partialPrefix = ".partial-"
 
+// IsPartial reports whether a listed name is that of an unfinished Put.
+func IsPartial(name string) bool { return strings.HasPrefix(name, partialPrefix) }
+
+// IsPartialOf reports whether a listed key belongs to an unfinished Put of another key.
+func IsPartialOf(listed, key string) bool {
+	dir, name := path.Split(key)
+	return strings.HasPrefix(listed, dir+partialPrefix+name)
+}
+
 // A Directory is a store with one file for each object. Only its owner can read the files.
 type Directory string
 
@@ -35,7 +44,7 @@ func (d Directory) Put(ctx context.Context, key string, data []byte) error {
 	if err := makeDirectory(dir); err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(dir, partialPrefix)
+	f, err := os.CreateTemp(dir, partialPrefix+path.Base(key)+"-")
 	if err != nil {
 		return err
 	}
@@ -94,8 +103,7 @@ func syncDirectory(dir string) error {
 	return errors.Join(f.Sync(), f.Close())
 }
 
-// Get implements Store.
-func (d Directory) Get(_ context.Context, key string, buffer []byte) ([]byte, error) {
+func (d Directory) open(key string) (*os.File, error) {
 	if err := checkKey(key); err != nil {
 		return nil, err
 	}
@@ -103,6 +111,25 @@ func (d Directory) Get(_ context.Context, key string, buffer []byte) ([]byte, er
 	if isMissing(err) {
 		return nil, fmt.Errorf("%s: %w", key, ErrNotFound)
 	}
+	return f, err
+}
+
+// GetRange implements Store.
+func (d Directory) GetRange(_ context.Context, key string, offset int64, buffer []byte) error {
+	f, err := d.open(key)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	if _, err = f.ReadAt(buffer, offset); errors.Is(err, io.EOF) {
+		return fmt.Errorf("%s: %w", key, ErrTooShort)
+	}
+	return err
+}
+
+// Get implements Store.
+func (d Directory) Get(_ context.Context, key string, buffer []byte) ([]byte, error) {
+	f, err := d.open(key)
 	if err != nil {
 		return nil, err
 	}

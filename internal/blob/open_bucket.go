@@ -99,8 +99,12 @@ func (b *bucket) configure(query url.Values, getenv func(string) string) error {
 
 func newTransport(a *account) (http.RoundTripper, error) {
 	transport, err := minio.DefaultTransport(true)
-	if err != nil || a.setting("ca_bundle") == "" {
-		return transport, err
+	if err != nil {
+		return nil, err
+	}
+	transport.MaxIdleConnsPerHost = 64 // A cold stream is read with that many requests at once.
+	if a.setting("ca_bundle") == "" {
+		return transport, nil
 	}
 	path, err := a.path(a.setting("ca_bundle"))
 	if err != nil {

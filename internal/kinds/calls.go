@@ -56,6 +56,10 @@ const (
 	CallDiskSpace uint8 = 24
 	// CallDiskPressure asks how urgently a node needs the space of dead records (server/diskspace).
 	CallDiskPressure uint8 = 58
+	// CallTierProbe asks whether a node can read a byte of an object in its tier.
+	CallTierProbe uint8 = 70
+	// CallTierSnapshot makes a node's newest snapshot of a shard cover an entry.
+	CallTierSnapshot uint8 = 71
 	// CallQuorum asks the leader of the metadata about its followers (server/replicas).
 	CallQuorum uint8 = 25
 

@@ -60,4 +60,9 @@ const (
 	// count and the first offsets of the RowPending to delete (uvarints), then for each RowPending to
 	// write its first offset uvarint, length uvarint and value.
 	CommandQueue uint8 = 20
+	// CommandSlice replaces runs with a slice in the tier, and is alone in its entry: the value of
+	// RowSlice, with the entry that the leader had applied before it read the runs.
+	CommandSlice uint8 = 21
+	// CommandTierMarks holds the new value of RowTierMarks. An empty one changes nothing.
+	CommandTierMarks uint8 = 22
 )

@@ -38,13 +38,24 @@ const (
 	RowFeatureLevel byte = 'f'
 	// RowGroup is followed by a key of server/group, which also defines the value.
 	RowGroup byte = 'g'
+	// RowSlice describes an object in the tier.
+	//
+	//	key:   partition u32, last offset u64
+	//	value: partition u32, first offset u64, last offset u64, term u64, maximum timestamp u64, entry u64,
+	//	       nonce u64, bytes u32, bytes of batches u32, blocks u32, checksum of the directory u32,
+	//	       has events u8, ends without a timestamp u8
+	RowSlice byte = 'l'
+	// RowTierMarks holds the recent marks of the shard's leaders in the tier, separated by spaces. The
+	// key has no other part.
+	RowTierMarks byte = 'm'
 	// RowPartition holds what the index knows about a partition besides its runs.
 	//
 	//	key:   partition u32
 	//	value: flags u8 (1 dropped, 2 has gaps, 4 has transactions, 8 converted, 16 being indexed,
-	//	       32 has truncated streams),
+	//	       32 has truncated streams, 64 has had slices),
 	//	       log start u64, high watermark u64, entry u64, term u64, timestamp floor u64;
 	//	       while it is being indexed: the next offset to index u64;
+	//	       after a slice: the offset after the last one u64;
 	//	       after a rewrite: the body of CommandCompacted without the partition
 	RowPartition byte = 'p'
 	// RowQueue holds a queue's cursor in a partition. Offsets below it are settled, unless a

@@ -157,6 +157,15 @@ func (c storeClient) Get(ctx context.Context, key string, buffer []byte) ([]byte
 	return append(buffer[:0], data...), nil
 }
 
+// GetRange implements blob.Store.
+func (c storeClient) GetRange(ctx context.Context, key string, offset int64, buffer []byte) error {
+	data, err := c.Get(ctx, key, nil)
+	if err == nil && copy(buffer, data[min(int(offset), len(data)):]) < len(buffer) {
+		return blob.ErrTooShort
+	}
+	return err
+}
+
 // List implements blob.Store.
 func (c storeClient) List(ctx context.Context, dir string) (entries []blob.Entry, err error) {
 	sizes := map[string]int64{}

@@ -52,7 +52,10 @@ var layers = map[string][]string{
 	"server/queue":        {"log/record", "server/access", "server/apierr", "server/broker", "server/delivery", "server/group", "server/meta", "server/rpc", "server/subscription"},
 	"server/erasure": {
 		"log", "log/index", "log/record", "replication",
-		"server/apierr", "server/cleaner", "server/layout", "server/meta", "server/producers", "server/rpc", "server/streams", "server/tags",
+		"server/apierr", "server/cleaner", "server/layout", "server/meta", "server/producers", "server/rpc", "server/streams", "server/tags", "server/tier",
+	},
+	"server/tier": {
+		"log", "log/index", "log/record", "replication", "server/apierr", "server/cleaner", "server/layout", "server/meta", "server/rpc",
 	},
 	"server/conversion": {
 		"log/index", "log/record", "server/apierr", "server/cleaner", "server/layout", "server/meta", "server/rpc", "server/streams",
@@ -65,7 +68,7 @@ var layers = map[string][]string{
 		"server/apierr", "server/clock", "server/controller", "server/coordinator", "server/cleaner",
 		"server/diskspace", "server/producers", "server/replicas", "server/streams", "server/transaction", "server/access", "server/meta", "server/group",
 		"server/conversion", "server/eventstore", "server/layout", "server/recovery", "server/restore", "server/rpc", "server/subscription",
-		"server/erasure", "server/tags", "server/browse", "server/delivery",
+		"server/erasure", "server/tags", "server/browse", "server/delivery", "server/tier",
 	},
 	"server/kafka": {"log/record", "server/apierr", "server/broker", "server/access", "server/meta", "server/group", "server/transaction", "server/delivery", "server/queue"},
 	"server/gateway": {
@@ -76,7 +79,7 @@ var layers = map[string][]string{
 	"server": {
 		"log", "log/index", "log/record", "replication",
 		"server/access", "server/apierr", "server/audit", "server/broker", "server/meta", "server/kafka", "server/gateway", "server/recovery",
-		"server/admin", "server/console", "server/queue", "server/backup", "server/membership", "server/browse", "server/subscription",
+		"server/admin", "server/console", "server/queue", "server/backup", "server/membership", "server/browse", "server/subscription", "server/tier",
 	},
 	"client":                       {},
 	"services":                     {"client"},

@@ -41,6 +41,15 @@ type Run struct {
 	MaxTimestamp int64 // milliseconds since 1970; the partition's maximum up to and including this run
 }
 
+// The positions of runs that have left the log for the tier.
+const (
+	Cold        record.Position = -1
+	ColdUndated record.Position = -2 // The last records have no timestamp.
+)
+
+// IsCold reports whether the run stands for a slice in the tier.
+func (r *Run) IsCold() bool { return r.Position < 0 }
+
 // StreamVersion is one version of one stream.
 type StreamVersion struct {
 	Partition record.Partition

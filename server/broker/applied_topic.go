@@ -135,7 +135,7 @@ func (t appliedTopic) scan(p *partitionState, partition int32, from, to record.O
 				return false, nil
 			}
 		}
-		return true, nil
+		return batch.LastOffset()+1 < to, nil
 	}
 	const runsPerLookup = 32
 	for from < to {
@@ -151,10 +151,10 @@ func (t appliedTopic) scan(p *partitionState, partition int32, from, to record.O
 			return fmt.Errorf("partition %d has no batch at offset %d: %w", p.id, from, apierr.ErrStorage)
 		}
 		for i := 0; i < len(runs) && from < to; i++ {
-			if more, err := p.visitRun(&runs[i], visitBatch); err != nil || !more {
+			if more, err := p.visitRun(context.Background(), &runs[i], span{from: from, to: to}, visitBatch); err != nil || !more {
 				return err
 			}
-			from = runs[i].Last + 1
+			from = max(from, runs[i].Last+1) // A run that has moved may cover the next ones.
 		}
 	}
 	return nil

@@ -84,7 +84,7 @@ func (s replicaSource) writeStoredBatch(w *rpc.Writer, id record.Partition, firs
 	if err != nil {
 		return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
-	if len(runs) == 0 || runs[0].First > first {
+	if len(runs) == 0 || runs[0].First > first || runs[0].IsCold() {
 		return fmt.Errorf("offset %d of partition %d is not here: %w", first, id, apierr.ErrOffsetOutOfRange)
 	}
 	run := &runs[0]

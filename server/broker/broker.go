@@ -29,6 +29,7 @@ import (
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/replicas"
 	"github.com/stela-db/stela/server/rpc"
+	"github.com/stela-db/stela/server/tier"
 )
 
 // Config is what a broker works with. Nothing of it is closed by the broker.
@@ -55,8 +56,10 @@ type Broker struct {
 	partitions    partitionTable
 	controller    *controller.Controller
 	cleaner       *cleaner.Cleaner
-	acceptsLoss   bool // Recover restores what is there, and finds out what is missing
-	serving       bool // Start was called, and not Recover or Replay
+	acceptsLoss   bool        // Recover restores what is there, and finds out what is missing
+	serving       bool        // Start was called, and not Recover or Replay
+	started       atomic.Bool // Start has returned
+	tier          *tier.Tier
 	compactor     *cleaner.Compactor
 	scrubber      *cleaner.Scrubber
 	clock         *clock.Clock
@@ -101,11 +104,13 @@ func New(config Config) (*Broker, error) {
 		Node: config.Node, Replication: config.Replication, Log: config.Log, Index: config.Index, Pool: config.Pool,
 		Converter: b.converter, Clock: b.clock, Listeners: config.Listeners, HTTPAddress: config.HTTPAddress, BrokerConfigs: config.Limits.BrokerConfigs,
 		AutoCreate: config.Limits.AutoCreate, Level: config.Limits.featureLevel(), OnChange: b.onMetadataChange, Fatal: b.fatal, Logger: b.logger,
+		HasTier: config.Limits.Tier.Store != nil,
 	})
 	b.replicas = replicas.NewTracker(replicas.Config{Node: config.Node, Replication: config.Replication, Logger: b.logger})
 	b.diskSpace = diskspace.New(diskspace.Config{
 		Node: config.Node, Log: config.Log, Replication: config.Replication, Logger: b.logger,
 	})
+	b.tier = b.newTier()
 	b.streams = b.newEventStore()
 	rpc.Handle(config.Replication, kinds.CallReadBatch, replicaSource{b}.handleBatch)
 	rpc.Handle(config.Replication, kinds.CallAppendInternal, b.appendHandler(true))
@@ -137,7 +142,8 @@ func (b *Broker) Start() error {
 	b.cleaner.Start()
 	b.compactor.Start()
 	b.scrubber.Start()
-	return nil
+	b.started.Store(true)
+	return b.tier.Start()
 }
 
 // newStateMachine returns the state machine of a shard, never nil. A shard whose state cannot be read stops the node.
@@ -217,6 +223,7 @@ func (b *Broker) Close() error {
 	b.config.Replication.CancelRepairs()
 	b.clock.Close()
 	b.controller.Close()
+	b.tier.Close()
 	b.cleaner.Close()
 	b.compactor.Close()
 	b.scrubber.Close()

@@ -18,7 +18,7 @@ func (s *shard) newEraser() *erasure.Eraser {
 	b := s.broker
 	return erasure.New(erasure.Config{
 		Node: b.config.Node, Shard: s, Log: b.config.Log, Index: b.config.Index, Replication: b.config.Replication,
-		View: b.View, Eraser: b.eraser, Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Logger: b.logger,
+		Tier: b.tier, View: b.View, Eraser: b.eraser, Records: b.decompressor.records, Codecs: &b.decompressor.codecs, Logger: b.logger,
 		MaxRunBytes: b.config.Limits.MaxBatchBytes, MaxDecompressedBytes: b.config.Limits.MaxDecompressedBytes,
 		Reserve: func(bytes int) error { return b.diskSpace.Reserve(b.clock.Now(), bytes) },
 	})

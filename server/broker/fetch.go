@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/tier"
 )
 
 const (
@@ -83,6 +84,7 @@ func (d *delayedFetch) register(request *FetchRequest, result *FetchResult) bool
 		}
 		p.mu.Lock()
 		same := p.loaded && p.highWatermark == result.Partitions[i].HighWatermark && !p.row.Dropped &&
+			(!result.Partitions[i].Loading || p.wakes == result.Partitions[i].wakes) &&
 			(!request.Committed || p.stableOffset() == result.Partitions[i].StableOffset)
 		if same {
 			d.watchPartition(p)
@@ -123,7 +125,7 @@ func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, memor
 		result = &FetchResult{Partitions: make([]FetchedPartition, len(request.Partitions))}
 	}
 	f := fetchPass{broker: b, result: result, memory: request.Memory, bytesLeft: request.MaxBytes, multiplePartitions: len(request.Partitions) > 1, committed: request.Committed}
-	f.memoryOnly, result.diskBytes = memoryOnly, 0
+	f.memoryOnly, f.awaitCold, result.diskBytes = memoryOnly, request.AwaitCold, 0
 	failed := false
 	places := f.locatePartitions(request)
 	for i := range request.Partitions {
@@ -144,6 +146,7 @@ type fetchPass struct {
 	memoryOnly bool // the consumer is over its limit, so runs on the disk are left to a later fetch
 	full       bool // there is more than the limits allow
 	committed  bool // as in the request
+	awaitCold  bool // likewise
 
 	leadership LeadershipChecks // nil until there is need
 
@@ -178,7 +181,7 @@ func (f *fetchPass) readPartition(ctx context.Context, requested *FetchPartition
 		return
 	}
 	start, next, stable := p.row.LogStart, p.highWatermark, p.stableOffset()
-	f.hasGaps = p.row.Rewritten
+	f.hasGaps, got.wakes = p.row.Rewritten, p.wakes
 	end, transactions := next, (*partitionTransactions)(nil)
 	if f.committed {
 		end, transactions = stable, p.transactions
@@ -205,7 +208,7 @@ func (f *fetchPass) readPartition(ctx context.Context, requested *FetchPartition
 	case requested.Offset < end && ahead:
 		f.full = true
 	case requested.Offset < end:
-		got.Next, got.Err = f.read(p, requested, end, got)
+		got.Next, got.Err = f.read(ctx, p, requested, end, got)
 		if transactions != nil && got.Err == nil {
 			got.Aborted, got.Err = f.broker.abortedBetween(p, transactions, requested.Offset, got.Next)
 		}
@@ -226,7 +229,7 @@ func recentFrom(recent []index.Run, offset record.Offset, dst []index.Run) []ind
 }
 
 // read adds the batches before next up to the limits: at least one batch to an answer that has none yet. It returns the offset after them.
-func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next record.Offset, got *FetchedPartition) (offset record.Offset, err error) {
+func (f *fetchPass) read(ctx context.Context, p *partitionState, requested *FetchPartition, next record.Offset, got *FetchedPartition) (offset record.Offset, err error) {
 	room := min(requested.MaxBytes, f.bytesLeft)
 	offset = requested.Offset
 	first := record.Position(0) // of the runs
@@ -240,14 +243,17 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 			}
 		}
 		run := &f.runs[at]
-		if first == 0 {
+		if first <= 0 {
 			first = run.Position
 		}
-		if room <= 0 && f.bytes > 0 || f.exceedsSpan(first, run.Position, got) || f.memoryOnly && f.isOnDisk(run.Position) || !f.reserveMemory(run) {
+		if room <= 0 && f.bytes > 0 || f.exceedsSpan(first, run.Position, got) || f.memoryOnly && f.isOnDisk(run.Position) {
 			f.full = true
 			return offset, nil
 		}
-		stored, held, err := p.shard.readForFetch(run)
+		stored, held, err := f.readRun(ctx, p, run, offset, room)
+		if run.IsCold() { // Only a part of it was read.
+			f.runs = f.runs[:at+1]
+		}
 		if errors.Is(err, errMoved) { // look it up again
 			f.runs, at = f.runs[:0], -1
 			continue
@@ -279,6 +285,16 @@ func (f *fetchPass) read(p *partitionState, requested *FetchPartition, next reco
 	return min(offset, next), nil
 }
 
+func (f *fetchPass) readRun(ctx context.Context, p *partitionState, run *index.Run, offset record.Offset, room int) ([]byte, *frame.Frame, error) {
+	if run.IsCold() {
+		return f.readCold(ctx, p, run, offset, room)
+	}
+	if !f.reserveMemory(run) {
+		return nil, nil, errNoMemory
+	}
+	return p.shard.readForFetch(run)
+}
+
 // runsToFill returns how many runs to look up for room bytes, judging by the previous ones. Each
 // lookup costs as much as serving dozens of small runs.
 func runsToFill(room int, previous []index.Run) int {
@@ -296,7 +312,7 @@ func runsToFill(room int, previous []index.Run) int {
 func (f *fetchPass) add(got *FetchedPartition, run *index.Run, batches []byte, held *frame.Frame) {
 	f.result.frames = append(f.result.frames, held)
 	got.Batches = append(got.Batches, batches)
-	if len(batches) == int(run.Bytes) && !f.hasGaps {
+	if len(batches) == int(run.Bytes) && !f.hasGaps && !run.IsCold() {
 		got.Records += int64(run.Last-run.First) + 1 // Reading the headers would miss the processor's cache for each batch.
 	} else {
 		got.Records += countRecords(batches)
@@ -313,7 +329,7 @@ func (f *fetchPass) isOnDisk(at record.Position) bool {
 	if f.tailStart == 0 {
 		f.tailStart = f.broker.config.Log.TailStart()
 	}
-	return at < f.tailStart
+	return at >= 0 && at < f.tailStart
 }
 
 // batchesBefore returns the batches of a run that lie before an offset, at which one begins.
@@ -360,7 +376,9 @@ func (f *fetchPass) exceedsSpan(first, at record.Position, got *FetchedPartition
 // partitionError returns the error for a partition's answer: none when that holds batches already, since the next fetch will
 // meet the error again; out of range when retention removed the batches meanwhile.
 func (f *fetchPass) partitionError(p *partitionState, requested *FetchPartition, got *FetchedPartition, err error) error {
-	if len(got.Batches) > 0 || err == nil {
+	got.Loading = errors.Is(err, tier.ErrLoading) && !f.awaitCold
+	f.full = f.full || errors.Is(err, errNoMemory)
+	if len(got.Batches) > 0 || err == nil || got.Loading || errors.Is(err, errNoMemory) {
 		return nil
 	}
 	if start, next, boundsError := p.offsets(); boundsError != nil || requested.Offset < start {

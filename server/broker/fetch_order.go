@@ -20,13 +20,13 @@ func (f *fetchPass) locatePartitions(request *FetchRequest) []record.Position {
 	for i := range request.Partitions {
 		p, offset := request.Partitions[i].Partition.state, request.Partitions[i].Offset
 		p.mu.Lock()
-		behind := p.loaded && offset >= p.row.LogStart && len(p.recent) > 0 && offset < p.recent[0].First
+		behind := p.loaded && offset >= p.row.LocalStart() && len(p.recent) > 0 && offset < p.recent[0].First
 		p.mu.Unlock()
 		if !behind {
 			continue
 		}
 		runs, err := f.broker.config.Index.Runs(p.id, offset, 1, f.runs[:0])
-		if f.runs = runs; err != nil || len(runs) == 0 {
+		if f.runs = runs; err != nil || len(runs) == 0 || runs[0].IsCold() {
 			continue // read will meet the same error
 		}
 		if places == nil {

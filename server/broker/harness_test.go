@@ -391,7 +391,7 @@ func (n *testNode) read(p *Partition, from record.Offset) []string {
 	list := []string{}
 	for {
 		result := n.Fetch(context.Background(), &FetchRequest{
-			MaxBytes: 1 << 20, Partitions: []FetchPartition{{Partition: p, Offset: from, MaxBytes: 1 << 20, LeaderEpoch: -1}},
+			AwaitCold: true, MaxBytes: 1 << 20, Partitions: []FetchPartition{{Partition: p, Offset: from, MaxBytes: 1 << 20, LeaderEpoch: -1}},
 		})
 		got := &result.Partitions[0]
 		if got.Err != nil {

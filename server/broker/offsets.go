@@ -29,9 +29,17 @@ func (b *Broker) ListOffsets(ctx context.Context, checks LeadershipChecks, parti
 	switch {
 	case timestamp == TimestampLatest:
 		return ListedOffset{next, -1, term.Epoch()}, nil
-	case timestamp == TimestampEarliest:
+	case timestamp == TimestampLatestCold:
+		if end := p.coldEnd(); end > start {
+			return ListedOffset{end - 1, -1, -1}, nil
+		}
+		return ListedOffset{-1, -1, -1}, nil
+	case timestamp == TimestampEarliest, timestamp == TimestampEarliestLocal:
+		if timestamp == TimestampEarliestLocal {
+			start = max(start, p.coldEnd())
+		}
 		epoch := int32(-1)
-		if runs, err := b.config.Index.Runs(p.id, start, 1, nil); err == nil && len(runs) == 1 {
+		if runs, err := b.config.Index.Runs(p.id, start, 1, nil); err == nil && len(runs) == 1 && !runs[0].IsCold() {
 			epoch = runs[0].Term.Epoch()
 		}
 		return ListedOffset{start, -1, epoch}, nil
@@ -46,7 +54,7 @@ func (b *Broker) ListOffsets(ctx context.Context, checks LeadershipChecks, parti
 // ListStableOffsets is ListOffsets for consumers of committed records: for them, the log ends at the last stable offset.
 func (b *Broker) ListStableOffsets(ctx context.Context, checks LeadershipChecks, partition *Partition, timestamp int64) (ListedOffset, error) {
 	found, err := b.ListOffsets(ctx, checks, partition, timestamp)
-	if err != nil || timestamp == TimestampEarliest {
+	if err != nil || timestamp == TimestampEarliest || timestamp == TimestampEarliestLocal {
 		return found, err
 	}
 	partition.state.mu.Lock()
@@ -70,6 +78,11 @@ func (p *partitionState) offsetAtTime(ctx context.Context, start record.Offset, 
 	}
 	if !ok {
 		return none, nil
+	}
+	if run.IsCold() {
+		if run.First, err = p.shard.broker.tier.OffsetAtTime(ctx, p.shard.id, &run, timestamp); err != nil {
+			return none, err
+		}
 	}
 	// The run that reaches the time holds such a record, unless the partition begins after it.
 	found := none
@@ -208,8 +221,12 @@ func (b *Broker) DeleteRecords(ctx context.Context, partition *Partition, before
 
 // proposeAndWait proposes commands and waits for the outcome; when ctx ends before, that is ErrTimedOut.
 func (s *shard) proposeAndWait(ctx context.Context, commands []byte) error {
+	return s.proposeInAndWait(ctx, 0, commands)
+}
+
+func (s *shard) proposeInAndWait(ctx context.Context, generation uint64, commands []byte) error {
 	outcome := make(chan error, 1)
-	s.propose(commands, func(err error) { outcome <- err })
+	s.proposeIn(generation, commands, func(err error) { outcome <- err })
 	select {
 	case err := <-outcome:
 		return err

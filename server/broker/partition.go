@@ -65,6 +65,7 @@ type partitionState struct {
 	recent             []index.Run    // the newest runs, oldest first
 	size               *partitionSize // nil until somebody asks for it
 	waiters            waiterList
+	wakes              uint32                      // counts the calls of partitionTable.wake
 	transactions       *partitionTransactions      // nil: there was none
 	verified           map[int64]*verifiedProducer // whose transaction may begin here, by producer id
 	verifiedGeneration uint64                      // in which all of them were verified

@@ -36,6 +36,7 @@ func (t *partitionTable) wake(id record.Partition) {
 	t.mu.RUnlock()
 	if p != nil {
 		p.mu.Lock()
+		p.wakes++
 		p.waiters.completeAll()
 		p.mu.Unlock()
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/record"
@@ -13,6 +14,7 @@ import (
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/tags"
+	"github.com/stela-db/stela/server/tier"
 )
 
 // Streams returns the event store, which appends to streams and reads them.
@@ -124,6 +126,22 @@ func (r replica) AppendKeyless(ctx context.Context, f *frame.Frame) error {
 // store hands the batch in batch.Frame to the sequencer and waits for the result. Unlike Produce, it
 // does not queue behind the repartitioner, which may be its caller. The caller keeps the frame.
 func (r replica) store(ctx context.Context, batch ProduceBatch) ProduceResult {
+	for {
+		result := r.storeOnce(ctx, batch)
+		retry, isCold := errors.AsType[coldRetry](result.Err)
+		if !isCold || !errors.Is(retry, tier.ErrLoading) {
+			return result
+		}
+		if result.Err = r.ReadBatch(ctx, retry.offset, func(record.Batch) error { return nil }); result.Err != nil {
+			return result
+		}
+		if batch.atomic != nil {
+			batch.atomic.Written = nil
+		}
+	}
+}
+
+func (r replica) storeOnce(ctx context.Context, batch ProduceBatch) ProduceResult {
 	batch.Frame.Retain()
 	outcome := make(chan ProduceResult, 1)
 	batch.Partition, batch.Batch = r.Partition, batch.Frame.Bytes()
@@ -175,19 +193,26 @@ func (r replica) AwaitChange(ctx context.Context, highWatermark record.Offset) e
 	}
 }
 
-func (r replica) ReadBatch(offset record.Offset, visit func(record.Batch) error) error {
-	return r.state.shard.visitBatchAt(r.state.id, offset, visit)
+func (r replica) Prefetch(ctx context.Context, offsets iter.Seq[record.Offset]) {
+	r.state.prefetch(ctx, offsets)
 }
 
-func (r replica) AppendTimes(offset record.Offset) ([]layout.AppendTime, record.Offset, error) {
+func (r replica) ReadBatch(ctx context.Context, offset record.Offset, visit func(record.Batch) error) error {
+	return r.state.visitBatchAt(ctx, span{from: offset}, visit)
+}
+
+func (r replica) AppendTimes(ctx context.Context, offset record.Offset) ([]layout.AppendTime, record.Offset, error) {
 	s := r.state.shard
 	runs, err := s.broker.config.Index.Runs(r.state.id, offset, 1, nil)
 	if err != nil || len(runs) == 0 {
 		return nil, 0, fmt.Errorf("partition %d has no batch at offset %d: %w", r.state.id, offset, errors.Join(apierr.ErrStorage, err))
 	}
+	if runs[0].IsCold() {
+		return s.broker.tier.AppendTimes(ctx, s.id, &runs[0], offset)
+	}
 	tail, f, err := s.readTail(&runs[0])
 	if errors.Is(err, errMoved) {
-		return r.AppendTimes(offset)
+		return r.AppendTimes(ctx, offset)
 	}
 	if err != nil {
 		return nil, 0, err

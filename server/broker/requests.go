@@ -73,6 +73,7 @@ type FetchRequest struct {
 	Memory     FetchMemory // nil: as much as MaxBytes needs
 	Pacer      *FetchPacer // of the consumer; nil: it reads as fast as it can
 	Committed  bool        // nothing from the last stable offset on, and say which transactions were aborted
+	AwaitCold  bool        // wait for the first cold batch, whatever MaxWait says
 }
 
 // FetchMemory bounds the memory of fetches. Its methods are called from Fetch only.
@@ -114,6 +115,10 @@ type FetchedPartition struct {
 	Records int64 // in Batches
 	// Next is the offset up to which Batches has all records from the requested one on; 0 if nothing was read.
 	Next record.Offset
+	// Loading means that the next batches are on their way from the tier. They wake the partition's waiters.
+	Loading bool
+
+	wakes uint32 // of the partition, before the read
 }
 
 // Bytes returns how many bytes of batches the answer holds.
@@ -146,9 +151,11 @@ func (r *FetchResult) releaseBatches(request *FetchRequest) {
 
 // Times that ListOffsets takes instead of a timestamp.
 const (
-	TimestampLatest   int64 = -1 // the high watermark
-	TimestampEarliest int64 = -2 // the log start
-	TimestampMax      int64 = -3 // the record with the latest time
+	TimestampLatest        int64 = -1 // the high watermark
+	TimestampEarliest      int64 = -2 // the log start
+	TimestampMax           int64 = -3 // the record with the latest time
+	TimestampEarliestLocal int64 = -4 // the first record that is not in the tier
+	TimestampLatestCold    int64 = -5 // the last record that is
 )
 
 // A ListedOffset answers ListOffsets. Offset is -1 when no record is that late.

@@ -39,7 +39,7 @@ func (m *shardStateMachine) applyRewrite(e *replication.Committed, footer record
 	if err != nil {
 		return err
 	}
-	if !allowed || r.Last >= a.endOffset || !m.batch.ReplaceRuns(run) {
+	if !allowed || r.First < p.row.ColdEnd || r.Last >= a.endOffset || !m.batch.ReplaceRuns(run) {
 		m.batch.Put(m.shard.id, layout.SkippedKey(e.Index), nil)
 		return replication.ErrSkipped
 	}
@@ -149,9 +149,14 @@ func (s *shard) Rewrite(ctx context.Context, r *cleaner.Rewrite) error {
 	if err := command.CheckBatches(r.Batches); err != nil {
 		return err
 	}
+	return s.replaceRuns(ctx, command.Partition, r, command.Append(nil))
+}
+
+// replaceRuns commits an entry of its own, with a command that precedes those of the rewrite.
+func (s *shard) replaceRuns(ctx context.Context, partition record.Partition, r *cleaner.Rewrite, command []byte) error {
 	bounded, cancel := context.WithTimeout(ctx, removalTimeout)
 	defer cancel()
-	p := s.broker.partitions.get(command.Partition, s)
+	p := s.broker.partitions.get(partition, s)
 	unlock, err := s.lockEvents(bounded, p, r)
 	if err != nil {
 		return err
@@ -161,7 +166,7 @@ func (s *shard) Rewrite(ctx context.Context, r *cleaner.Rewrite) error {
 	outcome := make(chan error, 1)
 	s.enqueue([]sequencerItem{{
 		state: p, rewrite: true, generation: r.Generation, frame: f,
-		commands: append(command.Append(nil), r.Commands...), bytes: int64(r.Bytes()),
+		commands: append(command, r.Commands...), bytes: int64(r.Bytes()),
 		onCommit: func(err error) {
 			unlock()
 			outcome <- err

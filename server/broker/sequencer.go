@@ -34,6 +34,9 @@ type sequencer struct {
 	nextItem  int             // the first of items that is not in an entry yet
 	producers *producers.Table
 	streams   *streams.Sequencer
+	// deferred has the sequence of each new producer whose first batch met a coldRetry. Nothing else
+	// would keep its next batch from overtaking that one.
+	deferred map[producers.Key]int32
 
 	// of the entry that is being built
 	accepted []acceptedItem // sorted in the end
@@ -69,10 +72,10 @@ type proposal struct {
 }
 
 func newSequencer(s *shard) *sequencer {
-	q := &sequencer{shard: s}
+	q := &sequencer{shard: s, deferred: map[producers.Key]int32{}}
 	q.producers = producers.NewTable(s.broker.config.Index, s.id, func(p *producers.State) bool { return p.ChangedBy > s.completedProposal.Load() })
 	q.streams = streams.NewSequencer(streams.Config{
-		Index: s.broker.config.Index, Completed: &s.completedProposal, Records: s.broker.decompressor.records, ReadBatch: s.visitBatchAt,
+		Index: s.broker.config.Index, Completed: &s.completedProposal, Records: s.broker.decompressor.records, ReadBatch: s.readWithoutWait,
 		HasGaps: s.hasGaps,
 	})
 	return q
@@ -136,6 +139,7 @@ func (sq *sequencer) startGeneration() {
 	sq.generationStart = sq.number
 	sq.producers.Clear()
 	sq.streams.Clear()
+	clear(sq.deferred)
 	if it, ok := s.levelUpgradeItem(); ok {
 		s.queue = slices.Insert(s.queue, 0, it)
 	}
@@ -279,6 +283,11 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 		if producer.Empty() && sequence.First != 0 && p.shard.broker.hasLostProducer(key.ID) {
 			return false, errLostSequence
 		}
+		if first, ok := sq.deferred[key]; ok && sequence.First > first {
+			return false, fmt.Errorf("sequence %d is still to come: %w", first, apierr.ErrOutOfOrderSequence)
+		} else if ok {
+			delete(sq.deferred, key)
+		}
 		sequence.Last = producers.LastSequence(sequence.First, batch.LastOffsetDelta())
 		original, repeated, err := producer.Check(batch.ProducerEpoch(), sequence.First, sequence.Last)
 		if err != nil {
@@ -305,6 +314,9 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 		}
 		original, duplicate, err := sq.streams.Check(p.id, batch, it.streams, sq.number+1)
 		if err != nil {
+			if _, isCold := errors.AsType[coldRetry](err); isCold && producer != nil && producer.Empty() {
+				sq.deferred[key] = sequence.First
+			}
 			return false, err
 		}
 		if duplicate {

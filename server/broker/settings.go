@@ -5,6 +5,7 @@ import (
 
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/tier"
 )
 
 // Settings are the broker's own limits and defaults. The zero value is usable: each field then has its default.
@@ -43,6 +44,8 @@ type Settings struct {
 	BrokerConfigs map[string]string
 	// HeldLevel is the highest feature level to which this node agrees. Default: the newest.
 	HeldLevel uint32
+	// Tier says where tiered topics keep their old records.
+	Tier tier.Settings
 
 	disableFeatures bool   // in tests: this node has feature level 0
 	missingLevels   uint32 // in tests: it lacks so many of the newest levels

@@ -142,6 +142,7 @@ func (s *shard) start() error {
 	s.running.Go(s.runResponder) // ends after the sequencer, when the last proposal is answered
 	if s.broker.serving {
 		s.eraser.Start()
+		s.broker.tier.AddShard(s)
 	}
 	return nil
 }

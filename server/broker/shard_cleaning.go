@@ -109,7 +109,7 @@ func (s *shard) LastLogStart(partition record.Partition) (record.Offset, bool, r
 	if err := p.load(); err != nil && !errors.Is(err, apierr.ErrUnknownTopicOrPartition) {
 		return 0, false, 0, err
 	}
-	return p.row.LogStart, p.row.Rewritten, p.row.LastIndex, nil
+	return p.row.LocalStart(), p.row.Rewritten, p.row.LastIndex, nil
 }
 
 // AdvanceLogStarts implements cleaner.Shard.

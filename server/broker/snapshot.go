@@ -15,7 +15,7 @@ var _ replication.StateChecker = (*shardStateMachine)(nil)
 
 // restorable returns the shard's part of the index, for package restore.
 func (m *shardStateMachine) restorable() restore.Shard {
-	return restore.Shard{ID: m.shard.id, Index: m.shard.broker.config.Index, AcceptLoss: m.shard.broker.acceptsLoss}
+	return restore.Shard{ID: m.shard.id, Index: m.shard.broker.config.Index, AcceptLoss: m.shard.broker.acceptsLoss, Commands: m.shard.sliceCommands}
 }
 
 // Snapshot implements replication.StateMachine.

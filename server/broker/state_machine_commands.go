@@ -14,7 +14,7 @@ import (
 )
 
 func isRemoval(kind uint8) bool {
-	return kind == kinds.CommandLogStart || kind == kinds.CommandDropPartition || kind == kinds.CommandRewrite
+	return kind == kinds.CommandLogStart || kind == kinds.CommandDropPartition || kind == kinds.CommandRewrite || kind == kinds.CommandSlice
 }
 
 // hasRemovals reports whether an entry has commands that remove rows.
@@ -29,6 +29,9 @@ func hasRemovals(footer record.Footer) bool {
 
 // applyRemoval applies a command that removes rows.
 func (m *shardStateMachine) applyRemoval(e *replication.Committed, command record.Command) error {
+	if command.Kind == kinds.CommandSlice {
+		return m.applySlice(e, command.Body)
+	}
 	if command.Kind == kinds.CommandDropPartition {
 		partition, err := layout.ParseDrop(command.Body)
 		if err != nil {
@@ -81,6 +84,11 @@ func (m *shardStateMachine) applyCommand(e *replication.Committed, command recor
 		return m.applyCompacted(e, command.Body)
 	case kinds.CommandConvert:
 		return m.applyConversion(e, command.Body)
+	case kinds.CommandTierMarks:
+		if len(command.Body) > 0 {
+			m.batch.Put(m.shard.id, []byte{kinds.RowTierMarks}, command.Body)
+		}
+		return nil
 	case kinds.CommandFeatureLevel:
 		return m.applyLevel(command.Body)
 	}
@@ -126,6 +134,9 @@ func (m *shardStateMachine) advanceLogStart(e *replication.Committed, partition 
 		return nil
 	}
 	floor, err := m.timestampFloor(p, start)
+	if err == nil {
+		err = m.forgetSlices(p, start)
+	}
 	if err != nil {
 		return err
 	}
@@ -155,6 +166,9 @@ func (m *shardStateMachine) dropPartition(e *replication.Committed, partition re
 	p := m.shard.broker.partitions.get(partition, m.shard)
 	a, err := m.loadPartition(p)
 	if err != nil || p.row.Dropped {
+		return err
+	}
+	if err := m.forgetSlices(p, math.MaxInt64); err != nil {
 		return err
 	}
 	m.putRow(p, e.Index, func(r *layout.PartitionRow) { r.LogStart, r.Dropped = a.endOffset, true })

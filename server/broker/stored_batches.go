@@ -68,8 +68,11 @@ func (s *shard) logReadError(run *index.Run, b []byte, f *frame.Frame, err error
 	return b, f, nil
 }
 
+// A batchVisitor returns whether it wants the next batch.
+type batchVisitor func(*index.Run, record.Batch) (bool, error)
+
 // eachRun calls visit for the batches of all runs from the one that contains offset on, until it returns false.
-func (p *partitionState) eachRun(ctx context.Context, offset record.Offset, visit func(*index.Run, record.Batch) (bool, error)) error {
+func (p *partitionState) eachRun(ctx context.Context, offset record.Offset, visit batchVisitor) error {
 	var runs []index.Run
 	for {
 		if ctx.Err() != nil {
@@ -83,7 +86,7 @@ func (p *partitionState) eachRun(ctx context.Context, offset record.Offset, visi
 			return nil
 		}
 		for i := range runs {
-			more, err := p.visitRun(&runs[i], visit)
+			more, err := p.visitRun(ctx, &runs[i], span{from: offset, to: offset + 1}, visit)
 			if err != nil || !more {
 				return err
 			}
@@ -93,20 +96,27 @@ func (p *partitionState) eachRun(ctx context.Context, offset record.Offset, visi
 }
 
 // visitRun calls visit for the batches of a run, until it returns false. It reports whether there may be more.
-func (p *partitionState) visitRun(run *index.Run, visit func(*index.Run, record.Batch) (bool, error)) (bool, error) {
-	stored, held, err := p.shard.read(run)
-	for errors.Is(err, errMoved) {
-		runs, lookupError := p.shard.broker.config.Index.Runs(p.id, run.First, 1, nil)
-		if lookupError != nil || len(runs) == 0 {
-			return false, fmt.Errorf("%w: %w", apierr.ErrStorage, errors.Join(err, lookupError))
-		}
-		*run = runs[0]
-		stored, held, err = p.shard.read(run)
+func (p *partitionState) visitRun(ctx context.Context, run *index.Run, want span, visit batchVisitor) (bool, error) {
+	if run.IsCold() {
+		return p.visitCold(ctx, run, want, visit)
 	}
-	if err != nil {
+	stored, held, err := p.shard.read(run)
+	if err == nil {
+		defer held.Release()
+		return visitBatches(run, stored, visit)
+	}
+	if !errors.Is(err, errMoved) {
 		return false, err
 	}
-	defer held.Release()
+	runs, lookupError := p.shard.broker.config.Index.Runs(p.id, run.First, 1, nil)
+	if lookupError != nil || len(runs) == 0 {
+		return false, fmt.Errorf("%w: %w", apierr.ErrStorage, errors.Join(err, lookupError))
+	}
+	*run = runs[0]
+	return p.visitRun(ctx, run, want, visit)
+}
+
+func visitBatches(run *index.Run, stored []byte, visit batchVisitor) (bool, error) {
 	for len(stored) > 0 {
 		batch, rest, err := record.NextBatch(stored)
 		if err != nil {
@@ -120,16 +130,16 @@ func (p *partitionState) visitRun(run *index.Run, visit func(*index.Run, record.
 	return true, nil
 }
 
-// visitBatchAt calls visit with the stored batch that holds an offset, which is applied.
-func (s *shard) visitBatchAt(partition record.Partition, offset record.Offset, visit func(record.Batch) error) error {
-	runs, err := s.broker.config.Index.Runs(partition, offset, 1, nil)
+// visitBatchAt calls visit with the stored batch that holds the first offset of a span, which is applied.
+func (p *partitionState) visitBatchAt(ctx context.Context, at span, visit func(record.Batch) error) error {
+	partition, offset := p.id, at.from
+	runs, err := p.shard.broker.config.Index.Runs(partition, offset, 1, nil)
 	if err != nil {
 		return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 	}
 	found := false
-	p := s.broker.partitions.get(partition, s)
 	for i := range runs {
-		_, err := p.visitRun(&runs[i], func(_ *index.Run, batch record.Batch) (bool, error) {
+		_, err := p.visitRun(ctx, &runs[i], at, func(_ *index.Run, batch record.Batch) (bool, error) {
 			if batch.LastOffset() < offset {
 				return true, nil
 			}

@@ -72,7 +72,7 @@ type Shard interface {
 
 	// TryLockState keeps the state from being replaced by a snapshot's until unlock; ok is false during a restore and after a failed one.
 	TryLockState() (unlock func(), ok bool)
-	// LastLogStart returns where a partition begins, dropped or not, whether it was rewritten, and the entry that said so last.
+	// LastLogStart returns where a partition's local records begin, dropped or not, whether it was rewritten, and the entry that said so last.
 	LastLogStart(partition record.Partition) (start record.Offset, rewritten bool, entry record.Index, err error)
 	// IsApplying reports whether the newest applied entry lies in a segment.
 	IsApplying(segment int64) bool

@@ -141,6 +141,8 @@ func (c *Cleaner) checkLive(segment int64, reference *liveReference) liveness {
 		if _, _, entry, err = s.LastLogStart(partition); err != nil { // they may have moved only just now
 			return isLive
 		}
+	} else if runs, err := c.config.Index.Runs(partition, reference.end-1, 1, nil); err == nil && len(runs) > 0 && runs[0].IsCold() {
+		entry = runs[0].Index // Under load, later slices would outdate every snapshot.
 	}
 	if entry > snapshot {
 		c.needsSnapshot[s.ID()] = true

@@ -133,9 +133,13 @@ func (c *Cleaner) settledLayout(s Shard, partition record.Partition) (layout, er
 		return layout{}, errOutdated
 	}
 	generation, _ := s.Generation()
-	start, rewritten, entry, err := s.LastLogStart(partition)
+	start, _, err := s.Offsets(partition)
+	if err != nil {
+		return layout{}, err
+	}
+	local, rewritten, entry, err := s.LastLogStart(partition)
 	switch {
-	case err != nil || !rewritten:
+	case err != nil || !rewritten && local == start: // A slice replaces runs as a rewrite does.
 		return layout{generation, start, 0}, err
 	case entry > s.Applied():
 		return layout{}, errOutdated

@@ -36,8 +36,8 @@ func (c *Cleaner) stopAtUndated(s Shard, partition record.Partition, start, end 
 
 // endsUndated reports whether the last records of a run have no timestamp.
 func endsUndated(s Shard, run *index.Run) (undated bool) {
-	if run.Bytes == 0 {
-		return false
+	if run.Bytes == 0 || run.IsCold() {
+		return run.Position == index.ColdUndated
 	}
 	batches, release, err := s.ReadRun(run)
 	if err != nil { // The shard logs it. A damaged run must not stay forever, and others are read again in the next pass.

@@ -40,10 +40,11 @@ type Config struct {
 	Listeners     []meta.Listener // as clients may reach this node
 	HTTPAddress   string
 	BrokerConfigs map[string]string // see meta.Config.BrokerConfigs
-	AutoCreate    bool              // topics are created when a client first names them
-	Level         uint32            // the newest feature level that this node knows and agrees to
-	OnChange      func()            // called after each change of the metadata; it must not block
-	Fatal         func(error)       // the node cannot go on
+	HasTier       bool
+	AutoCreate    bool        // topics are created when a client first names them
+	Level         uint32      // the newest feature level that this node knows and agrees to
+	OnChange      func()      // called after each change of the metadata; it must not block
+	Fatal         func(error) // the node cannot go on
 	Logger        *slog.Logger
 }
 
@@ -102,7 +103,7 @@ func (c *Controller) Close() {
 
 // newMachine returns a machine without metadata.
 func (c *Controller) newMachine() *meta.StateMachine {
-	return meta.New(meta.Config{Node: c.config.Node, Nodes: len(c.config.Replication.Nodes()), BrokerConfigs: c.config.BrokerConfigs})
+	return meta.New(meta.Config{Node: c.config.Node, Nodes: len(c.config.Replication.Nodes()), BrokerConfigs: c.config.BrokerConfigs, HasTier: c.config.HasTier})
 }
 
 // publish makes the state visible to readers and wakes those who wait for a change.

@@ -24,6 +24,7 @@ type wireRequest struct {
 	ProducerIDs *meta.AllocateProducerIDs     `json:",omitempty"`
 	Access      *meta.AlterAccess             `json:",omitempty"`
 	Registry    *meta.ReplaceRegistry         `json:",omitempty"`
+	Tier        *meta.ClaimTier               `json:",omitempty"`
 	Queue       *meta.AlterQueue              `json:",omitempty"`
 }
 
@@ -48,6 +49,8 @@ func encodeRequest(request meta.Request) ([]byte, error) {
 		wire.Access = r
 	case *meta.ReplaceRegistry:
 		wire.Registry = r
+	case *meta.ClaimTier:
+		wire.Tier = r
 	case *meta.AlterQueue:
 		wire.Queue = r
 	default:
@@ -87,6 +90,8 @@ func decodeRequest(b []byte) (meta.Request, error) {
 		return wire.Access, nil
 	case wire.Registry != nil:
 		return wire.Registry, nil
+	case wire.Tier != nil:
+		return wire.Tier, nil
 	case wire.Queue != nil:
 		return wire.Queue, nil
 	}

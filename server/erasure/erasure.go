@@ -31,6 +31,7 @@ import (
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/cleaner"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/tier"
 )
 
 const (
@@ -58,6 +59,7 @@ type Config struct {
 	Log         *log.Log
 	Index       *index.Index
 	Replication *replication.Node
+	Tier        *tier.Tier
 	View        func() *meta.View
 	// Eraser returns this node's eraser of a shard, or nil if that is not running yet.
 	Eraser func(record.Shard) *Eraser

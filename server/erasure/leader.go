@@ -1,6 +1,7 @@
 package erasure
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"math"
@@ -47,7 +48,7 @@ func (l *leader) round(ctx context.Context) bool {
 	if err == nil {
 		l.pending.Store(int64(len(erasures)))
 		redacted, redactErr := l.redactAll(ctx, generation, erasures)
-		err = errors.Join(redactErr, l.commit(ctx, redacted, layout.EventsRedacted), l.finish(ctx, erasures))
+		err = errors.Join(redactErr, l.commit(ctx, redacted, layout.EventsRedacted), l.finish(ctx, generation, erasures))
 	}
 	problem := ""
 	if err != nil && !isInterruption(err) {
@@ -69,7 +70,7 @@ func isInterruption(err error) bool {
 }
 
 // finish marks the erasures as done that all nodes have purged.
-func (l *leader) finish(ctx context.Context, erasures []layout.Erasure) error {
+func (l *leader) finish(ctx context.Context, generation uint64, erasures []layout.Erasure) error {
 	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Redacted == 0 })
 	if len(erasures) == 0 {
 		return nil
@@ -80,11 +81,28 @@ func (l *leader) finish(ctx context.Context, erasures []layout.Erasure) error {
 		return nil
 	}
 	erasures = slices.DeleteFunc(erasures, func(e layout.Erasure) bool { return e.Redacted > purged })
+	erasures, failure := l.purgeTier(ctx, generation, erasures)
 	if err := l.commit(ctx, erasures, layout.ErasureDone); err != nil {
 		return err
 	}
 	l.completed.Add(int64(len(erasures)))
-	return nil
+	return failure
+}
+
+// purgeTier returns the erasures whose events are in no object any more.
+func (l *leader) purgeTier(ctx context.Context, generation uint64, erasures []layout.Erasure) (purged []layout.Erasure, failure error) {
+	results := map[record.Partition]error{}
+	for _, e := range erasures {
+		err, known := results[e.Partition]
+		if !known {
+			err = l.Tier.Purge(ctx, l.Shard, generation, e.Partition)
+			results[e.Partition], failure = err, cmp.Or(failure, err)
+		}
+		if err == nil {
+			purged = append(purged, e)
+		}
+	}
+	return purged, failure
 }
 
 // purgedEverywhere returns the newest purge order that held on all nodes between two polls. One

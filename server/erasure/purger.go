@@ -147,6 +147,9 @@ func (p *purger) purge(ctx context.Context) error {
 	if err := p.purgeAllDeleted(ctx, orders); err != nil {
 		return err
 	}
+	if err := p.Tier.Forget(ctx, func(id record.Partition) bool { return ordered[id] || p.View().IsDeleted(id) }); err != nil {
+		return err
+	}
 	if has, err := p.Replication.HasBackup(); err != nil || has {
 		return cmp.Or(err, errHasBackup)
 	}

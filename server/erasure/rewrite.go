@@ -97,7 +97,7 @@ func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []l
 			break
 		}
 		run := &runs[0]
-		redacted, err := w.redact(run)
+		redacted, err := w.redact(ctx, run)
 		for ; len(targets) > 0 && targets[0].offset <= run.Last; targets = targets[1:] {
 			if err != nil {
 				failed[string(targets[0].erasure.Key)] = true
@@ -118,14 +118,14 @@ func (w *rewriter) run(ctx context.Context, erasures []layout.Erasure) (done []l
 // findTargets returns the events to erase in the order of offsets, and tells the redactor about
 // them.
 func (w *rewriter) findTargets(erasures []layout.Erasure) ([]target, error) {
-	start, _, _, err := w.Shard.LastLogStart(w.partition)
+	row, err := layout.ReadPartitionRow(w.Index, w.Shard.ID(), w.partition)
 	if err != nil {
 		return nil, err
 	}
 	var targets []target
 	for i := range erasures {
 		e := &erasures[i]
-		if start > 0 { // The first run may hold records that were deleted before a conversion.
+		if start := row.LogStart; start > 0 { // The first run may hold records that were deleted before a conversion.
 			targets = append(targets, target{start, e})
 		}
 		for from := e.From; from < e.Before; {
@@ -152,7 +152,14 @@ type redactedRun struct {
 	redactions        int
 }
 
-func (w *rewriter) redact(run *index.Run) (s redactedRun, err error) {
+func (w *rewriter) redact(ctx context.Context, run *index.Run) (s redactedRun, err error) {
+	if run.IsCold() { // It is replaced at once, and leaves nothing for the log.
+		n, err := w.Tier.Redact(ctx, w.Shard.ID(), w.generation, run, func(stored []byte) ([]byte, int, error) {
+			return w.redactor.redactRun(stored, max(len(stored), w.MaxRunBytes))
+		})
+		w.redactions.Add(int64(n))
+		return s, err
+	}
 	if s.commands, _, err = w.Shard.ReadEventCommands(run); err != nil {
 		return s, err
 	}

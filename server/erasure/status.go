@@ -56,7 +56,7 @@ func (l *leader) describe(e *layout.Erasure) (nodes []int32, detail string) {
 	if nodes == nil { // There are no reports yet, or they have to be confirmed.
 		nodes = slices.Clone(l.Replication.Nodes())
 	}
-	return nodes, cmp.Or(strings.Join(problems, "; "), "removing the old copies from the log")
+	return nodes, cmp.Or(strings.Join(problems, "; "), l.problem, "removing the old copies from the log")
 }
 
 // Write appends the status to the response of a kinds.CallErasureStatus.

@@ -2,6 +2,7 @@ package eventstore
 
 import (
 	"bytes"
+	"context"
 	"fmt"
 	"sort"
 
@@ -15,6 +16,7 @@ import (
 // An eventReader reads the events of one stream from the log. It caches the last batch and the last
 // append times, because consecutive versions are often stored together.
 type eventReader struct {
+	ctx       context.Context
 	store     *Store
 	partition Partition
 	key       []byte
@@ -25,13 +27,24 @@ type eventReader struct {
 	timesLast record.Offset // the last offset that times covers
 }
 
+// prefetch prepares for reading those of the versions that lie from first through last.
+func (r *eventReader) prefetch(versions []index.StreamVersion, first, last int64) {
+	r.partition.Prefetch(r.ctx, func(yield func(record.Offset) bool) {
+		for _, v := range versions {
+			if v.Version < first || v.Version > last || !yield(v.Offset) {
+				return
+			}
+		}
+	})
+}
+
 // event returns the event that has a version.
 func (r *eventReader) event(version *index.StreamVersion) (streams.StoredEvent, error) {
 	if e, ok := r.find(version); ok {
 		return e, nil
 	}
 	r.events = r.events[:0]
-	if err := r.partition.ReadBatch(version.Offset, r.load); err != nil {
+	if err := r.partition.ReadBatch(r.ctx, version.Offset, r.load); err != nil {
 		return streams.StoredEvent{}, err
 	}
 	e, ok := r.find(version)
@@ -102,7 +115,7 @@ func (r *eventReader) versionAt(until int64) (int64, error) {
 func (r *eventReader) appendTime(offset record.Offset) (int64, error) {
 	if len(r.times) == 0 || offset < r.times[0].First || offset > r.timesLast {
 		var err error
-		if r.times, r.timesLast, err = r.partition.AppendTimes(offset); err != nil {
+		if r.times, r.timesLast, err = r.partition.AppendTimes(r.ctx, offset); err != nil {
 			return 0, err
 		}
 	}

@@ -245,12 +245,14 @@ func (p *fakePartition) find(offset record.Offset) (record.Batch, layout.AppendT
 	return p.batches[i], p.times[i]
 }
 
-func (p *fakePartition) ReadBatch(offset record.Offset, visit func(record.Batch) error) error {
+func (p *fakePartition) ReadBatch(_ context.Context, offset record.Offset, visit func(record.Batch) error) error {
 	batch, _ := p.find(offset)
 	return visit(batch)
 }
 
-func (p *fakePartition) AppendTimes(offset record.Offset) ([]layout.AppendTime, record.Offset, error) {
+func (p *fakePartition) AppendTimes(_ context.Context, offset record.Offset) ([]layout.AppendTime, record.Offset, error) {
 	batch, at := p.find(offset)
 	return []layout.AppendTime{at}, batch.LastOffset(), nil
 }
+
+func (*fakePartition) Prefetch(context.Context, iter.Seq[record.Offset]) {}

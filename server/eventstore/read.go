@@ -83,7 +83,7 @@ func (s *Store) readLocal(ctx context.Context, p Partition, request *ReadRequest
 	if err != nil {
 		return Slice{}, err
 	}
-	r := eventReader{store: s, partition: p, key: request.Key}
+	r := eventReader{ctx: ctx, store: s, partition: p, key: request.Key}
 	slice := Slice{LastVersion: head, Start: start.Start}
 	from, size := request.From, 0
 	last := int64(math.MaxInt64)
@@ -109,6 +109,7 @@ func (s *Store) readLocal(ctx context.Context, p Partition, request *ReadRequest
 		if len(versions) == 0 {
 			break
 		}
+		r.prefetch(versions, slice.Start, last)
 		for i := range versions {
 			if versions[i].Version > last || versions[i].Version < slice.Start {
 				return slice, nil

@@ -78,10 +78,12 @@ type Partition interface {
 	// ctx ends.
 	AwaitChange(ctx context.Context, highWatermark record.Offset) error
 	// ReadBatch calls visit with the batch that holds an offset. The batch is valid during the call.
-	ReadBatch(offset record.Offset, visit func(record.Batch) error) error
+	ReadBatch(ctx context.Context, offset record.Offset, visit func(record.Batch) error) error
+	// Prefetch loads the batches with these offsets in parallel, as far as they are cold.
+	Prefetch(ctx context.Context, offsets iter.Seq[record.Offset])
 	// AppendTimes returns when the events around an offset were appended, by ascending offset. The
 	// list is never empty, and its last element applies through the offset last.
-	AppendTimes(offset record.Offset) (times []layout.AppendTime, last record.Offset, err error)
+	AppendTimes(ctx context.Context, offset record.Offset) (times []layout.AppendTime, last record.Offset, err error)
 }
 
 // A Store serves the streams of all event-store topics.

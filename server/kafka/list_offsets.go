@@ -40,10 +40,6 @@ func listOffsets(r *request, in *kmsg.ListOffsetsRequest) kmsg.Response {
 }
 
 func listOffset(r *request, confirmed broker.LeadershipChecks, topic string, in *kmsg.ListOffsetsRequestTopicPartition, committed bool) (broker.ListedOffset, error) {
-	const (
-		earliestLocal = -4
-		latestTiered  = -5
-	)
 	none := broker.ListedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 	partition, err := r.broker().Partition(topic, in.Partition)
 	if err != nil {
@@ -53,12 +49,7 @@ func listOffset(r *request, confirmed broker.LeadershipChecks, topic string, in 
 		return none, err
 	}
 	timestamp := in.Timestamp
-	switch {
-	case timestamp == earliestLocal:
-		timestamp = broker.TimestampEarliest
-	case timestamp == latestTiered:
-		return none, nil
-	case timestamp < latestTiered:
+	if timestamp < broker.TimestampLatestCold {
 		return none, errTimestampKind
 	}
 	if committed {

@@ -38,7 +38,12 @@ type PartitionRow struct {
 	// Indexing means that the records from NextToIndex on have no stream versions yet.
 	Indexing    bool
 	NextToIndex record.Offset
+
+	ColdEnd record.Offset // after the last slice that was committed; 0 if there was none
 }
+
+// LocalStart returns the first offset that the log has to hold.
+func (r *PartitionRow) LocalStart() record.Offset { return max(r.LogStart, r.ColdEnd) }
 
 // Indexed reports whether the partition's conversion is complete.
 func (r *PartitionRow) Indexed() bool { return r.Converted && !r.Indexing }
@@ -52,6 +57,7 @@ const (
 	flagConverted
 	flagIndexing
 	flagTruncated
+	flagCold
 )
 
 // Append appends the value of a kinds.RowPartition.
@@ -75,6 +81,9 @@ func (r *PartitionRow) Append(dst []byte) []byte {
 	if r.Truncated {
 		flags |= flagTruncated
 	}
+	if r.ColdEnd > 0 {
+		flags |= flagCold
+	}
 	dst = append(dst, flags)
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.LogStart))
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.HighWatermark))
@@ -83,6 +92,9 @@ func (r *PartitionRow) Append(dst []byte) []byte {
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.TimestampFloor))
 	if r.Indexing {
 		dst = binary.LittleEndian.AppendUint64(dst, uint64(r.NextToIndex))
+	}
+	if r.ColdEnd > 0 {
+		dst = binary.LittleEndian.AppendUint64(dst, uint64(r.ColdEnd))
 	}
 	if r.Rewritten {
 		dst = appendCompactedState(dst, &r.Compacted)
@@ -115,6 +127,12 @@ func ParsePartitionRow(b []byte) (PartitionRow, error) {
 			return PartitionRow{}, sizeError("partition row", len(b))
 		}
 		r.NextToIndex, rest = record.Offset(binary.LittleEndian.Uint64(rest)), rest[8:]
+	}
+	if b[0]&flagCold != 0 {
+		if len(rest) < 8 {
+			return PartitionRow{}, sizeError("partition row", len(b))
+		}
+		r.ColdEnd, rest = record.Offset(binary.LittleEndian.Uint64(rest)), rest[8:]
 	}
 	var err error
 	if r.Rewritten = len(rest) > 0; r.Rewritten {

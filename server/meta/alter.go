@@ -196,6 +196,9 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 		return nil, err
 	}
 	if t.topic != nil {
+		if err := m.checkTiering(t.topic.Name, t.configs, withoutRetention(configs)); err != nil {
+			return nil, err
+		}
 		if configs, err = m.alterEventStore(t, configs, check); err != nil {
 			return nil, err
 		}
@@ -238,6 +241,10 @@ func RequiredFeature(name string, value *string) Feature {
 		}
 	case KeyHoldRetention, keyEventTypes:
 		return QueueOutcomes
+	case KeyRemoteStorage:
+		if on, _ := parseBool(word); on {
+			return Tiering
+		}
 	case KeyEventTags:
 		return AtomicAppends
 	case KeyCleanupPolicy, "log." + KeyCleanupPolicy:

@@ -22,6 +22,8 @@ type Config struct {
 	NewTopicID func() record.TopicID
 
 	catalog *configCatalog
+	// HasTier says that this node was started with a location for tiered topics.
+	HasTier bool
 }
 
 func (c Config) withDefaults() *Config {

@@ -217,13 +217,6 @@ func someOf(allowed ...string) func(string) error {
 	}
 }
 
-func onlyFalse(value string) error {
-	if on, _ := parseBool(value); on {
-		return errors.New("must be false")
-	}
-	return nil
-}
-
 func validatePatterns(value string) error {
 	for _, pattern := range parseList(value) {
 		if _, err := path.Match(pattern, ""); err != nil {

@@ -31,6 +31,11 @@ type TopicOptions struct {
 	MinInsyncReplicas int  // writes need that many replicas; 0: a majority, which is enough for the topic's value
 	MinInsyncEnforced bool // else the value is older than its meaning, and only a majority is needed
 
+	Tiered     bool
+	Uploads    bool  // further records move to the tier
+	LocalMs    int64 // negative: no limit
+	LocalBytes int64 // of one partition; negative: no limit
+
 	// of compacted topics
 	DeleteRetentionMs  int64   // how long tombstones stay
 	MinCompactionLagMs int64   // how long a record stays in any case
@@ -64,7 +69,7 @@ func (v *View) options(t *Topic) TopicOptions {
 		LogAppendTime:     value(KeyTimestampType) == logTimestampAppend,
 		Recompress:        value(KeyCompressionType) != "producer",
 		Compression:       compressionOf(value),
-		Compact:           slices.Contains(policies, policyCompact),
+		Compact:           slices.Contains(policies, policyCompact) && !isTiered(configs), // The brokers' default may have changed.
 		Delete:            slices.Contains(policies, policyDelete),
 		EventStore:        eventStore,
 		Tags:              hasTags(t.Configs),
@@ -74,6 +79,11 @@ func (v *View) options(t *Topic) TopicOptions {
 		Held:              v.hasQueue(t.ID, holds),
 		MinInsyncReplicas: minInsync,
 		MinInsyncEnforced: enforced,
+
+		Tiered:     isTiered(configs),
+		Uploads:    isTiered(configs) && !strings.EqualFold(value(keyCopyDisable), "true"),
+		LocalMs:    long(KeyLocalMs),
+		LocalBytes: long(KeyLocalBytes),
 
 		DeleteRetentionMs:  long(keyDeleteRetention),
 		MinCompactionLagMs: long(keyMinCompactionLag),

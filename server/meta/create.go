@@ -225,5 +225,5 @@ func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error
 	if err := m.checkConfigs(ResourceTopic, configs, nil); err != nil {
 		return nil, err
 	}
-	return configs, nil
+	return configs, m.checkTiering(r.Name, nil, configs)
 }

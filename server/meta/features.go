@@ -55,6 +55,8 @@ const (
 	CursorForms Feature = 6
 	// QueueOutcomes allows further fields in the rows of queues, such as a lock and a handler's error.
 	QueueOutcomes Feature = 6
+	// Tiering allows slices, and topics that have them.
+	Tiering Feature = 6
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

@@ -68,8 +68,12 @@ func (v *View) overridden(name string, configs map[string]string) string {
 			return NoEffectPrefix + "while cleanup.policy does not include delete."
 		}
 	case keyDeleteRetention, keyMinCompactionLag, keyMaxCompactionLag, keyMinDirtyRatio, keySegmentMs, keySegmentBytes:
-		if !slices.Contains(policies, policyCompact) {
+		if sizesSlices := isTiered(configs) && strings.HasPrefix(name, "segment."); !sizesSlices && !slices.Contains(policies, policyCompact) {
 			return NoEffectPrefix + "while the topic is not compacted."
+		}
+	case KeyLocalMs, KeyLocalBytes, keyCopyDisable:
+		if !isTiered(configs) {
+			return NoEffectPrefix + "while remote.storage.enable is false."
 		}
 	case keyGzipLevel, keyLZ4Level, keyZstdLevel:
 		if codec := strings.Split(name, ".")[1]; value(KeyCompressionType) != codec {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/rows"
 )
 
 // The kinds of records. A record starts with its kind. Numbers are varints, strings are prefixed with their length.
@@ -21,6 +22,7 @@ const (
 	recordAccess        = 9  // changes rows of access.Rules
 	recordGroup         = 10 // replaces a group: its name, then see appendGroup
 	recordRegistry      = 11 // replaces the registry of nodes: its JSON
+	recordTier          = 12 // sets the ID of the tier's location
 )
 
 // The kinds of rows, which make up the state. A key starts with its kind.
@@ -35,6 +37,7 @@ const (
 	rowRegistry = 'n' // the registry of nodes; absent while it is empty
 	rowRestores = 'r' // see appendRestores; absent if there was none
 	rowLineage  = 'h' // see appendLineage; absent in the original history
+	rowTier     = 'l' // the ID of the tier's location; absent without one
 )
 
 // allNodes is the node number for the configs of all brokers.
@@ -90,6 +93,11 @@ func (m *StateMachine) Replay(entry []byte, changed func(key, value []byte)) err
 		err = next.replayGroup(d, changed)
 	case recordRegistry:
 		err = next.replayRegistry(d, changed)
+	case recordTier:
+		next.tierID = d.String()
+		if err = d.Finish(); err == nil {
+			changed([]byte{rowTier}, rows.AppendString(nil, next.tierID))
+		}
 	case recordAccess:
 		err = next.replayAccess(d, changed)
 	default:

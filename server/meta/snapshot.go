@@ -41,6 +41,11 @@ func (v *View) Rows(visit func(key, value []byte) error) error {
 			return err
 		}
 	}
+	if v.tierID != "" {
+		if err := visit([]byte{rowTier}, rows.AppendString(nil, v.tierID)); err != nil {
+			return err
+		}
+	}
 	if v.registry.Revision > 0 {
 		if err := visit([]byte{rowRegistry}, v.registry.Encode()); err != nil {
 			return err
@@ -112,6 +117,8 @@ func (m *StateMachine) Load(key, value []byte) error {
 		next.recomputeOptions()
 	case rowLineage:
 		next.lineage = d.lineage()
+	case rowTier:
+		next.tierID = d.String()
 	case rowRestores:
 		next.restores = d.restores()
 	case rowAccess:

@@ -62,6 +62,8 @@ func (m *StateMachine) Handle(now time.Time, request Request) (records [][]byte,
 		return m.raiseLevel(r)
 	case *ReplaceRegistry:
 		return m.replaceRegistry(r)
+	case *ClaimTier:
+		return m.claimTier(r)
 	case *AlterQueue:
 		return m.alterQueue(r)
 	case *AlterAccess:

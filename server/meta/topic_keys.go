@@ -127,14 +127,12 @@ func topicKeys() []ConfigKey {
 			NoEffect:      "Replication is not throttled by topic.",
 		},
 		{
-			Name: "local.retention.bytes", Type: TypeLong, Default: "-2", synonyms: same("log.local.retention.bytes"), check: atLeast(-2),
-			Documentation: "How much of a partition stays on local disks when older data is in remote storage.",
-			NoEffect:      "There is no remote storage, so all retained data is local.",
+			Name: KeyLocalBytes, Type: TypeLong, Default: "-2", synonyms: same("log.local.retention.bytes"), check: atLeast(-2),
+			Documentation: "How much of a partition stays on the nodes' disks if the topic is tiered; below 0, records move only when a disk is filling up.",
 		},
 		{
-			Name: "local.retention.ms", Type: TypeLong, Default: "-2", synonyms: same("log.local.retention.ms"), check: atLeast(-2),
-			Documentation: "How long records stay on local disks when older data is in remote storage.",
-			NoEffect:      "There is no remote storage, so all retained data is local.",
+			Name: KeyLocalMs, Type: TypeLong, Default: "-2", synonyms: same("log.local.retention.ms"), check: atLeast(-2),
+			Documentation: "How long records stay on the nodes' disks if the topic is tiered; below 0, records move only when a disk is filling up.",
 		},
 		{
 			Name: keyMaxCompactionLag, Type: TypeLong, Default: maxLong, synonyms: same("log.cleaner.max.compaction.lag.ms"), check: atLeast(1),
@@ -194,26 +192,25 @@ func topicKeys() []ConfigKey {
 		{
 			Name: "remote.copy.lag.bytes", Type: TypeLong, Default: "-1", synonyms: same("log.remote.copy.lag.bytes"), check: atLeast(-1),
 			Documentation: "How many newer bytes must exist before a segment is copied to remote storage.",
-			NoEffect:      "There is no remote storage.",
+			NoEffect:      "Records are uploaded when their local retention ends.",
 		},
 		{
 			Name: "remote.copy.lag.ms", Type: TypeLong, Default: "0", synonyms: same("log.remote.copy.lag.ms"), check: atLeast(-1),
 			Documentation: "How long to wait before a segment is copied to remote storage.",
-			NoEffect:      "There is no remote storage.",
+			NoEffect:      "Records are uploaded when their local retention ends.",
 		},
 		{
-			Name: "remote.log.copy.disable", Type: TypeBoolean, Default: "false",
-			Documentation: "Whether new segments stay out of remote storage.",
-			NoEffect:      "There is no remote storage.",
+			Name: keyCopyDisable, Type: TypeBoolean, Default: "false",
+			Documentation: "Whether further records of a tiered topic stay out of the tier.",
 		},
 		{
 			Name: "remote.log.delete.on.disable", Type: TypeBoolean, Default: "false",
 			Documentation: "Whether remote data is deleted when remote storage is turned off.",
-			NoEffect:      "There is no remote storage.",
+			NoEffect:      "A topic cannot leave the tier.",
 		},
 		{
-			Name: "remote.storage.enable", Type: TypeBoolean, Default: "false", check: onlyFalse,
-			Documentation: "Whether old segments are moved to remote storage. This server has none, so only false is accepted.",
+			Name: KeyRemoteStorage, Type: TypeBoolean, Default: "false",
+			Documentation: "Whether old records move to the location of --tier. It cannot be turned off again.",
 		},
 		{
 			Name: KeyRetentionBytes, Type: TypeLong, Default: "-1", synonyms: same("log.retention.bytes"),

@@ -29,6 +29,7 @@ type View struct {
 
 	registry *registry.Registry
 	restores []Restore
+	tierID   string
 	lineage  history.Lineage // changes only while the node is stopped
 
 	settingMarks map[int32]ConfigMarks // of settings, likewise

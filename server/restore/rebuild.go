@@ -38,6 +38,9 @@ type restoredSegment struct {
 func (r *restorer) run(entries Entries) error {
 	r.batch = r.Index.NewBatch()
 	defer func() { r.batch.Close() }()
+	if err := r.slices(); err != nil {
+		return err
+	}
 	if err := r.eachApplied(entries, r.visit); err != nil {
 		return err
 	}
@@ -80,19 +83,11 @@ func (r *restorer) visit(e *replication.Committed, footer record.Footer) error {
 	} else {
 		err = r.rows(e, footer)
 	}
+	if err == nil {
+		err = r.events(footer)
+	}
 	if err != nil {
 		return fmt.Errorf("entry %d: %w", e.Index, err)
-	}
-	for command := range footer.Commands() {
-		switch command.Kind {
-		case kinds.CommandVersions:
-			err = r.versions(command.Body)
-		case kinds.CommandTags:
-			err = r.tags(command)
-		}
-		if err != nil {
-			return fmt.Errorf("entry %d: %w", e.Index, err)
-		}
 	}
 	if r.pending++; r.pending < restoreBatch {
 		return nil
@@ -150,7 +145,7 @@ func (r *restorer) rows(e *replication.Committed, footer record.Footer) error {
 			run.Bytes += row.Bytes
 			latest = max(latest, row.MaxTimestamp)
 		}
-		if p.row.Dropped || run.Last < p.row.LogStart {
+		if p.row.Dropped || run.Last < p.row.LocalStart() {
 			continue
 		}
 		if !p.row.Rewritten && (p.next > 0 && run.First != p.next || p.next == 0 && run.First > p.row.LogStart) {
@@ -167,7 +162,7 @@ func (r *restorer) rows(e *replication.Committed, footer record.Footer) error {
 // rewrite replaces the runs that a rewrite replaced, as far as their entries are still there.
 func (r *restorer) rewrite(e *replication.Committed, footer record.Footer, command *layout.Rewrite) error {
 	p, err := r.partition(command.Partition)
-	if err != nil || p.row.Dropped || command.Last < p.row.LogStart {
+	if err != nil || p.row.Dropped || command.Last < p.row.LocalStart() {
 		return err
 	}
 	run, err := command.Run(e, footer)
@@ -181,6 +176,22 @@ func (r *restorer) rewrite(e *replication.Committed, footer record.Footer, comma
 		return fmt.Errorf("partition %d: offsets %d to %d were rewritten and are stored differently: %w", run.Partition, run.First, run.Last, record.ErrCorrupt)
 	}
 	return r.commit()
+}
+
+// events rebuilds the versions and tags in a footer.
+func (r *restorer) events(footer record.Footer) (err error) {
+	for command := range footer.Commands() {
+		switch command.Kind {
+		case kinds.CommandVersions:
+			err = r.versions(command.Body)
+		case kinds.CommandTags:
+			err = r.tags(command)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (r *restorer) versions(body []byte) error {

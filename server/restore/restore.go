@@ -37,6 +37,8 @@ type Shard struct {
 	// AcceptLoss makes Restore succeed although records are missing at the end of a partition, or
 	// anywhere in a rewritten one. It is for a recovery, which determines the loss afterwards.
 	AcceptLoss bool
+	// Commands returns the commands of a slice with events. Restore calls it from several goroutines.
+	Commands func(*layout.Slice) (record.Footer, error)
 }
 
 // Snapshot captures the shard's current state. The caller may write it from another goroutine, and

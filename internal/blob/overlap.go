@@ -1,0 +1,31 @@
+package blob
+
+import (
+	"path/filepath"
+	"strings"
+)
+
+// Overlap reports whether one store lies within the other, as far as their names tell. Either may be nil.
+func Overlap(a, b Store) bool {
+	x, y := fullName(a), fullName(b)
+	return x != "" && y != "" && (strings.HasPrefix(x, y) || strings.HasPrefix(y, x))
+}
+
+func fullName(s Store) string {
+	switch s := s.(type) {
+	case *bucket:
+		return "s3://" + s.endpoint.Host + "/" + s.name + "/" + s.prefix
+	case Directory:
+		path, _ := filepath.Abs(string(s)) // If that fails, so do all requests.
+		return strings.TrimSuffix(resolveLinks(path), "/") + "/"
+	}
+	return ""
+}
+
+// resolveLinks follows the links in the part of a path that exists.
+func resolveLinks(path string) string {
+	if resolved, err := filepath.EvalSymlinks(path); err == nil || path == filepath.Dir(path) {
+		return resolved
+	}
+	return filepath.Join(resolveLinks(filepath.Dir(path)), filepath.Base(path))
+}

@@ -1,0 +1,46 @@
+package server
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/server/tier"
+)
+
+// Tier configures where tiered topics keep their old records. The zero value turns tiering off.
+type Tier struct {
+	Location string // a directory that all nodes share, or s3://BUCKET/PREFIX; the process's AWS variables apply
+
+	// The fields below are for simulations; see tier.Settings.
+	Store        blob.Store
+	SliceBytes   int64
+	MarkInterval time.Duration
+}
+
+// settings opens the store without accessing it.
+func (t Tier) settings() (s tier.Settings, err error) {
+	s = tier.Settings{Store: t.Store, CacheBytes: memoryDefault(128<<20, 8), SliceBytes: t.SliceBytes, MarkInterval: t.MarkInterval}
+	if t.Location != "" && t.Store == nil {
+		if s.Store, err = blob.Open(t.Location, os.Getenv); err != nil {
+			return s, fmt.Errorf("--tier: %w", err)
+		}
+	}
+	return s, nil
+}
+
+func (c *Config) validateTier() error {
+	settings, err := c.Tier.settings()
+	backup, _ := c.Backup.open() // Validate has reported its error.
+	switch {
+	case err != nil:
+		return err
+	case blob.Overlap(settings.Store, backup):
+		return errors.New("--tier and --backup overlap, so one loss would take both; give each a directory or prefix of its own")
+	case c.Data != "" && blob.Overlap(settings.Store, blob.Directory(c.Data)):
+		return errors.New("--tier overlaps the data directory, so it would free no space and be lost with the node; name a bucket or a shared directory")
+	}
+	return nil
+}

@@ -1,0 +1,260 @@
+package tier
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/layout"
+)
+
+const (
+	// chunkBytes bounds the blocks that a sequential reader downloads at once. They fill a frame.
+	chunkBytes = 2<<20 - frame.Prefix
+	// maxChunksAhead is how far the read-ahead grows.
+	maxChunksAhead = 12
+)
+
+// ErrLoading is the result of a read that must not wait. Config.Wake follows it.
+var ErrLoading = fmt.Errorf("the records are being loaded from the tier: %w", apierr.ErrStorage)
+
+// A Request reads from a cold run.
+type Request struct {
+	Shard record.Shard
+	Run   *index.Run
+	// From is the first offset to read. The caller expects to go on until To, perhaps in later runs.
+	From, To record.Offset
+	MaxBytes int  // of the blocks after the first one
+	NoWait   bool // makes a read return ErrLoading instead of waiting
+}
+
+// Blocks are consecutive blocks of a slice. The caller releases the frame.
+type Blocks struct {
+	Batches []byte // with the leader epochs that consumers get
+	Last    record.Offset
+	Frame   *frame.Frame
+}
+
+// slice returns the row of a cold run.
+func (t *Tier) slice(shard record.Shard, run *index.Run) (layout.Slice, error) {
+	value, ok, err := t.config.Index.Get(shard, layout.SliceKey(run))
+	if err != nil || !ok {
+		return layout.Slice{}, cmp.Or(err, fmt.Errorf("offsets %d to %d have just been removed", run.First, run.Last))
+	}
+	return layout.ParseSlice(value)
+}
+
+func (t *Tier) isCurrent(source *coldRun) bool {
+	run := source.slice.Run()
+	now, err := t.slice(source.shard, &run)
+	return err == nil && now.Nonce == source.slice.Nonce
+}
+
+// A reading is one call of a reader. Its errors wrap apierr.ErrStorage, which all clients retry.
+type reading struct {
+	*Tier
+	*directory
+
+	caller context.Context
+	source coldRun
+	noWait bool
+}
+
+func (t *Tier) open(ctx context.Context, shard record.Shard, run *index.Run, noWait bool) (*reading, error) {
+	s, err := t.slice(shard, run)
+	if t.config.Store == nil {
+		err = errNoLocation
+	}
+	if err != nil {
+		return nil, unreadable(err)
+	}
+	r := &reading{Tier: t, caller: ctx, source: coldRun{shard, s}, noWait: noWait}
+	return r, r.use([]extent{directoryExtent(&s)}, func(p *piece) { r.directory = p.directory })
+}
+
+func unreadable(err error) error {
+	return fmt.Errorf("read from the tier: %s: %w", err.Error(), apierr.ErrStorage)
+}
+
+// use calls a function with a loaded piece, while it holds the cache's lock.
+func (r *reading) use(extents []extent, use func(*piece)) error {
+	for began := time.Now(); ; {
+		done, err := r.try(extents, use)
+		if !errors.Is(err, ErrLoading) || r.noWait || time.Since(began) > requestTimeout {
+			return err
+		}
+		var poll <-chan time.Time
+		if done == nil {
+			poll = time.After(roomPoll)
+		}
+		select {
+		case <-done:
+		case <-poll:
+		case <-r.caller.Done():
+			return err
+		case <-r.ctx.Done():
+			return err
+		}
+	}
+}
+
+func (r *reading) try(extents []extent, use func(*piece)) (done <-chan struct{}, err error) {
+	r.cache.mu.Lock()
+	defer r.cache.mu.Unlock()
+	switch p := r.cache.get(&r.source, extents, true); {
+	case p == nil:
+		r.cache.wakeSoon(r.source.slice.Partition)
+		return nil, ErrLoading
+	case p.loadedAt.IsZero():
+		return p.done, ErrLoading
+	case p.err != nil:
+		return nil, unreadable(p.err)
+	default:
+		use(p)
+		return nil, nil
+	}
+}
+
+// chunk returns the range of blocks that sequential readers download together with a block.
+func (d *directory) chunk(block int) (first, end int) {
+	for end = 1; end < len(d.batches); end++ {
+		if d.batches[end].end()-d.batches[first].start <= chunkBytes {
+			continue
+		}
+		if end > block {
+			break
+		}
+		first = end
+	}
+	return first, end
+}
+
+// Read returns the block that has the request's first offset, and perhaps the following ones.
+func (t *Tier) Read(ctx context.Context, request Request) (blocks Blocks, err error) {
+	r, err := t.open(ctx, request.Shard, request.Run, request.NoWait)
+	if err != nil {
+		return blocks, err
+	}
+	block := r.find(request.From)
+	first, end := r.chunk(block)
+	goesOn := request.To-1 > r.lasts[block]
+	t.cache.mu.Lock()
+	// After an error in the chunk, the blocks before the damage can still be read.
+	if p := t.cache.pieces[keyOf(&r.source, r.batches[first:end])]; p == nil && !goesOn || t.cache.isDamaged(&r.source) {
+		first, end, goesOn = block, block+1, false
+	}
+	t.cache.mu.Unlock()
+	last, start, ahead := block, r.batches[block].start, 0
+	for last+1 < end && int(r.batches[last+1].end()-start) <= request.MaxBytes {
+		last++
+	}
+	err = r.use(r.batches[first:end], func(p *piece) {
+		p.frame.Retain()
+		blocks = Blocks{extent{start: start, bytes: r.batches[last].end() - start}.in(p.frame.Bytes(), p.key.start), r.lasts[last], p.frame}
+		if p.consumed = p.consumed || last == end-1; goesOn {
+			ahead, p.ahead = p.ahead, 0
+		}
+	})
+	if ahead > 0 {
+		r.readAhead(end, ahead, request.To)
+	}
+	return blocks, err
+}
+
+func (c *cache) isDamaged(source *coldRun) bool {
+	return len(c.damaged) > 0 && c.damaged[source.key()] != nil
+}
+
+// readAhead starts to download chunks from a block on. Each doubles the distance when it is used.
+func (r *reading) readAhead(block, chunks int, to record.Offset) {
+	sources := []coldRun{r.source}
+	runs, _ := r.config.Index.Runs(r.source.slice.Partition, r.source.slice.Last+1, chunks, nil) // The reader will meet any error.
+	for i := 0; i < len(runs) && runs[i].IsCold() && runs[i].First < to; i++ {
+		if s, err := r.slice(r.source.shard, &runs[i]); err == nil {
+			sources = append(sources, coldRun{r.source.shard, s})
+		}
+	}
+	r.cache.mu.Lock()
+	defer r.cache.mu.Unlock()
+	left := chunks
+	for i := range sources {
+		// One directory more than necessary saves a round trip later.
+		found := r.cache.get(&sources[i], []extent{directoryExtent(&sources[i].slice)}, false)
+		if found == nil || left <= 0 {
+			return
+		}
+		d := found.directory
+		if d == nil {
+			left -= 1 + int(sources[i].slice.BatchBytes/chunkBytes)
+		}
+		for ; d != nil && left > 0 && block < len(d.lasts) && (block == 0 || d.lasts[block-1]+1 < to); left-- {
+			first, end := d.chunk(block)
+			p := r.cache.get(&sources[i], d.batches[first:end], false)
+			if p == nil {
+				return
+			}
+			p.ahead, block = min(2*chunks, maxChunksAhead), end
+		}
+		block = 0
+	}
+}
+
+// OffsetAtTime returns the first offset of the block of a cold run that reaches a time.
+func (t *Tier) OffsetAtTime(ctx context.Context, shard record.Shard, run *index.Run, timestamp int64) (record.Offset, error) {
+	r, err := t.open(ctx, shard, run, false)
+	if err != nil {
+		return 0, err
+	}
+	if block, _ := slices.BinarySearch(r.maxTimestamps, timestamp); block > 0 {
+		return r.lasts[block-1] + 1, nil
+	}
+	return run.First, nil
+}
+
+// AppendTimes returns when the events of the block with an offset were appended, and its last offset.
+func (t *Tier) AppendTimes(ctx context.Context, shard record.Shard, run *index.Run, offset record.Offset) ([]layout.AppendTime, record.Offset, error) {
+	r, err := t.open(ctx, shard, run, false)
+	if err != nil {
+		return nil, 0, err
+	}
+	var commands []byte
+	block := r.find(offset)
+	if err := r.use(r.commands[block:block+1], func(p *piece) { commands, p.consumed = bytes.Clone(p.frame.Bytes()), true }); err != nil {
+		return nil, 0, err
+	}
+	footer, err := asFooter(commands)
+	if err != nil {
+		return nil, 0, unreadable(err)
+	}
+	times, err := layout.AppendTimes(run, footer)
+	return times, r.lasts[block], err
+}
+
+// AwaitCommands is ReadCommands for the rebuild of an index, which cannot go on without them. It retries
+// until the context ends.
+func (t *Tier) AwaitCommands(ctx context.Context, shard record.Shard, s *layout.Slice) (record.Footer, error) {
+	if t.config.Store == nil {
+		return record.Footer{}, errNoLocation
+	}
+	for {
+		attempt, cancel := context.WithTimeout(t.ctx, requestTimeout)
+		footer, err := ReadCommands(attempt, t.config.Store, shard, s)
+		cancel()
+		t.report(fmt.Sprintf("the rebuild of shard %d", shard), err)
+		if err == nil {
+			return footer, nil
+		}
+		if ctx.Err() != nil || sleep.For(t.ctx, roundInterval) != nil {
+			return footer, fmt.Errorf("the versions of cold events are in the tier, which must be readable: %s", err.Error())
+		}
+	}
+}

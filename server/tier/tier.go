@@ -1,0 +1,222 @@
+// Package tier moves old records to a bucket or a shared directory, and reads them from there.
+//
+// A shard's leader uploads the oldest runs of a partition as a slice, and commits it once a majority
+// of the nodes can read it. In every replica's index, one cold run then replaces those runs, so a
+// reader that knows nothing of the tier fails instead of skipping records.
+//
+// The leader deletes an object only if no row names it or ever will, and only while no copy of the
+// cluster uses the location. server/DESIGN.md gives the reasons.
+//
+// This package is part of Stela's implementation, and its API may change in any release.
+package tier
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/cleaner"
+	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/rpc"
+)
+
+const (
+	// roundInterval is the pause between two searches for due records.
+	roundInterval = time.Second
+	// requestTimeout bounds a small request with its retries, and transferTimeout one for a whole slice.
+	requestTimeout  = 20 * time.Second
+	transferTimeout = 2 * time.Minute
+
+	jobUploads = "uploads"
+)
+
+var errNoLocation = errors.New("this node has no tier; start it with the same --tier as the others")
+
+// Settings are a node's choices. Without a Store, the node has no tier.
+type Settings struct {
+	Store      blob.Store
+	CacheBytes int64 // default 128 MiB
+	// SliceBytes is how much of a partition must be due for an upload, unless its segment.bytes is less.
+	// A slice has up to twice as much. The default is 8 MiB.
+	SliceBytes int64
+	// MarkInterval is how often a leader leaves its mark in the location. All nodes and all copies of
+	// the cluster need the same one. The default is 30 s.
+	MarkInterval time.Duration
+}
+
+// A Shard is this node's replica of a data shard.
+type Shard interface {
+	cleaner.Shard
+	// CommitIn replicates commands, unless the generation is over. When it succeeds, all earlier
+	// proposals are applied here or never will be.
+	CommitIn(ctx context.Context, generation uint64, commands []byte) error
+	// CommitSlice replicates a slice. Replicas ignore it if its runs have changed after Slice.Entry.
+	CommitSlice(ctx context.Context, generation uint64, s *layout.Slice) error
+	// CanTier reports whether all replicas know slices.
+	CanTier() bool
+	// ReadInOrder is ReadRun for a caller that will read the following runs too.
+	ReadInOrder(run *index.Run) (batches []byte, release func(), err error)
+}
+
+// Config is what a tier works with. The tier closes none of it.
+type Config struct {
+	Settings
+
+	Node        int32
+	Index       *index.Index
+	Pool        *frame.Pool
+	Replication *replication.Node
+	View        func() *meta.View
+	// Claim records the location's ID in the metadata.
+	Claim    func(ctx context.Context, id string) error
+	Now      func() time.Time
+	Pressure func(context.Context) log.Pressure
+	// Wake is called when a read of a partition that returned ErrLoading may be worth repeating.
+	Wake   func(record.Partition)
+	Fatal  func(error)
+	Logger *slog.Logger
+}
+
+// A Tier is one node's access to the cold records.
+type Tier struct {
+	config  Config
+	cache   cache
+	buffers sync.Pool // of *[]byte, for objects
+	ctx     context.Context
+	cancel  context.CancelFunc
+	running sync.WaitGroup
+
+	uploaded, downloaded, failures atomic.Int64 // see Stats
+	// purgedDeletions is the View.DeletedPartitions at which no deleted event store had objects.
+	purgedDeletions atomic.Uint64
+
+	mu       sync.Mutex // guards the fields below, and additions to running
+	leaders  map[record.Shard]*leader
+	uploads  map[string]*upload // by key
+	problems map[string]string  // by the job that has failed
+}
+
+// New returns a tier that only reads until Start. It must be called before replication starts.
+func New(config Config) *Tier {
+	config.CacheBytes, config.SliceBytes = cmp.Or(config.CacheBytes, 128<<20), cmp.Or(config.SliceBytes, 8<<20)
+	config.MarkInterval = cmp.Or(config.MarkInterval, 30*time.Second)
+	t := &Tier{config: config, leaders: map[record.Shard]*leader{}, uploads: map[string]*upload{}, problems: map[string]string{}}
+	t.cache = cache{tier: t, pieces: map[pieceKey]*piece{}, refused: map[record.Partition]bool{}, damaged: map[string]*piece{}}
+	t.buffers.New = func() any { return new([]byte) }
+	t.ctx, t.cancel = context.WithCancel(context.Background())
+	rpc.Handle(config.Replication, kinds.CallTierProbe, t.handleProbe)
+	rpc.Handle(config.Replication, kinds.CallTierSnapshot, t.handleSnapshot)
+	return t
+}
+
+// Start begins to watch the location. It fails if the node needs one and has none.
+func (t *Tier) Start() error {
+	if t.config.Store != nil {
+		t.spawn(t.watchLocation)
+	} else if topic := tieredTopic(t.config.View()); topic != nil && t.config.View().TierID() != "" {
+		return fmt.Errorf("topic %q keeps records in a tier; start this node with the cluster's --tier LOCATION", topic.Name)
+	}
+	return nil
+}
+
+// AddShard makes the tier upload and delete a shard's slices whenever this node leads it.
+func (t *Tier) AddShard(s Shard) {
+	if t.config.Store == nil {
+		return
+	}
+	l := &leader{Tier: t, shard: s, backlogs: map[record.Partition]*backlog{}, dirty: map[record.Partition]time.Time{}}
+	t.mu.Lock()
+	t.leaders[s.ID()] = l
+	t.mu.Unlock()
+	t.spawn(func() { l.repeat(jobUploads, roundInterval, l.uploadRound) })
+	t.spawn(func() { l.repeat("marks", t.config.MarkInterval, l.markRound) })
+	t.spawn(func() { l.repeat("deletions", t.config.MarkInterval, l.sweepRound) })
+}
+
+// spawn runs a function that ends with t.ctx, unless the tier is closed.
+func (t *Tier) spawn(run func()) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.ctx.Err() == nil {
+		t.running.Go(run)
+	}
+	return t.ctx.Err() == nil
+}
+
+// Close ends all requests and empties the cache.
+func (t *Tier) Close() {
+	t.mu.Lock()
+	t.cancel()
+	t.mu.Unlock()
+	t.running.Wait()
+	t.cache.drop(func(*piece) bool { return true })
+}
+
+// tieredTopic returns any tiered topic, or nil.
+func tieredTopic(view *meta.View) *meta.Topic {
+	for topic := range view.Topics() {
+		if topic.Options.Tiered {
+			return topic
+		}
+	}
+	return nil
+}
+
+// A leader does a shard's work in the tier while this node leads the shard.
+type leader struct {
+	*Tier
+
+	shard    Shard
+	backlogs map[record.Partition]*backlog // belongs to uploadRound
+	unsent   string                        // belongs to markRound: a committed mark that may not be in the location
+
+	// These two fields belong to sweepRound.
+	sweptIn uint64 // the generation of the last complete listing
+	sweptAt time.Time
+
+	// Tier.mu guards the fields below.
+	dirty map[record.Partition]time.Time // partitions that may have objects without a row, and until when more may appear
+	watch watch
+	dueAt time.Time // since when a slice is waiting for its upload; zero if none is
+}
+
+func (l *leader) job(name string) string { return fmt.Sprintf("%s of shard %d", name, l.shard.ID()) }
+
+// repeat calls round while this node leads and the cluster has claimed its location.
+func (l *leader) repeat(job string, interval time.Duration, round func(generation uint64) error) {
+	job = l.job(job)
+	shortest, backoff := min(interval, roundInterval), time.Duration(0)
+	for pause := shortest; sleep.For(l.ctx, pause) == nil; {
+		var err error
+		generation, leading := l.shard.Generation()
+		if pause = shortest; leading && l.shard.CanTier() && l.config.View().TierID() != "" {
+			err, pause = round(generation), interval
+		}
+		if l.report(job, err); err == nil {
+			backoff = 0
+			continue
+		}
+		backoff = min(2*backoff+shortest, max(shortest, l.config.MarkInterval/3))
+		pause = backoff
+	}
+}
+
+func (t *Tier) leader(shard record.Shard) *leader {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.leaders[shard]
+}
