@@ -32,7 +32,11 @@ func (b Backup) open() (blob.Store, error) {
 	case b.Location == "" || b.Store != nil:
 		return b.Store, nil
 	}
-	return blob.Open(b.Location, os.Getenv)
+	store, err := blob.Open(b.Location, os.Getenv)
+	if err != nil {
+		return nil, fmt.Errorf("--backup: %w", err)
+	}
+	return store, nil
 }
 
 // openBackup must be called before replication starts.

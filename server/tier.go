@@ -27,6 +27,7 @@ func (t Tier) settings() (s tier.Settings, err error) {
 		if s.Store, err = blob.Open(t.Location, os.Getenv); err != nil {
 			return s, fmt.Errorf("--tier: %w", err)
 		}
+		s.Store = blob.Interruptible(s.Store)
 	}
 	return s, nil
 }

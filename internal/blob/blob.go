@@ -51,31 +51,31 @@ type Entry struct {
 func Open(location string, getenv func(string) string) (Store, error) {
 	scheme, _, isURL := strings.Cut(location, "://")
 	if location == "" {
-		return nil, errors.New("the backup's location is empty; name a directory or s3://BUCKET/PREFIX")
+		return nil, errors.New("the location is empty; name a directory or s3://BUCKET/PREFIX")
 	}
 	if !isURL {
 		// A URL that has lost a slash must not become a directory on the very disk that is backed up.
 		if word, _, found := strings.Cut(strings.ToLower(location), ":"); found && (word == "s3" || word == "file") {
-			return nil, fmt.Errorf("the backup's URL needs two slashes after %s:, as in s3://BUCKET/PREFIX; for a directory of that name, begin with ./", word)
+			return nil, fmt.Errorf("the location's URL needs two slashes after %s:, as in s3://BUCKET/PREFIX; for a directory of that name, begin with ./", word)
 		}
 		return Directory(location), nil
 	}
 	u, err := url.Parse(location)
 	switch {
 	case err != nil || u.User != nil: // The location is not repeated, since it may have a secret.
-		return nil, errors.New("the backup's URL is malformed or has credentials; write s3://BUCKET/PREFIX, and set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
+		return nil, errors.New("the location's URL is malformed or has credentials; write s3://BUCKET/PREFIX, and set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
 	case strings.Contains(location, "#"):
-		return nil, errors.New("the backup's URL has a #; write %23 instead")
+		return nil, errors.New("the location's URL has a #; write %23 instead")
 	case u.Scheme == "s3":
 		return openBucket(u, getenv)
 	case u.Scheme == "file" && u.Host == "" && (u.Path == "" || strings.Contains(location, "?")):
-		return nil, errors.New("the backup's file: URL has no path, or has parameters; write just the path")
+		return nil, errors.New("the location's file: URL has no path, or has parameters; write just the path")
 	case u.Scheme == "file" && u.Host == "":
 		return Directory(u.Path), nil
 	case u.Scheme == "file":
 		return nil, fmt.Errorf("%s names a host; write file:///PATH with three slashes, or just the path", location)
 	}
-	return nil, fmt.Errorf("a backup cannot be at a %s: URL; name a directory or s3://BUCKET/PREFIX?endpoint=URL", scheme)
+	return nil, fmt.Errorf("a location cannot be at a %s: URL; name a directory or s3://BUCKET/PREFIX?endpoint=URL", scheme)
 }
 
 // checkKey rejects a key with an empty, "." or ".." element. Directories and some vendors resolve

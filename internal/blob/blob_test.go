@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,6 +24,11 @@ const pageSize = 1000
 func TestDirectory(t *testing.T) {
 	root := t.TempDir()
 	checkContract(t, func(prefix string) blob.Store { return open(t, filepath.Join(root, prefix), nil) })
+}
+
+func TestInterruptibleDirectory(t *testing.T) {
+	root := t.TempDir()
+	checkContract(t, func(prefix string) blob.Store { return blob.Interruptible(open(t, filepath.Join(root, prefix), nil)) })
 }
 
 func TestFake(t *testing.T) { checkBucket(t, testbucket.NewFake(t).Bucket, "AWS_ACCESS_KEY_ID") }
@@ -68,6 +74,7 @@ func checkContract(t *testing.T, at func(prefix string) blob.Store) {
 		checkMissing(t, store, "a/b")
 		checkList(t, store, "a/")
 	})
+	t.Run("ranges", func(t *testing.T) { checkRanges(t, at("ranges")) })
 	t.Run("directories", func(t *testing.T) {
 		store := at("tree")
 		checkList(t, store, "")
@@ -107,6 +114,51 @@ func checkContract(t *testing.T, at func(prefix string) blob.Store) {
 		}
 		checkObject(t, at(""), "outside", []byte("x"))
 	})
+}
+
+func checkRanges(t *testing.T, store blob.Store) {
+	const size = 70_000
+	data := randomBytes(size)
+	succeed(t, errors.Join(store.Put(t.Context(), "a", data), store.Put(t.Context(), "empty", nil)))
+	for _, test := range []struct {
+		key      string
+		from, to int64
+		want     error
+	}{
+		{"a", 0, 1, nil},
+		{"a", 0, size, nil},
+		{"a", 7, 40_000, nil},
+		{"a", size - 1, size, nil},
+		{"a", 5, 5, nil},
+		{"a", size - 1, size + 1, blob.ErrTooShort},
+		{"a", size, size + 1, blob.ErrTooShort},
+		{"a", 2 * size, 3 * size, blob.ErrTooShort},
+		{"empty", 0, 1, blob.ErrTooShort},
+		{"none", 0, 1, blob.ErrNotFound},
+		{"../a", 0, 1, os.ErrInvalid},
+	} {
+		got := make([]byte, test.to-test.from)
+		if err := store.GetRange(t.Context(), test.key, test.from, got); !errors.Is(err, test.want) || err == nil && !bytes.Equal(got, data[test.from:test.to]) {
+			t.Errorf("bytes %d to %d of %s: got %.8x and %v, want %v", test.from, test.to, test.key, got, err, test.want)
+		}
+	}
+}
+
+func TestRangeFaults(t *testing.T) {
+	fake, store := newFake(t)
+	succeed(t, store.Put(t.Context(), "key", []byte("0123456789")))
+	got := make([]byte, 4)
+	fake.Inject(http.MethodGet, 1, testbucket.TruncateBody)
+	if err := store.GetRange(t.Context(), "key", 3, got); err != nil || string(got) != "3456" {
+		t.Errorf("after a truncated response: got %q, %v", got, err)
+	}
+	fake.Inject(http.MethodGet, 1, func(w http.ResponseWriter, r *http.Request, server http.Handler) {
+		r.Header.Del("Range")
+		server.ServeHTTP(w, r)
+	})
+	if err := store.GetRange(t.Context(), "key", 3, got); err == nil || !strings.Contains(err.Error(), "ignores the header Range") {
+		t.Errorf("from a server without ranges: got %q, %v", got, err)
+	}
 }
 
 func TestDirectoryKeepsLinks(t *testing.T) {

@@ -37,6 +37,11 @@ func (d Directory) path(key string) string { return filepath.Join(string(d), fil
 
 // Put implements Store.
 func (d Directory) Put(ctx context.Context, key string, data []byte) error {
+	return d.put(ctx, key, data, func() error { return nil })
+}
+
+// put discards the written file if mayFinish fails.
+func (d Directory) put(ctx context.Context, key string, data []byte, mayFinish func() error) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
@@ -48,7 +53,7 @@ func (d Directory) Put(ctx context.Context, key string, data []byte) error {
 	if err != nil {
 		return err
 	}
-	if err = errors.Join(writeInSteps(ctx, f, data), f.Close()); err == nil {
+	if err = errors.Join(writeInSteps(ctx, f, data), f.Close(), mayFinish()); err == nil {
 		err = os.Rename(f.Name(), d.path(key))
 	}
 	if err != nil {
@@ -158,7 +163,7 @@ func readAll(r io.Reader, size int64, buffer []byte) (_ []byte, err error) {
 		}
 	}
 	if size > maxObjectBytes {
-		return nil, fmt.Errorf("an object of %d bytes is not part of a backup", size)
+		return nil, fmt.Errorf("an object of %d bytes is too large to be one of Stela's", size)
 	}
 	buffer = slices.Grow(buffer[:0], int(size))[:size]
 	_, err = io.ReadFull(r, buffer)

@@ -37,17 +37,17 @@ func openBucket(u *url.URL, getenv func(string) string) (Store, error) {
 	if checkDirectory(prefix) != nil {
 		return nil, fmt.Errorf(`the prefix %q is not a plain path; leave out "//", "." and ".."`, prefix)
 	}
-	// An endpoint that was dropped or left empty would send the backup to AWS.
+	// An endpoint that was dropped or left empty would send the data to AWS.
 	query, err := url.ParseQuery(u.RawQuery)
 	if err != nil {
-		return nil, errors.New("the parameters of the backup's URL are malformed; separate them with &")
+		return nil, errors.New("the parameters of the location's URL are malformed; separate them with &")
 	}
 	for _, name := range slices.Sorted(maps.Keys(query)) {
 		if name != "endpoint" && name != "region" && name != "addressing" {
-			return nil, fmt.Errorf("the backup's URL has the unknown parameter %q; use endpoint, region and addressing", name)
+			return nil, fmt.Errorf("the location's URL has the unknown parameter %q; use endpoint, region and addressing", name)
 		}
 		if values := query[name]; len(values) != 1 || values[0] == "" {
-			return nil, fmt.Errorf("the parameter %s of the backup's URL needs one value; give it or leave the parameter out", name)
+			return nil, fmt.Errorf("the parameter %s of the location's URL needs one value; give it or leave the parameter out", name)
 		}
 	}
 	b := &bucket{name: u.Host, retryFor: RetryFor}

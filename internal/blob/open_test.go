@@ -1,6 +1,7 @@
 package blob_test
 
 import (
+	"os"
 	"strings"
 	"testing"
 
@@ -67,4 +68,20 @@ func TestEndpointPrecedence(t *testing.T) {
 	checkObject(t, open(t, "s3://backups/p", fake.Getenv), "key", []byte("here"))
 	checkObject(t, open(t, "s3://backups/p", with(closed.Getenv, "AWS_ENDPOINT_URL_S3", fake.Endpoint+"/")), "key", []byte("here"))
 	checkObject(t, open(t, fake.URL("p"), with(closed.Getenv, "AWS_ENDPOINT_URL_S3", closed.Endpoint)), "key", []byte("here"))
+}
+
+func TestOverlap(t *testing.T) {
+	fake, root := testbucket.NewFake(t), t.TempDir()
+	t.Chdir(root)
+	succeed(t, os.Symlink(root, "link"))
+	for pair, want := range map[[2]string]bool{
+		{"a", root + "/a/"}: true, {"a", "a/b"}: true, {"a", "link/a/new"}: true, {"a", "/"}: true, {"a", "ab"}: false,
+		{"s3://one", "s3://one/p"}: true, {"s3://one/p/", "s3://one/p/q"}: true, {"s3://one/p", "s3://one/pq"}: false,
+		{"s3://one", "s3://one2"}: false, {"s3://one", "/"}: false, {"s3://one", "s3://one?endpoint=http://" + testport.Address(t)}: false,
+	} {
+		a, b := open(t, pair[0], fake.Getenv), blob.Interruptible(open(t, pair[1], fake.Getenv))
+		if blob.Overlap(a, b) != want || blob.Overlap(b, a) != want || blob.Overlap(a, nil) {
+			t.Errorf("%v: want %t", pair, want)
+		}
+	}
 }

@@ -1,12 +1,20 @@
 package blob
 
 import (
+	"context"
 	"path/filepath"
 	"strings"
+	"time"
 )
+
+// linkTimeout keeps a hung directory from holding up the start of a node.
+const linkTimeout = 2 * time.Second
 
 // Overlap reports whether one store lies within the other, as far as their names tell. Either may be nil.
 func Overlap(a, b Store) bool {
+	if a == nil || b == nil {
+		return false
+	}
 	x, y := fullName(a), fullName(b)
 	return x != "" && y != "" && (strings.HasPrefix(x, y) || strings.HasPrefix(y, x))
 }
@@ -15,9 +23,17 @@ func fullName(s Store) string {
 	switch s := s.(type) {
 	case *bucket:
 		return "s3://" + s.endpoint.Host + "/" + s.name + "/" + s.prefix
+	case *mount:
+		return fullName(s.dir)
 	case Directory:
 		path, _ := filepath.Abs(string(s)) // If that fails, so do all requests.
-		return strings.TrimSuffix(resolveLinks(path), "/") + "/"
+		ctx, cancel := context.WithTimeout(context.Background(), linkTimeout)
+		defer cancel()
+		var resolved string
+		if newMount(s).await(ctx, func() error { resolved = resolveLinks(path); return nil }) == nil {
+			path = resolved
+		}
+		return strings.TrimSuffix(path, "/") + "/"
 	}
 	return ""
 }
