@@ -24,6 +24,7 @@ const (
 	minFreeShare = 0.15
 	maxClockSkew = 5 * time.Second
 	maxBackupAge = time.Minute
+	maxTierDelay = time.Minute
 )
 
 // Health is the state of the cluster, as one node sees it.
@@ -112,7 +113,7 @@ func diagnose(nodes []Report, shards []ShardHealth) Diagnosis {
 	}
 	for _, n := range nodes {
 		if strings.HasPrefix(n.Problem, "log is not writable") && n.Change.State != registry.Joining && n.Change.State != registry.Leaving {
-			return Diagnosis{Unavailable, fmt.Sprintf("Node %d rejects writes: %s.", n.Node, n.Problem), freeSpace}
+			return Diagnosis{Unavailable, fmt.Sprintf("Node %d rejects writes: %s.", n.Node, n.Problem), adviseOnSpace(nodes)}
 		}
 	}
 	if len(down) > 0 {
@@ -135,6 +136,14 @@ func diagnose(nodes []Report, shards []ShardHealth) Diagnosis {
 }
 
 const freeSpace = "Delete topics, shorten their retention, or enlarge the disk."
+
+// adviseOnSpace keeps an operator from deleting records that are only waiting for the tier.
+func adviseOnSpace(nodes []Report) string {
+	if i := slices.IndexFunc(nodes, func(n Report) bool { return n.TierProblem != "" }); i >= 0 {
+		return fmt.Sprintf("Enlarge the disk, or repair the tier, of which node %d reports: %s.", nodes[i].Node, nodes[i].TierProblem)
+	}
+	return freeSpace
+}
 
 // nodeChecks find the problems with which a cluster still serves its clients, the most serious first.
 var nodeChecks = []struct {
@@ -164,6 +173,12 @@ var nodeChecks = []struct {
 		return when(behind, "is far behind its leaders")
 	}, "Check its disk and its network if it does not catch up."},
 	{func(n *Report, _ []ShardHealth) string {
+		return when(n.TierProblem != "", "has a problem with the tier: "+strings.TrimSuffix(n.TierProblem, "."))
+	}, "Check the location of --tier before the disks fill up. The nodes retry by themselves."},
+	{func(n *Report, _ []ShardHealth) string {
+		return when(n.TierDelay > maxTierDelay, "has been behind with its uploads to the tier for "+n.TierDelay.Round(time.Second).String())
+	}, "A topic's first upload takes a while. If this lasts, the store is too slow, and the disks will fill up."},
+	{func(n *Report, _ []ShardHealth) string {
 		share := float64(n.FreeBytes) / float64(max(n.DiskBytes, 1))
 		return when(n.DiskBytes > 0 && share < minFreeShare, fmt.Sprintf("has only %d %% of its disk left", int(100*share)))
 	}, freeSpace},
@@ -179,6 +194,9 @@ var nodeChecks = []struct {
 	{func(n *Report, _ []ShardHealth) string {
 		return when(n.BackupAge > maxBackupAge, "has a backup that is "+n.BackupAge.Round(time.Second).String()+" behind")
 	}, "The first upload takes a while. If this lasts, the store is too slow."},
+	{func(n *Report, _ []ShardHealth) string {
+		return when(n.TierHazard != "", "reports that "+n.TierHazard)
+	}, "Change the settings of the tier's bucket. The nodes read them every minute."},
 	{func(n *Report, _ []ShardHealth) string {
 		return when(n.Change.State == registry.Draining, fmt.Sprintf("is drained, and leads %d shards", n.Change.Leads))
 	}, "After the maintenance, run 'stela cluster resume'."},

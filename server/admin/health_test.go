@@ -23,10 +23,13 @@ func TestDiagnosisNamesTheMostSeriousProblem(t *testing.T) {
 		{func() { nodes[2].State = NodeOlder }, Degraded, "Node 3 runs an older release"},
 		{func() { nodes[0].Change.State = registry.Draining }, Degraded, "Node 1 is drained, and leads 0 shards"},
 		{func() { nodes[1].BackupAge = time.Minute }, Degraded, "Node 1 is drained"}, // It may pass.
+		{func() { nodes[1].TierHazard, nodes[1].TierDelay = "b has versioning", time.Minute }, Degraded, "Node 2 reports that b has versioning."},
 		{func() { nodes[0].BackupAge = 2 * time.Minute }, Degraded, "Node 1 has a backup that is 2m0s behind"},
 		{func() { nodes[1].BackupProblem = "no bucket." }, Degraded, "Node 2 cannot back up: no bucket."},
 		{func() { nodes[1].ClockAhead = -time.Minute }, Degraded, "Node 2 has a clock that is off by 1m0s"},
 		{func() { nodes[0].FreeBytes = 10 }, Degraded, "Node 1 has only 10 %"},
+		{func() { nodes[1].TierDelay = time.Hour }, Degraded, "Node 2 has been behind with its uploads to the tier for 1h"},
+		{func() { nodes[1].TierProblem = "no bucket" }, Degraded, "Node 2 has a problem with the tier: no bucket."},
 		{func() { shards[0].InSync = []int32{1, 2} }, Degraded, "Node 3 is far behind"},
 		{func() { nodes[1].State, nodes[1].Problem = NodeNotReady, "catching up" }, Degraded, "Node 2 is not ready: catching up"},
 		{func() { nodes[1].Change.State, nodes[1].Change.Votes = registry.Leaving, 1 }, Degraded, "Node 2 is leaving, and still votes in 1 of 1 shards"},
@@ -53,5 +56,12 @@ func TestOnlySettledVotersCountForTheMajority(t *testing.T) {
 		if d := diagnose(nodes, []ShardHealth{{Leader: 1, InSync: []int32{1}}}); d.Status != want || !strings.HasPrefix(d.Summary, "Node 2 is unreachable") {
 			t.Errorf("without a node that is %s: got %+v, wanted %s", state, d, want)
 		}
+	}
+}
+
+func TestFullDiskPointsToTheTier(t *testing.T) {
+	d := diagnose([]Report{{Node: 1, Problem: "log is not writable"}, {Node: 2, TierProblem: "no bucket"}}, nil)
+	if d.Status != Unavailable || !strings.Contains(d.NextStep, "node 2 reports: no bucket") {
+		t.Errorf("got %+v", d)
 	}
 }

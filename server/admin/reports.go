@@ -39,6 +39,9 @@ type Report struct {
 	ClockAhead           time.Duration
 	BackupAge            time.Duration // 0 without a continuous backup
 	BackupProblem        string
+	TierDelay            time.Duration // These three are from tier.Stats.
+	TierProblem          string
+	TierHazard           string
 	metrics.Traffic
 
 	safeguards      []string // the settings with which it keeps clients out
@@ -48,7 +51,8 @@ type Report struct {
 // reports asks all nodes at once.
 //
 //	response: problem, version, disk bytes, free bytes, unrepaired, clock ahead (ms), received bytes,
-//	          sent bytes, list of writes by latency, backup's age (ms), its problem
+//	          sent bytes, list of writes by latency, backup's age (ms), its problem,
+//	          tier's upload delay (ms), its problem, its hazard; an older release omits these three
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -89,6 +93,7 @@ func (a *Admin) report(ctx context.Context, node int32) Report {
 		report.Writes = append(report.Writes, r.Int())
 	}
 	report.BackupAge, report.BackupProblem = time.Duration(r.Int())*time.Millisecond, readText(r)
+	report.TierDelay, report.TierProblem, report.TierHazard = time.Duration(r.Int())*time.Millisecond, readText(r), readText(r)
 	report.safeguards, report.knowsSafeguards = a.config.Setup.Safeguards(ctx, node)
 	if report.Problem != "" {
 		report.State = NodeNotReady
@@ -114,5 +119,8 @@ func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) er
 	age, problem := a.config.Backup()
 	w.Int(age.Milliseconds())
 	writeTexts(w, problem)
+	tier := a.broker.Tier().Stats()
+	w.Int(tier.UploadDelay.Milliseconds())
+	writeTexts(w, tier.Problem, tier.Hazard)
 	return nil
 }

@@ -13,21 +13,78 @@ import (
 type partitionSize struct {
 	changed record.Index  // layout.PartitionRow.lastIndex: a later entry may have removed or replaced runs
 	end     record.Offset // after the last run that is in the sum
-	bytes   int64
+	bytes   Sizes
 }
 
 // runsPerSum is how many runs are read from the index at once.
 const runsPerSum = 1024
 
-// Size returns how many bytes the partition's batches have, without those that are deleted. It reads only the runs that were
-// added since the last call, unless others were removed or replaced.
-func (p *Partition) Size(ctx context.Context) (int64, error) { return p.state.measure(ctx) }
+// Sizes says how many bytes a partition's batches have, without those that are deleted.
+type Sizes struct {
+	Local int64 // in each node's log
+	Cold  int64 // in the tier
+}
 
-func (p *partitionState) measure(ctx context.Context) (int64, error) {
+// add counts a run, or takes it out if sign is -1.
+func (s *Sizes) add(run *index.Run, sign int64) {
+	if run.IsCold() {
+		s.Cold += sign * int64(run.Bytes)
+	} else {
+		s.Local += sign * int64(run.Bytes)
+	}
+}
+
+// Size returns the local one of the partition's Sizes.
+func (p *Partition) Size(ctx context.Context) (int64, error) {
+	sizes, err := p.Sizes(ctx)
+	return sizes.Local, err
+}
+
+// Sizes reads only the runs that were added since the last call, unless others were removed or rewritten.
+func (p *Partition) Sizes(ctx context.Context) (Sizes, error) { return p.state.measure(ctx) }
+
+// A resizing carries a known size over a slice. Counting anew would never end in a large partition that
+// commits a slice every second. Its methods do nothing if it is nil.
+type resizing struct {
+	partition *partitionState
+	size      partitionSize
+}
+
+// beginResizing returns nil unless the size is known. Only the state machine calls it.
+func (p *partitionState) beginResizing() *resizing {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.size == nil || p.size.changed != p.row.LastIndex {
+		return nil
+	}
+	return &resizing{p, *p.size}
+}
+
+func (r *resizing) remove(replaced *index.Run) {
+	if r != nil && replaced.Last < r.size.end && replaced.Last >= r.partition.row.LogStart {
+		r.size.bytes.add(replaced, -1)
+	}
+}
+
+// finish must follow the change of the partition's row.
+func (r *resizing) finish(cold *index.Run) {
+	if r == nil {
+		return
+	}
+	if r.size.changed = cold.Index; cold.First <= r.size.end {
+		r.size.bytes.add(cold, 1)
+		r.size.end = max(r.size.end, cold.Last+1)
+	}
+	r.partition.mu.Lock()
+	defer r.partition.mu.Unlock()
+	r.partition.size = &r.size
+}
+
+func (p *partitionState) measure(ctx context.Context) (Sizes, error) {
 	p.mu.Lock()
 	if err := p.load(); err != nil {
 		p.mu.Unlock()
-		return 0, err
+		return Sizes{}, err
 	}
 	if p.size == nil || p.size.changed != p.row.LastIndex {
 		p.size = &partitionSize{changed: p.row.LastIndex, end: p.row.LogStart}
@@ -45,13 +102,13 @@ func (p *partitionState) measure(ctx context.Context) (int64, error) {
 		}
 		var err error
 		if runs, err = p.shard.broker.config.Index.Runs(p.id, size.end, runsPerSum, runs[:0]); err != nil {
-			return 0, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
+			return Sizes{}, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
 		if len(runs) == 0 {
 			break
 		}
 		for i := range runs {
-			size.bytes += int64(runs[i].Bytes)
+			size.bytes.add(&runs[i], 1)
 		}
 		size.end = runs[len(runs)-1].Last + 1
 	}
@@ -61,7 +118,7 @@ func (p *partitionState) measure(ctx context.Context) (int64, error) {
 		p.size = &size
 	}
 	if interrupted != nil {
-		return 0, interrupted
+		return Sizes{}, interrupted
 	}
 	return size.bytes, nil
 }

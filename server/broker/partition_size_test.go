@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -70,6 +71,28 @@ func TestPartitionSize(t *testing.T) {
 		time.Sleep(time.Second) // until the followers have heard of it
 		if size := sizes("deleted"); size != 0 {
 			t.Errorf("%d bytes after everything was deleted", size)
+		}
+	})
+}
+
+func TestSizesFollowSlicesWithoutCounting(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newTieredCluster(t, t.TempDir(), sameTier)
+		n := c.leader("t", 0)
+		p := n.partition("t", 0)
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		for _, uncounted := range []int{0, 3, 50} {
+			c.write(40, time.Now().UnixMilli())
+			if got, err := p.Sizes(t.Context()); got.Local == 0 || got.Local+got.Cold != addUpRuns(t, n, p) {
+				t.Errorf("before the upload: got %+v (%v), want %d in all", got, err, addUpRuns(t, n, p))
+			}
+			c.write(uncounted, time.Now().UnixMilli())
+			c.awaitCold()
+			synctest.Wait()
+			if got, err := p.Sizes(ended); got != (Sizes{Cold: addUpRuns(t, n, p)}) {
+				t.Errorf("after the upload: got %+v (%v), want %d cold bytes", got, err, addUpRuns(t, n, p))
+			}
 		}
 	})
 }

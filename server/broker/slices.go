@@ -68,13 +68,14 @@ func (m *shardStateMachine) applySlice(e *replication.Committed, body []byte) er
 	if err != nil || p.row.Dropped || slice.Last < p.row.LogStart || slice.Last >= a.endOffset {
 		return err
 	}
-	outdated := false
+	outdated, size := false, p.beginResizing()
 	err = cleaner.EachRun(b.config.Index, p.id, slice.First, slice.Last+1, func(replaced *index.Run) (bool, error) {
 		if replaced.IsCold() {
 			b.tier.OnRemoval(m.shard.id, p.id)
 		} else if slice.HasEvents {
 			m.shard.eraser.OnRewrite(e.Index, replaced)
 		}
+		size.remove(replaced)
 		outdated = replaced.Index > slice.Entry
 		return !outdated, nil
 	})
@@ -88,6 +89,7 @@ func (m *shardStateMachine) applySlice(e *replication.Committed, body []byte) er
 	m.putRow(p, e.Index, func(row *layout.PartitionRow) {
 		row.TimestampFloor, row.ColdEnd = floor, max(row.ColdEnd, slice.Last+1)
 	})
+	size.finish(&run)
 	m.rewrites = append(m.rewrites, appliedRun{p, run})
 	b.cleaner.OnDrop()
 	return nil

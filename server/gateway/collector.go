@@ -27,6 +27,7 @@ func (s *Server) registerCollector() {
 	s.config.Metrics.Observe(c.partitions)
 	s.config.Metrics.Observe(c.groups)
 	s.config.Metrics.Observe(newQueueCollector(&s.config))
+	s.config.Metrics.Observe(newTierCollector(s.config.Broker))
 }
 
 // A collector emits metrics that it reads from the broker.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/access"
+	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -19,6 +20,8 @@ type (
 		Partitions int    `json:"partitions"`
 		Records    int64  `json:"records"`
 		Bytes      *int64 `json:"bytes,omitempty"`
+		ColdBytes  *int64 `json:"coldBytes,omitempty"`
+		Tiered     bool   `json:"tiered,omitempty"`
 		EventStore bool   `json:"eventStore,omitempty"`
 		Compacted  bool   `json:"compacted,omitempty"`
 		Internal   bool   `json:"internal,omitempty"`
@@ -54,25 +57,35 @@ func (s *Server) summarizeTopics(r *httpserver.Request) error {
 // summarize leaves the size out if ctx ends before it is known.
 func (s *Server) summarize(ctx context.Context, topic *meta.Topic) topicSummary {
 	summary := topicSummary{
-		Name: topic.Name, Partitions: len(topic.Partitions),
+		Name: topic.Name, Partitions: len(topic.Partitions), Tiered: topic.Options.Tiered,
 		EventStore: topic.Options.EventStore, Compacted: topic.Options.Compact, Internal: meta.IsInternal(topic.Name),
 	}
-	total, known := int64(0), true
 	for number := range int32(len(topic.Partitions)) {
 		first, next := s.offsets(topic.Name, number)
 		summary.Records += int64(next - first)
-		p, err := s.config.Broker.PartitionOf(topic, number)
-		if err == nil {
-			var size int64
-			size, err = p.Size(ctx)
-			total += size
-		}
-		known = known && err == nil
 	}
-	if known {
-		summary.Bytes = &total
+	if sizes, err := topicSizes(ctx, s.config.Broker, topic); err == nil {
+		if summary.Bytes = &sizes.Local; summary.Tiered {
+			summary.ColdBytes = &sizes.Cold
+		}
 	}
 	return summary
+}
+
+// topicSizes fails if ctx ends first. The next call continues.
+func topicSizes(ctx context.Context, b *broker.Broker, topic *meta.Topic) (total broker.Sizes, _ error) {
+	for number := range int32(len(topic.Partitions)) {
+		p, err := b.PartitionOf(topic, number)
+		if err != nil {
+			return total, err
+		}
+		sizes, err := p.Sizes(ctx)
+		if err != nil {
+			return total, err
+		}
+		total.Local, total.Cold = total.Local+sizes.Local, total.Cold+sizes.Cold
+	}
+	return total, nil
 }
 
 // describeTopic returns a topic with all its configs, and what the client may do with it.

@@ -18,6 +18,8 @@ type Stats struct {
 	UploadDelay time.Duration
 	// Problem says what is failing now, if anything.
 	Problem string
+	// Hazard describes a harmful setting of the bucket, if it has one.
+	Hazard string
 }
 
 // Stats may be called from any goroutine.
@@ -29,6 +31,7 @@ func (t *Tier) Stats() Stats {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	s.Hazard = t.hazard
 	for _, l := range t.leaders {
 		if _, leading := l.shard.Generation(); leading && !l.dueAt.IsZero() {
 			s.UploadDelay = max(s.UploadDelay, time.Since(l.dueAt))

@@ -108,6 +108,7 @@ type Tier struct {
 	leaders  map[record.Shard]*leader
 	uploads  map[string]*upload // by key
 	problems map[string]string  // by the job that has failed
+	hazard   string             // see Stats
 }
 
 // New returns a tier that only reads until Start. It must be called before replication starts.
@@ -127,6 +128,7 @@ func New(config Config) *Tier {
 func (t *Tier) Start() error {
 	if t.config.Store != nil {
 		t.spawn(t.watchLocation)
+		t.spawn(t.watchHazards)
 	} else if topic := tieredTopic(t.config.View()); topic != nil && t.config.View().TierID() != "" {
 		return fmt.Errorf("topic %q keeps records in a tier; start this node with the cluster's --tier LOCATION", topic.Name)
 	}

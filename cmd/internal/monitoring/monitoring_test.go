@@ -130,6 +130,7 @@ func startTraffic(t *testing.T, c *testcluster.Cluster) func(context.Context) er
 	must(t, err)
 	t.Cleanup(log.Close)
 	must(t, log.CreateTopics(t.Context(), client.Topic{Name: "orders", Partitions: 3}, client.EventStoreTopic("ledger", 1)))
+	must(t, log.CreateTopics(t.Context(), client.Topic{Name: "history", Partitions: 1, Configs: map[string]string{"remote.storage.enable": "true"}}))
 	_, err = log.Queue("shipping").Declare(t.Context(), client.QueueConfig{Topics: []string{"orders"}})
 	must(t, err)
 	producer, err := log.Producer(client.ProducerConfig{})
@@ -161,7 +162,7 @@ func TestPrometheus(t *testing.T) {
 		t.Skip("needs Prometheus; runs in `make ci`, and fails there without it")
 	}
 	t.Run("slow alerts", testSlowAlerts)
-	c, other := testcluster.New(t, 3), testcluster.New(t, 1) // A healthy cluster must not hide one that is down.
+	c, other := testcluster.New(t, 3, "--tier", t.TempDir()), testcluster.New(t, 1) // A healthy cluster must not hide one that is down.
 	c.StartAll()
 	other.StartAll()
 	p, work := startPrometheus(t, c, other), startTraffic(t, c)

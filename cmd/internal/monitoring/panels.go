@@ -99,6 +99,17 @@ func rows() []row {
 			perNode("Uploaded", "Bps", "rate(stela_backup_uploaded_bytes_total{}[])"),
 			perNode("Failures", "short", "increase(stela_backup_failures_total{}[])"),
 		}},
+		{"Tier", []panel{
+			{"Tiered topics", "bytes", []query{
+				{"local", "sum(max by (topic) (stela_tier_local_bytes{}))"},
+				{"cold", "sum(max by (topic) (stela_tier_cold_bytes{}))"},
+			}},
+			perNode("Upload delay", "s", "stela_tier_upload_delay_seconds{}"),
+			perNode("Failures of the tier", "short", "increase(stela_tier_failures_total{}[])"),
+			perNode("Uploaded to the tier", "Bps", "rate(stela_tier_uploaded_bytes_total{}[])"),
+			perNode("Downloaded from the tier", "Bps", "rate(stela_tier_downloaded_bytes_total{}[])"),
+			perNode("Cache for cold records", "bytes", "stela_tier_cache_bytes{}"),
+		}},
 		{"Maintenance", []panel{
 			{"Nodes joining, draining or leaving", "short", []query{{"nodes", "max(stela_cluster_nodes_changing{})"}}},
 			perNode("Data shards", "short", "stela_cluster_data_shards{}"),

@@ -18,7 +18,7 @@ type Alert struct {
 	NextStep         string
 }
 
-// Alerts returns all alerts. The thresholds for disks, clocks and backups are also those of the console.
+// Alerts returns all alerts. The thresholds for disks, clocks, backups and tiers are also those of the console.
 func Alerts() []Alert {
 	const instance = "{{ $labels.instance }}"
 	// A cluster that is down reports nothing, so its job is known only from the past.
@@ -79,6 +79,14 @@ func Alerts() []Alert {
 		{
 			"StelaBackupBehind", "max by (job) (stela_backup_age_seconds) > 60", "1m", true,
 			"The continuous backup is {{ $value | humanizeDuration }} behind.", "Check its location and credentials; the console's overview has the reason.",
+		},
+		{
+			"StelaTierProblem", "max by (job) (stela_tier_problem) > 0", "2m", true,
+			"The tier fails, or its bucket has a harmful setting.", "'stela cluster health' and the logs of the nodes have the reason.",
+		},
+		{
+			"StelaTierBehind", "max by (job) (stela_tier_upload_delay_seconds) > 60", "5m", false,
+			"Uploads to the tier have been behind for {{ $value | humanizeDuration }}.", "Check the store and the network before the disks fill up.",
 		},
 		{
 			"StelaRetentionPaused", "max by (job) (stela_retention_paused) > 0", "1d", false,

@@ -31,6 +31,8 @@ func testSlowAlerts(t *testing.T) {
 		{"StelaRetentionPaused", series{ // The restart of a node does not begin another day.
 			"stela_retention_paused" + a: "1x600 _x30 1x900", "stela_retention_paused" + b: "1x900 _x30 1x600",
 		}, "23h", "24h1m"},
+		{"StelaTierProblem", series{"stela_tier_problem" + a: "0 1 1 0 1 1 0 0", "stela_tier_problem" + b: "0x5 1 1"}, "2m", "7m"},
+		{"StelaTierBehind", series{"stela_tier_upload_delay_seconds" + a: "10x10 70+60x10"}, "14m", "17m"},
 		{"StelaNodeChangeStuck", series{"stela_cluster_nodes_changing" + a: "1x300 0x10 1x400"}, "7h", "11h15m"},
 		{"StelaDeadLettersStuck", series{
 			"stela_queue_dying_records" + queueOnA: "3x40", "stela_queue_dead_letters" + queueOnA: "0+1x20 20x20",

@@ -17,7 +17,7 @@ const columns = [
   { title: 'Name', sort: (t) => t.name, cell: (t) => [link('topic', { name: t.name }, t.name), ' ', topicBadges(t)] },
   { title: 'Partitions', numeric: true, minor: true, sort: (t) => t.partitions, cell: (t) => count(t.partitions) },
   { title: 'Records', numeric: true, sort: (t) => t.records, cell: recordCount },
-  { title: 'Size', numeric: true, sort: (t) => t.bytes ?? -1, cell: topicSize },
+  { title: 'Size', numeric: true, sort: (t) => (t.bytes ?? -1) + (t.coldBytes ?? 0), cell: topicSize },
 ];
 
 /** @param {Page} page */
@@ -56,7 +56,10 @@ export function recordCount(topic) {
 
 /** @param {TopicSummary} topic */
 export function topicSize(topic) {
-  return topic.bytes === undefined ? '…' : bytes(topic.bytes);
+  if (topic.bytes === undefined) {
+    return '…';
+  }
+  return topic.tiered ? `${bytes(topic.bytes)} local, ${bytes(topic.coldBytes ?? 0)} cold` : bytes(topic.bytes);
 }
 
 /**

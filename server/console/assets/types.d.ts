@@ -43,6 +43,8 @@ export interface TopicSummary {
   partitions: number;
   records: number;
   bytes?: number;
+  coldBytes?: number;
+  tiered?: boolean;
   eventStore?: boolean;
   compacted?: boolean;
   internal?: boolean;
