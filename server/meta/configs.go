@@ -81,7 +81,7 @@ func (v *View) options(t *Topic) TopicOptions {
 		MinInsyncEnforced: enforced,
 
 		Tiered:     isTiered(configs),
-		Uploads:    isTiered(configs) && !strings.EqualFold(value(keyCopyDisable), "true"),
+		Uploads:    isTiered(configs) && !isCopyDisabled(configs),
 		LocalMs:    long(KeyLocalMs),
 		LocalBytes: long(KeyLocalBytes),
 

@@ -87,7 +87,7 @@ func TestConfigValues(t *testing.T) {
 	bad := map[string][]string{
 		KeyCleanupPolicy: {",", "Delete", "delete,x"}, KeyRetentionMs: {"-2", "", "1.5", "9223372036854775808"}, KeyEventStore: {"", "yes", "1"},
 		"min.cleanable.dirty.ratio": {"-0.1", "1.1", "x", "NaN"}, KeyMaxMessageBytes: {"-1", "2147483648"}, KeyTimestampType: {"createtime", ""},
-		KeyCompressionType: {"none", ""}, "unclean.leader.election.enable": {"yes"}, "remote.storage.enable": {"true"}, KeyMinInsyncReplicas: {"0"},
+		KeyCompressionType: {"none", ""}, "unclean.leader.election.enable": {"yes"}, KeyRemoteStorage: {"yes"}, KeyMinInsyncReplicas: {"0"},
 	}
 	keys := TopicKeys()
 	for name, values := range good {

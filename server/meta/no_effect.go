@@ -71,10 +71,8 @@ func (v *View) overridden(name string, configs map[string]string) string {
 		if sizesSlices := isTiered(configs) && strings.HasPrefix(name, "segment."); !sizesSlices && !slices.Contains(policies, policyCompact) {
 			return NoEffectPrefix + "while the topic is not compacted."
 		}
-	case KeyLocalMs, KeyLocalBytes, keyCopyDisable:
-		if !isTiered(configs) {
-			return NoEffectPrefix + "while remote.storage.enable is false."
-		}
+	case KeyLocalMs, KeyLocalBytes, keyCopyDisable, KeyRemoteStorage:
+		return v.tieringOverridden(name, configs)
 	case keyGzipLevel, keyLZ4Level, keyZstdLevel:
 		if codec := strings.Split(name, ".")[1]; value(KeyCompressionType) != codec {
 			return NoEffectPrefix + "while compression.type is not " + codec + "."

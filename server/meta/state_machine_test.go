@@ -359,7 +359,7 @@ func TestEventStore(t *testing.T) {
 		options.MaxMessageBytes, options.MaxRecordBytes = 1048588, 2147483639
 		options.TimestampBeforeMs, options.TimestampAfterMs = 1<<63-1, 3600000
 		options.DeleteRetentionMs, options.MaxCompactionLagMs, options.MinDirtyRatio, options.SegmentMs = 86400000, 1<<63-1, 0.5, 604800000
-		options.SegmentBytes = 1 << 30
+		options.SegmentBytes, options.LocalMs, options.LocalBytes = 1<<30, -2, -2
 		if diff := cmp.Diff(options, m.View().TopicByName(name).Options); diff != "" {
 			t.Errorf("%s: %s", name, diff)
 		}

@@ -56,9 +56,11 @@ func (m *StateMachine) checkTiering(topic string, before, configs map[string]str
 	case !was && !is:
 		return nil
 	case !is:
-		cause = "cannot leave the tier, which has its old records; set " + keyCopyDisable + "=true to stop the uploads"
+		cause = "cannot leave the tier, which has its old records; keep " + KeyRemoteStorage + "=true among its configs, and set " + keyCopyDisable + "=true to stop the uploads"
+	case IsInternal(topic):
+		cause = "is internal, and must stay readable without the tier; copy its records to a tiered topic"
 	case !was && !m.config.HasTier:
-		cause = "cannot be tiered; start all nodes with --tier LOCATION first"
+		cause = "cannot be tiered; start all nodes with --tier LOCATION first, or set " + KeyRemoteStorage + "=false"
 	case slices.Contains(parseList(value(KeyCleanupPolicy)), policyCompact):
 		cause = "cannot be both tiered and compacted; use cleanup.policy=delete"
 	case was && !isEventStore(before) && isEventStore(configs):
@@ -69,4 +71,46 @@ func (m *StateMachine) checkTiering(topic string, before, configs map[string]str
 		return nil
 	}
 	return fmt.Errorf("topic %q %s: %w", topic, cause, ErrInvalidConfig)
+}
+
+// tieringCaveats says what the user of a tiered topic probably expects in vain, as overridden does.
+func (v *View) tieringCaveats(configs map[string]string) string {
+	limit := func(name string) int64 {
+		value, _ := v.topicValue(findKey(v.config.catalog.topic, name), configs)
+		return parseLong(value, -1)
+	}
+	comesFirst := func(local, total string) bool {
+		return limit(local) >= 0 && (limit(total) < 0 || limit(local) < limit(total))
+	}
+	var caveats []string
+	if !comesFirst(KeyLocalMs, KeyRetentionMs) && !comesFirst(KeyLocalBytes, KeyRetentionBytes) && !isCopyDisabled(configs) {
+		caveats = append(caveats, NoEffectPrefix+"until a disk is three quarters full; set local.retention.ms or local.retention.bytes below the retention.")
+	}
+	const deletes = NoEffectPrefix + "on the default retention, which also deletes cold records %s; set %s, to -1 to keep them."
+	if ms := limit(KeyRetentionMs); ms >= 0 && configs[KeyRetentionMs] == "" {
+		caveats = append(caveats, fmt.Sprintf(deletes, fmt.Sprintf("after %.6g hours", float64(ms)/float64(hour)), KeyRetentionMs))
+	}
+	if bytes := limit(KeyRetentionBytes); bytes >= 0 && configs[KeyRetentionBytes] == "" {
+		caveats = append(caveats, fmt.Sprintf(deletes, fmt.Sprintf("beyond %d bytes", bytes), KeyRetentionBytes))
+	}
+	return strings.Join(caveats, " ")
+}
+
+func isCopyDisabled(configs map[string]string) bool {
+	on, _ := parseBool(configs[keyCopyDisable])
+	return on
+}
+
+// tieringOverridden is overridden for the configs of tiering.
+func (v *View) tieringOverridden(name string, configs map[string]string) string {
+	switch {
+	case name == KeyRemoteStorage && isTiered(configs):
+		return v.tieringCaveats(configs)
+	case name == KeyRemoteStorage:
+	case !isTiered(configs):
+		return NoEffectPrefix + "while remote.storage.enable is false."
+	case name != keyCopyDisable && isCopyDisabled(configs):
+		return NoEffectPrefix + "while " + keyCopyDisable + " is true."
+	}
+	return ""
 }

@@ -128,11 +128,11 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: KeyLocalBytes, Type: TypeLong, Default: "-2", synonyms: same("log.local.retention.bytes"), check: atLeast(-2),
-			Documentation: "How much of a partition stays on the nodes' disks if the topic is tiered; below 0, records move only when a disk is filling up.",
+			Documentation: "How much of a partition stays on the nodes' disks if the topic is tiered; below 0 for no limit. Records move earlier when a disk is filling up.",
 		},
 		{
 			Name: KeyLocalMs, Type: TypeLong, Default: "-2", synonyms: same("log.local.retention.ms"), check: atLeast(-2),
-			Documentation: "How long records stay on the nodes' disks if the topic is tiered; below 0, records move only when a disk is filling up.",
+			Documentation: "How long records stay on the nodes' disks if the topic is tiered; below 0 for no limit. Records move earlier when a disk is filling up.",
 		},
 		{
 			Name: keyMaxCompactionLag, Type: TypeLong, Default: maxLong, synonyms: same("log.cleaner.max.compaction.lag.ms"), check: atLeast(1),
@@ -223,7 +223,7 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: keySegmentBytes, Type: TypeInt, Default: "1073741824", synonyms: same("log.segment.bytes"), check: atLeast(14),
-			Documentation: "How many of a compacted partition's newest bytes may be exempt from compaction. It does not set the size of files: all partitions of a node share one log, which has its own segment size.",
+			Documentation: "How many of a compacted partition's newest bytes may be exempt from compaction. Below 8 MiB, it also makes a tiered topic's slices smaller. It does not set the size of files: all partitions of a node share one log, which has its own segment size.",
 		},
 		{
 			Name: "segment.index.bytes", Type: TypeInt, Default: "10485760", synonyms: same("log.index.size.max.bytes"), check: atLeast(4),
@@ -239,7 +239,7 @@ func topicKeys() []ConfigKey {
 		{
 			Name: keySegmentMs, Type: TypeLong, Default: "604800000", check: atLeast(1),
 			synonyms:      []synonym{{"log.roll.ms", 1}, {"log.roll.hours", hour}},
-			Documentation: "The age at which the newest records of a compacted topic become eligible for compaction, unless max.compaction.lag.ms is shorter. Younger records are eligible only once their log segment is full or they exceed segment.bytes.",
+			Documentation: "The age at which the newest records of a compacted topic become eligible for compaction, unless max.compaction.lag.ms is shorter. Younger records are eligible only once their log segment is full or they exceed segment.bytes. In a tiered topic, how long due records wait for enough others to fill a slice.",
 		},
 		{
 			Name: "unclean.leader.election.enable", Type: TypeBoolean, Default: "false", synonyms: same("unclean.leader.election.enable"),
