@@ -86,6 +86,7 @@ access instead.
 A small memory limit, from GOMEMLIMIT or a cgroup, lowers the default cache sizes.
 Without it, memory is bounded by the sizes below plus the requests in flight.`,
 		Example: `  stela serve
+  stela serve --tier s3://history/stela
   stela serve --secure --kafka 0.0.0.0:9092,broker1.example.com:9092
   stela serve --certs certs --auth required --node 1 --kafka 10.0.0.1:9092 \
     --peers 1=10.0.0.1:33145,2=10.0.0.2:33145,3=10.0.0.3:33145

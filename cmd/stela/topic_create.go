@@ -22,7 +22,9 @@ func newTopicCreate(g *globalFlags) *cobra.Command {
 		Short: "Create topics",
 		Example: `  stela topic create orders -p 6
   stela topic create ledger -c eventstore.enable=true
-  stela topic create school -c eventstore.tags=true`,
+  stela topic create school -c eventstore.tags=true
+  stela topic create clicks -c remote.storage.enable=true \
+    -c local.retention.ms=86400000 -c retention.ms=-1`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args) },
 	}

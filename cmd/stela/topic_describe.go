@@ -20,6 +20,7 @@ type describedTopic struct {
 	NoEffect   map[string]string    `json:"noEffect,omitempty"` // the reasons, by the names of configs
 	Partitions []describedPartition `json:"partitions"`
 	Bytes      *int64               `json:"bytes,omitempty"`
+	ColdBytes  *int64               `json:"coldBytes,omitempty"`
 }
 
 type describedPartition struct {
@@ -81,6 +82,7 @@ func (g *globalFlags) describeTopics(ctx context.Context, cl *kgo.Client, names 
 	}
 	noEffect := command.ConfigsWithoutEffect(ctx, cl, kmsg.ConfigResourceTypeTopic, names...)
 	sizes := readTopicSizes(ctx, adm, details)
+	cold := g.readColdSizes(ctx, cl, sizes, details)
 	var described []describedTopic
 	var tables []*command.Table
 	for _, detail := range details {
@@ -106,7 +108,7 @@ func (g *globalFlags) describeTopics(ctx context.Context, cl *kgo.Client, names 
 				FirstOffset: start.Offset, NextOffset: end.Offset, Bytes: sizes.of(partition),
 			})
 		}
-		topic.Bytes = sizes.of(detail.Partitions.Sorted()...)
+		topic.Bytes, topic.ColdBytes = sizes.of(detail.Partitions.Sorted()...), cold[detail.Topic]
 		described = append(described, topic)
 		tables = append(tables, topic.tables()...)
 	}
@@ -117,6 +119,9 @@ func (d describedTopic) tables() []*command.Table {
 	head := &command.Table{}
 	head.Add("topic", d.Topic)
 	head.Add("id", d.ID)
+	if d.ColdBytes != nil {
+		head.Add("size", formatSize(d.Bytes)+" local, "+formatSize(d.ColdBytes)+" cold")
+	}
 	names := make([]string, 0, len(d.Configs))
 	for name := range d.Configs {
 		names = append(names, name)

@@ -11,6 +11,7 @@ type listedTopic struct {
 	Partitions int    `json:"partitions"`
 	Replicas   int    `json:"replicas"`
 	Bytes      *int64 `json:"bytes,omitempty"`
+	ColdBytes  *int64 `json:"coldBytes,omitempty"`
 }
 
 func newTopicList(g *globalFlags) *cobra.Command {
@@ -20,11 +21,12 @@ func newTopicList(g *globalFlags) *cobra.Command {
 		Example: "  stela topic list -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			adm, done, err := g.admin(cmd.Context())
+			cl, err := g.connect(cmd.Context())
 			if err != nil {
 				return err
 			}
-			defer done()
+			defer cl.Close()
+			adm := command.NewAdmin(cl)
 			details, err := command.ListTopics(cmd.Context(), adm, false)
 			if err != nil {
 				return err
@@ -32,10 +34,15 @@ func newTopicList(g *globalFlags) *cobra.Command {
 			sizes := readTopicSizes(cmd.Context(), adm, details)
 			listed := []listedTopic{}
 			t := &command.Table{Header: []string{"TOPIC", "PARTITIONS", "REPLICAS", "SIZE"}}
+			cold := g.readColdSizes(cmd.Context(), cl, sizes, details)
+			if len(cold) > 0 {
+				t.Header = append(t.Header, "COLD")
+			}
 			for _, detail := range details {
 				replicas, bytes := detail.Partitions.NumReplicas(), sizes.of(detail.Partitions.Sorted()...)
-				listed = append(listed, listedTopic{Topic: detail.Topic, Partitions: len(detail.Partitions), Replicas: replicas, Bytes: bytes})
-				t.Add(detail.Topic, len(detail.Partitions), replicas, formatSize(bytes))
+				listed = append(listed, listedTopic{Topic: detail.Topic, Partitions: len(detail.Partitions), Replicas: replicas, Bytes: bytes, ColdBytes: cold[detail.Topic]})
+				row := []any{detail.Topic, len(detail.Partitions), replicas, formatSize(bytes), formatSize(cold[detail.Topic])}
+				t.Add(row[:len(t.Header)]...)
 			}
 			return g.print(listed, t)
 		},

@@ -3,8 +3,14 @@ package main
 import (
 	"context"
 	"fmt"
+	"net/http"
+	"strings"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/cmd/internal/command"
 )
 
 // topicSizes has the sizes of partitions on each node.
@@ -43,6 +49,66 @@ func (s topicSizes) of(partitions ...kadm.PartitionDetail) *int64 {
 		}
 	}
 	return &total
+}
+
+// findTiered returns a nil size for each tiered topic whose local size the user may see.
+func (s topicSizes) findTiered(ctx context.Context, cl *kgo.Client, topics []kadm.TopicDetail) map[string]*int64 {
+	const key = "remote.storage.enable"
+	request := kmsg.NewPtrDescribeConfigsRequest()
+	for _, topic := range topics {
+		if s.of(topic.Partitions[0]) != nil {
+			request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic.Topic, ConfigNames: []string{key},
+			})
+		}
+	}
+	if len(request.Resources) == 0 {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	response, err := request.RequestWith(ctx, cl)
+	if err != nil {
+		return nil
+	}
+	tiered := map[string]*int64{}
+	for _, resource := range response.Resources {
+		for _, c := range resource.Configs {
+			if c.Name == key && c.Value != nil && strings.EqualFold(strings.TrimSpace(*c.Value), "true") {
+				tiered[resource.ResourceName] = nil
+			}
+		}
+	}
+	return tiered
+}
+
+// readColdSizes returns the bytes that the tiered ones of some topics have in the tier, or nil for a size
+// that is unknown. Kafka's protocol has no field for them, so they come from the HTTP API.
+func (g *globalFlags) readColdSizes(ctx context.Context, cl *kgo.Client, local topicSizes, topics []kadm.TopicDetail) map[string]*int64 {
+	cold := local.findTiered(ctx, cl, topics)
+	if len(cold) == 0 {
+		return nil
+	}
+	var body struct {
+		Topics []struct {
+			Name      string
+			ColdBytes *int64
+		}
+	}
+	api, err := g.nodeAPI()
+	if err == nil {
+		defer api.close()
+		err = api.call(ctx, http.MethodGet, "/v1/topics?view=summary", &body)
+	}
+	if err != nil {
+		fmt.Fprintln(g.Err, "stela: warning: the sizes in the tier are unknown:", command.Escape(err.Error()))
+	}
+	for _, topic := range body.Topics {
+		if _, tiered := cold[topic.Name]; tiered {
+			cold[topic.Name] = topic.ColdBytes
+		}
+	}
+	return cold
 }
 
 // formatSize returns one word, so that the columns of a table can be split at spaces.

@@ -77,6 +77,9 @@ func (j *job) designTarget(ctx context.Context) error {
 	responses, err := command.NewAdmin(j.Kafka).ValidateCreateTopics(ctx, cmp.Or(partitions, -1), -1, values, j.Topic)
 	response := responses[j.Topic]
 	if err = cmp.Or(err, command.WithMessage(response.Err, response.ErrMessage)); err != nil {
+		if wanted.has("remote.storage.enable", "true") && errors.Is(err, kerr.InvalidConfig) {
+			err = command.WithHint(err, "to keep all records on the disks, add -c remote.storage.enable=false")
+		}
 		return fmt.Errorf("create topic %s: %w", j.Topic, err)
 	}
 	if len(response.Configs) == 0 || response.NumPartitions < 1 {
