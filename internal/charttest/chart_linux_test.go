@@ -80,6 +80,8 @@ func validate(t *testing.T) {
 	run(t, `helm lint --strict "$STELA_CHART" --set image=stela:1,security.caSecret=ca; echo 'config: {log.retention.ms: 604800000}' >values.yaml`)
 	for _, values := range []string{
 		"security.enabled=false",
+		"security.enabled=false,tier.claim=history",
+		"security.enabled=false,tier.location=s3://b/t,tier.credentialsSecret=s3",
 		"security.caSecret=ca,replicas=9,storage.className=fast,backup.location=s3://b/p,backup.credentialsSecret=s3,backup.retention=30d," +
 			"external.domain=outside.test,external.sourceRanges={10.77.0.0/16},external.annotations.a=b",
 	} {
@@ -89,6 +91,8 @@ func validate(t *testing.T) {
 	for values, want := range map[string]string{
 		"replicas=3": "another CA", "replicas=2": "replicas", "replicaCount=5": "replicaCount", "image=": "needs an image",
 		"backup.location=/backup": "outlive", "backup.retention=1d": "no location", "security.enabled=false,external.domain=a.test": "need TLS",
+		"tier.location=/tier": "share the tier", "tier.credentialsSecret=s3": "no location", "tier.claim=a,backup.claim=a": "claim of its own",
+		"tier.location=s3://b/t,tier.credentialsSecret=a,backup.location=s3://b/p,backup.credentialsSecret=b": "same Secret",
 	} {
 		rejects(t, template+"--set "+values, want)
 	}

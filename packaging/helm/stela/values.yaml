@@ -8,7 +8,7 @@ replicas: 3
 # Keeps the feature level from rising above this one, so that an upgrade can be rolled back. 0: no limit.
 # holdFeatureLevel: 6
 
-# An upgrade drops the backup, its retention or a broker config only if it is listed here.
+# An upgrade drops the backup, its retention, the tier or a broker config only if it is listed here.
 unset: []
 
 # Each pod's volume. Kubernetes does not let an upgrade change these.
@@ -33,6 +33,15 @@ backup:
   claim: ""
   # How far back a restore can go, such as 30d. The default is 7d.
   retention: ""
+
+# Where tiered topics keep their old records: either a bucket or a volume.
+tier:
+  # s3://BUCKET/PREFIX
+  location: ""
+  # As for the backup. A node has one set of credentials, so the two cannot name different Secrets.
+  credentialsSecret: ""
+  # An existing claim with the access mode ReadWriteMany.
+  claim: ""
 
 # With a domain, each pod gets a load balancer and advertises POD.DOMAIN:9094 to outside clients.
 external:

@@ -28,6 +28,7 @@ namespace: {{ quote .Release.Namespace }}
 {{- define "stela.settings" -}}
 {{ if or .Values.backup.location .Values.backup.claim }}backup {{ end }}
 {{- if .Values.backup.retention }}backup.retention {{ end }}
+{{- if or (.Values.tier).location (.Values.tier).claim }}tier {{ end }}
 {{- if .Values.holdFeatureLevel }}holdFeatureLevel {{ end }}
 {{- range $key, $_ := .Values.config }}{{ $key }} {{ end }}
 {{- end }}
@@ -42,6 +43,18 @@ namespace: {{ quote .Release.Namespace }}
     {{- fail "a backup must outlive the pods: set either backup.location to s3://BUCKET/PREFIX, or backup.claim" }}
   {{- else if or (and .credentialsSecret (not .location)) (and .retention (not (or .location .claim))) }}
     {{- fail "the backup has settings but no location: set backup.location" }}
+  {{- end }}
+{{- end }}
+{{- /* With --reuse-values, an upgrade from an older chart has no tier at all. */}}
+{{- with .Values.tier }}
+  {{- if and .location (or .claim (not (hasPrefix "s3://" .location))) }}
+    {{- fail "all pods must share the tier: set either tier.location to s3://BUCKET/PREFIX, or tier.claim" }}
+  {{- else if and .credentialsSecret (not .location) }}
+    {{- fail "the tier has credentials but no location: set tier.location" }}
+  {{- else if and .credentialsSecret $.Values.backup.credentialsSecret (ne .credentialsSecret $.Values.backup.credentialsSecret) }}
+    {{- fail "a node has one set of credentials: name the same Secret for the tier and the backup" }}
+  {{- else if and .claim (eq .claim $.Values.backup.claim) }}
+    {{- fail "one loss would take both the tier and the backup: give each a claim of its own" }}
   {{- end }}
 {{- end }}
 {{- if and (not .Values.external.domain) (or .Values.external.annotations .Values.external.sourceRanges) }}

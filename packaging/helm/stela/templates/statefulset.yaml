@@ -75,6 +75,9 @@ spec:
             {{- with .Values.backup.retention }}
             - --backup-retention={{ . }}
             {{- end }}
+            {{- if or (.Values.tier).location (.Values.tier).claim }}
+            - {{ printf "--tier=%s" (.Values.tier.location | default "/tier/stela") | quote }}
+            {{- end }}
             {{- range $key, $value := $config }}
             {{- /* Without toJson, a large number would get an exponent. */}}
             - {{ printf "--broker-config=%s=%s" $key (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
@@ -88,7 +91,7 @@ spec:
             {{- if $secure }}
             - {name: STELA_CERTS, value: /tmp/certs}
             {{- end }}
-          {{- with .Values.backup.credentialsSecret }}
+          {{- with or .Values.backup.credentialsSecret (.Values.tier).credentialsSecret }}
           envFrom:
             - secretRef: {name: {{ quote . }}}
           {{- end }}
@@ -126,6 +129,9 @@ spec:
             {{- if .Values.backup.claim }}
             - {name: backup, mountPath: /backup}
             {{- end }}
+            {{- if (.Values.tier).claim }}
+            - {name: tier, mountPath: /tier}
+            {{- end }}
       volumes:
         - name: tmp
           emptyDir: {medium: Memory, sizeLimit: 64Mi}
@@ -140,6 +146,10 @@ spec:
         {{- end }}
         {{- with .Values.backup.claim }}
         - name: backup
+          persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+        {{- with (.Values.tier).claim }}
+        - name: tier
           persistentVolumeClaim: {claimName: {{ quote . }}}
         {{- end }}
   volumeClaimTemplates:
