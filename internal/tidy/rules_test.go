@@ -134,6 +134,7 @@ var homes = map[string][]string{
 	"github.com/johannesboyne/gofakes3":       {"internal/testkit/testbucket"},
 	"github.com/dustin/go-humanize":           {"cmd"},
 	"github.com/bojanz/currency":              {"services/event"},
+	"golang.org/x/sync":                       {"server", "bench"},
 	"golang.org/x/sys":                        {"log", "cmd", "bench", "internal/frame"},
 	"github.com/tidwall/gjson":                {"client", "internal/recordline", "server/browse"},
 	"github.com/twmb/avro":                    {"internal/schemas/formats"},
