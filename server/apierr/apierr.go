@@ -7,7 +7,10 @@
 // This package is part of Stela's implementation, and its API may change in any release.
 package apierr
 
-import "errors"
+import (
+	"errors"
+	"fmt"
+)
 
 // Errors of server/meta and server/group reach clients beside these.
 var (
@@ -94,6 +97,10 @@ func Sentinels() []error {
 		ErrUnsupported, ErrStorage, ErrShuttingDown, ErrNotEnoughReplicas, ErrNotEnoughReplicasAfterAppend,
 	}
 }
+
+// ErrLoading is the ErrStorage of a request that has not waited for cold records, or not long enough.
+// Their download goes on.
+var ErrLoading = fmt.Errorf("the records are being loaded from the tier: %w", ErrStorage)
 
 // A RemoteError is an error that another node answered with: its text there, and the sentinel that it wraps.
 type RemoteError struct {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
 	"github.com/stela-db/stela/log/index"
@@ -114,11 +115,23 @@ func (t appliedTopic) SeekTags(partition int32, search func(tags.Seeker) error) 
 	})
 }
 
-func (t appliedTopic) Scan(partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
-	return t.read(partition, func(p *partitionState) error { return t.scan(p, partition, from, to, visit) })
+func (t appliedTopic) Prefetch(ctx context.Context, places iter.Seq2[int32, record.Offset]) {
+	if !t.topic.Options.Tiered {
+		return
+	}
+	prefetchAll(ctx, func(yield func(*partitionState, record.Offset) bool) {
+		places(func(partition int32, offset record.Offset) bool {
+			p, err := t.state(partition)
+			return err == nil && yield(p, offset)
+		})
+	})
 }
 
-func (t appliedTopic) scan(p *partitionState, partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
+func (t appliedTopic) Scan(ctx context.Context, partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
+	return t.read(partition, func(p *partitionState) error { return t.scan(ctx, p, partition, from, to, visit) })
+}
+
+func (t appliedTopic) scan(ctx context.Context, p *partitionState, partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
 	var e subscription.Event
 	visitBatch := func(_ *index.Run, batch record.Batch) (bool, error) {
 		if batch.LastOffset() < from || batch.IsControl() {
@@ -151,7 +164,7 @@ func (t appliedTopic) scan(p *partitionState, partition int32, from, to record.O
 			return fmt.Errorf("partition %d has no batch at offset %d: %w", p.id, from, apierr.ErrStorage)
 		}
 		for i := 0; i < len(runs) && from < to; i++ {
-			if more, err := p.visitRun(context.Background(), &runs[i], span{from: from, to: to}, visitBatch); err != nil || !more {
+			if more, err := p.visitRun(ctx, &runs[i], span{from: from, to: to}, visitBatch); err != nil || !more {
 				return err
 			}
 			from = max(from, runs[i].Last+1) // A run that has moved may cover the next ones.

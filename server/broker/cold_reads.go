@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/tier"
@@ -31,14 +32,14 @@ func (p *Partition) LocalStart() (record.Offset, error) {
 }
 
 // A span says which offsets a reader wants, so that it need not download all of a cold run.
-type span struct {
-	from, to record.Offset
-	noWait   bool // see tier.Request
-}
+type span struct{ from, to record.Offset }
 
 // visitCold is visitRun for a cold run. It may go on beyond the span, for as long as visit asks for more.
 func (p *partitionState) visitCold(ctx context.Context, run *index.Run, want span, visit batchVisitor) (more bool, err error) {
-	request := tier.Request{Shard: p.shard.id, Run: run, From: want.from, To: want.to, NoWait: want.noWait}
+	ctx, cancel := patience.Bound(ctx)
+	defer cancel()
+	// Many scans end in their first block, so only the second one starts the read-ahead.
+	request := tier.Request{Shard: p.shard.id, Run: run, From: want.from, To: want.from + 1, NoWait: ctx.Err() != nil}
 	part := *run
 	for more = true; more && err == nil && request.From <= run.Last; {
 		var blocks tier.Blocks
@@ -50,7 +51,7 @@ func (p *partitionState) visitCold(ctx context.Context, run *index.Run, want spa
 			return visit(part, batch)
 		})
 		blocks.Frame.Release()
-		if request.From = blocks.Last + 1; request.From >= request.To {
+		if request.From, request.To = blocks.Last+1, want.to; request.From >= request.To {
 			request.To = math.MaxInt64
 		}
 	}
@@ -59,18 +60,43 @@ func (p *partitionState) visitCold(ctx context.Context, run *index.Run, want spa
 
 // prefetch loads the cold blocks that have these offsets, in parallel. The reads that follow report errors.
 func (p *partitionState) prefetch(ctx context.Context, offsets iter.Seq[record.Offset]) {
-	end := p.coldEnd()
-	if end == 0 {
+	if p.coldEnd() == 0 {
 		return
 	}
+	prefetchAll(ctx, func(yield func(*partitionState, record.Offset) bool) {
+		offsets(func(offset record.Offset) bool { return yield(p, offset) })
+	})
+}
+
+// prefetchAll is prefetch for several partitions. Without patience, it only starts the first downloads.
+func prefetchAll(ctx context.Context, places iter.Seq2[*partitionState, record.Offset]) {
 	loads, ctx := errgroup.WithContext(ctx)
 	loads.SetLimit(maxPrefetches)
-	for offset := range offsets {
-		if offset < end && ctx.Err() == nil {
+	started := 0
+	for p, offset := range places {
+		if started >= maxPrefetches && (ctx.Err() != nil || patience.IsOver(ctx)) {
+			break
+		}
+		if offset < p.coldEnd() {
+			started++
 			loads.Go(func() error { return p.visitBatchAt(ctx, span{from: offset}, func(record.Batch) error { return nil }) })
 		}
 	}
 	_ = loads.Wait()
+}
+
+// Prefetch loads the batches with these offsets in parallel, as far as they are cold.
+func (p *Partition) Prefetch(ctx context.Context, offsets iter.Seq[record.Offset]) {
+	p.state.prefetch(ctx, offsets)
+}
+
+// ColdTime returns a time that the cold record at an offset is not newer than, or 0. It needs no download.
+func (p *Partition) ColdTime(offset record.Offset) int64 {
+	runs, err := p.state.shard.broker.config.Index.Runs(p.state.id, offset, 1, nil)
+	if err != nil || len(runs) == 0 || !runs[0].IsCold() {
+		return 0
+	}
+	return max(0, runs[0].MaxTimestamp)
 }
 
 // readCold is readForFetch for the part of a cold run from an offset on, to which it narrows the run.
@@ -98,21 +124,8 @@ func (f *fetchPass) readCold(ctx context.Context, p *partitionState, run *index.
 
 var errNoMemory = errors.New("the fetch has no more memory")
 
-// A coldRetry rejects a batch that may repeat cold events, since the sequencer must not wait for them.
-type coldRetry struct {
-	error
-
-	offset record.Offset
-}
-
-func (c coldRetry) Unwrap() error { return c.error }
-
 // readWithoutWait implements streams.Config.ReadBatch.
 func (s *shard) readWithoutWait(partition record.Partition, offset record.Offset, visit func(record.Batch) error) error {
 	p := s.broker.partitions.get(partition, s)
-	err := p.visitBatchAt(context.Background(), span{from: offset, noWait: true}, visit)
-	if err != nil && offset < p.coldEnd() {
-		return coldRetry{err, offset}
-	}
-	return err
+	return p.visitBatchAt(patience.None(context.Background()), span{from: offset}, visit)
 }

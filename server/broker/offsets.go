@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
@@ -80,7 +81,9 @@ func (p *partitionState) offsetAtTime(ctx context.Context, start record.Offset, 
 		return none, nil
 	}
 	if run.IsCold() {
-		if run.First, err = p.shard.broker.tier.OffsetAtTime(ctx, p.shard.id, &run, timestamp); err != nil {
+		wait, cancel := patience.Bound(ctx)
+		defer cancel()
+		if run.First, err = p.shard.broker.tier.OffsetAtTime(wait, p.shard.id, &run, timestamp); err != nil {
 			return none, err
 		}
 	}

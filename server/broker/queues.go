@@ -67,9 +67,9 @@ func (b *Broker) signalChange() {
 }
 
 // Scan calls visit for the records of this node's replica from one offset to before another, until
-// it returns false.
-func (p *Partition) Scan(from, to record.Offset, visit func(*subscription.Event) bool) error {
-	return appliedTopic{p.state.shard.broker, p.topic}.Scan(p.number, from, to, visit)
+// it returns false. It waits for cold records while ctx has patience.
+func (p *Partition) Scan(ctx context.Context, from, to record.Offset, visit func(*subscription.Event) bool) error {
+	return appliedTopic{p.state.shard.broker, p.topic}.Scan(ctx, p.number, from, to, visit)
 }
 
 // TransactionOutcome returns what this node's replica knows of the transaction that wrote a record.

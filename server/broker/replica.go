@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
@@ -14,7 +14,6 @@ import (
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/tags"
-	"github.com/stela-db/stela/server/tier"
 )
 
 // Streams returns the event store, which appends to streams and reads them.
@@ -126,22 +125,6 @@ func (r replica) AppendKeyless(ctx context.Context, f *frame.Frame) error {
 // store hands the batch in batch.Frame to the sequencer and waits for the result. Unlike Produce, it
 // does not queue behind the repartitioner, which may be its caller. The caller keeps the frame.
 func (r replica) store(ctx context.Context, batch ProduceBatch) ProduceResult {
-	for {
-		result := r.storeOnce(ctx, batch)
-		retry, isCold := errors.AsType[coldRetry](result.Err)
-		if !isCold || !errors.Is(retry, tier.ErrLoading) {
-			return result
-		}
-		if result.Err = r.ReadBatch(ctx, retry.offset, func(record.Batch) error { return nil }); result.Err != nil {
-			return result
-		}
-		if batch.atomic != nil {
-			batch.atomic.Written = nil
-		}
-	}
-}
-
-func (r replica) storeOnce(ctx context.Context, batch ProduceBatch) ProduceResult {
 	batch.Frame.Retain()
 	outcome := make(chan ProduceResult, 1)
 	batch.Partition, batch.Batch = r.Partition, batch.Frame.Bytes()
@@ -193,10 +176,6 @@ func (r replica) AwaitChange(ctx context.Context, highWatermark record.Offset) e
 	}
 }
 
-func (r replica) Prefetch(ctx context.Context, offsets iter.Seq[record.Offset]) {
-	r.state.prefetch(ctx, offsets)
-}
-
 func (r replica) ReadBatch(ctx context.Context, offset record.Offset, visit func(record.Batch) error) error {
 	return r.state.visitBatchAt(ctx, span{from: offset}, visit)
 }
@@ -208,6 +187,8 @@ func (r replica) AppendTimes(ctx context.Context, offset record.Offset) ([]layou
 		return nil, 0, fmt.Errorf("partition %d has no batch at offset %d: %w", r.state.id, offset, errors.Join(apierr.ErrStorage, err))
 	}
 	if runs[0].IsCold() {
+		ctx, cancel := patience.Bound(ctx)
+		defer cancel()
 		return s.broker.tier.AppendTimes(ctx, s.id, &runs[0], offset)
 	}
 	tail, f, err := s.readTail(&runs[0])

@@ -34,8 +34,8 @@ type sequencer struct {
 	nextItem  int             // the first of items that is not in an entry yet
 	producers *producers.Table
 	streams   *streams.Sequencer
-	// deferred has the sequence of each new producer whose first batch met a coldRetry. Nothing else
-	// would keep its next batch from overtaking that one.
+	// deferred has the sequence of each new producer whose first batch may repeat events that cannot be read yet.
+	// Nothing else would keep its next batch from overtaking that one.
 	deferred map[producers.Key]int32
 
 	// of the entry that is being built
@@ -314,7 +314,7 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 		}
 		original, duplicate, err := sq.streams.Check(p.id, batch, it.streams, sq.number+1)
 		if err != nil {
-			if _, isCold := errors.AsType[coldRetry](err); isCold && producer != nil && producer.Empty() {
+			if errors.Is(err, apierr.ErrStorage) && producer != nil && producer.Empty() {
 				sq.deferred[key] = sequence.First
 			}
 			return false, err

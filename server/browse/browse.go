@@ -55,7 +55,7 @@ type Record struct {
 type Limits struct {
 	Records int
 	Bytes   int // of the records of a page, which may exceed it by one record
-	// ScanBytes is roughly how much a read examines, and Deadline when it starts no further scan.
+	// ScanBytes is roughly how much a read examines, and Deadline when it stops examining.
 	// A read without a filter examines at least one record of each partition.
 	ScanBytes int
 	Deadline  time.Time

@@ -1,7 +1,9 @@
 package browse
 
 import (
+	"context"
 	"slices"
+	"time"
 
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/subscription"
@@ -13,6 +15,8 @@ const (
 	// minWindowBytes is how large a window may turn out before it is abandoned, however small the
 	// partition's share is.
 	minWindowBytes = 256 << 10
+	// bytesPerClockCheck is how much a lane examines between two looks at the clock.
+	bytesPerClockCheck = 16 << 10
 )
 
 // A lane is one partition's part of a read.
@@ -24,6 +28,7 @@ type lane struct {
 
 	from, scanned record.Offset // The lane has examined the offsets between these.
 	scannedBytes  int
+	inTimeAt      int // scannedBytes when the deadline was last seen to lie ahead
 	matchBytes    int
 	width         int64   // of the next window of a backward scan
 	matches       []match // in the direction of the read
@@ -56,6 +61,18 @@ func (l *lane) next() record.Offset {
 	return l.matches[l.taken].offset
 }
 
+// isLate reports whether the deadline has passed. Bytes alone do not bound a scan that waits for downloads.
+func (l *lane) isLate() bool {
+	if l.scannedBytes-l.inTimeAt < bytesPerClockCheck {
+		return false
+	}
+	if time.Now().After(l.request.Deadline) {
+		return true
+	}
+	l.inTimeAt = l.scannedBytes
+	return false
+}
+
 // examine adds a record to matches if the read selects it.
 func (l *lane) examine(e *subscription.Event, matches []match) []match {
 	selected := l.request.Filter == nil || l.request.Filter(e)
@@ -67,23 +84,23 @@ func (l *lane) examine(e *subscription.Event, matches []match) []match {
 
 // scan looks for a number of further matches within about share bytes, and stops early once they fill a
 // page. It always advances. Without a filter, it finds at least one unless the partition ends.
-func (l *lane) scan(records, share int) error {
+func (l *lane) scan(ctx context.Context, records, share int) error {
 	had, limit, counted := len(l.matches), l.scannedBytes+share, len(l.matches)
 	isDone := func() bool {
 		for ; counted < len(l.matches); counted++ {
 			l.matchBytes += l.matches[counted].cost
 		}
 		if len(l.matches) == had {
-			return l.request.Filter != nil && l.scannedBytes >= limit
+			return l.request.Filter != nil && (l.scannedBytes >= limit || l.isLate())
 		}
-		return len(l.matches) >= had+records || l.scannedBytes >= limit || l.matchBytes >= l.request.Bytes
+		return len(l.matches) >= had+records || l.scannedBytes >= limit || l.matchBytes >= l.request.Bytes || l.isLate()
 	}
 	if l.request.Backward {
-		return l.scanBackward(share, isDone)
+		return l.scanBackward(ctx, share, isDone)
 	}
 	from := l.scanned
 	l.scanned = l.end
-	return l.topic.Scan(l.partition, from, l.end, func(e *subscription.Event) bool {
+	return l.topic.Scan(ctx, l.partition, from, l.end, func(e *subscription.Event) bool {
 		if l.matches = l.examine(e, l.matches); !isDone() {
 			return true
 		}
@@ -94,15 +111,15 @@ func (l *lane) scan(records, share int) error {
 
 // scanBackward reads windows of offsets, because the log can only be read forward. A window counts
 // only when it is complete, so it starts with one record and grows as far as their size allows.
-func (l *lane) scanBackward(share int, isDone func() bool) error {
+func (l *lane) scanBackward(ctx context.Context, share int, isDone func() bool) error {
 	limit := l.scannedBytes + share
 	for from := l.scanned; l.scanned > l.start && (l.scanned == from || !isDone()); {
 		width := min(max(1, l.width), l.remaining(l.scanned))
 		before, tooWide := l.scannedBytes, false
 		var found []match
-		err := l.topic.Scan(l.partition, l.scanned-record.Offset(width), l.scanned, func(e *subscription.Event) bool {
+		err := l.topic.Scan(ctx, l.partition, l.scanned-record.Offset(width), l.scanned, func(e *subscription.Event) bool {
 			found = l.examine(e, found)
-			tooWide = width > 1 && l.scannedBytes-before > max(2*share, minWindowBytes)
+			tooWide = width > 1 && (l.scannedBytes-before > max(2*share, minWindowBytes) || l.isLate())
 			return !tooWide
 		})
 		if err != nil {
@@ -128,7 +145,7 @@ func (l *lane) scanBackward(share int, isDone func() bool) error {
 }
 
 // load copies the matches that were taken to their places. One that is gone gets the offset -1.
-func (l *lane) load(page []Record) error {
+func (l *lane) load(ctx context.Context, page []Record) error {
 	taken := slices.Clone(l.matches[:l.taken])
 	if len(taken) == 0 {
 		return nil
@@ -140,7 +157,7 @@ func (l *lane) load(page []Record) error {
 		page[m.place].Offset = -1
 	}
 	wanted := taken
-	err := l.topic.Scan(l.partition, taken[0].offset, taken[len(taken)-1].offset+1, func(e *subscription.Event) bool {
+	err := l.topic.Scan(ctx, l.partition, taken[0].offset, taken[len(taken)-1].offset+1, func(e *subscription.Event) bool {
 		for len(wanted) > 0 && wanted[0].offset < e.Offset {
 			wanted = wanted[1:]
 		}

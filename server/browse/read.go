@@ -1,6 +1,7 @@
 package browse
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -62,23 +63,31 @@ type Page struct {
 //
 // It notes only where the matches are, and reads those of the page again. Keeping them would take a
 // page of memory for each partition.
-func Read(topic Topic, request Request) (Page, error) {
+func Read(ctx context.Context, topic Topic, request Request) (Page, error) {
 	lanes, err := openLanes(topic, &request)
 	if err != nil {
 		return Page{}, err
 	}
 	unfinished := slices.DeleteFunc(slices.Clone(lanes), func(l *lane) bool { return l.remaining(l.from) == 0 })
-	scanned, err := scanAll(unfinished, &request)
+	topic.Prefetch(ctx, func(yield func(int32, record.Offset) bool) {
+		slices.Values(unfinished)(func(l *lane) bool {
+			if request.Backward {
+				return yield(l.partition, l.from-1)
+			}
+			return yield(l.partition, l.from)
+		})
+	})
+	scanned, err := scanAll(ctx, unfinished, &request)
 	if err != nil {
 		return Page{}, err
 	}
-	count, err := merge(unfinished, &request, scanned)
+	count, err := merge(ctx, unfinished, &request, scanned)
 	if err != nil {
 		return Page{}, err
 	}
 	page := Page{Records: make([]Record, count), Next: Position{First: request.From.First}}
 	for _, l := range lanes {
-		if err := l.load(page.Records); err != nil {
+		if err := l.load(ctx, page.Records); err != nil {
 			return Page{}, err
 		}
 		next := l.next()
@@ -111,7 +120,7 @@ func openLanes(topic Topic, request *Request) ([]*lane, error) {
 
 // scanAll gives each lane its first scan. Without a filter, that finds the lane's part of an even page,
 // and no lane is left out, because each may have the page's first record. It returns the bytes examined.
-func scanAll(lanes []*lane, request *Request) (scanned int, err error) {
+func scanAll(ctx context.Context, lanes []*lane, request *Request) (scanned int, err error) {
 	// The first lane varies with the position, so that a search that runs out of time starves none.
 	first := 0
 	for _, l := range lanes {
@@ -124,7 +133,7 @@ func scanAll(lanes []*lane, request *Request) (scanned int, err error) {
 		} else if i > 0 && request.isSpent(scanned) {
 			break
 		}
-		if err := l.scan(records, bytes/len(lanes)); err != nil {
+		if err := l.scan(ctx, records, bytes/len(lanes)); err != nil {
 			return 0, err
 		}
 		scanned += l.scannedBytes
@@ -137,7 +146,7 @@ func (l *Limits) isSpent(scanned int) bool {
 }
 
 // merge gives the matches that make up the page their places in it, and returns how many there are.
-func merge(lanes []*lane, request *Request, scanned int) (count int, err error) {
+func merge(ctx context.Context, lanes []*lane, request *Request, scanned int) (count int, err error) {
 	lanes = slices.DeleteFunc(slices.Clone(lanes), func(l *lane) bool { return len(l.matches) == 0 })
 	for bytes := 0; len(lanes) > 0; {
 		first := 0
@@ -160,7 +169,7 @@ func merge(lanes []*lane, request *Request, scanned int) (count int, err error) 
 				break
 			}
 			before := l.scannedBytes
-			if err := l.scan(min(l.taken, request.Records-count), min(before, request.ScanBytes-scanned)); err != nil {
+			if err := l.scan(ctx, min(l.taken, request.Records-count), min(before, request.ScanBytes-scanned)); err != nil {
 				return 0, err
 			}
 			scanned += l.scannedBytes - before

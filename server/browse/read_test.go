@@ -1,6 +1,8 @@
 package browse_test
 
 import (
+	"context"
+	"iter"
 	"slices"
 	"testing"
 	"time"
@@ -36,7 +38,9 @@ func (f *fakeTopic) Offsets(p int32) (start, end record.Offset, err error) {
 	return f.start[p], f.end[p], nil
 }
 
-func (f *fakeTopic) Scan(p int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
+func (*fakeTopic) Prefetch(context.Context, iter.Seq2[int32, record.Offset]) {}
+
+func (f *fakeTopic) Scan(_ context.Context, p int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
 	for _, e := range f.partitions[p] {
 		if e.Offset >= from && e.Offset < to {
 			if f.visited += len(e.Value); !visit(&e) {
@@ -54,7 +58,7 @@ func (f *fakeTopic) readAll(t rapid.TB, request browse.Request) (times []int64) 
 		request.From, _ = browse.End(f, -1)
 	}
 	for {
-		page, err := browse.Read(f, request)
+		page, err := browse.Read(context.Background(), f, request)
 		if err != nil || len(page.Records) > request.Records || page.Scanned == 0 && page.Remaining > 0 {
 			t.Fatalf("%+v at %v: %v", page, request.From, err)
 		}

@@ -1,6 +1,7 @@
 package browse
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strconv"
@@ -79,7 +80,7 @@ type StoryPage struct {
 }
 
 // Read continues the search for a story.
-func (s *Story) Read(from StoryPosition, limits Limits) (StoryPage, error) {
+func (s *Story) Read(ctx context.Context, from StoryPosition, limits Limits) (StoryPage, error) {
 	page := StoryPage{Next: from}
 	at := &page.Next
 	for first := true; !at.Done(); first = false {
@@ -100,7 +101,7 @@ func (s *Story) Read(from StoryPosition, limits Limits) (StoryPage, error) {
 		if !exists {
 			at.Topic, at.Offsets = s.Topics[i].Name, nil
 		}
-		found, err := s.readTopic(s.Topics[i], at, limits)
+		found, err := s.readTopic(ctx, s.Topics[i], at, limits)
 		if err != nil && !errors.Is(err, apierr.ErrUnknownTopicOrPartition) {
 			return StoryPage{}, err
 		}
@@ -117,7 +118,7 @@ func (s *Story) Read(from StoryPosition, limits Limits) (StoryPage, error) {
 	return page, nil
 }
 
-func (s *Story) readTopic(t StoryTopic, at *StoryPosition, limits Limits) (Page, error) {
+func (s *Story) readTopic(ctx context.Context, t StoryTopic, at *StoryPosition, limits Limits) (Page, error) {
 	if at.Pass == passStreams && !t.EventStore {
 		return Page{}, nil
 	}
@@ -126,7 +127,7 @@ func (s *Story) readTopic(t StoryTopic, at *StoryPosition, limits Limits) (Page,
 		return Page{}, err
 	}
 	if at.Pass == passStreams {
-		return s.readStream(topic, at, limits)
+		return s.readStream(ctx, topic, at, limits)
 	}
 	// Reading backward fixes the end, so the search also ends in a topic that grows quickly.
 	from := Position{Offsets: at.Offsets}
@@ -135,7 +136,7 @@ func (s *Story) readTopic(t StoryTopic, at *StoryPosition, limits Limits) (Page,
 			return Page{}, err
 		}
 	}
-	return Read(topic, Request{From: from, Backward: true, Limits: limits, Filter: func(e *subscription.Event) bool {
+	return Read(ctx, topic, Request{From: from, Backward: true, Limits: limits, Filter: func(e *subscription.Event) bool {
 		if isKey := string(e.Key) == s.ID; isKey || limits.Decoding.isKey(e.Key, s.ID) {
 			wanted := at.Pass == passScan && (!t.EventStore || !isKey)
 			if wanted {
@@ -155,7 +156,7 @@ func (s *Story) readTopic(t StoryTopic, at *StoryPosition, limits Limits) (Page,
 	}})
 }
 
-func (s *Story) readStream(topic Topic, at *StoryPosition, limits Limits) (Page, error) {
+func (s *Story) readStream(ctx context.Context, topic Topic, at *StoryPosition, limits Limits) (Page, error) {
 	version := int64(0)
 	if len(at.Offsets) > 0 {
 		version = max(0, at.Offsets[0])
@@ -164,7 +165,7 @@ func (s *Story) readStream(topic Topic, at *StoryPosition, limits Limits) (Page,
 	if err != nil {
 		return Page{}, err
 	}
-	events, err := reader.Read(subscription.Limits{Events: limits.Records, Bytes: limits.Bytes})
+	events, err := reader.Read(ctx, subscription.Limits{Events: limits.Records, Bytes: limits.Bytes})
 	if err != nil {
 		return Page{}, err
 	}

@@ -64,6 +64,7 @@ const (
 	Revived   Revival = iota // the record will be delivered
 	Gone                     // the partition no longer has the record
 	Postponed                // try again later
+	Loading                  // the record is on its way from the tier; Revive itself returns the Log's error instead
 )
 
 // Revive delivers a settled record again, with a new delivery count.
@@ -81,6 +82,9 @@ func (st *State) Revive(log Log, offset record.Offset) (Revival, error) {
 		return Postponed, nil
 	}
 	return find(log, offset, func(key []byte) {
+		if st.unchained != allChained { // The record would overtake those whose keys are still unknown.
+			st.dropChains()
+		}
 		st.add(&span{first: offset, last: offset}, key)
 		st.changed, st.wake = true, true
 	})

@@ -10,6 +10,9 @@ import (
 // With order per key, the unsettled records of a key form a chain, and only the first may be
 // delivered. Two keys with the same hash share a chain, which costs parallelism but not order.
 
+// allChained is State.unchained once the chains have all pending records.
+const allChained = -1
+
 // chain appends a single record to the chain of its key, if there is order per key.
 func (st *State) chain(s *span, key []byte) {
 	if st.chains != nil && key != nil {
@@ -53,32 +56,31 @@ func (st *State) dropChains() {
 
 // buildChains reads the keys of the pending records, if the queue needs them and has not read them
 // yet. Rows have no keys, so that erasing a record leaves nothing of it behind. Nothing may be
-// delivered unless it returns true.
+// delivered unless it returns true. The next call resumes the work, because the cold records may
+// never be in the cache all at once.
 func (st *State) buildChains(log Log) (ok bool, err error) {
-	if !st.options.KeyOrder || st.chains != nil {
+	if !st.options.KeyOrder || st.chains != nil && st.unchained == allChained {
 		return true, nil
 	}
-	st.chains, st.seed = map[uint64][]*span{}, maphash.MakeSeed()
-	defer func() {
-		if !ok {
-			st.dropChains()
-		}
-	}()
-	for offset := record.Offset(0); st.search(offset) < len(st.spans); {
-		offset = max(offset, st.spans[st.search(offset)].first)
+	if st.chains == nil {
+		st.chains, st.seed, st.unchained = map[uint64][]*span{}, maphash.MakeSeed(), 0
+	}
+	for st.search(st.unchained) < len(st.spans) {
+		offset := max(st.unchained, st.spans[st.search(st.unchained)].first)
 		stored, err := log.Read(offset)
 		if err != nil || stored.Batch == nil && stored.First == offset {
 			return false, err
 		}
 		if stored.First > offset {
-			offset = stored.First
+			st.unchained = stored.First
 			continue
 		}
 		if err := st.chainBatch(log, stored.Batch); err != nil {
 			return false, err
 		}
-		offset = stored.Batch.LastOffset() + 1
+		st.unchained = stored.Batch.LastOffset() + 1
 	}
+	st.unchained = allChained
 	return true, nil
 }
 

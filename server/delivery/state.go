@@ -49,6 +49,8 @@ type State struct {
 
 	chains map[uint64][]*span // the unsettled records of each key, in order; nil without order per key
 	seed   maphash.Seed
+	// unchained is where buildChains goes on, or allChained. It means nothing without chains.
+	unchained record.Offset
 
 	options *meta.GroupOptions
 	now     Now

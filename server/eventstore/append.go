@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/rpc"
@@ -96,10 +97,11 @@ func (s *Store) appendLocal(ctx context.Context, p Partition, f *frame.Frame, ex
 	return result, err
 }
 
-// withUnseen adds the events that the writer has not seen to a conflict, which saves it a read.
+// withUnseen adds the events that the writer has not seen to a conflict, which saves it a read. It does
+// not wait for cold ones.
 func (s *Store) withUnseen(ctx context.Context, p Partition, key []byte, conflict streams.ConflictError) error {
 	from := int64(conflict.Expected) + 1
-	slice, err := s.readLocal(ctx, p, &ReadRequest{Key: key, From: from, Limit: streams.MaxUnseen, MinVersion: -1})
+	slice, err := s.readLocal(patience.None(ctx), p, &ReadRequest{Key: key, From: from, Limit: streams.MaxUnseen, MinVersion: -1})
 	if err == nil && slice.Start <= from { // Writers rely on the events following their version.
 		conflict.Unseen = slice.Events
 		conflict.Actual = max(conflict.Actual, slice.LastVersion)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/rpc"
@@ -75,7 +76,8 @@ func (s *Store) handleAppend(ctx context.Context, r *rpc.Reader, w *rpc.Writer) 
 
 // forwardRead sends a read to the partition's leader.
 //
-//	request:  partition, key, from, limit, backward, until (-1 for none), minimum version, timeout
+//	request:  partition, key, from, limit, backward, until (-1 for none), minimum version, timeout,
+//	          milliseconds to wait for the tier (only after a read has met cold events)
 //	response: last version, events, start (only if the stream is truncated)
 func (s *Store) forwardRead(ctx context.Context, node int32, p Partition, request *ReadRequest) (Slice, error) {
 	until := int64(-1)
@@ -91,6 +93,9 @@ func (s *Store) forwardRead(ctx context.Context, node int32, p Partition, reques
 	w.Int(until)
 	w.Int(request.MinVersion)
 	w.Timeout(ctx)
+	if left, _ := patience.Left(ctx); left > 0 {
+		w.Int(left.Milliseconds())
+	}
 	r, err := rpc.Call(ctx, s.config.Transport, node, kinds.CallReadStream, w)
 	if err != nil {
 		return Slice{}, err
@@ -112,12 +117,15 @@ func (s *Store) handleRead(ctx context.Context, r *rpc.Reader, w *rpc.Writer) er
 		request.Until = time.UnixMilli(until)
 	}
 	request.MinVersion = r.Int()
-	timeout := r.Timeout()
+	timeout, wait := r.Timeout(), time.Duration(0)
+	if len(r.Buf) > 0 {
+		wait = time.Duration(r.Int()) * time.Millisecond
+	}
 	if r.Invalid || request.Limit < 1 || request.Limit > MaxReadEvents {
 		return fmt.Errorf("malformed read request: %w", apierr.ErrInvalidRequest)
 	}
 	return s.serve(ctx, id, timeout, func(ctx context.Context, p Partition) error {
-		slice, err := s.readLocal(ctx, p, &request)
+		slice, err := s.readLocal(patience.For(ctx, wait), p, &request)
 		if err != nil {
 			return err
 		}

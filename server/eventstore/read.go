@@ -115,6 +115,9 @@ func (s *Store) readLocal(ctx context.Context, p Partition, request *ReadRequest
 				return slice, nil
 			}
 			event, err := r.event(&versions[i])
+			if errors.Is(err, apierr.ErrStorage) && len(slice.Events) > 0 {
+				return slice, nil // The caller meets the error if it needs more.
+			}
 			if err != nil {
 				return Slice{}, err
 			}

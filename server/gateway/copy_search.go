@@ -62,19 +62,22 @@ func (c *copySearch) run(ctx context.Context) error {
 	}
 	slices.Sort(c.candidates)
 	left := slices.DeleteFunc(slices.Compact(c.candidates), func(offset record.Offset) bool { return taken[offset] || offset >= c.end })
-	for len(left) > 0 && ctx.Err() == nil {
+	for prefetched := 0; len(left) > 0 && ctx.Err() == nil; {
+		if prefetched <= 0 {
+			prefetched = subscription.PrefetchNext(ctx, c.replica, c.partition, left)
+		}
 		const near = 64 // Passing this many records is cheaper than another lookup.
 		n := 1
 		for n < len(left) && left[n]-left[n-1] <= near {
 			n++
 		}
-		err := c.replica.Scan(c.partition, left[0], left[n-1]+1, func(e *subscription.Event) bool {
+		err := c.replica.Scan(ctx, c.partition, left[0], left[n-1]+1, func(e *subscription.Event) bool {
 			if !taken[e.Offset] {
 				c.match(e)
 			}
 			return ctx.Err() == nil
 		})
-		if left = left[n:]; err != nil {
+		if left, prefetched = left[n:], prefetched-n; err != nil {
 			return err
 		}
 	}

@@ -51,11 +51,11 @@ func (s *Server) withDecoding(r *httpserver.Request, read func(d *browse.Decodin
 }
 
 // respondWithDecodedScan is respondWithScan with Limits.Decoding. It may call scan several times.
-func (s *Server) respondWithDecodedScan(r *httpserver.Request, contentType string, limits browse.Limits, scan func(browse.Limits) (scanResult, error)) error {
+func (s *Server) respondWithDecodedScan(r *httpserver.Request, contentType string, limits browse.Limits, scan scanner) error {
 	return s.withDecoding(r, func(d *browse.Decoding, complete func() error) error {
 		limits.Decoding, limits.BytesOnly = d, contentType == contentLines
-		return s.respondWithScan(r, contentType, limits, func(limits browse.Limits) (scanResult, error) {
-			result, err := scan(limits)
+		return s.respondWithScan(r, contentType, limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
+			result, err := scan(ctx, limits)
 			if err != nil {
 				return result, err
 			}

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"fmt"
+	"math"
 
 	"github.com/valyala/fasthttp"
 
@@ -15,7 +16,7 @@ import (
 func (s *Server) appendNothing(r *httpserver.Request, conditions *appendConditions) error {
 	resume := quotaOf(r).pause()
 	got, err := s.broker.read(r.Context, &eventstore.ReadRequest{
-		Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), From: -1, Backward: true, Limit: 1, MinVersion: -1,
+		Topic: r.Variable("topic"), Key: []byte(r.Variable("stream")), From: math.MaxInt64, Limit: 1, MinVersion: -1,
 	})
 	resume()
 	if err != nil {

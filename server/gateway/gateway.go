@@ -143,6 +143,7 @@ type Server struct {
 	broker         brokerAPI
 	mappings       []errorMapping
 	responseMemory *budget.Budget // for the responses to reads
+	coldTurns      chan struct{}  // has an element for each read of events that may wait for the tier
 	scrape         chan struct{}  // a semaphore: one scrape runs at a time
 	http           *httpserver.Server
 	subscriptions  subscriptions
@@ -180,6 +181,7 @@ func newServer(config Config, api brokerAPI) *Server {
 		logger:         config.Logger,
 		broker:         api,
 		mappings:       errorMappings(),
+		coldTurns:      make(chan struct{}, min(maxColdReads, max(1, config.MaxBytesInFlight/config.MaxResponseBytes))),
 		responseMemory: budget.New(int64(config.MaxBytesInFlight)),
 		scrape:         make(chan struct{}, 1),
 		subscriptions:  newSubscriptions(&config),

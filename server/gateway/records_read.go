@@ -65,10 +65,10 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 	if isLines(r.Header("Accept")) {
 		contentType = contentLines
 	}
-	return s.respondWithDecodedScan(r, contentType, read.Limits, func(limits browse.Limits) (scanResult, error) {
+	return s.respondWithDecodedScan(r, contentType, read.Limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
 		read.Limits, read.search.Decoding = limits, limits.Decoding
 		read.Filter = read.search.Filter()
-		page, err := browse.Read(topic, read.Request)
+		page, err := browse.Read(ctx, topic, read.Request)
 		if err != nil {
 			return scanResult{}, err
 		}

@@ -1,8 +1,10 @@
 package gateway
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"runtime"
 	"strings"
@@ -12,12 +14,14 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/lru"
 	"github.com/stela-db/stela/internal/metrics"
+	"github.com/stela-db/stela/internal/patience"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/browse"
 	"github.com/stela-db/stela/server/subscription"
 )
 
 const (
-	// One request examines about maxScanBytes, and starts on no further partition after maxScanTime.
+	// One request examines about maxScanBytes, and stops after maxScanTime.
 	maxScanBytes = 64 << 20
 	maxScanTime  = 2 * time.Second
 	// maxPageRecords bounds the records of a request or a response.
@@ -34,16 +38,18 @@ const (
 
 // scans is what the reads and searches of records share.
 type scans struct {
-	turns   chan struct{} // They get at most half of the processors.
-	scanned *metrics.Counter
-	cursors *cursorStore
+	turns     chan struct{} // They get at most half of the processors.
+	coldTurns chan struct{} // for those that wait for the tier; see cold_reads.go
+	scanned   *metrics.Counter
+	cursors   *cursorStore
 }
 
 func newScans(registry *metrics.Registry) scans {
 	return scans{
-		turns:   make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
-		scanned: registry.Counter("stela_http_scanned_bytes_total", "Bytes of records that HTTP reads, searches and stories have examined."),
-		cursors: &cursorStore{kept: lru.New[string](keptCursors, func(*string) bool { return false })},
+		turns:     make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2)),
+		coldTurns: make(chan struct{}, max(2, runtime.GOMAXPROCS(0)/2)),
+		scanned:   registry.Counter("stela_http_scanned_bytes_total", "Bytes of records that HTTP reads, searches and stories have examined."),
+		cursors:   &cursorStore{kept: lru.New[string](keptCursors, func(*string) bool { return false })},
 	}
 }
 
@@ -53,14 +59,28 @@ type scanResult struct {
 	scanned int
 }
 
+// A scanner makes a response. It may be called several times.
+type scanner func(context.Context, browse.Limits) (scanResult, error)
+
 // respondWithScan calls scan with the limits of a request, and responds with its result.
-func (s *Server) respondWithScan(r *httpserver.Request, contentType string, limits browse.Limits, scan func(browse.Limits) (scanResult, error)) error {
+func (s *Server) respondWithScan(r *httpserver.Request, contentType string, limits browse.Limits, scan scanner) error {
+	err := s.scanInTurn(patience.None(r.Context), r, s.scans.turns, limits, scan)
+	if errors.Is(err, apierr.ErrLoading) {
+		err = s.scanInTurn(r.Context, r, s.scans.coldTurns, limits, scan)
+	}
+	if err == nil {
+		r.HTTP.Response.Header.SetContentType(contentType)
+	}
+	return err
+}
+
+func (s *Server) scanInTurn(ctx context.Context, r *httpserver.Request, turns chan struct{}, limits browse.Limits, scan scanner) error {
 	use := quotaOf(r)
 	resume := use.pause()
 	// The turns bound the memory of running scans. Those that wait take none from the reads of streams.
 	select {
-	case s.scans.turns <- struct{}{}:
-		defer func() { <-s.scans.turns }()
+	case turns <- struct{}{}:
+		defer func() { <-turns }()
 	case <-r.Context.Done():
 		return outOfMemory("too many searches are running")
 	}
@@ -68,7 +88,7 @@ func (s *Server) respondWithScan(r *httpserver.Request, contentType string, limi
 	// The other half of the response is left for the encoding.
 	limits.Bytes, limits.ScanBytes = max(1, use.readable(s.config.MaxResponseBytes/2)), max(1, use.readable(maxScanBytes))
 	limits.Deadline = time.Now().Add(maxScanTime)
-	result, err := scan(limits)
+	result, err := scan(ctx, limits)
 	if err != nil {
 		return err
 	}
@@ -79,7 +99,6 @@ func (s *Server) respondWithScan(r *httpserver.Request, contentType string, limi
 	if err := s.responseMemory.Acquire(r.Context, held, s.config.RequestTimeout); err != nil {
 		return outOfMemory("no memory for a response")
 	}
-	r.HTTP.Response.Header.SetContentType(contentType)
 	httpserver.SetBody(&r.HTTP.Response, result.body, func() { s.responseMemory.Release(held) })
 	return nil
 }

@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
@@ -34,14 +35,14 @@ func (s *Server) story(r *httpserver.Request) error {
 	if err != nil {
 		return cursorProblem(err)
 	}
-	return s.respondWithDecodedScan(r, contentJSON, limits, func(limits browse.Limits) (scanResult, error) {
+	return s.respondWithDecodedScan(r, contentJSON, limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
 		story := browse.Story{ID: query["id"], Open: s.config.Broker.AppliedRecords}
 		for topic := range s.config.Broker.View().Topics() {
 			if !meta.IsInternal(topic.Name) && s.allows(r, access.Read, topicNamed(topic.Name)) {
 				story.Topics = append(story.Topics, browse.StoryTopic{Name: topic.Name, EventStore: topic.Options.EventStore})
 			}
 		}
-		page, err := story.Read(from, limits)
+		page, err := story.Read(ctx, from, limits)
 		if err != nil {
 			return scanResult{}, err
 		}

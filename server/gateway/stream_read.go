@@ -48,35 +48,19 @@ func (s *Server) read(r *httpserver.Request) error {
 	if err := s.checkVersion(r, s.historyOf(r), r.Variable("stream"), max(known, request.MinVersion)); err != nil {
 		return err
 	}
-	use := quotaOf(r)
-	resume := use.pause()
+	resume := quotaOf(r).pause()
 	if err := s.awaitVersion(r, request); err != nil {
 		return err
 	}
-	held := int64(s.config.MaxResponseBytes)
-	if err := s.responseMemory.Acquire(r.Context, held, s.config.RequestTimeout); err != nil {
-		return outOfMemory("no memory for a response")
-	}
 	resume()
-	body, err := s.readPages(r, request, query["type"])
-	if err != nil {
-		s.responseMemory.Release(held)
-		if errors.Is(err, errNotModified) {
-			r.HTTP.Response.SetStatusCode(fasthttp.StatusNotModified)
-			return nil
-		}
-		return err
+	err = s.respondWithEvents(r, func(ctx context.Context, patient bool) ([]byte, error) {
+		return s.readPages(ctx, r, request, query["type"], patient)
+	})
+	if errors.Is(err, errNotModified) {
+		r.HTTP.Response.SetStatusCode(fasthttp.StatusNotModified)
+		return nil
 	}
-	if !r.HTTP.IsHead() {
-		use.add(len(body))
-	}
-	// Most responses are small, and a client may take long to receive one.
-	needed := min(held, int64(len(body)))
-	s.responseMemory.Release(held - needed)
-	release := func() { s.responseMemory.Release(needed) }
-	r.HTTP.Response.Header.SetContentType(contentBatch)
-	httpserver.SetBody(&r.HTTP.Response, body, release)
-	return nil
+	return err
 }
 
 func parseRead(r *httpserver.Request, query url.Values) (*eventstore.ReadRequest, error) {
@@ -132,13 +116,13 @@ func (s *Server) awaitVersion(r *httpserver.Request, request *eventstore.ReadReq
 
 // readPages reads pages of events until it has the requested number, the stream ends, or the response is
 // full. With types, it returns only events of these types.
-func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadRequest, types []string) ([]byte, error) {
+func (s *Server) readPages(ctx context.Context, r *httpserver.Request, request *eventstore.ReadRequest, types []string, patient bool) ([]byte, error) {
 	limit, body := request.Limit, []byte{'['}
 	lastVersion, next, count := int64(-1), request.From, 0
 	topic, most := s.broker.topicID(request.Topic), quotaOf(r).readable(s.config.MaxResponseBytes)
 	versionOnly := next < 0 && !request.Backward // forward from the end there are no events yet
 	if versionOnly {
-		limit, next = 0, 0
+		limit, next = 0, math.MaxInt64
 	}
 	withRecords := prefersRecords(r)
 	selected, skipped, skippedBytes := ofTypes(types), 0, 0
@@ -147,7 +131,11 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 		// One event beyond the limit shows whether any remain, which the version does not with until.
 		// The more a filter has skipped, the larger the pages get.
 		page.From, page.Limit = next, min(limit-count+1+skipped, readPageSize)
-		got, err := s.broker.read(r.Context, &page)
+		got, err := s.broker.read(ctx, &page)
+		if !first && endsPage(err, count == limit, patient) {
+			setNextLink(r, request, types, next, limit-count)
+			break
+		}
 		if err != nil {
 			return nil, s.readProblem(request, err)
 		}
@@ -192,6 +180,11 @@ func (s *Server) readPages(r *httpserver.Request, request *eventstore.ReadReques
 		}
 	}
 	return s.finishRead(r, body, topic, lastVersion)
+}
+
+// endsPage reports whether a read that has advanced responds with a link instead of an error.
+func endsPage(err error, full, patient bool) bool {
+	return full && errors.Is(err, apierr.ErrStorage) || patient && errors.Is(err, apierr.ErrLoading)
 }
 
 func step(version int64, backward bool) int64 {

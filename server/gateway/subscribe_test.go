@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"iter"
 	"net"
 	"strings"
 	"testing"
@@ -33,7 +34,9 @@ func (f fixedTopic) Offsets(int32) (start, end record.Offset, err error) {
 	return 0, record.Offset(f.events), nil
 }
 
-func (f fixedTopic) Scan(_ int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
+func (fixedTopic) Prefetch(context.Context, iter.Seq2[int32, record.Offset]) {}
+
+func (f fixedTopic) Scan(_ context.Context, _ int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
 	e := subscription.Event{Key: []byte("a")}
 	for e.Value, e.Offset = f.value, from; e.Offset < to && visit(&e); {
 		e.Offset++

@@ -2,6 +2,8 @@ package gateway
 
 import (
 	"bytes"
+	"cmp"
+	"context"
 	"encoding/base64"
 	"errors"
 	"net/url"
@@ -12,6 +14,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
 	"github.com/stela-db/stela/server/subscription"
 	"github.com/stela-db/stela/server/tags"
@@ -71,41 +74,32 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 	if err := reader.AwaitCursor(r.Context); err != nil {
 		return cursorProblem(err)
 	}
-	if live {
-		resume()
+	if resume(); live {
 		return s.subscribe(r, reader)
 	}
-	held := int64(s.config.MaxResponseBytes)
-	if err := s.responseMemory.Acquire(r.Context, held, s.config.RequestTimeout); err != nil {
-		return outOfMemory("no memory for a response")
-	}
-	defer func() { s.responseMemory.Release(held) }()
-	resume()
 	read := reader.Read
 	if request.backward {
 		read = reader.ReadBackward
 	}
-	page, err := read(subscription.Limits{Events: request.limit, Bytes: use.readable(s.config.MaxResponseBytes)})
-	if err != nil {
-		return err
-	}
+	return s.respondWithEvents(r, func(ctx context.Context, patient bool) ([]byte, error) {
+		page, err := read(ctx, subscription.Limits{Events: request.limit, Bytes: use.readable(s.config.MaxResponseBytes)})
+		if err != nil || page.Loading && !patient {
+			return nil, cmp.Or(err, apierr.ErrLoading)
+		}
+		s.setPlace(r, request, topic, &page)
+		return encodeTopicEvents(r.Variable("topic"), page.Events), nil
+	})
+}
+
+func encodeTopicEvents(topic string, events []subscription.Event) []byte {
 	body := []byte{'['}
-	for i := range page.Events {
+	for i := range events {
 		if i > 0 {
 			body = append(body, ',')
 		}
-		body = appendTopicEvent(body, r.Variable("topic"), &page.Events[i])
+		body = appendTopicEvent(body, topic, &events[i])
 	}
-	body = append(body, ']', '\n')
-	if !r.HTTP.IsHead() {
-		use.add(len(body))
-	}
-	r.HTTP.SetContentType(contentBatch)
-	s.setPlace(r, request, topic, &page)
-	needed := min(held, int64(len(body)))
-	held -= needed
-	httpserver.SetBody(&r.HTTP.Response, body, func() { s.responseMemory.Release(needed) })
-	return nil
+	return append(body, ']', '\n')
 }
 
 func parseTopicRead(r *httpserver.Request, live bool) (*topicRead, error) {

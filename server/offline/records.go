@@ -43,7 +43,7 @@ func (r *Reader) Export(ctx context.Context, name string, visit func(*recordline
 	}
 	for partition := range start {
 		var stopped error
-		err := replica.Scan(int32(partition), start[partition], end[partition], func(e *subscription.Event) bool {
+		err := replica.Scan(ctx, int32(partition), start[partition], end[partition], func(e *subscription.Event) bool {
 			stopped = cmp.Or(ctx.Err(), export(e))
 			return stopped == nil
 		})

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"cmp"
+	"context"
 	"math"
 
 	"github.com/stela-db/stela/log/record"
@@ -22,25 +24,28 @@ type ageSearch struct {
 }
 
 // oldestTime returns since when the oldest unsettled record has been due, or 0 if none is.
-func (a *active) oldestTime(now int64) int64 {
+func (a *active) oldestTime(ctx context.Context, now int64) int64 {
 	due, first := a.state.Overdue()
 	s := &a.oldest
 	isStale := s.since <= now && a.state.IsSettled(s.at) || s.done && a.state.IsSettled(s.next-1)
 	if isStale || s.options != a.options || first < s.from || first > s.next {
 		*s = ageSearch{options: a.options, next: first, since: math.MaxInt64}
 	}
-	if s.from = first; !s.done {
-		a.searchOldest(now)
+	s.from = first
+	failed := !s.done && a.searchOldest(ctx, now) != nil // The rest of the status is still useful.
+	since := s.since
+	if failed && !a.options.Delays { // An outage of the tier must not make the backlog look new.
+		since = min(since, cmp.Or(a.partition.ColdTime(s.next), since))
 	}
-	if s.since <= now && (due == 0 || s.since < due) {
-		return s.since
+	if since <= now && (due == 0 || since < due) {
+		return since
 	}
 	return due
 }
 
-func (a *active) searchOldest(now int64) {
+func (a *active) searchOldest(ctx context.Context, now int64) error {
 	s, budget := &a.oldest, maxSearchBytes
-	_ = a.partition.Scan(s.next, a.end, func(e *subscription.Event) bool { // The rest of the status is still useful.
+	return a.partition.Scan(ctx, s.next, a.end, func(e *subscription.Event) bool {
 		since := e.Timestamp
 		if a.options.Delays {
 			since = max(since, dueTime(e))

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
@@ -56,7 +57,7 @@ func (s *Service) serve(ctx context.Context, shard broker.CoordinatorShard, hand
 	if err != nil {
 		return err
 	}
-	return handle(ctx, l, r, w)
+	return handle(patience.None(ctx), l, r, w) // Acknowledgements need the same turns and calls.
 }
 
 // call sends a request to a shard's leader, which may be this node, and retries during an election.

@@ -3,6 +3,7 @@ package queue
 import (
 	"cmp"
 	"context"
+	"errors"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -48,6 +49,7 @@ type Fetched struct {
 
 	retry    time.Duration // after which a delayed record is due; 0 if there is none
 	withhold time.Duration // how long to wait, if the session may get no records now; otherwise 0
+	loading  bool          // the next records of a partition are on their way from the tier
 	reader   reader
 }
 
@@ -152,7 +154,7 @@ func (s *Service) acquire(ctx context.Context, f *Fetch, result *Fetched, first 
 	if first != nil {
 		start = max(0, slices.IndexFunc(f.Partitions, func(p *broker.Partition) bool { return p.ID() == first.ID() }))
 	}
-	result.retry = 0
+	result.retry, result.loading = 0, false
 	for i := 0; i < len(f.Partitions) && request.MaxRecords > 0 && ctx.Err() == nil; i++ {
 		d := Delivered{Partition: f.Partitions[(start+i)%len(f.Partitions)]}
 		d.commit, d.Err = s.use(ctx, f.Group, d.Partition, func(a *active) (err error) {
@@ -169,6 +171,9 @@ func (s *Service) acquire(ctx context.Context, f *Fetch, result *Fetched, first 
 			}
 			return err
 		})
+		if errors.Is(d.Err, apierr.ErrLoading) { // The download wakes the waiting workers.
+			d.Err, result.loading = nil, true
+		}
 		if d.Records > 0 || d.Err != nil {
 			result.Partitions = append(result.Partitions, d)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/server"
 )
 
 const (
@@ -32,10 +33,10 @@ type fixture struct {
 }
 
 // withQueue runs a test in virtual time. The queue's configs are given as name=value.
-func withQueue(t *testing.T, nodes int, configs []string, test func(*fixture)) {
+func withQueue(t *testing.T, nodes int, configs []string, test func(*fixture), adjust ...func(*server.Config)) {
 	t.Helper()
 	bubble.Test(t, func(t *testing.T) {
-		f := &fixture{Virtual: testcluster.NewVirtual(t, nodes), t: t}
+		f := &fixture{Virtual: testcluster.NewVirtual(t, nodes, adjust...), t: t}
 		f.client = f.connect(f.ClientConfig())
 		options, err := f.ClientConfig().KafkaOptions()
 		f.check(err)

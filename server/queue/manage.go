@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -186,7 +187,8 @@ func (s *Service) Locate(ctx context.Context, topic *meta.Topic, from meta.Reset
 
 func (s *Service) handleLocate(ctx context.Context, _ *leadership, r *rpc.Reader, w *rpc.Writer) error {
 	checks := broker.LeadershipChecks{}
-	return s.handleEach(r, func(p *broker.Partition) error {
+	var loading error
+	err := s.handleEach(r, func(p *broker.Partition) error {
 		end, err := p.HighWatermark() // It is read first, so that no record can slip in between.
 		if err != nil {
 			return err
@@ -195,7 +197,10 @@ func (s *Service) handleLocate(ctx context.Context, _ *leadership, r *rpc.Reader
 		if found.Offset < 0 {
 			found.Offset = end
 		}
-		w.Int(int64(found.Offset))
+		if w.Int(int64(found.Offset)); errors.Is(err, apierr.ErrLoading) { // The other partitions load meanwhile.
+			loading, err = err, nil
+		}
 		return err
 	})
+	return cmp.Or(err, loading)
 }

@@ -13,7 +13,8 @@ import (
 )
 
 // A reader implements delivery.Log for the turns of one request. It reads a chunk of batches at a
-// time, and holds on only to the chunks that contain a delivered batch.
+// time, and holds on only to the chunks that contain a delivered batch. It never waits for the tier,
+// because acknowledgements need the same turn.
 type reader struct {
 	ctx    context.Context
 	broker *broker.Broker
@@ -68,6 +69,9 @@ func (r *reader) Read(offset record.Offset) (delivery.Stored, error) {
 		if r.slices[0] = rest; len(rest) == 0 {
 			r.slices = r.slices[1:]
 		}
+	}
+	if got.Loading && offset >= got.Next {
+		return delivery.Stored{}, apierr.ErrLoading
 	}
 	return delivery.Stored{First: max(offset, got.Next)}, nil
 }

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
@@ -21,6 +23,9 @@ import (
 
 // attemptTimeout bounds how long one shard may hold up the records of the others.
 const attemptTimeout = 2 * time.Second
+
+// maxColdWait bounds how long records stay locked while this node loads them from the tier.
+const maxColdWait = 250 * time.Millisecond
 
 // A Message is a record that a worker has locked.
 type Message struct {
@@ -75,12 +80,15 @@ func (s *Service) receive(ctx context.Context, request *Receive) ([]Message, err
 		}
 	}
 	r := &receiver{Receive: request, holder: NewHolder()}
-	begin := time.Now()
+	begin, attempts := time.Now(), 0
 	try := func() (done bool, retry time.Duration) {
 		err = nil
 		for i, start := 0, rand.IntN(len(shards)); i < len(shards) && !r.full; i++ {
 			due, failure := s.receiveFrom(ctx, shards[(start+i)%len(shards)], r)
-			if failure != nil {
+			if errors.Is(failure, apierr.ErrLoading) { // The leader's download does not wake this node.
+				attempts++
+				err, due = cmp.Or(err, failure), rpc.LoadingBackoff(attempts)
+			} else if failure != nil {
 				err, due = failure, 5*rpc.RetryBackoff
 			}
 			if due > 0 {
@@ -88,7 +96,7 @@ func (s *Service) receive(ctx context.Context, request *Receive) ([]Message, err
 			}
 		}
 		left := r.Wait - time.Since(begin)
-		if err != nil && isTransient(err) {
+		if isTransient(err) || errors.Is(err, apierr.ErrLoading) {
 			return len(r.messages) > 0, retry
 		}
 		return len(r.messages) > 0 || err != nil || left <= 0, sooner(retry, left)
@@ -130,6 +138,7 @@ func (s *Service) receiveFrom(ctx context.Context, shard broker.CoordinatorShard
 		return 0, unavailable(shard, err)
 	}
 	due, full, alone := time.Duration(response.Int())*time.Millisecond, response.Bool(), response.Bool()
+	ctx = patience.For(ctx, s.coldWait(r))
 	var unused []Acknowledgement
 	for range response.Count() {
 		partition := record.Partition(response.Int())
@@ -151,6 +160,14 @@ func (s *Service) receiveFrom(ctx context.Context, shard broker.CoordinatorShard
 	}
 	r.full = r.full || full || len(r.messages) >= r.Limit
 	return due, err
+}
+
+// coldWait returns how long a receiver may wait for the tier. A lock that ended meanwhile would cost an attempt.
+func (s *Service) coldWait(r *receiver) time.Duration {
+	if len(r.messages) > 0 {
+		return 0
+	}
+	return min(maxColdWait, s.broker.View().Group(r.Group).Options.LockDuration/8)
 }
 
 func (s *Service) handleReceive(ctx context.Context, l *leadership, r *rpc.Reader, w *rpc.Writer) error {
@@ -177,6 +194,9 @@ func (s *Service) handleReceive(ctx context.Context, l *leadership, r *rpc.Reade
 		if err = cmp.Or(err, d.Err); d.Records > 0 {
 			full, found = full || d.Full, append(found, d)
 		}
+	}
+	if result.loading { // An empty response would say that no record is ready.
+		err = cmp.Or(err, apierr.ErrLoading)
 	}
 	if len(found) == 0 && err != nil {
 		return err
@@ -264,13 +284,16 @@ func (s *Service) readRanges(ctx context.Context, p *broker.Partition, ranges []
 	if done, _ := hasAll(); !done {
 		return fmt.Errorf("node %d is behind the leader: %w", s.broker.Node(), apierr.ErrLeaderNotAvailable)
 	}
-	for more := true; more && len(ranges) > 0; {
+	for more, prefetched := true, 0; more && len(ranges) > 0; {
+		if prefetched <= 0 {
+			prefetched = prefetchRanges(ctx, p, ranges)
+		}
 		n := 1
 		for n < len(ranges) && ranges[n].First-ranges[n-1].Last <= maxSkipped {
 			n++
 		}
 		near := ranges[:n]
-		err := p.Scan(near[0].First, near[n-1].Last+1, func(e *subscription.Event) bool {
+		err := p.Scan(ctx, near[0].First, near[n-1].Last+1, func(e *subscription.Event) bool {
 			for near[0].Last < e.Offset {
 				near = near[1:]
 			}
@@ -280,7 +303,16 @@ func (s *Service) readRanges(ctx context.Context, p *broker.Partition, ranges []
 		if err != nil {
 			return err
 		}
-		ranges = ranges[n:]
+		ranges, prefetched = ranges[n:], prefetched-n
 	}
 	return nil
+}
+
+// prefetchRanges loads the beginnings of the first ranges in parallel, and returns their number.
+func prefetchRanges(ctx context.Context, p *broker.Partition, ranges []delivery.Range) int {
+	ranges = ranges[:min(len(ranges), subscription.PrefetchWindow)]
+	p.Prefetch(ctx, func(yield func(record.Offset) bool) {
+		slices.Values(ranges)(func(r delivery.Range) bool { return yield(r.First) })
+	})
+	return len(ranges)
 }

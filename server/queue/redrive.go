@@ -5,10 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
@@ -118,6 +120,9 @@ func (s *Service) returnLetters(ctx context.Context, g *meta.Group, messages []M
 		if err == nil && l.revival == delivery.Gone && l.hasCopy() && isRemovable(l.source.Topic()) {
 			err = s.produceCopy(ctx, l, result)
 		}
+		if l.revival == delivery.Loading {
+			result.Problem = "the records have not arrived from the tier; check the cluster's health, and redrive again"
+		}
 		switch {
 		case l.revival == delivery.Revived:
 			result.Returned++
@@ -186,6 +191,16 @@ func (s *Service) revive(ctx context.Context, name string, letters []*letter) er
 			items = append(items, l)
 		}
 	}
+	for attempt, begin := 1, time.Now(); ; attempt++ {
+		err := s.reviveOnce(ctx, name, items)
+		items = slices.DeleteFunc(items, func(l *letter) bool { return l.revival != delivery.Loading })
+		if err != nil || len(items) == 0 || time.Since(begin) >= maxRedriveSearch || sleep.For(ctx, rpc.LoadingBackoff(attempt)) != nil {
+			return err
+		}
+	}
+}
+
+func (s *Service) reviveOnce(ctx context.Context, name string, items []*letter) error {
 	return callEach(ctx, s, kinds.CallQueueRevive, items,
 		func(l *letter) *broker.Partition { return l.source },
 		func(w *rpc.Writer, l *letter) {
@@ -202,6 +217,10 @@ func (s *Service) revive(ctx context.Context, name string, letters []*letter) er
 func (s *Service) handleRevive(ctx context.Context, l *leadership, r *rpc.Reader, w *rpc.Writer) error {
 	return s.changeEach(ctx, l, r, func(a *active, log delivery.Log, offset record.Offset) error {
 		revival, err := a.state.Revive(log, offset)
+		// An error would hide that the earlier items have returned, and they would return twice.
+		if errors.Is(err, apierr.ErrStorage) && a.partition.Topic().Options.Tiered {
+			revival, err = delivery.Loading, nil
+		}
 		w.Int(int64(revival))
 		return err
 	})

@@ -122,7 +122,7 @@ func (s *Service) writeStatus(ctx context.Context, count int, r *rpc.Reader, w *
 		var status Status
 		_, err := s.use(ctx, readText(r), p, func(a *active) error {
 			if status.Status = a.state.Status(a.end); status.Backlog > 0 {
-				status.OldestTime = a.oldestTime(s.now().Date)
+				status.OldestTime = a.oldestTime(ctx, s.now().Date)
 			}
 			status.Problem = a.problem
 			return nil

@@ -36,6 +36,7 @@ var errorCodes = []struct {
 	{18, apierr.ErrInvalidRequest},
 	{19, apierr.ErrVersionConflict},
 	{20, apierr.ErrNotEventStore},
+	{35, apierr.ErrLoading},
 	{21, apierr.ErrStorage},
 	{22, apierr.ErrLeaderNotAvailable},
 	{23, apierr.ErrShuttingDown},

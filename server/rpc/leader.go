@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/server/apierr"
 )
 
@@ -14,6 +15,11 @@ const (
 	// DefaultTimeout bounds a call whose context has no deadline.
 	DefaultTimeout = 30 * time.Second
 )
+
+// LoadingBackoff returns the pause after a number of attempts that have met apierr.ErrLoading.
+func LoadingBackoff(attempts int) time.Duration {
+	return min(time.Duration(attempts)*5*time.Millisecond, 200*time.Millisecond)
+}
 
 // A Shard tells CallLeader where to send a call.
 type Shard interface {
@@ -27,6 +33,9 @@ type Shard interface {
 // while the error says that the node does not lead. If the call is idempotent, it also retries after
 // a lost connection. Unless a later attempt succeeds or finds a version conflict, the error then says
 // that the outcome is unknown.
+//
+// A call that fails with apierr.ErrLoading must have had no effect, and is repeated while ctx has patience.
+// A leader that waited for the tier itself would occupy one of the few calls between two nodes.
 func CallLeader(ctx context.Context, shard Shard, idempotent bool, call func(node int32) error) error {
 	if _, bounded := ctx.Deadline(); !bounded {
 		var cancel context.CancelFunc
@@ -34,14 +43,16 @@ func CallLeader(ctx context.Context, shard Shard, idempotent bool, call func(nod
 		defer cancel()
 	}
 	var lost error
-	for {
-		err := apierr.ErrLeaderNotAvailable
+	for attempt := 1; ; attempt++ {
+		err, pause := apierr.ErrLeaderNotAvailable, RetryBackoff
 		if node := shard.Leader(); node >= 0 {
 			err = call(node)
 		}
 		switch {
 		case errors.Is(err, ErrConnectionLost) && idempotent:
 			lost = err
+		case errors.Is(err, apierr.ErrLoading) && !patience.IsOver(ctx):
+			pause = LoadingBackoff(attempt)
 		case err == nil, errors.Is(err, apierr.ErrVersionConflict):
 			return err // The leader would have recognized a stored attempt before it compared versions.
 		case !errors.Is(err, apierr.ErrNotLeader) && !errors.Is(err, apierr.ErrLeaderNotAvailable):
@@ -51,7 +62,7 @@ func CallLeader(ctx context.Context, shard Shard, idempotent bool, call func(nod
 			return apierr.KeepUnknown(lost, apierr.ErrShuttingDown)
 		}
 		select {
-		case <-time.After(RetryBackoff):
+		case <-time.After(pause):
 		case <-ctx.Done():
 			return apierr.KeepUnknown(lost, err)
 		}

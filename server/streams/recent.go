@@ -1,6 +1,7 @@
 package streams
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -120,14 +121,22 @@ func (sq *Sequencer) findRecentEvent(p record.Partition, group *streamGroup, r *
 		if e.id != r.id {
 			continue
 		}
-		if err := sq.readSource(p, e); err != nil {
-			return 0, false, err
-		}
-		if e.source == r.source {
-			return state.lastVersion - int64(len(state.recent)-1-i), true, nil
+		if same, err := sq.hasSource(p, e, r.source); same || err != nil {
+			return state.lastVersion - int64(len(state.recent)-1-i), same, err
 		}
 	}
 	return 0, false, nil
+}
+
+// hasSource compares an event's source. For a cold event it guesses, and makes Check fail in the end, so
+// that one attempt starts all the downloads that a batch needs.
+func (sq *Sequencer) hasSource(p record.Partition, e *recentEvent, source sourceHash) (bool, error) {
+	err := sq.readSource(p, e)
+	if errors.Is(err, apierr.ErrLoading) {
+		sq.guessed = true
+		return true, nil
+	}
+	return err == nil && e.source == source, err
 }
 
 // readSource reads the source of an event that comes from the index, which keeps ids only.

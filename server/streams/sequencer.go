@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/lru"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/tags"
 )
 
@@ -33,6 +34,7 @@ type Sequencer struct {
 	streams *lru.Cache[streamKey, streamState]
 	tail    tags.Tail
 	body    []byte // of a command, reused
+	guessed bool   // during the present Check; see hasSource
 }
 
 // NewSequencer returns a sequencer that knows only what is applied.
@@ -59,12 +61,23 @@ func (sq *Sequencer) Clear() {
 // An append to one stream is accepted or refused as a whole. A batch of a Kafka producer may hold events of many callers, some
 // of which were sent before in another batch: see RemoveStored.
 func (sq *Sequencer) Check(p record.Partition, sent record.Batch, batch *Batch, proposal uint64) (original record.Offset, duplicate bool, err error) {
+	sq.guessed = false
 	if batch.atomic != nil {
-		if original, batch.Duplicate, err = sq.checkAtomic(p, batch, proposal); err != nil || batch.Duplicate {
-			batch.Unpin()
-		}
-		return original, batch.Duplicate, err
+		original, duplicate, err = sq.checkAtomic(p, batch, proposal)
+	} else {
+		original, duplicate, err = sq.checkEach(p, sent, batch, proposal)
 	}
+	if sq.guessed {
+		original, duplicate, err = 0, false, apierr.ErrLoading
+	}
+	if batch.Duplicate = duplicate; err != nil || duplicate {
+		batch.Unpin()
+	}
+	return original, duplicate, err
+}
+
+// checkEach is Check for a batch whose streams are independent.
+func (sq *Sequencer) checkEach(p record.Partition, sent record.Batch, batch *Batch, proposal uint64) (original record.Offset, duplicate bool, err error) {
 	stored, err := sq.checkGroups(p, batch, proposal)
 	if err == nil && stored > 0 {
 		duplicate = stored == batch.count
@@ -72,13 +85,9 @@ func (sq *Sequencer) Check(p record.Partition, sent record.Batch, batch *Batch, 
 			duplicate, err = sq.isRepeated(p, sent, batch, stored)
 		}
 	}
-	if err != nil || duplicate {
-		batch.Unpin()
-	}
 	if err != nil || !duplicate {
 		return 0, false, err
 	}
-	batch.Duplicate = true
 	return batch.originalBatch(), true, nil
 }
 
@@ -220,11 +229,8 @@ func (sq *Sequencer) countStored(p record.Partition, batch *Batch, group *stream
 		if event.id != r.id {
 			return i, nil
 		}
-		if err := sq.readSource(p, &event); err != nil {
-			return 0, err
-		}
-		if event.source != r.source {
-			return i, nil
+		if same, err := sq.hasSource(p, &event, r.source); !same {
+			return i, err
 		}
 		r.stored, r.original = true, event
 	}

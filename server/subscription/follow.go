@@ -2,11 +2,14 @@ package subscription
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"runtime/debug"
 	"time"
 
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/server/apierr"
 )
 
 const (
@@ -20,7 +23,7 @@ const (
 
 // A Reader is a *TopicReader or a *StreamReader.
 type Reader interface {
-	Read(Limits) (Page, error)
+	Read(context.Context, Limits) (Page, error)
 
 	position() string
 	advance(*Page)
@@ -38,7 +41,8 @@ type Subscriber interface {
 }
 
 // A Scheduler runs subscriptions. It limits how many of them read at a time, which leaves processor
-// time for appends when one event wakes thousands. Waiting and sending take no turn.
+// time for appends when one event wakes thousands. Sending takes no turn, and neither does waiting
+// for events or for the tier.
 type Scheduler struct{ turns chan struct{} }
 
 // NewScheduler returns a scheduler that allows the given number of concurrent reads.
@@ -51,7 +55,7 @@ func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 		return err
 	}
 	due := time.Now().Add(Heartbeat)
-	var busy time.Duration
+	var busy, poll time.Duration
 	for woken := false; ctx.Err() == nil; {
 		limits, err := to.Ready(ctx, busy)
 		if err != nil {
@@ -65,7 +69,9 @@ func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 			continue
 		}
 		var page Page
-		if page, busy, err = s.read(ctx, r, limits); err != nil {
+		page, busy, err = s.read(ctx, r, limits)
+		stuck := errors.Is(err, apierr.ErrLoading)
+		if err != nil && !stuck {
 			return err
 		}
 		missed := len(page.Events) == 0
@@ -80,19 +86,28 @@ func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 			due, page.Events = time.Now().Add(Heartbeat), nil
 		}
 		r.advance(&page)
-		if page.More {
-			woken = false
-			continue
+		switch {
+		case stuck: // The download ends the wait, unless it has finished just before.
+			poll = min(2*poll+time.Millisecond, max(0, time.Until(due)))
+			await(ctx, r, &page, poll)
+		case page.More:
+			woken, poll = false, 0
+		default:
+			if poll = 0; woken && missed {
+				_ = sleep.For(ctx, restAfterMiss) // The loop checks the context.
+			}
+			woken = await(ctx, r, &page, time.Until(due))
 		}
-		if woken && missed {
-			_ = sleep.For(ctx, restAfterMiss) // The loop checks the context.
-		}
-		wait, cancel := context.WithDeadline(ctx, due)
-		r.source().Await(wait, page.ends)
-		woken = wait.Err() == nil
-		cancel()
 	}
 	return ctx.Err()
+}
+
+// await reports whether one of a page's partitions changes within a duration.
+func await(ctx context.Context, r Reader, page *Page, d time.Duration) bool {
+	ctx, cancel := context.WithTimeout(ctx, d)
+	defer cancel()
+	r.source().Await(ctx, page.ends)
+	return ctx.Err() == nil
 }
 
 // read reads one page in its turn, and returns how long that took.
@@ -113,7 +128,7 @@ func (s *Scheduler) read(ctx context.Context, r Reader, limits Limits) (page Pag
 				err = fmt.Errorf("the read panicked: %v\n%s", cause, debug.Stack())
 			}
 		}()
-		page, err = r.Read(limits)
+		page, err = r.Read(patience.None(ctx), limits)
 	}()
 	<-done
 	return page, time.Since(start), err

@@ -1,6 +1,8 @@
 package subscription
 
 import (
+	"context"
+
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/tags"
 )
@@ -22,13 +24,14 @@ func (r *TopicReader) UseIndex(query tags.Query) {
 }
 
 // search adds events from one end of a range to the page, and returns the offset to continue at.
-func (r *TopicReader) search(page *Page, left *allowance, p int32, within tags.Range, backward bool) (record.Offset, error) {
+// That offset is also valid with apierr.ErrLoading.
+func (r *TopicReader) search(ctx context.Context, page *Page, left *allowance, p int32, within tags.Range, backward bool) (record.Offset, error) {
 	scan := r.scanForward
 	if backward {
 		scan = r.scanBackward
 	}
 	if r.matcher == nil || within.Empty() {
-		return scan(page, left, p, within.From, within.To)
+		return scan(ctx, page, left, p, within.From, within.To)
 	}
 	var found []record.Offset
 	err := r.topic.SeekTags(p, func(seek tags.Seeker) (err error) {
@@ -38,16 +41,19 @@ func (r *TopicReader) search(page *Page, left *allowance, p int32, within tags.R
 	if err != nil {
 		return 0, err
 	}
-	for len(found) > 0 {
+	for prefetched := 0; len(found) > 0; {
+		if prefetched <= 0 {
+			prefetched = PrefetchNext(ctx, r.topic, p, found)
+		}
 		n := 1
 		for n < len(found) && max(found[n]-found[n-1], found[n-1]-found[n]) <= nearby {
 			n++
 		}
-		next, err := scan(page, left, p, min(found[0], found[n-1]), max(found[0], found[n-1])+1)
+		next, err := scan(ctx, page, left, p, min(found[0], found[n-1]), max(found[0], found[n-1])+1)
 		if err != nil || left.spent() {
 			return next, err
 		}
-		found = found[n:]
+		found, prefetched = found[n:], prefetched-n
 	}
 	if backward {
 		return within.To, nil

@@ -1,9 +1,13 @@
 package subscription
 
 import (
+	"context"
+	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 
+	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/streams"
@@ -42,7 +46,7 @@ func NewStreamReader(topic Topic, key []byte, from int64, filter Filter) (*Strea
 }
 
 // Read returns the next events of the stream that are not truncated. It does not move the reader.
-func (r *StreamReader) Read(limits Limits) (Page, error) {
+func (r *StreamReader) Read(ctx context.Context, limits Limits) (Page, error) {
 	// The end comes first, so that an append after the lookup ends the wait that follows.
 	_, end, err := r.topic.Offsets(r.partition)
 	if err != nil {
@@ -59,13 +63,32 @@ func (r *StreamReader) Read(limits Limits) (Page, error) {
 	applied, _ := findOffset(versions, end) // The index is written before the end moves.
 	versions = versions[:applied]
 	page := Page{More: applied == streamPageVersions, ends: []End{{r.partition, end}}}
-	left, next := newAllowance(limits), r.next
-	for len(versions) > 0 && !left.spent() {
+	next, err := r.readVersions(ctx, &page, newAllowance(limits), versions)
+	if page.Loading = errors.Is(err, apierr.ErrLoading); err != nil && !page.Loading {
+		return Page{}, err
+	}
+	page.More = page.More || applied > 0 && next <= versions[applied-1].Version
+	if page.next, page.Position = []int64{next}, versionBefore(next); next == r.next {
+		return page, err
+	}
+	return page, nil
+}
+
+// readVersions adds events to the page. It returns the version to continue at, also with an error.
+func (r *StreamReader) readVersions(ctx context.Context, page *Page, left *allowance, versions []index.StreamVersion) (int64, error) {
+	next := r.next
+	for prefetched := 0; len(versions) > 0 && !left.spent(); {
+		if prefetched <= 0 {
+			prefetched = min(len(versions), left.Events, PrefetchWindow)
+			r.topic.Prefetch(ctx, func(yield func(int32, record.Offset) bool) {
+				slices.Values(versions[:prefetched])(func(v index.StreamVersion) bool { return yield(r.partition, v.Offset) })
+			})
+		}
 		from, adjacent, before := versions[0].Offset, 1, len(versions)
 		for adjacent < len(versions) && versions[adjacent].Offset == from+record.Offset(adjacent) {
 			adjacent++
 		}
-		err := r.topic.Scan(r.partition, from, from+record.Offset(adjacent), func(e *Event) bool {
+		err := r.topic.Scan(ctx, r.partition, from, from+record.Offset(adjacent), func(e *Event) bool {
 			if e.Offset != versions[0].Offset {
 				return false
 			}
@@ -78,15 +101,13 @@ func (r *StreamReader) Read(limits Limits) (Page, error) {
 			return !left.spent()
 		})
 		if err != nil {
-			return Page{}, err
+			return next, err
 		}
-		if len(versions) == before {
-			return Page{}, fmt.Errorf("version %d of stream %q is not at offset %d: %w", next, r.key, from, apierr.ErrStorage)
+		if prefetched -= adjacent; len(versions) == before {
+			return next, fmt.Errorf("version %d of stream %q is not at offset %d: %w", next, r.key, from, apierr.ErrStorage)
 		}
 	}
-	page.More = page.More || len(versions) > 0
-	page.next, page.Position = []int64{next}, versionBefore(next)
-	return page, nil
+	return next, nil
 }
 
 func versionBefore(next int64) string { return strconv.FormatInt(next-1, 10) }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"math/rand/v2"
 	"slices"
 	"strconv"
@@ -61,7 +62,9 @@ func (f *fakeTopic) Offsets(p int32) (start, end record.Offset, err error) {
 	return 0, record.Offset(len(f.log[p])), f.failure
 }
 
-func (f *fakeTopic) Scan(p int32, from, to record.Offset, visit func(*Event) bool) error {
+func (*fakeTopic) Prefetch(context.Context, iter.Seq2[int32, record.Offset]) {}
+
+func (f *fakeTopic) Scan(_ context.Context, p int32, from, to record.Offset, visit func(*Event) bool) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, e := range f.log[p][from:to] {
@@ -129,7 +132,7 @@ func TestPagesHaveNoGapsOrDuplicates(t *testing.T) {
 		got := make([][]record.Offset, len(topic.log))
 		for more := true; more; {
 			limits := Limits{Events: 1 + random.IntN(40), Bytes: 1 + random.IntN(10_000)}
-			page := must(read(must(NewTopicReader(topic, cursor, filter)), limits))
+			page := must(read(must(NewTopicReader(topic, cursor, filter)), t.Context(), limits))
 			if n := len(page.Events); n > limits.Events || (n-1)*256 >= limits.Bytes {
 				t.Fatalf("seed %d: %d events within %+v", seed, n, limits)
 			}
@@ -159,10 +162,10 @@ func TestPagesHaveNoGapsOrDuplicates(t *testing.T) {
 func TestAReadExaminesABoundedPart(t *testing.T) {
 	topic := newFakeTopic(1)
 	topic.add(slices.Repeat([]string{"a"}, 2*maxScanRecords)...)
-	for cursor, read := range map[string]func(*TopicReader, Limits) (Page, error){"": (*TopicReader).Read, AtEnd: (*TopicReader).ReadBackward} {
+	for cursor, read := range map[string]func(*TopicReader, context.Context, Limits) (Page, error){"": (*TopicReader).Read, AtEnd: (*TopicReader).ReadBackward} {
 		examined := 0
 		r := must(NewTopicReader(topic, cursor, func(*Event) bool { examined++; return false }))
-		if page := must(read(r, Limits{10, 1 << 20})); !page.More || page.Position == r.position() || examined > maxScanRecords+backwardWindow {
+		if page := must(read(r, t.Context(), Limits{10, 1 << 20})); !page.More || page.Position == r.position() || examined > maxScanRecords+backwardWindow {
 			t.Errorf("from %q: %+v after %d records", cursor, page, examined)
 		}
 	}

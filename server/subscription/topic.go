@@ -15,6 +15,8 @@ package subscription
 import (
 	"bytes"
 	"context"
+	"iter"
+	"slices"
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -30,8 +32,11 @@ type Topic interface {
 	// deleted or the partition has no leader, because the node may then be arbitrarily far behind.
 	Offsets(partition int32) (start, end record.Offset, err error)
 	// Scan calls visit for the records with from <= offset < to, in order, until it returns false.
-	// The event has no version and is valid only during the call.
-	Scan(partition int32, from, to record.Offset, visit func(*Event) bool) error
+	// The event has no version and is valid only during the call. Scan waits for cold records while
+	// ctx has patience, and then fails with apierr.ErrLoading.
+	Scan(ctx context.Context, partition int32, from, to record.Offset, visit func(*Event) bool) error
+	// Prefetch loads the records at these partitions and offsets in parallel, as far as they are cold.
+	Prefetch(ctx context.Context, places iter.Seq2[int32, record.Offset])
 	// Versions is index.Index.Versions for a partition of the topic.
 	Versions(partition int32, key []byte, from int64, limit int, backward bool) ([]index.StreamVersion, error)
 	// StreamStart returns the first version of a stream that is not truncated.
@@ -42,6 +47,18 @@ type Topic interface {
 	SeekTags(partition int32, search func(tags.Seeker) error) error
 	// Await returns when a partition no longer has the given end, or ctx ends. It may return earlier.
 	Await(ctx context.Context, ends []End)
+}
+
+// PrefetchWindow is how many scattered records a reader loads ahead. More might not fit into its page.
+const PrefetchWindow = 32
+
+// PrefetchNext loads the first of some offsets in parallel, and returns their number.
+func PrefetchNext(ctx context.Context, topic Topic, partition int32, offsets []record.Offset) int {
+	offsets = offsets[:min(len(offsets), PrefetchWindow)]
+	topic.Prefetch(ctx, func(yield func(int32, record.Offset) bool) {
+		slices.Values(offsets)(func(offset record.Offset) bool { return yield(partition, offset) })
+	})
+	return len(offsets)
 }
 
 // An End is the offset after the last record that a reader has seen in a partition.
@@ -93,9 +110,12 @@ type Page struct {
 	Position string
 	// More says that the read stopped at a limit. A filtered page may be empty and still have more.
 	More bool
+	// Loading says that the read stopped before cold records, and implies More. A read that cannot
+	// advance at all also fails with apierr.ErrLoading.
+	Loading bool
 
 	next []int64 // Position as offsets, or as the next version of a stream
-	ends []End   // what the read saw; complete only without More
+	ends []End   // what the read saw; the reader has reached them unless there is More
 }
 
 // Offset returns where the next read of a topic continues in a partition.

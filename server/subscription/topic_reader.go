@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/tags"
 )
 
@@ -78,13 +79,17 @@ func AwaitOffset(ctx context.Context, topic Topic, partition int32, offset recor
 func (r *TopicReader) Offset(partition int32) int64 { return r.offsets[partition] }
 
 // Read returns the events after the reader's cursor. It does not move the reader.
-func (r *TopicReader) Read(limits Limits) (Page, error) { return r.read(limits, false) }
+func (r *TopicReader) Read(ctx context.Context, limits Limits) (Page, error) {
+	return r.read(ctx, limits, false)
+}
 
 // ReadBackward returns the events before the reader's cursor, newest first in each partition. Call
 // AwaitCursor first.
-func (r *TopicReader) ReadBackward(limits Limits) (Page, error) { return r.read(limits, true) }
+func (r *TopicReader) ReadBackward(ctx context.Context, limits Limits) (Page, error) {
+	return r.read(ctx, limits, true)
+}
 
-func (r *TopicReader) read(limits Limits, backward bool) (Page, error) {
+func (r *TopicReader) read(ctx context.Context, limits Limits, backward bool) (Page, error) {
 	page, left := Page{next: slices.Clone(r.offsets)}, newAllowance(limits)
 	// The first partition varies with the cursor, so that a busy one cannot starve the others.
 	first := int(crc32.ChecksumIEEE([]byte(r.position())) >> 1)
@@ -96,11 +101,14 @@ func (r *TopicReader) read(limits Limits, backward bool) (Page, error) {
 		}
 		at, count := max(record.Offset(r.offsets[p]), start), len(page.Events)
 		if backward {
-			at, err = r.search(&page, left, p, tags.Range{From: start, To: at}, true)
+			at, err = r.search(ctx, &page, left, p, tags.Range{From: start, To: at}, true)
 			page.More = page.More || at > start
 		} else {
-			at, err = r.search(&page, left, p, tags.Range{From: at, To: end}, false)
+			at, err = r.search(ctx, &page, left, p, tags.Range{From: at, To: end}, false)
 			page.More = page.More || at < end
+		}
+		if errors.Is(err, apierr.ErrLoading) { // The other partitions go on.
+			page.Loading, err = true, nil
 		}
 		if err == nil {
 			err = setVersions(r.topic, page.Events[count:])
@@ -111,36 +119,40 @@ func (r *TopicReader) read(limits Limits, backward bool) (Page, error) {
 		page.next[p], page.ends = int64(at), append(page.ends, End{p, end})
 	}
 	page.Position = FormatCursor(r.topic.ID(), page.next)
+	if page.Loading && slices.Equal(page.next, r.offsets) {
+		return page, apierr.ErrLoading
+	}
 	return page, nil
 }
 
 // scanForward adds events from an offset on to the page, and returns the offset to continue at.
-func (r *TopicReader) scanForward(page *Page, left *allowance, p int32, from, end record.Offset) (record.Offset, error) {
+func (r *TopicReader) scanForward(ctx context.Context, page *Page, left *allowance, p int32, from, end record.Offset) (record.Offset, error) {
 	if from >= end || left.spent() {
 		return from, nil
 	}
-	next := end
-	err := r.topic.Scan(p, from, end, func(e *Event) bool {
+	next := from
+	err := r.topic.Scan(ctx, p, from, end, func(e *Event) bool {
 		if left.selects(r.filter, e) {
 			left.take(e)
 			page.Events = append(page.Events, e.Clone())
 		}
-		if left.spent() {
-			next = e.Offset + 1
-		}
+		next = e.Offset + 1
 		return !left.spent()
 	})
+	if err == nil && !left.spent() {
+		next = end
+	}
 	return next, err
 }
 
 // scanBackward adds events before an offset to the page, and returns the offset to continue at.
-func (r *TopicReader) scanBackward(page *Page, left *allowance, p int32, start, to record.Offset) (record.Offset, error) {
+func (r *TopicReader) scanBackward(ctx context.Context, page *Page, left *allowance, p int32, start, to record.Offset) (record.Offset, error) {
 	for to > start && !left.spent() {
 		from := max(start, to-backwardWindow)
 		var window []Event // the newest events of the window that fit into the page
 		size := 0
 		left.scanRecords-- // A window may be empty if the topic was once compacted.
-		err := r.topic.Scan(p, from, to, func(e *Event) bool {
+		err := r.topic.Scan(ctx, p, from, to, func(e *Event) bool {
 			if !left.selects(r.filter, e) {
 				return true
 			}
@@ -152,7 +164,7 @@ func (r *TopicReader) scanBackward(page *Page, left *allowance, p int32, start, 
 			return true
 		})
 		if err != nil {
-			return 0, err
+			return to, err
 		}
 		for _, e := range slices.Backward(window) {
 			left.take(&e)

@@ -25,7 +25,7 @@ const (
 )
 
 // ErrLoading is the result of a read that must not wait. Config.Wake follows it.
-var ErrLoading = fmt.Errorf("the records are being loaded from the tier: %w", apierr.ErrStorage)
+var ErrLoading = apierr.ErrLoading
 
 // A Request reads from a cold run.
 type Request struct {

@@ -3,7 +3,9 @@ package testcluster
 import (
 	"context"
 	"fmt"
+	"io"
 	"net"
+	"net/http"
 	"testing"
 
 	"github.com/stela-db/stela/internal/network"
@@ -31,6 +33,24 @@ func NewVirtual(t testing.TB, size int, adjust ...func(*server.Config)) *Virtual
 		config.Network, config.SegmentBytes, config.TailBytes = v.Pipes.Host(fmt.Sprint("n", config.Node)), 16<<20, 1<<20
 	}}, adjust...))
 	return v
+}
+
+// GetFrom sends one HTTP request to a node. Without a response, it returns 0 and the error.
+func (v *Virtual) GetFrom(number int, path string) (status int, body string) {
+	request, err := http.NewRequestWithContext(v.t.Context(), http.MethodGet, "http://"+v.HTTP(number)+path, nil)
+	if err != nil {
+		return 0, err.Error()
+	}
+	response, err := (&http.Transport{DialContext: v.dial, DisableKeepAlives: true}).RoundTrip(request)
+	if err != nil {
+		return 0, err.Error()
+	}
+	defer response.Body.Close()
+	data, err := io.ReadAll(response.Body)
+	if err != nil {
+		return 0, err.Error()
+	}
+	return response.StatusCode, string(data)
 }
 
 // Isolate cuts a node off from the other nodes. Clients can still reach it.
