@@ -94,6 +94,7 @@ var layers = map[string][]string{
 	"internal/simtest":             {"client", "log", "log/index", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta", "server/recovery", "server/backup"},
 	"internal/charttest":           {"client"},
 	"internal/clients":             {"client", "server"},
+	"internal/testkit/testtier":    {"server"},
 	"internal/testkit/testcluster": {"client", "server", "services"},
 }
 
@@ -116,7 +117,7 @@ var homes = map[string][]string{
 	"github.com/twmb/franz-go/pkg/kbin":       {"client"},
 	"github.com/twmb/franz-go/pkg/kerr":       {"server/kafka", "client", "cmd", "bench", "internal/simtest"},
 	"github.com/twmb/franz-go/pkg/kgo":        {"client", "cmd", "bench", "internal/fetchgap", "internal/simtest"},
-	"github.com/twmb/franz-go/pkg/kadm":       {"client", "cmd", "bench", "internal/simtest"},
+	"github.com/twmb/franz-go/pkg/kadm":       {"client", "cmd", "bench", "internal/simtest", "internal/testkit/testtier"},
 	"github.com/twmb/franz-go/pkg/sasl":       {"client"},
 	"github.com/prometheus":                   {"internal/metrics", "server/gateway"},
 	"go.opentelemetry.io/otel":                {"client", "services", "internal/spans"},
