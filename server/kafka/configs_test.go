@@ -68,7 +68,7 @@ func TestConfigsWithoutEffectAreAccepted(t *testing.T) {
 	for name, value := range configs {
 		c := told[name]
 		a.check(name, c.Value != nil && *c.Value == value && c.Source == kmsg.ConfigSourceDynamicTopicConfig, c)
-		works := name == "max.message.bytes" || name == "message.timestamp.difference.max.ms"
+		works := name == "max.message.bytes" || name == "message.timestamp.difference.max.ms" || name == "remote.log.copy.disable"
 		a.check(name+" says whether it has an effect", c.Documentation != nil && strings.Contains(*c.Documentation, "no effect here") != works, c)
 	}
 	a.code("a config that Kafka does not know either", a.created("typo", map[string]string{"retention.msec": "1"}).ErrorCode, 40)
