@@ -70,6 +70,7 @@ func (a *Admin) Health(ctx context.Context) Health {
 	if h.Status == Healthy && a.broker.View().IsRetentionPaused() {
 		h.Diagnosis = Diagnosis{Degraded, "Retention is paused, so no records expire.", "Run 'stela cluster config set log.retention.paused=false'."}
 	}
+	h.Diagnosis = warnAboutRacks(h.Diagnosis, a.racks(h.Nodes))
 	return h
 }
 
