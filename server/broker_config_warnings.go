@@ -75,6 +75,10 @@ func (s *Server) warnAboutBrokerConfigs(given map[string]string) {
 			warning = "it has no effect. " + keys[i].NoEffect
 		case needsAuth(name) && c.Auth == AuthOff:
 			warning = "it has no effect without --auth"
+		case name == meta.KeyReplicaSelector:
+			if _, known := meta.ParseReplicaSelector(value); !known {
+				warning = "Java classes cannot be loaded, so consumers read from leaders. Use RackAwareReplicaSelector or LeaderSelector"
+			}
 		case value != c.BrokerConfigs[name]:
 			warning = fmt.Sprintf("%s is above this node's limit, so %s is used", value, c.BrokerConfigs[name])
 		case name == meta.KeyDefaultReplication && len(c.Join) == 0 && c.brokerNumber(name) != nodes:

@@ -40,6 +40,8 @@ const (
 	CallPurgeReport uint8 = 14
 	// CallTransferLeadership asks the leader of a data shard to hand it over (server/broker).
 	CallTransferLeadership uint8 = 15
+	// CallReadLease lets a follower that has caught up serve consumers for a few seconds (server/broker).
+	CallReadLease uint8 = 80
 
 	// CallMetadataRequest forwards a change of the metadata to its leader (server/controller).
 	CallMetadataRequest uint8 = 16

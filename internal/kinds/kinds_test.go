@@ -32,6 +32,7 @@ var released = map[string]int64{
 	"CallErasureStatus":      13,
 	"CallPurgeReport":        14,
 	"CallTransferLeadership": 15,
+	"CallReadLease":          80,
 	"CallMetadataRequest":    16,
 	"CallAwaitVersion":       17,
 	"CallInSyncReplicas":     18,

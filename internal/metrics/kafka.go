@@ -13,6 +13,7 @@ type Kafka struct {
 	ConnectionsRefused    *Counter // because of a limit
 	ReceivedBytes         *Counter // all requests, framing included
 	SentBytes             *Counter // all responses, framing included
+	FollowerBytes         *Counter // of batches that were sent as a follower
 	FailedAuthentications *Counter // by SASL
 	FailedHandshakes      *Counter // of TLS
 
@@ -57,6 +58,8 @@ func NewKafka(registry *Registry) *Kafka {
 			"Bytes of all Kafka requests."),
 		SentBytes: registry.Counter("stela_kafka_sent_bytes_total",
 			"Bytes of all Kafka responses."),
+		FollowerBytes: registry.Counter("stela_kafka_follower_fetched_bytes_total",
+			"Bytes of record batches that this node sent as a follower to consumers in its rack."),
 		FailedAuthentications: registry.Counter("stela_kafka_authentication_failures_total",
 			"Kafka logins that failed because of wrong credentials."),
 		FailedHandshakes: registry.Counter("stela_kafka_tls_handshake_failures_total",

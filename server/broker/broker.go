@@ -118,6 +118,7 @@ func New(config Config) (*Broker, error) {
 	rpc.Handle(config.Replication, kinds.CallJoinTransaction, b.handleJoinTransaction)
 	rpc.Handle(config.Replication, kinds.CallEndTransaction, b.handleEndTransaction)
 	rpc.Handle(config.Replication, kinds.CallTransferLeadership, b.handleTransfer)
+	rpc.Handle(config.Replication, kinds.CallReadLease, b.handleReadLease)
 	rpc.Handle(config.Replication, kinds.CallErasureStatus, b.handleErasureStatus)
 	erasure.HandleReports(config.Replication, b.eraser)
 	if config.Replication.Listens() {

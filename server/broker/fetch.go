@@ -78,7 +78,7 @@ func (d *delayedFetch) register(request *FetchRequest, result *FetchResult) bool
 	for i := range request.Partitions {
 		p := request.Partitions[i].Partition.state
 		if p.shard != last {
-			if last = p.shard; !d.watchLeadership(last) {
+			if last = p.shard; !d.watchLeadership(last) && !(request.Rack != "" && last.holdsLease()) {
 				return false
 			}
 		}
@@ -118,7 +118,7 @@ func (r *FetchResult) bytes() int {
 }
 
 // readAvailable reads what is there. enough reports that the answer need not wait: there are MinBytes, or as much as
-// fits, or an error. The slices of a result that was released are reused.
+// fits, an error or a redirect. The slices of a result that was released are reused.
 func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, memoryOnly bool, reuse *FetchResult) (result *FetchResult, enough bool) {
 	result = reuse
 	if result == nil {
@@ -126,15 +126,17 @@ func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, memor
 	}
 	f := fetchPass{broker: b, result: result, memory: request.Memory, bytesLeft: request.MaxBytes, multiplePartitions: len(request.Partitions) > 1, committed: request.Committed}
 	f.memoryOnly, f.awaitCold, result.diskBytes = memoryOnly, request.AwaitCold, 0
-	failed := false
+	f.consumer = b.placeConsumer(request)
+	urgent := false
 	places := f.locatePartitions(request)
 	for i := range request.Partitions {
 		requested, got := &request.Partitions[i], &result.Partitions[i]
-		*got = FetchedPartition{HighWatermark: -1, LogStartOffset: -1, StableOffset: -1}
+		got.reset(nil)
 		f.readPartition(ctx, requested, got, places != nil && f.isAhead(places[i]))
-		failed = failed || got.Err != nil
+		// A follower waits for an offset that it lacks: the leader may just have sent the consumer here.
+		urgent = urgent || (got.Err != nil || got.ReadReplica != 0) && !errors.Is(got.Err, ErrOffsetNotAvailable)
 	}
-	return result, failed || f.full || f.bytes >= request.MinBytes
+	return result, urgent || f.full || f.bytes >= request.MinBytes
 }
 
 // A fetchPass is one pass over the partitions of a request.
@@ -149,6 +151,7 @@ type fetchPass struct {
 	awaitCold  bool // likewise
 
 	leadership LeadershipChecks // nil until there is need
+	consumer   consumerPlace
 
 	multiplePartitions bool            // the request names several
 	furthestBehind     record.Position // of the next record of the partition that is furthest behind
@@ -167,6 +170,10 @@ func (f *fetchPass) reserveMemory(run *index.Run) bool {
 func (f *fetchPass) readPartition(ctx context.Context, requested *FetchPartition, got *FetchedPartition, ahead bool) {
 	p := requested.Partition.state
 	term, generation, err := p.leadership()
+	if err != nil && f.consumer.hasRack {
+		f.readAsFollower(ctx, requested, got, ahead)
+		return
+	}
 	if err == nil {
 		err = checkLeaderEpoch(requested.LeaderEpoch, term)
 	}
@@ -174,6 +181,22 @@ func (f *fetchPass) readPartition(ctx context.Context, requested *FetchPartition
 		got.Err = err
 		return
 	}
+	f.readApplied(ctx, requested, got, ahead)
+	if requested.Offset > got.HighWatermark && errors.Is(got.Err, apierr.ErrOffsetOutOfRange) {
+		// The error makes a consumer reset its offset, so it has to be right: the consumer may have read from the next leader,
+		// of which this node does not know yet, or from a follower that has applied a commit before this node.
+		if f.leadership == nil {
+			f.leadership = LeadershipChecks{}
+		}
+		if got.reset(f.leadership.verify(ctx, p.shard, generation)); got.Err == nil {
+			f.readApplied(ctx, requested, got, ahead)
+		}
+	}
+}
+
+// readApplied reads what this node has applied of a partition, unless a follower is nearer to the consumer.
+func (f *fetchPass) readApplied(ctx context.Context, requested *FetchPartition, got *FetchedPartition, ahead bool) {
+	p := requested.Partition.state
 	p.mu.Lock()
 	if err := p.load(); err != nil {
 		p.mu.Unlock()
@@ -191,20 +214,14 @@ func (f *fetchPass) readPartition(ctx context.Context, requested *FetchPartition
 		f.runs = recentFrom(p.recent, requested.Offset, f.runs)
 	}
 	p.mu.Unlock()
-	if requested.Offset > next {
-		// The error makes a consumer reset its offset, so it has to be right: the consumer may have read from the next leader,
-		// of which this node does not know yet.
-		if f.leadership == nil {
-			f.leadership = LeadershipChecks{}
-		}
-		if got.Err = f.leadership.verify(ctx, p.shard, generation); got.Err != nil {
-			return
-		}
+	if requested.Offset >= start && requested.Offset <= next {
+		got.ReadReplica = f.consumer.chooseFollower(p.shard)
 	}
 	got.HighWatermark, got.LogStartOffset, got.StableOffset = next, start, stable
 	switch {
 	case requested.Offset < start || requested.Offset > next:
 		got.Err = offsetRange(requested.Offset, start, next)
+	case got.ReadReplica != 0:
 	case requested.Offset < end && ahead:
 		f.full = true
 	case requested.Offset < end:

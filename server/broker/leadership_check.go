@@ -36,12 +36,15 @@ type leadershipCheck struct {
 	err        error
 }
 
-// verify is shard.verifyLeadership, once per shard and request. A nil LeadershipChecks remembers nothing.
+// verify is awaitCommitted and verifyLeadership, once per shard and request. A nil LeadershipChecks remembers nothing.
 func (c LeadershipChecks) verify(ctx context.Context, s *shard, generation uint64) error {
 	if known, ok := c[s]; ok && known.generation == generation {
 		return known.err
 	}
-	err := s.verifyLeadership(ctx, generation)
+	err := s.awaitCommitted(ctx)
+	if err == nil {
+		err = s.verifyLeadership(ctx, generation)
+	}
 	if c != nil {
 		c[s] = leadershipCheck{generation, err}
 	}

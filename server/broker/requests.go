@@ -74,6 +74,8 @@ type FetchRequest struct {
 	Pacer      *FetchPacer // of the consumer; nil: it reads as fast as it can
 	Committed  bool        // nothing from the last stable offset on, and say which transactions were aborted
 	AwaitCold  bool        // wait for the first cold batch, whatever MaxWait says
+	Rack       string      // of the consumer; "": it reads only from leaders
+	Listener   string      // through which the consumer reaches the nodes
 }
 
 // FetchMemory bounds the memory of fetches. Its methods are called from Fetch only.
@@ -104,7 +106,7 @@ type FetchResult struct {
 // A FetchedPartition is the answer for one partition.
 type FetchedPartition struct {
 	Err            error
-	HighWatermark  record.Offset // -1 with an error other than ErrOffsetOutOfRange
+	HighWatermark  record.Offset // -1 with an error other than ErrOffsetOutOfRange and ErrOffsetNotAvailable
 	LogStartOffset record.Offset // likewise
 	StableOffset   record.Offset // likewise: all transactions before it have ended
 	// Aborted are the aborted transactions with records in Batches, by their first offsets; only of a Committed request.
@@ -117,8 +119,17 @@ type FetchedPartition struct {
 	Next record.Offset
 	// Loading means that the next batches are on their way from the tier. They wake the partition's waiters.
 	Loading bool
+	// ReadReplica is the node from which the consumer should fetch instead, or 0. There are no Batches then.
+	ReadReplica int32
+	// FromFollower means that this node served the partition without leading it.
+	FromFollower bool
 
 	wakes uint32 // of the partition, before the read
+}
+
+// reset discards what was read.
+func (p *FetchedPartition) reset(err error) {
+	*p = FetchedPartition{Err: err, HighWatermark: -1, LogStartOffset: -1, StableOffset: -1}
 }
 
 // Bytes returns how many bytes of batches the answer holds.

@@ -38,6 +38,7 @@ type shard struct {
 	queue             []sequencerItem
 	inFlightBytes     int64 // of items that were not answered yet
 	proposalsInFlight int   // proposals whose outcome is not known
+	leases            readLeases
 	delayedFetches    map[*delayedFetch]struct{}
 
 	replicaWaits replicaWaits
@@ -170,6 +171,7 @@ func (s *shard) notifyRoleChange() {
 	s.workAvailable.Broadcast()
 	s.spaceAvailable.Broadcast()
 	s.replicaWaits.onRoleChange()
+	s.leases.stopGranting()
 	s.broker.signalChange()
 	for w := range s.delayedFetches {
 		w.complete()

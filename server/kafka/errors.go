@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/delivery"
 	"github.com/stela-db/stela/server/group"
 	"github.com/stela-db/stela/server/meta"
@@ -59,6 +60,7 @@ var kafkaCodes = []struct {
 	// Early, because conflicts are common.
 	{apierr.ErrVersionConflict, kerr.InvalidRecord},
 
+	{broker.ErrOffsetNotAvailable, kerr.OffsetNotAvailable},
 	{errReplicaOnly, kerr.ClusterAuthorizationFailed},
 	{errEmptyTransaction, kerr.InvalidRequest},
 	{errTransactionalStreams, kerr.PolicyViolation},

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"fmt"
@@ -22,7 +23,8 @@ import (
 // Clients may use sessions, see fetchSession. With isolation level read_committed, the log ends at the last stable
 // offset, and the response names the aborted transactions whose records it has. Requests of replicas are rejected.
 //
-// Versions: 12 is flexible and returns the current leader with NOT_LEADER; 13 identifies topics by id; 15
+// Versions: 11 adds the rack, with which a client may be sent to a follower (KIP-392);
+// 12 is flexible and returns the current leader with NOT_LEADER; 13 identifies topics by id; 15
 // moves the replica id into a tagged field.
 
 // The session epochs of full requests, which name all partitions: the first starts a session, the second ends
@@ -98,6 +100,7 @@ func fetch(r *request, in *requestReader) error {
 	}
 	memory := &fetchMemory{budget: r.connection.server.responseMemory, total: r.connection.server.limits.TotalResponseBytes, quota: r.quota}
 	f.brokerRequest.Memory, f.brokerRequest.Pacer = memory, &r.connection.fetchPacer
+	f.brokerRequest.Listener = r.connection.listener.Advertised.Name
 	result, err := f.read(memory)
 	defer func() {
 		result.Release()
@@ -253,7 +256,7 @@ func (f *fetchHandler) decode(in *requestReader) {
 		f.forgottenTopics(in, minBytes)
 	}
 	if version >= 11 {
-		in.string() // rack: partitions are always read from their leader
+		f.brokerRequest.Rack = string(in.string())
 	}
 	in.tags(func(tag uint32, value []byte) {
 		const replicaState = 1
@@ -445,7 +448,7 @@ func (f *fetchHandler) appendPartition(out *fetchResponse, t *fetchedTopic, inde
 		out.nullArray()
 	}
 	if r.version >= 11 {
-		out.int32(-1) // preferred replica
+		out.int32(cmp.Or(p.ReadReplica, -1))
 	}
 	n := p.Bytes()
 	out.arrayLength(n)
@@ -468,6 +471,9 @@ func (f *fetchHandler) countFetched(t *fetchedTopic, p *broker.FetchedPartition)
 		counters := f.request.connection.server.metrics.Topic(t.name)
 		counters.FetchedBytes.Add(int64(bytes))
 		counters.FetchedRecords.Add(p.Records)
+		if p.FromFollower {
+			f.request.connection.server.metrics.FollowerBytes.Add(int64(bytes))
+		}
 	}
 }
 

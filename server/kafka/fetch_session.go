@@ -282,7 +282,7 @@ func (p *sessionPartition) find(r *request, usesIDs bool, reads *topicAccess) (*
 
 // answered notes what a response says of the partition, and reports whether the client does not know that yet.
 func (p *sessionPartition) answered(got *broker.FetchedPartition) bool {
-	news := got.Err != nil || len(got.Batches) > 0 || got.HighWatermark != p.highWatermark || got.LogStartOffset != p.logStartOffset
+	news := got.Err != nil || got.ReadReplica != 0 || len(got.Batches) > 0 || got.HighWatermark != p.highWatermark || got.LogStartOffset != p.logStartOffset
 	p.highWatermark, p.logStartOffset = got.HighWatermark, got.LogStartOffset
 	if got.Err != nil {
 		p.highWatermark = -1

@@ -24,6 +24,7 @@ import (
 type sessionTest struct {
 	*apiTest
 	topicName string
+	rack      string
 	id, epoch int32
 	maxBytes  int32
 }
@@ -67,6 +68,7 @@ func (s *sessionTest) request(offsets map[int32]int64, forgotten ...int32) *kmsg
 	in := kmsg.NewPtrFetchRequest()
 	in.SetVersion(s.version)
 	in.MinBytes, in.MaxBytes, in.SessionID, in.SessionEpoch = 1, s.maxBytes, s.id, s.epoch
+	in.Rack = s.rack
 	for partition, offset := range offsets {
 		if len(in.Topics) == 0 {
 			in.Topics = []kmsg.FetchRequestTopic{{Topic: s.topicName, TopicID: s.topicID}}

@@ -11,8 +11,8 @@ import (
 // ListOffsets (key 2), versions 1 to 9.
 //
 // Behaviour: returns the first offset whose record has the requested timestamp or a later one. Special
-// timestamps are -1 for the end of the log, -2 and -4 (local) for its start, -3 for the record with the
-// latest timestamp, and -5 (tiered), which finds nothing, as there is no tiered storage. With isolation level
+// timestamps are -1 for the end of the log, -2 for its start, -3 for the record with the
+// latest timestamp, -4 for the first local record and -5 for the last one in the tier. With isolation level
 // read_committed, the log ends at the last stable offset. The replica id is ignored: some clients omit it,
 // which sends 0.
 //

@@ -44,6 +44,7 @@ const (
 	KeyOAuthSubjectClaim       = "sasl.oauthbearer.sub.claim.name"
 	KeyPrincipalMappingRules   = "ssl.principal.mapping.rules"
 	KeyProducerExpirationMs    = "producer.id.expiration.ms"
+	KeyReplicaSelector         = "replica.selector.class"
 	KeyRetentionPaused         = "log.retention.paused"
 	KeySuperUsers              = "super.users"
 	KeyTransactionMaxTimeoutMs = "transaction.max.timeout.ms"
@@ -80,7 +81,7 @@ func brokerKeys() []ConfigKey {
 		},
 		{Name: KeyAutoCreateTopics, Type: TypeBoolean, Default: "true", Documentation: "Whether unknown topics are created on first use."},
 		{Name: KeyBrokerID, Type: TypeInt, Default: "-1", Documentation: "The older name of node.id."},
-		{Name: KeyBrokerRack, Type: TypeString, Null: true, Documentation: "The rack of this node, which clients can see."},
+		{Name: KeyBrokerRack, Type: TypeString, Null: true, Documentation: "The rack or zone of this node. Consumers with the same client.rack read from this node."},
 		{Name: keyGzipLevel, Type: TypeInt, Default: "-1", Dynamic: true, check: validateGzipLevel, Documentation: "The default for the topic config compression.gzip.level."},
 		{Name: keyLZ4Level, Type: TypeInt, Default: "9", Dynamic: true, check: validateRange(1, 17), Documentation: "The default for the topic config compression.lz4.level."},
 		{
@@ -210,6 +211,10 @@ func brokerKeys() []ConfigKey {
 		{
 			Name: KeyProducerExpirationMs, Type: TypeInt, Default: "86400000", Dynamic: true, check: atLeast(1),
 			Documentation: "How long the state of an idempotent producer is kept after its last record.",
+		},
+		{
+			Name: KeyReplicaSelector, Type: TypeString, Null: true,
+			Documentation: "By default, and with Kafka's RackAwareReplicaSelector, a consumer with client.rack reads from a node in its rack. With LeaderSelector, all consumers read from leaders.",
 		},
 		{
 			Name: KeyOAuthClockSkew, Type: TypeInt, Default: "30", check: validateRange(0, 3600),
