@@ -110,7 +110,7 @@ func (t *Tier) Purge(ctx context.Context, s cleaner.Shard, generation uint64, pa
 	}
 	l, err := t.reachableLeader(s.ID())
 	if err == nil {
-		err = l.confirm() // A directory that is not mounted would look clean.
+		err = cmp.Or(l.confirm(), l.checkMarked(generation)) // A directory that is not mounted, or an old copy, would look clean.
 	}
 	if err == nil && tiered {
 		l.markDirty(partition, lateIntervals)

@@ -50,12 +50,15 @@ func (l *leader) markRound(generation uint64) error {
 	var foreign error
 	if i := slices.IndexFunc(found, func(name string) bool { return !slices.Contains(known, name) }); i >= 0 {
 		foreign = fmt.Errorf("a copy or a lost state of this cluster has used the tier, so nothing is deleted there; once that copy is gone for good, delete the object %q", dir+found[i])
+		l.mu.Lock()
+		l.watch.foreign = foreign // Deletions stop even if the Put fails.
+		l.mu.Unlock()
 	}
-	l.noteListing(generation, listedAt, foreign)
 	mark := l.unsent
-	if err := store.Put(ctx, dir+mark, fmt.Appendf(nil, "node %d, %s\n", l.config.Node, l.config.Now().UTC().Format(time.RFC3339))); err != nil {
+	if err := l.putMark(ctx, dir+mark); err != nil {
 		return err
 	}
+	l.noteListing(generation, listedAt, foreign)
 	l.unsent = ""
 	for _, name := range found {
 		if name != mark && slices.Contains(known, name) {
@@ -63,6 +66,15 @@ func (l *leader) markRound(generation uint64) error {
 		}
 	}
 	return cmp.Or(foreign, err)
+}
+
+// putMark fails in a copy of the location. New marks there would make the shard forget the one in the real
+// location, which would then count as foreign.
+func (l *leader) putMark(ctx context.Context, key string) error {
+	if err := l.config.Store.Put(ctx, key, fmt.Appendf(nil, "node %d, %s\n", l.config.Node, l.config.Now().UTC().Format(time.RFC3339))); err != nil {
+		return err
+	}
+	return l.confirmShared(ctx, key, 0)
 }
 
 // commitMark adds l.unsent to the shard's marks, and returns them. Its success also shows that none of
@@ -95,6 +107,16 @@ func (l *leader) noteListing(generation uint64, at time.Time, foreign error) {
 // isStale reports whether the location was out of reach, so that a copy could not leave its mark either.
 func (l *leader) isStale(w watch) bool {
 	return time.Since(w.last) > 2*l.config.MarkInterval+requestTimeout
+}
+
+// checkMarked fails unless most nodes have recently seen this leader's mark, so that its location is theirs.
+func (l *leader) checkMarked(generation uint64) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.watch.generation != generation || l.isStale(l.watch) {
+		return errors.New("the leader is making sure that the other nodes have the same --tier")
+	}
+	return nil
 }
 
 // checkAlone fails unless the leader has watched for long enough to have seen the mark of a running copy.
