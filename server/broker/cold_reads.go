@@ -5,13 +5,16 @@ import (
 	"errors"
 	"iter"
 	"math"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/patience"
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/tier"
 )
 
@@ -120,6 +123,22 @@ func (f *fetchPass) readCold(ctx context.Context, p *partitionState, run *index.
 	copied := f.broker.config.Pool.Get(len(blocks.Batches))
 	copy(copied.Bytes(), blocks.Batches)
 	return copied.Bytes(), copied, nil
+}
+
+// coldErrorDelay keeps consumers from spinning during an outage of the tier. franz-go repeats a fetch at
+// once unless all its partitions have failed.
+const coldErrorDelay = 100 * time.Millisecond
+
+// delayColdError waits a little if a result has no batches because cold ones cannot be read.
+func (r *FetchResult) delayColdError(ctx context.Context, request *FetchRequest) {
+	for i := range r.Partitions {
+		if err, p := r.Partitions[i].Err, &request.Partitions[i]; errors.Is(err, apierr.ErrStorage) && p.Offset < p.Partition.state.coldEnd() {
+			if r.bytes() == 0 {
+				_ = sleep.For(ctx, min(coldErrorDelay, request.MaxWait)) // The result is valid either way.
+			}
+			return
+		}
+	}
 }
 
 var errNoMemory = errors.New("the fetch has no more memory")

@@ -41,6 +41,7 @@ func (b *Broker) Fetch(ctx context.Context, request *FetchRequest) *FetchResult 
 	memoryOnly := !request.Pacer.wait(ctx, request.MaxWait)
 	result := b.readEnough(ctx, request, memoryOnly, deadline.C)
 	request.Pacer.charge(result.diskBytes, b.catchUpRate)
+	result.delayColdError(ctx, request)
 	return result
 }
 
