@@ -480,7 +480,7 @@ func (j *installJob) installSnapshot(path string) error {
 	if err == nil {
 		err = g.startInstance(raft.Configuration{})
 	}
-	if err != nil {
+	if err != nil && !g.node.repairsCanceled.Load() { // A shutdown interrupts the restore, and the next start repeats it.
 		g.node.fatal(err)
 	}
 	return err
