@@ -17,7 +17,7 @@ const columns = [
   { title: 'Name', sort: (t) => t.name, cell: (t) => [link('topic', { name: t.name }, t.name), ' ', topicBadges(t)] },
   { title: 'Partitions', numeric: true, minor: true, sort: (t) => t.partitions, cell: (t) => count(t.partitions) },
   { title: 'Records', numeric: true, sort: (t) => t.records, cell: recordCount },
-  { title: 'Size', numeric: true, sort: (t) => (t.bytes ?? -1) + (t.coldBytes ?? 0), cell: topicSize },
+  { title: 'Size', numeric: true, sort: (t) => (t.bytes ?? -1) + (t.coldBytes ?? 0), cell: (t) => topicSize(t).split(', ').map((line) => h('div', {}, line)) },
 ];
 
 /** @param {Page} page */
