@@ -13,7 +13,7 @@ import (
 // DescribeLogDirs (key 35), versions 1 to 5.
 //
 // Behaviour: returns this node's data directory, with the sizes of its file system and of its replicas. All partitions share one
-// log, so a partition's size is that of its batches, without those that are deleted: the log may take more. Unknown topics and
+// log, so a partition's size is that of its batches, without those that are deleted or cold: the log may take more. Unknown topics and
 // partitions are left out. The node has every committed record, so the lag is 0.
 //
 // Versions: 2 is flexible; 3 adds an error code for the request; 4 adds the size of the file system; 5 tells whether the directory
