@@ -40,8 +40,8 @@ func (b Backup) open() (blob.Store, error) {
 }
 
 // openBackup must be called before replication starts.
-func (s *Server) openBackup() error {
-	s.backupSource = &backup.Source{Replication: s.replication, Log: s.log, Index: s.index, View: s.broker.View, Now: s.broker.Now}
+func (s *Server) openBackup(cold blob.Store) error {
+	s.backupSource = &backup.Source{Replication: s.replication, Log: s.log, Index: s.index, View: s.broker.View, Now: s.broker.Now, Tier: cold}
 	config := s.config.Backup
 	store, err := config.open()
 	if store != nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/recovery"
+	"github.com/stela-db/stela/server/tier"
 )
 
 // restoreHangTimeout is generous because nothing waits for a restore but its operator.
@@ -34,6 +35,11 @@ type RestoreConfig struct {
 	Node    int32        // the number of the node that will use it; default 1
 	Storage log.FS       // default: the operating system's
 	Logger  *slog.Logger // default: none
+	// Tier is an unused location for the new cluster's cold records. A backup with slices needs one.
+	Tier Tier
+	// BorrowSlices leaves the slices in the backup, so that Tier gets only those that the restore writes.
+	// The result is only for an offline reader, whose tier is that of backup.Reader.Lend.
+	BorrowSlices bool
 }
 
 // Restored describes the result of Restore.
@@ -41,6 +47,7 @@ type Restored struct {
 	Topics, Partitions int
 	// LaterErasures counts the streams whose events were erased after the point, and now are in the result too.
 	LaterErasures int
+	ColdBytes     int64 // of the slices
 }
 
 // Restore makes a directory the only node of a new cluster, with the data of a backup. Other nodes may
@@ -52,6 +59,10 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 	}
 	fs, dir := config.Storage, config.Data
 	if _, err := checkRestoreTarget(fs, dir); err != nil {
+		return nil, err
+	}
+	cold, err := config.openTier(from)
+	if err != nil {
 		return nil, err
 	}
 	if err := fsync.MkdirAll(fs, dir, private.DirMode); err != nil {
@@ -66,12 +77,16 @@ func Restore(ctx context.Context, from *backup.Reader, config RestoreConfig) (*R
 	if err != nil {
 		return nil, err
 	}
-	r := restorer{ctx: ctx, from: from, config: config}
+	r := restorer{ctx: ctx, from: from, config: config, target: tier.Target{Store: cold}}
+	if err := r.checkTier(interrupted); err != nil {
+		return nil, err
+	}
 	switch err := r.run(interrupted); {
 	case err == nil:
+		r.releaseTier()
 		return &r.Restored, nil
 	case isLasting(err):
-		return nil, errors.Join(err, replication.AbandonRestore(fs, dir))
+		return nil, errors.Join(err, r.abandon())
 	default:
 		return nil, err
 	}
@@ -109,11 +124,18 @@ type restorer struct {
 	freeBytes int64 // of the disk, before the log was opened
 	node      *stoppedNode
 	log       *log.Log // of node, during withBroker
+
+	target   tier.Target // without a Store if there is no tier
+	reserved bool        // The target is this restore's.
+	tierID   string      // once the target is claimed
 }
 
 func (r *restorer) run(interrupted []byte) error {
 	fs, dir := r.config.Storage, r.config.Data
 	identity, err := r.begin(interrupted)
+	if err == nil {
+		err = r.reserveTier()
+	}
 	if err != nil {
 		return err
 	}
@@ -130,6 +152,9 @@ func (r *restorer) run(interrupted []byte) error {
 		}
 		return err
 	})
+	if tier.IsLost(err) { // The rebuild of the index has read a copy.
+		return fmt.Errorf("%w: %w", backup.ErrDamaged, err)
+	}
 	if err == nil && hasErasures {
 		err = r.withBroker(r.completeErasures)
 	}
@@ -148,7 +173,7 @@ func (r *restorer) withBroker(use func(*broker.Broker) error) error {
 	}
 	r.log = l
 	const never = 1000 * time.Hour // The cleaner must leave the data as it was at the point.
-	b, err := r.node.openBroker(l, broker.Settings{RetentionInterval: never, CompactionInterval: never})
+	b, err := r.node.openBroker(l, broker.Settings{RetentionInterval: never, CompactionInterval: never, Tier: r.tierSettings()})
 	if err == nil {
 		err = use(b)
 	}
@@ -162,10 +187,10 @@ func (r *restorer) complete(restored *recovery.Restored) error {
 			return err
 		}
 	}
-	if err := r.eraseLater(restored); err != nil {
+	if err := r.moveTier(restored); err != nil {
 		return err
 	}
-	return r.setReusable("log")
+	return r.eraseLater(restored)
 }
 
 func (r *restorer) checkRoom(bytes int64) error {
@@ -180,9 +205,6 @@ func (r *restorer) eraseLater(restored *recovery.Restored) error {
 	view := restored.View()
 	r.Topics, r.Partitions = view.TopicCount(), view.PartitionCount()
 	return r.from.Erasures(func(erasures []backup.Erasure, sameCluster bool) error {
-		if err := r.setReusable("log"); err != nil {
-			return err
-		}
 		for _, e := range erasures {
 			// A restored cluster keeps the ids of its topics, but may give a partition's number to another one.
 			topic, number := view.Partition(e.Partition)

@@ -16,8 +16,10 @@ type restoreProgress struct {
 	Chain       string    `json:"chain"`
 	Cluster     string    `json:"cluster"`
 	Point       time.Time `json:"point"`
-	Incarnation [16]byte  `json:"incarnation"` // of the log
-	CopiesAll   bool      `json:"copiesAll"`   // The log gets the dead records too.
+	Incarnation [16]byte  `json:"incarnation"`           // of the log
+	CopiesAll   bool      `json:"copiesAll"`             // The log gets the dead records too.
+	LacksSlices bool      `json:"lacksSlices,omitempty"` // as in the point
+	TierToken   string    `json:"tierToken,omitempty"`   // see tier.Target
 	// Reusable names the directories that have nothing but a part of the backup. A directory leaves the
 	// list before the restore changes it in any other way.
 	Reusable []string `json:"reusable"`
@@ -29,15 +31,17 @@ const spareRestoreBytes = 256 << 20
 // begin removes what cannot be reused of an interrupted restore, and gives the directory its identity.
 //
 // A later point of the same chain can continue an earlier one: it has the same entries, and records only die.
+// That does not hold if one of them ignores slices.
 func (r *restorer) begin(interrupted []byte) (*replication.Identity, error) {
 	fs, dir, from, p := r.config.Storage, r.config.Data, r.from, &r.progress
 	continues := json.Unmarshal(interrupted, p) == nil && len(p.Reusable) > 0 &&
-		p.Chain == from.Chain() && p.Cluster == from.Cluster && !p.Point.After(from.Time)
+		p.Chain == from.Chain() && p.Cluster == from.Cluster &&
+		(p.Point.Equal(from.Time) || p.Point.Before(from.Time) && !p.LacksSlices && !from.LacksSlices())
 	if !continues {
 		*p = restoreProgress{Chain: from.Chain(), Cluster: from.Cluster}
 		_, _ = rand.Read(p.Incarnation[:]) // It never fails.
 	}
-	p.Point = from.Time
+	p.Point, p.LacksSlices, p.TierToken = from.Time, from.LacksSlices(), r.target.Token
 	if err := r.saveProgress(); err != nil {
 		return nil, err
 	}

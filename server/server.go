@@ -302,7 +302,7 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 	})
 	s.queues = queue.New(queue.Config{Broker: s.broker, Transport: s.replication, Logger: s.logger, Metrics: s.registry})
 	s.addCloser("queues", s.queues.Close)
-	if err := s.openBackup(); err != nil {
+	if err := s.openBackup(tiering.Store); err != nil {
 		return err
 	}
 	if err := s.broker.Start(); err != nil {

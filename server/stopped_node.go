@@ -22,6 +22,7 @@ type stoppedNode struct {
 	identity *replication.Identity
 	logger   *slog.Logger
 	pool     *frame.Pool
+	cluster  string         // its ID, once the broker is open
 	closers  []func() error // in the order of opening
 	fatal    chan error     // of capacity 1: the first failure that no call returned
 }
@@ -64,6 +65,7 @@ func (n *stoppedNode) openBroker(l *log.Log, settings broker.Settings) (*broker.
 		return nil, err
 	}
 	n.closers = append(n.closers, node.Close)
+	n.cluster, _ = node.Cluster()
 	b, err := broker.New(broker.Config{Node: n.identity.Node, Replication: node, Log: l, Index: x, Pool: n.pool, Limits: settings, Logger: n.logger, Fatal: n.fail})
 	if err != nil {
 		return nil, err

@@ -30,6 +30,15 @@ func IsPartialOf(listed, key string) bool {
 	return strings.HasPrefix(listed, dir+partialPrefix+name)
 }
 
+// WholeKey returns the key that a listed one has once its Put is finished.
+func WholeKey(listed string) string {
+	dir, name := path.Split(listed)
+	if end := strings.LastIndex(name, "-"); IsPartial(name) && end > len(partialPrefix) {
+		return dir + name[len(partialPrefix):end]
+	}
+	return listed
+}
+
 // A Directory is a store with one file for each object. Only its owner can read the files.
 type Directory string
 

@@ -135,41 +135,26 @@ func (ix *Index) importRows(shard record.Shard, in *checksumReader) (applied []b
 	batch := ix.NewBatch()
 	defer func() { batch.Close() }()
 	size := 0
-	for {
-		keyBytes := order.Uint32(in.next(4))
-		if keyBytes == 0 || in.err != nil {
-			break
-		}
-		valueBytes := order.Uint32(in.next(4))
-		if keyBytes > maxKeyBytes || valueBytes > maxValueBytes {
-			return nil, fmt.Errorf("row of %d and %d bytes: %w", keyBytes, valueBytes, record.ErrCorrupt)
-		}
-		key, value := in.next(int(keyBytes)), in.next(int(valueBytes))
-		if in.err != nil {
-			break
-		}
+	err = in.eachRow(func(key, value []byte) error {
 		if err := ix.checkImportedRow(shard, key); err != nil {
-			return nil, err
+			return err
 		}
 		if key[0] == kindApplied {
 			applied = value
-			continue
+			return nil
 		}
 		batch.set(key, value)
 		if size += len(key) + len(value); size > importRowBytes {
 			if err := batch.Commit(); err != nil {
-				return nil, err
+				return err
 			}
 			batch.Close()
 			batch, size = ix.NewBatch(), 0
 		}
-	}
-	want := in.crc
-	if got := order.Uint32(in.next(4)); in.err == nil && got != want {
-		return nil, fmt.Errorf("crc %08x, computed %08x: %w", got, want, record.ErrCorrupt)
-	}
-	if in.err != nil {
-		return nil, errors.Join(record.ErrCorrupt, in.err)
+		return nil
+	})
+	if err != nil {
+		return nil, err
 	}
 	if len(applied) != 8 {
 		applied = make([]byte, 8)
@@ -228,4 +213,33 @@ func (c *checksumReader) next(n int) []byte {
 	}
 	c.crc = record.Castagnoli(c.crc, b)
 	return b
+}
+
+// eachRow visits the rows of an export, and then verifies its checksum.
+func (c *checksumReader) eachRow(visit func(key, value []byte) error) error {
+	for {
+		keyBytes := order.Uint32(c.next(4))
+		if keyBytes == 0 || c.err != nil {
+			break
+		}
+		valueBytes := order.Uint32(c.next(4))
+		if keyBytes > maxKeyBytes || valueBytes > maxValueBytes {
+			return fmt.Errorf("row of %d and %d bytes: %w", keyBytes, valueBytes, record.ErrCorrupt)
+		}
+		key, value := c.next(int(keyBytes)), c.next(int(valueBytes))
+		if c.err != nil {
+			break
+		}
+		if err := visit(key, value); err != nil {
+			return err
+		}
+	}
+	want := c.crc
+	if got := order.Uint32(c.next(4)); c.err == nil && got != want {
+		return fmt.Errorf("crc %08x, computed %08x: %w", got, want, record.ErrCorrupt)
+	}
+	if c.err != nil {
+		return errors.Join(record.ErrCorrupt, c.err)
+	}
+	return nil
 }

@@ -1,29 +1,25 @@
 package index
 
 import (
+	"bufio"
+	"bytes"
 	"errors"
+	"fmt"
 	"io"
-
-	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/log/record"
 )
 
-// ScanExport visits the state machine's rows in the export of a shard, which must fit into memory.
-func ScanExport(shard record.Shard, export io.Reader, visit func(key, value []byte) error) (err error) {
-	ix, err := Open(Config{FS: vfs.NewMem(), Dir: "index"})
-	if err != nil {
-		return err
+// ScanExport visits the state machine's rows in the export of a shard. It verifies the checksum last.
+func ScanExport(shard record.Shard, export io.Reader, visit func(key, value []byte) error) error {
+	in, prefix := &checksumReader{r: bufio.NewReader(export)}, stateKey(shard, nil)
+	if string(in.next(len(exportMagic))) != exportMagic {
+		return errors.Join(fmt.Errorf("shard %d: not an index export: %w", shard, record.ErrCorrupt), in.err)
 	}
-	defer func() { err = errors.Join(err, ix.Close()) }()
-	if err := ix.Import(shard, export); err != nil {
-		return err
-	}
-	rows, scanError := ix.Scan(shard, nil)
-	for key, value := range rows {
-		if err := visit(key, value); err != nil {
-			return err
+	return in.eachRow(func(key, value []byte) error {
+		if key, isState := bytes.CutPrefix(key, prefix); isState {
+			return visit(key, value)
 		}
-	}
-	return scanError()
+		return nil
+	})
 }

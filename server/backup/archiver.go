@@ -287,9 +287,10 @@ func (a *Archiver) expireOld(ctx context.Context) {
 	a.nextExpiry = time.Now().Add(a.config.Retention / expiriesPerRetention)
 	limit, inUse, renewing := a.config.Source.Now().Add(-a.config.Retention), a.current.dir, a.renewal != nil
 	a.expiry = startJob(ctx, &a.running, func(ctx context.Context) error {
-		return expire(ctx, a.store, a.config.Source.cluster(), limit, func(dir string, h head) bool {
+		err := expire(ctx, a.store, a.config.Source.cluster(), limit, func(dir string, h head) bool {
 			return dir == inUse || renewing && h.Newest == nil // A slow upload may look abandoned.
 		})
+		return cmp.Or(err, a.config.Source.expireCopies(ctx, a.store))
 	})
 }
 

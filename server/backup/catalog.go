@@ -86,7 +86,7 @@ func describeChain(ctx context.Context, store blob.Store, dir string) (Chain, er
 	if err != nil && !errors.Is(err, ErrDamaged) { // Damage must not hide the other points.
 		return c, err
 	}
-	c.Cluster, c.former, c.Continuous, c.Bytes = h.Cluster, h.Former, h.Continuous, h.Newest.Bytes
+	c.Cluster, c.former, c.Continuous, c.Bytes = h.Cluster, h.Former, h.Continuous, h.Newest.Bytes+h.Newest.SliceBytes
 	c.lineage, c.origins, c.erasureObjects, c.Damaged = h.Lineage, h.Origins, h.Newest.ErasureObjects, h.Damage != ""
 	// If the newest point is missing, a restore has to say so rather than take an older one.
 	if newest := h.Newest.Time; !newest.IsZero() && !slices.ContainsFunc(c.Points, func(t time.Time) bool { return !t.Before(newest) }) {

@@ -32,7 +32,8 @@ type chain struct {
 	dir    string
 	head   head
 	shards []shardProgress
-	bytes  int64 // of all objects
+	bytes  int64 // of all objects in the shards' directories
+	slices sliceProgress
 
 	staleHead bool // The store may have another head than this one.
 	// supersedes is the newest point of the cluster's chains when this one was opened. A restore takes the
@@ -48,6 +49,7 @@ type shardProgress struct {
 	ShardPoint
 	needsState     record.Index // the oldest snapshot that fits the entries
 	erasuresListed bool         // The chain has all erasures up to Index.
+	copiedThrough  record.Index // The slices that the shard had after this entry have copies.
 }
 
 func newChain(source *Source, store blob.Putter, continuous bool) *chain {
@@ -68,8 +70,9 @@ func randomID() string { return strings.ToLower(rand.Text()[:8]) }
 func resumeChain(source *Source, store blob.Putter, dir string, h head) *chain {
 	c := &chain{source: source, store: store, dir: dir, head: h, bytes: h.Newest.Bytes, erasureObjects: h.Newest.ErasureObjects}
 	for _, at := range h.Newest.Shards {
-		c.shards = append(c.shards, shardProgress{ShardPoint: at, erasuresListed: true})
+		c.shards = append(c.shards, shardProgress{ShardPoint: at, erasuresListed: true, copiedThrough: at.slicesThrough()})
 	}
+	c.slices = sliceProgress{inherited: true, bytes: h.Newest.SliceBytes}
 	return c
 }
 
@@ -81,7 +84,7 @@ func (c *chain) problem() string {
 	case c.head.Newest == nil:
 		return "the backup has no restore point until its first upload has finished"
 	}
-	return ""
+	return c.slices.problem
 }
 
 // advance uploads what is new and adds a point, unless nothing has changed. It returns a time before
@@ -94,10 +97,16 @@ func (c *chain) advance(ctx context.Context) (covered time.Time, err error) {
 			return time.Time{}, err
 		}
 	}
+	if err := c.inheritSlices(); err != nil {
+		return time.Time{}, err
+	}
 	for range maxRounds {
 		cut, err := c.uploadCut(ctx, u)
 		if err == nil && !c.isRestorable(cut) {
 			cut, err = c.uploadStates(ctx, u, 0, nil)
+		}
+		if err == nil && c.isRestorable(cut) {
+			err = c.copySlices(u)
 		}
 		if err != nil {
 			return time.Time{}, err
@@ -158,7 +167,7 @@ func (c *chain) uploadStates(ctx context.Context, u *uploads, from record.Shard,
 	cut, err = c.uploadCut(ctx, u)
 	for _, state := range opened {
 		if err == nil && state.index >= c.shards[state.shard].needsState {
-			err = c.uploadState(u, state)
+			err = c.uploadStateWithSlices(u, state)
 		}
 	}
 	return cut, err
@@ -242,7 +251,9 @@ func (c *chain) putPoint(u *uploads, at time.Time) error {
 	p := &Point{
 		Time: at, Cluster: c.head.Cluster, Lineage: c.head.Lineage, FirstShards: c.source.Replication.FirstShards(),
 		Bytes: c.bytes, LogBytes: c.source.Bytes(), ErasureObjects: c.erasureObjects,
+		SliceBytes: c.slices.bytes, OwnSlices: c.slices.bytes > 0 && !c.head.Continuous,
 	}
+	clear(c.slices.stored)
 	for _, progress := range c.shards {
 		p.Shards = append(p.Shards, progress.ShardPoint)
 	}

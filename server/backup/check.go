@@ -30,7 +30,8 @@ type checkResult struct {
 	err       error
 	staleHead bool // It is lost, or a late upload has replaced it with an older one.
 	objects   int
-	sampled   int64 // bytes
+	sampled   int64    // bytes
+	lists     []string // a sample of the stored lists of slices
 }
 
 // checkCurrent takes the result of the last check, and starts the next one when it is due.
@@ -63,7 +64,9 @@ func (a *Archiver) checkCurrent(ctx context.Context) {
 	newest, withSample := c.head.Newest, !time.Now().Before(a.nextSample)
 	a.check = startJob(ctx, &a.running, func(ctx context.Context) checkResult {
 		r := checkResult{dir: c.dir}
-		r.err = r.check(ctx, a.store, newest, withSample)
+		if r.err = r.check(ctx, a.store, newest, withSample); r.err == nil && newest.SliceBytes > 0 {
+			r.err = r.checkCopies(ctx, a.store, a.config.Source, newest, withSample)
+		}
 		return r
 	})
 }
@@ -94,6 +97,8 @@ func (r *checkResult) check(ctx context.Context, store blob.Store, own *Point, w
 		return err
 	}
 	rand.Shuffle(len(keys), func(i, j int) { keys[i], keys[j] = keys[j], keys[i] })
+	r.lists = slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return !strings.HasSuffix(key, storedSuffix) })
+	r.lists = r.lists[:min(len(r.lists), sampledObjects)]
 	var buffer []byte
 	for i := 0; err == nil && i < min(len(keys), sampledObjects) && r.sampled < objectBytes; i++ {
 		_, buffer, err = download(ctx, store, r.dir, keys[i], buffer)

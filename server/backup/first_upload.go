@@ -22,7 +22,7 @@ func (a *Archiver) beginChain(ctx context.Context) (*chain, error) {
 		return newChain(source, a.store, true), nil
 	}
 	dir := slices.Max(slices.Collect(maps.Keys(heads)))
-	c := &chain{source: source, store: a.store, dir: dir, head: heads[dir]}
+	c := &chain{source: source, store: a.store, dir: dir, head: heads[dir], slices: sliceProgress{inherited: true}}
 	resumes := c.head.First.IsZero() && !a.mayExpire(c)
 	if resumes {
 		resumes, err = a.findProgress(ctx, c)

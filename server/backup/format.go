@@ -1,10 +1,12 @@
 package backup
 
 import (
+	"cmp"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +19,7 @@ import (
 const (
 	magic         = "STELABAK"
 	format        = 1
+	slicesFormat  = 2 // of the objects that only a release with a tier can use
 	headerBytes   = len(magic) + 4
 	checksumBytes = 4
 
@@ -52,6 +55,12 @@ func beginObject(buffer []byte) []byte {
 	return binary.LittleEndian.AppendUint32(append(buffer[:0], magic...), format)
 }
 
+// needsSlices raises the format of an object that is not sealed yet.
+func needsSlices(object []byte) []byte {
+	object[len(magic)] = slicesFormat
+	return object
+}
+
 // sealObject appends the checksum.
 func sealObject(key string, b []byte) []byte {
 	return binary.LittleEndian.AppendUint32(b, checksum(key, b))
@@ -67,8 +76,8 @@ func openObject(chain, key string, b []byte) ([]byte, error) {
 	if end < headerBytes || string(b[:len(magic)]) != magic || binary.LittleEndian.Uint32(b[end:]) != checksum(key, b[:end]) {
 		return nil, &damageError{chain + key, "does not match its checksum"}
 	}
-	if version := binary.LittleEndian.Uint32(b[len(magic):]); version != format {
-		return nil, fmt.Errorf("object %s has format %d, and this release reads %d: %w", chain+key, version, format, ErrNewerFormat)
+	if version := binary.LittleEndian.Uint32(b[len(magic):]); version != format && version != slicesFormat {
+		return nil, fmt.Errorf("object %s has format %d, and this release reads %d: %w", chain+key, version, slicesFormat, ErrNewerFormat)
 	}
 	return b[headerBytes:end], nil
 }
@@ -101,6 +110,14 @@ type Point struct {
 	LogBytes       int64        `json:"logBytes,omitempty"` // of the uploading node; 0 if it is unknown
 	ErasureObjects int          `json:"erasureObjects"`     // that the chain has at least
 	Shards         []ShardPoint `json:"shards"`             // The metadata comes first.
+
+	SliceBytes int64 `json:"sliceBytes,omitempty"` // of the copies that the chain names, which Bytes leaves out
+	OwnSlices  bool  `json:"ownSlices,omitempty"`  // The copies are in the chain's directory.
+}
+
+// LacksSlices reports whether a restore keeps records on the disk that the cluster had in its tier.
+func (p *Point) LacksSlices() bool {
+	return slices.ContainsFunc(p.Shards, func(at ShardPoint) bool { return at.LocalFrom != 0 })
 }
 
 // A ShardPoint is a shard's part of a point.
@@ -110,7 +127,13 @@ type ShardPoint struct {
 	// Fingerprint tells the entry from one that a copy of the cluster wrote at that index; 0 if it is unknown.
 	Fingerprint uint32 `json:"fingerprint"`
 	State       State  `json:"state"`
+	// LocalFrom is 0, or an entry after the state from which on a restore ignores new slices, because one
+	// has no copy. Their records then stay in the log.
+	LocalFrom record.Index `json:"localFrom,omitempty"`
 }
+
+// slicesThrough returns the last entry whose slices count.
+func (p ShardPoint) slicesThrough() record.Index { return cmp.Or(p.LocalFrom, p.Index+1) - 1 }
 
 // A State is a snapshot of a shard, which is stored in parts.
 type State struct {

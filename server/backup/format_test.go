@@ -27,7 +27,7 @@ func TestOpenObject(t *testing.T) {
 		}
 	}
 	newer := beginObject(nil)
-	newer[len(magic)]++
+	newer[len(magic)] = slicesFormat + 1
 	if _, err := openObject("chain/", "key", sealObject("key", newer)); !errors.Is(err, ErrNewerFormat) {
 		t.Errorf("in a newer format: %v", err)
 	}

@@ -109,7 +109,9 @@ func (c *cluster) want(stream, want string) {
 	events, err := c.client.Stream("events", stream).All(c.t.Context())
 	var ids []string
 	for _, e := range events {
-		ids = append(ids, e.ID)
+		if e.Type == "told" { // An erasure adds an event of its own.
+			ids = append(ids, e.ID)
+		}
 	}
 	if got := strings.Join(ids, " "); got != want || err != nil {
 		c.t.Errorf("stream %s has %q, want %q: %v", stream, got, want, err)

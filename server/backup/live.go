@@ -12,10 +12,10 @@ import (
 	"github.com/stela-db/stela/server/streams"
 )
 
-// logStarts has the first offset of each partition of a shard that is not deleted.
+// logStarts has the first local offset of each partition of a shard that is not deleted.
 type logStarts map[record.Partition]record.Offset
 
-// eachLiveRun visits the runs of a shard that clients can still read.
+// eachLiveRun visits the local runs of a shard that clients can still read.
 func eachLiveRun(db *index.Index, shard record.Shard, visit func(*index.Run)) (logStarts, error) {
 	starts := logStarts{}
 	if shard == record.Metadata {
@@ -28,13 +28,15 @@ func eachLiveRun(db *index.Index, shard record.Shard, visit func(*index.Run)) (l
 			return nil, err
 		}
 		if partition, ok := layout.ParsePartitionKey(key); ok && !row.Dropped {
-			starts[partition] = row.LogStart
+			starts[partition] = row.LocalStart()
 		}
 	}
 	err := scanError()
 	for partition, start := range starts {
 		err = errors.Join(err, cleaner.EachRun(db, partition, start, math.MaxInt64, func(run *index.Run) (bool, error) {
-			visit(run)
+			if !run.IsCold() { // A running node may just have moved it.
+				visit(run)
+			}
 			return true, nil
 		}))
 	}

@@ -143,6 +143,11 @@ func (r shardReader) read(spans []span, next, last record.Index, visit func([]lo
 			return &damageError{r.dir + keys[i], "is malformed: " + err.Error()}
 		}
 		entries = slices.DeleteFunc(entries, func(e log.Entry) bool { return e.Index < next || e.Index > last })
+		for i, e := range entries {
+			if e.Kind == kindCommand && e.Index > r.Shards[r.shard].slicesThrough() {
+				entries[i].Payload = withoutSlices(e.Payload)
+			}
+		}
 		next = spans[i].last + 1
 		if err := visit(entries); err != nil {
 			return err

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log"
@@ -34,6 +35,7 @@ type Source struct {
 	Index       *index.Index
 	View        func() *meta.View
 	Now         func() time.Time // the cluster's time of day
+	Tier        blob.Store       // nil without one
 
 	mu     sync.Mutex // guards latest
 	latest time.Time
@@ -69,6 +71,16 @@ func (s *Source) cluster() string {
 func (s *Source) Bytes() (bytes int64) {
 	for _, segment := range s.Log.Segments() {
 		bytes += segment.Bytes
+	}
+	return bytes
+}
+
+// ArchiveBytes estimates the size of a single backup, which has its own copies of the slices.
+func (s *Source) ArchiveBytes() int64 {
+	bytes := s.Bytes()
+	live, _ := s.liveSlices() // The backup will report the error.
+	for i := range live {
+		bytes += int64(live[i].Slice.Bytes)
 	}
 	return bytes
 }

@@ -57,6 +57,9 @@ func (w *spanWriter) add(info log.EntryInfo, tail []byte) error {
 		if err := w.chain.source.erasuresIn(w.shard, info, tail, w.chain.noteErasure); err != nil {
 			return err
 		}
+		if err := w.chain.slices.addEntry(w.shard, info, tail); err != nil {
+			return err
+		}
 	}
 	w.append(info, payload)
 	return nil

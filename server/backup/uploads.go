@@ -66,7 +66,11 @@ func (u *uploads) putAfterAll(key string, value any) error {
 	if err := u.wait(); err != nil {
 		return err
 	}
-	if err := u.put(key, appendJSON(u.begin(), value)); err != nil {
+	object := u.begin()
+	if p, isPoint := value.(*Point); isPoint && (p.SliceBytes > 0 || p.LacksSlices()) {
+		object = needsSlices(object)
+	}
+	if err := u.put(key, appendJSON(object, value)); err != nil {
 		return err
 	}
 	return u.wait()

@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -12,6 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/tier"
 )
 
 // A Verification is the result of Verify.
@@ -39,6 +41,9 @@ func Verify(ctx context.Context, store blob.Store, progress func(done, total int
 				v.total += e.Bytes
 			}
 		}
+	}
+	if err := v.verifyShared(dirs); err != nil {
+		return nil, err
 	}
 	for i, dir := range dirs {
 		if err := v.verifyChain(dir, listings[i]); err != nil {
@@ -77,11 +82,14 @@ type verifier struct {
 	store    blob.Store
 	progress func(done, total int64)
 	total    int64
+	shared   copySizes
 
 	// These fields describe the points of the present chain.
-	needs    map[shardState]ShardPoint // the last point that builds on each state
-	erasures int
-	entries  []log.Entry
+	needs     map[shardState]ShardPoint // the last point that builds on each state
+	erasures  int
+	entries   []log.Entry
+	listed    []tier.Object // in its stored lists
+	ownSlices bool
 }
 
 type shardState struct {
@@ -89,9 +97,42 @@ type shardState struct {
 	state State
 }
 
-func (v *verifier) verifyChain(chain string, objects listing) error {
-	v.Chains++
-	v.needs, v.erasures = map[shardState]ShardPoint{}, 0
+// verifyShared reads the shared copies of slices. It must follow the listings of the chains that name them.
+func (v *verifier) verifyShared(chains []string) (err error) {
+	if slices.Contains(chains, "") { // The location is one chain.
+		return nil
+	}
+	if v.shared, err = listCopies(v.ctx, v.store, ""); err != nil {
+		return err
+	}
+	var entries []blob.Entry
+	for key, bytes := range v.shared {
+		entries, v.total = append(entries, blob.Entry{Name: key[len(slicesDir):], Bytes: bytes}), v.total+bytes
+	}
+	return v.verifyObjects("", listing{slicesDir: entries})
+}
+
+// verifyListed checks that the copies exist that a chain with points names as stored.
+func (v *verifier) verifyListed(chain string) (err error) {
+	dir, copies := "", v.shared
+	switch {
+	case len(v.needs) == 0 || len(v.listed) == 0:
+		return nil
+	case v.ownSlices:
+		dir = chain
+		copies, err = listCopies(v.ctx, v.store, dir)
+	case chain == "":
+		return errors.New("the chain shares its slices with others; name the directory above it")
+	}
+	for i := range v.listed {
+		if o := &v.listed[i]; !copies.has(o) {
+			v.Problems = append(v.Problems, missingCopy(dir, o.Key()).Error())
+		}
+	}
+	return err
+}
+
+func (v *verifier) verifyObjects(chain string, objects listing) error {
 	var keys []string
 	var sizes []int64
 	for _, dir := range slices.Sorted(maps.Keys(objects)) {
@@ -102,7 +143,7 @@ func (v *verifier) verifyChain(chain string, objects listing) error {
 			}
 		}
 	}
-	err := downloadAll(v.ctx, v.store, chain, keys, func(i int, body []byte, err error) error {
+	return downloadAll(v.ctx, v.store, chain, keys, func(i int, body []byte, err error) error {
 		if err == nil {
 			err = v.verifyObject(chain, keys[i], body)
 		}
@@ -111,10 +152,15 @@ func (v *verifier) verifyChain(chain string, objects listing) error {
 		v.progress(v.Bytes, v.total)
 		return v.note(err)
 	})
-	if err != nil {
+}
+
+func (v *verifier) verifyChain(chain string, objects listing) error {
+	v.Chains++
+	v.needs, v.erasures, v.listed = map[shardState]ShardPoint{}, 0, nil
+	if err := v.verifyObjects(chain, objects); err != nil {
 		return err
 	}
-	if err := v.verifyHead(chain, len(objects[pointsDir]) > 0); err != nil {
+	if err := cmp.Or(v.verifyListed(chain), v.verifyHead(chain, len(objects[pointsDir]) > 0)); err != nil {
 		return err
 	}
 	for need, at := range v.needs {
@@ -154,6 +200,11 @@ func (v *verifier) verifyObject(chain, key string, body []byte) (err error) {
 			return &damageError{chain + key, "is malformed: " + err.Error()}
 		}
 	}
+	if strings.HasSuffix(key, storedSuffix) {
+		listed, err := parseList(chain+key, body)
+		v.listed = append(v.listed, listed...)
+		return err
+	}
 	if !strings.HasPrefix(key, pointsDir) {
 		return nil
 	}
@@ -162,7 +213,7 @@ func (v *verifier) verifyObject(chain, key string, body []byte) (err error) {
 		return err
 	}
 	v.Points++
-	v.erasures = max(v.erasures, p.ErasureObjects)
+	v.erasures, v.ownSlices = max(v.erasures, p.ErasureObjects), p.OwnSlices
 	for shard, at := range p.Shards {
 		if need := (shardState{record.Shard(shard), at.State}); at.Index >= v.needs[need].Index {
 			v.needs[need] = at

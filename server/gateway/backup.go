@@ -37,7 +37,7 @@ func (s *Server) backup(r *httpserver.Request) error {
 	r.HTTP.SetContentType("application/x-tar")
 	r.HTTP.Response.Header.Set("Cache-Control", "no-store")
 	r.HTTP.Response.Header.Set("Content-Disposition", `attachment; filename="stela-backup.tar"`)
-	r.HTTP.Response.Header.Set("Estimated-Length", strconv.FormatInt(s.config.Backup.Bytes(), 10))
+	r.HTTP.Response.Header.Set("Estimated-Length", strconv.FormatInt(s.config.Backup.ArchiveBytes(), 10))
 	if r.HTTP.IsHead() {
 		return nil
 	}

@@ -103,6 +103,16 @@ func Repair(config Config) (*Report, error) {
 	return &r.Report, r.fence()
 }
 
+// SetTier replaces the ID of the cluster's tier.
+func (r *repair) SetTier(id string) error {
+	if id == r.view.TierID() {
+		return nil
+	}
+	return r.update(func(batch *index.Batch) error {
+		return r.metadata.Replay(meta.TierRecord(id), rowWriter(batch, record.Metadata))
+	})
+}
+
 // rowWriter returns a function that writes a row, or deletes it if the value is nil.
 func rowWriter(batch *index.Batch, shard record.Shard) func(key, value []byte) {
 	return func(key, value []byte) {

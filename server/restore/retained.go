@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/layout"
@@ -31,10 +32,17 @@ func (r Ranges) add(added Range) Ranges {
 	return slices.Replace(r, from, to, added)
 }
 
-// RetainedOffsets returns the offsets that the entries hold, for each partition that occurs in them.
+// RetainedOffsets returns the offsets that the entries and the slices hold, for each partition that occurs in them.
 func (s Shard) RetainedOffsets(entries Entries) (map[record.Partition]Ranges, error) {
 	retained := map[record.Partition]Ranges{}
-	err := s.eachApplied(entries, func(_ *replication.Committed, footer record.Footer) error {
+	err := layout.EachSlice(s.Index, s.ID, []byte{kinds.RowSlice}, func(cold *layout.Slice) error {
+		retained[cold.Partition] = retained[cold.Partition].add(Range{cold.First, cold.Last})
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("shard %d: %w", s.ID, err)
+	}
+	err = s.eachApplied(entries, func(_ *replication.Committed, footer record.Footer) error {
 		if r, ok := layout.FindRewrite(footer); ok {
 			retained[r.Partition] = retained[r.Partition].add(Range{r.First, r.Last})
 			return nil

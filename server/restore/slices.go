@@ -1,11 +1,14 @@
 package restore
 
 import (
+	"bytes"
 	"errors"
+	"io"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/layout"
 )
@@ -55,4 +58,21 @@ func (r *restorer) coldEvents(group []layout.Slice) error {
 		}
 	}
 	return nil
+}
+
+// EachSliceIn visits the slices in a snapshot of a shard.
+func EachSliceIn(shard record.Shard, state io.Reader, visit func(*layout.Slice)) error {
+	if _, err := io.ReadFull(state, make([]byte, 1)); err != nil { // the format
+		return err
+	}
+	return index.ScanExport(shard, state, func(key, value []byte) error {
+		if !bytes.HasPrefix(key, []byte{kinds.RowSlice}) {
+			return nil
+		}
+		s, err := layout.ParseSlice(value)
+		if err == nil {
+			visit(&s)
+		}
+		return err
+	})
 }

@@ -254,7 +254,10 @@ func (t *Tier) AwaitCommands(ctx context.Context, shard record.Shard, s *layout.
 			return footer, nil
 		}
 		if ctx.Err() != nil || sleep.For(t.ctx, roundInterval) != nil {
-			return footer, fmt.Errorf("the versions of cold events are in the tier, which must be readable: %s", err.Error())
+			if !IsLost(err) { // The error of a shared disk must not pass for damage to the node's own.
+				err = errors.New(err.Error())
+			}
+			return footer, fmt.Errorf("the versions of cold events are in the tier, which must be readable: %w", err)
 		}
 	}
 }
