@@ -8,10 +8,14 @@ import (
 	iofs "io/fs"
 	"log/slog"
 
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/recovery"
+	"github.com/stela-db/stela/server/tier"
 )
 
 // maxTruncations bounds how often the log is truncated: each time, damage was found before the last place.
@@ -32,6 +36,7 @@ type RecoverConfig struct {
 	Data    string       // a stopped node's data directory
 	Storage log.FS       // default: the operating system's
 	Logger  *slog.Logger // default: none
+	Tier    Tier         // the node's, if it has cold records; Recover only reads it
 	// Accept changes the directory. Without it, Recover only reports what it would do.
 	Accept bool
 	// Progress, if set, is told how many bytes of the log have been checked for damage. It is a
@@ -90,13 +95,20 @@ type recoveringNode struct {
 }
 
 func (r *recoveringNode) run() (*Recovery, error) {
+	cold, err := r.config.Tier.settings()
+	if err != nil {
+		return nil, err
+	}
 	config := r.logConfig()
 	config.AcceptLoss = true
 	l, cuts, err := r.openLog(config)
 	if err != nil {
 		return nil, err
 	}
-	b, err := r.openBroker(l, broker.Settings{})
+	b, err := r.openBroker(l, broker.Settings{Tier: cold})
+	if err == nil {
+		err = r.checkTier(cold.Store)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -112,6 +124,25 @@ func (r *recoveringNode) run() (*Recovery, error) {
 		Node: r.identity.Node, Recovery: *found, Damaged: damaged,
 		Records: report.Records, Transactions: report.Transactions, UnknownPartitions: report.UnknownPartitions,
 	}, nil
+}
+
+// checkTier rejects a wrong tier before the directory is marked as recovering. Without an index, the
+// recovery does so later.
+func (r *recoveringNode) checkTier(store blob.Store) error {
+	metadata := meta.New(meta.Config{})
+	rows, _ := r.index.Scan(record.Metadata, nil) // The recovery deals with a damaged index.
+	for key, value := range rows {
+		_ = metadata.Load(key, value)
+	}
+	if id := metadata.View().TierID(); store != nil && id != "" {
+		return tier.CheckOwner(context.Background(), store, id)
+	}
+	for topic := range metadata.View().Topics() {
+		if store == nil && topic.Options.Tiered {
+			return tier.ErrNeeded
+		}
+	}
+	return nil
 }
 
 // openLog opens a log. It truncates it before what is damaged or missing, and returns what that was.

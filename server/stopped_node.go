@@ -23,6 +23,7 @@ type stoppedNode struct {
 	logger   *slog.Logger
 	pool     *frame.Pool
 	cluster  string         // its ID, once the broker is open
+	index    *index.Index   // likewise
 	closers  []func() error // in the order of opening
 	fatal    chan error     // of capacity 1: the first failure that no call returned
 }
@@ -59,7 +60,7 @@ func (n *stoppedNode) openBroker(l *log.Log, settings broker.Settings) (*broker.
 	if err != nil {
 		return nil, err
 	}
-	n.closers = append(n.closers, x.Close)
+	n.index, n.closers = x, append(n.closers, x.Close)
 	node, err := replication.New(replication.Config{Identity: *n.identity, FS: n.fs, Dir: n.dir, Log: l, Pool: n.pool, Logger: n.logger, Fatal: n.fail})
 	if err != nil {
 		return nil, err

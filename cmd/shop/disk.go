@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"encoding/base64"
+	"errors"
 	"fmt"
 	"maps"
 	"os"
@@ -13,6 +14,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/offline"
+	"github.com/stela-db/stela/server/tier"
 )
 
 // maxBatchBytes bounds the decompressed size of a batch.
@@ -28,11 +30,14 @@ type disk struct {
 	remove func()
 }
 
-func openDisk(folder string) (*disk, error) {
-	if info, err := os.Stat(folder); err != nil || !info.IsDir() {
-		return nil, command.WithHint(fmt.Errorf("%s is not a directory", folder), "name a node's data directory with --from-disk, such as ./stela-data")
+func openDisk(files offline.Config) (*disk, error) {
+	if info, err := os.Stat(files.Dir); err != nil || !info.IsDir() {
+		return nil, command.WithHint(fmt.Errorf("%s is not a directory", files.Dir), "name a node's data directory with --from-disk, such as ./stela-data")
 	}
-	reader, err := offline.Open(offline.Config{Dir: folder})
+	reader, err := offline.Open(files)
+	if errors.Is(err, tier.ErrNeeded) {
+		return nil, err
+	}
 	if err != nil {
 		return nil, command.WithHint(err, "name the data directory of a node that is not running")
 	}

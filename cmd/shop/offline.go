@@ -8,6 +8,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/backups"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/server/backup"
+	"github.com/stela-db/stela/server/offline"
 )
 
 const fromBackupHelp = `--from-backup restores the newest point of a backup, or the last one at or before
@@ -17,12 +18,13 @@ const fromBackupHelp = `--from-backup restores the newest point of a backup, or 
 
 // offlineFlags name a log that is read without a cluster.
 type offlineFlags struct {
-	fromDisk, fromBackup, at string
+	fromDisk, fromBackup, at, tier string
 }
 
 func (o *offlineFlags) declare(cmd *cobra.Command) {
 	flags := cmd.Flags()
 	flags.StringVar(&o.fromDisk, "from-disk", "", "data `directory` of a node that is not running")
+	flags.StringVar(&o.tier, "tier", "", "with --from-disk, the `location` of the node's tier")
 	flags.StringVar(&o.fromBackup, "from-backup", "", "`location` of a backup")
 	flags.StringVar(&o.at, "at", "", "with --from-backup, use the last point at or before this `time`: "+command.TimeHelp)
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
@@ -34,6 +36,8 @@ func (o *offlineFlags) declare(cmd *cobra.Command) {
 		switch {
 		case o.fromDisk != "" && o.fromBackup != "":
 			return command.Usagef("--from-disk and --from-backup both name the log; give one of them")
+		case o.tier != "" && o.fromDisk == "":
+			return command.Usagef("--tier goes with --from-disk; a cluster and a backup find their cold records without it")
 		case o.at != "" && o.fromBackup == "":
 			return command.Usagef("--at chooses a point of a backup; name the backup with --from-backup")
 		}
@@ -46,14 +50,18 @@ func (o *offlineFlags) isOffline() bool { return o.fromDisk != "" || o.fromBacku
 // openOffline opens the directory, or restores the backup into a temporary one. The caller closes the result.
 func (o *offlineFlags) openOffline(ctx context.Context, t terminal) (*disk, error) {
 	if o.fromBackup == "" {
-		return openDisk(o.fromDisk)
+		cold, err := backups.OpenTier(o.tier, t.Getenv)
+		if err != nil {
+			return nil, err
+		}
+		return openDisk(offline.Config{Dir: o.fromDisk, Tier: cold.Store})
 	}
 	request := backups.Request{Location: o.fromBackup, At: o.at, Getenv: t.Getenv, Progress: t.Err}
-	dir, point, remove, err := request.RestoreScratch(ctx, "")
+	files, point, remove, err := request.RestoreScratch(ctx, "")
 	if err != nil {
 		return nil, err
 	}
-	d, err := openDisk(dir)
+	d, err := openDisk(files)
 	if err != nil {
 		remove()
 		return nil, err

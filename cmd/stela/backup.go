@@ -76,7 +76,7 @@ func (g *globalFlags) createBackup(ctx context.Context, location string) error {
 		Cluster string `json:"cluster"`
 		Point   string `json:"point"`
 		Bytes   int64  `json:"bytes"`
-	}{chain, point.Cluster, backup.FormatTime(point.Time), point.Bytes}
+	}{chain, point.Cluster, backup.FormatTime(point.Time), point.Bytes + point.SliceBytes}
 	t := &command.Table{}
 	t.Add("chain", result.Chain)
 	t.Add("cluster", result.Cluster)

@@ -90,5 +90,5 @@ func (v *backupVerify) run(ctx context.Context, location string) error {
 	if err := v.print(result, t); err != nil || len(result.Problems) == 0 {
 		return err
 	}
-	return command.WithHint(backup.ErrDamaged, "put the objects back, or delete their chain so that the nodes start a new one")
+	return command.WithHint(backup.ErrDamaged, "put the objects back, or delete their chain so that the nodes start a new one; in slices/, delete only the damaged objects")
 }

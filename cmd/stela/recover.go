@@ -7,12 +7,14 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/stela-db/stela/cmd/internal/backups"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/server"
 )
 
 type recoverReport struct {
 	Data     string          `json:"data"`
+	Tier     string          `json:"tier,omitempty"`
 	Node     int32           `json:"node"`
 	Cluster  bool            `json:"cluster"`
 	Missing  []string        `json:"missing"`
@@ -33,7 +35,7 @@ type recoverRecord struct {
 }
 
 func newRecover(g *globalFlags) *cobra.Command {
-	var data string
+	var data, location string
 	var accept bool
 	cmd := &cobra.Command{
 		Use:   "recover",
@@ -58,14 +60,19 @@ the space.`,
 		Example: `  stela recover --data /var/lib/stela
   stela recover --data /var/lib/stela --accept-loss`,
 		Args: cobra.NoArgs,
-		RunE: func(*cobra.Command, []string) error { return g.recoverFolder(data, accept) },
+		RunE: func(*cobra.Command, []string) error { return g.recoverFolder(data, location, accept) },
 	}
 	cmd.Flags().StringVar(&data, "data", server.DefaultData, "the stopped node's data `directory`")
+	cmd.Flags().StringVar(&location, "tier", "", "the `location` of the node's tier, if it has one; slices that are missing there count as lost")
 	cmd.Flags().BoolVar(&accept, "accept-loss", false, "accept the missing data as lost, and update the data directory")
 	return cmd
 }
 
-func (g *globalFlags) recoverFolder(data string, accept bool) error {
+func (g *globalFlags) recoverFolder(data, location string, accept bool) error {
+	cold, err := backups.OpenTier(location, g.Getenv)
+	if err != nil {
+		return err
+	}
 	logger, err := command.NewLogger(g.Err, "warn", "text")
 	if err != nil {
 		return err
@@ -78,11 +85,12 @@ func (g *globalFlags) recoverFolder(data string, accept bool) error {
 			fmt.Fprintf(g.Err, "checking the log: %d of %d MiB\n", done>>20, total>>20)
 		}
 	}
-	found, err := server.Recover(server.RecoverConfig{Data: data, Logger: logger, Accept: accept, Progress: &progress})
+	found, err := server.Recover(server.RecoverConfig{Data: data, Tier: cold, Logger: logger, Accept: accept, Progress: &progress})
 	if err != nil {
 		return explainServe(err)
 	}
 	report := newRecoverReport(data, found, accept)
+	report.Tier = location
 	return g.print(report, report.tables()...)
 }
 
@@ -114,6 +122,9 @@ func (r *recoverReport) tables() []*command.Table {
 	if r.UnknownPartitions > 0 {
 		head.Add("newest topics", fmt.Sprintf("the records of %d partitions are lost, because the metadata ends before their creation", r.UnknownPartitions))
 	}
+	if r.Tier != "" && r.Accepted {
+		head.Add("tier", "deletions and erasures wait until you delete marks/ there; do so once no other copy of the cluster needs the tier")
+	}
 	head.Add("next", r.next())
 	tables := []*command.Table{head}
 	if len(r.Lost) > 0 {
@@ -137,12 +148,14 @@ func (r *recoverReport) missing() string {
 }
 
 func (r *recoverReport) next() string {
-	complete := !r.Accepted && !r.Cluster && len(r.Missing)+len(r.Transactions)+r.UnknownPartitions == 0
+	complete := !r.Accepted && !r.Cluster && len(r.Missing)+len(r.Lost)+len(r.Transactions)+r.UnknownPartitions == 0
 	switch {
 	case complete && len(r.Damaged) > 0:
 		return "restore the damaged files from a backup, or start the node: it serves all records but the damaged ones"
 	case complete:
 		return "start the node: nothing is missing"
+	case !r.Accepted && r.Tier != "":
+		return "nothing was changed; 'stela tier verify' repairs slices from a backup, and this command with --accept-loss accepts the loss"
 	case !r.Accepted:
 		return fmt.Sprintf("nothing was changed; 'stela recover --data %s --accept-loss' accepts the loss", r.Data)
 	case r.Cluster:

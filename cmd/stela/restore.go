@@ -25,6 +25,7 @@ type restoreReport struct {
 	Topics        int    `json:"topics"`
 	Partitions    int    `json:"partitions"`
 	Bytes         int64  `json:"bytes"`
+	ColdBytes     int64  `json:"coldBytes,omitempty"`
 	LaterErasures int    `json:"laterErasures"`
 }
 
@@ -41,7 +42,8 @@ restore is interrupted, the same command continues it.
 
 The directory becomes the only node of a new cluster, which other nodes join with
 empty directories. Retention is paused, so that old records do not expire before
-you have seen them.
+you have seen them. The cold records of tiered topics go to --tier, which must be
+empty; the old cluster's tier is not needed.
 
 ` + backups.LocationHelp,
 		Example: `  stela restore --from s3://backups/stela --data /var/lib/stela
@@ -64,12 +66,16 @@ you have seen them.
 	flags.StringVar(&request.Location, "from", "", "the backup's `location`")
 	flags.StringVar(&request.At, "at", "", "restore the last point at or before this `time`: "+command.TimeHelp)
 	flags.StringVar(&config.Data, "data", "", "the data `directory`, which must be empty or new")
+	flags.StringVar(&config.Tier.Location, "tier", "", "an empty `location` for the new cluster's tier")
 	flags.Int32Var(&config.Node, "node", server.DefaultNode, "the number of the node that will use the directory")
 	return cmd
 }
 
 func (g *globalFlags) restore(ctx context.Context, request backups.Request, config server.RestoreConfig) (err error) {
 	if config.Logger, err = command.NewLogger(g.Err, "warn", "text"); err != nil {
+		return err
+	}
+	if config.Tier, err = backups.OpenTier(config.Tier.Location, g.Getenv); err != nil {
 		return err
 	}
 	if _, isSet := g.Getenv("GOGC"); !isSet {
@@ -82,14 +88,20 @@ func (g *globalFlags) restore(ctx context.Context, request backups.Request, conf
 	r := restoreReport{
 		Point: backup.FormatTime(from.Time), Cluster: from.Cluster, Data: config.Data, Node: config.Node,
 		Topics: restored.Topics, Partitions: restored.Partitions, Bytes: from.Size(), LaterErasures: restored.LaterErasures,
+		ColdBytes: restored.ColdBytes,
 	}
 	t := &command.Table{}
 	t.Add("point", r.Point)
 	t.Add("of cluster", r.Cluster)
 	t.Add("topics", r.Topics)
 	t.Add("size", backups.Bytes(r.Bytes))
+	withTier := ""
+	if config.Tier.Store != nil {
+		withTier = " --tier " + config.Tier.Location
+		t.Add("in the tier", backups.Bytes(r.ColdBytes))
+	}
 	t.Add("later erasures", r.LaterErasures)
-	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s, with your usual flags for TLS and logins", r.Node, r.Data))
+	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, r.Data, withTier))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	return g.print(r, t)
 }

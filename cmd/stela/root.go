@@ -102,7 +102,8 @@ credentials of a cluster under a name.`,
 	}
 	root.AddCommand(
 		newServe(g), newCluster(g), newBench(g), newDemo(g), newDemoRole(g), newTopic(g), newProduce(g), newConsume(g), newGroup(g), newQueue(g),
-		newStream(g), newReplay(g), newDump(g), newRecover(g), newBackup(g), newRestore(g), newCert(g), newUser(g), newACL(g), newQuota(g), newGenerate(g), newKafkaScripts(g), newVersion(g),
+		newStream(g), newReplay(g), newDump(g), newRecover(g), newBackup(g), newRestore(g), newTier(g),
+		newCert(g), newUser(g), newACL(g), newQuota(g), newGenerate(g), newKafkaScripts(g), newVersion(g),
 	)
 	root.AddCommand(newContext(g), newDebug(g))
 	// These names mean something else to 'serve' and 'cluster up'. A stray host would make a deny rule match nothing,
@@ -112,7 +113,7 @@ credentials of a cluster under a name.`,
 	command.KeepOnCommandLine(root, "queue create --from", "queue alter --from", "queue alter --topic", "queue reset --to")
 	command.KeepOnCommandLine(root, "topic restore --from", "topic restore --at", "topic restore --as", "topic restore --append", "topic restore --partitions")
 	command.KeepOnCommandLine(root, "topic import --append", "topic import --partial", "topic import --partitions", "topic export --no-wait")
-	command.KeepOnCommandLine(root, "restore --from", "restore --at", "backup verify --at")
+	command.KeepOnCommandLine(root, "restore --from", "restore --at", "backup verify --at", "tier verify --repair-from")
 	command.KeepOnCommandLine(root, "cluster config get --node", "cluster config set --node", "cluster config unset --node")
 	// What is deleted or saved for good must be visible in the command.
 	command.KeepOnCommandLine(root, "topic trim --before", "topic trim --partition", "topic trim --yes", "context add --save-password", "context set --save-password")

@@ -68,12 +68,12 @@ func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error
 	if err != nil {
 		return err
 	}
-	dir, _, remove, err := c.from.Of(point).RestoreScratch(ctx, c.scratch)
+	files, _, remove, err := c.from.Of(point).RestoreScratch(ctx, c.scratch)
 	if err != nil {
 		return err
 	}
 	defer remove()
-	restored, err := offline.Open(offline.Config{Dir: dir})
+	restored, err := offline.Open(files)
 	if err != nil {
 		return err
 	}

@@ -47,6 +47,7 @@ var layers = map[string][]string{
 	"server/admin":        {"log/record", "replication/transport", "server/apierr", "server/broker", "server/group", "server/membership", "server/meta", "server/rpc", "server/transaction"},
 	"server/backup":       {"log", "log/index", "log/record", "replication", "server/cleaner", "server/layout", "server/meta", "server/restore", "server/rpc", "server/streams", "server/tier"},
 	"server/membership":   {"log/record", "replication", "server/apierr", "server/controller", "server/meta"},
+	"server/offline":      {"log", "log/index", "log/record", "replication", "server/broker", "server/browse", "server/layout", "server/meta", "server/subscription", "server/tier"},
 	"server/console":      {},
 	"server/delivery":     {"log/record", "server/meta", "server/rows"},
 	"server/queue":        {"log/record", "server/access", "server/apierr", "server/broker", "server/delivery", "server/group", "server/meta", "server/rpc", "server/subscription"},
@@ -74,7 +75,7 @@ var layers = map[string][]string{
 	"server/gateway": {
 		"log/record", "server/apierr", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group",
 		"server/erasure", "server/streams", "server/subscription", "server/tags", "server/admin", "server/browse", "server/delivery", "server/queue",
-		"server/backup", "server/membership",
+		"server/backup", "server/membership", "server/tier",
 	},
 	"server": {
 		"log", "log/index", "log/record", "replication",
@@ -87,7 +88,7 @@ var layers = map[string][]string{
 	"bench":                        {"client"},
 	"bench/matrix":                 {"bench", "services"},
 	"bench/peers":                  {},
-	"cmd":                          {"server", "server/access", "client", "services", "bench", "bench/matrix", "log", "log/record", "log/segment", "log/index", "server/recovery", "server/backup", "server/apierr", "server/streams"},
+	"cmd":                          {"server", "server/access", "client", "services", "bench", "bench/matrix", "log", "log/record", "log/segment", "log/index", "server/recovery", "server/backup", "server/offline", "server/apierr", "server/streams", "server/tier"},
 	"internal":                     {},
 	"internal/recordline":          {"log/record"},
 	"internal/testkit/directdisk":  {"log"},

@@ -265,3 +265,31 @@ func TestSlicesNeedAnUnusedTierAndResume(t *testing.T) {
 		c.wantServed(disk, cold, "secret kept", 3)
 	})
 }
+
+func TestSlicesOfASnapshotAreAwaited(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, cold := startTiered(t, 1)
+		c.check(cold.Delete(t.Context(), c.holding(&cold.brokenStore, "", "log line")[0]))
+		_, _, err := backup.StoreArchive(t.Context(), c.store, strings.NewReader(c.get("/v1/backup")), func(int64) {})
+		if !strings.Contains(fmt.Sprint(err), "lacks offsets 0 to 0 of topic logs") {
+			t.Errorf("with a lost slice: %v", err)
+		}
+		c.trim("logs", 1)
+		c.check(c.restoreInto(vfs.NewMem(), newColdStore(t).settings(), c.createBackup(), time.Time{}))
+	})
+}
+
+func TestRestoreWithoutSlicesLeavesTheOriginalsTier(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		original, cold := newColdStore(t), newColdStore(t)
+		c := start(t, 1, original.use)
+		time.Sleep(lossLimit)
+		c.createTopic("logs", "remote.storage.enable=true", "local.retention.ms=0")
+		time.Sleep(lossLimit)
+		c.restore(time.Time{}, cold.use).produceLines(1)
+		old, now := c.holding(&original.brokenStore, "owners/", ""), c.holding(&cold.brokenStore, "owners/", "")
+		if len(old) != 1 || slices.Equal(old, now) || len(c.holding(&cold.brokenStore, "", "log line")) != 1 {
+			t.Errorf("the owners are %v and %v", old, now)
+		}
+	})
+}

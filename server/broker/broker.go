@@ -57,6 +57,7 @@ type Broker struct {
 	controller    *controller.Controller
 	cleaner       *cleaner.Cleaner
 	acceptsLoss   bool        // Recover restores what is there, and finds out what is missing
+	salvages      bool        // Recover has yet to drop the slices that the tier has lost.
 	serving       bool        // Start was called, and not Recover or Replay
 	started       atomic.Bool // Start has returned
 	tier          *tier.Tier

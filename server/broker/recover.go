@@ -1,6 +1,7 @@
 package broker
 
 import (
+	"context"
 	"fmt"
 	"slices"
 
@@ -17,17 +18,25 @@ type LostRange = recovery.LostRange
 // replication.Node.Recover describes, and reports it. cuts describes what the caller has removed
 // from a damaged log in order to open it. Only Close may be called afterwards.
 func Recover(b *Broker, cuts []string) (*replication.Recovery, *recovery.Report, error) {
-	b.acceptsLoss = true
+	b.acceptsLoss, b.salvages = true, true
 	var report *recovery.Report
 	found, err := b.config.Replication.Recover(b.newStateMachine, func(found *replication.Recovery, entries func(record.Shard) restore.Entries) error {
 		found.Lost = slices.Concat(cuts, found.Lost)
+		tierID, err := b.tier.Owner(context.Background())
+		if err != nil {
+			return err
+		}
+		lostSlices, err := b.tier.FindLost(context.Background())
+		if b.salvages = false; err != nil {
+			return err
+		}
 		nodes, err := b.config.Replication.ResetRegistry(b.View().Registry(), !found.Cluster)
 		if err != nil {
 			return err
 		}
 		cluster, _ := b.config.Replication.Cluster()
 		report, err = recovery.Repair(recovery.Config{
-			Registry: nodes, Cluster: cluster,
+			Registry: nodes, Cluster: cluster, TierID: tierID, LostSlices: lostSlices,
 			Index: b.config.Index, DataShards: len(b.dataShards()), Entries: entries,
 			CoordinatorShard: func(name string) record.Shard { return b.groupShard(name).id },
 			Intact:           !found.Cluster && len(found.Lost) == 0,

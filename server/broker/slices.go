@@ -110,6 +110,9 @@ func (m *shardStateMachine) forgetSlices(p *partitionState, before record.Offset
 // starting gives up, because nobody can ask it what it is waiting for.
 func (s *shard) sliceCommands(slice *layout.Slice) (record.Footer, error) {
 	ctx := context.Background()
+	if s.broker.salvages {
+		return s.broker.tier.SalvageCommands(ctx, &tier.Object{Shard: s.id, Slice: *slice})
+	}
 	if !s.broker.started.Load() {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, removalTimeout)

@@ -32,6 +32,9 @@ const selfRoute = "/v1/access/self"
 // users' credentials, least of all a read-only one.
 const backupRoute = "/v1/backup"
 
+// tierRoute is left out because it downloads the whole tier.
+const tierRoute = "/v1/tier/verification"
+
 //go:embed assets
 var assets embed.FS
 
@@ -51,7 +54,7 @@ func (c *Console) Mount(server *httpserver.Server, registered *metrics.Gateway) 
 		server.Handle(httpserver.Route{Method: method, Path: path, Handler: handler, Metrics: own})
 	}
 	for _, route := range server.Routes() {
-		if route.Handler == nil || !strings.HasPrefix(route.Path, "/v1/") || route.Path == backupRoute {
+		if route.Handler == nil || !strings.HasPrefix(route.Path, "/v1/") || route.Path == backupRoute || route.Path == tierRoute {
 			continue
 		}
 		if route.Path == selfRoute {

@@ -243,8 +243,9 @@ var routeAccesses = map[string]routeAccess{
 	"POST /v1/topics/{topic}/queues/{group}/receive":     {target: "/v1/topics/public/queues/q/receive", body: "{}", group: "q", operation: kadm.OpRead},
 	"POST /v1/topics/{topic}/queues/{group}/acknowledge": {target: "/v1/topics/public/queues/q/acknowledge", body: someReceipt, group: "q", operation: kadm.OpRead, status: 400},
 
-	"GET /v1/backup":        {operation: kadm.OpAlter},
-	"GET /v1/cluster/nodes": {operation: kadm.OpDescribe},
+	"GET /v1/tier/verification": {operation: kadm.OpAlter},
+	"GET /v1/backup":            {operation: kadm.OpAlter},
+	"GET /v1/cluster/nodes":     {operation: kadm.OpDescribe},
 
 	// The only node can be neither removed nor drained.
 	"DELETE /v1/cluster/nodes/{node}":       {target: "/v1/cluster/nodes/1", operation: kadm.OpAlter, status: 409},

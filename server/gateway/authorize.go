@@ -71,6 +71,7 @@ var permissions = map[string]permission{
 	"node_remove":         {operation: access.Alter, resource: theCluster},
 	"node_drain":          {operation: access.Alter, resource: theCluster},
 	"node_resume":         {operation: access.Alter, resource: theCluster},
+	"tier_verify":         {operation: access.Alter, resource: theCluster},
 	"backup":              {operation: access.Alter, resource: theCluster},
 	"access_self":         {},
 	"access_rules":        {operation: access.Describe, resource: theCluster},

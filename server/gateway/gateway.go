@@ -151,6 +151,7 @@ type Server struct {
 	counted        *metrics.Gateway
 	unrouted       *metrics.Counter
 	backups        atomic.Int32 // that are being sent
+	verifications  atomic.Int32 // of the tier, that are running
 	throttled      *metrics.Counter
 
 	loginFailureLogged atomic.Int64 // when, in nanoseconds of Unix time

@@ -71,6 +71,7 @@ func (s *Server) addRoutes() {
 	serve("PUT", node+"/drain", "node_drain", s.changeNode((*membership.Service).Drain))
 	serve("DELETE", node+"/drain", "node_resume", s.changeNode((*membership.Service).Resume))
 	serve("GET", "/v1/backup", "backup", s.backup)
+	serve("GET", "/v1/tier/verification", "tier_verify", s.verifyTier)
 	serve("GET", "/v1/access/self", "access_self", s.self)
 	serve("GET", "/v1/access/rules", "access_rules", s.throttle(access.RequestPercentage, s.rules))
 	serve("GET", "/v1/access/explanation", "access_explanation", s.explain)

@@ -16,6 +16,7 @@ type Usage struct {
 	SkipProducerIDs int64              // how many more ids to leave unused
 	Dropped         []record.Partition // whose topics were deleted
 	Converted       []record.Partition // whose topics became event stores
+	Tiered          []record.Partition // that have had slices
 
 	Registry *registry.Registry // replaces the registry of nodes, unless it is nil
 	Restore  *Restore           // is recorded and pauses retention, unless it is nil
@@ -40,6 +41,9 @@ func (m *StateMachine) Reconcile(used Usage, changed func(key, value []byte)) er
 			}
 		}
 	}
+	if err := m.repeatTiering(used.Tiered, changed); err != nil {
+		return err
+	}
 	if used.Registry != nil {
 		if err := m.Replay(registryRecord(used.Registry), changed); err != nil {
 			return err
@@ -60,6 +64,19 @@ func (m *StateMachine) Reconcile(used Usage, changed func(key, value []byte)) er
 	changed([]byte{rowCounters}, next.appendCounters(nil))
 	m.view = &next
 	return nil
+}
+
+// repeatTiering makes the topics of partitions tiered again, or erasures would not delete their old slices.
+func (m *StateMachine) repeatTiering(partitions []record.Partition, changed func(key, value []byte)) (err error) {
+	for _, partition := range partitions {
+		if topic, _ := m.view.Partition(partition); err == nil && topic != nil && !isTiered(topic.Configs) {
+			configs := map[string]string{}
+			maps.Copy(configs, topic.Configs)
+			configs[KeyRemoteStorage], configs[KeyCleanupPolicy] = "true", policyDelete
+			err = m.Replay(topic.Marks.append(appendConfigs(append([]byte{recordConfigs}, topic.ID[:]...), configs)), changed)
+		}
+	}
+	return err
 }
 
 // conversionRecord returns the record that repeats a topic's conversion to an event store. Without

@@ -1,5 +1,5 @@
 // Package offline reads the topics of a stopped node from the segment files in
-// its data directory. It needs no network and changes nothing in the directory.
+// its data directory. It needs a network only for a tier, and changes nothing.
 //
 // It returns stored batches and does not interpret their records. It opens the directory with
 // the node's own code for recovery, state machines and index, on an overlay that keeps
@@ -30,13 +30,16 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/tier"
 )
 
 const (
@@ -53,6 +56,8 @@ type Config struct {
 	FS log.FS
 	// Dir is a node's data directory.
 	Dir string
+	// Tier has the node's cold records. Without it, a read of those fails.
+	Tier blob.Store
 	// Logger gets warnings. Default: nothing is logged.
 	Logger *slog.Logger
 }
@@ -62,6 +67,7 @@ type Reader struct {
 	log     *log.Log
 	index   *index.Index
 	broker  *broker.Broker
+	hasTier bool
 	closers []func() error // in the order of opening
 
 	mu    sync.Mutex // guards fatal
@@ -76,7 +82,7 @@ func Open(config Config) (*Reader, error) {
 	if config.Logger == nil {
 		config.Logger = slog.New(slog.DiscardHandler)
 	}
-	r := &Reader{}
+	r := &Reader{hasTier: config.Tier != nil}
 	if err := r.open(config); err != nil {
 		return nil, errors.Join(fmt.Errorf("read data directory %s: %w", config.Dir, err), r.Close())
 	}
@@ -123,6 +129,7 @@ func (r *Reader) open(config Config) error {
 	r.closers = append(r.closers, node.Close)
 	r.broker, err = broker.New(broker.Config{
 		Node: identity.Node, Replication: node, Log: r.log, Index: r.index, Pool: pool, Logger: config.Logger, Fatal: r.fail,
+		Limits: broker.Settings{Tier: tier.Settings{Store: config.Tier}},
 	})
 	if err != nil {
 		return err
@@ -230,7 +237,7 @@ func (r *Reader) Read(ctx context.Context, offsets OffsetRange, visit func(recor
 			if run.First >= to {
 				return nil
 			}
-			if err := r.visitRun(info.Shard, run, visit); err != nil {
+			if err := r.visitRun(ctx, tier.Request{Shard: info.Shard, Run: &run, From: from, To: to}, visit); err != nil {
 				return fmt.Errorf("topic %s partition %d offset %d: %w", topic, partition, run.First, err)
 			}
 			from = run.Last + 1
@@ -239,12 +246,40 @@ func (r *Reader) Read(ctx context.Context, offsets OffsetRange, visit func(recor
 	return nil
 }
 
-func (r *Reader) visitRun(shard record.Shard, run index.Run, visit func(record.Batch) error) error {
+func (r *Reader) visitCold(ctx context.Context, request tier.Request, visit func(record.Batch) error) error {
+	if !r.hasTier {
+		row, err := layout.ReadPartitionRow(r.index, request.Shard, request.Run.Partition)
+		return cmp.Or(err, fmt.Errorf("offsets %d to %d are not on the disk: %w", row.LogStart, row.ColdEnd-1, tier.ErrNeeded))
+	}
+	for request.From < min(request.To, request.Run.Last+1) {
+		blocks, err := r.broker.Tier().Read(ctx, request)
+		if err != nil {
+			_, wrongLocation := r.broker.Tier().Owner(ctx)
+			return cmp.Or(wrongLocation, err)
+		}
+		err = visitBatches(blocks.Batches, visit)
+		if blocks.Frame.Release(); err != nil {
+			return err
+		}
+		request.From = blocks.Last + 1
+	}
+	return nil
+}
+
+func (r *Reader) visitRun(ctx context.Context, request tier.Request, visit func(record.Batch) error) error {
+	shard, run := request.Shard, request.Run
+	if run.IsCold() {
+		return r.visitCold(ctx, request, visit)
+	}
 	b, pinned, err := r.log.Shard(shard).ReadSequential(run.Index, run.Position, run.Start, run.Bytes)
 	if err != nil {
 		return err
 	}
 	defer pinned.Release()
+	return visitBatches(b, visit)
+}
+
+func visitBatches(b []byte, visit func(record.Batch) error) (err error) {
 	for len(b) > 0 {
 		var batch record.Batch
 		if batch, b, err = record.NextBatch(b); err != nil {

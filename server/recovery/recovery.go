@@ -14,12 +14,14 @@
 package recovery
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
 	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/restore"
 )
@@ -42,6 +44,10 @@ type Config struct {
 	Intact bool
 	// Registry replaces the registry of nodes, unless it is nil.
 	Registry *registry.Registry
+	// TierID identifies the tier, which the metadata may not know yet.
+	TierID string
+	// LostSlices have no usable object in the tier.
+	LostSlices map[record.Shard][]layout.Slice
 }
 
 // A Report lists what Repair found.
@@ -81,7 +87,13 @@ func Repair(config Config) (*Report, error) {
 		return nil, err
 	}
 	r.view = r.metadata.View()
+	if err := r.SetTier(cmp.Or(r.TierID, r.view.TierID())); err != nil {
+		return nil, err
+	}
 	for shard := range r.shards {
+		if err := r.dropLostSlices(shard); err != nil {
+			return nil, fmt.Errorf("shard %d: drop lost slices: %w", shard, err)
+		}
 		if err := r.truncateLost(shard); err != nil {
 			return nil, fmt.Errorf("shard %d: drop lost entries: %w", shard, err)
 		}

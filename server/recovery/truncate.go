@@ -38,6 +38,9 @@ func (r *repair) truncateLost(shard record.Shard) error {
 			if row.Converted {
 				r.used.Converted = append(r.used.Converted, id)
 			}
+			if row.ColdEnd > 0 {
+				r.used.Tiered = append(r.used.Tiered, id)
+			}
 			if r.isUnknown(id) {
 				r.UnknownPartitions++
 			}

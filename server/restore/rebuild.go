@@ -181,6 +181,9 @@ func (r *restorer) rewrite(e *replication.Committed, footer record.Footer, comma
 // events rebuilds the versions and tags in a footer.
 func (r *restorer) events(footer record.Footer) (err error) {
 	for command := range footer.Commands() {
+		if r.mayBeInGap(footer, command) {
+			continue
+		}
 		switch command.Kind {
 		case kinds.CommandVersions:
 			err = r.versions(command.Body)

@@ -35,8 +35,15 @@ func (r Ranges) add(added Range) Ranges {
 // RetainedOffsets returns the offsets that the entries and the slices hold, for each partition that occurs in them.
 func (s Shard) RetainedOffsets(entries Entries) (map[record.Partition]Ranges, error) {
 	retained := map[record.Partition]Ranges{}
+	coldEnds := map[record.Partition]record.Offset{}
+	add := func(partition record.Partition, offsets Range) {
+		if offsets.Last >= coldEnds[partition] { // A rebuild ignores the entries before the last slice.
+			retained[partition] = retained[partition].add(offsets)
+		}
+	}
 	err := layout.EachSlice(s.Index, s.ID, []byte{kinds.RowSlice}, func(cold *layout.Slice) error {
-		retained[cold.Partition] = retained[cold.Partition].add(Range{cold.First, cold.Last})
+		add(cold.Partition, Range{cold.First, cold.Last})
+		coldEnds[cold.Partition] = cold.Last + 1
 		return nil
 	})
 	if err != nil {
@@ -44,12 +51,12 @@ func (s Shard) RetainedOffsets(entries Entries) (map[record.Partition]Ranges, er
 	}
 	err = s.eachApplied(entries, func(_ *replication.Committed, footer record.Footer) error {
 		if r, ok := layout.FindRewrite(footer); ok {
-			retained[r.Partition] = retained[r.Partition].add(Range{r.First, r.Last})
+			add(r.Partition, Range{r.First, r.Last})
 			return nil
 		}
 		for i := range footer.BatchCount() {
 			row := footer.Batch(i)
-			retained[row.Partition] = retained[row.Partition].add(Range{row.BaseOffset, row.NextOffset() - 1})
+			add(row.Partition, Range{row.BaseOffset, row.NextOffset() - 1})
 		}
 		return nil
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/layout"
+	"github.com/stela-db/stela/server/streams"
 )
 
 // parallelSlices is how many slices' commands are downloaded at the same time.
@@ -75,4 +76,17 @@ func EachSliceIn(shard record.Shard, state io.Reader, visit func(*layout.Slice))
 		}
 		return err
 	})
+}
+
+// mayBeInGap reports whether an entry's command describes cold events of a partition that has lost some.
+// Only the slices know which of those still exist.
+func (r *restorer) mayBeInGap(footer record.Footer, command record.Command) bool {
+	partition, ofEvents := streams.PartitionOf(command)
+	p := r.partitions[partition]
+	for i := 0; ofEvents && p != nil && p.row.HasGaps && i < footer.BatchCount(); i++ {
+		if row := footer.Batch(i); row.Partition == partition {
+			return row.BaseOffset < p.row.ColdEnd
+		}
+	}
+	return false
 }

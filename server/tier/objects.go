@@ -75,14 +75,16 @@ func (o *Object) RemovedBy(db *index.Index) (record.Index, error) {
 // Objects returns the slices of the data shards from first through last.
 func Objects(db *index.Index, first, last record.Shard) (all []Object, err error) {
 	for shard := first; err == nil && shard <= last; shard++ {
-		_, err = readComplete(db, shard, func() error {
-			return layout.EachSlice(db, shard, []byte{kinds.RowSlice}, func(s *layout.Slice) error {
-				all = append(all, Object{shard, *s})
-				return nil
-			})
-		})
+		_, err = readComplete(db, shard, func() error { return appendObjects(&all, db, shard) })
 	}
 	return all, err
+}
+
+func appendObjects(all *[]Object, db *index.Index, shard record.Shard) error {
+	return layout.EachSlice(db, shard, []byte{kinds.RowSlice}, func(s *layout.Slice) error {
+		*all = append(*all, Object{shard, *s})
+		return nil
+	})
 }
 
 // readComplete fails while a snapshot is replacing a shard's rows. It returns the applied entry after the read.

@@ -243,7 +243,7 @@ func (t *Tier) AppendTimes(ctx context.Context, shard record.Shard, run *index.R
 // until the context ends.
 func (t *Tier) AwaitCommands(ctx context.Context, shard record.Shard, s *layout.Slice) (record.Footer, error) {
 	if t.config.Store == nil {
-		return record.Footer{}, errNoLocation
+		return record.Footer{}, ErrNeeded
 	}
 	for {
 		attempt, cancel := context.WithTimeout(t.ctx, requestTimeout)

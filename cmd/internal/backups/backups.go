@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -18,6 +19,7 @@ import (
 	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
+	"github.com/stela-db/stela/server/offline"
 )
 
 // LocationHelp describes the location of a backup, for help texts.
@@ -94,23 +96,36 @@ func SplitChain(location string) (parent, chain string) {
 	return cmp.Or(parent, "."), chain
 }
 
+// OpenTier returns the tier at a location, which may be "".
+func OpenTier(location string, getenv func(string) (string, bool)) (t server.Tier, err error) {
+	if location != "" {
+		if t.Store, err = Open(location, getenv); err != nil {
+			return t, fmt.Errorf("--tier: %w", err)
+		}
+	}
+	t.Location = location
+	return t, nil
+}
+
 // RestoreScratch restores the point into a new directory below parent, or below the temporary directory
-// if parent is "". The caller removes it with the function.
-func (r Request) RestoreScratch(ctx context.Context, parent string) (dir string, point *backup.Point, remove func(), err error) {
-	if dir, err = os.MkdirTemp(parent, "stela-restore-"); err != nil {
-		return "", nil, nil, fmt.Errorf("create a directory for the restore: %w", err)
+// if parent is "". Cold records stay in the backup. The caller removes the directory with the function.
+func (r Request) RestoreScratch(ctx context.Context, parent string) (restored offline.Config, point *backup.Point, remove func(), err error) {
+	dir, err := os.MkdirTemp(parent, "stela-restore-")
+	if err != nil {
+		return restored, nil, nil, fmt.Errorf("create a directory for the restore: %w", err)
 	}
 	remove = func() {
 		if err := os.RemoveAll(dir); err != nil {
 			fmt.Fprintf(r.Progress, "warning: delete %s by hand: %v\n", dir, err)
 		}
 	}
-	from, _, err := r.Restore(ctx, server.RestoreConfig{Data: dir})
+	data, cold := filepath.Join(dir, "data"), blob.Directory(filepath.Join(dir, "tier"))
+	from, _, err := r.Restore(ctx, server.RestoreConfig{Data: data, Tier: server.Tier{Store: cold}, BorrowSlices: true})
 	if err != nil {
 		remove()
-		return "", nil, nil, err
+		return restored, nil, nil, err
 	}
-	return dir, &from.Point, remove, nil
+	return offline.Config{Dir: data, Tier: from.Lend(cold)}, &from.Point, remove, nil
 }
 
 func (r Request) explain(err error) error {
