@@ -1,6 +1,7 @@
 package delivery
 
 import (
+	"container/heap"
 	"iter"
 
 	"github.com/stela-db/stela/log/record"
@@ -14,6 +15,8 @@ const (
 	// maxUnstoredSkip is how many milliseconds a cursor that has passed other event types waits for an
 	// acknowledgement to store it. A new leader would merely pass them again.
 	maxUnstoredSkip = 1000
+	// maxPassed is how many unreadable spans one Acquire looks past. More are a cold backlog, which waits.
+	maxPassed = 4096
 )
 
 // A Log reads the partition.
@@ -32,6 +35,8 @@ type Stored struct {
 	Batch   record.Batch // nil if nothing can be read at the moment
 	Expired bool         // retention has removed the records before First
 	Aborted bool         // its transaction was aborted, and the queue reads only committed records
+	// LocalStart comes with an error. The records before it are in the tier, so later ones may be readable.
+	LocalStart record.Offset
 }
 
 // A Request asks for records.
@@ -80,6 +85,31 @@ func (st *State) Acquire(log Log, r *Request) (d Delivery, err error) {
 		return d, err
 	}
 	defer func() { st.changed = st.changed || len(st.dirty) > maxDirty }()
+	localStart, err := st.lockReady(log, r, &d)
+	if s := st.top(ready); d.Records == 0 && s != nil && s.first < localStart && localStart <= st.cursor {
+		// An old retry or delayed job must not stop the new jobs while the tier is down.
+		if later := st.lockReadyFrom(localStart, log, r, &d); later != nil || d.More {
+			err = later
+		}
+	}
+	return d, err
+}
+
+// lockReadyFrom is lockReady without the records before an offset.
+func (st *State) lockReadyFrom(offset record.Offset, log Log, r *Request, d *Delivery) (err error) {
+	var passed []*span
+	for s := st.top(ready); s != nil && s.first < offset && len(passed) < maxPassed; s = st.top(ready) {
+		passed = append(passed, heap.Pop(&st.heaps[ready]).(*span))
+	}
+	_, err = st.lockReady(log, r, d)
+	for _, s := range passed {
+		heap.Push(&st.heaps[ready], s)
+	}
+	return err
+}
+
+// lockReady fills an empty delivery. If a read fails, it also returns Stored.LocalStart.
+func (st *State) lockReady(log Log, r *Request, d *Delivery) (localStart record.Offset, err error) {
 	var previous *span
 	for scanned := 0; d.Records < r.MaxRecords && !d.Full; {
 		s, offset, room := st.top(ready), st.cursor, st.room(r)
@@ -98,7 +128,7 @@ func (st *State) Acquire(log Log, r *Request) (d Delivery, err error) {
 		}
 		switch stored, err := log.Read(offset); {
 		case err != nil || stored.Batch == nil && stored.First == offset:
-			return d, err
+			return stored.LocalStart, err
 		case stored.First > offset && s != nil: // Compaction has removed them.
 			s = st.clip(s, offset, stored.First-1)
 			st.countMissing(int64(s.size()), stored.Expired)
@@ -108,18 +138,18 @@ func (st *State) Acquire(log Log, r *Request) (d Delivery, err error) {
 		case s == nil:
 			scanned += len(stored.Batch)
 			if err := st.scan(log, &stored, room); err != nil {
-				return d, err
+				return 0, err
 			}
 		case d.Records >= st.company(s) || r.Continued && st.company(s) == 1:
 			d.Full = true
 		case d.addBatch(stored.Batch, r):
 			log.Keep()
-			previous = st.deliver(s, previous, stored.Batch, r, &d)
+			previous = st.deliver(s, previous, stored.Batch, r, d)
 		default:
-			return d, nil
+			return 0, nil
 		}
 	}
-	return d, nil
+	return 0, nil
 }
 
 // room returns by how many records the cursor may move.

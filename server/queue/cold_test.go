@@ -135,6 +135,21 @@ func TestColdKeysKeepTheirOrder(t *testing.T) {
 	})
 }
 
+func TestColdRetryHoldsUpOnlyItsKey(t *testing.T) {
+	withOutages(t, []string{"share.key.order.enable=true"}, func(f *fixture, tier *testtier.Tier, fault testtier.Fault) {
+		f.send("a1")
+		f.acknowledge(client.Outcomes{Release: f.expect("a1")})
+		testtier.Freeze(f.t, f.admin, topic)
+		tier.Set(fault)
+		f.expectOutage()
+		f.send("a2", "b")
+		f.acknowledge(client.Outcomes{Accept: f.expect("b")})
+		tier.Set(testtier.None)
+		f.acknowledge(client.Outcomes{Accept: f.expect("a1")})
+		f.expect("a2")
+	})
+}
+
 func TestColdDeadLettersAndRedrive(t *testing.T) {
 	withOutages(t, nil, func(f *fixture, tier *testtier.Tier, fault testtier.Fault) {
 		f.send("a", "b")

@@ -56,7 +56,7 @@ func (r *reader) Read(offset record.Offset) (delivery.Stored, error) {
 		if errors.Is(got.Err, apierr.ErrOffsetOutOfRange) && offset < got.LogStartOffset { // Retention has just passed it.
 			return delivery.Stored{First: got.LogStartOffset, Expired: true}, nil
 		}
-		return delivery.Stored{}, got.Err
+		return r.fail(got.Err)
 	}
 	for len(r.slices) > 0 {
 		batch, rest, err := record.NextBatch(r.slices[0])
@@ -71,9 +71,14 @@ func (r *reader) Read(offset record.Offset) (delivery.Stored, error) {
 		}
 	}
 	if got.Loading && offset >= got.Next {
-		return delivery.Stored{}, apierr.ErrLoading
+		return r.fail(apierr.ErrLoading)
 	}
 	return delivery.Stored{First: max(offset, got.Next)}, nil
+}
+
+func (r *reader) fail(err error) (delivery.Stored, error) {
+	start, _ := r.active.partition.LocalStart() // The read's error says more.
+	return delivery.Stored{LocalStart: start}, err
 }
 
 func isAborted(batch record.Batch, aborted []broker.AbortedTransaction) bool {
