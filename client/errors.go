@@ -32,7 +32,7 @@ type ConflictError struct {
 	Key      string
 	Expected Expected
 	Actual   int64   // the stream's current version; -1 if it has no events
-	Unseen   []Event // the first events after the expected version; see Config.WithoutUnseen
+	Unseen   []Event // the first events after the expected version, unless they are cold; see Config.WithoutUnseen
 }
 
 func (e *ConflictError) Error() string { return "append to " + e.describe() }

@@ -59,6 +59,6 @@ func (s *Stream) post(ctx context.Context, build requestBuilder, unknown bool) (
 // read, and an abandoned read does no harm.
 func (s *Stream) awaitLeader(ctx context.Context, address string) (httpResponse, error) {
 	return s.client.sendToCluster(ctx, address, func(ctx context.Context, base string) (*http.Request, error) {
-		return http.NewRequestWithContext(ctx, http.MethodGet, base+s.path()+"?limit=1", nil)
+		return http.NewRequestWithContext(ctx, http.MethodGet, base+s.path()+"?from=end", nil)
 	})
 }

@@ -176,15 +176,34 @@ func (request *ReadRequest) encode(types []string) string {
 	return query.Encode()
 }
 
-// readPage reads the events of one response.
-func (s *Stream) readPage(ctx context.Context, request ReadRequest, target string) ([]Event, httpResponse, error) {
-	got, err := s.client.doHTTP(ctx, func(ctx context.Context, base string) (*http.Request, error) {
+// getPage sends the request for one page.
+func (s *Stream) getPage(ctx context.Context, request ReadRequest, target string) (httpResponse, error) {
+	build := func(ctx context.Context, base string) (*http.Request, error) {
 		get, err := http.NewRequestWithContext(ctx, http.MethodGet, base+target, nil)
 		if err == nil && request.Records {
 			get.Header.Set("Prefer", "records")
+		} else if err == nil && s.warmOnly {
+			get.Header.Set("Prefer", "wait=0")
 		}
 		return get, err
+	}
+	if !s.warmOnly {
+		return s.client.doHTTP(ctx, build)
+	}
+	ctx, giveUp := context.WithCancel(ctx)
+	defer giveUp()
+	return s.client.retryHTTP(ctx, func(ctx context.Context, address string) (httpResponse, error) {
+		got, err := s.client.sendToCluster(ctx, address, build)
+		if got.status == http.StatusServiceUnavailable && isCold(got.statusError()) {
+			giveUp()
+		}
+		return got, err
 	})
+}
+
+// readPage reads the events of one response.
+func (s *Stream) readPage(ctx context.Context, request ReadRequest, target string) ([]Event, httpResponse, error) {
+	got, err := s.getPage(ctx, request, target)
 	if err != nil {
 		return nil, got, fmt.Errorf("read %s stream %q: %w", s.topic, s.key, err)
 	}

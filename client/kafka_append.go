@@ -77,12 +77,12 @@ func (k *kafkaAppender) append(ctx context.Context, s *Stream, expected Expected
 	return at, nil, result.outcome
 }
 
-// addUnseen reads the events that the writer has not seen. An error leaves them out.
+// addUnseen reads the events that the writer has not seen. It leaves them out after an error, and if they are cold.
 func (k *kafkaAppender) addUnseen(ctx context.Context, s *Stream, conflict *ConflictError) {
 	if k.client.config.WithoutUnseen || conflict.Expected < ExpectNone || conflict.Actual <= int64(conflict.Expected) {
 		return
 	}
-	events, version, err := s.Read(ctx, ReadRequest{From: int64(conflict.Expected) + 1, Limit: maxUnseen})
+	events, version, err := s.warm().Read(ctx, ReadRequest{From: int64(conflict.Expected) + 1, Limit: maxUnseen})
 	if err == nil {
 		conflict.Unseen, conflict.Actual = events, max(conflict.Actual, version)
 	}

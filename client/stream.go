@@ -120,6 +120,19 @@ type Stream struct {
 	key    string
 	// leaderWait is set by FailFast, and 0 otherwise.
 	leaderWait time.Duration
+	// warmOnly makes reads fail instead of waiting for the cluster's tier; see isCold.
+	warmOnly bool
+}
+
+// warm returns the stream for the reads of a write, which must not depend on the tier.
+func (s *Stream) warm() *Stream {
+	return &Stream{client: s.client, topic: s.topic, key: s.key, warmOnly: true}
+}
+
+// isCold reports whether a node could not read the stored events.
+func isCold(err error) bool {
+	rejection, ok := errors.AsType[*StatusError](err)
+	return ok && rejection.Kind == "storage"
 }
 
 // Stream returns the stream of a key. It sends no request.

@@ -61,7 +61,15 @@ func (s *Stream) truncate(ctx context.Context, expected Expected, before int64, 
 // start, so that a repeated call does not begin another erasure.
 func (s *Stream) end(ctx context.Context) (int64, error) {
 	const markers = 2 // A truncation and a later erasure of the same events leave one each.
-	events, version, err := s.Read(ctx, ReadRequest{FromEnd: true, Backward: true, Limit: markers + 1})
+	newest := ReadRequest{FromEnd: true, Backward: true, Limit: markers + 1}
+	events, version, err := s.warm().Read(ctx, newest)
+	if isCold(err) { // The numbers nearly always show that the stream has more than markers.
+		start, failure := s.Start(ctx)
+		_, version, err = s.Read(ctx, ReadRequest{FromEnd: true})
+		if err = cmp.Or(failure, err); err == nil && start > 0 && version-start < markers {
+			events, version, err = s.Read(ctx, newest)
+		}
+	}
 	if err != nil || len(events) == 0 || len(events) > markers {
 		return version + 1, err
 	}

@@ -132,7 +132,7 @@ func (c *streamFollow) newestVersion(ctx context.Context, stream *client.Stream)
 		ctx, cancel = context.WithTimeout(ctx, c.timeout)
 		defer cancel()
 	}
-	_, version, err := stream.Read(ctx, client.ReadRequest{FromEnd: true, Backward: true, Limit: 1})
+	_, version, err := stream.Read(ctx, client.ReadRequest{FromEnd: true})
 	if errors.Is(err, client.ErrStreamNotFound) {
 		return -1, nil
 	}

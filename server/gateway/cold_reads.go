@@ -28,7 +28,7 @@ func (s *Server) respondWithEvents(r *httpserver.Request, read bodyReader) error
 	}
 	defer func() { s.responseMemory.Release(held) }()
 	body, err := read(patience.None(r.Context), false)
-	if errors.Is(err, apierr.ErrLoading) {
+	if errors.Is(err, apierr.ErrLoading) && !prefers(r, "wait=0") {
 		s.responseMemory.Release(held)
 		held = 0
 		body, held, err = s.readCold(r, read)

@@ -13,9 +13,17 @@ import (
 // Unlike a parameter, a preference (RFC 7240) is ignored by the nodes of earlier releases.
 func prefersRecords(r *httpserver.Request) bool {
 	r.HTTP.Response.Header.Add("Vary", "Prefer")
+	applied := prefers(r, "records")
+	if applied {
+		r.SetHeader("Preference-Applied", "records")
+	}
+	return applied
+}
+
+// prefers reports whether a request has a preference (RFC 7240).
+func prefers(r *httpserver.Request, wanted string) bool {
 	for preference := range strings.SplitSeq(r.Header("Prefer"), ",") {
-		if strings.EqualFold(strings.TrimSpace(preference), "records") {
-			r.SetHeader("Preference-Applied", "records")
+		if strings.EqualFold(strings.TrimSpace(preference), wanted) {
 			return true
 		}
 	}

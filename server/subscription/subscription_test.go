@@ -30,7 +30,8 @@ type fakeTopic struct {
 	streams map[string][]index.StreamVersion
 	changed chan struct{}
 	failure error
-	reads   int // calls of Offsets
+	reads   int          // calls of Offsets
+	cold    map[End]bool // the records at which the next scan fails
 }
 
 func newFakeTopic(partitions int) *fakeTopic {
@@ -68,6 +69,10 @@ func (f *fakeTopic) Scan(_ context.Context, p int32, from, to record.Offset, vis
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for _, e := range f.log[p][from:to] {
+		if at := (End{p, e.Offset}); f.cold[at] {
+			delete(f.cold, at)
+			return apierr.ErrLoading
+		}
 		if !visit(&e) {
 			break
 		}
@@ -123,6 +128,10 @@ func TestPagesHaveNoGapsOrDuplicates(t *testing.T) {
 		for range 1500 {
 			topic.add(strconv.Itoa(random.IntN(1 + random.IntN(12))))
 		}
+		topic.cold = map[End]bool{}
+		for range seed % 5 * 50 {
+			topic.cold[End{random.Int32N(3), record.Offset(random.IntN(1000))}] = true
+		}
 		backward, every := seed%2 == 1, record.Offset(1+random.IntN(60))
 		filter := func(e *Event) bool { return e.Offset%every == 0 }
 		cursor, read := "", (*TopicReader).Read
@@ -132,7 +141,10 @@ func TestPagesHaveNoGapsOrDuplicates(t *testing.T) {
 		got := make([][]record.Offset, len(topic.log))
 		for more := true; more; {
 			limits := Limits{Events: 1 + random.IntN(40), Bytes: 1 + random.IntN(10_000)}
-			page := must(read(must(NewTopicReader(topic, cursor, filter)), t.Context(), limits))
+			page, err := read(must(NewTopicReader(topic, cursor, filter)), t.Context(), limits)
+			if err != nil && !errors.Is(err, apierr.ErrLoading) {
+				t.Fatal(err)
+			}
 			if n := len(page.Events); n > limits.Events || (n-1)*256 >= limits.Bytes {
 				t.Fatalf("seed %d: %d events within %+v", seed, n, limits)
 			}

@@ -147,8 +147,9 @@ func (r *TopicReader) scanForward(ctx context.Context, page *Page, left *allowan
 
 // scanBackward adds events before an offset to the page, and returns the offset to continue at.
 func (r *TopicReader) scanBackward(ctx context.Context, page *Page, left *allowance, p int32, start, to record.Offset) (record.Offset, error) {
-	for to > start && !left.spent() {
-		from := max(start, to-backwardWindow)
+	// The first window is no wider than the page, because the records before it may be cold.
+	for width := record.Offset(min(left.Events, backwardWindow)); to > start && !left.spent(); width = backwardWindow {
+		from := max(start, to-width)
 		var window []Event // the newest events of the window that fit into the page
 		size := 0
 		left.scanRecords-- // A window may be empty if the topic was once compacted.
