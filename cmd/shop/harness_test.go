@@ -42,9 +42,9 @@ type shop struct {
 	gateway *gateway.Client
 }
 
-func newShop(t *testing.T, nodes int) *shop {
+func newShop(t *testing.T, nodes int, flags ...string) *shop {
 	t.Helper()
-	cluster := testcluster.New(t, nodes)
+	cluster := testcluster.New(t, nodes, flags...)
 	base := testport.Loopback(testport.Reserve(t, len(services.Roles())))
 	s := &shop{t: t, dir: cluster.Dir, cluster: cluster, base: base, roles: map[string]*process.Process{}}
 	s.gateway = gateway.NewClient(base, nil)
