@@ -174,7 +174,7 @@ func TestColdReadsLeaveRoomForLocalOnes(t *testing.T) {
 
 func TestColdBlocksLoadInParallel(t *testing.T) {
 	withColdStore(t, func(c *coldStore) {
-		c.within(3, "a subscription", func(ctx context.Context) error { return c.follow(ctx, "rare", 0, 19) })
+		c.within(4, "a subscription", func(ctx context.Context) error { return c.follow(ctx, "rare", 0, 19) })
 	})
 	for _, path := range []string{"/v1/topics/es/streams/rare", "/v1/story?id=rare"} {
 		withColdStore(t, func(c *coldStore) {

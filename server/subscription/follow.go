@@ -1,6 +1,7 @@
 package subscription
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,7 +56,8 @@ func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 		return err
 	}
 	due := time.Now().Add(Heartbeat)
-	var busy, poll time.Duration
+	var busy time.Duration
+	var download downloadWait
 	for woken := false; ctx.Err() == nil; {
 		limits, err := to.Ready(ctx, busy)
 		if err != nil {
@@ -87,19 +89,34 @@ func (s *Scheduler) Follow(ctx context.Context, r Reader, to Subscriber) error {
 		}
 		r.advance(&page)
 		switch {
-		case stuck: // The download ends the wait, unless it has finished just before.
-			poll = min(2*poll+time.Millisecond, max(0, time.Until(due)))
-			await(ctx, r, &page, poll)
+		case stuck:
+			download.wait(ctx, r, &page, due)
 		case page.More:
-			woken, poll = false, 0
+			woken, download = false, downloadWait{}
 		default:
-			if poll = 0; woken && missed {
+			if download = (downloadWait{}); woken && missed {
 				_ = sleep.For(ctx, restAfterMiss) // The loop checks the context.
 			}
 			woken = await(ctx, r, &page, time.Until(due))
 		}
 	}
 	return ctx.Err()
+}
+
+// A downloadWait paces the reads of a subscription that cannot advance without cold events.
+type downloadWait struct {
+	since time.Time
+	poll  time.Duration
+}
+
+// wait returns when the download ends. It also polls, because that may have happened just before.
+func (w *downloadWait) wait(ctx context.Context, r Reader, page *Page, due time.Time) {
+	if w.since = cmp.Or(w.since, time.Now()); time.Since(w.since) > time.Second { // Appends end the wait too.
+		_ = sleep.For(ctx, restAfterMiss) // The caller checks the context.
+	}
+	if w.poll = min(2*w.poll+time.Millisecond, Heartbeat); await(ctx, r, page, min(w.poll, time.Until(due))) {
+		w.poll = 0
+	}
 }
 
 // await reports whether one of a page's partitions changes within a duration.
