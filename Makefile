@@ -145,7 +145,7 @@ smoke: build ## run franz-go, sarama and kafka-go against three processes
 
 PYTHON ?= python3
 # These import packages that only `make soak` installs or generates.
-PYTHON_TESTS := internal/schemas/karapace/check.py internal/openapi/generated.py
+PYTHON_TESTS := internal/schemas/karapace/check.py internal/openapi/generated.py internal/clients/librdkafka/rack.py
 
 client/typescript/node_modules: client/typescript/package-lock.json
 	npm --prefix $(@D) ci --ignore-scripts --no-audit --no-fund && touch $@
