@@ -8,8 +8,12 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 
+	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/internal/testkit/testcluster"
@@ -73,5 +77,52 @@ func TestFollowerReadsInSessions(t *testing.T) {
 			out := roundTrip(t, near.conn, near.request(map[int32]int64{0: 0})).(*kmsg.FetchResponse)
 			near.check("the follower throttles", out.ThrottleMillis > 0, out.ThrottleMillis)
 		})
+	}
+}
+
+func TestFollowerChecksACLs(t *testing.T) {
+	ctx, dir, local := produceTimeout(t), t.TempDir(), []string{"127.0.0.1"}
+	if _, err := certs.Create(dir, certs.Set{Nodes: map[int32][]string{1: local, 2: local, 3: local}, Clients: []string{"admin"}}); err != nil {
+		t.Fatal(err)
+	}
+	own, err := certs.OpenClient(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	addresses, _ := clusterOf(t, func(c *server.Config) {
+		c.Certs, c.ClientCerts, c.Auth = dir, server.ClientCertsRequested, server.AuthRequired
+		c.BrokerConfigs = map[string]string{"broker.rack": fmt.Sprint(c.Node)}
+	})
+	n := &securedNode{t, addresses[1], own.Client()}
+	options := []kgo.Opt{kgo.MaxVersions(kversion.V2_8_0()), kgo.AllowAutoTopicCreation(), kgo.MetadataMinAge(50 * time.Millisecond)}
+	n.addUser(ctx, "alice", "secret")
+	admin, alice := n.client(nil, options...), n.client(scram.Auth{User: "alice", Pass: "secret"}.AsSha256Mechanism(), options...)
+	if err := admin.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+	leader, _, err := admin.PartitionLeader("t", 0)
+	if err != nil {
+		t.Fatal(err)
+	}
+	follower := leader%3 + 1
+	fetch := func(as *kgo.Client, node int32) kmsg.FetchResponseTopicPartition {
+		in := (&apiTest{}).fetchRequest("t", 0)
+		in.Rack = fmt.Sprint(follower)
+		out, err := in.RequestWith(ctx, as.Broker(int(node)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return out.Topics[0].Partitions[0]
+	}
+	waitFor(t, "a read from the follower", func() error {
+		if far, near := fetch(admin, leader), fetch(admin, follower); len(near.RecordBatches) == 0 {
+			return fmt.Errorf("got %+v and %+v", far, near)
+		}
+		return nil
+	})
+	for _, node := range []int32{leader, follower} {
+		if got := fetch(alice, node); got.ErrorCode != kerr.TopicAuthorizationFailed.Code || len(got.RecordBatches) > 0 || got.PreferredReadReplica != -1 {
+			t.Errorf("node %d, without an ACL: got %+v", node, got)
+		}
 	}
 }
