@@ -212,6 +212,7 @@ func (c *Cluster) Boot(id int32) error {
 		Storage: storage, Network: c.networkOf(host, process), Logger: c.logger.With("node", id),
 		SegmentBytes: simSegment, TailBytes: simTail, DirectIO: m.disk.direct, RelocationDistance: c.relocationDistance,
 		RecentBytes: c.recentBytes, Clock: m.now,
+		BrokerConfigs: map[string]string{"broker.rack": rackOf(id)},
 		Fatal: func(err error) {
 			if !m.expectFailure.Load() && !process.hasExited() {
 				c.problem("node %d ended itself: %v", id, err)
@@ -463,3 +464,5 @@ func (c *Cluster) NewWorkload(history *History, seed uint64) *Workload {
 	w.random = func() *rand.Rand { return rand.New(rand.NewPCG(source.Uint64(), 3)) }
 	return w
 }
+
+func rackOf(node int32) string { return fmt.Sprint("rack-", node) }

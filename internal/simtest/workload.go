@@ -195,9 +195,9 @@ func (w *Workload) produce(ctx context.Context, name string, started func()) {
 	}
 }
 
-// follow reads all partitions from the beginning.
+// follow reads all partitions from the beginning, from node 2 where it can.
 func (w *Workload) follow(ctx context.Context, name string) {
-	client, err := kgo.NewClient(w.options(kgo.ConsumePartitions(fromStart()), kgo.FetchMaxWait(5*time.Second))...)
+	client, err := kgo.NewClient(w.options(kgo.ConsumePartitions(fromStart()), kgo.FetchMaxWait(5*time.Second), kgo.Rack(rackOf(2)))...)
 	if err != nil {
 		panic("BUG: " + err.Error())
 	}
