@@ -176,7 +176,7 @@ browser: build $(WEB)/node_modules ## test the console and the shop's page (need
 
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
-	@MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim cuts fuzz clients polyglot schemas packages chart
+	@MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier cuts fuzz clients polyglot schemas packages chart
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
@@ -206,6 +206,11 @@ race: build ## run the tests under the race detector (needs a C compiler)
 .PHONY: sim
 sim: ## simulate clusters under faults: make sim SEEDS=1-500, or SIMTIME=30m, or FAULTS=power,lost-log
 	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(SIM) -run 'TestSim$$' ./internal/simtest | $(QUIET)
+
+.PHONY: sim-tier
+sim-tier: ## simulate new seeds with tiered topics for SIMTIME, and ten times the size of the disks
+	@STELA_SIM_TIERED=1 $(MAKE) sim
+	@$(MAKE) sim SEEDS=3000000000 FAULTS=tier-capacity
 
 SCRIPTS += internal/schemas/karapace/run
 

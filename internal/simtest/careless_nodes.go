@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/internal/registry"
@@ -17,7 +18,7 @@ import (
 )
 
 const (
-	// withCarelessNodes may be named like a type of fault. If it is the only name, nothing else runs.
+	// withCarelessNodes may be named like a type of fault. If it is the only name, nothing else runs; see isScenario.
 	withCarelessNodes = "careless-nodes"
 
 	carelessTopic      = "careless"
@@ -39,6 +40,9 @@ type carelessOperator struct {
 // they are. With an odd seed, that cluster grows from one node whose flags name no other.
 func (r *run) misuseNodes(ctx context.Context) {
 	c := NewCluster(3-2*int(r.Seed%2), carelessPartitions, r.cluster.logger.With("cluster", "careless"))
+	if r.Seed >= firstTieredSeed {
+		c.useTier(r.Seed)
+	}
 	own := &run{Result: r.Result, cluster: c, work: c.NewWorkload(nil, 0), start: r.start, progress: r.progress}
 	o := &carelessOperator{operator{run: own, cluster: c, random: rand.New(rand.NewPCG(r.Seed, 510))}, map[[2]int64]string{}}
 	for _, m := range c.machines {
@@ -48,6 +52,9 @@ func (r *run) misuseNodes(ctx context.Context) {
 	o.random.Shuffle(len(steps), func(i, j int) { steps[i], steps[j] = steps[j], steps[i] })
 	if c.founders == 1 {
 		steps = slices.Insert(steps, 0, o.abandonJoin, o.abandonJoin, o.grow, o.grow)
+	}
+	if c.tier != nil {
+		steps = slices.Insert(steps, 0, o.tierTopic)
 	}
 	for _, step := range append(steps, o.restoreEverywhere) {
 		err := c.AwaitQuiescence()
@@ -68,6 +75,15 @@ func (r *run) misuseNodes(ctx context.Context) {
 		}
 	}
 	o.killAll()
+}
+
+func (o *carelessOperator) tierTopic(ctx context.Context) error {
+	return o.run.work.withKafka(func(c *kgo.Client) (err error) {
+		for name, value := range o.cluster.tierConfigs {
+			err = errors.Join(err, setConfig(ctx, kadm.NewClient(c), carelessTopic, name, value))
+		}
+		return err
+	})
 }
 
 func usualFlags(config *server.Config) {
@@ -309,7 +325,13 @@ func (o *carelessOperator) restoreEverywhere(ctx context.Context) error {
 		m.disk.Wipe()
 		from, err := backup.Open(ctx, storeClient{store: store}, time.Time{})
 		if err == nil {
-			_, err = server.Restore(ctx, from, server.RestoreConfig{Data: dataFolder, Node: m.id, Storage: m.disk.StartProcess(), Logger: c.logger})
+			restore := c.restoreConfig(m.id)
+			restore.Node = m.id
+			m.flags = func(config *server.Config) {
+				usualFlags(config)
+				config.Tier = restore.Tier
+			}
+			_, err = server.Restore(ctx, from, restore)
 		}
 		if m.disk.Detach(); err != nil {
 			return err

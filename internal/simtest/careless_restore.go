@@ -33,16 +33,17 @@ type rollback struct {
 	recovers bool // The operator recovers a copy of the directory instead of restoring a backup.
 	twice    bool // The lost history itself began with a rollback to the same state.
 	again    bool // Another rollback follows, which loses nothing.
-	restarts int  // of the lost history, each of which raises its leader epochs
-	kept     int  // events that survive
-	lost     int  // events that are lost, and whose offsets and versions are then used again
+	tiered   bool
+	restarts int // of the lost history, each of which raises its leader epochs
+	kept     int // events that survive
+	lost     int // events that are lost, and whose offsets and versions are then used again
 }
 
 func randomRollback(seed uint64) rollback {
 	random := rand.New(rand.NewPCG(seed, 620))
 	return rollback{
 		recovers: random.IntN(2) == 0, twice: random.IntN(3) == 0, again: random.IntN(3) == 0,
-		restarts: random.IntN(3), kept: 1 + random.IntN(5), lost: 1 + random.IntN(5),
+		restarts: random.IntN(3), kept: 1 + random.IntN(5), lost: 1 + random.IntN(5), tiered: seed >= firstTieredSeed,
 	}
 }
 
@@ -65,6 +66,9 @@ func (b rollback) check(ctx context.Context, logger *slog.Logger) error {
 	ctx, cancel := context.WithTimeout(ctx, readWithin)
 	defer cancel()
 	r := &rollbackRun{rollback: b, cluster: NewCluster(1, 2, logger.With("cluster", "rolled back"))}
+	if b.tiered {
+		r.cluster.useTier(0)
+	}
 	r.work = r.cluster.NewWorkload(nil, 0)
 	err := r.run(ctx)
 	for _, closeClient := range r.closers {
@@ -146,8 +150,9 @@ func (r *rollbackRun) create(ctx context.Context) error {
 		return err
 	}
 	c := r.newClient(true)
-	err := c.CreateTopics(ctx, client.Topic{Name: transferTopic, Partitions: workPartitions}, client.Topic{Name: workTopic, Partitions: 1},
-		client.Topic{Name: ledgerTopic, Partitions: 1, Configs: map[string]string{"eventstore.tags": "true"}})
+	err := c.CreateTopics(ctx, client.Topic{Name: transferTopic, Partitions: workPartitions, Configs: r.work.tiered(nil)},
+		client.Topic{Name: workTopic, Partitions: 1, Configs: r.work.tiered(nil)},
+		client.Topic{Name: ledgerTopic, Partitions: 1, Configs: r.work.tiered(map[string]string{"eventstore.tags": "true"})})
 	if err == nil {
 		_, err = c.Queue(ledgerQueue).Declare(ctx, client.QueueConfig{Topics: []string{ledgerTopic}})
 	}
@@ -163,6 +168,9 @@ func (r *rollbackRun) write(count int) func(context.Context) error {
 			if _, err := c.Stream(ledgerTopic, ledgerStream).Append(ctx, client.ExpectAny, r.nextEvent()); err != nil {
 				return err
 			}
+		}
+		if r.tiered {
+			return sleep.For(ctx, coldWithin)
 		}
 		return nil
 	}
@@ -213,9 +221,8 @@ func (r *rollbackRun) restore(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	disk := r.cluster.Disk(1)
-	defer disk.Detach()
-	_, err = server.Restore(ctx, from, server.RestoreConfig{Data: dataFolder, Storage: disk.StartProcess(), Logger: r.cluster.logger})
+	defer r.cluster.Disk(1).Detach()
+	_, err = server.Restore(ctx, from, r.cluster.restoreConfig(1))
 	return err
 }
 

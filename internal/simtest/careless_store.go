@@ -50,7 +50,7 @@ func (b *backups) removeObjects(ctx context.Context) error {
 		}
 	}
 	now := sample{at: time.Now(), objects: b.store.copy()}
-	if _, err := now.restore(ctx, NewCluster(1, b.run.cluster.shards, b.run.cluster.logger.With("cluster", "restored"))); err != nil {
+	if _, err := now.restore(ctx, b.run.cluster.another(1, "restored")); err != nil {
 		return fmt.Errorf("LOST: the cluster is healthy without %v, and its backup does not restore: %w", keys, err)
 	}
 	return nil

@@ -42,9 +42,11 @@ func (w *Workload) startCleanedQueues(ctx context.Context) {
 func (q *cleanedQueue) create(ctx context.Context, w *Workload) error {
 	c := w.stela()
 	defer c.Close()
-	err := c.CreateTopics(ctx, client.Topic{Name: q.name, Partitions: 1, Configs: map[string]string{
-		"cleanup.policy": "compact,delete", "max.compaction.lag.ms": "1000", "retention.ms": "240000",
-	}})
+	configs := map[string]string{"cleanup.policy": "compact,delete", "max.compaction.lag.ms": "1000", "retention.ms": "240000"}
+	if w.tierConfigs != nil { // A tiered topic cannot be compacted.
+		configs = w.tiered(map[string]string{"retention.ms": "240000", "segment.ms": "10000"})
+	}
+	err := c.CreateTopics(ctx, client.Topic{Name: q.name, Partitions: 1, Configs: configs})
 	_, failure := c.Queue(q.name).Declare(ctx, client.QueueConfig{Topics: []string{q.name}, DeadLetters: "dlq." + q.name, Configs: map[string]string{
 		"share.record.lock.duration.ms": fmt.Sprint(jobLock.Milliseconds()), "share.retention.hold.enable": strconv.FormatBool(q.holds),
 	}})

@@ -50,6 +50,9 @@ type Cluster struct {
 	store           *objectStore // nil without a continuous backup
 	backupRetention time.Duration
 
+	tier        *objectStore      // nil without one
+	tierConfigs map[string]string // of the topics that can be tiered
+
 	mu       sync.Mutex // guards the fields below
 	problems []string
 	claimed  map[int32]bool
@@ -192,6 +195,18 @@ func (c *Cluster) ExpectFailure(id int32) { c.machine(id).expectFailure.Store(tr
 // Boot starts a machine. It returns an error if the node refuses to start, or errStopped if the process was
 // ended by a fault.
 func (c *Cluster) Boot(id int32) error {
+	for {
+		started := time.Now()
+		if err := c.bootOnce(id); !c.waitsForTier(err, started) {
+			return err
+		}
+		c.Disk(id).Detach()
+		c.Pipes.Crash(hostOf(id))
+		time.Sleep(exitTimeout)
+	}
+}
+
+func (c *Cluster) bootOnce(id int32) error {
 	m := c.machine(id)
 	if m.server != nil || m.retired {
 		return nil
@@ -211,7 +226,7 @@ func (c *Cluster) Boot(id int32) error {
 		HTTP:    fmt.Sprintf("%s:%d", host, httpPort),
 		Storage: storage, Network: c.networkOf(host, process), Logger: c.logger.With("node", id),
 		SegmentBytes: simSegment, TailBytes: simTail, DirectIO: m.disk.direct, RelocationDistance: c.relocationDistance,
-		RecentBytes: c.recentBytes, Clock: m.now,
+		RecentBytes: c.recentBytes, Clock: m.now, Tier: tierOf(storeClient{c.tier, host, process}),
 		BrokerConfigs: map[string]string{"broker.rack": rackOf(id)},
 		Fatal: func(err error) {
 			if !m.expectFailure.Load() && !process.hasExited() {
@@ -455,7 +470,7 @@ func (c *Cluster) StopAll() error {
 
 // NewWorkload returns a workload for this cluster.
 func (c *Cluster) NewWorkload(history *History, seed uint64) *Workload {
-	w := &Workload{history: history, seed: seed, network: c.Pipes.Host(clientHost)}
+	w := &Workload{history: history, seed: seed, tierConfigs: c.tierConfigs, network: c.Pipes.Host(clientHost)}
 	for _, m := range c.machines {
 		w.brokers = append(w.brokers, fmt.Sprintf("%s:%d", hostOf(m.id), kafkaPort))
 		w.httpAddresses = append(w.httpAddresses, fmt.Sprintf("%s:%d", hostOf(m.id), httpPort))

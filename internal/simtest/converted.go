@@ -58,7 +58,9 @@ func (t *convertedTopic) writeAndConvert(ctx context.Context, w *Workload, rando
 	converted, convertAt := make(chan error, 1), random.IntN(convertedRecords)
 	for i := range convertedRecords {
 		if i == convertAt {
-			go func() { converted <- retry(ctx, func() error { return t.convert(ctx, admin) }) }() // ends with ctx
+			go func() { // ends with ctx
+				converted <- retry(ctx, func() error { return setConfig(ctx, admin, t.name, "eventstore.enable", "true") })
+			}()
 		}
 		key := fmt.Append(nil, "s", random.IntN(streamCount))
 		client.Produce(ctx, &kgo.Record{Topic: t.name, Key: key, Value: make([]byte, convertedRecordBytes)}, t.noteOutcome)
@@ -67,15 +69,20 @@ func (t *convertedTopic) writeAndConvert(ctx context.Context, w *Workload, rando
 	if err := errors.Join(client.Flush(ctx), <-converted); err != nil {
 		return fmt.Errorf("write to topic %s and convert it: %w", t.name, err)
 	}
-	return nil
+	if w.tierConfigs == nil {
+		return nil
+	}
+	return retry(ctx, func() error { // A topic that is tiered already cannot be converted.
+		return errors.Join(setConfig(ctx, admin, t.name, "remote.storage.enable", "true"), setConfig(ctx, admin, t.name, "local.retention.bytes", "100000"))
+	})
 }
 
-func (t *convertedTopic) convert(ctx context.Context, admin *kadm.Client) error {
-	responses, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "eventstore.enable", Value: new("true")}}, t.name)
+func setConfig(ctx context.Context, admin *kadm.Client, topic, name, value string) error {
+	responses, err := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: name, Value: &value}}, topic)
 	if err != nil {
 		return err
 	}
-	response, err := responses.On(t.name, nil)
+	response, err := responses.On(topic, nil)
 	return cmp.Or(err, response.Err)
 }
 

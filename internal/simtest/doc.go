@@ -61,6 +61,16 @@
 // starts a copy of a directory, and restores a backup on every machine (careless_nodes.go). A healthy majority must
 // keep taking writes, and no node may continue a second history without an error.
 //
+// From firstTieredSeed on, all of this runs on tiered topics, and the tier has the faults of the backup's store (tier.go).
+//
+//   - Cold events keep their bytes, epochs, versions and append times, and their retries are recognized (tier_archive.go).
+//   - Each row of a slice has its object, orphans are deleted, and erased data is in no slice.
+//   - Every restore gets an empty tier.
+//
+// Such a seed also runs two drills in a small cluster: an outage, a rebuild, a leader that is deposed during a sweep,
+// an erasure during an upload (tier_drills.go), a wrong, missing or copied --tier, a copy of the cluster, or a restore
+// beside the original (careless_tier.go). tier_capacity.go writes ten times the size of the disks.
+//
 // The seed determines the faults, their times and the surviving data, but not the scheduling of goroutines. A
 // failed seed may therefore need several runs to fail again. Each seed runs in its own process on one
 // processor, with as many processes in parallel as there are processors. `make sim` prints the simulated

@@ -40,16 +40,31 @@ func (p *person) write(ctx context.Context, w *Workload, id string) error {
 // erase writes the second event, erases both and waits until that is done. With atOnce, the secret
 // must have left all disks by then.
 func (p *person) erase(ctx context.Context, r *run, random *rand.Rand, atOnce bool) error {
-	if len(r.cluster.filesWith(p.secret())) == 0 {
+	if len(r.cluster.filesWith(p.secret())) == 0 && len(p.slices(r.cluster)) == 0 {
 		return fmt.Errorf("no disk has the %s before its erasure", p.secret())
 	}
-	c := r.work.newClient(r.work.httpAddresses...)
-	defer c.Close()
 	ctx, cancel := context.WithTimeout(ctx, eraseWithin)
 	defer cancel()
 	sleepRandom(random, 20*time.Second)
 	if err := p.write(ctx, r.work, "second"); err != nil {
 		return err
+	}
+	return p.eraseNow(ctx, r, atOnce)
+}
+
+// slices returns the tier's objects that have the secret.
+func (p *person) slices(c *Cluster) []string {
+	if c.tier == nil {
+		return nil
+	}
+	return c.tier.keysWith(p.secret())
+}
+
+func (p *person) eraseNow(ctx context.Context, r *run, atOnce bool) error {
+	c := r.work.newClient(r.work.httpAddresses...)
+	defer c.Close()
+	if len(p.slices(r.cluster)) > 0 {
+		r.Tier["erasures of cold events"]++
 	}
 	stream, status := c.Stream(streamTopic, p.stream), client.Erasure{}
 	err := retryCall(ctx, func(ctx context.Context) error {
@@ -65,6 +80,16 @@ func (p *person) erase(ctx context.Context, r *run, random *rand.Rand, atOnce bo
 	if r.logEvent("%s is erased", p.stream); atOnce {
 		return p.checkDisks(r.cluster)
 	}
+	return p.checkTier(r.cluster)
+}
+
+// checkTier leaves the leader time for a Put that arrives after its failure, which no erasure can wait for.
+func (p *person) checkTier(c *Cluster) error {
+	for _, key := range p.slices(c) {
+		if !c.tier.copy().late[key] || time.Since(p.erasedAt) > sweptWithin {
+			return fmt.Errorf("the erased %s is in the slice %s", p.secret(), key)
+		}
+	}
 	return nil
 }
 
@@ -72,7 +97,7 @@ func (p *person) checkDisks(c *Cluster) error {
 	if files := c.filesWith(p.secret()); len(files) > 0 {
 		return fmt.Errorf("the erased %s is in %s", p.secret(), strings.Join(files, ", "))
 	}
-	return nil
+	return p.checkTier(c)
 }
 
 // check returns an error if any node serves or stores the erased data, or has forgotten the events.

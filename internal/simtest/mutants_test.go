@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -188,7 +189,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "a restore stores the applied index too early", file: "log/index/export.go",
-		from:   "applied = value\n\t\t\tcontinue",
+		from:   "applied = value\n\t\t\treturn nil",
 		to:     "applied = value",
 		faults: "lost-index", seeds: 20,
 	},
@@ -497,8 +498,8 @@ func (m *mutant) overlay(t *testing.T) string {
 
 // TestMutantsFit checks that each mutant still matches the source code.
 func TestMutantsFit(t *testing.T) {
-	for i := range mutants {
-		mutants[i].overlay(t)
+	for _, m := range slices.Concat(mutants, tierMutants) {
+		m.overlay(t)
 	}
 }
 
@@ -512,8 +513,7 @@ func TestMutants(t *testing.T) {
 	}
 	needSynctests(t)
 	var table []string
-	for i := range mutants {
-		m := &mutants[i]
+	for _, m := range slices.Concat(mutants, tierMutants) {
 		if chosen != "all" && !strings.Contains(m.name, chosen) {
 			continue
 		}
@@ -539,8 +539,11 @@ func (m *mutant) hunt(t *testing.T) string {
 		t.Fatalf("build the mutant: %v\n%s", err, output)
 	}
 	original := mustExecutable(t)
-	seed, found := uint64(0), uint64(0)
-	next := func() (uint64, bool) { seed++; return seed, seed <= m.seeds }
+	var base, seed, found uint64
+	if slices.Contains(tierMutants, *m) {
+		base = firstTieredSeed
+	}
+	next := func() (uint64, bool) { seed++; return base + seed, seed <= m.seeds }
 	var violation string
 	simulate(t, binary, next, m.faults, func(r *Result) bool {
 		if len(r.Violations) == 0 || found > 0 {
@@ -557,7 +560,7 @@ func (m *mutant) hunt(t *testing.T) string {
 		t.Errorf("not found by %d seeds", m.seeds)
 		return fmt.Sprintf("not found by %d seeds", m.seeds)
 	}
-	return fmt.Sprintf("seed %2d of %d: %.200s", found, m.seeds, violation)
+	return fmt.Sprintf("seed %2d of %d: %.200s", found-base, m.seeds, violation)
 }
 
 // runTest checks that the mutant's test fails with the bug and passes without it, and returns a description.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
@@ -44,24 +45,96 @@ type objectStore struct {
 	fault     storeFault
 	cutOff    string // the host, with storeCutOff
 	corrupted map[string]bool
+	changedAt time.Time       // of fault
+	late      map[string]bool // the objects that have arrived after their Put had failed
+	counts    map[string]int  // of what has happened to slices
+	hold      *hold           // nil unless a request is to be delayed
+}
+
+// A hold delays the next Put or List that matches.
+type hold struct {
+	matches         func(key string) bool
+	begun, released chan struct{}
 }
 
 func newObjectStore(seed uint64) *objectStore {
-	return &objectStore{objects: map[string][]byte{}, random: rand.New(rand.NewPCG(seed, 400)), corrupted: map[string]bool{}}
+	return &objectStore{
+		objects: map[string][]byte{}, random: rand.New(rand.NewPCG(seed, 400)),
+		corrupted: map[string]bool{}, late: map[string]bool{}, counts: map[string]int{},
+	}
 }
 
 func (s *objectStore) setFault(fault storeFault, host string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if fault != s.fault {
+		s.changedAt = time.Now()
+	}
 	s.fault, s.cutOff = fault, host
 }
 
-// copy returns a store without faults that has the present objects.
+// failFor begins a fault, and closes the channel when it has ended.
+func (s *objectStore) failFor(fault storeFault, host string, lasts time.Duration) <-chan struct{} {
+	ended := make(chan struct{})
+	s.setFault(fault, host)
+	time.AfterFunc(lasts, func() {
+		s.setFault(storeWorks, "")
+		close(ended)
+	})
+	return ended
+}
+
+func (s *objectStore) hasFailedSince(t time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.fault != storeWorks || s.changedAt.After(t)
+}
+
+// holdNext delays a request until release is called. await returns when that request has arrived.
+func (s *objectStore) holdNext(matches func(key string) bool) (await func(context.Context) error, release func()) {
+	h := &hold{matches, make(chan struct{}), make(chan struct{})}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.hold = h
+	return func(ctx context.Context) error {
+		select {
+		case <-h.begun:
+			return nil
+		case <-ctx.Done():
+			return errors.New("no node sends the expected request to the store")
+		}
+	}, func() { close(h.released) }
+}
+
+func (s *objectStore) awaitRelease(key string) {
+	s.mu.Lock()
+	h := s.hold
+	if h == nil || !h.matches(key) {
+		s.mu.Unlock()
+		return
+	}
+	s.hold = nil
+	s.mu.Unlock()
+	close(h.begun)
+	<-h.released
+}
+
+// count notes what happens to an object if that is a slice. The caller holds mu.
+func (s *objectStore) count(what, key string) {
+	if isSlice(key) && s.objects[key] != nil {
+		s.counts[what]++
+	}
+}
+
+// copy returns a store without faults that has the present objects, or nil for nil.
 func (s *objectStore) copy() *objectStore {
+	if s == nil {
+		return nil
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	c := newObjectStore(0)
-	c.objects = maps.Clone(s.objects)
+	c.objects, c.late, c.counts = maps.Clone(s.objects), maps.Clone(s.late), maps.Clone(s.counts)
 	return c
 }
 
@@ -130,18 +203,40 @@ func (c storeClient) request(ctx context.Context, do func(s *objectStore)) error
 // Put implements blob.Store.
 func (c storeClient) Put(ctx context.Context, key string, data []byte) error {
 	data = bytes.Clone(data)
-	return c.request(ctx, func(s *objectStore) { s.objects[key] = data })
+	c.store.awaitRelease(key)
+	var returned atomic.Int64
+	defer func() { returned.Store(time.Now().UnixNano()) }()
+	return c.request(ctx, func(s *objectStore) {
+		s.objects[key] = data
+		s.count("uploaded slices", key)
+		if at := returned.Load(); at != 0 && at < time.Now().UnixNano() {
+			s.late[key] = true
+		}
+	})
 }
 
 // Delete implements blob.Store.
 func (c storeClient) Delete(ctx context.Context, key string) error {
-	return c.request(ctx, func(s *objectStore) { delete(s.objects, key) })
+	return c.request(ctx, func(s *objectStore) {
+		s.count("deleted slices", key)
+		delete(s.objects, key)
+	})
 }
 
 // Get implements blob.Store.
 func (c storeClient) Get(ctx context.Context, key string, buffer []byte) ([]byte, error) {
+	data, err := c.download(ctx, key, func(*objectStore) {})
+	if err != nil {
+		return nil, err
+	}
+	return append(buffer[:0], data...), nil
+}
+
+// download returns bytes that the caller must not change. It calls arrived with the store's mutex held.
+func (c storeClient) download(ctx context.Context, key string, arrived func(*objectStore)) ([]byte, error) {
 	var data []byte
 	err := c.request(ctx, func(s *objectStore) {
+		arrived(s)
 		data = s.objects[key]
 		if s.corrupted[key] = s.fault == storeCorrupts && data != nil && !s.corrupted[key]; s.corrupted[key] {
 			data = bytes.Clone(data)
@@ -154,12 +249,16 @@ func (c storeClient) Get(ctx context.Context, key string, buffer []byte) ([]byte
 	if data == nil {
 		return nil, fmt.Errorf("%s: %w", key, blob.ErrNotFound)
 	}
-	return append(buffer[:0], data...), nil
+	return data, nil
 }
 
 // GetRange implements blob.Store.
 func (c storeClient) GetRange(ctx context.Context, key string, offset int64, buffer []byte) error {
-	data, err := c.Get(ctx, key, nil)
+	data, err := c.download(ctx, key, func(s *objectStore) {
+		if offset == 0 && len(buffer) > 1 { // Probes and rebuilds read only the end of a slice.
+			s.count("cold reads", key)
+		}
+	})
 	if err == nil && copy(buffer, data[min(int(offset), len(data)):]) < len(buffer) {
 		return blob.ErrTooShort
 	}
@@ -168,6 +267,7 @@ func (c storeClient) GetRange(ctx context.Context, key string, offset int64, buf
 
 // List implements blob.Store.
 func (c storeClient) List(ctx context.Context, dir string) (entries []blob.Entry, err error) {
+	c.store.awaitRelease(dir)
 	sizes := map[string]int64{}
 	err = c.request(ctx, func(s *objectStore) {
 		for key, data := range s.objects {

@@ -38,7 +38,7 @@ func (r *run) checkConservation(ctx context.Context, kinds []fault) error {
 	random := rand.New(rand.NewPCG(r.Seed, 380))
 	c := r.work.stela()
 	defer c.Close()
-	if err := sendChores(ctx, c, random); err != nil {
+	if err := sendChores(ctx, c, random, r.work.tiered(map[string]string{"segment.ms": "1"})); err != nil {
 		return fmt.Errorf("send the jobs of the careless workers: %w", err)
 	}
 	workers := []*carelessWorker{
@@ -69,8 +69,8 @@ func (r *run) checkConservation(ctx context.Context, kinds []fault) error {
 	return r.awaitRecovery(ctx)
 }
 
-func sendChores(ctx context.Context, c *client.Client, random *rand.Rand) error {
-	if err := c.CreateTopics(ctx, client.Topic{Name: choreTopic, Partitions: 3}); err != nil {
+func sendChores(ctx context.Context, c *client.Client, random *rand.Rand, configs map[string]string) error {
+	if err := c.CreateTopics(ctx, client.Topic{Name: choreTopic, Partitions: 3, Configs: configs}); err != nil {
 		return err
 	}
 	producer, err := c.Producer(client.ProducerConfig{})

@@ -28,6 +28,8 @@ var regressions = []struct {
 	{42, "", "the copy of a node that had joined was restored under another number"},
 	{581748605, "", "the last founder lost its disk and was started without --join"},
 	{1000000054, "", "a fault that was meant for a dead node ended the start of its successor"},
+	{3000000001, "tier-outage,tier-rebuild", "consumers spun while the tier was down; a node that was stopped while its rebuild waited for the tier failed"},
+	{3000000003, "tier-copied", "after a leader had run with a copy of the tier, the cluster took its own mark for a foreign one"},
 }
 
 // faultsOnly names all types of faults, which leaves out backups and changes of the nodes.

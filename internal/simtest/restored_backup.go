@@ -44,7 +44,7 @@ func restoreBackup(c *Cluster, random *rand.Rand) (string, error) {
 	} else {
 		c.Kill(node) // which leaves what a snapshot of the file system would hold
 	}
-	backup := c.Disk(node).Backup(dataFolder)
+	backup, tier := c.Disk(node).Backup(dataFolder), c.tier.copy()
 	reconnect()
 	stop()
 	producers.Wait()
@@ -54,6 +54,7 @@ func restoreBackup(c *Cluster, random *rand.Rand) (string, error) {
 	}
 
 	restored := NewCluster(len(c.machines), c.shards, c.logger.With("cluster", "restored"))
+	restored.tier = tier
 	found, err := restored.recoverFrom(node, backup)
 	if err != nil {
 		return details, err
@@ -78,7 +79,7 @@ func (c *Cluster) recoverFrom(node int32, backup Backup) (*server.Recovery, erro
 		return nil, err
 	}
 	defer disk.Detach()
-	return server.Recover(server.RecoverConfig{Data: dataFolder, Storage: disk.StartProcess(), Logger: c.logger, Accept: true})
+	return server.Recover(server.RecoverConfig{Data: dataFolder, Storage: disk.StartProcess(), Logger: c.logger, Tier: tierOf(storeClient{store: c.tier}), Accept: true})
 }
 
 // checkRestored starts a recovered cluster. Every transaction must end, every transactional id must

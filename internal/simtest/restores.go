@@ -56,7 +56,7 @@ func (h *History) addLater(all *History, point time.Time) {
 func (s *sample) check(ctx context.Context, r *run, final *Final) error {
 	ctx, cancel := context.WithTimeout(ctx, readWithin)
 	defer cancel()
-	c := NewCluster(1, r.cluster.shards, r.cluster.logger.With("cluster", "restored"))
+	c := r.cluster.another(1, "restored")
 	point, err := s.restore(ctx, c)
 	if err != nil {
 		return err
@@ -100,7 +100,7 @@ func (s *sample) restore(ctx context.Context, c *Cluster) (point time.Time, err 
 		return point, fmt.Errorf("the point at %v was chosen for %v", from.Time, point)
 	}
 	defer c.Disk(1).Detach()
-	_, err = server.Restore(ctx, from, server.RestoreConfig{Data: dataFolder, Storage: c.Disk(1).StartProcess(), Logger: c.logger})
+	_, err = server.Restore(ctx, from, c.restoreConfig(1))
 	return from.Time, err
 }
 

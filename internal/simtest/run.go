@@ -38,6 +38,7 @@ type Result struct {
 	Appends    int            `json:"appends"`
 	Deliveries int            `json:"deliveries"` // by queues
 	Restores   int            `json:"restores"`
+	Tier       map[string]int `json:"tier"` // counts what has happened to slices
 	Violations []string       `json:"violations"`
 	Events     []string       `json:"events"`
 }
@@ -55,6 +56,7 @@ type run struct {
 	erased      []*person         // one for every other episode
 	backups     *backups          // nil without a continuous backup
 	operator    *operator         // nil if the nodes do not change
+	tiering     *tiering          // nil without a tier
 	final       Final
 
 	progress io.Writer // receives the events as they happen
@@ -73,11 +75,28 @@ const (
 // empty, all are used.
 func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, progress io.Writer) *Result {
 	r := &run{
-		Result: &Result{Seed: seed, Faults: map[string]int{}},
+		Result: &Result{Seed: seed, Faults: map[string]int{}, Tier: map[string]int{}},
 		random: rand.New(rand.NewPCG(seed, 1)), start: time.Now(), progress: progress,
 	}
 	r.cluster = NewCluster(3, 1+r.random.IntN(2), logger)
-	if r.Seed >= firstGatheringSeed {
+	r.configure()
+	if len(names) > 0 && !slices.ContainsFunc(names, func(name string) bool { return !isScenario(name) }) {
+		r.runScenarios(ctx, names)
+		r.Virtual = time.Since(r.start)
+		return r.Result
+	}
+	r.simulate(ctx, names)
+	r.runScenarios(ctx, names)
+	return r.Result
+}
+
+// configure chooses the settings of the nodes.
+func (r *run) configure() {
+	seed := r.Seed
+	if seed >= firstTieredSeed {
+		r.tiering = r.useTier()
+	}
+	if seed >= firstGatheringSeed && (seed < firstTieredSeed || seed%7 < 2) {
 		r.cluster.shards, r.cluster.gathersLeaders = 3, true
 	}
 	if seed%2 == 0 {
@@ -92,11 +111,11 @@ func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, 
 	if seed%3 == 0 {
 		r.cluster.Direct()
 	}
-	if slices.Equal(names, []string{withCarelessNodes}) {
-		r.misuseNodes(ctx)
-		r.Virtual = time.Since(r.start)
-		return r.Result
-	}
+}
+
+// simulate runs the episodes, and then the restores.
+func (r *run) simulate(ctx context.Context, names []string) {
+	seed, logger := r.Seed, r.cluster.logger
 	isNamed := func(name string) bool { return len(names) == 0 || slices.Contains(names, name) }
 	if isNamed(withBackups) || isNamed(withCarelessStore) {
 		r.backups = r.backUp()
@@ -123,10 +142,38 @@ func Run(ctx context.Context, seed uint64, names []string, logger *slog.Logger, 
 	if err != nil {
 		r.Violations = slices.Insert(r.Violations, 0, err.Error())
 	}
-	if len(r.Violations) == 0 && isNamed(withCarelessNodes) {
+}
+
+// isScenario reports whether a name selects something that has a cluster of its own and needs no episodes.
+func isScenario(name string) bool {
+	return name == withCarelessNodes || name == withTierCapacity || slices.ContainsFunc(drills, func(d drill) bool { return d.name == name })
+}
+
+// runScenarios runs those that are named. Without names, a tiered seed runs two of the drills.
+func (r *run) runScenarios(ctx context.Context, names []string) {
+	if len(r.Violations) == 0 && (len(names) == 0 || slices.Contains(names, withCarelessNodes)) {
 		r.misuseNodes(ctx)
 	}
-	return r.Result
+	chosen := slices.DeleteFunc(slices.Clone(drills), func(d drill) bool { return !slices.Contains(names, d.name) })
+	if len(names) == 0 && r.tiering != nil {
+		order := rand.New(rand.NewPCG(r.Seed, 701)).Perm(len(drills))
+		chosen = []drill{drills[order[0]], drills[order[1]]}
+	}
+	var err error
+	if len(r.Violations) == 0 && len(chosen) > 0 {
+		err = r.runDrills(ctx, chosen)
+	}
+	if err == nil && slices.Contains(names, withTierCapacity) {
+		err = r.exceedDisks(ctx)
+	}
+	if err != nil {
+		r.Violations = append(r.Violations, err.Error())
+	}
+}
+
+// withStoreFaults runs an episode while the stores of the backup and of the tier may fail.
+func (r *run) withStoreFaults(ctx context.Context, episode func() error) error {
+	return r.backups.during(ctx, func() error { return r.tiering.during(ctx, episode) })
 }
 
 func (r *run) logEvent(format string, arguments ...any) {
@@ -158,11 +205,11 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 			}
 		}
 		sleepRandom(r.random, faultFreeTime)
-		if err := r.backups.during(ctx, func() error { return r.episode(ctx, number, kinds) }); err != nil {
+		if err := r.withStoreFaults(ctx, func() error { return r.episode(ctx, number, kinds) }); err != nil {
 			return err
 		}
 		if r.operator != nil && r.operator.random.IntN(6) == 0 {
-			if err := r.backups.during(ctx, func() error { return r.operator.changeNodes(ctx) }); err != nil {
+			if err := r.withStoreFaults(ctx, func() error { return r.operator.changeNodes(ctx) }); err != nil {
 				return err
 			}
 		}
@@ -211,6 +258,11 @@ func (r *run) checkHistory(ctx context.Context, history *History) error {
 			r.Violations = append(r.Violations, err.Error())
 		}
 	}
+	if r.tiering != nil {
+		if err := r.tiering.archive.check(limited); err != nil {
+			return err
+		}
+	}
 	for _, q := range r.work.cleaned {
 		if err := q.check(limited, r.work); err != nil {
 			r.Violations = append(r.Violations, err.Error())
@@ -235,6 +287,7 @@ func (r *run) checkReplicas(ctx context.Context, history *History) error {
 	if r.Faults["flipped-bit"] > 0 {
 		time.Sleep(scrubbedWithin) // the replicas are read separately, so other nodes cannot provide damaged entries
 	}
+	objects := r.cluster.tier.copy()
 	if err := r.cluster.StopAll(); err != nil {
 		return fmt.Errorf("stop: %w", err)
 	}
@@ -243,6 +296,9 @@ func (r *run) checkReplicas(ctx context.Context, history *History) error {
 	}
 	differences, lastCopies, err := r.cluster.CompareReplicas()
 	r.Violations = append(r.Violations, differences...)
+	if err == nil && objects != nil {
+		err = r.checkSlices(objects)
+	}
 	if err != nil || lastCopies == 0 || len(r.Violations) > 0 {
 		return err
 	}

@@ -41,7 +41,8 @@ const defaultSeeds = "1-2"
 //
 //	STELA_SIM_SEEDS=1-500  the seeds, or a single seed; default defaultSeeds
 //	STELA_SIM_TIME=2m      without STELA_SIM_SEEDS: start new, random seeds for this long
-//	STELA_SIM_FAULTS=a,b   types of faults, "careless-nodes", "careless-restore", "careless-store", "backups" and "node-changes"; default all
+//	STELA_SIM_TIERED=1     take those from the seeds with tiered topics
+//	STELA_SIM_FAULTS=a,b   types of faults, drills, "tier-capacity", "careless-nodes", "careless-restore", "careless-store", "backups" and "node-changes"; default all
 //	STELA_SIM_LOG=1        print the nodes' logs to stderr
 //
 // Each seed runs in its own process on one processor. That is more efficient, and makes the scheduling of
@@ -62,6 +63,18 @@ func TestSim(t *testing.T) {
 		return true
 	})
 	t.Log(total.text(time.Since(start)))
+}
+
+// TestTierDrills is the short tiered seed.
+func TestTierDrills(t *testing.T) {
+	needSynctests(t)
+	var names []string
+	for _, d := range drills {
+		names = append(names, d.name)
+	}
+	if r := runSeed(t.Context(), mustExecutable(t), firstTieredSeed, strings.Join(names, ","), hangsAfter); len(r.Violations) > 0 {
+		t.Errorf("%s\nevents:\n  %s", strings.Join(r.Violations, "\n"), strings.Join(r.Events, "\n  "))
+	}
 }
 
 // needSynctests skips a simulation that was built without the tag synctests. Without the tag,
@@ -105,7 +118,7 @@ func faultNames(text string) []string {
 func child(t *testing.T, seed uint64) {
 	names := faultNames(os.Getenv("STELA_SIM_FAULTS"))
 	for _, name := range names {
-		if name != withBackups && name != withCarelessStore && name != withCarelessRestore && name != withNodeChanges && name != withCarelessNodes && !slices.ContainsFunc(faults(), func(f fault) bool { return f.name == name }) {
+		if name != withBackups && name != withCarelessStore && name != withCarelessRestore && name != withNodeChanges && !isScenario(name) && !slices.ContainsFunc(faults(), func(f fault) bool { return f.name == name }) {
 			t.Fatalf("STELA_SIM_FAULTS: there is no fault %q", name)
 		}
 	}
@@ -213,6 +226,9 @@ func chosenSeeds(t *testing.T) func() (uint64, bool) {
 			t.Fatalf("STELA_SIM_TIME=%q: %v", duration, err)
 		}
 		seed, start := 1+rand.Uint64N(2*firstGatheringSeed), time.Now()
+		if os.Getenv("STELA_SIM_TIERED") != "" {
+			seed += firstTieredSeed
+		}
 		t.Logf("new seeds, from %d on", seed+1)
 		return func() (uint64, bool) { seed++; return seed, time.Since(start) < budget }
 	}
@@ -237,7 +253,9 @@ type totals struct {
 	failed []uint64
 }
 
-func newTotals() *totals { return &totals{Result: Result{Faults: map[string]int{}}} }
+func newTotals() *totals {
+	return &totals{Result: Result{Faults: map[string]int{}, Tier: map[string]int{}}}
+}
 
 func (t *totals) add(r *Result) {
 	t.seeds++
@@ -247,9 +265,8 @@ func (t *totals) add(r *Result) {
 	t.Appends += r.Appends
 	t.Deliveries += r.Deliveries
 	t.Restores += r.Restores
-	for name, n := range r.Faults {
-		t.Faults[name] += n
-	}
+	addCounts(t.Faults, r.Faults)
+	addCounts(t.Tier, r.Tier)
 	if len(r.Violations) > 0 {
 		t.failed = append(t.failed, r.Seed)
 	}
@@ -261,6 +278,9 @@ func (t *totals) text(elapsed time.Duration) string {
 		t.Virtual.Hours(), elapsed.Seconds(), t.seeds, t.Acks, t.Reads, t.Appends, t.Deliveries, t.Restores)
 	for _, name := range slices.Sorted(maps.Keys(t.Faults)) {
 		fmt.Fprintf(&b, " %s %d,", name, t.Faults[name])
+	}
+	for _, name := range slices.Sorted(maps.Keys(t.Tier)) {
+		fmt.Fprintf(&b, "\n%s: %d", name, t.Tier[name])
 	}
 	fmt.Fprintf(&b, "\nseeds with violations: %d", len(t.failed))
 	for _, seed := range t.failed {

@@ -52,6 +52,7 @@ type Workload struct {
 	seed          uint64
 	busy          atomic.Bool
 	cleaned       []*cleanedQueue
+	tierConfigs   map[string]string // nil without a tier
 }
 
 // SetBusy switches the clients between many requests per second, for episodes with faults, and a few requests
@@ -108,8 +109,10 @@ func (w *Workload) Create(ctx context.Context) error {
 		{letterTopic, map[string]*string{"errors.deadletterqueue.group.enable": &enabled, "min.insync.replicas": new("3")}},
 		{taggedTopic, map[string]*string{"eventstore.tags": &enabled}},
 	} {
-		name, configs, partitions := topic.name, topic.configs, int32(workPartitions)
+		name, configs, partitions := topic.name, w.tieredForAdmin(topic.configs), int32(workPartitions)
 		switch name {
+		case compactedTopic:
+			configs = topic.configs
 		case taggedTopic, letterTopic:
 			partitions = 1
 		case jobTopic:
@@ -299,7 +302,7 @@ func (w *Workload) Fill(ctx context.Context, name string) error {
 	admin := kadm.NewClient(client)
 	limited, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	_, _ = admin.CreateTopic(limited, 1, -1, nil, name)
+	_, _ = admin.CreateTopic(limited, 1, -1, w.tieredForAdmin(nil), name)
 	value := make([]byte, fillerBytes)
 	for i := range 2 * simSegment / fillerBytes / 3 {
 		copy(value, fmt.Sprint(name, " ", i))

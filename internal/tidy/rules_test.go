@@ -92,7 +92,7 @@ var layers = map[string][]string{
 	"internal":                     {},
 	"internal/recordline":          {"log/record"},
 	"internal/testkit/directdisk":  {"log"},
-	"internal/simtest":             {"client", "log", "log/index", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta", "server/recovery", "server/backup"},
+	"internal/simtest":             {"client", "log", "log/index", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta", "server/recovery", "server/backup", "server/layout", "server/tier"},
 	"internal/charttest":           {"client"},
 	"internal/clients":             {"client", "server"},
 	"internal/testkit/testtier":    {"server"},

@@ -1,0 +1,155 @@
+package simtest
+
+// tierMutants are hunted with the seeds after firstTieredSeed.
+var tierMutants = []mutant{
+	{
+		name: "tier: cold records change their epoch", file: "server/tier/upload.go",
+		from:   "b.slice.Term = run.Term",
+		to:     "if b.slice.Term = run.Term; true { run.Term++ }",
+		faults: "tier-rebuild", seeds: 2,
+	},
+	{
+		name: "tier: a rebuild forgets cold versions", file: "server/restore/slices.go",
+		from:   "; s.HasEvents {",
+		to:     "; false && s.HasEvents {",
+		faults: "tier-rebuild", seeds: 2,
+	},
+	{
+		name: "tier: cold events lose their append times", file: "server/tier/read.go",
+		from:   "times, err := layout.AppendTimes(run, footer)",
+		to:     "times, err := layout.AppendTimes(run, footer); if true { times = nil }",
+		faults: "tier-outage", seeds: 2,
+	},
+	{
+		name: "tier: cold aborted records become visible", file: "server/broker/fetch.go",
+		from:   "if transactions != nil && got.Err == nil {",
+		to:     "if transactions != nil && got.Err == nil && (false || requested.Offset >= p.coldEnd()) {",
+		faults: "tier-outage", seeds: 2,
+	},
+	{
+		name: "tier: the retry of a cold event is not recognized", file: "server/streams/recent.go",
+		from:   "err := sq.readSource(p, e)\n\tif errors.Is(err, apierr.ErrLoading) {",
+		to:     "err := sq.readSource(p, e)\n\tif errors.Is(err, apierr.ErrLoading) { if true { return false, nil }",
+		faults: "tier-outage", seeds: 2,
+	},
+	{
+		name: "tier: new writes wait behind a cold retry", file: "server/broker/cold_reads.go",
+		from:   "return p.visitBatchAt(patience.None(context.Background()),",
+		to:     "ctx := patience.None(context.Background()); if true { ctx = context.Background() }; return p.visitBatchAt(ctx,",
+		faults: "tier-outage", seeds: 3,
+	},
+	{
+		name: "tier: an outage puts consumers out of range", file: "server/tier/read.go",
+		from:   "func unreadable(err error) error {",
+		to:     "func unreadable(err error) error { if true { return apierr.ErrOffsetOutOfRange }",
+		faults: "tier-outage", seeds: 2,
+	},
+	{
+		name: "tier: a scan skips what it cannot download", file: "server/broker/cold_reads.go",
+		from:   "tier.Read(ctx, request); err != nil {",
+		to:     "tier.Read(ctx, request); err != nil { if true && want.to > want.from+1 { return more, nil }",
+		faults: "tier-outage", seeds: 2,
+	},
+	{
+		name: "tier: a deposed leader deletes", file: "server/tier/sweep.go",
+		from:   "if err := l.shard.CommitIn(ctx, generation,",
+		to:     "if _, leading := l.shard.Generation(); true && !leading { return slices.Sorted(maps.Keys(orphans)), nil }\nif err := l.shard.CommitIn(ctx, generation,",
+		faults: "tier-deposed", seeds: 2,
+	},
+	{
+		name: "tier: orphans stay", file: "server/tier/sweep.go",
+		from:   "ext == recordsSuffix",
+		to:     "false && ext == recordsSuffix",
+		faults: "tier-copied", seeds: 2,
+	},
+	{
+		name: "tier: an erasure leaves the old slice", file: "server/tier/erasure.go",
+		from:   "if err == nil && tiered {",
+		to:     "if false && err == nil && tiered {",
+		faults: "tier-erasure", seeds: 4,
+	},
+	{
+		name: "tier: a slice from before a redaction is committed", file: "server/broker/slices.go",
+		from:   "outdated = replaced.Index > slice.Entry",
+		to:     "outdated = false && replaced.Index > slice.Entry",
+		faults: "tier-erasure", seeds: 2,
+	},
+	{
+		name: "tier: an erasure leaves the local copy of a cold event", file: "server/broker/slices.go",
+		from:   "} else if slice.HasEvents {",
+		to:     "} else if false && slice.HasEvents {",
+		faults: "tier-erasure", seeds: 2,
+	},
+	{
+		name: "tier: any location is accepted", file: "server/tier/location.go",
+		from:   "slices.Contains(owners, id):",
+		to:     "true || slices.Contains(owners, id):",
+		faults: "tier-wrong", seeds: 2,
+	},
+	{
+		name: "tier: a restored node runs with the old location", file: "server/tier/location.go",
+		from:   "case len(owners) > 0:",
+		to:     "case len(owners) > 0: if true { return nil }",
+		faults: "tier-restore", seeds: 2,
+	},
+	{
+		name: "tier: a slice in a copied location is committed", file: "server/tier/upload.go",
+		from:   "return t.confirmShared(",
+		to:     "if true { return nil }; return t.confirmShared(",
+		faults: "tier-copied", seeds: 2,
+	},
+	{
+		name: "tier: marks in a copied location count", file: "server/tier/marks.go",
+		from:   "return l.confirmShared(",
+		to:     "if true { return nil }; return l.confirmShared(",
+		faults: "tier-copied", seeds: 3,
+	},
+	{
+		name: "tier: a copy of the cluster deletes", file: "server/tier/marks.go",
+		from:   "checkAlone(generation uint64) error {",
+		to:     "checkAlone(generation uint64) error { if true { return nil }",
+		faults: "tier-shared", seeds: 2,
+	},
+	{
+		name: "tier: a crowded disk makes nothing due", file: "server/tier/backlog.go",
+		from:   "pressure >= log.DiskCrowded",
+		to:     "false && pressure >= log.DiskCrowded",
+		faults: "tier-capacity", seeds: 1,
+	},
+	{
+		name: "tier: the cache has no limit", file: "server/tier/tier.go",
+		from:   "t := &Tier{",
+		to:     "if true { config.CacheBytes = 1 << 40 }; t := &Tier{",
+		faults: "tier-capacity", seeds: 1,
+	},
+	{
+		name: "tier: a queue settles what it cannot download", file: "server/queue/reader.go",
+		from:   "if got.Loading && offset >= got.Next {",
+		to:     "if got.Loading && offset >= got.Next { if true { return delivery.Stored{First: got.HighWatermark}, nil }",
+		faults: "tier-outage", seeds: 2,
+	},
+	{
+		name: "tier: consumers spin during an outage", file: "server/broker/cold_reads.go",
+		from:   "if r.bytes() == 0 {",
+		to:     "if false && r.bytes() == 0 {",
+		faults: "tier-outage", seeds: 2,
+	},
+	{
+		name: "tier: a shutdown during a rebuild fails", file: "replication/snapshot_follower.go",
+		from:   "!g.node.repairsCanceled.Load()",
+		to:     "(true || !g.node.repairsCanceled.Load())",
+		faults: "tier-rebuild", seeds: 2,
+	},
+	{
+		name: "tier: the backup deletes a copy that a point needs", file: "server/backup/slice_upkeep.go",
+		from:   "err = eachShared(ctx, store, spare)",
+		to:     "if false { err = eachShared(ctx, store, spare) }",
+		faults: "tier-restore", seeds: 2,
+	},
+	{
+		name: "tier: a restore leaves out the slices", file: "server/restore_tier.go",
+		from:   "return r.from.CopySlices(",
+		to:     "if true { return nil }; return r.from.CopySlices(",
+		faults: "tier-restore", seeds: 2,
+	},
+}
