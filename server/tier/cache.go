@@ -19,6 +19,8 @@ const (
 	// reservedFor is how long a piece waits for its reader before others may evict it. Without that, many
 	// readers would evict each other's pieces, and none would advance.
 	reservedFor = 3 * time.Second
+	// wantedFor is how long after its last use read-ahead spares a piece that has unread blocks.
+	wantedFor = 15 * time.Second
 	// failureLasts is how long readers share the error of a download.
 	failureLasts = 500 * time.Millisecond
 	// roomPoll is how soon a reader that found no room tries again.
@@ -54,6 +56,7 @@ type piece struct {
 	place   *list.Element
 	done    chan struct{}
 
+	usedAt    time.Time
 	loadedAt  time.Time // zero during the download
 	frame     *frame.Frame
 	directory *directory // replaces the frame if the piece is the object's directory
@@ -65,8 +68,28 @@ type piece struct {
 
 func (p *piece) memory() int64 { return int64(frame.ClassSize(int(p.key.end - p.key.start))) }
 
-func (p *piece) isReserved() bool {
-	return p.loadedAt.IsZero() || p.err == nil && !p.consumed && time.Since(p.loadedAt) < reservedFor
+// The ranks of pieces, in the order of their eviction.
+const (
+	rankSpent     = iota // No reader is expected.
+	rankWanted           // Only a reader that waits may evict this rank and the next.
+	rankDirectory        // Without it, the slice's other pieces cannot be found.
+	rankReserved         // It is not evicted.
+)
+
+func (p *piece) rank(now time.Time) int {
+	switch {
+	case p.loadedAt.IsZero():
+		return rankReserved
+	case p.err != nil || p.consumed:
+		return rankSpent
+	case now.Sub(p.loadedAt) < reservedFor:
+		return rankReserved
+	case now.Sub(p.usedAt) >= wantedFor:
+		return rankSpent
+	case p.directory != nil:
+		return rankDirectory
+	}
+	return rankWanted
 }
 
 // A cache downloads and keeps pieces within a budget.
@@ -82,17 +105,22 @@ type cache struct {
 	damaged   map[string]*piece         // by the object's key
 }
 
+func (c *cache) init(t *Tier) {
+	c.tier, c.pieces, c.refused, c.damaged = t, map[pieceKey]*piece{}, map[record.Partition]bool{}, map[string]*piece{}
+}
+
 // get returns a piece, and starts its download if necessary. It returns nil if there is no room. A piece
 // that nobody waits for yet may use only half of the room. The caller holds mu.
 func (c *cache) get(source *coldRun, extents []extent, isAwaited bool) *piece {
 	key := keyOf(source, extents)
 	if p := c.pieces[key]; p != nil && (p.err == nil || time.Since(p.loadedAt) < failureLasts) {
 		c.byUse.MoveToBack(p.place)
+		p.usedAt = time.Now()
 		return p
 	} else if p != nil {
 		c.remove(p)
 	}
-	p := &piece{key: key, source: *source, extents: extents, done: make(chan struct{}), ahead: 1}
+	p := &piece{key: key, source: *source, extents: extents, done: make(chan struct{}), usedAt: time.Now(), ahead: 1}
 	if !isAwaited && !c.isHalfFree(p.memory()) || c.downloads >= maxDownloads || !c.makeRoom(p.memory()) || !c.tier.spawn(func() { c.download(p) }) {
 		return nil
 	}
@@ -103,9 +131,9 @@ func (c *cache) get(source *coldRun, extents []extent, isAwaited bool) *piece {
 }
 
 func (c *cache) isHalfFree(wanted int64) bool {
-	excess := c.bytes + wanted - c.tier.config.CacheBytes/2
+	excess, now := c.bytes+wanted-c.tier.config.CacheBytes/2, time.Now()
 	for e := c.byUse.Front(); e != nil && excess > 0; e = e.Next() {
-		if p := e.Value.(*piece); !p.isReserved() {
+		if p := e.Value.(*piece); p.rank(now) == rankSpent {
 			excess -= p.memory()
 		}
 	}
@@ -114,12 +142,14 @@ func (c *cache) isHalfFree(wanted int64) bool {
 
 // makeRoom lets one piece exceed the budget, so that the largest batch can be read beside its directory.
 func (c *cache) makeRoom(wanted int64) bool {
-	limit := c.tier.config.CacheBytes
+	limit, now := c.tier.config.CacheBytes, time.Now()
 	wanted = min(wanted, limit/2)
-	for e := c.byUse.Front(); e != nil && c.bytes+wanted > limit; {
-		p := e.Value.(*piece)
-		if e = e.Next(); !p.isReserved() {
-			c.remove(p)
+	for rank := range rankReserved {
+		for e := c.byUse.Front(); e != nil && c.bytes+wanted > limit; {
+			p := e.Value.(*piece)
+			if e = e.Next(); p.rank(now) == rank {
+				c.remove(p)
+			}
 		}
 	}
 	return c.bytes+wanted <= limit

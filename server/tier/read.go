@@ -34,6 +34,7 @@ type Request struct {
 	// From is the first offset to read. The caller expects to go on until To, perhaps in later runs.
 	From, To record.Offset
 	MaxBytes int  // of the blocks after the first one
+	MustFit  bool // The caller leaves a first block that exceeds MaxBytes to a later read.
 	NoWait   bool // makes a read return ErrLoading instead of waiting
 }
 
@@ -160,8 +161,12 @@ func (t *Tier) Read(ctx context.Context, request Request) (blocks Blocks, err er
 	err = r.use(r.batches[first:end], func(p *piece) {
 		p.frame.Retain()
 		blocks = Blocks{extent{start: start, bytes: r.batches[last].end() - start}.in(p.frame.Bytes(), p.key.start), r.lasts[last], p.frame}
-		if p.consumed = p.consumed || last == end-1; goesOn {
+		isTaken := !request.MustFit || len(blocks.Batches) <= request.MaxBytes
+		if p.consumed = p.consumed || last == end-1 && isTaken; goesOn {
 			ahead, p.ahead = p.ahead, 0
+		}
+		if time.Since(p.loadedAt) > reservedFor { // More chunks would be evicted before this slow reader needs them.
+			ahead = min(ahead, 1)
 		}
 	})
 	if ahead > 0 {

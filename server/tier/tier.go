@@ -116,7 +116,7 @@ func New(config Config) *Tier {
 	config.CacheBytes, config.SliceBytes = cmp.Or(config.CacheBytes, 128<<20), cmp.Or(config.SliceBytes, 8<<20)
 	config.MarkInterval = cmp.Or(config.MarkInterval, 30*time.Second)
 	t := &Tier{config: config, leaders: map[record.Shard]*leader{}, uploads: map[string]*upload{}, problems: map[string]string{}}
-	t.cache = cache{tier: t, pieces: map[pieceKey]*piece{}, refused: map[record.Partition]bool{}, damaged: map[string]*piece{}}
+	t.cache.init(t)
 	t.buffers.New = func() any { return new([]byte) }
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	rpc.Handle(config.Replication, kinds.CallTierProbe, t.handleProbe)
