@@ -105,6 +105,13 @@ const (
 	FigureUploaded   = "backup_written" // bytes added to a continuous backup per byte of values
 )
 
+// The names of the Figures of a tier.
+const (
+	FigureBucketBytes = "bucket_bytes"      // bytes uploaded or downloaded per byte of values
+	FigureBucketReads = "bucket_reads_each" // requests for the read of a stream
+	FigureRoundTrips  = "round_trips"       // p50 of that read, divided by the time to read one byte from the bucket
+)
+
 // The names of the Figures of the order services.
 const (
 	FigureOrderRate       = "orders_s"         // orders shipped a second

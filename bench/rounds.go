@@ -35,7 +35,7 @@ func (b *bench) runRound(ctx context.Context, next round) error {
 	if !b.budget.admits(next) {
 		return (&run{bench: b, config: next.config, peer: next.peers[0], pair: next.pair}).fail("", outOfTime)
 	}
-	if next.config.NeedsOwnCluster() {
+	if next.config.NeedsOwnCluster() && (next.config.Kind != KindTiering || next.pair == 1) { // Kafka stays warm between those rounds.
 		b.closeShared() // Their memory and threads would influence the measurement.
 	}
 	limits := Figures{}

@@ -26,7 +26,7 @@ type run struct {
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
 	case KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage, KindBacklog,
-		KindBackup, KindContinuous:
+		KindBackup, KindContinuous, KindTiering, KindColdStream, KindColdReplay:
 		return true
 	}
 	return false
@@ -65,6 +65,12 @@ func (r *run) run(ctx context.Context) error {
 		return r.backUp(ctx)
 	case KindContinuous:
 		return r.continuousBackup(ctx)
+	case KindTiering:
+		return r.produceBesideUploads(ctx)
+	case KindColdStream:
+		return r.withTier(ctx, (*tiered).coldStreams)
+	case KindColdReplay:
+		return r.withTier(ctx, (*tiered).coldReplay, "--spread-leaders", withoutRecentCache)
 	case KindTail:
 		return r.tail(ctx)
 	case KindTransaction:

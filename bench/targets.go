@@ -125,6 +125,11 @@ func targets() []target {
 		{workload: "backup", part: sizeLarge + wayRestore, figure: FigureCopyMemory, what: "memory", peer: peerStela, peerPart: sizeSmall + wayRestore, smallerIsBetter: true, limit: 1.25},
 		{workload: "continuous-backup", part: partWithBackup, figure: FigureP99, what: "p99", peer: peerStela, peerPart: partWithoutBackup, smallerIsBetter: true, goal: 1.5},
 		{workload: "continuous-backup", part: partWithBackup, figure: FigureServerCPU, what: "nodes' CPU/GB", peer: peerStela, peerPart: partWithoutBackup},
+		{workload: "tiering", part: partUploading, figure: FigureP99, what: "p99", peer: peerKafka, peerPart: partWithoutTier, smallerIsBetter: true, limit: 1},
+		{workload: "tiering", part: partUploading, figure: FigureP99, what: "p99", peer: peerStela, peerPart: partWithoutTier, smallerIsBetter: true, goal: 1.5},
+		{workload: "cold-stream", figure: FigureRoundTrips, what: "round trips", smallerIsBetter: true, limit: 4, goal: 2},
+		{workload: "cold-replay", part: sizeLarge + partReplay, figure: FigureThroughput, what: "MB/s", peer: peerStela, peerPart: sizeLarge + partDownload, limit: 0.6, goal: 0.9},
+		{workload: "cold-replay", part: sizeLarge + partReplay, figure: FigurePeakMemory, what: "memory", peer: peerStela, peerPart: sizeSmall + partReplay, smallerIsBetter: true, limit: 1.2},
 	}
 }
 

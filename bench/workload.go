@@ -28,6 +28,9 @@ const (
 	KindBacklog     = "backlog"     // workers drain a small and a large backlog
 	KindBackup      = "backup"      // a backup, cp of its files and a restore, at two sizes
 	KindContinuous  = "continuous"  // one producer, without and with a continuous backup
+	KindColdReplay  = "cold-replay" // a consumer of a tiered topic and a download of its objects, at two sizes
+	KindColdStream  = "cold-stream" // reads of streams whose events are in the tier
+	KindTiering     = "tiering"     // one producer, without and with uploads to a tier
 	KindElsewhere   = "elsewhere"   // not run by this package; only listed
 )
 
@@ -49,8 +52,8 @@ type Config struct {
 	Outstanding int           `json:"outstanding,omitempty"` // records in flight; 0: as many as the client's buffer holds
 	Rate        int           `json:"rate,omitempty"`        // records a second, on a fixed schedule; 0: as fast as possible
 	Limit       time.Duration `json:"limit_ns,omitempty"`    // no records are sent after this time; subscribers idle, or a fault is observed, for this long
-	Delay       time.Duration `json:"delay_ns,omitempty"`    // of each response of the payment provider
-	Clients     int           `json:"clients,omitempty"`     // concurrent clients that append, tailing consumers, workers or idle subscribers
+	Delay       time.Duration `json:"delay_ns,omitempty"`    // of each response of the payment provider or the bucket
+	Clients     int           `json:"clients,omitempty"`     // concurrent clients that append, tailing consumers, workers, downloads or idle subscribers
 	Transaction int           `json:"transaction,omitempty"` // records of a transaction
 	BusyDisk    bool          `json:"busy_disk,omitempty"`   // another program writes to the disk meanwhile
 	Trials      int           `json:"trials,omitempty"`      // number of faults of each kind, of restarts or of rounds in one run
@@ -65,6 +68,8 @@ const (
 	kilobyteRecord = 1024
 	// limit ends a run with a slow peer. Fast ones finish within seconds.
 	limit = 60 * time.Second
+	// bucketDelay is about the time that a cloud's bucket takes to its first byte.
+	bucketDelay = 30 * time.Millisecond
 )
 
 // Workloads returns all workloads in the order in which they are run: those
@@ -171,6 +176,18 @@ func Workloads() []Config {
 		{
 			Name: "continuous-backup", ID: "B25", Title: "open loop at 20 MB/s, without and with a continuous backup", Kind: KindContinuous, Nodes: 3, Partitions: 12,
 			Records: 240_000, Warm: 40_000, RecordBytes: 1000, Linger: 5 * time.Millisecond, Rate: 20_000, Pairs: 3,
+		},
+		{
+			Name: "tiering", ID: "B26", Title: "open loop at 20 MB/s, without and with uploads to a bucket", Kind: KindTiering, Nodes: 3, Partitions: 12,
+			Records: 240_000, Warm: 40_000, RecordBytes: 1000, Linger: 5 * time.Millisecond, Rate: 20_000, Delay: bucketDelay,
+		},
+		{
+			Name: "cold-stream", ID: "B27", Title: "streams of 20 events, each in another object of a bucket", Kind: KindColdStream, Nodes: 3, Partitions: 1,
+			RecordBytes: 1000, Keys: 1_000, Linger: 5 * time.Millisecond, Trials: 5, Delay: bucketDelay, Pairs: 3,
+		},
+		{
+			Name: "cold-replay", ID: "B28", Title: "replay of 0.4 and 4 GB from a bucket, beside a plain download", Kind: KindColdReplay, Nodes: 3, Partitions: 12,
+			RecordBytes: 1000, Linger: 5 * time.Millisecond, DataBytes: 4e9, Clients: 16, Delay: bucketDelay, Pairs: 3,
 		},
 		{
 			Name: "backup", ID: "B24", Title: "backup and restore of 0.5 and 2 GB, beside cp", Kind: KindBackup, Nodes: 1, Partitions: 12,

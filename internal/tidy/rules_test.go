@@ -131,7 +131,7 @@ var homes = map[string][]string{
 	"github.com/coreos/go-oidc/v3":            {"server/access"},
 	"github.com/go-jose/go-jose/v4":           {"server/access", "internal/testkit/testtoken"},
 	"github.com/google/uuid":                  {"client", "services", "cmd", "server/meta", "server/group"},
-	"github.com/minio/minio-go/v7":            {"internal/blob", "internal/testkit/testbucket"},
+	"github.com/minio/minio-go/v7":            {"internal/blob", "internal/seaweed", "internal/testkit/testbucket"},
 	"gopkg.in/ini.v1":                         {"internal/blob"},
 	"github.com/johannesboyne/gofakes3":       {"internal/testkit/testbucket"},
 	"github.com/dustin/go-humanize":           {"cmd"},
