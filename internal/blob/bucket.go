@@ -44,9 +44,13 @@ func (b *bucket) Put(ctx context.Context, key string, data []byte) error {
 	if err := checkKey(key); err != nil {
 		return err
 	}
-	sum := contentMD5(data)
+	sum, options := contentMD5(data), minio.PutObjectOptions{DisableContentSha256: true}
+	// SeaweedFS compresses objects without a type, and then unpacks 8 MiB for each range of a slice.
+	if strings.HasSuffix(key, ".records") || strings.HasSuffix(key, ".events") {
+		options.ContentType = "application/vnd.stela.slice"
+	}
 	return b.retry(ctx, key, data, func(client minio.Core) error {
-		_, err := client.PutObject(ctx, b.name, b.prefix+key, bytes.NewReader(data), int64(len(data)), sum, "", minio.PutObjectOptions{DisableContentSha256: true})
+		_, err := client.PutObject(ctx, b.name, b.prefix+key, bytes.NewReader(data), int64(len(data)), sum, "", options)
 		return err
 	})
 }
