@@ -95,6 +95,7 @@ type Compactor struct {
 	round          round // the present or last one
 	examined       map[record.Partition]examined
 	nextRelocation time.Time           // when segments are looked for next
+	relocatedIn    int64               // the segment that was active when they were last looked for
 	rechecks       map[int64]recheck   // by segment
 	unfinished     int64               // the segment in which the last round ended
 	lastCopy       map[int64]time.Time // by segment: when this node moved records there, within copiesPause
@@ -200,7 +201,7 @@ func (c *Compactor) awaitRound() error {
 		if err := c.wait(min(rest, time.Until(latest))); err != nil {
 			return err
 		}
-		hasWork := c.round.partial || c.config.Log.Active() != c.round.active
+		hasWork := c.round.partial || c.config.Log.Active() != c.round.active || c.canFreeMore()
 		if hasWork && !c.round.failed || !time.Now().Before(latest) {
 			return nil
 		}

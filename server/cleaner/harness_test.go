@@ -116,7 +116,7 @@ func newTestNode(t *testing.T, shards int) *testNode {
 		}
 	})
 
-	n.controller = meta.New(meta.Config{Node: 1, Nodes: 1})
+	n.controller = meta.New(meta.Config{Node: 1, Nodes: 1, HasTier: true})
 	n.controller.SetDataShards(shards)
 	n.submit(&meta.RegisterBroker{Broker: meta.Broker{Node: 1, Listeners: []meta.Listener{{Name: "PLAINTEXT", Host: "n1", Port: 9092}}}})
 	n.filler = n.create("filler", "retention.ms=-1")

@@ -25,6 +25,8 @@ const (
 	maxRelocationPause = time.Hour
 	// eventsPause is that time if its events alone are too much. It takes a scan to find that out, and events do not expire.
 	eventsPause = 24 * time.Hour
+	// smallShare divides a segment's size. Moving less than the result costs little time and room.
+	smallShare = 8
 	// movedBytes bounds an entry of moved records. It becomes one run, which expires as a whole and
 	// is read as a whole for a single event.
 	movedBytes = 32 << 10
@@ -34,13 +36,24 @@ const (
 type recheck struct {
 	next  time.Time
 	pause time.Duration // until then
+	// tiered has the most records in the segment that will go to the tier, or is nil. Their upload ends the pause.
+	tiered *livePartition
+}
+
+func (r recheck) isUploaded() bool {
+	if r.tiered == nil {
+		return false
+	}
+	start, _, _, err := r.tiered.shard.LastLogStart(r.tiered.Partition)
+	return err == nil && start >= r.tiered.NextOffset
 }
 
 // relocateSegments moves the live records of this node's partitions out of segments that are mostly dead.
 func (c *Compactor) relocateSegments() {
 	start := time.Now()
 	var until time.Time
-	c.unconfirmed = false
+	var borrowed int64 // by all leaders, from a full disk
+	c.unconfirmed, c.relocatedIn = false, c.config.Log.Active()
 	for _, segment := range c.planRelocation(start) {
 		writers := c.writers()
 		if c.isInterrupted() || len(writers) == 0 {
@@ -53,13 +66,16 @@ func (c *Compactor) relocateSegments() {
 			c.config.Logger.Error("cannot find what is live in a segment", "segment", segment.Number, "error", err)
 		}
 		if pause > 0 {
-			c.rechecks[segment.Number] = recheck{start.Add(pause), pause}
+			c.rechecks[segment.Number] = recheck{start.Add(pause), pause, r.largestTiered()}
 		}
 		if until = r.until; r.isOver() {
 			c.unfinished = segment.Number
 			return
 		}
-		if r.moved && c.pressure == log.DiskFull {
+		if !r.moved || c.pressure != log.DiskFull {
+			continue
+		}
+		if borrowed += r.bytes; !c.hasTier() || borrowed > r.size/smallShare {
 			// The borrowed room comes back only when all leaders have left the segment, so none may hurry ahead.
 			c.round.partial = len(writers) == len(c.config.Shards())
 			return
@@ -114,7 +130,7 @@ func (r *relocation) run(backoff time.Duration) (pause time.Duration, err error)
 		return 0, err
 	case r.bytes > r.most:
 		return backoff, nil
-	case r.bytes > r.mostNow:
+	case r.bytes > r.mostNow, r.awaitsUpload():
 		return relocationInterval, nil
 	case !movable || slices.ContainsFunc(r.live, r.awaitsCompaction):
 		return 0, nil
@@ -146,6 +162,29 @@ func (r *relocation) run(backoff time.Duration) (pause time.Duration, err error)
 	}
 	r.config.OnRewrite()
 	return 0, nil
+}
+
+// awaitsUpload reports whether much of a new segment may soon go to the tier. Copies would take room, and
+// make a running upload start again.
+func (r *relocation) awaitsUpload() bool {
+	var tiered int64
+	for i := range r.live {
+		if r.live[i].uploads() {
+			tiered += r.live[i].Bytes
+		}
+	}
+	return tiered > r.size/smallShare && r.segment > lastSettled(r.config.Log.Segments())
+}
+
+func (p *livePartition) uploads() bool { return p.options != nil && p.options.Uploads }
+
+func (r *relocation) largestTiered() (largest *livePartition) {
+	for _, p := range r.live {
+		if p.uploads() && (largest == nil || p.Bytes > largest.Bytes) {
+			largest = &p
+		}
+	}
+	return largest
 }
 
 // awaitsCompaction reports whether records of a compacted partition arrived after its last turn. After a long round over all

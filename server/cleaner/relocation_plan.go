@@ -3,6 +3,7 @@ package cleaner
 import (
 	"cmp"
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -25,7 +26,38 @@ func lastSettled(segments []log.SegmentInfo) int64 {
 
 // isRelocationUrgent reports whether relocation should not wait for relocationInterval.
 func (c *Compactor) isRelocationUrgent() bool {
-	return c.deleted != c.config.View().DeletedPartitions() || max(c.pressure, c.config.Log.Pressure()) >= log.DiskShort
+	return c.deleted != c.config.View().DeletedPartitions() || max(c.pressure, c.config.Log.Pressure()) >= log.DiskShort ||
+		c.hasTier() && c.config.Log.Active()-c.relocatedIn >= c.stride(c.config.Log.Segments())
+}
+
+func (c *Compactor) hasTier() bool { return c.config.View().TierID() != "" }
+
+// stride returns about how many segments make a sixteenth of the disk. Tiered records can pass through
+// a disk in less than relocationInterval, so relocation also follows the growth of the log.
+func (c *Compactor) stride(segments []log.SegmentInfo) int64 {
+	total, _ := c.config.Log.DiskSize()
+	if total <= 0 {
+		return math.MaxInt32
+	}
+	size := int64(1)
+	for _, s := range segments {
+		size = max(size, s.Bytes)
+	}
+	return max(1, total/16/size)
+}
+
+// canFreeMore reports whether uploads have emptied a segment of a disk that is short of space. Producers may
+// be waiting for that space, so no new segment would start the next round.
+func (c *Compactor) canFreeMore() bool {
+	if !c.hasTier() || max(c.pressure, c.config.Log.Pressure()) < log.DiskShort {
+		return false
+	}
+	for _, r := range c.rechecks {
+		if r.isUploaded() {
+			return true
+		}
+	}
+	return false
 }
 
 // planRelocation returns the segments to look at in this round, in order.
@@ -42,7 +74,9 @@ func (c *Compactor) planRelocation(now time.Time) []log.SegmentInfo {
 	if c.pressure >= log.DiskShort {
 		newest = c.config.Log.Active()
 	} else if c.config.RelocationDistance == DefaultRelocationDistance {
-		newest = max(newest, lastSettled(segments))
+		if newest = max(newest, lastSettled(segments)); c.hasTier() {
+			newest = max(newest, c.config.Log.Active()-2*c.stride(segments))
+		}
 	}
 	segments = slices.DeleteFunc(segments, func(s log.SegmentInfo) bool {
 		return s.Number > newest || !s.Sealed || s.Unreadable || now.Before(c.rechecks[s.Number].next)
@@ -69,7 +103,7 @@ func (c *Compactor) forgetOutdated(now time.Time, before log.Pressure) {
 	maps.DeleteFunc(c.lastCopy, func(_ int64, at time.Time) bool { return deleted != c.deleted || now.Sub(at) > copiesPause })
 	maps.DeleteFunc(c.rechecks, func(_ int64, r recheck) bool {
 		switch {
-		case deleted != c.deleted, before == log.DiskRoomy && c.pressure > before:
+		case deleted != c.deleted, before == log.DiskRoomy && c.pressure > before, r.isUploaded():
 			return true
 		case c.pressure >= log.DiskShort && r.pause < eventsPause: // The operator may be trimming topics.
 			return now.Sub(r.next)+r.pause >= relocationInterval
