@@ -96,6 +96,7 @@ func (w *writer) finishFlush() {
 	g := &w.groupCommit
 	w.stats.bytes.Add(g.bytes - g.zeros)
 	w.stats.zeroed.Add(g.zeros)
+	w.blocked.Store(false)
 	g.reset(g.end())
 }
 
@@ -115,8 +116,12 @@ func (w *writer) waitForDiskSpace(cause error) bool {
 		w.diskFullLoggedAt = now
 		w.log.config.Logger.Error("disk full: the log resumes when space is free; delete other files or enlarge the disk", "error", cause)
 	}
+	w.blocked.Store(true)
 	return w.log.awaitDiskSpace()
 }
+
+// IsBlocked reports whether writes are waiting for space on a full disk.
+func (l *Log) IsBlocked() bool { return l.writer.blocked.Load() }
 
 // inFlightBytes returns the size of the group that is being written.
 func (w *writer) inFlightBytes() int64 {

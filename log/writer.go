@@ -49,6 +49,8 @@ type segmentState struct {
 // writer assigns positions to the records of all shards and writes them in one goroutine, which close
 // stops. It writes and syncs all queued records as a group.
 type writer struct {
+	blocked atomic.Bool // from a write that finds the disk full until one succeeds
+
 	log      *Log
 	preparer *segmentPreparer
 	watchdog *Watchdog

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -106,8 +107,8 @@ func queryOtherLeaders(ctx context.Context, endpoint *transport.Endpoint) (hasLe
 	return hasLeaders, silent
 }
 
-// handleHasLeader returns 1 if every shard has a leader that is not the calling node, and 0 otherwise.
-func (n *Node) handleHasLeader(_ context.Context, from transport.Peer, _ []byte) ([]byte, error) {
+// handleHasLeader returns 1 if every shard has a leader that is not the calling node, and 0 otherwise. See also caughtUp.
+func (n *Node) handleHasLeader(_ context.Context, from transport.Peer, request []byte) ([]byte, error) {
 	shards := n.Shards()
 	for _, g := range n.allGroups() {
 		if leader := g.Leader().Node; leader < 0 || leader == from.Node {
@@ -116,6 +117,9 @@ func (n *Node) handleHasLeader(_ context.Context, from transport.Peer, _ []byte)
 	}
 	if shards == 0 || len(n.allGroups()) <= shards {
 		return []byte{0}, nil
+	}
+	if bytes.Equal(request, caughtUp) && n.isCaughtUp() {
+		return caughtUp, nil
 	}
 	return []byte{1}, nil
 }

@@ -119,6 +119,9 @@ func start(config Config) (*Server, error) {
 // ErrRemoved is returned by Run after the node was removed from its cluster. It is not passed to Config.Fatal.
 var ErrRemoved = replication.ErrRemoved
 
+// ErrRejoin is passed to Config.Fatal and returned by Run when the node has to copy its data anew. The next New does that.
+var ErrRejoin = replication.ErrRejoin
+
 // fatal is called by every part that cannot continue. The first error counts.
 func (s *Server) fatal(err error) {
 	if errors.Is(err, ErrRemoved) { // The node can shut down in an orderly way.
@@ -287,6 +290,9 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 		return err
 	}
 	s.addCloser("broker", s.broker.Close)
+	if tiering.Store != nil { // Tiered records replace a disk's contents again and again, also while its node is down.
+		s.replication.StartOverWhenBlocked()
+	}
 	s.membership = membership.New(membership.Config{
 		Node: s.config.Node, Address: s.config.peers()[s.config.Node], MaxShards: maxDataShards,
 		Replication: s.replication, Metadata: s.broker.Metadata(), Logger: s.logger,

@@ -226,6 +226,14 @@ func wrongSetting(flag string, err error) error {
 }
 
 func (c *serve) run(ctx context.Context) error {
+	for {
+		if err := c.runOnce(ctx); !errors.Is(err, server.ErrRejoin) {
+			return err
+		}
+	}
+}
+
+func (c *serve) runOnce(ctx context.Context) error {
 	hangups, stopCatching := catchHangups()
 	defer stopCatching()
 	config, err := c.config()
@@ -252,7 +260,11 @@ func (c *serve) run(ctx context.Context) error {
 	}
 	defer stop()
 	logger := config.Logger
-	config.Fatal = func(err error) { exitAfterReport(c.Err, err, os.Exit) } // no shutdown, since the disk may hang
+	config.Fatal = func(err error) {
+		if !errors.Is(err, server.ErrRejoin) {
+			exitAfterReport(c.Err, err, os.Exit) // no shutdown, since the disk may hang
+		}
+	}
 	timerslack.Raise()
 	node, err := newNode(ctx, config)
 	if err != nil {
