@@ -176,7 +176,7 @@ browser: build $(WEB)/node_modules ## test the console and the shop's page (need
 
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
-	@MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier cuts fuzz clients polyglot schemas packages chart
+	@MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier cuts fuzz clients small-disks polyglot schemas packages chart
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
@@ -228,7 +228,11 @@ fuzz: ## fuzz every target: make fuzz FUZZTIME=10m
 
 .PHONY: clients
 clients: setup build ## run all clients, their own test suites, Kafka's tools, Streams and Connect, while nodes are killed
-	@cd internal/clients && $(GOTEST) clients -timeout 60m . -args -suites
+	@cd internal/clients && $(GOTEST) clients -timeout 60m -skip TestBeyondTheDisks . -args -suites
+
+.PHONY: small-disks
+small-disks: setup build ## tier ten times the size of three nodes' disks to SeaweedFS, under kills (needs Linux)
+	@cd internal/clients && $(GOTEST) small-disks -timeout 30m -exec 'unshare --map-root-user --mount' -run TestBeyondTheDisks .
 
 .PHONY: packages
 packages: ## run the demo from the archive, the Debian package (installs it; needs root) and `go install`
