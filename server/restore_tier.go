@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"strings"
 	"time"
 
@@ -43,7 +44,13 @@ func (r *restorer) checkTier(interrupted []byte) error {
 	if r.target.Token = cmp.Or(earlier.TierToken, strings.ToLower(rand.Text()[:16])); r.target.Store == nil {
 		return nil
 	}
-	return r.target.Check(r.ctx)
+	if err := r.target.Check(r.ctx); err != nil || r.config.BorrowSlices {
+		return err
+	}
+	if err := tier.CheckOutside(r.ctx, blob.Parent(r.target.Store)); err != nil {
+		return fmt.Errorf("--tier: %w", err)
+	}
+	return nil
 }
 
 // tierSettings lets the node read slices from the backup, which also has those that only its snapshots name.

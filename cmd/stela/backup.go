@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/cmd/internal/backups"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/server/backup"
+	"github.com/stela-db/stela/server/tier"
 )
 
 func newBackup(g *globalFlags) *cobra.Command {
@@ -59,6 +60,9 @@ func (g *globalFlags) createBackup(ctx context.Context, location string) error {
 			return "", nil, err
 		}
 		defer response.Body.Close()
+		if err := tier.CheckOutside(ctx, store); err != nil {
+			return "", nil, backups.Explain(err)
+		}
 		total, _ := strconv.ParseInt(response.Header.Get("Estimated-Length"), 10, 64) // 0 says that it is unknown.
 		chain, point, err := backup.StoreArchive(ctx, store, response.Body, func(done int64) { progress.Set("backing up", done, total) })
 		if _, isLocal := errors.AsType[*fs.PathError](err); isLocal {

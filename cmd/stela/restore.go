@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"runtime/debug"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -97,13 +98,21 @@ func (g *globalFlags) restore(ctx context.Context, request backups.Request, conf
 	t.Add("size", backups.Bytes(r.Bytes))
 	withTier := ""
 	if config.Tier.Store != nil {
-		withTier = " --tier " + config.Tier.Location
+		withTier = " --tier " + shellWord(config.Tier.Location)
 		t.Add("in the tier", backups.Bytes(r.ColdBytes))
 	}
 	t.Add("later erasures", r.LaterErasures)
-	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, r.Data, withTier))
+	t.Add("next", fmt.Sprintf("stela serve --node %d --data %s%s, with your usual flags for TLS and logins", r.Node, shellWord(r.Data), withTier))
 	t.Add("then", "stela cluster config set log.retention.paused=false -b ADDRESS_OF_THAT_NODE")
 	return g.print(r, t)
+}
+
+// shellWord quotes a text that a shell would split or expand, such as a URL with parameters.
+func shellWord(text string) string {
+	if !strings.ContainsAny(text, " \t\n&?*;|<>()[]{}$!`'\"\\") {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }
 
 // emptyAt is the error for an --at that may have come from a variable that is not set.

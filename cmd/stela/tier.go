@@ -75,8 +75,10 @@ func (v *tierVerify) run(ctx context.Context) error {
 		return err
 	}
 	hint := "check that the nodes' --tier is right and mounted, and then repair it with --repair-from BACKUP --tier LOCATION"
-	if v.backup != "" {
-		hint = "check --tier or try another backup, or give the records up with 'stela topic trim', 'stela topic delete' or 'stela recover'"
+	if v.backup != "" && report.OwnerMissing {
+		hint = "the node does not see what was copied to --tier; check that both name the same location, and delete a stray copy, which no erasure reaches"
+	} else if v.backup != "" {
+		hint = "check --tier or try another backup; a backup may also have the records without their slices, so try 'stela topic restore' before you give them up"
 	}
 	return command.WithHint(errors.New("the tier has missing or damaged objects"), hint)
 }
@@ -142,7 +144,11 @@ func (v *tierVerify) check(ctx context.Context, progress *backups.Progress, quic
 
 // repair stores the lost objects of which a backup has an intact copy.
 func (r *tierReport) repair(ctx context.Context, progress *backups.Progress, from, to blob.Store) error {
-	if err := tier.CheckOwner(ctx, to, r.Owner); err != nil && (!r.OwnerMissing || !errors.Is(err, blob.ErrNotFound)) {
+	err := tier.CheckOwner(ctx, to, r.Owner)
+	if r.OwnerMissing && errors.Is(err, blob.ErrNotFound) {
+		err = tier.CheckRemains(ctx, to)
+	}
+	if err != nil {
 		return err
 	}
 	var done int64

@@ -23,6 +23,8 @@ func TestTierIsVerifiedRepairedAndRestored(t *testing.T) {
 		}
 	}
 	s.expect(0, "", "topic create orders --partitions 1 -c remote.storage.enable=true -c local.retention.ms=0 -c segment.ms=1")
+	early := t.TempDir()
+	s.expect(0, "", "backup create "+early)
 	s.expect(0, "first\n", "produce orders")
 	testcluster.Eventually(t, "a slice", func(context.Context) error {
 		if output, _ := s.run("", "tier verify"); !strings.Contains(output, " 1, ") {
@@ -30,6 +32,7 @@ func TestTierIsVerifiedRepairedAndRestored(t *testing.T) {
 		}
 		return nil
 	})
+	s.expect(1, "", "backup create "+cold, "within a cluster's tier")
 	s.expect(0, "", "backup create "+copies)
 	s.expect(0, "", "backup verify "+copies, "works")
 
@@ -47,7 +50,10 @@ func TestTierIsVerifiedRepairedAndRestored(t *testing.T) {
 	s.expect(0, "", repair+cold, "repaired 1")
 	must(os.Rename(cold, cold+".lost"))
 	s.expect(1, "", "tier verify", "missing owners/", "orders 0 0 0 missing")
-	s.expect(0, "", repair+cold, "repaired 2")
+	s.expect(1, "", repair+filepath.Dir(cold), "already holds")
+	s.expect(1, "", repair+t.TempDir(), "does not see")
+	s.expect(1, "", "tier verify --repair-from "+early+" --tier "+cold, "stela topic restore")
+	s.expect(0, "", repair+cold, "repaired 1")
 	s.expect(0, "", "topic restore orders --from "+copies)
 	c.wantRecords("orders-restored", 1)
 
@@ -59,6 +65,8 @@ func TestTierIsVerifiedRepairedAndRestored(t *testing.T) {
 	s.expect(1, "", restore, "with --tier")
 	s.expect(1, "", restore+" --tier "+copies+"/cold", "overlap")
 	s.expect(1, "", restore+" --tier "+cold, "already holds")
+	s.expect(1, "", restore+" --tier "+cold+"/new/tier", "within a cluster's tier")
+	s.expect(0, "", "restore --from "+copies+" --data "+t.TempDir()+" --tier "+cold+"&2", "--tier '"+cold+"&2'")
 	must(os.RemoveAll(cold))
 	s.expect(0, "", restore+" --tier "+cold, "--tier "+cold)
 	c.StartAll()

@@ -19,8 +19,7 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// A bucket is a prefix in an S3-compatible bucket.
-type bucket struct {
+type bucketSettings struct {
 	name, prefix string
 	endpoint     *url.URL
 	addressing   minio.BucketLookupType
@@ -32,6 +31,11 @@ type bucket struct {
 	dualStack   string // "true", "false", or "" if it is not set
 	maxAttempts int    // 0 if only retryFor ends the retries
 	retryNote   string // is added to each report of a retry
+}
+
+// A bucket is a prefix in an S3-compatible bucket.
+type bucket struct {
+	bucketSettings
 
 	// The requests learn these from the responses.
 	region  atomic.Pointer[string] // never nil

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 
@@ -19,18 +20,20 @@ func Hazard(ctx context.Context, s Store) (string, error) {
 		return "", nil
 	}
 	var rules []lifecycle.Rule
+	var knowsRules bool
 	var versioning minio.BucketVersioningConfiguration
 	err := errors.Join(b.retry(ctx, "", nil, func(client minio.Core) error {
 		config, err := client.GetBucketLifecycle(ctx, b.name)
 		if err == nil {
 			rules = config.Rules
 		}
+		knowsRules = minio.ToErrorResponse(err).StatusCode != http.StatusForbidden
 		return err
 	}), b.retry(ctx, "", nil, func(client minio.Core) (err error) {
 		versioning, err = client.GetBucketVersioning(ctx, b.name)
 		return err
 	}))
-	if hazard := b.findHazard(rules, versioning.Enabled()); ctx.Err() == nil && !errors.Is(err, ErrGaveUp) {
+	if hazard := b.findHazard(rules, knowsRules && versioning.Enabled()); ctx.Err() == nil && !errors.Is(err, ErrGaveUp) {
 		return hazard, nil
 	}
 	return "", errors.Join(ctx.Err(), err)

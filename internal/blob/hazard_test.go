@@ -40,8 +40,25 @@ func TestHazard(t *testing.T) {
 			t.Errorf("%+v: got %q, %v", test, got, err)
 		}
 	}
-	fake.Inject(http.MethodGet, 2, testbucket.Fail(http.StatusForbidden, "AccessDenied"))
+	fake.Inject(http.MethodGet, 2, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
+		if r.URL.Query().Has("lifecycle") {
+			testbucket.Fail(http.StatusForbidden, "AccessDenied")(w, r, next)
+		} else {
+			fmt.Fprintf(w, "<VersioningConfiguration>%s</VersioningConfiguration>", on)
+		}
+	})
 	if got, err := blob.Hazard(t.Context(), store); got != "" || err != nil {
 		t.Errorf("without the permission: got %q, %v", got, err)
+	}
+}
+
+func TestParentEndsAtTheBucket(t *testing.T) {
+	_, store := newFake(t)
+	if err := store.Put(t.Context(), "key", []byte("x")); err != nil {
+		t.Fatal(err)
+	}
+	parent := blob.Parent(store)
+	if _, err := parent.Get(t.Context(), "p/key", nil); err != nil || blob.Parent(parent) != nil {
+		t.Errorf("got %v, and above it %v", err, blob.Parent(parent))
 	}
 }

@@ -45,3 +45,20 @@ func resolveLinks(path string) string {
 	}
 	return filepath.Join(resolveLinks(filepath.Dir(path)), filepath.Base(path))
 }
+
+// Parent returns the store one level above, or nil if there is none.
+func Parent(s Store) Store {
+	if b, ok := s.(*bucket); ok {
+		if b.prefix == "" {
+			return nil
+		}
+		parent := &bucket{bucketSettings: b.bucketSettings}
+		parent.prefix = b.prefix[:strings.LastIndex(strings.TrimSuffix(b.prefix, "/"), "/")+1]
+		parent.region.Store(b.region.Load())
+		return parent
+	}
+	if dir := filepath.Clean(fullName(s)); dir != filepath.Dir(dir) {
+		return Directory(filepath.Dir(dir))
+	}
+	return nil
+}

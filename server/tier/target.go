@@ -2,8 +2,10 @@ package tier
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -13,6 +15,8 @@ import (
 // restoringDir has one object while a restore fills a location. Only that object entitles the restore to
 // delete there, so a copy of its unfinished directory cannot harm the cluster that it has become.
 const restoringDir = "restoring/"
+
+var errNested = errors.New("the location lies within a cluster's tier, and would be lost or deleted with it; name one outside it")
 
 // A Target is the location that a restore fills.
 type Target struct {
@@ -30,7 +34,7 @@ func (t Target) Check(ctx context.Context) error {
 		if strings.HasPrefix(path.Base(key), ".") {
 			return nil
 		}
-		return fmt.Errorf("--tier already holds %q, and a restore makes a new cluster; %w", key, ErrForeign)
+		return fmt.Errorf("--tier already holds %q, which another cluster may need, so do not empty it; %w", key, ErrForeign)
 	})
 }
 
@@ -80,6 +84,33 @@ func (t Target) walk(ctx context.Context, dir string, visit func(key string, byt
 			err = visit(dir+e.Name, e.Bytes)
 		case e.Name != "lost+found/" && !strings.HasPrefix(e.Name, "."):
 			err = t.walk(ctx, dir+e.Name, visit)
+		}
+	}
+	return err
+}
+
+var ownerName = regexp.MustCompile(`^[\w-]+\.[a-z0-9]{16}$`)
+
+// CheckOutside fails if a location is a tier or lies below one, as far as the permissions tell. It accepts nil.
+func CheckOutside(ctx context.Context, store blob.Store) error {
+	for ; store != nil; store = blob.Parent(store) {
+		owners, err := listObjects(ctx, store, ownersDir)
+		if errors.Is(err, blob.ErrGaveUp) {
+			return err
+		}
+		if slices.ContainsFunc(owners, ownerName.MatchString) {
+			return errNested
+		}
+	}
+	return nil
+}
+
+// CheckRemains fails if a location has something that no tier would have left there.
+func CheckRemains(ctx context.Context, store blob.Store) error {
+	names, err := listObjects(ctx, store, "")
+	for _, name := range names {
+		if !strings.HasPrefix(name, "shard-") && !slices.Contains([]string{ownersDir, restoringDir, "marks/", "lost+found/"}, name) {
+			return fmt.Errorf("--tier already holds %q, which is no part of a tier; name the nodes' location, or move that away", name)
 		}
 	}
 	return err
