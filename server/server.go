@@ -268,6 +268,7 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 	if err != nil {
 		return err
 	}
+	tiering.DataDir = s.config.realDataDir()
 	s.broker, err = broker.New(broker.Config{
 		Node: s.config.Node, Replication: s.replication, Log: s.log, Index: s.index, Pool: s.pool,
 		Limits: broker.Settings{

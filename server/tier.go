@@ -32,6 +32,14 @@ func (t Tier) settings() (s tier.Settings, err error) {
 	return s, nil
 }
 
+// realDataDir returns the data directory if it is on the operating system's file system, and otherwise "".
+func (c *Config) realDataDir() string {
+	if info, err := c.Storage.Stat(c.Data); err != nil || info.Sys() == nil {
+		return ""
+	}
+	return c.Data
+}
+
 func (c *Config) validateTier() error {
 	settings, err := c.Tier.settings()
 	backup, _ := c.Backup.open() // Validate has reported its error.

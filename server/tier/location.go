@@ -119,7 +119,7 @@ func (t *Tier) checkLocation(cluster, id string, claims bool) error {
 	ctx, cancel := context.WithTimeout(t.ctx, requestTimeout)
 	defer cancel()
 	if id != "" {
-		return CheckOwner(ctx, t.config.Store, id)
+		return t.checkOwnerAndCopy(ctx, id)
 	}
 	if !claims {
 		_, err := CheckUnused(ctx, t.config.Store, cluster)

@@ -36,7 +36,7 @@ func (l *leader) markRound(generation uint64) error {
 	ctx, cancel := context.WithTimeout(l.ctx, requestTimeout)
 	defer cancel()
 	store, dir, listedAt := l.config.Store, marksDir(l.shard.ID()), time.Now()
-	if err := CheckOwner(ctx, store, l.config.View().TierID()); err != nil {
+	if err := l.checkOwnerAndCopy(ctx, l.config.View().TierID()); err != nil {
 		return err
 	}
 	found, err := listObjects(ctx, store, dir)
@@ -49,7 +49,7 @@ func (l *leader) markRound(generation uint64) error {
 	}
 	var foreign error
 	if i := slices.IndexFunc(found, func(name string) bool { return !slices.Contains(known, name) }); i >= 0 {
-		foreign = fmt.Errorf("a copy or a lost state of this cluster has used the tier, so nothing is deleted there; once that copy is gone for good, delete the object %q", dir+found[i])
+		foreign = fmt.Errorf("a copy or a lost state of this cluster has used the tier, so nothing is deleted there; once only this cluster needs the tier, delete the object %q", dir+found[i])
 		l.mu.Lock()
 		l.watch.foreign = foreign // Deletions stop even if the Put fails.
 		l.mu.Unlock()
@@ -68,10 +68,14 @@ func (l *leader) markRound(generation uint64) error {
 	return cmp.Or(foreign, err)
 }
 
+func (t *Tier) markContent() []byte {
+	return fmt.Appendf(nil, "node %d, %s\n", t.config.Node, t.config.Now().UTC().Format(time.RFC3339))
+}
+
 // putMark fails in a copy of the location. New marks there would make the shard forget the one in the real
 // location, which would then count as foreign.
 func (l *leader) putMark(ctx context.Context, key string) error {
-	if err := l.config.Store.Put(ctx, key, fmt.Appendf(nil, "node %d, %s\n", l.config.Node, l.config.Now().UTC().Format(time.RFC3339))); err != nil {
+	if err := l.config.Store.Put(ctx, key, l.markContent()); err != nil {
 		return err
 	}
 	return l.confirmShared(ctx, key, 0)

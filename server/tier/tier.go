@@ -56,6 +56,8 @@ type Settings struct {
 	// MarkInterval is how often a leader leaves its mark in the location. All nodes and all copies of
 	// the cluster need the same one. The default is 30 s.
 	MarkInterval time.Duration
+	// DataDir is the node's data directory, if that is on the operating system's file system.
+	DataDir string
 }
 
 // A Shard is this node's replica of a data shard.
@@ -103,6 +105,7 @@ type Tier struct {
 	uploaded, downloaded, failures atomic.Int64 // see Stats
 	// purgedDeletions is the View.DeletedPartitions at which no deleted event store had objects.
 	purgedDeletions atomic.Uint64
+	checkedCopy     atomic.Bool // markIfCopied has succeeded
 
 	mu       sync.Mutex // guards the fields below, and additions to running
 	leaders  map[record.Shard]*leader
