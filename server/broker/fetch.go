@@ -206,6 +206,7 @@ func (f *fetchPass) readApplied(ctx context.Context, requested *FetchPartition, 
 	}
 	start, next, stable := p.row.LogStart, p.highWatermark, p.stableOffset()
 	f.hasGaps, got.wakes = p.row.Rewritten, p.wakes
+	hasLosses := p.row.HasGaps
 	end, transactions := next, (*partitionTransactions)(nil)
 	if f.committed {
 		end, transactions = stable, p.transactions
@@ -229,6 +230,7 @@ func (f *fetchPass) readApplied(ctx context.Context, requested *FetchPartition, 
 		got.Next, got.Err = f.read(ctx, p, requested, end, got)
 		if transactions != nil && got.Err == nil {
 			got.Aborted, got.Err = f.broker.abortedBetween(p, transactions, requested.Offset, got.Next)
+			f.full = hasLosses && got.avoidLostMarkers() || f.full
 		}
 		if errors.Is(got.Err, errForgotten) { // the client asks again
 			got.Batches, got.Records, got.Next, got.Err, f.full = nil, 0, 0, nil, true

@@ -1,0 +1,111 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/internal/testkit/bubble"
+)
+
+// runTiered runs a node for as long as a function uses it.
+func runTiered(t *testing.T, data, cold string, options []kgo.Opt, use func(*testing.T, *Server, *kgo.Client)) {
+	bubble.Test(t, func(t *testing.T) {
+		pipes := network.NewPipes()
+		config := onDisk(nil, pipes) // The disk is the operating system's.
+		config.Data, config.Tier = data, Tier{Store: blob.Directory(cold), SliceBytes: 1, MarkInterval: time.Second}
+		config.Kafka[0].Bind = "n1:9092"
+		s := open(t, config)
+		defer closeNode(t, s)
+		dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+			return pipes.Host("client").Dial(ctx, address)
+		}
+		client, err := kgo.NewClient(append(options, kgo.SeedBrokers("n1:9092"), kgo.Dialer(dial))...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer client.Close()
+		use(t, s, client)
+	})
+}
+
+func createTiered(t *testing.T, client *kgo.Client) error {
+	configs := map[string]*string{"remote.storage.enable": kadm.StringPtr("true"), "local.retention.ms": kadm.StringPtr("0")}
+	_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, configs, "t")
+	return err
+}
+
+func TestCopyKeepsSlicesOfStoppedOriginal(t *testing.T) {
+	original, copied, cold := t.TempDir(), t.TempDir(), t.TempDir()
+	run := func(data string, wantSlices int, wantProblem string, act func(*testing.T, *kgo.Client) error) {
+		runTiered(t, data, cold, nil, func(t *testing.T, s *Server, client *kgo.Client) {
+			if err := errors.Join(act(t, client), sleep.For(t.Context(), 8*time.Second)); err != nil {
+				t.Fatal(err)
+			}
+			found, _ := filepath.Glob(filepath.Join(cold, "shard-*/*/*"))
+			problem := s.broker.Tier().Stats().Problem
+			if len(found) != wantSlices || !strings.Contains(problem, wantProblem) {
+				t.Fatalf("got %d slices and the problem %q, want %d and %q", len(found), problem, wantSlices, wantProblem)
+			}
+		})
+	}
+	run(original, 1, "", func(t *testing.T, client *kgo.Client) error {
+		return errors.Join(createTiered(t, client), client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
+	})
+	if err := os.CopyFS(copied, os.DirFS(original)); err != nil {
+		t.Fatal(err)
+	}
+	run(copied, 1, "copied-data-directory", func(t *testing.T, client *kgo.Client) error {
+		_, err := kadm.NewClient(client).DeleteTopic(t.Context(), "t")
+		return err
+	})
+	if err := os.RemoveAll(filepath.Join(cold, "marks")); err != nil {
+		t.Fatal(err)
+	}
+	run(copied, 0, "", func(*testing.T, *kgo.Client) error { return nil })
+}
+
+func TestLostAbortMarkerHidesNoCommit(t *testing.T) {
+	data, cold := t.TempDir(), t.TempDir()
+	runTiered(t, data, cold, []kgo.Opt{kgo.TransactionalID("a")}, func(t *testing.T, _ *Server, client *kgo.Client) {
+		err := createTiered(t, client)
+		for _, end := range []kgo.TransactionEndTry{kgo.TryAbort, kgo.TryCommit} {
+			err = errors.Join(err, client.BeginTransaction(), client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(),
+				client.EndTransaction(t.Context(), end), sleep.For(t.Context(), 5*time.Second))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	})
+	found, _ := filepath.Glob(filepath.Join(cold, "shard-*/*/*"))
+	if len(found) != 4 || os.Remove(found[1]) != nil {
+		t.Fatalf("cannot remove the marker's slice among %v", found)
+	}
+	bubble.Test(t, func(t *testing.T) {
+		if _, err := Recover(RecoverConfig{Data: data, Tier: Tier{Store: blob.Directory(cold)}, Accept: true}); err != nil {
+			t.Fatal(err)
+		}
+	})
+	options := []kgo.Opt{kgo.ConsumeTopics("t"), kgo.FetchIsolationLevel(kgo.ReadCommitted())}
+	runTiered(t, data, cold, options, func(t *testing.T, _ *Server, client *kgo.Client) {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		for range 2 { // The second fetch finds all slices in the cache.
+			if got := client.PollFetches(ctx).Records(); len(got) != 1 || got[0].Offset != 2 {
+				t.Fatalf("got %v, want the record at offset 2", got)
+			}
+			client.SetOffsets(map[string]map[int32]kgo.EpochOffset{"t": {0: {Epoch: -1}}})
+		}
+	})
+}
