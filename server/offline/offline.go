@@ -253,6 +253,9 @@ func (r *Reader) visitCold(ctx context.Context, request tier.Request, visit func
 	}
 	for request.From < min(request.To, request.Run.Last+1) {
 		blocks, err := r.broker.Tier().Read(ctx, request)
+		if failed, ok := errors.AsType[*tier.DownloadError](err); ok {
+			err = fmt.Errorf("read from the tier: %w", failed.Cause)
+		}
 		if err != nil {
 			_, wrongLocation := r.broker.Tier().Owner(ctx)
 			return cmp.Or(wrongLocation, err)

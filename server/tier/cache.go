@@ -103,6 +103,7 @@ type cache struct {
 	downloads int
 	refused   map[record.Partition]bool // whose readers wait for room
 	damaged   map[string]*piece         // by the object's key
+	warnedAt  time.Time                 // of a failed download
 }
 
 func (c *cache) init(t *Tier) {
@@ -216,11 +217,17 @@ func (c *cache) download(p *piece) {
 	} else if err == nil && known != nil && known.key == p.key {
 		delete(c.damaged, key)
 	}
+	warn := err != nil && t.ctx.Err() == nil && time.Since(c.warnedAt) >= time.Minute
+	if warn {
+		c.warnedAt = time.Now()
+	}
 	c.mu.Unlock()
 	close(p.done)
 	t.config.Wake(s.Partition)
 	if isDamage {
 		t.config.Logger.Error("cannot read cold records; run stela tier verify", "error", err)
+	} else if warn {
+		t.config.Logger.Warn("cannot download cold records", "error", err)
 	}
 }
 

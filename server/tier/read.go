@@ -82,6 +82,16 @@ func (t *Tier) open(ctx context.Context, shard record.Shard, run *index.Run, noW
 	return r, r.use([]extent{directoryExtent(&s)}, func(p *piece) { r.directory = p.directory })
 }
 
+// A DownloadError is the store's failure as readers get it. Its text leaves out the cause, which names
+// the location and often the account.
+type DownloadError struct{ Cause error }
+
+func (*DownloadError) Error() string {
+	return "cannot read from the tier; the nodes' logs have the cause"
+}
+
+func (*DownloadError) Unwrap() error { return apierr.ErrStorage }
+
 func unreadable(err error) error {
 	return fmt.Errorf("read from the tier: %s: %w", err.Error(), apierr.ErrStorage)
 }
@@ -118,7 +128,7 @@ func (r *reading) try(extents []extent, use func(*piece)) (done <-chan struct{},
 	case p.loadedAt.IsZero():
 		return p.done, ErrLoading
 	case p.err != nil:
-		return nil, unreadable(p.err)
+		return nil, &DownloadError{p.err}
 	default:
 		use(p)
 		return nil, nil
