@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -42,7 +43,7 @@ type ReplayRequest struct {
 // is open before To, so the same offsets always give the same records. To stop before open
 // transactions instead, take To from StableOffsets.
 func (c *Client) Replay(ctx context.Context, request ReplayRequest) error {
-	r := &replay{request: request, progress: Progress{Cut: Offsets{}}}
+	r := &replay{request: request, progress: Progress{Cut: Offsets{}}, logger: c.config.Logger}
 	var spans []*span
 	for topic, offsets := range request.To {
 		for partition, end := range offsets {
@@ -106,6 +107,26 @@ type replay struct {
 	request   ReplayRequest
 	progress  Progress
 	histories histories // that this replay has met
+
+	logger  *slog.Logger
+	stalled time.Time // since when the responses have had no records; zero if the last one had some
+	warned  bool
+}
+
+// maxSilentStall is how long a replay waits for records before it says so.
+const maxSilentStall = 10 * time.Second
+
+// noteStall warns once if the responses have been empty for a while.
+func (r *replay) noteStall(empty bool) {
+	switch {
+	case !empty:
+		r.stalled = time.Time{}
+	case r.stalled.IsZero():
+		r.stalled = time.Now()
+	case !r.warned && time.Since(r.stalled) >= maxSilentStall:
+		r.warned = true
+		r.logger.Warn("a replay waits for a node, the tier or an open transaction; see 'stela cluster health'", "at", r.progress.Cut.String())
+	}
 }
 
 func (r *replay) report() {
@@ -138,6 +159,7 @@ func (r *replay) readFromLeaders(ctx context.Context, k *kgo.Client, spans []*sp
 	for running := len(byLeader); running > 0 && visitErr == nil && !isPermanent(fetchErr); {
 		select {
 		case parts := <-responses:
+			r.noteStall(len(parts) == 0)
 			visitErr = r.visit(parts)
 		case err := <-ended:
 			running, fetchErr = running-1, cmp.Or(err, fetchErr)

@@ -32,7 +32,9 @@ func (c Config) startOrProxyProvider(ctx context.Context) (Config, error) {
 	if err != nil {
 		return c, err
 	}
-	log, err := client.New(c.Client)
+	clientConfig := c.Client
+	clientConfig.Logger = c.Logger
+	log, err := client.New(clientConfig)
 	if err != nil {
 		return c, err
 	}
