@@ -93,6 +93,27 @@ func (p *Partition) Prefetch(ctx context.Context, offsets iter.Seq[record.Offset
 	p.state.prefetch(ctx, offsets)
 }
 
+// LookUpEach calls lookUp with 0 to count-1, and returns an error for each. The calls first run one by one,
+// without waiting for the tier. Those that need it are then repeated in parallel.
+func LookUpEach(ctx context.Context, count int, lookUp func(ctx context.Context, i int) error) []error {
+	errs, impatient := make([]error, count), patience.None(ctx)
+	for i := range errs {
+		errs[i] = lookUp(impatient, i)
+	}
+	var cold errgroup.Group
+	cold.SetLimit(maxPrefetches)
+	for i := range errs {
+		if errors.Is(errs[i], apierr.ErrLoading) {
+			cold.Go(func() error {
+				errs[i] = lookUp(ctx, i)
+				return nil
+			})
+		}
+	}
+	_ = cold.Wait() // The errors are in errs.
+	return errs
+}
+
 // ColdTime returns a time that the cold record at an offset is not newer than, or 0. It needs no download.
 func (p *Partition) ColdTime(offset record.Offset) int64 {
 	runs, err := p.state.shard.broker.config.Index.Runs(p.state.id, offset, 1, nil)

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"log/slog"
 	"math/rand/v2"
 	"net/http"
 	"slices"
@@ -15,7 +16,9 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/bubble"
@@ -397,6 +400,78 @@ func TestColdRecordsAreDeleted(t *testing.T) {
 		testtier.Alter(c.t, c.admin, map[string]string{"retention.ms": "1000"}, "plain")
 		if expectFewer("retention by time", 0, 0); before > 0 {
 			c.t.Errorf("%d slices are left", before)
+		}
+	})
+}
+
+func TestReadersLearnNothingAboutTheStore(t *testing.T) {
+	withColdStore(t, func(c *coldStore) {
+		c.Set(testtier.Fails)
+		for _, path := range []string{"streams/rare", "events", "records"} {
+			if body := c.get("/v1/topics/es/"+path, http.StatusServiceUnavailable); strings.Contains(body, "bucket") || !strings.Contains(body, "tier") {
+				t.Errorf("%s: got %s, want the tier's failure without the store's message", path, body)
+			}
+		}
+	})
+}
+
+func TestColdTimeLookupsRunInParallel(t *testing.T) {
+	const partitions = 30
+	withColdStore(t, func(c *coldStore) {
+		topics := []string{"listed", "read", "reset"}
+		_, err := c.admin.CreateTopics(c.t.Context(), partitions, -1, nil, topics...)
+		c.check(err)
+		var records []*kgo.Record
+		for i := range 30 * partitions {
+			records = append(records, &kgo.Record{Topic: topics[i%3], Key: []byte(strconv.Itoa(i))})
+		}
+		c.check(c.kafka.ProduceSync(c.t.Context(), records...).FirstErr())
+		c.check(c.admin.CommitAllOffsets(c.t.Context(), "g", kadm.Offsets{"reset": {0: {Topic: "reset", At: 1}}}))
+		testtier.Freeze(c.t, c.admin, topics...)
+		for _, path := range []string{"/v1/topics/read/records?time=", "/v1/groups/g/reset?topic=reset&to="} {
+			c.within(6, path, func(context.Context) error {
+				c.get(path+"1999-01-01T00:00:00Z", http.StatusOK)
+				return nil
+			})
+		}
+		c.within(6, "ListOffsets", func(ctx context.Context) error {
+			listed, err := c.admin.ListOffsetsAfterMilli(ctx, 1, "listed")
+			listed.Each(func(l kadm.ListedOffset) {
+				if l.Offset != 0 {
+					t.Errorf("got %+v, want offset 0", l)
+				}
+			})
+			return errors.Join(err, listed.Error())
+		})
+	})
+}
+
+func TestColdTimeLookupFreesItsConnection(t *testing.T) {
+	inOutages(t, func(c *coldStore) {
+		request := &kmsg.ListOffsetsRequest{Topics: []kmsg.ListOffsetsRequestTopic{
+			{Topic: "es", Partitions: []kmsg.ListOffsetsRequestTopicPartition{{Timestamp: 1}}},
+		}}
+		leader := (c.follower+1)%3 + 1
+		response, err := request.RequestWith(c.t.Context(), c.kafka.Broker(leader))
+		c.check(err)
+		if got := response.Topics[0].Partitions[0]; got.ErrorCode != kerr.KafkaStorageError.Code {
+			c.t.Errorf("got %+v, want a storage error", got)
+		}
+	})
+}
+
+func TestStalledReplayWarnsOnce(t *testing.T) {
+	inOutages(t, func(c *coldStore) {
+		var logged strings.Builder
+		config := c.ClientConfig()
+		config.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+		log, err := client.New(config)
+		c.check(err)
+		time.AfterFunc(time.Minute, func() { c.Set(testtier.None) })
+		err = log.Replay(c.t.Context(), client.ReplayRequest{To: client.Offsets{"es": {coldEvents}}, Visit: func(client.Record) error { return nil }})
+		log.Close()
+		if err != nil || strings.Count(logged.String(), "tier") != 1 {
+			c.t.Errorf("got %v and the log %q, want one warning", err, logged.String())
 		}
 	})
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"strconv"
+	"sync"
 
 	"github.com/valyala/fasthttp"
 
@@ -65,7 +66,7 @@ func (s *Server) previewReset(r *httpserver.Request) error {
 	if err != nil {
 		return badRequest("%v", err)
 	}
-	target, err := parseResetTarget(r, query, topic)
+	target, err := parseResetTarget(r, query, topic, int32(only))
 	if err != nil {
 		return badRequest("%v", err)
 	}
@@ -102,7 +103,7 @@ func (s *Server) previewReset(r *httpserver.Request) error {
 	return respondValue(r, plan)
 }
 
-func parseResetTarget(r *httpserver.Request, query map[string]string, topic browse.Topic) (resetTarget, error) {
+func parseResetTarget(r *httpserver.Request, query map[string]string, topic browse.Topic, only int32) (resetTarget, error) {
 	always := func(offset record.Offset) (resetTarget, error) {
 		return func(int32, record.Offset) (record.Offset, error) { return offset, nil }, nil
 	}
@@ -136,8 +137,13 @@ func parseResetTarget(r *httpserver.Request, query map[string]string, topic brow
 	if err != nil {
 		return nil, fmt.Errorf("to: %w, or use earliest, latest or an offset", err)
 	}
+	locate := sync.OnceValues(func() (browse.Position, error) { return positionAt(r.Context, topic, only, at) })
 	return func(partition int32, _ record.Offset) (record.Offset, error) {
-		return topic.OffsetAt(r.Context, partition, max(0, at.UnixMilli()))
+		p, err := locate()
+		if err != nil {
+			return 0, err
+		}
+		return record.Offset(p.Offsets[partition-p.First]), nil
 	}, nil
 }
 

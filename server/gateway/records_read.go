@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/internal/parse"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/broker"
 	"github.com/stela-db/stela/server/browse"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/subscription"
@@ -158,9 +160,6 @@ func expandStream(query map[string]string, topic browse.Topic) error {
 
 // startOf returns the position at which a read starts.
 func (s *Server) startOf(ctx context.Context, read *recordsRead) (browse.Position, error) {
-	at := func(offsetOf func(int32) (record.Offset, error)) (browse.Position, error) {
-		return browse.NewPosition(read.topic, read.partition, offsetOf)
-	}
 	if _, given := read.query["time"]; given {
 		when, err := parseLocalTime(read.query, "time", parse.Time)
 		if err != nil {
@@ -169,9 +168,7 @@ func (s *Server) startOf(ctx context.Context, read *recordsRead) (browse.Positio
 		if read.Backward {
 			when = when.Add(time.Millisecond) // The records of that very time come first in both directions.
 		}
-		return at(func(partition int32) (record.Offset, error) {
-			return read.topic.OffsetAt(ctx, partition, max(0, when.UnixMilli()))
-		})
+		return positionAt(ctx, read.topic, read.partition, when)
 	}
 	offset, err := parseNumber(read.query, "offset", -1, 0, math.MaxInt64-1)
 	switch after := read.query["after"]; {
@@ -188,7 +185,20 @@ func (s *Server) startOf(ctx context.Context, read *recordsRead) (browse.Positio
 		}
 		return from, err
 	}
-	return at(func(int32) (record.Offset, error) { return record.Offset(max(0, offset)), nil })
+	return browse.NewPosition(read.topic, read.partition, func(int32) (record.Offset, error) { return record.Offset(max(0, offset)), nil })
+}
+
+// positionAt returns the position of a time in one partition, or with -1 in all.
+func positionAt(ctx context.Context, topic browse.Topic, partition int32, when time.Time) (browse.Position, error) {
+	p, err := browse.End(topic, partition)
+	if err != nil {
+		return p, err
+	}
+	return p, cmp.Or(broker.LookUpEach(ctx, len(p.Offsets), func(ctx context.Context, i int) error {
+		offset, err := topic.OffsetAt(ctx, p.First+int32(i), max(0, when.UnixMilli()))
+		p.Offsets[i] = int64(offset)
+		return err
+	})...)
 }
 
 // recordsCursor encodes a position after the partition that was asked for, so that a request for other

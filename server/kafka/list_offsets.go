@@ -1,8 +1,12 @@
 package kafka
 
 import (
+	"context"
+	"time"
+
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
@@ -18,28 +22,48 @@ import (
 //
 // Versions: 4 adds leader epochs; 6 is flexible; 7, 8 and 9 add -3, -4 and -5.
 
+// maxColdLookup bounds the wait for the tier, which holds up the connection. franz-go gives up after 10 seconds.
+const maxColdLookup = 5 * time.Second
+
+// An offsetLookup is one partition of a request.
+type offsetLookup struct {
+	topic     string
+	in        *kmsg.ListOffsetsRequestTopicPartition
+	out       *kmsg.ListOffsetsResponseTopicPartition
+	confirmed broker.LeadershipChecks
+}
+
 func listOffsets(r *request, in *kmsg.ListOffsetsRequest) kmsg.Response {
 	out := in.ResponseKind().(*kmsg.ListOffsetsResponse)
 	confirmed := broker.LeadershipChecks{}
+	var lookups []offsetLookup
 	for i := range in.Topics {
 		topic := kmsg.NewListOffsetsResponseTopic()
-		topic.Topic = in.Topics[i].Topic
-		for j := range in.Topics[i].Partitions {
-			p := &in.Topics[i].Partitions[j]
-			response := kmsg.NewListOffsetsResponseTopicPartition()
+		topic.Topic, topic.Partitions = in.Topics[i].Topic, make([]kmsg.ListOffsetsResponseTopicPartition, len(in.Topics[i].Partitions))
+		for j := range topic.Partitions {
+			p, response := &in.Topics[i].Partitions[j], &topic.Partitions[j]
+			response.Default()
 			response.Partition = p.Partition
-			listed, err := listOffset(r, confirmed, topic.Topic, p, in.IsolationLevel == 1)
-			if response.ErrorCode = r.recordCode(err, partitionErrorCode(err)); err == nil {
-				response.Offset, response.Timestamp, response.LeaderEpoch = int64(listed.Offset), listed.Timestamp, listed.LeaderEpoch
-			}
-			topic.Partitions = append(topic.Partitions, response)
+			lookups = append(lookups, offsetLookup{topic.Topic, p, response, confirmed})
 		}
 		out.Topics = append(out.Topics, topic)
+	}
+	errs := broker.LookUpEach(patience.For(r.ctx, maxColdLookup), len(lookups), func(ctx context.Context, i int) error {
+		l := &lookups[i]
+		listed, err := listOffset(ctx, r, l.confirmed, l.topic, l.in, in.IsolationLevel == 1)
+		if err == nil {
+			l.out.Offset, l.out.Timestamp, l.out.LeaderEpoch = int64(listed.Offset), listed.Timestamp, listed.LeaderEpoch
+		}
+		l.confirmed = nil // A repetition runs in parallel with others, so it cannot share the map.
+		return err
+	})
+	for i, err := range errs {
+		lookups[i].out.ErrorCode = r.recordCode(err, partitionErrorCode(err))
 	}
 	return out
 }
 
-func listOffset(r *request, confirmed broker.LeadershipChecks, topic string, in *kmsg.ListOffsetsRequestTopicPartition, committed bool) (broker.ListedOffset, error) {
+func listOffset(ctx context.Context, r *request, confirmed broker.LeadershipChecks, topic string, in *kmsg.ListOffsetsRequestTopicPartition, committed bool) (broker.ListedOffset, error) {
 	none := broker.ListedOffset{Offset: -1, Timestamp: -1, LeaderEpoch: -1}
 	partition, err := r.broker().Partition(topic, in.Partition)
 	if err != nil {
@@ -53,9 +77,9 @@ func listOffset(r *request, confirmed broker.LeadershipChecks, topic string, in 
 		return none, errTimestampKind
 	}
 	if committed {
-		return r.broker().ListStableOffsets(r.ctx, confirmed, partition, timestamp)
+		return r.broker().ListStableOffsets(ctx, confirmed, partition, timestamp)
 	}
-	return r.broker().ListOffsets(r.ctx, confirmed, partition, timestamp)
+	return r.broker().ListOffsets(ctx, confirmed, partition, timestamp)
 }
 
 // checkLeaderEpoch compares the leader epoch that a client knows, if any, with the current one.
