@@ -17,6 +17,7 @@ import (
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/tier"
 )
 
 // runTiered runs a node for as long as a function uses it.
@@ -106,6 +107,19 @@ func TestLostAbortMarkerHidesNoCommit(t *testing.T) {
 				t.Fatalf("got %v, want the record at offset 2", got)
 			}
 			client.SetOffsets(map[string]map[int32]kgo.EpochOffset{"t": {0: {Epoch: -1}}})
+		}
+	})
+}
+
+func TestTierWithinAnotherIsRefused(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		outer, config := t.TempDir(), onDisk(nil, network.NewPipes())
+		config.Data, config.Tier.Location, config.Fatal = t.TempDir(), filepath.Join(outer, "inner"), nil
+		_, err := tier.Claim(ctx, blob.Directory(outer), "other")
+		if err = errors.Join(err, open(t, config).Run(ctx)); err == nil || !strings.Contains(err.Error(), "within a cluster's tier") {
+			t.Errorf("got %v", err)
 		}
 	})
 }

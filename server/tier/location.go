@@ -103,7 +103,7 @@ func (t *Tier) watchLocation() {
 			continue
 		}
 		err := t.checkLocation(cluster, view.TierID(), claims)
-		if first && errors.Is(err, ErrForeign) {
+		if first && (errors.Is(err, ErrForeign) || errors.Is(err, errNested)) {
 			t.config.Fatal(err)
 			return
 		}
@@ -120,6 +120,9 @@ func (t *Tier) checkLocation(cluster, id string, claims bool) error {
 	defer cancel()
 	if id != "" {
 		return t.checkOwnerAndCopy(ctx, id)
+	}
+	if err := CheckOutside(ctx, blob.Parent(t.config.Store)); err != nil {
+		return fmt.Errorf("--tier: %w", err)
 	}
 	if !claims {
 		_, err := CheckUnused(ctx, t.config.Store, cluster)

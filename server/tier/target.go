@@ -94,7 +94,7 @@ var ownerName = regexp.MustCompile(`^[\w-]+\.[a-z0-9]{16}$`)
 // CheckOutside fails if a location is a tier or lies below one, as far as the permissions tell. It accepts nil.
 func CheckOutside(ctx context.Context, store blob.Store) error {
 	for ; store != nil; store = blob.Parent(store) {
-		owners, err := listObjects(ctx, store, ownersDir)
+		owners, err := listObjects(ctx, blob.Interruptible(store), ownersDir)
 		if errors.Is(err, blob.ErrGaveUp) {
 			return err
 		}
