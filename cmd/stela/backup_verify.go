@@ -9,12 +9,14 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/backups"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/server/backup"
 )
 
 type backupVerify struct {
 	*globalFlags
 	at, scratch string
+	repairFrom  string
 	noRestore   bool
 }
 
@@ -24,6 +26,7 @@ type backupVerification struct {
 	Objects  int      `json:"objects"`
 	Bytes    int64    `json:"bytes"`
 	Problems []string `json:"problems"`
+	Repaired int      `json:"repaired,omitempty"`
 	Restored string   `json:"restored,omitempty"` // the point of the test restore
 }
 
@@ -54,18 +57,34 @@ afterwards. The exit status is 1 if anything is damaged or missing.
 	cmd.Flags().StringVar(&v.at, "at", "", "restore the last point at or before this `time`: "+command.TimeHelp)
 	cmd.Flags().StringVar(&v.scratch, "scratch", "", "the `directory` below which to restore (default the temporary directory)")
 	cmd.Flags().BoolVar(&v.noRestore, "no-restore", false, "only check the objects")
+	cmd.Flags().StringVar(&v.repairFrom, "repair-from", "", "replace missing and damaged copies of slices from the tier at this `location`")
 	return cmd
 }
 
-func (v *backupVerify) run(ctx context.Context, location string) error {
+// check verifies the objects, and repairs those that --repair-from has.
+func (v *backupVerify) check(ctx context.Context, location string) (found *backup.Verification, repaired int, err error) {
 	store, err := backups.Open(location, v.Getenv)
+	var cold blob.Store
+	if err == nil && v.repairFrom != "" {
+		cold, err = backups.Open(v.repairFrom, v.Getenv)
+	}
 	if err != nil {
-		return err
+		return nil, 0, err
 	}
 	progress := backups.StartProgress(v.Err, "checking")
-	found, err := backup.Verify(ctx, store, func(done, total int64) { progress.Set("checking", done, total) })
-	if progress.Stop(); err != nil {
-		return backups.Explain(err)
+	defer progress.Stop()
+	found, err = backup.Verify(ctx, store, func(done, total int64) { progress.Set("checking", done, total) })
+	if err == nil && cold != nil {
+		progress.Set("repairing", 0, 0)
+		repaired, err = found.RepairCopies(ctx, store, cold)
+	}
+	return found, repaired, backups.Explain(err)
+}
+
+func (v *backupVerify) run(ctx context.Context, location string) error {
+	found, repaired, err := v.check(ctx, location)
+	if err != nil {
+		return err
 	}
 	if found.Chains == 0 {
 		return noBackup(location)
@@ -75,6 +94,9 @@ func (v *backupVerify) run(ctx context.Context, location string) error {
 	t.Add("chains", result.Chains)
 	t.Add("points", result.Points)
 	t.Add("objects", fmt.Sprintf("%d, %s", result.Objects, backups.Bytes(result.Bytes)))
+	if result.Repaired = repaired; v.repairFrom != "" {
+		t.Add("repaired", repaired)
+	}
 	for _, problem := range result.Problems {
 		t.Add("problem", problem)
 	}
@@ -90,5 +112,5 @@ func (v *backupVerify) run(ctx context.Context, location string) error {
 	if err := v.print(result, t); err != nil || len(result.Problems) == 0 {
 		return err
 	}
-	return command.WithHint(backup.ErrDamaged, "put the objects back, or delete their chain so that the nodes start a new one; in slices/, delete only the damaged objects")
+	return command.WithHint(backup.ErrDamaged, "put the objects back, or delete their chain so that the nodes start a new one; for those in slices/, keep the chains and name the tier with --repair-from")
 }

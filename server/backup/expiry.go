@@ -101,6 +101,9 @@ func deleteChain(ctx context.Context, store blob.Store, chain string, h head, st
 		}
 	}
 	objects, err := listObjects(ctx, store, chain)
+	if err == nil {
+		err = unregister(ctx, store, objects[listsDir])
+	}
 	if err != nil {
 		return err
 	}

@@ -37,6 +37,7 @@ func (a *Archiver) watchLocation(ctx context.Context) {
 		wait, failures = checkInterval, 0
 		a.warn(&a.status.accessProblem, "")
 		a.noteOtherClusters(heads)
+		a.noteAbsentUser(ctx)
 		if applied != nil && !s.covered.After(appliedAt.Add(pollInterval)) { // The margin is for the nodes' clocks.
 			continue
 		}

@@ -186,7 +186,11 @@ func (r *copyRound) putList(list []*pendingSlice, suffix string) error {
 	for _, p := range list {
 		object = p.Slice.Append(append(object, byte(p.Shard)))
 	}
-	return cmp.Or(r.uploads.put(listsDir+r.source.now().Format(timeLayout)+"-"+randomID()+suffix, object), r.uploads.wait())
+	name := r.source.now().Format(timeLayout) + "-" + randomID() + suffix
+	if err := cmp.Or(r.uploads.put(listsDir+name, object), r.uploads.wait()); err != nil {
+		return err
+	}
+	return r.register(r.uploads.ctx, name)
 }
 
 // inParallel calls work for the numbers below n, until it fails.

@@ -60,7 +60,12 @@ func (s *Source) expireCopies(ctx context.Context, store blob.Store) error {
 	if err != nil || len(unnamed) == 0 {
 		return err
 	}
-	err = eachShared(ctx, store, spare)
+	if err := eachShared(ctx, store, spare); err != nil {
+		return err
+	}
+	if absent, err := findAbsentUser(ctx, store); err != nil || absent != "" {
+		return err
+	}
 	for _, key := range slices.Concat(slices.Collect(maps.Values(unnamed))...) {
 		if err == nil {
 			err = store.Delete(ctx, key)

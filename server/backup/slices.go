@@ -47,6 +47,8 @@ type sliceProgress struct {
 	inherited bool
 	bytes     int64  // of the stored copies
 	problem   string // why the newest point does without some slices
+
+	registered bool // in usersDir, by this uploader
 }
 
 func (p *sliceProgress) add(o tier.Object) {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -155,7 +157,7 @@ func TestSlicesExpireWithTheirLastChain(t *testing.T) {
 		c, _ := startTiered(t, 1, shortRetention)
 		var copies atomic.Int32
 		count := func(key string, _ int) (time.Duration, error) {
-			if strings.HasPrefix(key, "slices/") {
+			if strings.HasPrefix(key, "slices/shard-") {
 				copies.Add(1)
 			}
 			return 0, nil
@@ -290,6 +292,47 @@ func TestRestoreWithoutSlicesLeavesTheOriginalsTier(t *testing.T) {
 		old, now := c.holding(&original.brokenStore, "owners/", ""), c.holding(&cold.brokenStore, "owners/", "")
 		if len(old) != 1 || slices.Equal(old, now) || len(c.holding(&cold.brokenStore, "", "log line")) != 1 {
 			t.Errorf("the owners are %v and %v", old, now)
+		}
+	})
+}
+
+func TestSlicesAreRepairedOffline(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, cold := startTiered(t, 1)
+		c.StopAll()
+		keys := c.holding(c.store, "slices/", "data of")
+		c.check(errors.Join(c.store.Delete(t.Context(), keys[0]), c.store.Put(t.Context(), keys[1], []byte("damage"))))
+		found, err := backup.Verify(t.Context(), c.store, func(_, _ int64) {})
+		c.check(err)
+		if n, err := found.RepairCopies(t.Context(), c.store, cold); n != 2 || err != nil || len(found.Problems) > 0 {
+			t.Errorf("repaired %d and left %v: %v", n, found.Problems, err)
+		}
+		c.wantTiered("", time.Time{}, "secret kept", 3, 0)
+	})
+}
+
+func TestSlicesOfAMovedChainStay(t *testing.T) {
+	eachInBubble(t, map[string]bool{"at rest": false, "during an upload": true}, func(t *testing.T, leavesHead bool) {
+		c, _ := startTiered(t, 1, shortRetention)
+		name := c.chains()[0].Name
+		c.trim("logs", 3)
+		head, err := c.store.Get(t.Context(), name+"/chain", nil)
+		c.check(errors.Join(err, os.Rename(fmt.Sprint(c.store.Store, "/", name), filepath.Join(t.TempDir(), name))))
+		if leavesHead {
+			c.check(c.store.Put(t.Context(), name+"/chain", head))
+		}
+		time.Sleep(12 * time.Minute)
+		for _, want := range []int{3, 0} {
+			keys, health := c.holding(c.store, "slices/", "log line"), c.health()
+			if len(keys) != want || strings.Contains(health, "delete slices/chains/"+name) != (want > 0) {
+				t.Fatalf("got %v, want %d copies; the health is %s", keys, want, health)
+			}
+			for _, key := range c.keys("slices/chains/") {
+				if strings.Contains(key, name) {
+					c.check(c.store.Delete(t.Context(), key))
+				}
+			}
+			time.Sleep(time.Minute)
 		}
 	})
 }

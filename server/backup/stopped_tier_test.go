@@ -3,12 +3,14 @@ package backup_test
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/log/record"
@@ -108,6 +110,41 @@ func TestSlicesAreReadOfflineFromTheBackup(t *testing.T) {
 		}
 		if keys := c.holding(&scratch.brokenStore, "", "log line"); len(keys) > 0 {
 			t.Errorf("the restore has copied %v", keys)
+		}
+	})
+}
+
+func TestSlicesThatAreLostJustAfterTheirRedaction(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		disk := vfs.NewMem()
+		onDisk := func(config *server.Config) { config.Storage = disk }
+		c, cold := startTiered(t, 1, onDisk)
+		first := func() []string {
+			return slices.DeleteFunc(c.holding(&cold.brokenStore, "", ""), func(key string) bool { return !strings.Contains(key, "/00000000000000000000-") })
+		}
+		before := first()
+		_, err := c.client.Stream("events", "person").Erase(t.Context(), client.ExpectAny, 1)
+		for c.check(err); slices.Equal(first(), before); {
+			time.Sleep(10 * time.Millisecond)
+		}
+		c.StopAll()
+		for _, key := range c.holding(&cold.brokenStore, "", "") {
+			if strings.HasSuffix(key, ".events") {
+				c.check(cold.Delete(t.Context(), key))
+			}
+		}
+		found, err := server.Recover(server.RecoverConfig{Data: "data", Storage: disk, Tier: cold.settings(), Accept: true})
+		if c.check(err); len(found.Records) > 0 {
+			t.Fatalf("the log no longer has %v", found.Records)
+		}
+		(&cluster{t: t, store: &cold.brokenStore}).deleteChain("marks")
+		c.connect(1, cold.use, onDisk)
+		c.want("person", "kept")
+		time.Sleep(3 * time.Minute)
+		c.StopAll()
+		c.wantErasedOn(disk, "secret")
+		if keys := c.holding(&cold.brokenStore, "", "data of secret"); len(keys) > 0 {
+			t.Errorf("the secret is in %v", keys)
 		}
 	})
 }

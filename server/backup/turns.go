@@ -37,6 +37,7 @@ type status struct {
 	unfinished     bool // It uploads a chain that has no point yet.
 	failedRounds   int  // in a row
 	renewalProblem string
+	absentChain    string // see findAbsentUser
 
 	// Each of these is "", or a reason why a restore might fail although the uploads work.
 	chainProblem, checkProblem                                   string // only while the node uploads
@@ -195,7 +196,7 @@ type Stats struct {
 func (a *Archiver) Stats() Stats {
 	s := a.update(func(*status) {})
 	stats := Stats{Age: time.Since(s.started), UploadedBytes: a.store.bytes.Load(), Failures: a.store.failures.Load()}
-	stats.Problem = cmp.Or(s.otherCluster, s.locationProblem, s.renewalProblem, s.chainProblem, s.sharingProblem, s.accessProblem, s.checkProblem)
+	stats.Problem = cmp.Or(s.otherCluster, s.locationProblem, s.renewalProblem, s.chainProblem, s.sharingProblem, s.accessProblem, s.checkProblem, s.absentChain)
 	if !s.covered.IsZero() {
 		stats.Age = a.config.Source.Now().Sub(s.covered)
 	}

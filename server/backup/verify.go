@@ -21,6 +21,37 @@ type Verification struct {
 	Chains, Points, Objects int
 	Bytes                   int64
 	Problems                []string // Each names a damaged or missing object.
+
+	copies map[string]tier.Object // those that the chains need, by their full keys
+}
+
+// RepairCopies replaces the missing and damaged copies of the slices that a tier still has, and removes
+// them from the problems. It returns their number.
+func (v *Verification) RepairCopies(ctx context.Context, store, from blob.Store) (int, error) {
+	var left []string
+	var object []byte
+	source, repaired := &Source{Tier: from}, map[string]bool{}
+	for _, problem := range v.Problems {
+		key, _, _ := strings.Cut(strings.TrimPrefix(problem, "object "), " ") // see damageError
+		if o, isCopy := v.copies[key]; isCopy && !repaired[key] {
+			var err error
+			if object, err = source.makeCopy(ctx, &o, object, neededPatience); tier.IsLost(err) {
+				left = append(left, problem+", and the tier has no intact "+o.Key())
+				continue
+			}
+			if err == nil {
+				err = store.Put(ctx, key, object)
+			}
+			if err != nil {
+				return 0, err
+			}
+			repaired[key] = true
+		} else if !isCopy {
+			left = append(left, problem)
+		}
+	}
+	v.Problems = left
+	return len(repaired), nil
 }
 
 // Verify reads all objects of all chains, checks their checksums and those of their batches, and checks
@@ -31,6 +62,7 @@ func Verify(ctx context.Context, store blob.Store, progress func(done, total int
 		return nil, err
 	}
 	v := &verifier{ctx: ctx, store: store, progress: progress}
+	v.copies = map[string]tier.Object{}
 	listings := make([]listing, len(dirs))
 	for i, dir := range dirs {
 		if listings[i], err = listObjects(ctx, store, dir); err != nil {
@@ -125,7 +157,8 @@ func (v *verifier) verifyListed(chain string) (err error) {
 		return errors.New("the chain shares its slices with others; name the directory above it")
 	}
 	for i := range v.listed {
-		if o := &v.listed[i]; !copies.has(o) {
+		o := &v.listed[i]
+		if v.copies[dir+copyKey(o.Key())] = *o; !copies.has(o) {
 			v.Problems = append(v.Problems, missingCopy(dir, o.Key()).Error())
 		}
 	}

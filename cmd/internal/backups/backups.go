@@ -20,6 +20,7 @@ import (
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/offline"
+	"github.com/stela-db/stela/server/tier"
 )
 
 // LocationHelp describes the location of a backup, for help texts.
@@ -130,6 +131,8 @@ func (r Request) RestoreScratch(ctx context.Context, parent string) (restored of
 
 func (r Request) explain(err error) error {
 	switch {
+	case errors.Is(err, backup.ErrDamaged) && (tier.IsLost(err) || strings.Contains(err.Error(), "slices/")):
+		return command.WithHint(err, "if the old tier still exists, run 'stela backup verify BACKUP --repair-from OLD_TIER'; a chain that was moved needs slices/ beside it")
 	case errors.Is(err, backup.ErrDamaged):
 		return command.WithHint(err, "'stela backup verify' lists all damage, and an earlier --at may not need this object")
 	case errors.Is(err, backup.ErrNoPoint):
