@@ -143,6 +143,7 @@ var coldPaths = []string{
 	"/v1/topics/es/streams/rare", "/v1/topics/es/streams/rare?until=2100-01-01T00:00:00Z", "/v1/topics/es/events?tag=rare",
 	"/v1/topics/es/events?prefix=rare&direction=backward", "/v1/topics/es/records?text=secret",
 	"/v1/topics/es/records?text=secret&direction=backward", "/v1/topics/es/records?key=rare&time=1999-01-01T00:00:00Z", "/v1/story?id=rare",
+	"/v1/topics/es/events?tag=rare&direction=backward",
 }
 
 func TestColdReadsLeaveRoomForLocalOnes(t *testing.T) {

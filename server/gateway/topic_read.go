@@ -83,7 +83,8 @@ func (s *Server) readTopic(r *httpserver.Request) error {
 	}
 	return s.respondWithEvents(r, func(ctx context.Context, patient bool) ([]byte, error) {
 		page, err := read(ctx, subscription.Limits{Events: request.limit, Bytes: use.readable(s.config.MaxResponseBytes)})
-		if err != nil || page.Loading && !patient {
+		// A writer that asks for the newest match would take an empty page for none, and decide on that.
+		if err != nil || page.Loading && (!patient || len(page.Events) == 0) {
 			return nil, cmp.Or(err, apierr.ErrLoading)
 		}
 		s.setPlace(r, request, topic, &page)
