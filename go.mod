@@ -2,6 +2,9 @@ module github.com/stela-db/stela
 
 go 1.26.0
 
+// Some packages of npm have Go files.
+ignore node_modules
+
 require (
 	github.com/HdrHistogram/hdrhistogram-go v1.4.0
 	github.com/bojanz/currency v1.5.1
