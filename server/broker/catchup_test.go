@@ -14,6 +14,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -222,9 +223,9 @@ func TestIncompleteLog(t *testing.T) {
 				}
 				want := n.read(n.partition("keep", 0), 0)
 				segments := lost.log.Segments()
-				middle := segments[len(segments)/2].Number
-				if err := lost.log.Remove(middle); err != nil {
-					t.Fatal(err)
+				// The log keeps a segment that supersedes entries of an earlier one.
+				if !slices.ContainsFunc(segments[len(segments)/2:], func(s log.SegmentInfo) bool { return lost.log.Remove(s.Number) == nil }) {
+					t.Fatal("no segment could be removed")
 				}
 				lost.stop()
 				if err := lost.fs.RemoveAll("data/index"); err != nil {
