@@ -85,7 +85,7 @@ var (
 	ErrShuttingDown = errors.New("shutting down")
 )
 
-// Sentinels returns all errors above; fronts have to map each.
+// Sentinels returns all errors of this file; fronts have to map each.
 func Sentinels() []error {
 	return []error{
 		ErrUnknownTopicOrPartition, ErrNotLeader, ErrLeaderNotAvailable, ErrTimedOut, ErrOffsetOutOfRange,
@@ -94,7 +94,7 @@ func Sentinels() []error {
 		ErrInvalidTransactionTimeout, ErrTransactionalIDNotFound, ErrOutOfOrderSequence, ErrInvalidProducerEpoch, ErrFencedLeaderEpoch,
 		ErrUnknownLeaderEpoch, ErrNotCoordinator, ErrCoordinatorLoading, ErrCoordinatorNotAvailable,
 		ErrNotController, ErrPolicyViolation, ErrInvalidRequest, ErrVersionConflict, ErrNotEventStore,
-		ErrUnsupported, ErrStorage, ErrShuttingDown, ErrNotEnoughReplicas, ErrNotEnoughReplicasAfterAppend,
+		ErrUnsupported, ErrStorage, ErrLoading, ErrShuttingDown, ErrNotEnoughReplicas, ErrNotEnoughReplicasAfterAppend,
 	}
 }
 

@@ -67,6 +67,7 @@ func errorMappings() []errorMapping {
 		{apierr.ErrShuttingDown, unavailable, "shutting-down", "the node is shutting down; use another", true},
 		{apierr.ErrNotEnoughReplicas, unavailable, "not-enough-replicas", "fewer replicas are in sync than the topic's min.insync.replicas", true},
 		{apierr.ErrNotEnoughReplicasAfterAppend, unknown, "outcome-unknown", "stored on fewer replicas than required; retry with the same event ids", true},
+		{apierr.ErrLoading, unavailable, "storage", "storage error", true},
 		{apierr.ErrStorage, unavailable, "storage", "storage error", true},
 		{apierr.ErrMessageTooLarge, tooLarge, "events-too-large", "the events exceed the topic's max.message.bytes", false},
 		{apierr.ErrInvalidRecord, invalid, "invalid-event", "an event breaks a rule of its topic", false},

@@ -145,6 +145,7 @@ var kafkaCodes = []struct {
 	{apierr.ErrInvalidRequest, kerr.InvalidRequest},
 	{apierr.ErrNotEventStore, kerr.PolicyViolation},
 	{apierr.ErrUnsupported, kerr.UnsupportedVersion},
+	{apierr.ErrLoading, kerr.KafkaStorageError},
 	{apierr.ErrStorage, kerr.KafkaStorageError},
 	{apierr.ErrShuttingDown, kerr.NotController},
 	{apierr.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},

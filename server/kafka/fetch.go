@@ -100,7 +100,9 @@ func fetch(r *request, in *requestReader) error {
 	}
 	memory := &fetchMemory{budget: r.connection.server.responseMemory, total: r.connection.server.limits.TotalResponseBytes, quota: r.quota}
 	f.brokerRequest.Memory, f.brokerRequest.Pacer = memory, &r.connection.fetchPacer
-	f.brokerRequest.Listener = r.connection.listener.Advertised.Name
+	if f.brokerRequest.Rack != "" {
+		f.brokerRequest.Listener = r.connection.listener.Advertised.Name
+	}
 	result, err := f.read(memory)
 	defer func() {
 		result.Release()
