@@ -17,8 +17,9 @@ const shortDivisor = 32
 // A backlog adds up a partition's local runs as they arrive and become due, so that a round looks only at
 // what is new. A rewrite can make the sums inexact, which moves records a little early or late.
 type backlog struct {
-	options meta.TopicOptions
-	crowded bool // A disk is filling up, so all records are due.
+	options  meta.TopicOptions
+	crowded  bool // A disk is filling up, so all records are due.
+	isBehind bool // More is due than fits into a slice.
 
 	start, dueEnd, end record.Offset // The runs from start are due up to dueEnd, and counted up to end.
 	dueBytes, bytes    int64
@@ -82,6 +83,7 @@ func (l *leader) ready(partition record.Partition, options *meta.TopicOptions, p
 	if err := b.update(l.config.Index, partition, stable, l.config.Now().UnixMilli(), 2*enough); err != nil {
 		return nil, err
 	}
+	b.isBehind = b.dueBytes >= 2*enough
 	if pressure >= log.DiskShort {
 		enough /= shortDivisor
 	}

@@ -97,7 +97,8 @@ type Config struct {
 type Tier struct {
 	config  Config
 	cache   cache
-	buffers sync.Pool // of *[]byte, for objects
+	buffers sync.Pool     // of *[]byte, for objects
+	turn    chan struct{} // used as a mutex, see uploadInTurn
 	ctx     context.Context
 	cancel  context.CancelFunc
 	running sync.WaitGroup
@@ -120,6 +121,7 @@ func New(config Config) *Tier {
 	config.MarkInterval = cmp.Or(config.MarkInterval, 30*time.Second)
 	t := &Tier{config: config, leaders: map[record.Shard]*leader{}, uploads: map[string]*upload{}, problems: map[string]string{}}
 	t.cache.init(t)
+	t.turn = make(chan struct{}, 1)
 	t.buffers.New = func() any { return new([]byte) }
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	rpc.Handle(config.Replication, kinds.CallTierProbe, t.handleProbe)

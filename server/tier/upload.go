@@ -19,6 +19,9 @@ import (
 	"github.com/stela-db/stela/server/layout"
 )
 
+// pacedFor is how long a slice that is ready may wait for the sake of the producers.
+const pacedFor = 5 * time.Second
+
 // errOutdated leaves runs that have changed during their upload to the next round.
 var errOutdated = fmt.Errorf("the runs have changed meanwhile: %w", apierr.ErrNotLeader)
 
@@ -37,7 +40,6 @@ type candidate struct {
 
 // uploadRound gives the partitions turns of one slice each, until none has enough that is due.
 func (l *leader) uploadRound(generation uint64) error {
-	paced := blob.WithPace(l.ctx, roundInterval)
 	for {
 		candidates, failure := l.findCandidates()
 		if len(candidates) == 0 {
@@ -52,7 +54,7 @@ func (l *leader) uploadRound(generation uint64) error {
 				return apierr.ErrNotLeader
 			}
 			// One damaged partition must not hold up the others, but a lost location would fail for all.
-			if err := l.uploadDue(paced, generation, c); err == nil {
+			if err := l.uploadInTurn(generation, c); err == nil {
 				uploads++
 			} else if failure = err; l.confirm() != nil {
 				return failure
@@ -99,6 +101,22 @@ func (l *leader) findCandidates() (candidates []candidate, failure error) {
 	defer l.mu.Unlock()
 	l.dueAt = dueAt
 	return candidates, failure
+}
+
+// uploadInTurn spreads a node's uploads out while they keep up. Partitions with even traffic become due
+// together, and a burst of their slices would delay the producers.
+func (l *leader) uploadInTurn(generation uint64, c candidate) error {
+	left := pacedFor - time.Since(c.readySince)
+	if left <= 0 || c.crowded || c.isBehind {
+		return l.uploadDue(l.ctx, generation, c)
+	}
+	ctx := blob.WithPace(l.ctx, left)
+	select {
+	case l.turn <- struct{}{}:
+		defer func() { <-l.turn }()
+	case <-time.After(left):
+	}
+	return l.uploadDue(ctx, generation, c)
 }
 
 func (l *leader) uploadDue(ctx context.Context, generation uint64, c candidate) error {
