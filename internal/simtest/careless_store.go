@@ -19,8 +19,10 @@ import (
 const (
 	// withCarelessStore names an operator who removes objects of the continuous backup.
 	withCarelessStore = "careless-store"
-	// lossNoticedWithin is how long the health may miss a lost object.
+	// lossNoticedWithin is how long the health may miss a lost object. The nodes save requests by
+	// pausing for laterPerObject longer with each object that they list.
 	lossNoticedWithin = 45 * time.Second
+	laterPerObject    = 5 * time.Millisecond
 	// replacedWithin is how long the nodes may then take to upload a new chain.
 	replacedWithin = 2 * time.Minute
 )
@@ -38,9 +40,10 @@ func (b *backups) removeObjects(ctx context.Context) error {
 	removed := b.store.removeSome(newest.Chain(), b.careless)
 	keys := slices.Sorted(maps.Keys(removed))
 	b.run.Faults[withCarelessStore]++
-	b.run.logEvent("an operator removes the objects %v", keys)
+	objects := len(b.store.copy().objects)
+	b.run.logEvent("an operator removes %v, and leaves %d objects", keys, objects)
 	defer b.store.putBack(removed)
-	time.Sleep(lossNoticedWithin)
+	time.Sleep(lossNoticedWithin + laterPerObject*time.Duration(objects))
 	for deadline := time.Now().Add(replacedWithin); ; time.Sleep(time.Second) {
 		if err = b.run.cluster.NewWorkload(nil, 0).checkHealthy(ctx); err == nil {
 			break

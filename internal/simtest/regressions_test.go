@@ -31,6 +31,7 @@ var regressions = []struct {
 	{3000000001, "tier-outage,tier-rebuild", "consumers spun while the tier was down; a node that was stopped while its rebuild waited for the tier failed"},
 	{3000000003, "tier-copied", "after a leader had run with a copy of the tier, the cluster took its own mark for a foreign one"},
 	{3000000122, "", "a read of the newest match returned an empty page while the tier was slow"},
+	{3000000128, "", "the check of a damaged backup ignored the pause that grows with its objects"},
 }
 
 // faultsOnly names all types of faults, which leaves out backups and changes of the nodes.
