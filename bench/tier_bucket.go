@@ -97,6 +97,10 @@ func (r *run) withTier(ctx context.Context, use func(*tiered, context.Context) e
 	if bucket.Store, err = blob.Open(location, func(name string) string { return seaweed.Getenv(endpoint, name) }); err != nil {
 		return err
 	}
+	// SeaweedFS can take ten seconds for its first object, during which the nodes would upload nothing.
+	if err := errors.Join(bucket.Put(ctx, "warm-up", make([]byte, 1)), bucket.Delete(ctx, "warm-up")); err != nil {
+		return err
+	}
 	for _, node := range instance.Nodes {
 		node.Command.Args = append(append(node.Command.Args, "--tier", location), flags...)
 		node.Command.Env = append(process.Environment(), seaweed.Env(endpoint)...)
