@@ -42,7 +42,7 @@ func runTiered(t *testing.T, data, cold string, options []kgo.Opt, use func(*tes
 }
 
 func createTiered(t *testing.T, client *kgo.Client) error {
-	configs := map[string]*string{"remote.storage.enable": kadm.StringPtr("true"), "local.retention.ms": kadm.StringPtr("0")}
+	configs := map[string]*string{"remote.storage.enable": new("true"), "local.retention.ms": new("0")}
 	_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, configs, "t")
 	return err
 }

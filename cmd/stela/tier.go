@@ -80,7 +80,7 @@ func (v *tierVerify) run(ctx context.Context) error {
 	} else if v.backup != "" {
 		hint = "check --tier or try another backup; a backup may also have the records without their slices, so try 'stela topic restore' before you give them up"
 	}
-	return command.WithHint(errors.New("the tier has missing or damaged objects"), hint)
+	return command.WithHint(errors.New("the tier has missing or damaged objects"), "%s", hint)
 }
 
 func (v *tierVerify) checkAndRepair(ctx context.Context, progress *backups.Progress) (*tierReport, error) {

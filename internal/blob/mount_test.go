@@ -10,10 +10,12 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/stela-db/stela/internal/testkit/bubble"
 )
 
 func TestHungMountHoldsNoCaller(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		m, back := newMount(Directory(t.TempDir())), make(chan error)
 		var hung atomic.Int32
 		for range 2 * maxMountCalls {
@@ -31,7 +33,7 @@ func TestHungMountHoldsNoCaller(t *testing.T) {
 }
 
 func TestAbandonedPutLeavesNoFile(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		ctx, cancel := context.WithTimeout(WithPace(t.Context(), time.Hour), time.Second)
 		defer cancel()

@@ -36,7 +36,7 @@ func (d *drillRun) startWithWrongTier(ctx context.Context) error {
 // startWithCopiedTier gives a node a copy of the tier, for longer than a shard remembers its marks. Deletions
 // must work again afterwards.
 func (d *drillRun) startWithCopiedTier(ctx context.Context) error {
-	if err := d.leadWith(ctx, d.cluster.tier.copy(), []time.Duration{2, 2, 2, 35}[d.run.Seed%4]*markInterval); err != nil {
+	if err := d.leadWith(ctx, d.cluster.tier.copy(), time.Duration([]int{2, 2, 2, 35}[d.run.Seed%4])*markInterval); err != nil {
 		return err
 	}
 	return inTurn(ctx, d.awaitCold, d.check, d.trim, d.awaitDeletion)

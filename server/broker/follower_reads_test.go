@@ -112,8 +112,10 @@ func TestFollowerIsNotUsed(t *testing.T) {
 		<-r.write()
 		near := r.request
 		for _, request := range []FetchRequest{
-			{Listener: near.Listener}, {Rack: "elsewhere", Listener: near.Listener},
-			{Rack: fmt.Sprint("rack-", r.lead.id), Listener: near.Listener}, {Rack: near.Rack, Listener: "OTHER"},
+			{Listener: near.Listener},
+			{Rack: "elsewhere", Listener: near.Listener},
+			{Rack: fmt.Sprint("rack-", r.lead.id), Listener: near.Listener},
+			{Rack: near.Rack, Listener: "OTHER"},
 		} {
 			r.request = request
 			r.want(r.fetch(r.lead, 0, 0), 1, 0, nil)

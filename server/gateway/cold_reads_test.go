@@ -116,12 +116,12 @@ func (c *coldStore) get(path string, want int) string {
 }
 
 // within checks that work takes less than a number of round trips to the tier, in virtual time.
-func (c *coldStore) within(trips time.Duration, what string, work func(context.Context) error) {
+func (c *coldStore) within(trips int, what string, work func(context.Context) error) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
 	began := time.Now()
-	if err := work(ctx); err != nil || time.Since(began) >= trips*testtier.RoundTrip {
+	if err := work(ctx); err != nil || time.Since(began) >= time.Duration(trips)*testtier.RoundTrip {
 		c.t.Errorf("%s took %v: %v", what, time.Since(began), err)
 	}
 }

@@ -96,8 +96,8 @@ func (t *Tier) Forget(ctx context.Context, isChosen func(record.Partition) bool)
 
 // Purge deletes the old and orphaned objects of a partition that this node leads. It also fails while a
 // deleted event store has objects, since that may have had the same streams.
-func (t *Tier) Purge(ctx context.Context, s cleaner.Shard, generation uint64, partition record.Partition) error {
-	view, err := t.config.View(), error(nil)
+func (t *Tier) Purge(ctx context.Context, s cleaner.Shard, generation uint64, partition record.Partition) (err error) {
+	view := t.config.View()
 	if t.config.Store != nil { // An earlier leader may have known more.
 		if view, err = s.ConfirmedView(ctx); err != nil {
 			return err

@@ -32,10 +32,10 @@ func (t *Tier) OnRemoval(shard record.Shard, partition record.Partition) {
 	}
 }
 
-func (l *leader) markDirty(partition record.Partition, intervals time.Duration) {
+func (l *leader) markDirty(partition record.Partition, intervals int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if until := time.Now().Add(intervals * l.config.MarkInterval); until.After(l.dirty[partition]) {
+	if until := time.Now().Add(time.Duration(intervals) * l.config.MarkInterval); until.After(l.dirty[partition]) {
 		l.dirty[partition] = until
 	}
 }
