@@ -32,6 +32,7 @@ var regressions = []struct {
 	{3000000003, "tier-copied", "after a leader had run with a copy of the tier, the cluster took its own mark for a foreign one"},
 	{3000000122, "", "a read of the newest match returned an empty page while the tier was slow"},
 	{3000000128, "", "the check of a damaged backup ignored the pause that grows with its objects"},
+	{3000000139, "", "a chain that had lost one list of slices counted as moved away"},
 }
 
 // faultsOnly names all types of faults, which leaves out backups and changes of the nodes.

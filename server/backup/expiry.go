@@ -102,7 +102,7 @@ func deleteChain(ctx context.Context, store blob.Store, chain string, h head, st
 	}
 	objects, err := listObjects(ctx, store, chain)
 	if err == nil {
-		err = unregister(ctx, store, objects[listsDir])
+		err = unregister(ctx, store, chain, h, objects)
 	}
 	if err != nil {
 		return err

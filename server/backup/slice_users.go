@@ -11,7 +11,8 @@ import (
 )
 
 // usersDir has an object CHAIN_LIST for each chain that uses the shared copies, which only its expiry removes.
-// A chain that was moved away thus keeps its copies. The list tells it from what a running upload leaves in its place.
+// A chain that was moved away thus keeps its copies. The list, or else its first point, tells it from what a running
+// upload leaves in its place.
 const usersDir = slicesDir + "chains/"
 
 // register follows the upload of a list.
@@ -25,14 +26,15 @@ func (c *chain) register(ctx context.Context, list string) error {
 }
 
 // unregister precedes the deletion of a chain's lists.
-func unregister(ctx context.Context, store blob.Store, lists []blob.Entry) error {
+func unregister(ctx context.Context, store blob.Store, chain string, h head, objects listing) error {
+	lists, hasFirst := objects[listsDir], slices.Contains(objects.keys(), pointKey(h.First))
 	if len(lists) == 0 {
 		return nil
 	}
 	users, err := store.List(ctx, usersDir)
 	for _, user := range users {
-		_, list, _ := strings.Cut(user.Name, "_")
-		if err == nil && slices.ContainsFunc(lists, func(e blob.Entry) bool { return e.Name == list }) {
+		name, list, _ := strings.Cut(user.Name, "_")
+		if err == nil && name+"/" == chain && (hasFirst || slices.ContainsFunc(lists, func(e blob.Entry) bool { return e.Name == list })) {
 			err = store.Delete(ctx, usersDir+user.Name)
 		}
 	}
@@ -52,6 +54,10 @@ func findAbsentUser(ctx context.Context, store blob.Store) (problem string, err 
 	for _, user := range users {
 		name, list, _ := strings.Cut(user.Name, "_")
 		if err != nil || !IsChainName(name) || exists(name+"/"+headKey) && exists(name+"/"+listsDir+list) {
+			continue
+		}
+		var h head
+		if downloadJSON(ctx, store, name+"/", headKey, &h) == nil && exists(name+"/"+pointKey(h.First)) {
 			continue
 		}
 		if exists(usersDir + user.Name) { // Otherwise it has just expired.

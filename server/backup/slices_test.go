@@ -336,3 +336,16 @@ func TestSlicesOfAMovedChainStay(t *testing.T) {
 		}
 	})
 }
+
+func TestSlicesExpireAfterTheLossOfAList(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, _ := startTiered(t, 1, shortRetention)
+		chain, list, _ := strings.Cut(filepath.Base(c.keys("slices/chains/")[0]), "_")
+		c.check(c.store.Delete(t.Context(), chain+"/slice-lists/"+list))
+		c.trim("logs", 3)
+		time.Sleep(12 * time.Minute)
+		if keys, health := c.holding(c.store, "slices/", "log line"), c.health(); len(keys) > 0 || strings.Contains(health, "moved") {
+			t.Errorf("%v are left; the health is %s", keys, health)
+		}
+	})
+}
