@@ -142,8 +142,8 @@ var tierMutants = []mutant{
 	},
 	{
 		name: "tier: the backup deletes a copy that a point needs", file: "server/backup/slice_upkeep.go",
-		from:   "err = eachShared(ctx, store, spare)",
-		to:     "if false { err = eachShared(ctx, store, spare) }",
+		from:   "eachShared(ctx, store, spare)",
+		to:     "eachShared(ctx, store, func(*tier.Object) {})",
 		faults: "tier-restore", seeds: 2,
 	},
 	{
