@@ -136,7 +136,7 @@ cross: ## compile for every platform
 .PHONY: long
 long: build ## the simulation's saved seeds, upgrades (need git), full disks (need root), the alerts, a disaster and the start pages
 	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m \
-		-run '^Test(Regressions|RollingUpgrade|ShopUpgrade|FullDisks|Prometheus|Disaster|Forget.*|StartPages)$$' \
+		-run '^Test(Regressions|RollingUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|Prometheus|Disaster|Forget.*|StartPages)$$' \
 		./internal/simtest ./cmd/internal/compat ./cmd/stela ./cmd/shop ./cmd/internal/monitoring
 
 .PHONY: smoke

@@ -23,7 +23,7 @@ import (
 
 func TestShopOnTieredTopics(t *testing.T) {
 	if testing.Short() {
-		t.Skip("starts processes and waits for an erasure in the tier")
+		t.Skip("waits for an erasure in the tier; runs in `make long`, which is part of CI")
 	}
 	tier := &testtier.Tier{Dir: t.TempDir()}
 	s := newShop(t, 3, "--tier", tier.Dir)

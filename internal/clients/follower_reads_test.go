@@ -71,7 +71,7 @@ func rackOf(node int) string { return fmt.Sprint("zone-", node) }
 func newRackCluster(t *testing.T) *rackCluster {
 	t.Helper()
 	if binary == "" {
-		t.Skip("kills nodes, so it cannot use STELA_BROKERS")
+		missing(t, "a cluster of its own", errors.New("the test kills nodes, so unset STELA_BROKERS"))
 	}
 	c := &rackCluster{Cluster: testcluster.New(t, nodes, patient...), t: t, consumers: map[string]*testcluster.Output{}}
 	c.Flags = append(c.Flags, "--spread-leaders")
