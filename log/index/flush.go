@@ -5,11 +5,13 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
+	"golang.org/x/sync/errgroup"
 
 	"github.com/stela-db/stela/log/record"
 )
@@ -136,10 +138,7 @@ func (ix *Index) writeRows(b *Batch, tables ...*memtable) error {
 	if b != nil {
 		err = b.writeChanges(rows)
 	}
-	for _, table := range tables {
-		err = errors.Join(err, table.write(rows))
-	}
-	if err == nil {
+	if err = errors.Join(err, encode(rows, tables)); err == nil {
 		err = ix.commitRows(rows)
 	}
 	if err != nil {
@@ -147,6 +146,29 @@ func (ix *Index) writeRows(b *Batch, tables ...*memtable) error {
 	}
 	ix.addToStreamFilter(tables)
 	return nil
+}
+
+// encode adds the rows of memtables to a batch. It sorts and encodes them on up to half of the cores,
+// like the compactions.
+func encode(rows *pebble.Batch, tables []*memtable) error {
+	parts := make([]*pebble.Batch, max(1, min(len(tables), runtime.GOMAXPROCS(0)/2)))
+	var workers errgroup.Group
+	for part := range parts {
+		if parts[part] = rows; part > 0 {
+			parts[part] = new(pebble.Batch)
+		}
+		workers.Go(func() (err error) {
+			for i := part; i < len(tables) && err == nil; i += len(parts) {
+				err = tables[i].write(parts[part])
+			}
+			return err
+		})
+	}
+	err := workers.Wait()
+	for _, part := range parts[1:] {
+		err = errors.Join(err, rows.Apply(part, nil))
+	}
+	return err
 }
 
 func (ix *Index) commitRows(rows *pebble.Batch) error {
