@@ -21,6 +21,9 @@ const maxPooledItems = 1024
 func (b *Broker) Produce(batches []ProduceBatch) {
 	if len(batches) > 0 && batches[0].Batch.IsTransactional() {
 		batches = b.verifyTransactions(batches)
+	} else if len(batches) > 0 && batches[0].NoAcks && slices.ContainsFunc(batches, mayRepeatCold) {
+		b.produceWithRetries(batches)
+		return
 	}
 	now := b.clock.Now()
 	pooled, _ := b.itemPool.Get().(*[]sequencerItem)

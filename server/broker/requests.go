@@ -32,6 +32,8 @@ type ProduceBatch struct {
 	// transaction; otherwise it has to be one.
 	TransactionalID  string
 	JoinsTransaction bool
+	// NoAcks says that the producer will not learn the result, and so cannot retry.
+	NoAcks bool
 
 	atomic   *streams.Atomic // set for an append to several streams
 	commands []byte          // are replicated with the batch, if it is accepted

@@ -327,6 +327,7 @@ func (p *produceDecoder) batch(slot *producedPartition, partition *broker.Partit
 	slot.batchBytes, slot.records = int32(size), batch.RecordCount()
 	p.response.undecided.Add(1)
 	produced := broker.ProduceBatch{Partition: partition, Batch: batch, Frame: memory, Receiver: slot, AnyMajority: p.response.acks != -1}
+	produced.NoAcks = p.response.acks == 0
 	if p.transactional {
 		const joinsVersion = 12
 		produced.TransactionalID, produced.JoinsTransaction = p.transactionalID, p.response.version >= joinsVersion
