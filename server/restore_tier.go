@@ -47,7 +47,7 @@ func (r *restorer) checkTier(interrupted []byte) error {
 	if err := r.target.Check(r.ctx); err != nil || r.config.BorrowSlices {
 		return err
 	}
-	if err := tier.CheckOutside(r.ctx, blob.Parent(r.target.Store)); err != nil {
+	if err := tier.CheckParents(r.ctx, r.target.Store); err != nil {
 		return fmt.Errorf("--tier: %w", err)
 	}
 	return nil

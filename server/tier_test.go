@@ -48,7 +48,18 @@ func createTiered(t *testing.T, client *kgo.Client) error {
 }
 
 func TestCopyKeepsSlicesOfStoppedOriginal(t *testing.T) {
-	original, copied, cold := t.TempDir(), t.TempDir(), t.TempDir()
+	t.Run("files", func(t *testing.T) {
+		testCopy(t, func(from, to string) (string, error) {
+			return from, errors.Join(os.Rename(from, to), os.CopyFS(from, os.DirFS(to)))
+		})
+	})
+	t.Run("volume", func(t *testing.T) { // A rename keeps the inodes, as a clone does.
+		testCopy(t, func(from, to string) (string, error) { return to, os.Rename(from, to) })
+	})
+}
+
+func testCopy(t *testing.T, duplicate func(from, to string) (copied string, err error)) {
+	original, cold := t.TempDir(), t.TempDir()
 	run := func(data string, wantSlices int, wantProblem string, act func(*testing.T, *kgo.Client) error) {
 		runTiered(t, data, cold, nil, func(t *testing.T, s *Server, client *kgo.Client) {
 			if err := errors.Join(act(t, client), sleep.For(t.Context(), 8*time.Second)); err != nil {
@@ -64,7 +75,8 @@ func TestCopyKeepsSlicesOfStoppedOriginal(t *testing.T) {
 	run(original, 1, "", func(t *testing.T, client *kgo.Client) error {
 		return errors.Join(createTiered(t, client), client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr())
 	})
-	if err := os.CopyFS(copied, os.DirFS(original)); err != nil {
+	copied, err := duplicate(original, filepath.Join(t.TempDir(), "other"))
+	if err != nil {
 		t.Fatal(err)
 	}
 	run(copied, 1, "copied-data-directory", func(t *testing.T, client *kgo.Client) error {
@@ -120,6 +132,48 @@ func TestTierWithinAnotherIsRefused(t *testing.T) {
 		_, err := tier.Claim(ctx, blob.Directory(outer), "other")
 		if err = errors.Join(err, open(t, config).Run(ctx)); err == nil || !strings.Contains(err.Error(), "within a cluster's tier") {
 			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestTierWithinABackupIsRefused(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		outer, config := t.TempDir(), onDisk(nil, network.NewPipes())
+		config.Data, config.Tier.Location, config.Fatal = t.TempDir(), filepath.Join(outer, "far", "below"), nil
+		err := blob.Directory(outer).Put(ctx, "20000101T000000.000Z-abcdefgh/head", []byte("{}"))
+		if err = errors.Join(err, open(t, config).Run(ctx)); err == nil || !strings.Contains(err.Error(), "within that of the backup") {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestProducerWithoutAcksMayRepeatAColdEvent(t *testing.T) {
+	data, cold := t.TempDir(), t.TempDir()
+	event := func(id string) *kgo.Record {
+		return &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte(id), Headers: []kgo.RecordHeader{{Key: "ce_id", Value: []byte(id)}}}
+	}
+	runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
+		configs := map[string]*string{"eventstore.enable": new("true"), "remote.storage.enable": new("true"), "local.retention.ms": new("0")}
+		_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, configs, "t")
+		if err = errors.Join(err, client.ProduceSync(t.Context(), event("a")).FirstErr(), sleep.For(t.Context(), 8*time.Second)); err != nil {
+			t.Fatal(err)
+		}
+	})
+	options := []kgo.Opt{kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite()}
+	runTiered(t, data, cold, options, func(t *testing.T, _ *Server, client *kgo.Client) {
+		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		defer cancel()
+		err := errors.Join(sleep.For(ctx, 3*time.Second), client.ProduceSync(ctx, event("a"), event("b")).FirstErr(),
+			client.ProduceSync(ctx, event("c")).FirstErr(), sleep.For(ctx, time.Second))
+		client.AddConsumeTopics("t")
+		got := ""
+		for len(got) < 3 && ctx.Err() == nil {
+			client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got += string(r.Value) })
+		}
+		if got != "abc" || err != nil {
+			t.Errorf("got the events %q, want abc: %v", got, err)
 		}
 	})
 }

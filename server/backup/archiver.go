@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/server/rpc"
+	"github.com/stela-db/stela/server/tier"
 )
 
 const (
@@ -199,6 +200,9 @@ func (a *Archiver) mayExpire(c *chain) bool {
 func (a *Archiver) open(ctx context.Context) error {
 	source := a.config.Source
 	heads, err := readHeads(ctx, a.store)
+	if err == nil && len(heads) == 0 {
+		err = tier.CheckOutside(ctx, a.config.Store)
+	}
 	if err != nil {
 		return err
 	}

@@ -4,18 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/server/layout"
 )
 
 // ErrNoPoint says that the store has no point at or before the requested time.
 var ErrNoPoint = errors.New("there is nothing to restore")
-
-var chainName = regexp.MustCompile(`^\d{8}T\d{6}\.\d{3}Z-[a-z0-9]{8}/$`)
 
 // listChains returns the directories of the chains, the oldest first. If the store is itself the
 // directory of a chain, that is "".
@@ -26,7 +24,7 @@ func listChains(ctx context.Context, store blob.Store) ([]string, error) {
 		if e.Name == pointsDir {
 			return []string{""}, nil
 		}
-		if chainName.MatchString(e.Name) {
+		if layout.IsChainDir(e.Name) {
 			dirs = append(dirs, e.Name)
 		}
 	}
@@ -103,7 +101,7 @@ func describeChain(ctx context.Context, store blob.Store, dir string) (Chain, er
 func beganAfter(dir string, t time.Time) bool { return dir > t.UTC().Format(timeLayout) }
 
 // IsChainName reports whether the last element of a location names a chain.
-func IsChainName(name string) bool { return chainName.MatchString(name + "/") }
+func IsChainName(name string) bool { return layout.IsChainDir(name + "/") }
 
 // choose returns the last point at or before a time, or the newest one if the time is zero.
 func choose(chains []Chain, at time.Time) (chosen *Chain, point time.Time, err error) {

@@ -1,20 +1,47 @@
 package tier
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
+	"strings"
 	"syscall"
 
 	"github.com/stela-db/stela/log/record"
 )
 
-// inodeFile is a file in the data directory that holds its own inode number, which is wrong in a copy.
+// inodeFile is a file in the data directory that says where it is, which is wrong in a copy.
 const inodeFile = "inode"
+
+// A place tells a data directory from its copies. A copy of the files has another inode. A clone of the volume
+// keeps that, but is mounted on another path or machine, or runs under another address. The host name is
+// left out, because a container gets a new one with each upgrade. A part that is unknown is empty.
+type place [4]string
+
+func (t *Tier) placeOf(f *os.File) (place, error) {
+	var stat syscall.Stat_t
+	path, err := filepath.Abs(t.config.DataDir)
+	if err == nil {
+		path, err = filepath.EvalSymlinks(path)
+	}
+	err = errors.Join(err, syscall.Fstat(int(f.Fd()), &stat))
+	machine, _ := os.ReadFile("/etc/machine-id") // Most containers have none.
+	address := t.config.Replication.Addresses()[t.config.Node]
+	return place{fmt.Sprintf("%020d", stat.Ino), strconv.Quote(path), strings.Join(strings.Fields(string(machine)), ""), address}, err
+}
+
+func (p place) contradicts(other place) bool {
+	for i := range p {
+		if p[i] != other[i] && p[i] != "" && other[i] != "" {
+			return true
+		}
+	}
+	return false
+}
 
 func (t *Tier) checkOwnerAndCopy(ctx context.Context, id string) error {
 	if err := CheckOwner(ctx, t.config.Store, id); err != nil || t.config.DataDir == "" || t.checkedCopy.Load() {
@@ -34,18 +61,22 @@ func (t *Tier) markIfCopied(ctx context.Context) (err error) {
 		err = errors.Join(err, f.Close())
 		t.checkedCopy.Store(err == nil)
 	}()
-	var stat syscall.Stat_t
-	stored, err := io.ReadAll(f)
-	err = errors.Join(err, syscall.Fstat(int(f.Fd()), &stat))
-	actual := fmt.Appendf(nil, "%020d\n", stat.Ino)
-	if err != nil || bytes.HasPrefix(stored, actual) {
+	content, err := io.ReadAll(f)
+	if err != nil {
 		return err
 	}
-	for shard := 1; len(stored) > 0 && shard <= t.config.Replication.Shards(); shard++ {
+	var stored place
+	copy(stored[:], strings.Split(string(content), "\n"))
+	actual, err := t.placeOf(f)
+	if err != nil || actual == stored {
+		return err
+	}
+	for shard := 1; actual.contradicts(stored) && shard <= t.config.Replication.Shards(); shard++ {
 		if err := t.config.Store.Put(ctx, marksDir(record.Shard(shard))+"copied-data-directory", t.markContent()); err != nil {
 			return err
 		}
 	}
-	_, err = f.WriteAt(actual, 0)
-	return errors.Join(err, f.Sync())
+	content = []byte(strings.Join(actual[:], "\n") + "\n")
+	_, err = f.WriteAt(content, 0)
+	return errors.Join(err, f.Truncate(int64(len(content))), f.Sync())
 }

@@ -121,8 +121,11 @@ func (t *Tier) checkLocation(cluster, id string, claims bool) error {
 	if id != "" {
 		return t.checkOwnerAndCopy(ctx, id)
 	}
-	if err := CheckOutside(ctx, blob.Parent(t.config.Store)); err != nil {
-		return fmt.Errorf("--tier: %w", err)
+	if claims || !t.checkedParents {
+		if err := CheckParents(ctx, t.config.Store); err != nil {
+			return fmt.Errorf("--tier: %w", err)
+		}
+		t.checkedParents = true
 	}
 	if !claims {
 		_, err := CheckUnused(ctx, t.config.Store, cluster)

@@ -10,13 +10,14 @@ import (
 	"strings"
 
 	"github.com/stela-db/stela/internal/blob"
+	"github.com/stela-db/stela/server/layout"
 )
 
 // restoringDir has one object while a restore fills a location. Only that object entitles the restore to
 // delete there, so a copy of its unfinished directory cannot harm the cluster that it has become.
 const restoringDir = "restoring/"
 
-var errNested = errors.New("the location lies within a cluster's tier, and would be lost or deleted with it; name one outside it")
+var errNested = errors.New("would be lost or deleted with it; name one outside it")
 
 // A Target is the location that a restore fills.
 type Target struct {
@@ -99,10 +100,24 @@ func CheckOutside(ctx context.Context, store blob.Store) error {
 			return err
 		}
 		if slices.ContainsFunc(owners, ownerName.MatchString) {
-			return errNested
+			return fmt.Errorf("the location lies within a cluster's tier, and %w", errNested)
 		}
 	}
 	return nil
+}
+
+// CheckParents fails if the location for a new tier lies below a tier or a backup, as far as the permissions tell.
+func CheckParents(ctx context.Context, store blob.Store) error {
+	// The parents may hold millions of other objects.
+	listing, cancel := context.WithTimeout(ctx, requestTimeout/4)
+	defer cancel()
+	for parent := blob.Parent(store); parent != nil; parent = blob.Parent(parent) {
+		names, _ := listObjects(listing, blob.Interruptible(parent), "")
+		if i := slices.IndexFunc(names, layout.IsChainDir); i >= 0 {
+			return fmt.Errorf("the location lies within that of the backup %q, and %w", names[i], errNested)
+		}
+	}
+	return CheckOutside(ctx, blob.Parent(store))
 }
 
 // CheckRemains fails if a location has something that no tier would have left there.
