@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math/bits"
 	"net"
 	"net/http"
 	"strings"
@@ -17,6 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
+	"github.com/stela-db/stela/server/tier"
 )
 
 // Each node in turn is down, so that all upload, also right after an erasure has rewritten the last entries.
@@ -42,6 +44,53 @@ func TestAnotherNodeContinuesTheChain(t *testing.T) {
 		c.StopAll()
 		c.restore(time.Time{}).want("s", "1 2 3")
 		c.wantErased(time.Time{}, "secret")
+	})
+}
+
+// All links become slow, so the turn must also come to rest.
+func TestSlowUploaderGivesWayOnce(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := &cluster{t: t, store: &brokenStore{Store: blob.Directory(t.TempDir())}}
+		var uploaders atomic.Uint32 // a bit for each node
+		c.connect(3, c.backUp, func(config *server.Config) {
+			own := &brokenStore{Store: c.store}
+			own.beforePut.Store(new(func(string, int) (time.Duration, error) {
+				uploaders.Or(1 << config.Node)
+				return 0, nil
+			}))
+			config.Backup.Store = own
+		})
+		c.check(c.client.CreateTopics(t.Context(), client.EventStoreTopic("events", 2)))
+		var ids []string
+		write := func() uint32 {
+			for range 12 {
+				ids = append(ids, fmt.Sprint(len(ids)))
+				c.append("s", ids[len(ids)-1])
+				time.Sleep(4 * time.Second)
+			}
+			return uploaders.Swap(0)
+		}
+		write()
+		before := write()
+		c.Pipes.SetLatency(40 * time.Millisecond)
+		if during, after := write(), write(); during&^before == 0 || bits.OnesCount32(after) != 1 {
+			t.Errorf("the uploaders were %04b, then %04b, and then %04b", before, during, after)
+		}
+		time.Sleep(lossLimit)
+		c.restore(time.Time{}).want("s", strings.Join(ids, " "))
+	})
+}
+
+func TestLocationWithinATierIsRefused(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c, outer := &cluster{t: t}, t.TempDir()
+		_, err := tier.Claim(t.Context(), blob.Directory(outer), "other")
+		c.check(err)
+		c.connect(1, func(config *server.Config) { config.Backup.Location = outer + "/inner" })
+		time.Sleep(lossLimit)
+		if health := c.health(); !strings.Contains(health, "within a cluster's tier") {
+			t.Error(health)
+		}
 	})
 }
 

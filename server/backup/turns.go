@@ -3,6 +3,7 @@ package backup
 import (
 	"cmp"
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -20,6 +21,10 @@ const (
 	stalledAfter = pointInterval + 5*time.Second
 	// maxFailedRounds is how often a node may fail before another one starts its unfinished chain over.
 	maxFailedRounds = 5
+	// slowRoundTrip is the time to the nearest node from which the uploading one gives way.
+	slowRoundTrip = 50 * time.Millisecond
+	// slowLinkMemory keeps nodes that are all slow from passing the turn around.
+	slowLinkMemory = 10 * time.Minute
 )
 
 // status is what a node knows about the backup.
@@ -33,6 +38,8 @@ type status struct {
 	started    time.Time
 	progressed time.Time // when it began to upload, finished a round, or was seen to store more bytes
 	bytes      int64     // at that time
+	slowLink   time.Time // when it last found its link slow
+	gaveWay    time.Time // when it last left the turn to others for that reason
 
 	unfinished     bool // It uploads a chain that has no point yet.
 	failedRounds   int  // in a row
@@ -61,14 +68,37 @@ func (a *Archiver) isAble() bool {
 		}
 	})
 	works := s.problem == "" || s.unfinished && s.failedRounds < maxFailedRounds
-	return works && (!s.uploading || time.Since(s.progressed) < stalledAfter) && a.config.Ready() == nil
+	return works && !s.isGivingWay() && (!s.uploading || time.Since(s.progressed) < stalledAfter) && a.config.Ready() == nil
+}
+
+func (s *status) isGivingWay() bool { return time.Since(s.gaveWay) < 2*pollInterval }
+
+// giveWayIfSlow lets another node upload if this one's link has become slow, because each cut pauses all
+// writes for a round trip of the node that takes it.
+func (a *Archiver) giveWayIfSlow(ctx context.Context, peers []peerStatus) {
+	isSlow := func(peers []peerStatus) bool {
+		return len(peers) > 1 && slices.ContainsFunc(peers, func(p peerStatus) bool { return p.able }) &&
+			!slices.ContainsFunc(peers, func(p peerStatus) bool { return p.roundTrip < slowRoundTrip })
+	}
+	// One slow response may only have waited behind entries.
+	if s := a.update(func(*status) {}); !s.uploading || s.unfinished || !isSlow(peers) || !isSlow(a.askPeers(ctx)) {
+		return
+	}
+	a.update(func(s *status) {
+		if time.Since(s.slowLink) > slowLinkMemory {
+			a.config.Logger.Info("backup: this node's link is slow, so another one may upload")
+			s.gaveWay = time.Now()
+		}
+		s.slowLink = time.Now()
+	})
 }
 
 // takeTurn reports whether this node should upload now.
 func (a *Archiver) takeTurn(ctx context.Context) bool {
 	peers := a.askPeers(ctx)
-	uploading := a.update(func(*status) {}).uploading
-	turn, incumbent := uploading || a.config.Ready() == nil, uploading && a.isAble()
+	a.giveWayIfSlow(ctx, peers)
+	own := a.update(func(*status) {})
+	turn, incumbent := !own.isGivingWay() && (own.uploading || a.config.Ready() == nil), own.uploading && a.isAble()
 	for _, p := range peers {
 		switch lower := p.node < a.config.Node; {
 		case !p.able:
@@ -96,6 +126,7 @@ type peerStatus struct {
 	node            int32
 	uploading, able bool
 	covered         time.Time
+	roundTrip       time.Duration
 }
 
 // askPeers returns the statuses of the nodes that respond and back up to the same location.
@@ -109,11 +140,13 @@ func (a *Archiver) askPeers(ctx context.Context) (all []peerStatus) {
 			continue
 		}
 		calls.Go(func() { // ends with ctx
+			asked := time.Now()
 			r, err := rpc.CallNew(ctx, a.config.Source.Replication, peer.Node, kinds.CallBackupStatus, nil)
 			if err != nil || string(r.Bytes()) != a.config.Location {
 				return
 			}
 			p := peerStatus{node: peer.Node, uploading: r.Int() != 0, able: r.Int() != 0, covered: time.UnixMilli(r.Int())}
+			p.roundTrip = time.Since(asked)
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, p)
