@@ -136,20 +136,22 @@ func TestTierWithinAnotherIsRefused(t *testing.T) {
 	})
 }
 
-func TestTierWithinABackupIsRefused(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
-		defer cancel()
-		outer, config := t.TempDir(), onDisk(nil, network.NewPipes())
-		config.Data, config.Tier.Location, config.Fatal = t.TempDir(), filepath.Join(outer, "far", "below"), nil
-		err := blob.Directory(outer).Put(ctx, "20000101T000000.000Z-abcdefgh/head", []byte("{}"))
-		if err = errors.Join(err, open(t, config).Run(ctx)); err == nil || !strings.Contains(err.Error(), "within that of the backup") {
-			t.Errorf("got %v", err)
+// The backup may be newer than the flag, so the node has to start all the same.
+func TestTierWithinABackupStaysUnused(t *testing.T) {
+	outer := t.TempDir()
+	if err := blob.Directory(outer).Put(t.Context(), "20000101T000000.000Z-abcdefgh/head", []byte("{}")); err != nil {
+		t.Fatal(err)
+	}
+	runTiered(t, t.TempDir(), filepath.Join(outer, "far", "below"), nil, func(t *testing.T, s *Server, client *kgo.Client) {
+		err := errors.Join(createTiered(t, client), sleep.For(t.Context(), 8*time.Second), client.Ping(t.Context()))
+		problem, claim := s.broker.Tier().Stats().Problem, s.broker.View().TierID()
+		if err != nil || claim != "" || !strings.Contains(problem, `"../../20000101T`) {
+			t.Errorf("got the problem %q and the claim %q: %v", problem, claim, err)
 		}
 	})
 }
 
-func TestProducerWithoutAcksMayRepeatAColdEvent(t *testing.T) {
+func TestColdRepeatWithoutAcksLosesNoEvent(t *testing.T) {
 	data, cold := t.TempDir(), t.TempDir()
 	event := func(id string) *kgo.Record {
 		return &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte(id), Headers: []kgo.RecordHeader{{Key: "ce_id", Value: []byte(id)}}}
@@ -169,11 +171,11 @@ func TestProducerWithoutAcksMayRepeatAColdEvent(t *testing.T) {
 			client.ProduceSync(ctx, event("c")).FirstErr(), sleep.For(ctx, time.Second))
 		client.AddConsumeTopics("t")
 		got := ""
-		for len(got) < 3 && ctx.Err() == nil {
+		for !strings.HasSuffix(got, "c") && ctx.Err() == nil {
 			client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got += string(r.Value) })
 		}
-		if got != "abc" || err != nil {
-			t.Errorf("got the events %q, want abc: %v", got, err)
+		if got != "aabc" || err != nil {
+			t.Errorf("got the events %q, want aabc: %v", got, err)
 		}
 	})
 }

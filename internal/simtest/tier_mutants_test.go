@@ -28,8 +28,8 @@ var tierMutants = []mutant{
 	},
 	{
 		name: "tier: the retry of a cold event is not recognized", file: "server/streams/recent.go",
-		from:   "err := sq.readSource(p, e)\n\tif errors.Is(err, apierr.ErrLoading) {",
-		to:     "err := sq.readSource(p, e)\n\tif errors.Is(err, apierr.ErrLoading) { if true { return false, nil }",
+		from:   "if errors.Is(err, apierr.ErrLoading) {",
+		to:     "if errors.Is(err, apierr.ErrLoading) { if true { return false, nil }",
 		faults: "tier-outage", seeds: 2,
 	},
 	{

@@ -175,7 +175,7 @@ var nodeChecks = []struct {
 	}, "Check its disk and its network if it does not catch up."},
 	{func(n *Report, _ []ShardHealth) string {
 		return when(n.TierProblem != "", "has a problem with the tier: "+strings.TrimSuffix(n.TierProblem, "."))
-	}, "Check the location of --tier before the disks fill up. The nodes retry by themselves."},
+	}, "Remove that cause before the disks or the tier fill up. The nodes then go on by themselves."},
 	{func(n *Report, _ []ShardHealth) string {
 		return when(n.TierDelay > maxTierDelay, "has been behind with its uploads to the tier for "+n.TierDelay.Round(time.Second).String())
 	}, "A topic's first upload takes a while. If this lasts, the store is too slow, and the disks will fill up."},

@@ -21,9 +21,6 @@ const maxPooledItems = 1024
 func (b *Broker) Produce(batches []ProduceBatch) {
 	if len(batches) > 0 && batches[0].Batch.IsTransactional() {
 		batches = b.verifyTransactions(batches)
-	} else if len(batches) > 0 && batches[0].NoAcks && slices.ContainsFunc(batches, mayRepeatCold) {
-		b.produceWithRetries(batches)
-		return
 	}
 	now := b.clock.Now()
 	pooled, _ := b.itemPool.Get().(*[]sequencerItem)
@@ -118,6 +115,7 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (seque
 	}
 	held := len(batch.Batch)
 	if batchStreams != nil {
+		batchStreams.NoRetry = batch.NoAcks
 		held += batchStreams.VersionBytes
 		if limit := p.state.shard.broker.config.Limits.MaxBatchBytes; held > limit {
 			return sequencerItem{}, &apierr.Rejection{Err: fmt.Errorf("batch and versions of %d bytes, limit %d: %w", held, limit, apierr.ErrMessageTooLarge)}

@@ -27,6 +27,8 @@ type Batch struct {
 	ConflictRecord int32
 	// IndexTags says that the topic has eventstore.tags. Set it before the first Add.
 	IndexTags bool
+	// NoRetry says that an error would lose the batch, so Check does without stored events that it cannot read.
+	NoRetry bool
 
 	partition  int32           // of the topic, that the batch was sent to
 	partitions int             // of the topic

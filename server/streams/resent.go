@@ -2,6 +2,7 @@ package streams
 
 import (
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/maphash"
 	"slices"
@@ -75,6 +76,9 @@ func (sq *Sequencer) isIn(p record.Partition, sent record.Batch, batch *Batch, e
 		same, err = sq.isRemainderOf(stored, sent, batch, exact)
 		return err
 	})
+	if batch.NoRetry && errors.Is(err, apierr.ErrStorage) {
+		return false, nil
+	}
 	return same, err
 }
 

@@ -35,6 +35,7 @@ type Sequencer struct {
 	tail    tags.Tail
 	body    []byte // of a command, reused
 	guessed bool   // during the present Check; see hasSource
+	noRetry bool   // likewise; see Batch.NoRetry
 }
 
 // NewSequencer returns a sequencer that knows only what is applied.
@@ -61,7 +62,7 @@ func (sq *Sequencer) Clear() {
 // An append to one stream is accepted or refused as a whole. A batch of a Kafka producer may hold events of many callers, some
 // of which were sent before in another batch: see RemoveStored.
 func (sq *Sequencer) Check(p record.Partition, sent record.Batch, batch *Batch, proposal uint64) (original record.Offset, duplicate bool, err error) {
-	sq.guessed = false
+	sq.guessed, sq.noRetry = false, batch.NoRetry
 	if batch.atomic != nil {
 		original, duplicate, err = sq.checkAtomic(p, batch, proposal)
 	} else {
@@ -229,7 +230,7 @@ func (sq *Sequencer) countStored(p record.Partition, batch *Batch, group *stream
 		if event.id != r.id {
 			return i, nil
 		}
-		if same, err := sq.hasSource(p, &event, r.source); !same {
+		if same, err := sq.hasSource(p, &event, r.source, true); !same {
 			return i, err
 		}
 		r.stored, r.original = true, event

@@ -17,7 +17,7 @@ import (
 // delete there, so a copy of its unfinished directory cannot harm the cluster that it has become.
 const restoringDir = "restoring/"
 
-var errNested = errors.New("would be lost or deleted with it; name one outside it")
+var errNested = errors.New("the location lies within a cluster's tier, and would be lost or deleted with it; name one outside it")
 
 // A Target is the location that a restore fills.
 type Target struct {
@@ -100,7 +100,7 @@ func CheckOutside(ctx context.Context, store blob.Store) error {
 			return err
 		}
 		if slices.ContainsFunc(owners, ownerName.MatchString) {
-			return fmt.Errorf("the location lies within a cluster's tier, and %w", errNested)
+			return errNested
 		}
 	}
 	return nil
@@ -111,10 +111,10 @@ func CheckParents(ctx context.Context, store blob.Store) error {
 	// The parents may hold millions of other objects.
 	listing, cancel := context.WithTimeout(ctx, requestTimeout/4)
 	defer cancel()
-	for parent := blob.Parent(store); parent != nil; parent = blob.Parent(parent) {
+	for parent, up := blob.Parent(store), "../"; parent != nil; parent, up = blob.Parent(parent), up+"../" {
 		names, _ := listObjects(listing, blob.Interruptible(parent), "")
 		if i := slices.IndexFunc(names, layout.IsChainDir); i >= 0 {
-			return fmt.Errorf("the location lies within that of the backup %q, and %w", names[i], errNested)
+			return fmt.Errorf("the location lies within that of the backup %q, and would be deleted with it; move that backup, or name another location", up+names[i])
 		}
 	}
 	return CheckOutside(ctx, blob.Parent(store))
