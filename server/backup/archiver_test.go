@@ -47,8 +47,8 @@ func TestAnotherNodeContinuesTheChain(t *testing.T) {
 	})
 }
 
-// All links become slow, so the turn must also come to rest.
-func TestSlowUploaderGivesWayOnce(t *testing.T) {
+// All links become slow, so the turn must also rest for a while.
+func TestSlowUploaderGivesWay(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := &cluster{t: t, store: &brokenStore{Store: blob.Directory(t.TempDir())}}
 		var uploaders atomic.Uint32 // a bit for each node
@@ -75,6 +75,13 @@ func TestSlowUploaderGivesWayOnce(t *testing.T) {
 		c.Pipes.SetLatency(40 * time.Millisecond)
 		if during, after := write(), write(); during&^before == 0 || bits.OnesCount32(after) != 1 {
 			t.Errorf("the uploaders were %04b, then %04b, and then %04b", before, during, after)
+		}
+		var later uint32
+		for range 6 {
+			later |= write()
+		}
+		if bits.OnesCount32(later) < 2 {
+			t.Errorf("the slow node %04b has kept the turn", later)
 		}
 		time.Sleep(lossLimit)
 		c.restore(time.Time{}).want("s", strings.Join(ids, " "))

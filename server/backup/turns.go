@@ -23,8 +23,8 @@ const (
 	maxFailedRounds = 5
 	// slowRoundTrip is the time to the nearest node from which the uploading one gives way.
 	slowRoundTrip = 50 * time.Millisecond
-	// slowLinkMemory keeps nodes that are all slow from passing the turn around.
-	slowLinkMemory = 10 * time.Minute
+	// giveWayInterval keeps nodes that are all slow from passing the turn around all the time.
+	giveWayInterval = 5 * time.Minute
 )
 
 // status is what a node knows about the backup.
@@ -38,8 +38,7 @@ type status struct {
 	started    time.Time
 	progressed time.Time // when it began to upload, finished a round, or was seen to store more bytes
 	bytes      int64     // at that time
-	slowLink   time.Time // when it last found its link slow
-	gaveWay    time.Time // when it last left the turn to others for that reason
+	gaveWay    time.Time // when it last left the turn to others because its link was slow
 
 	unfinished     bool // It uploads a chain that has no point yet.
 	failedRounds   int  // in a row
@@ -80,17 +79,13 @@ func (a *Archiver) giveWayIfSlow(ctx context.Context, peers []peerStatus) {
 		return len(peers) > 1 && slices.ContainsFunc(peers, func(p peerStatus) bool { return p.able }) &&
 			!slices.ContainsFunc(peers, func(p peerStatus) bool { return p.roundTrip < slowRoundTrip })
 	}
-	// One slow response may only have waited behind entries.
-	if s := a.update(func(*status) {}); !s.uploading || s.unfinished || !isSlow(peers) || !isSlow(a.askPeers(ctx)) {
+	if s := a.update(func(*status) {}); !s.uploading || s.unfinished || time.Since(s.gaveWay) < giveWayInterval {
 		return
 	}
-	a.update(func(s *status) {
-		if time.Since(s.slowLink) > slowLinkMemory {
-			a.config.Logger.Info("backup: this node's link is slow, so another one may upload")
-			s.gaveWay = time.Now()
-		}
-		s.slowLink = time.Now()
-	})
+	if isSlow(peers) && isSlow(a.askPeers(ctx)) { // One slow response may only have waited behind entries.
+		a.config.Logger.Info("backup: this node's link is slow, so another one may upload")
+		a.update(func(s *status) { s.gaveWay = time.Now() })
+	}
 }
 
 // takeTurn reports whether this node should upload now.
