@@ -81,6 +81,7 @@ func TestLocalClusterThatCannotStart(t *testing.T) {
 	up := append([]string{"cluster", "up", "--nodes", "2"}, ports...)
 	checkCommandFails(t, append([]string{"demo", "--exit"}, ports...), "is in use", "--kafka-port")
 	checkCommandFails(t, append(up, "--data", t.TempDir()), "node 2 exited before the cluster was ready")
+	checkCommandFails(t, append(up, "--data", t.TempDir(), "--http-port", strconv.Itoa(first)), "stop the other cluster")
 
 	data := t.TempDir()
 	node := localCluster{Data: data}.directory(1)

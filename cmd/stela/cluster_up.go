@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -101,6 +102,20 @@ func (l *localCluster) validate() error {
 	return nil
 }
 
+// checkHTTPPorts keeps the readiness of another cluster from passing for that of this one. The nodes report
+// all other problems with their addresses.
+func (l *localCluster) checkHTTPPorts() error {
+	for node := 1; node <= l.Nodes; node++ {
+		if listener, err := net.Listen("tcp", l.http(node)); err == nil {
+			_ = listener.Close() // It has had no connection.
+		} else if errors.Is(err, syscall.EADDRINUSE) {
+			return command.WithHint(fmt.Errorf("%s is in use", l.http(node)),
+				"stop the other cluster, or choose other ports with --kafka-port, --http-port and --raft-port")
+		}
+	}
+	return nil
+}
+
 // holdsLocalCluster reports whether 'cluster up' has started nodes below a directory.
 func holdsLocalCluster(data string) bool {
 	return !isNewDirectory(localCluster{Data: data}.directory(1))
@@ -146,6 +161,9 @@ authentication, and creates the certificates under --data.`,
 				return err
 			}
 			if err := l.chooseData(cmd.Flag("data").Changed); err != nil {
+				return err
+			}
+			if err := l.checkHTTPPorts(); err != nil {
 				return err
 			}
 			if err := l.protect(g); err != nil {
