@@ -201,6 +201,9 @@ func (c *rackCluster) awaitFollowerReads(follower int, running ...int) {
 	}
 	c.Eventually("reads from the follower", func(context.Context) error {
 		near, far := sent()
+		if far == "" { // A node has a topic's series only after its first traffic, also after a restart.
+			return fmt.Errorf("nodes %v have no metric of fetched records", others)
+		}
 		c.awaitConsumers("with the follower")
 		if nearAfter, farAfter := sent(); nearAfter == near || farAfter != far {
 			return fmt.Errorf("the metrics went from\n%s%s to\n%s%s", near, far, nearAfter, farAfter)
@@ -218,9 +221,6 @@ func (c *rackCluster) series(name string, of ...int) string {
 			c.t.Fatal(err)
 		}
 		lines = append(lines, regexp.MustCompile(`(?m)^`+name+`.*\n`).FindAllString(string(page), -1)...)
-	}
-	if len(lines) == 0 {
-		c.t.Fatalf("nodes %v have no metric %s", of, name)
 	}
 	return strings.Join(lines, "")
 }
