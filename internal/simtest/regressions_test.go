@@ -2,6 +2,7 @@ package simtest
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 )
@@ -51,6 +52,10 @@ func TestRegressions(t *testing.T) {
 	needSynctests(t)
 	binary := mustExecutable(t)
 	for _, r := range regressions {
+		// A tiered seed with all faults takes a minute, so `make sim-tier` runs those instead of `make ci`.
+		if isLong := r.seed >= firstTieredSeed && r.faults == ""; isLong != (os.Getenv("STELA_SIM_TIERED") != "") {
+			continue
+		}
 		t.Run(fmt.Sprintf("%d%.12s", r.seed, r.faults), func(t *testing.T) {
 			t.Parallel()
 			result := runSeed(t.Context(), binary, r.seed, r.faults, hangsAfter)
