@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net"
 	"os"
 	"path/filepath"
@@ -152,30 +153,50 @@ func TestTierWithinABackupStaysUnused(t *testing.T) {
 }
 
 func TestColdRepeatWithoutAcksLosesNoEvent(t *testing.T) {
+	for partition := range int32(2) { // One of them is not the key's.
+		for _, outage := range []bool{false, true} {
+			t.Run(fmt.Sprint(partition, outage), func(t *testing.T) { testColdRepeat(t, partition, outage) })
+		}
+	}
+}
+
+func testColdRepeat(t *testing.T, partition int32, outage bool) {
 	data, cold := t.TempDir(), t.TempDir()
 	event := func(id string) *kgo.Record {
-		return &kgo.Record{Topic: "t", Key: []byte("k"), Value: []byte(id), Headers: []kgo.RecordHeader{{Key: "ce_id", Value: []byte(id)}}}
+		headers := []kgo.RecordHeader{{Key: "ce_id", Value: []byte(id)}}
+		return &kgo.Record{Topic: "t", Partition: partition, Key: []byte("k"), Value: []byte(id), Headers: headers}
 	}
 	runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
 		configs := map[string]*string{"eventstore.enable": new("true"), "remote.storage.enable": new("true"), "local.retention.ms": new("0")}
-		_, err := kadm.NewClient(client).CreateTopic(t.Context(), 1, 1, configs, "t")
+		_, err := kadm.NewClient(client).CreateTopic(t.Context(), 2, 1, configs, "t")
 		if err = errors.Join(err, client.ProduceSync(t.Context(), event("a")).FirstErr(), sleep.For(t.Context(), 8*time.Second)); err != nil {
 			t.Fatal(err)
 		}
 	})
-	options := []kgo.Opt{kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite()}
+	found, _ := filepath.Glob(filepath.Join(cold, "shard-*/*/*"))
+	if len(found) != 1 {
+		t.Fatalf("got the slices %v, want one", found)
+	}
+	move := func(from, to string) error {
+		if !outage {
+			return nil
+		}
+		return os.Rename(from, to)
+	}
+	options := []kgo.Opt{kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite(), kgo.RecordPartitioner(kgo.ManualPartitioner())}
 	runTiered(t, data, cold, options, func(t *testing.T, _ *Server, client *kgo.Client) {
-		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		err := errors.Join(sleep.For(ctx, 3*time.Second), client.ProduceSync(ctx, event("a"), event("b")).FirstErr(),
-			client.ProduceSync(ctx, event("c")).FirstErr(), sleep.For(ctx, time.Second))
+		err := errors.Join(sleep.For(ctx, 3*time.Second), move(found[0], cold+"-away"),
+			client.ProduceSync(ctx, event("a"), event("b")).FirstErr(), client.ProduceSync(ctx, event("c")).FirstErr(),
+			sleep.For(ctx, 3*time.Second), move(cold+"-away", found[0]), sleep.For(ctx, time.Second))
 		client.AddConsumeTopics("t")
 		got := ""
-		for !strings.HasSuffix(got, "c") && ctx.Err() == nil {
+		for len(got) < 3 && ctx.Err() == nil {
 			client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got += string(r.Value) })
 		}
-		if got != "aabc" || err != nil {
-			t.Errorf("got the events %q, want aabc: %v", got, err)
+		if got != "abc" || err != nil {
+			t.Errorf("got the events %q, want abc: %v", got, err)
 		}
 	})
 }

@@ -139,5 +139,5 @@ func (rp *repartitioner) repartition(batch *ProduceBatch) error {
 	if _, _, err := batch.Partition.state.leadership(); err != nil {
 		return err
 	}
-	return rp.broker.streams.Repartition(rp.ctx, batch.Partition.topic, replica{batch.Partition}, batch.Batch)
+	return rp.broker.streams.Repartition(rp.ctx, batch.Partition.topic, replica{batch.Partition}, batch.Batch, batch.NoAcks)
 }

@@ -7,7 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"time"
 
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
@@ -20,18 +22,23 @@ const maxConcurrentAppends = 32
 
 // Repartition stores a batch that a Kafka producer sent to the wrong partition of a topic. It
 // appends each record to the stream of its key, and leaves records without a key in the partition
-// that the producer chose. After an error, some of the records may be stored.
-func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Partition, batch record.Batch) error {
+// that the producer chose. After an error, some of the records may be stored. With noRetry, an event
+// that has the id of an unreadable cold one counts as its repeat.
+func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Partition, batch record.Batch, noRetry bool) error {
 	groups, err := s.groupByKey(batch)
 	if err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpc.DefaultTimeout)
 	defer cancel()
+	if noRetry {
+		ctx = patience.For(ctx, time.Second) // The new events need the rest of the time.
+	}
 	errs := make([]error, len(groups))
 	slots := make(chan struct{}, maxConcurrentAppends)
 	var all sync.WaitGroup
 	for i, group := range groups {
+		group.skipsCold = noRetry && topic.Options.Tiered
 		slots <- struct{}{}
 		all.Go(func() {
 			errs[i] = s.appendGroup(ctx, topic, chosen, group)
@@ -52,6 +59,8 @@ type keyGroup struct {
 	key     []byte // nil for the records that belong to no stream
 	batches []*record.Builder
 	hasIDs  bool // every record has an event id
+
+	skipsCold bool // see noRetry of Repartition
 }
 
 // groupByKey returns the records of a batch by key, in the order in which the keys first occur.
@@ -124,7 +133,11 @@ func (s *Store) appendPart(ctx context.Context, to Partition, group *keyGroup, b
 	}
 	_, err = s.appendOnLeader(ctx, to, f, streams.ExpectAny, group.hasIDs)
 	batch := record.Batch(f.Bytes())
-	if !errors.Is(err, apierr.ErrVersionConflict) || batch.RecordCount() == 1 {
+	isCold := group.skipsCold && errors.Is(err, apierr.ErrStorage)
+	if isCold && batch.RecordCount() == 1 {
+		return nil
+	}
+	if !isCold && !errors.Is(err, apierr.ErrVersionConflict) || batch.RecordCount() == 1 {
 		return err
 	}
 	// The batch mixes events that are stored already with new ones. A single event cannot be both.

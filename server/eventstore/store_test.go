@@ -299,7 +299,7 @@ func TestRepartition(t *testing.T) {
 		}
 		mustAppend(t, s, appendOf("k", streams.ExpectAny, "a"))
 		batch := batchOf(t, "k=a", other+"=x", "=keyless", "k=b", other+"=y")
-		if err := s.Repartition(t.Context(), c.topics["events"], chosen, batch); err != nil {
+		if err := s.Repartition(t.Context(), c.topics["events"], chosen, batch, false); err != nil {
 			t.Fatal(err)
 		}
 		for key, want := range map[string]string{"k": "0=a 1=b", other: "0=x 1=y"} {
@@ -312,7 +312,7 @@ func TestRepartition(t *testing.T) {
 		}
 
 		c.partitionOf(other).failure = apierr.ErrNotLeader
-		if err := s.Repartition(t.Context(), c.topics["events"], chosen, batchOf(t, "k=c", other+"=z")); !errors.Is(err, apierr.ErrTimedOut) {
+		if err := s.Repartition(t.Context(), c.topics["events"], chosen, batchOf(t, "k=c", other+"=z"), false); !errors.Is(err, apierr.ErrTimedOut) {
 			t.Errorf("a partly stored batch must have an unknown outcome: %v", err)
 		}
 	})

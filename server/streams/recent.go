@@ -121,7 +121,7 @@ func (sq *Sequencer) findRecentEvent(p record.Partition, group *streamGroup, r *
 		if e.id != r.id {
 			continue
 		}
-		if same, err := sq.hasSource(p, e, r.source, false); same || err != nil {
+		if same, err := sq.hasSource(p, e, r.source); same || err != nil {
 			return state.lastVersion - int64(len(state.recent)-1-i), same, err
 		}
 	}
@@ -129,12 +129,12 @@ func (sq *Sequencer) findRecentEvent(p record.Partition, group *streamGroup, r *
 }
 
 // hasSource compares an event's source. For a cold event it guesses, and makes Check fail in the end, so
-// that one attempt starts all the downloads that a batch needs. If there can be no second attempt, only an
-// event with the same version counts as the same, because a duplicate does less harm than a loss.
-func (sq *Sequencer) hasSource(p record.Partition, e *recentEvent, source sourceHash, sameVersion bool) (bool, error) {
+// that one attempt starts all the downloads that a batch needs. If there can be no second attempt, the
+// guess stands: a duplicate would shift the versions, and make the following conditional batches fail.
+func (sq *Sequencer) hasSource(p record.Partition, e *recentEvent, source sourceHash) (bool, error) {
 	err := sq.readSource(p, e)
 	if sq.noRetry && errors.Is(err, apierr.ErrStorage) {
-		return sameVersion, nil
+		return true, nil
 	}
 	if errors.Is(err, apierr.ErrLoading) {
 		sq.guessed = true

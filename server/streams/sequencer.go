@@ -230,7 +230,7 @@ func (sq *Sequencer) countStored(p record.Partition, batch *Batch, group *stream
 		if event.id != r.id {
 			return i, nil
 		}
-		if same, err := sq.hasSource(p, &event, r.source, true); !same {
+		if same, err := sq.hasSource(p, &event, r.source); !same {
 			return i, err
 		}
 		r.stored, r.original = true, event
