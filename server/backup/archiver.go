@@ -166,6 +166,7 @@ func (a *Archiver) round(ctx context.Context) error {
 	if a.renewal == nil && a.needsRenewal() {
 		a.config.Logger.Info("backup: starting a new chain", "after", a.current.dir)
 		a.renewal = startJob(ctx, &a.running, a.completeChain)
+		a.update(func(s *status) { s.unfinished = true })
 	}
 	a.expireOld(ctx)
 	return nil
@@ -242,7 +243,10 @@ func (a *Archiver) open(ctx context.Context) error {
 			return err
 		}
 	}
-	a.current.supersedes, a.advanced, a.nextCheck = lastPoint, time.Now(), time.Time{}
+	a.current.supersedes, a.advanced = lastPoint, time.Now()
+	if time.Since(a.update(func(*status) {}).gaveWay) > 2*giveWayInterval { // Slow nodes that take turns keep their pace.
+		a.nextCheck = time.Time{}
+	}
 	a.config.Logger.Info("backup: this node uploads", "chain", a.current.dir, "new", !resumes)
 	return nil
 }
