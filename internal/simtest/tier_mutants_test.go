@@ -40,8 +40,8 @@ var tierMutants = []mutant{
 	},
 	{
 		name: "tier: an outage puts consumers out of range", file: "server/tier/read.go",
-		from:   "func unreadable(err error) error {",
-		to:     "func unreadable(err error) error { if true { return apierr.ErrOffsetOutOfRange }",
+		from:   "return nil, &DownloadError{p.err}",
+		to:     "return nil, apierr.ErrOffsetOutOfRange",
 		faults: "tier-outage", seeds: 2,
 	},
 	{
