@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -41,16 +42,23 @@ func (b Backup) open() (blob.Store, error) {
 
 // openBackup must be called before replication starts.
 func (s *Server) openBackup(cold blob.Store) error {
-	s.backupSource = &backup.Source{Replication: s.replication, Log: s.log, Index: s.index, View: s.broker.View, Now: s.broker.Now, Tier: cold}
+	s.backupSource = &backup.Source{Replication: s.replication, Log: s.log, Index: s.index, View: s.broker.View, Clock: s.broker.Clock(), Tier: cold}
 	config := s.config.Backup
 	store, err := config.open()
 	if store != nil {
 		s.archiver = backup.NewArchiver(backup.Config{
 			Node: s.config.Node, Location: config.Location, Store: store, Retention: cmp.Or(config.Retention, backup.DefaultRetention),
-			Source: s.backupSource, Ready: s.broker.Ready, Logger: s.logger, Warning: locationWarning(store, s.config.Data),
+			Source: s.backupSource, Ready: s.readyForBackup, Logger: s.logger, Warning: locationWarning(store, s.config.Data),
 		})
 	}
 	return err
+}
+
+func (s *Server) readyForBackup() error {
+	if _, compared := s.broker.Clock().LowerBound(); !compared {
+		return errors.New("the nodes have not compared their clocks yet")
+	}
+	return s.broker.Ready()
 }
 
 // locationWarning returns a problem if a store would be lost together with the data directory, and otherwise "".

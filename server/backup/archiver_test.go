@@ -88,6 +88,37 @@ func TestSlowUploaderGivesWay(t *testing.T) {
 	})
 }
 
+// Two nodes that start without the third cannot tell whose clock is wrong.
+func TestDisputedClockDatesNoPointAhead(t *testing.T) {
+	for _, skew := range []time.Duration{9600 * time.Hour, -9600 * time.Hour} {
+		bubble.Test(t, func(t *testing.T) {
+			var wrong atomic.Int64
+			c := start(t, 3, func(config *server.Config) {
+				if config.Node == 1 {
+					config.Clock = func() time.Time { return time.Now().Add(time.Duration(wrong.Load())) }
+				}
+			})
+			c.append("s", "1")
+			time.Sleep(lossLimit)
+			c.StopAll()
+			wrong.Store(int64(skew))
+			c.Start(1)
+			c.Start(2)
+			c.append("s", "2")
+			time.Sleep(lossLimit)
+			c.restore(time.Time{}).want("s", "1 2")
+			c.Start(3)
+			time.Sleep(lossLimit)
+			c.append("s", "3")
+			time.Sleep(lossLimit)
+			newest, err := backup.Open(t.Context(), c.store, time.Time{})
+			if c.check(err); time.Since(newest.Time).Abs() > lossLimit {
+				t.Errorf("with a skew of %v, the newest point at %v is dated %v", skew, time.Now(), newest.Time)
+			}
+		})
+	}
+}
+
 func TestLocationWithinATierIsRefused(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, outer := &cluster{t: t}, t.TempDir()

@@ -19,7 +19,7 @@ import (
 func (a *Archiver) continues(ctx context.Context, dir string, p *Point) (bool, error) {
 	ends := slices.Clone(p.Shards)
 	// A fork restarts all nodes, so a node that is older than the point can skip the long listings.
-	if a.config.Source.Now().Sub(p.Time) > a.uptime() {
+	if source := a.config.Source; !source.Clock.IsAgreed() || source.Now().Sub(p.Time) > a.uptime() {
 		for shard := range ends {
 			if err := extendToLastEntry(ctx, a.store, dir, record.Shard(shard), &ends[shard]); errors.Is(err, ErrDamaged) {
 				return false, nil

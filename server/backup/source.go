@@ -16,6 +16,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
+	"github.com/stela-db/stela/server/clock"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -34,11 +35,21 @@ type Source struct {
 	Log         *log.Log
 	Index       *index.Index
 	View        func() *meta.View
-	Now         func() time.Time // the cluster's time of day
-	Tier        blob.Store       // nil without one
+	Clock       *clock.Clock
+	Tier        blob.Store // nil without one
 
 	mu     sync.Mutex // guards latest
 	latest time.Time
+}
+
+// Now returns the cluster's time of day, or the earlier time while the clocks are in dispute. A time in
+// the future would expire chains, and date all later points.
+func (s *Source) Now() time.Time {
+	if s.Clock.IsAgreed() {
+		return s.Clock.Now()
+	}
+	earlier, _ := s.Clock.LowerBound()
+	return earlier
 }
 
 // stamp returns the time for a point or an object. It is not before any earlier one, nor before atLeast,

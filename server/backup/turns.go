@@ -67,7 +67,8 @@ func (a *Archiver) isAble() bool {
 		}
 	})
 	works := s.problem == "" || s.unfinished && s.failedRounds < maxFailedRounds
-	return works && !s.isGivingWay() && (!s.uploading || time.Since(s.progressed) < stalledAfter) && a.config.Ready() == nil
+	works = works && !s.isGivingWay() && a.config.Source.Clock.IsAgreed()
+	return works && (!s.uploading || time.Since(s.progressed) < stalledAfter) && a.config.Ready() == nil
 }
 
 func (s *status) isGivingWay() bool { return time.Since(s.gaveWay) < 2*pollInterval }
@@ -97,7 +98,7 @@ func (a *Archiver) takeTurn(ctx context.Context) bool {
 	for _, p := range peers {
 		switch lower := p.node < a.config.Node; {
 		case !p.able:
-		case incumbent && p.uploading && lower, !incumbent && (p.uploading || lower):
+		case incumbent && p.uploading && lower, !incumbent && (p.uploading || lower), !a.config.Source.Clock.IsAgreed():
 			turn = false
 		}
 	}

@@ -289,6 +289,9 @@ func (b *Broker) ClusterID() string {
 // Now returns the time of day by the clock that the cluster goes by.
 func (b *Broker) Now() time.Time { return b.clock.Now() }
 
+// Clock returns the clock that the cluster goes by.
+func (b *Broker) Clock() *clock.Clock { return b.clock }
+
 // ClockOffset returns by how much this node's clock is ahead of the one that the cluster goes by.
 func (b *Broker) ClockOffset() time.Duration { return b.clock.Skew() }
 

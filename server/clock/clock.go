@@ -128,6 +128,10 @@ func (c *Clock) LowerBound() (time.Time, bool) {
 	return b.local.Add(b.lowerBoundOffset + time.Since(b.at)), b.hasMajority
 }
 
+// IsAgreed reports whether a majority's clocks have confirmed Now. Until then it is the later of the
+// disputed times, and may be far ahead.
+func (c *Clock) IsAgreed() bool { return c.isAlone() || c.last.Load().isAgreed() }
+
 // Skew returns by how much this node's own clock is ahead of the cluster's.
 func (c *Clock) Skew() time.Duration {
 	if c.isAlone() {
@@ -232,7 +236,11 @@ func (s *sample) applyMajority(offsets []time.Duration, nodes int) bool {
 	if s.timestampOffset.Abs() < measurementError {
 		s.timestampOffset = 0
 	}
-	return (s.timestampOffset - s.lowerBoundOffset).Abs() <= maxSkew
+	return s.isAgreed()
+}
+
+func (s *sample) isAgreed() bool {
+	return s.hasMajority && (s.timestampOffset-s.lowerBoundOffset).Abs() <= maxSkew
 }
 
 // logNoMajority tells an operator when clocks begin to differ and no majority agrees.
