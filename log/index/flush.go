@@ -11,7 +11,6 @@ import (
 	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
-	"golang.org/x/sync/errgroup"
 
 	"github.com/stela-db/stela/log/record"
 )
@@ -152,19 +151,20 @@ func (ix *Index) writeRows(b *Batch, tables ...*memtable) error {
 // like the compactions.
 func encode(rows *pebble.Batch, tables []*memtable) error {
 	parts := make([]*pebble.Batch, max(1, min(len(tables), runtime.GOMAXPROCS(0)/2)))
-	var workers errgroup.Group
+	errs := make([]error, len(parts))
+	var workers sync.WaitGroup
 	for part := range parts {
 		if parts[part] = rows; part > 0 {
 			parts[part] = new(pebble.Batch)
 		}
-		workers.Go(func() (err error) {
-			for i := part; i < len(tables) && err == nil; i += len(parts) {
-				err = tables[i].write(parts[part])
+		workers.Go(func() {
+			for i := part; i < len(tables) && errs[part] == nil; i += len(parts) {
+				errs[part] = tables[i].write(parts[part])
 			}
-			return err
 		})
 	}
-	err := workers.Wait()
+	workers.Wait()
+	err := errors.Join(errs...)
 	for _, part := range parts[1:] {
 		err = errors.Join(err, rows.Apply(part, nil))
 	}

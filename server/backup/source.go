@@ -16,7 +16,6 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
-	"github.com/stela-db/stela/server/clock"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 )
@@ -29,13 +28,20 @@ const (
 	cutRetryPause   = 200 * time.Millisecond
 )
 
+// A Clock tells the cluster's time of day; see package clock.
+type Clock interface {
+	Now() time.Time
+	LowerBound() (time.Time, bool)
+	IsAgreed() bool
+}
+
 // A Source is the running node whose data is backed up.
 type Source struct {
 	Replication *replication.Node
 	Log         *log.Log
 	Index       *index.Index
 	View        func() *meta.View
-	Clock       *clock.Clock
+	Clock       Clock
 	Tier        blob.Store // nil without one
 
 	mu     sync.Mutex // guards latest
