@@ -208,10 +208,10 @@ sim: ## simulate clusters under faults: make sim SEEDS=1-500, or SIMTIME=30m, or
 	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(SIM) -run 'TestSim$$' ./internal/simtest | $(QUIET)
 
 .PHONY: sim-tier
-sim-tier: ## simulate tiered topics: the long saved seeds, new ones for SIMTIME, and ten times the size of the disks
-	STELA_SIM_TIERED=1 $(SIM) -run TestRegressions ./internal/simtest | $(QUIET)
+sim-tier: ## simulate new seeds with tiered topics for SIMTIME, and ten times the size of the disks
 	@STELA_SIM_TIERED=1 $(MAKE) sim
 	@$(MAKE) sim SEEDS=3000000000 FAULTS=tier-capacity
+	@$(MAKE) sim SEEDS=3000000180 # It found a backup that was dated by a disputed clock.
 
 SCRIPTS += internal/schemas/karapace/run
 

@@ -2,7 +2,6 @@ package simtest
 
 import (
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 )
@@ -34,7 +33,6 @@ var regressions = []struct {
 	{3000000122, "", "a read of the newest match returned an empty page while the tier was slow"},
 	{3000000128, "", "the check of a damaged backup ignored the pause that grows with its objects"},
 	{3000000139, "", "a chain that had lost one list of slices counted as moved away"},
-	{3000000180, "", "a node that started beside one wrong clock, while the third node was down, dated the backup 400 days ahead"},
 }
 
 // faultsOnly names all types of faults, which leaves out backups and changes of the nodes.
@@ -53,10 +51,6 @@ func TestRegressions(t *testing.T) {
 	needSynctests(t)
 	binary := mustExecutable(t)
 	for _, r := range regressions {
-		// A tiered seed with all faults takes a minute, so `make sim-tier` runs those instead of `make ci`.
-		if isLong := r.seed >= firstTieredSeed && r.faults == ""; isLong != (os.Getenv("STELA_SIM_TIERED") != "") {
-			continue
-		}
 		t.Run(fmt.Sprintf("%d%.12s", r.seed, r.faults), func(t *testing.T) {
 			t.Parallel()
 			result := runSeed(t.Context(), binary, r.seed, r.faults, hangsAfter)
