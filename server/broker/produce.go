@@ -115,7 +115,7 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (seque
 	}
 	held := len(batch.Batch)
 	if batchStreams != nil {
-		batchStreams.NoRetry = batch.NoAcks
+		batchStreams.NoRetry = batch.NoAcks && p.topic.Options.Tiered
 		held += batchStreams.VersionBytes
 		if limit := p.state.shard.broker.config.Limits.MaxBatchBytes; held > limit {
 			return sequencerItem{}, &apierr.Rejection{Err: fmt.Errorf("batch and versions of %d bytes, limit %d: %w", held, limit, apierr.ErrMessageTooLarge)}
