@@ -162,8 +162,8 @@ func TestColdRepeatWithoutAcksLosesNoEvent(t *testing.T) {
 
 func testColdRepeat(t *testing.T, partition int32, outage bool) {
 	data, cold := t.TempDir(), t.TempDir()
-	event := func(id string) *kgo.Record {
-		headers := []kgo.RecordHeader{{Key: "ce_id", Value: []byte(id)}}
+	event := func(id string) *kgo.Record { // "A" has the ID of "a", but another source.
+		headers := []kgo.RecordHeader{{Key: "ce_id", Value: []byte(strings.ToLower(id))}, {Key: "ce_source", Value: []byte(id)}}
 		return &kgo.Record{Topic: "t", Partition: partition, Key: []byte("k"), Value: []byte(id), Headers: headers}
 	}
 	runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
@@ -187,16 +187,20 @@ func testColdRepeat(t *testing.T, partition int32, outage bool) {
 	runTiered(t, data, cold, options, func(t *testing.T, _ *Server, client *kgo.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
+		batch, want := []*kgo.Record{event("a"), event("b")}, "abc"
+		if !outage {
+			batch, want = append(batch, event("A")), "abAc"
+		}
 		err := errors.Join(sleep.For(ctx, 3*time.Second), move(found[0], cold+"-away"),
-			client.ProduceSync(ctx, event("a"), event("b")).FirstErr(), client.ProduceSync(ctx, event("c")).FirstErr(),
+			client.ProduceSync(ctx, batch...).FirstErr(), client.ProduceSync(ctx, event("c")).FirstErr(),
 			sleep.For(ctx, 3*time.Second), move(cold+"-away", found[0]), sleep.For(ctx, time.Second))
 		client.AddConsumeTopics("t")
 		got := ""
-		for len(got) < 3 && ctx.Err() == nil {
+		for len(got) < len(want) && ctx.Err() == nil {
 			client.PollFetches(ctx).EachRecord(func(r *kgo.Record) { got += string(r.Value) })
 		}
-		if got != "abc" || err != nil {
-			t.Errorf("got the events %q, want abc: %v", got, err)
+		if got != want || err != nil {
+			t.Errorf("got the events %q, want %s: %v", got, want, err)
 		}
 	})
 }

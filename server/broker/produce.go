@@ -2,14 +2,17 @@ package broker
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/streams"
 )
 
 // maxPooledItems bounds the slices that Produce reuses.
@@ -37,6 +40,10 @@ func (b *Broker) Produce(batches []ProduceBatch) {
 				Err: rejected.Err, BaseOffset: -1, LogStartOffset: -1, LogAppendTime: -1, RecordErrors: rejected.Records,
 			})
 			continue
+		}
+		if it.streams != nil && it.streams.NoRetry && it.streams.Misplaced == nil {
+			queued = enqueueByShard(queued)
+			it.state.prefetch(patience.For(context.Background(), streams.NoRetryWait), it.streams.SameIDs(b.config.Index, it.state.id))
 		}
 		if b.repartitioner.accepts(&it) {
 			queued = enqueueByShard(queued)

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"time"
 
 	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
@@ -32,7 +31,7 @@ func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Parti
 	ctx, cancel := context.WithTimeout(ctx, rpc.DefaultTimeout)
 	defer cancel()
 	if noRetry {
-		ctx = patience.For(ctx, time.Second) // The new events need the rest of the time.
+		ctx = patience.For(ctx, streams.NoRetryWait) // The new events need the rest of the time.
 	}
 	errs := make([]error, len(groups))
 	slots := make(chan struct{}, maxConcurrentAppends)

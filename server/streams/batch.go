@@ -4,11 +4,15 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"time"
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 )
+
+// NoRetryWait is how long a batch that nobody would send again waits for the cold events that it may repeat.
+const NoRetryWait = 5 * time.Second
 
 // A Batch is what the records of one record batch mean for streams.
 type Batch struct {
@@ -28,6 +32,7 @@ type Batch struct {
 	// IndexTags says that the topic has eventstore.tags. Set it before the first Add.
 	IndexTags bool
 	// NoRetry says that an error would lose the batch, so Check does without stored events that it cannot read.
+	// Load those of SameIDs first, for up to NoRetryWait.
 	NoRetry bool
 
 	partition  int32           // of the topic, that the batch was sent to

@@ -3,8 +3,10 @@ package streams
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 
+	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 )
@@ -128,9 +130,30 @@ func (sq *Sequencer) findRecentEvent(p record.Partition, group *streamGroup, r *
 	return 0, false, nil
 }
 
+// SameIDs yields the offsets of the stored events whose source Check may have to read, because a record
+// without an expected version has their id. It may run on any goroutine.
+func (b *Batch) SameIDs(x *index.Index, p record.Partition) iter.Seq[record.Offset] {
+	return func(yield func(record.Offset) bool) {
+		for _, group := range b.groups {
+			if b.identified == 0 || group.expected >= ExpectNone {
+				continue
+			}
+			// The sequencer keeps up to two windows. It also meets and reports any error.
+			versions, _ := x.Versions(p, group.key, -1, 2*duplicateWindow, true)
+			for _, v := range versions {
+				hasID := func(at int32) bool { return b.records[at].id == v.EventID }
+				if v.EventID != (EventID{}) && slices.ContainsFunc(group.records, hasID) && !yield(v.Offset) {
+					return
+				}
+			}
+		}
+	}
+}
+
 // hasSource compares an event's source. For a cold event it guesses, and makes Check fail in the end, so
-// that one attempt starts all the downloads that a batch needs. If there can be no second attempt, the
-// guess stands: a duplicate would shift the versions, and make the following conditional batches fail.
+// that one attempt starts all the downloads that a batch needs. A batch without a second attempt has waited
+// for them already, so the tier has failed. The guess then stands, because such a producer wants its events at
+// most once, and a duplicate would make its following conditional batches fail.
 func (sq *Sequencer) hasSource(p record.Partition, e *recentEvent, source sourceHash) (bool, error) {
 	err := sq.readSource(p, e)
 	if sq.noRetry && errors.Is(err, apierr.ErrStorage) {
