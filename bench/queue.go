@@ -103,7 +103,10 @@ func (q *queue) awaitEmpty(ctx context.Context) error {
 	if err := q.await(ctx, q.sent); err != nil {
 		return err
 	}
-	return q.confirm(ctx)
+	if err := q.confirm(ctx); err != nil {
+		return err
+	}
+	return q.awaitSettled(ctx, q.sent)
 }
 
 // workQueue measures a producer and workers that run at the same time, from the first message to

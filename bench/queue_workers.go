@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -35,6 +36,7 @@ type workers struct {
 	accepted deliveries
 	served   atomic.Int64          // workers that have received a message
 	failure  atomic.Pointer[error] // the first error of a fetch or an acknowledgement
+	moved    atomic.Bool           // a leader has changed, so some acknowledgements may have been rejected
 }
 
 // startWorkers starts a share group with the name of its topic. The caller closes it.
@@ -97,7 +99,10 @@ func (w *workers) work(ctx context.Context, cl *kgo.Client) {
 }
 
 func (w *workers) fail(err error) {
-	if err != nil {
+	switch {
+	case errors.Is(err, kerr.NotLeaderForPartition):
+		w.moved.Store(true)
+	case err != nil:
 		w.failure.CompareAndSwap(nil, &err)
 	}
 }
@@ -129,6 +134,26 @@ func (w *workers) confirm(ctx context.Context) error {
 	}
 	flushing.Wait()
 	return w.await(ctx, 0)
+}
+
+// awaitSettled waits until the servers count this many messages as done. It is needed only after a change of
+// leader, whose successor delivers again what the workers have counted already.
+func (w *workers) awaitSettled(ctx context.Context, messages int64) error {
+	for start := time.Now(); w.moved.Load(); {
+		groups, err := kadm.NewClient(w.clients[0]).DescribeShareGroupOffsets(ctx, w.topic)
+		var settled int64
+		groups[w.topic].Offsets.Each(func(o kadm.ShareOffset) { settled += o.StartOffset })
+		if settled >= messages {
+			break
+		}
+		if time.Since(start) > stallTimeout {
+			return errors.Join(fmt.Errorf("only %d of %d messages were acknowledged", settled, messages), err)
+		}
+		if err := errors.Join(sleep.For(ctx, pollInterval), w.confirm(ctx)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // suspend stops the fetches. The workers stay in the group and keep their partitions.

@@ -4,10 +4,15 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/internal/testkit/testcluster"
 )
 
 func fetched(partition int32, offsets ...int64) kgo.Fetches {
@@ -41,4 +46,33 @@ func TestRejectedAcknowledgementFailsTheRun(t *testing.T) {
 	if err := w.confirm(t.Context()); !errors.Is(err, rejected) {
 		t.Errorf("confirmed with %v", err)
 	}
+}
+
+func TestMovedLeaderDelaysTheEnd(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		options, err := testcluster.NewVirtual(t, 1).ClientConfig().KafkaOptions()
+		if err != nil {
+			t.Fatal(err)
+		}
+		cl, err := kgo.NewClient(append(options, kgo.ShareGroup("t"), kgo.ConsumeTopics("t"))...)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer cl.Close()
+		ctx, w := t.Context(), workers{topic: "t", clients: []*kgo.Client{cl}}
+		_, err = kadm.NewClient(cl).CreateTopic(ctx, 1, 1, nil, "t")
+		if err = errors.Join(err, sleep.For(ctx, time.Minute), cl.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr(), cl.PollFetches(ctx).Err()); err != nil {
+			t.Fatal(err)
+		}
+		w.fail(kerr.NotLeaderForPartition)
+		done := make(chan error, 1)
+		go func() { done <- w.awaitSettled(ctx, 1) }() // It ends with the acknowledgement.
+		if time.Sleep(time.Second); len(done) > 0 {
+			t.Fatalf("ended before the acknowledgement: %v", <-done)
+		}
+		cl.MarkAcks(kgo.AckAccept)
+		if err := <-done; err != nil {
+			t.Errorf("after the acknowledgement: %v", err)
+		}
+	})
 }
