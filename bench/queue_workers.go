@@ -100,7 +100,7 @@ func (w *workers) work(ctx context.Context, cl *kgo.Client) {
 
 func (w *workers) fail(err error) {
 	switch {
-	case errors.Is(err, kerr.NotLeaderForPartition):
+	case errors.Is(err, kerr.NotLeaderForPartition), errors.Is(err, kerr.InvalidRecordState): // The locks end with a leader.
 		w.moved.Store(true)
 	case err != nil:
 		w.failure.CompareAndSwap(nil, &err)
