@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/tier"
 )
 
@@ -164,8 +165,12 @@ func (r *FetchResult) delayColdError(ctx context.Context, request *FetchRequest)
 
 var errNoMemory = errors.New("the fetch has no more memory")
 
-// readWithoutWait implements streams.Config.ReadBatch.
-func (s *shard) readWithoutWait(partition record.Partition, offset record.Offset, visit func(record.Batch) error) error {
-	p := s.broker.partitions.get(partition, s)
-	return p.visitBatchAt(patience.None(context.Background()), span{from: offset}, visit)
+// streamsConfig returns the shard's stored events, of which each read waits this long for the tier.
+func (s *shard) streamsConfig(wait time.Duration) *streams.Config {
+	return &streams.Config{
+		Index: s.broker.config.Index, Completed: &s.completedProposal, Records: s.broker.decompressor.records, HasGaps: s.hasGaps,
+		ReadBatch: func(partition record.Partition, offset record.Offset, visit func(record.Batch) error) error {
+			return s.broker.partitions.get(partition, s).visitBatchAt(patience.For(context.Background(), wait), span{from: offset}, visit)
+		},
+	}
 }

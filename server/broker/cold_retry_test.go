@@ -36,3 +36,33 @@ func TestColdRetryKeepsOrderOfNewProducer(t *testing.T) {
 		}
 	})
 }
+
+func TestLoadedSourcesOutliveTheCache(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newTieredCluster(t, t.TempDir(), sameTier, "eventstore.enable", "true")
+		n, key := c.leader("t", 0), []byte("k")
+		p, id := n.partition("t", 0), record.Header{Key: []byte(streams.HeaderEventID), Value: []byte("id")}
+		if err := n.produce(p, testBatch{key: key, values: []string{"old"}, headers: []record.Header{id}}).Err; err != nil {
+			t.Fatal(err)
+		}
+		c.written = []string{"0=old"}
+		c.awaitCold()
+		builder := record.NewBuilder()
+		builder.Add(0, key, nil, []record.Header{id, {Key: []byte(streams.HeaderSource), Value: []byte("other")}})
+		sent, err := builder.AppendBatch(nil, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		batch, rejected := p.validateRecords(sent, time.Now(), new(record.Reader))
+		if rejected != nil {
+			t.Fatal(rejected.Err)
+		}
+		config := p.state.shard.streamsConfig(streams.NoRetryWait)
+		batch.NoRetry = true
+		batch.LoadSources(config, p.ID())
+		config.ReadBatch = func(record.Partition, record.Offset, func(record.Batch) error) error { return apierr.ErrLoading }
+		if _, duplicate, err := streams.NewSequencer(*config).Check(p.ID(), sent, batch, 1); duplicate || err != nil {
+			t.Errorf("got duplicate %t for another source's event: %v", duplicate, err)
+		}
+	})
+}

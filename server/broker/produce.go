@@ -2,13 +2,11 @@ package broker
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
-	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/meta"
@@ -43,7 +41,7 @@ func (b *Broker) Produce(batches []ProduceBatch) {
 		}
 		if it.streams != nil && it.streams.NoRetry && it.streams.Misplaced == nil {
 			queued = enqueueByShard(queued)
-			it.state.prefetch(patience.For(context.Background(), streams.NoRetryWait), it.streams.SameIDs(b.config.Index, it.state.id))
+			it.streams.LoadSources(it.state.shard.streamsConfig(streams.NoRetryWait), it.state.id)
 		}
 		if b.repartitioner.accepts(&it) {
 			queued = enqueueByShard(queued)

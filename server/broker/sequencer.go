@@ -74,10 +74,7 @@ type proposal struct {
 func newSequencer(s *shard) *sequencer {
 	q := &sequencer{shard: s, deferred: map[producers.Key]int32{}}
 	q.producers = producers.NewTable(s.broker.config.Index, s.id, func(p *producers.State) bool { return p.ChangedBy > s.completedProposal.Load() })
-	q.streams = streams.NewSequencer(streams.Config{
-		Index: s.broker.config.Index, Completed: &s.completedProposal, Records: s.broker.decompressor.records, ReadBatch: s.readWithoutWait,
-		HasGaps: s.hasGaps,
-	})
+	q.streams = streams.NewSequencer(*s.streamsConfig(0))
 	return q
 }
 

@@ -7,6 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
@@ -28,19 +30,24 @@ func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Parti
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, rpc.DefaultTimeout)
-	defer cancel()
-	if noRetry {
-		ctx = patience.For(ctx, streams.NoRetryWait) // The new events need the rest of the time.
+	var began atomic.Pointer[time.Time]
+	began.Store(new(time.Now()))
+	var tierFailed *atomic.Bool
+	if noRetry && topic.Options.Tiered {
+		tierFailed = new(atomic.Bool)
 	}
 	errs := make([]error, len(groups))
 	slots := make(chan struct{}, maxConcurrentAppends)
 	var all sync.WaitGroup
 	for i, group := range groups {
-		group.skipsCold = noRetry && topic.Options.Tiered
+		group.tierFailed = tierFailed
 		slots <- struct{}{}
 		all.Go(func() {
-			errs[i] = s.appendGroup(ctx, topic, chosen, group)
+			ctx, cancel := context.WithDeadline(ctx, began.Load().Add(rpc.DefaultTimeout))
+			defer cancel()
+			if errs[i] = s.appendGroup(ctx, topic, chosen, group); errs[i] == nil && noRetry {
+				began.Store(new(time.Now())) // Nobody would send the rest again, so progress earns more time.
+			}
 			<-slots
 		})
 	}
@@ -59,7 +66,7 @@ type keyGroup struct {
 	batches []*record.Builder
 	hasIDs  bool // every record has an event id
 
-	skipsCold bool // see noRetry of Repartition
+	tierFailed *atomic.Bool // for the whole batch; nil unless noRetry applies
 }
 
 // groupByKey returns the records of a batch by key, in the order in which the keys first occur.
@@ -130,11 +137,18 @@ func (s *Store) appendPart(ctx context.Context, to Partition, group *keyGroup, b
 	if group.key == nil {
 		return to.AppendKeyless(ctx, f)
 	}
+	if group.tierFailed != nil {
+		if ctx = patience.For(ctx, streams.NoRetryWait); group.tierFailed.Load() {
+			ctx = patience.None(ctx) // One wait is enough for the new events behind it.
+		}
+	}
 	_, err = s.appendOnLeader(ctx, to, f, streams.ExpectAny, group.hasIDs)
 	batch := record.Batch(f.Bytes())
-	isCold := group.skipsCold && errors.Is(err, apierr.ErrStorage)
-	if isCold && batch.RecordCount() == 1 {
-		return nil
+	isCold := group.tierFailed != nil && errors.Is(err, apierr.ErrStorage)
+	if isCold {
+		if group.tierFailed.Store(true); batch.RecordCount() == 1 {
+			return nil
+		}
 	}
 	if !isCold && !errors.Is(err, apierr.ErrVersionConflict) || batch.RecordCount() == 1 {
 		return err

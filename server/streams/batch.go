@@ -4,15 +4,11 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"time"
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 )
-
-// NoRetryWait is how long a batch that nobody would send again waits for the cold events that it may repeat.
-const NoRetryWait = 5 * time.Second
 
 // A Batch is what the records of one record batch mean for streams.
 type Batch struct {
@@ -32,7 +28,7 @@ type Batch struct {
 	// IndexTags says that the topic has eventstore.tags. Set it before the first Add.
 	IndexTags bool
 	// NoRetry says that an error would lose the batch, so Check does without stored events that it cannot read.
-	// Load those of SameIDs first, for up to NoRetryWait.
+	// Call LoadSources first.
 	NoRetry bool
 
 	partition  int32           // of the topic, that the batch was sent to
@@ -51,6 +47,8 @@ type Batch struct {
 	identified int            // of its records have an event's id
 	checksum   uint32         // of the records' bytes, when only some of them have an id; else 0
 	exact      uint32         // the same, and of the time that the records' times count from
+
+	sources map[record.Offset]sourceHash // see LoadSources
 
 	// Room for the one record that most have.
 	firstRecord [1]batchRecord
@@ -171,16 +169,8 @@ func (b *Batch) Key() []byte { return b.groups[0].key }
 // groupForKey returns the group of a key, and whether it is new.
 func (b *Batch) groupForKey(key []byte) (int, bool) {
 	const few = 4
-	if b.byKey != nil {
-		if g, ok := b.byKey[string(key)]; ok {
-			return g, false
-		}
-	} else {
-		for g := range b.groups {
-			if string(b.groups[g].key) == string(key) {
-				return g, false
-			}
-		}
+	if g, found := b.findGroup(key); found {
+		return g, false
 	}
 	g := len(b.groups)
 	group := streamGroup{key: key, expected: ExpectAny}
@@ -197,4 +187,17 @@ func (b *Batch) groupForKey(key []byte) (int, bool) {
 		}
 	}
 	return g, true
+}
+
+func (b *Batch) findGroup(key []byte) (g int, found bool) {
+	if b.byKey != nil {
+		g, found = b.byKey[string(key)]
+		return g, found
+	}
+	for g := range b.groups {
+		if string(b.groups[g].key) == string(key) {
+			return g, true
+		}
+	}
+	return 0, false
 }

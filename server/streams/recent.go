@@ -3,10 +3,8 @@ package streams
 import (
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 
-	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 )
@@ -113,7 +111,7 @@ func (sq *Sequencer) loadRecentEvents(p record.Partition, key []byte, state *str
 }
 
 // findRecentEvent looks for an event among the stream's newest.
-func (sq *Sequencer) findRecentEvent(p record.Partition, group *streamGroup, r *batchRecord) (version int64, found bool, err error) {
+func (sq *Sequencer) findRecentEvent(p record.Partition, batch *Batch, group *streamGroup, r *batchRecord) (version int64, found bool, err error) {
 	if r.id == (EventID{}) {
 		return 0, false, nil
 	}
@@ -123,40 +121,20 @@ func (sq *Sequencer) findRecentEvent(p record.Partition, group *streamGroup, r *
 		if e.id != r.id {
 			continue
 		}
-		if same, err := sq.hasSource(p, e, r.source); same || err != nil {
+		if same, err := sq.hasSource(p, batch, e, r.source); same || err != nil {
 			return state.lastVersion - int64(len(state.recent)-1-i), same, err
 		}
 	}
 	return 0, false, nil
 }
 
-// SameIDs yields the offsets of the stored events whose source Check may have to read, because a record
-// without an expected version has their id. It may run on any goroutine.
-func (b *Batch) SameIDs(x *index.Index, p record.Partition) iter.Seq[record.Offset] {
-	return func(yield func(record.Offset) bool) {
-		for _, group := range b.groups {
-			if b.identified == 0 || group.expected >= ExpectNone {
-				continue
-			}
-			// The sequencer keeps up to two windows. It also meets and reports any error.
-			versions, _ := x.Versions(p, group.key, -1, 2*duplicateWindow, true)
-			for _, v := range versions {
-				hasID := func(at int32) bool { return b.records[at].id == v.EventID }
-				if v.EventID != (EventID{}) && slices.ContainsFunc(group.records, hasID) && !yield(v.Offset) {
-					return
-				}
-			}
-		}
-	}
-}
-
 // hasSource compares an event's source. For a cold event it guesses, and makes Check fail in the end, so
 // that one attempt starts all the downloads that a batch needs. A batch without a second attempt has waited
 // for them already, so the tier has failed. The guess then stands, because such a producer wants its events at
 // most once, and a duplicate would make its following conditional batches fail.
-func (sq *Sequencer) hasSource(p record.Partition, e *recentEvent, source sourceHash) (bool, error) {
-	err := sq.readSource(p, e)
-	if sq.noRetry && errors.Is(err, apierr.ErrStorage) {
+func (sq *Sequencer) hasSource(p record.Partition, batch *Batch, e *recentEvent, source sourceHash) (bool, error) {
+	err := sq.readSource(p, batch, e)
+	if batch.NoRetry && errors.Is(err, apierr.ErrStorage) {
 		return true, nil
 	}
 	if errors.Is(err, apierr.ErrLoading) {
@@ -164,26 +142,6 @@ func (sq *Sequencer) hasSource(p record.Partition, e *recentEvent, source source
 		return true, nil
 	}
 	return err == nil && e.source == source, err
-}
-
-// readSource reads the source of an event that comes from the index, which keeps ids only.
-func (sq *Sequencer) readSource(p record.Partition, e *recentEvent) error {
-	if e.source != 0 {
-		return nil
-	}
-	return sq.config.ReadBatch(p, e.offset, func(batch record.Batch) error {
-		for r, err := range sq.config.Records(batch) {
-			if err != nil {
-				return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
-			}
-			if batch.Offset(&r) == e.offset {
-				_, source := EventIdentity(&r)
-				e.source = hashSource(source)
-				return nil
-			}
-		}
-		return fmt.Errorf("partition %d has no event at offset %d: %w", p, e.offset, apierr.ErrStorage)
-	})
 }
 
 // versionOf returns one version of a stream, from memory or, for an old one, from the index.

@@ -32,16 +32,17 @@ type Config struct {
 type Sequencer struct {
 	config  Config
 	streams *lru.Cache[streamKey, streamState]
+	sources *lru.Cache[sourcePage, [pageSources]sourceHash]
 	tail    tags.Tail
 	body    []byte // of a command, reused
 	guessed bool   // during the present Check; see hasSource
-	noRetry bool   // likewise; see Batch.NoRetry
 }
 
 // NewSequencer returns a sequencer that knows only what is applied.
 func NewSequencer(config Config) *Sequencer {
 	q := &Sequencer{config: config}
 	q.streams = lru.New[streamKey, streamState](maxCachedStreams, q.isPinned)
+	q.sources = lru.New[sourcePage](maxSourcePages, func(*[pageSources]sourceHash) bool { return false })
 	return q
 }
 
@@ -51,6 +52,7 @@ func (sq *Sequencer) isPinned(s *streamState) bool { return s.pinnedUntil > sq.c
 // Clear forgets everything that was proposed.
 func (sq *Sequencer) Clear() {
 	sq.streams.Clear()
+	sq.sources.Clear()
 	sq.tail = tags.Tail{}
 }
 
@@ -62,7 +64,7 @@ func (sq *Sequencer) Clear() {
 // An append to one stream is accepted or refused as a whole. A batch of a Kafka producer may hold events of many callers, some
 // of which were sent before in another batch: see RemoveStored.
 func (sq *Sequencer) Check(p record.Partition, sent record.Batch, batch *Batch, proposal uint64) (original record.Offset, duplicate bool, err error) {
-	sq.guessed, sq.noRetry = false, batch.NoRetry
+	sq.guessed = false
 	if batch.atomic != nil {
 		original, duplicate, err = sq.checkAtomic(p, batch, proposal)
 	} else {
@@ -157,7 +159,7 @@ func (sq *Sequencer) checkAppend(p record.Partition, batch *Batch, group *stream
 		return 0, true, nil
 	}
 	for i, at := range group.records {
-		version, found, err := sq.findRecentEvent(p, group, &batch.records[at])
+		version, found, err := sq.findRecentEvent(p, batch, group, &batch.records[at])
 		if err != nil {
 			return 0, false, err
 		}
@@ -190,7 +192,7 @@ func (sq *Sequencer) checkProduced(p record.Partition, batch *Batch, group *stre
 	}
 	for i, at := range group.records {
 		r := &batch.records[at]
-		version, found, err := sq.findRecentEvent(p, group, r)
+		version, found, err := sq.findRecentEvent(p, batch, group, r)
 		if err != nil {
 			return false, err
 		}
@@ -230,7 +232,7 @@ func (sq *Sequencer) countStored(p record.Partition, batch *Batch, group *stream
 		if event.id != r.id {
 			return i, nil
 		}
-		if same, err := sq.hasSource(p, &event, r.source); !same {
+		if same, err := sq.hasSource(p, batch, &event, r.source); !same {
 			return i, err
 		}
 		r.stored, r.original = true, event
