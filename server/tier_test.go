@@ -18,6 +18,7 @@ import (
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/tier"
 )
 
@@ -203,4 +204,40 @@ func testColdRepeat(t *testing.T, partition int32, outage bool) {
 			t.Errorf("got the events %q, want %s: %v", got, want, err)
 		}
 	})
+}
+
+func TestLostSliceDropsNoOtherEventWithoutAcks(t *testing.T) {
+	for partition := range int32(2) { // The keys belong to the first.
+		data, cold := t.TempDir(), t.TempDir()
+		events := func(source string, partition int32, from, to int) (all []*kgo.Record) {
+			headers := []kgo.RecordHeader{{Key: "ce_id", Value: []byte("1")}, {Key: "ce_source", Value: []byte(source)}}
+			for i := 0; len(all) < to; i++ {
+				if key := fmt.Append(nil, i); streams.PartitionFor(key, 2) == 0 {
+					all = append(all, &kgo.Record{Topic: "t", Partition: partition, Key: key, Headers: headers})
+				}
+			}
+			return all[from:]
+		}
+		var lost []string
+		runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
+			ctx := t.Context()
+			configs := map[string]*string{"eventstore.enable": new("true"), "remote.storage.enable": new("true"), "local.retention.ms": new("0")}
+			_, err := kadm.NewClient(client).CreateTopic(ctx, 2, 1, configs, "t")
+			err = errors.Join(err, client.ProduceSync(ctx, events("a", 0, 0, 100)...).FirstErr(), sleep.For(ctx, 8*time.Second))
+			lost, _ = filepath.Glob(filepath.Join(cold, "shard-*/*/*"))
+			if err = errors.Join(err, client.ProduceSync(ctx, events("a", 0, 100, 200)...).FirstErr(), sleep.For(ctx, 8*time.Second)); err != nil || len(lost) != 1 {
+				t.Fatalf("got the slices %v, want one: %v", lost, err)
+			}
+		})
+		options := []kgo.Opt{kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite(), kgo.RecordPartitioner(kgo.ManualPartitioner())}
+		runTiered(t, data, cold, options, func(t *testing.T, _ *Server, client *kgo.Client) {
+			ctx := t.Context()
+			err := errors.Join(sleep.For(ctx, 3*time.Second), os.Remove(lost[0]),
+				client.ProduceSync(ctx, events("b", partition, 0, 200)...).FirstErr(), sleep.For(ctx, 8*time.Second))
+			ends, listErr := kadm.NewClient(client).ListEndOffsets(ctx, "t")
+			if got := ends["t"][0].Offset; got != 300 || err != nil {
+				t.Errorf("through partition %d: got %d events, want 300: %v", partition, got, errors.Join(err, listErr))
+			}
+		})
+	}
 }

@@ -30,23 +30,23 @@ func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Parti
 	if err != nil {
 		return err
 	}
-	var began atomic.Pointer[time.Time]
-	began.Store(new(time.Now()))
-	var tierFailed *atomic.Bool
+	var lastProgress atomic.Pointer[time.Time]
+	lastProgress.Store(new(time.Now()))
+	var tierHangs *atomic.Bool
 	if noRetry && topic.Options.Tiered {
-		tierFailed = new(atomic.Bool)
+		tierHangs = new(atomic.Bool)
 	}
 	errs := make([]error, len(groups))
 	slots := make(chan struct{}, maxConcurrentAppends)
 	var all sync.WaitGroup
 	for i, group := range groups {
-		group.tierFailed = tierFailed
+		group.tierHangs = tierHangs
 		slots <- struct{}{}
 		all.Go(func() {
-			ctx, cancel := context.WithDeadline(ctx, began.Load().Add(rpc.DefaultTimeout))
+			ctx, cancel := context.WithDeadline(ctx, lastProgress.Load().Add(rpc.DefaultTimeout))
 			defer cancel()
 			if errs[i] = s.appendGroup(ctx, topic, chosen, group); errs[i] == nil && noRetry {
-				began.Store(new(time.Now())) // Nobody would send the rest again, so progress earns more time.
+				lastProgress.Store(new(time.Now())) // Nobody would send the rest again, so progress earns more time.
 			}
 			<-slots
 		})
@@ -66,7 +66,7 @@ type keyGroup struct {
 	batches []*record.Builder
 	hasIDs  bool // every record has an event id
 
-	tierFailed *atomic.Bool // for the whole batch; nil unless noRetry applies
+	tierHangs *atomic.Bool // for the whole batch; nil without noRetry or a tier
 }
 
 // groupByKey returns the records of a batch by key, in the order in which the keys first occur.
@@ -137,18 +137,19 @@ func (s *Store) appendPart(ctx context.Context, to Partition, group *keyGroup, b
 	if group.key == nil {
 		return to.AppendKeyless(ctx, f)
 	}
-	if group.tierFailed != nil {
-		if ctx = patience.For(ctx, streams.NoRetryWait); group.tierFailed.Load() {
+	if group.tierHangs != nil {
+		if ctx = patience.For(ctx, streams.NoRetryWait); group.tierHangs.Load() {
 			ctx = patience.None(ctx) // One wait is enough for the new events behind it.
 		}
 	}
 	_, err = s.appendOnLeader(ctx, to, f, streams.ExpectAny, group.hasIDs)
 	batch := record.Batch(f.Bytes())
-	isCold := group.tierFailed != nil && errors.Is(err, apierr.ErrStorage)
-	if isCold {
-		if group.tierFailed.Store(true); batch.RecordCount() == 1 {
-			return nil
-		}
+	isCold := group.tierHangs != nil && errors.Is(err, apierr.ErrStorage)
+	if isCold && errors.Is(err, apierr.ErrLoading) {
+		group.tierHangs.Store(true)
+	}
+	if isCold && batch.RecordCount() == 1 {
+		return nil
 	}
 	if !isCold && !errors.Is(err, apierr.ErrVersionConflict) || batch.RecordCount() == 1 {
 		return err

@@ -3,6 +3,7 @@ package streams
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"slices"
@@ -85,7 +86,7 @@ func (b *Batch) noteSources(config *Config, stored record.Batch) error {
 }
 
 // LoadSources reads the sources that Check may need, so that the caller waits for them instead of the
-// sequencer. It gives up at the first error, which Check will meet too.
+// sequencer. It gives up after a timeout. Other errors may concern one slice only, and Check meets them too.
 func (b *Batch) LoadSources(config *Config, p record.Partition) {
 	var mu sync.Mutex // guards b.sources
 	reads, ctx := errgroup.WithContext(context.Background())
@@ -101,7 +102,7 @@ func (b *Batch) LoadSources(config *Config, p record.Partition) {
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			return config.ReadBatch(p, offset, func(stored record.Batch) error {
+			err := config.ReadBatch(p, offset, func(stored record.Batch) error {
 				mu.Lock()
 				defer mu.Unlock()
 				if b.sources[offset] != 0 {
@@ -109,6 +110,10 @@ func (b *Batch) LoadSources(config *Config, p record.Partition) {
 				}
 				return b.noteSources(config, stored)
 			})
+			if errors.Is(err, apierr.ErrLoading) {
+				return err
+			}
+			return nil
 		})
 	}
 	_ = reads.Wait()
