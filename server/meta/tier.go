@@ -86,7 +86,7 @@ func (v *View) tieringCaveats(configs map[string]string) string {
 	if !comesFirst(KeyLocalMs, KeyRetentionMs) && !comesFirst(KeyLocalBytes, KeyRetentionBytes) && !isCopyDisabled(configs) {
 		caveats = append(caveats, NoEffectPrefix+"until a disk is three quarters full; set local.retention.ms or local.retention.bytes below the retention.")
 	}
-	const deletes = NoEffectPrefix + "on how long records are kept: the default retention deletes cold ones %s; set %s=-1 to keep them."
+	const deletes = NoEffectPrefix + "on how long data is kept: the default retention deletes cold records %s; set %s=-1 to keep them."
 	if ms := limit(KeyRetentionMs); ms >= 0 && configs[KeyRetentionMs] == "" {
 		caveats = append(caveats, fmt.Sprintf(deletes, fmt.Sprintf("after %.6g hours", float64(ms)/float64(hour)), KeyRetentionMs))
 	}
