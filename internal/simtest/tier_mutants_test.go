@@ -33,9 +33,9 @@ var tierMutants = []mutant{
 		faults: "tier-outage", seeds: 2,
 	},
 	{
-		name: "tier: new writes wait behind a cold retry", file: "server/broker/cold_reads.go",
-		from:   "return p.visitBatchAt(patience.None(context.Background()),",
-		to:     "ctx := patience.None(context.Background()); if true { ctx = context.Background() }; return p.visitBatchAt(ctx,",
+		name: "tier: new writes wait behind a cold retry", file: "server/broker/sequencer.go",
+		from:   "q.streams = streams.NewSequencer(*s.streamsConfig(0))",
+		to:     "q.streams = streams.NewSequencer(*s.streamsConfig(0)); if true { q.streams = streams.NewSequencer(*s.streamsConfig(1 << 50)) }",
 		faults: "tier-outage", seeds: 3,
 	},
 	{
