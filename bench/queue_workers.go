@@ -37,6 +37,7 @@ type workers struct {
 	served   atomic.Int64          // workers that have received a message
 	failure  atomic.Pointer[error] // the first error of a fetch or an acknowledgement
 	moved    atomic.Bool           // a leader has changed, so some acknowledgements may have been rejected
+	stale    atomic.Bool           // a lock had ended, which only a change of leader excuses
 }
 
 // startWorkers starts a share group with the name of its topic. The caller closes it.
@@ -100,8 +101,10 @@ func (w *workers) work(ctx context.Context, cl *kgo.Client) {
 
 func (w *workers) fail(err error) {
 	switch {
-	case errors.Is(err, kerr.NotLeaderForPartition), errors.Is(err, kerr.InvalidRecordState): // The locks end with a leader.
+	case errors.Is(err, kerr.NotLeaderForPartition):
 		w.moved.Store(true)
+	case errors.Is(err, kerr.InvalidRecordState): // It may arrive before the news of a move.
+		w.stale.Store(true)
 	case err != nil:
 		w.failure.CompareAndSwap(nil, &err)
 	}
@@ -139,6 +142,9 @@ func (w *workers) confirm(ctx context.Context) error {
 // awaitSettled waits until the servers count this many messages as done. It is needed only after a change of
 // leader, whose successor delivers again what the workers have counted already.
 func (w *workers) awaitSettled(ctx context.Context, messages int64) error {
+	if w.stale.Load() && !w.moved.Load() {
+		return fmt.Errorf("a worker failed: %w", kerr.InvalidRecordState)
+	}
 	for start := time.Now(); w.moved.Load(); {
 		groups, err := kadm.NewClient(w.clients[0]).DescribeShareGroupOffsets(ctx, w.topic)
 		var settled int64

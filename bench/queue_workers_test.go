@@ -48,6 +48,14 @@ func TestRejectedAcknowledgementFailsTheRun(t *testing.T) {
 	}
 }
 
+func TestLostLockWithoutMoveFailsTheRun(t *testing.T) {
+	var w workers
+	w.fail(kerr.InvalidRecordState)
+	if err := w.awaitSettled(t.Context(), 0); !errors.Is(err, kerr.InvalidRecordState) {
+		t.Errorf("settled with %v", err)
+	}
+}
+
 func TestMovedLeaderDelaysTheEnd(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		options, err := testcluster.NewVirtual(t, 1).ClientConfig().KafkaOptions()
