@@ -112,6 +112,7 @@ var homes = map[string][]string{
 	"pgregory.net/rapid":                      {"services/framework/frameworktest"},
 	"github.com/goccy/go-json":                {"internal/fastjson"},
 	"github.com/valyala/fasthttp":             {"internal/httpserver", "server/gateway", "services/web"},
+	"github.com/cespare/xxhash/v2":            {"server/streams"},
 	"github.com/klauspost/compress":           {"log/record"},
 	"github.com/pierrec/lz4/v4":               {"log/record"},
 	"github.com/twmb/franz-go/pkg/kmsg":       {"server/kafka", "client", "cmd", "bench", "internal/fetchgap", "internal/simtest"},

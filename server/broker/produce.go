@@ -120,6 +120,7 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (seque
 	}
 	held := len(batch.Batch)
 	if batchStreams != nil {
+		batchStreams.IndexSources = p.state.shard.supports(meta.IndexedSources)
 		batchStreams.NoRetry = batch.NoAcks && p.topic.Options.Tiered
 		held += batchStreams.VersionBytes
 		if limit := p.state.shard.broker.config.Limits.MaxBatchBytes; held > limit {

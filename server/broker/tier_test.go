@@ -31,10 +31,15 @@ type tieredCluster struct {
 }
 
 func newTieredCluster(t *testing.T, dir string, of func(node int32) string, configs ...string) *tieredCluster {
+	c := newClusterWithTier(t, dir, of)
+	c.create("t", 1, append(configs, "remote.storage.enable", "true", "local.retention.ms", "0", "segment.ms", "1000")...)
+	return c
+}
+
+func newClusterWithTier(t *testing.T, dir string, of func(node int32) string) *tieredCluster {
 	c := newTestCluster(t, 3, func(config *testConfig) {
 		config.settings.Tier = tier.Settings{Store: blob.Directory(filepath.Join(dir, of(config.node))), SliceBytes: 50 << 10, MarkInterval: time.Second}
 	})
-	c.create("t", 1, append(configs, "remote.storage.enable", "true", "local.retention.ms", "0", "segment.ms", "1000")...)
 	return &tieredCluster{testCluster: c, dir: dir}
 }
 

@@ -6,10 +6,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/patience"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
@@ -24,7 +26,7 @@ const maxConcurrentAppends = 32
 // Repartition stores a batch that a Kafka producer sent to the wrong partition of a topic. It
 // appends each record to the stream of its key, and leaves records without a key in the partition
 // that the producer chose. After an error, some of the records may be stored. With noRetry, an event
-// that has the id of an unreadable cold one counts as its repeat.
+// that cannot be compared with a cold one counts as new.
 func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Partition, batch record.Batch, noRetry bool) error {
 	groups, err := s.groupByKey(batch)
 	if err != nil {
@@ -149,7 +151,7 @@ func (s *Store) appendPart(ctx context.Context, to Partition, group *keyGroup, b
 		group.tierHangs.Store(true)
 	}
 	if isCold && batch.RecordCount() == 1 {
-		return nil
+		return s.appendAtEnd(ctx, to, f)
 	}
 	if !isCold && !errors.Is(err, apierr.ErrVersionConflict) || batch.RecordCount() == 1 {
 		return err
@@ -166,4 +168,17 @@ func (s *Store) appendPart(ctx context.Context, to Partition, group *keyGroup, b
 		}
 	}
 	return nil
+}
+
+// appendAtEnd appends at the stream's exact version, for which the leader compares no ids. It learns that
+// version from a conflict.
+func (s *Store) appendAtEnd(ctx context.Context, to Partition, f *frame.Frame) error {
+	for expected := streams.Expected(math.MaxInt64 / 2); ; {
+		_, err := s.appendOnLeader(ctx, to, f, expected, true)
+		conflict, ok := errors.AsType[*streams.ConflictError](err)
+		if !ok {
+			return err
+		}
+		expected = streams.Expected(conflict.Actual)
+	}
 }

@@ -53,6 +53,7 @@ func (c *copySearch) run(ctx context.Context) error {
 		default:
 			c.byID[identity], c.next[identity.key] = append(c.byID[identity], i), 0
 			ids[streams.HashID([]byte(identity.id))] = true
+			ids[streams.HashIdentity([]byte(identity.id), []byte(identity.source))] = true
 		}
 	}
 	for key := range c.next {

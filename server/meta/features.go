@@ -57,6 +57,8 @@ const (
 	QueueOutcomes Feature = 6
 	// Tiering allows slices, and topics that have them.
 	Tiering Feature = 6
+	// IndexedSources allows the index to keep an event's source together with its id.
+	IndexedSources Feature = 6
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

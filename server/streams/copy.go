@@ -11,5 +11,8 @@ func (sq *Sequencer) checkCopied(p record.Partition, batch *Batch, group *stream
 	return newest.offset >= batch.seen, err
 }
 
-// HashID returns what the index keeps of an event's id.
+// HashID returns what the index keeps of an event's id without its source; see EventID.
 func HashID(id []byte) EventID { return hashEventID(id) }
+
+// HashIdentity returns what the index keeps of an event's id and source.
+func HashIdentity(id, source []byte) EventID { return hashEventID(id).withSource(hashSource(source)) }

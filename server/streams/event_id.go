@@ -3,8 +3,10 @@ package streams
 import (
 	"bytes"
 	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
-	"hash/maphash"
+
+	"github.com/cespare/xxhash/v2"
 
 	"github.com/stela-db/stela/log/record"
 )
@@ -21,8 +23,9 @@ const (
 	structuredEvent   = "application/cloudevents+json"
 )
 
-// An EventID is the first half of the SHA-256 of an event's id; zero when the record has none. The index keeps it. Events of
-// two sources may have the same id, so the sources are compared as well.
+// An EventID is the first half of the SHA-256 of an event's id; zero when the record has none. Events of two sources may
+// have the same id, so the index keeps it with the source mixed in. Events from a conversion or from before
+// meta.IndexedSources have the plain one there, and their source is read from the record.
 type EventID [16]byte
 
 func hashEventID(id []byte) EventID {
@@ -33,14 +36,18 @@ func hashEventID(id []byte) EventID {
 	return EventID(sum[:len(EventID{})])
 }
 
-// A sourceHash stands for an event's source while this process lives; zero when it was not read yet.
+// withSource mixes a source into the last eight bytes. The result differs from the plain id.
+func (id EventID) withSource(source sourceHash) EventID {
+	if id != (EventID{}) {
+		binary.LittleEndian.PutUint64(id[8:], binary.LittleEndian.Uint64(id[8:])^uint64(source))
+	}
+	return id
+}
+
+// A sourceHash stands for an event's source; zero when it was not read yet. It is part of the data format.
 type sourceHash uint64
 
-var hashSeed = maphash.MakeSeed()
-
-func hashSource(source []byte) sourceHash {
-	return sourceHash(maphash.Bytes(hashSeed, source) | 1)
-}
+func hashSource(source []byte) sourceHash { return sourceHash(xxhash.Sum64(source) | 1) }
 
 // EventIdentity returns id and source of the CloudEvent in a record, empty when it has none.
 func EventIdentity(r *record.Record) (id, source []byte) {

@@ -115,33 +115,36 @@ func (sq *Sequencer) findRecentEvent(p record.Partition, batch *Batch, group *st
 	if r.id == (EventID{}) {
 		return 0, false, nil
 	}
-	state := group.state
+	state, indexed := group.state, r.id.withSource(r.source)
 	for i := len(state.recent) - 1; i >= 0; i-- {
 		e := &state.recent[i]
-		if e.id != r.id {
+		if e.id != r.id && e.id != indexed {
 			continue
 		}
-		if same, err := sq.hasSource(p, batch, e, r.source); same || err != nil {
+		// In doubt the event is new, because a duplicate does less harm than a loss.
+		if same, err := sq.isSame(p, batch, e, r, false); same || err != nil {
 			return state.lastVersion - int64(len(state.recent)-1-i), same, err
 		}
 	}
 	return 0, false, nil
 }
 
-// hasSource compares an event's source. For a cold event it guesses, and makes Check fail in the end, so
-// that one attempt starts all the downloads that a batch needs. A batch without a second attempt has waited
-// for them already, so the tier has failed. The guess then stands, because such a producer wants its events at
-// most once, and a duplicate would make its following conditional batches fail.
-func (sq *Sequencer) hasSource(p record.Partition, batch *Batch, e *recentEvent, source sourceHash) (bool, error) {
+// isSame compares a stored event with a record. If that takes the source from a cold record, it guesses and
+// makes Check fail in the end, so that one attempt starts all the downloads that a batch needs. A batch
+// without a second attempt has waited for them already, so the tier has failed, and the result is inDoubt.
+func (sq *Sequencer) isSame(p record.Partition, batch *Batch, e *recentEvent, r *batchRecord, inDoubt bool) (bool, error) {
+	if e.id != r.id {
+		return e.id == r.id.withSource(r.source), nil
+	}
 	err := sq.readSource(p, batch, e)
 	if batch.NoRetry && errors.Is(err, apierr.ErrStorage) {
-		return true, nil
+		return inDoubt, nil
 	}
 	if errors.Is(err, apierr.ErrLoading) {
 		sq.guessed = true
 		return true, nil
 	}
-	return err == nil && e.source == source, err
+	return err == nil && e.source == r.source, err
 }
 
 // versionOf returns one version of a stream, from memory or, for an old one, from the index.

@@ -161,6 +161,8 @@ type recordSum struct {
 	time int64
 }
 
+var hashSeed = maphash.MakeSeed()
+
 func sumRecord(batch record.Batch, r *record.Record) recordSum {
 	var h maphash.Hash
 	h.SetSeed(hashSeed)

@@ -35,7 +35,7 @@ type Sequencer struct {
 	sources *lru.Cache[sourcePage, [pageSources]sourceHash]
 	tail    tags.Tail
 	body    []byte // of a command, reused
-	guessed bool   // during the present Check; see hasSource
+	guessed bool   // during the present Check; see isSame
 }
 
 // NewSequencer returns a sequencer that knows only what is applied.
@@ -229,10 +229,8 @@ func (sq *Sequencer) countStored(p record.Partition, batch *Batch, group *stream
 		if err != nil {
 			return 0, err
 		}
-		if event.id != r.id {
-			return i, nil
-		}
-		if same, err := sq.hasSource(p, batch, &event, r.source); !same {
+		// In doubt it is a repeat. Otherwise it would be a conflict, which loses the rest of the batch too.
+		if same, err := sq.isSame(p, batch, &event, r, true); !same {
 			return i, err
 		}
 		r.stored, r.original = true, event
@@ -253,7 +251,11 @@ func (sq *Sequencer) AppendVersions(commands []byte, p record.Partition, batch *
 		group := &batch.groups[r.group]
 		state := group.state
 		state.push(recentEvent{base + record.Offset(r.delta), r.id, r.source, proposal, batch.checksum, batch.exact}, completed)
-		sq.body = AppendVersion(sq.body, group.key, state.lastVersion, r.delta, r.id)
+		id := r.id
+		if batch.IndexSources {
+			id = id.withSource(r.source)
+		}
+		sq.body = AppendVersion(sq.body, group.key, state.lastVersion, r.delta, id)
 	}
 	commands = record.AppendCommand(commands, kinds.CommandVersions, sq.body)
 	if batch.IndexTags {

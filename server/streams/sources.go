@@ -31,7 +31,7 @@ type sourcePage struct {
 	number    record.Offset
 }
 
-// readSource reads the source of an event that comes from the index, which keeps ids only. It remembers
+// readSource reads the source of an event of which the index keeps only the id. It remembers
 // those of the whole stored batch, which would otherwise be decoded once for each event that is sent again.
 func (sq *Sequencer) readSource(p record.Partition, batch *Batch, e *recentEvent) error {
 	e.source = cmp.Or(e.source, batch.sources[e.offset])
@@ -120,7 +120,7 @@ func (b *Batch) LoadSources(config *Config, p record.Partition) {
 }
 
 // sameIDs yields the offsets of the recent events that have the stream and id of a record without an
-// expected version.
+// expected version, if Check will read them.
 func (b *Batch) sameIDs(config *Config, p record.Partition) iter.Seq[record.Offset] {
 	return func(yield func(record.Offset) bool) {
 		for _, group := range b.groups {
@@ -130,7 +130,10 @@ func (b *Batch) sameIDs(config *Config, p record.Partition) iter.Seq[record.Offs
 			// The sequencer keeps up to two windows. It also reports any error.
 			versions, _ := config.Index.Versions(p, group.key, -1, 2*duplicateWindow, true)
 			for _, v := range versions {
-				hasID := func(at int32) bool { return b.records[at].id == v.EventID }
+				hasID := func(at int32) bool {
+					r := &b.records[at] // Records without an id are recognized by the batch that they came in.
+					return r.id == v.EventID || b.identified < b.count && r.id.withSource(r.source) == v.EventID
+				}
 				if v.EventID != (EventID{}) && slices.ContainsFunc(group.records, hasID) && !yield(v.Offset) {
 					return
 				}
