@@ -13,6 +13,8 @@ import (
 // Tier configures where tiered topics keep their old records. The zero value turns tiering off.
 type Tier struct {
 	Location string // a directory that all nodes share, or s3://BUCKET/PREFIX; the process's AWS variables apply
+	// Grace is how long the objects of deleted records stay. Default one day, or none with a MarkInterval; -1 for none.
+	Grace time.Duration
 
 	// The fields below are for simulations; see tier.Settings.
 	Store        blob.Store
@@ -23,6 +25,9 @@ type Tier struct {
 // settings opens the store without accessing it.
 func (t Tier) settings() (s tier.Settings, err error) {
 	s = tier.Settings{Store: t.Store, CacheBytes: memoryDefault(128<<20, 8), SliceBytes: t.SliceBytes, MarkInterval: t.MarkInterval}
+	if s.Grace = t.Grace; t.Grace == 0 && t.MarkInterval == 0 {
+		s.Grace = tier.DefaultGrace
+	}
 	if t.Location != "" && t.Store == nil {
 		if s.Store, err = blob.Open(t.Location, os.Getenv); err != nil {
 			return s, fmt.Errorf("--tier: %w", err)
@@ -46,6 +51,10 @@ func (c *Config) validateTier() error {
 	switch {
 	case err != nil:
 		return err
+	case c.Tier.Grace < -1:
+		return fmt.Errorf("--tier-grace %s is negative; give a time such as 36h or 7d", c.Tier.Grace)
+	case c.Tier.Grace != 0 && settings.Store == nil:
+		return errors.New("--tier-grace has no effect without a tier; name its location with --tier")
 	case blob.Overlap(settings.Store, backup):
 		return errors.New("--tier and --backup overlap, so one loss would take both; give each a directory or prefix of its own")
 	case c.Data != "" && blob.Overlap(settings.Store, blob.Directory(c.Data)):

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -24,10 +25,14 @@ import (
 
 // runTiered runs a node for as long as a function uses it.
 func runTiered(t *testing.T, data, cold string, options []kgo.Opt, use func(*testing.T, *Server, *kgo.Client)) {
+	runWithGrace(t, data, cold, 0, options, use)
+}
+
+func runWithGrace(t *testing.T, data, cold string, grace time.Duration, options []kgo.Opt, use func(*testing.T, *Server, *kgo.Client)) {
 	bubble.Test(t, func(t *testing.T) {
 		pipes := network.NewPipes()
 		config := onDisk(nil, pipes) // The disk is the operating system's.
-		config.Data, config.Tier = data, Tier{Store: blob.Directory(cold), SliceBytes: 1, MarkInterval: time.Second}
+		config.Data, config.Tier = data, Tier{Store: blob.Directory(cold), Grace: grace, SliceBytes: 1, MarkInterval: time.Second}
 		config.Kafka[0].Bind = "n1:9092"
 		s := open(t, config)
 		defer closeNode(t, s)
@@ -156,23 +161,36 @@ func TestTierWithinABackupStaysUnused(t *testing.T) {
 func TestColdRepeatWithoutAcksLosesNoEvent(t *testing.T) {
 	for partition := range int32(2) { // One of them is not the key's.
 		for _, outage := range []bool{false, true} {
-			t.Run(fmt.Sprint(partition, outage), func(t *testing.T) { testColdRepeat(t, partition, outage) })
+			for _, converted := range []bool{false, true} {
+				t.Run(fmt.Sprint(partition, outage, converted), func(t *testing.T) { testColdRepeat(t, partition, outage, converted) })
+			}
 		}
 	}
 }
 
-func testColdRepeat(t *testing.T, partition int32, outage bool) {
+// storeCold makes records the cold events of a new topic. The index lacks the sources of converted ones.
+func storeCold(t *testing.T, client *kgo.Client, converted bool, batches ...[]*kgo.Record) {
+	ctx, admin := t.Context(), kadm.NewClient(client)
+	_, err := admin.CreateTopic(ctx, 2, 1, map[string]*string{"eventstore.enable": new(fmt.Sprint(!converted))}, "t")
+	for _, records := range batches {
+		err = errors.Join(err, client.ProduceSync(ctx, records...).FirstErr())
+	}
+	for _, config := range [][2]string{{"eventstore.enable", "true"}, {"remote.storage.enable", "true"}, {"local.retention.ms", "0"}} {
+		altered, failure := admin.AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: config[0], Value: &config[1]}}, "t")
+		if err = errors.Join(err, failure, sleep.For(ctx, 8*time.Second)); err != nil || altered[0].Err != nil {
+			t.Fatal(altered, err)
+		}
+	}
+}
+
+func testColdRepeat(t *testing.T, partition int32, outage, converted bool) {
 	data, cold := t.TempDir(), t.TempDir()
 	event := func(id string) *kgo.Record { // "A" has the ID of "a", but another source.
 		headers := []kgo.RecordHeader{{Key: "ce_id", Value: []byte(strings.ToLower(id))}, {Key: "ce_source", Value: []byte(id)}}
 		return &kgo.Record{Topic: "t", Partition: partition, Key: []byte("k"), Value: []byte(id), Headers: headers}
 	}
 	runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
-		configs := map[string]*string{"eventstore.enable": new("true"), "remote.storage.enable": new("true"), "local.retention.ms": new("0")}
-		_, err := kadm.NewClient(client).CreateTopic(t.Context(), 2, 1, configs, "t")
-		if err = errors.Join(err, client.ProduceSync(t.Context(), event("a")).FirstErr(), sleep.For(t.Context(), 8*time.Second)); err != nil {
-			t.Fatal(err)
-		}
+		storeCold(t, client, converted, []*kgo.Record{event("a")})
 	})
 	found, _ := filepath.Glob(filepath.Join(cold, "shard-*/*/*"))
 	if len(found) != 1 {
@@ -188,9 +206,9 @@ func testColdRepeat(t *testing.T, partition int32, outage bool) {
 	runTiered(t, data, cold, options, func(t *testing.T, _ *Server, client *kgo.Client) {
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		batch, want := []*kgo.Record{event("a"), event("b")}, "abc"
-		if !outage {
-			batch, want = append(batch, event("A")), "abAc"
+		batch, want := []*kgo.Record{event("a"), event("b"), event("A"), event("a")}, "abAc"
+		if outage && converted { // Nothing tells the repeat from the new event.
+			want = "aabAc"
 		}
 		err := errors.Join(sleep.For(ctx, 3*time.Second), move(found[0], cold+"-away"),
 			client.ProduceSync(ctx, batch...).FirstErr(), client.ProduceSync(ctx, event("c")).FirstErr(),
@@ -220,23 +238,24 @@ func TestLostSliceDropsNoOtherEventWithoutAcks(t *testing.T) {
 		}
 		var lost []string
 		runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
-			ctx := t.Context()
-			configs := map[string]*string{"eventstore.enable": new("true"), "remote.storage.enable": new("true"), "local.retention.ms": new("0")}
-			_, err := kadm.NewClient(client).CreateTopic(ctx, 2, 1, configs, "t")
-			err = errors.Join(err, client.ProduceSync(ctx, events("a", 0, 0, 100)...).FirstErr(), sleep.For(ctx, 8*time.Second))
-			lost, _ = filepath.Glob(filepath.Join(cold, "shard-*/*/*"))
-			if err = errors.Join(err, client.ProduceSync(ctx, events("a", 0, 100, 200)...).FirstErr(), sleep.For(ctx, 8*time.Second)); err != nil || len(lost) != 1 {
-				t.Fatalf("got the slices %v, want one: %v", lost, err)
+			large := events("a", 0, 0, 100) // The conversion would merge small runs into one slice.
+			for _, r := range large {
+				r.Value = make([]byte, 30<<10)
+				_, _ = rand.Read(r.Value)
+			}
+			storeCold(t, client, true, large, events("a", 0, 100, 200))
+			if lost, _ = filepath.Glob(filepath.Join(cold, "shard-*/*/*")); len(lost) < 2 {
+				t.Fatalf("got the slices %v, want several", lost)
 			}
 		})
 		options := []kgo.Opt{kgo.RequiredAcks(kgo.NoAck()), kgo.DisableIdempotentWrite(), kgo.RecordPartitioner(kgo.ManualPartitioner())}
 		runTiered(t, data, cold, options, func(t *testing.T, _ *Server, client *kgo.Client) {
 			ctx := t.Context()
 			err := errors.Join(sleep.For(ctx, 3*time.Second), os.Remove(lost[0]),
-				client.ProduceSync(ctx, events("b", partition, 0, 200)...).FirstErr(), sleep.For(ctx, 8*time.Second))
+				client.ProduceSync(ctx, append(events("b", partition, 0, 200), events("a", partition, 100, 200)...)...).FirstErr(), sleep.For(ctx, 8*time.Second))
 			ends, listErr := kadm.NewClient(client).ListEndOffsets(ctx, "t")
-			if got := ends["t"][0].Offset; got != 300 || err != nil {
-				t.Errorf("through partition %d: got %d events, want 300: %v", partition, got, errors.Join(err, listErr))
+			if got := ends["t"][0].Offset; got != 400 || err != nil {
+				t.Errorf("through partition %d: got %d events, want 400: %v", partition, got, errors.Join(err, listErr))
 			}
 		})
 	}

@@ -62,6 +62,8 @@ const (
 	CallTierProbe uint8 = 70
 	// CallTierSnapshot makes a node's newest snapshot of a shard cover an entry.
 	CallTierSnapshot uint8 = 71
+	// CallTierEndGrace says that an erasure waits for the objects of a deleted partition.
+	CallTierEndGrace uint8 = 72
 	// CallQuorum asks the leader of the metadata about its followers (server/replicas).
 	CallQuorum uint8 = 25
 

@@ -42,6 +42,7 @@ var released = map[string]int64{
 	"CallDiskPressure":       58,
 	"CallTierProbe":          70,
 	"CallTierSnapshot":       71,
+	"CallTierEndGrace":       72,
 	"CallQuorum":             25,
 	"CallAppendRecords":      26,
 	"CallInspectGroups":      27,

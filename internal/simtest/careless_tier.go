@@ -118,9 +118,33 @@ func (d *drillRun) startCopyOfCluster(ctx context.Context) (err error) {
 	time.Sleep(sweptWithin)
 	err = inTurn(ctx, d.check, copied.checkTrimmed, func(ctx context.Context) error { return d.awaitWarning(ctx, "a copy") })
 	copied.killAll()
-	c.tier.mu.Lock() // The operator does what the warning says.
-	defer c.tier.mu.Unlock()
-	maps.DeleteFunc(c.tier.objects, func(key string, _ []byte) bool { return strings.HasPrefix(key, "marks/") })
+	d.deleteMarks()
+	return err
+}
+
+// deleteMarks does what the warning about a copy says.
+func (d *drillRun) deleteMarks() {
+	store := d.cluster.tier
+	store.mu.Lock()
+	defer store.mu.Unlock()
+	maps.DeleteFunc(store.objects, func(key string, _ []byte) bool { return strings.HasPrefix(key, "marks/") })
+}
+
+// startImage trims records in an exact image of the stopped cluster, which nothing tells from a restart.
+func (d *drillRun) startImage(ctx context.Context) (err error) {
+	c := d.cluster
+	image := d.fork(c.another(len(c.machines), "image"))
+	time.Sleep(coldWithin)
+	d.killAll()
+	for _, m := range c.machines {
+		err = errors.Join(err, image.cluster.Disk(m.id).Restore(m.disk.Backup(dataFolder)))
+	}
+	c.tier.grace = time.Hour
+	err = errors.Join(err, inTurn(ctx, image.settle, image.trim))
+	time.Sleep(3 * sweptWithin)
+	image.killAll()
+	c.tier.grace = 0
+	d.deleteMarks()
 	return err
 }
 

@@ -39,6 +39,8 @@ var errStore = errors.New("the object store has failed")
 
 // An objectStore is a bucket in memory.
 type objectStore struct {
+	grace time.Duration // of the nodes that start with this tier
+
 	mu        sync.Mutex // guards the fields below
 	objects   map[string][]byte
 	random    *rand.Rand

@@ -42,7 +42,7 @@ func tierOf(client storeClient) server.Tier {
 	if client.store == nil {
 		return server.Tier{}
 	}
-	return server.Tier{Location: "tier", Store: client, SliceBytes: simSlice, MarkInterval: markInterval}
+	return server.Tier{Location: "tier", Store: client, Grace: client.store.grace, SliceBytes: simSlice, MarkInterval: markInterval}
 }
 
 // restoreConfig is for a restore to a machine. It gives a cluster that has a tier a new one.
@@ -94,6 +94,7 @@ type tiering struct {
 func (r *run) useTier() *tiering {
 	t := &tiering{run: r, random: rand.New(rand.NewPCG(r.Seed, 700))}
 	r.cluster.useTier(r.Seed)
+	r.cluster.tier.grace = time.Duration(r.Seed%2) * markInterval
 	maps.Copy(r.cluster.tierConfigs, map[string]string{
 		meta.KeyLocalMs: []string{"0", "3000", "60000"}[t.random.IntN(3)], "segment.bytes": "4096", "segment.ms": "300000",
 	})

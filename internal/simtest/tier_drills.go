@@ -31,6 +31,7 @@ var drills = []drill{
 	{"tier-copied", (*drillRun).startWithCopiedTier},
 	{"tier-shared", (*drillRun).startCopyOfCluster},
 	{"tier-restore", (*drillRun).restoreBeside},
+	{"tier-image", (*drillRun).startImage},
 }
 
 // A drillRun has a cluster of its own. Before each drill, the newest records are cold and in no cache.
@@ -233,12 +234,12 @@ func (d *drillRun) fork(c *Cluster) *drillRun {
 func (d *drillRun) outage(ctx context.Context) error {
 	const lasts = 30 * time.Second // longer than a node waits for a download
 	// New processes have to read the events that a retry repeats.
-	if err := errors.Join(d.cluster.StopAll(), d.settle(ctx)); err != nil {
+	if err := errors.Join(d.convert(ctx), d.cluster.StopAll(), d.settle(ctx)); err != nil {
 		return err
 	}
 	ended := d.cluster.tier.failFor([]storeFault{storeDown, storeHangs}[d.run.Seed/2%2], "", lasts)
 	readers := d.fork(d.cluster)
-	err := together(ctx, readers.check, d.checkFetchRate, func(ctx context.Context) error {
+	err := together(ctx, readers.check, d.checkFetchRate, d.checkConvertedRetry, func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, lasts/2)
 		defer cancel()
 		time.Sleep(time.Second)
@@ -251,6 +252,33 @@ func (d *drillRun) outage(ctx context.Context) error {
 		d.accepted = readers.accepted
 	}
 	return err
+}
+
+const convertedArchive = "converted-archive"
+
+// convert makes a cold event whose source is not in the index.
+func (d *drillRun) convert(ctx context.Context) error {
+	defer time.Sleep(2 * coldWithin)
+	return d.run.work.withKafka(func(c *kgo.Client) error {
+		admin := kadm.NewClient(c)
+		_, err := admin.CreateTopic(ctx, 1, -1, map[string]*string{"segment.ms": new("1")}, convertedArchive)
+		headers := []kgo.RecordHeader{{Key: "ce_id", Value: []byte(archivedID(0))}, {Key: "ce_source", Value: []byte("/sim")}}
+		err = errors.Join(err, c.ProduceSync(ctx, &kgo.Record{Topic: convertedArchive, Key: []byte(ledgerStream), Headers: headers}).FirstErr())
+		for _, config := range [][2]string{{"eventstore.enable", "true"}, {"remote.storage.enable", "true"}, {"local.retention.ms", "0"}} {
+			err = errors.Join(err, retry(ctx, func() error { return setConfig(ctx, admin, convertedArchive, config[0], config[1]) }))
+		}
+		return err
+	})
+}
+
+func (d *drillRun) checkConvertedRetry(ctx context.Context) error {
+	c := d.run.work.newClient(d.run.work.httpAddresses...)
+	defer c.Close()
+	result, err := c.Stream(convertedArchive, ledgerStream).Append(ctx, client.ExpectNone, client.Event{ID: archivedID(0), Type: "archived", Source: "/sim"})
+	if err != nil || !result.Duplicate {
+		return errors.Join(fmt.Errorf("the retry of a converted event was not recognized: %+v", result), err)
+	}
+	return nil
 }
 
 // A fetchCounter implements kgo.HookBrokerWrite.

@@ -57,6 +57,12 @@ var tierMutants = []mutant{
 		faults: "tier-deposed", seeds: 2,
 	},
 	{
+		name: "tier: an image deletes the original's slices", file: "server/tier/sweep.go",
+		from:   "if err == nil && withGrace",
+		to:     "if false && err == nil && withGrace",
+		faults: "tier-image", seeds: 1,
+	},
+	{
 		name: "tier: orphans stay", file: "server/tier/sweep.go",
 		from:   "ext == recordsSuffix",
 		to:     "false && ext == recordsSuffix",

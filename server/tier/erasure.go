@@ -113,33 +113,37 @@ func (t *Tier) Purge(ctx context.Context, s cleaner.Shard, generation uint64, pa
 		err = cmp.Or(l.confirm(), l.checkMarked(generation)) // A directory that is not mounted, or an old copy, would look clean.
 	}
 	if err == nil && tiered {
-		l.markDirty(partition, lateIntervals)
-		err = l.sweep(ctx, generation, partition)
+		l.markErased(partition)
+		err = l.sweep(ctx, generation, partition, false)
 	}
 	if err != nil || t.purgedDeletions.Load() == uint64(deleted) {
 		return err
 	}
 	for i := range record.Shard(t.config.Replication.Shards()) {
-		if err := t.checkDeletedGone(ctx, view, i+1); err != nil {
-			return err
-		}
+		err = cmp.Or(err, t.checkDeletedGone(ctx, view, i+1))
 	}
-	t.purgedDeletions.Store(uint64(deleted))
-	return nil
+	if err == nil {
+		t.purgedDeletions.Store(uint64(deleted))
+	}
+	return err
 }
 
 func (t *Tier) checkDeletedGone(ctx context.Context, view *meta.View, shard record.Shard) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	partitions, err := t.listPartitions(ctx, shard)
+	partitions, failure := t.listPartitions(ctx, shard)
 	for _, partition := range partitions {
 		if !view.IsDeleted(partition) {
 			continue
 		}
 		entries, err := t.config.Store.List(ctx, partitionDir(shard, partition))
-		if err != nil || slices.ContainsFunc(entries, func(e blob.Entry) bool { return strings.Contains(e.Name, eventsSuffix) }) {
-			return cmp.Or(err, errors.New("the tier still has slices of a deleted event store"))
+		if err != nil {
+			return err
+		}
+		if slices.ContainsFunc(entries, func(e blob.Entry) bool { return strings.Contains(e.Name, eventsSuffix) }) {
+			t.endGrace(ctx, shard, partition)
+			failure = errors.New("the tier still has slices of a deleted event store")
 		}
 	}
-	return err
+	return failure
 }

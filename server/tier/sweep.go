@@ -54,12 +54,21 @@ func (l *leader) sweepRound(generation uint64) (failure error) {
 		}
 		l.sweptIn, l.sweptAt = generation, time.Now()
 	}
+	isOver := func(_ record.Partition, until time.Time) bool { return !until.After(time.Now()) }
+	for partition, at := range l.expiries {
+		if isOver(partition, at) {
+			delete(l.expiries, partition)
+			l.markDirty(partition, 0)
+		}
+	}
 	l.mu.Lock()
 	dirty := slices.Collect(maps.Keys(l.dirty))
-	maps.DeleteFunc(l.dirty, func(_ record.Partition, until time.Time) bool { return !until.After(time.Now()) })
+	maps.DeleteFunc(l.dirty, isOver)
+	maps.DeleteFunc(l.erased, isOver)
+	erased := maps.Clone(l.erased)
 	l.mu.Unlock()
 	for _, partition := range dirty {
-		if err := l.sweep(l.ctx, generation, partition); err != nil {
+		if err := l.sweep(l.ctx, generation, partition, erased[partition].IsZero()); err != nil {
 			l.markDirty(partition, 0)
 			failure = err
 		}
@@ -79,11 +88,14 @@ func (t *Tier) listPartitions(ctx context.Context, shard record.Shard) (partitio
 	return partitions, err
 }
 
-// sweep deletes a partition's objects that no row names.
-func (l *leader) sweep(ctx context.Context, generation uint64, partition record.Partition) error {
+// sweep deletes a partition's objects that no row names. Only sweepRound may ask for grace.
+func (l *leader) sweep(ctx context.Context, generation uint64, partition record.Partition, withGrace bool) error {
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	orphans, err := l.findOrphans(ctx, generation, partition)
+	if err == nil && withGrace && l.config.Grace > 0 {
+		orphans, err = l.spare(ctx, partition, orphans)
+	}
 	if err != nil || len(orphans) == 0 {
 		return err
 	}
@@ -103,6 +115,11 @@ func (l *leader) sweep(ctx context.Context, generation uint64, partition record.
 	return nil
 }
 
+func isSlice(key string) bool {
+	ext := path.Ext(key)
+	return ext == eventsSuffix || ext == recordsSuffix
+}
+
 // findOrphans needs no lease, because of the order of its steps. A commit after the listing shows that no
 // later leader has uploaded any of the objects, and settles the uploads that had ended before it.
 func (l *leader) findOrphans(ctx context.Context, generation uint64, partition record.Partition) ([]string, error) {
@@ -113,7 +130,7 @@ func (l *leader) findOrphans(ctx context.Context, generation uint64, partition r
 	}
 	orphans := map[string]bool{}
 	for _, e := range entries {
-		if ext := path.Ext(e.Name); ext == eventsSuffix || ext == recordsSuffix || blob.IsPartial(e.Name) {
+		if _, _, isTombstone := parseTombstone(e.Name); isTombstone || isSlice(e.Name) || blob.IsPartial(e.Name) {
 			orphans[dir+e.Name] = true
 		}
 	}

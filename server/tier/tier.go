@@ -56,6 +56,8 @@ type Settings struct {
 	// MarkInterval is how often a leader leaves its mark in the location. All nodes and all copies of
 	// the cluster need the same one. The default is 30 s.
 	MarkInterval time.Duration
+	// Grace is how long the objects of deleted records stay, unless an erasure waits for them.
+	Grace time.Duration
 	// DataDir is the node's data directory, if that is on the operating system's file system.
 	DataDir string
 }
@@ -127,6 +129,7 @@ func New(config Config) *Tier {
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	rpc.Handle(config.Replication, kinds.CallTierProbe, t.handleProbe)
 	rpc.Handle(config.Replication, kinds.CallTierSnapshot, t.handleSnapshot)
+	rpc.Handle(config.Replication, kinds.CallTierEndGrace, t.handleEndGrace)
 	return t
 }
 
@@ -147,6 +150,7 @@ func (t *Tier) AddShard(s Shard) {
 		return
 	}
 	l := &leader{Tier: t, shard: s, backlogs: map[record.Partition]*backlog{}, dirty: map[record.Partition]time.Time{}}
+	l.expiries, l.erased = map[record.Partition]time.Time{}, map[record.Partition]time.Time{}
 	t.mu.Lock()
 	t.leaders[s.ID()] = l
 	t.mu.Unlock()
@@ -192,14 +196,16 @@ type leader struct {
 	backlogs map[record.Partition]*backlog // belongs to uploadRound
 	unsent   string                        // belongs to markRound: a committed mark that may not be in the location
 
-	// These two fields belong to sweepRound.
-	sweptIn uint64 // the generation of the last complete listing
-	sweptAt time.Time
+	// These fields belong to sweepRound.
+	sweptIn  uint64 // the generation of the last complete listing
+	sweptAt  time.Time
+	expiries map[record.Partition]time.Time // when the next grace period ends
 
 	// Tier.mu guards the fields below.
-	dirty map[record.Partition]time.Time // partitions that may have objects without a row, and until when more may appear
-	watch watch
-	dueAt time.Time // since when a slice is waiting for its upload; zero if none is
+	dirty  map[record.Partition]time.Time // partitions that may have objects without a row, and until when more may appear
+	erased map[record.Partition]time.Time // see markErased
+	watch  watch
+	dueAt  time.Time // since when a slice is waiting for its upload; zero if none is
 }
 
 func (l *leader) job(name string) string { return fmt.Sprintf("%s of shard %d", name, l.shard.ID()) }

@@ -1,0 +1,79 @@
+package server
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/internal/sleep"
+	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/streams"
+	"github.com/stela-db/stela/server/tier"
+)
+
+// expectObjects counts the slices and tombstones after a wait.
+func expectObjects(t *testing.T, cold string, wait time.Duration, want int) {
+	t.Helper()
+	err := sleep.For(t.Context(), wait)
+	if found, _ := filepath.Glob(filepath.Join(cold, "shard-*/*/*")); len(found) != want || err != nil {
+		t.Fatalf("got the objects %v, want %d: %v", found, want, err)
+	}
+}
+
+func deleteTiered(t *testing.T, client *kgo.Client) {
+	if _, err := kadm.NewClient(client).DeleteTopic(t.Context(), "t"); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestTierHasGraceByDefault(t *testing.T) {
+	if got, err := (Tier{Location: t.TempDir()}).settings(); got.Grace != tier.DefaultGrace {
+		t.Errorf("got %s, want %s: %v", got.Grace, tier.DefaultGrace, err)
+	}
+}
+
+func TestRolledBackDiskFindsItsSlices(t *testing.T) {
+	data, image, cold := t.TempDir(), t.TempDir(), t.TempDir()
+	runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
+		storeCold(t, client, false, []*kgo.Record{{Topic: "t", Key: []byte("k")}})
+	})
+	if err := os.CopyFS(image, os.DirFS(data)); err != nil {
+		t.Fatal(err)
+	}
+	runWithGrace(t, data, cold, time.Minute, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
+		deleteTiered(t, client)
+		expectObjects(t, cold, 50*time.Second, 2)
+	})
+	runWithGrace(t, image, cold, time.Minute, nil, func(t *testing.T, s *Server, client *kgo.Client) {
+		expectObjects(t, cold, 2*time.Minute, 2)
+		read, err := s.broker.Streams().Read(t.Context(), &eventstore.ReadRequest{Topic: "t", Key: []byte("k"), Limit: 1})
+		if err = errors.Join(err, os.RemoveAll(filepath.Join(cold, "marks"))); err != nil || len(read.Events) != 1 {
+			t.Fatalf("got %+v, want one event: %v", read, err)
+		}
+		expectObjects(t, cold, 10*time.Second, 1)
+		deleteTiered(t, client)
+		expectObjects(t, cold, 50*time.Second, 2)
+		expectObjects(t, cold, 20*time.Second, 0)
+	})
+}
+
+func TestErasureEndsGrace(t *testing.T) {
+	cold := t.TempDir()
+	runWithGrace(t, t.TempDir(), cold, time.Hour, nil, func(t *testing.T, s *Server, client *kgo.Client) {
+		storeCold(t, client, false, []*kgo.Record{{Topic: "t", Key: []byte("k")}})
+		deleteTiered(t, client)
+		client.PurgeTopicsFromClient("t")
+		storeCold(t, client, false, []*kgo.Record{{Topic: "t", Key: []byte("k"), Value: []byte("secret")}})
+		expectObjects(t, cold, 0, 3)
+		request := &eventstore.TruncateRequest{Topic: "t", Key: []byte("k"), Expected: streams.ExpectAny, Before: 1, Erase: true}
+		if _, err := s.broker.Streams().Truncate(t.Context(), request); err != nil {
+			t.Fatal(err)
+		}
+		expectObjects(t, cold, 2*time.Minute, 2) // the redacted slice and that of the marker
+	})
+}
