@@ -19,7 +19,7 @@ import (
 // expectObjects counts the slices and tombstones after a wait.
 func expectObjects(t *testing.T, cold string, wait time.Duration, want int) {
 	t.Helper()
-	err := sleep.For(t.Context(), wait)
+	err := sleep.For(t.Context(), wait+time.Microsecond) // It ends between the node's rounds.
 	if found, _ := filepath.Glob(filepath.Join(cold, "shard-*/*/*")); len(found) != want || err != nil {
 		t.Fatalf("got the objects %v, want %d: %v", found, want, err)
 	}
@@ -38,6 +38,11 @@ func TestTierHasGraceByDefault(t *testing.T) {
 }
 
 func TestRolledBackDiskFindsItsSlices(t *testing.T) {
+	t.Run("swept", func(t *testing.T) { testRollback(t, true) })
+	t.Run("deleted at once", func(t *testing.T) { testRollback(t, false) })
+}
+
+func testRollback(t *testing.T, awaitSweep bool) {
 	data, image, cold := t.TempDir(), t.TempDir(), t.TempDir()
 	runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
 		storeCold(t, client, false, []*kgo.Record{{Topic: "t", Key: []byte("k")}})
@@ -55,7 +60,9 @@ func TestRolledBackDiskFindsItsSlices(t *testing.T) {
 		if err = errors.Join(err, os.RemoveAll(filepath.Join(cold, "marks"))); err != nil || len(read.Events) != 1 {
 			t.Fatalf("got %+v, want one event: %v", read, err)
 		}
-		expectObjects(t, cold, 10*time.Second, 1)
+		if awaitSweep {
+			expectObjects(t, cold, 10*time.Second, 1)
+		}
 		deleteTiered(t, client)
 		expectObjects(t, cold, 50*time.Second, 2)
 		expectObjects(t, cold, 20*time.Second, 0)
@@ -74,6 +81,13 @@ func TestErasureEndsGrace(t *testing.T) {
 		if _, err := s.broker.Streams().Truncate(t.Context(), request); err != nil {
 			t.Fatal(err)
 		}
-		expectObjects(t, cold, 2*time.Minute, 2) // the redacted slice and that of the marker
+		for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline) && sleep.For(t.Context(), time.Second) == nil; {
+			if found, _ := filepath.Glob(filepath.Join(cold, "shard-*/*/*.unused-*")); len(found) == 0 {
+				break
+			}
+		}
+		expectObjects(t, cold, 7*time.Second, 2) // the redacted slice and that of the marker
+		deleteTiered(t, client)
+		expectObjects(t, cold, time.Minute, 4)
 	})
 }

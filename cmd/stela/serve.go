@@ -118,7 +118,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.StringSliceVar(&c.join, "join", nil, "the --raft `addresses` of nodes whose running cluster this node joins")
 	flags.StringVar(&c.backup.Location, "backup", "", "back up continuously to this `location`, a directory or s3://BUCKET/PREFIX; give all nodes the same one")
 	flags.StringVar(&c.tier.Location, "tier", "", "keep the old records of topics with remote.storage.enable at this `location`, a shared directory or s3://BUCKET/PREFIX; give all nodes the same one")
-	flags.DurationVar(&c.tier.Grace, "tier-grace", 0, "how long the tier keeps the objects of deleted records, for a rollback of the disks (default 1d)")
+	flags.DurationVar(&c.tier.Grace, "tier-grace", 0, "how long the tier keeps the objects of deleted records, for a rollback of the disks; 0 for no delay (default 1d)")
 	flags.DurationVar(&c.backup.Retention, "backup-retention", 0, "how far back the continuous backup can restore, such as 36h or 30d (default 7d)")
 	flags.StringArrayVar(&c.peers, "peers", nil, "all nodes as `1=host:port,2=host:port,...`, including this one; omit for a single node")
 	flags.Uint32Var(&c.holdLevel, "hold-feature-level", 0, "keep the cluster's feature level from rising above this `level`, so that a finished upgrade can be undone")

@@ -113,7 +113,7 @@ func (t *Tier) Purge(ctx context.Context, s cleaner.Shard, generation uint64, pa
 		err = cmp.Or(l.confirm(), l.checkMarked(generation)) // A directory that is not mounted, or an old copy, would look clean.
 	}
 	if err == nil && tiered {
-		l.markErased(partition)
+		l.markErased(partition, false)
 		err = l.sweep(ctx, generation, partition, false)
 	}
 	if err != nil || t.purgedDeletions.Load() == uint64(deleted) {

@@ -3,6 +3,7 @@ package tier
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -32,14 +33,17 @@ func parseTombstone(key string) (orphan string, since time.Time, ok bool) {
 // gives new orphans a tombstone.
 func (l *leader) spare(ctx context.Context, partition record.Partition, keys []string) (expired []string, err error) {
 	now, grace := l.config.Now(), l.config.Grace
+	l.mu.Lock()
+	foreignAt := l.foreignAt
+	l.mu.Unlock()
 	left := map[string]time.Duration{}
 	for _, key := range keys {
 		orphan, since, isTombstone := parseTombstone(key)
 		if !isTombstone {
 			continue
 		}
-		// A tombstone is void if this state needs the slice, or if a wrong clock has dated it.
-		if _, found := slices.BinarySearch(keys, orphan); !found || since.After(now.Add(grace)) {
+		// A tombstone is void if this state needs the slice, if another state may have left it, or if a wrong clock has dated it.
+		if _, found := slices.BinarySearch(keys, orphan); !found || since.Unix() < foreignAt.Unix() || since.After(now.Add(grace)) {
 			expired = append(expired, key)
 		} else if left[orphan] = since.Add(grace).Sub(now); left[orphan] <= 0 {
 			expired = append(expired, key)
@@ -82,15 +86,30 @@ func (t *Tier) endGrace(ctx context.Context, shard record.Shard, partition recor
 
 func (t *Tier) handleEndGrace(_ context.Context, r *rpc.Reader, _ *rpc.Writer) error {
 	if l, partition := t.leader(record.Shard(r.Int())), record.Partition(r.Int()); l != nil {
-		l.markErased(partition)
+		l.markErased(partition, true)
 	}
 	return nil
 }
 
+// An erasedPartition is a partition as an erasure has found it. The slices that a later deletion leaves
+// behind are clean, so they get their grace period.
+type erasedPartition struct {
+	id      record.Partition
+	deleted bool
+}
+
 // markErased suspends a partition's grace period for as long as an upload with erased bytes may arrive.
-func (l *leader) markErased(partition record.Partition) {
+func (l *leader) markErased(partition record.Partition, deleted bool) {
 	l.markDirty(partition, lateIntervals)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.erased[partition] = l.dirty[partition]
+	maps.DeleteFunc(l.erased, func(_ erasedPartition, until time.Time) bool { return time.Now().After(until) })
+	l.erased[erasedPartition{partition, deleted}] = time.Now().Add(lateIntervals * l.config.MarkInterval)
+}
+
+func (l *leader) hasGrace(partition record.Partition) bool {
+	key := erasedPartition{partition, l.config.View().IsDeleted(partition)}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.config.Grace > 0 && time.Now().After(l.erased[key])
 }

@@ -51,7 +51,7 @@ func (l *leader) markRound(generation uint64) error {
 	if i := slices.IndexFunc(found, func(name string) bool { return !slices.Contains(known, name) }); i >= 0 {
 		foreign = fmt.Errorf("a copy or a lost state of this cluster has used the tier, so nothing is deleted there; once only this cluster needs the tier, delete the object %q", dir+found[i])
 		l.mu.Lock()
-		l.watch.foreign = foreign // Deletions stop even if the Put fails.
+		l.watch.foreign, l.foreignAt = foreign, l.config.Now() // Deletions stop even if the Put fails.
 		l.mu.Unlock()
 	}
 	mark := l.unsent

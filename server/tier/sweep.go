@@ -64,11 +64,9 @@ func (l *leader) sweepRound(generation uint64) (failure error) {
 	l.mu.Lock()
 	dirty := slices.Collect(maps.Keys(l.dirty))
 	maps.DeleteFunc(l.dirty, isOver)
-	maps.DeleteFunc(l.erased, isOver)
-	erased := maps.Clone(l.erased)
 	l.mu.Unlock()
 	for _, partition := range dirty {
-		if err := l.sweep(l.ctx, generation, partition, erased[partition].IsZero()); err != nil {
+		if err := l.sweep(l.ctx, generation, partition, true); err != nil {
 			l.markDirty(partition, 0)
 			failure = err
 		}
@@ -93,7 +91,7 @@ func (l *leader) sweep(ctx context.Context, generation uint64, partition record.
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	orphans, err := l.findOrphans(ctx, generation, partition)
-	if err == nil && withGrace && l.config.Grace > 0 {
+	if err == nil && withGrace && l.hasGrace(partition) {
 		orphans, err = l.spare(ctx, partition, orphans)
 	}
 	if err != nil || len(orphans) == 0 {

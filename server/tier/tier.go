@@ -150,7 +150,7 @@ func (t *Tier) AddShard(s Shard) {
 		return
 	}
 	l := &leader{Tier: t, shard: s, backlogs: map[record.Partition]*backlog{}, dirty: map[record.Partition]time.Time{}}
-	l.expiries, l.erased = map[record.Partition]time.Time{}, map[record.Partition]time.Time{}
+	l.expiries, l.erased = map[record.Partition]time.Time{}, map[erasedPartition]time.Time{}
 	t.mu.Lock()
 	t.leaders[s.ID()] = l
 	t.mu.Unlock()
@@ -202,10 +202,11 @@ type leader struct {
 	expiries map[record.Partition]time.Time // when the next grace period ends
 
 	// Tier.mu guards the fields below.
-	dirty  map[record.Partition]time.Time // partitions that may have objects without a row, and until when more may appear
-	erased map[record.Partition]time.Time // see markErased
-	watch  watch
-	dueAt  time.Time // since when a slice is waiting for its upload; zero if none is
+	dirty     map[record.Partition]time.Time // partitions that may have objects without a row, and until when more may appear
+	erased    map[erasedPartition]time.Time  // see markErased
+	foreignAt time.Time                      // when a foreign mark was last found
+	watch     watch
+	dueAt     time.Time // since when a slice is waiting for its upload; zero if none is
 }
 
 func (l *leader) job(name string) string { return fmt.Sprintf("%s of shard %d", name, l.shard.ID()) }
