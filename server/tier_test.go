@@ -211,7 +211,7 @@ func testColdRepeat(t *testing.T, partition int32, outage, converted bool) {
 			want = "aabAc"
 		}
 		err := errors.Join(sleep.For(ctx, 3*time.Second), move(found[0], cold+"-away"),
-			client.ProduceSync(ctx, batch...).FirstErr(), client.ProduceSync(ctx, event("c")).FirstErr(),
+			client.ProduceSync(ctx, batch...).FirstErr(), client.ProduceSync(ctx, event("c"), event("c")).FirstErr(),
 			sleep.For(ctx, 3*time.Second), move(cold+"-away", found[0]), sleep.For(ctx, time.Second))
 		client.AddConsumeTopics("t")
 		got := ""

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -66,7 +67,8 @@ func (s *Store) Repartition(ctx context.Context, topic *meta.Topic, chosen Parti
 type keyGroup struct {
 	key     []byte // nil for the records that belong to no stream
 	batches []*record.Builder
-	hasIDs  bool // every record has an event id
+	hasIDs  bool              // every record has an event id
+	recent  []streams.EventID // of the newest records
 
 	tierHangs *atomic.Bool // for the whole batch; nil without noRetry or a tier
 }
@@ -95,11 +97,16 @@ func (s *Store) groupByKey(batch record.Batch) ([]*keyGroup, error) {
 }
 
 func (g *keyGroup) add(r *record.Record, timestamp int64) {
+	id, source := streams.EventIdentity(r)
+	identity := streams.HashIdentity(id, source)
+	if g.key != nil && len(id) > 0 && slices.Contains(g.recent, identity) { // An append would store both.
+		return
+	}
+	g.recent = append(g.recent[max(0, len(g.recent)+1-streams.DuplicateWindow):], identity)
 	if n := len(g.batches); n == 0 || g.batches[n-1].Bytes()+recordBytes(r) > maxAppendBytes {
 		g.batches = append(g.batches, record.NewBuilder())
 	}
 	g.batches[len(g.batches)-1].Add(timestamp, r.Key, r.Value, r.Headers)
-	id, _ := streams.EventIdentity(r)
 	g.hasIDs = g.hasIDs && len(id) > 0
 }
 

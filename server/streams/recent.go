@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// duplicateWindow is how many of a stream's newest events are searched for the ids of an append that expects no
+	// DuplicateWindow is how many of a stream's newest events are searched for the ids of an append that expects no
 	// particular version.
-	duplicateWindow = 32
+	DuplicateWindow = 32
 	// maxCachedStreams is how many streams of a shard the sequencer keeps in memory.
 	maxCachedStreams = 64 << 10
 )
@@ -56,9 +56,9 @@ func (s *streamState) event(version int64) *recentEvent {
 // push adds the next version. Events beyond the window are forgotten once the index has them: those of proposals up to
 // completed.
 func (s *streamState) push(e recentEvent, completed uint64) {
-	if len(s.recent) >= 2*duplicateWindow {
+	if len(s.recent) >= 2*DuplicateWindow {
 		drop := 0
-		for drop < len(s.recent)-duplicateWindow && s.recent[drop].proposal <= completed {
+		for drop < len(s.recent)-DuplicateWindow && s.recent[drop].proposal <= completed {
 			drop++
 		}
 		s.recent = append(s.recent[:0], s.recent[drop:]...)
@@ -92,12 +92,12 @@ func (sq *Sequencer) stream(p record.Partition, key []byte, expected Expected) (
 // loadRecentEvents reads from the index the events of the window that are missing in memory.
 func (sq *Sequencer) loadRecentEvents(p record.Partition, key []byte, state *streamState) error {
 	known := int64(len(state.recent))
-	if missing := duplicateWindow - known; missing > 0 && state.lastVersion >= known {
+	if missing := DuplicateWindow - known; missing > 0 && state.lastVersion >= known {
 		versions, err := sq.config.Index.Versions(p, key, state.lastVersion-known, int(missing), true)
 		if err != nil {
 			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
-		first := max(0, state.lastVersion-duplicateWindow+1)
+		first := max(0, state.lastVersion-DuplicateWindow+1)
 		recent := slices.Repeat([]recentEvent{lostEvent}, int(state.lastVersion-known-first+1))
 		for _, v := range versions {
 			if v.Version >= first {

@@ -209,7 +209,7 @@ func (sq *Sequencer) checkProduced(p record.Partition, batch *Batch, group *stre
 // repeatsEarlierRecord reports whether the i-th record of the group holds the same event as one right before it.
 func (b *Batch) repeatsEarlierRecord(group *streamGroup, i int) bool {
 	r := &b.records[group.records[i]]
-	return r.id != EventID{} && slices.ContainsFunc(group.records[max(0, i-duplicateWindow):i], func(at int32) bool {
+	return r.id != EventID{} && slices.ContainsFunc(group.records[max(0, i-DuplicateWindow):i], func(at int32) bool {
 		return b.records[at].id == r.id && b.records[at].source == r.source
 	})
 }

@@ -128,7 +128,7 @@ func (b *Batch) sameIDs(config *Config, p record.Partition) iter.Seq[record.Offs
 				continue
 			}
 			// The sequencer keeps up to two windows. It also reports any error.
-			versions, _ := config.Index.Versions(p, group.key, -1, 2*duplicateWindow, true)
+			versions, _ := config.Index.Versions(p, group.key, -1, 2*DuplicateWindow, true)
 			for _, v := range versions {
 				hasID := func(at int32) bool {
 					r := &b.records[at] // Records without an id are recognized by the batch that they came in.
