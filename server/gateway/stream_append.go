@@ -102,7 +102,7 @@ func (s *Server) appendOrConvert(r *httpserver.Request, request *eventstore.Appe
 		s.recordChange(r, access.AlterConfigs, topicOf(r), map[string]any{"converted": "event store"}, err)
 	}
 	switch {
-	case errors.Is(err, meta.ErrPolicyViolation):
+	case errors.Is(err, meta.ErrPolicyViolation), errors.Is(err, meta.ErrInvalidConfig):
 		return result, rejectedConversion{err.Error()}
 	case errors.Is(err, meta.ErrUnknownTopic):
 		return result, fmt.Errorf("topic %q: %w", request.Topic, apierr.ErrUnknownTopicOrPartition)
