@@ -264,7 +264,7 @@ func (s *session) poll(ctx context.Context, reader feed.Source, limit int, visit
 			return errTopicRecreated
 		}
 		if errors.Is(err, client.ErrOutOfRange) {
-			return fmt.Errorf("%s: the log no longer has the offsets after the local state, or it is another log: %w", s.definition.Name, err)
+			return fmt.Errorf("%s: the log no longer has the offsets after the local state, or it is another log; %s: %w", s.definition.Name, s.stepAfterRemoval(), err)
 		}
 		if err != nil {
 			s.monitor.recordReadError(s.now(), err)
@@ -282,4 +282,12 @@ func (s *session) poll(ctx context.Context, reader feed.Source, limit int, visit
 			return err
 		}
 	}
+}
+
+// stepAfterRemoval tells the operator how to go on after retention or a trim has overtaken the service.
+func (s *session) stepAfterRemoval() string {
+	if len(s.definition.Inputs) == 0 {
+		return "a folded topic must keep all its records, so restore it with 'stela topic restore', and delete " + s.place()
+	}
+	return "to go on without removed inputs, delete " + s.place()
 }
