@@ -16,6 +16,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 )
 
 const module = "github.com/stela-db/stela/"
@@ -35,7 +37,7 @@ func TestAPI(t *testing.T) {
 	if *remake {
 		p := program{imports: map[string]bool{}, uses: map[string]bool{}}
 		for _, release := range apiReleases {
-			packages := loadPackages(t, oldTree(t, release))
+			packages := loadPackages(t, testprogram.Tree(t, release))
 			for _, path := range userPackages(t) {
 				if pkg := packages[module+path]; pkg != nil { // Earlier releases lack some packages.
 					p.usePackage(pkg)

@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 )
 
 // added matches what newer services add to the data: the address of the payment provider, their
@@ -37,7 +38,7 @@ func openFolder(t *testing.T, release string, count int) {
 	n := newNodes(t, count)
 	if *remake {
 		if release == oldRelease {
-			n.remake(oldPrograms(t), archive, listed)
+			n.remake(testprogram.Previous(t), archive, listed)
 		}
 		return
 	}

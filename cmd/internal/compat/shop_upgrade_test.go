@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/internal/testkit/testport"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
@@ -29,7 +30,7 @@ func TestShopUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs git and the history; runs in `make ci`")
 	}
-	old := oldPrograms(t)
+	old := testprogram.Previous(t)
 	n := newNodes(t, 1)
 	n.startAll(old)
 	upgraded, beside := n.newShopProcess(), n.newShopProcess()

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -23,7 +24,7 @@ func TestRollingUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs git and the history; runs in `make ci`")
 	}
-	old := oldPrograms(t)
+	old := testprogram.Previous(t)
 	n := newNodes(t, 3)
 	store := t.TempDir()
 	n.Flags = append(n.Flags, "--backup", store)
@@ -49,7 +50,7 @@ func TestUpgradeSkipsARelease(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs git and the history; runs in `make soak`")
 	}
-	old := buildRelease(t, "30eb2e6")
+	old := testprogram.Release(t, "30eb2e6")
 	n := newNodes(t, 3)
 	n.startAll(old)
 	l := n.load()

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/gateway"
@@ -36,6 +37,8 @@ type Customers struct {
 	Gateways []string
 	// CancelAt are the gateways that get cancellations. Without any, no order is cancelled.
 	CancelAt []string
+	// Security is the login at the gateways.
+	Security client.Security
 	// Timeline has the submissions, by the number of the order.
 	Timeline Timeline
 
@@ -61,7 +64,7 @@ func (c *Customers) Place(t testing.TB, count int) (wait func()) {
 	for i := range concurrency {
 		customers.Go(func() {
 			for errs[i] == nil && started.Add(1) <= int64(count) {
-				errs[i] = c.place(t.Context(), int(c.next.Add(1)))
+				errs[i] = c.PlaceOne(t.Context())
 			}
 		})
 	}
@@ -74,6 +77,9 @@ func (c *Customers) Place(t testing.TB, count int) (wait func()) {
 		}
 	}
 }
+
+// PlaceOne places the next order.
+func (c *Customers) PlaceOne(ctx context.Context) error { return c.place(ctx, int(c.next.Add(1))) }
 
 // plan returns an order, the outcomes that it may have, and whether its customer cancels it.
 func (c *Customers) plan(n int) (order gateway.NewOrder, outcomes []audit.Outcome, cancels bool) {
@@ -106,7 +112,7 @@ func (c *Customers) place(ctx context.Context, n int) error {
 	order, outcomes, cancels := c.plan(n)
 	c.Timeline.Sending(n)
 	// Adding n/20 gives each gateway orders of every kind.
-	if err := post(ctx, c.Gateways, n+n/20, "/v1/orders", order); err != nil {
+	if err := c.post(ctx, c.Gateways, n+n/20, "/v1/orders", order); err != nil {
 		return fmt.Errorf("submit %s: %w", order.OrderID, err)
 	}
 	c.Timeline.Acknowledged(n)
@@ -123,7 +129,7 @@ func (c *Customers) place(ctx context.Context, n int) error {
 }
 
 func (c *Customers) cancel(ctx context.Context, turn int, id string) error {
-	err := post(ctx, c.CancelAt, turn, "/v1/orders/"+id+"/cancel", struct{}{})
+	err := c.post(ctx, c.CancelAt, turn, "/v1/orders/"+id+"/cancel", struct{}{})
 	if problem, ok := errors.AsType[*web.Problem](err); err == nil || ok && problem.Status == http.StatusConflict {
 		return nil
 	}
@@ -131,10 +137,10 @@ func (c *Customers) cancel(ctx context.Context, turn int, id string) error {
 }
 
 // post repeats a request at one gateway after another until it gets a final response.
-func post(ctx context.Context, gateways []string, turn int, path string, body any) (err error) {
+func (c *Customers) post(ctx context.Context, gateways []string, turn int, path string, body any) (err error) {
 	_ = testcluster.Poll(ctx, func(ctx context.Context) error { // The last result is in err.
 		turn++
-		caller := web.NewClient(gateways[turn%len(gateways)], nil)
+		caller := web.NewClient(gateways[turn%len(gateways)], nil, c.Security)
 		defer caller.Close()
 		_, err = caller.Do(ctx, web.Call{Method: http.MethodPost, Path: path, Body: body})
 		problem, ok := errors.AsType[*web.Problem](err)

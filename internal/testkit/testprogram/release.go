@@ -1,0 +1,56 @@
+package testprogram
+
+import (
+	"os"
+	"os/exec"
+	"strings"
+	"testing"
+)
+
+// PreviousRelease is the commit of the previous release.
+const PreviousRelease = "272d959"
+
+// Previous returns the directory with stela and shop of the previous release.
+func Previous(t testing.TB) string {
+	t.Helper()
+	if dir := os.Getenv("STELA_OLD_RELEASE"); dir != "" {
+		return dir
+	}
+	return Release(t, PreviousRelease)
+}
+
+// Release returns a directory with stela and shop of a release.
+func Release(t testing.TB, release string) string {
+	t.Helper()
+	programs := t.TempDir()
+	if err := Build(Tree(t, release), programs); err != nil {
+		t.Fatal(err)
+	}
+	return programs
+}
+
+// Tree returns a directory with the sources of a release. Without the repository's history the
+// test is skipped, or fails on a build server.
+func Tree(t testing.TB, release string) string {
+	t.Helper()
+	archive := exec.Command("git", "archive", "--format=tar", release)
+	top, _ := exec.Command("git", "rev-parse", "--show-toplevel").Output() // The archive fails too.
+	archive.Dir = strings.TrimSpace(string(top))
+	var said strings.Builder
+	archive.Stderr = &said
+	sources, err := archive.Output()
+	if err != nil {
+		complain := t.Skipf
+		if os.Getenv("CI") != "" {
+			complain = t.Fatalf
+		}
+		complain("NOT TESTED: the sources of release %s are not in this repository's history (a shallow clone?): %v: %s", release, err, said.String())
+	}
+	tree := t.TempDir()
+	unpack := exec.Command("tar", "-x", "-C", tree)
+	unpack.Stdin = strings.NewReader(string(sources))
+	if out, err := unpack.CombinedOutput(); err != nil {
+		t.Fatalf("unpack release %s: %v: %s", release, err, out)
+	}
+	return tree
+}
