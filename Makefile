@@ -134,10 +134,10 @@ cross: ## compile for every platform
 	done
 
 .PHONY: long
-long: build ## the simulation's saved seeds, upgrades (need git), full disks (need root), the alerts, a disaster and the start pages
+long: build ## the simulation's saved seeds, upgrades (need git), full disks (need root), the alerts, a disaster, crossed features and the start pages
 	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m \
-		-run '^Test(Regressions|RollingUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|Prometheus|Disaster|Forget.*|StartPages)$$' \
-		./internal/simtest ./cmd/internal/compat ./cmd/stela ./cmd/shop ./cmd/internal/monitoring
+		-run '^Test(Regressions|RollingUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|Prometheus|Disaster|Forget.*|StartPages|Crossings)$$' \
+		./internal/simtest ./cmd/internal/compat ./cmd/stela ./cmd/shop ./cmd/internal/monitoring ./cmd/internal/crossing
 
 .PHONY: smoke
 smoke: build ## run franz-go, sarama and kafka-go against three processes
@@ -234,6 +234,15 @@ clients: setup build ## run all clients, their own test suites, Kafka's tools, S
 .PHONY: small-disks
 small-disks: setup build ## tier ten times the size of three nodes' disks to SeaweedFS, under kills (needs Linux)
 	@cd internal/clients && $(GOTEST) small-disks -timeout 30m -exec 'unshare --map-root-user --mount' -run TestBeyondTheDisks .
+
+LENGTH    ?= 1h
+ENDURANCE := $(CURDIR)/test-results/endurance
+
+.PHONY: endurance
+endurance: lint-clients ## run the built archive with all features for LENGTH under faults, from an upgrade to a restore (needs Linux and PostgreSQL)
+	@packaging/dist "$$($(GO) env GOOS)/$$($(GO) env GOARCH)"
+	rm -rf '$(ENDURANCE)' && mkdir -p '$(ENDURANCE)/package' && tar -xf dist/*.tar.gz --strip-components 1 -C '$(ENDURANCE)/package'
+	CI=true STELA_TEST_PROGRAMS='$(ENDURANCE)/package' $(SIM) ./cmd/internal/endurance -length $(LENGTH) -seed $(SEED) -dir '$(ENDURANCE)'
 
 .PHONY: packages
 packages: ## run the demo from the archive, the Debian package (installs it; needs root) and `go install`
