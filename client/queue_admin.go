@@ -47,7 +47,9 @@ func (q *Queue) Declare(ctx context.Context, config QueueConfig) (warnings []str
 	_, err = q.client.callQueue(ctx, http.MethodPut, q.path(), request, &body)
 	// The topic is created only once it is known to be what the queue lacks.
 	if rejection, ok := errors.AsType[*StatusError](err); ok && rejection.Kind == "no-dead-letter-topic" && config.DeadLetters != "" {
-		topic := map[string]any{"name": config.DeadLetters, "configs": map[string]string{"errors.deadletterqueue.group.enable": "true", "retention.ms": "-1"}}
+		topic := map[string]any{"name": config.DeadLetters, "configs": map[string]string{
+			"errors.deadletterqueue.group.enable": "true", "retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete",
+		}}
 		_, err = q.client.callQueue(ctx, http.MethodPost, "/v1/topics", topic, nil)
 		if rejection, ok := errors.AsType[*StatusError](err); err == nil || ok && rejection.Kind == "topic-exists" {
 			_, err = q.client.callQueue(ctx, http.MethodPut, q.path(), request, &body)

@@ -199,6 +199,9 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 		if err := m.checkTiering(t.topic.Name, t.configs, withoutRetention(configs)); err != nil {
 			return nil, err
 		}
+		if err := m.view.checkKeepsDeadLetters(t.topic, configs); err != nil {
+			return nil, err
+		}
 		if configs, err = m.alterEventStore(t, configs, check); err != nil {
 			return nil, err
 		}

@@ -3,6 +3,7 @@ package meta
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -178,6 +179,20 @@ func (v *View) CheckDeadLetterTopic(name string) error {
 	}
 	if problem != "" {
 		return fmt.Errorf("dead-letter topic %s %s: %w", name, problem, ErrInvalidConfig)
+	}
+	return nil
+}
+
+// checkKeepsDeadLetters rejects configs with which a queue's dead-letter topic would drop or refuse letters.
+func (v *View) checkKeepsDeadLetters(t *Topic, configs map[string]string) error {
+	policy, _ := v.topicValue(findKey(v.config.catalog.topic, KeyCleanupPolicy), configs)
+	if t.Options.EventStore || t.Options.Compact || !isEventStore(configs) && !slices.Contains(parseList(policy), policyCompact) {
+		return nil
+	}
+	for g := range v.Groups() {
+		if g.Options.DeadLetterTopic == t.Name {
+			return fmt.Errorf("topic %q has a queue's dead letters, so it can be neither compacted nor an event store; give the queue another topic first: %w", t.Name, ErrPolicyViolation)
+		}
 	}
 	return nil
 }
