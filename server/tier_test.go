@@ -260,3 +260,13 @@ func TestLostSliceDropsNoOtherEventWithoutAcks(t *testing.T) {
 		})
 	}
 }
+
+func TestColdTopicRefusesConversion(t *testing.T) {
+	runTiered(t, t.TempDir(), t.TempDir(), nil, func(t *testing.T, s *Server, client *kgo.Client) {
+		ctx := t.Context()
+		err := errors.Join(createTiered(t, client), client.ProduceSync(ctx, &kgo.Record{Topic: "t"}).FirstErr(), sleep.For(ctx, 8*time.Second))
+		if refusal := s.broker.Metadata().ConvertTopic(ctx, "t"); err != nil || !strings.Contains(fmt.Sprint(refusal), "is tiered") {
+			t.Errorf("got %v, want a refusal: %v", refusal, err)
+		}
+	})
+}
