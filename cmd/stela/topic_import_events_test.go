@@ -72,3 +72,34 @@ func TestImportChecksDeleteBeforeItWrites(t *testing.T) {
 	s.expect(0, "", "acl allow alice delete --topic copy"+admin)
 	s.expect(0, "", "topic import copy "+file+alice, "imported 3")
 }
+
+func TestImportTakesNoNewEventForAnErasedOne(t *testing.T) {
+	s := shellAt(t, testcluster.Embedded(t, 1))
+	s.expect(0, "", "topic create events -p 1 -c eventstore.enable=true")
+	s.expect(0, "k:old\n", "produce events -k :")
+	s.expect(0, "", "stream erase events k --before 1")
+	s.expect(1, `{"key":"k","value":"new"}`, "topic import events", "nothing was imported")
+	s.expect(1, `{"key":"k","value":"new"}`, "topic import events --append", "nothing was imported")
+	s.expect(0, `{"key":"other","value":"new"}`, "topic import events --append", "imported 1")
+}
+
+func TestImportRepeatsErasures(t *testing.T) {
+	s := shellAt(t, testcluster.Embedded(t, 1))
+	for topic, headers := range map[string]string{"without-ids": "", "equal-ids": " -H ce_id=1"} {
+		s.expect(0, "", "topic create -p 1 "+topic)
+		s.expect(0, "k:trimmed\nk:secret\nk:secret\nk:kept\n", "produce -k : "+topic+headers)
+		s.expect(0, "", "topic trim --before 1 -p 0 --yes "+topic) // The copies get other offsets.
+		s.expect(0, "", "topic alter -c eventstore.enable=true "+topic)
+		for _, suffix := range []string{"-old", "-appended"} {
+			s.expect(0, s.exported(topic), "topic import "+topic+suffix, "imported 3")
+		}
+		s.expect(0, "", "stream erase "+topic+" k --before 2")
+		for suffix, flags := range map[string]string{"-new": "", "-old": "", "-appended": " --append"} {
+			s.expect(0, s.exported(topic), "topic import "+topic+suffix+flags)
+			s.expect(0, "", "stream erase "+topic+suffix+" k --wait-only")
+			if got := s.expect(0, "", "topic export "+topic+suffix, "kept", `{"exported":4}`); strings.Contains(got, "secret") {
+				t.Errorf("%s has erased events: %s", topic+suffix, got)
+			}
+		}
+	}
+}

@@ -22,6 +22,7 @@ type copySearch struct {
 
 	byID       map[eventIdentity][]int // the copies that have not been found yet
 	byOffset   map[record.Offset]int   // the copies without an id
+	byVersion  map[record.Offset]int   // the copies that truncate, at the offsets of their versions
 	candidates []record.Offset         // where they may be
 	next       map[string]int64        // by key: the version after the stream's newest
 }
@@ -43,11 +44,18 @@ func (c *copySearch) run(ctx context.Context) error {
 	}
 	c.byID, c.byOffset, c.next = map[eventIdentity][]int{}, map[record.Offset]int{}, map[string]int64{}
 	ids, taken := map[streams.EventID]bool{}, map[record.Offset]bool{}
+	c.byVersion = map[record.Offset]int{}
 	for _, i := range c.indexes {
+		at, err := c.offsetOfVersion(c.records[i])
+		if err != nil {
+			return err
+		}
 		switch r, identity := c.records[i], identityOf(c.records[i]); {
 		case c.stored[i] != nil:
 			taken[record.Offset(c.stored[i].Offset)] = true
 		case !r.IsCopy():
+		case at >= 0:
+			c.byVersion[at], c.candidates, c.next[identity.key] = i, append(c.candidates, at), 0
 		case identity.id == "": // Equal records may be different events, so only the same place shows a repetition.
 			c.byOffset[record.Offset(r.Offset)], c.candidates = i, append(c.candidates, record.Offset(r.Offset))
 		default:
@@ -108,23 +116,46 @@ func (c *copySearch) searchIndex(ctx context.Context, key string, ids map[stream
 	return nil
 }
 
+// offsetOfVersion returns where the topic may have a copy that truncates, or -1. Its version finds it even
+// if its id is missing or repeated.
+func (c *copySearch) offsetOfVersion(r *recordline.Record) (record.Offset, error) {
+	if !r.Truncates() {
+		return -1, nil
+	}
+	versions, err := c.replica.Versions(c.partition, r.Key, r.Version, 1, false)
+	if err != nil || len(versions) == 0 {
+		return -1, err
+	}
+	id, source := streams.EventIdentity(r.Content())
+	if v := versions[0]; v.Version == r.Version && (v.EventID == streams.HashID(id) || v.EventID == streams.HashIdentity(id, source)) {
+		return v.Offset, nil
+	}
+	return -1, nil
+}
+
 func (c *copySearch) match(e *subscription.Event) {
 	stored := lineOf(e)
-	identity := identityOf(&stored)
-	if waiting := c.byID[identity]; len(waiting) > 0 {
-		c.stored[waiting[0]], c.byID[identity] = &storedAt{c.partition, stored.Offset}, waiting[1:]
-	} else if i, ok := c.byOffset[e.Offset]; ok && identity.id == "" {
-		r := c.records[i]
-		if r.Untimed || c.topic.Options.LogAppendTime {
-			stored.Timestamp = r.Timestamp
-		}
-		if stored.IsErased() || r.IsErased() {
-			stored.Value, stored.Headers = r.Value, r.Headers
-		}
-		if stored.Digest() == r.Digest() {
-			c.stored[i] = &storedAt{c.partition, stored.Offset}
-		}
+	identity, at := identityOf(&stored), storedAt{c.partition, stored.Offset}
+	if i, ok := c.byVersion[e.Offset]; ok && c.isCopyOf(c.records[i], stored) {
+		c.stored[i] = &at
+	} else if waiting := c.byID[identity]; len(waiting) > 0 {
+		c.stored[waiting[0]], c.byID[identity] = &at, waiting[1:]
+	} else if i, ok := c.byOffset[e.Offset]; ok && c.isCopyOf(c.records[i], stored) {
+		c.stored[i] = &at
 	}
+}
+
+func (c *copySearch) isCopyOf(r *recordline.Record, stored recordline.Record) bool {
+	if identity := identityOf(&stored); identity.id != "" {
+		return identity == identityOf(r)
+	}
+	if r.Untimed || c.topic.Options.LogAppendTime {
+		stored.Timestamp = r.Timestamp
+	}
+	if stored.IsErased() || r.IsErased() {
+		stored.Value, stored.Headers = r.Value, r.Headers
+	}
+	return stored.Digest() == r.Digest()
 }
 
 // checkMarkers returns an error if a new marker would get another version than it had.

@@ -19,10 +19,13 @@ type storedRecord struct {
 	offset int64
 }
 
+// A storedEvent has the digests of an event as it is, and as an erasure would leave it.
+type storedEvent struct{ digest, erased recordline.Digest }
+
 // A comparison says which records of the source a topic lacks. One pass over the source uses it.
 type comparison struct {
 	*job
-	next    []int64         // by partition: how many records of the source belong to it so far
+	next    []int64         // by partition: how many records of the source have been compared by their place
 	taken   [][]uint32      // like job.stored: at the first of equal digests, how many of them have been matched
 	written map[string]bool // the keys of a compacted topic that get a record
 
@@ -55,7 +58,7 @@ func (j *job) loadTarget(ctx context.Context) error {
 			j.newer[string(r.Key)] = r.Timestamp
 		}
 		if j.isMarked(r) {
-			j.events[string(r.Key)]++
+			j.events[string(r.Key)] = append(j.events[string(r.Key)], storedEvent{j.digest(r, r.IsErased()), j.digest(r, true)})
 		}
 		return nil
 	})
@@ -115,22 +118,31 @@ func (j *job) newComparison() *comparison {
 	return &comparison{job: j, next: make([]int64, n), taken: make([][]uint32, n), written: map[string]bool{}, unproven: make([]bool, n)}
 }
 
-// lacks reports whether the next record of the source has to be written.
-func (c *comparison) lacks(r *recordline.Record, partition int32) (bool, error) {
+// lacks reports whether the next record of the source has to be written. The version counts only in a
+// stream with a marker.
+func (c *comparison) lacks(r *recordline.Record, partition int32, version int64) (bool, error) {
+	if c.next[partition] >= c.ends[partition] { // With Append, next stays 0.
+		return true, nil
+	}
+	digest := c.digest(r, r.IsErased())
+	// The source may have erased an event since the topic got it. The key alone would not prove that.
+	if events := c.events[string(r.Key)]; !c.ignoresTimes && version < int64(len(events)) && events[version].erased == digest {
+		digest = events[version].digest
+	}
 	if c.Append {
-		return c.ends[partition] == 0 || c.lacksAnywhere(r, partition), nil
+		return c.lacksAnywhere(r, partition, digest)
 	}
 	// In a topic that only imports of this source have written to, a record's place is its offset.
 	offset, stored := c.next[partition], c.stored[partition]
 	c.next[partition]++
 	i, found := slices.BinarySearchFunc(stored, offset, func(s storedRecord, offset int64) int { return cmp.Compare(s.offset, offset) })
 	switch {
-	case offset >= c.ends[partition]:
-		return true, nil
 	case !found: // Writing it again would undo a compaction or a trim.
 		c.removed, c.unproven[partition] = c.removed+1, true
-	case stored[i].digest == c.digest(r, false), stored[i].digest == c.digest(r, true):
+	case stored[i].digest == digest:
 		c.present, c.unproven[partition] = c.present+1, false
+	case stored[i].digest == c.digest(r, true):
+		c.present, c.unproven[partition] = c.present+1, c.ignoresTimes
 	default:
 		return false, otherRecords("topic %s has another record at offset %d of partition %d", c.Topic, offset, partition)
 	}
@@ -141,20 +153,27 @@ func otherRecords(format string, args ...any) error {
 	return command.WithHint(fmt.Errorf(format+", so nothing was imported", args...), "use a new name, or add the records that it lacks with --append")
 }
 
-func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32) bool {
+func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest recordline.Digest) (bool, error) {
 	// Compaction keeps a key's last record, so an older one must not be written without its successors.
-	if !c.written[string(r.Key)] && (c.take(partition, c.digest(r, false)) || c.isEventStore && c.take(partition, c.digest(r, true))) {
+	if !c.written[string(r.Key)] && c.take(partition, digest) {
 		c.present++
-		return false
+		return false, nil
+	}
+	if c.isEventStore && c.take(partition, c.digest(r, true)) {
+		if c.present++; c.ignoresTimes {
+			return false, command.WithHint(fmt.Errorf("a record without an id may be an erased event of stream %.100q, so nothing was imported", r.Key),
+				"give it the header ce_id if it is new, or leave it out")
+		}
+		return false, nil
 	}
 	if _, ok := c.newer[string(r.Key)]; ok && r.Key != nil {
 		c.removed++
-		return false
+		return false, nil
 	}
 	if c.target.effective.isCompacted() {
 		c.written[string(r.Key)] = true
 	}
-	return true
+	return true, nil
 }
 
 // take matches each stored record once, since a source may have equal records.

@@ -3,7 +3,6 @@ package transfer
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -47,8 +46,8 @@ type job struct {
 
 	// These describe the topic's partitions before the first write.
 	ends   []int64
-	stored [][]storedRecord // ordered by offset, or with Append by digest
-	events map[string]int64 // by key: the length of each stream that has a marker in the source
+	stored [][]storedRecord         // ordered by offset, or with Append by digest
+	events map[string][]storedEvent // by key: each stream that has a marker in the source
 	// newer has the latest timestamp of each key that is newer in a compacted topic than in the source. Until
 	// keepNewer has run, it has all keys of the topic. It is nil without Append.
 	newer map[string]int64
@@ -57,7 +56,7 @@ type job struct {
 // Import writes the records of a source that a topic lacks, and creates the topic if necessary. It reads
 // the whole source first, and changes nothing if that is invalid or does not fit the topic.
 func (c *Cluster) Import(ctx context.Context, request Request) (Result, error) {
-	j := &job{Cluster: c, Request: request, result: Result{Topic: request.Topic}, events: map[string]int64{}}
+	j := &job{Cluster: c, Request: request, result: Result{Topic: request.Topic}, events: map[string][]storedEvent{}}
 	for _, step := range []func(context.Context) error{j.surveySource, j.findTarget, j.checkSource, j.prepareTarget} {
 		if err := step(ctx); err != nil {
 			return j.result, err
@@ -126,7 +125,7 @@ func (j *job) prepareTarget(ctx context.Context) error {
 // compare visits the committed records of the source, and counts those that need no write.
 func (j *job) compare(ctx context.Context, step string, visit func(r *recordline.Record, partition int32, isMissing bool) error) error {
 	c, done := j.newComparison(), int64(0)
-	inSource, inTopic := map[string]int64{}, maps.Clone(j.events)
+	inSource, added := map[string]int64{}, map[string]int{}
 	_, err := j.Source(ctx, func(r *recordline.Record) error {
 		if r.IsAborted() {
 			return nil
@@ -134,13 +133,13 @@ func (j *job) compare(ctx context.Context, step string, visit func(r *recordline
 		done += sizeOf(r)
 		j.Progress(step, done, j.survey.all.bytes)
 		partition := j.partitionOf(r)
-		isMissing, err := c.lacks(r, partition)
+		isMissing, err := c.lacks(r, partition, inSource[string(r.Key)])
 		if err == nil && j.isMarked(r) {
 			key := string(r.Key)
 			r.AssumeEffect(inSource[key])
 			if inSource[key]++; isMissing {
-				err = r.CheckVersion(inTopic[key])
-				inTopic[key]++
+				err = r.CheckVersion(int64(len(j.events[key]) + added[key]))
+				added[key]++
 			}
 		}
 		if err != nil {
