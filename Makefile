@@ -239,7 +239,7 @@ LENGTH    ?= 1h
 ENDURANCE := $(CURDIR)/test-results/endurance
 
 .PHONY: endurance
-endurance: lint-clients ## run the built archive with all features for LENGTH under faults, from an upgrade to a restore (needs Linux and PostgreSQL)
+endurance: lint-clients ## run the built archive with services and workers for LENGTH under faults, from an upgrade to a restore (needs Linux and PostgreSQL)
 	@packaging/dist "$$($(GO) env GOOS)/$$($(GO) env GOARCH)"
 	rm -rf '$(ENDURANCE)' && mkdir -p '$(ENDURANCE)/package' && tar -xf dist/*.tar.gz --strip-components 1 -C '$(ENDURANCE)/package'
 	CI=true STELA_TEST_PROGRAMS='$(ENDURANCE)/package' $(SIM) ./cmd/internal/endurance -length $(LENGTH) -seed $(SEED) -dir '$(ENDURANCE)'

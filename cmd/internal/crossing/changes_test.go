@@ -58,8 +58,8 @@ func (s *story) erase() {
 		s.check(err)
 	}
 	s.check(c.Stream("events", "a").AwaitErasure(ctx, nil))
-	if _, err := c.Stream("ordinary", "a").Erase(ctx, client.ExpectAny, client.End); err == nil {
-		s.t.Fatal("an ordinary topic has accepted an erasure")
+	if _, err := c.Stream("ordinary", "a").Erase(ctx, client.ExpectAny, client.End); !mentions(err, "event store") {
+		s.t.Fatalf("got %v, want the ordinary topic's refusal", err)
 	}
 }
 

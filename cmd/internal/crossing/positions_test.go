@@ -74,8 +74,10 @@ func newTransaction(p *topic) holder {
 			return "accepted", err
 		}
 		report := "committed"
-		if p.commit() != nil {
+		if err := p.commit(); errors.Is(err, kerr.InvalidProducerIDMapping) || errors.Is(err, kerr.ProducerFenced) {
 			report = "failed"
+		} else if err != nil {
+			return "", err
 		}
 		text, err := p.contents(p.name)
 		return report + strings.Repeat(", visible", strings.Count(text, "was-open")) + strings.Repeat(", aborted but visible", strings.Count(text, "was-aborted")), err

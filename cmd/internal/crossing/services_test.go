@@ -47,13 +47,13 @@ func entity(name, input string) framework.Component {
 }
 
 func readModel(name, input, database string) framework.Component {
-	m := postgres.NewReadModel(name, postgres.Config{URL: database, Version: 1, Tables: `create table seen (key text, value text)`})
+	m := postgres.NewReadModel(name, postgres.Config{URL: database, Version: 1, Tables: `create table seen (key text, value text, arrival serial)`})
 	postgres.Project(m, input, "written", func(b *postgres.Batch, at framework.Envelope, e written) {
 		b.Exec(`insert into seen values ($1, $2)`, at.Key, e.Text)
 	})
 	postgres.OnErase(m, input, func(b *postgres.Batch, key string) { b.Exec(`delete from seen where key = $1`, key) })
 	postgres.Query(m, "/all", func(ctx context.Context, tx pgx.Tx, _ *web.Request) (all string, err error) {
-		err = tx.QueryRow(ctx, `select coalesce(string_agg(value, ''), '') from seen`).Scan(&all)
+		err = tx.QueryRow(ctx, `select coalesce(string_agg(value, '' order by arrival), '') from seen`).Scan(&all)
 		return all, err
 	})
 	return m

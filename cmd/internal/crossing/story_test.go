@@ -173,13 +173,14 @@ func (p *topic) record(key, kind, value string) *kgo.Record {
 
 var recordName = regexp.MustCompile(`record-(\d)`)
 
-// digitsIn returns the sorted numbers of the records in a text, with any repetitions.
+// digitsIn returns the numbers of the records in a text, in their order. The last record may have another
+// partition, and therefore any place.
 func digitsIn[T string | []byte](text T) string {
 	var digits []string
 	for _, match := range recordName.FindAllStringSubmatch(string(text), -1) {
 		digits = append(digits, match[1])
 	}
-	slices.Sort(digits)
+	slices.SortStableFunc(digits, func(a, b string) int { return strings.Count(a, "9") - strings.Count(b, "9") })
 	return strings.Join(digits, "")
 }
 

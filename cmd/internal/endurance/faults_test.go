@@ -19,6 +19,19 @@ import (
 
 func tierFlags(name string) []string { return []string{"--tier", path(name), "--tier-grace", "2m"} }
 
+func (s *site) verifyTier(name string) {
+	for _, kind := range []string{"*.records", "*.events"} {
+		s.eventually("cold "+kind, func(context.Context) error {
+			found, err := filepath.Glob(path(name, "shard-*", "*", kind))
+			if len(found) == 0 {
+				return errors.Join(errors.New("the tier has none"), err)
+			}
+			return nil
+		})
+	}
+	s.stela("tier", "verify")
+}
+
 // upgrade restarts each process of the previous release, and then tiers the topics.
 func (s *site) upgrade() {
 	for i, p := range s.programs() {

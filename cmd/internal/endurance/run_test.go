@@ -42,10 +42,10 @@ func TestEndurance(t *testing.T) {
 		s.upgrade()
 		s.injectFaults()
 	})
-	s.stela("tier", "verify")
+	s.verifyTier("tier")
 	s.restore()
 	s.underLoad(workloads, func() { s.pause(20 * time.Second) })
-	s.stela("tier", "verify")
+	s.verifyTier("restored-tier")
 	s.checkUsage()
 }
 
@@ -75,7 +75,9 @@ func (s *site) every(interval time.Duration, count *int, step func(context.Conte
 			limited, cancel := context.WithTimeout(s.t.Context(), patience)
 			defer cancel()
 			err := step(limited)
-			*count++
+			if *count++; err != nil && ctx.Err() != nil { // Repeat would take it for an interruption.
+				s.t.Error(err)
+			}
 			return err
 		})
 	}

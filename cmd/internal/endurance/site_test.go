@@ -108,7 +108,7 @@ func (s *site) startNode(n *node, flags ...string) {
 		"serve", "--node", fmt.Sprint(n.number), "--data", path(n.name), "--certs", path("certs"), "--auth", "required",
 		"--kafka", n.kafka.target + "," + n.kafka.address, "--http", n.http.target, "--raft", n.raft.target,
 		"--data-shards", "3", "--backup", path("backup"), "--backup-retention", "20m", "--disk-hang", "1m",
-		"--segment-bytes", "16MiB", "--read-cache-bytes", "16MiB", "--index-cache-bytes", "16MiB",
+		"--segment-bytes", "16MiB", "--read-cache-bytes", "16MiB", "--recent-cache-bytes", "32MiB", "--index-cache-bytes", "16MiB",
 	}, flags...)
 	s.start(n.program)
 }
