@@ -64,7 +64,7 @@ func (c *queueCommand) warnAboutQueues(queues []client.QueueStatus) {
 			warn("queue %s cannot store dead letters (%d waiting): %s", q.Name, q.Dying, q.Problem)
 		}
 		if q.Expired > 0 {
-			warn("queue %s has lost records to retention before they were settled (%d); add workers, raise the topic's retention or set --hold-retention", q.Name, q.Expired)
+			warn("queue %s has lost records to retention or a trim before they were settled (%d); against retention, add workers, raise the topic's retention or set --hold-retention", q.Name, q.Expired)
 		}
 	}
 }
