@@ -96,6 +96,9 @@ func (s *session) watchLog(ctx context.Context, folding client.Offsets) {
 		end, err := s.client.EndOffsets(callCtx, s.definition.foldedTopics()...)
 		cancel()
 		if err != nil {
+			if client.IsUnknownTopic(err) {
+				s.reportFailure(ctx, err, s.definition.foldedTopics()...)
+			}
 			continue // check reports it after a while
 		}
 		folded, _ := s.folded.current()

@@ -59,7 +59,7 @@ func (s *session) bindFoldedTopics(ctx context.Context) error {
 	defer tx.Discard()
 	for topic, id := range ids {
 		if known := tx.FoldedTopicID(topic); known != "" && known != id && len(tx.Folded()[topic]) > 0 {
-			return fmt.Errorf("%s: topic %s was deleted and created again, or the local state belongs to another cluster: delete %s to rebuild it",
+			return fmt.Errorf("%s: topic %s was deleted and created again, or the local state belongs to another cluster: restore the topic if it was deleted by mistake, and delete %s to rebuild the state",
 				s.definition.Name, topic, s.place())
 		}
 		tx.SetFoldedTopicID(topic, id)
@@ -71,6 +71,24 @@ func (s *session) bindFoldedTopics(ctx context.Context) error {
 	s.client.AcceptHistory()
 	tx.SetClusterID(s.clusterID)
 	return tx.Commit()
+}
+
+// checkOwnTopic fails if the service's events were deleted with their topic. It would otherwise decide on
+// all old inputs again, against empty states, and the real events could no longer be put back.
+func (s *session) checkOwnTopic(end client.Offsets) error {
+	own := s.definition.Topic
+	if (client.Offsets{own: end[own]}).Events() > 0 {
+		return nil
+	}
+	s.shared.mu.Lock()
+	defer s.shared.mu.Unlock()
+	for _, c := range s.shared.checkpoints {
+		if known := c.TopicIDs[own]; known != "" && known != s.topicID(own) {
+			return fmt.Errorf("%s: topic %s was deleted, and the new one is empty: stop all instances and run 'stela topic restore %[2]s --as %[2]s', or delete the topic %s to start over",
+				s.definition.Name, own, s.definition.checkpointTopic())
+		}
+	}
+	return nil
 }
 
 // bindInputs ties the checkpoints to the ids of the input topics, and starts over in a topic that

@@ -322,5 +322,9 @@ func (s *Service) Ready() error {
 		return fmt.Errorf("%w: folded %d of %d events", ErrNotReady, offsets.Events(), s.session.target.Load())
 	}
 	folded, _ := s.session.folded.current()
-	return s.session.monitor.check(s.session.now(), folded)
+	err := s.session.monitor.check(s.session.now(), folded)
+	if reason := s.session.stallReason(); err != nil && reason != "" {
+		return fmt.Errorf("%w: %s", err, reason)
+	}
+	return err
 }

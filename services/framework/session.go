@@ -156,6 +156,9 @@ func (s *session) work(ctx context.Context) error {
 	if err := s.openCheckpoints(ctx); err != nil {
 		return err
 	}
+	if err := s.checkOwnTopic(end); err != nil {
+		return err
+	}
 	if err := s.declare(ctx, int32(len(end[s.definition.Topic]))); err != nil {
 		return err
 	}
