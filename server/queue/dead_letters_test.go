@@ -135,3 +135,17 @@ func TestRejectedCopyBlocksNoRedrive(t *testing.T) {
 		f.expect(large)
 	})
 }
+
+func TestLetterStaysIfItsCopyCannotReturn(t *testing.T) {
+	withQueue(t, 1, nil, func(f *fixture) {
+		f.send("a")
+		f.acknowledge(client.Outcomes{Reject: f.expect("a")})
+		f.trim(1)
+		f.alter(topic, "cleanup.policy=compact")
+		if got, err := f.queue.Redrive(f.t.Context(), 10); got.Postponed != 1 || !strings.Contains(got.Problem, "compacted") {
+			f.t.Fatalf("got %+v, want a postponed letter: %v", got, err)
+		}
+		f.alter(topic, "cleanup.policy=delete")
+		f.redrive(client.Redriven{Returned: 1})
+	})
+}

@@ -117,7 +117,7 @@ func (s *Service) returnLetters(ctx context.Context, g *meta.Group, messages []M
 	letters := s.readLetters(g, messages, acks, result)
 	err := s.revive(ctx, g.Name, letters)
 	for _, l := range letters {
-		if err == nil && l.revival == delivery.Gone && l.hasCopy() && isRemovable(l.source.Topic()) {
+		if err == nil && l.revival == delivery.Gone && l.hasCopy() {
 			err = s.produceCopy(ctx, l, result)
 		}
 		if l.revival == delivery.Loading {
@@ -229,6 +229,11 @@ func (s *Service) handleRevive(ctx context.Context, l *leadership, r *rpc.Reader
 // produceCopy appends the copy in a letter to the original partition. If the topic rejects it, the
 // letter stays for a later redrive.
 func (s *Service) produceCopy(ctx context.Context, l *letter, result *Redriven) (err error) {
+	if topic := l.source.Topic(); !isRemovable(topic) {
+		l.revival = delivery.Postponed
+		result.Problem = fmt.Sprintf("topic %s no longer has a letter's record, and takes no copy because it is compacted or an event store; handle the letter yourself, and cancel it", topic.Name)
+		return nil
+	}
 	if isLarge(&l.Event) {
 		err = s.appendLarge(ctx, l.source, l.Receipt.Partition, l.Offset, nil)
 	} else {

@@ -133,8 +133,8 @@ func newDeadLetters(p *topic) holder {
 		_, drainErr := p.drain(ctx, q, "")
 		redriven, redriveErr := q.Redrive(ctx, 100)
 		got, err := p.drain(ctx, q, "")
-		if redriven.Lost > 0 {
-			got = strings.TrimSpace(fmt.Sprintf("%s %d lost", got, redriven.Lost))
+		if redriven.Postponed > 0 {
+			got = strings.TrimSpace(fmt.Sprintf("%s %d postponed", got, redriven.Postponed))
 		}
 		return got, errors.Join(declareErr, drainErr, redriveErr, err)
 	}
