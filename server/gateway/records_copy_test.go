@@ -137,3 +137,12 @@ func TestUploadedTruncationsNeedDelete(t *testing.T) {
 		}
 	})
 }
+
+func TestUploadsIgnoreNoCondition(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createEventStores("a")
+		for name, value := range map[string]string{"Expected-Version": "3", "If-Match": `"3"`, "If-None-Match": "*"} {
+			n.call(400, "POST", "/v1/topics/a/records?key=k", "x", name, value)
+		}
+	})
+}

@@ -43,6 +43,9 @@ func (s *Server) writeRecords(r *httpserver.Request) error {
 		return newProblem(fasthttp.StatusUnsupportedMediaType, "unsupported-media-type", "unsupported media type",
 			"this is not Kafka's REST proxy: send one value as the body, or one record per line as %s", contentLines)
 	}
+	if err := rejectConditions(r, "append to /streams/{key} instead"); err != nil {
+		return err
+	}
 	body, err := bodyOf(r)
 	if err != nil {
 		return err

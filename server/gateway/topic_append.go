@@ -93,9 +93,14 @@ func checkAtomicHeaders(r *httpserver.Request) error {
 		return newProblem(fasthttp.StatusUnsupportedMediaType, "unsupported-media-type", "unsupported media type",
 			"content-type %q: wanted %s", truncate(media), contentJSON)
 	}
+	return rejectConditions(r, "put the versions into the member expected of the body")
+}
+
+// rejectConditions keeps a route that cannot check a stream's version from ignoring it.
+func rejectConditions(r *httpserver.Request, advice string) error {
 	for _, name := range []string{"Expected-Version", "If-Match", "If-None-Match"} {
-		if len(header.PeekAll(name)) > 0 {
-			return badRequest("the header %s names no stream; put the versions into the member expected of the body", name)
+		if len(r.HTTP.Request.Header.PeekAll(name)) > 0 {
+			return badRequest("the header %s names no stream; %s", name, advice)
 		}
 	}
 	return nil
