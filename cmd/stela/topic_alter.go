@@ -58,6 +58,11 @@ func (c *topicAlter) run(ctx context.Context, names []string) error {
 		return err
 	}
 	defer cl.Close()
+	if c.partitions > 0 {
+		if err := checkKeyOrder(describeQueues(ctx, cl), names); err != nil {
+			return err
+		}
+	}
 	var rejected, failed, alsoFailed command.Failures
 	hasConfigs := len(pairs)+len(c.remove) > 0
 	if hasConfigs && c.partitions > 0 { // A topic gets both changes or neither.

@@ -18,3 +18,13 @@ func TestDeadLetterTopicKeepsItsLetters(t *testing.T) {
 	s.expect(1, "1\n", "stream append dlq.jobs k", "dead letters")
 	s.expect(0, "", "topic alter dlq.jobs -c retention.ms=86400000")
 }
+
+func TestNewPartitionsWaitForAnOrderedQueue(t *testing.T) {
+	s := shellAt(t, testcluster.Embedded(t, 1))
+	s.expect(0, "", "topic create jobs -p 1")
+	s.expect(0, "", "queue create workers -t jobs --order-by-key")
+	s.expect(0, "k:1\n", "produce jobs -k :")
+	s.expect(1, "", "topic alter jobs -p 2", "break the order")
+	s.expect(0, "", "queue receive workers -n 1")
+	s.expect(0, "", "topic alter jobs -p 2")
+}
