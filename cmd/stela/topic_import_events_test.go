@@ -103,3 +103,13 @@ func TestImportRepeatsErasures(t *testing.T) {
 		}
 	}
 }
+
+func TestImportRefusesAnotherEventWithTheSameID(t *testing.T) {
+	s := shellAt(t, testcluster.Embedded(t, 1))
+	for _, topic := range []string{"a", "b"} {
+		s.expect(0, "", "topic create -p 1 -c eventstore.enable=true "+topic)
+		s.expect(0, "", "stream append "+topic+" k --id 1 --data 1 --type "+topic)
+	}
+	s.expect(1, s.exported("a"), "topic import b", "same id")
+	s.expect(1, s.exported("a"), "topic import b --append", "same id")
+}

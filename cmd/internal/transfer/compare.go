@@ -15,8 +15,25 @@ import (
 
 // A storedRecord is a record that the topic had when the import began.
 type storedRecord struct {
-	digest recordline.Digest
-	offset int64
+	digest  recordline.Digest
+	offset  int64
+	content uint32 // see contentOf
+}
+
+// contentOf tells different events with the same id apart. It returns 0 if there is nothing to compare.
+func (j *job) contentOf(r *recordline.Record) uint32 {
+	if !j.isEventStore || r.IsErased() {
+		return 0
+	}
+	kind, _ := r.Content().Header("ce_type")
+	return record.Castagnoli(record.Castagnoli(0, kind), r.Value) | 1
+}
+
+func (j *job) checkContent(stored *storedRecord, r *recordline.Record) error {
+	if content := j.contentOf(r); content == 0 || stored.content == 0 || content == stored.content {
+		return nil
+	}
+	return command.WithHint(fmt.Errorf("stream %.100q of topic %s has another event with the same id at offset %d, so nothing was imported", r.Key, j.Topic, stored.offset), "use a new name")
 }
 
 // A storedEvent has the digests of an event as it is, and as an erasure would leave it.
@@ -53,9 +70,12 @@ func (j *job) loadTarget(ctx context.Context) error {
 	err = j.read(ctx, j.Topic, ends, func(r *recordline.Record) error {
 		read += sizeOf(r)
 		j.Progress("reading what the topic has", read, 0)
-		j.stored[r.Partition] = append(j.stored[r.Partition], storedRecord{j.digest(r, r.IsErased()), r.Offset})
+		j.stored[r.Partition] = append(j.stored[r.Partition], storedRecord{j.digest(r, r.IsErased()), r.Offset, j.contentOf(r)})
 		if j.newer != nil && r.Key != nil && r.Timestamp > j.newer[string(r.Key)] {
 			j.newer[string(r.Key)] = r.Timestamp
+		}
+		if j.KeepVersions && j.Append && j.isEventStore && r.Key != nil {
+			j.lengths[string(r.Key)]++
 		}
 		if j.isMarked(r) {
 			j.events[string(r.Key)] = append(j.events[string(r.Key)], storedEvent{j.digest(r, r.IsErased()), j.digest(r, true)})
@@ -64,7 +84,7 @@ func (j *job) loadTarget(ctx context.Context) error {
 	})
 	if j.Append {
 		for _, stored := range j.stored {
-			slices.SortFunc(stored, byDigest)
+			slices.SortFunc(stored, func(a, b storedRecord) int { return cmp.Or(byDigest(a, b), cmp.Compare(a.offset, b.offset)) })
 		}
 	}
 	return err
@@ -141,6 +161,7 @@ func (c *comparison) lacks(r *recordline.Record, partition int32, version int64)
 		c.removed, c.unproven[partition] = c.removed+1, true
 	case stored[i].digest == digest:
 		c.present, c.unproven[partition] = c.present+1, false
+		return false, c.checkContent(&stored[i], r)
 	case stored[i].digest == c.digest(r, true):
 		c.present, c.unproven[partition] = c.present+1, c.ignoresTimes
 	default:
@@ -155,11 +176,13 @@ func otherRecords(format string, args ...any) error {
 
 func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest recordline.Digest) (bool, error) {
 	// Compaction keeps a key's last record, so an older one must not be written without its successors.
-	if !c.written[string(r.Key)] && c.take(partition, digest) {
-		c.present++
-		return false, nil
+	if !c.written[string(r.Key)] {
+		if stored := c.take(partition, digest); stored != nil {
+			c.present++
+			return false, c.checkContent(stored, r)
+		}
 	}
-	if c.isEventStore && c.take(partition, c.digest(r, true)) {
+	if c.isEventStore && c.take(partition, c.digest(r, true)) != nil {
 		if c.present++; c.ignoresTimes {
 			return false, command.WithHint(fmt.Errorf("a record without an id may be an erased event of stream %.100q, so nothing was imported", r.Key),
 				"give it the header ce_id if it is new, or leave it out")
@@ -177,16 +200,19 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest
 }
 
 // take matches each stored record once, since a source may have equal records.
-func (c *comparison) take(partition int32, digest recordline.Digest) bool {
+func (c *comparison) take(partition int32, digest recordline.Digest) *storedRecord {
 	stored := c.stored[partition]
 	first, found := slices.BinarySearchFunc(stored, storedRecord{digest: digest}, byDigest)
 	if !found {
-		return false
+		return nil
 	}
 	if c.taken[partition] == nil {
 		c.taken[partition] = make([]uint32, len(stored))
 	}
 	i := first + int(c.taken[partition][first])
 	c.taken[partition][first]++
-	return i < len(stored) && stored[i].digest == digest
+	if i >= len(stored) || stored[i].digest != digest {
+		return nil
+	}
+	return &stored[i]
 }

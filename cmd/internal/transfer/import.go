@@ -18,6 +18,8 @@ type Request struct {
 	Configs    map[string]string // replace those of the source
 	// Append allows the topic to have other records.
 	Append bool
+	// KeepVersions refuses to append an event behind others that its original did not follow.
+	KeepVersions bool
 	// Upload posts JSON Lines to the topic's records in the HTTP API, which is how copied markers truncate
 	// their streams. Without lines, it only checks that the API responds and that the user may truncate.
 	Upload func(ctx context.Context, lines []byte) error
@@ -45,9 +47,10 @@ type job struct {
 	ignoresTimes bool // Some records get the time of their write, so times are not compared.
 
 	// These describe the topic's partitions before the first write.
-	ends   []int64
-	stored [][]storedRecord         // ordered by offset, or with Append by digest
-	events map[string][]storedEvent // by key: each stream that has a marker in the source
+	ends    []int64
+	stored  [][]storedRecord         // ordered by offset, or with Append by digest
+	events  map[string][]storedEvent // by key: each stream that has a marker in the source
+	lengths map[string]int64         // of all streams, with KeepVersions and Append
 	// newer has the latest timestamp of each key that is newer in a compacted topic than in the source. Until
 	// keepNewer has run, it has all keys of the topic. It is nil without Append.
 	newer map[string]int64
@@ -56,7 +59,7 @@ type job struct {
 // Import writes the records of a source that a topic lacks, and creates the topic if necessary. It reads
 // the whole source first, and changes nothing if that is invalid or does not fit the topic.
 func (c *Cluster) Import(ctx context.Context, request Request) (Result, error) {
-	j := &job{Cluster: c, Request: request, result: Result{Topic: request.Topic}, events: map[string][]storedEvent{}}
+	j := &job{Cluster: c, Request: request, result: Result{Topic: request.Topic}, events: map[string][]storedEvent{}, lengths: map[string]int64{}}
 	for _, step := range []func(context.Context) error{j.surveySource, j.findTarget, j.checkSource, j.prepareTarget} {
 		if err := step(ctx); err != nil {
 			return j.result, err
@@ -108,6 +111,12 @@ func (j *job) prepareTarget(ctx context.Context) error {
 	err := j.compare(ctx, "comparing", func(r *recordline.Record, partition int32, isMissing bool) error {
 		if isMissing {
 			missing.add(r, partition)
+		}
+		if unmatched := j.lengths[string(r.Key)]; unmatched > 0 && r.Key != nil {
+			if isMissing {
+				return command.WithHint(fmt.Errorf("stream %.100q of topic %s has other events, which the restored ones would follow, so nothing was imported", r.Key, j.Topic), "use a new name")
+			}
+			j.lengths[string(r.Key)]--
 		}
 		return nil
 	})
