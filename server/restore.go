@@ -40,6 +40,10 @@ type RestoreConfig struct {
 	// BorrowSlices leaves the slices in the backup, so that Tier gets only those that the restore writes.
 	// The result is only for an offline reader, whose tier is that of backup.Reader.Lend.
 	BorrowSlices bool
+	// Unerased, if set, is told of each later erasure that cannot be applied, because its topic became an event
+	// store or was created again after the point. Its error ends the restore. It is a pointer so that
+	// programs can compare configs.
+	Unerased *func(topic string, key []byte) error
 }
 
 // Restored describes the result of Restore.
@@ -206,21 +210,36 @@ func (r *restorer) eraseLater(restored *recovery.Restored) error {
 	r.Topics, r.Partitions = view.TopicCount(), view.PartitionCount()
 	return r.from.Erasures(func(erasures []backup.Erasure, sameCluster bool) error {
 		for _, e := range erasures {
-			// A restored cluster keeps the ids of its topics, but may give a partition's number to another one.
-			topic, number := view.Partition(e.Partition)
-			if topic == nil || topic.ID != e.Topic && !(sameCluster && e.Topic == [16]byte{}) {
-				continue
-			}
-			changed, err := restored.Erase(topic.Partitions[number], e.Key, e.Before)
-			if err != nil {
+			if err := r.erase(restored, e, sameCluster); err != nil {
 				return err
-			}
-			if changed {
-				r.LaterErasures++
 			}
 		}
 		return nil
 	})
+}
+
+func (r *restorer) erase(restored *recovery.Restored, e backup.Erasure, sameCluster bool) error {
+	view := restored.View()
+	// A restored cluster keeps the ids of its topics, but may give a partition's number to another one.
+	topic, number := view.Partition(e.Partition)
+	if topic != nil && (topic.ID == e.Topic || sameCluster && e.Topic == [16]byte{}) {
+		changed, err := restored.Erase(topic.Partitions[number], e.Key, e.Before)
+		if err != nil {
+			return err
+		}
+		if changed {
+			r.LaterErasures++
+		}
+	} else if !view.IsDeleted(e.Partition) { // A later topic of the same name may have been a copy.
+		topic = view.TopicByName(e.Name)
+	}
+	if topic == nil || r.config.Unerased == nil {
+		return nil
+	}
+	if left, err := restored.MayHave(topic, e.Key, e.Before); err != nil || !left {
+		return err
+	}
+	return (*r.config.Unerased)(topic.Name, e.Key)
 }
 
 // completeErasures runs the node without listeners until the erased data has left its files, so that

@@ -60,9 +60,11 @@ empty; the old cluster's tier is not needed.
 				return command.Usagef("--node is %d; a node's number is 1 or more", config.Node)
 			}
 			request.Getenv, request.Progress = g.Getenv, g.Err
+			config.Unerased = g.onUnerased(cmd, "")
 			return g.restore(cmd.Context(), request, config)
 		},
 	}
+	addWithErased(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&request.Location, "from", "", "the backup's `location`")
 	flags.StringVar(&request.At, "at", "", "restore the last point at or before this `time`: "+command.TimeHelp)

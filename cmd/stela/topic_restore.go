@@ -51,10 +51,12 @@ topic from there as 'topic import' does. Run it again to resume it.
 				return emptyAt()
 			}
 			c.Topic, c.from.Getenv, c.from.Progress = cmp.Or(c.Topic, args[0]+"-restored"), g.Getenv, g.Err
+			c.from.Unerased, c.KeepVersions = g.onUnerased(cmd, args[0]), true
 			return c.restoreTopic(cmd.Context(), args[0])
 		},
 	}
 	c.addFlags(cmd)
+	addWithErased(cmd)
 	flags := cmd.Flags()
 	flags.StringVar(&c.from.Location, "from", "", "the backup's `location`")
 	flags.StringVar(&c.from.At, "at", "", "restore the topic as it last was at or before this `time`: "+command.TimeHelp)

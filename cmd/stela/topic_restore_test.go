@@ -48,3 +48,27 @@ func TestTopicRestore(t *testing.T) {
 	s.expect(1, "", restore+"ledger --as ledger", "not an event store")
 	s.expect(0, "", restore+"ledger --as again "+regexp.MustCompile(`--at \S+`).FindString(output), "imported 1")
 }
+
+func TestRestoreNamesErasuresThatItCannotApply(t *testing.T) {
+	s, location := shellAt(t, testcluster.Embedded(t, 1)), t.TempDir()
+	const store = " -c eventstore.enable=true"
+	s.expect(0, "", "topic create converted other")
+	s.expect(0, "", "topic create recreated"+store)
+	s.expect(0, "ada:secret\n", "produce -k : converted")
+	s.expect(0, "ada:secret\n", "produce -k : recreated")
+	from := " --from " + location + " --at " + regexp.MustCompile(`\d{4}-\S+Z`).FindString(s.expect(0, "", "backup create "+location))
+	s.expect(0, "", "topic alter converted"+store)
+	s.expect(0, "", "topic delete recreated")
+	s.expect(0, "", "topic create recreated"+store)
+	s.expect(0, "ada:later\n", "produce -k : recreated")
+	s.expect(1, "", "topic restore recreated --as recreated --append"+from, "has other events")
+	s.expect(0, "", "stream erase converted ada --before end --no-wait")
+	s.expect(0, "", "stream erase recreated ada --before end --no-wait")
+	s.expect(0, "", "backup create "+location)
+
+	s.expect(1, "", "topic restore recreated"+from, "--with-erased")
+	s.expect(0, "", "topic restore other"+from)
+	restore := "restore --data " + t.TempDir() + from
+	s.expect(1, "", restore, "--with-erased")
+	s.expect(0, "", restore+" --with-erased", `"ada" of topic converted again`, `"ada" of topic recreated again`)
+}

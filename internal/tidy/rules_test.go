@@ -36,7 +36,7 @@ var layers = map[string][]string{
 	"server/recovery": {
 		"log/index", "log/record", "log/segment", "replication",
 		"server/cleaner", "server/delivery", "server/group", "server/layout", "server/meta", "server/producers", "server/restore",
-		"server/transaction",
+		"server/streams", "server/transaction",
 	},
 	"server/eventstore": {
 		"log/index", "log/record", "server/apierr", "server/layout", "server/meta", "server/rpc", "server/streams",

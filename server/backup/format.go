@@ -207,6 +207,7 @@ const kindCommand = 0
 // An Erasure says that a stream's events below a version were erased.
 type Erasure struct {
 	Topic     record.TopicID   `json:"topic,omitzero"` // zero if the topic was deleted by then
+	Name      string           `json:"name,omitempty"` // of that topic
 	Partition record.Partition `json:"partition"`      // its number within the cluster
 	Key       []byte           `json:"key"`
 	Before    int64            `json:"before"`

@@ -158,7 +158,7 @@ func (s *Source) allErasures(shard record.Shard, visit func(Erasure) error) (err
 func (s *Source) erasure(partition record.Partition, key []byte, before int64) Erasure {
 	e := Erasure{Partition: partition, Key: append([]byte{}, key...), Before: before}
 	if topic, _ := s.View().Partition(partition); topic != nil {
-		e.Topic = topic.ID
+		e.Topic, e.Name = topic.ID, topic.Name
 	}
 	return e
 }

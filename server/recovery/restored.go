@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/server/streams"
 )
 
 // A Restored is the index of a node that was restored from a backup. Its shards agree with each other,
@@ -52,6 +53,24 @@ func (r *Restored) Erase(at meta.PartitionInfo, key []byte, before int64) (chang
 		batch.Put(at.Shard, layout.StreamStartKey(at.Partition, key), start.Append(nil))
 		return nil
 	})
+}
+
+// MayHave reports whether a topic may have unerased records of a key that were, or later became, its events
+// below a version.
+func (r *Restored) MayHave(topic *meta.Topic, key []byte, before int64) (bool, error) {
+	if !topic.Options.EventStore {
+		return true, nil
+	}
+	at := topic.Partitions[streams.PartitionFor(key, len(topic.Partitions))]
+	if row, err := layout.ReadPartitionRow(r.Index, at.Shard, at.Partition); err != nil || topic.IsConverted() && !row.Indexed() {
+		return true, err
+	}
+	newest, err := r.Index.Versions(at.Partition, key, -1, 1, true)
+	if err != nil || len(newest) == 0 {
+		return false, err
+	}
+	start, err := layout.ReadStreamStart(r.Index, at.Shard, at.Partition, key)
+	return start.Erased < min(before, newest[0].Version+1), err
 }
 
 // Finish makes the index that of a new cluster with one node. It repeats all erasures, because the backup

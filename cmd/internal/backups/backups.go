@@ -45,6 +45,8 @@ type Request struct {
 	Progress io.Writer
 
 	found *backup.TopicPoint // takes the place of At
+	// Unerased is for a scratch directory; see server.RestoreConfig.
+	Unerased *func(topic string, key []byte) error
 }
 
 // Restore restores the point into an empty directory.
@@ -121,7 +123,7 @@ func (r Request) RestoreScratch(ctx context.Context, parent string) (restored of
 		}
 	}
 	data, cold := filepath.Join(dir, "data"), blob.Directory(filepath.Join(dir, "tier"))
-	from, _, err := r.Restore(ctx, server.RestoreConfig{Data: data, Tier: server.Tier{Store: cold}, BorrowSlices: true})
+	from, _, err := r.Restore(ctx, server.RestoreConfig{Data: data, Tier: server.Tier{Store: cold}, BorrowSlices: true, Unerased: r.Unerased})
 	if err != nil {
 		remove()
 		return restored, nil, nil, err
