@@ -77,7 +77,7 @@ func TestRecreatedTopics(t *testing.T) {
 		t.Errorf("with a state of the deleted topic: %v", err)
 	}
 
-	recreate(t, log, c.Topics()[0])
+	recreate(t, log, c.Topics()[0], "stray")
 	config.State.FS = vfs.NewMem()
 	if err := framework.New(c.Definition(), config).Run(ctx); err == nil || !strings.Contains(err.Error(), "stela topic restore") {
 		t.Errorf("with only the checkpoints of the deleted topic: %v", err)

@@ -30,6 +30,8 @@ type logEntry struct {
 	Event      *declaredEvent    `json:"event,omitempty"`
 	Routes     *announcedRoutes  `json:"routes,omitempty"`
 	Rollout    *rollout          `json:"rollout,omitempty"`
+	// Events is the length of the service's topic at a Checkpoint. Earlier releases leave it out.
+	Events *int64 `json:"events,omitempty"`
 }
 
 // An addedCheckpoint is that of an added reaction.
@@ -71,12 +73,13 @@ type checkpointLog struct {
 	drops       map[drop]bool
 	reactions   map[reaction]declaredReaction
 	events      map[string]declaredEvent
+	lengths     map[string]int64 // the highest Events, by the id of each topic that a checkpoint names
 }
 
 func newCheckpointLog() *checkpointLog {
 	return &checkpointLog{
 		checkpoints: map[track]checkpoint{}, seen: map[int32]time.Time{}, drops: map[drop]bool{},
-		reactions: map[reaction]declaredReaction{}, events: map[string]declaredEvent{},
+		reactions: map[reaction]declaredReaction{}, events: map[string]declaredEvent{}, lengths: map[string]int64{},
 	}
 }
 
@@ -90,6 +93,9 @@ func (l *checkpointLog) apply(r *client.Record) {
 	defer l.mu.Unlock()
 	if entry.Checkpoint != nil {
 		l.checkpoints[track{partition: entry.Partition}], l.seen[entry.Partition] = *entry.Checkpoint, time.Now()
+		for _, id := range entry.Checkpoint.TopicIDs {
+			l.lengths[id] = max(l.lengths[id], *cmp.Or(entry.Events, new(int64(1))))
+		}
 	}
 	if added := entry.Added; added != nil {
 		l.checkpoints[track{entry.Partition, added.reaction}] = added.checkpoint
@@ -223,6 +229,10 @@ func (s *session) publish(ctx context.Context, entries []logEntry) error {
 	}
 	results := make(chan error, len(entries))
 	for _, entry := range entries {
+		if entry.Checkpoint != nil {
+			folded, _ := s.folded.current()
+			entry.Events = new(s.ownEvents(folded))
+		}
 		value, err := json.Marshal(entry)
 		if err != nil {
 			return err

@@ -73,19 +73,21 @@ func (s *session) bindFoldedTopics(ctx context.Context) error {
 	return tx.Commit()
 }
 
-// checkOwnTopic fails if the service's events were deleted with their topic. It would otherwise decide on
-// all old inputs again, against empty states, and the real events could no longer be put back.
+func (s *session) ownEvents(offsets client.Offsets) int64 {
+	return client.Offsets{s.definition.Topic: offsets[s.definition.Topic]}.Events()
+}
+
+// checkOwnTopic fails if events of the service were deleted with their topic. It would otherwise decide on
+// their inputs again, perhaps differently, although other services have acted on the first decisions.
 func (s *session) checkOwnTopic(end client.Offsets) error {
-	own := s.definition.Topic
-	if (client.Offsets{own: end[own]}).Events() > 0 {
-		return nil
-	}
+	own, has := s.definition.Topic, s.ownEvents(end)
 	s.shared.mu.Lock()
 	defer s.shared.mu.Unlock()
 	for _, c := range s.shared.checkpoints {
-		if known := c.TopicIDs[own]; known != "" && known != s.topicID(own) {
-			return fmt.Errorf("%s: topic %s was deleted, and the new one is empty: stop all instances and run 'stela topic restore %[2]s --as %[2]s', or delete the topic %s to start over",
-				s.definition.Name, own, s.definition.checkpointTopic())
+		if known := c.TopicIDs[own]; known != s.topicID(own) && has < s.shared.lengths[known] {
+			return fmt.Errorf("%s: topic %s was deleted with at least %d events, and now has %d: stop all instances, and run 'stela topic restore %[2]s --as %[2]s --from BACKUP'; "+
+				"if that lacks events, restore the whole cluster, or delete the topic %[5]s to decide on their inputs anew",
+				s.definition.Name, own, s.shared.lengths[known], has, s.definition.checkpointTopic())
 		}
 	}
 	return nil

@@ -71,6 +71,10 @@ func (s *session) reportFailure(ctx context.Context, err error, topics ...string
 	defer cancel()
 	if ids, err := s.client.TopicIDs(limited, topics...); err == nil {
 		for _, topic := range topics {
+			if ids[topic] == "" && topic == s.definition.Topic && s.topicID(topic) != "" {
+				s.reportStall(fmt.Sprintf("topic %s was deleted: stop all instances, and restore it", topic))
+				return
+			}
 			if ids[topic] == "" {
 				s.reportStall(fmt.Sprintf("topic %s does not exist: create it, or start the service that owns it", topic))
 				return
