@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -87,7 +88,7 @@ func explainStream(err error) error {
 		return command.WithHint(err, "append its first event with 'stela stream append'")
 	case errors.As(err, &refused) && refused.Status == 404:
 		return command.WithHint(err, "create the topic with 'stela topic create TOPIC -c eventstore.enable=true'")
-	case errors.As(err, &refused) && refused.Kind == "not-event-store":
+	case errors.As(err, &refused) && refused.Kind == "not-event-store" && !strings.Contains(refused.Detail, ";"): // A refused conversion has its own advice.
 		return command.WithHint(err, "convert it with 'stela topic alter TOPIC -c eventstore.enable=true', or use another topic")
 	}
 	return err

@@ -156,7 +156,7 @@ var nodeChecks = []struct {
 	}, "No other node has given a copy. The backup continues by itself once the records are back or deleted."},
 	{func(n *Report, _ []ShardHealth) string {
 		return when(n.Unrepaired > 0, "has damaged data that it could not repair yet")
-	}, "Check that the other nodes run, and replace this node's disk."},
+	}, "Check that the other nodes run, and replace this node's disk. A single node has the only copy: restore a backup, or run 'stela recover'."},
 	{func(n *Report, _ []ShardHealth) string {
 		return when(strings.Contains(n.Problem, registry.ErrNoRoom.Error()), "cannot catch up, because its disk is too small")
 	}, "Enlarge its disk, or remove it with 'stela cluster remove'."},
