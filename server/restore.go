@@ -8,6 +8,7 @@ import (
 	iofs "io/fs"
 	"log/slog"
 	"slices"
+	"strings"
 	"syscall"
 	"time"
 
@@ -41,9 +42,9 @@ type RestoreConfig struct {
 	// The result is only for an offline reader, whose tier is that of backup.Reader.Lend.
 	BorrowSlices bool
 	// Unerased, if set, is told of each later erasure that cannot be applied, because its topic became an event
-	// store or was created again after the point. Its error ends the restore. It is a pointer so that
+	// store or was created after the point. Its error ends the restore. It is a pointer so that
 	// programs can compare configs.
-	Unerased *func(topic string, key []byte) error
+	Unerased *func(topic string, key []byte, before int64) error
 }
 
 // Restored describes the result of Restore.
@@ -230,16 +231,30 @@ func (r *restorer) erase(restored *recovery.Restored, e backup.Erasure, sameClus
 		if changed {
 			r.LaterErasures++
 		}
-	} else if !view.IsDeleted(e.Partition) { // A later topic of the same name may have been a copy.
-		topic = view.TopicByName(e.Name)
+		return r.reportUnerased(restored, topic, e)
 	}
-	if topic == nil || r.config.Unerased == nil {
+	if view.IsDeleted(e.Partition) {
+		return nil
+	}
+	// The erasure is from a later topic, which may have been restored or imported from any of these.
+	for topic := range view.Topics() {
+		if topic.Options.EventStore || strings.TrimSuffix(e.Name, "-restored") == topic.Name {
+			if err := r.reportUnerased(restored, topic, e); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *restorer) reportUnerased(restored *recovery.Restored, topic *meta.Topic, e backup.Erasure) error {
+	if r.config.Unerased == nil {
 		return nil
 	}
 	if left, err := restored.MayHave(topic, e.Key, e.Before); err != nil || !left {
 		return err
 	}
-	return (*r.config.Unerased)(topic.Name, e.Key)
+	return (*r.config.Unerased)(topic.Name, e.Key, e.Before)
 }
 
 // completeErasures runs the node without listeners until the erased data has left its files, so that

@@ -53,7 +53,8 @@ func TestRestoreNamesErasuresThatItCannotApply(t *testing.T) {
 	s, location := shellAt(t, testcluster.Embedded(t, 1)), t.TempDir()
 	const store = " -c eventstore.enable=true"
 	s.expect(0, "", "topic create converted other")
-	s.expect(0, "", "topic create recreated"+store)
+	s.expect(0, "", "topic create recreated original"+store)
+	s.expect(0, "ada:secret\n", "produce -k : original") // The later topic may be a copy of this one too.
 	s.expect(0, "ada:secret\n", "produce -k : converted")
 	s.expect(0, "ada:secret\n", "produce -k : recreated")
 	from := " --from " + location + " --at " + regexp.MustCompile(`\d{4}-\S+Z`).FindString(s.expect(0, "", "backup create "+location))
@@ -70,5 +71,5 @@ func TestRestoreNamesErasuresThatItCannotApply(t *testing.T) {
 	s.expect(0, "", "topic restore other"+from)
 	restore := "restore --data " + t.TempDir() + from
 	s.expect(1, "", restore, "--with-erased")
-	s.expect(0, "", restore+" --with-erased", `"ada" of topic converted again`, `"ada" of topic recreated again`)
+	s.expect(0, "", restore+" --with-erased", `"ada" of topic converted before version 1`, `"ada" of topic recreated before version 1`, `"ada" of topic original before`)
 }
