@@ -33,7 +33,6 @@ type connection struct {
 	listener *BoundListener
 	conn     net.Conn
 	reader   *connReader
-	opened   time.Time
 	ctx      context.Context // ends with the connection
 	cancel   context.CancelFunc
 	workers  sync.WaitGroup // the writer, and the goroutine that handles a request
@@ -46,7 +45,7 @@ type connection struct {
 	fetchSession     *fetchSession                  // nil: there is none; used by whoever handles a request
 	fetchPacer       broker.FetchPacer              // likewise
 	hasShareSessions bool                           // likewise: it has opened one
-	referred         bool                           // likewise: see metadataEndpoints
+	referredAt       time.Time                      // likewise: see metadataEndpoints
 	writing          atomic.Int64                   // since when a part of a response is being written, as Server.uptime; 0: none is
 	holdsMemory      atomic.Bool                    // the response holds some of Server.responseMemory
 	known            atomic.Bool                    // the client has said who it is
@@ -63,7 +62,7 @@ type connection struct {
 }
 
 func newConnection(s *Server, listener *BoundListener, conn net.Conn) *connection {
-	c := &connection{server: s, listener: listener, conn: conn, opened: time.Now(), reader: newConnReader(conn, s.limits.Read, &s.readBuffers)}
+	c := &connection{server: s, listener: listener, conn: conn, reader: newConnReader(conn, s.limits.Read, &s.readBuffers)}
 	c.ctx, c.cancel = context.WithCancel(s.ctx)
 	c.changed = sync.NewCond(&c.mu)
 	c.produceTimer.expire = c.expireProduces

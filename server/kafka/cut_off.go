@@ -7,21 +7,27 @@ import (
 	"github.com/stela-db/stela/server/broker"
 )
 
-// referAfter is the age from which a connection is sent away by a node without a majority. Until then, tools
-// get the node's own view, in which they need not wait for brokers that may be down.
-const referAfter = 2 * time.Second
+const (
+	// referralTime is how long a client may keep asking a node without a majority on one connection.
+	referralTime = time.Second
+	// commandLineID is the client id of the stela command. All its releases take a list with one broker for
+	// the sign to try their next address, and must be able to inspect a node whose peers are down.
+	commandLineID = "stela"
+)
 
 // metadataEndpoints returns the brokers for a Metadata response. Clients forget those that it omits, so a node
 // that is cut off names its peers, which may have a majority. Most clients keep asking on an open
 // connection, so the node closes that when they do.
-func (c *connection) metadataEndpoints(replicas *broker.Replicas) []endpoint {
-	if time.Since(c.opened) < referAfter || c.server.config.Broker.CheckQuorum() == nil {
-		c.referred = false
+func (r *request) metadataEndpoints(replicas *broker.Replicas) []endpoint {
+	c := r.connection
+	switch {
+	case r.clientID == commandLineID || r.broker().CheckQuorum() == nil:
+		c.referredAt = time.Time{}
 		return c.reachableEndpoints(replicas)
-	}
-	if c.referred {
+	case c.referredAt.IsZero():
+		c.referredAt = time.Now()
+	case time.Since(c.referredAt) > referralTime:
 		c.close()
 	}
-	c.referred = true
 	return slices.DeleteFunc(c.endpoints(), func(e endpoint) bool { return !slices.Contains(replicas.Nodes(), e.node) })
 }
