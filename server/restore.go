@@ -44,7 +44,7 @@ type RestoreConfig struct {
 	// Unerased, if set, is told of each later erasure that cannot be applied, because its topic became an event
 	// store or was created after the point. Its error ends the restore. It is a pointer so that
 	// programs can compare configs.
-	Unerased *func(topic string, key []byte, before int64) error
+	Unerased *func(topic string, e backup.Erasure) error
 }
 
 // Restored describes the result of Restore.
@@ -254,7 +254,7 @@ func (r *restorer) reportUnerased(restored *recovery.Restored, topic *meta.Topic
 	if left, err := restored.MayHave(topic, e.Key, e.Before); err != nil || !left {
 		return err
 	}
-	return (*r.config.Unerased)(topic.Name, e.Key, e.Before)
+	return (*r.config.Unerased)(topic.Name, e)
 }
 
 // completeErasures runs the node without listeners until the erased data has left its files, so that

@@ -1,33 +1,36 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/server/backup"
 )
 
 const withErasedFlag = "with-erased"
 
 func addWithErased(cmd *cobra.Command) {
-	cmd.Flags().Bool(withErasedFlag, false, "go on if a later erasure cannot be applied, and list the streams to erase again")
+	cmd.Flags().Bool(withErasedFlag, false, "go on if a later erasure cannot be applied, and list the streams to check")
 }
 
 // onUnerased keeps a restore from bringing erased events back unnoticed. only names a topic, or is "" for all.
-func (g *globalFlags) onUnerased(cmd *cobra.Command, only string) *func(topic string, key []byte, before int64) error {
+func (g *globalFlags) onUnerased(cmd *cobra.Command, only string) *func(topic string, e backup.Erasure) error {
 	allowed, _ := cmd.Flags().GetBool(withErasedFlag) // addWithErased has defined it.
 	listed := map[string]bool{}
-	return new(func(topic string, key []byte, before int64) error {
-		stream := fmt.Sprintf("stream %q of topic %s before version %d", key, topic, before)
+	return new(func(topic string, e backup.Erasure) error {
+		stream := fmt.Sprintf("stream %q of topic %s before version %d", e.Key, topic, e.Before)
+		later := cmp.Or(e.Name, "of unknown name")
 		switch {
-		case only != "" && topic != only || listed[stream]:
+		case only != "" && topic != only || listed[stream+" "+later]:
 		case allowed:
-			listed[stream] = true
-			fmt.Fprintf(g.Err, "warning: erase %s again, after converting the topic if it is an ordinary one\n", stream)
+			listed[stream+" "+later] = true
+			fmt.Fprintf(g.Err, "warning: only if the later topic %s was converted or copied from this one, erase %s; an ordinary topic must be converted first\n", later, stream)
 		default:
-			return command.WithHint(fmt.Errorf("this point may bring back %s, whose key was erased after a conversion or in a later topic", stream),
-				"choose a later --at, or add --with-erased and erase the listed streams again; an unfinished --data directory has erased bytes")
+			return command.WithHint(fmt.Errorf("%s may have erased data, because its key was erased in the later topic %s", stream, later),
+				"choose a later --at, or add --with-erased and check the listed streams; an unfinished --data directory may have erased bytes")
 		}
 		return nil
 	})

@@ -71,5 +71,5 @@ func TestRestoreNamesErasuresThatItCannotApply(t *testing.T) {
 	s.expect(0, "", "topic restore other"+from)
 	restore := "restore --data " + t.TempDir() + from
 	s.expect(1, "", restore, "--with-erased")
-	s.expect(0, "", restore+" --with-erased", `"ada" of topic converted before version 1`, `"ada" of topic recreated before version 1`, `"ada" of topic original before`)
+	s.expect(0, "", restore+" --with-erased", `"ada" of topic converted before version 1`, `"ada" of topic recreated before version 1`, `only if the later topic recreated was converted or copied from this one, erase stream "ada" of topic original`)
 }

@@ -46,7 +46,7 @@ type Request struct {
 
 	found *backup.TopicPoint // takes the place of At
 	// Unerased is for a scratch directory; see server.RestoreConfig.
-	Unerased *func(topic string, key []byte, before int64) error
+	Unerased *func(topic string, e backup.Erasure) error
 }
 
 // Restore restores the point into an empty directory.
