@@ -86,7 +86,7 @@ func (s *session) checkOwnTopic(end client.Offsets) error {
 	for _, c := range s.shared.checkpoints {
 		if known := c.TopicIDs[own]; known != s.topicID(own) && has < s.shared.lengths[known] {
 			return fmt.Errorf("%s: topic %s was deleted with at least %d events, and now has %d: stop all instances, and run 'stela topic restore %[2]s --as %[2]s --from BACKUP'; "+
-				"if that lacks events, restore the whole cluster, or delete the topic %[5]s to decide on their inputs anew",
+				"if that lacks events, restore the whole cluster; to start over, delete the topic %[5]s and reset all services that react to this one, which would take new decisions for repeats",
 				s.definition.Name, own, s.shared.lengths[known], has, s.definition.checkpointTopic())
 		}
 	}
