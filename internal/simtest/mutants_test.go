@@ -382,8 +382,8 @@ var mutants = []mutant{
 	},
 	{
 		name: "backup: later erasures are not applied", file: "server/restore.go",
-		from:   "if topic == nil || topic.ID",
-		to:     "if true || topic.ID",
+		from:   "if topic != nil && (topic.ID",
+		to:     "if false && (topic.ID",
 		faults: "backups,kill", seeds: 8,
 	},
 	{
