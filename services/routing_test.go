@@ -168,6 +168,7 @@ func TestWalletsFollowTheNewFunction(t *testing.T) {
 			b.send("", "pay", 5)
 			b.up(b.paying(prefixed("us-"))).stop()
 			b.deleteTopic("wallets")
+			b.deleteTopic("wallets-checkpoints") // Otherwise the service takes the deletion for a mistake.
 		},
 	} {
 		t.Run(name, func(t *testing.T) {

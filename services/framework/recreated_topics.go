@@ -59,7 +59,7 @@ func (s *session) bindFoldedTopics(ctx context.Context) error {
 	defer tx.Discard()
 	for topic, id := range ids {
 		if known := tx.FoldedTopicID(topic); known != "" && known != id && len(tx.Folded()[topic]) > 0 {
-			return fmt.Errorf("%s: topic %s was deleted and created again, or the local state belongs to another cluster: restore the topic if it was deleted by mistake, and delete %s to rebuild the state",
+			return fmt.Errorf("%s: topic %s was deleted and created again, or the local state belongs to another cluster: delete %s to rebuild it",
 				s.definition.Name, topic, s.place())
 		}
 		tx.SetFoldedTopicID(topic, id)
