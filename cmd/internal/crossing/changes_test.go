@@ -120,8 +120,11 @@ func (s *story) replaceNode() {
 		return p
 	}
 	second := start(2)
-	s.run("cluster", "health", "--wait")
-	s.run("cluster", "remove", "1", "--http", c.HTTP(2), "-b", c.Kafka(2))
+	// The cluster refuses until the join is complete, which can be a moment after the node is ready.
+	testcluster.Eventually(s.t, "the removal", func(context.Context) error {
+		_, err := s.stela("cluster", "remove", "1", "--http", c.HTTP(2), "-b", c.Kafka(2))
+		return err
+	})
 	s.loseDisk()
 	testcluster.Stop(s.t, second)
 	start(1)
