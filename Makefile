@@ -38,8 +38,8 @@ SEED ?= 1
 # systems. With ALL=1, as in `make ci`, it runs them too.
 SLOW := ^Test(Sim|OldFolder|API|Demo|GrowAndShrink|KillNodesAndWorkers|GatesOfRecords|BenchEventStore|RecoverInterrupted)$$
 
-# Only `make chart` has what this test needs.
-CHART := ^TestChart$$
+# These tests run in `make chart`, `make long` and `make endurance`, which have what they need.
+APART := ^Test(Chart|Crossings|Endurance)$$
 
 # The files of browser tests to run, without .test.js.
 PAGES ?= *
@@ -82,7 +82,7 @@ dist: ## build archives, Debian packages and checksums in dist/; PLATFORMS=linux
 # With -short, rapid runs a fifth of its checks, so 500 gives its usual 100.
 .PHONY: test
 test: build ## run the tests; ALL=1 adds the slowest ones
-	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m -skip '$(CHART)$(if $(ALL),,|$(SLOW))' \
+	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m -skip '$(APART)$(if $(ALL),,|$(SLOW))' \
 		./cmd/stela ./services ./server/kafka ./...
 	@$(if $(ALL),cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...)
 	@cd examples && $(GOTEST) examples -short -timeout 10m ./...
@@ -193,14 +193,14 @@ openapi: build ## check openapi.yaml against a node with generated clients and s
 
 .PHONY: full
 full: build ## run the tests at their full length, with new seeds
-	@$(GOTEST) full $(TAGS) -p 3 -timeout 40m -skip '$(CHART)' ./...
+	@$(GOTEST) full $(TAGS) -p 3 -timeout 40m -skip '$(APART)' ./...
 	@cd bench/peers && $(GOTEST) full-peers -timeout 15m ./...
 	@cd examples && $(GOTEST) full-examples -timeout 15m ./...
 
 # The simulation and the processes that the commands' tests start would not run under the detector.
 .PHONY: race
 race: build ## run the tests under the race detector (needs a C compiler)
-	@CGO_ENABLED=1 $(GOTEST) race -race -timeout 40m -skip '$(CHART)' $$($(GO) list ./... | grep -v -e /internal/simtest -e /internal/tidy -e /cmd/)
+	@CGO_ENABLED=1 $(GOTEST) race -race -timeout 40m -skip '$(APART)' $$($(GO) list ./... | grep -v -e /internal/simtest -e /internal/tidy -e /cmd/)
 	@cd bench/peers && CGO_ENABLED=1 $(GOTEST) race-peers -race -timeout 15m ./...
 
 .PHONY: sim

@@ -80,9 +80,6 @@ var changes = []struct {
 }
 
 func TestCrossings(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs git and PostgreSQL; runs in `make ci`")
-	}
 	database := startDatabase(t)
 	for _, change := range changes {
 		t.Run(change.name, func(t *testing.T) {

@@ -33,7 +33,11 @@ func TestMain(m *testing.M) {
 
 func TestEndurance(t *testing.T) {
 	if *length == 0 {
-		t.Skip("takes an hour; run `make endurance`")
+		complain := t.Skip
+		if os.Getenv("CI") == "true" {
+			complain = t.Fatal
+		}
+		complain("NOT TESTED: the run needs a -length; use `make endurance`")
 	}
 	s := startSite(t)
 	workloads := []workload{s.startShop(), s.startBank(), s.startWorkers(), s.startRecords(), s.startTransactions(), s.startErasures()}
