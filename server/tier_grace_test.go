@@ -91,3 +91,42 @@ func TestErasureEndsGrace(t *testing.T) {
 		expectObjects(t, cold, time.Minute, 4)
 	})
 }
+
+func TestRollbackAcrossErasuresKeepsOtherEvents(t *testing.T) {
+	for _, removed := range []string{"nothing", "marks", "index"} {
+		t.Run(removed, func(t *testing.T) { testRollbackAcrossErasures(t, removed) })
+	}
+}
+
+func testRollbackAcrossErasures(t *testing.T, removed string) {
+	data, image, cold := t.TempDir(), t.TempDir(), t.TempDir()
+	event := func(key string) *kgo.Record { return &kgo.Record{Topic: "t", Key: []byte(key), Value: []byte(key)} }
+	erase := func(t *testing.T, s *Server, key string) {
+		_, err := s.broker.Streams().Truncate(t.Context(), &eventstore.TruncateRequest{Topic: "t", Key: []byte(key), Expected: streams.ExpectAny, Before: 1, Erase: true})
+		if err = errors.Join(err, sleep.For(t.Context(), time.Minute)); err != nil || s.broker.ErasureStats().Pending != 0 {
+			t.Fatalf("got %+v, want no pending erasure: %v", s.broker.ErasureStats(), err)
+		}
+	}
+	runTiered(t, data, cold, []kgo.Opt{kgo.ProducerLinger(time.Second)}, func(t *testing.T, _ *Server, client *kgo.Client) {
+		storeCold(t, client, false, []*kgo.Record{event("a"), event("b"), event("k")})
+		expectObjects(t, cold, time.Minute, 1)
+	})
+	err := os.CopyFS(image, os.DirFS(data))
+	runTiered(t, data, cold, nil, func(t *testing.T, s *Server, _ *kgo.Client) {
+		erase(t, s, "a")
+		erase(t, s, "b")
+	})
+	err = errors.Join(err, os.Remove(filepath.Join(image, "inode")), os.RemoveAll(filepath.Join(image, removed)), os.RemoveAll(filepath.Join(cold, removed)))
+	runTiered(t, image, cold, nil, func(t *testing.T, s *Server, _ *kgo.Client) {
+		if err = errors.Join(err, sleep.For(t.Context(), time.Minute), os.RemoveAll(filepath.Join(cold, "marks")), sleep.For(t.Context(), time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+		for key, want := range map[string]string{"a": "", "b": "", "k": "k"} {
+			read, err := s.broker.Streams().Read(t.Context(), &eventstore.ReadRequest{Topic: "t", Key: []byte(key), Limit: 1})
+			if err != nil || len(read.Events) != 1 || string(read.Events[0].Value) != want {
+				t.Fatalf("stream %s: got %+v, want the value %q: %v", key, read, want, err)
+			}
+		}
+		erase(t, s, "a")
+	})
+}

@@ -95,6 +95,9 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
   STELA_DATA=/srv/stela stela serve --config /etc/stela.yaml`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if c.tier.Grace < 0 {
+				return fmt.Errorf("--tier-grace %s is negative; give a time such as 36h or 7d", c.tier.Grace)
+			}
 			if c.tier.Grace == 0 && command.SourceOf(cmd.Flag("tier-grace")) != command.Unset {
 				c.tier.Grace = -1 // See zeroDisables.
 			}

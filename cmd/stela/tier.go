@@ -75,7 +75,9 @@ func (v *tierVerify) run(ctx context.Context) error {
 		return err
 	}
 	hint := "check that the nodes' --tier is right and mounted, and then repair it with --repair-from BACKUP --tier LOCATION"
-	if v.backup != "" && report.OwnerMissing {
+	if slices.ContainsFunc(report.Lost, func(l tier.Loss) bool { return l.Problem == tier.ProblemRewritten }) {
+		hint = "a copy or a lost state of this cluster has rewritten slices for an erasure; if the nodes' --tier is right, delete marks/ in it, and they use the new slices within two minutes"
+	} else if v.backup != "" && report.OwnerMissing {
 		hint = "the node does not see what was copied to --tier; check that both name the same location, and delete a stray copy, which no erasure reaches"
 	} else if v.backup != "" {
 		hint = "check --tier or try another backup; a backup may also have the records without their slices, so try 'stela topic restore' before you give them up"

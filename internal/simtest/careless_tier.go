@@ -130,10 +130,12 @@ func (d *drillRun) deleteMarks() {
 	maps.DeleteFunc(store.objects, func(key string, _ []byte) bool { return strings.HasPrefix(key, "marks/") })
 }
 
-// startImage trims records in an exact image of the stopped cluster, which nothing tells from a restart.
+// startImage trims and erases records in an exact image of the stopped cluster, which nothing tells from a restart.
 func (d *drillRun) startImage(ctx context.Context) (err error) {
 	c := d.cluster
 	image := d.fork(c.another(len(c.machines), "image"))
+	p := &person{stream: "imaged"}
+	err = errors.Join(p.write(ctx, d.run.work, "first"), p.write(ctx, d.run.work, "second"))
 	time.Sleep(coldWithin)
 	d.killAll()
 	for _, m := range c.machines {
@@ -141,11 +143,12 @@ func (d *drillRun) startImage(ctx context.Context) (err error) {
 	}
 	c.tier.grace = time.Hour
 	err = errors.Join(err, inTurn(ctx, image.settle, image.trim))
+	err = errors.Join(err, p.eraseNow(ctx, image.run, true))
 	time.Sleep(3 * sweptWithin)
 	image.killAll()
 	c.tier.grace = 0
 	d.deleteMarks()
-	return err
+	return errors.Join(err, d.settle(ctx), p.eraseNow(ctx, d.run, true), p.check(ctx, d.run))
 }
 
 // restoreBeside restores a point whose slices the running original has deleted. The operator first names the

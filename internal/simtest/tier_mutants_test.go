@@ -63,6 +63,12 @@ var tierMutants = []mutant{
 		faults: "tier-image", seeds: 1,
 	},
 	{
+		name: "tier: an image's erasure takes the whole slice", file: "server/tier/successor.go",
+		from:   "if s.HasEvents && !listed",
+		to:     "if false && s.HasEvents && !listed",
+		faults: "tier-image", seeds: 1,
+	},
+	{
 		name: "tier: orphans stay", file: "server/tier/sweep.go",
 		from:   "ext == recordsSuffix",
 		to:     "false && ext == recordsSuffix",

@@ -18,9 +18,9 @@ import (
 const inodeFile = "inode"
 
 // A place tells a data directory from its copies. A copy of the files has another inode. A clone of the volume
-// keeps that, but is mounted on another path or machine, or runs under another address. The host name is
+// keeps that, but has another serial number, path, machine or address. The host name is
 // left out, because a container gets a new one with each upgrade. A part that is unknown is empty.
-type place [4]string
+type place [5]string
 
 func (t *Tier) placeOf(f *os.File) (place, error) {
 	var stat syscall.Stat_t
@@ -31,7 +31,7 @@ func (t *Tier) placeOf(f *os.File) (place, error) {
 	err = errors.Join(err, syscall.Fstat(int(f.Fd()), &stat))
 	machine, _ := os.ReadFile("/etc/machine-id") // Most containers have none.
 	address := t.config.Replication.Addresses()[t.config.Node]
-	return place{fmt.Sprintf("%020d", stat.Ino), strconv.Quote(path), strings.Join(strings.Fields(string(machine)), ""), address}, err
+	return place{fmt.Sprintf("%020d", stat.Ino), strconv.Quote(path), strings.Join(strings.Fields(string(machine)), ""), address, volumeOf(f)}, err
 }
 
 func (p place) contradicts(other place) bool {

@@ -41,7 +41,9 @@ func (t *Tier) Redact(ctx context.Context, shard record.Shard, generation uint64
 	if err != nil {
 		return 0, err
 	}
-	err = l.upload(ctx, generation, old, func(ctx context.Context, b *builder) error {
+	successor := old
+	successor.Nonce = successorNonce(old.Nonce)
+	err = l.upload(ctx, generation, successor, func(ctx context.Context, b *builder) error {
 		object, d, err := t.download(ctx, shard, &old)
 		for i := 0; err == nil && i < len(d.lasts); i++ {
 			batches, n, redactErr := redact(d.batches[i].in(object, 0))

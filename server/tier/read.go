@@ -264,6 +264,9 @@ func (t *Tier) AwaitCommands(ctx context.Context, shard record.Shard, s *layout.
 		attempt, cancel := context.WithTimeout(t.ctx, requestTimeout)
 		footer, err := ReadCommands(attempt, t.config.Store, shard, s)
 		cancel()
+		if err != nil {
+			footer, err = t.successorCommands(t.ctx, shard, s, err)
+		}
 		t.report(fmt.Sprintf("the rebuild of shard %d", shard), err)
 		if err == nil {
 			return footer, nil

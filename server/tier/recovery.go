@@ -29,6 +29,9 @@ func (t *Tier) SalvageCommands(ctx context.Context, o *Object) (record.Footer, e
 		return record.Footer{}, ErrNeeded
 	}
 	commands, err := t.check(ctx, o, true)
+	if err != nil {
+		commands, err = t.successorCommands(ctx, o.Shard, &o.Slice, err)
+	}
 	if !IsLost(err) {
 		return commands, err
 	}
@@ -49,11 +52,12 @@ func (t *Tier) FindLost(ctx context.Context) (map[record.Shard][]layout.Slice, e
 	}
 	var mu sync.Mutex // guards found
 	err := t.checkAll(ctx, objects, true, func(o *Object, lost error) error {
+		if _, err := t.successorCommands(ctx, o.Shard, &o.Slice, lost); !IsLost(err) {
+			return err
+		}
 		mu.Lock()
 		defer mu.Unlock()
-		if lost != nil {
-			found[o.Shard] = append(found[o.Shard], o.Slice)
-		}
+		found[o.Shard] = append(found[o.Shard], o.Slice)
 		return nil
 	})
 	if err == nil && len(found) > 0 {

@@ -140,6 +140,9 @@ func (l *leader) findOrphans(ctx context.Context, generation uint64, partition r
 	if err := l.shard.CommitIn(ctx, generation, record.AppendCommand(nil, kinds.CommandTierMarks, nil)); err != nil {
 		return nil, err
 	}
+	if err := l.adoptSuccessors(ctx, generation, partition, entries); err != nil {
+		return nil, err
+	}
 	err = layout.EachSlice(l.config.Index, l.shard.ID(), layout.SlicePrefix(partition), func(s *layout.Slice) error {
 		delete(orphans, Key(l.shard.ID(), s))
 		return nil

@@ -109,6 +109,7 @@ type Tier struct {
 	// purgedDeletions is the View.DeletedPartitions at which no deleted event store had objects.
 	purgedDeletions atomic.Uint64
 	checkedCopy     atomic.Bool // markIfCopied has succeeded
+	checkedLocation atomic.Bool // watchLocation has a result
 	checkedParents  bool        // belongs to watchLocation
 
 	mu       sync.Mutex // guards the fields below, and additions to running

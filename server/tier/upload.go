@@ -123,7 +123,7 @@ func (l *leader) uploadDue(ctx context.Context, generation uint64, c candidate) 
 	if topic, _ := l.config.View().Partition(c.partition); topic == nil || topic.Options != c.options {
 		return errOutdated
 	}
-	slice := layout.Slice{Partition: c.partition, HasEvents: c.options.EventStore}
+	slice := layout.Slice{Partition: c.partition, Nonce: rand.Uint64(), HasEvents: c.options.EventStore}
 	first, err := l.config.Index.Runs(c.partition, c.start, 1, nil)
 	if err != nil || len(first) == 0 {
 		return cmp.Or(err, errOutdated)
@@ -167,7 +167,6 @@ func (l *leader) addRun(b *builder, run *index.Run) (err error) {
 
 // upload stores and commits a slice with the blocks that fill adds, if there are any.
 func (l *leader) upload(ctx context.Context, generation uint64, slice layout.Slice, fill func(context.Context, *builder) error) error {
-	slice.Nonce = rand.Uint64()
 	key := Key(l.shard.ID(), &slice)
 	defer l.beginUpload(key, slice.Partition)() // before the reads, so that an erasure waits for what they have seen
 	slice.Entry = cmp.Or(slice.Entry, l.shard.Applied())

@@ -18,6 +18,9 @@ const (
 	checkAttempts = 4
 )
 
+// ProblemRewritten is the Problem of a slice whose successor the cluster has not adopted yet.
+const ProblemRewritten = "rewritten"
+
 // A Loss is a slice whose object is missing or damaged.
 type Loss struct {
 	Key       string        `json:"key"`
@@ -71,7 +74,7 @@ func (t *Tier) verify(ctx context.Context, quick bool, v *Verification, report f
 	return t.checkAll(ctx, objects, quick, func(o *Object, lost error) (err error) {
 		turn <- struct{}{}
 		defer func() { <-turn }()
-		if v.Loss, err = t.describeLoss(o, lost); err != nil {
+		if v.Loss, err = t.describeLoss(ctx, o, lost); err != nil {
 			return err
 		}
 		v.Slices, v.Bytes = v.Slices+1, v.Bytes+int64(o.Slice.Bytes)
@@ -80,12 +83,15 @@ func (t *Tier) verify(ctx context.Context, quick bool, v *Verification, report f
 }
 
 // describeLoss returns nil if nothing is lost, or if the slice has been removed meanwhile.
-func (t *Tier) describeLoss(o *Object, lost error) (loss *Loss, err error) {
+func (t *Tier) describeLoss(ctx context.Context, o *Object, lost error) (loss *Loss, err error) {
 	removedBy, err := o.RemovedBy(t.config.Index)
 	if topic, number := t.config.View().Partition(o.Slice.Partition); lost != nil && removedBy == 0 && topic != nil {
 		loss = &Loss{Key: o.Key(), Topic: topic.Name, Partition: number, First: o.Slice.First, Last: o.Slice.Last, Problem: "damaged"}
 		if errors.Is(lost, blob.ErrNotFound) {
 			loss.Problem = "missing"
+		}
+		if _, err := t.successorCommands(ctx, o.Shard, &o.Slice, lost); err == nil {
+			loss.Problem = ProblemRewritten
 		}
 	}
 	return loss, err
