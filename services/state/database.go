@@ -55,7 +55,7 @@ type Config struct {
 	FS FS
 	// Dir is the service's directory; the database is a subdirectory.
 	Dir string
-	// CacheBytes bounds Pebble's block cache. Default 8 MiB.
+	// CacheBytes bounds Pebble's block cache. Default 8 MiB, or less with a GOMEMLIMIT below 2 GiB.
 	CacheBytes int64
 	// Logger gets warnings. Default: no logging.
 	Logger *slog.Logger
@@ -68,7 +68,7 @@ func (c Config) withDefaults() Config {
 		c.FS = OSFS()
 	}
 	if c.CacheBytes <= 0 {
-		c.CacheBytes = defaultCacheBytes
+		c.CacheBytes = fitMemory(defaultCacheBytes)
 	}
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
@@ -137,8 +137,8 @@ func open(config Config, name string) (*Database, error) {
 	options := &pebble.Options{
 		FS:                 config.FS,
 		FormatMajorVersion: pebbleFormat,
-		CacheSize:          config.CacheBytes + 2*memTableBytes, // Pebble takes the memtables out of the cache.
-		MemTableSize:       memTableBytes,
+		CacheSize:          config.CacheBytes + 2*fitMemory(memTableBytes), // Pebble takes the memtables out of the cache.
+		MemTableSize:       uint64(fitMemory(memTableBytes)),
 		MaxOpenFiles:       maxOpenFiles,
 		Lock:               lock,
 		Logger:             &pebbleLogger{logger: config.Logger, path: path, fatal: config.Fatal},
@@ -156,8 +156,8 @@ func open(config Config, name string) (*Database, error) {
 	options.L0CompactionThreshold, options.L0StopWritesThreshold = 12, 24
 	if name == nextName {
 		// A rebuild starts over after a crash, so it needs no write-ahead log.
-		options.DisableWAL, options.MemTableSize = true, rebuildMemTableBytes
-		options.CacheSize = max(config.CacheBytes, rebuildCacheBytes) + 2*rebuildMemTableBytes
+		options.DisableWAL, options.MemTableSize = true, uint64(fitMemory(rebuildMemTableBytes))
+		options.CacheSize = max(config.CacheBytes, fitMemory(rebuildCacheBytes)) + 2*fitMemory(rebuildMemTableBytes)
 	}
 	db, err := pebble.Open(path, options)
 	if err != nil {
@@ -166,6 +166,7 @@ func open(config Config, name string) (*Database, error) {
 	opened.Store(true)
 	d := &Database{config: config, pebble: db, path: path, lock: lock, rebuilding: options.DisableWAL}
 	d.smallWriteSets.New = func() any { return map[string]write{} }
+	d.recent.maxBytes = int(fitMemory(recentBytes))
 	d.loadKeyFilter()
 	if err := d.loadVersion(); err != nil {
 		return nil, errors.Join(err, d.Close())

@@ -18,6 +18,7 @@ const (
 // Commits are numbered. A commit stores its values here before it reaches Pebble, so a value that
 // is here and is not newer than a transaction is also the one in that transaction's snapshot.
 type recentValues struct {
+	maxBytes  int           // of each half
 	commitMu  sync.Mutex    // serializes commits
 	committed atomic.Uint64 // the last commit that Pebble has applied
 
@@ -62,7 +63,7 @@ func (r *recentValues) put(key string, value []byte) {
 	if key[0] == spaceCause { // Only a repeated input reads a cause again.
 		return
 	}
-	if r.young == nil || r.bytes > recentBytes {
+	if r.young == nil || r.bytes > r.maxBytes {
 		r.young, r.old, r.bytes = make(map[string]recentValue, len(r.young)), r.young, 0
 	}
 	r.young[key] = recentValue{value, r.started}

@@ -35,7 +35,7 @@ func (s *site) startBank() workload {
 	for i := range 2 {
 		name, address := fmt.Sprint("bank-", i+1), s.address(1)
 		p := s.newProgram(name, path("bank"), s.serviceFlags("--listen", address, "--data", path(name))...)
-		p.Env, p.spared = append(p.Env, "DATABASE_URL="+database.URL), i == 0
+		p.Env, p.spared = append(p.Env, smallCaches, "DATABASE_URL="+database.URL), i == 0
 		s.startClient(p)
 		b.instances = append(b.instances, web.NewClient(address, nil, s.config.Security))
 		s.discardStates = append(s.discardStates, func() {

@@ -17,7 +17,11 @@ import (
 	"github.com/stela-db/stela/internal/testkit/testprogram"
 )
 
-func tierFlags(name string) []string { return []string{"--tier", path(name), "--tier-grace", "2m"} }
+// newFlags returns what the previous release lacks. With spread leaders, each fault hits one, and a node has
+// the same work in each sample of its usage.
+func newFlags(tier string) []string {
+	return []string{"--tier", path(tier), "--tier-grace", "2m", "--spread-leaders"}
+}
 
 func (s *site) verifyTier(name string) {
 	for _, kind := range []string{"*.records", "*.events"} {
@@ -41,7 +45,7 @@ func (s *site) upgrade() {
 		s.logf("upgrade %s", p.name)
 		s.stop(p)
 		if p.Path = testprogram.Path(filepath.Base(p.Path)); i < len(s.nodes) {
-			p.Args = append(p.Args, tierFlags("tier")...)
+			p.Args = append(p.Args, newFlags("tier")...)
 		}
 		s.start(p)
 		s.awaitHealth()
@@ -121,7 +125,7 @@ func (s *site) replaceNode() {
 	s.check(os.RemoveAll(path(n.name)))
 	s.stela("cluster", "remove", fmt.Sprint(n.number))
 	n.number, n.raft, n.program = 4, newRelay(s.t), s.newProgram("node-4", n.Path)
-	s.startNode(n, append(tierFlags("tier"), "--join", s.nodes[0].raft.address)...)
+	s.startNode(n, append(newFlags("tier"), "--join", s.nodes[0].raft.address)...)
 	s.awaitReady(n.http.target + "/health/ready")
 }
 
@@ -144,7 +148,7 @@ func (s *site) restore() {
 	s.run(testprogram.Path("stela"), "restore", "--from", path("backup"), "--data", path(s.nodes[0].name), "--tier", path("restored-tier"))
 	var join []string
 	for _, n := range s.nodes {
-		s.startNode(n, append(tierFlags("restored-tier"), join...)...)
+		s.startNode(n, append(newFlags("restored-tier"), join...)...)
 		s.awaitReady(n.http.target + "/health/ready")
 		join = []string{"--join", s.nodes[0].raft.address}
 	}

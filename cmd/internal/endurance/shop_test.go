@@ -18,7 +18,7 @@ func (s *site) startShop() workload {
 		name, gateway := fmt.Sprint("shop-", i+1), s.address(len(services.Roles()))
 		flags[i] = s.serviceFlags("--gateway", gateway, "--data", path(name))
 		p := s.newProgram(name, filepath.Join(s.previous, "shop"), append(append([]string{"up"}, testshop.Catalogue()...), flags[i]...)...)
-		p.spared = i == 0
+		p.spared, p.Env = i == 0, append(p.Env, smallCaches)
 		s.startClient(p)
 		s.awaitReady(gateway + "/readyz")
 		customers.Gateways = append(customers.Gateways, gateway)

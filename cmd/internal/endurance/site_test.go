@@ -23,6 +23,8 @@ const (
 	repository = "../../../"
 	// patience only turns a hang into a failure.
 	patience = 5 * time.Minute
+	// smallCaches lets a service's caches fill early. It is far above their use, so it hides no leak.
+	smallCaches = "GOMEMLIMIT=200MiB"
 )
 
 // A site is the cluster with all its clients' processes.
