@@ -83,3 +83,42 @@ func TestRecreatedTopics(t *testing.T) {
 		t.Errorf("with only the checkpoints of the deleted topic: %v", err)
 	}
 }
+
+func TestRecreatedTopicLacksCommands(t *testing.T) {
+	log, c := connect(t, startLog(t)), bills()
+	config := framework.Config{Client: log, Topics: c.Topics(), Address: "127.0.0.1:0", State: state.Config{FS: vfs.NewMem(), Dir: "state"}}
+	recreate(t, log, client.Topic{Name: "transfers", Partitions: 1}, "a")
+	service, stop := runDefinition(t, c.Definition(), config)
+	awaitComponentState(t, service, c, "a", bill{Paid: true})
+	stop()
+
+	// Like the event of a command, this one moves no checkpoint.
+	own := c.Topics()[0]
+	events, _, err := log.Stream(own.Name, "a").Read(t.Context(), client.ReadRequest{})
+	succeed(t, err)
+	paid := client.Event{ID: "b", Type: events[0].Type, Source: events[0].Source, Time: events[0].Time, Data: events[0].Data}
+	_, err = log.Stream(own.Name, "b").Append(t.Context(), client.ExpectNone, paid)
+	succeed(t, err)
+	service, stop = runDefinition(t, c.Definition(), config)
+	awaitComponentState(t, service, c, "b", bill{Paid: true})
+	testcluster.Eventually(t, "the log has the length", func(ctx context.Context) error {
+		end, err := log.EndOffsets(ctx, c.Definition().Name+"-checkpoints")
+		missing := errors.New("it does not")
+		failure := log.Replay(ctx, client.ReplayRequest{To: end, Visit: func(r client.Record) error {
+			if strings.Contains(string(r.Value), `"events":2`) {
+				missing = nil
+			}
+			return nil
+		}})
+		return errors.Join(err, failure, missing)
+	})
+	stop()
+
+	recreate(t, log, own, "a")
+	config.State.FS = vfs.NewMem()
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
+	defer cancel()
+	if err := framework.New(c.Definition(), config).Run(ctx); err == nil || !strings.Contains(err.Error(), "at least 2 events, and now has 1") {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}

@@ -30,8 +30,16 @@ type logEntry struct {
 	Event      *declaredEvent    `json:"event,omitempty"`
 	Routes     *announcedRoutes  `json:"routes,omitempty"`
 	Rollout    *rollout          `json:"rollout,omitempty"`
+	Length     *topicLength      `json:"length,omitempty"`
 	// Events is the length of the service's topic at a Checkpoint. Earlier releases leave it out.
 	Events *int64 `json:"events,omitempty"`
+}
+
+// A topicLength counts the events of the service's topic if no checkpoint does, as after commands.
+type topicLength struct {
+	Topic  string `json:"topic"`
+	ID     string `json:"id"`
+	Events int64  `json:"events"`
 }
 
 // An addedCheckpoint is that of an added reaction.
@@ -52,6 +60,8 @@ func (e logEntry) key() []byte {
 		return fmt.Appendf(nil, "event/%s", e.Event.Type)
 	case e.Routes != nil:
 		return []byte("routes")
+	case e.Length != nil:
+		return []byte("length")
 	case e.Rollout != nil:
 		return []byte("rollout")
 	}
@@ -74,6 +84,7 @@ type checkpointLog struct {
 	reactions   map[reaction]declaredReaction
 	events      map[string]declaredEvent
 	lengths     map[string]int64 // the highest Events, by the id of each topic that a checkpoint names
+	length      topicLength      // the newest one
 }
 
 func newCheckpointLog() *checkpointLog {
@@ -96,6 +107,9 @@ func (l *checkpointLog) apply(r *client.Record) {
 		for _, id := range entry.Checkpoint.TopicIDs {
 			l.lengths[id] = max(l.lengths[id], *cmp.Or(entry.Events, new(int64(1))))
 		}
+	}
+	if entry.Length != nil {
+		l.length, l.lengths[entry.Length.ID] = *entry.Length, max(l.lengths[entry.Length.ID], entry.Length.Events)
 	}
 	if added := entry.Added; added != nil {
 		l.checkpoints[track{entry.Partition, added.reaction}] = added.checkpoint

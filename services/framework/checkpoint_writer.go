@@ -54,6 +54,7 @@ func (s *session) logged(t *term, of track) (checkpoint, time.Time) {
 func (s *session) saveProgress(ctx context.Context) error {
 	t := s.term.Load()
 	if t.topicIDs == nil || len(s.definition.Inputs) == 0 {
+		s.publishProgress(ctx, nil)
 		return nil
 	}
 	// An input is parked before the tracker passes it, so this order misses none.
@@ -81,10 +82,17 @@ func (s *session) saveProgress(ctx context.Context) error {
 	if err := s.saveLocal(t, local); err != nil {
 		return err
 	}
+	s.publishProgress(ctx, entries)
+	return nil
+}
+
+func (s *session) publishProgress(ctx context.Context, entries []logEntry) {
+	if len(entries) == 0 {
+		entries = s.newLength()
+	}
 	if err := s.publish(ctx, entries); err != nil && ctx.Err() == nil { // The next period tries again.
 		s.logger.Warn("checkpoints cannot be written yet", "service", s.definition.Name, "error", err)
 	}
-	return nil
 }
 
 func (s *session) localCheckpoint() (client.Offsets, error) {
