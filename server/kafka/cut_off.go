@@ -18,12 +18,13 @@ const (
 // metadataEndpoints returns the brokers for a Metadata response. Clients forget those that it omits, so a node
 // that is cut off names its peers, which may have a majority. Most clients keep asking on an open
 // connection, so the node closes that when they do.
-func (r *request) metadataEndpoints(replicas *broker.Replicas) []endpoint {
+func (r *request) metadataEndpoints(replicas *broker.Replicas, namesTopics bool) []endpoint {
 	c := r.connection
 	switch {
-	case r.clientID == commandLineID || r.broker().CheckQuorum() == nil:
+	case r.clientID == commandLineID && !namesTopics || r.broker().CheckQuorum() == nil:
 		c.referredAt = time.Time{}
 		return c.reachableEndpoints(replicas)
+	case r.clientID == commandLineID: // It is looking for leaders, and asks the brokers in turn.
 	case c.referredAt.IsZero():
 		c.referredAt = time.Now()
 	case time.Since(c.referredAt) > referralTime:

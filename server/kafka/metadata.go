@@ -55,7 +55,7 @@ func metadata(r *request, in *kmsg.MetadataRequest) kmsg.Response {
 		}
 	})
 	replicas := r.broker().Replicas(r.ctx)
-	brokers := r.metadataEndpoints(replicas)
+	brokers := r.metadataEndpoints(replicas, len(in.Topics) > 0)
 	for _, e := range brokers {
 		b := kmsg.NewMetadataResponseBroker()
 		b.NodeID, b.Host, b.Port = e.node, e.host, e.port

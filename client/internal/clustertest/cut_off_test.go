@@ -14,10 +14,16 @@ import (
 )
 
 func TestProducerLeavesANodeThatIsCutOff(t *testing.T) {
+	for _, id := range []string{"kgo", "stela"} {
+		t.Run(id, func(t *testing.T) { testCutOff(t, id) })
+	}
+}
+
+func testCutOff(t *testing.T, clientID string) {
 	bubble.Test(t, func(t *testing.T) {
 		c := testcluster.NewVirtual(t, 3)
 		produce := func() error {
-			producer, err := kgo.NewClient(kgo.SeedBrokers(c.Kafka(1)), kgo.Dialer(c.ClientConfig().Dial), kgo.AllowAutoTopicCreation())
+			producer, err := kgo.NewClient(kgo.SeedBrokers(c.Kafka(1)), kgo.Dialer(c.ClientConfig().Dial), kgo.ClientID(clientID), kgo.AllowAutoTopicCreation())
 			if err != nil {
 				return err
 			}
