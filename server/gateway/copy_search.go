@@ -1,6 +1,7 @@
 package gateway
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"slices"
@@ -11,6 +12,8 @@ import (
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/subscription"
 )
+
+const versionsPerLookup = 1024
 
 // A copySearch looks for the copies of an upload in one partition.
 type copySearch struct {
@@ -25,6 +28,13 @@ type copySearch struct {
 	byVersion  map[record.Offset]int   // the copies that truncate, at the offsets of their versions
 	candidates []record.Offset         // where they may be
 	next       map[string]int64        // by key: the version after the stream's newest
+	isErased   map[moment]bool         // for the copies without an id
+}
+
+// A moment is all that is left to recognize an erased event without an id.
+type moment struct {
+	key       string
+	timestamp int64
 }
 
 type eventIdentity struct{ key, id, source string }
@@ -69,6 +79,9 @@ func (c *copySearch) run(ctx context.Context) error {
 			return err
 		}
 	}
+	if err := c.searchTruncated(ctx); err != nil {
+		return err
+	}
 	slices.Sort(c.candidates)
 	left := slices.DeleteFunc(slices.Compact(c.candidates), func(offset record.Offset) bool { return taken[offset] || offset >= c.end })
 	for prefetched := 0; len(left) > 0 && ctx.Err() == nil; {
@@ -93,12 +106,48 @@ func (c *copySearch) run(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return fmt.Errorf("search the streams: %w", apierr.ErrTimedOut)
 	}
-	return c.checkMarkers()
+	return cmp.Or(c.checkErased(), c.checkMarkers())
+}
+
+// searchTruncated adds the events to the candidates that may be the erased originals of copies without an id.
+func (c *copySearch) searchTruncated(ctx context.Context) error {
+	c.isErased = map[moment]bool{}
+	keys := map[string]bool{}
+	for _, i := range c.indexes {
+		if r := c.records[i]; r.IsCopy() && r.Key != nil && identityOf(r).id == "" {
+			c.isErased[moment{string(r.Key), r.Timestamp}], keys[string(r.Key)] = false, true
+		}
+	}
+	for key := range keys {
+		start, err := c.replica.StreamStart(c.partition, []byte(key))
+		if err != nil {
+			return err
+		}
+		for from := int64(0); from < start && ctx.Err() == nil; from += versionsPerLookup {
+			versions, err := c.replica.Versions(c.partition, []byte(key), from, int(min(start-from, versionsPerLookup)), false)
+			if err != nil {
+				return err
+			}
+			for _, v := range versions {
+				c.candidates = append(c.candidates, v.Offset)
+			}
+		}
+	}
+	return nil
+}
+
+// checkErased refuses a copy that may bring erased data back. Leaving it out could lose a different event.
+func (c *copySearch) checkErased() error {
+	for _, i := range c.indexes {
+		if r := c.records[i]; c.stored[i] == nil && r.IsCopy() && !r.IsErased() && identityOf(r).id == "" && c.isErased[moment{string(r.Key), r.Timestamp}] {
+			return badRequest("record %d has the key and time of an erased event; use 'stela topic import', or remove its offset if it is another event", i+1)
+		}
+	}
+	return nil
 }
 
 // searchIndex finds the events of a stream that have one of the ids, until ctx ends.
 func (c *copySearch) searchIndex(ctx context.Context, key string, ids map[streams.EventID]bool) error {
-	const versionsPerLookup = 1024
 	for ctx.Err() == nil {
 		versions, err := c.replica.Versions(c.partition, []byte(key), c.next[key], versionsPerLookup, false)
 		if err != nil || len(versions) == 0 {
@@ -136,6 +185,9 @@ func (c *copySearch) offsetOfVersion(r *recordline.Record) (record.Offset, error
 func (c *copySearch) match(e *subscription.Event) {
 	stored := lineOf(e)
 	identity, at := identityOf(&stored), storedAt{c.partition, stored.Offset}
+	if _, asked := c.isErased[moment{identity.key, stored.Timestamp}]; asked && identity.id == "" && stored.IsErased() {
+		c.isErased[moment{identity.key, stored.Timestamp}] = true
+	}
 	if i, ok := c.byVersion[e.Offset]; ok && c.isCopyOf(c.records[i], stored) {
 		c.stored[i] = &at
 	} else if waiting := c.byID[identity]; len(waiting) > 0 {

@@ -146,3 +146,18 @@ func TestUploadsIgnoreNoCondition(t *testing.T) {
 		}
 	})
 }
+
+func TestUploadsRefuseErasedEventsWithoutIDs(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createEventStores("a", "copy")
+		n.upload(201, "a", `{"key":"ann","value":"secret"}`)
+		n.upload(201, "copy", `{"key":"bob","value":"moves the offsets"}`)
+		early := n.download("a")
+		n.upload(201, "copy", early)
+		n.call(202, "DELETE", "/v1/topics/copy/streams/ann?before=1&erase=true", "")
+		time.Sleep(time.Minute)
+		if text := n.upload(400, "copy", early); !strings.Contains(text, "erased event") || strings.Contains(n.download("copy"), "secret") {
+			t.Errorf("%s, and the topic has\n%s", text, n.download("copy"))
+		}
+	})
+}
