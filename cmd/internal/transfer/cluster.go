@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -103,7 +104,10 @@ func (c *Cluster) read(ctx context.Context, topic string, ends client.Offsets, v
 	for partition := int32(0); err == nil && int(partition) < len(ends[topic]); {
 		to, next := client.Offsets{}, from.Offset(topic, partition)
 		to.Set(topic, partition, ends.Offset(topic, partition))
+		stall := c.watchStall(topic, partition)
 		err = c.Library.Replay(ctx, client.ReplayRequest{From: from, To: to, Visit: func(r client.Record) error {
+			stall.Stop() // The visit may wait for a pipe.
+			defer stall.Reset(command.ResponseTimeout)
 			line = recordline.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time.UnixMilli(), Key: r.Key, Value: r.Value, Headers: line.Headers[:0]}
 			for _, h := range r.Headers {
 				line.Headers = append(line.Headers, record.Header{Key: []byte(h.Name), Value: h.Value})
@@ -111,7 +115,7 @@ func (c *Cluster) read(ctx context.Context, topic string, ends client.Offsets, v
 			next = r.Offset + 1
 			return visit(&line)
 		}})
-		if !errors.Is(err, client.ErrOutOfRange) {
+		if stall.Stop(); !errors.Is(err, client.ErrOutOfRange) {
 			partition++
 		} else if starts, failed := c.Library.StartOffsets(ctx, topic); failed == nil && starts.Offset(topic, partition) > next {
 			c.Note("the offsets %d to %d of partition %d expired before they were read", next, starts.Offset(topic, partition)-1, partition)
@@ -119,6 +123,13 @@ func (c *Cluster) read(ctx context.Context, topic string, ends client.Offsets, v
 		}
 	}
 	return err
+}
+
+// watchStall explains a long wait. The client retries silently, because most causes pass.
+func (c *Cluster) watchStall(topic string, partition int32) *time.Timer {
+	return time.AfterFunc(command.ResponseTimeout, func() {
+		c.Note("still waiting for the next record of partition %d of %s; unless a transaction is open, 'stela cluster health' names the cause", partition, topic)
+	})
 }
 
 // sizeOf returns an upper bound on what a record adds to a batch.
