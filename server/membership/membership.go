@@ -151,6 +151,9 @@ func (s *Service) Remove(ctx context.Context, node int32) error {
 		}
 		for topic := range view.Topics() {
 			if needed := view.RequiredReplicas(topic); needed > next.Voters() {
+				if slices.ContainsFunc(next.Nodes, func(n registry.Node) bool { return n.State == registry.Joining }) {
+					return registry.Refuse("too few nodes would remain while another one is joining; wait until 'stela cluster status' shows it as active")
+				}
 				return registry.Refuse("topic %s has min.insync.replicas=%d, and %d nodes would remain; lower it first", topic.Name, needed, next.Voters())
 			}
 		}
