@@ -2,6 +2,8 @@ package kafka
 
 import (
 	"slices"
+	"strings"
+	"syscall"
 	"time"
 
 	"github.com/stela-db/stela/server/broker"
@@ -27,8 +29,20 @@ func (r *request) metadataEndpoints(replicas *broker.Replicas, namesTopics bool)
 	case r.clientID == commandLineID: // It is looking for leaders, and asks the brokers in turn.
 	case c.referredAt.IsZero():
 		c.referredAt = time.Now()
-	case time.Since(c.referredAt) > referralTime:
+	case time.Since(c.referredAt) > referralTime && r.peersMayHaveQuorum():
 		c.close()
 	}
 	return slices.DeleteFunc(c.endpoints(), func(e endpoint) bool { return !slices.Contains(replicas.Nodes(), e.node) })
+}
+
+// peersMayHaveQuorum is false if too many of them are known to be stopped. A client may then have no other
+// connection, and kcat exits when it loses its last one.
+func (r *request) peersMayHaveQuorum() bool {
+	peers, running := r.broker().Status().Peers, 0
+	for _, p := range peers {
+		if !strings.Contains(p.Problem, syscall.ECONNREFUSED.Error()) {
+			running++
+		}
+	}
+	return 2*running > len(peers)+1
 }
