@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/stela-db/stela/internal/recordline"
@@ -35,6 +36,16 @@ type copySearch struct {
 type moment struct {
 	key       string
 	timestamp int64
+}
+
+// anyTime is in the moment of a copy whose time the topic does not keep.
+const anyTime = math.MinInt64
+
+func (c *copySearch) momentOf(r *recordline.Record) moment {
+	if r.Untimed || c.topic.Options.LogAppendTime {
+		return moment{string(r.Key), anyTime}
+	}
+	return moment{string(r.Key), r.Timestamp}
 }
 
 type eventIdentity struct{ key, id, source string }
@@ -115,7 +126,7 @@ func (c *copySearch) searchTruncated(ctx context.Context) error {
 	keys := map[string]bool{}
 	for _, i := range c.indexes {
 		if r := c.records[i]; r.IsCopy() && r.Key != nil && identityOf(r).id == "" {
-			c.isErased[moment{string(r.Key), r.Timestamp}], keys[string(r.Key)] = false, true
+			c.isErased[c.momentOf(r)], keys[string(r.Key)] = false, true
 		}
 	}
 	for key := range keys {
@@ -139,8 +150,8 @@ func (c *copySearch) searchTruncated(ctx context.Context) error {
 // checkErased refuses a copy that may bring erased data back. Leaving it out could lose a different event.
 func (c *copySearch) checkErased() error {
 	for _, i := range c.indexes {
-		if r := c.records[i]; c.stored[i] == nil && r.IsCopy() && !r.IsErased() && identityOf(r).id == "" && c.isErased[moment{string(r.Key), r.Timestamp}] {
-			return badRequest("record %d has the key and time of an erased event; use 'stela topic import', or remove its offset if it is another event", i+1)
+		if r := c.records[i]; c.stored[i] == nil && r.IsCopy() && !r.IsErased() && identityOf(r).id == "" && c.isErased[c.momentOf(r)] {
+			return badRequest("record %d has no id, and may be an erased event of its stream; use 'stela topic import', or remove its offset if it is another event", i+1)
 		}
 	}
 	return nil
@@ -185,15 +196,18 @@ func (c *copySearch) offsetOfVersion(r *recordline.Record) (record.Offset, error
 func (c *copySearch) match(e *subscription.Event) {
 	stored := lineOf(e)
 	identity, at := identityOf(&stored), storedAt{c.partition, stored.Offset}
-	if _, asked := c.isErased[moment{identity.key, stored.Timestamp}]; asked && identity.id == "" && stored.IsErased() {
-		c.isErased[moment{identity.key, stored.Timestamp}] = true
-	}
 	if i, ok := c.byVersion[e.Offset]; ok && c.isCopyOf(c.records[i], stored) {
 		c.stored[i] = &at
 	} else if waiting := c.byID[identity]; len(waiting) > 0 {
 		c.stored[waiting[0]], c.byID[identity] = &at, waiting[1:]
-	} else if i, ok := c.byOffset[e.Offset]; ok && c.isCopyOf(c.records[i], stored) {
+	} else if i, ok := c.byOffset[e.Offset]; ok && (!stored.IsErased() || c.records[i].IsErased()) && c.isCopyOf(c.records[i], stored) {
 		c.stored[i] = &at
+	} else if identity.id == "" && stored.IsErased() {
+		for _, m := range []moment{{identity.key, stored.Timestamp}, {identity.key, anyTime}} {
+			if _, asked := c.isErased[m]; asked {
+				c.isErased[m] = true
+			}
+		}
 	}
 }
 

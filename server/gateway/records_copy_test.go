@@ -149,15 +149,19 @@ func TestUploadsIgnoreNoCondition(t *testing.T) {
 
 func TestUploadsRefuseErasedEventsWithoutIDs(t *testing.T) {
 	withNode(t, func(n *node) {
-		n.createEventStores("a", "copy")
+		n.createEventStores("a", "same-offset", "other-offset")
+		n.createTopic("other-time", 1, map[string]*string{"eventstore.enable": new("true"), "message.timestamp.type": new("LogAppendTime")})
 		n.upload(201, "a", `{"key":"ann","value":"secret"}`)
-		n.upload(201, "copy", `{"key":"bob","value":"moves the offsets"}`)
+		n.upload(201, "other-offset", `{"key":"bob","value":"first"}`)
 		early := n.download("a")
-		n.upload(201, "copy", early)
-		n.call(202, "DELETE", "/v1/topics/copy/streams/ann?before=1&erase=true", "")
-		time.Sleep(time.Minute)
-		if text := n.upload(400, "copy", early); !strings.Contains(text, "erased event") || strings.Contains(n.download("copy"), "secret") {
-			t.Errorf("%s, and the topic has\n%s", text, n.download("copy"))
+		for _, topic := range []string{"same-offset", "other-offset", "other-time"} {
+			n.upload(201, topic, early)
+			n.call(202, "DELETE", "/v1/topics/"+topic+"/streams/ann?before=1&erase=true", "")
+			time.Sleep(time.Minute)
+			if text := n.upload(400, topic, early); !strings.Contains(text, "erased event") || strings.Contains(n.download(topic), "secret") {
+				t.Errorf("%s, and %s has\n%s", text, topic, n.download(topic))
+			}
+			n.upload(201, topic, n.download(topic))
 		}
 	})
 }
