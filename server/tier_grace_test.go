@@ -130,3 +130,21 @@ func testRollbackAcrossErasures(t *testing.T, removed string) {
 		erase(t, s, "a")
 	})
 }
+
+func TestCopyRewritesNoSlice(t *testing.T) {
+	data, copied, cold := t.TempDir(), t.TempDir(), t.TempDir()
+	runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
+		storeCold(t, client, false, []*kgo.Record{{Topic: "t", Key: []byte("k")}})
+	})
+	if err := os.CopyFS(copied, os.DirFS(data)); err != nil {
+		t.Fatal(err)
+	}
+	runTiered(t, copied, cold, nil, func(t *testing.T, s *Server, _ *kgo.Client) {
+		expectObjects(t, cold, 5*time.Second, 1)
+		request := &eventstore.TruncateRequest{Topic: "t", Key: []byte("k"), Expected: streams.ExpectAny, Before: 1, Erase: true}
+		if _, err := s.broker.Streams().Truncate(t.Context(), request); err != nil {
+			t.Fatal(err)
+		}
+		expectObjects(t, cold, time.Minute, 2) // The second one has the marker.
+	})
+}

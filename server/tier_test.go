@@ -270,14 +270,3 @@ func TestColdTopicRefusesConversion(t *testing.T) {
 		}
 	})
 }
-
-func TestUncheckedTierIsAProblem(t *testing.T) {
-	data, cold := t.TempDir(), t.TempDir()
-	runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) { storeCold(t, client, false) })
-	runTiered(t, data, cold, nil, func(t *testing.T, s *Server, _ *kgo.Client) {
-		before := s.broker.Tier().Stats().Problem
-		if err := sleep.For(t.Context(), 2*time.Second); before == "" || s.broker.Tier().Stats().Problem != "" {
-			t.Errorf("got the problem %q, and then %q: %v", before, s.broker.Tier().Stats().Problem, err)
-		}
-	})
-}

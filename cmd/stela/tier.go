@@ -22,8 +22,8 @@ import (
 type tierVerify struct {
 	*globalFlags
 
-	quick            bool
-	backup, location string
+	quick, withErased bool
+	backup, location  string
 }
 
 type tierReport struct {
@@ -52,7 +52,7 @@ that is a directory, run it as the nodes' user.
   stela tier verify --repair-from s3://backups/stela --tier s3://cold/stela`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			named := cmd.Flag("repair-from").Changed || command.SourceOf(cmd.Flag("tier")) == command.CommandLine
+			named := v.withErased || cmd.Flag("repair-from").Changed || command.SourceOf(cmd.Flag("tier")) == command.CommandLine
 			if named && (v.backup == "" || v.location == "") {
 				return command.Usagef("a repair needs both --repair-from and --tier; a check needs neither, because the node knows its tier")
 			}
@@ -62,6 +62,7 @@ that is a directory, run it as the nodes' user.
 	cmd.Flags().BoolVar(&v.quick, "quick", false, "read only the end of each slice, which does not find damaged records")
 	cmd.Flags().StringVar(&v.backup, "repair-from", "", "the `location` of a backup with copies of the slices")
 	cmd.Flags().StringVar(&v.location, "tier", "", "the `location` of the nodes' tier, for a repair")
+	cmd.Flags().BoolVar(&v.withErased, withErasedFlag, false, "also repair rewritten slices, which brings back the events that a copy of the cluster has erased")
 	return newParentCommand("tier", "Check the records that have moved to a bucket or a shared directory", cmd)
 }
 
@@ -76,7 +77,7 @@ func (v *tierVerify) run(ctx context.Context) error {
 	}
 	hint := "check that the nodes' --tier is right and mounted, and then repair it with --repair-from BACKUP --tier LOCATION"
 	if slices.ContainsFunc(report.Lost, func(l tier.Loss) bool { return l.Problem == tier.ProblemRewritten }) {
-		hint = "a copy or a lost state of this cluster has rewritten slices for an erasure; if the nodes' --tier is right, delete marks/ in it, and they use the new slices within two minutes"
+		hint = "a copy or a lost state of this cluster has rewritten slices for an erasure; the nodes use the new ones within two minutes after marks/ in their --tier was deleted; to undo that erasure instead, repair with --with-erased"
 	} else if v.backup != "" && report.OwnerMissing {
 		hint = "the node does not see what was copied to --tier; check that both name the same location, and delete a stray copy, which no erasure reaches"
 	} else if v.backup != "" {
@@ -105,7 +106,7 @@ func (v *tierVerify) checkAndRepair(ctx context.Context, progress *backups.Progr
 	if err != nil || before.problems() == 0 {
 		return before, err
 	}
-	if err := before.repair(ctx, progress, from, to); err != nil {
+	if err := before.repair(ctx, progress, from, to, v.withErased); err != nil {
 		return nil, backups.Explain(err)
 	}
 	// Only the node can tell that the objects have reached its location.
@@ -145,7 +146,7 @@ func (v *tierVerify) check(ctx context.Context, progress *backups.Progress, quic
 }
 
 // repair stores the lost objects of which a backup has an intact copy.
-func (r *tierReport) repair(ctx context.Context, progress *backups.Progress, from, to blob.Store) error {
+func (r *tierReport) repair(ctx context.Context, progress *backups.Progress, from, to blob.Store, withErased bool) error {
 	err := tier.CheckOwner(ctx, to, r.Owner)
 	if r.OwnerMissing && errors.Is(err, blob.ErrNotFound) {
 		err = tier.CheckRemains(ctx, to)
@@ -155,6 +156,9 @@ func (r *tierReport) repair(ctx context.Context, progress *backups.Progress, fro
 	}
 	var done int64
 	for _, loss := range r.Lost {
+		if loss.Problem == tier.ProblemRewritten && !withErased {
+			continue
+		}
 		progress.Set("repairing", done, 0)
 		object, err := backup.FindSlice(ctx, from, loss.Key)
 		if err == nil {

@@ -78,4 +78,9 @@ func TestTierIsVerifiedRepairedAndRestored(t *testing.T) {
 	c.StartAll()
 	c.wantRecords("orders", 1)
 	s.expect(0, "", "tier verify", "slices 1,")
+	s.expect(0, "", "cluster health --wait")
+	c.StopAll()
+	must(os.RemoveAll(cold))
+	c.StartAll()
+	s.expect(1, "", "cluster health --wait --timeout 3s", "has not found its tier")
 }

@@ -30,7 +30,7 @@ const (
 type Report struct {
 	Node    int32
 	State   string
-	Problem string                // why the node is not ready, or cannot be reached
+	Problem string                // why the node is not ready or cannot be reached, or else tier.Tier.Doubt
 	Change  membership.NodeStatus // as the asking node sees it
 
 	Version              string
@@ -52,7 +52,7 @@ type Report struct {
 //
 //	response: problem, version, disk bytes, free bytes, unrepaired, clock ahead (ms), received bytes,
 //	          sent bytes, list of writes by latency, backup's age (ms), its problem,
-//	          tier's upload delay (ms), its problem, its hazard; an older release omits these three
+//	          tier's upload delay (ms), its problem, its hazard, its doubt; an older release omits these four
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -97,6 +97,8 @@ func (a *Admin) report(ctx context.Context, node int32) Report {
 	report.safeguards, report.knowsSafeguards = a.config.Setup.Safeguards(ctx, node)
 	if report.Problem != "" {
 		report.State = NodeNotReady
+	} else {
+		report.Problem = readText(r)
 	}
 	return report
 }
@@ -121,6 +123,6 @@ func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) er
 	writeTexts(w, problem)
 	tier := a.broker.Tier().Stats()
 	w.Int(tier.UploadDelay.Milliseconds())
-	writeTexts(w, tier.Problem, tier.Hazard)
+	writeTexts(w, tier.Problem, tier.Hazard, a.broker.Tier().Doubt())
 	return nil
 }

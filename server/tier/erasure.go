@@ -34,6 +34,9 @@ func (t *Tier) reachableLeader(shard record.Shard) (*leader, error) {
 // counts no changes. It returns their sum.
 func (t *Tier) Redact(ctx context.Context, shard record.Shard, generation uint64, run *index.Run, redact func([]byte) ([]byte, int, error)) (changes int, err error) {
 	l, err := t.reachableLeader(shard)
+	if err == nil { // The original must not find the successors of a copy.
+		err = cmp.Or(l.checkMarked(generation), l.foreignMark())
+	}
 	if err != nil {
 		return 0, err
 	}

@@ -95,7 +95,7 @@ func listObjects(ctx context.Context, store blob.Store, dir string) (names []str
 // its operator is still watching. Later it must not, because it would stop all nodes.
 func (t *Tier) watchLocation() {
 	var next time.Time
-	for sleep.For(t.ctx, min(roundInterval, t.config.MarkInterval)) == nil {
+	for first := true; sleep.For(t.ctx, min(roundInterval, t.config.MarkInterval)) == nil; {
 		cluster, formed := t.config.Replication.Cluster()
 		view := t.config.View()
 		claims := view.TierID() == "" && t.config.Replication.Group(record.Metadata).Leader().Node == t.config.Node && tieredTopic(view) != nil
@@ -103,17 +103,26 @@ func (t *Tier) watchLocation() {
 			continue
 		}
 		err := t.checkLocation(cluster, view.TierID(), claims)
-		if !t.checkedLocation.Load() && (errors.Is(err, ErrForeign) || errors.Is(err, errNested)) {
+		if first && (errors.Is(err, ErrForeign) || errors.Is(err, errNested)) {
 			t.config.Fatal(err)
 			return
 		}
 		t.report(jobLocation, err)
-		t.checkedLocation.Store(true)
-		if next = time.Now().Add(t.config.MarkInterval); err != nil {
+		t.foundLocation.CompareAndSwap(false, err == nil)
+		if first, next = false, time.Now().Add(t.config.MarkInterval); err != nil {
 			next = time.Now().Add(t.config.MarkInterval / 6)
 		}
 		t.cache.recheckDamage()
 	}
+}
+
+// Doubt says why this node may have been started with a wrong location, or is "". A rolling restart must
+// not go on meanwhile.
+func (t *Tier) Doubt() string {
+	if t.config.Store == nil || t.foundLocation.Load() || !t.config.View().Supports(meta.FeatureLevels) {
+		return ""
+	}
+	return "it has not found its tier yet"
 }
 
 func (t *Tier) checkLocation(cluster, id string, claims bool) error {

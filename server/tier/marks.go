@@ -123,6 +123,12 @@ func (l *leader) checkMarked(generation uint64) error {
 	return nil
 }
 
+func (l *leader) foreignMark() error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.watch.foreign
+}
+
 // checkAlone fails unless the leader has watched for long enough to have seen the mark of a running copy.
 func (l *leader) checkAlone(generation uint64) error {
 	l.mu.Lock()

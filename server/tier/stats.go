@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/server/apierr"
-	"github.com/stela-db/stela/server/meta"
 )
 
 // Stats describe a node's work with the tier.
@@ -29,8 +28,6 @@ func (t *Tier) Stats() Stats {
 	s.CacheBytes, s.Problem = t.cache.status()
 	if t.config.Store == nil && tieredTopic(t.config.View()) != nil {
 		s.Problem = errNoLocation.Error()
-	} else if t.config.Store != nil && !t.checkedLocation.Load() && t.config.View().Supports(meta.FeatureLevels) {
-		s.Problem = jobLocation + ": it is being checked" // A rolling restart must wait, because a wrong one stops the node.
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()

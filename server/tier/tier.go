@@ -109,7 +109,7 @@ type Tier struct {
 	// purgedDeletions is the View.DeletedPartitions at which no deleted event store had objects.
 	purgedDeletions atomic.Uint64
 	checkedCopy     atomic.Bool // markIfCopied has succeeded
-	checkedLocation atomic.Bool // watchLocation has a result
+	foundLocation   atomic.Bool // checkLocation has succeeded
 	checkedParents  bool        // belongs to watchLocation
 
 	mu       sync.Mutex // guards the fields below, and additions to running
