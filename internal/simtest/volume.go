@@ -23,7 +23,8 @@ const (
 type volume struct {
 	root       *inode
 	capacity   int64
-	otherBytes int64 // used by other programs
+	otherBytes int64  // used by other programs
+	counts     uint64 // calls of used
 
 	beforeSegment func()        // called once, before the next segment is created
 	logWritten    chan struct{} // closed after the next write to a segment; nil if nobody waits
@@ -33,6 +34,8 @@ type volume struct {
 type inode struct {
 	children map[string]*inode // of a directory; nil for a file
 	synced   map[string]*inode // entries that survive a power failure
+
+	countedIn uint64 // the last call of volume.used that has counted it
 
 	size, syncedSize int64
 	reserved         int64            // preallocated bytes
@@ -53,19 +56,22 @@ func (i *inode) isDir() bool { return i.children != nil }
 
 // used returns the number of bytes used by files.
 func (v *volume) used() int64 {
-	seen, total := map[*inode]bool{}, int64(0)
-	var add func(n *inode)
-	add = func(n *inode) {
-		if seen[n] {
-			return
-		}
-		seen[n] = true
-		total += max(n.reserved, int64(len(n.pages))*pageBytes)
-		for _, child := range n.children {
-			add(child)
+	v.counts++
+	return v.root.used(v.counts)
+}
+
+// used counts a file once, however many names it has.
+func (i *inode) used(count uint64) int64 {
+	if i.countedIn == count {
+		return 0
+	}
+	i.countedIn = count
+	total := max(i.reserved, int64(len(i.pages))*pageBytes)
+	if i.isDir() {
+		for _, child := range i.children {
+			total += child.used(count)
 		}
 	}
-	add(v.root)
 	return total
 }
 
