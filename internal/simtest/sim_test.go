@@ -55,12 +55,11 @@ func TestSim(t *testing.T) {
 	}
 	start := time.Now()
 	total := newTotals()
-	simulate(t, mustExecutable(t), chosenSeeds(t), os.Getenv("STELA_SIM_FAULTS"), func(r *Result) bool {
+	simulate(t, mustExecutable(t), chosenSeeds(t), os.Getenv("STELA_SIM_FAULTS"), func(r *Result) {
 		total.add(r)
 		if len(r.Violations) > 0 {
 			t.Errorf("seed %d:\n  %s\nevents:\n  %s\nrerun with: %s", r.Seed, strings.Join(r.Violations, "\n  "), strings.Join(r.Events, "\n  "), rerunCommand(r.Seed))
 		}
-		return true
 	})
 	t.Log(total.text(time.Since(start)))
 }
@@ -144,25 +143,23 @@ func reportAndExit(r *Result) {
 }
 
 // simulate runs the seeds returned by next, in parallel on all processors, with the test binary at path. onResult
-// is called with each result, one at a time, until it returns false.
-func simulate(t *testing.T, path string, next func() (uint64, bool), names string, onResult func(*Result) bool) {
+// is called with each result, one at a time.
+func simulate(t *testing.T, path string, next func() (uint64, bool), names string, onResult func(*Result)) {
 	t.Helper()
 	var mu sync.Mutex // guards next and onResult
 	var group sync.WaitGroup
-	done := false
 	for range runtime.GOMAXPROCS(0) {
 		group.Go(func() { // ends when there are no more seeds
 			for {
 				mu.Lock()
 				seed, ok := next()
-				ok = ok && !done
 				mu.Unlock()
 				if !ok {
 					return
 				}
 				result := runSeed(t.Context(), path, seed, names, hangsAfter)
 				mu.Lock()
-				done = done || !onResult(result)
+				onResult(result)
 				mu.Unlock()
 			}
 		})
@@ -171,11 +168,12 @@ func simulate(t *testing.T, path string, next func() (uint64, bool), names strin
 }
 
 // runSeed runs a seed in its own process. A seed that exceeds the limit is a violation.
-func runSeed(ctx context.Context, path string, seed uint64, names string, limit time.Duration) *Result {
+func runSeed(ctx context.Context, path string, seed uint64, names string, limit time.Duration, env ...string) *Result {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	command := exec.CommandContext(ctx, path, "-test.run=^TestSim$", "-test.timeout=0")
 	command.Env = append(os.Environ(), fmt.Sprint("STELA_SIM_CHILD=", seed), "STELA_SIM_FAULTS="+names, "GOMAXPROCS=1", "GOGC=200")
+	command.Env = append(command.Env, env...)
 	command.Cancel = func() error { return command.Process.Signal(syscall.SIGQUIT) }
 	command.WaitDelay = 10 * time.Second
 	var output, errors bytes.Buffer
