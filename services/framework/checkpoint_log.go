@@ -35,13 +35,6 @@ type logEntry struct {
 	Events *int64 `json:"events,omitempty"`
 }
 
-// A topicLength counts the events of the service's topic if no checkpoint does, as after commands.
-type topicLength struct {
-	Topic  string `json:"topic"`
-	ID     string `json:"id"`
-	Events int64  `json:"events"`
-}
-
 // An addedCheckpoint is that of an added reaction.
 type addedCheckpoint struct {
 	reaction
@@ -215,6 +208,9 @@ func (s *session) followCheckpoints(ctx context.Context) error {
 			s.shared.apply(&records[i])
 		}
 		s.shared.read.advance(records)
+		if s.ready.Load() && !s.shared.newestLength().Open { // Another instance has stopped.
+			s.openLength(ctx)
+		}
 		return nil
 	})
 	if errors.Is(err, client.ErrOutOfRange) {

@@ -73,45 +73,6 @@ func (s *session) bindFoldedTopics(ctx context.Context) error {
 	return tx.Commit()
 }
 
-func (s *session) ownEvents(offsets client.Offsets) int64 {
-	return client.Offsets{s.definition.Topic: offsets[s.definition.Topic]}.Events()
-}
-
-// newLength returns an entry for checkOwnTopic if the service's topic is longer than the log says.
-func (s *session) newLength() []logEntry {
-	folded, _ := s.folded.current()
-	length := topicLength{s.definition.Topic, s.topicID(s.definition.Topic), s.ownEvents(folded)}
-	s.shared.mu.Lock()
-	defer s.shared.mu.Unlock()
-	if length.Events <= s.shared.lengths[length.ID] {
-		return nil
-	}
-	return []logEntry{{Length: &length}}
-}
-
-// checkOwnTopic fails if events of the service were deleted with their topic. It would otherwise decide on
-// their inputs again, perhaps differently, although other services have acted on the first decisions.
-func (s *session) checkOwnTopic(end client.Offsets) error {
-	own, has := s.definition.Topic, s.ownEvents(end)
-	s.shared.mu.Lock()
-	defer s.shared.mu.Unlock()
-	var ids []string
-	if s.shared.length.Topic == own {
-		ids = append(ids, s.shared.length.ID)
-	}
-	for _, c := range s.shared.checkpoints {
-		ids = append(ids, c.TopicIDs[own])
-	}
-	for _, known := range ids {
-		if known != s.topicID(own) && has < s.shared.lengths[known] {
-			return fmt.Errorf("%s: topic %s was deleted with at least %d events, and now has %d: stop all instances, and run 'stela topic restore %[2]s --as %[2]s --from BACKUP'; "+
-				"if that lacks events, restore the whole cluster; to start over, delete the topic %[5]s and reset all services that react to this one, which would take new decisions for repeats",
-				s.definition.Name, own, s.shared.lengths[known], has, s.definition.checkpointTopic())
-		}
-	}
-	return nil
-}
-
 // bindInputs ties the checkpoints to the ids of the input topics, and starts over in a topic that
 // has a new id. It must run before any input is read.
 func (s *session) bindInputs(ctx context.Context) error {
