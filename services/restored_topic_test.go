@@ -38,16 +38,14 @@ func (f *fleet) startOrRefusal() string {
 }
 
 func TestRestoredTopicAfterTheLastInstance(t *testing.T) {
-	const short, unknown = "at least 1 events, and now has 0", "did not stop cleanly"
+	const short, unknown = "at least 1 events, and now has 0", "may lack the last ones"
 	decide := func(f *fleet) { f.ask(1); time.Sleep(jobCallTime / 2) }
 	for name, test := range map[string]struct {
 		end     func(f *fleet, a, b *jobInstance)
 		refusal string
 	}{
-		"stopped":                {func(_ *fleet, a, b *jobInstance) { a.stop(); b.stop() }, ""},
-		"stopped after deletion": {func(*fleet, *jobInstance, *jobInstance) {}, ""},
-		"survived":               {func(_ *fleet, a, b *jobInstance) { a.kill(); b.stop() }, ""},
-		"restarted":              {func(f *fleet, a, b *jobInstance) { a.kill(); b.kill(); f.startOrRefusal() }, ""},
+		"running":                {func(*fleet, *jobInstance, *jobInstance) {}, unknown},
+		"stopped":                {func(_ *fleet, a, b *jobInstance) { a.stop(); b.stop() }, unknown},
 		"stopped after an event": {func(f *fleet, a, b *jobInstance) { decide(f); a.kill(); b.stop() }, short},
 		"crashed after an event": {func(f *fleet, a, b *jobInstance) { decide(f); a.kill(); b.kill() }, unknown},
 		"crashed after a stop":   {func(f *fleet, a, b *jobInstance) { a.stop(); decide(f); b.kill() }, unknown},
@@ -59,7 +57,7 @@ func TestRestoredTopicAfterTheLastInstance(t *testing.T) {
 				test.end(f, a, b)
 				f.replaceOwnTopic(func() { time.Sleep(5 * time.Second); a.stop(); b.stop() })
 				got := f.startOrRefusal()
-				if !strings.Contains(got, test.refusal) || test.refusal == "" && got != "" {
+				if !strings.Contains(got, test.refusal) {
 					t.Fatalf("got the refusal %q, want %q", got, test.refusal)
 				}
 				if test.refusal == unknown {
@@ -82,5 +80,9 @@ func (f *fleet) confirmLength(refusal string) {
 	succeed(f.t, producer.Produce(f.t.Context(), &client.Record{Topic: advice[3], Key: []byte(advice[1]), Value: []byte(advice[2])}))
 	if got := f.startOrRefusal(); got != "" {
 		f.t.Errorf("after the confirmation: %s", got)
+	}
+	f.replaceOwnTopic(func() {})
+	if f.startOrRefusal() == "" {
+		f.t.Error("the confirmation also counts for the next topic")
 	}
 }

@@ -208,9 +208,6 @@ func (s *session) followCheckpoints(ctx context.Context) error {
 			s.shared.apply(&records[i])
 		}
 		s.shared.read.advance(records)
-		if s.ready.Load() && !s.shared.newestLength().Open { // Another instance has stopped.
-			s.openLength(ctx)
-		}
 		return nil
 	})
 	if errors.Is(err, client.ErrOutOfRange) {

@@ -126,7 +126,6 @@ func (s *session) runCheckpoints(ctx context.Context) error {
 				return err
 			}
 		}
-		s.openLength(ctx)
 		if err := s.saveProgress(ctx); err != nil {
 			return err
 		}

@@ -126,7 +126,6 @@ func (s *session) run(outer context.Context) error {
 	s.queues.close()
 	s.background.close()
 	if s.shared.producer != nil {
-		s.closeLength(ctx)
 		s.shared.producer.Close()
 	}
 	cause := context.Cause(ctx) // the first error, or the end of outer
@@ -203,7 +202,7 @@ func (s *session) work(ctx context.Context) error {
 	if err := s.core.bindParkedStreams(s.cohort); err != nil {
 		return err
 	}
-	s.openLength(ctx)
+	s.announceTopic(ctx)
 	if err := s.submitInitial(ctx); err != nil {
 		return err
 	}
