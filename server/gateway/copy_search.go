@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/stela-db/stela/internal/recordline"
@@ -29,23 +28,7 @@ type copySearch struct {
 	byVersion  map[record.Offset]int   // the copies that truncate, at the offsets of their versions
 	candidates []record.Offset         // where they may be
 	next       map[string]int64        // by key: the version after the stream's newest
-	isErased   map[moment]bool         // for the copies without an id
-}
-
-// A moment is all that is left to recognize an erased event without an id.
-type moment struct {
-	key       string
-	timestamp int64
-}
-
-// anyTime is in the moment of a copy whose time the topic does not keep.
-const anyTime = math.MinInt64
-
-func (c *copySearch) momentOf(r *recordline.Record) moment {
-	if r.Untimed || c.topic.Options.LogAppendTime {
-		return moment{string(r.Key), anyTime}
-	}
-	return moment{string(r.Key), r.Timestamp}
+	lastErased map[string]int64        // by key: the latest timestamp of an erased event without an id
 }
 
 type eventIdentity struct{ key, id, source string }
@@ -122,11 +105,11 @@ func (c *copySearch) run(ctx context.Context) error {
 
 // searchTruncated adds the events to the candidates that may be the erased originals of copies without an id.
 func (c *copySearch) searchTruncated(ctx context.Context) error {
-	c.isErased = map[moment]bool{}
+	c.lastErased = map[string]int64{}
 	keys := map[string]bool{}
 	for _, i := range c.indexes {
 		if r := c.records[i]; r.IsCopy() && r.Key != nil && identityOf(r).id == "" {
-			c.isErased[c.momentOf(r)], keys[string(r.Key)] = false, true
+			keys[string(r.Key)] = true
 		}
 	}
 	for key := range keys {
@@ -150,11 +133,18 @@ func (c *copySearch) searchTruncated(ctx context.Context) error {
 // checkErased refuses a copy that may bring erased data back. Leaving it out could lose a different event.
 func (c *copySearch) checkErased() error {
 	for _, i := range c.indexes {
-		if r := c.records[i]; c.stored[i] == nil && r.IsCopy() && !r.IsErased() && identityOf(r).id == "" && c.isErased[c.momentOf(r)] {
+		if r := c.records[i]; c.stored[i] == nil && r.IsCopy() && c.mayBeErased(r) {
 			return badRequest("record %d has no id, and may be an erased event of its stream; use 'stela topic import', or remove its offset if it is another event", i+1)
 		}
 	}
 	return nil
+}
+
+// mayBeErased compares keys and times, which are all that an erasure leaves of an event without an id. The
+// stored time is the later one if the topic set the times then.
+func (c *copySearch) mayBeErased(r *recordline.Record) bool {
+	last, found := c.lastErased[string(r.Key)]
+	return found && !r.IsErased() && identityOf(r).id == "" && (r.Timestamp <= last || r.Untimed || c.topic.Options.LogAppendTime)
 }
 
 // searchIndex finds the events of a stream that have one of the ids, until ctx ends.
@@ -202,12 +192,9 @@ func (c *copySearch) match(e *subscription.Event) {
 		c.stored[waiting[0]], c.byID[identity] = &at, waiting[1:]
 	} else if i, ok := c.byOffset[e.Offset]; ok && (!stored.IsErased() || c.records[i].IsErased()) && c.isCopyOf(c.records[i], stored) {
 		c.stored[i] = &at
-	} else if identity.id == "" && stored.IsErased() {
-		for _, m := range []moment{{identity.key, stored.Timestamp}, {identity.key, anyTime}} {
-			if _, asked := c.isErased[m]; asked {
-				c.isErased[m] = true
-			}
-		}
+	}
+	if identity.id == "" && stored.IsErased() {
+		c.lastErased[identity.key] = max(c.lastErased[identity.key], stored.Timestamp)
 	}
 }
 

@@ -162,6 +162,10 @@ func TestUploadsRefuseErasedEventsWithoutIDs(t *testing.T) {
 				t.Errorf("%s, and %s has\n%s", text, topic, n.download(topic))
 			}
 			n.upload(201, topic, n.download(topic))
+			n.upload(400, topic, n.download(topic)+early)
+			n.upload(400, topic, early+n.download(topic))
+			n.call(200, "PATCH", "/v1/topics/"+topic, `{"configs":{"message.timestamp.type":"CreateTime"}}`)
+			n.upload(400, topic, early)
 		}
 	})
 }

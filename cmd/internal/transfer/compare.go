@@ -65,6 +65,7 @@ func (j *job) loadTarget(ctx context.Context) error {
 	if j.Append && j.target.effective.isCompacted() && !j.ignoresTimes {
 		j.newer = map[string]int64{}
 	}
+	j.lastErased = map[string]int64{}
 	read := int64(0)
 	j.Progress("reading what the topic has", 0, 0)
 	err = j.read(ctx, j.Topic, ends, func(r *recordline.Record) error {
@@ -73,6 +74,9 @@ func (j *job) loadTarget(ctx context.Context) error {
 		j.stored[r.Partition] = append(j.stored[r.Partition], storedRecord{j.digest(r, r.IsErased()), r.Offset, j.contentOf(r)})
 		if j.newer != nil && r.Key != nil && r.Timestamp > j.newer[string(r.Key)] {
 			j.newer[string(r.Key)] = r.Timestamp
+		}
+		if j.isEventStore && r.IsErased() && !hasID(r) {
+			j.lastErased[string(r.Key)] = max(j.lastErased[string(r.Key)], r.Timestamp)
 		}
 		if j.KeepVersions && j.Append && j.isEventStore && r.Key != nil {
 			j.lengths[string(r.Key)]++
@@ -174,6 +178,16 @@ func otherRecords(format string, args ...any) error {
 	return command.WithHint(fmt.Errorf(format+", so nothing was imported", args...), "use a new name, or add the records that it lacks with --append")
 }
 
+func mayBeErased(r *recordline.Record) error {
+	return command.WithHint(fmt.Errorf("a record without an id may be an erased event of stream %.100q, so nothing was imported", r.Key),
+		"give it the header ce_id if it is new, or leave it out")
+}
+
+func hasID(r *recordline.Record) bool {
+	id, _ := streams.EventIdentity(r.Content())
+	return len(id) > 0
+}
+
 func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest recordline.Digest) (bool, error) {
 	// Compaction keeps a key's last record, so an older one must not be written without its successors.
 	if !c.written[string(r.Key)] {
@@ -184,10 +198,13 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest
 	}
 	if c.isEventStore && c.take(partition, c.digest(r, true)) != nil {
 		if c.present++; c.ignoresTimes {
-			return false, command.WithHint(fmt.Errorf("a record without an id may be an erased event of stream %.100q, so nothing was imported", r.Key),
-				"give it the header ce_id if it is new, or leave it out")
+			return false, mayBeErased(r)
 		}
 		return false, nil
+	}
+	// The topic may have set the times when it stored the event.
+	if last, found := c.lastErased[string(r.Key)]; found && r.Timestamp < last && !r.IsErased() && !hasID(r) {
+		return false, mayBeErased(r)
 	}
 	if _, ok := c.newer[string(r.Key)]; ok && r.Key != nil {
 		c.removed++
