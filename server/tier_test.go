@@ -270,3 +270,22 @@ func TestColdTopicRefusesConversion(t *testing.T) {
 		}
 	})
 }
+
+func TestOutdatedCopyOfTheTierIsDoubted(t *testing.T) {
+	data, cold, outdated := t.TempDir(), t.TempDir(), t.TempDir()
+	runTiered(t, data, cold, nil, func(t *testing.T, _ *Server, client *kgo.Client) {
+		storeCold(t, client, false, []*kgo.Record{{Topic: "t", Key: []byte("k")}})
+		if err := errors.Join(os.CopyFS(outdated, os.DirFS(cold)), client.ProduceSync(t.Context(), &kgo.Record{Topic: "t", Key: []byte("k")}).FirstErr()); err != nil {
+			t.Fatal(err)
+		}
+		expectObjects(t, cold, time.Minute, 2)
+	})
+	for missing, location := range []string{cold, outdated} {
+		runTiered(t, data, location, nil, func(t *testing.T, s *Server, _ *kgo.Client) {
+			expectObjects(t, location, 5*time.Second, 2-missing)
+			if doubt := s.broker.Tier().Doubt(); (doubt != "") != (location == outdated) {
+				t.Errorf("with %d missing slices, the doubt is %q", missing, doubt)
+			}
+		})
+	}
+}

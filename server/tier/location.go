@@ -15,6 +15,7 @@ import (
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
 )
@@ -107,6 +108,9 @@ func (t *Tier) watchLocation() {
 			t.config.Fatal(err)
 			return
 		}
+		if err == nil && view.TierID() != "" && !t.foundLocation.Load() {
+			err = t.checkNewestSlices()
+		}
 		t.report(jobLocation, err)
 		t.foundLocation.CompareAndSwap(false, err == nil)
 		if first, next = false, time.Now().Add(t.config.MarkInterval); err != nil {
@@ -122,7 +126,7 @@ func (t *Tier) Doubt() string {
 	if t.config.Store == nil || t.foundLocation.Load() || !t.config.View().Supports(meta.FeatureLevels) {
 		return ""
 	}
-	return "it has not found its tier yet"
+	return "it has not found its tier, or the newest slices in it"
 }
 
 func (t *Tier) checkLocation(cluster, id string, claims bool) error {
@@ -149,6 +153,35 @@ func (t *Tier) checkLocation(cluster, id string, claims bool) error {
 		return err
 	}
 	return t.config.Claim(ctx, id)
+}
+
+// checkNewestSlices tells the location from an outdated copy, which has the same owner.
+func (t *Tier) checkNewestSlices() error {
+	ctx, cancel := context.WithTimeout(t.ctx, requestTimeout)
+	defer cancel()
+	for shard := record.Shard(1); shard <= record.Shard(t.config.Replication.Shards()); shard++ {
+		newest := Object{Shard: shard}
+		err := layout.EachSlice(t.config.Index, shard, []byte{kinds.RowSlice}, func(s *layout.Slice) error {
+			if s.Entry > newest.Slice.Entry {
+				newest.Slice = *s
+			}
+			return nil
+		})
+		if err == nil && newest.Slice.Entry != 0 {
+			err = t.config.Store.GetRange(ctx, newest.Key(), 0, make([]byte, 1))
+		}
+		var loss *Loss
+		if IsLost(err) {
+			loss, err = t.describeLoss(ctx, &newest, err)
+		}
+		if err != nil {
+			return err
+		}
+		if loss != nil && loss.Problem != ProblemRewritten {
+			return fmt.Errorf("%s is %s, so --tier may name an outdated copy; run 'stela tier verify'", loss.Key, loss.Problem)
+		}
+	}
+	return nil
 }
 
 // confirmShared fails unless a majority of the nodes can read a byte of an object. A node whose location
