@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -23,6 +24,11 @@ func expectObjects(t *testing.T, cold string, wait time.Duration, want int) {
 	if found, _ := filepath.Glob(filepath.Join(cold, "shard-*/*/*")); len(found) != want || err != nil {
 		t.Fatalf("got the objects %v, want %d: %v", found, want, err)
 	}
+}
+
+func removeMarks(cold string) error {
+	synctest.Wait() // The node may be writing one.
+	return os.RemoveAll(filepath.Join(cold, "marks"))
 }
 
 func deleteTiered(t *testing.T, client *kgo.Client) {
@@ -57,7 +63,7 @@ func testRollback(t *testing.T, awaitSweep bool) {
 	runWithGrace(t, image, cold, time.Minute, nil, func(t *testing.T, s *Server, client *kgo.Client) {
 		expectObjects(t, cold, 2*time.Minute, 2)
 		read, err := s.broker.Streams().Read(t.Context(), &eventstore.ReadRequest{Topic: "t", Key: []byte("k"), Limit: 1})
-		if err = errors.Join(err, os.RemoveAll(filepath.Join(cold, "marks"))); err != nil || len(read.Events) != 1 {
+		if err = errors.Join(err, removeMarks(cold)); err != nil || len(read.Events) != 1 {
 			t.Fatalf("got %+v, want one event: %v", read, err)
 		}
 		if awaitSweep {
@@ -118,7 +124,7 @@ func testRollbackAcrossErasures(t *testing.T, removed string) {
 	})
 	err = errors.Join(err, os.Remove(filepath.Join(image, "inode")), os.RemoveAll(filepath.Join(image, removed)), os.RemoveAll(filepath.Join(cold, removed)))
 	runTiered(t, image, cold, nil, func(t *testing.T, s *Server, _ *kgo.Client) {
-		if err = errors.Join(err, sleep.For(t.Context(), time.Minute), os.RemoveAll(filepath.Join(cold, "marks")), sleep.For(t.Context(), time.Minute)); err != nil {
+		if err = errors.Join(err, sleep.For(t.Context(), time.Minute), removeMarks(cold), sleep.For(t.Context(), time.Minute)); err != nil {
 			t.Fatal(err)
 		}
 		for key, want := range map[string]string{"a": "", "b": "", "k": "k"} {
