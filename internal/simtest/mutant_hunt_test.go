@@ -74,7 +74,13 @@ func (h *hunt) runSeeds(t *testing.T) {
 		base = firstTieredSeed
 	}
 	for seed := base + 1; seed <= base+h.seeds; seed++ {
-		found := runSeed(t.Context(), h.with, seed, h.faults, hangsAfter, mutantVariable+"="+h.name).Violations
+		run := func() []string {
+			return runSeed(t.Context(), h.with, seed, h.faults, hangsAfter, mutantVariable+"="+h.name).Violations
+		}
+		found := run()
+		if len(found) > 0 && strings.HasPrefix(found[0], "process failed") { // The machine may be to blame.
+			found = run()
+		}
 		if len(found) == 0 {
 			continue
 		}
