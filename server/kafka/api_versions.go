@@ -24,6 +24,7 @@ func apiVersions(r *request, in *kmsg.ApiVersionsRequest) kmsg.Response {
 		out.ErrorCode = r.code(errSoftwareName)
 		return out
 	}
+	r.connection.referral.identify(in.ClientSoftwareName)
 	if r.connection.server.config.Supports == nil { // the broker's metadata decides
 		r.awaitMetadata()
 	}

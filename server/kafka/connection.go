@@ -45,7 +45,7 @@ type connection struct {
 	fetchSession     *fetchSession                  // nil: there is none; used by whoever handles a request
 	fetchPacer       broker.FetchPacer              // likewise
 	hasShareSessions bool                           // likewise: it has opened one
-	referredAt       time.Time                      // likewise: see metadataEndpoints
+	referral         referral                       // likewise
 	writing          atomic.Int64                   // since when a part of a response is being written, as Server.uptime; 0: none is
 	holdsMemory      atomic.Bool                    // the response holds some of Server.responseMemory
 	known            atomic.Bool                    // the client has said who it is

@@ -58,6 +58,9 @@ func coordinator(r *request, kind int8, key string) (endpoint, error) {
 	}
 	node, ok := r.broker().Coordinator(key)
 	if !ok {
+		node, ok = r.standInCoordinator()
+	}
+	if !ok {
 		return none, apierr.ErrCoordinatorNotAvailable
 	}
 	e, ok := r.connection.endpoint(node)

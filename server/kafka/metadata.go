@@ -21,7 +21,8 @@ import (
 // Behaviour: returns the brokers that this node or a leader can reach, with their addresses for the listener
 // through which the client is connected. The controller is always one of them. A missing topic is created if
 // the request and the broker allow it; versions 0 to 3 always allow it. Internal topics exist as soon as a
-// client asks for them. A partition without a leader has LEADER_NOT_AVAILABLE.
+// client asks for them. A partition without a leader has LEADER_NOT_AVAILABLE, even if it names a stand-in
+// (see referral).
 //
 // The in-sync replicas are what the partition's leader has reported within the last second: the nodes that
 // are connected to it and have caught up with it within the last ten seconds. Offline replicas are those that
@@ -55,7 +56,7 @@ func metadata(r *request, in *kmsg.MetadataRequest) kmsg.Response {
 		}
 	})
 	replicas := r.broker().Replicas(r.ctx)
-	brokers := r.metadataEndpoints(replicas, len(in.Topics) > 0)
+	brokers, standIn := r.metadataEndpoints(replicas, in.Topics)
 	for _, e := range brokers {
 		b := kmsg.NewMetadataResponseBroker()
 		b.NodeID, b.Host, b.Port = e.node, e.host, e.port
@@ -71,7 +72,7 @@ func metadata(r *request, in *kmsg.MetadataRequest) kmsg.Response {
 	if in.IncludeClusterAuthorizedOperations {
 		out.AuthorizedOperations = clusterOperations
 	}
-	m := metadataResponse{request: r, in: in, brokers: brokers, replicas: replicas}
+	m := metadataResponse{request: r, in: in, brokers: brokers, replicas: replicas, standIn: standIn}
 	if in.Topics == nil || in.Version == 0 && len(in.Topics) == 0 {
 		for topic := range r.broker().View().Topics() {
 			if !m.reserve(topic.Name, len(topic.Partitions)) {
@@ -110,6 +111,7 @@ type metadataResponse struct {
 	in       *kmsg.MetadataRequest
 	brokers  []endpoint
 	replicas *broker.Replicas
+	standIn  int32 // the node to name for partitions without a leader, or -1
 }
 
 // requestedTopic returns the response for one topic, which it may have to create.
@@ -203,7 +205,7 @@ func (m *metadataResponse) topic(topic *meta.Topic) kmsg.MetadataResponseTopic {
 		p.ISR = m.replicas.InSync(topic.Partitions[i].Shard)
 		p.OfflineReplicas = m.replicas.Offline(topic.Partitions[i].Shard)
 		if !m.reachable(p.Leader) {
-			p.Leader = -1
+			p.Leader = m.standIn
 			p.ErrorCode = m.request.code(apierr.ErrLeaderNotAvailable)
 		}
 	}
