@@ -361,3 +361,26 @@ func TestNodeThatIsMoreOpenThanItsPeers(t *testing.T) {
 		}
 	})
 }
+
+func TestRemovalNamesTheJoinThatHoldsItUp(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newSingle(t)
+		c.grow()
+		s := c.nodes[1]
+		strict := meta.CreateTopic{Name: "strict", Partitions: 1, ReplicationFactor: -1, Configs: []meta.Setting{{Name: meta.KeyMinInsyncReplicas, Value: new("3")}}}
+		if _, err := s.broker.Metadata().CreateTopics(t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{strict}}); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.membership.Remove(t.Context(), 3); err == nil || !strings.Contains(err.Error(), "min.insync.replicas=3") {
+			t.Fatalf("without a join, the removal has returned %v", err)
+		}
+		next := s.broker.View().Registry().Next()
+		next.Put(registry.Node{Node: 4, Address: "n4:1", State: registry.Joining})
+		if _, err := s.broker.Metadata().Submit(t.Context(), &meta.ReplaceRegistry{Registry: next}); err != nil {
+			t.Fatal(err)
+		}
+		if err := s.membership.Remove(t.Context(), 3); err == nil || !strings.Contains(err.Error(), "another one is joining") {
+			t.Errorf("during a join, the removal has returned %v", err)
+		}
+	})
+}
