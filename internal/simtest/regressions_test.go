@@ -2,7 +2,10 @@ package simtest
 
 import (
 	"fmt"
+	"runtime"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 )
 
@@ -16,6 +19,7 @@ var regressions = []struct {
 	{2, "lost-log", "a node without its log refused to start, or voted without what it had acknowledged"},
 	{1, "lost-votes", "a node without its term and vote had to be emptied by hand"},
 	{1, "flipped-bit", "a node with one damaged record refused to start"},
+	{2, "restored-backup", "no replicas were compared because snapshots had replaced all entries of the metadata"},
 	{2326, faultsOnly(), "entries that a snapshot needs were missing on a node that had rejoined"},
 	{3117, faultsOnly(), "a leader with slow reads that was stopped soon after its start never ended"},
 	{4062, faultsOnly(), "a node did not notice that its log was replaced by a copy from just before it installed a snapshot"},
@@ -46,17 +50,24 @@ func faultsOnly() string {
 
 func TestRegressions(t *testing.T) {
 	if testing.Short() {
-		t.Skip("takes a minute; runs in `make ci`")
+		t.Skip("takes minutes; runs in `make ci`")
 	}
 	needSynctests(t)
 	binary := mustExecutable(t)
-	for _, r := range regressions {
-		t.Run(fmt.Sprintf("%d%.12s", r.seed, r.faults), func(t *testing.T) {
-			t.Parallel()
-			result := runSeed(t.Context(), binary, r.seed, r.faults, hangsAfter)
-			if len(result.Violations) > 0 {
-				t.Errorf("%s\n  %s\nevents:\n  %s", r.found, strings.Join(result.Violations, "\n  "), strings.Join(result.Events, "\n  "))
-			}
+	// The newest seeds take longest, and would run alone at the end. t.Parallel keeps no order.
+	var seeds sync.WaitGroup
+	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
+	for _, r := range slices.Backward(regressions) {
+		slots <- struct{}{}
+		seeds.Go(func() {
+			defer func() { <-slots }()
+			t.Run(fmt.Sprintf("%d%.12s", r.seed, r.faults), func(t *testing.T) {
+				result := runSeed(t.Context(), binary, r.seed, r.faults, hangsAfter)
+				if len(result.Violations) > 0 {
+					t.Errorf("%s\n  %s\nevents:\n  %s", r.found, strings.Join(result.Violations, "\n  "), strings.Join(result.Events, "\n  "))
+				}
+			})
 		})
 	}
+	seeds.Wait()
 }

@@ -8,6 +8,10 @@ import (
 	"math"
 	"slices"
 	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log"
@@ -23,6 +27,10 @@ type replica struct {
 	last    record.Index // of its entries or its newest snapshot, which may have replaced them all
 }
 
+func (r *replica) String() string {
+	return fmt.Sprintf("node %d has %d entries up to %d;", r.node, len(r.hashes), r.last)
+}
+
 // Batch implements log.RepairSource. The log then asks for the whole entry.
 func (r *replica) Batch(context.Context, record.Shard, *record.BatchInfo) ([]byte, error) {
 	return nil, log.ErrNotFound
@@ -32,6 +40,22 @@ func (r *replica) Batch(context.Context, record.Shard, *record.BatchInfo) ([]byt
 func (r *replica) Entry(_ context.Context, _ record.Shard, i record.Index) (log.Entry, error) {
 	r.damaged = append(r.damaged, i)
 	return log.Entry{}, log.ErrNotFound
+}
+
+// changeMetadata gives the metadata's replicas an entry to compare, since snapshots may have replaced all others.
+func (w *Workload) changeMetadata(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, recoverWithin)
+	defer cancel()
+	defer time.Sleep(time.Second) // The followers store it meanwhile.
+	return w.withKafka(func(c *kgo.Client) error {
+		return retry(ctx, func() error {
+			altered, err := kadm.NewClient(c).AlterTopicConfigs(ctx, []kadm.AlterConfig{{Name: "max.message.bytes", Value: new("2000000")}}, workTopic)
+			if err != nil {
+				return err
+			}
+			return altered[0].Err
+		})
+	})
 }
 
 // CompareReplicas compares the logs of all machines, which must not be running, and returns the differences. It also
@@ -48,7 +72,7 @@ func (c *Cluster) CompareReplicas() (differences []string, lastCopies int, err e
 		}
 		different, compared := differentEntries(replicas)
 		if len(replicas) > 1 && compared == 0 {
-			return nil, 0, fmt.Errorf("shard %d: no entry could be compared", shard)
+			return nil, 0, fmt.Errorf("shard %d: no entry could be compared: %v", shard, replicas)
 		}
 		unrepaired, last := unrepairedEntries(replicas)
 		lastCopies += last

@@ -287,6 +287,9 @@ func (r *run) checkReplicas(ctx context.Context, history *History) error {
 	if r.Faults["flipped-bit"] > 0 {
 		time.Sleep(scrubbedWithin) // the replicas are read separately, so other nodes cannot provide damaged entries
 	}
+	if err := r.work.changeMetadata(ctx); err != nil {
+		return fmt.Errorf("change the metadata: %w", err)
+	}
 	objects := r.cluster.tier.copy()
 	if err := r.cluster.StopAll(); err != nil {
 		return fmt.Errorf("stop: %w", err)

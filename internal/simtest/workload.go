@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -455,6 +456,10 @@ func (w *Workload) readLogs(ctx context.Context) (Final, error) {
 		fetches := client.PollFetches(ctx)
 		if ctx.Err() != nil {
 			return final, fmt.Errorf("read all: %d records are missing: %w", left, ctx.Err())
+		}
+		// The client would fetch the batch again and again. It has no type for this error.
+		if err := fetches.Err(); err != nil && strings.Contains(err.Error(), "calculated crc") {
+			return final, fmt.Errorf("read all: a node has sent a damaged batch: %w", err)
 		}
 		fetches.EachRecord(func(r *kgo.Record) {
 			final.Partitions[r.Partition] = append(final.Partitions[r.Partition], string(r.Value))
