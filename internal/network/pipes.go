@@ -278,7 +278,7 @@ type pipeBuffer struct {
 	broken        error // the error that both sides get at once
 	readDeadline  time.Time
 	writeDeadline time.Time
-	changed       chan struct{} // closed and replaced at each change
+	changed       chan struct{} // closed at the next change; nil if nobody waits
 }
 
 type chunk struct {
@@ -287,12 +287,14 @@ type chunk struct {
 }
 
 func newPipeBuffer(p *Pipes, from, to string) *pipeBuffer {
-	return &pipeBuffer{pipes: p, from: from, to: to, changed: make(chan struct{})}
+	return &pipeBuffer{pipes: p, from: from, to: to}
 }
 
 func (p *pipeBuffer) notify() {
-	close(p.changed)
-	p.changed = make(chan struct{})
+	if p.changed != nil {
+		close(p.changed)
+		p.changed = nil
+	}
 }
 
 func (p *pipeBuffer) end() {
@@ -322,12 +324,17 @@ func (p *pipeBuffer) setWriteDeadline(t time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.writeDeadline = t
-	p.notify()
+	if p.size >= pipeBufferBytes { // Otherwise no writer waits.
+		p.notify()
+	}
 }
 
 // wait unlocks the buffer and waits until it or the network changes, or until the earliest of the given
 // times, and locks it again.
 func (p *pipeBuffer) wait(network <-chan struct{}, until ...time.Time) {
+	if p.changed == nil {
+		p.changed = make(chan struct{})
+	}
 	changed := p.changed
 	var first time.Time
 	for _, t := range until {
