@@ -79,7 +79,12 @@ func TopicKeys() []ConfigKey {
 }
 
 // BrokerKeys returns all configs of a broker, sorted by name.
-func BrokerKeys() []ConfigKey {
+func BrokerKeys() []ConfigKey { return slices.Clone(allBrokerKeys) }
+
+// allBrokerKeys is built once, because a node looks up dozens of defaults at its start.
+var allBrokerKeys = listBrokerKeys()
+
+func listBrokerKeys() []ConfigKey {
 	keys := slices.Concat(brokerKeys(), queueBrokerKeys(), unsupportedKeys())
 	slices.SortStableFunc(keys, func(a, b ConfigKey) int { return strings.Compare(a.Name, b.Name) })
 	keys = slices.CompactFunc(keys, func(a, b ConfigKey) bool { return a.Name == b.Name }) // the supported one is first
