@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
@@ -25,13 +26,19 @@ type document struct {
 	t    *testing.T
 }
 
+// parseContract runs once, because tests check thousands of responses.
+var parseContract = sync.OnceValues(func() (root map[string]any, err error) {
+	err = yaml.Unmarshal(openAPISpec, &root)
+	return root, err
+})
+
 func readContract(t *testing.T) *document {
 	t.Helper()
-	d := &document{t: t}
-	if err := yaml.Unmarshal(openAPISpec, &d.root); err != nil {
+	root, err := parseContract()
+	if err != nil {
 		t.Fatal(err)
 	}
-	return d
+	return &document{root, t}
 }
 
 // at returns the value at a path of keys, following references, or nil when there is none.
