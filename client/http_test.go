@@ -174,13 +174,25 @@ func TestRetryAfter(t *testing.T) {
 }
 
 // The number of connections to a node is bounded, however many appends run concurrently.
-func TestConnectionsAreBounded(t *testing.T) {
+// It runs in virtual time, because net/http replaces a connection whose writer was held up for 50 ms.
+func TestConnectionsAreBounded(t *testing.T) { bubble.Test(t, testConnectionsAreBounded) }
+
+func testConnectionsAreBounded(t *testing.T) {
+	pipes := network.NewPipes()
+	listener, err := pipes.Host("node").Listen("node:9644")
+	if err != nil {
+		t.Fatal(err)
+	}
+	server := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		time.Sleep(time.Millisecond) // All appends are in flight by then.
+		httpResponse(http.StatusCreated, appended)(w, r)
+	})}
+	go server.Serve(listener)
+	defer server.Close()
 	var connections atomic.Int64
-	d := newFakeServer(t, httpResponse(http.StatusCreated, appended))
-	dialer := &net.Dialer{}
-	c, err := client.New(client.Config{HTTP: []string{d.address()}, Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+	c, err := client.New(client.Config{HTTP: []string{"node:9644"}, Dial: func(ctx context.Context, _, address string) (net.Conn, error) {
 		connections.Add(1)
-		return dialer.DialContext(ctx, network, address)
+		return pipes.Host("client").Dial(ctx, address)
 	}})
 	if err != nil {
 		t.Fatal(err)
