@@ -91,7 +91,12 @@ test: build ## run the tests; ALL=1 adds the slowest ones
 
 .PHONY: ci
 ci: ## what must pass before a change lands; stops at the first failure
-	@MAKE='$(MAKE)' ALL=1 PAGES='restricted shop' .ci/steps module vet lint lint-web cross test long smoke polyglot browser
+	@MAKE='$(MAKE)' ALL=1 PAGES='restricted shop' .ci/steps module vet lint lint-web cross test system
+
+# The saved seeds use the processors while the other tests wait for processes.
+.PHONY: system
+system:
+	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target long smoke polyglot browser
 
 .PHONY: check
 check: ## the static checks: modules, vet, linters and house rules
