@@ -24,6 +24,8 @@ type Record struct {
 	Time        time.Time // the producer's timestamp in milliseconds, or the server's if the topic is configured so; zero: now
 	// Marker says that this is no record but the end of a transaction; see ReaderConfig.Markers.
 	Marker bool
+	// LogAppendTime says of a fetched record that its Time is the server's.
+	LogAppendTime bool
 }
 
 // Header returns the value of the first header with that name.
@@ -46,7 +48,7 @@ func (r *Record) toKafka() *kgo.Record {
 
 func fromKafka(k *kgo.Record) Record {
 	r := Record{
-		Topic: k.Topic, Partition: k.Partition, Offset: k.Offset, LeaderEpoch: k.LeaderEpoch,
+		Topic: k.Topic, Partition: k.Partition, Offset: k.Offset, LeaderEpoch: k.LeaderEpoch, LogAppendTime: k.Attrs.TimestampType() == 1,
 		Key: k.Key, Value: k.Value, Time: k.Timestamp, Marker: k.Attrs.IsControl(),
 	}
 	if len(k.Headers) > 0 {

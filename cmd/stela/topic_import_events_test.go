@@ -80,8 +80,15 @@ func TestImportTakesNoNewEventForAnErasedOne(t *testing.T) {
 	s.expect(0, "", "stream erase events k --before 1")
 	s.expect(1, `{"key":"k","value":"new"}`, "topic import events", "nothing was imported")
 	s.expect(1, `{"key":"k","value":"new"}`, "topic import events --append", "nothing was imported")
-	s.expect(1, `{"key":"k","value":"old","time":"2020-01-01T00:00:00Z"}`, "topic import events --append", "may be an erased event")
 	s.expect(0, `{"key":"other","value":"new"}`, "topic import events --append", "imported 1")
+	s.expect(0, `{"key":"k","value":"earlier","timestamp":1}`, "topic import events --append", "imported 1")
+
+	const secret = `{"key":"ann","value":"secret","timestamp":1}`
+	s.expect(0, "", "topic alter events -c message.timestamp.type=LogAppendTime")
+	s.expect(0, secret, "topic import events --append", "imported 1")
+	s.expect(0, "", "stream erase events ann --before 1")
+	s.expect(0, "", "topic alter events -c message.timestamp.type=CreateTime")
+	s.expect(1, secret, "topic import events --append", "may be an erased event")
 }
 
 func TestImportRepeatsErasures(t *testing.T) {

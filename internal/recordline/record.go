@@ -50,6 +50,8 @@ type Record struct {
 	Key, Value  []byte // nil for null
 	Headers     []record.Header
 	Transaction string // "committed", "aborted", "open", or "" outside of transactions
+	// LogAppendTime says that the topic has set the Timestamp. It is not part of a line.
+	LogAppendTime bool
 
 	// Effect is set only if MayTruncate, and Version is then the event's own version.
 	Effect  Effect

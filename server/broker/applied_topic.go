@@ -137,7 +137,7 @@ func (t appliedTopic) scan(ctx context.Context, p *partitionState, partition int
 		if batch.LastOffset() < from || batch.IsControl() {
 			return true, nil
 		}
-		e.Transactional, e.Producer = batch.IsTransactional(), batch.ProducerID()
+		e.Transactional, e.Producer, e.LogAppendTime = batch.IsTransactional(), batch.ProducerID(), batch.IsLogAppendTime()
 		for rec, err := range t.broker.decompressor.records(batch) {
 			if err != nil {
 				return false, fmt.Errorf("%w: %w", apierr.ErrStorage, err)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/stela-db/stela/internal/recordline"
@@ -28,7 +29,24 @@ type copySearch struct {
 	byVersion  map[record.Offset]int   // the copies that truncate, at the offsets of their versions
 	candidates []record.Offset         // where they may be
 	next       map[string]int64        // by key: the version after the stream's newest
-	lastErased map[string]int64        // by key: the latest timestamp of an erased event without an id
+	isErased   map[moment]bool         // for the copies without an id
+	hidesTime  map[string]bool         // by key: the topic has set the time of an erased event without an id
+}
+
+// A moment is all that is left to recognize an erased event without an id.
+type moment struct {
+	key       string
+	timestamp int64
+}
+
+// anyTime is in the moment of a copy whose time the topic does not keep.
+const anyTime = math.MinInt64
+
+func (c *copySearch) momentOf(r *recordline.Record) moment {
+	if r.Untimed || c.topic.Options.LogAppendTime {
+		return moment{string(r.Key), anyTime}
+	}
+	return moment{string(r.Key), r.Timestamp}
 }
 
 type eventIdentity struct{ key, id, source string }
@@ -105,11 +123,11 @@ func (c *copySearch) run(ctx context.Context) error {
 
 // searchTruncated adds the events to the candidates that may be the erased originals of copies without an id.
 func (c *copySearch) searchTruncated(ctx context.Context) error {
-	c.lastErased = map[string]int64{}
+	c.isErased, c.hidesTime = map[moment]bool{}, map[string]bool{}
 	keys := map[string]bool{}
 	for _, i := range c.indexes {
 		if r := c.records[i]; r.IsCopy() && r.Key != nil && identityOf(r).id == "" {
-			keys[string(r.Key)] = true
+			c.isErased[c.momentOf(r)], keys[string(r.Key)] = false, true
 		}
 	}
 	for key := range keys {
@@ -133,18 +151,11 @@ func (c *copySearch) searchTruncated(ctx context.Context) error {
 // checkErased refuses a copy that may bring erased data back. Leaving it out could lose a different event.
 func (c *copySearch) checkErased() error {
 	for _, i := range c.indexes {
-		if r := c.records[i]; c.stored[i] == nil && r.IsCopy() && c.mayBeErased(r) {
+		if r := c.records[i]; c.stored[i] == nil && r.IsCopy() && !r.IsErased() && identityOf(r).id == "" && (c.isErased[c.momentOf(r)] || c.hidesTime[string(r.Key)]) {
 			return badRequest("record %d has no id, and may be an erased event of its stream; use 'stela topic import', or remove its offset if it is another event", i+1)
 		}
 	}
 	return nil
-}
-
-// mayBeErased compares keys and times, which are all that an erasure leaves of an event without an id. The
-// stored time is the later one if the topic set the times then.
-func (c *copySearch) mayBeErased(r *recordline.Record) bool {
-	last, found := c.lastErased[string(r.Key)]
-	return found && !r.IsErased() && identityOf(r).id == "" && (r.Timestamp <= last || r.Untimed || c.topic.Options.LogAppendTime)
 }
 
 // searchIndex finds the events of a stream that have one of the ids, until ctx ends.
@@ -194,7 +205,14 @@ func (c *copySearch) match(e *subscription.Event) {
 		c.stored[i] = &at
 	}
 	if identity.id == "" && stored.IsErased() {
-		c.lastErased[identity.key] = max(c.lastErased[identity.key], stored.Timestamp)
+		if e.LogAppendTime {
+			c.hidesTime[identity.key] = true
+		}
+		for _, m := range []moment{{identity.key, stored.Timestamp}, {identity.key, anyTime}} {
+			if _, asked := c.isErased[m]; asked {
+				c.isErased[m] = true
+			}
+		}
 	}
 }
 

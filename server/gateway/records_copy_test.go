@@ -151,7 +151,7 @@ func TestUploadsRefuseErasedEventsWithoutIDs(t *testing.T) {
 	withNode(t, func(n *node) {
 		n.createEventStores("a", "same-offset", "other-offset")
 		n.createTopic("other-time", 1, map[string]*string{"eventstore.enable": new("true"), "message.timestamp.type": new("LogAppendTime")})
-		n.upload(201, "a", `{"key":"ann","value":"secret"}`)
+		n.upload(201, "a", fmt.Sprintf(`{"key":"ann","value":"secret","timestamp":%d}`, time.Now().Add(30*time.Minute).UnixMilli()))
 		n.upload(201, "other-offset", `{"key":"bob","value":"first"}`)
 		early := n.download("a")
 		for _, topic := range []string{"same-offset", "other-offset", "other-time"} {

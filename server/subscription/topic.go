@@ -74,6 +74,7 @@ type Event struct {
 	// Transactional says that the record is part of a transaction of Producer. Events never are.
 	Transactional bool
 	Producer      int64
+	LogAppendTime bool // The broker has set the timestamp.
 }
 
 // Clone returns a copy that stays valid after a scan.

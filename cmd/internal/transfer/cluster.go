@@ -109,6 +109,7 @@ func (c *Cluster) read(ctx context.Context, topic string, ends client.Offsets, v
 			stall.Stop() // The visit may wait for a pipe.
 			defer stall.Reset(command.ResponseTimeout)
 			line = recordline.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time.UnixMilli(), Key: r.Key, Value: r.Value, Headers: line.Headers[:0]}
+			line.LogAppendTime = r.LogAppendTime
 			for _, h := range r.Headers {
 				line.Headers = append(line.Headers, record.Header{Key: []byte(h.Name), Value: h.Value})
 			}

@@ -65,7 +65,7 @@ func (j *job) loadTarget(ctx context.Context) error {
 	if j.Append && j.target.effective.isCompacted() && !j.ignoresTimes {
 		j.newer = map[string]int64{}
 	}
-	j.lastErased = map[string]int64{}
+	j.hidesTime = map[string]bool{}
 	read := int64(0)
 	j.Progress("reading what the topic has", 0, 0)
 	err = j.read(ctx, j.Topic, ends, func(r *recordline.Record) error {
@@ -75,8 +75,8 @@ func (j *job) loadTarget(ctx context.Context) error {
 		if j.newer != nil && r.Key != nil && r.Timestamp > j.newer[string(r.Key)] {
 			j.newer[string(r.Key)] = r.Timestamp
 		}
-		if j.isEventStore && r.IsErased() && !hasID(r) {
-			j.lastErased[string(r.Key)] = max(j.lastErased[string(r.Key)], r.Timestamp)
+		if j.isEventStore && r.LogAppendTime && r.IsErased() && !hasID(r) {
+			j.hidesTime[string(r.Key)] = true
 		}
 		if j.KeepVersions && j.Append && j.isEventStore && r.Key != nil {
 			j.lengths[string(r.Key)]++
@@ -202,8 +202,7 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest
 		}
 		return false, nil
 	}
-	// The topic may have set the times when it stored the event.
-	if last, found := c.lastErased[string(r.Key)]; found && r.Timestamp < last && !r.IsErased() && !hasID(r) {
+	if !c.ignoresTimes && c.hidesTime[string(r.Key)] && !r.IsErased() && !hasID(r) {
 		return false, mayBeErased(r)
 	}
 	if _, ok := c.newer[string(r.Key)]; ok && r.Key != nil {

@@ -54,8 +54,8 @@ type job struct {
 	// newer has the latest timestamp of each key that is newer in a compacted topic than in the source. Until
 	// keepNewer has run, it has all keys of the topic. It is nil without Append.
 	newer map[string]int64
-	// lastErased has the latest timestamp of each stream's erased events without an id.
-	lastErased map[string]int64
+	// hidesTime has the streams with an erased event that has neither an id nor its original time.
+	hidesTime map[string]bool
 }
 
 // Import writes the records of a source that a topic lacks, and creates the topic if necessary. It reads
