@@ -140,6 +140,7 @@ func TestLetterStaysIfItsCopyCannotReturn(t *testing.T) {
 	withQueue(t, 1, nil, func(f *fixture) {
 		f.send("a")
 		f.acknowledge(client.Outcomes{Reject: f.expect("a")})
+		time.Sleep(time.Second) // The letter is written after the rejection is confirmed.
 		f.trim(1)
 		f.alter(topic, "cleanup.policy=compact")
 		if got, err := f.queue.Redrive(f.t.Context(), 10); got.Postponed != 1 || !strings.Contains(got.Problem, "compacted") {
