@@ -2,10 +2,7 @@ package simtest
 
 import (
 	"fmt"
-	"runtime"
-	"slices"
 	"strings"
-	"sync"
 	"testing"
 )
 
@@ -54,20 +51,13 @@ func TestRegressions(t *testing.T) {
 	}
 	needSynctests(t)
 	binary := mustExecutable(t)
-	// The newest seeds take longest, and would run alone at the end. t.Parallel keeps no order.
-	var seeds sync.WaitGroup
-	slots := make(chan struct{}, runtime.GOMAXPROCS(0))
-	for _, r := range slices.Backward(regressions) {
-		slots <- struct{}{}
-		seeds.Go(func() {
-			defer func() { <-slots }()
-			t.Run(fmt.Sprintf("%d%.12s", r.seed, r.faults), func(t *testing.T) {
-				result := runSeed(t.Context(), binary, r.seed, r.faults, hangsAfter)
-				if len(result.Violations) > 0 {
-					t.Errorf("%s\n  %s\nevents:\n  %s", r.found, strings.Join(result.Violations, "\n  "), strings.Join(result.Events, "\n  "))
-				}
-			})
+	for _, r := range regressions {
+		t.Run(fmt.Sprintf("%d%.12s", r.seed, r.faults), func(t *testing.T) {
+			t.Parallel()
+			result := runSeed(t.Context(), binary, r.seed, r.faults, hangsAfter)
+			if len(result.Violations) > 0 {
+				t.Errorf("%s\n  %s\nevents:\n  %s", r.found, strings.Join(result.Violations, "\n  "), strings.Join(result.Events, "\n  "))
+			}
 		})
 	}
-	seeds.Wait()
 }
