@@ -91,6 +91,7 @@ func TestRedriveOfWhatIsGone(t *testing.T) {
 	withQueue(t, 1, []string{"errors.deadletterqueue.copy.record.enable=false"}, func(f *fixture) {
 		f.send("a")
 		f.acknowledge(client.Outcomes{Reject: f.expect("a")})
+		time.Sleep(time.Second) // The letter is written after the rejection is confirmed.
 		f.check(f.producer.Produce(f.t.Context(), &client.Record{Topic: deadTopic, Value: []byte("no letter")}))
 		f.trim(1)
 		f.redrive(client.Redriven{Lost: 1, Skipped: 1})
