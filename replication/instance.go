@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	maxAppendEntries = 128
+	maxAppendEntries = transport.MaxAppendEntries
 	// drainTimeout is how long close lets the state machine apply pending proposals.
 	drainTimeout = 10 * time.Second
 	// snapshotRetryInterval is the pause after a failed snapshot.
@@ -124,6 +124,7 @@ func (g *Group) newInstance(prepare func(*raftInstance) error) (*raftInstance, e
 	shardConfig := transport.ShardConfig{
 		Number:            g.number,
 		Pin:               in.store.pin,
+		EntriesAfter:      in.store.entriesAfter,
 		Commit:            in.store.durableCommit,
 		Durable:           in.store.waitDurable,
 		LastSnapshot:      g.snapshots.lastEntry,

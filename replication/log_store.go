@@ -3,6 +3,7 @@ package replication
 import (
 	"errors"
 	"fmt"
+	"iter"
 	"sync/atomic"
 	"time"
 
@@ -147,6 +148,26 @@ func (s *logStore) GetLog(index uint64, l *raft.Log) error {
 	s.failure.failAndBlock(fmt.Errorf("read raft entry %d: %w", index, err))
 	*l = raft.Log{Index: index, Type: raft.LogNoop}
 	return nil
+}
+
+// entriesAfter implements transport.ShardConfig.EntriesAfter. It stops at the present end of the log, so that
+// Raft gets its turn again. An entry of another term means that a new leader has replaced the rest.
+func (s *logStore) entriesAfter(index record.Index, term record.Term) iter.Seq[[]*raft.Log] {
+	return func(yield func([]*raft.Log) bool) {
+		for next, end := index+1, s.shard.Last(); ; {
+			var entries []*raft.Log
+			for ; next <= end && len(entries) < maxAppendEntries; next++ {
+				info, err := s.shard.Info(next)
+				if err != nil || info.Term != term { // Raft deals with an entry that was compacted.
+					break
+				}
+				entries = append(entries, &raft.Log{Index: uint64(next), Term: uint64(term), Type: raft.LogType(info.Kind)})
+			}
+			if len(entries) == 0 || !yield(entries) {
+				return
+			}
+		}
+	}
 }
 
 // pin returns an entry with its payload, for the transport.

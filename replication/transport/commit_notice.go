@@ -38,6 +38,16 @@ func (s *Shard) Committed(index, term uint64) {
 	s.announceCommit()
 }
 
+// committedIn returns the newest entry that was noted in a term, or 0 if a later leadership has begun.
+func (s *Shard) committedIn(term uint64) uint64 {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.committed.term != term {
+		return 0
+	}
+	return s.committed.index
+}
+
 // announceCommit sends the newest commit to the watchers that have its entry. The caller holds mu.
 func (s *Shard) announceCommit() {
 	entry := s.committed

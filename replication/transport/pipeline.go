@@ -7,7 +7,12 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/stela-db/stela/log/record"
 )
+
+// MaxAppendEntries must be Raft's limit for the entries of a request.
+const MaxAppendEntries = 128
 
 // maxInFlightMessages is the number of unanswered messages per follower, each of at most about
 // maxAppendBytes. It limits memory on both nodes, while one sync of the follower can still cover several
@@ -121,9 +126,42 @@ func (p *pipeline) AppendEntries(request *raft.AppendEntriesRequest, response *r
 		return nil, errPipelineBroken
 	default:
 	}
+	if len(request.Entries) < MaxAppendEntries {
+		return p.send(request, response), nil
+	}
+	// Raft continues after the entries that its request has on return, so the future gets a copy.
+	first := *request
+	f := p.send(&first, response)
+	request.Entries = p.sendBacklog(&first).Entries
+	return f, nil
+}
+
+func (p *pipeline) send(request *raft.AppendEntriesRequest, response *raft.AppendEntriesResponse) *appendFuture {
 	f := &appendFuture{start: time.Now(), request: request, response: response}
 	p.shard.send(p.window, request, func(m *message, err error) { p.onResponse(f, m, err) })
-	return f, nil
+	return f
+}
+
+// sendBacklog sends the entries that did not fit into a request, and returns the last request. Raft would send
+// only one more request for each new entry or CommitTimeout, however far behind the follower is.
+func (p *pipeline) sendBacklog(sent *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+	last := sent.Entries[len(sent.Entries)-1]
+	for entries := range p.shard.config.EntriesAfter(record.Index(last.Index), record.Term(sent.Term)) {
+		select {
+		case <-p.broken:
+			return sent
+		case <-p.shard.stopped:
+			return sent
+		default:
+		}
+		sent = &raft.AppendEntriesRequest{
+			RPCHeader: sent.RPCHeader, Term: sent.Term, PrevLogEntry: last.Index, PrevLogTerm: last.Term, Entries: entries,
+			LeaderCommitIndex: max(sent.LeaderCommitIndex, p.shard.committedIn(sent.Term)),
+		}
+		p.send(sent, new(raft.AppendEntriesResponse))
+		last = entries[len(entries)-1]
+	}
+	return sent
 }
 
 // onResponse is called on the connection's read goroutine.
