@@ -2,10 +2,12 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/testkit/testcluster"
@@ -81,7 +83,17 @@ func TestImportTakesNoNewEventForAnErasedOne(t *testing.T) {
 	s.expect(1, `{"key":"k","value":"new"}`, "topic import events", "nothing was imported")
 	s.expect(1, `{"key":"k","value":"new"}`, "topic import events --append", "nothing was imported")
 	s.expect(0, `{"key":"other","value":"new"}`, "topic import events --append", "imported 1")
-	s.expect(0, `{"key":"k","value":"earlier","timestamp":1}`, "topic import events --append", "imported 1")
+	s.expect(1, `{"key":"k","value":"old","timestamp":1}`, "topic import events --append", "may be an erased event")
+	s.expect(0, fmt.Sprintf(`{"key":"k","value":"later","timestamp":%d}`, time.Now().Add(time.Minute).UnixMilli()), "topic import events --append", "imported 1")
+
+	ofBob := func(value string, timestamp int) string {
+		return fmt.Sprintf(`{"key":"bob","value":%q,"timestamp":%d}`+"\n", value, timestamp)
+	}
+	s.expect(0, ofBob("secret", 5), "topic import events --append", "imported 1")
+	s.expect(0, "", "stream erase events bob --before 1")
+	s.expect(1, ofBob("secret", 6), "topic import events --append", "may be an erased event")
+	s.expect(1, ofBob("harmless", 5)+ofBob("secret", 5), "topic import events --append", "may be an erased event")
+	s.expect(0, ofBob("secret", 5)+ofBob("next", 6), "topic import events --append", "imported 1", "took 1 of the records for erased events")
 
 	const secret = `{"key":"ann","value":"secret","timestamp":1}`
 	s.expect(0, "", "topic alter events -c message.timestamp.type=LogAppendTime")

@@ -96,13 +96,13 @@ func (t appliedTopic) Versions(partition int32, key []byte, from int64, limit in
 	return versions, err
 }
 
-func (t appliedTopic) StreamStart(partition int32, key []byte) (int64, error) {
+func (t appliedTopic) StreamStart(partition int32, key []byte) (int64, int64, error) {
 	var start layout.StreamStart
 	err := t.read(partition, func(p *partitionState) (err error) {
 		start, err = p.streamStart(key)
 		return err
 	})
-	return start.Start, err
+	return start.Start, start.Erased, err
 }
 
 func (t appliedTopic) IndexesTags() bool { return t.topic.Options.Tags }

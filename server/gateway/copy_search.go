@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/stela-db/stela/internal/recordline"
@@ -29,24 +28,10 @@ type copySearch struct {
 	byVersion  map[record.Offset]int   // the copies that truncate, at the offsets of their versions
 	candidates []record.Offset         // where they may be
 	next       map[string]int64        // by key: the version after the stream's newest
-	isErased   map[moment]bool         // for the copies without an id
-	hidesTime  map[string]bool         // by key: the topic has set the time of an erased event without an id
-}
 
-// A moment is all that is left to recognize an erased event without an id.
-type moment struct {
-	key       string
-	timestamp int64
-}
-
-// anyTime is in the moment of a copy whose time the topic does not keep.
-const anyTime = math.MinInt64
-
-func (c *copySearch) momentOf(r *recordline.Record) moment {
-	if r.Untimed || c.topic.Options.LogAppendTime {
-		return moment{string(r.Key), anyTime}
-	}
-	return moment{string(r.Key), r.Timestamp}
+	// These cover the streams that get copies without an id.
+	erasedEnd map[string]record.Offset // by key: the events before it are erased, or are about to be
+	erased    recordline.ErasedTimes
 }
 
 type eventIdentity struct{ key, id, source string }
@@ -91,7 +76,7 @@ func (c *copySearch) run(ctx context.Context) error {
 			return err
 		}
 	}
-	if err := c.searchTruncated(ctx); err != nil {
+	if err := c.searchErased(ctx); err != nil {
 		return err
 	}
 	slices.Sort(c.candidates)
@@ -121,28 +106,31 @@ func (c *copySearch) run(ctx context.Context) error {
 	return cmp.Or(c.checkErased(), c.checkMarkers())
 }
 
-// searchTruncated adds the events to the candidates that may be the erased originals of copies without an id.
-func (c *copySearch) searchTruncated(ctx context.Context) error {
-	c.isErased, c.hidesTime = map[moment]bool{}, map[string]bool{}
+// searchErased adds the streams with erasures to the candidates, if they get copies without an id.
+func (c *copySearch) searchErased(ctx context.Context) error {
+	c.erasedEnd, c.erased = map[string]record.Offset{}, recordline.ErasedTimes{}
 	keys := map[string]bool{}
 	for _, i := range c.indexes {
 		if r := c.records[i]; r.IsCopy() && r.Key != nil && identityOf(r).id == "" {
-			c.isErased[c.momentOf(r)], keys[string(r.Key)] = false, true
+			keys[string(r.Key)] = true
 		}
 	}
 	for key := range keys {
-		start, err := c.replica.StreamStart(c.partition, []byte(key))
+		_, erased, err := c.replica.StreamStart(c.partition, []byte(key))
 		if err != nil {
 			return err
 		}
-		for from := int64(0); from < start && ctx.Err() == nil; from += versionsPerLookup {
-			versions, err := c.replica.Versions(c.partition, []byte(key), from, int(min(start-from, versionsPerLookup)), false)
+		for from, more := int64(0), erased > 0; more && ctx.Err() == nil; {
+			versions, err := c.replica.Versions(c.partition, []byte(key), from, versionsPerLookup, false)
 			if err != nil {
 				return err
 			}
 			for _, v := range versions {
-				c.candidates = append(c.candidates, v.Offset)
+				if from, c.candidates = v.Version+1, append(c.candidates, v.Offset); v.Version < erased {
+					c.erasedEnd[key] = v.Offset + 1
+				}
 			}
+			more = len(versions) == versionsPerLookup
 		}
 	}
 	return nil
@@ -151,7 +139,9 @@ func (c *copySearch) searchTruncated(ctx context.Context) error {
 // checkErased refuses a copy that may bring erased data back. Leaving it out could lose a different event.
 func (c *copySearch) checkErased() error {
 	for _, i := range c.indexes {
-		if r := c.records[i]; c.stored[i] == nil && r.IsCopy() && !r.IsErased() && identityOf(r).id == "" && (c.isErased[c.momentOf(r)] || c.hidesTime[string(r.Key)]) {
+		r := *c.records[i]
+		r.Untimed = r.Untimed || c.topic.Options.LogAppendTime
+		if c.stored[i] == nil && r.IsCopy() && identityOf(&r).id == "" && c.erased.Covers(&r) {
 			return badRequest("record %d has no id, and may be an erased event of its stream; use 'stela topic import', or remove its offset if it is another event", i+1)
 		}
 	}
@@ -204,15 +194,11 @@ func (c *copySearch) match(e *subscription.Event) {
 	} else if i, ok := c.byOffset[e.Offset]; ok && (!stored.IsErased() || c.records[i].IsErased()) && c.isCopyOf(c.records[i], stored) {
 		c.stored[i] = &at
 	}
-	if identity.id == "" && stored.IsErased() {
-		if e.LogAppendTime {
-			c.hidesTime[identity.key] = true
-		}
-		for _, m := range []moment{{identity.key, stored.Timestamp}, {identity.key, anyTime}} {
-			if _, asked := c.isErased[m]; asked {
-				c.isErased[m] = true
-			}
-		}
+	if identity.id == "" && (stored.IsErased() || e.Offset < c.erasedEnd[identity.key]) {
+		stored.LogAppendTime = e.LogAppendTime
+		c.erased.AddEvent(&stored)
+	} else if _, ok := c.erased[identity.key]; ok {
+		c.erased.AddMarker(&stored)
 	}
 }
 

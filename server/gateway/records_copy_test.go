@@ -157,6 +157,9 @@ func TestUploadsRefuseErasedEventsWithoutIDs(t *testing.T) {
 		for _, topic := range []string{"same-offset", "other-offset", "other-time"} {
 			n.upload(201, topic, early)
 			n.call(202, "DELETE", "/v1/topics/"+topic+"/streams/ann?before=1&erase=true", "")
+			if topic == "other-offset" { // The event has not been rewritten yet.
+				n.upload(400, topic, early)
+			}
 			time.Sleep(time.Minute)
 			if text := n.upload(400, topic, early); !strings.Contains(text, "erased event") || strings.Contains(n.download(topic), "secret") {
 				t.Errorf("%s, and %s has\n%s", text, topic, n.download(topic))
@@ -167,5 +170,24 @@ func TestUploadsRefuseErasedEventsWithoutIDs(t *testing.T) {
 			n.call(200, "PATCH", "/v1/topics/"+topic, `{"configs":{"message.timestamp.type":"CreateTime"}}`)
 			n.upload(400, topic, early)
 		}
+	})
+}
+
+func TestUploadsRefuseErasedEventsWithOtherTimes(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createEventStores("a")
+		copyAt := func(at time.Time) string {
+			return fmt.Sprintf(`{"key":"ann","value":"secret","partition":0,"offset":7,"timestamp":%d}`, at.UnixMilli())
+		}
+		written := time.Now()
+		n.upload(201, "a", copyAt(written))
+		time.Sleep(time.Minute)
+		n.call(202, "DELETE", "/v1/topics/a/streams/ann?before=1&erase=true", "")
+		for range 2 { // The erasure is first pending, and then done.
+			n.upload(400, "a", copyAt(written.Add(-time.Second)))
+			n.upload(400, "a", copyAt(written.Add(time.Second)))
+			time.Sleep(time.Minute)
+		}
+		n.upload(201, "a", copyAt(time.Now()))
 	})
 }

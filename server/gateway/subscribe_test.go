@@ -51,7 +51,7 @@ func (f fixedTopic) Versions(_ int32, _ []byte, from int64, limit int, _ bool) (
 	return all, nil
 }
 
-func (fixedTopic) StreamStart(int32, []byte) (int64, error) { return 0, nil }
+func (fixedTopic) StreamStart(int32, []byte) (int64, int64, error) { return 0, 0, nil }
 
 func (fixedTopic) IndexesTags() bool { return false }
 

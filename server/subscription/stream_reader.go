@@ -52,7 +52,7 @@ func (r *StreamReader) Read(ctx context.Context, limits Limits) (Page, error) {
 	if err != nil {
 		return Page{}, err
 	}
-	start, err := r.topic.StreamStart(r.partition, r.key)
+	start, _, err := r.topic.StreamStart(r.partition, r.key)
 	if err != nil {
 		return Page{}, err
 	}

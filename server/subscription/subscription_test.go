@@ -92,7 +92,7 @@ func (f *fakeTopic) Versions(_ int32, key []byte, from int64, limit int, backwar
 	return all[:min(limit, len(all))], nil
 }
 
-func (*fakeTopic) StreamStart(int32, []byte) (int64, error) { return 0, nil }
+func (*fakeTopic) StreamStart(int32, []byte) (int64, int64, error) { return 0, 0, nil }
 
 func (*fakeTopic) IndexesTags() bool { return false }
 

@@ -40,7 +40,8 @@ type Topic interface {
 	// Versions is index.Index.Versions for a partition of the topic.
 	Versions(partition int32, key []byte, from int64, limit int, backward bool) ([]index.StreamVersion, error)
 	// StreamStart returns the first version of a stream that is not truncated.
-	StreamStart(partition int32, key []byte) (int64, error)
+	// The versions below erased are erased, or are about to be.
+	StreamStart(partition int32, key []byte) (start, erased int64, _ error)
 	// IndexesTags reports whether SeekTags may be used.
 	IndexesTags() bool
 	// SeekTags calls search with the index of a partition's types and tags.

@@ -50,7 +50,11 @@ type comparison struct {
 	// topic's records came from this source.
 	unproven []bool
 
-	present, removed int64
+	// sameTimes has the streams with erasures in which an event without an id has matched. The source then
+	// has the times that the topic has.
+	sameTimes map[string]bool
+
+	present, removed, guessed int64
 }
 
 // loadTarget reads the digests of the topic's records.
@@ -65,7 +69,7 @@ func (j *job) loadTarget(ctx context.Context) error {
 	if j.Append && j.target.effective.isCompacted() && !j.ignoresTimes {
 		j.newer = map[string]int64{}
 	}
-	j.hidesTime = map[string]bool{}
+	j.erased = recordline.ErasedTimes{}
 	read := int64(0)
 	j.Progress("reading what the topic has", 0, 0)
 	err = j.read(ctx, j.Topic, ends, func(r *recordline.Record) error {
@@ -75,8 +79,10 @@ func (j *job) loadTarget(ctx context.Context) error {
 		if j.newer != nil && r.Key != nil && r.Timestamp > j.newer[string(r.Key)] {
 			j.newer[string(r.Key)] = r.Timestamp
 		}
-		if j.isEventStore && r.LogAppendTime && r.IsErased() && !hasID(r) {
-			j.hidesTime[string(r.Key)] = true
+		if j.isEventStore && r.IsErased() && !hasID(r) {
+			j.erased.AddEvent(r)
+		} else if j.isEventStore {
+			j.erased.AddMarker(r)
 		}
 		if j.KeepVersions && j.Append && j.isEventStore && r.Key != nil {
 			j.lengths[string(r.Key)]++
@@ -139,7 +145,10 @@ func (j *job) digest(r *recordline.Record, asErased bool) recordline.Digest {
 
 func (j *job) newComparison() *comparison {
 	n := len(j.ends)
-	return &comparison{job: j, next: make([]int64, n), taken: make([][]uint32, n), written: map[string]bool{}, unproven: make([]bool, n)}
+	return &comparison{
+		job: j, next: make([]int64, n), taken: make([][]uint32, n), written: map[string]bool{}, unproven: make([]bool, n),
+		sameTimes: map[string]bool{},
+	}
 }
 
 // lacks reports whether the next record of the source has to be written. The version counts only in a
@@ -193,6 +202,9 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest
 	if !c.written[string(r.Key)] {
 		if stored := c.take(partition, digest); stored != nil {
 			c.present++
+			if _, ok := c.erased[string(r.Key)]; ok && !hasID(r) {
+				c.sameTimes[string(r.Key)] = true
+			}
 			return false, c.checkContent(stored, r)
 		}
 	}
@@ -200,10 +212,14 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest
 		if c.present++; c.ignoresTimes {
 			return false, mayBeErased(r)
 		}
+		c.guessed, c.sameTimes[string(r.Key)] = c.guessed+1, true
 		return false, nil
 	}
-	if !c.ignoresTimes && c.hidesTime[string(r.Key)] && !r.IsErased() && !hasID(r) {
-		return false, mayBeErased(r)
+	if !c.ignoresTimes && c.erased.Covers(r) && !hasID(r) {
+		_, sharesTime := slices.BinarySearchFunc(c.stored[partition], storedRecord{digest: c.digest(r, true)}, byDigest)
+		if sharesTime || !c.sameTimes[string(r.Key)] || c.erased.CoversAll(r.Key) {
+			return false, mayBeErased(r)
+		}
 	}
 	if _, ok := c.newer[string(r.Key)]; ok && r.Key != nil {
 		c.removed++

@@ -54,8 +54,9 @@ type job struct {
 	// newer has the latest timestamp of each key that is newer in a compacted topic than in the source. Until
 	// keepNewer has run, it has all keys of the topic. It is nil without Append.
 	newer map[string]int64
-	// hidesTime has the streams with an erased event that has neither an id nor its original time.
-	hidesTime map[string]bool
+
+	erased         recordline.ErasedTimes
+	takenForErased int64 // records that the last comparison has matched only by their key and time
 }
 
 // Import writes the records of a source that a topic lacks, and creates the topic if necessary. It reads
@@ -130,6 +131,9 @@ func (j *job) prepareTarget(ctx context.Context) error {
 	case j.result.Removed > 0 && !j.target.effective.isCompacted():
 		j.Note("topic %s has expired or trimmed %d of the records; to get them back, use a new name or --append", j.Topic, j.result.Removed)
 	}
+	if j.takenForErased > 0 {
+		j.Note("took %d of the records for erased events with the same key and time; give those that are new the header ce_id", j.takenForErased)
+	}
 	return j.checkLimits(&missing)
 }
 
@@ -165,6 +169,7 @@ func (j *job) compare(ctx context.Context, step string, visit func(r *recordline
 		err = otherRecords("partition %d of topic %s has deleted records, which may not have been these", partition, j.Topic)
 	}
 	j.result.Present, j.result.Removed, j.result.Aborted = c.present, c.removed, j.survey.aborted
+	j.takenForErased = c.guessed
 	return err
 }
 
