@@ -94,6 +94,8 @@ func TestImportTakesNoNewEventForAnErasedOne(t *testing.T) {
 	s.expect(1, ofBob("secret", 6), "topic import events --append", "may be an erased event")
 	s.expect(1, ofBob("harmless", 5)+ofBob("secret", 5), "topic import events --append", "may be an erased event")
 	s.expect(0, ofBob("secret", 5)+ofBob("next", 6), "topic import events --append", "imported 1", "took 1 of the records for erased events")
+	s.expect(0, "", "stream erase events bob --before end")
+	s.expect(1, ofBob("secret", 5)+ofBob("next", 7), "topic import events --append", "may be an erased event")
 
 	const secret = `{"key":"ann","value":"secret","timestamp":1}`
 	s.expect(0, "", "topic alter events -c message.timestamp.type=LogAppendTime")

@@ -50,9 +50,8 @@ type comparison struct {
 	// topic's records came from this source.
 	unproven []bool
 
-	// sameTimes has the streams with erasures in which an event without an id has matched. The source then
-	// has the times that the topic has.
-	sameTimes map[string]bool
+	// matchedErased counts, by key, the erased events without an id that the source has too.
+	matchedErased map[string]int
 
 	present, removed, guessed int64
 }
@@ -69,7 +68,8 @@ func (j *job) loadTarget(ctx context.Context) error {
 	if j.Append && j.target.effective.isCompacted() && !j.ignoresTimes {
 		j.newer = map[string]int64{}
 	}
-	j.erased = recordline.ErasedTimes{}
+	j.erased, j.erasedCounts = recordline.ErasedTimes{}, map[string]int{}
+	earlier := recordline.ErasedTimes{} // A marker covers these events before the nodes have rewritten them.
 	read := int64(0)
 	j.Progress("reading what the topic has", 0, 0)
 	err = j.read(ctx, j.Topic, ends, func(r *recordline.Record) error {
@@ -79,10 +79,8 @@ func (j *job) loadTarget(ctx context.Context) error {
 		if j.newer != nil && r.Key != nil && r.Timestamp > j.newer[string(r.Key)] {
 			j.newer[string(r.Key)] = r.Timestamp
 		}
-		if j.isEventStore && r.IsErased() && !hasID(r) {
-			j.erased.AddEvent(r)
-		} else if j.isEventStore {
-			j.erased.AddMarker(r)
+		if j.isEventStore && j.Append {
+			j.noteErasure(r, earlier)
 		}
 		if j.KeepVersions && j.Append && j.isEventStore && r.Key != nil {
 			j.lengths[string(r.Key)]++
@@ -98,6 +96,21 @@ func (j *job) loadTarget(ctx context.Context) error {
 		}
 	}
 	return err
+}
+
+func (j *job) noteErasure(r *recordline.Record, earlier recordline.ErasedTimes) {
+	key := string(r.Key)
+	if !hasID(r) {
+		if earlier.AddEvent(r); r.IsErased() {
+			j.erased.AddEvent(r)
+			j.erasedCounts[key]++
+		}
+	} else if latest, ok := earlier[key]; ok {
+		if m, ok := r.Marker(); ok && m.Erase {
+			j.erased.AddEvent(&recordline.Record{Key: r.Key, Timestamp: latest})
+			j.erased.AddMarker(r)
+		}
+	}
 }
 
 // keepNewer finds the keys that must get no record, because compaction would then delete a newer value.
@@ -147,7 +160,7 @@ func (j *job) newComparison() *comparison {
 	n := len(j.ends)
 	return &comparison{
 		job: j, next: make([]int64, n), taken: make([][]uint32, n), written: map[string]bool{}, unproven: make([]bool, n),
-		sameTimes: map[string]bool{},
+		matchedErased: map[string]int{},
 	}
 }
 
@@ -202,8 +215,8 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest
 	if !c.written[string(r.Key)] {
 		if stored := c.take(partition, digest); stored != nil {
 			c.present++
-			if _, ok := c.erased[string(r.Key)]; ok && !hasID(r) {
-				c.sameTimes[string(r.Key)] = true
+			if r.IsErased() && !hasID(r) && stored.content == 0 {
+				c.matchedErased[string(r.Key)]++
 			}
 			return false, c.checkContent(stored, r)
 		}
@@ -212,12 +225,13 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest
 		if c.present++; c.ignoresTimes {
 			return false, mayBeErased(r)
 		}
-		c.guessed, c.sameTimes[string(r.Key)] = c.guessed+1, true
+		c.guessed++
+		c.matchedErased[string(r.Key)]++
 		return false, nil
 	}
 	if !c.ignoresTimes && c.erased.Covers(r) && !hasID(r) {
 		_, sharesTime := slices.BinarySearchFunc(c.stored[partition], storedRecord{digest: c.digest(r, true)}, byDigest)
-		if sharesTime || !c.sameTimes[string(r.Key)] || c.erased.CoversAll(r.Key) {
+		if sharesTime || c.matchedErased[string(r.Key)] < max(1, c.erasedCounts[string(r.Key)]) || c.erased.CoversAll(r.Key) {
 			return false, mayBeErased(r)
 		}
 	}

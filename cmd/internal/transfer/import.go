@@ -56,7 +56,8 @@ type job struct {
 	newer map[string]int64
 
 	erased         recordline.ErasedTimes
-	takenForErased int64 // records that the last comparison has matched only by their key and time
+	erasedCounts   map[string]int // by key: the erased events without an id
+	takenForErased int64          // records that the last comparison has matched only by their key and time
 }
 
 // Import writes the records of a source that a topic lacks, and creates the topic if necessary. It reads
