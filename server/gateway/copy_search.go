@@ -106,7 +106,7 @@ func (c *copySearch) run(ctx context.Context) error {
 	return cmp.Or(c.checkErased(), c.checkMarkers())
 }
 
-// searchErased adds the streams with erasures to the candidates, if they get copies without an id.
+// searchErased adds the truncated streams to the candidates, if they get copies without an id.
 func (c *copySearch) searchErased(ctx context.Context) error {
 	c.erasedEnd, c.erased = map[string]record.Offset{}, recordline.ErasedTimes{}
 	keys := map[string]bool{}
@@ -116,11 +116,12 @@ func (c *copySearch) searchErased(ctx context.Context) error {
 		}
 	}
 	for key := range keys {
-		_, erased, err := c.replica.StreamStart(c.partition, []byte(key))
+		start, erased, err := c.replica.StreamStart(c.partition, []byte(key))
 		if err != nil {
 			return err
 		}
-		for from, more := int64(0), erased > 0; more && ctx.Err() == nil; {
+		// A stream that is only truncated may have copies of erased events.
+		for from, more := int64(0), start > 0; more && ctx.Err() == nil; {
 			versions, err := c.replica.Versions(c.partition, []byte(key), from, versionsPerLookup, false)
 			if err != nil {
 				return err
@@ -130,7 +131,7 @@ func (c *copySearch) searchErased(ctx context.Context) error {
 					c.erasedEnd[key] = v.Offset + 1
 				}
 			}
-			more = len(versions) == versionsPerLookup
+			more = len(versions) == versionsPerLookup && (erased > 0 || from < start)
 		}
 	}
 	return nil

@@ -191,3 +191,13 @@ func TestUploadsRefuseErasedEventsWithOtherTimes(t *testing.T) {
 		n.upload(201, "a", copyAt(time.Now()))
 	})
 }
+
+// A copy by way of a Kafka consumer has the erased events, but its markers only truncate.
+func TestUploadsRefuseEventsErasedInTheOriginal(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createEventStores("a")
+		n.upload(201, "a", `{"key":"ann","value":null,"headers":[{"name":"ce_erased","value":"true"}],"partition":0,"offset":7,"timestamp":5}`)
+		n.call(200, "DELETE", "/v1/topics/a/streams/ann?before=1", "")
+		n.upload(400, "a", `{"key":"ann","value":"secret","partition":0,"offset":7,"timestamp":5}`)
+	})
+}
