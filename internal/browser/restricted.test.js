@@ -108,7 +108,8 @@ test('a revocation and a deleted user apply to a page that is open', async (t) =
   assert.doesNotMatch(await tab.text(), /too-late/);
   await cluster.stela(['user', 'delete', 'carol']);
   await eventually(async () => assert.equal(await statusOf(tab, 'GET', '/console/v1/topics'), 401));
-  await tab.follow('Groups');
+  // The page's own refresh may get there first, and the login form has no links.
+  await tab.page.getByRole('link', { name: 'Groups', exact: true }).evaluateAll((links) => links[0] instanceof HTMLElement && links[0].click());
   await tab.sees('Log in to Stela');
 });
 
