@@ -121,18 +121,25 @@ func (b *backups) checkStore(ctx context.Context, objects *objectStore, upTo tim
 // check verifies the backup and restores the samples, after the cluster has stopped.
 func (b *backups) check(ctx context.Context, final *Final) error {
 	b.store.setFault(storeCorrupts, "")
-	result, err := backup.Verify(ctx, storeClient{store: b.store}, func(_, _ int64) {})
-	if err != nil {
-		return fmt.Errorf("verify the backup: %w", err)
-	}
-	if len(result.Problems) > 0 {
-		return errors.New(strings.Join(result.Problems, "; "))
+	if err := verifyBackup(ctx, b.store); err != nil {
+		return err
 	}
 	for _, s := range b.samples {
 		if err := s.check(ctx, b.run, final); err != nil {
 			return fmt.Errorf("restore of the first point after %.3fs: %w", s.at.Sub(b.run.start).Seconds(), err)
 		}
 		b.run.Restores++
+	}
+	return nil
+}
+
+func verifyBackup(ctx context.Context, store *objectStore) error {
+	result, err := backup.Verify(ctx, storeClient{store: store}, func(_, _ int64) {})
+	if err != nil {
+		return fmt.Errorf("verify the backup: %w", err)
+	}
+	if len(result.Problems) > 0 {
+		return errors.New(strings.Join(result.Problems, "; "))
 	}
 	return nil
 }

@@ -68,8 +68,9 @@
 //   - Every restore gets an empty tier.
 //
 // Such a seed also runs two drills in a small cluster: an outage, a rebuild, a leader that is deposed during a sweep,
-// an erasure during an upload (tier_drills.go), a wrong, missing or copied --tier, a copy of the cluster, or a restore
-// beside the original (careless_tier.go). tier_capacity.go writes ten times the size of the disks.
+// an erasure during an upload (tier_drills.go), a wrong, missing or copied --tier, a copy of the cluster, a restore
+// beside the original (careless_tier.go), a backup's store that fails in part (backup_drills.go), or a restart while
+// a job is delayed (queue_drills.go). tier_capacity.go writes ten times the size of the disks.
 //
 // The seed determines the faults, their times and the surviving data, but not the scheduling of goroutines. A
 // failed seed may therefore need several runs to fail again. Each seed runs in its own process on one

@@ -325,7 +325,7 @@ var mutants = []mutant{
 		name: "queue: due times are not stored", file: "server/delivery/rows.go",
 		from:   "int64(s.failures), s.due",
 		to:     "int64(s.failures), 0",
-		faults: "kill,restart", seeds: 4,
+		faults: "queue-delay", seeds: 2,
 	},
 	{
 		name: "queue: a new leader does not read the pending keys", file: "server/delivery/order.go",
@@ -361,7 +361,7 @@ var mutants = []mutant{
 		name: "backup: a failed upload counts as stored", file: "server/backup/uploads.go",
 		from:   "u.err = err",
 		to:     "_ = err",
-		faults: "backups,kill", seeds: 4,
+		faults: "backup-refused", seeds: 2,
 	},
 	{
 		name: "backup: downloads are not checked", file: "server/backup/format.go",
@@ -397,7 +397,7 @@ var mutants = []mutant{
 		name: "backup: no other node takes over", file: "server/backup/turns.go",
 		from:   "case !p.able:",
 		to:     "case false:",
-		faults: "backups,kill", seeds: 10,
+		faults: "backup-cut-off", seeds: 2,
 	},
 	{
 		name: "careless nodes: an abandoned joiner keeps its votes", file: "replication/demotion.go",

@@ -28,6 +28,8 @@ const (
 	storeFlaky    storeFault = "store-flaky"    // Requests fail, and some of them take effect anyway, even later.
 	storeCorrupts storeFault = "store-corrupts" // Every other download of an object has a flipped bit.
 	storeCutOff   storeFault = "store-cut-off"  // One machine cannot reach it.
+
+	storeRefusesEntries storeFault = "store-refuses-entries" // Only uploads to a shard's directory fail.
 )
 
 var storeFaults = []storeFault{storeDown, storeHangs, storeSlow, storeFlaky, storeFlaky, storeCorrupts, storeCutOff}
@@ -90,6 +92,12 @@ func (s *objectStore) hasFailedSince(t time.Time) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.fault != storeWorks || s.changedAt.After(t)
+}
+
+func (s *objectStore) refuses(key string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.fault == storeRefusesEntries && strings.Contains(key, "/shard-")
 }
 
 // holdNext delays a request until release is called. await returns when that request has arrived.
@@ -206,6 +214,9 @@ func (c storeClient) request(ctx context.Context, do func(s *objectStore)) error
 func (c storeClient) Put(ctx context.Context, key string, data []byte) error {
 	data = bytes.Clone(data)
 	c.store.awaitRelease(key)
+	if c.store.refuses(key) {
+		return errStore
+	}
 	var returned atomic.Int64
 	defer func() { returned.Store(time.Now().UnixNano()) }()
 	return c.request(ctx, func(s *objectStore) {

@@ -32,6 +32,9 @@ var drills = []drill{
 	{"tier-shared", (*drillRun).startCopyOfCluster},
 	{"tier-restore", (*drillRun).restoreBeside},
 	{"tier-image", (*drillRun).startImage},
+	{"backup-refused", (*drillRun).refuseEntries},
+	{"backup-cut-off", (*drillRun).cutOffUploaders},
+	{"queue-delay", (*drillRun).restartDuringDelay},
 }
 
 // A drillRun has a cluster of its own. Before each drill, the newest records are cold and in no cache.
