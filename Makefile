@@ -91,7 +91,12 @@ test: build ## run the tests; ALL=1 adds the slowest ones
 
 .PHONY: ci
 ci: ## what must pass before a change lands; stops at the first failure
-	@MAKE='$(MAKE)' ALL=1 PAGES='restricted shop' .ci/steps module vet lint lint-web cross test system
+	@MAKE='$(MAKE)' ALL=1 PAGES='restricted shop' .ci/steps static test system
+
+# With warm caches, each of these keeps only one processor busy.
+.PHONY: static
+static:
+	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target module vet lint lint-web build cross
 
 # The saved seeds use the processors while the other tests wait for processes.
 .PHONY: system
@@ -130,12 +135,13 @@ tidy: ## check the house rules: layers, wording and docs
 	$(GO) test $(TAGS) -count=1 -run TestPages ./cmd/stela
 
 # Go does not cache linking, so this compiles all packages and links only the programs that are shipped.
+# It keeps them, because Go does skip a program that is up to date.
 .PHONY: cross
 cross: ## compile for every platform
 	for platform in $(PLATFORMS); do \
 		export GOOS=$${platform%/*} GOARCH=$${platform#*/}; \
 		$(GO) list -export ./... >/dev/null; \
-		$(GO) build -ldflags '-s -w' ./cmd/stela ./cmd/shop; \
+		$(GO) build -buildvcs=false -ldflags '-s -w' -o "$${XDG_CACHE_HOME:-$$HOME/.cache}/stela-cross/$$platform/" ./cmd/stela ./cmd/shop; \
 	done
 
 .PHONY: long
