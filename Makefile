@@ -77,17 +77,26 @@ dist: ## build archives, Debian packages and checksums in dist/; PLATFORMS=linux
 
 # The gate: fixed seeds, saved fuzz inputs, and no assertions on wall-clock time.
 
+# With empty caches, two go commands at once would compile the same packages, so only ALL=1 overlaps them.
+.PHONY: test
+test: build ## run the tests; ALL=1 adds the slowest ones
+	@$(MAKE) --no-print-directory $(if $(ALL),--jobs=2) test-product $(if $(ALL),test-peers) test-examples
+	@{ compgen -G '/usr/lib/postgresql/*/bin/initdb' || command -v initdb; } >/dev/null || \
+		echo 'SKIPPED: the tests of read models in PostgreSQL need its server: apt-get install postgresql'
+
 # Many tests mostly wait for processes, so more packages run at once than a small machine has cores.
 # Those that wait longest start first, or they would run alone at the end.
 # With -short, rapid runs a fifth of its checks, so 500 gives its usual 100.
-.PHONY: test
-test: build ## run the tests; ALL=1 adds the slowest ones
+.PHONY: test-product test-peers test-examples
+test-product:
 	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m -skip '$(APART)$(if $(ALL),,|$(SLOW))' \
 		./cmd/stela ./services ./server/kafka ./...
-	@$(if $(ALL),cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...)
+
+test-peers:
+	@cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...
+
+test-examples:
 	@cd examples && $(GOTEST) examples -short -timeout 10m ./...
-	@{ compgen -G '/usr/lib/postgresql/*/bin/initdb' || command -v initdb; } >/dev/null || \
-		echo 'SKIPPED: the tests of read models in PostgreSQL need its server: apt-get install postgresql'
 
 .PHONY: ci
 ci: ## what must pass before a change lands; stops at the first failure
