@@ -1,8 +1,11 @@
 package testprogram
 
 import (
+	"crypto/rand"
 	"os"
 	"os/exec"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 )
@@ -19,12 +22,25 @@ func Previous(t testing.TB) string {
 	return Release(t, PreviousRelease)
 }
 
-// Release returns a directory with stela and shop of a release.
+// Release returns a directory with stela and shop of a release. It stays in the user's cache, because a
+// release never changes and Go would link it again for each test.
 func Release(t testing.TB, release string) string {
 	t.Helper()
-	programs := t.TempDir()
-	if err := Build(Tree(t, release), programs); err != nil {
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		cache = t.TempDir()
+	}
+	programs := filepath.Join(cache, "stela-releases", release+"-"+runtime.Version())
+	if _, err := os.Stat(programs); err == nil {
+		return programs
+	}
+	unfinished := programs + "-" + rand.Text()
+	t.Cleanup(func() { _ = os.RemoveAll(unfinished) })
+	if err := Build(Tree(t, release), unfinished); err != nil {
 		t.Fatal(err)
+	}
+	if err := os.Rename(unfinished, programs); err != nil {
+		return unfinished // Another test was faster.
 	}
 	return programs
 }
