@@ -97,6 +97,12 @@ func TestImportTakesNoNewEventForAnErasedOne(t *testing.T) {
 	s.expect(0, "", "stream erase events bob --before end")
 	s.expect(1, ofBob("secret", 5)+ofBob("next", 7), "topic import events --append", "may be an erased event")
 
+	const withID = `{"key":"cy","value":"secret","timestamp":1,"headers":[{"name":"ce_id","value":"1"}]}` + "\n"
+	const kept = `{"key":"cy","value":"kept","timestamp":2}` + "\n"
+	s.expect(0, withID+kept, "topic import events --append", "imported 2")
+	s.expect(0, "", "stream erase events cy --before 1")
+	s.expect(0, withID+kept+`{"key":"cy","value":"new","timestamp":3}`, "topic import events --append", "imported 1")
+
 	const secret = `{"key":"ann","value":"secret","timestamp":1}`
 	s.expect(0, "", "topic alter events -c message.timestamp.type=LogAppendTime")
 	s.expect(0, secret, "topic import events --append", "imported 1")

@@ -69,7 +69,7 @@ func (j *job) loadTarget(ctx context.Context) error {
 		j.newer = map[string]int64{}
 	}
 	j.erased, j.erasedCounts = recordline.ErasedTimes{}, map[string]int{}
-	earlier := recordline.ErasedTimes{} // A marker covers these events before the nodes have rewritten them.
+	earlier := earlierEvents{recordline.ErasedTimes{}, map[string]int64{}}
 	read := int64(0)
 	j.Progress("reading what the topic has", 0, 0)
 	err = j.read(ctx, j.Topic, ends, func(r *recordline.Record) error {
@@ -98,15 +98,25 @@ func (j *job) loadTarget(ctx context.Context) error {
 	return err
 }
 
-func (j *job) noteErasure(r *recordline.Record, earlier recordline.ErasedTimes) {
+// earlierEvents describes what a marker may cover before the nodes have rewritten it.
+type earlierEvents struct {
+	times  recordline.ErasedTimes // of the events without an id
+	withID map[string]int64       // by key: how many events precede the first one without an id
+}
+
+func (j *job) noteErasure(r *recordline.Record, earlier earlierEvents) {
 	key := string(r.Key)
-	if !hasID(r) {
-		if earlier.AddEvent(r); r.IsErased() {
+	switch latest, lacksIDs := earlier.times[key]; {
+	case !hasID(r):
+		if earlier.times.AddEvent(r); r.IsErased() {
 			j.erased.AddEvent(r)
 			j.erasedCounts[key]++
 		}
-	} else if latest, ok := earlier[key]; ok {
-		if m, ok := r.Marker(); ok && m.Erase {
+	case !lacksIDs:
+		earlier.withID[key]++
+	default:
+		// The marker of a copy may count other versions than this topic, so erased events decide too.
+		if m, ok := r.Marker(); ok && m.Erase && (m.Before > earlier.withID[key] || j.erasedCounts[key] > 0) {
 			j.erased.AddEvent(&recordline.Record{Key: r.Key, Timestamp: latest})
 			j.erased.AddMarker(r)
 		}

@@ -14,7 +14,7 @@ func TestPendingErasureCoversEventsDatedAfterIt(t *testing.T) {
 {"key":"k","value":"{\"before\":1,\"erase\":%t}","partition":0,"offset":1,"timestamp":5,"headers":[` +
 		`{"name":"ce_type","value":"stela.stream.truncated"},{"name":"ce_source","value":"/stela"},{"name":"ce_id","value":"1"}]}`
 	for _, erases := range []bool{true, false} {
-		j, earlier := job{erased: recordline.ErasedTimes{}}, recordline.ErasedTimes{}
+		j, earlier := job{erased: recordline.ErasedTimes{}}, earlierEvents{recordline.ErasedTimes{}, map[string]int64{}}
 		if err := new(recordline.Reader).Read(strings.NewReader(fmt.Sprintf(stream, erases)), func(r *recordline.Record) error {
 			j.noteErasure(r, earlier)
 			return nil
