@@ -361,7 +361,7 @@ var mutants = []mutant{
 		name: "backup: a failed upload counts as stored", file: "server/backup/uploads.go",
 		from:   "u.err = err",
 		to:     "_ = err",
-		faults: "backups,kill", seeds: 4,
+		faults: "backup-refused", seeds: 2,
 	},
 	{
 		name: "backup: downloads are not checked", file: "server/backup/format.go",

@@ -29,7 +29,7 @@ const (
 	storeCorrupts storeFault = "store-corrupts" // Every other download of an object has a flipped bit.
 	storeCutOff   storeFault = "store-cut-off"  // One machine cannot reach it.
 
-	storeRefusesEntries storeFault = "store-refuses-entries" // Only uploads to a shard's directory fail.
+	storeRefusesEntries storeFault = "store-refuses-entries" // Only uploads of log entries fail, not those of slices or points.
 )
 
 var storeFaults = []storeFault{storeDown, storeHangs, storeSlow, storeFlaky, storeFlaky, storeCorrupts, storeCutOff}
@@ -97,7 +97,7 @@ func (s *objectStore) hasFailedSince(t time.Time) bool {
 func (s *objectStore) refuses(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.fault == storeRefusesEntries && strings.Contains(key, "/shard-")
+	return s.fault == storeRefusesEntries && strings.HasSuffix(key, ".log")
 }
 
 // holdNext delays a request until release is called. await returns when that request has arrived.
