@@ -144,12 +144,13 @@ tidy: ## check the house rules: layers, wording and docs
 	$(GO) test $(TAGS) -count=1 -run TestPages ./cmd/stela
 
 # Go does not cache linking, so this compiles all packages and links only the programs that are shipped.
-# It keeps them, because Go does skip a program that is up to date.
+# It keeps them, because Go does skip a program that is up to date. A version stamp would outdate every
+# main package with each commit.
 .PHONY: cross
 cross: ## compile for every platform
 	for platform in $(PLATFORMS); do \
 		export GOOS=$${platform%/*} GOARCH=$${platform#*/}; \
-		$(GO) list -export ./... >/dev/null; \
+		$(GO) list -buildvcs=false -export ./... >/dev/null; \
 		$(GO) build -buildvcs=false -ldflags '-s -w' -o "$${XDG_CACHE_HOME:-$$HOME/.cache}/stela-cross/$$platform/" ./cmd/stela ./cmd/shop; \
 	done
 
