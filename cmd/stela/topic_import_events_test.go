@@ -101,6 +101,7 @@ func TestImportTakesNoNewEventForAnErasedOne(t *testing.T) {
 	const kept = `{"key":"cy","value":"kept","timestamp":2}` + "\n"
 	s.expect(0, withID+kept, "topic import events --append", "imported 2")
 	s.expect(0, "", "stream erase events cy --before 1")
+	s.expect(1, `{"key":"cy","value":"secret","timestamp":1}`, "topic import events --append", "may be an erased event")
 	s.expect(0, withID+kept+`{"key":"cy","value":"new","timestamp":3}`, "topic import events --append", "imported 1")
 
 	const secret = `{"key":"ann","value":"secret","timestamp":1}`

@@ -35,3 +35,20 @@ func (t ErasedTimes) Covers(r *Record) bool {
 
 // CoversAll reports whether a stream has lost the time of an erased event.
 func (t ErasedTimes) CoversAll(key []byte) bool { return t[string(key)] == math.MaxInt64 }
+
+// An Instant is a time in a stream. It is all that an erased event shares with a copy that lacks its id.
+type Instant struct {
+	Key       string
+	Timestamp int64
+}
+
+// Instant returns the key and the timestamp of a record.
+func (r *Record) Instant() Instant { return Instant{string(r.Key), r.Timestamp} }
+
+// ErasedInstants has those of the events that are erased, or are about to be.
+type ErasedInstants map[Instant]bool
+
+// Covers reports whether a record without an id may be an erased event.
+func (e ErasedInstants) Covers(r *Record) bool {
+	return r.Key != nil && !r.IsErased() && !r.Untimed && e[r.Instant()]
+}

@@ -32,6 +32,7 @@ type copySearch struct {
 	// These cover the streams that get copies without an id.
 	erasedEnd map[string]record.Offset // by key: the events before it are erased, or are about to be
 	erased    recordline.ErasedTimes
+	erasedAt  recordline.ErasedInstants
 }
 
 type eventIdentity struct{ key, id, source string }
@@ -108,7 +109,7 @@ func (c *copySearch) run(ctx context.Context) error {
 
 // searchErased adds the truncated streams to the candidates, if they get copies without an id.
 func (c *copySearch) searchErased(ctx context.Context) error {
-	c.erasedEnd, c.erased = map[string]record.Offset{}, recordline.ErasedTimes{}
+	c.erasedEnd, c.erased, c.erasedAt = map[string]record.Offset{}, recordline.ErasedTimes{}, recordline.ErasedInstants{}
 	keys := map[string]bool{}
 	for _, i := range c.indexes {
 		if r := c.records[i]; r.IsCopy() && r.Key != nil && identityOf(r).id == "" {
@@ -142,7 +143,7 @@ func (c *copySearch) checkErased() error {
 	for _, i := range c.indexes {
 		r := *c.records[i]
 		r.Untimed = r.Untimed || c.topic.Options.LogAppendTime
-		if c.stored[i] == nil && r.IsCopy() && identityOf(&r).id == "" && c.erased.Covers(&r) {
+		if c.stored[i] == nil && r.IsCopy() && identityOf(&r).id == "" && (c.erased.Covers(&r) || c.erasedAt.Covers(c.records[i])) {
 			return badRequest("record %d has no id, and may be an erased event of its stream; use 'stela topic import', or remove its offset if it is another event", i+1)
 		}
 	}
@@ -195,7 +196,11 @@ func (c *copySearch) match(e *subscription.Event) {
 	} else if i, ok := c.byOffset[e.Offset]; ok && (!stored.IsErased() || c.records[i].IsErased()) && c.isCopyOf(c.records[i], stored) {
 		c.stored[i] = &at
 	}
-	if identity.id == "" && (stored.IsErased() || e.Offset < c.erasedEnd[identity.key]) {
+	isErased := stored.IsErased() || e.Offset < c.erasedEnd[identity.key]
+	if isErased {
+		c.erasedAt[stored.Instant()] = true
+	}
+	if identity.id == "" && isErased {
 		stored.LogAppendTime = e.LogAppendTime
 		c.erased.AddEvent(&stored)
 	} else if _, ok := c.erased[identity.key]; ok {

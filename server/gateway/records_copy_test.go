@@ -192,6 +192,20 @@ func TestUploadsRefuseErasedEventsWithOtherTimes(t *testing.T) {
 	})
 }
 
+func TestUploadsRefuseErasedEventsThatLackTheirIDs(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createEventStores("a")
+		const event = `{"key":"ann","value":"secret","partition":0,"offset":7,"timestamp":`
+		n.upload(201, "a", event+`5,"headers":[{"name":"ce_id","value":"1"}]}`)
+		n.call(202, "DELETE", "/v1/topics/a/streams/ann?before=1&erase=true", "")
+		for range 2 { // The erasure is first pending, and then done.
+			n.upload(400, "a", event+"5}")
+			time.Sleep(time.Minute)
+		}
+		n.upload(201, "a", event+"6}")
+	})
+}
+
 // A copy by way of a Kafka consumer has the erased events, but its markers only truncate.
 func TestUploadsRefuseEventsErasedInTheOriginal(t *testing.T) {
 	withNode(t, func(n *node) {

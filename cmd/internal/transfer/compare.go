@@ -68,8 +68,9 @@ func (j *job) loadTarget(ctx context.Context) error {
 	if j.Append && j.target.effective.isCompacted() && !j.ignoresTimes {
 		j.newer = map[string]int64{}
 	}
-	j.erased, j.erasedCounts = recordline.ErasedTimes{}, map[string]int{}
+	j.erased, j.erasedAt, j.erasedCounts = recordline.ErasedTimes{}, recordline.ErasedInstants{}, map[string]int{}
 	earlier := earlierEvents{recordline.ErasedTimes{}, map[string]int64{}}
+	tails := map[string]streamTail{}
 	read := int64(0)
 	j.Progress("reading what the topic has", 0, 0)
 	err = j.read(ctx, j.Topic, ends, func(r *recordline.Record) error {
@@ -81,6 +82,7 @@ func (j *job) loadTarget(ctx context.Context) error {
 		}
 		if j.isEventStore && j.Append {
 			j.noteErasure(r, earlier)
+			j.noteErasedInstants(r, tails)
 		}
 		if j.KeepVersions && j.Append && j.isEventStore && r.Key != nil {
 			j.lengths[string(r.Key)]++
@@ -121,6 +123,28 @@ func (j *job) noteErasure(r *recordline.Record, earlier earlierEvents) {
 			j.erased.AddMarker(r)
 		}
 	}
+}
+
+// A streamTail has the timestamps of the events that no marker has erased so far.
+type streamTail struct {
+	version    int64 // of the first
+	timestamps []int64
+}
+
+// noteErasedInstants follows the markers too, because the nodes may not have rewritten their events yet.
+func (j *job) noteErasedInstants(r *recordline.Record, tails map[string]streamTail) {
+	if r.IsErased() {
+		j.erasedAt[r.Instant()] = true
+	}
+	key := string(r.Key)
+	tail := tails[key]
+	if m, ok := r.Marker(); ok && m.Erase {
+		for tail.version < m.Before && len(tail.timestamps) > 0 {
+			j.erasedAt[recordline.Instant{Key: key, Timestamp: tail.timestamps[0]}] = true
+			tail = streamTail{tail.version + 1, tail.timestamps[1:]}
+		}
+	}
+	tails[key] = streamTail{tail.version, append(tail.timestamps, r.Timestamp)}
 }
 
 // keepNewer finds the keys that must get no record, because compaction would then delete a newer value.
@@ -212,7 +236,7 @@ func otherRecords(format string, args ...any) error {
 
 func mayBeErased(r *recordline.Record) error {
 	return command.WithHint(fmt.Errorf("a record without an id may be an erased event of stream %.100q, so nothing was imported", r.Key),
-		"give it the header ce_id if it is new, or leave it out")
+		"give it the header ce_id if it is new, leave it out if it is erased, or resume an import without --append")
 }
 
 func hasID(r *recordline.Record) bool {
@@ -239,11 +263,8 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest
 		c.matchedErased[string(r.Key)]++
 		return false, nil
 	}
-	if !c.ignoresTimes && c.erased.Covers(r) && !hasID(r) {
-		_, sharesTime := slices.BinarySearchFunc(c.stored[partition], storedRecord{digest: c.digest(r, true)}, byDigest)
-		if sharesTime || c.matchedErased[string(r.Key)] < max(1, c.erasedCounts[string(r.Key)]) || c.erased.CoversAll(r.Key) {
-			return false, mayBeErased(r)
-		}
+	if c.resemblesErased(r) && !hasID(r) {
+		return false, mayBeErased(r)
 	}
 	if _, ok := c.newer[string(r.Key)]; ok && r.Key != nil {
 		c.removed++
@@ -253,6 +274,15 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32, digest
 		c.written[string(r.Key)] = true
 	}
 	return true, nil
+}
+
+// resemblesErased reports whether a record that matches no stored one has a time that an erased event may have had.
+func (c *comparison) resemblesErased(r *recordline.Record) bool {
+	if c.erasedAt.Covers(r) {
+		return true
+	}
+	unmatched := c.matchedErased[string(r.Key)] < max(1, c.erasedCounts[string(r.Key)])
+	return !c.ignoresTimes && c.erased.Covers(r) && (unmatched || c.erased.CoversAll(r.Key))
 }
 
 // take matches each stored record once, since a source may have equal records.

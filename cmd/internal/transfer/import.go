@@ -56,6 +56,7 @@ type job struct {
 	newer map[string]int64
 
 	erased         recordline.ErasedTimes
+	erasedAt       recordline.ErasedInstants
 	erasedCounts   map[string]int // by key: the erased events without an id
 	takenForErased int64          // records that the last comparison has matched only by their key and time
 }
