@@ -23,6 +23,8 @@ func (s *site) kafka(more ...kgo.Opt) (*kgo.Client, error) {
 	if err != nil {
 		return nil, err
 	}
+	// A relay that is cut closes new connections, which franz-go would take for a wrong TLS setting.
+	options = append(options, kgo.AlwaysRetryEOF())
 	c, err := kgo.NewClient(append(append(options, more...), kgo.RecordPartitioner(kgo.ManualPartitioner()))...)
 	if err == nil {
 		context.AfterFunc(s.t.Context(), c.Close) // Nothing else interrupts an idempotent producer.
