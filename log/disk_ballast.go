@@ -190,7 +190,7 @@ func (f *ballastFS) retry(call func() error) error {
 			return err
 		case f.ballast.deleteOne():
 		case !f.wait:
-			return err
+			return call() // Another write may have released the last file since this one failed.
 		case !f.ballast.wait():
 			return fmt.Errorf("%w: %w", os.ErrClosed, err)
 		}

@@ -255,3 +255,21 @@ func TestDiskSizeLeavesOutReservedBlocks(t *testing.T) {
 		t.Errorf("%d of %d GiB are free", free>>30, total>>30)
 	}
 }
+
+// The votes of two shards find the disk full at once, and the faster one releases the last of the ballast.
+func TestWritesShareTheLastBallast(t *testing.T) {
+	disk := fulldisk.New(vfs.NewMem(), 64<<20)
+	b := OpenBallast(disk, "ballast", slog.New(slog.DiscardHandler))
+	defer b.Close()
+	disk.Fill(0)
+	err := (&ballastFS{FS: disk, ballast: b}).retry(func() error {
+		_, slower := disk.Create("slower", vfs.WriteCategoryUnspecified)
+		if _, err := b.FS(false).Create("faster", vfs.WriteCategoryUnspecified); err != nil {
+			t.Fatal(err)
+		}
+		return slower
+	})
+	if err != nil {
+		t.Errorf("with %d bytes free: %v", disk.Free(), err)
+	}
+}
