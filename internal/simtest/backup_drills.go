@@ -10,9 +10,17 @@ import (
 // refuseEntries lets the uploads of entries fail, while those of points would succeed. No point may refer
 // to the missing objects. Random faults rarely show that, because the nodes soon replace a damaged chain.
 func (d *drillRun) refuseEntries(ctx context.Context) error {
+	// A refused slice ends a round before its point, which would hide what happens to refused entries.
+	if err := d.refuseUploads(ctx, storeRefusesEntries); err != nil {
+		return err
+	}
+	return d.refuseUploads(ctx, storeRefusesShards)
+}
+
+func (d *drillRun) refuseUploads(ctx context.Context, refusal storeFault) error {
 	store := d.cluster.store
 	time.Sleep(backedUpWithin)
-	ended := store.failFor(storeRefusesEntries, "", backedUpWithin)
+	ended := store.failFor(refusal, "", backedUpWithin)
 	if err := d.add(ctx); err != nil {
 		return err
 	}

@@ -30,6 +30,7 @@ const (
 	storeCutOff   storeFault = "store-cut-off"  // One machine cannot reach it.
 
 	storeRefusesEntries storeFault = "store-refuses-entries" // Only uploads of log entries fail, not those of slices or points.
+	storeRefusesShards  storeFault = "store-refuses-shards"  // Those of slices and snapshots fail too.
 )
 
 var storeFaults = []storeFault{storeDown, storeHangs, storeSlow, storeFlaky, storeFlaky, storeCorrupts, storeCutOff}
@@ -97,7 +98,8 @@ func (s *objectStore) hasFailedSince(t time.Time) bool {
 func (s *objectStore) refuses(key string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.fault == storeRefusesEntries && strings.HasSuffix(key, ".log")
+	return s.fault == storeRefusesEntries && strings.HasSuffix(key, ".log") ||
+		s.fault == storeRefusesShards && strings.Contains(key, "/shard-")
 }
 
 // holdNext delays a request until release is called. await returns when that request has arrived.
