@@ -103,25 +103,27 @@ func parseAll(t *testing.T) []*source {
 	return sources
 }
 
-// walk visits every file of the repository, by its path from the root, except test data, dependencies and build results.
+// walk visits every file of the repository, by its path from the root, except test data and the
+// directories in .gitignore. It reads that file itself, because the tests must run without git.
 func walk(t *testing.T, visit func(path string)) {
-	err := filepath.WalkDir(root, func(path string, d fs.DirEntry, err error) error {
+	gitignore, err := os.ReadFile(filepath.Join(root, ".gitignore"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ignored := strings.Fields(string(gitignore))
+	err = fs.WalkDir(os.DirFS(root), ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
 		}
-		name := d.Name()
-		if d.IsDir() {
-			hidden := path != root && strings.HasPrefix(name, ".") && name != ".ci"
-			if hidden || name == "testdata" || name == "node_modules" || name == "bin" || name == "stela-data" {
-				return filepath.SkipDir
-			}
+		if !d.IsDir() {
+			visit(path)
 			return nil
 		}
-		rel, err := filepath.Rel(root, path)
-		if err != nil {
-			return err
+		name := d.Name()
+		hidden := path != "." && strings.HasPrefix(name, ".") && name != ".ci"
+		if hidden || name == "testdata" || slices.Contains(ignored, name+"/") || slices.Contains(ignored, "/"+path+"/") {
+			return fs.SkipDir
 		}
-		visit(filepath.ToSlash(rel))
 		return nil
 	})
 	if err != nil {
