@@ -7,8 +7,9 @@ import (
 	"github.com/stela-db/stela/server/backup"
 )
 
-// refuseEntries lets the uploads of entries fail, while those of points would succeed. No point may refer
-// to the missing objects. Random faults rarely show that, because the nodes soon replace a damaged chain.
+// refuseEntries lets the uploads of entries fail, and then also those of slices and snapshots, while
+// those of points would succeed. No point may refer to the missing objects. Random faults rarely show
+// that, because the nodes soon replace a damaged chain.
 func (d *drillRun) refuseEntries(ctx context.Context) error {
 	// A refused slice ends a round before its point, which would hide what happens to refused entries.
 	if err := d.refuseUploads(ctx, storeRefusesEntries); err != nil {
