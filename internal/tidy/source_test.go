@@ -110,7 +110,7 @@ func walk(t *testing.T, visit func(path string)) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ignored := strings.Fields(string(gitignore))
+	ignored := strings.Split(string(gitignore), "\n")
 	err = fs.WalkDir(os.DirFS(root), ".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
