@@ -20,6 +20,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/network"
+	"github.com/stela-db/stela/internal/version"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/gateway"
@@ -65,7 +66,7 @@ environment overrides the file.`,
   shop submit --sku BOOK --qty 2 --wait  an order and its final status
   shop history 9827                      its events, read from the log by key
   shop rebuild --all --verify            rebuild every state and compare it with the live one`,
-		Version:           command.Version(),
+		Version:           version.Number,
 		Args:              cobra.NoArgs,
 		SilenceErrors:     true,
 		SilenceUsage:      true,

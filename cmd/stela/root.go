@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/version"
 )
 
 // globalFlags holds the flags that every command has.
@@ -60,7 +61,7 @@ credentials of a cluster under a name.`,
   stela topic create orders -p 6
   echo hello | stela produce orders
   stela consume orders --from-beginning --exit`,
-		Version:           command.Version(),
+		Version:           version.Number,
 		Args:              cobra.NoArgs,
 		SilenceErrors:     true,
 		SilenceUsage:      true,
