@@ -56,6 +56,9 @@ type Config struct {
 	// WithoutUnseen leaves ConflictError.Unseen empty and saves reading those events, for writers that read the stream
 	// anyway or give up.
 	WithoutUnseen bool
+	// CacheBytes bounds the events that Stream.Handle keeps for later commands. A negative value keeps none.
+	// Default: 32 MiB.
+	CacheBytes int
 	// Security is how to connect to a cluster that is not open to everybody.
 	Security Security
 	// Dial opens Kafka and HTTP connections. Default: TCP with a timeout of 5 s.
@@ -162,6 +165,7 @@ type Client struct {
 
 	clusterID atomic.Pointer[string] // as the brokers last reported it
 	histories histories
+	streams   streamCache
 
 	mu     sync.Mutex // guards admin, closed
 	admin  *kgo.Client

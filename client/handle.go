@@ -31,6 +31,8 @@ type HandleResult struct {
 // Handle loads the stream, and appends what the command decides. After a conflict it decides again, until
 // ctx ends. The events get the ids ID/0, ID/1 and so on, so a command takes effect once in a stream, whichever
 // process repeats it and in whichever language. One that has led to no events may succeed later.
+//
+// The client keeps the streams that it has loaded, up to Config.CacheBytes, and reads only their new events.
 func (s *Stream) Handle(ctx context.Context, command Command) (HandleResult, error) {
 	if command.ID == "" || command.Decide == nil {
 		return HandleResult{}, errors.New("a command needs an ID and a function Decide")
@@ -58,8 +60,8 @@ func (s *Stream) Handle(ctx context.Context, command Command) (HandleResult, err
 }
 
 func (s *Stream) decide(ctx context.Context, command Command) (HandleResult, []Event, error) {
-	history, err := s.All(ctx)
-	if err != nil && !errors.Is(err, ErrStreamNotFound) {
+	history, err := s.load(ctx)
+	if err != nil {
 		return HandleResult{}, nil, err
 	}
 	result := HandleResult{Version: -1}
@@ -72,6 +74,6 @@ func (s *Stream) decide(ctx context.Context, command Command) (HandleResult, []E
 	if len(history) > 0 && history[0].Version > 0 && !command.AllowTruncated {
 		return HandleResult{}, nil, &TruncatedError{Topic: s.topic, Key: s.key, Start: history[0].Version}
 	}
-	events, err := command.Decide(history)
+	events, err := command.Decide(cloneEvents(history))
 	return result, events, err
 }

@@ -36,6 +36,7 @@ func (s *Stream) Erase(ctx context.Context, expected Expected, before int64) (Tr
 }
 
 func (s *Stream) truncate(ctx context.Context, expected Expected, before int64, options string) (result TruncateResult, err error) {
+	defer s.client.streams.remove(s.path())
 	if before == End {
 		// A retry with before=end could remove events that were appended after the first attempt.
 		if before, err = s.end(ctx); err != nil {
