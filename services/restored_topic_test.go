@@ -2,7 +2,6 @@ package services_test
 
 import (
 	"errors"
-	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -11,7 +10,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework"
 )
 
 // replaceOwnTopic stands for a deletion, and a restore from a backup that has no events.
@@ -62,22 +61,26 @@ func TestRestoredTopicAfterTheLastInstance(t *testing.T) {
 				}
 				if test.refusal == unknown {
 					f.confirmLength(got)
+				} else if err := f.confirmRestore(); err == nil || !strings.Contains(err.Error(), short) {
+					t.Errorf("confirming a topic that is too short: %v", err)
 				}
 			})
 		})
 	}
 }
 
+func (f *fleet) confirmRestore() error {
+	_, err := framework.ConfirmRestore(f.t.Context(), f.log, f.jobs().Definition())
+	return err
+}
+
 // confirmLength follows the advice in a refusal.
 func (f *fleet) confirmLength(refusal string) {
-	advice := regexp.MustCompile(`echo '(\w+)=(.*)' \| stela produce (\S+) -k =`).FindStringSubmatch(refusal)
-	if advice == nil {
+	if !strings.Contains(refusal, "confirm-restore --topic "+f.jobs().Definition().Topic) {
 		f.t.Fatalf("no command in %q", refusal)
 	}
-	producer, err := f.log.Producer(client.ProducerConfig{})
-	succeed(f.t, err)
-	defer producer.Close()
-	succeed(f.t, producer.Produce(f.t.Context(), &client.Record{Topic: advice[3], Key: []byte(advice[1]), Value: []byte(advice[2])}))
+	succeed(f.t, f.confirmRestore())
+	succeed(f.t, f.confirmRestore()) // A script may repeat it.
 	if got := f.startOrRefusal(); got != "" {
 		f.t.Errorf("after the confirmation: %s", got)
 	}

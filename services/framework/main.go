@@ -40,8 +40,8 @@ const (
 //	GET  /NAME/{id}          the state of a stream
 //	POST /NAME/{id}/COMMAND  a command, with its id in the header Idempotency-Key
 //
-// The subcommands status, parked and rebuild call a running instance. A component with personal
-// fields also has forget. --help describes them.
+// The subcommands status, parked and rebuild call a running instance, and confirm-restore calls the log.
+// A component with personal fields also has forget. --help describes them.
 func Main(component Component) { runProcess(newCommandLine(component)) }
 
 func runProcess(c *commandLine) {

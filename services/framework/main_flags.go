@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -31,6 +32,7 @@ type options struct {
 	certs, user, passwordFile, tokenFile, mechanism string
 
 	keyTopic, person string
+	restoredTopic    string
 	waitOnly         bool
 	skipStreamCheck  bool
 
@@ -59,6 +61,7 @@ func (c *commandLine) subcommands() []subcommand {
 		{"parked replay", "Retry the parked events", "", nil, c.calling(c.replayParked)},
 		{"parked drop", "Skip parked events permanently", drop, c.dropFlags, c.dropParked},
 		{"rebuild", "Rebuild an instance's state from the log and compare it with the live one", "--switch", c.rebuildFlags, c.calling(c.rebuild)},
+		{"confirm-restore", "Confirm that a restored topic has all of the service's events", "--topic " + cmp.Or(c.definition.Topic, "TOPIC"), c.confirmRestoreFlags, c.confirmRestore},
 	}
 	if c.app.ServeOnly {
 		all[0].example = "--brokers 127.0.0.1:9093 --http 127.0.0.1:9645"
@@ -95,7 +98,7 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet(chosen.name, flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	c.loginFlags(flags)
-	if c.address = c.app.Address; index > 0 && chosen.name != "forget" {
+	if c.address = c.app.Address; index > 0 && chosen.name != "forget" && chosen.name != "confirm-restore" {
 		c.instanceFlags(flags)
 	}
 	if chosen.flags != nil {

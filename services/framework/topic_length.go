@@ -44,32 +44,76 @@ func (s *session) announceTopic(ctx context.Context) {
 // checkOwnTopic fails if events of the service may have been deleted with their topic. It would otherwise decide on
 // their inputs again, perhaps differently, although other services have acted on the first decisions.
 func (s *session) checkOwnTopic(end client.Offsets) error {
-	own, has := s.definition.Topic, s.ownEvents(end)
-	s.shared.mu.Lock()
-	defer s.shared.mu.Unlock()
-	var ids []string
-	if s.shared.length.Topic == own {
-		ids = append(ids, s.shared.length.ID)
+	present := topicLength{s.definition.Topic, s.topicID(s.definition.Topic), s.ownEvents(end)}
+	unconfirmed, err := s.shared.compareTopic(present, s.definition.checkpointTopic())
+	if unconfirmed {
+		err = fmt.Errorf("topic %s was deleted and created again, and its %d events may lack the last ones: if it is from a backup point after "+
+			"the service's last event, run this program's command 'confirm-restore --topic %[1]s'; otherwise restore the whole cluster",
+			present.Topic, present.Events)
 	}
-	for _, c := range s.shared.checkpoints {
-		ids = append(ids, c.TopicIDs[own])
+	if err != nil {
+		return fmt.Errorf("%s: %w", s.definition.Name, err)
+	}
+	return nil
+}
+
+// compareTopic fails if the service's topic has replaced a longer one. It reports any other replacement
+// as unconfirmed, until the log has the new topic's length.
+func (l *checkpointLog) compareTopic(present topicLength, checkpointTopic string) (unconfirmed bool, err error) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	var ids []string
+	if l.length.Topic == present.Topic {
+		ids = append(ids, l.length.ID)
+	}
+	for _, c := range l.checkpoints {
+		ids = append(ids, c.TopicIDs[present.Topic])
 	}
 	for _, known := range ids {
-		if known != s.topicID(own) && has < s.shared.lengths[known] {
-			return fmt.Errorf("%s: topic %s was deleted with at least %d events, and now has %d: stop all instances, and run 'stela topic restore %[2]s --as %[2]s --from BACKUP'; "+
-				"if that lacks events, restore the whole cluster; to start over, delete the topic %[5]s and reset all services that react to this one, which would take new decisions for repeats",
-				s.definition.Name, own, s.shared.lengths[known], has, s.definition.checkpointTopic())
+		if known != present.ID && present.Events < l.lengths[known] {
+			return false, fmt.Errorf("topic %s was deleted with at least %d events, and now has %d: stop all instances, and run 'stela topic restore %[1]s --as %[1]s --from BACKUP'; "+
+				"if that lacks events, restore the whole cluster; to start over, delete the topic %[4]s and reset all services that react to this one, which would take new decisions for repeats",
+				present.Topic, l.lengths[known], present.Events, checkpointTopic)
 		}
 	}
-	replaced := slices.ContainsFunc(ids, func(known string) bool { return known != "" && known != s.topicID(own) })
-	if !replaced || s.shared.length.ID == s.topicID(own) {
-		return nil
+	replaced := slices.ContainsFunc(ids, func(known string) bool { return known != "" && known != present.ID })
+	return replaced && l.length.ID != present.ID, nil
+}
+
+// ConfirmRestore lets a service start on its own topic after that was deleted and restored, and returns
+// the number of its events. The caller vouches that the backup's point is after the service's last event.
+// It fails if the checkpoints prove otherwise, and changes nothing if the service needs no confirmation.
+func ConfirmRestore(ctx context.Context, log *client.Client, d Definition) (events int64, err error) {
+	shared := newCheckpointLog()
+	if err := shared.load(ctx, log, d.checkpointTopic()); err != nil {
+		return 0, err
 	}
-	confirmation, err := json.Marshal(logEntry{Length: &topicLength{own, s.topicID(own), has}})
+	if own := shared.length.Topic; own != "" && own != d.Topic {
+		return 0, fmt.Errorf("%s appends to topic %s, not to %s", d.Name, own, d.Topic)
+	}
+	ids, err := log.TopicIDs(ctx, d.Topic)
 	if err != nil {
-		return err
+		return 0, err
 	}
-	return fmt.Errorf("%s: topic %s was deleted and created again, and its %d events may lack the last ones: if it is from a backup point after "+
-		"the service's last event, confirm that with: echo 'length=%s' | stela produce %s -k = ; otherwise restore the whole cluster",
-		s.definition.Name, own, has, confirmation, s.definition.checkpointTopic())
+	if ids[d.Topic] == "" {
+		return 0, fmt.Errorf("topic %s does not exist: run 'stela topic restore %[1]s --as %[1]s --from BACKUP' first", d.Topic)
+	}
+	end, err := log.EndOffsets(ctx, d.Topic)
+	if err != nil {
+		return 0, err
+	}
+	entry := logEntry{Length: &topicLength{d.Topic, ids[d.Topic], end.Events()}}
+	if unconfirmed, err := shared.compareTopic(*entry.Length, d.checkpointTopic()); !unconfirmed {
+		return end.Events(), err
+	}
+	value, err := json.Marshal(entry)
+	if err != nil {
+		return 0, err
+	}
+	producer, err := log.Producer(client.ProducerConfig{})
+	if err != nil {
+		return 0, err
+	}
+	defer producer.Close()
+	return end.Events(), producer.Produce(ctx, &client.Record{Topic: d.checkpointTopic(), Key: entry.key(), Value: value})
 }

@@ -1,0 +1,54 @@
+package framework
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"slices"
+
+	"github.com/stela-db/stela/client"
+)
+
+func (c *commandLine) confirmRestoreFlags(flags *flag.FlagSet) {
+	flags.StringVar(&c.brokers, "brokers", client.DefaultBroker, "Kafka `addresses` of the log, comma separated")
+	flags.StringVar(&c.brokers, "b", c.brokers, "the same `addresses` as --brokers")
+	flags.StringVar(&c.restoredTopic, "topic", "", "the `topic` that was restored")
+	if c.components == nil { // An App defines its service only when it serves.
+		flags.StringVar(&c.definition.CheckpointTopic, "checkpoint-topic", c.definition.checkpointTopic(), "`topic` with the service's checkpoints")
+	}
+}
+
+// confirmRestore calls the log, because no instance starts before the confirmation.
+func (c *commandLine) confirmRestore(ctx context.Context) error {
+	if c.restoredTopic == "" {
+		return usagef("name the restored topic with --topic")
+	}
+	definition := c.definition
+	definition.Topic = c.restoredTopic
+	if c.components != nil {
+		owner := slices.IndexFunc(c.components, func(component Component) bool { return component.Definition().Topic == c.restoredTopic })
+		if owner < 0 {
+			return usagef("this program does not append to topic %q, and only a topic's writer confirms its restore", c.restoredTopic)
+		}
+		definition = c.components[owner].Definition()
+	}
+	security, err := c.security()
+	if err != nil {
+		return err
+	}
+	log, err := client.New(client.Config{Brokers: splitList(c.brokers), ClientID: c.definition.Name, Security: security})
+	if err != nil {
+		return usageError{err}
+	}
+	defer log.Close()
+	ctx, cancel := context.WithTimeout(ctx, logTimeout)
+	defer cancel()
+	if err := log.Ping(ctx); err != nil {
+		return fmt.Errorf("%w; check --brokers and the login", err)
+	}
+	events, err := ConfirmRestore(ctx, log, definition)
+	if err == nil {
+		fmt.Fprintf(c.Out, "%s accepts topic %s with %d events; start its instances\n", definition.Name, definition.Topic, events)
+	}
+	return err
+}
