@@ -19,18 +19,13 @@ const (
 	partJoin           = "join"
 )
 
-// paymentCalls bounds the calls of one payment instance. The baseline has this bound built in.
+// paymentCalls bounds the calls of one payment instance.
 const paymentCalls = 64
 
 // scaling measures one payment instance, two that join it, all three, and the death of the first.
-func (s *shop) scaling(ctx context.Context) (err error) {
+func (s *shop) scaling(ctx context.Context) error {
 	provider := s.add("psp", s.port, "psp")
 	provider.Command.Args = append(provider.Command.Args, "--psp-delay", s.config.Delay.String())
-	if s.isBaseline() { // Its provider cannot be slowed down, so it uses that of this build.
-		if provider.Command.Path, err = new(Stela).shopProgram(); err != nil {
-			return err
-		}
-	}
 	s.add("shop", s.port, "gateway", "order", "inventory", "shipping", "query")
 	first := s.addPayment(s.port)
 	return s.withLoad(ctx, paymentCaptured, func(l *orderLoad) error {
@@ -58,13 +53,9 @@ func (s *shop) scaling(ctx context.Context) (err error) {
 	})
 }
 
-func (s *shop) isBaseline() bool { return s.peer.System.(*Stela).Baseline }
-
 func (s *shop) addPayment(port int) *Node {
 	n := s.add("payment-"+strconv.Itoa(port), port, "payment")
-	if !s.isBaseline() {
-		n.Command.Args = append(n.Command.Args, "--payment-calls", strconv.Itoa(paymentCalls))
-	}
+	n.Command.Args = append(n.Command.Args, "--payment-calls", strconv.Itoa(paymentCalls))
 	return n
 }
 

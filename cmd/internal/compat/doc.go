@@ -6,7 +6,7 @@
 //
 // testdata has data of all releases that changed its format. To write that of the previous release again:
 //
-//	go test ./cmd/internal/compat -run TestOldFolder -remake
+//	go test ./cmd/internal/compat -run 'TestOldFolder|TestOldCopies' -remake
 //
 // testdata/names.txt lists the names. A release adds its own and removes none:
 //

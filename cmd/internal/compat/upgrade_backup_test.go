@@ -21,8 +21,8 @@ func (n *nodes) run(programs string, args ...string) {
 // restore returns a running node that this release has restored from a backup.
 func restore(t *testing.T, location string) *nodes {
 	t.Helper()
-	n := newNodes(t, 1)
-	n.run(built, "restore", "--from", location, "--data", n.Directory(1))
+	n := newTieredNode(t)
+	n.run(built, "restore", "--from", location, "--data", n.Directory(1), "--tier", filepath.Join(n.Dir, "tier"))
 	n.startAll(built)
 	return n
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -19,7 +20,7 @@ import (
 
 // TestRollingUpgrade upgrades a cluster node by node under load, and downgrades the second node once in between. No
 // acknowledged record is lost and no client gets an error. New features are enabled only after the last node is
-// upgraded. A queue and a continuous backup run throughout, and the backups of the old release restore.
+// upgraded. A queue, a tier and a continuous backup run throughout, and the backups of the old release restore.
 func TestRollingUpgrade(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs git and the history; runs in `make ci`")
@@ -27,9 +28,12 @@ func TestRollingUpgrade(t *testing.T) {
 	old := testprogram.Previous(t)
 	n := newNodes(t, 3)
 	store := t.TempDir()
-	n.Flags = append(n.Flags, "--backup", store)
+	n.Flags = append(n.Flags, "--backup", store, "--tier", filepath.Join(n.Dir, "tier"))
+	n.checkRetentionOften()
 	n.startAll(old)
 	l := n.load()
+	n.moveToTier(old, "load")
+	n.awaitSlices("records", 1)
 	person := n.storeSecret()
 	worked := n.work("load")
 	checkJobs := n.leaveJobs()
@@ -45,7 +49,7 @@ func TestRollingUpgrade(t *testing.T) {
 	l.check()
 }
 
-// TestUpgradeSkipsARelease is TestRollingUpgrade from the release before the previous one.
+// TestUpgradeSkipsARelease is TestRollingUpgrade from 0.2, which has neither erasures nor queues.
 func TestUpgradeSkipsARelease(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs git and the history; runs in `make soak`")

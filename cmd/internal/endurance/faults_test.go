@@ -17,7 +17,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/testprogram"
 )
 
-// newFlags returns what the previous release lacks. With spread leaders, each fault hits one, and a node has
+// newFlags returns the flags that the upgrade adds. With spread leaders, each fault hits one, and a node has
 // the same work in each sample of its usage.
 func newFlags(tier string) []string {
 	return []string{"--tier", path(tier), "--tier-grace", "2m", "--spread-leaders"}
@@ -53,7 +53,7 @@ func (s *site) upgrade() {
 	}
 	s.eventually("the feature level", func(ctx context.Context) error {
 		text, err := testcluster.Get(ctx, s.config.Security, s.config.HTTP[0]+"/v1/cluster")
-		if !regexp.MustCompile(`"featureLevel": *6`).Match(text) {
+		if !regexp.MustCompile(`"featureLevel": *7`).Match(text) {
 			return errors.Join(errors.New("it has not risen"), err)
 		}
 		return nil

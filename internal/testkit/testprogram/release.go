@@ -11,7 +11,7 @@ import (
 )
 
 // PreviousRelease is the commit of the previous release.
-const PreviousRelease = "272d959"
+const PreviousRelease = "a22db31"
 
 // Previous returns the directory with stela and shop of the previous release.
 func Previous(t testing.TB) string {
