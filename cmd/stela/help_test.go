@@ -32,4 +32,21 @@ func TestHelpFits(t *testing.T) {
 	walk(nil, newRoot(&terminal{Getenv: noEnvironment}))
 }
 
+func TestHelpBeginsWithEverydayEntries(t *testing.T) {
+	for args, order := range map[string][]string{
+		"--help":       {"Everyday Commands:", "  topic ", "Security Commands:", "  acl ", "Other Commands:", "  bench ", "  help "},
+		"serve --help": {"\nFlags:", "  --data ", "Cluster Flags:", "  --peers ", "Tuning Flags:", "  --tail-bytes ", "Global Flags:"},
+	} {
+		var out bytes.Buffer
+		run(t.Context(), &terminal{Out: &out, Err: &out, Getenv: noEnvironment}, strings.Fields(args))
+		rest := out.String()
+		for _, entry := range order {
+			var found bool
+			if _, rest, found = strings.Cut(rest, entry); !found {
+				t.Fatalf("%s lacks %q in its place:\n%s", args, entry, &out)
+			}
+		}
+	}
+}
+
 func noEnvironment(string) (string, bool) { return "", false }

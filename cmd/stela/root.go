@@ -122,6 +122,7 @@ credentials of a cluster under a name.`,
 	command.CheckArguments(root)
 	command.RejectLostValues(root)
 	command.WrapHelp(root)
+	groupCommands(root)
 	return root
 }
 

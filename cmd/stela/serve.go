@@ -152,6 +152,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.StringVar(&c.diagnostics.profiles.block, "block-profile", "", "write a goroutine blocking profile to this `file` when the node exits")
 	flags.StringVar(&c.diagnostics.profiles.cpu, "cpu-profile", "", "write a CPU profile of the whole run to this `file`, for 'go tool pprof'")
 	c.registry.add(flags)
+	groupServeFlags(cmd)
 	return cmd
 }
 

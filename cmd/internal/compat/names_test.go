@@ -173,7 +173,7 @@ func commands(t *testing.T, path, name string) []string {
 	for line := range strings.Lines(string(out)) {
 		switch {
 		case !strings.HasPrefix(line, " "):
-			listing = strings.HasPrefix(line, "Available Commands:")
+			listing = strings.HasSuffix(line, " Commands:\n")
 		case listing:
 			if found := command.FindStringSubmatch(line); found != nil && found[1] != "help" && found[1] != "completion" {
 				names = append(names, commands(t, path, name+" "+found[1])...)
