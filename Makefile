@@ -36,7 +36,7 @@ SEED ?= 1
 
 # `make test` leaves out the tests that take the most CPU time, and the benchmark's drivers for other
 # systems. With ALL=1, as in `make ci`, it runs them too.
-SLOW := ^Test(Sim|OldFolder|API|Demo|GrowAndShrink|KillNodesAndWorkers|GatesOfRecords|BenchEventStore|RecoverInterrupted)$$
+SLOW := ^Test(Sim|OldFolder|OldCopies|API|Demo|GrowAndShrink|KillNodesAndWorkers|GatesOfRecords|BenchEventStore|RecoverInterrupted)$$
 
 # These tests run in `make chart`, `make long` and `make endurance`, which have what they need.
 APART := ^Test(Chart|Crossings|Endurance)$$
@@ -54,26 +54,20 @@ SIMTIME ?= 2m
 SEEDS   ?=
 FAULTS  ?=
 
+##@ Every day
+
 .PHONY: help
 help: ## list the targets
-	@grep -hE '^[a-z-]+:.*## ' $(MAKEFILE_LIST) | awk -F ':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
+	@awk -F ':.*## ' '/^##@/ {printf "\n%s\n", substr($$0, 5)} /^[a-z-]+:.*## / {printf "  make %-13s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
 
 .PHONY: build
 build: ## build bin/stela and bin/shop
 	@.ci/build stela shop
 
-.PHONY: services
-services: ## build each order service as a program of its own, such as bin/shop-order
-	$(GO) build -o bin/ ./services/cmd/...
-
 .PHONY: demo
 demo: ## build, then run three nodes and the order services, kill a leader and rebuild a database
 	@.ci/build stela
 	bin/stela demo $(DEMOFLAGS)
-
-.PHONY: dist
-dist: ## build archives, Debian packages and checksums in dist/; PLATFORMS=linux/amd64 for one platform
-	@packaging/dist $(PLATFORMS)
 
 # The gate: fixed seeds, saved fuzz inputs, and no assertions on wall-clock time.
 
@@ -98,9 +92,24 @@ test-peers:
 test-examples:
 	@cd examples && $(GOTEST) examples -short -timeout 10m ./...
 
+.PHONY: fmt
+fmt: ## format the code and modernize it as the linter asks
+	$(LINT) run --allow-serial-runners --fix --issues-exit-code 0 --enable-only modernize,misspell ./...
+	for module in $(MODULES); do (cd $$module && $(LINT) fmt $(CONFIG) ./...); done
+
+.PHONY: check
+check: ## the static checks: modules, vet, linters and house rules
+	@MAKE='$(MAKE)' .ci/steps module vet lint tidy
+
+.PHONY: tools
+tools: ## install what `make ci` needs, on Debian or Ubuntu (asks for sudo if a package is missing)
+	.ci/install
+
 .PHONY: ci
 ci: ## what must pass before a change lands; stops at the first failure
 	@MAKE='$(MAKE)' ALL=1 PAGES='restricted shop' .ci/steps static test system
+
+##@ Parts of `make ci`
 
 # With warm caches, each of these keeps only one processor busy.
 .PHONY: static
@@ -111,10 +120,6 @@ static:
 .PHONY: system
 system:
 	@$(MAKE) --no-print-directory --jobs=2 --output-sync=target long smoke polyglot browser
-
-.PHONY: check
-check: ## the static checks: modules, vet, linters and house rules
-	@MAKE='$(MAKE)' .ci/steps module vet lint tidy
 
 .PHONY: module
 module: ## check that go.mod and go.sum list exactly what is used
@@ -155,7 +160,7 @@ cross: ## compile for every platform
 	done
 
 .PHONY: long
-long: build ## the simulation's saved seeds, upgrades (need git), full disks (need root), the alerts, a disaster, crossed features and the start pages
+long: build ## the simulation's saved seeds, upgrades (need git), full disks, the alerts, a disaster, crossed features and the start pages
 	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m \
 		-run '^Test(Regressions|RollingUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|Prometheus|Disaster|Forget.*|StartPages|Crossings)$$' \
 		./internal/simtest ./cmd/internal/compat ./cmd/stela ./cmd/shop ./cmd/internal/monitoring ./cmd/internal/crossing
@@ -185,15 +190,11 @@ lint-clients: client/typescript/node_modules client/python/.venv/installed ## li
 polyglot: build lint-clients ## test the clients for Go, TypeScript and Python on three processes; FULL=1 for the long runs
 	@cd internal/clients && $(GOTEST) polyglot $(if $(FULL),,-short -skip TestSubscriberMemory) -parallel 4 -timeout 20m ./polyglot
 
-.PHONY: bench-clients
-bench-clients: build lint-clients ## compare the appends of those for TypeScript and Python with their bare HTTP libraries
-	cd internal/clients && STELA_TEST_PROGRAMS='$(CURDIR)/bin' $(GO) test -run '^$$' -bench Appends -benchtime 15x ./polyglot
-
 .PHONY: browser
 browser: build $(WEB)/node_modules ## test the console and the shop's page (needs Node.js and Chromium); PAGES=shop for one file
 	cd $(WEB) && node --test --test-concurrency=1 --test-reporter=spec $(addsuffix .test.js,$(PAGES))
 
-# Exploration: these targets search for new bugs, so their results vary from run to run.
+##@ Searching for new bugs (the results vary from run to run)
 
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
@@ -280,25 +281,46 @@ chart: ## run the Helm chart's pods as processes under Kubernetes' control plane
 mutants: ## plant bugs one at a time and check that the simulation finds them; MUTANT='lost log' for one
 	STELA_SIM_MUTANTS='$(or $(MUTANT),all)' $(SIM) -run 'TestMutants$$' ./internal/simtest | $(QUIET)
 
-# Maintenance and measurement.
+.PHONY: vulnerable
+vulnerable: ## look for known vulnerabilities in the code that the programs reach (needs the internet)
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 ./cmd/stela ./cmd/shop
+
+##@ Packages
+
+.PHONY: services
+services: ## build each order service as a program of its own, such as bin/shop-order
+	$(GO) build -o bin/ ./services/cmd/...
+
+.PHONY: dist
+dist: ## build archives, Debian packages and checksums in dist/; PLATFORMS=linux/amd64 for one platform
+	@packaging/dist $(PLATFORMS)
+
+VERSION = $(shell sed -n 's/^const Number = "\(.*\)"/\1/p' internal/version/version.go)
+
+.PHONY: release
+release: ## upload the packages of a tagged commit as a draft release on GitHub (needs gh)
+	@[[ -n $$(git tag --points-at HEAD v$(VERSION)) ]] || { echo 'this commit is version $(VERSION); tag it v$(VERSION) first' >&2; exit 1; }
+	@$(MAKE) --no-print-directory dist
+	gh release create v$(VERSION) --draft --verify-tag --title 'Stela $(VERSION)' --notes 'See CHANGELOG.md and docs/upgrading.md.' dist/*
+
+##@ Maintenance and measurement
 
 .PHONY: docs
 docs: ## write the tables in docs/ and the README that are generated from the code and the results
 	$(GO) test $(TAGS) -count=1 -run TestPages ./cmd/stela -update
-	$(GO) test -count=1 -run TestFigures ./internal/tidy -update
+	$(GO) test -count=1 -run 'TestFigures|TestVersion' ./internal/tidy -update
 
 .PHONY: screenshots
 screenshots: build $(WEB)/node_modules ## retake the pictures in docs/images; SHOTS=directory takes every page in every look
 	node $(WEB)/screenshots.js $(SHOTS)
 
-.PHONY: fmt
-fmt: ## format the code and modernize it as the linter asks
-	$(LINT) run --allow-serial-runners --fix --issues-exit-code 0 --enable-only modernize,misspell ./...
-	for module in $(MODULES); do (cd $$module && $(LINT) fmt $(CONFIG) ./...); done
-
 .PHONY: bench
 bench: ## run the benchmarks of all packages six times, for benchstat
 	$(GO) test -run '^$$' -bench . -benchmem -count 6 $$($(GO) list ./... | grep -v -e /cmd/ -e /internal/simtest)
+
+.PHONY: bench-clients
+bench-clients: build lint-clients ## compare the appends of the clients for TypeScript and Python with their bare HTTP libraries
+	cd internal/clients && STELA_TEST_PROGRAMS='$(CURDIR)/bin' $(GO) test -run '^$$' -bench Appends -benchtime 15x ./polyglot
 
 .PHONY: bench-web
 bench-web: build $(WEB)/node_modules ## time the console's pages with 10,000 topics, 1,000 groups and 10 million records

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"strings"
 	"syscall"
@@ -26,6 +27,19 @@ const (
 	pausedFor = server.DefaultDiskHang + 20*time.Second
 )
 
+// ranInNamespace runs the test again in namespaces in which it may mount disks, unless it runs as root already.
+func ranInNamespace(t *testing.T) bool {
+	t.Helper()
+	if os.Geteuid() == 0 || exec.Command("unshare", "--map-root-user", "--mount", "true").Run() != nil {
+		return false
+	}
+	again := exec.CommandContext(t.Context(), "unshare", "--map-root-user", "--mount", os.Args[0], "-test.run=^"+t.Name()+"$")
+	if out, err := again.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+	return true
+}
+
 // mountDisks mounts a file system of the given size for each node. Without the permission to mount, it skips the test, except in CI.
 func (c *testCluster) mountDisks(sizes ...int64) {
 	c.t.Helper()
@@ -36,7 +50,7 @@ func (c *testCluster) mountDisks(sizes ...int64) {
 		}
 		if err := syscall.Mount("tmpfs", folder, "tmpfs", 0, fmt.Sprintf("size=%d", size)); err != nil {
 			if os.Getenv("CI") == "true" {
-				c.t.Fatalf("mount a small disk: %v; run this as root", err)
+				c.t.Fatalf("mount a small disk: %v; allow user namespaces, or run this as root", err)
 			}
 			c.t.Skipf("NOT TESTED: full disks need a small file system to be mounted, as root: %v", err)
 		}
@@ -80,6 +94,9 @@ func (c *testCluster) fillDisks(topic string) int {
 func TestFullDisks(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long")
+	}
+	if ranInNamespace(t) {
+		return
 	}
 	for full, sizes := range map[string][]int64{
 		"one":   {smallDisk, largeDisk, largeDisk},

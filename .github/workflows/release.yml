@@ -1,0 +1,19 @@
+name: Release
+on:
+  push:
+    tags: ['v*']
+permissions:
+  contents: write
+jobs:
+  release:
+    runs-on: ubuntu-22.04
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0 # The compatibility tests build earlier releases.
+      - uses: ./.github/actions/setup
+      - run: make ci
+      - run: make release
+        env:
+          GH_TOKEN: ${{ github.token }}
