@@ -23,8 +23,11 @@ func (s *Server) Remove(ctx context.Context, node int32) error { return s.member
 // previousLevel is the feature level of the previous release.
 const previousLevel = meta.NewestLevel - 1
 
+// oldestHeldLevel is the lowest level that any release could hold. A node keeps its flags in an upgrade.
+const oldestHeldLevel = 5
+
 func (c Config) validateHeldLevel() error {
-	if level := c.HoldFeatureLevel; level != 0 && (level < previousLevel || level > meta.NewestLevel) {
+	if level := c.HoldFeatureLevel; level != 0 && (level < oldestHeldLevel || level > meta.NewestLevel) {
 		return fmt.Errorf("cannot hold feature level %d: use %d for the previous release, %d for this one, or 0 for no limit", level, previousLevel, meta.NewestLevel)
 	}
 	return nil

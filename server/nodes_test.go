@@ -40,7 +40,7 @@ func TestLevelRisesWhenNoNodeHoldsIt(t *testing.T) {
 }
 
 func TestLevelOfAnotherReleaseCannotBeHeld(t *testing.T) {
-	for _, level := range []uint32{previousLevel - 1, meta.NewestLevel + 1} {
+	for _, level := range []uint32{oldestHeldLevel - 1, meta.NewestLevel + 1} {
 		if (Config{HoldFeatureLevel: level}).Validate() == nil {
 			t.Errorf("level %d is accepted", level)
 		}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,17 +24,19 @@ const (
 
 // A healthReport is the part of /v1/cluster/health that is printed, and the verdict on it.
 type healthReport struct {
-	Safe     bool   `json:"safe"`
-	WaitsFor string `json:"waitsFor,omitempty"`
-	Status   string `json:"status"`
-	Summary  string `json:"summary"`
-	NextStep string `json:"nextStep,omitempty"`
-	Nodes    []struct {
-		Node    int32  `json:"node"`
-		State   string `json:"state"`
-		Role    string `json:"role,omitempty"`
-		Version string `json:"version,omitempty"`
-		Problem string `json:"problem,omitempty"`
+	Safe         bool    `json:"safe"`
+	WaitsFor     string  `json:"waitsFor,omitempty"`
+	Status       string  `json:"status"`
+	Summary      string  `json:"summary"`
+	NextStep     string  `json:"nextStep,omitempty"`
+	FeatureLevel *uint32 `json:"featureLevel,omitempty"` // Releases before 0.5 do not tell it.
+	Nodes        []struct {
+		Node      int32  `json:"node"`
+		State     string `json:"state"`
+		Role      string `json:"role,omitempty"`
+		Version   string `json:"version,omitempty"`
+		HeldLevel uint32 `json:"heldLevel,omitempty"`
+		Problem   string `json:"problem,omitempty"`
 	} `json:"nodes"`
 	Shards []struct {
 		Shard  int     `json:"shard"`
@@ -190,6 +193,7 @@ func (r *healthReport) tables() []*command.Table {
 	if r.NextStep != "" {
 		head.Add("next step", r.NextStep)
 	}
+	addLevel(head, r.FeatureLevel, r.holders())
 	rows := &command.Table{Header: []string{"NODE", "STATE", "ROLE", "VERSION", "IN-SYNC", "PROBLEM"}}
 	for _, n := range r.Nodes {
 		inSync := 0
@@ -201,4 +205,30 @@ func (r *healthReport) tables() []*command.Table {
 		rows.Add(n.Node, n.State, cmp.Or(n.Role, "-"), cmp.Or(n.Version, "-"), fmt.Sprintf("%d/%d", inSync, len(r.Shards)), cmp.Or(n.Problem, "-"))
 	}
 	return []*command.Table{head, rows}
+}
+
+// holders returns the nodes whose flag keeps the feature level where it is.
+func (r *healthReport) holders() (nodes []int32) {
+	for _, n := range r.Nodes {
+		if n.HeldLevel != 0 && r.FeatureLevel != nil && n.HeldLevel <= *r.FeatureLevel {
+			nodes = append(nodes, n.Node)
+		}
+	}
+	return nodes
+}
+
+// addLevel adds a row with the feature level, if that is known.
+func addLevel(t *command.Table, level *uint32, holders []int32) {
+	if level == nil {
+		return
+	}
+	text := fmt.Sprint(*level)
+	if len(holders) > 0 {
+		var names []string
+		for _, node := range holders {
+			names = append(names, fmt.Sprint("node ", node))
+		}
+		text += ", held by --hold-feature-level on " + strings.Join(names, ", ")
+	}
+	t.Add("feature level", text)
 }

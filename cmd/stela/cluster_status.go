@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -23,6 +24,8 @@ type clusterStatus struct {
 	Leaderless      int          `json:"leaderless"`
 	UnderReplicated int          `json:"underReplicated"`
 	WaitsFor        string       `json:"waitsFor,omitempty"`
+	FeatureLevel    *uint32      `json:"featureLevel,omitempty"`
+	LevelHeldBy     []int32      `json:"levelHeldBy,omitempty"`
 	Nodes           []nodeStatus `json:"nodes"`
 }
 
@@ -33,6 +36,7 @@ type nodeStatus struct {
 	Leads     int    `json:"leads"`
 	Copies    int    `json:"copies"`
 	InSync    int    `json:"inSync"`
+	Version   string `json:"version,omitempty"`
 	Role      string `json:"role,omitempty"` // with its progress; only while some node is not active
 }
 
@@ -43,8 +47,9 @@ func newClusterStatus(g *globalFlags) *cobra.Command {
 		Long: `Show the nodes of a cluster, and whether every partition has a leader and all of
 its replicas. The exit status is 1 if a partition has no leader. If the node at
 --http is not ready, the output says what it is waiting for. That node also tells
-the progress of nodes that are joining, draining or leaving.`,
-		Example: "  stela cluster status -b 127.0.0.1:9093",
+each node's version, the feature level and the nodes that hold it, and the
+progress of nodes that are joining, draining or leaving.`,
+		Example: "  stela cluster status -b 127.0.0.1:9093 --http 127.0.0.1:9645",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			adm, done, err := g.admin(cmd.Context())
@@ -83,6 +88,7 @@ func (g *globalFlags) clusterStatus(ctx context.Context, adm *kadm.Client, askNo
 		}
 	}
 	g.addRoles(ctx, &status, askNode)
+	g.addReleases(ctx, &status)
 	if err := g.print(status, status.tables()...); err != nil {
 		return err
 	}
@@ -113,6 +119,25 @@ func (g *globalFlags) addRoles(ctx context.Context, status *clusterStatus, askNo
 			status.Nodes = slices.Insert(status.Nodes, i, nodeStatus{Node: member.Node})
 		}
 		status.Nodes[i].Role = members.describe(member.Node)
+	}
+}
+
+// addReleases adds the versions of the nodes and the feature level, if the HTTP API can be reached.
+func (g *globalFlags) addReleases(ctx context.Context, status *clusterStatus) {
+	api, err := g.nodeAPI()
+	if err != nil {
+		return
+	}
+	defer api.close()
+	report, _ := checkHealth(ctx, api) // A cluster that is not safe has a report too.
+	if report == nil {
+		return
+	}
+	status.FeatureLevel, status.LevelHeldBy = report.FeatureLevel, report.holders()
+	for _, reported := range report.Nodes {
+		if i := slices.IndexFunc(status.Nodes, func(n nodeStatus) bool { return n.Node == reported.Node }); i >= 0 {
+			status.Nodes[i].Version = reported.Version
+		}
 	}
 }
 
@@ -184,16 +209,20 @@ func (s clusterStatus) tables() []*command.Table {
 	head.Add("partitions", s.Partitions)
 	head.Add("without leader", s.Leaderless)
 	head.Add("under-replicated", s.UnderReplicated)
+	addLevel(head, s.FeatureLevel, s.LevelHeldBy)
+	if s.FeatureLevel == nil {
+		head.Add("feature level", "unknown; name a node of release 0.5 or later with --http")
+	}
 	if s.WaitsFor != "" {
 		head.Add("waits for", s.WaitsFor)
 	}
-	rows := &command.Table{Header: []string{"NODE", "KAFKA", "REACHABLE", "LEADS", "COPIES", "IN-SYNC"}}
+	rows := &command.Table{Header: []string{"NODE", "KAFKA", "REACHABLE", "LEADS", "COPIES", "IN-SYNC", "VERSION"}}
 	columns := len(rows.Header)
 	if slices.ContainsFunc(s.Nodes, func(n nodeStatus) bool { return n.Role != "" }) {
 		rows.Header, columns = append(rows.Header, "ROLE"), columns+1
 	}
 	for _, n := range s.Nodes {
-		rows.Add([]any{n.Node, n.Kafka, n.Reachable, n.Leads, n.Copies, n.InSync, n.Role}[:columns]...)
+		rows.Add([]any{n.Node, n.Kafka, n.Reachable, n.Leads, n.Copies, n.InSync, cmp.Or(n.Version, "-"), n.Role}[:columns]...)
 	}
 	return []*command.Table{head, rows}
 }

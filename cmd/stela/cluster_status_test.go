@@ -1,9 +1,16 @@
 package main
 
 import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/server"
 )
 
 // A node that the cluster cannot reach is not among its brokers but must be shown.
@@ -22,4 +29,26 @@ func TestStatusShowsMissingNodes(t *testing.T) {
 	if missing := status.Nodes[1]; missing.Node != 2 || missing.Reachable || missing.Copies != 1 || missing.InSync != 0 {
 		t.Errorf("the missing node: %+v", missing)
 	}
+}
+
+func TestStatusShowsVersionsAndHeldLevel(t *testing.T) {
+	c := testcluster.Embedded(t, 3, func(config *server.Config) {
+		config.Version = fmt.Sprint("0.5.", config.Node)
+		config.HoldFeatureLevel = map[int32]uint32{2: 5, 3: 5}[config.Node]
+	})
+	s := shellAt(t, c)
+	for _, line := range []string{"cluster health", "cluster status"} {
+		c.Eventually(line, func(context.Context) error {
+			out, _ := s.run("", line)
+			for _, want := range []string{"5, held by --hold-feature-level on node 2, node 3", "0.5.1", "0.5.2", "0.5.3"} {
+				if !strings.Contains(out, want) {
+					return errors.New(out)
+				}
+			}
+			return nil
+		})
+	}
+	s.expect(1, "", "topic create t -c remote.storage.enable=true", "--hold-feature-level")
+	older := fakeNode(t, "/v1/cluster/health", func() string { return `{"nodes": [{"node": 2, "version": "v0.0.0-a"}]}` })
+	s.expect(0, "", "cluster status --http "+older, "v0.0.0-a", "feature level unknown")
 }

@@ -23,6 +23,7 @@ type Kind uint8
 const (
 	KindCounter Kind = iota + 1 // only increases while the process runs
 	KindGauge                   // increases and decreases
+	KindUntyped                 // a gauge whose name has a suffix that Prometheus reserves for other types
 )
 
 // A Desc describes a family of series whose values are read for each scrape.
@@ -34,10 +35,7 @@ type Desc struct {
 // NewDesc returns a description. Only names of counters end in _total.
 // labels are the names of the labels, in the order in which Emit takes their values.
 func NewDesc(kind Kind, name, help string, labels ...string) *Desc {
-	valueType := prometheus.GaugeValue
-	if kind == KindCounter {
-		valueType = prometheus.CounterValue
-	}
+	valueType := map[Kind]prometheus.ValueType{KindCounter: prometheus.CounterValue, KindGauge: prometheus.GaugeValue, KindUntyped: prometheus.UntypedValue}[kind]
 	return &Desc{kind: valueType, desc: prometheus.NewDesc(name, help, labels, nil)}
 }
 

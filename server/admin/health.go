@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -30,8 +29,9 @@ const (
 // Health is the state of the cluster, as one node sees it.
 type Health struct {
 	Diagnosis
-	Nodes  []Report
-	Shards []ShardHealth // The metadata comes first.
+	Problems map[string]bool // by the name of each check, whether it has found its problem
+	Nodes    []Report
+	Shards   []ShardHealth // The metadata comes first.
 }
 
 // A Diagnosis names the most serious problem.
@@ -63,77 +63,10 @@ func (a *Admin) Health(ctx context.Context) Health {
 	for _, s := range a.broker.Status().Shards {
 		h.Shards = append(h.Shards, ShardHealth{Shard: s.Shard, Leader: s.Leader, Term: s.Term, InSync: replicas.InSync(s.Shard), Partitions: partitions[s.Shard]})
 	}
-	h.Diagnosis = a.diagnoseSetup(diagnose(h.Nodes, h.Shards), h.Nodes)
-	if node := lacksBackup(h.Nodes); h.Status == Healthy && node != 0 {
-		h.Diagnosis = Diagnosis{Degraded, fmt.Sprintf("Node %d could not take the backup over.", node), "Start it with the same --backup as the others."}
-	}
-	if h.Status == Healthy && a.broker.View().IsRetentionPaused() {
-		h.Diagnosis = Diagnosis{Degraded, "Retention is paused, so no records expire.", "Run 'stela cluster config set log.retention.paused=false'."}
-	}
-	h.Diagnosis = warnAboutRacks(h.Diagnosis, a.racks(h.Nodes))
+	seen := observations{nodes: h.Nodes, shards: h.Shards, racks: a.racks(h.Nodes), retentionPaused: a.broker.View().IsRetentionPaused()}
+	seen.advice.Summary, seen.advice.NextStep = a.config.Setup.Advice()
+	h.Diagnosis, h.Problems = seen.diagnose()
 	return h
-}
-
-// lacksBackup returns a node without a continuous backup if another one has it, and otherwise 0.
-func lacksBackup(nodes []Report) int32 {
-	hasBackup := func(n Report) bool { return n.BackupAge > 0 }
-	if without := slices.IndexFunc(nodes, func(n Report) bool { return !hasBackup(n) }); without >= 0 && slices.ContainsFunc(nodes, hasBackup) {
-		return nodes[without].Node
-	}
-	return 0
-}
-
-// diagnose checks for problems in the order of their gravity.
-func diagnose(nodes []Report, shards []ShardHealth) Diagnosis {
-	var down []string
-	voters, missing := 0, 0
-	for _, n := range nodes {
-		if n.Change.State != registry.Joining && n.Change.State != registry.Leaving {
-			if voters++; n.State == NodeUnreachable {
-				missing++
-			}
-		}
-		if n.State == NodeUnreachable {
-			down = append(down, strconv.Itoa(int(n.Node)))
-		}
-	}
-	gone, restart := "Node "+strings.Join(down, "")+" is", "Start it again, or check the network between the nodes."
-	if last := len(down) - 1; last > 0 {
-		gone, restart = "Nodes "+strings.Join(down[:last], ", ")+" and "+down[last]+" are", "Start them again, or check the network between the nodes."
-	}
-	if 2*missing >= voters {
-		return Diagnosis{Unavailable, gone + " unreachable, so this node has no majority and takes no writes.", restart}
-	}
-	for _, s := range shards {
-		if s.Leader < 0 {
-			return Diagnosis{
-				Unavailable, fmt.Sprintf("Shard %d has no leader, so its writes wait.", s.Shard),
-				"An election takes about a second. If this lasts, read the logs of the nodes.",
-			}
-		}
-	}
-	for _, n := range nodes {
-		if strings.HasPrefix(n.Problem, "log is not writable") && n.Change.State != registry.Joining && n.Change.State != registry.Leaving {
-			return Diagnosis{Unavailable, fmt.Sprintf("Node %d rejects writes: %s.", n.Node, n.Problem), adviseOnSpace(nodes)}
-		}
-	}
-	if len(down) > 0 {
-		if i := slices.IndexFunc(nodes, func(n Report) bool { return n.State == NodeUnreachable && n.Change.State == registry.Joining }); i >= 0 {
-			restart += fmt.Sprintf(" To cancel the join, run 'stela cluster remove %d'.", nodes[i].Node)
-		}
-		return Diagnosis{Degraded, gone + " unreachable, and the other nodes serve all partitions.", restart}
-	}
-	for _, check := range nodeChecks {
-		for _, n := range nodes {
-			if problem := check.problem(&n, shards); problem != "" {
-				return Diagnosis{Degraded, fmt.Sprintf("Node %d %s.", n.Node, problem), check.nextStep}
-			}
-		}
-	}
-	if len(nodes) == 1 {
-		return Diagnosis{Status: Healthy, Summary: "The node is ready."}
-	}
-	return Diagnosis{Status: Healthy, Summary: fmt.Sprintf("All %d nodes are ready and in sync.", len(nodes))}
 }
 
 const freeSpace = "Delete topics, shorten their retention, or enlarge the disk."
@@ -148,60 +81,61 @@ func adviseOnSpace(nodes []Report) string {
 
 // nodeChecks find the problems with which a cluster still serves its clients, the most serious first.
 var nodeChecks = []struct {
+	name     string // as in a check
 	problem  func(*Report, []ShardHealth) string
 	nextStep string
 }{
-	{func(n *Report, _ []ShardHealth) string {
+	{"backup-of-damaged-data", func(n *Report, _ []ShardHealth) string {
 		return when(strings.Contains(n.BackupProblem, "has damaged records"), "cannot back up: "+n.BackupProblem)
 	}, "No other node has given a copy. The backup continues by itself once the records are back or deleted."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"damaged-data", func(n *Report, _ []ShardHealth) string {
 		return when(n.Unrepaired > 0, "has damaged data that it could not repair yet")
 	}, "Check that the other nodes run, and replace this node's disk. A single node has the only copy: restore a backup, or run 'stela recover'."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"disk-too-small", func(n *Report, _ []ShardHealth) string {
 		return when(strings.Contains(n.Problem, registry.ErrNoRoom.Error()), "cannot catch up, because its disk is too small")
 	}, "Enlarge its disk, or remove it with 'stela cluster remove'."},
-	{func(n *Report, shards []ShardHealth) string {
+	{"joining", func(n *Report, shards []ShardHealth) string {
 		return when(n.Change.State == registry.Joining, fmt.Sprintf("is joining, and has caught up in %d of %d shards", n.Change.Votes, len(shards)))
 	}, "Wait until it has copied the data before you stop another node."},
-	{func(n *Report, shards []ShardHealth) string {
+	{"leaving", func(n *Report, shards []ShardHealth) string {
 		return when(n.Change.State == registry.Leaving, fmt.Sprintf("is leaving, and still votes in %d of %d shards", n.Change.Votes, len(shards)))
 	}, "Keep it running until it exits by itself."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"not-ready", func(n *Report, _ []ShardHealth) string {
 		return when(n.State == NodeNotReady, "is not ready: "+n.Problem)
 	}, "A node that has just started catches up by itself. If this lasts, read its log."},
-	{func(n *Report, shards []ShardHealth) string {
+	{"far-behind", func(n *Report, shards []ShardHealth) string {
 		behind := slices.ContainsFunc(shards, func(s ShardHealth) bool { return !slices.Contains(s.InSync, n.Node) })
-		return when(behind, "is far behind its leaders")
+		return when(behind && n.State != NodeUnreachable, "is far behind its leaders")
 	}, "Check its disk and its network if it does not catch up."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"tier-problem", func(n *Report, _ []ShardHealth) string {
 		return when(n.TierProblem != "", "has a problem with the tier: "+strings.TrimSuffix(n.TierProblem, "."))
 	}, "Remove that cause before the disks or the tier fill up. The nodes then go on by themselves."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"tier-behind", func(n *Report, _ []ShardHealth) string {
 		return when(n.TierDelay > maxTierDelay, "has been behind with its uploads to the tier for "+n.TierDelay.Round(time.Second).String())
 	}, "A topic's first upload takes a while. If this lasts, the store is too slow, and the disks will fill up."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"disk-filling", func(n *Report, _ []ShardHealth) string {
 		share := float64(n.FreeBytes) / float64(max(n.DiskBytes, 1))
 		return when(n.DiskBytes > 0 && share < minFreeShare, fmt.Sprintf("has only %d %% of its disk left", int(100*share)))
 	}, freeSpace},
-	{func(n *Report, _ []ShardHealth) string {
+	{"clock-wrong", func(n *Report, _ []ShardHealth) string {
 		return when(n.ClockAhead.Abs() > maxClockSkew, "has a clock that is off by "+n.ClockAhead.Abs().Round(time.Second).String())
 	}, "Check its time synchronization."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"backup-unsound", func(n *Report, _ []ShardHealth) string {
 		return when(strings.HasPrefix(n.BackupProblem, "the backup "), "reports that "+strings.TrimSuffix(n.BackupProblem, "."))
 	}, "'stela backup list' and 'stela backup verify' show what can be restored."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"backup-problem", func(n *Report, _ []ShardHealth) string {
 		return when(n.BackupProblem != "", "cannot back up: "+strings.TrimSuffix(n.BackupProblem, "."))
 	}, "Check the backup's location and credentials. The backup catches up by itself."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"backup-behind", func(n *Report, _ []ShardHealth) string {
 		return when(n.BackupAge > maxBackupAge, "has a backup that is "+n.BackupAge.Round(time.Second).String()+" behind")
 	}, "The first upload takes a while. If this lasts, the store is too slow."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"tier-hazard", func(n *Report, _ []ShardHealth) string {
 		return when(n.TierHazard != "", "reports that "+n.TierHazard)
 	}, "Change the settings of the tier's bucket. The nodes read them every minute."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"drained", func(n *Report, _ []ShardHealth) string {
 		return when(n.Change.State == registry.Draining, fmt.Sprintf("is drained, and leads %d shards", n.Change.Leads))
 	}, "After the maintenance, run 'stela cluster resume'."},
-	{func(n *Report, _ []ShardHealth) string {
+	{"older-release", func(n *Report, _ []ShardHealth) string {
 		return when(n.State == NodeOlder, "runs an older release")
 	}, "Finish the rolling upgrade."},
 }

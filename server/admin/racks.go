@@ -1,28 +1,24 @@
 package admin
 
-import (
-	"fmt"
-	"strings"
-)
+import "fmt"
 
-// warnAboutRacks adds to a healthy diagnosis that the cluster would not survive the loss of a rack.
-// The status stays, because scripts wait for it between restarts, and some sites have only two racks.
-func warnAboutRacks(d Diagnosis, racks []string) Diagnosis {
-	if d.Status != Healthy || len(racks) < 3 { // Fewer nodes survive no loss, wherever they are.
-		return d
+// findCrowdedRack looks for a rack whose loss the cluster would not survive. It is the last check, so
+// its summary is shown only if all else is well.
+func (o *observations) findCrowdedRack() (summary, nextStep string) {
+	if len(o.racks) < 3 { // Fewer nodes survive no loss, wherever they are.
+		return "", ""
 	}
 	nodes := map[string]int{}
-	for _, rack := range racks {
+	for _, rack := range o.racks {
 		nodes[rack]++
 	}
-	for _, rack := range racks {
-		if rack != "" && 2*nodes[rack] >= len(racks) {
-			d.Summary = fmt.Sprintf("%s, but rack %q has %d of them and its loss would stop the cluster: spread them over three racks.",
-				strings.TrimSuffix(d.Summary, "."), rack, nodes[rack])
-			break
+	for _, rack := range o.racks {
+		if rack != "" && 2*nodes[rack] >= len(o.racks) {
+			return fmt.Sprintf("%s, but rack %q has %d of them and its loss would stop the cluster: spread them over three racks.",
+				o.describeReadiness(), rack, nodes[rack]), ""
 		}
 	}
-	return d
+	return "", ""
 }
 
 // racks returns the rack of each node, "" if it has none.

@@ -6,16 +6,16 @@ import (
 )
 
 func TestRackWarning(t *testing.T) {
-	healthy, degraded := Diagnosis{Status: Healthy, Summary: "Ready."}, Diagnosis{Status: Degraded}
 	for list, want := range map[string]string{
-		"a": "Ready.", "a,a": "Ready.", ",,": "Ready.", "a,b,c": "Ready.", "a,a,b,b,c": "Ready.",
-		"a,b,b": `Ready, but rack "b" has 2 of`, "a,a,a": `Ready, but rack "a" has 3 of`, "a,b,c,c": `Ready, but rack "c" has 2 of`,
+		"a": "ready.", "a,a": "ready.", ",,": "ready.", "a,b,c": "ready.", "a,a,b,b,c": "ready.",
+		"a,b,b": `ready, but rack "b" has 2 of`, "a,a,a": `ready, but rack "a" has 3 of`, "a,b,c,c": `ready, but rack "c" has 2 of`,
 	} {
-		racks := strings.Split(list, ",")
-		if got := warnAboutRacks(healthy, racks); got.Status != Healthy || !strings.HasPrefix(got.Summary, want) {
+		seen := observations{nodes: []Report{{Node: 1, State: NodeReady}}, racks: strings.Split(list, ",")}
+		if got, _ := seen.diagnose(); got.Status != Healthy || !strings.HasPrefix(got.Summary, "The node is "+want) {
 			t.Errorf("racks %s: got %+v, want %q", list, got, want)
 		}
-		if got := warnAboutRacks(degraded, racks); got != degraded {
+		seen.retentionPaused = true
+		if got, _ := seen.diagnose(); got.Status != Degraded || strings.Contains(got.Summary, "rack") {
 			t.Errorf("racks %s: a more serious problem became %+v", list, got)
 		}
 	}

@@ -34,7 +34,8 @@ type Report struct {
 	Change  membership.NodeStatus // as the asking node sees it
 
 	Version              string
-	DiskBytes, FreeBytes int64 // -1 if the node cannot tell
+	HeldLevel            uint32 // from --hold-feature-level; 0 for none
+	DiskBytes, FreeBytes int64  // -1 if the node cannot tell
 	Unrepaired           int64
 	ClockAhead           time.Duration
 	BackupAge            time.Duration // 0 without a continuous backup
@@ -53,6 +54,7 @@ type Report struct {
 //	response: problem, version, disk bytes, free bytes, unrepaired, clock ahead (ms), received bytes,
 //	          sent bytes, list of writes by latency, backup's age (ms), its problem,
 //	          tier's upload delay (ms), its problem, its hazard, its doubt; an older release omits these four
+//	          held feature level; releases before 0.5 omit it
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -94,11 +96,13 @@ func (a *Admin) report(ctx context.Context, node int32) Report {
 	}
 	report.BackupAge, report.BackupProblem = time.Duration(r.Int())*time.Millisecond, readText(r)
 	report.TierDelay, report.TierProblem, report.TierHazard = time.Duration(r.Int())*time.Millisecond, readText(r), readText(r)
+	doubt := readText(r)
+	report.HeldLevel = uint32(r.Int())
 	report.safeguards, report.knowsSafeguards = a.config.Setup.Safeguards(ctx, node)
 	if report.Problem != "" {
 		report.State = NodeNotReady
 	} else {
-		report.Problem = readText(r)
+		report.Problem = doubt
 	}
 	return report
 }
@@ -124,5 +128,6 @@ func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) er
 	tier := a.broker.Tier().Stats()
 	w.Int(tier.UploadDelay.Milliseconds())
 	writeTexts(w, tier.Problem, tier.Hazard, a.broker.Tier().Doubt())
+	w.Int(int64(a.broker.Settings().HeldLevel))
 	return nil
 }

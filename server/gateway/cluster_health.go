@@ -11,6 +11,7 @@ type (
 		Status        string            `json:"status"`
 		Summary       string            `json:"summary"`
 		NextStep      string            `json:"nextStep,omitempty"`
+		FeatureLevel  uint32            `json:"featureLevel"`
 		Topics        int               `json:"topics"`
 		Partitions    int               `json:"partitions"`
 		LatencyBounds []float64         `json:"latencyBounds"`
@@ -25,6 +26,7 @@ type (
 		Votes         int     `json:"votes"`
 		HTTP          string  `json:"http,omitempty"`
 		Version       string  `json:"version,omitempty"`
+		HeldLevel     uint32  `json:"heldLevel,omitempty"`
 		DiskBytes     int64   `json:"diskBytes"`
 		FreeBytes     int64   `json:"freeBytes"`
 		ReceivedBytes int64   `json:"receivedBytes"`
@@ -48,7 +50,7 @@ func (s *Server) clusterHealth(r *httpserver.Request) error {
 	h, view := s.config.Admin.Health(r.Context), s.config.Broker.View()
 	body := healthBody{
 		Status: h.Status, Summary: h.Summary, NextStep: h.NextStep, Topics: view.TopicCount(), Partitions: view.PartitionCount(),
-		Shards: []shardHealthBody{},
+		FeatureLevel: view.Level(), Shards: []shardHealthBody{},
 	}
 	for _, bound := range metrics.LatencyBounds() {
 		body.LatencyBounds = append(body.LatencyBounds, bound.Seconds())
@@ -56,7 +58,7 @@ func (s *Server) clusterHealth(r *httpserver.Request) error {
 	for _, n := range h.Nodes {
 		node := nodeHealthBody{
 			Node: n.Node, State: n.State, Problem: n.Problem, Version: n.Version, DiskBytes: max(0, n.DiskBytes), FreeBytes: max(0, n.FreeBytes),
-			ReceivedBytes: n.ReceivedBytes, SentBytes: n.SentBytes, Writes: n.Writes,
+			ReceivedBytes: n.ReceivedBytes, SentBytes: n.SentBytes, Writes: n.Writes, HeldLevel: n.HeldLevel,
 		}
 		if node.Votes = n.Change.Votes; n.Change.State != registry.Active {
 			node.Role = string(n.Change.State)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net"
 	"runtime"
+	"slices"
 	"strconv"
 	"time"
 
@@ -24,10 +25,12 @@ func (s *Server) registerCollector() {
 	c := newCollector(s.config.Broker, s.config.Version)
 	s.config.Metrics.Observe(c.node)
 	s.config.Metrics.Observe(c.cluster)
+	s.config.Metrics.Observe(c.metadata)
 	s.config.Metrics.Observe(c.partitions)
 	s.config.Metrics.Observe(c.groups)
 	s.config.Metrics.Observe(newQueueCollector(&s.config))
 	s.config.Metrics.Observe(newTierCollector(s.config.Broker))
+	s.config.Metrics.Observe(newHealthCollector(s.config.Admin))
 }
 
 // A collector emits metrics that it reads from the broker.
@@ -72,22 +75,12 @@ func (c *collector) cluster(emit metrics.Emit) {
 		return
 	}
 	view := c.broker.View()
-	brokers := view.Brokers()
-	emit(c.desc.brokers, float64(len(brokers)))
-	emit(c.desc.exporterBrokers, float64(len(brokers)))
-	for _, node := range brokers {
-		address := ""
-		if len(node.Listeners) > 0 {
-			address = net.JoinHostPort(node.Listeners[0].Host, number(node.Listeners[0].Port))
-		}
-		emit(c.desc.exporterBrokerInfo, 1, number(node.Node), address)
-	}
+	emit(c.desc.brokers, float64(len(view.Brokers())))
 	emit(c.desc.topics, float64(view.TopicCount()))
 	emit(c.desc.level, float64(view.Level()))
 	emit(c.desc.partitionCount, float64(view.PartitionCount()))
 	unavailable := 0
 	for topic := range view.Topics() {
-		emit(c.desc.exporterPartitions, float64(len(topic.Partitions)), topic.Name)
 		for _, info := range topic.Partitions {
 			if leader, _ := c.broker.Leader(info.Partition); leader < 0 {
 				unavailable++
@@ -97,30 +90,70 @@ func (c *collector) cluster(emit metrics.Emit) {
 	emit(c.desc.unavailable, float64(unavailable))
 }
 
-// partitions emits the metrics of the partitions that this node leads.
+// speaksForCluster reports whether this node leads the metadata or, while none does, has the lowest
+// number among the connected nodes.
+func (c *collector) speaksForCluster() bool {
+	if controller := c.broker.Controller(); controller >= 0 {
+		return controller == c.broker.Node()
+	}
+	for _, peer := range c.broker.Status().Peers {
+		if peer.Connected && peer.Node < c.broker.Node() {
+			return false
+		}
+	}
+	return true
+}
+
+// metadata emits kafka_exporter's series of brokers and topics. They must outlast
+// the loss of the majority, because an alert on a missing series counts as resolved.
+func (c *collector) metadata(emit metrics.Emit) {
+	if !c.speaksForCluster() {
+		return
+	}
+	view, replicas := c.broker.View(), c.broker.Replicas(context.Background())
+	unreachable, listed := replicas.Unreachable(), 0
+	for _, node := range view.Brokers() {
+		if slices.Contains(unreachable, node.Node) || !slices.Contains(replicas.Nodes(), node.Node) {
+			continue
+		}
+		address := ""
+		if len(node.Listeners) > 0 {
+			address = net.JoinHostPort(node.Listeners[0].Host, number(node.Listeners[0].Port))
+		}
+		emit(c.desc.exporterBrokerInfo, 1, number(node.Node), address)
+		listed++
+	}
+	emit(c.desc.exporterBrokers, float64(listed))
+	for topic := range view.Topics() {
+		emit(c.desc.exporterPartitions, float64(len(topic.Partitions)), topic.Name)
+	}
+}
+
+// partitions emits the metrics of the partitions that this node leads. The node that speaks for the
+// cluster adds those without a leader.
 func (c *collector) partitions(emit metrics.Emit) {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	replicas := c.broker.Replicas(ctx)
-	node := c.broker.Node()
+	node, speaksForCluster := c.broker.Node(), c.speaksForCluster()
 	for topic := range c.broker.View().Topics() {
 		for i, info := range topic.Partitions {
-			if leader, _ := c.broker.Leader(info.Partition); leader != node {
-				continue
-			}
-			first, next, ok := c.partitionOffsets(topic, int32(i))
-			if !ok {
+			leader, _ := c.broker.Leader(info.Partition)
+			if leader != node && (leader >= 0 || !speaksForCluster) {
 				continue
 			}
 			partition, all, inSync := strconv.Itoa(i), len(replicas.Nodes()), len(replicas.InSync(info.Shard))
-			emit(c.desc.maxOffset, float64(next), topic.Name, partition)
 			emit(c.desc.underReplicated, float64(all-inSync), topic.Name, partition)
-			emit(c.desc.exporterCurrent, float64(next), topic.Name, partition)
-			emit(c.desc.exporterOldest, float64(first), topic.Name, partition)
-			emit(c.desc.exporterLeader, float64(node), topic.Name, partition)
+			emit(c.desc.exporterLeader, float64(leader), topic.Name, partition)
+			emit(c.desc.exporterPreferred, boolean(c.broker.PreferredLeader(info.Shard) == leader), topic.Name, partition)
 			emit(c.desc.exporterReplicas, float64(all), topic.Name, partition)
 			emit(c.desc.exporterInSync, float64(inSync), topic.Name, partition)
 			emit(c.desc.exporterUnderReplicated, boolean(inSync < all), topic.Name, partition)
+			if first, next, ok := c.partitionOffsets(topic, int32(i)); ok && leader == node {
+				emit(c.desc.maxOffset, float64(next), topic.Name, partition)
+				emit(c.desc.exporterCurrent, float64(next), topic.Name, partition)
+				emit(c.desc.exporterOldest, float64(first), topic.Name, partition)
+			}
 		}
 	}
 }

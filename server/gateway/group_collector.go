@@ -54,12 +54,14 @@ func (g *groupCollector) topic(name, topic string, offsets []groupOffset) {
 		return
 	}
 	g.topics--
-	var sum, most int64
+	var sum, most, committed int64
 	for _, c := range offsets {
-		sum, most = sum+c.lag, max(most, c.lag)
+		sum, most, committed = sum+c.lag, max(most, c.lag), committed+int64(c.offset)
 	}
 	g.emit(g.desc.groupLag, float64(sum), name, topic)
 	g.emit(g.desc.groupLagMax, float64(most), name, topic)
+	g.emit(g.desc.exporterLagSum, float64(sum), name, topic)
+	g.emit(g.desc.exporterOffsetSum, float64(committed), name, topic)
 	if len(offsets) > g.partitions {
 		g.partitionsLeftOut += len(offsets)
 		return

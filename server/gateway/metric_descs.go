@@ -3,9 +3,8 @@ package gateway
 import "github.com/stela-db/stela/internal/metrics"
 
 // metricDescs describe the metrics that are read at a scrape. The exporter fields have the names of
-// kafka_exporter. Redpanda's consumer_group_lag_sum is called consumer_group_lag here, and kafka_exporter's
-// kafka_consumergroup_lag_sum is omitted: promtool rejects the suffix _sum for anything but histograms, and
-// sum() over the lag of the partitions has the same value.
+// kafka_exporter. Its sums are untyped here, because promtool rejects the suffix _sum for a gauge.
+// Redpanda's consumer_group_lag_sum is called consumer_group_lag.
 type metricDescs struct {
 	build, uptime, ready, clockAhead *metrics.Desc
 
@@ -22,6 +21,7 @@ type metricDescs struct {
 	exporterCurrent, exporterOldest, exporterLeader           *metrics.Desc
 	exporterReplicas, exporterInSync, exporterUnderReplicated *metrics.Desc
 	exporterGroupOffset, exporterGroupLag, exporterMembers    *metrics.Desc
+	exporterOffsetSum, exporterLagSum, exporterPreferred      *metrics.Desc
 }
 
 func newMetricDescs() metricDescs {
@@ -61,18 +61,21 @@ func newMetricDescs() metricDescs {
 		groupLagMax:    gauge("stela_kafka_consumer_group_lag_max", "The largest consumer lag in records among the topic's partitions.", "group", "topic"),
 		groupLeftOut:   gauge("stela_kafka_consumer_group_series_left_out", "Groups, topics and partitions of groups that are left out of these metrics because there are too many.", "of"),
 
-		exporterBrokers:         gauge("kafka_brokers", "Number of brokers in the cluster."),
-		exporterBrokerInfo:      gauge("kafka_broker_info", "Information about a broker.", "id", "address"),
+		exporterBrokers:         gauge("kafka_brokers", "Number of brokers that are reachable."),
+		exporterBrokerInfo:      gauge("kafka_broker_info", "Information about a reachable broker.", "id", "address"),
 		exporterPartitions:      gauge("kafka_topic_partitions", "Number of partitions of the topic.", "topic"),
 		exporterCurrent:         gauge("kafka_topic_partition_current_offset", "The offset after the partition's last record.", "topic", "partition"),
 		exporterOldest:          gauge("kafka_topic_partition_oldest_offset", "The oldest retained offset.", "topic", "partition"),
-		exporterLeader:          gauge("kafka_topic_partition_leader", "The partition's leader.", "topic", "partition"),
+		exporterLeader:          gauge("kafka_topic_partition_leader", "The partition's leader, or -1.", "topic", "partition"),
+		exporterPreferred:       gauge("kafka_topic_partition_leader_is_preferred", "1 when the first replica leads. Without --spread-leaders, 0 is normal.", "topic", "partition"),
 		exporterReplicas:        gauge("kafka_topic_partition_replicas", "Number of replicas.", "topic", "partition"),
 		exporterInSync:          gauge("kafka_topic_partition_in_sync_replica", "Number of replicas that are in sync.", "topic", "partition"),
 		exporterUnderReplicated: gauge("kafka_topic_partition_under_replicated_partition", "1 when a replica is not in sync.", "topic", "partition"),
 
 		exporterGroupOffset: gauge("kafka_consumergroup_current_offset", "Committed offset.", "consumergroup", "topic", "partition"),
 		exporterGroupLag:    gauge("kafka_consumergroup_lag", "Records after the committed offset.", "consumergroup", "topic", "partition"),
+		exporterOffsetSum:   metrics.NewDesc(metrics.KindUntyped, "kafka_consumergroup_current_offset_sum", "Committed offsets, summed over the topic's partitions.", "consumergroup", "topic"),
+		exporterLagSum:      metrics.NewDesc(metrics.KindUntyped, "kafka_consumergroup_lag_sum", "Records after the committed offsets, summed over the topic's partitions.", "consumergroup", "topic"),
 		exporterMembers:     gauge("kafka_consumergroup_members", "Members of the group.", "consumergroup"),
 	}
 }

@@ -267,7 +267,7 @@ func (m *StateMachine) checkSupported(name, value string) error {
 	if m.view.Supports(RequiredFeature(name, &value)) {
 		return nil
 	}
-	return fmt.Errorf("%s=%q has to wait until every node runs this release: %w", name, value, ErrInvalidConfig)
+	return fmt.Errorf("%s=%q has to wait until every node runs this release without --hold-feature-level: %w", name, value, ErrInvalidConfig)
 }
 
 // checkConfigs checks all configs that are set for a resource, each by itself and in combination. What a broker had before is not

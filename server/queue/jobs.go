@@ -199,7 +199,7 @@ func (s *Service) checkCancellations(ctx context.Context) error {
 	if s.broker.View().Supports(meta.QueueOutcomes) || s.broker.Metadata().AwaitFeature(ctx, meta.QueueOutcomes) {
 		return nil
 	}
-	return fmt.Errorf("changes to single messages have to wait until every node runs this release: %w", apierr.ErrUnsupported)
+	return fmt.Errorf("changes to single messages have to wait until every node runs this release without --hold-feature-level: %w", apierr.ErrUnsupported)
 }
 
 func (s *Service) handleCancel(ctx context.Context, l *leadership, r *rpc.Reader, w *rpc.Writer) error {

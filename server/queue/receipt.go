@@ -142,7 +142,7 @@ func checkNote(note *delivery.Note, queue *meta.GroupOptions, o *meta.TopicOptio
 	case !upgraded:
 		// Older nodes call the request invalid too, and workers then repeat it without notes. After
 		// ErrUnsupported they would look for another node, for as long as one is down for its upgrade.
-		return fmt.Errorf("errors and retry times have to wait until every node runs this release: %w", apierr.ErrInvalidRequest)
+		return fmt.Errorf("errors and retry times have to wait until every node runs this release without --hold-feature-level: %w", apierr.ErrInvalidRequest)
 	case note.Delay.Milliseconds() > delivery.MaxDelay:
 		return fmt.Errorf("the retry is more than ten years away; shorten the delay, or reject the message: %w", apierr.ErrInvalidRequest)
 	case expires(queue, o) && note.Delay.Milliseconds() > o.RetentionMs:

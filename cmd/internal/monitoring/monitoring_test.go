@@ -106,7 +106,7 @@ func startPrometheus(t *testing.T, c, other *testcluster.Cluster) prometheus {
 	rules, config := filepath.Join(dir, "rules.yml"), filepath.Join(dir, "prometheus.yml")
 	must(t, os.WriteFile(rules, generate(t, "prometheus-rules"), 0o600))
 	must(t, os.WriteFile(config, fmt.Appendf(nil, `
-global: {scrape_interval: 500ms, evaluation_interval: 500ms}
+global: {scrape_interval: 1s, evaluation_interval: 500ms}
 rule_files: [rules.yml]
 scrape_configs:
   - {job_name: orders, static_configs: [{targets: ['%s']}]}
@@ -204,6 +204,7 @@ func TestPrometheus(t *testing.T) {
 	expect("a healthy cluster has no alert about its nodes", `absent(ALERTS{alertname=~"Stela(No|Partitions|Under).*"})`)
 	c.Kill(3)
 	expect("a lost node raises an alert", `ALERTS{alertname="StelaNodeUnreachable", node="3"} and on() ALERTS{alertname="StelaUnderReplicated"}`)
+	expect("the health and kafka_exporter's usual rule show it", `ALERTS{alertname="StelaHealthProblem", problem="unreachable"} and on(job) kafka_brokers < 3`)
 	c.Kill(2)
 	expect("a lost majority raises an alert", `ALERTS{alertname="StelaNodeNotReady"}`)
 	c.Kill(1)

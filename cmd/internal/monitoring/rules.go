@@ -23,7 +23,23 @@ func Alerts() []Alert {
 	const instance = "{{ $labels.instance }}"
 	// A cluster that is down reports nothing, so its job is known only from the past.
 	const clusters = "group by (job) (max_over_time(stela_application_ready[1d]))"
+	// An operator causes these problems of the health on purpose. Two alerts divide all problems by
+	// this pattern, so that a new one needs no rule of its own.
+	const planned = `"joining|leaving|drained|older-release|retention-paused|crowded-rack"`
+	const askHealth = "'stela cluster health' names the most serious problem and the next step."
 	return []Alert{
+		{
+			"StelaUnavailable", "max by (job) (stela_health_status) == 2", "1m", true,
+			"Some writes fail.", askHealth,
+		},
+		{
+			"StelaHealthProblem", "max by (job, problem) (stela_health_problem{problem!~" + planned + "}) > 0", "5m", false,
+			"The health reports the problem {{ $labels.problem }}.", askHealth,
+		},
+		{
+			"StelaPlannedStateLasts", "max by (job, problem) (stela_health_problem{problem=~" + planned + "}) > 0", "1d", false,
+			"The health has reported {{ $labels.problem }} for a day.", askHealth,
+		},
 		{
 			"StelaNoController", "(" + clusters + " unless on (job) stela_cluster_brokers) or absent(stela_cluster_brokers)", "1m", true,
 			"No node leads the metadata, or Prometheus reaches none.", "Start the missing nodes, and check the scrape config.",

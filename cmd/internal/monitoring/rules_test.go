@@ -25,6 +25,11 @@ func testSlowAlerts(t *testing.T) {
 		input         series
 		quiet, firing string // the times at which the alert must not and must fire
 	}{
+		{"StelaUnavailable", series{"stela_health_status" + a: "1x5 2x5"}, "5m", "8m"},
+		{"StelaHealthProblem", series{
+			`stela_health_problem{job="j",problem="of-a-later-release"}`: "0x10 1x10", `stela_health_problem{job="j",problem="drained"}`: "1x21",
+		}, "12m", "17m"},
+		{"StelaPlannedStateLasts", series{`stela_health_problem{job="j",problem="older-release"}`: "1x1500"}, "23h", "24h1m"},
 		{"StelaBackupBehind", series{
 			"stela_backup_age_seconds" + a: "10x10 70+60x10", "stela_backup_age_seconds" + b: "0x21",
 		}, "10m", "14m"},

@@ -1,0 +1,156 @@
+package admin
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/stela-db/stela/internal/registry"
+)
+
+// observations are all that a diagnosis depends on.
+type observations struct {
+	nodes           []Report
+	shards          []ShardHealth
+	racks           []string  // of each node
+	advice          Diagnosis // from Setup.Advice, without a status
+	retentionPaused bool
+}
+
+// A check looks for one kind of problem. The health has no other source of problems, and the metrics have
+// a series for each check, so a new check raises an alert without further work.
+type check struct {
+	name   string                            // the label of its series, which operators use in their rules
+	status string                            // of a cluster that has the problem
+	find   func() (summary, nextStep string) // The summary is "" without the problem.
+}
+
+// checks lists the most serious problem first. Wrong flags rank high, because they cause other
+// problems or expose the data, and do not pass by themselves.
+func (o *observations) checks() []check {
+	all := []check{
+		{"wrong-setup", Degraded, func() (string, string) { return o.advice.Summary, o.advice.NextStep }},
+		{"no-majority", Unavailable, o.findLostMajority},
+		{"no-leader", Unavailable, o.findLeaderlessShard},
+		{"not-writable", Unavailable, o.findFullLog},
+		{"more-open", Degraded, o.findOpenNode},
+		{"unreachable", Degraded, o.findUnreachableNodes},
+	}
+	for _, c := range nodeChecks {
+		all = append(all, check{c.name, Degraded, func() (string, string) {
+			for i := range o.nodes {
+				if problem := c.problem(&o.nodes[i], o.shards); problem != "" {
+					return fmt.Sprintf("Node %d %s.", o.nodes[i].Node, problem), c.nextStep
+				}
+			}
+			return "", ""
+		}})
+	}
+	return append(all,
+		check{"backup-not-on-all-nodes", Degraded, o.findNodeWithoutBackup},
+		check{"retention-paused", Degraded, o.findPausedRetention},
+		// The status stays, because scripts wait for it between restarts, and some sites have only two racks.
+		check{"crowded-rack", Healthy, o.findCrowdedRack},
+	)
+}
+
+// diagnose runs all checks, so that one problem does not hide another from the alerts.
+func (o *observations) diagnose() (d Diagnosis, problems map[string]bool) {
+	problems = map[string]bool{}
+	for _, c := range o.checks() {
+		summary, nextStep := c.find()
+		problems[c.name] = problems[c.name] || summary != ""
+		switch {
+		case summary == "":
+		case d.Summary == "":
+			d = Diagnosis{c.status, summary, nextStep}
+		case c.status == Unavailable:
+			d.Status = Unavailable
+		}
+	}
+	if d.Summary == "" {
+		d = Diagnosis{Status: Healthy, Summary: o.describeReadiness() + "."}
+	}
+	return d, problems
+}
+
+func (o *observations) describeReadiness() string {
+	if len(o.nodes) == 1 {
+		return "The node is ready"
+	}
+	return fmt.Sprintf("All %d nodes are ready and in sync", len(o.nodes))
+}
+
+func (r *Report) isSettledVoter() bool {
+	return r.Change.State != registry.Joining && r.Change.State != registry.Leaving
+}
+
+// describeUnreachable returns the start of a sentence, or "" if all nodes respond.
+func (o *observations) describeUnreachable() (clause, nextStep string) {
+	var down []string
+	for _, n := range o.nodes {
+		if n.State == NodeUnreachable {
+			down = append(down, strconv.Itoa(int(n.Node)))
+		}
+	}
+	switch last := len(down) - 1; last {
+	case -1:
+		return "", ""
+	case 0:
+		return "Node " + down[0] + " is unreachable", "Start it again, or check the network between the nodes."
+	default:
+		return "Nodes " + strings.Join(down[:last], ", ") + " and " + down[last] + " are unreachable", "Start them again, or check the network between the nodes."
+	}
+}
+
+func (o *observations) findLostMajority() (summary, nextStep string) {
+	voters, missing := 0, 0
+	for _, n := range o.nodes {
+		if n.isSettledVoter() {
+			if voters++; n.State == NodeUnreachable {
+				missing++
+			}
+		}
+	}
+	clause, nextStep := o.describeUnreachable()
+	return when(missing > 0 && 2*missing >= voters, clause+", so this node has no majority and takes no writes."), nextStep
+}
+
+func (o *observations) findUnreachableNodes() (summary, nextStep string) {
+	clause, nextStep := o.describeUnreachable()
+	if i := slices.IndexFunc(o.nodes, func(n Report) bool { return n.State == NodeUnreachable && n.Change.State == registry.Joining }); i >= 0 {
+		nextStep += fmt.Sprintf(" To cancel the join, run 'stela cluster remove %d'.", o.nodes[i].Node)
+	}
+	return when(clause != "", clause+", and the other nodes serve all partitions."), nextStep
+}
+
+func (o *observations) findLeaderlessShard() (summary, nextStep string) {
+	for _, s := range o.shards {
+		if s.Leader < 0 {
+			return fmt.Sprintf("Shard %d has no leader, so its writes wait.", s.Shard), "An election takes about a second. If this lasts, read the logs of the nodes."
+		}
+	}
+	return "", ""
+}
+
+func (o *observations) findFullLog() (summary, nextStep string) {
+	for _, n := range o.nodes {
+		if strings.HasPrefix(n.Problem, "log is not writable") && n.isSettledVoter() {
+			return fmt.Sprintf("Node %d rejects writes: %s.", n.Node, n.Problem), adviseOnSpace(o.nodes)
+		}
+	}
+	return "", ""
+}
+
+func (o *observations) findNodeWithoutBackup() (summary, nextStep string) {
+	without := slices.IndexFunc(o.nodes, func(n Report) bool { return n.State == NodeReady && n.BackupAge <= 0 })
+	if without < 0 || !slices.ContainsFunc(o.nodes, func(n Report) bool { return n.BackupAge > 0 }) {
+		return "", ""
+	}
+	return fmt.Sprintf("Node %d could not take the backup over.", o.nodes[without].Node), "Start it with the same --backup as the others."
+}
+
+func (o *observations) findPausedRetention() (summary, nextStep string) {
+	return when(o.retentionPaused, "Retention is paused, so no records expire."), "Run 'stela cluster config set log.retention.paused=false'."
+}
