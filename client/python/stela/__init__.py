@@ -3,8 +3,8 @@
 from ._async import AsyncClient, AsyncStream, AsyncTopic
 from ._errors import ConflictError, OutcomeUnknownError, RejectedError, StelaError, UnavailableError
 from ._events import Appended, Batch, Committed, Condition, Event, Expected, Match, StoredEvent
+from ._jobs import Message, Reject
 from ._sync import Client, Stream, Topic
-from ._worker import Message, Reject
 
 __all__ = [
     "Appended", "AsyncClient", "AsyncStream", "AsyncTopic", "Batch", "Client", "Committed", "Condition", "ConflictError",

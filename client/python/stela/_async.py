@@ -1,69 +1,75 @@
 """The client for asyncio. Its methods are described in the synchronous one."""
 
 import asyncio
-import inspect
-import ssl
-from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping, Sequence
-from contextlib import aclosing, suppress
+import os
+from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Mapping, Sequence
+from contextlib import ExitStack, aclosing, suppress
+from typing import Literal
+from uuid import UUID
 
-import httpx
+import anyio
 
 from . import _operations as operations
+from ._connections import BROKEN, AsyncConnections, acquire
+from ._errors import ClosedError
 from ._events import Appended, Batch, Committed, Condition, Event, Expected, Match, StoredEvent
+from ._handlers import InTasks
+from ._jobs import Headers, Key, Message, send
 from ._nodes import Nodes, Operation, T
+from ._queue import Queue
 from ._subscription import Subscription
-from ._worker import Message, Worker
-
-BROKEN = (httpx.TransportError, ssl.SSLError)  # With asyncio, httpx lets some errors of TLS through.
-
-
-async def run(http: httpx.AsyncClient, operation: Operation[T]) -> T:
-    result: httpx.Response | Exception | None = None
-    while True:
-        try:
-            step = operation.send(result)
-        except StopIteration as end:
-            value: T = end.value
-            return value
-        if not isinstance(step, httpx.Request):
-            await asyncio.sleep(step)
-            continue
-        try:
-            result = await http.send(step, stream=step.extensions["live"])
-            if not result.is_success:
-                await result.aread()
-        except BROKEN as error:
-            result = error
+from ._values import Duration
+from ._worker import Worker
 
 
 class AsyncClient(Nodes):
-    """Like Client, for asyncio. A write that you cancel may still be stored."""
+    """Like Client, for any number of event loops. A write that you cancel may still be stored."""
 
     def _connect(self) -> None:
-        self._http: httpx.AsyncClient = httpx.AsyncClient(**self._http_options())
+        self._loops: dict[tuple[int, asyncio.AbstractEventLoop], AsyncConnections] = {}  # The number is the process id.
+
+    def _connections(self) -> AsyncConnections:
+        if self._closed:
+            raise ClosedError
+        here = os.getpid(), asyncio.get_running_loop()
+        if here not in self._loops or self._loops[here].pool.closed:
+            for pid, loop in self._loops.copy():
+                if loop.is_closed():
+                    self._loops.pop((pid, loop), None)
+            self._loops[here] = AsyncConnections(self)
+        return self._loops[here]
 
     def topic(self, name: str) -> "AsyncTopic":
         return AsyncTopic(self, name)
 
     async def close(self) -> None:
-        await self._http.aclose()
+        self._closed = True  # Other loops close their connections when they end.
+        if connections := self._loops.get((os.getpid(), asyncio.get_running_loop())):
+            await connections.close()
 
     async def __aenter__(self) -> "AsyncClient":
+        self._closed = False
         return self
 
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
     async def _run(self, operation: Operation[T]) -> T:
-        return await run(self._http, operation)
+        return await self._connections().run(operation)
 
     async def _follow(self, subscription: Subscription) -> AsyncGenerator[Batch, None]:
-        while not self._http.is_closed:
-            async with aclosing(await self._run(subscription.connect())) as response:
+        while not self._closed:
+            connections = self._connections()
+            response = await connections.run(subscription.connect())
+            try:
                 with suppress(*BROKEN):
                     async for chunk in response.aiter_bytes():
+                        if self._closed:
+                            return
                         for batch in subscription.feed(chunk):
                             yield batch
+            finally:
+                await connections.discard(response.extensions["connection"])
 
 
 class AsyncTopic:
@@ -75,11 +81,13 @@ class AsyncTopic:
     def stream(self, key: str) -> "AsyncStream":
         return AsyncStream(self._client, self._path, key)
 
-    async def create(self, *, partitions: int | None = None, configs: Mapping[str, str] | None = None) -> None:
-        await self._client._run(operations.create(self._client, self.name, partitions, configs))
+    async def create(
+        self, *, partitions: int | None = None, configs: Mapping[str, str] | None = None, retention: Duration | None = None
+    ) -> None:
+        await self._client._run(operations.create(self._client, self.name, partitions, configs, retention))
 
     async def append(
-        self, events: Sequence[Event], *, expected: Mapping[str, Expected] | None = None, condition: Condition | None = None
+        self, events: Iterable[Event], *, expected: Mapping[str, Expected] | None = None, condition: Condition | None = None
     ) -> Committed:
         return await self._client._run(operations.commit(self._client, self._path, events, expected, condition))
 
@@ -95,8 +103,16 @@ class AsyncTopic:
     ) -> AsyncGenerator[Batch, None]:
         return self._client._follow(Subscription(self._client, self._path, operations.topic_query(query, prefix, after)))
 
-    async def send(self, value: object, key: str | None = None) -> None:
-        await self._client._run(operations.send(self._client, self._path, value, key))
+    async def send(
+        self,
+        value: object,
+        key: Key | None = None,
+        *,
+        delay: Duration | None = None,
+        headers: Headers | None = None,
+        id: str | UUID | None = None,
+    ) -> str:
+        return await self._client._run(send(self._client, self._path, value, key, delay, headers, id))
 
     async def work(
         self,
@@ -105,24 +121,20 @@ class AsyncTopic:
         *,
         stop: asyncio.Event | None = None,
         concurrency: int = 16,
-        drain_timeout: float = 30,
+        drain_timeout: Duration = 30,
         configs: Mapping[str, str] | None = None,
+        backoff: Duration | None = None,
+        max_backoff: Duration | None = None,
+        dead_letters: str | Literal[False] | None = None,
     ) -> None:
         """Works until `stop` is set or the task is cancelled, and then finishes its messages."""
-
-        async def call(message: Message) -> None:
-            if inspect.isawaitable(result := handler(message)):
-                await result
-
-        if not callable(handler):
-            raise TypeError("the handler must be a function")
-        cancelled = False
-        worker = Worker(self._client, self._client._run, call, lambda: cancelled or bool(stop and stop.is_set()))
-        task = asyncio.create_task(worker.work(self.name, queue, concurrency, drain_timeout, configs))
+        declared, handlers = Queue(self.name, queue, configs, backoff, max_backoff, dead_letters), InTasks(handler)
+        worker = Worker(self._client, declared, handlers, stop, concurrency, drain_timeout)
+        task = asyncio.create_task(handlers.supervise(worker.start, worker.stop))
         try:
             await asyncio.shield(task)
         except asyncio.CancelledError:
-            cancelled = True
+            worker.stop()
             await asyncio.wait([task])
             raise
 
@@ -134,7 +146,7 @@ class AsyncStream:
         self.key, self._client, self._topic = key, client, topic_path
         self._path = f"{topic_path}/streams/{operations.segment(key)}"
 
-    async def append(self, expected: Expected, events: Sequence[Event]) -> Appended:
+    async def append(self, expected: Expected, events: Iterable[Event]) -> Appended:
         return await self._client._run(operations.append(self._client, self._path, expected, events))
 
     async def read(
@@ -155,15 +167,20 @@ class AsyncStream:
     async def handle(
         self,
         id: str,
-        decide: Callable[[list[StoredEvent]], Sequence[Event] | Awaitable[Sequence[Event]]],
+        decide: Callable[[list[StoredEvent]], Iterable[Event] | Awaitable[Iterable[Event]]],
         *,
         allow_truncated: bool = False,
     ) -> Appended:
         command = operations.Command(self._client, self._path, id, allow_truncated)
-        while True:
-            history = [event async for event in self.read()]
-            if result := command.find(history):
-                return result
-            events = decide(history)
-            if result := await self._client._run(command.store(await events if isinstance(events, Awaitable) else events)):
-                return result
+        with ExitStack() as held:
+            while True:
+                history = await self._client._run(operations.load(self._client, self._path, self.key))
+                if result := command.find(history):
+                    return result
+                events = decide(history)
+                if result := await self._client._run(command.store(await events if isinstance(events, Awaitable) else events)):
+                    return result
+                if command.conflicts == 1:
+                    turn = self._client._connections().turns.setdefault(self._path, anyio.Semaphore(1))
+                    if await acquire(turn, command.patience()):
+                        held.callback(turn.release)

@@ -20,9 +20,16 @@ class OutcomeUnknownError(StelaError):
     """A write may have been stored.
 
     Repeat the command, or append `events` at the same version. Without one, first look for their ids in the stream.
+    Send a job again with its `id`, by which a handler can recognize the resend.
     """
 
     events: Sequence[Event] = ()
+    id: str | None = None
+
+
+class ClosedError(RuntimeError):
+    def __str__(self) -> str:
+        return "the client is closed"
 
 
 class RejectedError(StelaError):

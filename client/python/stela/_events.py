@@ -1,14 +1,12 @@
-import json
 from base64 import b64decode, b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import KW_ONLY, dataclass, field
 from typing import Any, Literal, NamedTuple
 
+from ._values import BINARY, Encoder, listed, plain
+
 Expected = int | Literal["none", "exists", "any"]
 """The version that a stream must be at. -1 is the same as "none"."""
-
-BINARY = (bytes, bytearray, memoryview)
-to_json = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":")).encode
 
 
 @dataclass(slots=True)
@@ -27,6 +25,10 @@ class Event:
     """The event's stream, in an append to a topic."""
     attributes: Mapping[str, str | int | bool] = field(default_factory=dict)
     """Further attributes, such as subject, time, datacontenttype or extensions."""
+
+    def __post_init__(self) -> None:
+        if isinstance(self.tags, Iterator):  # An event may be encoded again after a conflict.
+            self.tags = list(self.tags)
 
 
 @dataclass(slots=True, kw_only=True)
@@ -73,18 +75,26 @@ class Committed(NamedTuple):
     duplicate: bool
 
 
-def names(values: Sequence[str]) -> list[str]:
+def names(values: Iterable[str]) -> list[str]:
     """A string is a sequence of strings too, but nobody means its letters."""
-    return [values] if isinstance(values, str) else list(values)
+    # A member of an enumeration of strings stands for its value, although str() returns its name.
+    return list(map(str.__str__, [values] if isinstance(values, str) else listed("types, tags and nodes", iter(values), str)))
+
+
+def tag_names(tags: Iterable[str]) -> list[str]:
+    if isinstance(tags, Mapping) and tags:
+        raise TypeError('the values of a dictionary cannot be tags: use strings such as "course:7"')
+    return names(tags)
 
 
 def encode_query(query: Sequence[Match]) -> dict[str, Any]:
-    return {"items": [{"types": names(match.types), "tags": names(match.tags)} for match in query]}
+    matches = listed("the query", query, Match)
+    return {"items": [{"types": names(match.types), "tags": tag_names(match.tags)} for match in matches]}
 
 
-def encode(event: Event) -> dict[str, Any]:
+def encode(event: Event, encoder: Encoder | None) -> dict[str, Any]:
     wire = {**event.attributes, "specversion": "1.0", "id": event.id, "type": event.type, "source": event.source}
-    if tags := names(event.tags):
+    if tags := tag_names(event.tags):
         if any("," in tag for tag in tags):
             raise ValueError("a tag cannot contain a comma")
         wire["tags"] = ",".join(tags)
@@ -92,7 +102,10 @@ def encode(event: Event) -> dict[str, Any]:
         wire["data_base64"] = b64encode(event.data).decode()
     elif event.data is not None:
         wire["data"] = event.data
-    return wire
+    for name in ("id", "type", "source", "tags", "data"):
+        if name in event.attributes and event.attributes[name] != wire[name]:
+            raise ValueError(f"{name} cannot be among the attributes: use Event({name}=...)")
+    return dict(plain(wire, encoder))
 
 
 def decode(wire: dict[str, Any], key: str = "") -> StoredEvent:

@@ -16,8 +16,10 @@ from typing import Any, Literal, TypeVar
 
 import httpx
 
-from ._errors import ConflictError, OutcomeUnknownError, RejectedError, UnavailableError, rejection
-from ._events import names, to_json
+from ._cache import Cache
+from ._errors import ClosedError, ConflictError, OutcomeUnknownError, RejectedError, UnavailableError, rejection
+from ._events import names
+from ._values import Duration, Encoder, seconds, to_json
 
 T = TypeVar("T")
 Operation = Generator[httpx.Request | float, Any, T]
@@ -39,19 +41,19 @@ class TokenError(Exception):
 
 
 class Nodes:
-    _http: httpx.Client | httpx.AsyncClient
-
     def __init__(
         self,
         nodes: str | Sequence[str] | None = None,
         *,
         source: str = "/stela-client",
-        timeout: float = 30,
+        timeout: Duration = 30,
         ca: str | os.PathLike[str] | None = None,
         cert: str | os.PathLike[str] | None = None,
         user: str | None = None,
         password: str | None = None,
         token: str | Callable[[], str] | None = None,
+        encoder: Encoder | None = None,
+        cache_bytes: int = 32 << 20,
     ) -> None:
         """Creates a client, which connects when it is first used.
 
@@ -63,13 +65,24 @@ class Nodes:
             cert: A PEM file with a client's certificate and key.
             token: An OpenID token, or a function that is asked for one before each request. The function cannot be async.
                 If it raises an exception, the call retries until its timeout.
+            encoder: Returns what to store for a value that JSON lacks. It leaves a value to the client's own
+                conversions by returning None or raising TypeError.
+            cache_bytes: How much of the streams `handle` keeps in each process. 0 turns the cache off.
         """
         if bool(user) != bool(password) or (user and token):
             raise ValueError("give either a user with a password, or a token")
         if inspect.iscoroutinefunction(token):
             raise TypeError(ASYNC_TOKEN)
-        if not timeout > 0:
+        if not (timeout := seconds("timeout", timeout)):
             raise ValueError("the timeout must be a positive number of seconds")
+        if encoder is not None and (
+            not callable(encoder) or hasattr(encoder, "iterencode") or inspect.iscoroutinefunction(encoder)
+        ):
+            raise TypeError("the encoder must be a plain function of one value, such as the method default of a JSONEncoder")
+        if type(cache_bytes) is not int or cache_bytes < 0:
+            raise ValueError("cache_bytes must be a whole number from 0")
+        self._encoder, self._cache_bytes, self._closed = encoder, cache_bytes, False
+        self._caches: dict[int, Cache] = {}  # Each process has its own, because a fork may copy a lock that is held.
         self._urls: list[str] = []
         for node in map(str.strip, ",".join(names("127.0.0.1:9644" if nodes is None else nodes)).split(",")):
             url = httpx.URL(node if "://" in node else f"{'https' if ca or cert else 'http'}://{node}")
@@ -92,9 +105,8 @@ class Nodes:
     def _connect(self) -> None:
         raise NotImplementedError
 
-    def _http_options(self) -> dict[str, Any]:
-        # Each subscription holds a connection, so a limit would let them block all other calls.
-        return {"verify": self._tls, "trust_env": False, "limits": httpx.Limits(max_keepalive_connections=32)}
+    def _cache(self) -> Cache:
+        return self._caches.get(pid := os.getpid()) or self._caches.setdefault(pid, Cache(self._cache_bytes))
 
     def _avoid(self, request: httpx.Request) -> None:
         """Sends later requests to the next node."""
@@ -105,8 +117,8 @@ class Nodes:
         try:
             token = self._token() if callable(self._token) else self._token
         except Exception as error:
-            if self._http.is_closed:  # Otherwise a closed client would keep retrying.
-                raise RuntimeError("the client is closed") from error
+            if self._closed:  # Otherwise a closed client would keep retrying.
+                raise ClosedError from error
             raise TokenError(f"the token function failed: {type(error).__name__}: {error}") from error
         if not isinstance(token, str):
             raise TypeError(ASYNC_TOKEN)
@@ -160,6 +172,8 @@ class Nodes:
                     raise failure(str(unsent)) from unsent
                 raise
             result: httpx.Response | Exception = yield request
+            if isinstance(result, ClosedError):
+                raise failure(str(result)) if write and may_be_stored else result
             if isinstance(result, httpx.Response) and result.is_success:
                 if path.startswith("/topics/") and not request.extensions["live"]:
                     # The program's versions are counted in this history. A restore begins another one.
@@ -180,7 +194,8 @@ class Nodes:
             # The cluster looks for a repeat before it reports a conflict.
             if isinstance(error, ConflictError) or is_final and not (write and may_be_stored):
                 raise error
-            self._avoid(request)
+            if not isinstance(error, httpx.PoolTimeout):
+                self._avoid(request)
             is_final |= bad_handshakes >= len(self._urls) or may_be_stored and write == "once"
             if is_final or not may_retry(wait):
                 reason = f"{request.url.netloc.decode()}: {str(error) or type(error).__name__}"

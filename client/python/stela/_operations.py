@@ -1,9 +1,9 @@
 """The requests that both clients make."""
 
+import json
 import re
 import time
-from base64 import b64encode
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -11,9 +11,9 @@ from uuid import uuid4
 
 import httpx
 
-from ._errors import PROBLEM, ConflictError, OutcomeUnknownError, RejectedError
+from ._cache import History
+from ._errors import PROBLEM, ConflictError, OutcomeUnknownError, RejectedError, UnavailableError
 from ._events import (
-    BINARY,
     Appended,
     Batch,
     Committed,
@@ -26,9 +26,9 @@ from ._events import (
     encode,
     encode_query,
     names,
-    to_json,
 )
 from ._nodes import Nodes, Operation, backoff
+from ._values import Duration, listed, set_duration, to_json
 
 
 def segment(name: str) -> str:
@@ -44,30 +44,47 @@ def stream_query(start: int | None, types: Sequence[str], backward: bool = False
 
 
 def topic_query(query: Sequence[Match], prefix: str, after: str | None) -> str:
-    given = {"query": query and to_json(encode_query(query)), "prefix": prefix, "after": after}
-    return urlencode({name: value for name, value in given.items() if value})
+    encoded = encode_query(query or ())
+    given = {"query": to_json(encoded) if encoded["items"] else None, "prefix": prefix, "after": after}
+    if isinstance(prefix, (list, tuple, set)):
+        raise TypeError("the prefix must be one string")
+    return urlencode({name: value for name, value in given.items() if value not in (None, "")})
 
 
-def create(nodes: Nodes, name: str, partitions: int | None, configs: Mapping[str, str] | None) -> Operation[None]:
-    body = {"name": name, "partitions": partitions, "configs": {"eventstore.enable": "true", **(configs or {})}}
+def create(
+    nodes: Nodes, name: str, partitions: int | None, configs: Mapping[str, str] | None, retention: Duration | None
+) -> Operation[None]:
+    configs = {**({"eventstore.enable": "true"} if retention is None else {}), **(configs or {})}
+    set_duration(configs, "retention.ms", "retention", retention)
+    if retention is not None and not retention:
+        raise ValueError("a retention of 0 would delete each job at once: leave it out to keep all records")
+    return create_topic(nodes, name, partitions, configs)
+
+
+def create_topic(nodes: Nodes, name: str, partitions: int | None, configs: Mapping[str, str]) -> Operation[None]:
     try:
-        yield from nodes._send("POST", "/topics", body)
+        yield from nodes._send("POST", "/topics", {"name": name, "partitions": partitions, "configs": configs})
     except RejectedError as error:
-        if error.kind != "topic-exists":
+        if error.status == 403:  # A program that may use a topic may also describe it.
+            try:
+                yield from nodes._send("GET", "/topics/" + segment(name))
+            except RejectedError:
+                raise error from None
+        elif error.kind != "topic-exists":
             raise
 
 
-def send(nodes: Nodes, path: str, value: object, key: str | None) -> Operation[None]:
-    body = {"key": key, "valueBase64": b64encode(value if isinstance(value, BINARY) else to_json(value).encode()).decode()}
-    yield from nodes._send("POST", path + "/records", body, {"content-type": "application/jsonl"}, write="once")
-
-
 def _expectation(expected: Expected) -> str:
+    if expected is None or isinstance(expected, (bool, list, tuple, dict)):
+        raise TypeError(f'the expected version must be a number, "none", "exists" or "any", not {type(expected).__name__}')
     return "none" if expected == -1 else str(expected)
 
 
-def _identified(nodes: Nodes, events: Sequence[Event]) -> list[Event]:
-    return [replace(event, id=event.id or str(uuid4()), source=event.source or nodes._source) for event in events]
+def _identified(nodes: Nodes, events: Iterable[Event]) -> list[Event]:
+    return [
+        replace(event, id=str(uuid4()) if event.id in ("", None) else event.id, source=event.source or nodes._source)
+        for event in listed("the events", events, Event)
+    ]
 
 
 def _is_version(expected: Expected | None) -> bool:
@@ -85,20 +102,20 @@ def _store(
         raise
 
 
-def append(nodes: Nodes, path: str, expected: Expected, events: Sequence[Event]) -> Operation[Appended]:
+def append(nodes: Nodes, path: str, expected: Expected, events: Iterable[Event]) -> Operation[Appended]:
+    events = _identified(nodes, events)
     if any(event.key and not isinstance(event, StoredEvent) and not path.endswith("/" + segment(event.key)) for event in events):
         raise ValueError("an event has another key: use Topic.append")
-    events = _identified(nodes, events)
-    headers = {"expected-version": _expectation(expected)}
-    response = yield from _store(nodes, path, events, list(map(encode, events)), headers, is_conditional=_is_version(expected))
+    body, headers = [encode(event, nodes._encoder) for event in events], {"expected-version": _expectation(expected)}
+    response = yield from _store(nodes, path, events, body, headers, is_conditional=_is_version(expected))
     return Appended(response.json()["lastVersion"], response.status_code == 200 and bool(events))
 
 
 def commit(
-    nodes: Nodes, path: str, events: Sequence[Event], expected: Mapping[str, Expected] | None, condition: Condition | None
+    nodes: Nodes, path: str, events: Iterable[Event], expected: Mapping[str, Expected] | None, condition: Condition | None
 ) -> Operation[Committed]:
     events = _identified(nodes, events)
-    body: dict[str, Any] = {"events": [{**encode(event), "partitionkey": event.key} for event in events]}
+    body: dict[str, Any] = {"events": [{**encode(event, nodes._encoder), "partitionkey": event.key} for event in events]}
     if expected is not None:
         body["expected"] = {key: _expectation(version) for key, version in expected.items()}
     if condition is not None:
@@ -115,17 +132,57 @@ class Pages:
     def __init__(self, nodes: Nodes, path: str, query: str, key: str = "") -> None:
         self.nodes, self.path, self.query, self.key = nodes, path, f"limit=1000&{query}".rstrip("&"), key
 
-    def next(self) -> Operation[Batch]:
+    def fetch(self) -> Operation[httpx.Response]:
         query, self.query = self.query, ""
+        response = yield from self.nodes._send("GET", f"{self.path}?{query}")
+        # Only the link's query counts, because a proxy may serve the API below another path.
+        self.query = response.links.get("next", {}).get("url", "").partition("?")[2]
+        return response
+
+    def next(self) -> Operation[Batch]:
         try:
-            response = yield from self.nodes._send("GET", f"{self.path}?{query}")
+            response = yield from self.fetch()
         except RejectedError as error:
             if error.kind != "no-stream":
                 raise
             return Batch([], "")
-        # Only the link's query counts, because a proxy may serve the API below another path.
-        self.query = response.links.get("next", {}).get("url", "").partition("?")[2]
         return Batch([decode(event, self.key) for event in response.json()], response.headers.get("cursor", ""))
+
+
+def load(nodes: Nodes, path: str, key: str) -> Operation[list[StoredEvent]]:
+    """Returns a whole stream, and reads only the events that the cache lacks."""
+    cache, deadline = nodes._cache(), time.monotonic() + nodes._timeout
+    known = cache.get(path)
+    while (history := (yield from _extend(nodes, path, known))) is None:
+        if not known.events and time.monotonic() > deadline:
+            raise UnavailableError(f"stream {key} was truncated during each read, or a proxy changes its ETag")
+        cache.put(path, known := History())
+    events = [decode(event, key) for event in json.loads(b"[%b]" % history.events)]
+    cache.put(path, history._replace(version=events[-1].version if events else -1))
+    return events
+
+
+def _extend(nodes: Nodes, path: str, known: History) -> Operation[History | None]:
+    """Reads to the stream's end. It returns None if the events in hand have turned out to be outdated."""
+    origin, parts = known.origin, [known.events] if known.events else []
+    pages = Pages(nodes, path, f"from={known.version + 1}" if parts else "")
+    while pages.query:
+        try:
+            response = yield from pages.fetch()
+        except RejectedError as error:
+            if known.events or parts and error.kind == "stream-truncated":
+                return None
+            if error.kind != "no-stream":
+                raise
+            return History()
+        # The tag is the version, a hyphen, and the topic's ID with its history. Some proxies add the encoding.
+        tag = re.sub('(-(gzip|br|zstd))?"$', "", response.headers.get("etag", "").partition("-")[2])
+        previous, origin = origin, tag and f"{tag} {response.headers.get('stream-start', '0')}"
+        if parts and origin != previous:
+            return None
+        if part := response.content.strip().removeprefix(b"[").removesuffix(b"]").strip():
+            parts.append(part)
+    return History(origin, b",".join(parts))
 
 
 class Command:
@@ -137,6 +194,10 @@ class Command:
         self.nodes, self.path, self.id, self.allow_truncated = nodes, path, id, allow_truncated
         self.deadline, self.version, self.conflicts = time.monotonic() + nodes._timeout, -1, 0
 
+    def patience(self) -> float:
+        """How long the command may wait for its turn. The rest of its time is for conflicts with other processes."""
+        return max(0, self.deadline - time.monotonic()) * 0.8
+
     def find(self, history: list[StoredEvent]) -> Appended | None:
         for event in reversed(history):
             if event.id.startswith(self.id) and re.fullmatch("/[0-9]+", event.id[len(self.id) :]):
@@ -147,8 +208,9 @@ class Command:
         self.version = history[-1].version if history else -1
         return None
 
-    def store(self, events: Sequence[Event]) -> Operation[Appended | None]:
-        if not isinstance(events, Sequence) or any(event.id for event in events):
+    def store(self, events: Iterable[Event]) -> Operation[Appended | None]:
+        events = listed("the result of decide", events, Event)
+        if any(event.id for event in events):
             raise TypeError("decide must return a list of events without ids")
         if not events:
             return Appended(self.version, False)

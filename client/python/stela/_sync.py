@@ -1,64 +1,67 @@
-import asyncio
-import inspect
+import os
 import threading
-import time
-from collections.abc import Callable, Generator, Mapping, Sequence
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import closing, suppress
-from functools import partial
+from collections.abc import Callable, Generator, Iterable, Mapping, Sequence
+from contextlib import ExitStack, suppress
+from typing import Literal
+from uuid import UUID
 
-import httpx
-
-from . import _async
 from . import _operations as operations
+from ._connections import BROKEN, Connections
+from ._errors import ClosedError
 from ._events import Appended, Batch, Committed, Condition, Event, Expected, Match, StoredEvent
+from ._handlers import InThreads
+from ._jobs import Headers, Key, Message, send
 from ._nodes import Nodes, Operation, T
+from ._queue import Queue
 from ._subscription import Subscription
-from ._worker import Message, Worker
+from ._values import Duration
+from ._worker import Worker
 
 
 class Client(Nodes):
-    """A client of one cluster. Threads may share it."""
+    """A client of one cluster. Threads and forked processes may share it."""
 
     def _connect(self) -> None:
-        self._http: httpx.Client = httpx.Client(**self._http_options())
+        self._processes: dict[int, Connections] = {}  # A forked child never touches the entry of its parent.
+
+    def _connections(self) -> Connections:
+        if self._closed:
+            raise ClosedError
+        return self._processes.get(pid := os.getpid()) or self._processes.setdefault(pid, Connections(self))
 
     def topic(self, name: str) -> "Topic":
         return Topic(self, name)
 
     def close(self) -> None:
         """Closes the connections, which ends the subscriptions. Stop the workers first."""
-        self._http.close()
+        self._closed = True
+        if connections := self._processes.pop(os.getpid(), None):
+            connections.close()
 
     def __enter__(self) -> "Client":
+        self._closed = False
         return self
 
     def __exit__(self, *_: object) -> None:
         self.close()
 
     def _run(self, operation: Operation[T]) -> T:
-        result: httpx.Response | Exception | None = None
-        while True:
-            try:
-                step = operation.send(result)
-            except StopIteration as end:
-                value: T = end.value
-                return value
-            if not isinstance(step, httpx.Request):
-                time.sleep(step)
-                continue
-            try:
-                result = self._http.send(step, stream=step.extensions["live"])
-                if not result.is_success:
-                    result.read()
-            except httpx.TransportError as error:
-                result = error
+        return self._connections().run(operation)
 
     def _follow(self, subscription: Subscription) -> Generator[Batch, None, None]:
-        while not self._http.is_closed:
-            with closing(self._run(subscription.connect())) as response, suppress(httpx.TransportError):
-                for chunk in response.iter_bytes():
-                    yield from subscription.feed(chunk)
+        while not self._closed:
+            pid, connections = os.getpid(), self._connections()
+            response = connections.run(subscription.connect())
+            chunks = response.iter_bytes()  # Without this reference, the socket would be closed before it is discarded.
+            try:
+                with suppress(*BROKEN):
+                    for chunk in chunks:
+                        yield from subscription.feed(chunk)
+                        if os.getpid() != pid:  # A forked child resumes on a connection of its own.
+                            break
+            finally:
+                if os.getpid() == pid:
+                    connections.discard(response.extensions["connection"])
 
 
 class Topic:
@@ -70,12 +73,14 @@ class Topic:
     def stream(self, key: str) -> "Stream":
         return Stream(self._client, self._path, key)
 
-    def create(self, *, partitions: int | None = None, configs: Mapping[str, str] | None = None) -> None:
-        """Creates the topic, by default as an event store. An existing one stays as it is."""
-        self._client._run(operations.create(self._client, self.name, partitions, configs))
+    def create(
+        self, *, partitions: int | None = None, configs: Mapping[str, str] | None = None, retention: Duration | None = None
+    ) -> None:
+        """Creates an event store, or with `retention` a topic for jobs that expire. An existing topic stays as it is."""
+        self._client._run(operations.create(self._client, self.name, partitions, configs, retention))
 
     def append(
-        self, events: Sequence[Event], *, expected: Mapping[str, Expected] | None = None, condition: Condition | None = None
+        self, events: Iterable[Event], *, expected: Mapping[str, Expected] | None = None, condition: Condition | None = None
     ) -> Committed:
         """Stores all events or none, each in the stream of its key. The topic must have one partition."""
         return self._client._run(operations.commit(self._client, self._path, events, expected, condition))
@@ -92,9 +97,21 @@ class Topic:
         """Yields stored events and then new ones, each once. `after` is a cursor, or "end"."""
         return self._client._follow(Subscription(self._client, self._path, operations.topic_query(query, prefix, after)))
 
-    def send(self, value: object, key: str | None = None) -> None:
-        """Writes one record, such as a job: bytes as they are, and anything else as JSON. It has no id, so it is sent once."""
-        self._client._run(operations.send(self._client, self._path, value, key))
+    def send(
+        self,
+        value: object,
+        key: Key | None = None,
+        *,
+        delay: Duration | None = None,
+        headers: Headers | None = None,
+        id: str | UUID | None = None,
+    ) -> str:
+        """Writes one record, such as a job: bytes as they are, and anything else as JSON.
+
+        It returns the id, by default a random one, which the handler gets as `message.id`. The client does not repeat a
+        record that may have been stored. `delay` is in seconds, and needs a queue that has delays turned on.
+        """
+        return self._client._run(send(self._client, self._path, value, key, delay, headers, id))
 
     def work(
         self,
@@ -103,53 +120,29 @@ class Topic:
         *,
         stop: threading.Event | None = None,
         concurrency: int = 16,
-        drain_timeout: float = 30,
+        drain_timeout: Duration = 30,
         configs: Mapping[str, str] | None = None,
+        backoff: Duration | None = None,
+        max_backoff: Duration | None = None,
+        dead_letters: str | Literal[False] | None = None,
     ) -> None:
         """Declares a queue on this topic, and calls the handler in threads until `stop` is set or Ctrl-C.
 
         A handler accepts its message by returning, and has it delivered again by raising. The worker finishes its
-        messages before it returns. After `drain_timeout` it sets their `cancelled`, and hands them back.
+        messages before it returns. After `drain_timeout` it sets their `cancelled`, and hands back those whose
+        handlers have seen that.
+
+        A failed message waits for `backoff` seconds, which double up to `max_backoff`. After its last attempt it goes to
+        the topic `dead_letters`, or with False nowhere.
         """
-        if not callable(handler) or inspect.iscoroutinefunction(handler):
-            raise TypeError("the handler must be a plain function; use AsyncClient for a coroutine")
-
-        def call(message: Message) -> None:
-            try:
-                if inspect.isawaitable(handler(message)):
-                    raise TypeError("the handler has returned a coroutine; use AsyncClient")
-            except StopIteration as error:  # A future cannot carry it.
-                raise RuntimeError("the handler raised StopIteration") from error
-            except SystemExit as error:  # The other handlers finish first.
-                exits.append(error)
-                raise RuntimeError("the handler has ended the program") from error
-
-        async def call_in_thread(message: Message) -> None:
-            running = asyncio.wrap_future(threads.submit(call, message))
-            with suppress(asyncio.CancelledError):  # A thread cannot be cancelled, so it keeps its place until it ends.
-                await asyncio.wait([running])
-            await running
-
-        async def work() -> None:
-            async with httpx.AsyncClient(**self._client._http_options()) as http:
-                worker = Worker(
-                    self._client,
-                    partial(_async.run, http),
-                    call_in_thread,
-                    lambda: ended or bool(exits or stop and stop.is_set()),
-                )
-                await worker.work(self.name, queue, concurrency, drain_timeout, configs)
-
-        ended = False
-        exits: list[SystemExit] = []
-        # The event loop has a thread of its own, so that Ctrl-C interrupts only this wait.
-        with ThreadPoolExecutor(concurrency) as threads, ThreadPoolExecutor(1) as loop:
-            try:
-                loop.submit(asyncio.run, work()).result()
-            finally:
-                ended = True
-        if exits:
-            raise exits[0]
+        declared = Queue(self.name, queue, configs, backoff, max_backoff, dead_letters)
+        worker = Worker(self._client, declared, InThreads(handler, concurrency), stop, concurrency, drain_timeout)
+        ended = worker.start()
+        try:
+            ended.result()
+        finally:  # Ctrl-C interrupts only the wait above.
+            worker.stop()
+            ended.exception()
 
 
 class Stream:
@@ -159,7 +152,7 @@ class Stream:
         self.key, self._client, self._topic = key, client, topic_path
         self._path = f"{topic_path}/streams/{operations.segment(key)}"
 
-    def append(self, expected: Expected, events: Sequence[Event]) -> Appended:
+    def append(self, expected: Expected, events: Iterable[Event]) -> Appended:
         """Stores all events, or raises ConflictError if the stream is at another version."""
         return self._client._run(operations.append(self._client, self._path, expected, events))
 
@@ -179,7 +172,7 @@ class Stream:
             yield from batch.events
 
     def handle(
-        self, id: str, decide: Callable[[list[StoredEvent]], Sequence[Event]], *, allow_truncated: bool = False
+        self, id: str, decide: Callable[[list[StoredEvent]], Iterable[Event]], *, allow_truncated: bool = False
     ) -> Appended:
         """Loads the stream, and appends what `decide` returns. After a conflict it decides again.
 
@@ -187,7 +180,12 @@ class Stream:
         A truncated stream has forgotten its earlier commands, and needs `allow_truncated`.
         """
         command = operations.Command(self._client, self._path, id, allow_truncated)
-        while True:
-            history = list(self.read())
-            if result := command.find(history) or self._client._run(command.store(decide(history))):
-                return result
+        with ExitStack() as held:
+            while True:
+                history = self._client._run(operations.load(self._client, self._path, self.key))
+                if result := command.find(history) or self._client._run(command.store(decide(history))):
+                    return result
+                if command.conflicts == 1:  # Competing commands take turns, or each round would have only one winner.
+                    turn = self._client._connections().turns.setdefault(self._path, threading.Semaphore())
+                    if turn.acquire(timeout=command.patience()):
+                        held.callback(turn.release)

@@ -1,105 +1,104 @@
+"""Receives jobs, renews their locks and acknowledges them.
+
+A worker has its own thread, event loop and connections, so neither a blocking handler nor a burst of calls delays that work.
+"""
+
 import asyncio
-import json
+import atexit
 import math
+import os
 import threading
 import time
-from base64 import b64decode
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
-from dataclasses import dataclass, field
+from concurrent.futures import Future
+from contextlib import closing, suppress
+from contextvars import copy_context
 from typing import Any
 
-import httpx
-
-from ._errors import RejectedError, StelaError, UnavailableError
-from ._nodes import Nodes, Operation, logger
-from ._operations import segment
-
-
-class Reject(Exception):
-    """A handler raises it to give up a message at once, without further attempts."""
-
-
-@dataclass
-class Message:
-    """A record of a queue. A handler may get it twice."""
-
-    key: bytes | None
-    value: bytes | None
-    headers: dict[str, bytes | None]
-    partition: int
-    offset: int
-    deliveries: int
-    """The number of this attempt, from 1."""
-    transaction: str | None
-    cancelled: threading.Event = field(default_factory=threading.Event)
-    """Is set when the lock is lost, or a shutdown has run out of time. An asynchronous handler is cancelled too."""
-
-    def json(self) -> Any:
-        return json.loads(self.value or "null")
-
-
-def _bytes(wire: dict[str, Any], name: str) -> bytes | None:
-    if name + "Base64" in wire:
-        return b64decode(wire[name + "Base64"])
-    return None if wire.get(name) is None else str(wire[name]).encode()
-
-
-class Job:
-    def __init__(self, wire: dict[str, Any], handler: Callable[[Message], Awaitable[object]]) -> None:
-        headers = {header.get("name", ""): _bytes(header, "value") for header in wire["headers"]}
-        place = wire["partition"], wire["offset"]
-        self.message = Message(
-            _bytes(wire, "key"), _bytes(wire, "value"), headers, *place, wire["deliveries"], wire.get("transaction")
-        )
-        self.receipt, self.alone, self.started = wire["receipt"], wire.get("alone"), time.monotonic()
-        self.handling = asyncio.create_task(self._call(handler))
-
-    async def _call(self, handler: Callable[[Message], Awaitable[object]]) -> None:
-        await handler(self.message)
-        if self.message.cancelled.is_set():  # The handler may have returned early.
-            raise asyncio.CancelledError
-
-    def cancel(self) -> None:
-        if not self.message.cancelled.is_set():
-            self.message.cancelled.set()
-            self.handling.cancel()
+from ._connections import MAX_REQUESTS, Connections
+from ._errors import ClosedError, RejectedError, StelaError, UnavailableError
+from ._handlers import Handlers, Interrupted, Job, Outcome
+from ._jobs import Reject, is_early
+from ._nodes import Nodes, Operation, T, logger
+from ._queue import Queue
+from ._threads import Threads
+from ._values import Duration, seconds
 
 
 class Worker:
+    """Other threads only call `start` and `stop`, and set `_exiting`."""
+
     def __init__(
         self,
         nodes: Nodes,
-        run: Callable[[Operation[httpx.Response]], Awaitable[httpx.Response]],
-        handler: Callable[[Message], Awaitable[object]],
-        stopped: Callable[[], bool],
+        queue: Queue,
+        handlers: Handlers,
+        stop: threading.Event | asyncio.Event | None,
+        concurrency: int,
+        drain_timeout: Duration,
     ) -> None:
-        self._nodes, self._run, self._handler, self._stopped = nodes, run, handler, stopped
+        if not isinstance(concurrency, int) or concurrency < 1:
+            raise ValueError("the concurrency must be a whole number from 1")
+        if stop is not None and not hasattr(stop, "is_set"):
+            raise TypeError("stop must be an Event of threading, asyncio or multiprocessing")
+        if nodes._closed:
+            raise ClosedError
+        self._nodes, self._queue, self._handlers, self._stop = nodes, queue, handlers, stop
+        self._concurrency, self._drain_timeout = concurrency, seconds("drain_timeout", drain_timeout)
+        # The requests block threads, because asyncio cannot resolve host names once the main thread has ended.
+        self._connections, self._requests, self._context = Connections(nodes), Threads(MAX_REQUESTS), copy_context()
         self._jobs: dict[asyncio.Task[None], Job] = {}
-        self._path, self._lock, self._out_of_time = "", 0.0, False
+        self._path, self._lock = queue.path, 0.0
+        self._stopping = self._exiting = self._has_warned = False
         self._first_return = self._last_return = -math.inf
 
-    async def work(
-        self, topic: str, queue: str, concurrency: int, drain_timeout: float, configs: Mapping[str, str] | None
-    ) -> None:
-        if not callable(self._handler) or concurrency < 1:
-            raise ValueError("a worker needs a handler, and a concurrency from 1")
-        self._path, body = (
-            f"/topics/{segment(topic)}/queues/{segment(queue)}",
-            {"topics": [topic], "configs": dict(configs or {})},
+    def start(self) -> Future[None]:
+        def finish() -> None:
+            if os.getpid() == pid:  # A forked child inherits this hook, but not the thread.
+                self._stopping = self._exiting = True
+                ended.exception()
+
+        with closing(Threads(1)) as thread:
+            pid, ended = os.getpid(), thread.submit(lambda: asyncio.run(self._work()))
+        atexit.register(finish)
+        ended.add_done_callback(lambda _: None if self._exiting else atexit.unregister(finish))
+        return ended
+
+    def stop(self) -> None:
+        self._stopping = True
+
+    def _is_told_to_stop(self) -> bool:
+        return self._stopping or bool(self._stop and self._stop.is_set())
+
+    def _stopped(self) -> bool:
+        return self._is_told_to_stop() or self._nodes._closed or bool(self._handlers.fatal) or self._handlers.are_gone()
+
+    async def _run(self, operation: Operation[T]) -> T:
+        return await asyncio.wrap_future(
+            self._requests.submit(lambda: self._context.copy().run(self._connections.run, operation))
         )
-        declared = await self._run(self._nodes._send("PUT", f"/queues/{segment(queue)}", body, stopped=self._stopped))
-        for warning in declared.json().get("warnings") or ():
-            logger.warning("%s", warning)
-        try:
-            while not self._stopped():
-                if await self._await_at_most(concurrency - 1, 0.25):
-                    await self._receive(min(1000, concurrency - len(self._jobs)))
-        finally:
-            await self._await_at_most(0, drain_timeout)
-            self._out_of_time = True
-            for job in self._jobs.values():
-                job.cancel()
+
+    async def _work(self) -> None:
+        with closing(self._connections), closing(self._requests), closing(self._handlers):
+            await self._run(self._queue.declare(self._nodes, self._stopped))
+            try:
+                while not self._stopped():
+                    if self._handlers.are_paused():
+                        await asyncio.sleep(0.05)
+                    elif await self._await_at_most(self._concurrency - 1, 0.25) and not self._stopped():
+                        await self._receive(min(1000, self._concurrency - len(self._jobs)))
+            finally:
+                await self._drain()
+        if self._handlers.fatal:
+            raise self._handlers.fatal
+        if self._nodes._closed and not self._is_told_to_stop():
+            raise ClosedError
+
+    async def _drain(self) -> None:
+        await self._await_at_most(0, self._drain_timeout)
+        for job in self._jobs.values():
+            self._handlers.cancel(job)
+        if not await self._await_at_most(0, 2):
+            logger.warning("a worker is waiting for %d handlers that ignore their cancellation", len(self._jobs))
             await self._await_at_most(0, math.inf)
 
     async def _await_at_most(self, jobs: int, limit: float) -> bool:
@@ -129,9 +128,12 @@ class Worker:
                 self._start(wire)
 
     def _start(self, wire: dict[str, Any]) -> None:
-        job = Job(wire, self._handler)
+        job = Job(self._queue.topic, wire)
+        if not self._has_warned and is_early(job.message):
+            self._has_warned = True
+            logger.warning("a delayed job has come early: run `stela queue alter %s --delays`", self._queue.name)
         task = asyncio.create_task(self._process(job))
-        self._jobs[task] = job
+        self._jobs[task], self._handlers.renewals[job] = job, job.started + self._lock / 3
         task.add_done_callback(self._jobs.pop)
 
     async def _start_alone(self, wire: dict[str, Any], busy: bool) -> None:
@@ -159,28 +161,37 @@ class Worker:
     async def _process(self, job: Job) -> None:
         renewal = asyncio.create_task(self._renew(job))
         try:
-            try:
-                await asyncio.wait([job.handling])
-            except asyncio.CancelledError:  # The event loop is closing, and has cancelled the handler too.
-                self._out_of_time = True
-                raise
-            job.handling.result()
-        except (Exception, asyncio.CancelledError) as error:
-            if self._out_of_time:
+            error = await self._handle(job)
+            if error is None:
+                return await self._settle(job.receipt, "accept")
+            # A handler also fails when its program closes the client or exits, which says nothing about the job.
+            is_blameless = isinstance(error, Interrupted) or job.cancellation.seen or self._nodes._closed or self._exiting
+            if is_blameless and not isinstance(error, Reject):
                 return await self._settle(job.receipt, "return")
             logger.warning("message %d/%d failed", job.message.partition, job.message.offset, exc_info=error)
             await self._settle(
                 job.receipt, "reject" if isinstance(error, Reject) else "release", errors={job.receipt: repr(error)[:1000]}
             )
-        else:
-            await self._settle(job.receipt, "accept")
         finally:
             renewal.cancel()
+            del self._handlers.renewals[job]
+
+    async def _handle(self, job: Job) -> Outcome:
+        try:
+            outcome = asyncio.wrap_future(self._handlers.start(job))
+        except RuntimeError as error:  # No thread can start, or the program's event loop is closed.
+            self._handlers.fatal = error
+            return Interrupted()
+        while not (await asyncio.wait([outcome], timeout=1))[0]:
+            if self._handlers.are_gone() or self._exiting and (job.cancellation.requested or self._handlers.are_paused()):
+                outcome.cancel()
+                return Interrupted()
+        return outcome.result()
 
     async def _renew(self, job: Job) -> None:
-        ends = job.started + self._lock
-        while (left := ends - time.monotonic()) > 0 and not self._out_of_time:
-            await asyncio.sleep(min(self._lock / 3, left))
+        ends, renewals = job.started + self._lock, self._handlers.renewals
+        while (now := time.monotonic()) < ends:
+            await asyncio.sleep(min(renewals[job], ends) - now)
             sent = time.monotonic()
             try:
                 await self._acknowledge({"renew": [job.receipt]}, max(0.1, ends - sent))
@@ -188,7 +199,9 @@ class Worker:
             except Exception as error:
                 if isinstance(error, RejectedError) and error.kind == "stale-receipt":
                     break
-        job.cancel()
+            renewals[job] = time.monotonic() + self._lock / 3
+        renewals[job] = math.inf
+        self._handlers.cancel(job)
 
     async def _settle(self, receipt: str, outcome: str, **details: object) -> None:
         try:

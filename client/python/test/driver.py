@@ -70,6 +70,10 @@ async def audit(topic: Any, count: int) -> dict[str, int]:
     return result
 
 
+async def send(topic: Any, step: Step) -> None:
+    await done(topic.send(step["id"]))
+
+
 async def work(topic: Any, step: Step) -> list[str]:
     stop, busy = asyncio.Event() if IS_ASYNC else threading.Event(), (step["busy"] or 0) / 1000
     seen: list[str] = []
@@ -156,7 +160,7 @@ class Driver:
             case "audit":
                 return audit(topic, step["count"])
             case "send":
-                return topic.send(step["id"])
+                return send(topic, step)
             case "work":
                 return work(topic, step)
             case "appendMany":

@@ -1,0 +1,186 @@
+"""Calls the program's handler for a worker: in threads, or in tasks of the program's event loop."""
+
+import asyncio
+import inspect
+import threading
+import time
+from collections.abc import Callable, Iterator
+from concurrent.futures import Future
+from contextlib import suppress
+from contextvars import copy_context
+from typing import Any
+
+from ._jobs import Message, message
+from ._threads import Threads
+
+
+class Cancellation(threading.Event):
+    """A handler that has seen this event may have returned early. One that has not seen it has done its whole job."""
+
+    requested = seen = False
+
+    def set(self) -> None:
+        self.requested = True
+        super().set()
+
+    def is_set(self) -> bool:
+        return self.wait(0)
+
+    def wait(self, timeout: float | None = None) -> bool:
+        if result := super().wait(timeout):
+            self.seen = True
+        return result
+
+
+class Interrupted(Exception):
+    """A job has not run to its end, for a reason that must not cost it an attempt."""
+
+
+Outcome = BaseException | None
+
+
+class Job:
+    def __init__(self, topic: str, wire: dict[str, Any]) -> None:
+        self.cancellation = Cancellation()
+        self.message = message(topic, wire, self.cancellation)
+        self.receipt, self.alone, self.started = wire["receipt"], wire.get("alone"), time.monotonic()
+
+
+class Handlers:
+    """The worker's thread calls these methods."""
+
+    def __init__(self, handler: Callable[[Message], object]) -> None:
+        if not callable(handler) or inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+            raise TypeError("the handler must be a function without yield")
+        try:
+            with suppress(ValueError):  # Some built-in functions have no signature.
+                inspect.signature(handler, follow_wrapped=False).bind(None)
+        except TypeError as error:
+            raise TypeError(f"the handler must take a message as its one argument: {error}") from None
+        self._handler = handler
+        self.fatal: BaseException | None = None
+        """It stops the worker, which raises it once the other handlers have finished."""
+        self.renewals: dict[Job, float] = {}
+        """When each unsettled job needs its next renewal. Only the worker's thread changes it."""
+
+    def start(self, job: Job) -> Future[Outcome]:
+        raise NotImplementedError
+
+    def cancel(self, job: Job) -> None:
+        job.cancellation.set()
+
+    def are_paused(self) -> bool:
+        return False
+
+    def are_gone(self) -> bool:
+        return False
+
+    def close(self) -> None:
+        pass
+
+    def _pauses(self) -> Iterator[float]:
+        """Lets the worker catch up before a handler starts, because native code can keep all other threads from running."""
+        for _ in range(400):
+            now = time.monotonic()
+            if min(self.renewals.copy().values(), default=now) >= now:
+                return
+            yield 0.005
+
+    def _outcome(self, job: Job, result: object) -> Outcome:
+        if inspect.iscoroutine(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
+            return self._misused(f"the handler has returned its work undone ({type(result).__name__}); await or iterate it")
+        return Interrupted() if job.cancellation.seen else None
+
+    def _misused(self, complaint: str) -> Outcome:
+        self.fatal = TypeError(complaint)  # Every other job would fail in the same way.
+        return Interrupted()
+
+
+class InThreads(Handlers):
+    def __init__(self, handler: Callable[[Message], object], concurrency: int) -> None:
+        if inspect.iscoroutinefunction(handler):
+            raise TypeError("the handler must be a plain function; use AsyncClient for a coroutine")
+        super().__init__(handler)
+        self._threads = Threads(concurrency)
+
+    def start(self, job: Job) -> Future[Outcome]:
+        return self._threads.submit(lambda: self._call(job))
+
+    def close(self) -> None:
+        self._threads.close()
+
+    def _call(self, job: Job) -> Outcome:
+        for pause in self._pauses():
+            time.sleep(pause)
+        try:
+            if inspect.isawaitable(result := job.cancellation.is_set() or self._handler(job.message)):
+                return self._misused("the handler has returned a coroutine; use AsyncClient")
+            return self._outcome(job, result)
+        except BaseException as error:
+            if isinstance(error, (SystemExit, KeyboardInterrupt)):
+                self.fatal = error
+            return error
+
+
+class InTasks(Handlers):
+    def __init__(self, handler: Callable[[Message], object]) -> None:
+        super().__init__(handler)
+        self._loop, self._context = asyncio.get_running_loop(), copy_context()
+        self._tasks: dict[Job, asyncio.Task[None]] = {}  # Only the loop's thread uses it.
+        self._watch: asyncio.Future[None] = self._loop.create_future()
+
+    async def supervise(self, start: Callable[[], Future[None]], stop: Callable[[], None]) -> None:
+        """Runs the worker. Only a closing loop cancels this task, which shows in `_watch` before any handler resumes."""
+        self._watch = asyncio.wrap_future(ended := start())
+        try:
+            await self._watch
+        except asyncio.CancelledError:
+            stop()
+            await asyncio.wrap_future(ended)
+            raise
+
+    def start(self, job: Job) -> Future[Outcome]:
+        outcome: Future[Outcome] = Future()
+        outcome.set_running_or_notify_cancel()
+
+        def begin() -> None:
+            self._tasks[job] = self._loop.create_task(self._call(job, outcome))
+            self._tasks[job].add_done_callback(end)
+
+        def end(_: object) -> None:
+            del self._tasks[job]
+            if not outcome.done():
+                outcome.set_result(Interrupted())
+
+        self._loop.call_soon_threadsafe(begin, context=self._context)
+        return outcome
+
+    def cancel(self, job: Job) -> None:
+        def interrupt() -> None:
+            if task := self._tasks.get(job):
+                job.cancellation.seen = True
+                task.cancel()
+
+        if not job.cancellation.requested:
+            super().cancel(job)
+            with suppress(RuntimeError):  # The loop is closed.
+                self._loop.call_soon_threadsafe(interrupt)
+
+    def are_paused(self) -> bool:
+        return not self._loop.is_running()
+
+    def are_gone(self) -> bool:
+        return self._loop.is_closed()
+
+    async def _call(self, job: Job, outcome: Future[Outcome]) -> None:
+        """Reports the outcome in the handler's last step, because the next task may block the loop."""
+        for pause in self._pauses():
+            await asyncio.sleep(pause)
+        if job.cancellation.requested or self._watch.cancelled():
+            return
+        try:
+            result = self._handler(job.message)
+            failure = self._outcome(job, await result if inspect.isawaitable(result) else result)
+        except (Exception, asyncio.CancelledError) as error:
+            failure = error
+        outcome.set_result(Interrupted() if self._watch.cancelled() else failure)

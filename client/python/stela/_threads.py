@@ -1,0 +1,44 @@
+"""A pool of threads that, unlike ThreadPoolExecutor, keeps working after the main thread has ended."""
+
+import threading
+from collections.abc import Callable
+from concurrent.futures import Future
+from queue import SimpleQueue
+from typing import Any
+
+from ._values import T
+
+
+class Threads:
+    """Starts threads as they are needed. One thread at a time may use it."""
+
+    def __init__(self, limit: int) -> None:
+        self._limit, self._count, self._idle = limit, 0, threading.Semaphore(0)
+        self._calls: SimpleQueue[tuple[Callable[[], object], Future[Any]] | None] = SimpleQueue()
+
+    def submit(self, call: Callable[[], T]) -> Future[T]:
+        """Makes a call that cannot be cancelled."""
+        if self._count < self._limit and not self._idle.acquire(blocking=False):
+            try:
+                threading.Thread(target=self._serve, name="stela", daemon=True).start()
+                self._count += 1
+            except RuntimeError:  # The process gets no more threads, so the call waits for one of the others.
+                if not self._count:
+                    raise
+        result: Future[T] = Future()
+        result.set_running_or_notify_cancel()
+        self._calls.put((call, result))
+        return result
+
+    def close(self) -> None:
+        """Lets the threads end after their calls."""
+        for _ in range(self._count):
+            self._calls.put(None)
+
+    def _serve(self) -> None:
+        for call, result in iter(self._calls.get, None):
+            try:
+                result.set_result(call())
+            except BaseException as error:
+                result.set_exception(error)
+            self._idle.release()
