@@ -212,6 +212,11 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 	if r.Type == ResourceGroup {
 		return m.alterGroupConfigs(r.Name, configs, t.sponsor)
 	}
+	if r.Type == ResourceBroker {
+		if err := m.view.checkInheritedLimits(t.node, configs); err != nil {
+			return nil, err
+		}
+	}
 	_, setsMinInsync := t.requested[KeyMinInsyncReplicas]
 	marks := m.view.marksOf(configs, t.marks, setsMinInsync)
 	if t.converts {

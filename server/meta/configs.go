@@ -130,9 +130,8 @@ func (v *View) topicValue(key *ConfigKey, configs map[string]string) (string, Co
 	if value, ok := configs[key.Name]; ok {
 		return value, SourceTopic
 	}
-	if key.Name == KeyMaxMessageBytes && strings.EqualFold(strings.TrimSpace(configs[KeyTakesDeadLetters]), "true") {
-		// A letter holds an uncompressed record of another topic, whose limit may be raised at any time.
-		return strconv.Itoa(MaxMessageBytes), SourceDefault
+	if value, ok := deadLetterDefaults[key.Name]; ok && takesDeadLetters(configs) {
+		return value, SourceDefault
 	}
 	for _, level := range v.configSources() {
 		for _, s := range key.synonyms {
@@ -167,8 +166,8 @@ func (v *View) topicSynonyms(key *ConfigKey, configs map[string]string) []Config
 	if value, ok := configs[key.Name]; ok {
 		list = append(list, ConfigSynonym{Name: key.Name, Value: &value, Source: SourceTopic})
 	}
-	if value, source := v.topicValue(key, configs); source == SourceDefault && value != key.Default { // It depends on the other configs.
-		return []ConfigSynonym{{Name: key.Name, Value: &value, Source: source}}
+	if value, ok := deadLetterDefaults[key.Name]; ok && takesDeadLetters(configs) {
+		return append(list, ConfigSynonym{Name: key.Name, Value: &value, Source: SourceDefault})
 	}
 	if len(key.synonyms) == 0 {
 		return append(list, ConfigSynonym{Name: key.Name, Value: &key.Default, Source: SourceDefault})

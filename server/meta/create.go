@@ -213,7 +213,7 @@ func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error
 		}
 		configs[c.Name] = *c.Value
 	}
-	if _, set := configs[KeyEventStore]; !set && (hasTags(configs) || m.isEventStoreName(r.Name) || m.keepsOlderDefault(r)) {
+	if _, set := configs[KeyEventStore]; !set && (hasTags(configs) || m.isEventStoreName(r.Name) && !takesDeadLetters(configs) || m.keepsOlderDefault(r)) {
 		configs[KeyEventStore] = "true"
 	}
 	if isEventStore(configs) {

@@ -3,7 +3,6 @@ package meta
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -77,8 +76,8 @@ func (v *View) groupOptions(configs map[string]string) GroupOptions {
 		EventTypes: strings.Trim(value(keyEventTypes), ", "),
 		Reset:      reset, LockDuration: milliseconds(value(keyLockDuration)),
 		MaxLocks: int(parseLong(value(keyMaxLocks), 0)), DeliveryLimit: int(parseLong(value(keyDeliveryLimit), 0)),
-		Backoff: milliseconds(value(keyBackoff)), MaxBackoff: milliseconds(value(keyMaxBackoff)),
-		ReadCommitted: value(keyIsolation) == "read_committed", Renew: isOn(keyRenew), Delays: isOn(keyDelays), KeyOrder: isOn(keyKeyOrder),
+		Backoff: milliseconds(value(KeyBackoff)), MaxBackoff: milliseconds(value(KeyMaxBackoff)),
+		ReadCommitted: value(keyIsolation) == "read_committed", Renew: isOn(keyRenew), Delays: isOn(KeyDelays), KeyOrder: isOn(KeyKeyOrder),
 		DeadLetterTopic: value(KeyDeadLetterTopic), CopyDeadLetters: isOn(KeyDeadLetterCopy), HoldsRetention: isOn(KeyHoldRetention),
 	}
 }
@@ -106,8 +105,8 @@ func (v *View) DescribeGroup(name string, names ...string) []ConfigEntry {
 // overridden returns why a config has no effect with the group's other configs, or "" if it has one.
 func (o *GroupOptions) overridden(name string) string {
 	switch {
-	case name == keyMaxBackoff && o.Backoff == 0:
-		return NoEffectPrefix + "while " + keyBackoff + " is 0."
+	case name == KeyMaxBackoff && o.Backoff == 0:
+		return NoEffectPrefix + "while " + KeyBackoff + " is 0."
 	case name == KeyDeadLetterCopy && o.DeadLetterTopic == "":
 		return NoEffectPrefix + "without " + KeyDeadLetterTopic + "."
 	}
@@ -126,8 +125,8 @@ func (m *StateMachine) alterGroupConfigs(name string, configs map[string]string,
 			return nil, fmt.Errorf("%s (%d) must be less than %s (%d): %w", pair[0], number(pair[0]), pair[1], number(pair[1]), ErrInvalidConfig)
 		}
 	}
-	if number(keyBackoff) > number(keyMaxBackoff) {
-		return nil, fmt.Errorf("%s is more than %s (%d); raise that too: %w", keyBackoff, keyMaxBackoff, number(keyMaxBackoff), ErrInvalidConfig)
+	if number(KeyBackoff) > number(KeyMaxBackoff) {
+		return nil, fmt.Errorf("%s is more than %s (%d); raise that too: %w", KeyBackoff, KeyMaxBackoff, number(KeyMaxBackoff), ErrInvalidConfig)
 	}
 	if target := strings.TrimSpace(configs[KeyDeadLetterTopic]); target != "" && target != g.Options.DeadLetterTopic {
 		if err := v.CheckDeadLetterTopic(target); err != nil {
@@ -179,20 +178,6 @@ func (v *View) CheckDeadLetterTopic(name string) error {
 	}
 	if problem != "" {
 		return fmt.Errorf("dead-letter topic %s %s: %w", name, problem, ErrInvalidConfig)
-	}
-	return nil
-}
-
-// checkKeepsDeadLetters rejects configs with which a queue's dead-letter topic would drop or refuse letters.
-func (v *View) checkKeepsDeadLetters(t *Topic, configs map[string]string) error {
-	policy, _ := v.topicValue(findKey(v.config.catalog.topic, KeyCleanupPolicy), configs)
-	if t.Options.EventStore || t.Options.Compact || !isEventStore(configs) && !slices.Contains(parseList(policy), policyCompact) {
-		return nil
-	}
-	for g := range v.Groups() {
-		if g.Options.DeadLetterTopic == t.Name {
-			return fmt.Errorf("topic %q has a queue's dead letters, so it can be neither compacted nor an event store; give the queue another topic first: %w", t.Name, ErrPolicyViolation)
-		}
 	}
 	return nil
 }

@@ -14,20 +14,20 @@ const (
 	KeyDeadLetterCopy  = "errors.deadletterqueue.copy.record.enable"
 	KeyOffsetReset     = "share.auto.offset.reset"
 	KeyHoldRetention   = "share.retention.hold.enable"
+	KeyDelays          = "share.delays.enable"
+	KeyKeyOrder        = "share.key.order.enable"
+	KeyMaxBackoff      = "share.retry.backoff.max.ms"
+	KeyBackoff         = "share.retry.backoff.ms"
 
 	keyConsumerHeartbeat = "consumer.heartbeat.interval.ms"
 	keyConsumerSession   = "consumer.session.timeout.ms"
-	keyDelays            = "share.delays.enable"
 	keyDeliveryLimit     = "share.delivery.count.limit"
 	keyEventTypes        = "share.event.types"
 	keyShareHeartbeat    = "share.heartbeat.interval.ms"
 	keyIsolation         = "share.isolation.level"
-	keyKeyOrder          = "share.key.order.enable"
 	keyMaxLocks          = "share.partition.max.record.locks"
 	keyLockDuration      = "share.record.lock.duration.ms"
 	keyRenew             = "share.renew.acknowledge.enable"
-	keyMaxBackoff        = "share.retry.backoff.max.ms"
-	keyBackoff           = "share.retry.backoff.ms"
 	keyShareSession      = "share.session.timeout.ms"
 )
 
@@ -71,7 +71,7 @@ func GroupKeys() []ConfigKey {
 			Name: KeyOffsetReset, Type: TypeString, Default: "latest", check: func(value string) error { _, err := ParseReset(value); return err },
 			Documentation: "Where the queue starts in a topic that is new to it: earliest, latest, or by_duration: with an ISO 8601 duration such as PT1H.",
 		},
-		{Name: keyDelays, Type: TypeBoolean, Default: "false", Documentation: "Whether a record with the header deliver-at waits until that time."},
+		{Name: KeyDelays, Type: TypeBoolean, Default: "false", Documentation: "Whether a record with the header deliver-at waits until that time."},
 		{
 			Name: keyDeliveryLimit, Type: TypeInt, Default: "5", check: validateRange(1, 10_000), synonyms: groupDefault("group.share.delivery.count.limit"),
 			Documentation: "How often a record is delivered before the queue gives it up.",
@@ -88,7 +88,7 @@ func GroupKeys() []ConfigKey {
 			Name: keyIsolation, Type: TypeString, Default: "read_uncommitted", check: oneOf("read_committed", "read_uncommitted"),
 			Documentation: "With read_committed, the queue waits for transactions to end and skips the aborted ones.",
 		},
-		{Name: keyKeyOrder, Type: TypeBoolean, Default: "false", Documentation: "Whether a record waits until the previous one of its key is settled."},
+		{Name: KeyKeyOrder, Type: TypeBoolean, Default: "false", Documentation: "Whether a record waits until the previous one of its key is settled."},
 		{
 			Name: keyMaxLocks, Type: TypeInt, Default: "2000", check: validateRange(1, 50_000), synonyms: groupDefault("group.share.partition.max.record.locks"),
 			Documentation: "How many records of a partition may be in flight.",
@@ -102,9 +102,9 @@ func GroupKeys() []ConfigKey {
 			Name: KeyHoldRetention, Type: TypeBoolean, Default: "false",
 			Documentation: "Whether retention and compaction stop at the first record that the queue has not settled. Without workers, its topics then grow until the disks are full.",
 		},
-		{Name: keyMaxBackoff, Type: TypeInt, Default: "300000", check: validateRange(1, day), Documentation: "The longest wait before a record is delivered again."},
+		{Name: KeyMaxBackoff, Type: TypeInt, Default: "300000", check: validateRange(1, day), Documentation: "The longest wait before a record is delivered again."},
 		{
-			Name: keyBackoff, Type: TypeInt, Default: "0", check: validateRange(0, day),
+			Name: KeyBackoff, Type: TypeInt, Default: "0", check: validateRange(0, day),
 			Documentation: "How long a record waits after its first failed delivery. The wait doubles with each further one. With 0 it is delivered again at once.",
 		},
 		{

@@ -34,7 +34,7 @@ func configureGroup(t *testing.T, m *StateMachine, configs ...string) error {
 func TestQueuesWaitForTheirLevel(t *testing.T) {
 	m := newMachine(t, nil)
 	_, _, err := m.Handle(time.Time{}, &AlterQueue{Name: "q"})
-	if configured := configureGroup(t, m, keyDelays+"=true"); !errors.Is(err, ErrInvalidRequest) || !errors.Is(configured, ErrInvalidRequest) {
+	if configured := configureGroup(t, m, KeyDelays+"=true"); !errors.Is(err, ErrInvalidRequest) || !errors.Is(configured, ErrInvalidRequest) {
 		t.Errorf("create: %v; configure: %v", err, configured)
 	}
 }
@@ -54,7 +54,7 @@ func TestQueueStarts(t *testing.T) {
 		t.Errorf("the starts are %v, %v and %v after epoch %d", start(0), start(1), start(2), epoch)
 	}
 
-	if err := configureGroup(t, m, keyDelays+"=true"); err != nil || !m.View().TopicByID(id).Options.Delays {
+	if err := configureGroup(t, m, KeyDelays+"=true"); err != nil || !m.View().TopicByID(id).Options.Delays {
 		t.Errorf("the topic does not know of the delays: %v", err)
 	}
 	var exported bytes.Buffer
@@ -85,7 +85,7 @@ func TestGroupConfigsAreChecked(t *testing.T) {
 		KeyDeadLetterTopic + "=other":       `must begin with "dlq."`,
 		KeyDeadLetterTopic + "=dlq.plain":   "does not take dead letters",
 		KeyDeadLetterTopic + "=dlq.store":   "is an event store",
-		keyBackoff + "=400000":              "raise that too",
+		KeyBackoff + "=400000":              "raise that too",
 		keyShareHeartbeat + "=45000":        "must be less than",
 		keyLockDuration + "=30":             keyLockDuration,
 		KeyOffsetReset + "=by_duration:1h":  "such as by_duration:PT1H",

@@ -47,10 +47,6 @@ func (m *StateMachine) checkTiering(topic string, before, configs map[string]str
 		value, _ := m.view.topicValue(findKey(m.config.catalog.topic, name), configs)
 		return strings.TrimSpace(value)
 	}
-	exceeds := func(local, total string) bool {
-		limit := parseLong(value(total), 0)
-		return configs[local] != before[local] && limit >= 0 && parseLong(value(local), 0) > limit
-	}
 	var cause string
 	switch was, is := isTiered(before), isTiered(configs); {
 	case !was && !is:
@@ -65,10 +61,8 @@ func (m *StateMachine) checkTiering(topic string, before, configs map[string]str
 		cause = "cannot be both tiered and compacted; use cleanup.policy=delete"
 	case was && !isEventStore(before) && isEventStore(configs):
 		cause = "is tiered, so it cannot become an event store; copy its records to a new one"
-	case exceeds(KeyLocalMs, KeyRetentionMs), exceeds(KeyLocalBytes, KeyRetentionBytes):
-		cause = "would lose its records before they reach the tier; raise retention.ms and retention.bytes above the local limits"
 	default:
-		return nil
+		return checkLocalLimits(topic, m.view.retentionLimits(before), m.view.retentionLimits(configs))
 	}
 	return fmt.Errorf("topic %q %s: %w", topic, cause, ErrInvalidConfig)
 }

@@ -29,7 +29,10 @@ func TestTieringChanges(t *testing.T) {
 		{"", tiered + "local.retention.ms 999999999999", "before they reach the tier"},
 		{"", tiered + "local.retention.bytes 2 retention.bytes 1", "before they reach the tier"},
 		{"eventstore.enable true", tiered + "local.retention.ms 999999999999", ""},
-		{tiered + "local.retention.ms 9", tiered + "local.retention.ms 9 retention.ms 1", ""},
+		{tiered + "local.retention.ms 9", tiered + "local.retention.ms 9 retention.ms 1", "retention.ms=1 is less than local.retention.ms=9"},
+		{tiered + "local.retention.ms 9", tiered + "local.retention.ms 1 retention.ms 1", ""},
+		{tiered + "local.retention.ms -1 retention.ms -1", tiered + "local.retention.ms -1 retention.ms 1", "is less than"},
+		{"", tiered + "local.retention.ms -1", ""},
 		{tiered, tiered + "eventstore.enable true", "cannot become an event store"},
 		{tiered, "remote.storage.enable false", "cannot leave"},
 		// Keeping the key silently would let this request reset the retention, and delete the history.

@@ -86,7 +86,7 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: KeyTakesDeadLetters, Type: TypeBoolean, Default: "false",
-			Documentation: "Whether queues may store their dead letters in this topic.",
+			Documentation: "Whether queues may store their dead letters in this topic. Such a topic ignores the brokers' defaults for retention and compaction, and keeps its records.",
 		},
 		{
 			Name: KeyEventStore, Type: TypeBoolean, Default: "false",
@@ -128,11 +128,11 @@ func topicKeys() []ConfigKey {
 		},
 		{
 			Name: KeyLocalBytes, Type: TypeLong, Default: "-2", synonyms: same("log.local.retention.bytes"), check: atLeast(-2),
-			Documentation: "How much of a partition stays on the nodes' disks if the topic is tiered; below 0 for no limit. Records move earlier when a disk is filling up.",
+			Documentation: "How much of a partition stays on the nodes' disks if the topic is tiered: at most the retention, which -2 stands for. Records move earlier when a disk is filling up.",
 		},
 		{
 			Name: KeyLocalMs, Type: TypeLong, Default: "-2", synonyms: same("log.local.retention.ms"), check: atLeast(-2),
-			Documentation: "How long records stay on the nodes' disks if the topic is tiered; below 0 for no limit. Records move earlier when a disk is filling up.",
+			Documentation: "How long records stay on the nodes' disks if the topic is tiered: at most the retention, which -2 stands for. Records move earlier when a disk is filling up.",
 		},
 		{
 			Name: keyMaxCompactionLag, Type: TypeLong, Default: maxLong, synonyms: same("log.cleaner.max.compaction.lag.ms"), check: atLeast(1),
