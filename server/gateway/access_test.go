@@ -280,7 +280,7 @@ func (n *securedNode) restore() {
 	n.request(admin, "POST", "/v1/topics", `{"name":"public","partitions":1}`)
 	n.request(admin, "PUT", "/v1/groups/g/offsets", toStart)
 	n.request(admin, "PUT", "/v1/queues/q", `{"topics":["public"]}`)
-	n.request(admin, "PUT", "/v1/queues/idle", `{"topics":["old"]}`)
+	n.request(admin, "PUT", "/v1/queues/idle", `{"topics":["old"],"configs":{"errors.deadletterqueue.topic.name":""}}`)
 }
 
 // TestAccessToEveryRoute tries each route without credentials, with wrong ones, without permission, with permission, and after that was

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/valyala/fasthttp"
 
@@ -16,91 +15,6 @@ import (
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
 )
-
-// declareQueue creates a queue, or adds topics and configs to one. Workers call it when they start, so
-// it succeeds if there is nothing to change.
-func (s *Server) declareQueue(r *httpserver.Request) error {
-	var body struct {
-		Topics  []string
-		From    string
-		Configs map[string]jsonText
-	}
-	const example = `{"topics":["mail"],"from":"earliest","configs":{"share.delivery.count.limit":8}}`
-	if err := s.decodeBody(r, &body, example); err != nil {
-		return err
-	}
-	name := r.Variable("group")
-	g := s.config.Broker.View().Group(name)
-	if len(body.Topics) == 0 && (!g.IsQueue || body.From != "") {
-		return badRequest("a new queue and from need topics; send JSON such as %s", example)
-	}
-	topics, err := s.readableTopics(r, body.Topics...)
-	var sponsor *meta.Sponsorship
-	if err == nil && len(body.Configs) > 0 {
-		sponsor, err = s.checkQueueConfigs(r, body.Topics, body.Configs)
-	}
-	if err = cmp.Or(err, s.config.Broker.CheckQuorum()); err != nil {
-		return err
-	}
-	// Unlike a Kafka client, a queue that is created on purpose starts with the records that are there.
-	from, err := s.parseStart(cmp.Or(body.From, string(body.Configs[meta.KeyOffsetReset].bytes), g.Configs[meta.KeyOffsetReset], "earliest"))
-	if err != nil {
-		return err
-	}
-	if err := s.config.Queues.CheckName(r.Context, name); err != nil {
-		return definite(err)
-	}
-	if len(body.Configs) > 0 {
-		err := s.alterConfigs(r, meta.ResourceGroup, groupOf(r), body.Configs, sponsor, false)
-		if target := strings.TrimSpace(string(body.Configs[meta.KeyDeadLetterTopic].bytes)); err == nil && target != "" {
-			// The metadata checks the topic only when its name changes, but it may have been deleted since.
-			err = s.config.Broker.View().CheckDeadLetterTopic(target)
-		}
-		if err != nil && strings.Contains(err.Error(), meta.MissingDeadLetterTopic) {
-			return newProblem(fasthttp.StatusUnprocessableEntity, "no-dead-letter-topic", "the dead-letter topic does not exist", "%v", err)
-		} else if err != nil {
-			return changeProblem(err)
-		}
-	}
-	err = s.config.Queues.Subscribe(r.Context, s.callerOf(r), name, topics, from)
-	if slices.ContainsFunc(topics, func(t *meta.Topic) bool { return g.Subscription(t.ID) == nil }) {
-		s.recordChange(r, access.Read, groupOf(r), map[string]any{"topics": body.Topics[:min(len(body.Topics), maxAuditedMoves)]}, err)
-	}
-	if err != nil {
-		return changeProblem(err)
-	}
-	status := fasthttp.StatusCreated
-	if g.IsQueue {
-		status = fasthttp.StatusOK
-	}
-	return s.respondChanged(r, status, meta.ResourceGroup, groupOf(r), s.queueWarnings(r)...)
-}
-
-func (s *Server) queueWarnings(r *httpserver.Request) (warnings []string) {
-	view := s.config.Broker.View()
-	g := view.Group(r.Variable("group"))
-	for _, topic := range view.TopicsOf(g) {
-		if s.allows(r, access.Read, topicNamed(topic.Name)) {
-			warnings = append(warnings, view.QueueWarnings(g, topic)...)
-		}
-	}
-	return warnings
-}
-
-// checkQueueConfigs checks the permissions for configs, and what would fail only after they are stored.
-func (s *Server) checkQueueConfigs(r *httpserver.Request, topics []string, configs map[string]jsonText) (*meta.Sponsorship, error) {
-	if err := s.checkClient(r, access.AlterConfigs, groupOf(r)); err != nil {
-		return nil, err
-	}
-	if target := string(configs[meta.KeyDeadLetterTopic].bytes); slices.Contains(topics, target) {
-		return nil, badRequest("the queue consumes topic %s; choose another one for its dead letters", target)
-	}
-	values := map[string]*string{}
-	for name, value := range configs {
-		values[name] = value.pointer()
-	}
-	return s.config.Queues.CheckConfigs(s.callerOf(r), r.Variable("group"), values, topics...)
-}
 
 func (s *Server) callerOf(r *httpserver.Request) queue.Caller {
 	if s.config.Access == nil {

@@ -25,7 +25,7 @@ func TestQueueOverHTTP(t *testing.T) {
 		n.createTopic("jobs", 1, nil)
 		n.call(201, "POST", "/v1/topics/jobs/records", `{"key":"k","value":"a"}`+"\n"+`{"value":"b"}`, "Content-Type", "application/jsonl")
 		n.says("create it first", 404, "POST", receivePath, "")
-		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{"share.delays.enable":true}}`)
+		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{"share.retry.backoff.ms":0}}`)
 		n.call(200, "PUT", queuePath, `{"topics":["jobs"]}`)
 		var got struct{ Messages []struct{ Receipt string } }
 		if err := json.Unmarshal([]byte(n.call(200, "POST", receivePath+"?limit=5", "")), &got); err != nil || len(got.Messages) != 2 {
@@ -60,7 +60,7 @@ func TestWrongRequestsToQueues(t *testing.T) {
 		n.createTopic("dlq.own", 1, map[string]*string{"errors.deadletterqueue.group.enable": new("true")})
 		n.says("choose another one", 400, "PUT", queuePath, `{"topics":["dlq.own"],"configs":{"errors.deadletterqueue.topic.name":"dlq.own"}}`)
 
-		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{"share.delays.enable":true}}`)
+		n.call(201, "PUT", queuePath, `{"topics":["jobs"],"configs":{"errors.deadletterqueue.topic.name":""}}`)
 		const delayed = "/v1/topics/jobs/records?header=deliver-at="
 		n.says("raise retention.ms", 422, "POST", delayed+time.Now().Add(2*time.Hour).UTC().Format(time.RFC3339), "a")
 		n.says("use a time like", 422, "POST", delayed+"5m", "a")

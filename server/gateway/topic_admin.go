@@ -35,15 +35,24 @@ type topicChange struct {
 	Configs    map[string]jsonText // null removes a config
 }
 
+// configValues returns the configs of a body, with nil for those that it removes.
+func configValues(configs map[string]jsonText) map[string]*string {
+	values := map[string]*string{}
+	for name, value := range configs {
+		values[name] = value.pointer()
+	}
+	return values
+}
+
 // auditedConfigs returns the configs of a change, without values that may be secret.
-func (s *Server) auditedConfigs(kind meta.ResourceType, changes map[string]jsonText) map[string]any {
+func (s *Server) auditedConfigs(kind meta.ResourceType, changes map[string]*string) map[string]any {
 	configs := map[string]any{}
 	for name, value := range changes {
 		switch {
-		case value.bytes == nil:
+		case value == nil:
 			configs[truncate(name)] = nil
 		case s.config.Broker.View().IsPublicConfig(kind, name):
-			configs[truncate(name)] = truncate(string(value.bytes))
+			configs[truncate(name)] = truncate(*value)
 		default:
 			configs[truncate(name)] = "(hidden)"
 		}
@@ -62,17 +71,26 @@ func (s *Server) createTopic(r *httpserver.Request) error {
 	if err := meta.CheckTopicName(body.Name); err != nil {
 		return err
 	}
-	if !s.allows(r, access.Create, access.TheCluster) {
-		if err := s.checkClient(r, access.Create, topicNamed(body.Name)); err != nil {
-			return err
-		}
-	}
-	if meta.IsInternal(body.Name) {
-		return fmt.Errorf("topic %q is internal and always there: %w", body.Name, meta.ErrTopicExists)
-	}
 	wanted := meta.CreateTopic{Name: body.Name, Partitions: *cmp.Or(body.Partitions, new(int32(-1))), ReplicationFactor: -1}
 	for _, name := range slices.Sorted(maps.Keys(body.Configs)) {
 		wanted.Configs = append(wanted.Configs, meta.Setting{Name: name, Value: body.Configs[name].pointer()})
+	}
+	if err := s.addTopic(r, wanted); err != nil {
+		return changeProblem(err)
+	}
+	r.SetHeader("Location", r.Prefix()+"/v1/topics/"+url.PathEscape(body.Name))
+	return s.respondChanged(r, fasthttp.StatusCreated, meta.ResourceTopic, topicNamed(body.Name))
+}
+
+// addTopic creates a topic with the permissions and the quota of the request's client.
+func (s *Server) addTopic(r *httpserver.Request, wanted meta.CreateTopic) error {
+	if !s.allows(r, access.Create, access.TheCluster) {
+		if err := s.checkClient(r, access.Create, topicNamed(wanted.Name)); err != nil {
+			return err
+		}
+	}
+	if meta.IsInternal(wanted.Name) {
+		return fmt.Errorf("topic %q is internal and always there: %w", wanted.Name, meta.ErrTopicExists)
 	}
 	if err := s.admitChange(r, max(1, int(wanted.Partitions))); err != nil {
 		return err
@@ -81,12 +99,12 @@ func (s *Server) createTopic(r *httpserver.Request) error {
 	if err == nil {
 		err = result.Topics[0].Err
 	}
-	s.recordChange(r, access.Create, topicNamed(body.Name), map[string]any{"partitions": wanted.Partitions, "configs": s.auditedConfigs(meta.ResourceTopic, body.Configs)}, err)
-	if err != nil {
-		return changeProblem(err)
+	configs := map[string]*string{}
+	for _, c := range wanted.Configs {
+		configs[c.Name] = c.Value
 	}
-	r.SetHeader("Location", r.Prefix()+"/v1/topics/"+url.PathEscape(body.Name))
-	return s.respondChanged(r, fasthttp.StatusCreated, meta.ResourceTopic, topicNamed(body.Name))
+	s.recordChange(r, access.Create, topicNamed(wanted.Name), map[string]any{"partitions": wanted.Partitions, "configs": s.auditedConfigs(meta.ResourceTopic, configs)}, err)
+	return err
 }
 
 // alterTopic changes configs and adds partitions. It validates both before it does either.
@@ -106,7 +124,7 @@ func (s *Server) alterTopic(r *httpserver.Request) error {
 			return err
 		}
 		steps = append(steps, func(validateOnly bool) error {
-			return s.alterConfigs(r, meta.ResourceTopic, topicOf(r), body.Configs, nil, validateOnly)
+			return s.alterConfigs(r, meta.ResourceTopic, topicOf(r), configValues(body.Configs), nil, validateOnly)
 		})
 	}
 	if body.Partitions != nil {
@@ -143,10 +161,10 @@ func (s *Server) alterTopic(r *httpserver.Request) error {
 	return s.respondChanged(r, fasthttp.StatusOK, meta.ResourceTopic, topicOf(r))
 }
 
-func (s *Server) alterConfigs(r *httpserver.Request, kind meta.ResourceType, of access.Resource, configs map[string]jsonText, sponsor *meta.Sponsorship, validateOnly bool) error {
+func (s *Server) alterConfigs(r *httpserver.Request, kind meta.ResourceType, of access.Resource, configs map[string]*string, sponsor *meta.Sponsorship, validateOnly bool) error {
 	wanted := meta.ChangeConfigs{Resource: meta.Resource{Type: kind, Name: of.Name}}
 	for _, name := range slices.Sorted(maps.Keys(configs)) {
-		change := meta.ConfigChange{Name: name, Value: configs[name].pointer()}
+		change := meta.ConfigChange{Name: name, Value: configs[name]}
 		if change.Value == nil {
 			change.Operation = meta.ConfigDelete
 		}
@@ -165,7 +183,7 @@ func (s *Server) alterConfigs(r *httpserver.Request, kind meta.ResourceType, of 
 
 func (s *Server) addPartitions(r *httpserver.Request, count int32, validateOnly bool) error {
 	request := &meta.CreatePartitions{Topics: []meta.AddPartitions{{Name: r.Variable("topic"), Count: count}}, ValidateOnly: validateOnly}
-	result, err := s.config.Broker.Metadata().CreatePartitions(r.Context, request)
+	result, err := s.config.Queues.CreatePartitions(r.Context, s.callerOf(r), request)
 	if err == nil {
 		err = result.Topics[0].Err
 	}

@@ -29,6 +29,11 @@ func alterConfigs(r *request, in *kmsg.AlterConfigsRequest) kmsg.Response {
 		}
 		replace := meta.ReplaceConfigs{Resource: meta.Resource{Type: meta.ResourceType(resource.ResourceType), Name: resource.ResourceName}}
 		values := map[string]*string{}
+		if replace.Resource.Type == meta.ResourceGroup {
+			for name := range r.broker().View().Group(resource.ResourceName).Configs {
+				values[name] = nil // The request removes what it leaves out.
+			}
+		}
 		for _, c := range resource.Configs {
 			values[c.Name] = c.Value
 			replace.Configs = append(replace.Configs, meta.Setting{Name: c.Name, Value: c.Value})

@@ -25,7 +25,7 @@ func createPartitions(r *request, in *kmsg.CreatePartitionsRequest) kmsg.Respons
 	}
 	ctx, cancel := r.timeout(in.TimeoutMillis)
 	defer cancel()
-	result, err := r.broker().Metadata().CreatePartitions(ctx, wanted)
+	result, err := r.queues().CreatePartitions(ctx, r.caller(), wanted)
 	for i := range in.Topics {
 		topicErr := err
 		if err == nil {

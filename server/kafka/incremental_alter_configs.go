@@ -29,8 +29,8 @@ func incrementalAlterConfigs(r *request, in *kmsg.IncrementalAlterConfigsRequest
 		change := meta.ChangeConfigs{Resource: meta.Resource{Type: meta.ResourceType(resource.ResourceType), Name: resource.ResourceName}}
 		values := map[string]*string{}
 		for _, c := range resource.Configs {
-			if c.Op != kmsg.IncrementalAlterConfigOpDelete {
-				values[c.Name] = c.Value
+			if values[c.Name] = c.Value; c.Op == kmsg.IncrementalAlterConfigOpDelete {
+				values[c.Name] = nil
 			}
 			change.Changes = append(change.Changes, meta.ConfigChange{Name: c.Name, Operation: meta.ConfigOperation(c.Op), Value: c.Value})
 		}

@@ -243,10 +243,7 @@ func (s *Service) deadLetterPartition(ctx context.Context, name string, source i
 		return nil, err
 	}
 	if s.broker.View().TopicByName(name) == nil {
-		created, err := s.broker.Metadata().CreateTopics(ctx, &meta.CreateTopics{Topics: []meta.CreateTopic{{
-			Name: name, Partitions: -1, ReplicationFactor: -1,
-			Configs: []meta.Setting{{Name: meta.KeyTakesDeadLetters, Value: new("true")}, {Name: meta.KeyCleanupPolicy, Value: new("delete")}},
-		}}})
+		created, err := s.broker.Metadata().CreateTopics(ctx, &meta.CreateTopics{Topics: []meta.CreateTopic{meta.NewDeadLetterTopic(name)}})
 		if err == nil && !errors.Is(created.Topics[0].Err, meta.ErrTopicExists) {
 			err = created.Topics[0].Err
 		}

@@ -48,7 +48,7 @@ func withQueue(t *testing.T, nodes int, configs []string, test func(*fixture), a
 		defer f.producer.Close()
 		f.admin, f.queue = kadm.NewClient(kafka), f.client.Queue("q")
 		f.check(f.client.CreateTopics(t.Context(), client.Topic{Name: topic, Partitions: 1}))
-		config := client.QueueConfig{Topics: []string{topic}, DeadLetters: deadTopic, Configs: map[string]string{}}
+		config := client.QueueConfig{Topics: []string{topic}, DeadLetters: deadTopic, Configs: map[string]string{"share.retry.backoff.ms": "0", "share.delays.enable": "false"}}
 		for _, setting := range configs {
 			name, value, _ := strings.Cut(setting, "=")
 			config.Configs[name] = value

@@ -30,6 +30,13 @@ func (s *Service) SetAccess(control *access.Control) {
 
 func topicNamed(name string) access.Resource { return access.Resource{Type: access.Topic, Name: name} }
 
+func groupNamed(name string) access.Resource { return access.Resource{Type: access.Group, Name: name} }
+
+// allows reports whether the caller has a permission. Unlike require, it leaves no denial in the audit log.
+func (s *Service) allows(by Caller, o access.Operation, resource access.Resource) bool {
+	return s.access == nil || s.access.Authorizer.Allows(by.Client, o, resource)
+}
+
 // require returns an error unless the caller has a permission on all topics.
 func (s *Service) require(by Caller, o access.Operation, topics ...string) error {
 	for _, topic := range topics {
@@ -47,19 +54,21 @@ func (s *Service) mayCreate(client *access.Client, topic string) bool {
 // mayFill reports whether a client may direct a queue's dead letters to a topic. Create is enough for
 // a topic that no other queue uses, so that a service needs no Write, with which it could forge letters.
 func (s *Service) mayFill(client *access.Client, queue, target string) bool {
-	if s.access.Authorizer.Allows(client, access.Write, topicNamed(target)) {
-		return true
-	}
+	return s.access.Authorizer.Allows(client, access.Write, topicNamed(target)) || !s.isShared(queue, target) && s.mayCreate(client, target)
+}
+
+// isShared reports whether a topic has the dead letters of another queue than this one.
+func (s *Service) isShared(queue, target string) bool {
 	for g := range s.broker.View().Groups() {
 		if g.Options.DeadLetterTopic == target && g.Name != queue {
-			return false
+			return true
 		}
 	}
-	return s.mayCreate(client, target)
+	return false
 }
 
 // CheckConfigs returns an error unless the caller may set configs of a group, which is about to get
-// further topics. The request that sets them must carry the result, which may be nil.
+// further topics. A nil value removes its config. The request must carry the result, which may be nil.
 func (s *Service) CheckConfigs(by Caller, name string, configs map[string]*string, further ...string) (*meta.Sponsorship, error) {
 	if s.access == nil {
 		return nil, nil
@@ -78,9 +87,17 @@ func (s *Service) CheckConfigs(by Caller, name string, configs map[string]*strin
 		}
 	}
 	target := g.Options.DeadLetterTopic
-	if named := configs[meta.KeyDeadLetterTopic]; named != nil {
+	named, changesTarget := configs[meta.KeyDeadLetterTopic]
+	_, changesCopies := configs[meta.KeyDeadLetterCopy]
+	switch {
+	case named != nil:
 		target = strings.TrimSpace(*named)
-	} else if !isOn(meta.KeyDeadLetterCopy) {
+	case changesTarget:
+		target = ""
+	case isOn(meta.KeyDeadLetterCopy):
+	case changesCopies: // Turning copies off directs nothing to the topic, so the sponsor stays.
+		return nil, s.require(by, access.Read, topics...)
+	default:
 		return nil, nil
 	}
 	sponsor := &meta.Sponsorship{Repeats: target == "" || !s.mayFill(by.Client, name, target)}

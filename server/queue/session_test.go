@@ -94,7 +94,7 @@ func TestKafkaWorkersLoseOnlyTheBadJob(t *testing.T) {
 			f.check(f.producer.Produce(f.t.Context(), records...))
 			for _, w := range workers {
 				queue := f.client.Queue(w.name)
-				_, err := queue.Declare(f.t.Context(), client.QueueConfig{Topics: []string{"spread"}, Configs: map[string]string{"share.delivery.count.limit": w.limit}})
+				_, err := queue.Declare(f.t.Context(), client.QueueConfig{Topics: []string{"spread"}, Configs: map[string]string{"share.delivery.count.limit": w.limit, "share.retry.backoff.ms": "0"}})
 				f.check(err)
 				var status client.QueueStatus
 				for life := 0; life == 0 || status.Backlog > 0 && life < 30; life++ {

@@ -1,0 +1,84 @@
+package gateway_test
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+func TestDefaultsOfNewQueues(t *testing.T) {
+	withNode(t, func(n *node) {
+		for _, topic := range []string{"jobs", "held", "dlq.taken"} {
+			n.createTopic(topic, 1, nil)
+		}
+		n.createTopic("people", 1, map[string]*string{"eventstore.enable": new("true")})
+		const jobs, none = `{"topics":["jobs"]}`, `"warnings":[]`
+		for _, test := range []struct{ queue, body, warning, shows string }{
+			{"a.b", jobs, none, `copy.record.enable","value":"true"`},
+			{"a_b", jobs, none, `"deadLetterTopic":"dlq.a_b-`},
+			{"mail%20out", jobs, none, `"deadLetterTopic":"dlq.mail-out-`},
+			{strings.Repeat("q", 255), jobs, none, `"deadLetterTopic":"dlq.qqq`},
+			{"taken", jobs, "dlq.taken has another use", `backoff.ms","value":"1000"`},
+			{"events", `{"topics":["people"]}`, none, `copy.record.enable","value":"false"`},
+			{"quick", `{"topics":["jobs"],"configs":{"share.retry.backoff.max.ms":50}}`, none, `backoff.ms","value":"50"`},
+			{"holding", `{"topics":["held"],"configs":{"share.retention.hold.enable":true}}`, none, `delays.enable","value":"true"`},
+			{"second", `{"topics":["held"]}`, "would limit the delays", `delays.enable","value":"false"`},
+		} {
+			n.says(test.warning, 201, "PUT", "/v1/queues/"+test.queue, test.body)
+			n.says(test.shows, 200, "GET", "/v1/queues/"+test.queue, "")
+		}
+		n.says("erasures in topic people", 200, "PUT", "/v1/queues/a.b", `{"topics":["people"]}`)
+
+		for _, wrong := range []string{`"deadLetters":""`, `"deadLetters":"q"`, `"configs":{"share.x":1}`, `"deadLetters":"dlq.q","configs":{"errors.deadletterqueue.topic.name":null}`} {
+			n.call(400, "PUT", queuePath, `{"topics":["jobs"],`+wrong+`}`)
+		}
+		// A share group has Kafka's defaults, and keeps them when a worker declares it.
+		n.kafka.Request(n.t.Context(), &kmsg.ShareGroupHeartbeatRequest{GroupID: "q", MemberID: "m", SubscribedTopicNames: []string{"jobs"}})
+		n.call(200, "PUT", queuePath, jobs)
+		if text := n.call(200, "GET", queuePath, ""); strings.Contains(text, `"default":false`) {
+			t.Errorf("the share group has configs: %s", text)
+		}
+		n.call(404, "GET", "/v1/topics/dlq.q", "")
+		n.call(404, "GET", "/v1/topics/q", "")
+	})
+}
+
+func TestDefaultsExtendNoRights(t *testing.T) {
+	withSecuredNode(t, func(secured *securedNode) {
+		n := &queueUsers{securedNode: secured, admin: who{certificate: true}, ops: who{user: "ops", password: "secret"}}
+		n.addUser(n.ops.user, n.ops.password)
+		n.as(n.admin, 201, "POST", "/v1/topics", `{"name":"jobs"}`)
+		n.allow(acl("ops", "jobs", kadm.OpRead))
+		declare := func(queue string, status int, warns bool) {
+			t.Helper()
+			if text := n.as(n.ops, status, "PUT", "/v1/queues/"+queue, `{"topics":["jobs"]}`); strings.Contains(text, "drops the jobs") != warns {
+				t.Errorf("queue %s: %s", queue, text)
+			}
+		}
+		n.allow(routeAccess{group: "*", operation: kadm.OpRead}.acl("ops"))
+		declare("a", 201, true)
+		declare("a", 200, false)
+		if text := n.as(n.admin, 200, "GET", "/v1/queues/a", ""); strings.Count(text, `"default":false`) != 1 || !strings.Contains(text, `backoff.ms","value":"1000"`) {
+			t.Errorf("the queue should only back off: %s", text)
+		}
+		n.allow(routeAccess{group: "*", operation: kadm.OpAlterConfigs}.acl("ops"))
+		n.allow(acl("ops", "dlq.b", kadm.OpRead))
+		n.allow(acl("ops", "dlq.b", kadm.OpWrite))
+		declare("b", 201, true)
+		n.as(n.ops, 403, "PUT", "/v1/queues/b", `{"deadLetters":"dlq.b"}`)
+		n.as(n.admin, 404, "GET", "/v1/topics/dlq.b", "")
+		n.allow(acl("ops", "dlq.c", kadm.OpRead))
+		n.allow(acl("ops", "dlq.c", kadm.OpCreate))
+		declare("c", 201, false)
+
+		// Kafka's older request removes the configs that it leaves out.
+		n.revoke(acl("ops", "jobs", kadm.OpRead))
+		replace := &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "c"}}}
+		if code := n.overKafka(n.ops, replace).(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode; code != kerr.TopicAuthorizationFailed.Code {
+			t.Errorf("removing all configs has code %d", code)
+		}
+	})
+}
