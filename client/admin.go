@@ -3,8 +3,10 @@ package client
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -36,6 +38,9 @@ const keyTags = "eventstore.tags"
 // CreateTopics creates the topics that do not exist yet and leaves existing ones as they are. If one that should be an
 // event store exists and is not, the error is a *NotEventStoreError; see ConvertTopic.
 // If one should index tags and does not, the error wraps ErrTagsNotIndexed.
+//
+// An existing topic needs no permission to create it. Without DescribeConfigs, the client asks the
+// HTTP API whether it is an event store, and does not check its tags.
 func (c *Client) CreateTopics(ctx context.Context, topics ...Topic) error {
 	admin, err := c.adminClient()
 	if err != nil {
@@ -51,8 +56,11 @@ func (c *Client) CreateTopics(ctx context.Context, topics ...Topic) error {
 			replicas = -1
 		}
 		response, err := admin.CreateTopic(ctx, topic.Partitions, replicas, configs, topic.Name)
-		if errors.Is(err, kerr.TopicAlreadyExists) {
+		if errors.Is(err, kerr.TopicAlreadyExists) || errors.Is(err, kerr.TopicAuthorizationFailed) && c.hasTopic(ctx, topic.Name) {
 			response.ErrMessage, err = "", checkEventStore(ctx, admin, topic)
+			if errors.Is(err, kerr.TopicAuthorizationFailed) && c.isEventStore(ctx, topic.Name) {
+				continue
+			}
 		}
 		if err != nil {
 			if response.ErrMessage != "" {
@@ -62,6 +70,24 @@ func (c *Client) CreateTopics(ctx context.Context, topics ...Topic) error {
 		}
 	}
 	return nil
+}
+
+// hasTopic reports whether a topic is known to exist.
+func (c *Client) hasTopic(ctx context.Context, name string) bool {
+	ids, err := c.TopicIDs(ctx, name)
+	return err == nil && ids[name] != ""
+}
+
+// isEventStore reports whether a node says so over HTTP, where Describe is enough. It tries each node
+// only once, because a program that uses only Kafka's protocol may reach none.
+func (c *Client) isEventStore(ctx context.Context, name string) bool {
+	for _, address := range c.config.HTTP {
+		var topic struct{ EventStore bool }
+		if got, err := c.getEvents(ctx, address, "/v1/topics/"+url.PathEscape(name)); err == nil {
+			return json.Unmarshal(got.body, &topic) == nil && topic.EventStore
+		}
+	}
+	return false
 }
 
 // ConvertTopic makes an existing topic an event store, which cannot be undone. Its records become

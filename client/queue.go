@@ -14,11 +14,11 @@ import (
 
 // DeliverAt returns the header that delays a record until a time, in queues with share.delays.enable.
 func DeliverAt(at time.Time) Header {
-	return Header{Name: "deliver-at", Value: strconv.AppendInt(nil, at.Add(time.Millisecond-1).UnixMilli(), 10)}
+	return Header{Name: dueHeader, Value: strconv.AppendInt(nil, at.Add(time.Millisecond-1).UnixMilli(), 10)}
 }
 
 // A Queue hands the records of topics to workers, each record to one of them at a time. To send a
-// message, produce a record. Its methods use the HTTP API.
+// message, use Producer.Send or produce any record. Its methods use the HTTP API.
 type Queue struct {
 	client *Client
 	name   string

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"strings"
 )
 
 // IsUnknownQueue reports whether err says that there is no such queue, or that it lacks the topic.
@@ -13,7 +15,8 @@ func IsUnknownQueue(err error) bool {
 	return ok && rejection.Kind == unknownGroup
 }
 
-// QueueConfig describes a queue to Declare. What it leaves out stays as it is.
+// QueueConfig describes a queue to Declare. What it leaves out stays as it is. By default a new queue
+// backs off for a second, obeys delays, and keeps failed messages in the topic "dlq." plus its name.
 type QueueConfig struct {
 	Topics []string // which must exist
 	// From is where the queue starts in the topics that are new to it: "earliest", "latest", a time of
@@ -23,42 +26,73 @@ type QueueConfig struct {
 	// Configs are set, for example "share.retry.backoff.ms": "1000". Unset are removed.
 	Configs map[string]string
 	Unset   []string
-	// DeadLetters names the topic that gets a copy of each message that is rejected or reaches the
-	// delivery limit. Declare creates it if necessary, with unlimited retention. By default its name
-	// must begin with "dlq.".
+	// DeadLetters names the topic that gets each message that is rejected or reaches the delivery limit,
+	// or is NoDeadLetters. The cluster creates the topic if necessary, with unlimited retention. By
+	// default its name must begin with "dlq.". Letters have copies, unless those were turned off.
 	DeadLetters string
+}
+
+// NoDeadLetters stands for the dead-letter topic of a queue that only counts the messages that it gives up.
+const NoDeadLetters = "(none)"
+
+const (
+	keyDeadLetterTopic = "errors.deadletterqueue.topic.name"
+	keyDeadLetterCopy  = "errors.deadletterqueue.copy.record.enable"
+)
+
+// A declaration is the body of the request of Declare.
+type declaration struct {
+	Topics      []string       `json:"topics"`
+	From        string         `json:"from"`
+	Configs     map[string]any `json:"configs"`
+	DeadLetters string         `json:"deadLetters,omitempty"`
 }
 
 // Declare creates the queue, or adds topics and configs to it. It returns warnings about configs that
 // have no effect or can cost messages.
 func (q *Queue) Declare(ctx context.Context, config QueueConfig) (warnings []string, err error) {
-	configs := map[string]any{}
-	if config.DeadLetters != "" {
-		configs["errors.deadletterqueue.topic.name"], configs["errors.deadletterqueue.copy.record.enable"] = config.DeadLetters, "true"
+	request := declaration{config.Topics, config.From, map[string]any{}, config.DeadLetters}
+	if config.DeadLetters == NoDeadLetters {
+		request.DeadLetters, request.Configs[keyDeadLetterTopic] = "", ""
 	}
 	for name, value := range config.Configs {
-		configs[name] = value
+		request.Configs[name] = value
 	}
 	for _, name := range config.Unset {
-		configs[name] = nil
+		request.Configs[name] = nil
 	}
 	var body struct{ Warnings []string }
-	request := map[string]any{"topics": config.Topics, "from": config.From, "configs": configs}
-	_, err = q.client.callQueue(ctx, http.MethodPut, q.path(), request, &body)
-	// The topic is created only once it is known to be what the queue lacks.
-	if rejection, ok := errors.AsType[*StatusError](err); ok && rejection.Kind == "no-dead-letter-topic" && config.DeadLetters != "" {
-		topic := map[string]any{"name": config.DeadLetters, "configs": map[string]string{
-			"errors.deadletterqueue.group.enable": "true", "retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete",
-		}}
-		_, err = q.client.callQueue(ctx, http.MethodPost, "/v1/topics", topic, nil)
-		if rejection, ok := errors.AsType[*StatusError](err); err == nil || ok && rejection.Kind == "topic-exists" {
-			_, err = q.client.callQueue(ctx, http.MethodPut, q.path(), request, &body)
-		}
+	err = q.call(ctx, "declare", http.MethodPut, "", request, &body)
+	if rejection, ok := errors.AsType[*StatusError](err); ok && strings.Contains(rejection.Detail, `unknown field "deadLetters"`) {
+		err = q.declareOnOldNode(ctx, request, &body)
 	}
-	if err != nil {
-		return nil, fmt.Errorf("declare queue %s: %w", q.name, err)
+	return body.Warnings, err
+}
+
+// declareOnOldNode does the work of the member deadLetters, which releases before 0.5 do not know.
+func (q *Queue) declareOnOldNode(ctx context.Context, request declaration, response any) error {
+	name := request.DeadLetters
+	request.DeadLetters, request.Configs[keyDeadLetterTopic] = "", name
+	status, err := q.Describe(ctx)
+	if err != nil && !IsUnknownQueue(err) {
+		return err
 	}
-	return body.Warnings, nil
+	isSet := slices.ContainsFunc(status.Configs, func(s QueueSetting) bool { return s.Name == keyDeadLetterCopy && !s.Default })
+	if _, named := request.Configs[keyDeadLetterCopy]; !named && !isSet && status.DeadLetterTopic != name {
+		request.Configs[keyDeadLetterCopy] = "true"
+	}
+	err = q.call(ctx, "declare", http.MethodPut, "", request, response)
+	if rejection, ok := errors.AsType[*StatusError](err); !ok || rejection.Kind != "no-dead-letter-topic" {
+		return err
+	}
+	topic := map[string]any{"name": name, "configs": map[string]string{
+		"errors.deadletterqueue.group.enable": "true", "retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete",
+	}}
+	_, err = q.client.callQueue(ctx, http.MethodPost, "/v1/topics", topic, nil)
+	if rejection, ok := errors.AsType[*StatusError](err); err != nil && (!ok || rejection.Kind != "topic-exists") {
+		return fmt.Errorf("declare queue %s: %w", q.name, err)
+	}
+	return q.call(ctx, "declare", http.MethodPut, "", request, response)
 }
 
 // QueueCounts are the numbers of a queue, or of one of its partitions.

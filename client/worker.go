@@ -56,6 +56,37 @@ type WorkerConfig struct {
 	// returned a second later, the worker releases its message and no longer counts it or waits for it.
 	// By default there is no limit.
 	HandlerTimeout time.Duration
+
+	// The next three change the queue for all its workers, and need the permission AlterConfigs. If they
+	// are zero, an existing queue stays as it is, and a new one gets the defaults of QueueConfig.
+
+	// Backoff is the wait before the first retry, which doubles with each further one, or NoBackoff.
+	Backoff time.Duration
+	// MaxBackoff is the longest wait before a retry. Queues have 5 minutes by default.
+	MaxBackoff time.Duration
+	// DeadLetters is as in QueueConfig.
+	DeadLetters string
+}
+
+// NoBackoff is the Backoff of a queue that retries at once.
+const NoBackoff time.Duration = -1
+
+// declareFor declares the queue of a worker, and logs the cluster's warnings.
+func (q *Queue) declareFor(ctx context.Context, config WorkerConfig) error {
+	configs := map[string]string{}
+	if config.Backoff == NoBackoff {
+		configs["share.retry.backoff.ms"] = "0"
+	} else if config.Backoff > 0 {
+		configs["share.retry.backoff.ms"] = wholeMilliseconds(config.Backoff)
+	}
+	if config.MaxBackoff > 0 {
+		configs["share.retry.backoff.max.ms"] = wholeMilliseconds(config.MaxBackoff)
+	}
+	warnings, err := q.Declare(ctx, QueueConfig{Topics: []string{config.Topic}, Configs: configs, DeadLetters: config.DeadLetters})
+	for _, warning := range warnings {
+		q.client.config.Logger.Warn("the cluster warns about a queue", "queue", q.name, "warning", warning)
+	}
+	return err
 }
 
 // Work calls handler for the queue's messages of a topic, and renews their locks while it runs. It
@@ -63,11 +94,11 @@ type WorkerConfig struct {
 // their messages and returns nil. It retries while the cluster is unavailable, and returns an error
 // only if the cluster rejects it.
 func (q *Queue) Work(ctx context.Context, config WorkerConfig, handler Handler) error {
-	if config.Topic == "" || config.Concurrency < 0 || config.DrainTimeout < 0 || config.HandlerTimeout < 0 || handler == nil {
+	if config.Topic == "" || config.Concurrency < 0 || min(config.DrainTimeout, config.HandlerTimeout, config.MaxBackoff) < 0 || config.Backoff < NoBackoff || handler == nil {
 		return fmt.Errorf("work on queue %s: a worker needs a topic and a handler, and no negative setting", q.name)
 	}
 	config.Concurrency, config.DrainTimeout = cmp.Or(config.Concurrency, 16), cmp.Or(config.DrainTimeout, 30*time.Second)
-	if _, err := q.Declare(ctx, QueueConfig{Topics: []string{config.Topic}}); err != nil {
+	if err := q.declareFor(ctx, config); err != nil {
 		return unlessEnded(ctx, err)
 	}
 	w := &worker{
@@ -126,6 +157,7 @@ type worker struct {
 	settled chan struct{}  // gets a value after jobs have left running
 
 	stopping <-chan struct{} // is closed when the worker stops receiving
+	early    sync.Once       // warns about the first message that is not due
 
 	// When makeRoom first and last returned a message since one ran alone. They belong to receive.
 	firstReturn, lastReturn time.Time
@@ -197,6 +229,11 @@ func (w *worker) start(ctx context.Context, m *Message) {
 
 func (w *worker) handle(ctx context.Context, m *Message) (err error) {
 	c := w.queue.client
+	if m.isEarly() {
+		w.early.Do(func() {
+			c.config.Logger.Warn("the queue delivers delayed jobs at once; see 'stela queue alter --delays'", "queue", w.queue.name)
+		})
+	}
 	if ctx = m.TraceContext(ctx); c.tracer.On(ctx) {
 		var span trace.Span
 		ctx, span = c.startSpan(ctx, spans.Process, m.Topic, 1)

@@ -154,7 +154,7 @@ func (r *rollbackRun) create(ctx context.Context) error {
 		client.Topic{Name: workTopic, Partitions: 1, Configs: r.work.tiered(nil)},
 		client.Topic{Name: ledgerTopic, Partitions: 1, Configs: r.work.tiered(map[string]string{"eventstore.tags": "true"})})
 	if err == nil {
-		_, err = c.Queue(ledgerQueue).Declare(ctx, client.QueueConfig{Topics: []string{ledgerTopic}})
+		_, err = c.Queue(ledgerQueue).Declare(ctx, bareQueue(ledgerTopic))
 	}
 	return err
 }

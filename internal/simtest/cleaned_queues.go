@@ -49,6 +49,7 @@ func (q *cleanedQueue) create(ctx context.Context, w *Workload) error {
 	err := c.CreateTopics(ctx, client.Topic{Name: q.name, Partitions: 1, Configs: configs})
 	_, failure := c.Queue(q.name).Declare(ctx, client.QueueConfig{Topics: []string{q.name}, DeadLetters: "dlq." + q.name, Configs: map[string]string{
 		"share.record.lock.duration.ms": fmt.Sprint(jobLock.Milliseconds()), "share.retention.hold.enable": strconv.FormatBool(q.holds),
+		"share.retry.backoff.ms": "0", "share.delays.enable": "false",
 	}})
 	return errors.Join(err, failure)
 }

@@ -62,11 +62,17 @@ func (w *Workload) stela() *client.Client {
 	return c
 }
 
+// bareQueue has Kafka's defaults. A further topic would move partitions to other shards, and so change
+// what the saved seeds do.
+func bareQueue(topic string) client.QueueConfig {
+	return client.QueueConfig{Topics: []string{topic}, DeadLetters: client.NoDeadLetters, Unset: []string{"share.retry.backoff.ms", "share.delays.enable"}}
+}
+
 // createQueues creates the queues, once their topics exist.
 func (w *Workload) createQueues(ctx context.Context) error {
 	c := w.stela()
 	defer c.Close()
-	_, err := c.Queue(idleQueue).Declare(ctx, client.QueueConfig{Topics: []string{trimmedTopic}})
+	_, err := c.Queue(idleQueue).Declare(ctx, bareQueue(trimmedTopic))
 	for _, name := range jobQueues {
 		ordered := strconv.FormatBool(name == orderedQueue)
 		configs := map[string]string{

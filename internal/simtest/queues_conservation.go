@@ -49,7 +49,7 @@ func (r *run) checkConservation(ctx context.Context, kinds []fault) error {
 	for _, k := range workers {
 		k.work, k.random = r.work, rand.New(rand.NewPCG(random.Uint64(), 0))
 		if _, err := c.Queue(k.queue).Declare(ctx, client.QueueConfig{
-			Topics: []string{choreTopic}, DeadLetters: "dlq." + k.queue, Configs: map[string]string{"share.record.lock.duration.ms": "10000"},
+			Topics: []string{choreTopic}, DeadLetters: "dlq." + k.queue, Configs: map[string]string{"share.record.lock.duration.ms": "10000", "share.retry.backoff.ms": "0", "share.delays.enable": "false"},
 		}); err != nil {
 			return err
 		}

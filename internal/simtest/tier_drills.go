@@ -99,7 +99,7 @@ func (d *drillRun) create(ctx context.Context) (err error) {
 	if d.archive, err = w.newArchive(ctx); err != nil {
 		return err
 	}
-	_, err = c.Queue(ledgerQueue).Declare(ctx, client.QueueConfig{Topics: []string{archiveTopic}})
+	_, err = c.Queue(ledgerQueue).Declare(ctx, bareQueue(archiveTopic))
 	return errors.Join(err, c.CreateTopics(ctx,
 		client.Topic{Name: trimmedTopic, Partitions: 1, Configs: w.tiered(nil)},
 		client.Topic{Name: transferTopic, Partitions: workPartitions, Configs: w.tiered(nil)},

@@ -15,9 +15,10 @@ import (
 
 // A workshop is a queue with jobs, which have the values 0, 1 and so on.
 type workshop struct {
-	t       *testing.T
-	cluster *testcluster.Virtual
-	queue   *client.Queue
+	t        *testing.T
+	cluster  *testcluster.Virtual
+	queue    *client.Queue
+	producer *client.Producer
 }
 
 func withJobs(t *testing.T, jobs int, test func(*workshop)) {
@@ -35,7 +36,7 @@ func withJobs(t *testing.T, jobs int, test func(*workshop)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		test(&workshop{t, cluster, c.Queue("q")})
+		test(&workshop{t, cluster, c.Queue("q"), producer})
 	})
 }
 
@@ -56,7 +57,7 @@ func (w *workshop) work(d time.Duration, config client.WorkerConfig, want client
 
 func TestWorkerOutcomes(t *testing.T) {
 	withJobs(t, 4, func(w *workshop) {
-		w.work(5*time.Second, client.WorkerConfig{}, client.QueueCounts{Accepted: 2, Retried: 5, Failed: 2}, func(_ context.Context, m *client.Message) error {
+		w.work(5*time.Second, client.WorkerConfig{Backoff: client.NoBackoff}, client.QueueCounts{Accepted: 2, Retried: 5, Failed: 2}, func(_ context.Context, m *client.Message) error {
 			switch value := string(m.Value); {
 			case value == "0":
 				return fmt.Errorf("wrapped: %w", client.Reject(nil))
