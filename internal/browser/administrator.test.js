@@ -59,6 +59,22 @@ test('a topic is created, configured, extended and deleted, and the audit log ha
   await tab.sees(/Create Topic invoices/, /AlterConfigs Topic invoices/, /Alter Topic invoices/, /Delete Topic invoices/);
 });
 
+test('a queue that has given up its messages does not look caught up', async (t) => {
+  await cluster.api('POST', '/topics', { name: 'chores', partitions: 1 });
+  await cluster.api('POST', '/topics/chores/records', 'sweep');
+  const tab = await open(t, admin);
+  for (const [name, configs] of Object.entries({ keeping: {}, dropping: { 'errors.deadletterqueue.topic.name': '' } })) {
+    await cluster.api('PUT', `/queues/${name}`, { topics: ['chores'], configs });
+    await cluster.stela(['queue', 'receive', name, '-n', '1', '--reject']);
+    await tab.visit('queues');
+    await tab.waitFor(tab.row(name).getByText('1 given up'));
+    await tab.visit('queue', { name });
+    await tab.sees('The queue has given up 1 message.', /^1 given up$/);
+    assert.equal(await tab.page.getByText('caught up').count(), 0);
+    await cluster.api('DELETE', `/queues/${name}`);
+  }
+});
+
 test('the list of topics is sorted and filtered, and its URL remembers how', async (t) => {
   for (const [name, partitions] of Object.entries({ 'list-a': 2, 'list-b': 3, 'list-c': 1 })) await cluster.api('POST', '/topics', { name, partitions });
   const tab = await open(t, admin);

@@ -8,7 +8,7 @@ import { count, plural, shorten } from './format.js';
 import { jobsView } from './jobs.js';
 import { href, link, navigate } from './page.js';
 import { emptyState, figures, listing } from './parts.js';
-import { oldestAge } from './queues.js';
+import { givenUpBadge, oldestAge } from './queues.js';
 import { redrive } from './redrive.js';
 import { Trends } from './trend.js';
 import { badge, button, notice, section } from './widgets.js';
@@ -78,9 +78,11 @@ function overview(page) {
 }
 
 /** @param {Queue} queue */
-function warningsOf({ problem, dying, expired }) {
+function warningsOf({ problem, dying, expired, failed, deadLetterTopic, deadLetters }) {
   return [
     problem && notice('bad', `Dead letters cannot be stored (${count(dying)} waiting).`, shorten(problem, 600)),
+    deadLetters > 0 && notice('warn', `The queue has given up ${plural(deadLetters, 'message')}.`, 'Remove the cause of the errors, and then redrive the dead letters.'),
+    failed > 0 && !deadLetterTopic && notice('bad', `The queue has given up ${plural(failed, 'message')}.`, 'It has no dead-letter topic that you may see. To keep the next ones, run stela queue alter --dead-letters.'),
     expired > 0 && notice('warn', `Retention has removed records before they were settled (${count(expired)}).`, 'Add workers, raise the retention of the topic, or set share.retention.hold.enable.'),
   ];
 }
@@ -96,7 +98,7 @@ function totalsOf(queue, trends) {
     ['In flight', count(queue.inFlight)],
     ['Delayed', count(queue.delayed)],
     ['Oldest', oldestAge(queue)],
-    ['Catches up', trends.outlook('Backlog')],
+    ['Catches up', (queue.backlog === 0 && givenUpBadge(queue)) || trends.outlook('Backlog')],
     ['Dead letters', topic ? [count(queue.deadLetters), h('span', { class: 'muted' }, link('topic', { name: topic }, 'Browse'))] : '–'],
   );
 }

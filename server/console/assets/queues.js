@@ -16,10 +16,19 @@ export function oldestAge(counts) {
   return counts.backlog > 0 ? duration(counts.oldestAgeMs) : '–';
 }
 
+/**
+ * Marks a queue whose failed messages wait for a redrive, or were not kept.
+ * @param {QueueSummary} queue
+ */
+export function givenUpBadge({ deadLetterTopic, deadLetters, failed }) {
+  const messages = deadLetterTopic ? deadLetters : failed;
+  return messages > 0 && badge(`${count(messages)} given up`, deadLetterTopic ? 'warn' : 'bad');
+}
+
 /** @param {QueueSummary} queue */
 function nameOf(queue) {
   const warning = queue.problem ? badge('stuck', 'bad') : queue.expired > 0 && badge('expired', 'warn');
-  return [link('queue', { name: queue.name }, queue.name), ' ', warning];
+  return [link('queue', { name: queue.name }, queue.name), ' ', warning, ' ', givenUpBadge(queue)];
 }
 
 /** @param {Page} page */
