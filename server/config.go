@@ -63,6 +63,7 @@ type Config struct {
 	TLS         TLS         // default: TLSRequired with Certs, else TLSOff
 	ClientCerts ClientCerts // default: ClientCertsRequested with TLS and Auth, else ClientCertsNone
 	Auth        Auth        // default: AuthOff
+	Insecure    bool        // other machines are meant to connect without TLS or a login; see Exposure
 
 	// AllowedHosts are further host names under which HTTP clients reach the node, and whose web
 	// pages may send requests. Without a required login, a loopback listener rejects other names.

@@ -104,6 +104,9 @@ func start(config Config) (*Server, error) {
 	s := &Server{config: config.withDefaults(), failed: make(chan error, 1)}
 	s.logger = s.config.Logger
 	s.warnAboutBrokerConfigs(config.BrokerConfigs)
+	if problem, flags := s.config.Exposure(); problem != "" {
+		s.logger.Warn(problem, "to_require", flags, "to_allow", "--insecure")
+	}
 	s.registry = metrics.NewRegistry()
 	s.pool = frame.NewPool(pooledBufferBytes())
 	if config.Storage == nil { // a process of its own, not one of many nodes of a test

@@ -98,7 +98,7 @@ overrides those before it.`,
 			}
 		}
 	}
-	return newParentCommand("config", "Show and change the configs of brokers", get, set, unset)
+	return newParentCommand("config", "Show and change the configs of brokers", get, g.addYes(set), g.addYes(unset))
 }
 
 // nodeConfigs returns the configs of one node.
@@ -206,6 +206,15 @@ func (c *clusterConfig) change(ctx context.Context, set command.Assignments, uns
 		if !slices.ContainsFunc(all[name], func(v brokerConfig) bool { return v.Dynamic }) {
 			return command.WithHint(fmt.Errorf("%s is static, so it cannot change while a node runs", name),
 				"change it in the flags or the config file of 'stela serve', and restart the nodes one at a time")
+		}
+	}
+	change := configChange{kmsg.ConfigSourceDynamicDefaultBrokerConfig, set, unset}
+	if c.node != "" {
+		change.source = kmsg.ConfigSourceDynamicBrokerConfig
+	}
+	if slices.ContainsFunc(names, func(name string) bool { return strings.HasPrefix(name, "log.") }) {
+		if err := c.confirmCleanup(ctx, cl, change); err != nil {
+			return err
 		}
 	}
 	outcomes, err := command.AlterConfigs(ctx, cl, kmsg.ConfigResourceTypeBroker, []string{c.node}, set, unset)

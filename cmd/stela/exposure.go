@@ -1,13 +1,11 @@
 package main
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
 	"maps"
 	"net"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"slices"
@@ -19,15 +17,9 @@ import (
 
 // checkExposure refuses to start a node with a new data directory that other machines can reach without TLS or without a login. A node
 // with data starts as it did before there was TLS, and logs a warning.
-func (c *serve) checkExposure(config server.Config) error {
-	reachable := strings.Join(reachableListeners(config), ", ")
-	missing, flags := missingProtection(config)
-	if c.insecure || reachable == "" || missing == "" {
-		return nil
-	}
-	problem := fmt.Sprintf("other machines can reach %s, which does not require %s", reachable, missing)
-	if !isNewDirectory(config.Data) {
-		config.Logger.Warn(problem, "to_require", flags, "to_allow", "--insecure")
+func checkExposure(config server.Config) error {
+	problem, flags := config.Exposure()
+	if problem == "" || !isNewDirectory(config.Data) {
 		return nil
 	}
 	advice := "add " + flags
@@ -39,46 +31,6 @@ func (c *serve) checkExposure(config server.Config) error {
 		advice = "add --secure, which sets up both"
 	}
 	return command.WithHint(errors.New(problem), "%s; or add --insecure to let everybody do everything", advice)
-}
-
-// missingProtection returns what a node does not require of everybody, and the flags for it; "" if it requires TLS and a login.
-func missingProtection(config server.Config) (missing, flags string) {
-	var things, needed []string
-	if config.Certs == "" || cmp.Or(config.TLS, server.TLSRequired) != server.TLSRequired {
-		things, needed = append(things, "TLS"), append(needed, "--tls required")
-	}
-	if config.Auth != server.AuthRequired {
-		things, needed = append(things, "a login"), append(needed, "--auth required")
-	}
-	return strings.Join(things, " and "), strings.Join(needed, " ")
-}
-
-// reachableListeners returns the listeners that are not on loopback.
-func reachableListeners(config server.Config) []string {
-	var all []string
-	add := func(kind, address string) {
-		if !isLoopback(address) {
-			all = append(all, kind+" "+address)
-		}
-	}
-	for _, listener := range config.Kafka {
-		add("kafka", listener.Bind)
-	}
-	add("http", config.HTTP)
-	if address := config.ClusterAddress(); address != "" {
-		add("raft", address)
-	}
-	return all
-}
-
-// isLoopback reports whether only this machine can reach an address. Of names it knows only localhost.
-func isLoopback(address string) bool {
-	host, _, err := net.SplitHostPort(address)
-	if err != nil {
-		return false
-	}
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()
 }
 
 // isNewDirectory reports whether no node has started with a data directory yet.

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
@@ -36,17 +34,15 @@ func TestExposure(t *testing.T) {
 		{name: "allowed", config: server.Config{HTTP: "10.0.0.1:1"}, insecure: true},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			var logged bytes.Buffer
-			c := &serve{insecure: test.insecure}
 			config := test.config
 			config.Node, config.Data = 1, t.TempDir()
-			config.Logger = slog.New(slog.NewTextHandler(&logged, nil))
+			config.Insecure = test.insecure
 			if config.HTTP == "" {
 				config.HTTP = server.DefaultHTTPAddress
 			}
-			err := c.checkExposure(config)
-			if (err != nil) != (test.want != nil) || logged.Len() > 0 {
-				t.Fatalf("a new folder: %v, logged %q", err, logged.String())
+			err := checkExposure(config)
+			if (err != nil) != (test.want != nil) {
+				t.Fatalf("a new folder: %v", err)
 			}
 			for _, want := range test.want {
 				if !strings.Contains(err.Error(), want) {
@@ -56,15 +52,11 @@ func TestExposure(t *testing.T) {
 			if err := os.WriteFile(filepath.Join(config.Data, "identity"), nil, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if err := c.checkExposure(config); err != nil {
+			if err := checkExposure(config); err != nil {
 				t.Errorf("a folder with data: %v", err)
 			}
-			wanted := 0
-			if test.want != nil {
-				wanted = 1
-			}
-			if got := strings.Count(logged.String(), "level=WARN"); got != wanted {
-				t.Errorf("a folder with data has %d warnings: %s", got, logged.String())
+			if problem, _ := config.Exposure(); (problem != "") != (test.want != nil) {
+				t.Errorf("a folder with data has the warning %q", problem)
 			}
 		})
 	}

@@ -170,7 +170,7 @@ func (n *viewedNode) addresses(via string) (kafka, web string) {
 		web = net.JoinHostPort(host, port)
 	}
 	usable := func(address string) string {
-		if host, _, _ := net.SplitHostPort(address); host == "" || isLoopback(address) && !isLoopback(via) {
+		if host, _, _ := net.SplitHostPort(address); host == "" || network.IsLoopback(address) && !network.IsLoopback(via) {
 			return ""
 		}
 		return address

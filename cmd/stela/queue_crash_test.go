@@ -32,7 +32,7 @@ func TestKillNodesAndWorkers(t *testing.T) {
 	}
 	defer cl.Close()
 	queue := cl.Queue(jobQueue)
-	configs := map[string]string{"share.record.lock.duration.ms": "2000", "share.heartbeat.interval.ms": "500"}
+	configs := map[string]string{"share.record.lock.duration.ms": "2000", "share.heartbeat.interval.ms": "500", "share.retry.backoff.ms": "0"}
 	if _, err := queue.Declare(t.Context(), client.QueueConfig{Topics: []string{jobTopic}, DeadLetters: "dlq.jobs", Configs: configs}); err != nil {
 		t.Fatal(err)
 	}

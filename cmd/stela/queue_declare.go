@@ -29,9 +29,10 @@ func newQueueCreate(g *globalFlags) *cobra.Command {
 unless --from or the config share.auto.offset.reset says otherwise.
 
 A message is given up when a worker rejects it, or after --max-deliveries.
-Without --dead-letters, the queue only counts such messages.`,
-		Example: `  stela queue create mailer --topic mail --dead-letters dlq.mail --backoff 1s
-  stela queue create reminders --topic mail --delays --from end`,
+It then goes to the topic dlq.QUEUE, unless --dead-letters names another. To drop
+such messages instead, add -c errors.deadletterqueue.topic.name= with no value.`,
+		Example: `  stela queue create mailer --topic mail
+  stela queue create reminders --topic mail --backoff 1m --from end`,
 	})
 }
 
@@ -45,7 +46,7 @@ func newQueueAlter(g *globalFlags) *cobra.Command {
   stela queue alter mailer --order-by-key=false --unset backoff
   stela queue alter mailer --topic newsletters --from end`,
 	})
-	cmd.Flags().StringSliceVar(&c.configs.unset, "unset", nil, "reset the configs or flags with these `names` to their defaults; may be repeated")
+	cmd.Flags().StringSliceVar(&c.configs.unset, "unset", nil, "remove the configs or flags with these `names`, which turns back-off, delays and dead letters off; may be repeated")
 	return cmd
 }
 

@@ -8,14 +8,17 @@ import (
 
 func newQueueDelete(g *globalFlags) *cobra.Command {
 	c := &queueCommand{globalFlags: g}
-	return c.complete(&cobra.Command{
+	return c.complete(g.addYes(&cobra.Command{
 		Use:   "delete QUEUE...",
 		Short: "Delete queues without members, but not their topics",
 		Long: `Delete queues without members, with their configs and what they know about
 deliveries. Their topics and dead letters stay.`,
 		Example: "  stela queue delete mailer",
 		Args:    cobra.MinimumNArgs(1),
-	}, func(ctx context.Context, names []string) error {
+	}), func(ctx context.Context, names []string) error {
+		if err := c.confirmDrops(ctx, nil, names...); err != nil {
+			return err
+		}
 		var deleted []string
 		failed := eachQueue(names, func(name string) error {
 			before := c.glance(ctx, name)

@@ -28,13 +28,13 @@ func newQueueList(g *globalFlags) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		t := &command.Table{Header: []string{"QUEUE", "TOPICS", "BACKLOG", "IN-FLIGHT", "DELAYED", "OLDEST", "DEAD-LETTERS"}}
+		t := &command.Table{Header: []string{"QUEUE", "TOPICS", "BACKLOG", "IN-FLIGHT", "DELAYED", "OLDEST", "DEAD-LETTERS", "FAILED"}}
 		for i := range queues {
 			q, letters := &queues[i], "-"
 			if q.DeadLetterTopic != "" {
 				letters = fmt.Sprint(q.DeadLetters)
 			}
-			t.Add(q.Name, joinNames(q.Topics), q.Backlog, q.InFlight, q.Delayed, oldestAge(&q.QueueCounts), letters)
+			t.Add(q.Name, joinNames(q.Topics), q.Backlog, q.InFlight, q.Delayed, oldestAge(&q.QueueCounts), letters, q.Failed)
 		}
 		defer c.warnAboutQueues(queues)
 		return c.print(queues, t)
@@ -43,7 +43,8 @@ func newQueueList(g *globalFlags) *cobra.Command {
 
 const queueCountsHelp = `The backlog has all messages that are not settled. It includes those in flight,
 which workers have locked, and the delayed ones, which wait for their due time or
-a retry. Dead letters are counted until a redrive has examined them.`
+a retry. Dead letters are counted until a redrive has examined them. Failed
+messages were given up, with or without a dead letter.`
 
 // oldestAge returns the age of the oldest record that is not settled.
 func oldestAge(counts *client.QueueCounts) string {
@@ -62,6 +63,11 @@ func (c *queueCommand) warnAboutQueues(queues []client.QueueStatus) {
 		q := &queues[i]
 		if q.Problem != "" {
 			warn("queue %s cannot store dead letters (%d waiting): %s", q.Name, q.Dying, q.Problem)
+		}
+		if q.DeadLetters > 0 {
+			warn("queue %s has given up messages, which wait as dead letters (%d); see 'stela queue peek --dead' and 'stela queue redrive'", q.Name, q.DeadLetters)
+		} else if q.Failed > 0 && q.DeadLetterTopic == "" {
+			warn("queue %s has given up messages (%d), and has no dead-letter topic that you may see; keep the next ones with 'stela queue alter --dead-letters'", q.Name, q.Failed)
 		}
 		if q.Expired > 0 {
 			warn("queue %s has lost records to retention or a trim before they were settled (%d); against retention, add workers, raise the topic's retention or set --hold-retention", q.Name, q.Expired)

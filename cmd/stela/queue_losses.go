@@ -84,16 +84,3 @@ func (g *globalFlags) warnAboutCleanup(ctx context.Context, cl *kgo.Client, topi
 		}
 	}
 }
-
-// checkKeyOrder fails if new partitions would let a key's next messages overtake those that wait in a queue.
-func checkKeyOrder(queues []topicQueue, topics []string) error {
-	for _, q := range queues {
-		for _, topic := range topics {
-			if strings.EqualFold(q.configs[queueConfigOf["order-by-key"]], "true") && q.unsettled(topic, nil) > 0 {
-				return command.WithHint(fmt.Errorf("new partitions of topic %s would break the order of the messages in queue %s", topic, command.Escape(q.name)),
-					"stop the producers until the queue is empty, or turn its --order-by-key off")
-			}
-		}
-	}
-	return nil
-}

@@ -31,7 +31,7 @@ drops all earlier ones. So --to end empties the queue.`,
 	}
 	cmd.Flags().StringSliceVarP(&c.topics, "topic", "t", nil, "the `topics` (default all of the queue)")
 	cmd.Flags().StringVar(&c.to, "to", "", "the `position`: start, end, "+command.TimeHelp)
-	return c.complete(cmd, func(ctx context.Context, args []string) error { return c.run(ctx, args[0]) })
+	return c.complete(g.addYes(cmd), func(ctx context.Context, args []string) error { return c.run(ctx, args[0]) })
 }
 
 func (c *queueReset) run(ctx context.Context, name string) error {
@@ -41,6 +41,9 @@ func (c *queueReset) run(ctx context.Context, name string) error {
 	from, err := queueStart("to", c.to)
 	if err == nil && len(c.topics) == 0 {
 		c.topics, err = c.topicsOf(ctx, name)
+	}
+	if err == nil && from != "earliest" {
+		err = c.confirmDrops(ctx, c.topics, name)
 	}
 	if err != nil {
 		return err
@@ -58,6 +61,30 @@ func (c *queueReset) run(ctx context.Context, name string) error {
 	}
 	c.warnAboutDropped(name, skipped(before.Partitions, c.glance(ctx, name).Partitions, c.topics))
 	return c.print(map[string]any{"queue": name, "topics": c.topics, "start": from}, t)
+}
+
+// confirmDrops asks on a terminal before queues drop their backlogs in some topics, or with nil in all.
+func (c *queueCommand) confirmDrops(ctx context.Context, topics []string, names ...string) error {
+	if !c.asks() {
+		return nil
+	}
+	var losses []string
+	for _, name := range names {
+		status, err := c.describe(ctx, name)
+		if err != nil && !client.IsUnknownQueue(err) {
+			return fmt.Errorf("count the messages, which --yes skips: %w", err)
+		}
+		var count int64
+		for i := range status.Partitions {
+			if p := &status.Partitions[i]; topics == nil || slices.Contains(topics, p.Topic) {
+				count += p.Backlog
+			}
+		}
+		if count > 0 {
+			losses = append(losses, fmt.Sprintf("this drops up to %d unsettled messages of queue %s", count, name))
+		}
+	}
+	return c.confirmLosses(ctx, losses, names...)
 }
 
 // glance describes a queue for a warning, so it neither fails nor waits long.

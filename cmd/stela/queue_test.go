@@ -66,14 +66,14 @@ func TestQueueLife(t *testing.T) {
 	runQueueSteps(t, c, []queueStep{
 		{line: "queue list -o json", want: `^\[\]\n$`},
 		{line: "produce mail -k : -H h=v", stdin: "k:a\nk:b\nk:c\n"},
-		{line: "queue create q -t mail --dead-letters dlq.q --max-deliveries 2", want: `q +created\n$`},
-		{line: "queue list", want: `q +mail +3 +0 +0 +\S+s +0\n$`},
+		{line: "queue create q -t mail --dead-letters dlq.q --max-deliveries 2 --backoff 0", want: `q +created\n$`},
+		{line: "queue list", want: `q +mail +3 +0 +0 +\S+s +0 +0\n$`},
 		{line: "queue receive q -n 1 --release", want: `^a\n$`},
 		{line: "queue receive q -n 1 --release -o json", want: `"key":"k","value":"a","headers":{"h":"v"},"deliveries":2}\n$`},
 		{line: "queue receive q -n 1 --reject -f %o=%v", want: `^1=b$`},
 		{line: "queue receive q --exit", want: `^c\n`},
 	}...)
-	await("queue describe q", `backlog +0\n.*accepted +1\n.*failed +2\n.*dead letters +2 in dlq.q\n.*mail +0 +3 .*count.limit +2\n$`)
+	await("queue describe q", `backlog +0\n.*accepted +1\n.*failed +2\n.*dead letters +2 in dlq.q\n.*mail +0 +3 .*count.limit +2\n.*wait as dead letters \(2\)`)
 	runQueueSteps(t, c, []queueStep{
 		{line: "queue redrive q -n 1", want: `\n1 +0 +0 +0\n`},
 		{line: "queue redrive q -o yaml", want: `returned: 1\n`},
@@ -86,20 +86,20 @@ func TestQueueLife(t *testing.T) {
 	}...)
 	await("queue list", `warning: queue q cannot store dead letters \(1 waiting\): .*dlq.q does not exist`)
 	runQueueSteps(t, c, []queueStep{
-		{line: "queue alter q --unset dead-letters,max-deliveries --lock 2m --order-by-key -t news --from end", want: `q +changed\n$`},
+		{line: "queue alter q --unset dead-letters,max-deliveries,backoff,delays --lock 2m --order-by-key -t news --from end", want: `q +changed\n$`},
 		{line: "queue describe q", want: `VALUE\nshare.key.order.enable +true\nshare.record.lock.duration.ms +120000\n`},
 		{line: "queue describe q --all", want: `count.limit +5\n`},
 		{line: "queue alter q --max-backoff 10m", want: `warning: share.retry.backoff.max.ms.* no effect`},
 		{line: "queue receive q", status: 2, want: `has the topics mail, news; choose one with --topic`},
 		{line: "queue reset q --to end", want: `q +mail +latest\nq +news +latest\n`},
 		{line: "queue delete q other", status: 1, want: `q +deleted\n.*there is no queue "other"; 'stela queue list'`},
-		{line: "queue list", want: `DEAD-LETTERS\n$`},
+		{line: "queue list", want: `DEAD-LETTERS +FAILED\n$`},
 	}...)
 }
 
 func TestQueueWrongInput(t *testing.T) {
 	c := startQueueNode(t)
-	runQueueSteps(t, c, queueStep{line: "queue create q -t mail"})
+	runQueueSteps(t, c, queueStep{line: "queue create q -t mail"}, queueStep{line: "queue alter q --unset dead-letters,backoff,delays"})
 	for status, cases := range map[int]map[string]string{
 		1: {
 			"queue create q -t mail":                       "already exists; change it with 'stela queue alter'",
@@ -159,7 +159,7 @@ func TestProduceWithDelay(t *testing.T) {
 	runQueueSteps(t, startQueueNode(t), []queueStep{
 		{line: "queue create other -t news --delays"},
 		{line: "produce mail --delay 1h", stdin: "lost\n", status: 1, want: `topic mail has none; create one`},
-		{line: "queue create q -t mail"},
+		{line: "queue create q -t mail --delays=false"},
 		{line: "produce mail --delay 1h", stdin: "lost\n", status: 1, want: `'stela queue alter q --delays'`},
 		{line: "queue alter q --delays"},
 		{line: "produce mail --delay 1h", stdin: "later\n", want: `^$`},
@@ -167,7 +167,7 @@ func TestProduceWithDelay(t *testing.T) {
 		{line: "produce mail", stdin: "now\n"},
 		{line: "queue receive q --exit", want: `^now\n`},
 		{line: "queue list", want: `\nq +mail +1 +0 +1 `},
-		{line: "queue create eager -t mail"},
+		{line: "queue create eager -t mail --delays=false"},
 		{line: "produce mail --delay 1h", stdin: "later\n", want: `^warning: .* at once: eager\n$`},
 	}...)
 }

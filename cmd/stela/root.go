@@ -21,6 +21,7 @@ type globalFlags struct {
 	Brokers []string
 	HTTP    string
 	Output  string
+	yes     bool // see addYes
 
 	brokersNamed, httpNamed bool // by the command line, the environment or the file
 	unreachable             *command.AddressWarning
@@ -118,6 +119,8 @@ credentials of a cluster under a name.`,
 	command.KeepOnCommandLine(root, "cluster config get --node", "cluster config set --node", "cluster config unset --node")
 	// What is deleted or saved for good must be visible in the command.
 	command.KeepOnCommandLine(root, "topic trim --before", "topic trim --partition", "topic trim --yes", "context add --save-password", "context set --save-password")
+	command.KeepOnCommandLine(root, "topic delete --yes", "topic alter --yes", "queue delete --yes", "queue reset --yes",
+		"stream truncate --yes", "stream erase --yes", "cluster config set --yes", "cluster config unset --yes")
 	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)

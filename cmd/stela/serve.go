@@ -184,6 +184,7 @@ func (c *serve) config() (server.Config, error) {
 	}
 	config := server.Config{
 		Node: c.node, Data: c.data, HTTP: c.http, Cluster: c.raft, Certs: c.Certs, TLS: server.TLS(c.tls), ClientCerts: server.ClientCerts(c.clientCerts), Auth: server.Auth(c.auth),
+		Insecure:      c.insecure,
 		SpreadLeaders: c.spread, HoldFeatureLevel: c.holdLevel,
 		Join: c.join, Backup: c.backup, Tier: c.tier, DataShards: c.dataShards, NoAutoCreate: !c.autoCreate, AllowedHosts: c.hosts, Console: server.Console(c.console),
 		SegmentBytes: int64(c.segment), TailBytes: int64(c.tail), ReadBytes: int64(c.readCache), IndexBytes: int64(c.indexCache), CatchUpBytes: zeroDisables(c.catchUp),
@@ -251,7 +252,7 @@ func (c *serve) runOnce(ctx context.Context) error {
 	if err := checkNotLocalCluster(config.Data); err != nil {
 		return err
 	}
-	if err := c.checkExposure(config); err != nil {
+	if err := checkExposure(config); err != nil {
 		return err
 	}
 	if err := checkTokenScope(config); err != nil {

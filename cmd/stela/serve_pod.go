@@ -104,7 +104,7 @@ func isRemoval(err error) bool {
 func (c *serve) runPodNode(ctx context.Context, p *pod.Pod, config server.Config) error {
 	hangups, stopCatching := catchHangups()
 	defer stopCatching()
-	if err := cmp.Or(c.checkExposure(config), checkTokenScope(config), c.issuePodCertificates(config)); err != nil {
+	if err := cmp.Or(checkExposure(config), checkTokenScope(config), c.issuePodCertificates(config)); err != nil {
 		return err
 	}
 	node, err := newPodNode(ctx, config)

@@ -67,7 +67,7 @@ func (c *streamTruncate) complete(cmd *cobra.Command) *cobra.Command {
 	flags.StringVar(&c.before, "before", "", "the first `version` to keep, or end to keep none (required)")
 	flags.StringVarP(&c.expect, "expect", "e", "any", "the expected version: any, exists or a number")
 	flags.DurationVar(&c.timeout, "timeout", responseTimeout, "how long to retry the truncation while the cluster is not responding")
-	return cmd
+	return c.addYes(cmd)
 }
 
 func (c *streamTruncate) run(ctx context.Context, topic, key string) error {
@@ -89,9 +89,14 @@ func (c *streamTruncate) run(ctx context.Context, topic, key string) error {
 		return err
 	}
 	defer cl.Close()
+	stream := cl.Stream(topic, key)
+	if c.asks() {
+		if err := c.confirmLosses(ctx, c.losses(ctx, stream, key, before), key); err != nil {
+			return err
+		}
+	}
 	limited, cancel := context.WithTimeout(ctx, c.timeout)
 	defer cancel()
-	stream := cl.Stream(topic, key)
 	truncate := stream.Truncate
 	if c.erase {
 		truncate = stream.Erase
@@ -116,6 +121,25 @@ func (c *streamTruncate) run(ctx context.Context, topic, key string) error {
 	t := &command.Table{Header: []string{"START", "VERSION", "ERASURE"}}
 	t.Add(result.Start, result.Version, status.String())
 	return c.print(truncatedStream{result, &status}, t)
+}
+
+// losses says how many events the command affects. A user may have Delete without Read, so it never fails.
+func (c *streamTruncate) losses(ctx context.Context, stream *client.Stream, key string, before int64) []string {
+	ctx, cancel := context.WithTimeout(ctx, min(c.timeout, progressAfter))
+	defer cancel()
+	verb, count := "hides", "all"
+	if c.erase {
+		verb = "erases"
+	}
+	switch _, version, err := stream.Read(ctx, client.ReadRequest{FromEnd: true, Backward: true, Limit: 1}); {
+	case errors.Is(err, client.ErrStreamNotFound) || client.IsUnknownTopic(err):
+		return nil
+	case before != client.End:
+		count = fmt.Sprint("the first ", before)
+	case err == nil:
+		count = fmt.Sprint("all ", version+1)
+	}
+	return []string{fmt.Sprintf("this %s %s events of stream %s for good", verb, count, key)}
 }
 
 // resume waits for an erasure that an earlier command has started.

@@ -25,7 +25,8 @@ func newTopicAlter(g *globalFlags) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "alter TOPIC...",
 		Short: "Change the configs of topics or add partitions",
-		Long: `Change the configs of topics or add partitions.
+		Long: `Change the configs of topics or add partitions. On a terminal, the command asks
+before a new retention or cleanup policy deletes records.
 
 Setting eventstore.enable=true converts a topic to an event store: its records become
 the first events of their keys' streams and no longer expire. That cannot be undone.`,
@@ -39,7 +40,7 @@ the first events of their keys' streams and no longer expire. That cannot be und
 	flags.IntVarP(&c.partitions, "partitions", "p", 0, "the new number of partitions, larger than the current one")
 	addTopicConfigs(cmd, &c.set)
 	flags.StringSliceVar(&c.remove, "delete-config", nil, "reset the configs with these `names` to their defaults; may be repeated")
-	return cmd
+	return g.addYes(cmd)
 }
 
 func (c *topicAlter) run(ctx context.Context, names []string) error {
@@ -58,10 +59,8 @@ func (c *topicAlter) run(ctx context.Context, names []string) error {
 		return err
 	}
 	defer cl.Close()
-	if c.partitions > 0 {
-		if err := checkKeyOrder(describeQueues(ctx, cl), names); err != nil {
-			return err
-		}
+	if err := c.confirmCleanup(ctx, cl, configChange{kmsg.ConfigSourceDynamicTopicConfig, pairs, c.remove}, names...); err != nil {
+		return err
 	}
 	var rejected, failed, alsoFailed command.Failures
 	hasConfigs := len(pairs)+len(c.remove) > 0

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"fmt"
@@ -19,8 +18,8 @@ import (
 
 type topicTrim struct {
 	*globalFlags
-	before      positionFlag
-	yes, dryRun bool
+	before positionFlag
+	dryRun bool
 }
 
 type trimmedPartition struct {
@@ -173,25 +172,12 @@ func (c *topicTrim) warnAboutUnread(ctx context.Context, adm *kadm.Client, plan 
 	}
 }
 
-// confirm asks for the topic's name, which is harder to type out of habit than "y".
+// confirm shows the plan, and asks for the topic's name.
 func (c *topicTrim) confirm(ctx context.Context, topic string, plan []trimmedPartition) error {
 	if err := trimTable(plan).Write(c.Err); err != nil {
 		return err
 	}
-	fmt.Fprintf(c.Err, "to delete these records at %s for good, type the name of the topic: ", joinNames(c.Brokers))
-	answer := make(chan string, 1)
-	go func() { // After an interrupt it ends with the process.
-		line, _ := bufio.NewReader(c.In).ReadString('\n')
-		answer <- strings.TrimSpace(line)
-	}()
-	select {
-	case <-ctx.Done():
-	case name := <-answer:
-		if name == topic {
-			return nil
-		}
-	}
-	return errors.New("the trim was not confirmed; nothing was deleted")
+	return c.askFor(ctx, fmt.Sprintf("to delete these records at %s for good, type the name of the topic", joinNames(c.Brokers)), topic)
 }
 
 func trimTable(plan []trimmedPartition) *command.Table {

@@ -1,0 +1,71 @@
+package main
+
+import (
+	"io"
+	"strings"
+	"testing"
+
+	"github.com/stela-db/stela/internal/testkit/testcluster"
+)
+
+// onTerminal runs a command with an answer typed ahead, and returns what the terminal shows.
+func (s *shell) onTerminal(line, answer string, redirected bool) (shown string, status int) {
+	person, program := openTerminal(s.t)
+	person.WriteString(answer + "\n")
+	screen := make(chan []byte)
+	go func() { // ends when the program's end is closed
+		text, _ := io.ReadAll(person)
+		screen <- text
+	}()
+	streams := &terminal{In: program, Out: program, Err: program, Getenv: s.getenv}
+	if redirected {
+		streams.Out = io.Discard
+	}
+	status = run(s.t.Context(), streams, strings.Fields(line))
+	program.Close()
+	return string(<-screen), status
+}
+
+func TestDeletionsAskOnATerminal(t *testing.T) {
+	s := shellAt(t, testcluster.Embedded(t, 1))
+	for _, line := range []string{
+		"topic create jobs script empty -p 1", "topic create ledger -c eventstore.enable=true", "produce jobs", "produce script", "stream append ledger ada", "queue create q -t jobs",
+		"topic alter jobs -c retention.bytes=-1", "cluster config set log.retention.bytes=1048576",
+	} {
+		s.expect(0, "1\n2\n3\n", line)
+	}
+	s.env["STELA_YES"] = "true"
+	for line, want := range map[string]string{
+		"topic delete ledger":                              "deletes event store ledger",
+		"topic delete empty jobs":                          "with up to 3 records",
+		"topic alter jobs -c retention.ms=0":               "up to 3 records older than 0s",
+		"topic alter jobs -c cleanup.policy=compact":       "all but the newest one of each key",
+		"topic alter jobs --delete-config retention.bytes": "all but the newest 1.0MiB",
+		"cluster config set log.retention.ms=0":            "topic jobs has up to 3 records older",
+		"queue delete q":                                   "drops up to 3 unsettled messages",
+		"queue reset q --to end":                           "drops up to 3 unsettled messages",
+		"stream erase ledger ada --before end":             "erases all 3 events",
+		"stream truncate ledger ada --before 2":            "hides the first 2 events",
+	} {
+		if shown, status := s.onTerminal(line, "y", false); status != 1 || !strings.Contains(shown, want) || !strings.Contains(shown, "nothing was deleted") {
+			t.Errorf("%s: status %d, want %q in\n%s", line, status, want, shown)
+		}
+	}
+	s.expect(0, "", "queue list", "q jobs 3")
+	for _, test := range []struct {
+		line, answer string
+		redirected   bool
+	}{
+		{line: "topic alter jobs -c retention.ms=86400000"},
+		{line: "queue reset q --to start"},
+		{line: "topic delete empty"},
+		{line: "topic delete script", redirected: true},
+		{line: "cluster config set log.retention.ms=0"}, // No topic with records inherits it now.
+		{line: "topic delete jobs --yes"},
+		{line: "topic delete ledger", answer: "ledger"},
+	} {
+		if shown, status := s.onTerminal(test.line, test.answer, test.redirected); status != 0 {
+			t.Errorf("%s: status %d\n%s", test.line, status, shown)
+		}
+	}
+}

@@ -1,0 +1,16 @@
+package network
+
+import (
+	"net"
+	"net/netip"
+)
+
+// IsLoopback reports whether only this machine can reach an address. Of names it knows only localhost.
+func IsLoopback(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	if err != nil {
+		return false
+	}
+	ip, err := netip.ParseAddr(host)
+	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()
+}
