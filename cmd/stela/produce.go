@@ -23,6 +23,7 @@ import (
 type produce struct {
 	*globalFlags
 	topic       string
+	key         string
 	separator   string
 	headers     []string
 	partition   int32
@@ -35,7 +36,8 @@ type produce struct {
 
 	due func() time.Time // when a queue may deliver the next record; nil without a delay
 
-	warned bool // about a line that is not UTF-8
+	warned      bool // about a line that is not UTF-8
+	warnedOfCut bool // about a separator that may cut values apart
 
 	mu     sync.Mutex // guards failed and ledger, and serializes output
 	failed error
@@ -57,18 +59,20 @@ were stored.
 --delay and --deliver-at set the header deliver-at. Queues that were created with
 --delays obey it; all other consumers get the records at once.`,
 		Example: `  echo '{"total": 129}' | stela produce orders -v
+  echo '{"total": 129}' | stela produce orders --key order-42
   printf 'k1:v1\nk2:v2\n' | stela produce orders -k : --compression zstd
   echo 'your trial ends soon' | stela produce mail --delay 72h`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c.topic = args[0]
-			if err := c.parseDelay(cmd); err != nil {
+			if err := firstError(c.checkKey(cmd), c.parseDelay(cmd)); err != nil {
 				return err
 			}
 			return c.run(cmd.Context())
 		},
 	}
 	flags := cmd.Flags()
+	flags.StringVar(&c.key, "key", "", "give all records this `text` as their key")
 	flags.StringVarP(&c.separator, "key-separator", "k", "", "split each line into key and value at this `text`")
 	flags.StringArrayVarP(&c.headers, "header", "H", nil, "a header `name=value` for all records, or just a name for a null value; may be repeated")
 	flags.Int32VarP(&c.partition, "partition", "p", -1, "the partition to write to; -1 chooses it by key")
@@ -187,6 +191,7 @@ func (c *produce) begin(number int, text []byte) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.ledger.begin(number)
+	c.warnOfCut(number, text)
 	if !c.raw && !c.warned && !utf8.Valid(text) {
 		c.warned = true
 		fmt.Fprintf(c.Err, "warning: line %d is not UTF-8 and is sent unchanged; convert text with iconv, or use --raw for binary data\n", number)
@@ -331,6 +336,8 @@ func (c *produce) record(text []byte) *kgo.Record {
 	record := &kgo.Record{Topic: c.topic, Partition: c.partition, Value: text}
 	if c.separator != "" {
 		record.Key, record.Value, _ = bytes.Cut(text, []byte(c.separator))
+	} else if c.key != "" {
+		record.Key = []byte(c.key)
 	}
 	if c.tombstones && len(record.Value) == 0 {
 		record.Value = nil
@@ -350,7 +357,7 @@ func (c *produce) acknowledged(number int, record *kgo.Record, err error) bool {
 		if errors.Is(err, kerr.InvalidRecord) && slices.ContainsFunc(record.Headers, isDueHeader) {
 			err = command.WithHint(err, "deliver-at must be a time of RFC 3339 or milliseconds since 1970, within the topic's retention.ms")
 		} else if errors.Is(err, kerr.InvalidRecord) && record.Key == nil {
-			err = command.WithHint(err, "a compacted topic needs keys; see --key-separator")
+			err = command.WithHint(err, "a compacted topic needs keys; see --key-separator and --key")
 		}
 		if c.failed == nil {
 			c.failed = fmt.Errorf("produce line %d to %s: %w", number, c.topic, err)

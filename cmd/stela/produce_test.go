@@ -35,3 +35,30 @@ func TestLineLedger(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestProduceKey(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.StartAll()
+	s := shellAt(t, c.Cluster)
+	s.env["STELA_KEY"] = "meant for something else"
+	s.expect(0, "", "topic create t --partitions 1")
+	var stored []string
+	for _, test := range []struct{ flags, line, stored, warning string }{
+		{"--key 42", `{"order":42}`, `42>{"order":42}`, ""},
+		{"", "plain", ">plain", ""},
+		{"-k :", "a:1", "a>1", ""},
+		{"-k |", `{"a":1}|{"b":2}`, `{"a":1}>{"b":2}`, ""},
+		{"-k 42", `{"order":42}`, `{"order":>}`, "write --key instead"},
+		{"-k Zoë", "hi,Zoë!", "hi,>!", "write --key instead"},
+		{"-k :", `{"a":1}`, `{"a">1}`, "cuts apart"},
+	} {
+		if said := s.expect(0, test.line+"\n", "produce t "+test.flags, test.warning); test.warning == "" && said != "" {
+			t.Errorf("%s: %s", test.flags, said)
+		}
+		stored = append(stored, test.stored)
+	}
+	s.expect(0, "", "consume t --from-beginning --exit -f %k>%v;", strings.Join(stored, ";"))
+	s.expect(1, "hello\n", "produce t -k user-7", "write --key instead", "no key separator")
+	s.expect(2, "a:1\n", "produce t --key a -k :", "one of the two")
+	s.expect(2, "a\n", "produce t --key=", "is empty")
+}
