@@ -58,7 +58,7 @@ func (g *globalFlags) printContext(contexts *command.Contexts, name string) erro
 		{"current", fmt.Sprint(c.Current)},
 		{"brokers", joinAddresses(c.Brokers)},
 		{"http", joinAddresses(c.HTTP)},
-		{"gateway", c.Gateway},
+		{"gateway", string(c.Gateway)},
 		{"certs", c.Certs},
 		{"user", c.User},
 		{"sasl-mechanism", c.Mechanism},

@@ -35,3 +35,20 @@ func TestContextCommandsKeepTheUsersFile(t *testing.T) {
 		}
 	}
 }
+
+func TestContextAddressesNeedNoList(t *testing.T) {
+	for written, want := range map[string]string{
+		"a:1": "a:1", "a:1,b:2": "a:1,b:2", "a:1, b:2": "a:1,b:2", "['a:1,b:2']": "a:1,b:2", "'[::1]:1'": "[::1]:1", "\n      - a:1": "a:1",
+	} {
+		s := newShell(t)
+		if err := os.MkdirAll(s.env["HOME"]+"/.config/stela", 0o700); err != nil {
+			t.Fatal(err)
+		}
+		path := s.write(".config/stela/contexts.yaml", "contexts:\n  dev:\n    brokers: "+written+"\n    http: "+written+"\n    gateway: [g:3]\n")
+		s.expect(0, "", "context list", "dev "+want+" "+want)
+		s.expect(0, "", "context set dev --http c:4", "http c:4", "gateway g:3")
+		if text, _ := os.ReadFile(path); !strings.Contains(string(text), written) {
+			t.Errorf("the brokers are rewritten:\n%s", text)
+		}
+	}
+}

@@ -85,13 +85,13 @@ func (c *contextSet) change(cmd *cobra.Command, saved *command.Context) error {
 	if given("password-file") || c.savePassword {
 		saved.Password, saved.PasswordFile = "", ""
 	}
-	for name, field := range map[string]*[]string{"brokers": &saved.Brokers, "http": &saved.HTTP} {
+	for name, field := range map[string]*command.AddressList{"brokers": &saved.Brokers, "http": &saved.HTTP} {
 		if given(name) {
 			*field = command.Addresses(cmd.Flag(name))
 		}
 	}
 	for name, field := range map[string]*string{
-		"gateway": &saved.Gateway, "certs": &saved.Certs, "user": &saved.User, "sasl-mechanism": &saved.Mechanism,
+		"gateway": (*string)(&saved.Gateway), "certs": &saved.Certs, "user": &saved.User, "sasl-mechanism": &saved.Mechanism,
 		"password-file": &saved.PasswordFile, "token-file": &saved.TokenFile,
 	} {
 		if !given(name) {
@@ -117,7 +117,7 @@ func (c *contextSet) check(saved *command.Context) error {
 	case c.savePassword && saved.PasswordFile != "":
 		return command.Usagef("--save-password and --password-file cannot be used together; give one")
 	}
-	for _, address := range slices.Concat(saved.Brokers, saved.HTTP, strings.Fields(saved.Gateway)) {
+	for _, address := range slices.Concat(saved.Brokers, saved.HTTP, strings.Fields(string(saved.Gateway))) {
 		if strings.Contains(address, "@") { // It would be printed with its password.
 			return command.Usagef("an address cannot include a login; use --user")
 		}

@@ -67,7 +67,7 @@ func (l *Login) ApplyContext(cmd *cobra.Command, prefix string, getenv func(stri
 		return err
 	}
 	values := map[string][]string{
-		"brokers": saved.Brokers, "http": saved.HTTP, "gateway": strings.Fields(saved.Gateway), "certs": {saved.Certs}, "user": {saved.User},
+		"brokers": saved.Brokers, "http": saved.HTTP, "gateway": strings.Fields(string(saved.Gateway)), "certs": {saved.Certs}, "user": {saved.User},
 		"password-file": {saved.PasswordFile}, "token-file": {saved.TokenFile}, "sasl-mechanism": {cmp.Or(saved.Mechanism, client.ScramSHA256)},
 	}
 	if foreign := foreignAddress(cmd, values, source); foreign != nil && SourceOf(foreign) > source {

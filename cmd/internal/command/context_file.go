@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 
 	"go.yaml.in/yaml/v3"
 
@@ -24,15 +25,46 @@ const NoContext = "none"
 
 // A Context is a saved way to reach one cluster. Its keys in the file are the names of the flags.
 type Context struct {
-	Brokers      []string `yaml:"brokers,flow" json:"brokers"`
-	HTTP         []string `yaml:"http,flow" json:"http"`
-	Gateway      string   `yaml:"gateway,omitempty" json:"gateway,omitempty"`
-	Certs        string   `yaml:"certs,omitempty" json:"certs,omitempty"`
-	User         string   `yaml:"user,omitempty" json:"user,omitempty"`
-	Mechanism    string   `yaml:"sasl-mechanism,omitempty" json:"saslMechanism,omitempty"`
-	PasswordFile string   `yaml:"password-file,omitempty" json:"passwordFile,omitempty"`
-	TokenFile    string   `yaml:"token-file,omitempty" json:"tokenFile,omitempty"`
-	Password     string   `yaml:"password,omitempty" json:"-"` // Commands print the JSON form only.
+	Brokers      AddressList `yaml:"brokers,flow" json:"brokers"`
+	HTTP         AddressList `yaml:"http,flow" json:"http"`
+	Gateway      AddressText `yaml:"gateway,omitempty" json:"gateway,omitempty"`
+	Certs        string      `yaml:"certs,omitempty" json:"certs,omitempty"`
+	User         string      `yaml:"user,omitempty" json:"user,omitempty"`
+	Mechanism    string      `yaml:"sasl-mechanism,omitempty" json:"saslMechanism,omitempty"`
+	PasswordFile string      `yaml:"password-file,omitempty" json:"passwordFile,omitempty"`
+	TokenFile    string      `yaml:"token-file,omitempty" json:"tokenFile,omitempty"`
+	Password     string      `yaml:"password,omitempty" json:"-"` // Commands print the JSON form only.
+}
+
+// An AddressList is saved as a list. Like a flag in a config file, it may also be written as one address, or
+// as several with commas between them.
+type AddressList []string
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (a *AddressList) UnmarshalYAML(node *yaml.Node) error {
+	items := []string{node.Value}
+	if node.Kind != yaml.ScalarNode {
+		if err := node.Decode(&items); err != nil {
+			return err
+		}
+	}
+	*a = strings.Fields(strings.ReplaceAll(strings.Join(items, " "), ",", " "))
+	return nil
+}
+
+// An AddressText is saved as a text, and may be written in any form of an AddressList.
+type AddressText string
+
+// UnmarshalYAML implements yaml.Unmarshaler.
+func (a *AddressText) UnmarshalYAML(node *yaml.Node) error {
+	if node.Kind == yaml.ScalarNode {
+		*a = AddressText(node.Value)
+		return nil
+	}
+	var list AddressList
+	err := list.UnmarshalYAML(node)
+	*a = AddressText(strings.Join(list, ","))
+	return err
 }
 
 // Contexts is the content of a user's file of contexts.
