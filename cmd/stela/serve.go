@@ -54,6 +54,7 @@ type serve struct {
 	holdLevel   uint32
 	podDomain   string
 	podCA       string
+	podRack     string
 	diagnostics diagnostics
 	registry    registryFlags
 }
@@ -101,7 +102,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 			if c.tier.Grace == 0 && command.SourceOf(cmd.Flag("tier-grace")) != command.Unset {
 				c.tier.Grace = -1 // See zeroDisables.
 			}
-			if c.podDomain != "" || c.podCA != "" {
+			if c.podDomain != "" || c.podCA != "" || c.podRack != "" {
 				return c.runPod(cmd)
 			}
 			if err := c.applySecure(cmd); err != nil {
@@ -126,6 +127,7 @@ Without it, memory is bounded by the sizes below plus the requests in flight.`,
 	flags.StringArrayVar(&c.peers, "peers", nil, "all nodes as `1=host:port,2=host:port,...`, including this one; omit for a single node")
 	flags.Uint32Var(&c.holdLevel, "hold-feature-level", 0, "keep the cluster's feature level from rising above this `level`, so that a finished upgrade can be undone")
 	flags.StringVar(&c.podDomain, "pod-domain", "", "run as a pod of the Helm chart, whose headless service has this `domain`; replaces --node, --peers, --join and --raft")
+	flags.StringVar(&c.podRack, "pod-rack", "", "take a pod's broker.rack from a label of a Kubernetes node, given as `node:label`")
 	flags.StringVar(&c.podCA, "pod-ca", "", "the `directory` with ca.pem and ca.key from which a pod issues its certificates into --certs")
 	flags.StringVar(&c.tls, "tls", "", "whether connections use TLS: off, optional (TLS and plaintext on the same ports) or required (default required with --certs, else off)")
 	flags.StringVar(&c.clientCerts, "client-certs", "", "whether clients must present a certificate: none, requested or required (default requested with --certs and --auth, else none)")

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,6 +25,9 @@ import (
 const podRenewInterval = 24 * time.Hour
 
 func (c *serve) checkPodFlags(cmd *cobra.Command) error {
+	if c.podDomain == "" && c.podRack != "" {
+		return command.Usagef("--pod-rack needs --pod-domain; outside Kubernetes, set the broker config broker.rack")
+	}
 	if c.podDomain == "" {
 		return command.Usagef("--pod-ca needs --pod-domain; outside Kubernetes, create certificates with 'stela cert'")
 	}
@@ -70,6 +74,9 @@ func (c *serve) runPod(cmd *cobra.Command) error {
 	if err != nil {
 		return err
 	}
+	if err := c.setPodRack(cmd.Context(), p, config.BrokerConfigs); err != nil {
+		return err
+	}
 	stop, err := c.diagnostics.profiles.start()
 	if err != nil {
 		return err
@@ -94,6 +101,23 @@ func (c *serve) runPod(cmd *cobra.Command) error {
 		return err
 	}
 	config.Logger.Info("node has stopped", "node", config.Node)
+	return nil
+}
+
+// setPodRack applies --pod-rack to the broker configs.
+func (c *serve) setPodRack(ctx context.Context, p *pod.Pod, configs map[string]string) error {
+	const key = "broker.rack"
+	switch machine, label, _ := strings.Cut(c.podRack, ":"); {
+	case c.podRack == "":
+	case machine == "" || label == "":
+		return command.Usagef("--pod-rack is %q; write it like worker-1:topology.kubernetes.io/zone", c.podRack)
+	case configs[key] != "":
+		return command.Usagef("--pod-rack and the broker config %s both set the rack; give one of the two", key)
+	default:
+		if rack := p.Rack(ctx, machine, label); rack != "" {
+			configs[key] = rack
+		}
+	}
 	return nil
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 const (
-	install  = `helm install stela "$STELA_CHART" --set image=stela:1,backup.claim=backups,external.domain=outside.test,extraArgs={--segment-bytes=16MiB} `
+	install  = `helm install stela "$STELA_CHART" --set image=stela:1,rack.enabled=true,backup.claim=backups,external.domain=outside.test,extraArgs={--segment-bytes=16MiB} `
 	upgrade  = `helm upgrade stela "$STELA_CHART" --reuse-values --force-conflicts `
 	template = `helm template other "$STELA_CHART" --set image=stela:1 `
 )
@@ -88,6 +88,7 @@ func validate(t *testing.T) {
 		render := template + "-f values.yaml --set " + values
 		run(t, render+" >all.yaml; "+render+" | cmp - all.yaml; grep ms=604800000 all.yaml; kubectl apply --dry-run=server --warnings-as-errors -f all.yaml")
 	}
+	run(t, renderValues+valuesFile(t, usualValues)+">all.yaml; kubectl apply --dry-run=server --warnings-as-errors -f all.yaml")
 	for values, want := range map[string]string{
 		"replicas=3": "another CA", "replicas=2": "replicas", "replicaCount=5": "replicaCount", "image=": "needs an image",
 		"backup.location=/backup": "outlive", "backup.retention=1d": "no location", "security.enabled=false,external.domain=a.test": "need TLS",
@@ -108,6 +109,8 @@ func (r *release) install() {
 	check(t, err)
 	rejects(t, "mkdir anonymous; cp pod1/tmp/certs/ca.pem anonymous; stela cluster health --certs anonymous --http 10.77.1.1:9644", "--user")
 	rejects(t, upgrade+"--set security.caSecret=other", "would reject the new ones")
+	rejects(t, upgrade+"--set fullnameOverride=other", "with an empty one")
+	r.checkRacks()
 	forgetful := `helm upgrade stela "$STELA_CHART" --set image=stela:2`
 	rejects(t, forgetful, "would drop backup")
 	rejects(t, forgetful+",unset={backup}", "would drop holdFeatureLevel")
@@ -115,6 +118,18 @@ func (r *release) install() {
 	r.load = startLoad(t, r.login.TLS)
 	r.load.advances(t)
 	check(t, equal("held level", r.cluster().FeatureLevel, 5))
+}
+
+// checkRacks checks that each node has the zone of its machine, which starts the machine's name.
+func (r *release) checkRacks() {
+	for i := range 3 {
+		pod := fmt.Sprint("stela-", i)
+		zone := run(r.t, "kubectl get pod "+pod+" -o jsonpath={.spec.nodeName}")[:1]
+		out, err := r.stela(pod, "cluster", "config", "get", "broker.rack", "--node", fmt.Sprint(i+1))
+		if err != nil || !slices.Contains(strings.Fields(out), zone) {
+			r.t.Fatalf("%s is in zone %s, and has %s: %v", pod, zone, out, err)
+		}
+	}
 }
 
 // startInOrder lets each pod that create causes run before the next one starts.

@@ -150,8 +150,11 @@ func (s *sandbox) command(arguments []string) *exec.Cmd {
 	cmd.Env = []string{"PATH=/usr/local/bin:/usr/sbin:/usr/bin:/bin", "STELA_DATA=/var/lib/stela", "KUBERNETES_SERVICE_HOST=" + apiHost, "KUBERNETES_SERVICE_PORT=6443"}
 	var references []string
 	for _, variable := range s.Spec.Containers[0].Env {
-		if variable.ValueFrom.FieldRef.FieldPath == "metadata.name" {
+		switch variable.ValueFrom.FieldRef.FieldPath {
+		case "metadata.name":
 			variable.Value = s.Metadata.Name
+		case "spec.nodeName":
+			variable.Value = s.Spec.NodeName
 		}
 		cmd.Env, references = append(cmd.Env, variable.Name+"="+variable.Value), append(references, "$("+variable.Name+")", variable.Value)
 	}

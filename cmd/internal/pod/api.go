@@ -30,12 +30,14 @@ type API interface {
 	// Cluster returns the recorded ID of the cluster, or "" before the cluster is founded.
 	Cluster(ctx context.Context) (string, error)
 	SetCluster(ctx context.Context, id string) error
+	// MachineLabels returns the labels of one of Kubernetes' nodes.
+	MachineLabels(ctx context.Context, machine string) (map[string]string, error)
 }
 
-// apiClient makes its three requests without client-go, which would be larger than the server.
+// apiClient makes its four requests without client-go, which would be larger than the server.
 type apiClient struct {
-	web              *http.Client
-	scale, configMap string // URLs
+	web                        *http.Client
+	scale, configMap, machines string // URLs
 }
 
 // Connect returns the API of a StatefulSet, as the pod's service account sees it.
@@ -60,11 +62,15 @@ func Connect(set string, getenv func(string) (string, bool)) (API, error) {
 		web:       &http.Client{Timeout: apiTimeout, Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots, MinVersion: tls.VersionTLS12}}},
 		scale:     base + path.Join("/apis/apps/v1/namespaces", string(namespace), "statefulsets", set, "scale"),
 		configMap: base + path.Join("/api/v1/namespaces", string(namespace), "configmaps", set),
+		machines:  base + "/api/v1/nodes/",
 	}, nil
 }
 
-// object has the fields that a pod reads from a Scale or a ConfigMap.
+// object has the fields that a pod reads from a Scale, a ConfigMap or a Node.
 type object struct {
+	Metadata struct {
+		Labels map[string]string `json:"labels"`
+	} `json:"metadata"`
 	Spec struct {
 		Replicas int32 `json:"replicas"`
 	} `json:"spec"`
@@ -87,6 +93,12 @@ func (c *apiClient) Cluster(ctx context.Context) (string, error) {
 func (c *apiClient) SetCluster(ctx context.Context, id string) error {
 	_, err := c.call(ctx, http.MethodPatch, c.configMap, fmt.Sprintf(`{"data":{"cluster":%q}}`, id))
 	return err
+}
+
+// MachineLabels implements API.
+func (c *apiClient) MachineLabels(ctx context.Context, machine string) (map[string]string, error) {
+	node, err := c.call(ctx, http.MethodGet, c.machines+machine, "")
+	return node.Metadata.Labels, err
 }
 
 func (c *apiClient) call(ctx context.Context, method, url, patch string) (result object, err error) {

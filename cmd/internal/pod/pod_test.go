@@ -28,6 +28,13 @@ func (a fakeAPI) Replicas(context.Context) (int32, error)  { return a.replicas, 
 func (a fakeAPI) Cluster(context.Context) (string, error)  { return a.cluster, a.err }
 func (a fakeAPI) SetCluster(context.Context, string) error { return a.err }
 
+func (a fakeAPI) MachineLabels(_ context.Context, machine string) (map[string]string, error) {
+	if a.err != nil {
+		return nil, a.err
+	}
+	return map[string]string{"zone": "zone of " + machine}, nil
+}
+
 type fakeNode struct {
 	Node
 	nodes, removed []int32
@@ -158,4 +165,19 @@ func TestAwaitExit(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRack(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		for _, test := range []struct {
+			err                  error
+			label, want, warning string
+		}{{nil, "zone", "zone of m", ""}, {nil, "row", "", "add the label"}, {errDown, "zone", "", "starts without a rack"}} {
+			var logged strings.Builder
+			p := Pod{API: fakeAPI{err: test.err}, Logger: slog.New(slog.NewTextHandler(&logged, nil))}
+			if got := p.Rack(t.Context(), "m", test.label); got != test.want || !strings.Contains(logged.String(), test.warning) {
+				t.Errorf("%+v: got %q and the log %s", test, got, &logged)
+			}
+		}
+	})
 }

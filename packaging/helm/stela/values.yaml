@@ -1,6 +1,12 @@
-# The image that you built from packaging/Containerfile, with its tag. Required.
-image: ""
+# The image that you built from packaging/Containerfile, with its tag. Required. Write REPOSITORY:TAG, or a
+# section with repository and optionally registry, tag, digest and pullPolicy. The tag defaults to appVersion.
+# image: example.com/stela:0.5.0
+imagePullPolicy: ""
 imagePullSecrets: []
+
+# The objects are called RELEASE-stela. These replace "stela" or the whole name. An upgrade cannot change the name.
+nameOverride: ""
+fullnameOverride: ""
 
 # From 3 to 9. The cluster adds and removes nodes to match. 0 stops it and removes none.
 replicas: 3
@@ -49,12 +55,26 @@ external:
   annotations: {}
   sourceRanges: []
 
+# Gives each node a label of its machine as broker.rack, so that consumers can read within their zone. This
+# adds a ClusterRole that lets the pods read Kubernetes' nodes.
+rack:
+  enabled: false
+  topologyKey: topology.kubernetes.io/zone
+
 # Further names for the certificates and for HTTP requests, such as a proxy's.
 extraHosts: []
 # Broker configs, such as num.partitions: 6
 config: {}
 # Further flags of 'stela serve', such as --log-format=json
 extraArgs: []
+
+# Additions to the node's container and to its pod, written as in a Pod's manifest.
+extraEnv: []
+extraEnvFrom: []
+extraVolumeMounts: []
+extraVolumes: []
+initContainers: []
+extraContainers: []
 
 resources:
   requests: {cpu: "1", memory: 2Gi}
@@ -66,7 +86,13 @@ spread:
   machines: DoNotSchedule
 nodeSelector: {}
 tolerations: []
+affinity: {}
+priorityClassName: ""
+# Labels for all objects, and for the pods alone.
+commonLabels: {}
+podLabels: {}
 podAnnotations: {}
+serviceAnnotations: {}
 serviceAccountAnnotations: {}
 podSecurityContext:
   runAsNonRoot: true

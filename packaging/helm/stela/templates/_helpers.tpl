@@ -1,5 +1,14 @@
 {{- define "stela.name" -}}
-{{ .Release.Name }}{{ if not (contains "stela" .Release.Name) }}-stela{{ end }}
+{{- $chart := .Values.nameOverride | default "stela" }}
+{{- .Values.fullnameOverride | default (ternary .Release.Name (print .Release.Name "-" $chart) (contains $chart .Release.Name)) }}
+{{- end }}
+
+{{- define "stela.image" }}
+{{- $image := .Values.image }}
+{{- if not (kindIs "map" $image) }}{{ $image | default "" }}
+{{- else if $image.repository }}
+  {{- with $image.registry }}{{ . }}/{{ end }}{{ $image.repository }}:{{ $image.tag | default .Chart.AppVersion }}{{ with $image.digest }}@{{ . }}{{ end }}
+{{- end }}
 {{- end }}
 
 {{- define "stela.domain" -}}
@@ -10,13 +19,18 @@
 {{ .Values.security.caSecret | default (printf "%s-ca" (include "stela.name" .)) }}
 {{- end }}
 
+{{/* These select the pods. Two clusters in one release have names of their own, and differ in the chart's alias. */}}
 {{- define "stela.labels" -}}
-{app.kubernetes.io/name: stela, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{app.kubernetes.io/name: {{ if or .Values.nameOverride .Values.fullnameOverride }}{{ quote .Chart.Name }}{{ else }}stela{{ end }}, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- end }}
+
+{{- define "stela.allLabels" -}}
+{{ merge (include "stela.labels" . | fromYaml) .Values.commonLabels | toJson }}
 {{- end }}
 
 {{- define "stela.metadata" -}}
 namespace: {{ quote .Release.Namespace }}
-  labels: {{ include "stela.labels" . }}
+  labels: {{ include "stela.allLabels" . }}
 {{- end }}
 
 {{/* Pods that differ in this text cannot connect to each other. */}}
@@ -28,7 +42,7 @@ namespace: {{ quote .Release.Namespace }}
 {{- define "stela.settings" -}}
 {{ if or .Values.backup.location .Values.backup.claim }}backup {{ end }}
 {{- if .Values.backup.retention }}backup.retention {{ end }}
-{{- if or (.Values.tier).location (.Values.tier).claim }}tier {{ end }}
+{{- if or .Values.tier.location .Values.tier.claim }}tier {{ end }}
 {{- if .Values.holdFeatureLevel }}holdFeatureLevel {{ end }}
 {{- range $key, $_ := .Values.config }}{{ $key }} {{ end }}
 {{- end }}
@@ -38,6 +52,19 @@ namespace: {{ quote .Release.Namespace }}
 {{- if not (regexMatch "^[a-z][a-z0-9-]{0,51}$" $name) }}
   {{- fail (printf "%s cannot name pods: choose a release name that starts with a letter, has no dots and has at most 46 characters" $name) }}
 {{- end }}
+{{- if eq (toString .Values.enabled) "false" }}
+  {{- fail (printf "only a parent chart can turn this one off: add 'condition: %s.enabled' to its dependency, or set replicas=0" .Chart.Name) }}
+{{- end }}
+{{- range $key, $_ := include "stela.labels" . | fromYaml }}
+  {{- if or (hasKey $.Values.podLabels $key) (hasKey $.Values.commonLabels $key) }}
+    {{- fail (printf "the chart selects its pods by %s: remove it from podLabels and commonLabels" $key) }}
+  {{- end }}
+{{- end }}
+{{- if and .Values.rack.enabled (hasKey .Values.config "broker.rack") }}
+  {{- fail "rack.enabled gives each pod its own broker.rack: remove that from config" }}
+{{- else if and (not .Values.rack.enabled) (ne .Values.rack.topologyKey "topology.kubernetes.io/zone") }}
+  {{- fail "rack.topologyKey alone has no effect: set rack.enabled" }}
+{{- end }}
 {{- with .Values.backup }}
   {{- if and .location (or .claim (not (hasPrefix "s3://" .location))) }}
     {{- fail "a backup must outlive the pods: set either backup.location to s3://BUCKET/PREFIX, or backup.claim" }}
@@ -45,7 +72,6 @@ namespace: {{ quote .Release.Namespace }}
     {{- fail "the backup has settings but no location: set backup.location" }}
   {{- end }}
 {{- end }}
-{{- /* With --reuse-values, an upgrade from an older chart has no tier at all. */}}
 {{- with .Values.tier }}
   {{- if and .location (or .claim (not (hasPrefix "s3://" .location))) }}
     {{- fail "all pods must share the tier: set either tier.location to s3://BUCKET/PREFIX, or tier.claim" }}
@@ -64,10 +90,18 @@ namespace: {{ quote .Release.Namespace }}
   {{- fail "security.caSecret and external.domain need TLS and logins: set security.enabled" }}
 {{- end }}
 {{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and .Release.IsUpgrade (not $running) }}
+  {{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+    {{- $notes := .metadata.annotations | default dict }}
+    {{- if and (hasKey $notes "stela/trust") (eq (get $notes "meta.helm.sh/release-name") $.Release.Name) (has (get $notes "stela/chart") (list "" $.Chart.Name)) }}
+      {{- fail (printf "renaming %s to %s would replace the cluster with an empty one: set fullnameOverride=%[1]s" .metadata.name $name) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
 {{- $meant := concat (splitList " " (include "stela.settings" .)) .Values.unset }}
 {{- $dropped := list }}
 {{- range dig "metadata" "annotations" "stela/settings" "" $running | splitList " " }}
-  {{- if not (or (has . $meant) (and (eq . "holdFeatureLevel") (hasKey $.Values .))) }}
+  {{- if not (or (has . $meant) (and (eq . "holdFeatureLevel") (not (kindIs "invalid" $.Values.holdFeatureLevel)))) }}
     {{- $dropped = append $dropped . }}
   {{- end }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- include "stela.values" . -}}
 {{- $name := include "stela.name" . -}}
 # The pods record their cluster's ID here. From then on, empty volumes found no cluster.
 apiVersion: v1
@@ -31,3 +32,24 @@ metadata:
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }}}
+{{- if .Values.rack.enabled }}
+{{- $role := printf "stela:%s:%s" .Release.Namespace $name }}
+---
+# Kubernetes' nodes are in no namespace, so a Role cannot let a pod read the labels of its machine.
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRole
+metadata:
+  name: {{ $role }}
+  labels: {{ include "stela.allLabels" . }}
+rules:
+  - {apiGroups: [""], resources: [nodes], verbs: [get]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: ClusterRoleBinding
+metadata:
+  name: {{ $role }}
+  labels: {{ include "stela.allLabels" . }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ quote $role }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }}}
+{{- end }}

@@ -1,3 +1,4 @@
+{{- include "stela.values" . -}}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

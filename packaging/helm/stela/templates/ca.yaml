@@ -1,3 +1,4 @@
+{{- include "stela.values" . -}}
 {{- if and .Values.security.enabled (not .Values.security.caSecret) }}
 {{- $name := include "stela.caSecret" . }}
 {{- $data := (lookup "v1" "Secret" .Release.Namespace $name).data }}

@@ -1,9 +1,13 @@
+{{- include "stela.values" . -}}
 {{- $name := include "stela.name" . -}}
 apiVersion: v1
 kind: Service
 metadata:
   name: {{ $name }}
   {{ include "stela.metadata" . }}
+  {{- with .Values.serviceAnnotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
   selector: {{ include "stela.labels" . }}
   ports:

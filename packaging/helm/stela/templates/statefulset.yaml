@@ -1,3 +1,4 @@
+{{- include "stela.values" . -}}
 {{- include "stela.check" . }}
 {{- $name := include "stela.name" . }}
 {{- $service := printf "%s.%s" $name .Release.Namespace }}
@@ -15,6 +16,7 @@ metadata:
   name: {{ $name }}
   {{ include "stela.metadata" . }}
   annotations:
+    stela/chart: {{ quote .Chart.Name }}
     stela/trust: {{ include "stela.trust" . }}
     stela/settings: {{ include "stela.settings" . | quote }}
 spec:
@@ -26,7 +28,7 @@ spec:
     matchLabels: {{ include "stela.labels" . }}
   template:
     metadata:
-      labels: {{ include "stela.labels" . }}
+      labels: {{ mergeOverwrite (include "stela.allLabels" . | fromJson) .Values.podLabels | toJson }}
       annotations: {{ toJson .Values.podAnnotations }}
     spec:
       serviceAccountName: {{ $name }}
@@ -37,6 +39,11 @@ spec:
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
       nodeSelector: {{ toJson .Values.nodeSelector }}
       tolerations: {{ toJson .Values.tolerations }}
+      {{- range $key := list "affinity" "priorityClassName" "initContainers" }}
+      {{- with index $.Values $key }}
+      {{ $key }}: {{ toJson . }}
+      {{- end }}
+      {{- end }}
       topologySpreadConstraints:
         {{- range $key, $action := dict "topology.kubernetes.io/zone" .Values.spread.zones "kubernetes.io/hostname" .Values.spread.machines }}
         - topologyKey: {{ $key }}
@@ -48,7 +55,10 @@ spec:
         {{- end }}
       containers:
         - name: stela
-          image: {{ required "the chart needs an image: build packaging/Containerfile, and set image=REPOSITORY:TAG" .Values.image | quote }}
+          image: {{ required "the chart needs an image: build packaging/Containerfile, and set image=REPOSITORY:TAG" (include "stela.image" .) | quote }}
+          {{- with or (and (kindIs "map" .Values.image) .Values.image.pullPolicy) .Values.imagePullPolicy }}
+          imagePullPolicy: {{ . }}
+          {{- end }}
           command: [/usr/local/bin/stela]
           args:
             - serve
@@ -66,6 +76,9 @@ spec:
             {{- else }}
             - --insecure
             {{- end }}
+            {{- if .Values.rack.enabled }}
+            - --pod-rack=$(POD_MACHINE):{{ .Values.rack.topologyKey }}
+            {{- end }}
             {{- with .Values.holdFeatureLevel }}
             - --hold-feature-level={{ . }}
             {{- end }}
@@ -75,12 +88,11 @@ spec:
             {{- with .Values.backup.retention }}
             - --backup-retention={{ . }}
             {{- end }}
-            {{- if or (.Values.tier).location (.Values.tier).claim }}
+            {{- if or .Values.tier.location .Values.tier.claim }}
             - {{ printf "--tier=%s" (.Values.tier.location | default "/tier/stela") | quote }}
             {{- end }}
             {{- range $key, $value := $config }}
-            {{- /* Without toJson, a large number would get an exponent. */}}
-            - {{ printf "--broker-config=%s=%s" $key (ternary $value (toJson $value) (kindIs "string" $value)) | quote }}
+            - {{ printf "--broker-config=%s=%s" $key $value | quote }}
             {{- end }}
             {{- range .Values.extraArgs }}
             - {{ quote . }}
@@ -91,9 +103,26 @@ spec:
             {{- if $secure }}
             - {name: STELA_CERTS, value: /tmp/certs}
             {{- end }}
-          {{- with or .Values.backup.credentialsSecret (.Values.tier).credentialsSecret }}
+            {{- if .Values.rack.enabled }}
+            - name: POD_MACHINE
+              valueFrom: {fieldRef: {fieldPath: spec.nodeName}}
+            {{- end }}
+            {{- range .Values.extraEnv }}
+            {{- if kindIs "invalid" .value }}
+            - {{ toJson . }}
+            {{- else }}
+            - {{ set (deepCopy .) "value" (include "stela.text" (list .name .value)) | toJson }}
+            {{- end }}
+            {{- end }}
+          {{- $credentials := or .Values.backup.credentialsSecret .Values.tier.credentialsSecret }}
+          {{- if or $credentials .Values.extraEnvFrom }}
           envFrom:
+            {{- with $credentials }}
             - secretRef: {name: {{ quote . }}}
+            {{- end }}
+            {{- range .Values.extraEnvFrom }}
+            - {{ toJson . }}
+            {{- end }}
           {{- end }}
           ports:
             - {name: kafka, containerPort: 9092}
@@ -129,9 +158,15 @@ spec:
             {{- if .Values.backup.claim }}
             - {name: backup, mountPath: /backup}
             {{- end }}
-            {{- if (.Values.tier).claim }}
+            {{- if .Values.tier.claim }}
             - {name: tier, mountPath: /tier}
             {{- end }}
+            {{- range .Values.extraVolumeMounts }}
+            - {{ toJson . }}
+            {{- end }}
+        {{- range .Values.extraContainers }}
+        - {{ toJson . }}
+        {{- end }}
       volumes:
         - name: tmp
           emptyDir: {medium: Memory, sizeLimit: 64Mi}
@@ -148,9 +183,12 @@ spec:
         - name: backup
           persistentVolumeClaim: {claimName: {{ quote . }}}
         {{- end }}
-        {{- with (.Values.tier).claim }}
+        {{- with .Values.tier.claim }}
         - name: tier
           persistentVolumeClaim: {claimName: {{ quote . }}}
+        {{- end }}
+        {{- range .Values.extraVolumes }}
+        - {{ toJson . }}
         {{- end }}
   volumeClaimTemplates:
     - metadata:
