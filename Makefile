@@ -39,7 +39,7 @@ SEED ?= 1
 SLOW := ^Test(Sim|OldFolder|OldCopies|API|Demo|GrowAndShrink|KillNodesAndWorkers|GatesOfRecords|BenchEventStore|RecoverInterrupted)$$
 
 # These tests run in `make chart`, `make long` and `make endurance`, which have what they need.
-APART := ^Test(Chart|Crossings|Endurance)$$
+APART := ^Test(Chart|ChartValues|Crossings|Endurance)$$
 
 # The files of browser tests to run, without .test.js.
 PAGES ?= *
@@ -171,7 +171,7 @@ smoke: build ## run franz-go, sarama and kafka-go against three processes
 
 PYTHON ?= python3
 # These import packages that only `make soak` installs or generates.
-PYTHON_TESTS := internal/schemas/karapace/check.py internal/openapi/generated.py internal/clients/librdkafka/rack.py
+PYTHON_TESTS := internal/schemas/serializers/check.py internal/openapi/generated.py internal/clients/librdkafka/rack.py
 
 client/typescript/node_modules: client/typescript/package-lock.json
 	npm --prefix $(@D) ci --ignore-scripts --no-audit --no-fund && touch $@
@@ -196,9 +196,12 @@ browser: build $(WEB)/node_modules ## test the console and the shop's page (need
 
 ##@ Searching for new bugs (the results vary from run to run)
 
+NO_REGISTRY := LEFT OUT: make schemas, which needs SCHEMA_REGISTRY=URL. Decoding was tested without a real registry.
+
 .PHONY: soak
 soak: ## search for new bugs: all tests with new seeds, the race detector, simulation, fuzzing, all clients and the packages
-	@MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier cuts fuzz clients small-disks polyglot schemas packages chart
+	@$(if $(SCHEMA_REGISTRY),,trap 'echo "$(NO_REGISTRY)"' EXIT;) \
+	MAKE='$(MAKE)' FULL=1 .ci/steps --keep-going setup full browser proxy openapi race sim sim-tier cuts fuzz clients small-disks polyglot $(if $(SCHEMA_REGISTRY),schemas) packages chart
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
@@ -235,11 +238,12 @@ sim-tier: ## simulate new seeds with tiered topics for SIMTIME, and ten times th
 	@$(MAKE) sim SEEDS=3000000000 FAULTS=tier-capacity
 	@$(MAKE) sim SEEDS=3000000180 # It found a backup that was dated by a disputed clock.
 
-SCRIPTS += internal/schemas/karapace/run
-
 .PHONY: schemas
-schemas: build ## decode records of Confluent's serializers with Karapace; RECORD=1 renews the Go tests' fixtures
-	@internal/schemas/karapace/run $(if $(RECORD),--record)
+schemas: ## decode records of Confluent's serializers with the running registry at SCHEMA_REGISTRY=URL; RECORD=1 renews the fixtures
+	$(if $(SCHEMA_REGISTRY),,$(error start a schema registry for tests, and add its address, as in SCHEMA_REGISTRY=http://localhost:8081))
+	@.ci/build stela
+	@internal/clients/install serializers
+	@"$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}/serializers/bin/python3" -B internal/schemas/serializers/check.py $(if $(RECORD),--record)
 
 .PHONY: cuts
 cuts: ## cut the power of every set of nodes before every disk operation

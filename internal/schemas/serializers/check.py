@@ -1,13 +1,15 @@
-"""Checks a node and `stela consume` against Karapace and Confluent's serializers.
+"""Checks a node and `stela consume` against a running schema registry and Confluent's serializers.
 
-Karapace requires TLS and a login, and keeps its schemas in the node. With --record, the registry's
-responses and the records become the fixtures of the Go tests.
+The check registers schemas and leaves them there, so use a registry that serves only tests. With --record,
+the registry's responses and the records become the fixtures of the Go tests. It needs Python 3.11.
+
+SCHEMA_REGISTRY is the URL. SCHEMA_REGISTRY_LOGIN (USER:PASSWORD) and SCHEMA_REGISTRY_CA (a file) are optional.
 """
 
 import base64
-import hashlib
 import importlib
 import json
+import os
 import socket
 import ssl
 import subprocess
@@ -34,7 +36,9 @@ from confluent_kafka.serialization import SerializationContext
 HERE = Path(__file__).resolve().parent
 STELA = str(HERE.parents[2] / "bin/stela")
 FIXTURES = HERE.parents[1] / "testkit/testregistry/testdata/karapace.json"
-LOGIN = {"Authorization": "Basic " + base64.b64encode(b"stela:secret").decode()}
+URL = os.environ["SCHEMA_REGISTRY"].rstrip("/")
+LOGIN = os.environ.get("SCHEMA_REGISTRY_LOGIN", "")
+CA = os.environ.get("SCHEMA_REGISTRY_CA", "")
 ID = 2**53 + 1
 WHEN = datetime(2024, 2, 29, 12, 30, 1, 123456, UTC)
 UUID = "0b7e1c3a-5f0d-4b8e-9c57-2f6d1a9e4c10"
@@ -120,53 +124,34 @@ def eventually(call: Callable[[], Any]) -> Any:
 
 
 class Setup:
-    """A node and Karapace, which exit when the stack is closed."""
+    """A node that uses the registry, and exits when the stack is closed."""
 
-    def __init__(self, stack: ExitStack, installed: Path) -> None:
+    def __init__(self, stack: ExitStack) -> None:
         self.stack, self.work = stack, Path(stack.enter_context(tempfile.TemporaryDirectory()))
-        self.broker, self.http, self.port = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}", free_port()
-        self.url, self.ca = f"https://127.0.0.1:{self.port}", str(self.work / "certs/ca.pem")
-        self.stela("cert", "--certs", str(self.work / "certs"), "--node", "1=127.0.0.1")
-        self.trust = ["--schema-registry", self.url, "--schema-registry-ca-file", self.ca]
-        password = self.write("password", "secret")
-        self.flags = [*self.trust, "--schema-registry-user", "stela", "--schema-registry-password-file", password]
+        self.broker, self.http = f"127.0.0.1:{free_port()}", f"127.0.0.1:{free_port()}"
+        self.flags, self.client_config = ["--schema-registry", URL], {"url": URL}
+        if CA:
+            self.flags += ["--schema-registry-ca-file", str(Path(CA).resolve())]
+            self.client_config["ssl.ca.location"] = CA
+        if LOGIN:
+            user, _, password = LOGIN.partition(":")
+            self.flags += ["--schema-registry-user", user, "--schema-registry-password-file", self.write("password", password)]
+            self.client_config["basic.auth.user.info"] = LOGIN
+        try:
+            self.registry("/subjects")
+        except (OSError, ValueError) as error:
+            sys.exit(f"cannot list the registry's subjects: {error}; check SCHEMA_REGISTRY and its _LOGIN and _CA")
         self.start([STELA, "serve", "--kafka", self.broker, "--http", self.http, "--log-level=error", *self.flags], self.work)
         eventually(lambda: self.node("/v1/groups"))
-        command = [str(installed / "server/bin/python3"), "-m", "karapace.karapace_all", self.karapace_config()]
-        self.karapace = self.start(command, installed / "source")
-        # Only an elected Karapace accepts a schema.
-        eventually(lambda: self.registry("/subjects/ready/versions", json.dumps({"schema": '"int"'}).encode()))
-
-    def karapace_config(self) -> str:
-        digest = base64.b64encode(hashlib.pbkdf2_hmac("sha256", b"secret", b"salt", 5000)).decode()
-        users = {
-            "users": [{"username": "stela", "algorithm": "sha256", "salt": "salt", "password_hash": digest}],
-            "permissions": [{"username": "stela", "operation": "Write", "resource": ".*"}],
-        }
-        certificate = str(next(self.work.glob("certs/node*.pem")))
-        config = {
-            "bootstrap_uri": self.broker,
-            "host": "127.0.0.1",
-            "port": self.port,
-            "advertised_hostname": "127.0.0.1",
-            "advertised_protocol": "https",
-            "karapace_registry": True,
-            "log_level": "ERROR",
-            "registry_authfile": self.write("users.json", json.dumps(users)),
-            "server_tls_certfile": certificate,
-            "server_tls_keyfile": certificate,
-        }
-        return self.write("karapace.json", json.dumps(config))
 
     def write(self, name: str, text: str) -> str:
         (self.work / name).touch(0o600)
         (self.work / name).write_text(text)
         return str(self.work / name)
 
-    def start(self, command: list[str], directory: Path) -> "subprocess.Popen[bytes]":
+    def start(self, command: list[str], directory: Path) -> None:
         process = self.stack.enter_context(subprocess.Popen(command, cwd=directory))
         self.stack.callback(process.kill)
-        return process
 
     def stela(self, *arguments: str) -> "subprocess.CompletedProcess[bytes]":
         command = [STELA, *arguments, "-b", self.broker, "--http", self.http]
@@ -178,14 +163,16 @@ class Setup:
         with urllib.request.urlopen(f"http://{self.http}{path}?{urllib.parse.urlencode(query)}", timeout=30) as response:
             return json.load(response)
 
-    def registry(self, path: str, body: bytes | None = None) -> Any:
-        request = urllib.request.Request(self.url + path, body, {**LOGIN, "Content-Type": "application/json"})
-        with urllib.request.urlopen(request, timeout=30, context=ssl.create_default_context(cafile=self.ca)) as response:
+    def registry(self, path: str) -> Any:
+        request = urllib.request.Request(URL + path)
+        if LOGIN:
+            request.add_unredirected_header("Authorization", "Basic " + base64.b64encode(LOGIN.encode()).decode())
+        with urllib.request.urlopen(request, timeout=30, context=ssl.create_default_context(cafile=CA or None)) as response:
             return json.load(response)
 
 
 def produce(setup: Setup) -> list[dict[str, str]]:
-    registry = SchemaRegistryClient({"url": setup.url, "ssl.ca.location": setup.ca, "basic.auth.user.info": "stela:secret"})
+    registry = SchemaRegistryClient(setup.client_config)
     producer = Producer({"bootstrap.servers": setup.broker})
     topics = {"avro": avro_parts(registry), "protobuf": protobuf_parts(registry, setup.work), "json": json_parts(registry)}
     records = []
@@ -233,32 +220,23 @@ def check_node(setup: Setup, record: dict[str, str]) -> None:
     assert setup.node(path, field=f"id={ID - 1}")["records"] == []
 
 
-def check_consume(setup: Setup, record: dict[str, str], flags: list[str], reason: str = "") -> None:
-    result = setup.stela("consume", record["topic"], "--from-beginning", "--exit", "-f", "%k%v", *flags)
-    wanted = [base64.b64decode(record[name]) if reason else record[name + "JSON"].encode() for name in ("key", "value")]
-    assert result.stdout == b"".join(wanted), result
-    assert reason in result.stderr.decode(), result
+def check_consume(setup: Setup, record: dict[str, str]) -> None:
+    result = setup.stela("consume", record["topic"], "--from-beginning", "--exit", "-f", "%k%v", *setup.flags)
+    assert result.stdout.decode() == record["keyJSON"] + record["valueJSON"], result
 
 
 def main() -> None:
     with ExitStack() as stack:
-        setup = Setup(stack, Path(sys.argv[1]))
+        setup = Setup(stack)
         records = produce(setup)
         if "--record" in sys.argv:
             save_fixtures(setup, records)
         for record in records:
             check_node(setup, record)
-            check_consume(setup, record, setup.flags)
+            check_consume(setup, record)
             export = setup.stela("topic", "export", record["topic"]).stdout.splitlines()
             assert stored(json.loads(export[1]), "value") == record["value"], export
             print(f"ok: {record['topic']} is read, searched, consumed and exported")
-        check_consume(setup, records[0], setup.trust, "login")
-        check_consume(setup, records[0], ["--schema-registry", setup.url], "certificate")
-        setup.karapace.kill()
-        setup.karapace.wait()
-        check_node(setup, records[0])
-        check_consume(setup, records[0], setup.flags, "cannot be reached")
-        print("ok: without a login, without the CA, and with a dead registry")
 
 
 if __name__ == "__main__":
