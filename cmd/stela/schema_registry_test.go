@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/internal/certs"
+	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/internal/testkit/testregistry"
 )
 
@@ -91,4 +92,38 @@ func TestSchemaRegistryFlags(t *testing.T) {
 			t.Errorf("%+v: %v, want %s", flags, err, want)
 		}
 	}
+}
+
+func TestSchemaRegistryWithPassword(t *testing.T) {
+	recorded := testregistry.New(t)
+	web := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if user, password, _ := r.BasicAuth(); user != "ada" || password != "secret" {
+			w.WriteHeader(http.StatusUnauthorized)
+			return
+		}
+		recorded.ServeHTTP(w, r)
+	}))
+	defer web.Close()
+	s := newShell(t)
+	expect := func(flags registryFlags, want string) {
+		t.Helper()
+		config, err := flags.config(s.getenv)
+		if err != nil {
+			t.Fatal(err)
+		}
+		registry := schemas.New(config, nil)
+		defer registry.Close()
+		d := registry.Session(nil).DecodeWaiting(t.Context(), schemas.Part{Topic: "avro", Data: recorded.Records[0].Value})
+		if !strings.Contains(d.Text+d.Error, want) {
+			t.Errorf("%+v, want %s", d, want)
+		}
+	}
+	flags := registryFlags{address: web.URL}
+	expect(flags, "certificate")
+	flags.caFile = s.write("ca", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw})))
+	expect(flags, "rejects the login")
+	flags.user, flags.passwordFile = "ada", s.write("password", "secret")
+	expect(flags, recorded.Records[0].ValueJSON)
+	web.Close()
+	expect(flags, "cannot be reached")
 }

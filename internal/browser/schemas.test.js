@@ -32,9 +32,12 @@ test('records are decoded, searched by a field, and downloaded as bytes', async 
   await tab.expand('not decoded');
   await tab.sees('Avro, schema', '"id": 9007199254740993', '"name": "<b>"', 'schema 256: the schema registry does not have it', '00 00 00 01 00 ff');
 
+  await tab.fill({ Field: 'state=paid' });
+  await tab.press('Search');
+  await tab.sees('the whole field must equal "paid"');
   await tab.fill({ Field: 'state=PAID' });
   await tab.press('Search');
-  await tab.sees('1 match in all 4 records', 'matches may be missing');
+  await tab.sees('1 match in all 4 records', '1 record could not be decoded, so matches may be missing');
   const [download] = await Promise.all([tab.page.waitForEvent('download'), tab.press('Download')]);
   const saved = JSON.parse(readFileSync(await download.path(), 'utf8'));
   assert.deepEqual([saved.valueBase64, saved.valueDecoded], [records[0]?.value, undefined]);

@@ -46,46 +46,49 @@ type schemaResponse struct {
 // A download collects one schema and its references.
 type download struct {
 	registry *Registry
-	bytes    int
-	seen     map[reference]bool
+	requests int
+	status   int               // of the last request, or 0 if it has no complete response
+	bytes    int               // of the responses for the present schema
+	seen     map[reference]int // indexes in sources; -1 while the references of that source are fetched
 	sources  []Source
 }
 
-func (r *Registry) fetch(id int32) (*schema, error) {
-	ctx, cancel := context.WithTimeout(r.ctx, lookupTimeout)
+func (d *download) fetch(q query) (*schema, error) {
+	ctx, cancel := context.WithTimeout(d.registry.ctx, lookupTimeout)
 	defer cancel()
-	d := download{registry: r, seen: map[reference]bool{}}
-	var root schemaResponse
-	if err := d.get(ctx, fmt.Sprintf("/schemas/ids/%d", id), &root); err != nil {
+	root, err := d.choose(ctx, q)
+	if err != nil {
 		return nil, err
 	}
-	var versions []reference
-	if err := d.get(ctx, fmt.Sprintf("/schemas/ids/%d/versions?deleted=true", id), &versions); errors.Is(err, errUnavailable) {
-		return nil, err // After other errors the schema has no subjects, which grants nothing.
-	}
-	s := &schema{format: cmp.Or(root.SchemaType, "AVRO")}
-	for _, version := range versions {
-		s.subjects = append(s.subjects, version.Subject)
-	}
+	d.bytes, d.seen = root.bytes, map[reference]int{}
+	s := &schema{format: cmp.Or(root.SchemaType, "AVRO"), subjects: root.subjects}
 	if s.format == "JSON" {
 		root.References = nil // JSON describes itself.
 	}
-	if s.invalid = d.add(ctx, fmt.Sprint("schema-", id), root); errors.Is(s.invalid, errUnavailable) {
+	if s.invalid = d.add(ctx, reference{Name: fmt.Sprint("schema-", q.id), Subject: root.context}, root.schemaResponse); errors.Is(s.invalid, errUnavailable) {
 		return nil, s.invalid
 	}
 	if s.bytes = d.bytes; s.invalid == nil {
-		s.decode, s.invalid = r.config.Compile(s.format, d.sources)
+		s.decode, s.invalid = d.registry.config.Compile(s.format, d.sources)
 	}
 	return s, nil
 }
 
 // add appends a schema to the sources, after its references.
-func (d *download) add(ctx context.Context, name string, response schemaResponse) error {
+func (d *download) add(ctx context.Context, self reference, response schemaResponse) error {
+	source := Source{Name: self.Name, Text: response.Schema, Version: self.Version}
+	inherited, _ := cutContext(self.Subject)
 	for _, to := range response.References {
-		if d.seen[to] {
+		if own, _ := cutContext(to.Subject); own == "" {
+			to.Subject = inherited + to.Subject
+		}
+		if i, ok := d.seen[to]; ok {
+			if i >= 0 {
+				source.References = append(source.References, i)
+			}
 			continue
 		}
-		if d.seen[to] = true; len(d.seen) > maxReferences {
+		if d.seen[to] = -1; len(d.seen) > maxReferences {
 			return fmt.Errorf("it has more than %d references", maxReferences)
 		}
 		var referenced schemaResponse
@@ -95,16 +98,19 @@ func (d *download) add(ctx context.Context, name string, response schemaResponse
 		} else if err != nil {
 			return fmt.Errorf("reference %q: %w", to.Subject, err)
 		}
-		if err := d.add(ctx, to.Name, referenced); err != nil {
+		if err := d.add(ctx, to, referenced); err != nil {
 			return err
 		}
+		d.seen[to] = len(d.sources) - 1
+		source.References = append(source.References, d.seen[to])
 	}
-	d.sources = append(d.sources, Source{Name: name, Text: response.Schema})
+	d.sources = append(d.sources, source)
 	return nil
 }
 
 func (d *download) get(ctx context.Context, path string, into any) error {
 	config := d.registry.config
+	d.requests, d.status = d.requests+1, 0
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimRight(config.URL, "/")+path, nil)
 	if err != nil {
 		return unreachable(err)
@@ -124,10 +130,11 @@ func (d *download) get(ctx context.Context, path string, into any) error {
 	}
 	defer response.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(response.Body, int64(maxSchemaBytes-d.bytes+1)))
-	d.bytes += len(body)
-	switch status := response.StatusCode; {
-	case err != nil:
+	if err != nil {
 		return unreachable(err)
+	}
+	d.bytes, d.status = d.bytes+len(body), response.StatusCode
+	switch status := d.status; {
 	case status == http.StatusNotFound, status == http.StatusForbidden:
 		return errUnknown
 	case status == http.StatusUnauthorized:

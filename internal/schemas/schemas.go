@@ -9,15 +9,15 @@
 // node does not link their libraries.
 package schemas
 
-import (
-	"encoding/binary"
-	"strings"
-)
+import "encoding/binary"
 
 // A Source is the text of a schema.
 type Source struct {
 	Name string // by which other schemas refer to this one
 	Text string
+	// Sources with one name differ in their Version. References has the indexes of those that this one names.
+	Version    int
+	References []int
 }
 
 // A Compiler returns the decoder of a schema whose format is AVRO, PROTOBUF or JSON. Each source follows
@@ -36,7 +36,34 @@ type Decoded struct {
 	Error    string
 }
 
-const headerBytes = 5
+// A Part is the key or the value of a record.
+type Part struct {
+	Topic string // for which it was serialized
+	IsKey bool
+	Data  []byte
+}
+
+const maxTopicBytes = 249
+
+// ApplyHeader takes one of the record's headers into account.
+func (p *Part) ApplyHeader(name, value []byte) {
+	switch string(name) {
+	case "__dlq.errors.topic", "__connect.errors.topic": // A dead letter has the bytes of another topic.
+		if len(value) > 0 && len(value) <= maxTopicBytes {
+			p.Topic = string(value)
+		}
+	case "__key_schema_id", "__value_schema_id":
+		if p.IsKey == (string(name) == "__key_schema_id") {
+			p.Data = nil // The header names the schema, so the first bytes of the data are no id.
+		}
+	}
+}
+
+const (
+	headerBytes = 5
+	// A plain 64-bit number or UUID has one of these sizes, and may start like an id.
+	numberBytes, uuidBytes = 8, 16
+)
 
 // ID returns the id of the schema that a key or value names, if it names one. Ids start at 1, so a small
 // number in eight bytes, which is a common key, names none.
@@ -56,11 +83,7 @@ const registryTopic = "_schemas"
 // to a topic of their own.
 func mayUse(subjects []string, mayRead func(topic string) bool) bool {
 	for _, subject := range subjects {
-		// A subject is TOPIC-key, TOPIC-value, TOPIC-RECORD or RECORD, and a record's name has no dash.
-		if i := strings.LastIndexByte(subject, '-'); i > 0 {
-			subject = subject[:i]
-		}
-		if mayRead(subject) {
+		if topic, _ := splitSubject(subject); mayRead(topic) {
 			return true
 		}
 	}

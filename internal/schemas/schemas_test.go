@@ -28,10 +28,12 @@ func framed(id int, data string) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{0}, uint32(id)), data...)
 }
 
+func value(data []byte) schemas.Part { return schemas.Part{Topic: "t", Data: data} }
+
 // expect checks the text of a decoding, or a part of its error.
 func expect(t *testing.T, s *schemas.Session, data []byte, text, reason string) {
 	t.Helper()
-	if d := s.DecodeWaiting(t.Context(), data); d.Text != text || !strings.Contains(d.Error, reason) {
+	if d := s.DecodeWaiting(t.Context(), value(data)); d.Text != text || !strings.Contains(d.Error, reason) {
 		t.Errorf("got %+v, want %s%s", d, text, reason)
 	}
 }
@@ -45,7 +47,7 @@ func TestRecordsOfConfluentSerializers(t *testing.T) {
 			expect(t, s, r.Value[:len(r.Value)-1], "", "does not fit")
 		}
 		for _, plain := range []string{"", "\x00\x00\x00\x01", `{"a":1}`, "\x00\x00\x00\x00\x00\x00\x00\x07"} {
-			if d := s.Decode([]byte(plain)); d != nil {
+			if d := s.Decode(value([]byte(plain))); d != nil {
 				t.Errorf("%q: %+v", plain, d)
 			}
 		}
@@ -82,7 +84,7 @@ func TestRandomIDs(t *testing.T) {
 		for reader := range 20 {
 			s := registry.Session(nil)
 			for id := range 1000 {
-				s.Decode(framed(100+1000*reader+id, ""))
+				s.Decode(value(framed(100+1000*reader+id, "")))
 			}
 		}
 		time.Sleep(time.Second)
@@ -109,7 +111,7 @@ func TestCacheIsBounded(t *testing.T) {
 		}
 		remote.Hangs.Store(true)
 		for id := 100; id < 110; id++ {
-			cached += len(s.Decode(framed(id, "1")).Text)
+			cached += len(s.Decode(value(framed(id, "1"))).Text)
 		}
 		if cached != 7 {
 			t.Errorf("%d schemas of over 1 MiB are cached", cached)

@@ -6,17 +6,20 @@ import (
 	"fmt"
 )
 
-// sessionLookups bounds the lookups that one session starts between two calls of Await.
+// sessionLookups bounds the lookups that one session starts between two calls of Await. Guesses get half.
 const sessionLookups = 128
 
-var errDenied = errors.New("it belongs to no topic that you may read; ask for Read on the topic of its subject")
+var (
+	errDenied = errors.New("it belongs to no topic that you may read; ask for Read on the topic of its subject")
+	errPlain  = errors.New("the bytes name no schema")
+)
 
 // A Session decodes for one reader, in one goroutine. A nil Session decodes nothing.
 type Session struct {
 	registry *Registry
 	mayRead  func(topic string) bool
-	allowed  map[int32]bool            // the decisions of mayUse
-	pending  map[int32]<-chan struct{} // the lookups that Decode has missed since the last Await
+	allowed  map[*schema]bool          // the decisions of mayUse
+	pending  map[query]<-chan struct{} // the lookups that Decode has missed since the last Await
 	work     int
 }
 
@@ -26,18 +29,21 @@ func (r *Registry) Session(mayRead func(topic string) bool) *Session {
 	if r == nil {
 		return nil
 	}
-	return &Session{registry: r, mayRead: mayRead, allowed: map[int32]bool{}, pending: map[int32]<-chan struct{}{}}
+	return &Session{registry: r, mayRead: mayRead, allowed: map[*schema]bool{}, pending: map[query]<-chan struct{}{}}
 }
 
-// Decode decodes a key or value, and returns nil if that names no schema. It never waits: if the schema
-// has to be fetched, the result is an error and Pending becomes true.
-func (s *Session) Decode(data []byte) *Decoded {
-	id, ok := ID(data)
+// Decode decodes a key or value, and returns nil if that names no schema. It never waits for the
+// registry: if the schema has to be fetched, the result is an error and Pending becomes true.
+func (s *Session) Decode(p Part) *Decoded {
+	id, ok := ID(p.Data)
 	if !ok || s == nil {
 		return nil
 	}
 	d := &Decoded{SchemaID: id}
-	err := s.decode(d, data[headerBytes:])
+	err := s.decode(d, p)
+	if errors.Is(err, errPlain) {
+		return nil
+	}
 	if err == nil {
 		s.registry.decoded.Add(1)
 		return d
@@ -50,29 +56,67 @@ func (s *Session) Decode(data []byte) *Decoded {
 	return d
 }
 
-func (s *Session) decode(d *Decoded, data []byte) error {
-	hasRoom := len(s.pending) < sessionLookups
-	found, done, err := s.registry.lookUp(d.SchemaID, hasRoom)
-	if done != nil && hasRoom {
-		s.pending[d.SchemaID] = done
+// find returns the schema of a key or value, or errPlain for a number or UUID that starts like an id.
+func (s *Session) find(q query, size int) (*schema, error) {
+	isNumber := size == numberBytes
+	why := noDoubt
+	if isNumber || q.isKey && size == uuidBytes {
+		why = plainSize
+	} else if q.isKey {
+		why = anyKey
 	}
+	hasRoom := len(s.pending) < sessionLookups && (why == noDoubt || len(s.pending) < sessionLookups/2)
+	found, done, err := s.registry.lookUp(q, hasRoom, why)
+	if done != nil && hasRoom {
+		s.pending[q] = done
+	}
+	isMissing := errors.Is(err, errUnknown) || errors.Is(err, errGuessed)
+	if isMissing && why == plainSize {
+		return nil, errPlain
+	}
+	if found != nil && isNumber {
+		// The last three bytes of a number fit many schemas, so only the subjects can tell.
+		if b := q.bond(found.subjects); b == bondElsewhere || q.isKey && b != bondPlace {
+			return nil, errPlain
+		}
+	}
+	return found, err
+}
+
+func (s *Session) decode(d *Decoded, p Part) error {
+	q := query{d.SchemaID, place{p.Topic, p.IsKey}}
+	found, err := s.find(q, len(p.Data))
 	if err != nil {
 		return err
 	}
-	allowed, decided := s.allowed[d.SchemaID]
-	if !decided {
-		allowed = s.mayRead == nil || mayUse(found.subjects, s.mayRead)
-		s.allowed[d.SchemaID] = allowed
-	}
-	if !allowed {
+	if !s.allows(found) {
 		return errDenied
 	}
 	if found.invalid != nil {
 		return found.invalid
 	}
-	text, work, err := found.decode(data)
+	if len(p.Data) > largeBytes {
+		s.registry.large <- struct{}{} // Its holders only compute, so the caller may hold a lock.
+		defer func() { <-s.registry.large }()
+	}
+	text, work, err := found.decode(p.Data[headerBytes:])
 	d.Format, d.Text, s.work = found.format, string(text), s.work+work
 	return err
+}
+
+func (s *Session) allows(found *schema) bool {
+	if s.mayRead == nil {
+		return true
+	}
+	allowed, decided := s.allowed[found]
+	if !decided {
+		if len(s.allowed) >= sessionLookups {
+			clear(s.allowed) // It would keep evicted schemas in memory.
+		}
+		allowed = mayUse(found.subjects, s.mayRead)
+		s.allowed[found] = allowed
+	}
+	return allowed
 }
 
 // Work returns the bytes that the session has read and written, as a measure of its time.
@@ -98,10 +142,10 @@ func (s *Session) Await(ctx context.Context) {
 }
 
 // DecodeWaiting is like Decode, but waits for the schema.
-func (s *Session) DecodeWaiting(ctx context.Context, data []byte) *Decoded {
-	if d := s.Decode(data); !s.Pending() {
+func (s *Session) DecodeWaiting(ctx context.Context, p Part) *Decoded {
+	if d := s.Decode(p); !s.Pending() {
 		return d
 	}
 	s.Await(ctx)
-	return s.Decode(data)
+	return s.Decode(p)
 }

@@ -62,7 +62,7 @@ func TestProgramsDoNotLinkPgx(t *testing.T) {
 func TestOnlyStelaLinksTheDecoders(t *testing.T) {
 	module := modulePath(t)
 	out, err := exec.Command("go", "list", "-deps", module+"/cmd/shop", module+"/services/...", module+"/client/...").Output()
-	for _, library := range []string{"github.com/twmb/avro", "github.com/bufbuild/"} {
+	for _, library := range []string{module + "/internal/schemas/formats", "github.com/bufbuild/"} {
 		if err != nil || strings.Contains(string(out), library) {
 			t.Errorf("the shop, a service or the client depends on %s, or cannot be listed: %v", library, err)
 		}

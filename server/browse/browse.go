@@ -115,7 +115,7 @@ func (l *Limits) CopyOf(e *subscription.Event) Record {
 	c := l.clipped(e)
 	r := Record{Event: c.Clone(), Bytes: sizeOf(e), Clipped: sizeOf(c) < sizeOf(e) || len(c.Headers) < len(e.Headers)}
 	if !l.BytesOnly {
-		r.KeyDecoded, r.ValueDecoded = l.Decoding.show(&r, e.Key, l.Clip), l.Decoding.show(&r, e.Value, l.Clip)
+		r.KeyDecoded, r.ValueDecoded = l.Decoding.show(&r, e, ofKey, l.Clip), l.Decoding.show(&r, e, ofValue, l.Clip)
 	}
 	return r
 }

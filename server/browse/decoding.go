@@ -1,7 +1,9 @@
 package browse
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/json"
 
 	"github.com/tidwall/gjson"
 
@@ -20,59 +22,92 @@ const (
 // A Decoding decodes the records of one read with their schemas. A nil Decoding decodes nothing.
 type Decoding struct {
 	Session *schemas.Session // nil without a registry
+	Topic   string           // whose records are being read
 	// Undecoded is why a search could not look into a record, for the first such record.
 	Undecoded string
 
-	searchWork         int // since the last call of takeWork
+	searchWork         int  // since the last call of take
+	hasFailed          bool // likewise
 	pageWork, pageText int
 }
 
+// The two parts of a record.
+const ofKey, ofValue = true, false
+
+func dataOf(e *subscription.Event, isKey bool) []byte {
+	if isKey {
+		return e.Key
+	}
+	return e.Value
+}
+
+func (d *Decoding) decode(e *subscription.Event, isKey bool) *schemas.Decoded {
+	part := schemas.Part{Topic: d.Topic, IsKey: isKey, Data: dataOf(e, isKey)}
+	for _, h := range e.Headers {
+		part.ApplyHeader(h.Key, h.Value)
+	}
+	return d.Session.Decode(part)
+}
+
 // search returns the JSON of a key or value, or nil.
-func (d *Decoding) search(data []byte) []byte {
-	if d == nil {
+func (d *Decoding) search(e *subscription.Event, isKey bool) []byte {
+	if _, named := schemas.ID(dataOf(e, isKey)); !named || d == nil {
 		return nil
 	}
 	before := d.Session.Work()
-	decoded := d.Session.Decode(data)
+	decoded := d.decode(e, isKey)
 	if decoded == nil {
 		return nil
 	}
-	d.searchWork += d.Session.Work() - before
-	d.Undecoded = cmp.Or(d.Undecoded, decoded.Error)
+	if d.searchWork += d.Session.Work() - before; decoded.Error != "" {
+		d.fail(decoded.Error)
+	}
 	return []byte(decoded.Text)
 }
 
-// takeWork returns what a filter's decoding adds to the examined bytes.
-func (d *Decoding) takeWork() (work int) {
+func (d *Decoding) fail(reason string) {
 	if d != nil {
-		work, d.searchWork = decodingWeight*d.searchWork, 0
+		d.Undecoded, d.hasFailed = cmp.Or(d.Undecoded, reason), true
 	}
-	return work
 }
 
-// isKey reports whether a key decodes to the wanted JSON or string.
-func (d *Decoding) isKey(key []byte, wanted string) bool {
-	text := d.search(key)
+// take returns what a filter's decoding of a record adds to the examined bytes, and whether it has failed.
+func (d *Decoding) take() (work int, hasFailed bool) {
+	if d != nil {
+		work, hasFailed = decodingWeight*d.searchWork, d.hasFailed
+		d.searchWork, d.hasFailed = 0, false
+	}
+	return work, hasFailed
+}
+
+// isKey reports whether a record's key decodes to the wanted JSON or string.
+func (d *Decoding) isKey(e *subscription.Event, wanted string) bool {
+	text := d.search(e, ofKey)
 	return len(text) > 0 && (string(text) == wanted || text[0] == '"' && gjson.ParseBytes(text).Str == wanted)
 }
 
 func (d *Decoding) hasField(e *subscription.Event, f *Field) bool {
-	data := e.Value
-	if f.inKey {
-		data = e.Key
+	if text := d.search(e, f.inKey); len(text) > 0 {
+		return f.in(text)
 	}
-	if _, named := schemas.ID(data); !named {
+	data := bytes.TrimPrefix(dataOf(e, f.inKey), []byte("\ufeff"))
+	switch _, named := schemas.ID(data); {
+	case len(data) == 0:
+	case json.Valid(data):
 		return f.in(data)
+	case named && d != nil && d.Session == nil:
+		d.fail("a record names a schema, and the node runs without --schema-registry")
+	case f.inKey:
+		d.fail("a key is not JSON; search for the key or a text instead")
+	default:
+		d.fail("a value is not JSON; search for a text instead")
 	}
-	if d != nil && d.Session == nil {
-		d.Undecoded = "a record names a schema, and the node runs without --schema-registry"
-	}
-	return f.in(d.search(data))
+	return false
 }
 
-// show decodes a key or value of a page's record, and marks the record if limit clips the result.
-func (d *Decoding) show(r *Record, data []byte, limit int) *schemas.Decoded {
-	id, named := schemas.ID(data)
+// show decodes a key or value of a page's record, and marks the copy r if limit clips the result.
+func (d *Decoding) show(r *Record, e *subscription.Event, isKey bool, limit int) *schemas.Decoded {
+	id, named := schemas.ID(dataOf(e, isKey))
 	if !named || d == nil || d.Session == nil {
 		return nil
 	}
@@ -81,7 +116,10 @@ func (d *Decoding) show(r *Record, data []byte, limit int) *schemas.Decoded {
 		return &schemas.Decoded{SchemaID: id, Error: "the page is too large to decode; read fewer records at once"}
 	}
 	before := d.Session.Work()
-	decoded := d.Session.Decode(data)
+	decoded := d.decode(e, isKey)
+	if decoded == nil {
+		return nil
+	}
 	if limit > 0 && len(decoded.Text) > limit {
 		decoded.Text, r.Clipped = string(clip([]byte(decoded.Text[:limit+1]), limit)), true
 	}

@@ -35,10 +35,10 @@ func (s Search) Filter() subscription.Filter {
 	inHeader := func(h record.Header) bool { return text.in(h.Key) || text.in(h.Value) }
 	return func(e *subscription.Event) bool {
 		return (s.Header == "" || slices.ContainsFunc(e.Headers, isHeader)) &&
-			(s.Key == nil || e.Key != nil && string(e.Key) == *s.Key || d.isKey(e.Key, *s.Key)) &&
+			(s.Key == nil || e.Key != nil && string(e.Key) == *s.Key || d.isKey(e, *s.Key)) &&
 			(s.Field == nil || d.hasField(e, s.Field)) &&
 			(s.Text == "" || text.in(e.Value) || text.in(e.Key) || slices.ContainsFunc(e.Headers, inHeader) ||
-				text.in(d.search(e.Value)) || text.in(d.search(e.Key)))
+				text.in(d.search(e, ofValue)) || text.in(d.search(e, ofKey)))
 	}
 }
 

@@ -33,6 +33,8 @@ type lane struct {
 	width         int64   // of the next window of a backward scan
 	matches       []match // in the direction of the read
 	taken         int     // how many of the matches are in the page
+
+	undecoded []record.Offset // of the examined records that the filter could not look into
 }
 
 type match struct {
@@ -76,7 +78,11 @@ func (l *lane) isLate() bool {
 // examine adds a record to matches if the read selects it.
 func (l *lane) examine(e *subscription.Event, matches []match) []match {
 	selected := l.request.Filter == nil || l.request.Filter(e)
-	if l.scannedBytes += costOf(e) + l.request.Decoding.takeWork(); !selected {
+	work, hasFailed := l.request.Decoding.take()
+	if l.scannedBytes += costOf(e) + work; !selected {
+		if hasFailed {
+			l.undecoded = append(l.undecoded, e.Offset)
+		}
 		return matches
 	}
 	return append(matches, match{offset: e.Offset, timestamp: e.Timestamp, cost: costOf(l.request.clipped(e))})
@@ -115,7 +121,7 @@ func (l *lane) scanBackward(ctx context.Context, share int, isDone func() bool) 
 	limit := l.scannedBytes + share
 	for from := l.scanned; l.scanned > l.start && (l.scanned == from || !isDone()); {
 		width := min(max(1, l.width), l.remaining(l.scanned))
-		before, tooWide := l.scannedBytes, false
+		before, undecoded, tooWide := l.scannedBytes, len(l.undecoded), false
 		var found []match
 		err := l.topic.Scan(ctx, l.partition, l.scanned-record.Offset(width), l.scanned, func(e *subscription.Event) bool {
 			found = l.examine(e, found)
@@ -126,7 +132,7 @@ func (l *lane) scanBackward(ctx context.Context, share int, isDone func() bool) 
 			return err
 		}
 		if tooWide {
-			l.width = width / windowGrowth
+			l.width, l.undecoded = width/windowGrowth, l.undecoded[:undecoded]
 			continue
 		}
 		slices.Reverse(found)

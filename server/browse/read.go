@@ -55,6 +55,7 @@ type Page struct {
 	Remaining    int64 // offsets beyond Next, in the direction of the read
 	Scanned      int64 // offsets that the read has passed
 	ScannedBytes int
+	Undecoded    int // records among those offsets that the search could not look into
 }
 
 // Read returns the next records. Each partition's are in the order of their offsets, and the
@@ -95,6 +96,11 @@ func Read(ctx context.Context, topic Topic, request Request) (Page, error) {
 		page.Remaining += l.remaining(next)
 		page.Scanned += l.remaining(l.from) - l.remaining(next)
 		page.ScannedBytes += l.scannedBytes
+		for _, offset := range l.undecoded {
+			if (offset >= next) == request.Backward { // The next page examines the others again.
+				page.Undecoded++
+			}
+		}
 	}
 	// Retention or compaction may have removed a record between the two scans.
 	page.Records = slices.DeleteFunc(page.Records, func(r Record) bool { return r.Offset < 0 })

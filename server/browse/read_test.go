@@ -140,3 +140,34 @@ func TestPagingReadsLittleInVain(t *testing.T) {
 		}
 	}
 }
+
+func TestSearchCountsEachUnparsedRecordOnce(t *testing.T) {
+	values := [][]byte{[]byte(`{"a":1}`), []byte(`{"a":2}`), nil, []byte(`{"a":1,"b":NaN}`), make([]byte, 300_000)}
+	const firstInvalid = 3
+	rapid.Check(t, func(t *rapid.T) {
+		topic, want, got := newFakeTopic(2), 0, 0
+		for at, i := range rapid.SliceOfN(rapid.IntRange(0, len(values)-1), 20, 60).Draw(t, "values") {
+			if topic.add(at%2, int64(at), values[i]); i >= firstInvalid {
+				want++
+			}
+		}
+		field, _ := browse.ParseField("a=1")
+		search := browse.Search{Field: field, Decoding: &browse.Decoding{}}
+		request := browse.Request{From: browse.Position{Offsets: make([]int64, 2)}, Filter: search.Filter(), Limits: browse.Limits{
+			Records: 2, Bytes: 1 << 20, ScanBytes: rapid.IntRange(1, 1<<22).Draw(t, "scan"), Deadline: time.Now().Add(time.Hour), Decoding: search.Decoding,
+		}}
+		if request.Backward = rapid.Bool().Draw(t, "backward"); request.Backward {
+			request.From, _ = browse.End(topic, -1)
+		}
+		for more := true; more; {
+			page, err := browse.Read(t.Context(), topic, request)
+			if err != nil {
+				t.Fatal(err)
+			}
+			got, request.From, more = got+page.Undecoded, page.Next, page.Remaining > 0
+		}
+		if got != want {
+			t.Fatalf("counted %d records, want %d", got, want)
+		}
+	})
+}

@@ -126,6 +126,9 @@ func (s *Story) readTopic(ctx context.Context, t StoryTopic, at *StoryPosition, 
 	if err != nil {
 		return Page{}, err
 	}
+	if limits.Decoding != nil {
+		limits.Decoding.Topic = t.Name
+	}
 	if at.Pass == passStreams {
 		return s.readStream(ctx, topic, at, limits)
 	}
@@ -137,7 +140,7 @@ func (s *Story) readTopic(ctx context.Context, t StoryTopic, at *StoryPosition, 
 		}
 	}
 	return Read(ctx, topic, Request{From: from, Backward: true, Limits: limits, Filter: func(e *subscription.Event) bool {
-		if isKey := string(e.Key) == s.ID; isKey || limits.Decoding.isKey(e.Key, s.ID) {
+		if isKey := string(e.Key) == s.ID; isKey || limits.Decoding.isKey(e, s.ID) {
 			wanted := at.Pass == passScan && (!t.EventStore || !isKey)
 			if wanted {
 				s.follow(e, at, &at.Late)

@@ -50,7 +50,8 @@ func (s *Server) withDecoding(r *httpserver.Request, read func(d *browse.Decodin
 	}
 }
 
-// respondWithDecodedScan is respondWithScan with Limits.Decoding. It may call scan several times.
+// respondWithDecodedScan is respondWithScan with Limits.Decoding. It may call scan several times. Every
+// route that decodes goes through it, because the turns of scans bound the memory of decoding.
 func (s *Server) respondWithDecodedScan(r *httpserver.Request, contentType string, limits browse.Limits, scan scanner) error {
 	return s.withDecoding(r, func(d *browse.Decoding, complete func() error) error {
 		limits.Decoding, limits.BytesOnly = d, contentType == contentLines

@@ -4,8 +4,11 @@ import (
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
+	"runtime"
 	"strconv"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -91,7 +94,8 @@ func TestDecodedReads(t *testing.T) {
 		n.fill("copy", binaryLine([]byte("s"), n.registry.Records[0].Value))
 		n.shows("/v1/topics/copy/queues/q/messages", "PAID")
 		n.shows("/v1/topics/copy/records?stream=s&offset=0", "PAID")
-		n.shows("/metrics", `stela_schema_lookups_total{result="found"} 5`)
+		// Five schemas are looked up for their own topics, and again for the copy's three keys and three values.
+		n.shows("/metrics", `stela_schema_lookups_total{result="found"} 11`)
 	})
 }
 
@@ -133,6 +137,51 @@ func TestDecodingBoundsARequest(t *testing.T) {
 		var page recordsPage
 		if err := json.Unmarshal([]byte(n.shows("/v1/topics/nulls/records?text=7")), &page); err != nil || page.Remaining < 1000 {
 			t.Errorf("one search has left %d records: %v", page.Remaining, err)
+		}
+	})
+}
+
+func TestFieldSearchExplainsItself(t *testing.T) {
+	withDecodingNode(t, func(n *decodingNode) {
+		n.fill("mixed", `{"value":{"a":1}}`+"\n"+strings.Repeat(binaryLine(nil, []byte("a=1")), 2))
+		n.shows("/v1/topics/mixed/records?field=a=2", `"undecodedRecords":2`, "is not JSON", "values such as 1")
+		n.shows("/v1/topics/mixed/records?field=a=1+%26%26+b=2", "takes one field")
+		n.shows("/v1/topics/avro/records?field=at=2024-02-29T13:30:01.1230+01:00", "PAID")
+	})
+}
+
+func TestRoutesShareTheTurnsOfDecoding(t *testing.T) {
+	var started atomic.Int64
+	var finish chan struct{}
+	decode := func([]byte) ([]byte, int, error) {
+		started.Add(1)
+		<-finish
+		return []byte("12345"), 0, nil
+	}
+	registry := testregistry.New(t)
+	withSecuredNode(t, func(secured *securedNode) {
+		n := &decodingNode{secured, registry, who{certificate: true}}
+		finish = make(chan struct{})
+		// A key of eight bytes is decoded only if the route passes on its topic.
+		const key = "\x00\x00\x00\x00\x02\x04ab"
+		n.fill("avro", binaryLine(nil, nil))
+		n.request(n.user, "PUT", "/v1/queues/q", `{"topics":["avro"]}`, "Content-Type", "application/json")
+		n.fill("avro", binaryLine([]byte(key), nil))
+		turns := max(1, runtime.GOMAXPROCS(0)/2)
+		var readers sync.WaitGroup
+		for _, route := range []string{"/v1/topics/avro/queues/q/messages", "/v1/topics/avro/records", "/v1/story?id=12345"} {
+			for range turns + 1 {
+				readers.Go(func() { n.shows(route, `"text":"12345"`) })
+			}
+		}
+		if time.Sleep(time.Second); started.Load() != int64(turns) {
+			t.Errorf("%d decodings run in %d turns", started.Load(), turns)
+		}
+		close(finish)
+		readers.Wait()
+	}, func(c *server.Config) {
+		c.SchemaRegistry = &schemas.Config{
+			URL: "http://registry", Transport: registry, Compile: func(string, []schemas.Source) (schemas.Decoder, error) { return decode, nil },
 		}
 	})
 }

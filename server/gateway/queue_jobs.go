@@ -2,10 +2,11 @@ package gateway
 
 import (
 	"cmp"
-	"encoding/json"
+	"context"
 	"errors"
 	"fmt"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/valyala/fasthttp"
 
 	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/schemas"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/access"
 	"github.com/stela-db/stela/server/apierr"
@@ -20,6 +22,7 @@ import (
 	"github.com/stela-db/stela/server/browse"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/queue"
+	"github.com/stela-db/stela/server/subscription"
 )
 
 // A list of messages is for finding one, so it has only their beginnings.
@@ -69,26 +72,82 @@ func (s *Server) listMessages(r *httpserver.Request) error {
 	if err != nil {
 		return err
 	}
-	messages := []json.RawMessage{}
-	err = s.withDecoding(r, func(d *browse.Decoding, complete func() error) error {
-		messages = messages[:0]
-		err := s.config.Queues.List(r.Context, r.Variable("group"), p, offset, int(limit), func(job queue.Job) {
-			listed := (&browse.Limits{Clip: maxListedBytes, Decoding: d}).CopyOf(job.Event)
-			listed.Clipped, listed.Headers = listed.Clipped || len(listed.Headers) > 0, nil
-			quotaOf(r).add(listed.Bytes)
-			messages = append(messages, appendJob(appendRecord(nil, &listed), job))
-		})
-		return cmp.Or(err, complete())
+	var messages []listedMessage
+	limits := browse.Limits{Clip: maxListedBytes}
+	err = s.config.Queues.List(r.Context, r.Variable("group"), p, offset, int(limit), func(job queue.Job) {
+		m := listedMessage{limits.CopyOf(job.Event), appendJob(nil, job)}
+		m.Clipped, m.Headers = m.Clipped || len(m.Headers) > 0, nil
+		quotaOf(r).add(m.Bytes)
+		messages = append(messages, m)
 	})
 	if err != nil {
 		return definite(err)
 	}
-	return respondValue(r, map[string]any{"messages": messages})
+	if s.config.Schemas == nil || !slices.ContainsFunc(messages, listedMessage.namesSchema) {
+		respondJSON(r, fasthttp.StatusOK, encodeListed(messages))
+		return nil
+	}
+	// The records are read again for decoding. A list therefore holds no turn while it waits for the
+	// partitions' leaders, and no whole record while it waits for a turn.
+	return definite(s.respondWithDecodedScan(r, contentJSON, limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
+		err := s.decodeListed(ctx, p.Topic(), messages, limits)
+		return scanResult{body: append(encodeListed(messages), '\n')}, err
+	}))
 }
 
-// appendJob adds the members of the schema ListedMessages to the JSON of a record.
+// A listedMessage is the beginning of a record, and its state in a queue.
+type listedMessage struct {
+	browse.Record
+	job []byte // from appendJob
+}
+
+func (m listedMessage) namesSchema() bool {
+	_, inKey := schemas.ID(m.Key)
+	_, inValue := schemas.ID(m.Value)
+	return inKey || inValue
+}
+
+// decodeListed adds the decodings to messages. One that retention has removed meanwhile gets none.
+func (s *Server) decodeListed(ctx context.Context, topic *meta.Topic, messages []listedMessage, limits browse.Limits) error {
+	limits.Decoding.Topic = topic.Name
+	for len(messages) > 0 {
+		// Neighbours usually share a batch, so one scan reads them all.
+		first, n := messages[0], 1
+		for n < len(messages) && messages[n].Partition == first.Partition && messages[n].Offset == first.Offset+record.Offset(n) {
+			n++
+		}
+		p, err := s.config.Broker.PartitionOf(topic, first.Partition)
+		if err != nil {
+			return err
+		}
+		err = p.Scan(ctx, first.Offset, first.Offset+record.Offset(n), func(e *subscription.Event) bool {
+			m, decoded := &messages[e.Offset-first.Offset], limits.CopyOf(e)
+			m.KeyDecoded, m.ValueDecoded, m.Clipped = decoded.KeyDecoded, decoded.ValueDecoded, m.Clipped || decoded.Clipped
+			return true
+		})
+		if err != nil {
+			return err
+		}
+		messages = messages[n:]
+	}
+	return nil
+}
+
+func encodeListed(messages []listedMessage) []byte {
+	b := []byte(`{"messages":[`)
+	for i := range messages {
+		if i > 0 {
+			b = append(b, ',')
+		}
+		b = appendRecord(b, &messages[i].Record)
+		b = append(b[:len(b)-1], messages[i].job...)
+	}
+	return append(b, "]}"...)
+}
+
+// appendJob appends the members that the schema ListedMessages adds to a record, and closes the object.
 func appendJob(b []byte, job queue.Job) []byte {
-	b = appendMember(b[:len(b)-1], "state", string(job.Stage))
+	b = appendMember(b, "state", string(job.Stage))
 	if due := time.UnixMilli(job.Due).UTC(); job.Due > 0 && due.Year() <= 9999 {
 		b = appendMember(b, "due", due.Format(timeLayout))
 	}

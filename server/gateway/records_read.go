@@ -69,6 +69,7 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 	}
 	return s.respondWithDecodedScan(r, contentType, read.Limits, func(ctx context.Context, limits browse.Limits) (scanResult, error) {
 		read.Limits, read.search.Decoding = limits, limits.Decoding
+		limits.Decoding.Topic = r.Variable("topic")
 		read.Filter = read.search.Filter()
 		page, err := browse.Read(ctx, topic, read.Request)
 		if err != nil {
@@ -84,7 +85,7 @@ func (s *Server) readRecords(r *httpserver.Request) error {
 			r.SetHeader("Remaining", strconv.FormatInt(page.Remaining, 10))
 			result.body, err = s.recordLines(r.Variable("topic"), page.Records)
 		} else {
-			result.body = appendRecordsPage(nil, &page, s.recordsCursor(read, read.From), next, limits.Decoding.Undecoded)
+			result.body = appendRecordsPage(nil, &page, s.recordsCursor(read, read.From), next, read.search)
 		}
 		return result, err
 	})
@@ -269,7 +270,7 @@ func (read *recordsRead) queryAfter(cursor string) string {
 	return values.Encode()
 }
 
-func appendRecordsPage(b []byte, page *browse.Page, start, next, undecoded string) []byte {
+func appendRecordsPage(b []byte, page *browse.Page, start, next string, search browse.Search) []byte {
 	b = append(b, `{"records":[`...)
 	for i := range page.Records {
 		if i > 0 {
@@ -278,8 +279,11 @@ func appendRecordsPage(b []byte, page *browse.Page, start, next, undecoded strin
 		b = appendRecord(b, &page.Records[i])
 	}
 	b = appendMember(appendMember(append(b, ']'), "start", start), "next", next)
-	if undecoded != "" {
-		b = appendMember(b, "undecoded", undecoded)
+	if page.Undecoded > 0 {
+		b = fmt.Appendf(appendMember(b, "undecoded", search.Decoding.Undecoded), `,"undecodedRecords":%d`, page.Undecoded)
+	}
+	if hint := search.Field.Hint(); hint != "" {
+		b = appendMember(b, "hint", hint)
 	}
 	return fmt.Appendf(b, `,"scanned":%d,"remaining":%d}`+"\n", page.Scanned, page.Remaining)
 }

@@ -3,128 +3,53 @@ package formats
 import (
 	"cmp"
 	"encoding/binary"
-	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
-
-	"github.com/twmb/avro"
 
 	"github.com/stela-db/stela/internal/schemas"
 )
 
-// compileAvro parses schemas with the library, but reads the data itself. The library builds a whole
-// value in memory, and in nested arrays or records of nulls, a few bytes can stand for gigabytes.
+// compileAvro returns a converter that writes while it reads. Libraries build a whole value in memory, and
+// in nested arrays or records of nulls, a few bytes can stand for gigabytes.
 func compileAvro(sources []schemas.Source) (converter, error) {
-	var cache avro.SchemaCache
-	var root *avro.SchemaNode
-	names := avroNames{}
-	for _, source := range sources {
-		text, err := plainAvro(source.Text)
-		if err != nil {
-			return nil, err
-		}
-		// Registries accept names that the specification does not, such as those with dashes.
-		schema, err := cache.Parse(text, avro.WithLaxNames(func(string) error { return nil }))
-		if err != nil {
-			return nil, err
-		}
-		root = schema.Root()
-		names.link(root, "")
+	p := avroParser{first: avroNames{}, last: avroNames{}}
+	root, err := p.parse(sources)
+	if err != nil {
+		return nil, err
 	}
-	if root.Type == "bytes" && root.LogicalType == "" {
-		return (*writer).binary, nil // Confluent's serializers write these without a length.
+	if root.kind == "bytes" { // Confluent's serializers write these without a length.
+		return func(w *writer, data []byte) { (&avroReader{writer: w}).bytes(root, data) }, nil
+	}
+	// References may bring several versions of a type. A serializer that keeps one definition for each
+	// name then writes the first or the last version everywhere.
+	readings := []avroNames{nil}
+	if !maps.Equal(p.first, p.last) {
+		readings = append(readings, p.first, p.last)
 	}
 	return func(w *writer, data []byte) {
-		r := avroReader{writer: w, data: data}
-		if r.value(root); r.ok() && len(r.data) > 0 {
-			r.mismatch("%d bytes are left over", len(r.data))
-		}
-	}, nil
-}
-
-// plainAvro returns a schema without defaults and aliases, which decoding does not need. The library
-// expands defaults, and those of nested records take exponential time.
-func plainAvro(text string) (string, error) {
-	var schema any
-	decoder := json.NewDecoder(strings.NewReader(text))
-	decoder.UseNumber()
-	if err := decoder.Decode(&schema); err != nil {
-		return "", err
-	}
-	if err := pruneAvro(schema); err != nil {
-		return "", err
-	}
-	plain, err := json.Marshal(schema)
-	return string(plain), err
-}
-
-func pruneAvro(node any) (err error) {
-	switch node := node.(type) {
-	case []any:
-		for _, child := range node {
-			err = cmp.Or(err, pruneAvro(child))
-		}
-	case map[string]any:
-		for key, child := range node {
-			is := func(name string) bool { return strings.EqualFold(key, name) }
-			switch text, _ := child.(string); {
-			case is("default"), is("aliases"):
-				delete(node, key)
-			case len(text) > maxNameBytes && (is("name") || is("namespace")):
-				return errLongName
-			default:
-				err = cmp.Or(err, pruneAvro(child))
+		for _, substitutes := range readings {
+			*w = writer{limit: w.limit, work: w.work + len(w.text)}
+			r := avroReader{writer: w, data: data, substitutes: substitutes}
+			if r.value(root); r.ok() && len(r.data) > 0 {
+				r.mismatch("%d bytes are left over", len(r.data))
+			}
+			if !errors.Is(w.err, errMismatch) {
+				return
 			}
 		}
-	}
-	return err
-}
-
-// avroNames has the named types by their full names.
-type avroNames map[string]*avro.SchemaNode
-
-// link replaces each reference with its definition, which may form cycles, and removes invalid logical types.
-func (names avroNames) link(node *avro.SchemaNode, namespace string) {
-	if node.LogicalType != "" && !node.OkLogicalType() {
-		node.LogicalType = ""
-	}
-	switch node.Type {
-	case "null", "boolean", "int", "long", "float", "double", "bytes", "string":
-	case "record", "error", "enum", "fixed":
-		name := fullName(node.Namespace, node.Name)
-		names[name] = node
-		for i := range node.Fields {
-			names.link(&node.Fields[i].Type, name[:strings.LastIndexByte(name, '.')])
-		}
-	case "array":
-		names.link(node.Items, namespace)
-	case "map":
-		names.link(node.Values, namespace)
-	case "union":
-		for i := range node.Branches {
-			names.link(&node.Branches[i], namespace)
-		}
-	default:
-		*node = *cmp.Or(names[fullName(namespace, node.Type)], names[fullName("", node.Type)], node)
-	}
-}
-
-// fullName returns a name with at least one dot.
-func fullName(namespace, name string) string {
-	if strings.Contains(name, ".") {
-		return name
-	}
-	return namespace + "." + name
+	}, nil
 }
 
 // An avroReader converts Avro's binary encoding. After an error, its methods return zeros.
 type avroReader struct {
 	*writer
-	data []byte // not yet read
+	data        []byte    // not yet read
+	substitutes avroNames // replace the types of the same names
 }
 
 func (r *avroReader) long() int64 {
@@ -170,16 +95,22 @@ func (r *avroReader) choice(choices int) (int64, bool) {
 	return i, r.ok()
 }
 
-func (r *avroReader) value(node *avro.SchemaNode) {
-	switch node.Type {
+func (r *avroReader) value(node *avroType) { r.branch(node, false) }
+
+// branch converts a value. If isNamed, a record starts with the name of its type.
+func (r *avroReader) branch(node *avroType, isNamed bool) {
+	if node.name != "" {
+		node = cmp.Or(r.substitutes[node.name], node)
+	}
+	switch node.kind {
 	case "null":
 		r.raw("null")
 	case "boolean":
 		r.raw(strconv.FormatBool(r.within(int64(r.take(1)[0]), 0, 1) == 1))
 	case "int":
-		r.integer(node.LogicalType, r.within(r.long(), math.MinInt32, math.MaxInt32))
+		r.integer(node.logical, r.within(r.long(), math.MinInt32, math.MaxInt32))
 	case "long":
-		r.integer(node.LogicalType, r.long())
+		r.integer(node.logical, r.long())
 	case "float":
 		r.float(float64(math.Float32frombits(binary.LittleEndian.Uint32(r.take(4)))), 32)
 	case "double":
@@ -189,33 +120,34 @@ func (r *avroReader) value(node *avro.SchemaNode) {
 	case "bytes":
 		r.bytes(node, r.take(r.long()))
 	case "fixed":
-		r.bytes(node, r.take(int64(node.Size)))
+		r.bytes(node, r.take(int64(node.size)))
 	case "enum":
-		if i, ok := r.choice(len(node.Symbols)); ok {
-			r.quoted(node.Symbols[i])
+		if i, ok := r.choice(len(node.symbols)); ok {
+			r.quoted(node.symbols[i])
 		}
 	case "union":
-		if i, ok := r.choice(len(node.Branches)); ok {
-			r.value(&node.Branches[i])
+		if i, ok := r.choice(len(node.children)); ok {
+			r.branch(node.children[i], node.namesBranch)
 		}
 	case "array":
-		r.blocks("[", "]", node.Items, r.item)
+		r.blocks("[", "]", node.children[0], r.item)
 	case "map":
-		r.blocks("{", "}", node.Values, func() { r.member(r.characters()) })
-	case "record", "error":
-		r.begin("{")
-		for i := 0; i < len(node.Fields) && r.ok(); i++ {
-			r.member(node.Fields[i].Name)
-			r.value(&node.Fields[i].Type)
+		r.blocks("{", "}", node.children[0], func() { r.member(r.characters()) })
+	case "record":
+		if r.begin("{"); isNamed {
+			r.member("@type")
+			r.quoted(node.name)
+		}
+		for i := 0; i < len(node.fields) && r.ok(); i++ {
+			r.member(node.fields[i])
+			r.value(node.children[i])
 		}
 		r.end("}")
-	default:
-		r.fail(fmt.Errorf("it uses the type %q before its definition", node.Type))
 	}
 }
 
 // blocks converts an array or a map, and calls start before each element.
-func (r *avroReader) blocks(opening, closing string, element *avro.SchemaNode, start func()) {
+func (r *avroReader) blocks(opening, closing string, element *avroType, start func()) {
 	r.begin(opening)
 	for count := r.long(); count != 0 && r.ok(); count = r.long() {
 		if count < 0 {
@@ -230,10 +162,10 @@ func (r *avroReader) blocks(opening, closing string, element *avro.SchemaNode, s
 	r.end(closing)
 }
 
-func (r *avroReader) bytes(node *avro.SchemaNode, b []byte) {
-	switch node.LogicalType {
+func (r *avroReader) bytes(node *avroType, b []byte) {
+	switch node.logical {
 	case "decimal":
-		r.decimal(b, node.Scale)
+		r.decimal(b, node.scale)
 	case "big-decimal":
 		inner := avroReader{writer: r.writer, data: b}
 		r.decimal(inner.take(inner.long()), int(int32(inner.long())))

@@ -25,7 +25,7 @@ const (
 	maxTextBytes  = 8 << 20
 	// maxDecimal bounds the bytes and the scale of a decimal, whose conversion takes more than linear time.
 	maxDecimal = 1000
-	// maxNameBytes bounds a name in a schema, because the libraries copy it for everything in its scope.
+	// maxNameBytes bounds a name in a schema, because it is copied for everything in its scope.
 	maxNameBytes = 1000
 )
 

@@ -16,9 +16,10 @@ import (
 )
 
 const (
-	avroList  = `{"type":"record","name":"a.L","fields":[{"name":"next","type":["null","L"]}]}`
-	avroNulls = `{"type":"array","items":{"type":"array","items":"null"}}`
-	protoMaps = `syntax = "proto3"; message M { map<int32, bool> m = 1; repeated ABEntry a_b = 2;
+	avroList   = `{"type":"record","name":"a.L","fields":[{"name":"next","type":["null","L"]}]}`
+	avroNulls  = `{"type":"array","items":{"type":"array","items":"null"}}`
+	avroEvents = `[{"type":"record","name":"In","namespace":"a","fields":[]},{"type":"record","name":"Out","fields":[{"name":"n","type":"int"}]}]`
+	protoMaps  = `syntax = "proto3"; message M { map<int32, bool> m = 1; repeated ABEntry a_b = 2;
 		message ABEntry { option map_entry = true; string key = 1; int32 value = 2; } }`
 	protoTree = `syntax = "proto2"; import "google/protobuf/any.proto"; import "google/protobuf/struct.proto";
 		import "google/protobuf/wrappers.proto"; import "confluent/type/decimal.proto"; import "confluent/meta.proto";
@@ -59,8 +60,8 @@ var examples = []struct{ format, schema, data, want string }{
 	{"AVRO", avroList + `|{"type":"record","name":"b.R","fields":[{"name":"x-y","type":"a.L"},{"name":"z","type":"a.L"}]}`, "\x00\x02\x00", `{"x-y":{"next":null},"z":{"next":{"next":null}}}`},
 	{"AVRO", `{"type":"map","values":"string"}`, "\x01\x0a\x02{\x04\x1b\"\x00", `{"{":"\u001b\""}`},
 	{"AVRO", `"bytes"`, "\xff", `"/w=="`},
-	{"AVRO", `{"type":"bytes","logicalType":"decimal","precision":5,"scale":3}`, "\x02\xfb", `-0.005`},
-	{"AVRO", `{"type":"bytes","logicalType":"big-decimal"}`, "\x06\x02\x0f\x02", `1.5`},
+	{"AVRO", `{"type":"bytes","logicalType":"decimal","precision":5,"scale":3}`, "\xfb", `-0.005`},
+	{"AVRO", `{"type":"bytes","logicalType":"big-decimal"}`, "\x02\x0f\x02", `1.5`},
 	{"AVRO", `{"type":"long","logicalType":"timestamp-nanos"}`, long(-1), `"1969-12-31T23:59:59.999999999Z"`},
 	{"AVRO", `{"type":"long","logicalType":"timestamp-millis"}`, long(math.MaxInt64), `9223372036854775807`},
 	{"AVRO", `{"type":"fixed","name":"U","size":16,"logicalType":"uuid"}`, "0123456789abcdef", `"30313233-3435-3637-3839-616263646566"`},
@@ -72,6 +73,31 @@ var examples = []struct{ format, schema, data, want string }{
 	{"PROTOBUF", protoMaps, "\x00" + field(1, "\x08\x02") + field(1, "\x08\x01") + field(2, field(1, "k")), `{"m":{"1":false,"2":false},"a_b":{"k":0}}`},
 	{"PROTOBUF", protoMaps, long(2) + long(0) + long(0), `{"key":"","value":0}`},
 	{"PROTOBUF", protoMaps, long(2) + long(0) + long(1), `{"key":"","value":0}`},
+
+	// Only a valid logical type applies.
+	{"AVRO", `[{"type":"bytes","logicalType":"decimal","precision":5,"scale":3}]`, "\x00\x02\xfb", `-0.005`},
+	{"AVRO", `[{"type":"bytes","logicalType":"decimal","precision":64,"scale":127}]`, "\x00\x02\x05", `"BQ=="`},
+	{"AVRO", `[{"type":"bytes","logicalType":"decimal","precision":9,"scale":-127}]`, "\x00\x02\x05", `"BQ=="`},
+	{"AVRO", `[{"type":"bytes","logicalType":"decimal"}]`, "\x00\x02\x05", `"BQ=="`},
+	{"AVRO", `{"type":"fixed","name":"F","size":1,"logicalType":"decimal","precision":2}`, "\x05", `5`},
+	{"AVRO", `{"type":"fixed","name":"F","size":1,"logicalType":"decimal","precision":3}`, "\x05", `"BQ=="`},
+	{"AVRO", `{"type":"int","logicalType":"timestamp-millis"}`, "\x02", `1`},
+	{"AVRO", `{"type":"record","name":"R","fields":[{"name":"d","type":["null","int"],"logicalType":"date"}]}`, "\x02\x02", `{"d":"1970-01-02"}`},
+
+	// A union names its record, unless it only makes the record optional.
+	{"AVRO", avroEvents, "\x00", `{"@type":"a.In"}`},
+	{"AVRO", `{"type":"array","items":` + avroEvents + `}`, "\x02\x02\x04\x00", `[{"@type":"Out","n":2}]`},
+	{"AVRO", avroList + `|["a.L"]`, "\x00\x00", `{"@type":"a.L","next":null}`},
+	{"AVRO", avroList + `|["null","a.L"]`, "\x02\x00", `{"next":null}`},
+
+	// Registries accept these, and stricter parsers do not.
+	{"AVRO", `["E",{"type":"array","items":{"type":"enum","name":"E","symbols":["a b"]}}]`, "\x00\x00", `"a b"`},
+	{"PROTOBUF", `syntax = "proto3"; message V { int32 n = 1 [(confluent.field_meta) = {params: [{key: "a", value: "b"}]}]; }`, "\x00\x08\x03", `{"n":3}`},
+	{"PROTOBUF", `syntax = "proto3"; option php_generic_services = true; message V { option (a.b).c = 1; E e = 1; } enum E { X = 0 [(d) = 1]; }`, "\x00", `{"e":"X"}`},
+	{"PROTOBUF", `syntax = "proto3"; message V { int32 a_b = 1; int32 aB = 2; optional int32 c = 3; }`, "\x00\x10\x01", `{"a_b":0,"aB":1}`},
+	{"PROTOBUF", `import "confluent/types/decimal.proto"; import "confluent/type/variant.proto"; message V { optional confluent.type.Decimal d = 1; }`, "\x00" + field(1, field(1, "\x07")), `{"d":7}`},
+	{"PROTOBUF", `edition = "2023"; message V { int32 a = 1 [features.field_presence = IMPLICIT]; int32 b = 2; }`, "\x00", `{"a":0}`},
+	{"PROTOBUF", `message V { repeated int32 a = 1 [packed = true]; optional int32 b = 2 [default = 7]; }`, "\x00" + field(1, "\x01\x02"), `{"a":[1,2]}`},
 	{"JSON", `{}`, "{ \"a\":\n1e400 }", `{"a":1e400}`},
 }
 
@@ -95,7 +121,7 @@ func TestHostileData(t *testing.T) {
 		"least count":    {"AVRO", avroNulls, long(1) + long(math.MinInt64) + long(0), errTooLarge},
 		"many counts":    {"AVRO", avroNulls, long(1e5) + strings.Repeat(long(4000)+long(0), 1e5), errTooLarge},
 		"huge string":    {"AVRO", `"string"`, long(1 << 40), errMismatch},
-		"huge scale":     {"AVRO", `{"type":"bytes","logicalType":"big-decimal"}`, long(6) + long(0) + long(math.MaxInt32), errTooLarge},
+		"huge scale":     {"AVRO", `{"type":"bytes","logicalType":"big-decimal"}`, long(0) + long(math.MaxInt32), errTooLarge},
 		"doubling":       {"AVRO", doubling, "", errTooLarge},
 		"long list":      {"AVRO", avroList, strings.Repeat("\x02", 1e6), errTooDeep},
 		"bad boolean":    {"AVRO", `"boolean"`, "\x02", errMismatch},
@@ -126,7 +152,8 @@ func TestRejectedProtobufSchemas(t *testing.T) {
 		"option (x) = " + strings.Repeat(`{ b: "}" /* } */ a `, 200): "levels deep",
 		strings.Repeat(";", maxTokens+1):                             "words and signs",
 		strings.Repeat("message "+strings.Repeat("M", 200)+" {", 6):  "name is longer",
-		`import "formats.go";`:                                       "no reference is named",
+		`import "s";`:          "imports itself",
+		`import "formats.go";`: "no reference is named",
 	} {
 		if _, err := Compile("PROTOBUF", []schemas.Source{{Name: "s", Text: schema}}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%.40s: %v, want %s", schema, err, want)
@@ -138,6 +165,14 @@ func TestLongAvroNamespace(t *testing.T) {
 	schema := `[{"type":"fixed","size":1,"name":"F","namespace":"` + strings.Repeat("n", maxNameBytes+1) + `"}]`
 	if _, err := Compile("AVRO", []schemas.Source{{Text: schema}}); !errors.Is(err, errLongName) {
 		t.Errorf("got %v, want %v", err, errLongName)
+	}
+}
+
+func TestRejectedAvroSchemas(t *testing.T) {
+	for schema, want := range map[string]string{`"Gone"`: "does not define", `[["int"]]`: "has a union", `{"type":"array"}`: "missing"} {
+		if _, err := Compile("AVRO", []schemas.Source{{Text: schema}}); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v, want %s", schema, err, want)
+		}
 	}
 }
 

@@ -1,12 +1,9 @@
 package formats
 
 import (
-	"context"
 	"fmt"
 	"regexp"
-	"strings"
 
-	"github.com/bufbuild/protocompile"
 	"github.com/bufbuild/protocompile/linker"
 	_ "google.golang.org/genproto/googleapis/type/calendarperiod"
 	_ "google.golang.org/genproto/googleapis/type/color"
@@ -24,7 +21,6 @@ import (
 	_ "google.golang.org/genproto/googleapis/type/postaladdress"
 	_ "google.golang.org/genproto/googleapis/type/quaternion"
 	_ "google.golang.org/genproto/googleapis/type/timeofday"
-	"google.golang.org/protobuf/reflect/protoregistry"
 
 	"github.com/stela-db/stela/internal/schemas"
 )
@@ -34,54 +30,37 @@ import (
 var confluentFiles = map[string]string{
 	"confluent/type/decimal.proto": `syntax = "proto3"; package confluent.type;
 		message Decimal { bytes value = 1; uint32 precision = 2; int32 scale = 3; }`,
-	"confluent/meta.proto": `syntax = "proto3"; package confluent; import "google/protobuf/descriptor.proto";
-		message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }
-		extend google.protobuf.FileOptions { Meta file_meta = 1088; }
-		extend google.protobuf.MessageOptions { Meta message_meta = 1088; }
-		extend google.protobuf.FieldOptions { Meta field_meta = 1088; }
-		extend google.protobuf.EnumOptions { Meta enum_meta = 1088; }
-		extend google.protobuf.EnumValueOptions { Meta enum_value_meta = 1088; }`,
+	"confluent/types/decimal.proto": `syntax = "proto3"; import public "confluent/type/decimal.proto";`,
+	"confluent/type/variant.proto": `syntax = "proto3"; package confluent.type;
+		message Variant { bytes metadata = 1; bytes value = 2; }`,
+	"confluent/meta.proto": `syntax = "proto3"; package confluent;
+		message Meta { string doc = 1; map<string, string> params = 2; repeated string tags = 3; }`,
 }
 
-// A registry that prints a schema from its descriptor may spell out the entries of maps. The compiler
-// rejects their option, and isSpelledOutMap recognizes them without it.
-var mapEntryOption = regexp.MustCompile(`\boption\s+map_entry\s*=\s*\w+\s*;`)
-
 func compileProtobuf(sources []schemas.Source) (converter, error) {
-	texts := map[string]string{}
+	l := protobufLinker{sources: map[string]schemas.Source{}, linked: map[string]linker.File{}}
 	tokensLeft := maxTokens
 	for _, source := range sources {
-		text := mapEntryOption.ReplaceAllString(source.Text, "")
-		tokens := protobufToken.FindAllString(commentOrString.ReplaceAllString(text, " _ "), tokensLeft+1)
+		tokens := protobufToken.FindAllString(commentOrString.ReplaceAllString(source.Text, " _ "), tokensLeft+1)
 		if tokensLeft -= len(tokens); tokensLeft < 0 {
 			return nil, fmt.Errorf("it has more than %d words and signs", maxTokens)
 		}
 		if err := checkScopes(tokens); err != nil {
 			return nil, fmt.Errorf("%s: %w", source.Name, err)
 		}
-		texts[source.Name] = text
-	}
-	// An import never reads a file of the node.
-	find := func(path string) (protocompile.SearchResult, error) {
-		if file, err := protoregistry.GlobalFiles.FindFileByPath(path); err == nil && isCommonFile(path) {
-			return protocompile.SearchResult{Desc: file}, nil
+		// The newest version of a file also reads what earlier ones have written.
+		if other, ok := l.sources[source.Name]; !ok || source.Version >= other.Version {
+			l.sources[source.Name] = source
 		}
-		for _, files := range []map[string]string{texts, confluentFiles} {
-			if text, ok := files[path]; ok {
-				return protocompile.SearchResult{Source: strings.NewReader(text)}, nil
-			}
-		}
-		return protocompile.SearchResult{}, fmt.Errorf("no reference is named %q", path)
 	}
-	compiler := protocompile.Compiler{Resolver: protocompile.WithStandardImports(protocompile.ResolverFunc(find)), MaxParallelism: 1}
-	files, err := compiler.Compile(context.Background(), sources[len(sources)-1].Name)
+	file, err := l.file(sources[len(sources)-1].Name)
 	if err != nil {
 		return nil, err
 	}
-	types := linker.ResolverFromFile(files[0])
+	types := linker.ResolverFromFile(file)
 	return func(w *writer, data []byte) {
 		r := protobufReader{writer: w, types: types}
-		if message, rest := r.selectMessage(files[0], data); r.ok() {
+		if message, rest := r.selectMessage(file, data); r.ok() {
 			r.convert(message, rest)
 		}
 	}, nil
@@ -118,8 +97,4 @@ func checkScopes(tokens []string) error {
 		}
 	}
 	return nil
-}
-
-func isCommonFile(path string) bool {
-	return strings.HasPrefix(path, "google/protobuf/") || strings.HasPrefix(path, "google/type/")
 }

@@ -2,6 +2,7 @@
 
 import { path, urlOf } from './api.js';
 import { h } from './dom.js';
+import { plural } from './format.js';
 import { link } from './page.js';
 import { request } from './request.js';
 import { decode, preview, viewer } from './value.js';
@@ -49,9 +50,11 @@ function decodedPart(part, decoded) {
 /**
  * Returns the warning of a search that could not look into every record.
  * @param {string} reason
+ * @param {number} records how many there are, or 0 if that is unknown
  */
-export function undecodedNotice(reason) {
-  return notice('warn', 'Some records could not be decoded, so matches may be missing.', reason);
+export function undecodedNotice(reason, records = 0) {
+  const subject = records ? plural(records, 'record') : 'Some records';
+  return notice('warn', `${subject} could not be decoded, so matches may be missing.`, reason);
 }
 
 /**

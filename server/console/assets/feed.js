@@ -7,7 +7,7 @@ import { count, plural } from './format.js';
 import { emptyState, progress } from './parts.js';
 import { withHeadings } from './record.js';
 import { poll } from './request.js';
-import { button } from './widgets.js';
+import { button, notice } from './widgets.js';
 
 /** @import { Query } from './api.js' */
 /** @import { Page } from './page.js' */
@@ -41,6 +41,8 @@ export class Feed {
   #trimmed = false;
   #problem = h('div');
   #undecoded = h('div');
+  #undecodedRecords = 0;
+  #hint = h('div');
   /** @param {unknown} error The page's own polls would remove it from the page's place for errors. */
   #report = (error) => this.#page.report(error, this.#problem);
 
@@ -63,7 +65,7 @@ export class Feed {
     const list = withHeadings(headings, this.#list);
     const parts = this.#isSearch ? [this.#status, list] : [list, this.#status];
     this.element = h('div', { class: 'stack tight' }, this.#problem, this.#tailStatus, parts);
-    if (this.#isSearch) this.#status.before(this.#undecoded);
+    if (this.#isSearch) this.#status.before(this.#undecoded, this.#hint);
     void this.#load();
   }
 
@@ -75,7 +77,10 @@ export class Feed {
   async #read(query, signal) {
     /** @type {RecordsPage} */
     const page = await get(this.#route, { ...this.#query, ...query }, signal);
-    if (page.undecoded) patch(this.#undecoded, undecodedNotice(page.undecoded));
+    this.#undecodedRecords += page.undecodedRecords ?? 0;
+    if (page.undecoded) patch(this.#undecoded, undecodedNotice(page.undecoded, this.#undecodedRecords));
+    if (page.records.length > 0 || this.#list.childElementCount > 0) this.#hint.replaceChildren();
+    else if (page.hint) patch(this.#hint, notice('warn', 'The field has not matched.', page.hint));
     return page;
   }
 

@@ -117,6 +117,8 @@ export interface RecordsPage {
   scanned: number;
   remaining: number;
   undecoded?: string;
+  undecodedRecords?: number;
+  hint?: string;
 }
 
 export interface StoryRecord extends StoredRecord {
