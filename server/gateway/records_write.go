@@ -60,7 +60,7 @@ func (s *Server) writeRecords(r *httpserver.Request) error {
 		return badRequest("%v", err)
 	}
 	u, err := newUpload(topic, records)
-	if err = cmp.Or(err, s.config.Broker.CheckQuorum()); err != nil {
+	if err = cmp.Or(err, s.config.Broker.CheckQuorum(), s.checkDelay(r, topic)); err != nil {
 		return err
 	}
 	defer quotaOf(r).pause()()
