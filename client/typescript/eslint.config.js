@@ -1,4 +1,12 @@
 import js from '@eslint/js';
 import typescript from 'typescript-eslint';
 
-export default [{ ignores: ['build'] }, js.configs.recommended, ...typescript.configs.recommended];
+// The tests and hosts are CommonJS, as in a project with Jest's defaults.
+const globals = ['AbortController', 'AbortSignal', 'Buffer', 'URL', '__dirname', 'console', 'fetch', 'process', 'afterEach', 'expect', 'jest', 'test'];
+const commonJS = {
+  files: ['test/**/*.cjs'],
+  languageOptions: { sourceType: 'commonjs', globals: Object.fromEntries(globals.map((name) => [name, 'readonly'])) },
+  rules: { '@typescript-eslint/no-require-imports': 'off' },
+};
+
+export default [{ ignores: ['build'] }, js.configs.recommended, ...typescript.configs.recommended, commonJS];

@@ -1,36 +1,28 @@
 import { Connection } from './connection.js';
+import { Histories } from './histories.js';
+import { Keeper } from './keeper.js';
+import type { ClientOptions } from './options.js';
 import { Topic } from './topic.js';
-
-export interface ClientOptions {
-  /** The HTTP addresses of the nodes, as host:port or as URLs. Default: the local node. */
-  nodes?: string | string[];
-  /** Names this program in its events. */
-  source?: string;
-  /** For how many milliseconds a call tries the nodes. Default: 30,000. */
-  timeout?: number;
-  /** The contents of PEM files. Stela's client.pem is both the cert and the key. */
-  tls?: { ca?: string | Buffer; cert?: string | Buffer; key?: string | Buffer };
-  user?: string;
-  password?: string;
-  /** An OpenID token, or a function that is asked for one before each request. If it throws, the call retries until its timeout. */
-  token?: string | (() => string | Promise<string>);
-  /** Gets the problems that subscriptions and workers outlast. Default: console.warn. */
-  warn?: (message: string) => void;
-}
 
 /** A client of one cluster. It connects when it is first used. */
 export class Client {
   readonly #connection: Connection;
+  readonly #histories: Histories;
+  readonly #keeper: Keeper;
 
   constructor(options: ClientOptions = {}) {
     this.#connection = new Connection(options);
+    const { cacheBytes = 32 << 20 } = options;
+    if (typeof cacheBytes !== 'number' || !(cacheBytes >= 0)) throw new TypeError('cacheBytes must be a number from 0');
+    this.#histories = new Histories(this.#connection, cacheBytes);
+    this.#keeper = new Keeper(this.#connection);
   }
 
   topic<Data = unknown>(name: string): Topic<Data> {
-    return new Topic(this.#connection, name);
+    return new Topic(this.#connection, this.#histories, this.#keeper, name);
   }
 
-  /** Closes the connections. Stop the workers first. */
+  /** Closes the connections. Workers that still run hand their jobs back, so stop them first to let the jobs finish. */
   close(): Promise<void> {
     return this.#connection.close();
   }

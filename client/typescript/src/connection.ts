@@ -1,10 +1,12 @@
 // Sends requests to whichever node serves them.
 
-import { setTimeout as sleep } from 'node:timers/promises';
-import { Agent, fetch, type Response } from 'undici';
-import type { ClientOptions } from './client.js';
+import { fetch, type Dispatcher, type Response } from 'undici';
+import { only } from './arguments.js';
+import { atMost, backoff, pause, RequestClock } from './clock.js';
 import { ConflictError, OutcomeUnknownError, RejectedError, rejection, UnavailableError } from './errors.js';
 import { stringify } from './json.js';
+import type { ClientOptions } from './options.js';
+import { Pool } from './pool.js';
 
 export interface Request {
   path: string;
@@ -13,6 +15,10 @@ export interface Request {
   headers?: Record<string, string>;
   /** Says that the request stores something, and whether the cluster recognizes a repeat of it. */
   write?: 'repeatable' | 'once';
+  /** What the program needs for a resend if the outcome of a write is unknown. */
+  resend?: Partial<Pick<OutcomeUnknownError, 'events' | 'id'>>;
+  /** Acknowledgements must not wait behind a burst of calls, and no request must wait behind those that wait for records. */
+  pool?: 'calls' | 'acknowledgements' | 'waits';
   /** Leaves the body of a successful response unread. */
   live?: boolean;
   timeout?: number;
@@ -32,21 +38,13 @@ export function segment(name: string): string {
   return encodeURIComponent(name);
 }
 
-/** Waits, but no longer than until the signal aborts. */
-export async function pause(milliseconds: number, signal?: AbortSignal): Promise<void> {
-  await sleep(milliseconds, undefined, { signal }).catch(() => {});
-}
-
-/** Returns a random wait that grows with the number of failures. */
-export function backoff(failures: number): number {
-  return Math.random() * Math.min(1000, 10 * 2 ** failures);
-}
-
-const unreachable = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/;
 const handshake = /CERT|UNABLE_TO_|WRONG_VERSION|UNKNOWN_CA/;
 
 /** The token function has thrown, so the attempt was not sent. */
 class TokenError extends Error {}
+
+/** The call's time has run out while it waited for its turn. */
+class TurnError extends Error {}
 
 async function askForToken(token: () => string | Promise<string>): Promise<string> {
   try {
@@ -59,19 +57,25 @@ async function askForToken(token: () => string | Promise<string>): Promise<strin
 export class Connection {
   readonly source: string;
   readonly timeout: number;
-  readonly warn: (message: string) => void;
+  /** Each stops a worker, which needs the connections to hand its jobs back. */
+  readonly beforeClose = new Set<() => Promise<void>>();
   readonly #nodes: string[];
-  readonly #agent: Agent;
+  readonly #pools: Record<NonNullable<Request['pool']>, Pool>;
+  readonly #clock = new RequestClock();
   readonly #options: ClientOptions;
   #node = 0;
   #closed = false;
   #hasResponded = false;
   /** The history in which the program's versions were counted. A restore begins another one. */
   #history?: string;
+  /** The login of the latest request. */
+  #authorization?: string;
 
   constructor(options: ClientOptions) {
-    const { nodes = '127.0.0.1:9644', source = '/stela-client', timeout = 30_000, warn = console.warn, tls, user, password, token, ...unknown } = options;
-    if (typeof options !== 'object' || Object.keys(unknown).length > 0) throw new TypeError(`unknown options (${Object.keys(unknown)}): use, for example, { nodes: ['a:9644'] }`);
+    only(options, 'nodes', 'source', 'timeout', 'tls', 'user', 'password', 'token', 'warn', 'connections', 'cacheBytes');
+    const { nodes = '127.0.0.1:9644', source = '/stela-client', timeout = 30_000, connections = 32, warn, tls, user, password, token } = options;
+    if (!Number.isInteger(connections) || connections < 1) throw new TypeError('connections must be a whole number from 1');
+    if (warn !== undefined && typeof warn !== 'function') throw new TypeError('warn must be a function, such as (text) => logger.warn(text)');
     if (!user !== !password || (user && token)) throw new TypeError('give either a user with a password, or a token');
     if (!(timeout > 0 && timeout < 2 ** 31)) throw new TypeError('the timeout must be a positive number of milliseconds');
     this.#nodes = String(nodes).split(',').map((node) => {
@@ -85,15 +89,33 @@ export class Connection {
       throw new TypeError('tls takes the contents of PEM files: use readFileSync');
     }
     this.source = source;
-    this.timeout = timeout;
-    this.warn = warn;
+    this.timeout = Number(timeout);
     this.#options = options;
-    this.#agent = new Agent({ connect: tls });
+    this.#pools = { calls: new Pool(connections, tls), acknowledgements: new Pool(16, tls), waits: new Pool(Infinity, tls) };
   }
 
   async close(): Promise<void> {
+    if (this.beforeClose.size > 0) await atMost(5000, Promise.allSettled([...this.beforeClose].map((stop) => stop())));
     this.#closed = true;
-    await this.#agent.destroy();
+    await Promise.all(Object.values(this.#pools).map((pool) => pool.close()));
+  }
+
+  /** Never throws, because a broken logger must not keep a worker from acknowledging. */
+  warn(message: string): void {
+    try {
+      (this.#options.warn ?? console.warn)(message);
+    } catch {
+      console.warn(message);
+    }
+  }
+
+  /** Returns what another thread needs for a request. The preferred node comes first. */
+  route(): object {
+    return {
+      nodes: [...this.#nodes.slice(this.#node), ...this.#nodes.slice(0, this.#node)],
+      headers: { 'content-type': 'application/json', ...(this.#authorization && { authorization: this.#authorization }) },
+      tls: this.#options.tls,
+    };
   }
 
   /** Sends later requests to the next node. */
@@ -101,42 +123,61 @@ export class Connection {
     if (this.#node === node) this.#node = (node + 1) % this.#nodes.length;
   }
 
-  async send(request: Request): Promise<Reply> {
+  send(request: Request): Promise<Reply> {
+    return this.#clock.during(() => this.#retry(request));
+  }
+
+  async #retry(request: Request): Promise<Reply> {
     const { timeout = this.timeout, write, signal } = request;
     const body = request.body === undefined ? undefined : stringify(request.body);
-    const deadline = performance.now() + timeout;
+    const pool = this.#pools[request.pool ?? 'calls'];
+    let deadline = this.#clock.now() + timeout;
     let mayBeStored = false;
     for (let failures = 1, badHandshakes = 0; ; failures++) {
-      const node = this.#node;
+      const queued = this.#clock.now();
+      let node = this.#node;
       let headers: Record<string, string> | undefined;
+      let hasLeft = false;
       try {
-        headers = await this.#headers(request);
-        return await this.#attempt(node, request, headers, body, Math.min(deadline - performance.now(), timeout / Math.min(3, this.#nodes.length)));
+        return await pool.inTurn(failures > 1, async (hasWaited) => {
+          // A burst is no outage, so the wait for a turn counts only since the last response.
+          if (hasWaited) deadline += Math.max(0, pool.lastServed - queued);
+          if (hasWaited && deadline - this.#clock.now() < timeout / 10) throw new TurnError('earlier requests are still waiting for a response');
+          node = this.#node;
+          headers = await this.#headers(request);
+          const limit = Math.min(deadline - this.#clock.now(), timeout / Math.min(3, this.#nodes.length));
+          const dispatcher = pool.dispatcher(() => (hasLeft = true));
+          const reply = await this.#attempt(node, request, { headers, body, dispatcher }, limit);
+          pool.lastServed = this.#clock.now();
+          return reply;
+        });
       } catch (error) {
         const cause = ((error as Error).cause ?? error) as NodeJS.ErrnoException;
         let [isFinal, wait] = [!headers, backoff(failures / this.#nodes.length)];
-        if (error instanceof TokenError) {
+        if (error instanceof TokenError || error instanceof TurnError) {
           [isFinal, wait] = [false, backoff(failures)];
         } else if (error instanceof RejectedError) {
           isFinal = ![408, 429, 502, 503, 504].includes(error.status);
+          if (isFinal) pool.lastServed = this.#clock.now();
           // A proxy's 503 may follow a request that it has passed on.
           mayBeStored ||= error.status >= 500 && !(error.kind && [501, 503].includes(error.status));
           if (error.status === 429) wait = 1000;
         } else if (handshake.test(cause.code ?? '')) {
           badHandshakes++;
-        } else if (headers) {
-          mayBeStored ||= !unreachable.test(cause.code ?? '') && cause.syscall !== 'connect';
+        } else {
+          mayBeStored ||= hasLeft;
         }
         // The cluster looks for a repeat before it reports a conflict.
         if (error instanceof ConflictError || (isFinal && !(write && mayBeStored))) throw error;
         if (headers) this.avoid(node);
-        if (!isFinal && badHandshakes < this.#nodes.length && !(mayBeStored && write === 'once') && performance.now() + 2 * wait + 50 < deadline) {
+        if (!isFinal && badHandshakes < this.#nodes.length && !(mayBeStored && write === 'once') && this.#clock.now() + 2 * wait + 50 < deadline) {
           await pause(wait, signal);
           if (!signal?.aborted) continue;
         }
         const reason = !headers ? (error as Error).message
           : `${this.#nodes[node]}: ${cause.message || cause.code}${this.#hasResponded ? '' : '; check the HTTP port, and whether it needs TLS'}`;
-        throw write && mayBeStored ? new OutcomeUnknownError(`the write may have been stored: ${reason}`, { cause }) : new UnavailableError(`no node has served the request: ${reason}`, { cause });
+        if (write && mayBeStored) throw Object.assign(new OutcomeUnknownError(`the write may have been stored: ${reason}`, { cause }), request.resend);
+        throw new UnavailableError(`no node has served the request: ${reason}`, { cause });
       }
     }
   }
@@ -159,17 +200,19 @@ export class Connection {
     if (user) headers.authorization = `Basic ${Buffer.from(`${user}:${password}`).toString('base64')}`;
     if (token) headers.authorization = `Bearer ${(typeof token === 'string' ? token : await askForToken(token)).trim()}`;
     if (/[^ -~]/.test(headers.authorization ?? '')) throw new TypeError('the token must be one line of ASCII');
+    this.#authorization = headers.authorization;
     return headers;
   }
 
-  async #attempt(node: number, { path, method, live, signal }: Request, headers: Record<string, string>, body: string | undefined, limit: number): Promise<Reply> {
+  async #attempt(node: number, { path, method, live, signal }: Request, content: { headers: Record<string, string>; body?: string; dispatcher: Dispatcher }, limit: number): Promise<Reply> {
     const abort = new AbortController();
-    const timer = setTimeout(() => abort.abort(new Error('no response in time')), limit);
+    const cancelTimer = this.#clock.after(limit, () => abort.abort(new Error('no response in time')));
     const stop = () => abort.abort(new Error('stopped'));
     if (method !== 'POST') signal?.addEventListener('abort', stop);
+    if (!method && signal?.aborted) stop();
     try {
       // A redirect would turn an append into a read that succeeds.
-      const init = { method, headers, body, signal: abort.signal, dispatcher: this.#agent, redirect: 'manual' } as const;
+      const init = { ...content, method, signal: abort.signal, redirect: 'manual' } as const;
       const response = await fetch(`${this.#nodes[node]}/v1${path}`, init);
       this.#hasResponded = true;
       const text = live && response.ok ? '' : await response.text();
@@ -177,7 +220,7 @@ export class Connection {
       if (!live && path.startsWith('/topics/')) this.#history ??= response.headers.get('stela-history') ?? '0';
       return { response, text, node };
     } finally {
-      clearTimeout(timer);
+      cancelTimer();
       signal?.removeEventListener('abort', stop);
     }
   }

@@ -12,6 +12,8 @@ export class UnavailableError extends StelaError {}
 export class OutcomeUnknownError extends StelaError {
   /** The events of an append with their ids. Append them again at the same version. Without one, first look for their ids in the stream. */
   events: NewEvent[] = [];
+  /** The id of a job. Send the job again with this id, so that its handler can recognize it. */
+  id?: string;
 }
 
 /** A problem document of the HTTP API. */
@@ -59,8 +61,4 @@ export function rejection(status: number, body: string): RejectedError {
 
 export function isKind(error: unknown, kind: string): boolean {
   return error instanceof RejectedError && error.kind === kind;
-}
-
-export function rejectUnknown(options: object): void {
-  if (Object.keys(options).length > 0) throw new TypeError(`unknown options: ${Object.keys(options)}`);
 }

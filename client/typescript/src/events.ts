@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto';
-import type { Connection, Reply } from './connection.js';
-import { OutcomeUnknownError } from './errors.js';
+import { isUint8Array } from 'node:util/types';
+import { checkRecord } from './arguments.js';
 
 /** The version that a stream must be at. -1 is the same as "none". */
 export type Expected = number | 'none' | 'exists' | 'any';
@@ -45,8 +45,13 @@ export function encode(event: NewEvent): object {
   const { id, type, source, data, tags, attributes } = event;
   const unknown = Object.keys(event).find((name) => !members.has(name));
   if (unknown) throw new TypeError(`an event has no member "${unknown}": move it into data or attributes`);
+  if (typeof data === 'function' || typeof data === 'symbol') throw new TypeError(`an event's data cannot be a ${typeof data}: pass a value`);
+  checkRecord('attributes', attributes);
+  const misplaced = (['id', 'type', 'source', 'data'] as const).find((name) => attributes?.[name] !== undefined && attributes[name] !== event[name]);
+  if (misplaced) throw new TypeError(`"${misplaced}" is a member of the event: move it out of attributes`);
+  if (tags != null && !Array.isArray(tags)) throw new TypeError('tags must be an array of strings');
   if (tags?.some((tag) => tag.includes(','))) throw new TypeError('a tag cannot contain a comma');
-  const content = data instanceof Uint8Array ? { data_base64: Buffer.from(data).toString('base64') } : { data };
+  const content = isUint8Array(data) ? { data_base64: Buffer.from(data).toString('base64') } : { data };
   return { ...attributes, specversion: '1.0', id, type, source, ...(tags?.length ? { tags: tags.join(',') } : {}), ...content };
 }
 
@@ -59,13 +64,18 @@ export function isVersion(expected: Expected | undefined): boolean {
   return expected === 'none' || typeof expected === 'number';
 }
 
+/** Copies events into an array, because an iterator yields them only once. */
+export function listed<Data>(events: Iterable<NewEvent<Data>>): NewEvent<Data>[] {
+  if (typeof events?.[Symbol.iterator] !== 'function') throw new TypeError('events must be an array or another iterable, such as [{ type, data }]');
+  return Array.from(events, (event) => {
+    if (typeof event?.type !== 'string') throw new TypeError('an event must be an object with a type, such as { type, data }');
+    // A class may have getters for these, which a spread leaves out.
+    const { type, data, id, source, tags, key, attributes } = event;
+    return { ...event, type, data, id, source, tags, key, attributes };
+  });
+}
+
 /** Gives events their ids before the first attempt to send them. */
-export async function identified(connection: Connection, events: NewEvent[], send: (events: NewEvent[]) => Promise<Reply>): Promise<Reply> {
-  events = events.map((event) => ({ ...event, id: event.id ?? randomUUID(), source: event.source ?? connection.source }));
-  try {
-    return await send(events);
-  } catch (error) {
-    if (error instanceof OutcomeUnknownError) error.events = events;
-    throw error;
-  }
+export function identified(events: Iterable<NewEvent>, source: string): NewEvent[] {
+  return listed(events).map((event) => ({ ...event, id: event.id ?? randomUUID(), source: event.source ?? source }));
 }

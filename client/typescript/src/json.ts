@@ -1,6 +1,7 @@
 // Node.js 20 cannot read or write a bigint as a JSON number, so such numbers pass through JSON as marked strings.
 
 import { randomUUID } from 'node:crypto';
+import { isBoxedPrimitive, isNativeError, isRegExp, isUint8Array } from 'node:util/types';
 
 const mark = randomUUID();
 const marked = new RegExp(`"${mark}([\\d.e+-]+)"`, 'g');
@@ -13,15 +14,29 @@ export function parse<Value>(text: string): Value {
   return JSON.parse(safe, (_, value) => (typeof value === 'string' && value.startsWith(mark) ? BigInt(value.slice(mark.length)) : value));
 }
 
+/** Names a value whose content JSON would lose. The converted value is the result of its toJSON, if it has one. */
+function lossOf(original: unknown, converted: unknown): string | undefined {
+  if (isUint8Array(original)) return 'Uint8Array'; // A Buffer would convert itself.
+  if (converted === null) return Number.isNaN(original?.valueOf?.()) ? 'invalid date' : undefined;
+  if (typeof converted === 'number') return Number.isFinite(converted) ? undefined : String(converted);
+  if (typeof converted !== 'object') return undefined;
+  if (Array.isArray(converted)) return converted.map((item) => typeof item).find((type) => type === 'function' || type === 'symbol');
+  if (Symbol.toStringTag in converted) return String(converted[Symbol.toStringTag]);
+  if (isBoxedPrimitive(converted)) return lossOf(undefined, converted.valueOf());
+  if (isNativeError(converted) || isRegExp(converted)) return converted.constructor.name;
+  if (Object.keys(converted).length > 0) return undefined;
+  const members = Object.entries(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(converted) ?? {}));
+  return Symbol.iterator in converted || members.some(([name, member]) => member.get && name !== '__proto__') ? 'object without public fields' : undefined;
+}
+
 /** Like JSON.stringify, but it writes bigints, and rejects values that would be stored as null or {}. */
 export function stringify(document: unknown): string {
-  return JSON.stringify(document, function (name, converted: unknown) {
-    const value: unknown = this[name] instanceof Uint8Array ? this[name] : converted; // A Buffer would convert itself.
-    const isOpaque = typeof value === 'object' && value !== null && Symbol.toStringTag in value;
-    if (isOpaque || (typeof value === 'number' && !Number.isFinite(value))) {
-      throw new TypeError(`JSON cannot hold the ${isOpaque ? value[Symbol.toStringTag] : value} in "${name}": convert it first`);
-    }
+  const text: string | undefined = JSON.stringify(document, function (name, value: unknown) {
+    const loss = lossOf(this[name], value);
+    if (loss) throw new TypeError(`JSON cannot hold the ${loss}${name && ` in "${name}"`}: convert it first`);
     if (typeof value === 'number' && Math.abs(value) > Number.MAX_SAFE_INTEGER) return mark + value.toExponential(); // It must read back as a number.
     return typeof value === 'bigint' ? mark + value : value;
-  }).replace(marked, '$1');
+  });
+  if (text === undefined) throw new TypeError(`JSON cannot hold a value of type ${typeof document}: pass data, or null`);
+  return text.replace(marked, '$1');
 }

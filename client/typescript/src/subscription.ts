@@ -1,6 +1,8 @@
 // Reads server-sent events, and resumes them on any node.
 
-import { backoff, pause, type Connection, type Reply } from './connection.js';
+import { clearTimeout, setTimeout } from 'node:timers';
+import { backoff, pause } from './clock.js';
+import type { Connection, Reply } from './connection.js';
 import { UnavailableError } from './errors.js';
 import type { WireEvent } from './events.js';
 import { parse } from './json.js';
@@ -55,7 +57,7 @@ export async function* follow(connection: Connection, path: string, signal?: Abo
   for (let last = '', failures = 0; !signal?.aborted; await pause(backoff(failures++), signal)) {
     try {
       await check?.();
-      const reply = await connection.send({ path, signal, live: true, headers: { accept: 'text/event-stream', ...(last && { 'last-event-id': last }) } });
+      const reply = await connection.send({ path, signal, live: true, pool: 'waits', headers: { accept: 'text/event-stream', ...(last && { 'last-event-id': last }) } });
       for await (const flush of flushes(reply, signal)) {
         if (flush[0] !== last) yield flush;
         [last, failures] = [flush[0], 0];
@@ -68,4 +70,30 @@ export async function* follow(connection: Connection, path: string, signal?: Abo
       connection.warn(`stela: a subscription is waiting: ${error.message}`);
     }
   }
+}
+
+/**
+ * Lets return and throw end a subscription that is waiting for an event. A plain generator would keep its connection
+ * until the next event, also after Readable.from has lost its reader.
+ */
+export function interruptible<Item>(signal: AbortSignal | undefined, subscribe: (signal: AbortSignal) => AsyncGenerator<Item>): AsyncGenerator<Item> {
+  const ended = new AbortController();
+  const end = () => ended.abort();
+  const items: AsyncGenerator<Item> = (async function* () {
+    if (signal?.aborted) return;
+    signal?.addEventListener('abort', end);
+    try {
+      yield* subscribe(ended.signal);
+    } finally {
+      signal?.removeEventListener('abort', end);
+    }
+  })();
+  for (const name of ['return', 'throw'] as const) {
+    const finish = items[name].bind(items);
+    items[name] = (value: unknown) => {
+      end();
+      return finish(value);
+    };
+  }
+  return items;
 }

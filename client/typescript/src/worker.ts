@@ -1,11 +1,18 @@
-import { pause, type Connection } from './connection.js';
+import { performance } from 'node:perf_hooks';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { format } from 'node:util';
+import { atMost, pause } from './clock.js';
+import { segment, type Connection } from './connection.js';
 import { isKind, RejectedError, UnavailableError } from './errors.js';
 import { parse } from './json.js';
+import type { Keeper } from './keeper.js';
 
 /** A handler throws it to give up a message at once, without further attempts. */
 export class Reject extends Error {}
 
 export interface Message<Data = unknown> {
+  /** The id with which the job was sent, or else TOPIC/PARTITION/OFFSET. It is the same in every delivery. */
+  id?: string;
   key?: Buffer;
   value?: Buffer;
   headers: Record<string, Buffer | undefined>;
@@ -14,10 +21,13 @@ export interface Message<Data = unknown> {
   /** The number of this attempt, from 1. */
   deliveries: number;
   transaction?: 'committed' | 'open' | 'aborted';
-  /** Aborts when the lock is lost, or a shutdown has run out of time. The message is then delivered again. */
+  /** Aborts when the lock is lost, or a shutdown has run out of time. If the handler uses it, the message is then delivered again. */
   signal: AbortSignal;
   json(): Data;
 }
+
+/** A message from a queue. Unlike one that a program's test has made up, it always has an id. */
+export type ReceivedMessage<Data = unknown> = Message<Data> & { id: string };
 
 /** Accepts a message by returning, and has it delivered again by throwing. It may get a message twice. */
 export type Handler<Data = unknown> = (message: Message<Data>) => unknown;
@@ -29,6 +39,12 @@ export interface WorkOptions {
   concurrency?: number;
   /** After how many milliseconds of a shutdown the messages' signals abort. Default: 30,000. */
   drainTimeout?: number;
+  /** How many milliseconds a job waits after its first failure. The wait doubles with each further one. A new queue has 1,000. */
+  backoff?: number;
+  /** The longest such wait. A new queue has 300,000. */
+  maxBackoff?: number;
+  /** The topic that keeps the jobs that were given up, or false to drop them. A new queue has dlq.QUEUE. */
+  deadLetters?: string | false;
   /** The queue's configs, such as share.delivery.count.limit. */
   configs?: Record<string, string>;
 }
@@ -42,6 +58,8 @@ interface Job {
   started: number;
   abort: AbortController;
   abandon?: (reason: Error) => void;
+  /** The handler has read the message's signal, so it may return before its work is done. */
+  isWatching?: boolean;
 }
 
 function bytes(text?: string | null, base64?: string | null): Buffer | undefined {
@@ -49,30 +67,93 @@ function bytes(text?: string | null, base64?: string | null): Buffer | undefined
   return typeof text === 'string' ? Buffer.from(text) : undefined;
 }
 
-function messageOf<Data>({ delivery, abort: { signal } }: Job): Message<Data> {
+function messageOf<Data>(job: Job, topic: string): ReceivedMessage<Data> {
+  const { delivery } = job;
   const { partition, offset, deliveries, transaction } = delivery;
   const value = bytes(delivery.value, delivery.valueBase64);
   const headers = Object.fromEntries(delivery.headers.map((header) => [header.name, bytes(header.value, header.valueBase64)]));
-  return { key: bytes(delivery.key, delivery.keyBase64), value, headers, partition, offset, deliveries, transaction, signal, json: () => parse(String(value ?? null)) };
+  let { signal } = job.abort;
+  return {
+    id: headers.ce_id?.toString() || `${topic}/${partition}/${offset}`,
+    key: bytes(delivery.key, delivery.keyBase64), value, headers, partition, offset, deliveries, transaction,
+    json: () => parse(String(value ?? null)),
+    get signal() {
+      job.isWatching = true;
+      return signal;
+    },
+    set signal(replacement) {
+      signal = replacement;
+    },
+  };
 }
+
+/** A handler can throw anything, also an object that cannot become a string. */
+function describe(error: unknown): string {
+  try {
+    return String(error);
+  } catch {
+    return format('%O', error);
+  }
+}
+
+/** A handler that keeps the event loop for this many milliseconds counts as blocking. */
+const blocking = 50;
 
 export class Worker<Data> {
   readonly #jobs = new Set<Job>();
   readonly #shutdown = new Error('the worker is shutting down');
+  readonly #stop = new AbortController();
+  readonly #stopped = this.#stop.signal;
+  readonly #path: string;
+  /** The outcomes that are on their way to the queue. */
+  readonly #settling = new Set<Promise<void>>();
+  /** Resolves when the next handler may start. */
+  #starts = Promise.resolve();
+  #isClosing = false;
+  #hasWarnedOfDelay = false;
   #wake = () => {};
   #lock = 0;
   /** When a message that needs an idle worker was first and last handed back. */
   #returned = { first: 0, last: -Infinity };
 
-  constructor(private connection: Connection, private path: string, private handler: Handler<Data>, private signal?: AbortSignal) {}
+  constructor(private connection: Connection, private keeper: Keeper, private topic: string, private queue: string, private handler: (message: ReceivedMessage<Data>) => unknown) {
+    this.#path = `/topics/${segment(topic)}/queues/${segment(queue)}`;
+  }
 
-  async run(concurrency: number, drainTimeout: number): Promise<void> {
+  /** Declares the queue, and works until the signal aborts or the client closes. */
+  async run(declare: (stopped: AbortSignal) => Promise<void>, concurrency: number, drainTimeout: number, signal?: AbortSignal): Promise<void> {
+    const stop = () => this.#stop.abort();
+    if (signal?.aborted) stop();
+    const done = this.keeper.during(async () => {
+      await declare(this.#stopped).catch((error) => {
+        if (!this.#stopped.aborted) throw error;
+      });
+      await this.#work(concurrency, drainTimeout);
+    });
+    const close = () => {
+      this.#isClosing = true;
+      stop();
+      return done;
+    };
+    signal?.addEventListener('abort', stop);
+    this.connection.beforeClose.add(close);
     try {
-      while (!this.signal?.aborted) {
-        if (await this.#awaitAtMost(concurrency - 1, 250)) await this.#receive(Math.min(1000, concurrency - this.#jobs.size));
+      await done;
+    } finally {
+      signal?.removeEventListener('abort', stop);
+      this.connection.beforeClose.delete(close);
+    }
+  }
+
+  async #work(concurrency: number, drainTimeout: number): Promise<void> {
+    try {
+      while (!this.#stopped.aborted) {
+        if ((await this.#awaitAtMost(concurrency - 1, 250)) && !this.#stopped.aborted) await this.#receive(Math.min(1000, concurrency - this.#jobs.size));
       }
     } finally {
-      await this.#awaitAtMost(0, drainTimeout);
+      for (const end = performance.now() + drainTimeout; this.#jobs.size > 0 && !this.#isClosing && performance.now() < end; ) {
+        await this.#awaitAtMost(0, Math.min(250, end - performance.now()));
+      }
       for (const job of this.#jobs) job.abort.abort(this.#shutdown);
       await this.#awaitAtMost(0, 1000);
       for (const job of this.#jobs) job.abandon?.(this.#shutdown);
@@ -91,18 +172,23 @@ export class Worker<Data> {
 
   async #receive(limit: number): Promise<void> {
     const busy = this.#jobs.size > 0;
+    const asked = performance.now();
     let received: { messages: Delivery[]; lockMs: number };
     try {
       // A shutdown lets this short wait end, or the messages in its response would stay locked.
-      const request = { method: 'POST', path: `${this.path}/receive?limit=${limit}&wait=1`, headers: { 'worker-busy': String(busy) }, signal: this.signal, timeout: 30_000 };
-      received = JSON.parse((await this.connection.send(request)).text);
+      const request = { method: 'POST', path: `${this.#path}/receive?limit=${limit}&wait=1`, headers: { 'worker-busy': String(busy) }, signal: this.#stopped, timeout: 30_000 };
+      received = JSON.parse((await this.connection.send({ ...request, pool: 'waits' })).text);
     } catch (error) {
       if (!(error instanceof UnavailableError)) throw error;
       this.connection.warn(`stela: a worker is waiting: ${error.message}`);
-      return pause(1000, this.signal);
+      return pause(1000, this.#stopped);
     }
     this.#lock = received.lockMs;
-    for (const delivery of received.messages) {
+    // The response may have waited behind blocking handlers, and the keeper did not know its locks.
+    const isLate = performance.now() - asked > 1000 + this.#lock / 4;
+    const isHeld = await Promise.all(received.messages.map(({ receipt }) =>
+      !isLate || this.#acknowledge({ renew: [receipt] }).then(() => true, (error) => !isKind(error, 'stale-receipt'))));
+    for (const delivery of received.messages.filter((_, i) => isHeld[i])) {
       if (delivery.alone) await this.#startAlone(delivery, busy);
       else void this.#process(delivery);
     }
@@ -114,7 +200,7 @@ export class Worker<Data> {
     if (!busy) {
       this.#returned.last = -Infinity;
       void this.#process(delivery);
-      while (!(await this.#awaitAtMost(0, 1000)) && !this.signal?.aborted) {
+      while (!(await this.#awaitAtMost(0, 1000)) && !this.#stopped.aborted) {
         if (delivery.spare && (await this.#acknowledge({ renew: [delivery.receipt] }).then(() => true, () => false))) return;
       }
     } else if (delivery.spare && !jobs.some((job) => job.delivery.alone)) {
@@ -125,7 +211,7 @@ export class Worker<Data> {
       const patience = 1000 + (now - this.#returned.first) / 4;
       const hasLongJob = jobs.some((job) => now - job.started > patience);
       await this.#settle(delivery.receipt, 'return', hasLongJob ? { retryAfter: { [delivery.receipt]: 2 } } : {});
-      while (!hasLongJob && !this.signal?.aborted && performance.now() < now + patience && !(await this.#awaitAtMost(0, 250)));
+      while (!hasLongJob && !this.#stopped.aborted && performance.now() < now + patience && !(await this.#awaitAtMost(0, 250)));
     }
   }
 
@@ -137,14 +223,14 @@ export class Worker<Data> {
     try {
       await new Promise((resolve, reject) => {
         job.abandon = reject;
-        Promise.resolve(this.handler(messageOf(job))).then(resolve, reject);
+        this.#startInTurn(() => void this.#call(job).then(resolve, reject));
       });
-      job.abort.signal.throwIfAborted(); // The handler may have returned early.
+      if (job.isWatching) job.abort.signal.throwIfAborted();
       await this.#settle(delivery.receipt, 'accept');
     } catch (error) {
       if (job.abort.signal.reason === this.#shutdown) return await this.#settle(delivery.receipt, 'return');
-      this.connection.warn(`stela: message ${delivery.partition}/${delivery.offset} failed: ${String(error)}`);
-      await this.#settle(delivery.receipt, error instanceof Reject ? 'reject' : 'release', { errors: { [delivery.receipt]: String(error).slice(0, 1000) } });
+      this.connection.warn(`stela: message ${delivery.partition}/${delivery.offset} failed: ${describe(error)}`);
+      await this.#settle(delivery.receipt, error instanceof Reject ? 'reject' : 'release', { errors: { [delivery.receipt]: describe(error).slice(0, 1000) } });
     } finally {
       settled.abort();
       this.#jobs.delete(job);
@@ -152,33 +238,58 @@ export class Worker<Data> {
     }
   }
 
+  /** Starts handlers one by one. After one has blocked, the finished jobs are acknowledged before the next one can block. */
+  #startInTurn(start: () => void): void {
+    this.#starts = this.#starts.then(async () => {
+      const began = performance.now();
+      start();
+      await nextTurn();
+      if (performance.now() - began > blocking) await atMost(1000, Promise.all(this.#settling));
+    });
+  }
+
+  async #call(job: Job): Promise<void> {
+    job.abort.signal.throwIfAborted();
+    const message = messageOf<Data>(job, this.topic);
+    const due = String(message.headers['deliver-at']);
+    if (!this.#hasWarnedOfDelay && /^\d{13}$/.test(due) && Number(due) > Date.now() + 1000) {
+      this.#hasWarnedOfDelay = true;
+      this.connection.warn(`stela: a delayed job has arrived early: run 'stela queue alter ${this.queue} --delays', or check the clocks`);
+    }
+    await this.handler(message);
+  }
+
   async #renew(job: Job, settled: AbortSignal): Promise<void> {
-    for (let ends = job.started + this.#lock; performance.now() < ends; ) {
+    const { receipt } = job.delivery;
+    // After a blocked event loop, only the queue knows whether the keeper has saved the lock. So it is asked at least once.
+    for (let ends = job.started + this.#lock, hasFailed = false; !settled.aborted && (!hasFailed || performance.now() < ends); ) {
+      if (!hasFailed) this.keeper.keep(this.#path, receipt, this.#lock, ends - performance.now());
       await pause(Math.min(this.#lock / 3, ends - performance.now()), settled);
-      if (settled.aborted) return;
+      if (settled.aborted) break;
       const sent = performance.now();
       try {
-        await this.#acknowledge({ renew: [job.delivery.receipt] }, Math.max(100, ends - sent), settled);
-        ends = sent + this.#lock;
+        await this.#acknowledge({ renew: [receipt] }, Math.max(hasFailed ? 100 : this.#lock / 3, ends - sent), settled);
+        [ends, hasFailed] = [sent + this.#lock, false];
       } catch (error) {
         if (isKind(error, 'stale-receipt')) break;
+        hasFailed = true;
       }
     }
+    this.keeper.drop(this.#path, receipt);
     if (!settled.aborted) job.abort.abort(new Error("the message's lock has ended"));
   }
 
   async #settle(receipt: string, outcome: Outcome, details: object = {}): Promise<void> {
-    try {
-      await this.#acknowledge({ [outcome]: [receipt], ...details }).catch((error) => {
-        if (!(error instanceof RejectedError && [400, 501].includes(error.status))) throw error;
-        return this.#acknowledge({ [outcome === 'return' ? 'release' : outcome]: [receipt] }); // An earlier release takes nothing else.
-      });
-    } catch (error) {
-      this.connection.warn(`stela: a message may be delivered again: ${error}`);
-    }
+    const sent = this.#acknowledge({ [outcome]: [receipt], ...details }).catch((error) => {
+      if (!(error instanceof RejectedError && [400, 501].includes(error.status))) throw error;
+      return this.#acknowledge({ [outcome === 'return' ? 'release' : outcome]: [receipt] }); // An earlier release takes nothing else.
+    }).catch((error) => this.connection.warn(`stela: a message may be delivered again: ${error}`));
+    this.#settling.add(sent);
+    await sent;
+    this.#settling.delete(sent);
   }
 
   async #acknowledge(body: object, timeout?: number, signal?: AbortSignal): Promise<void> {
-    this.#lock = JSON.parse((await this.connection.send({ method: 'POST', path: `${this.path}/acknowledge`, body, timeout, signal })).text).lockMs;
+    this.#lock = JSON.parse((await this.connection.send({ method: 'POST', path: `${this.#path}/acknowledge`, body, timeout, signal, pool: 'acknowledgements' })).text).lockMs;
   }
 }

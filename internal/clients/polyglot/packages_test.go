@@ -47,20 +47,27 @@ func TestPackages(t *testing.T) {
 				}
 			}
 			placeOrders(t, c, 3)
-			service, _ := testcluster.Run(t, process.Config{
-				Path: interpreter, Args: []string{"loyalty" + extension}, Dir: dir, Env: append(process.Environment(), "STELA_HTTP="+c.HTTP(1)),
-			})
-			c.Eventually("the badge", func(ctx context.Context) error {
-				succeed(t, testcluster.Exited(service))
-				events, err := admin.Stream("loyalty", "ada").All(ctx)
-				if err == nil && (len(events) != 4 || events[3].Type != "badge.awarded") {
-					err = fmt.Errorf("got %d events", len(events))
-				}
-				return err
-			})
-			testcluster.Stop(t, service)
+			runLoyalty(t, c, admin, process.Config{Path: interpreter, Args: []string{"loyalty" + extension}, Dir: dir})
+			if language == "typescript" {
+				checkReleasedTypeScript(t, c, admin, dir)
+			}
 		})
 	}
+}
+
+// runLoyalty runs the example service until it has rewarded three orders.
+func runLoyalty(t *testing.T, c *testcluster.Cluster, admin *client.Client, config process.Config) {
+	config.Env = append(process.Environment(), "STELA_HTTP="+c.HTTP(1))
+	service, _ := testcluster.Run(t, config)
+	c.Eventually("the badge", func(ctx context.Context) error {
+		succeed(t, testcluster.Exited(service))
+		events, err := admin.Stream("loyalty", "ada").All(ctx)
+		if err == nil && (len(events) != 4 || events[3].Type != "badge.awarded") {
+			err = fmt.Errorf("got %d events", len(events))
+		}
+		return err
+	})
+	testcluster.Stop(t, service)
 }
 
 func placeOrders(t *testing.T, c *testcluster.Cluster, count int) {

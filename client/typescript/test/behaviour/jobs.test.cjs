@@ -1,0 +1,97 @@
+const { setTimeout: sleep } = require('node:timers/promises');
+const { Reject } = require('stela-client');
+const { api, block, logIn, take, times, watched } = require('./setup.cjs');
+
+const hour = 3_600_000;
+const configsOf = async (path) => Object.fromEntries((await api(path)).configs.map(({ name, value }) => [name, value]));
+
+test('a job has its id, key, headers and delay', async () => {
+  const { topic, name } = await watched({ retention: 2 * hour });
+  await topic.send('later', { delay: hour });
+  const id = await topic.send('now', { key: 'k', headers: { text: 'ü', bytes: Uint8Array.of(255), absent: undefined } });
+  await topic.send('again', { id });
+  await api(`/topics/${name}/records`, 'POST', 'foreign');
+  const messages = await take(topic, 3);
+  expect(messages.map((message) => [message.json(), message.id])).toEqual([['now', id], ['again', id], ['foreign', `${name}/0/3`]]);
+  expect(messages[0]).toMatchObject({ key: Buffer.from('k'), headers: { text: Buffer.from('ü'), bytes: Buffer.of(255) } });
+  expect(await api(`/queues/${name}`)).toMatchObject({ delayed: 1, accepted: 3 });
+  expect((await api(`/topics/${name}`)).configs).toEqual({ 'retention.ms': String(2 * hour) });
+});
+
+test('a delay is not ignored in silence', async () => {
+  const { topic, warnings } = await watched();
+  await times(2, (i) => topic.send(i, { delay: hour }));
+  await take(topic, 2, undefined, { configs: { 'share.delays.enable': 'false' } });
+  expect(warnings.filter((warning) => warning.includes('--delays'))).toHaveLength(1);
+  await expect(topic.send(3, { delay: hour })).rejects.toMatchObject({ kind: 'delay-ignored' });
+});
+
+test.each([false, true])('back-off and dead letters are options (the node rejects deadLetters: %s)', async (isOld) => {
+  const { topic, name, proxy } = await watched({ retention: hour });
+  proxy.before = ({ body }, response) => isOld && body.includes('deadLetters') && response.writeHead(400).end('{"detail":"unknown member deadLetters"}');
+  const [deadLetters, copies] = [`dlq.own-${name}`, 'errors.deadletterqueue.copy.record.enable'];
+  await topic.send(1);
+  await take(topic, 1, () => Promise.reject(new Reject()), { backoff: 5, maxBackoff: 50, deadLetters });
+  expect(await configsOf(`/queues/${name}`)).toMatchObject({ 'share.retry.backoff.ms': '5', 'share.retry.backoff.max.ms': '50', [copies]: 'true' });
+  expect((await api(`/topics/${deadLetters}`)).configs).toMatchObject({ 'retention.ms': '-1' });
+
+  await api(`/queues/${name}`, 'PUT', { configs: { [copies]: 'false' } });
+  await topic.work(name, () => {}, { deadLetters, signal: AbortSignal.abort() });
+  expect(await configsOf(`/queues/${name}`)).toMatchObject({ 'share.retry.backoff.ms': '5', [copies]: 'false' });
+  await topic.work(name, () => {}, { deadLetters: false, signal: AbortSignal.abort() });
+  expect((await api(`/queues/${name}`)).deadLetterTopic).toBeFalsy();
+});
+
+test('create needs a permission only for a missing topic', async () => {
+  await logIn().topic('inbox').create();
+  await expect(logIn().topic('missing').create()).rejects.toMatchObject({ kind: 'not-authorized', message: expect.stringMatching(/create/i) });
+});
+
+test('a blocking job is acknowledged before the next one starts', async () => {
+  const { topic, proxy } = await watched();
+  await times(3, (i) => topic.send(i));
+  const accepted = [];
+  await take(topic, 3, () => {
+    accepted.push(proxy.requests.filter(({ body }) => body.includes('accept')).length);
+    block(60);
+  });
+  expect(accepted).toEqual([0, 1, 2]);
+});
+
+test('jobs that wait and then together block for longer than their lock run once', async () => {
+  const warn = jest.fn();
+  const topic = logIn({ warn }).topic('granted');
+  await times(16, (i) => topic.send(i));
+  const waiting = [];
+  await take(topic, 16, async () => {
+    await new Promise((resolve) => waiting.push(resolve) === 16 && waiting.forEach((resume) => resume()));
+    block(350);
+  });
+  expect(warn).not.toHaveBeenCalled();
+});
+
+test('a job that succeeds after the drain timeout is accepted', async () => {
+  const { topic, name } = await watched();
+  await times(2, (i) => topic.send(i));
+  let interruption;
+  // The first handler returns early, and the second ends at the same time without a look at its own signal.
+  await take(topic, 2, (message) => (interruption ??= sleep(hour, undefined, { signal: message.signal }).catch(() => {})), { drainTimeout: 0 });
+  expect(await api(`/queues/${name}`)).toMatchObject({ accepted: 1, backlog: 1, inFlight: 0, retried: 0 });
+});
+
+test('closing the client costs a running job no attempt', async () => {
+  const { client, topic, name } = await watched();
+  await topic.send(1);
+  await topic.work(name, () => client.close().then(() => topic.send(2)));
+  expect(await api(`/queues/${name}`)).toMatchObject({ backlog: 1, inFlight: 0, retried: 0 });
+});
+
+test('a worker outlasts a broken logger and an unprintable error', async () => {
+  const fallback = jest.spyOn(console, 'warn').mockImplementation(() => {});
+  const { topic, name } = await watched({}, { warn: () => JSON.parse('broken') });
+  await topic.send(1);
+  await take(topic, 2, ({ deliveries }) => deliveries === 1 && Promise.reject(Object.create(null)), { backoff: 0 });
+  expect(await api(`/queues/${name}`)).toMatchObject({ accepted: 1 });
+  expect(fallback).toHaveBeenCalled();
+  fallback.mockRestore();
+});
