@@ -43,6 +43,8 @@ var hosts = []host{
 	{name: "gunicorn", language: "python", command: ".venv/bin/python -m gunicorn --preload --config test/hosts/gunicorn_config.py flask_bank:app"},
 	{name: "uvicorn", language: "python", command: ".venv/bin/python -m uvicorn --port $PORT --log-level warning --app-dir test/hosts fastapi_bank:app"},
 	{name: "multiprocessing", language: "python", command: "env PYTHONPATH=. .venv/bin/python test/hosts/pool_bank.py"},
+	{name: "express", language: "typescript", command: "node test/hosts/bank.cjs"},
+	{name: "jest", language: "typescript", command: jest + " --runInBand test/hosts"},
 }
 
 func TestHosts(t *testing.T) {
