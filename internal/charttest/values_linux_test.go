@@ -26,7 +26,7 @@ podLabels: {my-label: true}
 podAnnotations: {my-port: 9644}
 serviceAnnotations: {a: my-note}
 priorityClassName: my-priority
-affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: my-row}]}}
+affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: my-row, labelSelector: {}}]}}
 config:
   log.message.timestamp.after.max.ms: 9223372036854775807
   log.cleanup.policy: [compact, delete]
