@@ -182,5 +182,6 @@ class AsyncStream:
                     return result
                 if command.conflicts == 1:
                     turn = self._client._connections().turns.setdefault(self._path, anyio.Semaphore(1))
-                    if await acquire(turn, command.patience()):
+                    if await acquire(turn, self._client._timeout):
                         held.callback(turn.release)
+                        command.begin_turn()

@@ -6,11 +6,13 @@ and keeps a connection for ever if its first request is cancelled at the wrong m
 
 import asyncio
 import encodings.idna  # noqa: F401
+import math
 import ssl
+import sys
 import threading
 import time
 from collections import deque
-from collections.abc import AsyncGenerator, Callable
+from collections.abc import AsyncGenerator, Callable, Iterator
 from contextlib import suppress
 from socket import SHUT_RDWR, socket
 from typing import Any, Generic, TypeVar
@@ -27,9 +29,8 @@ from ._nodes import Nodes, Operation, T
 
 Connection = TypeVar("Connection", httpx.HTTPTransport, httpx.AsyncHTTPTransport)
 
-MAX_REQUESTS = 32  # This is for each node, which accepts 256 connections from one address.
 MAX_IDLE = 5.0
-BUSY = f"all {MAX_REQUESTS} connections of this client are busy; make fewer calls at once, or raise the timeout"
+BUSY = "all connections are waiting for this node"
 BROKEN = (httpx.TransportError, ssl.SSLError)  # With asyncio, httpx lets some errors of TLS through.
 
 
@@ -41,6 +42,21 @@ class Pool(Generic[Connection]):
         self._create: Callable[..., Connection] = create
         self._open: set[Connection] = set()
         self._idle: list[deque[tuple[float, Connection]]] = [deque() for _ in nodes._urls]  # The oldest comes first.
+        self._served = [-math.inf] * len(nodes._urls)  # This is when each node has last served a request.
+
+    def waits(self, request: httpx.Request) -> Iterator[float]:
+        """Yields how long to wait for a connection. A request keeps waiting while the node serves those ahead of it."""
+        began = time.monotonic()
+        while (
+            left := max(began, self._served[request.extensions["node"]])
+            + request.extensions["timeout"]["pool"]
+            - time.monotonic()
+        ) > 0:
+            yield left
+
+    def queued(self, request: httpx.Request, since: float) -> None:
+        """Notes the part of a wait that does not count towards the call's timeout."""
+        request.extensions["queued"] = max(0, self._served[request.extensions["node"]] - since)
 
     def take(self, node: int) -> Connection:
         with self._lock:
@@ -51,12 +67,14 @@ class Pool(Generic[Connection]):
             self._open.add(connection := self._create(verify=self._tls, trust_env=False))
             return connection
 
-    def put(self, node: int, connection: Connection) -> Connection | None:
+    def put(self, node: int, connection: Connection, status: int) -> Connection | None:
         """Takes a connection back, and returns one that the caller must discard."""
         with self._lock:
             if self.closed:
                 return connection
             self._idle[node].append((now := time.monotonic(), connection))
+            if status < 429:
+                self._served[node] = now
             return next((idle.popleft()[1] for idle in self._idle if idle and now - idle[0][0] > MAX_IDLE), None)
 
     def forget(self, connection: Connection) -> None:
@@ -76,11 +94,11 @@ class Connections:
     The subscriber must discard the connection, which is in the response's extensions.
     """
 
-    def __init__(self, nodes: Nodes) -> None:
+    def __init__(self, nodes: Nodes, limit: int) -> None:
         self.pool = Pool(nodes, httpx.HTTPTransport)
         self.turns: WeakValueDictionary[str, threading.Semaphore] = WeakValueDictionary()  # See Stream.handle.
         self._sockets: dict[httpx.HTTPTransport, socket] = {}
-        self._slots = [threading.Semaphore(MAX_REQUESTS) for _ in nodes._urls]
+        self._slots = [threading.Semaphore(limit) for _ in nodes._urls]
 
     def run(self, operation: Operation[T]) -> T:
         result: httpx.Response | Exception | None = None
@@ -93,8 +111,12 @@ class Connections:
             if not isinstance(step, httpx.Request):
                 time.sleep(step)
                 continue
-            slots = self._slots[step.extensions["node"]]
-            if not slots.acquire(timeout=step.extensions["timeout"]["pool"]):
+            slots, began = self._slots[step.extensions["node"]], time.monotonic()
+            for wait in self.pool.waits(step):
+                if slots.acquire(timeout=wait):
+                    self.pool.queued(step, began)
+                    break
+            else:
                 result = httpx.PoolTimeout(BUSY)
                 continue
             try:
@@ -116,7 +138,7 @@ class Connections:
         except BaseException:
             self.discard(connection)
             raise
-        if surplus := self.pool.put(node, connection):
+        if surplus := self.pool.put(node, connection, response.status_code):
             self.discard(surplus)
         return response
 
@@ -137,7 +159,7 @@ class AsyncConnections:
     def __init__(self, nodes: Nodes) -> None:
         self.pool = Pool(nodes, httpx.AsyncHTTPTransport)
         self.turns: WeakValueDictionary[str, anyio.Semaphore] = WeakValueDictionary()
-        self._slots = [anyio.Semaphore(MAX_REQUESTS) for _ in nodes._urls]
+        self._slots = [anyio.Semaphore(nodes._connection_limit) for _ in nodes._urls]
         # An event loop has no hook for its end, except that it closes the generators that have started on it.
         self._closer = _close_finally(self.pool)
         with suppress(StopIteration):
@@ -154,8 +176,12 @@ class AsyncConnections:
             if not isinstance(step, httpx.Request):
                 await asyncio.sleep(step)
                 continue
-            slots = self._slots[step.extensions["node"]]
-            if not await acquire(slots, step.extensions["timeout"]["pool"]):
+            slots, began = self._slots[step.extensions["node"]], time.monotonic()
+            for wait in self.pool.waits(step):
+                if await acquire(slots, wait):
+                    self.pool.queued(step, began)
+                    break
+            else:
                 result = httpx.PoolTimeout(BUSY)
                 continue
             try:
@@ -175,7 +201,7 @@ class AsyncConnections:
         request.extensions["trace"] = trace
         connection = self.pool.take(node := request.extensions["node"])
         try:
-            response = await connection.handle_async_request(request)
+            response = await _begin(connection, request)
             response.request, response.extensions["connection"] = request, connection
             if request.extensions["live"] and response.is_success:
                 return response
@@ -185,7 +211,7 @@ class AsyncConnections:
             for stream in streams:
                 await stream.aclose()
             raise
-        if surplus := self.pool.put(node, connection):
+        if surplus := self.pool.put(node, connection, response.status_code):
             await self.discard(surplus)
         return response
 
@@ -196,6 +222,27 @@ class AsyncConnections:
     async def close(self) -> None:
         if not self.pool.closed:
             await self._closer.aclose()
+
+
+async def _begin(connection: httpx.AsyncHTTPTransport, request: httpx.Request) -> httpx.Response:
+    if sys.version_info >= (3, 11):
+        return await connection.handle_async_request(request)
+    # In Python 3.10, anyio loses a cancellation that arrives just as a socket connects. A task group repeats it.
+    results: list[httpx.Response | Exception] = []
+
+    async def call() -> None:
+        try:
+            results.append(await connection.handle_async_request(request))
+        except Exception as error:
+            results.append(error)
+
+    async with anyio.create_task_group() as group:
+        group.start_soon(call)
+    if not results:
+        raise asyncio.CancelledError
+    if isinstance(results[0], Exception):
+        raise results[0]
+    return results[0]
 
 
 async def _close_finally(pool: Pool[httpx.AsyncHTTPTransport]) -> AsyncGenerator[None, None]:

@@ -105,7 +105,8 @@ def encode(event: Event, encoder: Encoder | None) -> dict[str, Any]:
     for name in ("id", "type", "source", "tags", "data"):
         if name in event.attributes and event.attributes[name] != wire[name]:
             raise ValueError(f"{name} cannot be among the attributes: use Event({name}=...)")
-    return dict(plain(wire, encoder))
+    # CloudEvents fixes the form of attributes such as the time, so the encoder gets only the data.
+    return {name: plain(value, encoder if name == "data" else None) for name, value in wire.items()}
 
 
 def decode(wire: dict[str, Any], key: str = "") -> StoredEvent:

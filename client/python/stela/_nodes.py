@@ -54,6 +54,7 @@ class Nodes:
         token: str | Callable[[], str] | None = None,
         encoder: Encoder | None = None,
         cache_bytes: int = 32 << 20,
+        connections: int = 32,
     ) -> None:
         """Creates a client, which connects when it is first used.
 
@@ -68,6 +69,7 @@ class Nodes:
             encoder: Returns what to store for a value that JSON lacks. It leaves a value to the client's own
                 conversions by returning None or raising TypeError.
             cache_bytes: How much of the streams `handle` keeps in each process. 0 turns the cache off.
+            connections: How many requests each process or event loop sends to a node at once.
         """
         if bool(user) != bool(password) or (user and token):
             raise ValueError("give either a user with a password, or a token")
@@ -81,7 +83,9 @@ class Nodes:
             raise TypeError("the encoder must be a plain function of one value, such as the method default of a JSONEncoder")
         if type(cache_bytes) is not int or cache_bytes < 0:
             raise ValueError("cache_bytes must be a whole number from 0")
-        self._encoder, self._cache_bytes, self._closed = encoder, cache_bytes, False
+        if type(connections) is not int or connections < 1:
+            raise ValueError("connections must be a whole number from 1")
+        self._encoder, self._cache_bytes, self._connection_limit, self._closed = encoder, cache_bytes, connections, False
         self._caches: dict[int, Cache] = {}  # Each process has its own, because a fork may copy a lock that is held.
         self._urls: list[str] = []
         for node in map(str.strip, ",".join(names("127.0.0.1:9644" if nodes is None else nodes)).split(",")):
@@ -172,6 +176,7 @@ class Nodes:
                     raise failure(str(unsent)) from unsent
                 raise
             result: httpx.Response | Exception = yield request
+            deadline += request.extensions.get("queued", 0)
             if isinstance(result, ClosedError):
                 raise failure(str(result)) if write and may_be_stored else result
             if isinstance(result, httpx.Response) and result.is_success:
@@ -194,8 +199,7 @@ class Nodes:
             # The cluster looks for a repeat before it reports a conflict.
             if isinstance(error, ConflictError) or is_final and not (write and may_be_stored):
                 raise error
-            if not isinstance(error, httpx.PoolTimeout):
-                self._avoid(request)
+            self._avoid(request)
             is_final |= bad_handshakes >= len(self._urls) or may_be_stored and write == "once"
             if is_final or not may_retry(wait):
                 reason = f"{request.url.netloc.decode()}: {str(error) or type(error).__name__}"

@@ -194,9 +194,9 @@ class Command:
         self.nodes, self.path, self.id, self.allow_truncated = nodes, path, id, allow_truncated
         self.deadline, self.version, self.conflicts = time.monotonic() + nodes._timeout, -1, 0
 
-    def patience(self) -> float:
-        """How long the command may wait for its turn. The rest of its time is for conflicts with other processes."""
-        return max(0, self.deadline - time.monotonic()) * 0.8
+    def begin_turn(self) -> None:
+        """The time behind other commands of this process does not count towards the timeout."""
+        self.deadline = time.monotonic() + self.nodes._timeout
 
     def find(self, history: list[StoredEvent]) -> Appended | None:
         for event in reversed(history):

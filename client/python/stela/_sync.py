@@ -27,7 +27,9 @@ class Client(Nodes):
     def _connections(self) -> Connections:
         if self._closed:
             raise ClosedError
-        return self._processes.get(pid := os.getpid()) or self._processes.setdefault(pid, Connections(self))
+        return self._processes.get(pid := os.getpid()) or self._processes.setdefault(
+            pid, Connections(self, self._connection_limit)
+        )
 
     def topic(self, name: str) -> "Topic":
         return Topic(self, name)
@@ -187,5 +189,6 @@ class Stream:
                     return result
                 if command.conflicts == 1:  # Competing commands take turns, or each round would have only one winner.
                     turn = self._client._connections().turns.setdefault(self._path, threading.Semaphore())
-                    if turn.acquire(timeout=command.patience()):
+                    if turn.acquire(timeout=self._client._timeout):
                         held.callback(turn.release)
+                        command.begin_turn()

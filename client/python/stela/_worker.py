@@ -14,7 +14,7 @@ from contextlib import closing, suppress
 from contextvars import copy_context
 from typing import Any
 
-from ._connections import MAX_REQUESTS, Connections
+from ._connections import Connections
 from ._errors import ClosedError, RejectedError, StelaError, UnavailableError
 from ._handlers import Handlers, Interrupted, Job, Outcome
 from ._jobs import Reject, is_early
@@ -22,6 +22,8 @@ from ._nodes import Nodes, Operation, T, logger
 from ._queue import Queue
 from ._threads import Threads
 from ._values import Duration, seconds
+
+MAX_REQUESTS = 16
 
 
 class Worker:
@@ -45,7 +47,7 @@ class Worker:
         self._nodes, self._queue, self._handlers, self._stop = nodes, queue, handlers, stop
         self._concurrency, self._drain_timeout = concurrency, seconds("drain_timeout", drain_timeout)
         # The requests block threads, because asyncio cannot resolve host names once the main thread has ended.
-        self._connections, self._requests, self._context = Connections(nodes), Threads(MAX_REQUESTS), copy_context()
+        self._connections, self._requests, self._context = Connections(nodes, MAX_REQUESTS), Threads(MAX_REQUESTS), copy_context()
         self._jobs: dict[asyncio.Task[None], Job] = {}
         self._path, self._lock = queue.path, 0.0
         self._stopping = self._exiting = self._has_warned = False
