@@ -11,8 +11,7 @@ from fastapi.responses import StreamingResponse
 
 from stela import AsyncClient
 
-# One process takes all commands at once, on a machine that runs other tests too.
-client = AsyncClient(os.environ["STELA_HTTP"], timeout=120)
+client = AsyncClient(os.environ["STELA_HTTP"])
 ledger, jobs = client.topic("ledger"), client.topic("jobs")
 
 

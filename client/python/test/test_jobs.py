@@ -1,0 +1,145 @@
+"""Jobs, and what a worker does with them."""
+
+import asyncio
+import ctypes
+import threading
+from collections.abc import Callable
+from datetime import timedelta
+from typing import Any
+
+import httpx
+from support import Case, Proxy, api, both, done, eventually
+
+from stela import AsyncClient, Message, Reject, RejectedError
+
+SHORT_LOCK = {"share.record.lock.duration.ms": "4000"}
+
+
+def configs(path: str) -> dict[str, str]:
+    described = api.get("/v1" + path).json()
+    return {config["name"]: config["value"] for config in described.get("settings") or described["configs"]}
+
+
+class Jobs(Case):
+    def work(self, count: int, handler: Callable[[Any], object] = lambda _: None, **options: Any) -> list[Message]:
+        """Stops the worker when the given number of messages has arrived."""
+        stop, seen = threading.Event(), []
+
+        def handle(message: Message) -> object:
+            seen.append(message)
+            if len(seen) >= count:
+                stop.set()
+            return handler(message)
+
+        if not count:
+            stop.set()
+        done(self.topic.work(self.name, handle, stop=stop, **{"concurrency": max(1, count), **options}))
+        return sorted(seen, key=lambda message: message.offset)
+
+    @both
+    def test_options_of_a_job(self) -> None:
+        self.topic = self.client.topic(name := self.name + ".jobs")
+        done(self.topic.create(partitions=1, retention=timedelta(days=1)))
+        self.assertEqual(
+            [configs("/topics/" + name)[key] for key in ("retention.ms", "eventstore.enable")], ["86400000", "false"]
+        )
+        done(self.topic.send("later", delay=timedelta(hours=1)))
+        id = done(self.topic.send("now", b"\xff", headers={"text": "ä", "bytes": b"\xfe"}))
+        done(self.topic.send("again", 7, id=id))
+        api.post(f"/v1/topics/{name}/records", content="1", headers={"content-type": "text/plain"}).raise_for_status()
+        seen = self.work(3)
+        self.assertEqual(
+            [(m.json(), m.key, m.id) for m in seen], [("now", b"\xff", id), ("again", b"7", id), (1, None, name + "/0/3")]
+        )
+        self.assertEqual(seen[0].headers, {"text": "ä".encode(), "bytes": b"\xfe", "ce_id": id.encode()})
+        self.assert_queue(accepted=3, delayed=1)
+
+    def test_ignored_delay_is_reported_once(self) -> None:
+        for n in range(2):
+            self.topic.send(n, delay=3600)
+        with self.assertLogs("stela") as logged:
+            self.work(2, configs={"share.delays.enable": "false"})
+        self.assertEqual(sum("come early" in line for line in logged.output), 1)
+        with self.assertRaisesRegex(RejectedError, "--delays"):
+            self.topic.send(3, delay=3600)
+
+    @both
+    def test_options_of_a_worker(self) -> None:
+        def reject(_: Message) -> None:
+            raise Reject
+
+        done(self.topic.send(1))
+        with self.assertLogs("stela"):
+            self.work(1, reject, backoff=1.5, max_backoff=timedelta(minutes=1), dead_letters="dlq.own." + self.name)
+        self.work(0)
+        self.assertEqual(
+            [configs("/queues/" + self.name)["share.retry.backoff." + key] for key in ("ms", "max.ms")], ["1500", "60000"]
+        )
+        eventually(lambda: api.get("/v1/queues/" + self.name).json()["deadLetters"] == 1)
+        self.assertEqual(configs("/topics/dlq.own." + self.name)["retention.ms"], "-1")
+        self.work(0, dead_letters=False)
+        self.assertEqual(configs("/queues/" + self.name)["errors.deadletterqueue.topic.name"], "")
+
+    def test_dead_letters_on_an_earlier_release(self) -> None:
+        proxy, copies = Proxy(self), "errors.deadletterqueue.copy.record.enable"
+        unknown = {"detail": 'unknown field "deadLetters"'}
+        proxy.respond = lambda request: (
+            httpx.Response(400, json=unknown) if b"deadLetters" in request.content else api.send(request)
+        )
+        self.topic = self.connect(proxy.address).topic(self.name)
+        for given, wanted in ({}, "true"), ({copies: "false"}, "false"), ({}, "false"):
+            self.work(0, dead_letters="dlq.own." + self.name, configs=given)
+            self.assertEqual(configs("/queues/" + self.name)[copies], wanted)
+        self.assertEqual(configs("/topics/dlq.own." + self.name)["retention.ms"], "-1")
+
+    @both
+    def test_job_that_outlasts_the_drain_is_renewed_and_accepted(self) -> None:
+        def block(message: Any) -> None:
+            eventually(lambda: message.cancelled.requested)
+            proxy.responses.clear()
+            eventually(lambda: any(b"renew" in response.request.content for response in proxy.responses))
+
+        proxy = Proxy(self)
+        self.topic = self.connect(proxy.address).topic(self.name)
+        done(self.topic.send(1))
+        self.work(1, block, drain_timeout=0, configs=SHORT_LOCK)
+        self.assert_queue(accepted=1)
+
+    def test_finished_job_is_accepted_while_the_next_blocks_the_loop(self) -> None:
+        self.setUp(AsyncClient)
+
+        async def block(message: Message) -> None:
+            await asyncio.sleep(0)
+            finished.append(message)
+            eventually(lambda: api.get("/v1/queues/" + self.name).json()["accepted"] == len(finished) - 1)
+
+        finished: list[Message] = []
+        for n in range(16):
+            done(self.topic.send(n))
+        self.work(16, block)
+        self.assert_queue(accepted=16)
+
+    @both
+    def test_jobs_that_hold_the_interpreter_lock_run_once(self) -> None:
+        for n in range(16):
+            done(self.topic.send(n))
+        self.work(16, lambda _: ctypes.PyDLL(None).usleep(400_000), configs=SHORT_LOCK)
+        self.assert_queue(accepted=16)
+
+    @both
+    def test_closed_client_costs_no_attempt(self) -> None:
+        async def close_and_send() -> None:
+            await self.client.close()
+            await self.topic.send(2)
+
+        done(self.topic.send(1))
+        with self.assertRaisesRegex(RuntimeError, "closed"):
+            self.work(9, lambda _: close_and_send() if self.kind is AsyncClient else self.client.close() or self.topic.send(2))
+        self.assert_queue(backlog=1)
+
+    @both
+    def test_undone_work_costs_no_attempt(self) -> None:
+        done(self.topic.send(1))
+        with self.assertRaisesRegex(TypeError, "undone"):
+            self.work(9, lambda _: (yield), concurrency=1)
+        self.assert_queue(backlog=1)
