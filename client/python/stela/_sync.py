@@ -139,8 +139,14 @@ class Topic:
         """
         declared = Queue(self.name, queue, configs, backoff, max_backoff, dead_letters)
         worker = Worker(self._client, declared, InThreads(handler, concurrency), stop, concurrency, drain_timeout)
+        finished = threading.Lock()  # Unlike a wait for a future, a wait for a plain lock can be interrupted at any point.
+        finished.acquire()
         ended = worker.start()
+        ended.add_done_callback(lambda _: finished.release())
         try:
+            # Any thread may receive a signal, but Python runs its handler only when the main thread wakes up.
+            while not finished.acquire(timeout=0.1):
+                pass
             ended.result()
         finally:  # Ctrl-C interrupts only the wait above.
             worker.stop()

@@ -89,3 +89,13 @@ class Processes(Case):
                 {end}
             """)
             self.assert_queue(backlog=1)
+
+    def test_signal_that_reaches_another_thread_stops_the_worker(self) -> None:
+        self.program("""
+            import signal
+            stop = threading.Event()
+            signal.signal(signal.SIGTERM, lambda *_: stop.set())
+            topic.send(1)
+            topic.work(name, lambda _: signal.raise_signal(signal.SIGTERM), stop=stop)
+        """)
+        self.assert_queue(accepted=1)
