@@ -17,7 +17,7 @@ import (
 
 // A member greets all addresses that it knows: once before it listens, and then until it knows a leader.
 // A greeting is a join request without an address, and needs no leader. It shows whether another process
-// runs with a copy of the same directory, and lets nodes find each other that have all moved.
+// runs with a copy of the same directory, and lets nodes find a member that has moved.
 
 const (
 	greetingTimeout = time.Second
@@ -34,6 +34,33 @@ type location struct {
 
 func (n *Node) ownAddress() string { return n.config.Peers[n.config.Node] }
 
+// greeting includes this node's address only if the flags name the cluster. Otherwise a copy, which knows
+// the members from its directory, could take a stopped node's place.
+func (n *Node) greeting(to string, listening bool) joinRequest {
+	request := joinRequest{Process: n.process}
+	if listening && (len(n.config.Join) > 0 || slices.Contains(slices.Collect(maps.Values(n.config.Peers)), to)) {
+		request.ListensAt = n.ownAddress()
+	}
+	return request
+}
+
+// announceAddress greets a peer that has just become reachable, until the peer reaches this node too.
+// It may have restarted with flags that have an earlier address of this node.
+func (n *Node) announceAddress(node int32) {
+	for wait := joinRetryInterval; pause(wait, n.ctx.Done()) && n.currentIdentity().isFormed(); wait = min(2*wait, time.Minute) {
+		ctx, cancel := context.WithTimeout(n.ctx, greetingTimeout)
+		address := n.Addresses()[node]
+		response, err := n.requestAt(ctx, address, n.greeting(address, true))
+		if cancel(); !n.isConnectedWith(node) || err == nil && !response.Unreached {
+			return
+		}
+	}
+}
+
+func (n *Node) isConnectedWith(node int32) bool {
+	return slices.ContainsFunc(n.endpoint.Peers(), func(p transport.PeerStatus) bool { return p.Node == node && p.Connected })
+}
+
 // greetAll returns an error if this node must not run.
 func (n *Node) greetAll(listening bool) error {
 	addresses := slices.Concat(slices.Collect(maps.Values(n.Addresses())), n.config.Join, []string{n.Registry().Find(n.config.Node).Address})
@@ -43,15 +70,11 @@ func (n *Node) greetAll(listening bool) error {
 	})
 	ctx, cancel := context.WithTimeout(n.ctx, greetingTimeout)
 	defer cancel()
-	request := joinRequest{Process: n.process}
-	if listening && len(n.config.Join) > 0 { // Without that flag, a copy must not take a stopped node's place.
-		request.ListensAt = n.ownAddress()
-	}
 	errs := make([]error, len(addresses))
 	var all sync.WaitGroup
 	for i, address := range addresses {
 		all.Go(func() {
-			switch response, err := n.requestAt(ctx, address, request); {
+			switch response, err := n.requestAt(ctx, address, n.greeting(address, listening)); {
 			case errors.Is(err, transport.ErrSelf) && !listening:
 				errs[i] = runsAlready(n.config.Node, address)
 			case errors.Is(err, registry.ErrRefused) && slices.Contains(n.config.Join, address):
@@ -99,9 +122,44 @@ func (n *Node) learnLocation(l location) {
 	isLost := func(p transport.PeerStatus) bool {
 		return p.Node == l.Peer.Node && !p.Connected && p.Address != l.Address
 	}
-	if in == nil || l.Address == "" || n.IsConfigured(l.Peer.Node) || !slices.Contains(in.voters(), l.Peer) || !slices.ContainsFunc(n.endpoint.Peers(), isLost) {
+	if in == nil || l.Address == "" || !slices.Contains(in.voters(), l.Peer) || !slices.ContainsFunc(n.endpoint.Peers(), isLost) {
 		return
 	}
+	if n.IsConfigured(l.Peer.Node) {
+		n.spawn(func() { n.overrideConfigured(l) })
+	} else {
+		n.noteMove(l)
+	}
+}
+
+// overrideConfigured tries both addresses first. Behind a NAT or a proxy, a member's own address differs
+// from the one at which its peers reach it, although it has not moved.
+func (n *Node) overrideConfigured(l location) {
+	if n.findAt(n.Addresses()[l.Peer.Node], l.Peer) == nil {
+		return
+	}
+	if err := n.findAt(l.Address, l.Peer); err != nil {
+		n.config.Logger.Warn("a node is unreachable at its new address too: check its name, its certificate and the firewall", "node", l.Peer.Node, "address", l.Address, "error", err)
+		return
+	}
+	if l.Address != n.config.Peers[l.Peer.Node] {
+		n.config.Logger.Warn("a node has moved: put its new address in --peers for the next start", "node", l.Peer.Node, "address", l.Address)
+	}
+	n.noteMove(l)
+}
+
+// findAt returns an error unless a member responds at an address.
+func (n *Node) findAt(address string, member transport.Peer) error {
+	ctx, cancel := context.WithTimeout(n.ctx, greetingTimeout)
+	defer cancel()
+	response, err := n.requestAt(ctx, address, joinRequest{Process: n.process})
+	if err == nil && response.Location.Peer != member {
+		return errors.New("another node responds there")
+	}
+	return err
+}
+
+func (n *Node) noteMove(l location) {
 	n.mu.Lock()
 	n.moved[l.Peer.Node] = l.Address
 	n.mu.Unlock()
@@ -109,12 +167,15 @@ func (n *Node) learnLocation(l location) {
 }
 
 // preferredAddresses returns the addresses that take precedence over those of the next registry. A
-// learned address counts until the registry has a new one for that node.
+// learned address counts until the registry has a new one for that node, unless the flags would hide that one.
 func (n *Node) preferredAddresses(next *registry.Registry) map[int32]string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	maps.DeleteFunc(n.moved, func(node int32, _ string) bool { return next.Find(node).Address != n.Registry().Find(node).Address })
-	addresses := maps.Clone(n.moved)
+	maps.DeleteFunc(n.moved, func(node int32, _ string) bool {
+		return !n.IsConfigured(node) && next.Find(node).Address != n.Registry().Find(node).Address
+	})
+	addresses := map[int32]string{}
 	maps.Copy(addresses, n.config.Peers)
+	maps.Copy(addresses, n.moved)
 	return addresses
 }

@@ -25,12 +25,13 @@ type joinRequest struct {
 
 // joinResponse is what a node tells an applicant, as JSON.
 type joinResponse struct {
-	Registry *registry.Registry `json:"registry,omitempty"`
-	Error    string             `json:"error,omitempty"`
-	Refused  bool               `json:"refused,omitempty"` // Another attempt would fail too.
-	Retired  bool               `json:"retired,omitempty"` // The reason is that the applicant was removed.
-	RunsAt   string             `json:"runsAt,omitempty"`  // where another process has the sender's incarnation
-	Location location           `json:"location,omitzero"` // of the node that responds to a greeting
+	Registry  *registry.Registry `json:"registry,omitempty"`
+	Error     string             `json:"error,omitempty"`
+	Refused   bool               `json:"refused,omitempty"`   // Another attempt would fail too.
+	Retired   bool               `json:"retired,omitempty"`   // The reason is that the applicant was removed.
+	RunsAt    string             `json:"runsAt,omitempty"`    // where another process has the sender's incarnation
+	Location  location           `json:"location,omitzero"`   // of the node that responds to a greeting
+	Unreached bool               `json:"unreached,omitempty"` // That node has no connection to the sender.
 }
 
 // HandleJoin sets the function that admits a node to the cluster and returns a registry that lists it.
@@ -55,7 +56,7 @@ func (n *Node) handleJoin(ctx context.Context, from transport.Peer, message []by
 		err = runsAlready(from.Node, response.RunsAt)
 	case request.Address == "":
 		n.learnLocation(location{from, request.ListensAt})
-		response.Location = location{n.self(), n.ownAddress()}
+		response.Location, response.Unreached = location{n.self(), n.ownAddress()}, !n.isConnectedWith(from.Node)
 	default:
 		response.Registry, err = n.admit(ctx, request.Applicant)
 	}

@@ -402,14 +402,15 @@ type PeerStatus struct {
 	Address     string
 	Incarnation [16]byte // zero if it has never answered
 	Connected   bool
-	Err         string // why the node is not connected, if known
+	Err         string    // why the node is not connected, if known
+	Returned    time.Time // when it was last connected again after an absence; zero if it had none
 }
 
 // Peers returns the other nodes in ascending order.
 func (n *Node) Peers() []PeerStatus {
 	var peers []PeerStatus
 	for _, p := range n.endpoint.Peers() {
-		status := PeerStatus{Node: p.Node, Address: p.Address, Incarnation: p.Incarnation, Connected: p.Connected}
+		status := PeerStatus{Node: p.Node, Address: p.Address, Incarnation: p.Incarnation, Connected: p.Connected, Returned: p.Returned}
 		if p.Err != nil {
 			status.Err = p.Err.Error()
 		}
@@ -441,6 +442,7 @@ func (n *Node) onPeerConnected(peer transport.Peer) {
 	n.mu.Unlock()
 	n.wakeMembership()
 	n.spawn(func() { n.sendAcknowledged(peer) })
+	n.spawn(func() { n.announceAddress(peer.Node) })
 }
 
 // onForeignPeer is called by the transport when a node belongs to another cluster. If most nodes do, this
@@ -484,7 +486,7 @@ func (n *Node) Close() error {
 		return nil
 	}
 	n.mu.Unlock()
-	n.handOverLeadership()
+	n.HandOverLeadership()
 	n.mu.Lock()
 	n.closed = true
 	n.mu.Unlock()

@@ -23,9 +23,9 @@ const (
 // proposals and snapshots behind that entry fail instead of blocking their callers.
 func (n *Node) CancelRepairs() { n.repairsCanceled.Store(true) }
 
-// handOverLeadership transfers leadership to other nodes if possible. It then waits until the entries in the
-// log are known to be committed and are applied, because Replay only includes applied entries.
-func (n *Node) handOverLeadership() {
+// HandOverLeadership transfers leadership to other nodes if possible. It then waits until the entries in the
+// log are known to be committed and are applied, because Replay only includes applied entries. Close calls it.
+func (n *Node) HandOverLeadership() {
 	if len(n.otherNodes()) == 0 {
 		return
 	}

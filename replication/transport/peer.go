@@ -31,6 +31,9 @@ type peerConn struct {
 	down chan struct{} // closed while not connected
 	peer Peer          // the incarnation that answered last
 	err  error         // why it is not connected
+
+	wasLost  bool      // A connection within the cluster has ended.
+	returned time.Time // see PeerStatus
 }
 
 func newPeerConn(e *Endpoint, remote *peer, c class) *peerConn {
@@ -49,7 +52,7 @@ func (p *peerConn) current() *clientConn {
 func (p *peerConn) status() PeerStatus {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return PeerStatus{Peer: p.peer, Address: p.remote.address, Connected: p.conn != nil, Err: p.err}
+	return PeerStatus{Peer: p.peer, Address: p.remote.address, Connected: p.conn != nil, Err: p.err, Returned: p.returned}
 }
 
 // awaitConn waits for a connection to a node, see peerConn.awaitConn.
@@ -170,10 +173,13 @@ func (p *peerConn) setConn(c *clientConn, err error) {
 	defer p.mu.Unlock()
 	switch {
 	case c != nil:
-		p.peer = c.peer
+		if p.peer = c.peer; p.wasLost {
+			p.returned = time.Now()
+		}
 		p.down = make(chan struct{})
 		close(p.up)
 	case p.conn != nil:
+		p.wasLost = p.wasLost || !p.conn.unjoined
 		p.up = make(chan struct{})
 		close(p.down)
 	}

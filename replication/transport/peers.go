@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"time"
 )
 
 // peer is another node with the connections to it.
@@ -20,7 +21,8 @@ type PeerStatus struct {
 	Peer
 	Address   string
 	Connected bool
-	Err       error // why it is not connected
+	Err       error     // why it is not connected
+	Returned  time.Time // when a lost connection was last established again; zero if none was
 }
 
 // SetPeers replaces the addresses of the nodes, which may include this one. It closes the connections
