@@ -433,6 +433,9 @@ func (s *Server) Close() error {
 		if s.ballast != nil {
 			err = s.ballast.Close() // ends all waits for room on a full disk
 		}
+		if !s.fatalCalled.Load() && s.broker != nil {
+			s.broker.ReleaseConsumers()
+		}
 		for _, c := range slices.Backward(s.closers) {
 			if failed := c.close(); failed != nil {
 				err = errors.Join(err, fmt.Errorf("close %s: %w", c.what, failed))

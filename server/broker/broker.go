@@ -76,6 +76,9 @@ type Broker struct {
 	rewrittenBytes atomic.Int64        // of the rewrites that were applied since the start
 	ingest         cleaner.IngestMeter // for pacing fetches
 
+	rackFetchedAt atomic.Int64 // when a consumer in the rack of some node last fetched here, in Unix seconds
+	stopping      atomic.Bool  // ReleaseConsumers was called
+
 	mu     sync.Mutex // guards the change of shards, and closed
 	shards atomic.Pointer[[]*shard]
 	closed bool

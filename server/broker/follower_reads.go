@@ -25,17 +25,28 @@ func (b *Broker) placeConsumer(request *FetchRequest) consumerPlace {
 	if request.Rack == "" {
 		return consumerPlace{}
 	}
-	place := consumerPlace{hasRack: true, isHere: request.Rack == b.config.Limits.BrokerConfigs[meta.KeyBrokerRack]}
-	if place.isHere || !b.selectsByRack() {
-		return place
+	place := consumerPlace{hasRack: true, isHere: b.servesRack(request.Rack)}
+	if !place.isHere && b.selectsByRack() {
+		place.nearby = b.otherNodesInRack(request)
 	}
+	if place.isHere || len(place.nearby) > 0 {
+		b.rackFetchedAt.Store(time.Now().Unix())
+	}
+	return place
+}
+
+func (b *Broker) servesRack(rack string) bool {
+	return rack == b.config.Limits.BrokerConfigs[meta.KeyBrokerRack] && b.selectsByRack()
+}
+
+func (b *Broker) otherNodesInRack(request *FetchRequest) (nodes []int32) {
 	reachable := func(l meta.Listener) bool { return l.Name == request.Listener && l.Host != "" }
 	for _, other := range b.View().Brokers() {
 		if other.Rack == request.Rack && other.Node != b.Node() && slices.ContainsFunc(other.Listeners, reachable) {
-			place.nearby = append(place.nearby, other.Node)
+			nodes = append(nodes, other.Node)
 		}
 	}
-	return place
+	return nodes
 }
 
 // chooseFollower returns the node to which the leader sends the consumer, or 0. All partitions of a
@@ -65,9 +76,9 @@ func (s *shard) checkLease(epoch int32) (leader int32, held bool) {
 	return now.Node, held
 }
 
-// readAsFollower is readPartition on a node that does not lead. It never reports an offset as out of
-// range, which would make the consumer reset its position. To send a consumer back, it sets both an
-// error and ReadReplica: Java's client heeds only the first, and franz-go only the second.
+// readAsFollower is readPartition on a node that does not lead. It never reports an offset beyond its end
+// as out of range, which would make the consumer reset its position. To send a consumer back, it sets
+// both an error and ReadReplica, and leaves the rest to SettleRedirects.
 func (f *fetchPass) readAsFollower(ctx context.Context, requested *FetchPartition, got *FetchedPartition, ahead bool) {
 	s := requested.Partition.state.shard
 	leader, held := s.checkLease(requested.LeaderEpoch)
@@ -85,9 +96,7 @@ func (f *fetchPass) readAsFollower(ctx context.Context, requested *FetchPartitio
 		got.FromFollower = true
 	case errors.Is(err, apierr.ErrOffsetOutOfRange) && requested.Offset > got.HighWatermark:
 		got.Err, got.ReadReplica = ErrOffsetNotAvailable, leader
-	case errors.Is(err, apierr.ErrOffsetOutOfRange):
-		got.reset(apierr.ErrNotLeader)
-		got.ReadReplica = leader
+	case errors.Is(err, apierr.ErrOffsetOutOfRange): // The deletion is committed, so the leader would say the same.
 	case errors.Is(err, apierr.ErrStorage) && ctx.Err() == nil:
 		// The leader may be able to read the records. The consumer retries here until the lease has expired.
 		s.mu.Lock()

@@ -133,7 +133,7 @@ func TestFollowerIsNotUsed(t *testing.T) {
 	})
 }
 
-func TestFollowerLeavesRangesToLeader(t *testing.T) {
+func TestFollowerAndOffsetsOutOfRange(t *testing.T) {
 	withFollower(t, func(t *testing.T, r *rackTest) {
 		r.want(r.fetch(r.near, 2, time.Second), 0, r.lead.id, ErrOffsetNotAvailable)
 		r.want(r.fetch(r.lead, 2, 0), 0, 0, apierr.ErrOffsetOutOfRange)
@@ -144,7 +144,7 @@ func TestFollowerLeavesRangesToLeader(t *testing.T) {
 			t.Fatal(err)
 		}
 		r.pass(time.Second)
-		r.want(r.fetch(r.near, 0, 0), 0, r.lead.id, apierr.ErrNotLeader)
+		r.want(r.fetch(r.near, 0, 0), 0, 0, apierr.ErrOffsetOutOfRange)
 		r.want(r.fetch(r.lead, 0, 0), 0, 0, apierr.ErrOffsetOutOfRange)
 	})
 }

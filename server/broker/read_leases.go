@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/internal/registry"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
@@ -142,7 +143,13 @@ func (b *Broker) handleReadLease(_ context.Context, request *rpc.Reader, respons
 	if request.Invalid {
 		return apierr.ErrInvalidRequest
 	}
-	response.Bool(s != nil && b.selectsByRack() && b.View().Version() >= version && s.hasCaughtUp(applied) && s.acceptLease(term))
+	// The lease ends here and no earlier, so that the leader does not send the consumers right back.
+	state := b.config.Replication.Registry().State(b.Node())
+	mayStop := b.stopping.Load() || state == registry.Draining || state.IsGoing()
+	if s != nil && mayStop {
+		s.endLease()
+	}
+	response.Bool(s != nil && !mayStop && b.selectsByRack() && b.View().Version() >= version && s.hasCaughtUp(applied) && s.acceptLease(term))
 	return nil
 }
 
@@ -174,6 +181,25 @@ func (s *shard) acceptLease(term record.Term) bool {
 		s.group.WatchCommits()
 	}
 	return true
+}
+
+func (s *shard) endLease() {
+	s.mu.Lock()
+	s.leases.expires = time.Time{}
+	s.mu.Unlock()
+	s.wakeFetches()
+}
+
+// ReleaseConsumers prepares an orderly stop: it gives consumers with a rack the time to follow a redirect
+// to another node. Several clients wait for minutes if the node to which they were sent just disappears.
+// It returns at once if there are no such consumers, or no nodes that could serve them.
+func (b *Broker) ReleaseConsumers() {
+	b.stopping.Store(true)
+	if time.Since(time.Unix(b.rackFetchedAt.Load(), 0)) > time.Minute || len(b.config.Replication.Nodes()) == 1 || b.CheckQuorum() != nil {
+		return
+	}
+	b.config.Replication.HandOverLeadership()
+	_ = sleep.For(context.Background(), leaseTime) // That context never ends.
 }
 
 func (s *shard) wakeFetches() {

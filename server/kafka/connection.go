@@ -44,6 +44,7 @@ type connection struct {
 	quota            *quotaUse                      // nil before the first request under quotas
 	fetchSession     *fetchSession                  // nil: there is none; used by whoever handles a request
 	fetchPacer       broker.FetchPacer              // likewise
+	redirects        broker.Redirects               // likewise
 	hasShareSessions bool                           // likewise: it has opened one
 	referral         referral                       // likewise
 	writing          atomic.Int64                   // since when a part of a response is being written, as Server.uptime; 0: none is

@@ -109,6 +109,7 @@ func fetch(r *request, in *requestReader) error {
 		memory.GiveBack()
 	}()
 	if err == nil {
+		r.broker().SettleRedirects(&r.connection.redirects, &f.brokerRequest, result)
 		err = f.withholdRevoked(result)
 	}
 	if err != nil {

@@ -33,10 +33,10 @@ func virtualSession(t *testing.T, c *testcluster.Virtual, node int32, version in
 
 func passVirtualTime(d time.Duration) { _ = sleep.For(context.Background(), d) }
 
-// sessionsInRack returns sessions with the leader and with the follower in the client's rack, and their nodes.
-func sessionsInRack(t *testing.T, version int16) (far, near *sessionTest, leader, follower int32) {
+// sessionsInRack returns a cluster, sessions with the leader and with the follower in the client's rack, and their nodes.
+func sessionsInRack(t *testing.T, version int16) (c *testcluster.Virtual, far, near *sessionTest, leader, follower int32) {
 	t.Helper()
-	c := testcluster.NewVirtual(t, 3, func(c *server.Config) {
+	c = testcluster.NewVirtual(t, 3, func(c *server.Config) {
 		c.BrokerConfigs = map[string]string{"broker.rack": fmt.Sprint(c.Node), "log.retention.ms": "-1"}
 	})
 	first := virtualSession(t, c, 1, version)
@@ -48,13 +48,13 @@ func sessionsInRack(t *testing.T, version int16) (far, near *sessionTest, leader
 	for _, s := range []*sessionTest{far, near} {
 		s.topicID, s.rack = first.topicID, fmt.Sprint(follower)
 	}
-	return far, near, leader, follower
+	return c, far, near, leader, follower
 }
 
 func TestFollowerReadsInSessions(t *testing.T) {
 	for _, version := range []int16{11, 17} {
 		bubble.Test(t, func(t *testing.T) {
-			far, near, leader, follower := sessionsInRack(t, version)
+			_, far, near, leader, follower := sessionsInRack(t, version)
 			p := far.fetch("before the lease", 0, map[int32]int64{0: 0}, nil, 0)[0]
 			far.check("no redirect", p.PreferredReadReplica == -1, p)
 			passVirtualTime(2 * time.Second)
@@ -68,7 +68,7 @@ func TestFollowerReadsInSessions(t *testing.T) {
 			p = near.fetch("a record", 0, nil, nil, 0)[0]
 			near.check("the record", len(p.RecordBatches) > 100_000 && p.PreferredReadReplica == -1, p.ErrorCode)
 			p = near.fetch("beyond the end", 0, map[int32]int64{0: 2}, nil, 0)[0]
-			near.check("back to the leader", p.ErrorCode == kerr.OffsetNotAvailable.Code && p.PreferredReadReplica == leader, p)
+			near.check("back to the leader", p.ErrorCode == 0 && p.PreferredReadReplica == leader, p)
 
 			alter := kmsg.NewPtrAlterClientQuotasRequest()
 			alter.Entries = append(alter.Entries, quotaEntry("client-id", new("test"), setQuota("consumer_byte_rate", 1000)))
