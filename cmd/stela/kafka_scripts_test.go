@@ -239,3 +239,19 @@ func TestInstallKafkaScripts(t *testing.T) {
 		t.Errorf("%s, %v", out, err)
 	}
 }
+
+func TestReplicaAssignment(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.StartAll()
+	const topics = "kafka-topics.sh --topic t "
+	runScripts(t, c, []scriptStep{
+		{line: topics + "--create --replica-assignment 1:1", fails: "different nodes"},
+		{line: topics + "--create --replica-assignment 1:2,1", fails: "same number"},
+		{line: topics + "--create --replica-assignment 1 --partitions 3", fails: "leave out --partitions"},
+		{line: topics + "--create --replica-assignment 0:1,1:2", out: "Created topic t.\n"},
+		{line: topics + "--describe", out: "(?s).*PartitionCount: 2.*"},
+		{line: topics + "--alter --partitions 3 --replica-assignment 1", fails: "list all 3"},
+		{line: topics + "--alter --partitions 3 --replica-assignment 1,1,1"},
+		{line: topics + "--describe", out: "(?s).*PartitionCount: 3.*"},
+	})
+}

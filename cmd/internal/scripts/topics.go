@@ -29,7 +29,7 @@ var topicsScript = script{
 		{name: "topic-id", value: "ID", help: "the id of the topic to describe"},
 		{name: "partitions", value: "NUMBER", help: "number of partitions"},
 		{name: "replication-factor", value: "NUMBER", help: "number of replicas"},
-		{name: "replica-assignment", value: "LIST", refusal: "every node has a copy of each partition; use --partitions"},
+		{name: "replica-assignment", value: "LIST", help: "the nodes of each partition, as in 1:2,2:3; every node stores every partition all the same"},
 		{name: "config", value: "NAME=VALUE", help: "a config of the topic to create; may be repeated"},
 		{name: "delete-config", value: "NAME", refusal: "use kafka-configs.sh --alter --delete-config"},
 		{name: "if-exists", help: "do nothing if there is no such topic"},
@@ -57,6 +57,9 @@ func runTopics(ctx context.Context, c *call) error {
 	}
 	if action == "alter" && c.has("config") {
 		return command.Usagef("--alter does not change configs; use kafka-configs.sh --alter --add-config")
+	}
+	if action != "create" && action != "alter" && c.has("replica-assignment") {
+		return command.Usagef("--replica-assignment needs --create or --alter")
 	}
 	adm, err := c.admin(ctx)
 	if err != nil {
@@ -107,6 +110,14 @@ func (c *call) createTopic(ctx context.Context, adm *kadm.Client) error {
 	if c.has("partitions") && partitions < 1 || c.has("replication-factor") && replicas < 1 {
 		return command.Usagef("--partitions and --replication-factor must be greater than 0")
 	}
+	if c.has("replica-assignment") {
+		if c.has("partitions") || c.has("replication-factor") {
+			return command.Usagef("--replica-assignment already gives the partitions and replicas; leave out --partitions and --replication-factor")
+		}
+		if partitions, err = c.countAssigned(); err != nil {
+			return err
+		}
+	}
 	configs := command.Assignments{}
 	for _, text := range c.texts("config") {
 		name, value, ok := strings.Cut(text, "=")
@@ -121,6 +132,7 @@ func (c *call) createTopic(ctx context.Context, adm *kadm.Client) error {
 		return failed.Err()
 	}
 	fmt.Fprintf(c.out, "Created topic %s.\n", name)
+	c.warnAboutAssignment()
 	if len(configs) > 0 {
 		command.WarnNoEffect(ctx, c.kafka, c.err, "WARN:", kmsg.ConfigResourceTypeTopic, name)
 	}
@@ -135,12 +147,47 @@ func (c *call) addPartitions(ctx context.Context, adm *kadm.Client, topics []str
 	if err != nil {
 		return err
 	}
+	if c.has("replica-assignment") {
+		assigned, err := c.countAssigned()
+		if err != nil {
+			return err
+		}
+		if assigned != partitions {
+			return command.Usagef("--replica-assignment has %d partitions; list all %d, including those that exist", assigned, partitions)
+		}
+	}
 	outcomes, err := command.AddPartitions(ctx, adm, int(partitions), topics)
 	if err != nil {
 		return err
 	}
 	_, failed := outcomes.Split(topics, "add partitions to %s")
+	if len(failed) == 0 {
+		c.warnAboutAssignment()
+	}
 	return failed.Err()
+}
+
+// countAssigned checks --replica-assignment, and returns its number of partitions. The nodes need not
+// exist, because a script that was written for Kafka often counts its brokers from 0.
+func (c *call) countAssigned() (int64, error) {
+	partitions := strings.Split(c.text("replica-assignment"), ",")
+	for _, partition := range partitions {
+		var nodes []uint64
+		for text := range strings.SplitSeq(partition, ":") {
+			node, err := strconv.ParseUint(strings.TrimSpace(text), 10, 31)
+			if err != nil || slices.Contains(nodes, node) || strings.Count(partition, ":") != strings.Count(partitions[0], ":") {
+				return 0, command.Usagef("--replica-assignment has %q; give each partition the same number of different nodes, as in 1:2,2:3", partition)
+			}
+			nodes = append(nodes, node)
+		}
+	}
+	return int64(len(partitions)), nil
+}
+
+func (c *call) warnAboutAssignment() {
+	if c.has("replica-assignment") {
+		fmt.Fprintln(c.err, "WARN: --replica-assignment sets only the number of partitions, because every node stores every partition")
+	}
 }
 
 // findTopics returns the topics that --topic or --topic-id names, or all, sorted.
