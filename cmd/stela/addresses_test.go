@@ -2,13 +2,17 @@ package main
 
 import (
 	"errors"
+	"fmt"
+	"io"
 	"net"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 
+	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/stela-db/stela/client"
@@ -107,6 +111,25 @@ func TestFirstBrokerIsFrozen(t *testing.T) {
 		out, problems, status := stela(t, "", append(strings.Fields(line), "-b", frozen.Addr().String()+","+c.Kafka(1), "--http", c.HTTP(1))...)
 		if status != 0 || !strings.Contains(out, want) {
 			t.Errorf("%s: status %d\n%s%s", line, status, out, problems)
+		}
+	}
+}
+
+// After retries, the error would name the deadline in parentheses.
+func TestBrokersWithoutTheirHTTPAddress(t *testing.T) {
+	c := newTestCluster(t, 1)
+	c.StartAll()
+	runSteps(t, c, []commandStep{{line: "topic create ledger -c eventstore.enable=true"}})
+	for line, group := range map[string]func(*globalFlags) *cobra.Command{
+		"list": newQueue, "receive q": newQueue, "read ledger k": newStream, "list ledger": newStream, "follow ledger": newStream,
+	} {
+		// An unused port stands for the default address.
+		quiet := &terminal{Out: io.Discard, Err: io.Discard, Getenv: newShell(t).getenv}
+		cmd := group(&globalFlags{terminal: quiet, Brokers: c.Brokers(), HTTP: testport.Address(t), Output: "table", brokersNamed: true})
+		cmd.SilenceErrors, cmd.SilenceUsage = true, true
+		cmd.SetArgs(strings.Fields(line))
+		if err := cmd.ExecuteContext(t.Context()); !regexp.MustCompile(`^[^(]*add --http[^;(]*$`).MatchString(fmt.Sprint(err)) {
+			t.Errorf("%s %s: got %v", cmd.Name(), line, err)
 		}
 	}
 }

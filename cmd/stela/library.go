@@ -2,7 +2,12 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"net"
 	"strings"
+	"sync/atomic"
+	"syscall"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
@@ -22,7 +27,28 @@ func (g *globalFlags) libraryConfig() (client.Config, error) {
 		}
 		config.HTTP = append(config.HTTP, address)
 	}
+	if g.brokersNamed && !g.httpNamed {
+		config.Dial = dialWithGuessedHTTP(g.HTTP)
+	}
 	return config, nil
+}
+
+// dialWithGuessedHTTP keeps the client from waiting for a default HTTP address at which no node has ever
+// responded. The client dials it only after the brokers have responded, so their node listens elsewhere.
+func dialWithGuessedHTTP(guess string) func(context.Context, string, string) (net.Conn, error) {
+	var reached atomic.Bool
+	return func(ctx context.Context, protocol, address string) (net.Conn, error) {
+		conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, protocol, address)
+		switch {
+		case address != guess:
+		case err == nil:
+			reached.Store(true)
+		case errors.Is(err, syscall.ECONNREFUSED) && !reached.Load():
+			final := &shortened{"no node listens at this default address", fmt.Errorf("%w: %w", client.ErrOtherCluster, err)}
+			err = command.WithHint(final, "this command also uses the HTTP API, so add --http with the HTTP address of a node in --brokers")
+		}
+		return conn, err
+	}
 }
 
 // library returns the Go client. The caller closes it.

@@ -1,13 +1,11 @@
 package main
 
 import (
-	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"io"
 	"net/http"
-	"regexp"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -29,7 +27,7 @@ func explainRefusal(cmd *cobra.Command, err error) error {
 		return cmd.Flag(name).Value.String()
 	}
 	folder, user := flag("certs"), flag("user")
-	if refusal := explainPermission(cmd, err, cmp.Or(user, "USER")); refusal != nil {
+	if refusal := explainPermission(cmd, err, user); refusal != nil {
 		return refusal
 	}
 	if errors.Is(err, network.ErrHandshake) {
@@ -66,41 +64,6 @@ func explainRefusal(cmd *cobra.Command, err error) error {
 	case folder == "" && (isClosed || errors.Is(err, io.EOF)):
 		return command.WithHint(shorten(err, "the node closed the connection, as it does if it requires TLS"),
 			"name the folder with its certificates with --certs")
-	}
-	return nil
-}
-
-// deniedOnGroup matches a denial over HTTP that concerns a group. Only its text names the resource.
-var deniedOnGroup = regexp.MustCompile(`(?i)may not \w+ group`)
-
-// explainPermission explains that ACLs do not allow something.
-func explainPermission(cmd *cobra.Command, err error, user string) error {
-	const next = "an administrator can allow it with 'stela acl allow "
-	if errors.Is(err, kerr.ClusterAuthorizationFailed) && cmd != nil && cmd.Name() == "produce" {
-		// An idempotent producer needs some topic to write to before it names one.
-		return command.WithHint(err, next+"%s write --topic TOPIC'", user)
-	}
-	for _, refusal := range []struct {
-		error    error
-		resource string
-	}{
-		{kerr.TopicAuthorizationFailed, "--topic TOPIC"},
-		{kerr.GroupAuthorizationFailed, "--group GROUP"},
-		{kerr.TransactionalIDAuthorizationFailed, "--transactional-id ID"},
-		{kerr.ClusterAuthorizationFailed, "--cluster"},
-	} {
-		if errors.Is(err, refusal.error) {
-			return command.WithHint(err, next+"%s OPERATION %s'", user, refusal.resource)
-		}
-	}
-	if status, ok := errors.AsType[*client.StatusError](err); ok && status.Status == http.StatusForbidden && status.Kind != "foreign-site" {
-		switch {
-		case strings.Contains(status.Detail, "set it again"): // No ACL helps a queue whose dead letters have no sponsor.
-			return nil
-		case deniedOnGroup.MatchString(status.Detail):
-			return command.WithHint(err, next+"%s OPERATION --group GROUP'", user)
-		}
-		return command.WithHint(err, next+"%s OPERATION --topic TOPIC'", user)
 	}
 	return nil
 }

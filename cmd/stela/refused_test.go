@@ -51,7 +51,7 @@ func TestRefused(t *testing.T) {
 		{cluster: secured, line: "topic list --certs " + public, wanted: []string{"requires a login", "--user"}},
 		{cluster: secured, line: "topic list --certs " + other, wanted: []string{"unknown authority", other + "/ca.pem is not the node's"}},
 		{cluster: secured, line: "topic list " + alice + wrong, wanted: []string{"SASL_AUTHENTICATION_FAILED", "stela user set alice"}},
-		{cluster: secured, line: "topic delete orders " + alice + password, wanted: []string{"not authorized", "stela acl allow alice OPERATION --topic"}},
+		{cluster: secured, line: "topic delete orders " + alice + password, wanted: []string{"not authorized", "stela acl allow alice delete --topic orders"}},
 		{cluster: secured, line: "consume orders -g other --exit " + alice + password, wanted: []string{"GROUP_AUTHORIZATION_FAILED", "--group"}},
 		{cluster: secured, line: "user list " + alice + password, wanted: []string{"CLUSTER_AUTHORIZATION_FAILED", "--cluster"}},
 		{cluster: secured, line: "produce orders " + alice + password, stdin: "x\n", wanted: []string{"stela acl allow alice write --topic"}},
@@ -59,7 +59,7 @@ func TestRefused(t *testing.T) {
 		{cluster: secured, line: "stream read orders k --certs " + public, wanted: []string{"requires a login", "--user"}},
 		{cluster: secured, line: "stream read orders k " + alice + wrong, wanted: []string{"SASL_AUTHENTICATION_FAILED", "stela user set alice"}},
 		{cluster: secured, line: "stream read orders k " + alice + password, wanted: []string{"http 403", "stela acl allow alice"}},
-		{cluster: secured, line: "queue describe other " + alice + password, wanted: []string{"http 403", "stela acl allow alice OPERATION --group"}},
+		{cluster: secured, line: "queue describe other " + alice + password, wanted: []string{"http 403", "stela acl allow alice describe --group other"}},
 		{cluster: open, line: "topic list --certs " + folder, wanted: []string{"has no TLS", "leave out --certs"}},
 		{cluster: open, line: "topic list --user alice --password-file " + password, wanted: []string{"leave out --user"}},
 	} {

@@ -52,7 +52,7 @@ topic from there as 'topic import' does. Run it again to resume it.
 			}
 			c.Topic, c.from.Getenv, c.from.Progress = cmp.Or(c.Topic, args[0]+"-restored"), g.Getenv, g.Err
 			c.from.Unerased, c.KeepVersions = g.onUnerased(cmd, args[0]), true
-			return c.restoreTopic(cmd.Context(), args[0])
+			return needsOnTopic(c.restoreTopic(cmd.Context(), args[0]), importOperations, c.Topic)
 		},
 	}
 	c.addFlags(cmd)
@@ -133,13 +133,18 @@ func (c *topicRestore) liveTopic(ctx context.Context, name string) (id record.To
 		return id, err
 	}
 	defer done()
-	topics, err := adm.ListTopicsWithInternal(ctx, name, c.Topic)
+	originals, err := adm.ListTopicsWithInternal(ctx, name)
+	if err != nil {
+		return id, needsOnTopic(fmt.Errorf("check whether topic %s still exists: %w", name, err), "describe", name)
+	}
+	id = record.TopicID(originals[name].ID)
+	topics, err := adm.ListTopicsWithInternal(ctx, c.Topic)
 	if err != nil || topics[c.Topic].Err == nil {
-		return record.TopicID(topics[name].ID), err
+		return id, err
 	}
 	trial := command.TopicCreation{Partitions: cmp.Or(c.Partitions, -1), Replicas: -1, Configs: c.Configs, DryRun: true}
 	if _, failed := trial.Create(ctx, adm, c.Topic); !errors.Is(failed, kerr.TopicAlreadyExists) {
 		err = failed.Err()
 	}
-	return record.TopicID(topics[name].ID), err
+	return id, err
 }

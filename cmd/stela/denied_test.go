@@ -1,0 +1,69 @@
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stela-db/stela/internal/certs"
+)
+
+// Each command runs as a user without permissions, and must succeed once an administrator has followed its hints.
+func TestDenialsNameThePermission(t *testing.T) {
+	private, dir := t.TempDir(), t.TempDir()
+	if _, err := certs.Create(private, certs.Set{Nodes: map[int32][]string{1: {"127.0.0.1"}}, Clients: []string{administrator}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Link(filepath.Join(private, "ca.pem"), filepath.Join(dir, "ca.pem")); err != nil {
+		t.Fatal(err)
+	}
+	c := newTestCluster(t, 1, "--certs", private, "--auth", "required", "--tier", t.TempDir())
+	c.loginAs(private)
+	c.StartAll()
+	admin, user := shellAt(t, c.Cluster), shellAt(t, c.Cluster)
+	admin.env["STELA_CERTS"], user.env["STELA_CERTS"], user.env["STELA_PASSWORD"] = private, dir, "a-long-password"
+	admin.expect(0, "", "topic create ledger -p 1 -c eventstore.enable=true")
+	admin.expect(0, "", "queue create q --topic ledger")
+	hint := regexp.MustCompile(`'stela (acl allow [^']*)'`)
+	for i, line := range []string{
+		"topic create t -p 1", "produce t", "topic describe t", "consume t --from-beginning --exit", "replay t",
+		"group seek g --to start --topic t", "group describe g", "group delete g", "stream append ledger k -d 1", "stream read ledger k", "queue describe q",
+		"backup create " + dir + "/backup", "tier verify", "cluster health", "topic restore t --as copy --from " + dir + "/backup",
+		"topic export t " + dir + "/export", "topic import imported " + dir + "/export",
+		"topic alter t -p 2 -c retention.ms=86400000", "topic trim t --before end --yes", "topic delete t",
+		"acl list", "acl allow bob read --topic t", "user list", "quota list", "cluster config get", "cluster config set log.retention.ms=86400000",
+	} {
+		name := fmt.Sprint("user", i)
+		admin.expect(0, "a-long-password\n", "user set "+name)
+		var followed []string
+		for {
+			out, status := user.run("x\n", line+" --user "+name)
+			if status == 0 && len(followed) > 0 {
+				break
+			}
+			grant := hint.FindStringSubmatch(out)
+			if grant == nil || grant[1] != strings.ToLower(grant[1]) || slices.Contains(followed, grant[1]) {
+				t.Errorf("stela %s after %q: status %d, %s", line, followed, status, out)
+				break
+			}
+			admin.expect(0, "", grant[1])
+			followed = append(followed, grant[1])
+		}
+	}
+}
+
+func TestDenialsOverHTTP(t *testing.T) {
+	for detail, want := range map[string]string{
+		`User:ann may not Alter the cluster: not authorized`:             "alter --cluster",
+		`User:ann may not AlterConfigs Group "a \"$b\"": not authorized`: `alter-configs --group "a \"\$b\""`,
+		`the node runs with --console=read-only`:                         "",
+	} {
+		if _, got := parseDenial(detail); got != want {
+			t.Errorf("%s: got %s, want %s", detail, got, want)
+		}
+	}
+}
