@@ -36,6 +36,10 @@ func TestMain(m *testing.M) {
 		fmt.Fprintln(os.Stderr, "the copier ended:", runCopier(id))
 		os.Exit(1)
 	}
+	if consume := goRackConsumers[os.Getenv(rackConsumerVariable)]; consume != nil {
+		fmt.Fprintln(os.Stderr, "the consumer ended:", consume())
+		os.Exit(1)
+	}
 	if brokers = os.Getenv("STELA_BROKERS"); brokers != "" {
 		os.Exit(m.Run())
 	}

@@ -8,6 +8,8 @@
 // calls. Then franz-go checks that all records are stored, with the codec that the
 // client chose.
 //
+// TestRackConsumersReadOn runs all clients that support a rack at once, and also aiokafka.
+//
 // TestSecured has clients log in to a second cluster, which requires TLS, in every way
 // that they know. Kafka's command line tools manage its users and ACLs.
 //

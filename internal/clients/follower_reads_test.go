@@ -4,12 +4,15 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"os/exec"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 	"time"
 
@@ -29,21 +32,22 @@ type rackCluster struct {
 	admin     *kadm.Client
 	produced  atomic.Int64
 	consumers map[string]*testcluster.Output // They print "record OFFSET VALUE".
+	processes []*process.Process             // of the consumers
+	trimmedAt int                            // the only offset to which a consumer may skip
+	limit     time.Duration                  // within which all consumers must read on
 }
 
-// TestFollowerReads uses the clients' defaults, except that an offset reset is an error.
 func TestFollowerReads(t *testing.T) {
-	for _, client := range []string{"Java client " + newestKafka, "confluent-kafka (librdkafka)", "franz-go"} {
+	programs := rackConsumers(t)
+	// These two never leave a dead follower by themselves.
+	delete(programs, "kafkajs")
+	delete(programs, "kafka-python 3.0.11")
+	for client := range programs {
 		covers(t, client, "reading from a follower while it or the leader is killed")
-	}
-	programs := map[string][]string{
-		"librdkafka": {librdkafka(t), "librdkafka/rack.py"},
-		"Java":       {"java", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-cp", javaClient(t, newestKafka, "Rack"), "Rack"},
 	}
 	c := newRackCluster(t)
 	leader := c.electPreferred()
 	follower := (leader+1)%nodes + 1
-	c.consumeWithFranz(rackOf(follower))
 	for name, line := range programs {
 		c.consumeWith(name, rackOf(follower), line)
 	}
@@ -66,6 +70,66 @@ func TestFollowerReads(t *testing.T) {
 	c.awaitFollowerReads(follower, 1, 2, 3)
 }
 
+// TestRackConsumersReadOn has a time limit, because a stalled client recovers by itself after some minutes.
+func TestRackConsumersReadOn(t *testing.T) {
+	programs := rackConsumers(t)
+	c := newRackCluster(t)
+	leader := c.electPreferred()
+	follower := (leader+1)%nodes + 1
+	for name, line := range programs {
+		covers(t, name, "with a rack, reading on within 15 s after an election, a rolling restart, a drain and a trim")
+		c.consumeWith(name, rackOf(follower), line)
+	}
+	c.awaitFollowerReads(follower, 1, 2, 3)
+	c.limit = 15 * time.Second
+	settle := func() {
+		c.AwaitReady()
+		c.electPreferred()
+		c.awaitFollowerReads(follower, 1, 2, 3)
+	}
+
+	c.trimUnreadRecords()
+	c.awaitConsumers("after a trim")
+	settle()
+
+	// The node returns after the election, because kafkajs retries a dead group coordinator for half a minute.
+	c.Kill(leader)
+	c.awaitLeader(func(p kadm.PartitionDetail) bool { return int(p.Leader) != leader })
+	c.start(leader)
+	c.awaitConsumers("after an election")
+	settle()
+
+	for node := 1; node <= nodes; node++ {
+		c.Stop(node)
+		c.start(node)
+		c.AwaitReady()
+	}
+	c.awaitConsumers("after a rolling restart")
+	settle()
+
+	command(t, nil, "", binary, "cluster", "drain", strconv.Itoa(follower), "--http", c.HTTP(leader))
+	c.Stop(follower)
+	c.awaitConsumers("without the drained follower")
+	c.start(follower)
+	command(t, nil, "", binary, "cluster", "resume", strconv.Itoa(follower), "--http", c.HTTP(leader))
+	settle()
+}
+
+// trimUnreadRecords pauses the consumers, and deletes the records at their positions.
+func (c *rackCluster) trimUnreadRecords() {
+	for _, p := range c.processes {
+		p.Signal(syscall.SIGSTOP)
+		defer p.Signal(syscall.SIGCONT)
+	}
+	c.trimmedAt = int(c.produced.Load()) + 20
+	c.Eventually("the trim", func(ctx context.Context) error {
+		var before kadm.Offsets
+		before.AddOffset(rackTopic, 0, int64(c.trimmedAt), -1)
+		deleted, err := c.admin.DeleteRecords(ctx, before)
+		return errors.Join(err, deleted.Error())
+	})
+}
+
 func rackOf(node int) string { return fmt.Sprint("zone-", node) }
 
 func newRackCluster(t *testing.T) *rackCluster {
@@ -73,7 +137,7 @@ func newRackCluster(t *testing.T) *rackCluster {
 	if binary == "" {
 		missing(t, "a cluster of its own", errors.New("the test kills nodes, so unset STELA_BROKERS"))
 	}
-	c := &rackCluster{Cluster: testcluster.New(t, nodes, patient...), t: t, consumers: map[string]*testcluster.Output{}}
+	c := &rackCluster{Cluster: testcluster.New(t, nodes, patient...), t: t, limit: testcluster.Timeout, consumers: map[string]*testcluster.Output{}}
 	c.Flags = append(c.Flags, "--spread-leaders")
 	for node := 1; node <= nodes; node++ {
 		c.start(node)
@@ -128,25 +192,14 @@ func (c *rackCluster) repeat(step func(context.Context) error) {
 	})
 }
 
-func (c *rackCluster) consumeWithFranz(rack string) {
-	client := c.client(kgo.Rack(rack), kgo.ConsumeResetOffset(kgo.NoResetOffset()),
-		kgo.ConsumePartitions(map[string]map[int32]kgo.Offset{rackTopic: {0: kgo.NewOffset().At(0)}}))
-	output := &testcluster.Output{}
-	c.consumers["franz-go"] = output
-	c.repeat(func(ctx context.Context) error {
-		fetches := client.PollFetches(ctx)
-		fetches.EachRecord(func(r *kgo.Record) { fmt.Fprintf(output, "record %d %s\n", r.Offset, r.Value) })
-		return fetches.Err()
-	})
-}
-
 func (c *rackCluster) consumeWith(name, rack string, line []string) {
 	path, err := exec.LookPath(line[0])
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	env := append(process.Environment(), "BROKERS="+bootstrap(c.Cluster), "TOPIC="+rackTopic, "RACK="+rack)
-	_, c.consumers[name] = testcluster.Run(c.t, process.Config{Path: path, Args: line[1:], Env: env})
+	p, output := testcluster.Run(c.t, process.Config{Path: path, Args: line[1:], Env: env})
+	c.processes, c.consumers[name] = append(c.processes, p), output
 }
 
 // awaitLeader waits until the metadata of the only partition meets a condition, and returns its leader.
@@ -169,27 +222,48 @@ func (c *rackCluster) electPreferred() int {
 	})
 }
 
-var printedRecord = regexp.MustCompile(`(?m)^record .*\n`)
+var printedRecord = regexp.MustCompile(`(?m)^record (\d+) (.*)\n`)
 
-// awaitConsumers waits until all consumers have read records that are yet to be written, and each earlier one once.
+// position checks that a consumer has read each record once and in order, and returns its next offset.
+func (c *rackCluster) position(name string) (next int) {
+	for _, match := range printedRecord.FindAllStringSubmatch(c.consumers[name].String(), -1) {
+		offset, _ := strconv.Atoi(match[1])
+		skipsTrimmed := offset == c.trimmedAt && offset > next
+		// kafkajs reads only in a group, and returns to its committed offset when it joins again.
+		rejoins := name == "kafkajs" && offset > c.trimmedAt && offset < next
+		if match[2] != match[1] || offset != next && !skipsTrimmed && !rejoins {
+			c.t.Fatalf("%s: got %q, want record %d", name, match[0], next)
+		}
+		next = offset + 1
+	}
+	return next
+}
+
+// awaitConsumers waits until all consumers have read records that are yet to be written, and logs how long each took.
 func (c *rackCluster) awaitConsumers(when string) {
 	c.t.Helper()
 	goal, began := int(c.produced.Load())+20, time.Now()
-	for name, output := range c.consumers {
-		c.Eventually(name+" "+when, func(context.Context) error {
-			lines := printedRecord.FindAllString(output.String(), -1)
-			for i, line := range lines {
-				if line != fmt.Sprintf("record %d %d\n", i, i) {
-					c.t.Fatalf("%s %s: got %q, want record %d", name, when, line, i)
-				}
+	waiting := slices.Sorted(maps.Keys(c.consumers))
+	var times []string
+	ctx, cancel := context.WithTimeout(c.t.Context(), c.limit)
+	defer cancel()
+	err := testcluster.Poll(ctx, func(context.Context) error {
+		waiting = slices.DeleteFunc(waiting, func(name string) bool {
+			done := strings.Contains(c.consumers[name].String(), fmt.Sprintf("record %d ", goal)) && c.position(name) >= goal
+			if done {
+				times = append(times, fmt.Sprintf("%s %.1f s", name, time.Since(began).Seconds()))
 			}
-			if len(lines) < goal {
-				return fmt.Errorf("read %d of %d records", len(lines), goal)
-			}
-			return nil
+			return done
 		})
+		if len(waiting) > 0 {
+			return fmt.Errorf("%q have not reached offset %d", waiting, goal)
+		}
+		return nil
+	})
+	c.t.Logf("%s: %s", when, strings.Join(times, ", "))
+	if err != nil {
+		c.t.Fatalf("%s: %v", when, err)
 	}
-	c.t.Logf("%s: all have read %d records after %v", when, goal, time.Since(began).Round(time.Millisecond))
 }
 
 // awaitFollowerReads waits until all consumers advance while the follower sends records and the other nodes send none.

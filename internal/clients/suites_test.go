@@ -1,10 +1,10 @@
 package clients
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"flag"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -79,33 +79,34 @@ func TestFranzSuite(t *testing.T) {
 	program := filepath.Join(t.TempDir(), "kgo.test")
 	command(t, nil, "", "go", "test", "-c", "-o", program, client)
 	folder := strings.TrimSpace(command(t, nil, "", "go", "list", "-f", "{{.Dir}}", client))
-	run := func(t *testing.T, brokers string, args ...string) {
+	run := func(t *testing.T, brokers, pattern string) {
 		t.Helper()
-		cmd := exec.CommandContext(t.Context(), program, append([]string{"-test.v", "-test.timeout=15m", "-test.run=" + *suiteTests}, args...)...)
-		cmd.Dir = folder // for its test data
-		cmd.Env = append(os.Environ(), "KGO_SEEDS="+brokers, "KGO_TEST_RF=3", "KGO_LOG_LEVEL=none", "KGO_TEST_RECORDS="+strconv.Itoa(*suiteRecords))
-		var out suiteOutput
-		cmd.Stdout, cmd.Stderr = &out, &out
-		err := cmd.Run()
-		t.Logf("%d tests passed, %d failed", len(out.passed), len(out.failed))
+		result := runSuite(pattern, func(pattern string, out io.Writer) error {
+			cmd := exec.CommandContext(t.Context(), program, "-test.v", "-test.timeout=15m", "-test.run="+pattern)
+			cmd.Dir = folder // for its test data
+			cmd.Env = append(os.Environ(), "KGO_SEEDS="+brokers, "KGO_TEST_RF=3", "KGO_LOG_LEVEL=none", "KGO_TEST_RECORDS="+strconv.Itoa(*suiteRecords))
+			cmd.Stdout, cmd.Stderr = out, out
+			return cmd.Run()
+		})
+		t.Log(result)
 		for _, name := range franzShareTests {
-			if !slices.Contains(out.passed, name) {
+			if !slices.Contains(result.passed, name) {
 				t.Errorf("%s did not pass", name)
 			}
 		}
-		if err != nil || len(out.failed) > 0 {
-			t.Errorf("%v, failed: %s\n%s", err, strings.Join(out.failed, ", "), strings.Join(out.problems, "\n"))
+		if result.err != nil || len(result.failed) > 0 {
+			t.Errorf("%v, failed: %s\n%s", result.err, strings.Join(result.failed, ", "), strings.Join(result.problems, "\n"))
 		}
 	}
 	t.Run("undisturbed", func(t *testing.T) {
 		covers(t, "franz-go", "its own tests")
-		run(t, brokers)
+		run(t, brokers, *suiteTests)
 	})
 	t.Run("nodes killed", func(t *testing.T) {
 		covers(t, "franz-go", "its own tests while nodes are killed")
 		c := startNodes(t)
 		stop := restartInTurn(c, 20*time.Second, c.Kill)
-		run(t, bootstrap(c))
+		run(t, bootstrap(c), *suiteTests)
 		t.Logf("killed %d times", stop())
 	})
 	// The tests of share groups may finish between two kills of the run above, so they run again
@@ -116,7 +117,7 @@ func TestFranzSuite(t *testing.T) {
 		var kills atomic.Int32
 		stop := restartInTurn(c, 5*time.Second, func(node int) { c.Kill(node); kills.Add(1) })
 		for kills.Load() < nodes && !t.Failed() {
-			run(t, bootstrap(c), "-test.run=^TestShareGroup")
+			run(t, bootstrap(c), "^TestShareGroup")
 		}
 		t.Logf("killed %d times", stop())
 	})
@@ -126,35 +127,3 @@ var (
 	suiteRecords = flag.Int("suite-records", 500_000, "how many records the longest tests of franz-go's suite copy")
 	suiteTests   = flag.String("suite-tests", "", "run only the tests of franz-go's suite that match this regular expression, which must include those of share groups")
 )
-
-// A suiteOutput takes the output of `go test -v` and keeps what matters. A test that fails may print gigabytes.
-type suiteOutput struct {
-	passed   []string // the names of top-level tests
-	failed   []string // the names of top-level tests
-	problems []string // lines that tell why tests failed
-	rest     []byte   // of an incomplete line
-}
-
-func (o *suiteOutput) Write(b []byte) (int, error) {
-	o.rest = append(o.rest, b...)
-	for {
-		line, rest, complete := bytes.Cut(o.rest, []byte("\n"))
-		if !complete {
-			return len(b), nil
-		}
-		o.add(string(line[:min(len(line), 1000)]))
-		o.rest = rest
-	}
-}
-
-func (o *suiteOutput) add(line string) {
-	const mostProblems = 200
-	if result, passed := strings.CutPrefix(line, "--- PASS: "); passed {
-		name, _, _ := strings.Cut(result, " ")
-		o.passed = append(o.passed, name)
-	} else if name, failed := strings.CutPrefix(line, "--- FAIL: "); failed {
-		o.failed = append(o.failed, name)
-	} else if (strings.Contains(line, "_test.go:") && !strings.Contains(line, "deleting ") || strings.HasPrefix(line, "panic")) && len(o.problems) < mostProblems {
-		o.problems = append(o.problems, line)
-	}
-}

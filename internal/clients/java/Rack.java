@@ -6,11 +6,11 @@ import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.common.TopicPartition;
 import org.apache.kafka.common.serialization.StringDeserializer;
 
-/** Prints the records of partition 0 of TOPIC as a consumer in RACK, and exits if it loses its position. */
+/** Prints the records of partition 0 of TOPIC as a consumer in RACK. */
 public class Rack {
     public static void main(String[] args) {
         Map<String, Object> config = Map.of(
-            "bootstrap.servers", System.getenv("BROKERS"), "client.rack", System.getenv("RACK"), "auto.offset.reset", "none");
+            "bootstrap.servers", System.getenv("BROKERS"), "client.rack", System.getenv("RACK"), "auto.offset.reset", "earliest");
         TopicPartition partition = new TopicPartition(System.getenv("TOPIC"), 0);
         try (var consumer = new KafkaConsumer<>(config, new StringDeserializer(), new StringDeserializer())) {
             consumer.assign(List.of(partition));

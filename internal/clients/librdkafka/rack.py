@@ -1,4 +1,4 @@
-"""Prints the records of partition 0 of TOPIC as a consumer in RACK, and exits if it loses its position."""
+"""Prints the records of partition 0 of TOPIC as a consumer in RACK."""
 import os
 import sys
 
@@ -12,7 +12,7 @@ def main() -> None:
         "client.rack": os.environ["RACK"],
         "group.id": topic,
         "enable.auto.commit": False,
-        "auto.offset.reset": "error",
+        "auto.offset.reset": "earliest",
     })
     consumer.assign([TopicPartition(topic, 0, 0)])
     while True:
