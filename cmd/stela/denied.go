@@ -120,7 +120,7 @@ func missingInKafka(cmd *cobra.Command, err error) string {
 	return ""
 }
 
-// deniedName returns the only topic or group on the command line, or else a placeholder.
+// deniedName returns the only topic or group on the command line, or else TOPIC or GROUP.
 func deniedName(cmd *cobra.Command, kind string) string {
 	placeholder, usage, args := strings.ToUpper(kind), strings.Fields(cmd.Use), cmd.Flags().Args()
 	if slices.Index(usage, placeholder) == 1 && len(args) > 0 || slices.Index(usage, placeholder+"...") == 1 && len(args) == 1 {
