@@ -140,6 +140,7 @@ var homes = map[string][]string{
 	"golang.org/x/sync":                       {"server", "bench"},
 	"golang.org/x/sys":                        {"log", "cmd", "bench", "internal/frame"},
 	"github.com/tidwall/gjson":                {"client", "internal/recordline", "server/browse"},
+	"github.com/twmb/avro":                    {"internal/schemas/formats"},
 	"github.com/bufbuild/protocompile":        {"internal/schemas/formats"},
 	"google.golang.org/protobuf":              {"internal/schemas/formats"},
 	"google.golang.org/genproto":              {"internal/schemas/formats"},

@@ -11,30 +11,32 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/twmb/avro"
+
 	"github.com/stela-db/stela/internal/schemas"
 )
 
-// compileAvro returns a converter that writes while it reads. Libraries build a whole value in memory, and
-// in nested arrays or records of nulls, a few bytes can stand for gigabytes.
+// compileAvro returns a converter that writes while it reads. The library builds a whole value in memory,
+// and in nested arrays or records of nulls, a few bytes can stand for gigabytes.
 func compileAvro(sources []schemas.Source) (converter, error) {
-	p := avroParser{first: avroNames{}, last: avroNames{}}
-	root, err := p.parse(sources)
+	l := avroLinker{first: avroNames{}, last: avroNames{}, unions: map[*avro.SchemaNode]bool{}}
+	root, err := l.parse(sources)
 	if err != nil {
 		return nil, err
 	}
-	if root.kind == "bytes" { // Confluent's serializers write these without a length.
+	if root.Type == "bytes" { // Confluent's serializers write these without a length.
 		return func(w *writer, data []byte) { (&avroReader{writer: w}).bytes(root, data) }, nil
 	}
 	// References may bring several versions of a type. A serializer that keeps one definition for each
 	// name then writes the first or the last version everywhere.
 	readings := []avroNames{nil}
-	if !maps.Equal(p.first, p.last) {
-		readings = append(readings, p.first, p.last)
+	if !maps.Equal(l.first, l.last) {
+		readings = append(readings, l.first, l.last)
 	}
 	return func(w *writer, data []byte) {
 		for _, substitutes := range readings {
 			*w = writer{limit: w.limit, work: w.work + len(w.text)}
-			r := avroReader{writer: w, data: data, substitutes: substitutes}
+			r := avroReader{writer: w, data: data, substitutes: substitutes, unions: l.unions}
 			if r.value(root); r.ok() && len(r.data) > 0 {
 				r.mismatch("%d bytes are left over", len(r.data))
 			}
@@ -48,8 +50,9 @@ func compileAvro(sources []schemas.Source) (converter, error) {
 // An avroReader converts Avro's binary encoding. After an error, its methods return zeros.
 type avroReader struct {
 	*writer
-	data        []byte    // not yet read
-	substitutes avroNames // replace the types of the same names
+	data        []byte                    // not yet read
+	substitutes avroNames                 // replace the types of the same names
+	unions      map[*avro.SchemaNode]bool // as in avroLinker
 }
 
 func (r *avroReader) long() int64 {
@@ -95,22 +98,22 @@ func (r *avroReader) choice(choices int) (int64, bool) {
 	return i, r.ok()
 }
 
-func (r *avroReader) value(node *avroType) { r.branch(node, false) }
+func (r *avroReader) value(node *avro.SchemaNode) { r.branch(node, false) }
 
 // branch converts a value. If isNamed, a record starts with the name of its type.
-func (r *avroReader) branch(node *avroType, isNamed bool) {
-	if node.name != "" {
-		node = cmp.Or(r.substitutes[node.name], node)
+func (r *avroReader) branch(node *avro.SchemaNode, isNamed bool) {
+	if node.Name != "" {
+		node = cmp.Or(r.substitutes[node.Name], node)
 	}
-	switch node.kind {
+	switch node.Type {
 	case "null":
 		r.raw("null")
 	case "boolean":
 		r.raw(strconv.FormatBool(r.within(int64(r.take(1)[0]), 0, 1) == 1))
 	case "int":
-		r.integer(node.logical, r.within(r.long(), math.MinInt32, math.MaxInt32))
+		r.integer(node.LogicalType, r.within(r.long(), math.MinInt32, math.MaxInt32))
 	case "long":
-		r.integer(node.logical, r.long())
+		r.integer(node.LogicalType, r.long())
 	case "float":
 		r.float(float64(math.Float32frombits(binary.LittleEndian.Uint32(r.take(4)))), 32)
 	case "double":
@@ -120,34 +123,36 @@ func (r *avroReader) branch(node *avroType, isNamed bool) {
 	case "bytes":
 		r.bytes(node, r.take(r.long()))
 	case "fixed":
-		r.bytes(node, r.take(int64(node.size)))
+		r.bytes(node, r.take(int64(node.Size)))
 	case "enum":
-		if i, ok := r.choice(len(node.symbols)); ok {
-			r.quoted(node.symbols[i])
+		if i, ok := r.choice(len(node.Symbols)); ok {
+			r.quoted(node.Symbols[i])
 		}
 	case "union":
-		if i, ok := r.choice(len(node.children)); ok {
-			r.branch(node.children[i], node.namesBranch)
+		if i, ok := r.choice(len(node.Branches)); ok {
+			r.branch(&node.Branches[i], r.unions[node])
 		}
 	case "array":
-		r.blocks("[", "]", node.children[0], r.item)
+		r.blocks("[", "]", node.Items, r.item)
 	case "map":
-		r.blocks("{", "}", node.children[0], func() { r.member(r.characters()) })
-	case "record":
+		r.blocks("{", "}", node.Values, func() { r.member(r.characters()) })
+	case "record", "error":
 		if r.begin("{"); isNamed {
 			r.member("@type")
-			r.quoted(node.name)
+			r.quoted(node.Name)
 		}
-		for i := 0; i < len(node.fields) && r.ok(); i++ {
-			r.member(node.fields[i])
-			r.value(node.children[i])
+		for i := 0; i < len(node.Fields) && r.ok(); i++ {
+			r.member(node.Fields[i].Name)
+			r.value(&node.Fields[i].Type)
 		}
 		r.end("}")
+	default:
+		r.fail(fmt.Errorf("it does not define the type %q", node.Type))
 	}
 }
 
 // blocks converts an array or a map, and calls start before each element.
-func (r *avroReader) blocks(opening, closing string, element *avroType, start func()) {
+func (r *avroReader) blocks(opening, closing string, element *avro.SchemaNode, start func()) {
 	r.begin(opening)
 	for count := r.long(); count != 0 && r.ok(); count = r.long() {
 		if count < 0 {
@@ -162,10 +167,10 @@ func (r *avroReader) blocks(opening, closing string, element *avroType, start fu
 	r.end(closing)
 }
 
-func (r *avroReader) bytes(node *avroType, b []byte) {
-	switch node.logical {
+func (r *avroReader) bytes(node *avro.SchemaNode, b []byte) {
+	switch node.LogicalType {
 	case "decimal":
-		r.decimal(b, node.scale)
+		r.decimal(b, node.Scale)
 	case "big-decimal":
 		inner := avroReader{writer: r.writer, data: b}
 		r.decimal(inner.take(inner.long()), int(int32(inner.long())))

@@ -3,51 +3,40 @@ package formats
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/twmb/avro"
+
 	"github.com/stela-db/stela/internal/schemas"
 )
 
-// An avroType has only what decoding needs. Libraries also validate names, defaults and logical types, and
-// reject schemas that a registry has accepted. Types may form cycles, but only through records.
-type avroType struct {
-	kind     string // a primitive's name, record, enum, fixed, array, map or union
-	name     string // the full name of a record, enum or fixed
-	logical  string // empty unless it is valid
-	size     int
-	scale    int
-	symbols  []string
-	fields   []string    // the names of a record's children
-	children []*avroType // fields, branches, or the one type of the elements
-	// namesBranch says that a union writes the name of a record before its fields.
-	namesBranch bool
-}
+const (
+	// The library allows one definition for each name, and references may bring several. It therefore parses
+	// each source alone, with a placeholder for each use of a name. A placeholder has that name as its doc.
+	placeholderPrefix = "@use."
+	maxPlaceholders   = 50_000
+)
+
+var avroKinds = strings.Fields("null boolean int long float double bytes string record error enum fixed array map")
 
 // avroNames has named types by their full names.
-type avroNames map[string]*avroType
+type avroNames map[string]*avro.SchemaNode
 
-// An avroParser parses a schema after the sources to which it refers.
-type avroParser struct {
-	defined     []avroNames // by source
-	first, last avroNames   // the first and the last definition in any source
-	uses        []avroUse   // in the present source
-	unions      []*avroType
-	err         error // the first one
-}
-
-// An avroUse is a type that is given by its name, and gets its definition when the source has been read.
-type avroUse struct {
-	target          *avroType
-	name, namespace string
+// An avroLinker joins the sources of a schema into one type, which may have cycles.
+type avroLinker struct {
+	defined      []avroNames               // by source
+	first, last  avroNames                 // the first and the last definition in any source
+	uses         []*avro.SchemaNode        // the placeholders of the present source
+	unions       map[*avro.SchemaNode]bool // true for those that write the name of a record before its fields
+	placeholders int
+	err          error
 }
 
 // parse returns the type of the last source.
-func (p *avroParser) parse(sources []schemas.Source) (root *avroType, _ error) {
+func (l *avroLinker) parse(sources []schemas.Source) (root *avro.SchemaNode, _ error) {
 	for i, source := range sources {
 		var tree any
 		decoder := json.NewDecoder(strings.NewReader(source.Text))
@@ -55,52 +44,144 @@ func (p *avroParser) parse(sources []schemas.Source) (root *avroType, _ error) {
 		if err := decoder.Decode(&tree); err != nil {
 			return nil, err
 		}
-		p.defined, p.uses = append(p.defined, avroNames{}), nil
-		root = p.typeOf(tree, "")
-		if err := cmp.Or(p.err, p.link(p.scopes(sources, i))); err != nil {
+		text, err := json.Marshal(l.normalize(tree))
+		if err := cmp.Or(l.err, err); err != nil {
+			return nil, err
+		}
+		// Registries accept names that the specification does not, such as those with dashes.
+		schema, err := avro.Parse(string(text), avro.WithLaxNames(func(string) error { return nil }))
+		if err != nil {
+			return nil, err
+		}
+		root, l.defined, l.uses = schema.Root(), append(l.defined, avroNames{}), nil
+		l.collect(root, "")
+		if err := l.link(l.scopes(sources, i)); err != nil {
 			return nil, err
 		}
 	}
-	for _, union := range p.unions {
+	for union := range l.unions {
 		kinds := map[string]int{}
-		for _, branch := range union.children {
-			kinds[branch.kind]++
+		for i := range union.Branches {
+			kinds[union.Branches[i].Type]++
 		}
-		if kinds["union"] > 0 {
-			return nil, errors.New("a union has a union as a branch")
-		}
-		isOptional := len(union.children) == 2 && kinds["null"] == 1
-		union.namesBranch = kinds["record"] > 1 || union == root && !isOptional
+		isOptional := len(union.Branches) == 2 && kinds["null"] == 1
+		l.unions[union] = kinds["record"]+kinds["error"] > 1 || union == root && !isOptional
 	}
 	return root, nil
 }
 
+// normalize returns the JSON of a type in a form that the library accepts without other sources.
+func (l *avroLinker) normalize(node any) any {
+	switch node := node.(type) {
+	case string:
+		if slices.Contains(avroKinds, node) {
+			break
+		}
+		if l.placeholders++; l.placeholders > maxPlaceholders {
+			l.err = fmt.Errorf("it refers to types more than %d times", maxPlaceholders)
+			break
+		}
+		return map[string]any{"type": "fixed", "size": 0, "name": fmt.Sprint(placeholderPrefix, l.placeholders), "doc": node}
+	case []any:
+		for i := range node {
+			node[i] = l.normalize(node[i])
+		}
+	case map[string]any:
+		if kind, _ := node["type"].(string); !slices.Contains(avroKinds, kind) {
+			return l.normalize(node["type"])
+		}
+		l.prune(node)
+	}
+	return node
+}
+
+// prune normalizes the attributes of a type or a field.
+func (l *avroLinker) prune(object map[string]any) {
+	for key, child := range object {
+		switch key {
+		case "default", "aliases", "order": // Decoding needs none, and nested defaults take the library exponential time.
+			delete(object, key)
+		case "name", "namespace":
+			if name, isText := child.(string); !isText {
+				delete(object, key)
+			} else if len(name) > maxNameBytes {
+				l.err = errLongName
+			}
+		case "type", "items", "values":
+			object[key] = l.normalize(child)
+		case "fields":
+			fields, _ := child.([]any)
+			for _, field := range fields {
+				attributes, _ := field.(map[string]any)
+				l.prune(attributes)
+			}
+		}
+	}
+	// The specification says to ignore an invalid decimal, but the library rejects the whole schema.
+	decimal := avro.SchemaNode{Type: "bytes", Props: object}
+	if size, err := strconv.Atoi(fmt.Sprint(object["size"])); err == nil && object["type"] == "fixed" {
+		decimal.Type, decimal.Size = "fixed", size
+	}
+	if object["logicalType"] == "decimal" && !decimal.OkLogicalType() {
+		delete(object, "logicalType")
+	}
+}
+
+// collect notes the definitions, placeholders and unions in a type, and removes invalid logical types.
+func (l *avroLinker) collect(node *avro.SchemaNode, namespace string) {
+	if !node.OkLogicalType() {
+		node.LogicalType = ""
+	}
+	name := fullName(node.Namespace, node.Name)
+	switch node.Name = ""; node.Type {
+	case "record", "error", "enum", "fixed":
+		if strings.HasPrefix(name, placeholderPrefix) {
+			node.Namespace, l.uses = namespace, append(l.uses, node)
+			return
+		}
+		node.Name = name
+		l.defined[len(l.defined)-1][name], l.first[name], l.last[name] = node, cmp.Or(l.first[name], node), node
+		for i := range node.Fields {
+			l.collect(&node.Fields[i].Type, name[:max(0, strings.LastIndexByte(name, '.'))])
+		}
+	case "array":
+		l.collect(node.Items, namespace)
+	case "map":
+		l.collect(node.Values, namespace)
+	case "union":
+		l.unions[node] = false
+		for i := range node.Branches {
+			l.collect(&node.Branches[i], namespace)
+		}
+	}
+}
+
 // scopes returns where a source finds names. Its nearest references come first, because others may have
 // another version of a type.
-func (p *avroParser) scopes(sources []schemas.Source, source int) (scopes []avroNames) {
+func (l *avroLinker) scopes(sources []schemas.Source, source int) (scopes []avroNames) {
 	for order := []int{source}; len(scopes) < len(order); {
 		next := order[len(scopes)]
-		scopes = append(scopes, p.defined[next])
+		scopes = append(scopes, l.defined[next])
 		for _, i := range sources[next].References {
 			if !slices.Contains(order, i) {
 				order = append(order, i)
 			}
 		}
 	}
-	return append(scopes, p.last)
+	return append(scopes, l.last)
 }
 
-func (p *avroParser) link(scopes []avroNames) error {
-	for _, use := range p.uses {
-		name := fullName(use.namespace, use.name)
-		if p.last[name] == nil {
-			name = use.name
+func (l *avroLinker) link(scopes []avroNames) error {
+	for _, use := range l.uses {
+		name := fullName(use.Namespace, use.Doc)
+		if l.last[name] == nil {
+			name = use.Doc
 		}
 		i := slices.IndexFunc(scopes, func(names avroNames) bool { return names[name] != nil })
 		if i < 0 {
-			return fmt.Errorf("it does not define the type %q", use.name)
+			return fmt.Errorf("it does not define the type %q", use.Doc)
 		}
-		*use.target = *scopes[i][name]
+		*use = *scopes[i][name]
 	}
 	return nil
 }
@@ -110,125 +191,4 @@ func fullName(namespace, name string) string {
 		name = namespace + "." + name
 	}
 	return strings.TrimPrefix(name, ".")
-}
-
-func (p *avroParser) typeOf(node any, namespace string) *avroType {
-	object, isObject := node.(map[string]any)
-	if isObject {
-		node = object["type"]
-	}
-	t := &avroType{}
-	switch node := node.(type) {
-	case string:
-		t.kind = node
-		p.complete(t, object, namespace)
-	case []any:
-		t.kind, p.unions = "union", append(p.unions, t)
-		for _, branch := range node {
-			t.children = append(t.children, p.typeOf(branch, namespace))
-		}
-	case map[string]any:
-		return p.typeOf(node, namespace)
-	default:
-		p.err = cmp.Or(p.err, errors.New("a type is missing"))
-	}
-	return t
-}
-
-// complete fills in a type that has only its kind. The object is nil for a type that is given as a string.
-func (p *avroParser) complete(t *avroType, object map[string]any, namespace string) {
-	is := func(kinds ...string) bool { return object != nil && slices.Contains(kinds, t.kind) }
-	switch {
-	case slices.Contains([]string{"null", "boolean", "int", "long", "float", "double", "bytes", "string"}, t.kind):
-	case is("array"):
-		t.children = []*avroType{p.typeOf(object["items"], namespace)}
-	case is("map"):
-		t.children = []*avroType{p.typeOf(object["values"], namespace)}
-	case is("fixed"):
-		p.define(t, object, namespace)
-		t.size = wholeNumber(object["size"])
-	case is("enum"):
-		p.define(t, object, namespace)
-		symbols, _ := object["symbols"].([]any)
-		for _, symbol := range symbols {
-			t.symbols = append(t.symbols, fmt.Sprint(symbol))
-		}
-	case is("record", "error"):
-		t.kind = "record"
-		p.define(t, object, namespace)
-		fields, _ := object["fields"].([]any)
-		for _, field := range fields {
-			field, _ := field.(map[string]any)
-			child := p.typeOf(field["type"], t.name[:max(0, strings.LastIndexByte(t.name, '.'))])
-			child.annotateField(field)
-			t.fields, t.children = append(t.fields, p.nameIn(field, "name")), append(t.children, child)
-		}
-	default:
-		p.uses = append(p.uses, avroUse{t, t.kind, namespace})
-	}
-	t.annotate(object)
-}
-
-func (p *avroParser) define(t *avroType, object map[string]any, namespace string) {
-	if object["namespace"] != nil {
-		namespace = p.nameIn(object, "namespace")
-	}
-	t.name = fullName(namespace, p.nameIn(object, "name"))
-	p.defined[len(p.defined)-1][t.name], p.first[t.name], p.last[t.name] = t, cmp.Or(p.first[t.name], t), t
-}
-
-func (p *avroParser) nameIn(object map[string]any, key string) string {
-	name, _ := object[key].(string)
-	if len(name) > maxNameBytes {
-		p.err = cmp.Or(p.err, errLongName)
-		return ""
-	}
-	return name
-}
-
-// annotateField applies a logical type that stands beside a field's type, where many authors put it.
-func (t *avroType) annotateField(field map[string]any) {
-	if i := slices.IndexFunc(t.children, func(branch *avroType) bool { return branch.kind != "null" }); t.kind == "union" && i >= 0 {
-		t = t.children[i]
-	}
-	if t.logical == "" {
-		t.annotate(field)
-	}
-}
-
-// annotate sets the logical type. The specification says to ignore one that is unknown or invalid.
-func (t *avroType) annotate(object map[string]any) {
-	logical, _ := object["logicalType"].(string)
-	var isValid bool
-	switch logical {
-	case "decimal":
-		precision := wholeNumber(object["precision"])
-		if t.scale = 0; object["scale"] != nil {
-			t.scale = wholeNumber(object["scale"])
-		}
-		fits := t.kind == "bytes" || t.kind == "fixed" && float64(precision) <= float64(8*t.size-1)*math.Log10(2)
-		isValid = fits && precision > 0 && t.scale >= 0 && t.scale <= precision
-	case "big-decimal":
-		isValid = t.kind == "bytes"
-	case "uuid":
-		isValid = t.size == 16
-	case "duration":
-		isValid = t.size == 12
-	case "date", "time-millis":
-		isValid = t.kind == "int"
-	default:
-		isValid = t.kind == "long" && avroTimes[logical].perSecond > 0
-	}
-	if isValid {
-		t.logical = logical
-	}
-}
-
-// wholeNumber returns the value of a number, which may be in quotes, or -1.
-func wholeNumber(node any) int {
-	n, err := strconv.ParseInt(fmt.Sprint(node), 10, 32)
-	if err != nil {
-		return -1
-	}
-	return int(n)
 }

@@ -83,6 +83,8 @@ var examples = []struct{ format, schema, data, want string }{
 	{"AVRO", `{"type":"fixed","name":"F","size":1,"logicalType":"decimal","precision":3}`, "\x05", `"BQ=="`},
 	{"AVRO", `{"type":"int","logicalType":"timestamp-millis"}`, "\x02", `1`},
 	{"AVRO", `{"type":"record","name":"R","fields":[{"name":"d","type":["null","int"],"logicalType":"date"}]}`, "\x02\x02", `{"d":"1970-01-02"}`},
+	{"AVRO", `[{"type":"bytes","logicalType":"decimal","precision":"x","scale":1.5}]`, "\x00\x02\x05", `"BQ=="`},
+	{"AVRO", `{"type":"record","name":"R","fields":[{"name":"d","type":"bytes","logicalType":"decimal","precision":0}]}`, "\x02\x05", `{"d":"BQ=="}`},
 
 	// A union names its record, unless it only makes the record optional.
 	{"AVRO", avroEvents, "\x00", `{"@type":"a.In"}`},
@@ -91,6 +93,9 @@ var examples = []struct{ format, schema, data, want string }{
 	{"AVRO", avroList + `|["null","a.L"]`, "\x02\x00", `{"next":null}`},
 
 	// Registries accept these, and stricter parsers do not.
+	{"AVRO", avroList + `|{"type":"map","values":{"type":"a.L"}}`, "\x02\x02k\x00\x00", `{"k":{"next":null}}`},
+	{"AVRO", avroList + "|" + avroList, "\x00", `{"next":null}`},
+	{"AVRO", `{"type":"record","name":"R","namespace":null,"doc":null,"fields":[{"name":"a","type":"array","items":"R","order":"IGNORE"}]}`, "\x00", `{"a":[]}`},
 	{"AVRO", `["E",{"type":"array","items":{"type":"enum","name":"E","symbols":["a b"]}}]`, "\x00\x00", `"a b"`},
 	{"PROTOBUF", `syntax = "proto3"; message V { int32 n = 1 [(confluent.field_meta) = {params: [{key: "a", value: "b"}]}]; }`, "\x00\x08\x03", `{"n":3}`},
 	{"PROTOBUF", `syntax = "proto3"; option php_generic_services = true; message V { option (a.b).c = 1; E e = 1; } enum E { X = 0 [(d) = 1]; }`, "\x00", `{"e":"X"}`},
@@ -169,10 +174,17 @@ func TestLongAvroNamespace(t *testing.T) {
 }
 
 func TestRejectedAvroSchemas(t *testing.T) {
-	for schema, want := range map[string]string{`"Gone"`: "does not define", `[["int"]]`: "has a union", `{"type":"array"}`: "missing"} {
+	for schema, want := range map[string]string{`"Gone"`: "does not define", `[["int"]]`: "contain other unions", `{"type":"array"}`: "missing"} {
 		if _, err := Compile("AVRO", []schemas.Source{{Text: schema}}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", schema, err, want)
 		}
+	}
+}
+
+func TestManyUsesOfAvroNames(t *testing.T) {
+	schema := "[" + strings.Repeat(`"A",`, maxPlaceholders) + `"A"]`
+	if _, err := Compile("AVRO", []schemas.Source{{Text: schema}}); err == nil || !strings.Contains(err.Error(), "more than") {
+		t.Error(err)
 	}
 }
 
