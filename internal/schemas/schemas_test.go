@@ -87,7 +87,7 @@ func TestRandomIDs(t *testing.T) {
 				s.Decode(value(framed(100+1000*reader+id, "")))
 			}
 		}
-		time.Sleep(time.Second)
+		time.Sleep(time.Second - time.Nanosecond) // The requests of the next second would race with the count.
 		first := remote.Requests.Load()
 		time.Sleep(30 * time.Second)
 		if all := remote.Requests.Swap(0); first > 210 || all > 1050 {
