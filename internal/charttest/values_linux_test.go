@@ -30,6 +30,7 @@ affinity: {podAntiAffinity: {requiredDuringSchedulingIgnoredDuringExecution: [{t
 config:
   log.message.timestamp.after.max.ms: 9223372036854775807
   log.cleanup.policy: [compact, delete]
+  log.retention.bytes: 1000000000000000000
   log.retention.ms:
 `
 
@@ -41,6 +42,7 @@ func TestChartValues(t *testing.T) {
 		out := run(t, renderValues+valuesFile(t, usualValues)+"--set config.num.partitions=6")
 		contains(t, out, regexp.MustCompile(`my-\w+`).FindAllString(usualValues, -1)...)
 		contains(t, out, "ms=9223372036854775807", "policy=compact,delete", "num.partitions=6", `"value":"200"`, `"my-port":"9644"`, "Policy: Always")
+		contains(t, out, `bytes=1000000000000000000"`)
 		check(t, equal("has a config without a value", strings.Contains(out, "log.retention.ms"), false))
 	})
 	t.Run("empty", testEmptyValues)
@@ -78,6 +80,9 @@ func testSubchart(t *testing.T) {
 			audit: {enabled: true, image: i, security: {enabled: false}, fullnameOverride: audit}}' >app/values.yaml`)
 	contains(t, run(t, "helm template app app"), "serviceName: app-stela-pods", "serviceName: audit-pods", `matchLabels: {app.kubernetes.io/name: "audit"`, "--insecure")
 	check(t, equal("manifests", strings.Contains(run(t, "helm template app app --set stela.enabled=false,audit.enabled=false"), "kind:"), false))
+	// An upgrade cannot change a selector, so spelling out the present name must change nothing.
+	const named = "helm template app app --set stela.enabled=false,audit.fullnameOverride="
+	check(t, equal("manifests", run(t, named+"app-stela"), run(t, named)))
 }
 
 // valuesFile writes values, and returns Helm's flag for them.

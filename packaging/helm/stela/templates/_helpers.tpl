@@ -21,7 +21,8 @@
 
 {{/* These select the pods. Two clusters in one release have names of their own, and differ in the chart's alias. */}}
 {{- define "stela.labels" -}}
-{app.kubernetes.io/name: {{ if or .Values.nameOverride .Values.fullnameOverride }}{{ quote .Chart.Name }}{{ else }}stela{{ end }}, app.kubernetes.io/instance: {{ quote .Release.Name }}}
+{{- $usual := include "stela.name" (dict "Release" .Release "Values" dict) -}}
+{app.kubernetes.io/name: {{ if ne (include "stela.name" .) $usual }}{{ quote .Chart.Name }}{{ else }}stela{{ end }}, app.kubernetes.io/instance: {{ quote .Release.Name }}}
 {{- end }}
 
 {{- define "stela.allLabels" -}}

@@ -69,13 +69,15 @@ clusterDomain: cluster.local
 
 {{/*
 Returns a value as a text, given its name and the value. Helm reads numbers as floats, which are exact only
-below 2^53. Kafka's usual "no limit" becomes 2^63, which is no valid value itself.
+below 2^53, or with at most 15 digits before their final zeros. Kafka's usual "no limit" becomes 2^63, which
+is no valid value itself.
 */}}
 {{- define "stela.text" }}
 {{- $value := last . }}
 {{- if kindIs "string" $value }}{{ $value }}
 {{- else if kindIs "slice" $value }}{{ range $i, $item := $value }}{{ if $i }},{{ end }}{{ include "stela.text" (list (first $) $item) }}{{ end }}
 {{- else if or (not (kindIs "float64" $value)) (and (lt $value 9007199254740992.0) (gt $value -9007199254740992.0)) }}{{ toJson $value }}
+{{- else if regexMatch "^[0-9]{15}0{1,4}$" (toJson $value) }}{{ toJson $value }}
 {{- else if eq $value 9223372036854775808.0 }}9223372036854775807
 {{- else }}{{ fail (printf "Helm rounds a number as large as that of %s: put it in quotes" (first .)) }}
 {{- end }}
