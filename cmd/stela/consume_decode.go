@@ -31,7 +31,7 @@ func (c *consume) startDecoding(ctx context.Context) (*schemas.Registry, error) 
 	registry := schemas.New(config, nil)
 	session := registry.Session(nil)
 	c.printer.decoder = func(r *kgo.Record, part string, data []byte) *printedDecoding {
-		p := schemas.Part{Topic: r.Topic, IsKey: part == "key", Data: data}
+		p := schemas.Part{Topic: r.Topic, IsKey: part == "key", Data: data, Value: r.Value}
 		for _, h := range r.Headers {
 			p.ApplyHeader([]byte(h.Key), h.Value)
 		}

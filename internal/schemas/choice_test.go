@@ -134,6 +134,18 @@ func TestPlainNumbersNameNoSchema(t *testing.T) {
 	})
 }
 
+func TestKeysOfACopiedTopic(t *testing.T) {
+	c := catalog{{ID: 1, Subject: "t-key", Schema: `"long"`}, {ID: 2, Subject: "t-value", Schema: `"long"`}, {ID: 3, Subject: "other-key", Schema: `"long"`}}
+	bubble.Test(t, func(t *testing.T) {
+		for id, want := range map[int]string{1: "8192", 2: "bytes", 3: "bytes"} {
+			key := schemas.Part{Topic: "east.t", IsKey: true, Data: framed(id, "\x80\x80\x01"), Value: framed(2, "\x00")}
+			if got := shown(t, c.open(t, "").Session(nil), key); got != want {
+				t.Errorf("the key with the id %d is shown as %s, want %s", id, got, want)
+			}
+		}
+	})
+}
+
 func TestPlainKeysLeaveLookupsToValues(t *testing.T) {
 	for _, padding := range []int{0, 4, 8} { // a number, a composite key and a windowed key
 		withRegistry(t, func(t *testing.T, remote *testregistry.Registry, registry *schemas.Registry) {

@@ -41,6 +41,7 @@ type Part struct {
 	Topic string // for which it was serialized
 	IsKey bool
 	Data  []byte
+	Value []byte // the record's value, whose schema tells from which topic a key was copied
 }
 
 const maxTopicBytes = 249

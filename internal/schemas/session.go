@@ -57,10 +57,15 @@ func (s *Session) Decode(p Part) *Decoded {
 }
 
 // find returns the schema of a key or value, or errPlain for a number or UUID that starts like an id.
-func (s *Session) find(q query, size int) (*schema, error) {
-	isNumber := size == numberBytes
+func (s *Session) find(q query, p Part) (*schema, error) {
+	isNumber := len(p.Data) == numberBytes
+	var ofValue *schema
+	if id, ok := ID(p.Value); ok && isNumber && q.isKey {
+		// This lookup starts beside the key's, so that one Await serves both. The value reports its own error.
+		ofValue, _ = s.find(query{id, place{topic: q.topic}}, Part{Data: p.Value})
+	}
 	why := noDoubt
-	if isNumber || q.isKey && size == uuidBytes {
+	if isNumber || q.isKey && len(p.Data) == uuidBytes {
 		why = plainSize
 	} else if q.isKey {
 		why = anyKey
@@ -74,7 +79,7 @@ func (s *Session) find(q query, size int) (*schema, error) {
 	if isMissing && why == plainSize {
 		return nil, errPlain
 	}
-	if found != nil && isNumber {
+	if found != nil && isNumber && !isPair(found, ofValue) {
 		// The last three bytes of a number fit many schemas, so only the subjects can tell.
 		if b := q.bond(found.subjects); b == bondElsewhere || q.isKey && b != bondPlace {
 			return nil, errPlain
@@ -85,7 +90,7 @@ func (s *Session) find(q query, size int) (*schema, error) {
 
 func (s *Session) decode(d *Decoded, p Part) error {
 	q := query{d.SchemaID, place{p.Topic, p.IsKey}}
-	found, err := s.find(q, len(p.Data))
+	found, err := s.find(q, p)
 	if err != nil {
 		return err
 	}

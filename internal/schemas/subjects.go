@@ -1,6 +1,9 @@
 package schemas
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // A place is the keys or the values of a topic.
 type place struct {
@@ -36,6 +39,15 @@ func splitSubject(subject string) (topic, suffix string) {
 		return subject[:i], subject[i+1:]
 	}
 	return subject, ""
+}
+
+// isPair reports whether two schemas are those of one topic's keys and values. A mirrored or restored topic
+// has such a pair, but no subjects of its own. The value's schema may be nil.
+func isPair(key, value *schema) bool {
+	return value != nil && slices.ContainsFunc(value.subjects, func(subject string) bool {
+		topic, ok := strings.CutSuffix(subject, "-value")
+		return ok && slices.Contains(key.subjects, topic+"-key")
+	})
 }
 
 // A bond says how closely the subjects of a schema tie it to a place.

@@ -42,7 +42,7 @@ func dataOf(e *subscription.Event, isKey bool) []byte {
 }
 
 func (d *Decoding) decode(e *subscription.Event, isKey bool) *schemas.Decoded {
-	part := schemas.Part{Topic: d.Topic, IsKey: isKey, Data: dataOf(e, isKey)}
+	part := schemas.Part{Topic: d.Topic, IsKey: isKey, Data: dataOf(e, isKey), Value: e.Value}
 	for _, h := range e.Headers {
 		part.ApplyHeader(h.Key, h.Value)
 	}

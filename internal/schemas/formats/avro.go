@@ -24,8 +24,8 @@ func compileAvro(sources []schemas.Source) (converter, error) {
 	if err != nil {
 		return nil, err
 	}
-	if root.Type == "bytes" { // Confluent's serializers write these without a length.
-		return func(w *writer, data []byte) { (&avroReader{writer: w}).bytes(root, data) }, nil
+	if root.Type == "bytes" {
+		return func(w *writer, data []byte) { (&avroReader{writer: w}).bytes(root, loneBytes(root, data)) }, nil
 	}
 	// References may bring several versions of a type. A serializer that keeps one definition for each
 	// name then writes the first or the last version everywhere.
@@ -45,6 +45,16 @@ func compileAvro(sources []schemas.Source) (converter, error) {
 			}
 		}
 	}, nil
+}
+
+// loneBytes returns the value of a schema that is only bytes. Confluent's Java serializer, and so Kafka Connect,
+// writes no length before it. Other serializers write a decimal with its length, as the specification says.
+func loneBytes(root *avro.SchemaNode, data []byte) []byte {
+	length, size := binary.Varint(data)
+	if root.LogicalType != "" && root.Props["connect.name"] == nil && size > 0 && length == int64(len(data)-size) {
+		return data[size:]
+	}
+	return data
 }
 
 // An avroReader converts Avro's binary encoding. After an error, its methods return zeros.

@@ -74,6 +74,14 @@ var examples = []struct{ format, schema, data, want string }{
 	{"PROTOBUF", protoMaps, long(2) + long(0) + long(0), `{"key":"","value":0}`},
 	{"PROTOBUF", protoMaps, long(2) + long(0) + long(1), `{"key":"","value":0}`},
 
+	// Some serializers write a lone decimal with its length, but Kafka Connect never does.
+	{"AVRO", `{"type":"bytes","logicalType":"decimal","precision":5,"scale":3}`, "\x02\xfb", `-0.005`},
+	{"AVRO", `{"type":"bytes","logicalType":"big-decimal"}`, "\x06\x02\x0f\x02", `1.5`},
+	{"AVRO", `{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`, "\x04\x04\xe2", `12.50`},
+	{"AVRO", `{"type":"bytes","logicalType":"decimal","precision":9,"scale":2}`, "\x04\xe2", `12.50`},
+	{"AVRO", `{"type":"bytes","logicalType":"decimal","precision":9,"connect.name":"org.apache.kafka.connect.data.Decimal"}`, "\x02\x01", `513`},
+	{"AVRO", `"bytes"`, "\x02\x01", `"AgE="`},
+
 	// Only a valid logical type applies.
 	{"AVRO", `[{"type":"bytes","logicalType":"decimal","precision":5,"scale":3}]`, "\x00\x02\xfb", `-0.005`},
 	{"AVRO", `[{"type":"bytes","logicalType":"decimal","precision":64,"scale":127}]`, "\x00\x02\x05", `"BQ=="`},
@@ -126,7 +134,7 @@ func TestHostileData(t *testing.T) {
 		"least count":    {"AVRO", avroNulls, long(1) + long(math.MinInt64) + long(0), errTooLarge},
 		"many counts":    {"AVRO", avroNulls, long(1e5) + strings.Repeat(long(4000)+long(0), 1e5), errTooLarge},
 		"huge string":    {"AVRO", `"string"`, long(1 << 40), errMismatch},
-		"huge scale":     {"AVRO", `{"type":"bytes","logicalType":"big-decimal"}`, long(0) + long(math.MaxInt32), errTooLarge},
+		"huge scale":     {"AVRO", `{"type":"bytes","logicalType":"big-decimal"}`, long(6) + long(0) + long(math.MaxInt32), errTooLarge},
 		"doubling":       {"AVRO", doubling, "", errTooLarge},
 		"long list":      {"AVRO", avroList, strings.Repeat("\x02", 1e6), errTooDeep},
 		"bad boolean":    {"AVRO", `"boolean"`, "\x02", errMismatch},
