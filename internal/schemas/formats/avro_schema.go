@@ -15,9 +15,9 @@ import (
 
 const (
 	// The library allows one definition for each name, and references may bring several. It therefore parses
-	// each source alone, with a placeholder for each use of a name. A placeholder has that name as its doc.
-	placeholderPrefix = "@use."
-	maxPlaceholders   = 50_000
+	// each source alone, with a marker for each use of a name. A marker has that name as its doc.
+	markerPrefix = "@use."
+	maxMarkers   = 50_000
 )
 
 var avroKinds = strings.Fields("null boolean int long float double bytes string record error enum fixed array map")
@@ -27,12 +27,12 @@ type avroNames map[string]*avro.SchemaNode
 
 // An avroLinker joins the sources of a schema into one type, which may have cycles.
 type avroLinker struct {
-	defined      []avroNames               // by source
-	first, last  avroNames                 // the first and the last definition in any source
-	uses         []*avro.SchemaNode        // the placeholders of the present source
-	unions       map[*avro.SchemaNode]bool // true for those that write the name of a record before its fields
-	placeholders int
-	err          error
+	defined     []avroNames               // by source
+	first, last avroNames                 // the first and the last definition in any source
+	uses        []*avro.SchemaNode        // the markers of the present source
+	unions      map[*avro.SchemaNode]bool // true for those that write the name of a record before its fields
+	markers     int
+	err         error
 }
 
 // parse returns the type of the last source.
@@ -77,11 +77,11 @@ func (l *avroLinker) normalize(node any) any {
 		if slices.Contains(avroKinds, node) {
 			break
 		}
-		if l.placeholders++; l.placeholders > maxPlaceholders {
-			l.err = fmt.Errorf("it refers to types more than %d times", maxPlaceholders)
+		if l.markers++; l.markers > maxMarkers {
+			l.err = fmt.Errorf("it refers to types more than %d times", maxMarkers)
 			break
 		}
-		return map[string]any{"type": "fixed", "size": 0, "name": fmt.Sprint(placeholderPrefix, l.placeholders), "doc": node}
+		return map[string]any{"type": "fixed", "size": 0, "name": fmt.Sprint(markerPrefix, l.markers), "doc": node}
 	case []any:
 		for i := range node {
 			node[i] = l.normalize(node[i])
@@ -127,7 +127,7 @@ func (l *avroLinker) prune(object map[string]any) {
 	}
 }
 
-// collect notes the definitions, placeholders and unions in a type, and removes invalid logical types.
+// collect notes the definitions, markers and unions in a type, and removes invalid logical types.
 func (l *avroLinker) collect(node *avro.SchemaNode, namespace string) {
 	if !node.OkLogicalType() {
 		node.LogicalType = ""
@@ -135,7 +135,7 @@ func (l *avroLinker) collect(node *avro.SchemaNode, namespace string) {
 	name := fullName(node.Namespace, node.Name)
 	switch node.Name = ""; node.Type {
 	case "record", "error", "enum", "fixed":
-		if strings.HasPrefix(name, placeholderPrefix) {
+		if strings.HasPrefix(name, markerPrefix) {
 			node.Namespace, l.uses = namespace, append(l.uses, node)
 			return
 		}

@@ -190,7 +190,7 @@ func TestRejectedAvroSchemas(t *testing.T) {
 }
 
 func TestManyUsesOfAvroNames(t *testing.T) {
-	schema := "[" + strings.Repeat(`"A",`, maxPlaceholders) + `"A"]`
+	schema := "[" + strings.Repeat(`"A",`, maxMarkers) + `"A"]`
 	if _, err := Compile("AVRO", []schemas.Source{{Text: schema}}); err == nil || !strings.Contains(err.Error(), "more than") {
 		t.Error(err)
 	}
