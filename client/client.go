@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"log/slog"
@@ -63,7 +64,8 @@ type Config struct {
 	Security Security
 	// Dial opens Kafka and HTTP connections. Default: TCP with a timeout of 5 s.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
-	// Logger gets errors that cannot be returned. Default: nothing is logged.
+	// Logger gets errors that cannot be returned. By default nothing is logged, except that a worker
+	// warns through slog.Default if its queue can lose jobs or ignores delays.
 	Logger *slog.Logger
 	// TracerProvider gets spans for appends, produced records, and a Consumer's polls and commits.
 	// Records and events then carry their trace context. Package tracing makes a provider from the
@@ -157,6 +159,7 @@ func (c Config) withDefaults() Config {
 // A Client accesses one cluster. It connects when a call first needs it.
 type Client struct {
 	config        Config
+	warnings      *slog.Logger // for what a program without a Logger must not miss
 	tracer        spans.Tracer
 	httpClient    *http.Client
 	scheme        string         // of the nodes' URLs
@@ -177,7 +180,7 @@ func New(config Config) (*Client, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
-	c := &Client{config: config.withDefaults(), tracer: spans.New(config.TracerProvider)}
+	c := &Client{config: config.withDefaults(), warnings: cmp.Or(config.Logger, slog.Default()), tracer: spans.New(config.TracerProvider)}
 	if len(config.Brokers) > 0 || len(config.HTTP) == 0 {
 		c.kafkaAppender = &kafkaAppender{client: c}
 	}

@@ -67,7 +67,7 @@ func (p *Producer) Send(ctx context.Context, job Job) (id string, err error) {
 }
 
 // ID returns the id of the job or event, which is the same in each delivery. For a record without the
-// header ce_id, it returns TOPIC/PARTITION/OFFSET.
+// header ce_id, it returns TOPIC/PARTITION/OFFSET. Events of different streams can have the same id.
 func (m *Message) ID() string {
 	if id, _ := m.Header(jobIDHeader); len(id) > 0 {
 		return string(id)

@@ -3,6 +3,7 @@ package client
 import (
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"strings"
@@ -46,5 +47,23 @@ func TestDeclareOnANodeWithoutDeadLetters(t *testing.T) {
 		if _, err := c.Queue("q").Declare(t.Context(), QueueConfig{DeadLetters: "dlq.q"}); err != nil || copies.Load() != wantsCopies {
 			t.Errorf("%s: copies %v, %v", described, copies.Load(), err)
 		}
+	}
+}
+
+func TestWorkerWarnsWithoutALogger(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprint(w, `{"warnings":["it drops jobs"]}`)
+	}))
+	t.Cleanup(node.Close)
+	var logged strings.Builder
+	defer slog.SetDefault(slog.Default())
+	slog.SetDefault(slog.New(slog.NewTextHandler(&logged, nil)))
+	c, err := New(Config{HTTP: []string{node.Listener.Addr().String()}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(c.Close)
+	if err := c.Queue("q").declareFor(t.Context(), WorkerConfig{Topic: "t"}); err != nil || !strings.Contains(logged.String(), "it drops jobs") {
+		t.Errorf("logged %q, %v", logged.String(), err)
 	}
 }

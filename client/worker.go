@@ -84,7 +84,7 @@ func (q *Queue) declareFor(ctx context.Context, config WorkerConfig) error {
 	}
 	warnings, err := q.Declare(ctx, QueueConfig{Topics: []string{config.Topic}, Configs: configs, DeadLetters: config.DeadLetters})
 	for _, warning := range warnings {
-		q.client.config.Logger.Warn("the cluster warns about a queue", "queue", q.name, "warning", warning)
+		q.client.warnings.Warn("the cluster warns about a queue", "queue", q.name, "warning", warning)
 	}
 	return err
 }
@@ -231,7 +231,7 @@ func (w *worker) handle(ctx context.Context, m *Message) (err error) {
 	c := w.queue.client
 	if m.isEarly() {
 		w.early.Do(func() {
-			c.config.Logger.Warn("the queue delivers delayed jobs at once; see 'stela queue alter --delays'", "queue", w.queue.name)
+			c.warnings.Warn("the queue delivers delayed jobs at once; see 'stela queue alter --delays'", "queue", w.queue.name)
 		})
 	}
 	if ctx = m.TraceContext(ctx); c.tracer.On(ctx) {
