@@ -15,6 +15,7 @@ import (
 const (
 	deadLettersFlag      = "dead-letters"
 	deadLetterCopyConfig = "errors.deadletterqueue.copy.record.enable"
+	copyErasableConfig   = "errors.deadletterqueue.copy.erasable.enable"
 	delaysConfig         = "share.delays.enable"
 )
 

@@ -75,7 +75,7 @@ var serverRules = []struct {
 	{
 		name: "removal of the dead-letter topic", setup: "queue create @ -t @; acl allow ops read alter-configs --group @",
 		change:  ruleChange{queue: true, user: "ops", unset: "errors.deadletterqueue.topic.name"},
-		rejects: "may not Read", override: "acl allow ops read --topic @",
+		rejects: "may not Read", override: "acl allow ops read --topic @ --topic dlq.@",
 	},
 	{
 		name: "removal of copies", setup: "queue create @ -t @; acl allow ops read alter-configs --group @",

@@ -141,7 +141,7 @@ func (s *Server) queueWarnings(r *httpserver.Request, d *queue.Declaration) []st
 			continue
 		}
 		warnings = append(warnings, view.QueueWarnings(g, topic)...)
-		keepsCopies := d.Before.Options.CopyDeadLetters && g.Options.CopyDeadLetters && g.Options.DeadLetterTopic != ""
+		keepsCopies := d.Before.Options.CopyDeadLetters && g.Options.Copies(topic) && g.Options.DeadLetterTopic != ""
 		if keepsCopies && topic.Options.EventStore && !d.Before.Consumes(topic.ID) {
 			warnings = append(warnings, fmt.Sprintf("erasures in topic %s will not reach the copies in the queue's dead letters; set %s=false to make none", topic.Name, meta.KeyDeadLetterCopy))
 		}

@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"encoding/json"
 	"strings"
 	"testing"
 
@@ -30,7 +31,8 @@ func TestDefaultsOfNewQueues(t *testing.T) {
 			n.says(test.warning, 201, "PUT", "/v1/queues/"+test.queue, test.body)
 			n.says(test.shows, 200, "GET", "/v1/queues/"+test.queue, "")
 		}
-		n.says("erasures in topic people", 200, "PUT", "/v1/queues/a.b", `{"topics":["people"]}`)
+		n.call(201, "PUT", "/v1/queues/copying", `{"topics":["jobs"],"deadLetters":"dlq.copying"}`)
+		n.says("erasures in topic people", 200, "PUT", "/v1/queues/copying", `{"topics":["people"]}`)
 
 		for _, wrong := range []string{`"deadLetters":""`, `"deadLetters":"q"`, `"configs":{"share.x":1}`, `"deadLetters":"dlq.q","configs":{"errors.deadletterqueue.topic.name":null}`} {
 			n.call(400, "PUT", queuePath, `{"topics":["jobs"],`+wrong+`}`)
@@ -43,6 +45,33 @@ func TestDefaultsOfNewQueues(t *testing.T) {
 		}
 		n.call(404, "GET", "/v1/topics/dlq.q", "")
 		n.call(404, "GET", "/v1/topics/q", "")
+	})
+}
+
+func TestDefaultLettersCopyNothingErasable(t *testing.T) {
+	withNode(t, func(n *node) {
+		for _, topic := range []string{"jobs", "converted", "compacted"} {
+			n.createTopic(topic, 1, nil)
+		}
+		n.createTopic("added", 1, map[string]*string{"eventstore.enable": new("true")})
+		n.call(201, "PUT", queuePath, `{"topics":["jobs","converted","compacted"]}`)
+		n.says(`"warnings":[]`, 200, "PUT", queuePath, `{"topics":["added"]}`)
+		n.call(200, "PATCH", "/v1/topics/converted", `{"configs":{"eventstore.enable":true}}`)
+		n.call(200, "PATCH", "/v1/topics/compacted", `{"configs":{"cleanup.policy":"compact"}}`)
+		n.call(201, "PUT", "/v1/queues/letters", `{"topics":["dlq.q"]}`)
+		for _, topic := range []string{"jobs", "added", "converted", "compacted"} {
+			path := "/v1/topics/" + topic
+			n.call(201, "POST", path+"/records?key=k", "personal")
+			var got struct{ Messages []struct{ Receipt string } }
+			if err := json.Unmarshal([]byte(n.call(200, "POST", path+"/queues/q/receive?wait=5", "")), &got); err != nil || len(got.Messages) != 1 {
+				n.t.Fatalf("%s: %+v, %v", topic, got, err)
+			}
+			n.call(200, "POST", path+"/queues/q/acknowledge", `{"reject":["`+got.Messages[0].Receipt+`"]}`)
+			letter := n.call(200, "POST", "/v1/topics/dlq.q/queues/letters/receive?wait=5", "")
+			if !strings.Contains(letter, topic) || strings.Contains(letter, "personal") != (topic == "jobs") {
+				t.Errorf("the letter of topic %s is %s", topic, letter)
+			}
+		}
 	})
 }
 
@@ -74,8 +103,14 @@ func TestDefaultsExtendNoRights(t *testing.T) {
 		n.allow(acl("ops", "dlq.c", kadm.OpCreate))
 		declare("c", 201, false)
 
+		n.as(n.admin, 201, "PUT", "/v1/queues/d", `{"topics":["jobs"]}`)
+		for _, value := range []string{`"dlq.d"`, `""`, `null`} {
+			n.as(n.ops, 403, "PUT", "/v1/queues/d", `{"configs":{"errors.deadletterqueue.topic.name":`+value+`}}`)
+		}
+
 		// Kafka's older request removes the configs that it leaves out.
 		n.revoke(acl("ops", "jobs", kadm.OpRead))
+		n.as(n.ops, 403, "PUT", "/v1/queues/c", `{"configs":{"errors.deadletterqueue.copy.erasable.enable":null}}`)
 		replace := &kmsg.AlterConfigsRequest{Resources: []kmsg.AlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeGroupConfig, ResourceName: "c"}}}
 		if code := n.overKafka(n.ops, replace).(*kmsg.AlterConfigsResponse).Resources[0].ErrorCode; code != kerr.TopicAuthorizationFailed.Code {
 			t.Errorf("removing all configs has code %d", code)

@@ -249,6 +249,8 @@ func RequiredFeature(name string, value *string) Feature {
 		}
 	case KeyHoldRetention, keyEventTypes:
 		return QueueOutcomes
+	case KeyCopyErasable:
+		return SelectiveCopies
 	case KeyRemoteStorage:
 		if on, _ := parseBool(word); on {
 			return Tiering

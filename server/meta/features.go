@@ -59,6 +59,8 @@ const (
 	Tiering Feature = 6
 	// IndexedSources allows the index to keep an event's source together with its id.
 	IndexedSources Feature = 6
+	// SelectiveCopies allows a queue to keep the records that can be erased out of its dead letters.
+	SelectiveCopies Feature = 7
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

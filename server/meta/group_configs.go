@@ -22,6 +22,7 @@ type GroupOptions struct {
 	Delays, KeyOrder             bool
 	EventTypes                   string // separated by commas; see Delivers
 	HoldsRetention               bool
+	SparesErasable               bool   // see Copies
 	DeadLetterTopic              string // empty for none
 	CopyDeadLetters              bool
 	// Sponsor is the client that set the last two configs. The nodes store dead letters only while it
@@ -38,6 +39,12 @@ func (o *GroupOptions) Delivers(eventType []byte) bool {
 		}
 	}
 	return o.EventTypes == "" || len(eventType) == 0 || string(eventType) == "stela.stream.truncated"
+}
+
+// Copies reports whether the dead letters of a topic's records have copies of them.
+func (o *GroupOptions) Copies(t *Topic) bool {
+	erasable := t.Options.EventStore || t.Options.Compact
+	return o.CopyDeadLetters && (!erasable || !o.SparesErasable)
 }
 
 // checkEventTypes rejects what looks like a pattern or another separator, with which all events would be skipped.
@@ -79,6 +86,7 @@ func (v *View) groupOptions(configs map[string]string) GroupOptions {
 		Backoff: milliseconds(value(KeyBackoff)), MaxBackoff: milliseconds(value(KeyMaxBackoff)),
 		ReadCommitted: value(keyIsolation) == "read_committed", Renew: isOn(keyRenew), Delays: isOn(KeyDelays), KeyOrder: isOn(KeyKeyOrder),
 		DeadLetterTopic: value(KeyDeadLetterTopic), CopyDeadLetters: isOn(KeyDeadLetterCopy), HoldsRetention: isOn(KeyHoldRetention),
+		SparesErasable: !isOn(KeyCopyErasable),
 	}
 }
 
@@ -107,6 +115,8 @@ func (o *GroupOptions) overridden(name string) string {
 	switch {
 	case name == KeyMaxBackoff && o.Backoff == 0:
 		return NoEffectPrefix + "while " + KeyBackoff + " is 0."
+	case name == KeyCopyErasable && !o.SparesErasable && !o.CopyDeadLetters:
+		return NoEffectPrefix + "without " + KeyDeadLetterCopy + "."
 	case name == KeyDeadLetterCopy && o.DeadLetterTopic == "":
 		return NoEffectPrefix + "without " + KeyDeadLetterTopic + "."
 	}

@@ -12,6 +12,7 @@ import (
 const (
 	KeyDeadLetterTopic = "errors.deadletterqueue.topic.name"
 	KeyDeadLetterCopy  = "errors.deadletterqueue.copy.record.enable"
+	KeyCopyErasable    = "errors.deadletterqueue.copy.erasable.enable"
 	KeyOffsetReset     = "share.auto.offset.reset"
 	KeyHoldRetention   = "share.retention.hold.enable"
 	KeyDelays          = "share.delays.enable"
@@ -56,6 +57,10 @@ func GroupKeys() []ConfigKey {
 		{
 			Name: keyConsumerSession, Type: TypeInt, Default: "45000", check: validateRange(1000, hour), synonyms: groupDefault("group.consumer.session.timeout.ms"),
 			Documentation: "How long the coordinator waits for a heartbeat before removing a member of a consumer group. Members that use the classic protocol choose that themselves.",
+		},
+		{
+			Name: KeyCopyErasable, Type: TypeBoolean, Default: "true",
+			Documentation: "With false, the letters of event stores and compacted topics have no copies, which would outlive an erasure or a tombstone.",
 		},
 		{
 			Name: KeyDeadLetterCopy, Type: TypeBoolean, Default: "false",

@@ -64,7 +64,7 @@ func (v *View) QueueWarnings(g *Group, t *Topic) (warnings []string) {
 	if t.Options.Compact && !t.Options.EventStore && !g.Options.HoldsRetention {
 		warnings = append(warnings, fmt.Sprintf("topic %s is compacted, which also removes messages that are not settled; set %s=true to keep them", t.Name, KeyHoldRetention))
 	}
-	if letters := v.TopicByName(g.Options.DeadLetterTopic); letters != nil && g.Options.CopyDeadLetters && letters.Options.MaxMessageBytes <= min(t.Options.MaxMessageBytes, MaxMessageBytes-1) {
+	if letters := v.TopicByName(g.Options.DeadLetterTopic); letters != nil && g.Options.Copies(t) && letters.Options.MaxMessageBytes <= min(t.Options.MaxMessageBytes, MaxMessageBytes-1) {
 		warnings = append(warnings, fmt.Sprintf("the dead letters of the largest records of topic %s will have no copy; remove or raise %s of the dead-letter topic", t.Name, KeyMaxMessageBytes))
 	}
 	return warnings

@@ -118,7 +118,7 @@ func (s *Service) storeLetters(name string, options *meta.GroupOptions, source *
 		return nil, err
 	}
 	limit, copies := target.MaxAppendBytes(), map[record.Offset]subscription.Event{}
-	if options.CopyDeadLetters {
+	if options.Copies(source.Topic()) {
 		if dead, err = s.readCopies(ctx, source, dead, limit, copies); err != nil {
 			return nil, err
 		}

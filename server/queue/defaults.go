@@ -79,7 +79,11 @@ func (s *Service) AddDefaults(by Caller, d *Declaration) bool {
 		return false
 	}
 	// A copy would outlive an erasure or a tombstone, and such topics take none back in a redrive.
-	d.SetDeadLetters(topic, !slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool { return t.Options.EventStore || t.Options.Compact }))
+	copies := !slices.ContainsFunc(d.Topics, func(t *meta.Topic) bool { return t.Options.EventStore || t.Options.Compact })
+	if copies && d.isOpen(meta.KeyDeadLetterCopy) && d.isOpen(meta.KeyCopyErasable) && s.broker.View().Supports(meta.SelectiveCopies) {
+		d.Configs[meta.KeyCopyErasable] = new("false") // Such a topic may be added or converted later.
+	}
+	d.SetDeadLetters(topic, copies)
 	return true
 }
 

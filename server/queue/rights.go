@@ -89,13 +89,14 @@ func (s *Service) CheckConfigs(by Caller, name string, configs map[string]*strin
 	target := g.Options.DeadLetterTopic
 	named, changesTarget := configs[meta.KeyDeadLetterTopic]
 	_, changesCopies := configs[meta.KeyDeadLetterCopy]
+	_, changesErasable := configs[meta.KeyCopyErasable]
 	switch {
 	case named != nil:
 		target = strings.TrimSpace(*named)
 	case changesTarget:
 		target = ""
 	case isOn(meta.KeyDeadLetterCopy):
-	case changesCopies: // Turning copies off directs nothing to the topic, so the sponsor stays.
+	case changesCopies, changesErasable: // The sponsor has allowed all the copies that remain, so it stays.
 		return nil, s.require(by, access.Read, topics...)
 	default:
 		return nil, nil
@@ -103,6 +104,9 @@ func (s *Service) CheckConfigs(by Caller, name string, configs map[string]*strin
 	sponsor := &meta.Sponsorship{Repeats: target == "" || !s.mayFill(by.Client, name, target)}
 	if by.Client.Principal != access.Anonymous { // Its rights end when the cluster begins to require logins.
 		sponsor.Client = access.Client{Principal: by.Client.Principal, Host: by.Client.Host}
+	}
+	if present := g.Options.DeadLetterTopic; target == "" && present != "" { // Even naming it again needs Read.
+		topics = append(topics, present)
 	}
 	err := s.require(by, access.Read, topics...)
 	if err != nil || target == "" {
