@@ -187,6 +187,57 @@ func TestTwoInstances(t *testing.T) {
 	second.start(t)
 	wantStudents(second)
 	wantEvents("soon", 2)
+
+	testcluster.Stop(t, first.process)
+	testcluster.Stop(t, second.process)
+	confirmRestore(t, first, log)
+	token = "" // It belongs to the deleted topic.
+	wantStudents(first)
+}
+
+// confirmRestore replaces the topic with a copy, as a restore does, and starts an instance on that.
+func confirmRestore(t *testing.T, i *instance, log *client.Client) {
+	t.Helper()
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	run := func(want string, succeeds bool, args ...string) {
+		t.Helper()
+		ctx, cancel := context.WithTimeout(t.Context(), testcluster.Timeout)
+		defer cancel()
+		out, err := exec.CommandContext(ctx, i.program, append(args, "--brokers", i.cluster.Kafka(1))...).CombinedOutput()
+		if (err == nil) != succeeds || !strings.Contains(string(out), want) {
+			t.Fatalf("%v: %v: %s", args, err, out)
+		}
+	}
+	streams := map[string][]client.Event{}
+	for _, key := range []string{"go", "soon"} {
+		events, err := log.Stream("courses", key).All(t.Context())
+		check(err)
+		streams[key] = events
+	}
+	ends, err := log.EndOffsets(t.Context(), "courses")
+	check(err)
+	deletion, err := http.NewRequestWithContext(t.Context(), http.MethodDelete, "http://"+i.cluster.HTTP(1)+"/v1/topics/courses", nil)
+	check(err)
+	deleted, err := http.DefaultClient.Do(deletion)
+	check(err)
+	check(deleted.Body.Close())
+	confirm := []string{"confirm-restore", "--topic", "courses"}
+	run("does not exist", false, confirm...)
+	check(log.CreateTopics(t.Context(), client.EventStoreTopic("courses", int32(len(ends["courses"])))))
+	run("now has 0", false, confirm...)
+	for key, events := range streams {
+		_, err := log.Stream("courses", key).Append(t.Context(), client.ExpectNone, events...)
+		check(err)
+	}
+	i.data = t.TempDir()
+	run(strings.Join(confirm, " "), false, "--http", i.cluster.HTTP(1), "--listen", i.address, "--data", i.data)
+	run("with 8 events", true, confirm...)
+	i.start(t)
 }
 
 // raceForSeats lets forty students subscribe at once, half of them through each instance, and kills
