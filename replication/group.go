@@ -360,7 +360,7 @@ const (
 )
 
 // mostCaughtUpVoter returns the connected voter with the highest match index, or "". (Raft might choose one
-// that has not answered in this term.) Nodes that are draining or leaving come last.
+// that has not answered in this term.) Reluctant nodes come last.
 func (in *raftInstance) mostCaughtUpVoter() raft.ServerID {
 	var best raft.ServerID
 	most, least := record.Index(0), math.MaxInt
@@ -446,6 +446,17 @@ type Follower struct {
 
 	// When it last acknowledged an append, and last had all committed entries; zero if not in this leadership.
 	LastAppend, LastCaughtUp time.Time
+}
+
+// HasApplied reports whether the state machine has all commands up to an entry. Status.Applied may stay
+// below it, because the state machine does not get the entries that begin a term.
+func (g *Group) HasApplied(entry record.Index) bool {
+	for applied := g.Status().Applied; entry > applied; entry-- {
+		if info, err := g.log.Info(entry); err != nil || raft.LogType(info.Kind) == raft.LogCommand {
+			return false
+		}
+	}
+	return true
 }
 
 // Status returns the current state of the group.

@@ -133,6 +133,7 @@ type Node struct {
 	wasRestored     atomic.Bool  // set by NoteRestore
 	calm            atomic.Bool  // see calmDelay
 	spreadsLeaders  atomic.Bool  // set by SpreadLeaders
+	handicaps       sync.Map     // the Handicap of each node
 	pauseTimes      sync.Map     // how long each leader took to confirm its last pause for a cut
 
 	stopping  atomic.Bool               // set by EndWrites

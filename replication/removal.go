@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -12,18 +13,32 @@ import (
 	"github.com/stela-db/stela/replication/transport"
 )
 
-// reluctance is 0 for a node that may lead, 1 if it is draining, and 2 if it is leaving.
+// A Handicap says how much of a leader's work a node cannot do at present. It is 0 for most nodes.
+type Handicap uint8
+
+// SetHandicap records a node's handicap. Leaders hand their shards to a node with a lower one.
+func (n *Node) SetHandicap(node int32, h Handicap) { n.handicaps.Store(node, h) }
+
+// Handicap returns what SetHandicap has recorded.
+func (n *Node) Handicap(node int32) Handicap {
+	value, _ := n.handicaps.Load(node)
+	h, _ := value.(Handicap)
+	return h
+}
+
+// reluctance is 0 for a node that may lead. It is higher with a handicap, still higher if the node is
+// draining, and highest if it is leaving.
 func (n *Node) reluctance(node int32) int {
 	switch state := n.Registry().State(node); {
 	case state.IsGoing():
-		return 2
+		return math.MaxUint8 + 2
 	case state == registry.Draining:
-		return 1
+		return math.MaxUint8 + 1
 	}
-	return 0
+	return int(n.Handicap(node))
 }
 
-// handOver transfers leadership if this node is draining or leaving and a better leader is available.
+// handOver transfers leadership if this node is reluctant and a better leader is available.
 // It reports whether it did.
 func (g *Group) handOver(in *raftInstance) bool {
 	n := g.node
