@@ -16,7 +16,7 @@ func (g *globalFlags) connect(ctx context.Context, options ...kgo.Opt) (*kgo.Cli
 	if err != nil {
 		return nil, err
 	}
-	cl, err := command.Connect(ctx, config, append(options, kgo.WithHooks(g.unreachable))...)
+	cl, err := command.Connect(ctx, config, append(options, kgo.WithHooks(g.unreachable), kgo.WithLogger(&command.StorageWait{Out: g.Err}))...)
 	if err != nil {
 		return nil, err
 	}

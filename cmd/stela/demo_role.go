@@ -30,6 +30,7 @@ func newDemoRole(g *globalFlags) *cobra.Command {
 			if err != nil {
 				return err
 			}
+			config.Logger = nil // The services have their own.
 			err = services.Run(cmd.Context(), services.Config{
 				Client: config, Data: data, Address: address, Roles: args, Opening: opening, Logger: logger,
 				Fatal: func(err error) { os.Exit(report(g.Err, nil, err)) },

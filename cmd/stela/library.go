@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"net"
 	"strings"
 	"sync/atomic"
@@ -20,6 +21,7 @@ func (g *globalFlags) libraryConfig() (client.Config, error) {
 		return client.Config{}, err
 	}
 	config := client.Config{Brokers: g.Brokers, ClientID: "stela", Security: security, SameCluster: g.brokersNamed}
+	config.Logger = slog.New(&command.StorageWait{Out: g.Err})
 	for text := range strings.SplitSeq(g.HTTP, ",") {
 		address, err := g.HTTPAddress("http", text)
 		if err != nil {

@@ -71,7 +71,7 @@ func runConsoleConsumer(ctx context.Context, c *call) error {
 	if err != nil {
 		return err
 	}
-	cl, err := c.connect(ctx, settings, options...)
+	cl, err := c.connect(ctx, settings, append(options, kgo.WithLogger(&command.StorageWait{Out: c.err}))...)
 	if err != nil {
 		return err
 	}
