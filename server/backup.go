@@ -49,6 +49,7 @@ func (s *Server) openBackup(cold blob.Store) error {
 		s.archiver = backup.NewArchiver(backup.Config{
 			Node: s.config.Node, Location: config.Location, Store: store, Retention: cmp.Or(config.Retention, backup.DefaultRetention),
 			Source: s.backupSource, Ready: s.readyForBackup, Logger: s.logger, Warning: locationWarning(store, s.config.Data),
+			DataDir: s.config.realDataDir(),
 		})
 	}
 	return err

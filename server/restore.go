@@ -42,8 +42,8 @@ type RestoreConfig struct {
 	// The result is only for an offline reader, whose tier is that of backup.Reader.Lend.
 	BorrowSlices bool
 	// Unerased, if set, is told of each later erasure that cannot be applied, because its topic became an event
-	// store or was created after the point. Its error ends the restore. It is a pointer so that
-	// programs can compare configs.
+	// store or was created after the point. Its error ends the restore. Without it, the first such erasure
+	// does. It is a pointer so that programs can compare configs.
 	Unerased *func(topic string, e backup.Erasure) error
 }
 
@@ -248,11 +248,11 @@ func (r *restorer) erase(restored *recovery.Restored, e backup.Erasure, sameClus
 }
 
 func (r *restorer) reportUnerased(restored *recovery.Restored, topic *meta.Topic, e backup.Erasure) error {
-	if r.config.Unerased == nil {
-		return nil
-	}
 	if left, err := restored.MayHave(topic, e.Key, e.Before); err != nil || !left {
 		return err
+	}
+	if r.config.Unerased == nil {
+		return fmt.Errorf("stream %q of topic %s may have data that was erased in a later topic; restore a later point, or set RestoreConfig.Unerased", e.Key, topic.Name)
 	}
 	return (*r.config.Unerased)(topic.Name, e)
 }

@@ -121,6 +121,6 @@ func (r *restorer) releaseTier() {
 		return
 	}
 	if err := r.target.Release(r.ctx); err != nil {
-		r.node.logger.Warn("the restore is complete, but has left restoring/ in the tier; delete that", "error", err)
+		r.node.logger.Warn("the restore is complete, but has left restoring/ in the tier; run 'stela tier adopt' once the node runs", "error", err)
 	}
 }

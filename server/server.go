@@ -370,7 +370,7 @@ func (s *Server) openListeners(bound []kafka.BoundListener, web net.Listener) er
 	s.gateway, err = gateway.New(gateway.Config{
 		Broker: s.broker, Network: opened, Address: s.config.HTTP, Metrics: s.registry, Version: s.config.Version, Logger: s.logger,
 		Access: control, Meters: meters, AllowedHosts: s.config.AllowedHosts, Admin: s.admin, Queues: s.queues,
-		Membership: s.membership, Backup: s.backupSource, Extend: s.config.Console.mount(),
+		Membership: s.membership, Backup: s.backupSource, Archiver: s.archiver, Extend: s.config.Console.mount(),
 		MaxConnections: limits.http, MaxSubscriptions: limits.subscribers, MaxBytesInFlight: httpBytesInFlight(),
 		Schemas: decoding,
 	})

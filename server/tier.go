@@ -24,7 +24,7 @@ type Tier struct {
 
 // settings opens the store without accessing it.
 func (t Tier) settings() (s tier.Settings, err error) {
-	s = tier.Settings{Store: t.Store, CacheBytes: memoryDefault(128<<20, 8), SliceBytes: t.SliceBytes, MarkInterval: t.MarkInterval}
+	s = tier.Settings{Store: t.Store, Location: t.Location, CacheBytes: memoryDefault(128<<20, 8), SliceBytes: t.SliceBytes, MarkInterval: t.MarkInterval}
 	if s.Grace = t.Grace; t.Grace == 0 && t.MarkInterval == 0 {
 		s.Grace = tier.DefaultGrace
 	}

@@ -86,7 +86,7 @@ func testCopy(t *testing.T, duplicate func(from, to string) (copied string, err 
 	if err != nil {
 		t.Fatal(err)
 	}
-	run(copied, 1, "copied-data-directory", func(t *testing.T, client *kgo.Client) error {
+	run(copied, 1, "stela tier adopt", func(t *testing.T, client *kgo.Client) error {
 		_, err := kadm.NewClient(client).DeleteTopic(t.Context(), "t")
 		return err
 	})

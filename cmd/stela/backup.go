@@ -17,7 +17,8 @@ import (
 )
 
 func newBackup(g *globalFlags) *cobra.Command {
-	return newParentCommand("backup", "Create, list and verify backups of a running cluster", newBackupCreate(g), newBackupList(g), newBackupVerify(g))
+	return newParentCommand("backup", "Create, list, verify and delete backups of a running cluster",
+		newBackupCreate(g), newBackupList(g), newBackupVerify(g), newBackupForget(g), newBackupAdopt(g))
 }
 
 func newBackupCreate(g *globalFlags) *cobra.Command {

@@ -112,5 +112,5 @@ func (v *backupVerify) run(ctx context.Context, location string) error {
 	if err := v.print(result, t); err != nil || len(result.Problems) == 0 {
 		return err
 	}
-	return command.WithHint(backup.ErrDamaged, "put the objects back, or delete their chain so that the nodes start a new one; for those in slices/, keep the chains and name the tier with --repair-from")
+	return command.WithHint(backup.ErrDamaged, "put the objects back, or delete their chain with 'stela backup forget LOCATION/CHAIN --delete' so that the nodes start a new one; for those in slices/, keep the chains and name the tier with --repair-from")
 }

@@ -123,7 +123,7 @@ func (r *recoverReport) tables() []*command.Table {
 		head.Add("newest topics", fmt.Sprintf("the records of %d partitions are lost, because the metadata ends before their creation", r.UnknownPartitions))
 	}
 	if r.Tier != "" && r.Accepted {
-		head.Add("tier", "deletions and erasures wait until you delete marks/ there; do so once no other copy of the cluster needs the tier")
+		head.Add("tier", "deletions and erasures wait until you run 'stela tier adopt'; do so once no other copy of the cluster needs the tier")
 	}
 	head.Add("next", r.next())
 	tables := []*command.Table{head}

@@ -63,7 +63,7 @@ that is a directory, run it as the nodes' user.
 	cmd.Flags().StringVar(&v.backup, "repair-from", "", "the `location` of a backup with copies of the slices")
 	cmd.Flags().StringVar(&v.location, "tier", "", "the `location` of the nodes' tier, for a repair")
 	cmd.Flags().BoolVar(&v.withErased, withErasedFlag, false, "also repair rewritten slices, which brings back the events that a copy of the cluster has erased")
-	return newParentCommand("tier", "Check the records that have moved to a bucket or a shared directory", cmd)
+	return newParentCommand("tier", "Check and repair the records in a bucket or a shared directory", cmd, newTierAdopt(g), newTierDiscard(g))
 }
 
 func (v *tierVerify) run(ctx context.Context) error {
@@ -75,9 +75,9 @@ func (v *tierVerify) run(ctx context.Context) error {
 	if err := v.print(report, report.tables()...); err != nil || report.problems() == 0 {
 		return err
 	}
-	hint := "check that the nodes' --tier is right and mounted, and then repair it with --repair-from BACKUP --tier LOCATION"
+	hint := "check that the nodes' --tier is right and mounted, and then repair it with --repair-from BACKUP --tier LOCATION, or go on without the slices with 'stela tier adopt --accept-loss'"
 	if slices.ContainsFunc(report.Lost, func(l tier.Loss) bool { return l.Problem == tier.ProblemRewritten }) {
-		hint = "a copy or a lost state of this cluster has rewritten slices for an erasure; the nodes use the new ones within two minutes after marks/ in their --tier was deleted; to undo that erasure instead, repair with --with-erased"
+		hint = "a copy or a lost state of this cluster has rewritten slices for an erasure; the nodes use the new ones within two minutes after 'stela tier adopt'; to undo that erasure instead, repair with --with-erased"
 	} else if v.backup != "" && report.OwnerMissing {
 		hint = "the node does not see what was copied to --tier; check that both name the same location, and delete a stray copy, which no erasure reaches"
 	} else if v.backup != "" {

@@ -21,6 +21,9 @@ const maxRedirects = 5
 
 var errSilent = errors.New("the server has not responded")
 
+// responseCopyKey is the context's key of an io.Writer that gets the body of the response.
+type responseCopyKey struct{}
+
 // An attempt sends a request once. It is the transport of an S3 client of its own, to which it adds
 // redirects and a limit on silence. Except for the upload, only the goroutine of run uses it.
 type attempt struct {
@@ -173,6 +176,9 @@ type watchedBody struct {
 func (b watchedBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.watchdog.Reset(b.silence)
+	if w, ok := b.ctx.Value(responseCopyKey{}).(io.Writer); ok {
+		_, _ = w.Write(p[:n]) // It is a buffer.
+	}
 	b.broken = b.broken || err != nil && !errors.Is(err, io.EOF)
 	return n, err
 }

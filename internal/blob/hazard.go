@@ -1,62 +1,109 @@
 package blob
 
 import (
+	"bytes"
+	"cmp"
 	"context"
+	"encoding/xml"
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
-	"strings"
 
 	"github.com/minio/minio-go/v7"
-	"github.com/minio/minio-go/v7/pkg/lifecycle"
 )
 
-// Hazard describes a setting with which a bucket loses objects or keeps deleted ones forever. It returns ""
-// if there is none or the bucket does not tell, and fails only if the bucket is out of reach.
-func Hazard(ctx context.Context, s Store) (string, error) {
-	b, ok := s.(*bucket)
-	if !ok {
-		return "", nil
-	}
-	var rules []lifecycle.Rule
-	var knowsRules bool
-	var versioning minio.BucketVersioningConfiguration
-	err := errors.Join(b.retry(ctx, "", nil, func(client minio.Core) error {
-		config, err := client.GetBucketLifecycle(ctx, b.name)
-		if err == nil {
-			rules = config.Rules
-		}
-		knowsRules = minio.ToErrorResponse(err).StatusCode != http.StatusForbidden
-		return err
-	}), b.retry(ctx, "", nil, func(client minio.Core) (err error) {
-		versioning, err = client.GetBucketVersioning(ctx, b.name)
-		return err
-	}))
-	if hazard := b.findHazard(rules, knowsRules && versioning.Enabled()); ctx.Err() == nil && !errors.Is(err, ErrGaveUp) {
-		return hazard, nil
-	}
-	return "", errors.Join(ctx.Err(), err)
+// Findings are the result of Inspect. Each is a clause, or "".
+type Findings struct {
+	// Hazard describes a setting with which the bucket loses objects, or keeps deleted ones forever.
+	Hazard string
+	// Unchecked describes a setting that could not be read or interpreted.
+	Unchecked string
 }
 
-func (b *bucket) findHazard(rules []lifecycle.Rule, keepsVersions bool) string {
-	for i := range rules {
-		rule, filter := &rules[i], &rules[i].RuleFilter
-		prefix := rule.Prefix + filter.Prefix + filter.And.Prefix // A rule has only one of them.
-		coversAll := strings.HasPrefix(b.prefix, prefix)
-		switch {
-		case rule.Status != "Enabled", !filter.Tag.IsEmpty(), len(filter.And.Tags) > 0: // Put sets no tags.
-		case !coversAll && !strings.HasPrefix(prefix, b.prefix):
-		case !rule.Expiration.IsDaysNull(), !rule.Expiration.IsDateNull(), !rule.AllVersionsExpiration.IsNull():
-			return fmt.Sprintf("the lifecycle rule %.100q of bucket %s deletes objects, which loses records; remove the rule", rule.ID, b.name)
-		case slices.Contains([]string{"GLACIER", "DEEP_ARCHIVE"}, rule.Transition.StorageClass):
-			return fmt.Sprintf("the lifecycle rule %.100q of bucket %s archives objects, which makes records unreadable; remove the rule", rule.ID, b.name)
-		case coversAll && !rule.NoncurrentVersionExpiration.IsDaysNull() && rule.NoncurrentVersionExpiration.NewerNoncurrentVersions == 0:
-			keepsVersions = false
+// Inspect checks a bucket's versioning and lifecycle rules. It fails only if the bucket is out of reach.
+func Inspect(ctx context.Context, s Store) (Findings, error) {
+	b, ok := s.(*bucket)
+	if !ok {
+		return Findings{}, nil
+	}
+	rules, rulesErr := b.readRules(ctx)
+	var versioning minio.BucketVersioningConfiguration
+	versioningErr := b.retry(ctx, "", nil, func(client minio.Core) (err error) {
+		versioning, err = client.GetBucketVersioning(ctx, b.name)
+		return unlessUnset(err)
+	})
+	if err := errors.Join(ctx.Err(), rulesErr, versioningErr); ctx.Err() != nil || errors.Is(err, ErrGaveUp) {
+		return Findings{}, err
+	}
+	// A suspension keeps the versions from before it, and still leaves delete markers.
+	hasVersions := versioning.Enabled() || versioning.Suspended()
+	found := b.judge(rules, hasVersions && rulesErr == nil)
+	switch {
+	case rulesErr != nil:
+		found.Unchecked = fmt.Sprintf("the lifecycle rules of bucket %s are unchecked, because %s", b.name, whyUnread(rulesErr, "s3:GetLifecycleConfiguration"))
+	case versioningErr != nil, !hasVersions && versioning.Status != "" && versioning.Status != "Disabled":
+		found.Unchecked = fmt.Sprintf("the versioning of bucket %s is unchecked, because %s", b.name, whyUnread(versioningErr, "s3:GetBucketVersioning"))
+	}
+	return found, nil
+}
+
+// unlessUnset drops the error with which a store says that it has no such setting.
+func unlessUnset(err error) error {
+	if status := minio.ToErrorResponse(err).StatusCode; status == http.StatusNotFound || status == http.StatusNotImplemented {
+		return nil
+	}
+	return err
+}
+
+func whyUnread(err error, permission string) string {
+	if response, ok := errors.AsType[minio.ErrorResponse](err); ok && response.StatusCode == http.StatusForbidden {
+		return "the credentials lack " + permission
+	}
+	return "Stela cannot interpret the store's response"
+}
+
+// readRules parses the response itself, because the library keeps only a rule's last transition, and
+// silently drops the elements that it does not know.
+func (b *bucket) readRules(ctx context.Context) ([]element, error) {
+	var body bytes.Buffer
+	var document element
+	err := b.retry(context.WithValue(ctx, responseCopyKey{}, &body), "", nil, func(client minio.Core) error {
+		body.Reset()
+		if _, err := client.GetBucketLifecycle(ctx, b.name); err != nil {
+			return unlessUnset(err)
 		}
+		return xml.Unmarshal(body.Bytes(), &document)
+	})
+	return document.all("Rule"), err
+}
+
+// judge adds up what the rules do to the objects below the bucket's prefix.
+func (b *bucket) judge(rules []element, hasVersions bool) (found Findings) {
+	keepsVersions, keepsMarkers := hasVersions, hasVersions
+	for i, rule := range rules {
+		name := fmt.Sprintf("lifecycle rule %d of bucket %s", i+1, b.name)
+		if id := rule.text("ID"); id != "" {
+			name = fmt.Sprintf("the lifecycle rule %.100q of bucket %s", id, b.name)
+		}
+		e := effectOf(rule, b.prefix)
+		switch {
+		case e.deletes:
+			found.Hazard = name + " deletes objects, which loses records; remove the rule"
+		case e.archives:
+			found.Hazard = cmp.Or(found.Hazard, name+" archives objects, which makes records unreadable; remove the rule")
+		case e.unknown != "":
+			found.Unchecked = fmt.Sprintf("%s is unchecked, because Stela cannot interpret %.100q", name, e.unknown)
+		}
+		keepsVersions, keepsMarkers = keepsVersions && !e.expiresVersions, keepsMarkers && !e.expiresMarkers
 	}
-	if keepsVersions {
-		return fmt.Sprintf("bucket %s has versioning, which keeps erased and deleted records; add a lifecycle rule that expires noncurrent versions", b.name)
+	switch {
+	case found.Hazard != "":
+	case keepsVersions:
+		found.Hazard = fmt.Sprintf("bucket %s has or had versioning, which keeps erased and deleted records; "+
+			"add a lifecycle rule that expires noncurrent versions and delete markers", b.name)
+	case keepsMarkers:
+		found.Hazard = fmt.Sprintf("bucket %s keeps a delete marker for each deleted object, which makes listings ever slower; "+
+			"add a lifecycle rule with ExpiredObjectDeleteMarker", b.name)
 	}
-	return ""
+	return found
 }

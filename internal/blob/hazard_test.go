@@ -15,7 +15,15 @@ func TestHazard(t *testing.T) {
 		on         = "<Status>Enabled</Status>"
 		expires    = "<Expiration><Days>30</Days></Expiration>"
 		noncurrent = "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>"
+		markers    = "<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>"
+		suspended  = "<Status>Suspended</Status>"
 	)
+	move := func(class string) string {
+		return "<Transition><Days>9</Days><StorageClass>" + class + "</StorageClass></Transition>"
+	}
+	google := func(action, condition string) string {
+		return "<Action>" + action + "</Action><Condition>" + condition + "</Condition>"
+	}
 	fake, store := newFake(t)
 	for _, test := range []struct{ rule, versioning, want string }{
 		{on + expires, "", "loses records"},
@@ -27,7 +35,28 @@ func TestHazard(t *testing.T) {
 		{on + "<Transition><Days>9</Days><StorageClass>GLACIER_IR</StorageClass></Transition>", "", ""},
 		{"", on, "keeps erased"},
 		{on + noncurrent + "<Prefix>p/marks/</Prefix>", on, "keeps erased"},
-		{on + noncurrent + "<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>", on, ""},
+		{on + noncurrent + markers, on, ""},
+		{on + noncurrent + "</Rule><Rule><Filter/>" + on + markers, suspended, ""},
+		{"", suspended, "keeps erased"},
+		{"", "<Status>Paused</Status>", "unchecked"},
+		{on + noncurrent, on, "ExpiredObjectDeleteMarker"},
+		{on + noncurrent, suspended, "ExpiredObjectDeleteMarker"},
+		{on + noncurrent + "</Rule><Rule><Prefix>p/shard-</Prefix>" + on + markers, on, "ExpiredObjectDeleteMarker"},
+		{on + noncurrent + markers + "<Filter><ObjectSizeLessThan>99</ObjectSizeLessThan></Filter>", on, "keeps erased"},
+		{on + move("GLACIER") + move("STANDARD_IA"), "", "unreadable"},
+		{on + move("STANDARD_IA") + move("DEEP_ARCHIVE") + move("GLACIER_IR"), "", "unreadable"},
+		{on + move("TAPE"), "", `unchecked, because Stela cannot interpret "TAPE"`},
+		{on + "<Shred><Days>9</Days></Shred>", "", "unchecked"},
+		{on + "<Shred/>", "", "unchecked"},
+		{on + "<Expiration><Days>soon</Days></Expiration>", "", "unchecked"},
+		{google("<Delete/>", "<Age>30</Age>"), "", "loses records"},
+		{google("<Delete/>", "<Age>30</Age><MatchesPrefix><Prefix>q/</Prefix><Prefix>p</Prefix></MatchesPrefix>"), "", "loses records"},
+		{google("<Delete/>", "<Age>30</Age><MatchesPrefix><Prefix>q/</Prefix></MatchesPrefix>"), "", ""},
+		{google("<Delete/>", "<DaysSinceNoncurrentTime>1</DaysSinceNoncurrentTime>"), on, ""},
+		{google("<Delete/>", "<IsLive>false</IsLive>"), on, ""},
+		{google("<Delete/>", "<NumberOfNewerVersions>1</NumberOfNewerVersions>"), on, "keeps erased"},
+		{google("<SetStorageClass>ARCHIVE</SetStorageClass>", "<Age>30</Age>"), "", ""},
+		{google("<Freeze/>", "<Age>30</Age>"), "", "unchecked"},
 	} {
 		fake.Inject(http.MethodGet, 2, func(w http.ResponseWriter, r *http.Request, _ http.Handler) {
 			if r.URL.Query().Has("lifecycle") {
@@ -36,7 +65,8 @@ func TestHazard(t *testing.T) {
 				fmt.Fprintf(w, "<VersioningConfiguration>%s</VersioningConfiguration>", test.versioning)
 			}
 		})
-		if got, err := blob.Hazard(t.Context(), store); err != nil || !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
+		found, err := blob.Inspect(t.Context(), store)
+		if got := found.Hazard + found.Unchecked; err != nil || !strings.Contains(got, test.want) || (got == "") != (test.want == "") {
 			t.Errorf("%+v: got %q, %v", test, got, err)
 		}
 	}
@@ -47,7 +77,7 @@ func TestHazard(t *testing.T) {
 			fmt.Fprintf(w, "<VersioningConfiguration>%s</VersioningConfiguration>", on)
 		}
 	})
-	if got, err := blob.Hazard(t.Context(), store); got != "" || err != nil {
+	if got, err := blob.Inspect(t.Context(), store); got.Hazard != "" || !strings.Contains(got.Unchecked, "s3:GetLifecycleConfiguration") || err != nil {
 		t.Errorf("without the permission: got %q, %v", got, err)
 	}
 }

@@ -187,3 +187,6 @@ func (s *Server) splitPath(segments []string, path string) ([]string, error) {
 	}
 	return segments, nil
 }
+
+// Unlimited returns a context for work that may outlast Config.RequestTimeout. It ends when the server closes.
+func (r *Request) Unlimited() context.Context { return r.server.ctx }

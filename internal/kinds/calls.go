@@ -64,6 +64,8 @@ const (
 	CallTierSnapshot uint8 = 71
 	// CallTierEndGrace says that an erasure waits for the objects of a deleted partition.
 	CallTierEndGrace uint8 = 72
+	// CallTierState exchanges how well two nodes can use their tier (server/tier).
+	CallTierState uint8 = 73
 	// CallQuorum asks the leader of the metadata about its followers (server/replicas).
 	CallQuorum uint8 = 25
 

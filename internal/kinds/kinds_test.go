@@ -43,6 +43,7 @@ var released = map[string]int64{
 	"CallTierProbe":          70,
 	"CallTierSnapshot":       71,
 	"CallTierEndGrace":       72,
+	"CallTierState":          73,
 	"CallQuorum":             25,
 	"CallAppendRecords":      26,
 	"CallInspectGroups":      27,

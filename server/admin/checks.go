@@ -52,6 +52,8 @@ func (o *observations) checks() []check {
 		check{"retention-paused", Degraded, o.findPausedRetention},
 		// The status stays, because scripts wait for it between restarts, and some sites have only two racks.
 		check{"crowded-rack", Healthy, o.findCrowdedRack},
+		// The setting may well be harmless, and an operator who has checked it could not end the warning.
+		check{"tier-unchecked", Healthy, o.findUncheckedBucket},
 	)
 }
 
@@ -153,4 +155,13 @@ func (o *observations) findNodeWithoutBackup() (summary, nextStep string) {
 
 func (o *observations) findPausedRetention() (summary, nextStep string) {
 	return when(o.retentionPaused, "Retention is paused, so no records expire."), "Run 'stela cluster config set log.retention.paused=false'."
+}
+
+func (o *observations) findUncheckedBucket() (summary, nextStep string) {
+	for _, n := range o.nodes {
+		if n.TierUnchecked != "" {
+			return o.describeReadiness() + ", but " + n.TierUnchecked + ".", "Make sure that the tier's bucket neither deletes nor archives objects, and keeps no deleted ones."
+		}
+	}
+	return "", ""
 }

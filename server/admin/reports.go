@@ -40,9 +40,10 @@ type Report struct {
 	ClockAhead           time.Duration
 	BackupAge            time.Duration // 0 without a continuous backup
 	BackupProblem        string
-	TierDelay            time.Duration // These three are from tier.Stats.
+	TierDelay            time.Duration // These four are from tier.Stats.
 	TierProblem          string
 	TierHazard           string
+	TierUnchecked        string
 	metrics.Traffic
 
 	safeguards      []string // the settings with which it keeps clients out
@@ -54,7 +55,7 @@ type Report struct {
 //	response: problem, version, disk bytes, free bytes, unrepaired, clock ahead (ms), received bytes,
 //	          sent bytes, list of writes by latency, backup's age (ms), its problem,
 //	          tier's upload delay (ms), its problem, its hazard, its doubt; an older release omits these four
-//	          held feature level; releases before 0.5 omit it
+//	          held feature level, the tier's unchecked setting; releases before 0.5 omit these
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
@@ -97,7 +98,7 @@ func (a *Admin) report(ctx context.Context, node int32) Report {
 	report.BackupAge, report.BackupProblem = time.Duration(r.Int())*time.Millisecond, readText(r)
 	report.TierDelay, report.TierProblem, report.TierHazard = time.Duration(r.Int())*time.Millisecond, readText(r), readText(r)
 	doubt := readText(r)
-	report.HeldLevel = uint32(r.Int())
+	report.HeldLevel, report.TierUnchecked = uint32(r.Int()), readText(r)
 	report.safeguards, report.knowsSafeguards = a.config.Setup.Safeguards(ctx, node)
 	if report.Problem != "" {
 		report.State = NodeNotReady
@@ -129,5 +130,6 @@ func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) er
 	w.Int(tier.UploadDelay.Milliseconds())
 	writeTexts(w, tier.Problem, tier.Hazard, a.broker.Tier().Doubt())
 	w.Int(int64(a.broker.Settings().HeldLevel))
+	writeTexts(w, tier.Unchecked)
 	return nil
 }

@@ -46,6 +46,7 @@ type Config struct {
 	Ready     func() error // whether the node has caught up
 	Logger    *slog.Logger
 	Warning   string // what the node knows to be wrong with the location, as in Stats.Problem
+	DataDir   string // the node's, if it is on the operating system's file system
 }
 
 // An Archiver backs the cluster up continuously, whenever no other node does.
@@ -98,7 +99,7 @@ func (j *job[T]) poll() (result T, done bool) {
 // replication starts.
 func NewArchiver(config Config) *Archiver {
 	a := &Archiver{config: config, status: status{location: config.Location}}
-	a.store = &meteredStore{Store: config.Store, onFailure: a.noteFailure}
+	a.store = &meteredStore{Store: config.Store, guard: newMountGuard(&config), onFailure: a.noteFailure}
 	rpc.Handle(config.Source.Replication, kinds.CallBackupStatus, a.handleStatus)
 	return a
 }
@@ -298,19 +299,23 @@ func (a *Archiver) expireOld(ctx context.Context) {
 		err := expire(ctx, a.store, a.config.Source.cluster(), limit, func(dir string, h head) bool {
 			return dir == inUse || renewing && h.Newest == nil // A slow upload may look abandoned.
 		})
-		return cmp.Or(err, a.config.Source.expireCopies(ctx, a.store))
+		return cmp.Or(err, expireCopies(ctx, a.store, a.config.Source.liveSlices))
 	})
 }
 
 // A meteredStore counts the uploads, and reports a failure at once, although the others may take long to end.
 type meteredStore struct {
 	blob.Store
+	guard           *mountGuard
 	onFailure       func(context.Context, error)
 	bytes, failures atomic.Int64
 }
 
 func (m *meteredStore) Put(ctx context.Context, key string, data []byte) error {
-	err := m.Store.Put(ctx, key, data)
+	err := m.guard.beforePut(ctx)
+	if err == nil {
+		err = m.Store.Put(ctx, key, data)
+	}
 	if err != nil {
 		m.onFailure(ctx, err)
 		return err

@@ -41,7 +41,7 @@ func eachListed(ctx context.Context, store blob.Store, chain string, keys []stri
 
 // expireCopies deletes the shared copies that no continuous chain names. It lists them first, since a
 // chain names a copy before it makes one. It spares those of live slices, which a chain may be about to name.
-func (s *Source) expireCopies(ctx context.Context, store blob.Store) error {
+func expireCopies(ctx context.Context, store blob.Store, liveSlices func() ([]tier.Object, error)) error {
 	copies, err := listCopies(ctx, store, "")
 	if err != nil || len(copies) == 0 {
 		return err
@@ -53,7 +53,7 @@ func (s *Source) expireCopies(ctx context.Context, store blob.Store) error {
 		}
 	}
 	spare := func(o *tier.Object) { delete(unnamed, copyKey(o.Key())) }
-	live, err := s.liveSlices()
+	live, err := liveSlices()
 	for i := range live {
 		spare(&live[i])
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/internal/blob"
 )
 
-// usersDir has an object CHAIN_LIST for each chain that uses the shared copies, which only its expiry removes.
+// usersDir has an object CHAIN_LIST for each chain that uses the shared copies, which its expiry or Forget removes.
 // A chain that was moved away thus keeps its copies. The list, or else its first point, tells it from what a running
 // upload leaves in its place.
 const usersDir = slicesDir + "chains/"
@@ -62,7 +62,7 @@ func findAbsentUser(ctx context.Context, store blob.Store) (problem string, err 
 		}
 		if exists(usersDir + user.Name) { // Otherwise it has just expired.
 			return fmt.Sprintf("the backup's chain %s was moved or deleted, so nothing in slices/ expires, not even erased events; "+
-				"if you keep that chain, copy slices/ beside it; then delete %s%[1]s_*", name, usersDir), err
+				"if you keep that chain, copy slices/ beside it; then run 'stela backup forget %[1]s'", name), err
 		}
 	}
 	return "", err

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"os"
 	"path/filepath"
 	"slices"
@@ -324,13 +325,11 @@ func TestSlicesOfAMovedChainStay(t *testing.T) {
 		time.Sleep(12 * time.Minute)
 		for _, want := range []int{3, 0} {
 			keys, health := c.holding(c.store, "slices/", "log line"), c.health()
-			if len(keys) != want || strings.Contains(health, "delete slices/chains/"+name) != (want > 0) {
+			if len(keys) != want || strings.Contains(health, "stela backup forget "+name) != (want > 0) {
 				t.Fatalf("got %v, want %d copies; the health is %s", keys, want, health)
 			}
-			for _, key := range c.keys("slices/chains/") {
-				if strings.Contains(key, name) {
-					c.check(c.store.Delete(t.Context(), key))
-				}
+			if want > 0 {
+				c.wantResponse(http.MethodDelete, "/v1/backup/chains/"+name, `"deleted":false`)
 			}
 			time.Sleep(time.Minute)
 		}

@@ -38,11 +38,13 @@ type status struct {
 	started    time.Time
 	progressed time.Time // when it began to upload, finished a round, or was seen to store more bytes
 	bytes      int64     // at that time
+	sharedAt   time.Time // when it last believed that its location gets the uploads
 	gaveWay    time.Time // when it last left the turn to others because its link was slow
 
 	unfinished     bool // It uploads a chain that has no point yet.
 	failedRounds   int  // in a row
 	renewalProblem string
+	mountProblem   string // see mountGuard
 	absentChain    string // see findAbsentUser
 
 	// Each of these is "", or a reason why a restore might fail although the uploads work.
@@ -67,7 +69,7 @@ func (a *Archiver) isAble() bool {
 		}
 	})
 	works := s.problem == "" || s.unfinished && s.failedRounds < maxFailedRounds
-	works = works && !s.isGivingWay() && a.config.Source.Clock.IsAgreed()
+	works = works && !s.isGivingWay() && !a.store.guard.isDoubted() && a.config.Source.Clock.IsAgreed()
 	return works && (!s.uploading || time.Since(s.progressed) < stalledAfter) && a.config.Ready() == nil
 }
 
@@ -93,8 +95,9 @@ func (a *Archiver) giveWayIfSlow(ctx context.Context, peers []peerStatus) {
 func (a *Archiver) takeTurn(ctx context.Context) bool {
 	peers := a.askPeers(ctx)
 	a.giveWayIfSlow(ctx, peers)
+	isMounted := a.checkMount(ctx, peers)
 	own := a.update(func(*status) {})
-	turn, incumbent := !own.isGivingWay() && (own.uploading || a.config.Ready() == nil), own.uploading && a.isAble()
+	turn, incumbent := isMounted && !own.isGivingWay() && (own.uploading || a.config.Ready() == nil), own.uploading && a.isAble()
 	for _, p := range peers {
 		switch lower := p.node < a.config.Node; {
 		case !p.able:
@@ -114,8 +117,22 @@ func (a *Archiver) takeTurn(ctx context.Context) bool {
 				s.covered = p.covered
 			}
 		}
+		if s.mountProblem == "" && s.sharingProblem == "" {
+			s.sharedAt = time.Now()
+		}
 	})
 	return turn
+}
+
+// checkMount reports whether this node may write to its location.
+func (a *Archiver) checkMount(ctx context.Context, peers []peerStatus) bool {
+	_, _ = a.store.guard.check(ctx, peers) // The uploads and watchLocation report an unreadable directory.
+	problem := ""
+	if a.store.guard.isDoubted() {
+		problem = errUnmounted.Error()
+	}
+	a.warn(&a.status.mountProblem, problem)
+	return problem == ""
 }
 
 type peerStatus struct {
@@ -123,6 +140,8 @@ type peerStatus struct {
 	uploading, able bool
 	covered         time.Time
 	roundTrip       time.Duration
+
+	knowsLabel, doubts bool // see mountGuard
 }
 
 // askPeers returns the statuses of the nodes that respond and back up to the same location.
@@ -142,7 +161,7 @@ func (a *Archiver) askPeers(ctx context.Context) (all []peerStatus) {
 				return
 			}
 			p := peerStatus{node: peer.Node, uploading: r.Int() != 0, able: r.Int() != 0, covered: time.UnixMilli(r.Int())}
-			p.roundTrip = time.Since(asked)
+			p.knowsLabel, p.doubts, p.roundTrip = r.Bool(), r.Bool(), time.Since(asked)
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, p)
@@ -153,7 +172,7 @@ func (a *Archiver) askPeers(ctx context.Context) (all []peerStatus) {
 }
 
 // handleStatus responds with the location, whether the node uploads and whether it is able to, and the
-// covered time in milliseconds since 1970.
+// covered time in milliseconds since 1970. The state of its mountGuard follows, except in older releases.
 func (a *Archiver) handleStatus(_ context.Context, _ *rpc.Reader, w *rpc.Writer) error {
 	able, s := a.isAble(), a.update(func(*status) {})
 	w.Bytes([]byte(s.location))
@@ -165,6 +184,8 @@ func (a *Archiver) handleStatus(_ context.Context, _ *rpc.Reader, w *rpc.Writer)
 		}
 	}
 	w.Int(s.covered.UnixMilli())
+	w.Bool(a.store.guard.knowsLabel())
+	w.Bool(a.store.guard.isDoubted())
 	return nil
 }
 
@@ -225,9 +246,12 @@ type Stats struct {
 func (a *Archiver) Stats() Stats {
 	s := a.update(func(*status) {})
 	stats := Stats{Age: time.Since(s.started), UploadedBytes: a.store.bytes.Load(), Failures: a.store.failures.Load()}
-	stats.Problem = cmp.Or(s.otherCluster, s.locationProblem, s.renewalProblem, s.chainProblem, s.sharingProblem, s.accessProblem, s.checkProblem, s.absentChain)
+	stats.Problem = cmp.Or(s.mountProblem, s.otherCluster, s.locationProblem, s.renewalProblem, s.chainProblem, s.sharingProblem, s.accessProblem, s.checkProblem, s.absentChain)
 	if !s.covered.IsZero() {
 		stats.Age = a.config.Source.Now().Sub(s.covered)
+	}
+	if s.mountProblem != "" || s.sharingProblem != "" { // The other nodes may be the ones with the wrong directory.
+		stats.Age = max(stats.Age, time.Since(cmp.Or(s.sharedAt, s.started)))
 	}
 	switch {
 	case stats.Age < -overdue:

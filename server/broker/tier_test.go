@@ -19,6 +19,7 @@ import (
 	"github.com/stela-db/stela/internal/testkit/bubble"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/eventstore"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/tier"
 )
 
@@ -115,6 +116,33 @@ func TestTierServesNewReplica(t *testing.T) {
 		read, err := n.Streams().Read(t.Context(), &eventstore.ReadRequest{Topic: "t", Key: []byte("b"), Limit: 100, Until: time.Now().Add(time.Hour)})
 		if len(read.Events) != 55 {
 			t.Errorf("read %d events (%v), want 55", len(read.Events), err)
+		}
+	})
+}
+
+// The snapshots still name the slices of the trial, whose versions a rebuild would wait for.
+func TestRebuildNeedsNoSliceOfADeletedTopic(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		const location = "trial"
+		c := newTieredCluster(t, t.TempDir(), func(int32) string { return location }, "eventstore.enable", "true")
+		c.write(10, time.Now().UnixMilli())
+		c.awaitCold()
+		for _, n := range c.nodes {
+			if err := n.shard(1).group.Snapshot(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		c.write(10, time.Now().UnixMilli())
+		err := os.Rename(filepath.Join(c.dir, location), filepath.Join(c.dir, "gone"))
+		_, deleteErr := c.anyNode().Metadata().DeleteTopics(t.Context(), &meta.DeleteTopics{Topics: []meta.TopicRef{{Name: "t"}}})
+		err = errors.Join(err, deleteErr, sleep.For(t.Context(), time.Second))
+		for _, n := range c.nodes {
+			n.stop()
+			if err = errors.Join(err, n.fs.RemoveAll("data/index")); err != nil {
+				t.Fatal(err)
+			}
+			n.start()
+			c.awaitReady()
 		}
 	})
 }

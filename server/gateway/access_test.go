@@ -247,6 +247,12 @@ var routeAccesses = map[string]routeAccess{
 	"GET /v1/backup":            {operation: kadm.OpAlter},
 	"GET /v1/cluster/nodes":     {operation: kadm.OpDescribe},
 
+	// The node has neither a tier nor a backup.
+	"PUT /v1/tier/adoption":            {operation: kadm.OpAlter, status: 409},
+	"DELETE /v1/tier/slices/{object}":  {target: "/v1/tier/slices/a", operation: kadm.OpAlter, status: 409},
+	"PUT /v1/backup/adoption":          {operation: kadm.OpAlter, status: 409},
+	"DELETE /v1/backup/chains/{chain}": {target: "/v1/backup/chains/a", operation: kadm.OpAlter, status: 409},
+
 	// The only node can be neither removed nor drained.
 	"DELETE /v1/cluster/nodes/{node}":       {target: "/v1/cluster/nodes/1", operation: kadm.OpAlter, status: 409},
 	"PUT /v1/cluster/nodes/{node}/drain":    {target: "/v1/cluster/nodes/1/drain", operation: kadm.OpAlter, status: 409},

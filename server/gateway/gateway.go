@@ -29,6 +29,7 @@ type Config struct {
 	Queues     *queue.Service
 	Membership *membership.Service
 	Backup     *backup.Source
+	Archiver   *backup.Archiver // nil without a continuous backup
 	Network    network.Network
 	// Address is the "host:port" to listen on; port 0 picks a free one.
 	Address string

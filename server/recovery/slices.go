@@ -10,7 +10,7 @@ import (
 // dropLostSlices leaves gaps in the place of a shard's lost slices, which truncateLost then reports.
 //
 // It also forgets the shard's marks. Those in the tier then count as another cluster's, so nothing is deleted
-// there until the operator removes them: the directory may be a copy, and a slice without a row may hold
+// there until the operator adopts the tier: the directory may be a copy, and a slice without a row may hold
 // the only copy of lost records.
 func (r *repair) dropLostSlices(shard record.Shard) error {
 	lost := map[record.Partition]map[record.Offset]bool{}

@@ -243,6 +243,7 @@ func (t *Tier) getExtents(key string, extents []extent, into []byte) error {
 		err = fmt.Errorf("%s: %w", key, err)
 	}
 	t.failures.Add(1)
+	t.suspicious.Store(true)
 	return err
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -14,25 +13,15 @@ import (
 	"github.com/stela-db/stela/log/record"
 )
 
+// A stopped cluster leaves no marks, so its copy has to leave a foreign one itself. A cluster counts as a
+// copy if a majority of its data directories have moved at once, since fewer could not run on their own.
+
 // inodeFile is a file in the data directory that says where it is, which is wrong in a copy.
 const inodeFile = "inode"
 
-// A place tells a data directory from its copies. A copy of the files has another inode. A clone of the volume
-// keeps that, but has another serial number, path, machine or address. The host name is
-// left out, because a container gets a new one with each upgrade. A part that is unknown is empty.
-type place [5]string
-
-func (t *Tier) placeOf(f *os.File) (place, error) {
-	var stat syscall.Stat_t
-	path, err := filepath.Abs(t.config.DataDir)
-	if err == nil {
-		path, err = filepath.EvalSymlinks(path)
-	}
-	err = errors.Join(err, syscall.Fstat(int(f.Fd()), &stat))
-	machine, _ := os.ReadFile("/etc/machine-id") // Most containers have none.
-	address := t.config.Replication.Addresses()[t.config.Node]
-	return place{fmt.Sprintf("%020d", stat.Ino), strconv.Quote(path), strings.Join(strings.Fields(string(machine)), ""), address, volumeOf(f)}, err
-}
+// A place is the inode of inodeFile, the path of the data directory, and the machine's ID. A part that is
+// unknown is empty. Release 0.4 has stored further parts, which are ignored.
+type place [3]string
 
 func (p place) contradicts(other place) bool {
 	for i := range p {
@@ -43,40 +32,85 @@ func (p place) contradicts(other place) bool {
 	return false
 }
 
-func (t *Tier) checkOwnerAndCopy(ctx context.Context, id string) error {
-	if err := CheckOwner(ctx, t.config.Store, id); err != nil || t.config.DataDir == "" || t.checkedCopy.Load() {
-		return err
+// readPlaces returns where a data directory says that it is, and where it really is.
+func readPlaces(dir string) (stored, actual place, err error) {
+	content, err := os.ReadFile(filepath.Join(dir, inodeFile))
+	if err != nil {
+		return stored, actual, err
 	}
-	return t.markIfCopied(ctx)
+	copy(stored[:], strings.Split(string(content), "\n"))
+	path, err := filepath.Abs(dir)
+	if err == nil {
+		path, err = filepath.EvalSymlinks(path)
+	}
+	var stat syscall.Stat_t
+	err = errors.Join(err, syscall.Stat(filepath.Join(dir, inodeFile), &stat))
+	machine, _ := os.ReadFile("/etc/machine-id") // Most containers have none.
+	return stored, place{fmt.Sprintf("%020d", stat.Ino), strconv.Quote(path), strings.Join(strings.Fields(string(machine)), "")}, err
 }
 
-// markIfCopied leaves a foreign mark for each shard, once, if the data directory is a copy. The original may
-// be stopped, and then leaves none itself.
-func (t *Tier) markIfCopied(ctx context.Context) (err error) {
-	f, err := os.OpenFile(filepath.Join(t.config.DataDir, inodeFile), os.O_RDWR|os.O_CREATE, 0o600)
+// hasMoved is also true if the file cannot be read. storePlace then reports the error.
+func hasMoved(dir string) bool {
+	stored, actual, err := readPlaces(dir)
+	return !errors.Is(err, os.ErrNotExist) && (err != nil || actual.contradicts(stored))
+}
+
+// storePlace overwrites the file, because a new one would have another inode.
+func storePlace(dir string) error {
+	f, err := os.OpenFile(filepath.Join(dir, inodeFile), os.O_WRONLY|os.O_CREATE, 0o600)
 	if err != nil {
 		return err
 	}
-	defer func() {
-		err = errors.Join(err, f.Close())
-		t.checkedCopy.Store(err == nil)
-	}()
-	content, err := io.ReadAll(f)
-	if err != nil {
+	defer f.Close()
+	stored, actual, err := readPlaces(dir)
+	if err != nil || stored == actual {
 		return err
 	}
-	var stored place
-	copy(stored[:], strings.Split(string(content), "\n"))
-	actual, err := t.placeOf(f)
-	if err != nil || actual == stored {
-		return err
-	}
-	for shard := 1; actual.contradicts(stored) && shard <= t.config.Replication.Shards(); shard++ {
-		if err := t.config.Store.Put(ctx, marksDir(record.Shard(shard))+"copied-data-directory", t.markContent()); err != nil {
-			return err
+	n, err := f.WriteString(strings.Join(actual[:], "\n") + "\n")
+	return errors.Join(err, f.Truncate(int64(n)), f.Sync())
+}
+
+// isCopy reports whether most voters have moved. It fails if that depends on voters whose state is unknown.
+func isCopy(voters []int32, states map[int32]nodeState) (bool, error) {
+	moved, silent := 0, []int32(nil)
+	for _, node := range voters {
+		if state, known := states[node]; !known {
+			silent = append(silent, node)
+		} else if state.moved {
+			moved++
 		}
 	}
-	content = []byte(strings.Join(actual[:], "\n") + "\n")
-	_, err = f.WriteAt(content, 0)
-	return errors.Join(err, f.Truncate(int64(len(content))), f.Sync())
+	majority := len(voters)/2 + 1
+	if moved < majority && moved+len(silent) >= majority {
+		return false, fmt.Errorf("this node has moved, and deletes nothing until node %d shows that the cluster is no copy; start that node, or run 'stela tier adopt'", silent[0])
+	}
+	return moved >= majority, nil
+}
+
+// settle accepts the data directory's present place. If the cluster may be a copy and turns out to be
+// one, it first leaves a foreign mark for each shard.
+func (t *Tier) settle(ctx context.Context, mayBeCopy bool) (err error) {
+	if t.config.DataDir == "" {
+		return nil
+	}
+	select {
+	case t.settling <- struct{}{}:
+		defer func() { <-t.settling }()
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	copied := false
+	if mayBeCopy && t.moved.Load() {
+		copied, err = isCopy(t.config.Replication.Voters(), t.exchangeStates(ctx, false))
+	}
+	for shard := 1; copied && err == nil && shard <= t.config.Replication.Shards(); shard++ {
+		err = t.config.Store.Put(ctx, marksDir(record.Shard(shard))+"copied-data-directory", t.markContent())
+	}
+	if err == nil {
+		err = storePlace(t.config.DataDir)
+	}
+	if err == nil {
+		t.moved.Store(false)
+	}
+	return err
 }

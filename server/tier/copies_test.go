@@ -5,23 +5,47 @@ import (
 	"math"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
-	"testing/fstest"
 )
 
-func TestSerialNumbers(t *testing.T) {
-	sys := t.TempDir()
-	err := os.CopyFS(sys, fstest.MapFS{
-		"sda/device/wwid": {Data: []byte("naa.6\n")}, "sda/sda1/partition": {}, "sdb/device/wwid": {Data: []byte("naa.6\n")},
-		"vda/serial": {}, "dm-0/dm/uuid": {Data: []byte("LVM-1\n")}, "dm-0/slaves": {Mode: os.ModeDir},
-	})
-	for _, part := range []string{"sda/sda1", "sdb"} {
-		err = errors.Join(err, os.Symlink(filepath.Join(sys, part), filepath.Join(sys, "dm-0/slaves", filepath.Base(part))))
+func TestEachPartOfAPlaceCounts(t *testing.T) {
+	dir := t.TempDir()
+	if hasMoved(dir) || storePlace(dir) != nil || hasMoved(dir) {
+		t.Fatal("a new directory has moved")
 	}
-	for device, want := range map[string]string{"sda": "naa.6", "sda/sda1": "naa.6", "dm-0": "LVM-1 naa.6", "vda": "", "none": ""} {
-		if got := strings.Join(serialNumbers(filepath.Join(sys, device)), " "); got != want || err != nil {
-			t.Errorf("%s: got %q, want %q: %v", device, got, want, err)
+	_, actual, err := readPlaces(dir)
+	for i, part := range []string{"inode", "path", "machine", "address", "volume"} {
+		lines := slices.Concat(actual[:], []string{"", ""})
+		want := lines[i] != ""
+		lines[i] = "other"
+		err = errors.Join(err, os.WriteFile(filepath.Join(dir, inodeFile), []byte(strings.Join(lines, "\n")), 0o600))
+		if got := hasMoved(dir); got != want || err != nil {
+			t.Errorf("with another %s, hasMoved is %t: %v", part, got, err)
+		}
+		if err := storePlace(dir); err != nil || hasMoved(dir) {
+			t.Errorf("the new %s is not accepted: %v", part, err)
+		}
+	}
+	if here := (place{"1", "/a", "x"}); !here.contradicts(place{"1", "/a", "y"}) || here.contradicts(place{"1", "/a", ""}) {
+		t.Error("only two known machines may differ")
+	}
+}
+
+func TestIsCopy(t *testing.T) {
+	// Each voter has moved (m), has stayed (s) or does not respond (?).
+	for nodes, want := range map[string]string{
+		"m": "true", "ms": "false", "mss": "false", "mms": "true", "mm?": "true", "ms?": "unknown", "msss?": "false", "mmss?": "unknown",
+	} {
+		voters, states := []int32{}, map[int32]nodeState{}
+		for i, state := range nodes {
+			if voters = append(voters, int32(i)); state != '?' {
+				states[int32(i)] = nodeState{moved: state == 'm'}
+			}
+		}
+		if got, err := isCopy(voters, states); got != (want == "true") || (err != nil) != (want == "unknown") {
+			t.Errorf("%s: got %t and %v, want %s", nodes, got, err, want)
 		}
 	}
 }

@@ -35,7 +35,7 @@ func (t *Tier) reachableLeader(shard record.Shard) (*leader, error) {
 func (t *Tier) Redact(ctx context.Context, shard record.Shard, generation uint64, run *index.Run, redact func([]byte) ([]byte, int, error)) (changes int, err error) {
 	l, err := t.reachableLeader(shard)
 	if err == nil { // The original must not find the successors of a copy.
-		err = cmp.Or(l.checkMarked(generation), l.foreignMark())
+		err = l.owner.checkUnshared(shard, generation)
 	}
 	if err != nil {
 		return 0, err
@@ -115,7 +115,7 @@ func (t *Tier) Purge(ctx context.Context, s cleaner.Shard, generation uint64, pa
 	}
 	l, err := t.reachableLeader(s.ID())
 	if err == nil {
-		err = cmp.Or(l.confirm(), l.checkMarked(generation)) // A directory that is not mounted, or an old copy, would look clean.
+		err = cmp.Or(l.confirm(), l.owner.checkMarked(l.shard.ID(), generation)) // A directory that is not mounted, or an old copy, would look clean.
 	}
 	if err == nil && tiered {
 		l.markErased(partition, false)

@@ -33,9 +33,7 @@ func parseTombstone(key string) (orphan string, since time.Time, ok bool) {
 // gives new orphans a tombstone.
 func (l *leader) spare(ctx context.Context, partition record.Partition, keys []string) (expired []string, err error) {
 	now, grace := l.config.Now(), l.config.Grace
-	l.mu.Lock()
-	foreignAt := l.foreignAt
-	l.mu.Unlock()
+	foreignAt := l.owner.lastShared(l.shard.ID())
 	left := map[string]time.Duration{}
 	for _, key := range keys {
 		orphan, since, isTombstone := parseTombstone(key)

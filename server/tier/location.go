@@ -8,24 +8,16 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/kinds"
-	"github.com/stela-db/stela/internal/sleep"
-	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
-	"github.com/stela-db/stela/server/layout"
-	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/rpc"
 )
 
 // A cluster claims its location with an object in ownersDir, whose name it also stores in its metadata.
 // Each attempt has its own name, so a Put that arrives late changes nothing.
-const (
-	ownersDir   = "owners/"
-	jobLocation = "location"
-)
+const ownersDir = "owners/"
 
 // ErrForeign is wrapped by the error for a location that holds somebody else's objects.
 var ErrForeign = errors.New("give each cluster an empty directory or prefix of its own, and all its nodes the same --tier")
@@ -90,98 +82,6 @@ func listObjects(ctx context.Context, store blob.Store, dir string) (names []str
 		}
 	}
 	return names, err
-}
-
-// watchLocation checks the location until Close. A foreign one stops a node that has just started, while
-// its operator is still watching. Later it must not, because it would stop all nodes.
-func (t *Tier) watchLocation() {
-	var next time.Time
-	for first := true; sleep.For(t.ctx, min(roundInterval, t.config.MarkInterval)) == nil; {
-		cluster, formed := t.config.Replication.Cluster()
-		view := t.config.View()
-		claims := view.TierID() == "" && t.config.Replication.Group(record.Metadata).Leader().Node == t.config.Node && tieredTopic(view) != nil
-		if !formed || !view.Supports(meta.FeatureLevels) || !claims && time.Now().Before(next) {
-			continue
-		}
-		err := t.checkLocation(cluster, view.TierID(), claims)
-		if first && (errors.Is(err, ErrForeign) || errors.Is(err, errNested)) {
-			t.config.Fatal(err)
-			return
-		}
-		if err == nil && view.TierID() != "" && !t.foundLocation.Load() {
-			err = t.checkNewestSlices()
-		}
-		t.report(jobLocation, err)
-		t.foundLocation.CompareAndSwap(false, err == nil)
-		if first, next = false, time.Now().Add(t.config.MarkInterval); err != nil {
-			next = time.Now().Add(t.config.MarkInterval / 6)
-		}
-		t.cache.recheckDamage()
-	}
-}
-
-// Doubt says why this node may have been started with a wrong location, or is "". A rolling restart must
-// not go on meanwhile.
-func (t *Tier) Doubt() string {
-	if t.config.Store == nil || t.foundLocation.Load() || !t.config.View().Supports(meta.FeatureLevels) {
-		return ""
-	}
-	return "it has not found its tier, or the newest slices in it"
-}
-
-func (t *Tier) checkLocation(cluster, id string, claims bool) error {
-	ctx, cancel := context.WithTimeout(t.ctx, requestTimeout)
-	defer cancel()
-	if id != "" {
-		return t.checkOwnerAndCopy(ctx, id)
-	}
-	if claims || !t.checkedParents {
-		if err := CheckParents(ctx, t.config.Store); err != nil {
-			return fmt.Errorf("--tier: %w", err)
-		}
-		t.checkedParents = true
-	}
-	if !claims {
-		_, err := CheckUnused(ctx, t.config.Store, cluster)
-		return err
-	}
-	id, err := Claim(ctx, t.config.Store, cluster)
-	if err == nil {
-		err = t.confirmShared(ctx, ownersDir+id, 0)
-	}
-	if err != nil {
-		return err
-	}
-	return t.config.Claim(ctx, id)
-}
-
-// checkNewestSlices tells the location from an outdated copy, which has the same owner.
-func (t *Tier) checkNewestSlices() error {
-	ctx, cancel := context.WithTimeout(t.ctx, requestTimeout)
-	defer cancel()
-	for shard := record.Shard(1); shard <= record.Shard(t.config.Replication.Shards()); shard++ {
-		newest := Object{Shard: shard}
-		err := layout.EachSlice(t.config.Index, shard, []byte{kinds.RowSlice}, func(s *layout.Slice) error {
-			if s.Entry > newest.Slice.Entry {
-				newest.Slice = *s
-			}
-			return nil
-		})
-		if err == nil && newest.Slice.Entry != 0 {
-			err = t.config.Store.GetRange(ctx, newest.Key(), 0, make([]byte, 1))
-		}
-		var loss *Loss
-		if IsLost(err) {
-			loss, err = t.describeLoss(ctx, &newest, err)
-		}
-		if err != nil {
-			return err
-		}
-		if loss != nil && loss.Problem != ProblemRewritten {
-			return fmt.Errorf("%s is %s, so --tier may name an outdated copy; run 'stela tier verify'", loss.Key, loss.Problem)
-		}
-	}
-	return nil
 }
 
 // confirmShared fails unless a majority of the nodes can read a byte of an object. A node whose location

@@ -3,7 +3,6 @@ package tier
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -21,22 +20,16 @@ import (
 // rememberedMarks is how many marks stay in the state after their objects, whose Put may arrive again.
 const rememberedMarks = 32
 
-var errWatching = errors.New("the leader is making sure that no copy of this cluster uses the tier")
-
-// A watch is a time in which a leader has seen only its own marks.
-type watch struct {
-	generation  uint64
-	first, last time.Time // the listings
-	foreign     error     // why there is no such time
-}
-
 func marksDir(shard record.Shard) string { return "marks/" + shardDir(shard) }
 
 func (l *leader) markRound(generation uint64) error {
+	if l.owner.checkTrusted() != nil || l.moved.Load() { // A listing must not precede the marks of settle.
+		return errDoubted
+	}
 	ctx, cancel := context.WithTimeout(l.ctx, requestTimeout)
 	defer cancel()
 	store, dir, listedAt := l.config.Store, marksDir(l.shard.ID()), time.Now()
-	if err := l.checkOwnerAndCopy(ctx, l.config.View().TierID()); err != nil {
+	if err := CheckOwner(ctx, store, l.config.View().TierID()); err != nil {
 		return err
 	}
 	found, err := listObjects(ctx, store, dir)
@@ -47,25 +40,22 @@ func (l *leader) markRound(generation uint64) error {
 	if err != nil {
 		return err
 	}
-	var foreign error
-	if i := slices.IndexFunc(found, func(name string) bool { return !slices.Contains(known, name) }); i >= 0 {
-		foreign = fmt.Errorf("a copy or a lost state of this cluster has used the tier, so nothing is deleted there; once only this cluster needs the tier, delete the object %q", dir+found[i])
-		l.mu.Lock()
-		l.watch.foreign, l.foreignAt = foreign, l.config.Now() // Deletions stop even if the Put fails.
-		l.mu.Unlock()
+	shared := slices.ContainsFunc(found, func(name string) bool { return !slices.Contains(known, name) })
+	if shared {
+		l.owner.noteForeignMark(l.shard.ID(), l.config.Now())
 	}
 	mark := l.unsent
 	if err := l.putMark(ctx, dir+mark); err != nil {
 		return err
 	}
-	l.noteListing(generation, listedAt, foreign)
+	l.owner.noteListing(l.shard.ID(), generation, listedAt, shared)
 	l.unsent = ""
 	for _, name := range found {
 		if name != mark && slices.Contains(known, name) {
 			err = cmp.Or(err, store.Delete(ctx, dir+name))
 		}
 	}
-	return cmp.Or(foreign, err)
+	return cmp.Or(unless(!shared, errShared), err)
 }
 
 func (t *Tier) markContent() []byte {
@@ -84,12 +74,11 @@ func (l *leader) putMark(ctx context.Context, key string) error {
 // commitMark adds l.unsent to the shard's marks, and returns them. Its success also shows that none of
 // the marks that were found comes from a later leader.
 func (l *leader) commitMark(ctx context.Context, generation uint64, found []string) (known []string, err error) {
-	row, _, err := l.config.Index.Get(l.shard.ID(), []byte{kinds.RowTierMarks})
+	before, err := l.ownMarks(l.shard.ID())
 	if err != nil {
 		return nil, err
 	}
 	l.unsent = cmp.Or(l.unsent, fmt.Sprintf("%016x", rand.Uint64()))
-	before := strings.Fields(string(row))
 	for i, name := range before {
 		if name != l.unsent && (i >= len(before)-rememberedMarks || slices.Contains(found, name)) {
 			known = append(known, name)
@@ -99,42 +88,8 @@ func (l *leader) commitMark(ctx context.Context, generation uint64, found []stri
 	return known, l.shard.CommitIn(ctx, generation, record.AppendCommand(nil, kinds.CommandTierMarks, []byte(strings.Join(known, " "))))
 }
 
-func (l *leader) noteListing(generation uint64, at time.Time, foreign error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if w := l.watch; w.generation != generation || w.foreign != nil || l.isStale(w) {
-		l.watch = watch{generation: generation, first: at}
-	}
-	l.watch.last, l.watch.foreign = at, foreign
-}
-
-// isStale reports whether the location was out of reach, so that a copy could not leave its mark either.
-func (l *leader) isStale(w watch) bool {
-	return time.Since(w.last) > 2*l.config.MarkInterval+requestTimeout
-}
-
-// checkMarked fails unless most nodes have recently seen this leader's mark, so that its location is theirs.
-func (l *leader) checkMarked(generation uint64) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.watch.generation != generation || l.isStale(l.watch) {
-		return errors.New("the leader is making sure that the other nodes have the same --tier")
-	}
-	return nil
-}
-
-func (l *leader) foreignMark() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.watch.foreign
-}
-
-// checkAlone fails unless the leader has watched for long enough to have seen the mark of a running copy.
-func (l *leader) checkAlone(generation uint64) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if w := l.watch; w.generation != generation || w.last.Sub(w.first) < 2*l.config.MarkInterval || l.isStale(w) {
-		return cmp.Or(w.foreign, errWatching)
-	}
-	return l.watch.foreign
+// ownMarks returns the marks in a shard's state, the oldest first.
+func (t *Tier) ownMarks(shard record.Shard) ([]string, error) {
+	row, _, err := t.config.Index.Get(shard, []byte{kinds.RowTierMarks})
+	return strings.Fields(string(row)), err
 }

@@ -257,7 +257,12 @@ func (t *Tier) AppendTimes(ctx context.Context, shard record.Shard, run *index.R
 // AwaitCommands is ReadCommands for the rebuild of an index, which cannot go on without them. It retries
 // until the context ends.
 func (t *Tier) AwaitCommands(ctx context.Context, shard record.Shard, s *layout.Slice) (record.Footer, error) {
+	// A snapshot may still name the slices of a deleted topic after their location was replaced or removed.
+	isObsolete := func() bool { return t.config.View().IsDeleted(s.Partition) }
 	if t.config.Store == nil {
+		if isObsolete() {
+			return asFooter(nil)
+		}
 		return record.Footer{}, ErrNeeded
 	}
 	for {
@@ -266,6 +271,9 @@ func (t *Tier) AwaitCommands(ctx context.Context, shard record.Shard, s *layout.
 		cancel()
 		if err != nil {
 			footer, err = t.successorCommands(t.ctx, shard, s, err)
+		}
+		if IsLost(err) && isObsolete() {
+			footer, err = asFooter(nil)
 		}
 		t.report(fmt.Sprintf("the rebuild of shard %d", shard), err)
 		if err == nil {

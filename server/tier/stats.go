@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/server/apierr"
 )
 
@@ -18,8 +19,7 @@ type Stats struct {
 	UploadDelay time.Duration
 	// Problem says what is failing now, if anything.
 	Problem string
-	// Hazard describes a harmful setting of the bucket, if it has one.
-	Hazard string
+	blob.Findings
 }
 
 // Stats may be called from any goroutine.
@@ -31,7 +31,7 @@ func (t *Tier) Stats() Stats {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	s.Hazard = t.hazard
+	s.Findings = t.findings
 	for _, l := range t.leaders {
 		if _, leading := l.shard.Generation(); leading && !l.dueAt.IsZero() {
 			s.UploadDelay = max(s.UploadDelay, time.Since(l.dueAt))

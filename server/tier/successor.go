@@ -118,7 +118,7 @@ func (l *leader) adoptSuccessors(ctx context.Context, generation uint64, partiti
 }
 
 func (l *leader) adopt(ctx context.Context, generation uint64, old *layout.Slice, nonce uint64) error {
-	if err := l.checkAlone(generation); err != nil {
+	if err := l.owner.checkAlone(l.shard.ID(), generation); err != nil {
 		return err
 	}
 	successor, err := l.readSuccessor(ctx, l.shard.ID(), old, nonce)

@@ -23,6 +23,10 @@ const (
 	listingIntervals = 120
 	// lateIntervals is for how many it looks out for a Put that has failed and may still arrive.
 	lateIntervals = 10
+	// After a sweep has found orphans, the partition rests for restIntervals, or for a restDivisor-th of the
+	// grace period if that is less. Retention removes one slice at a time, and each would cost two listings.
+	restIntervals = 40
+	restDivisor   = 24
 )
 
 // OnRemoval tells the shard's leader that rows of a partition's slices are being removed.
@@ -41,7 +45,7 @@ func (l *leader) markDirty(partition record.Partition, intervals int) {
 }
 
 func (l *leader) sweepRound(generation uint64) (failure error) {
-	if alone := l.checkAlone(generation) == nil; !alone { // markRound reports the reason.
+	if alone := l.owner.checkAlone(l.shard.ID(), generation) == nil; !alone { // markRound reports the reason.
 		return nil
 	}
 	if l.sweptIn != generation || time.Since(l.sweptAt) > listingIntervals*l.config.MarkInterval {
@@ -53,6 +57,7 @@ func (l *leader) sweepRound(generation uint64) (failure error) {
 			l.markDirty(partition, 0)
 		}
 		l.sweptIn, l.sweptAt = generation, time.Now()
+		clear(l.resting)
 	}
 	isOver := func(_ record.Partition, until time.Time) bool { return !until.After(time.Now()) }
 	for partition, at := range l.expiries {
@@ -65,8 +70,12 @@ func (l *leader) sweepRound(generation uint64) (failure error) {
 	dirty := slices.Collect(maps.Keys(l.dirty))
 	maps.DeleteFunc(l.dirty, isOver)
 	l.mu.Unlock()
+	maps.DeleteFunc(l.resting, isOver)
 	for _, partition := range dirty {
-		if err := l.sweep(l.ctx, generation, partition, true); err != nil {
+		if until, rests := l.resting[partition]; rests && l.hasGrace(partition) {
+			l.sweepAfter(partition, time.Until(until))
+		} else if err := l.sweep(l.ctx, generation, partition, true); err != nil {
+			delete(l.resting, partition)
 			l.markDirty(partition, 0)
 			failure = err
 		}
@@ -91,7 +100,8 @@ func (l *leader) sweep(ctx context.Context, generation uint64, partition record.
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	orphans, err := l.findOrphans(ctx, generation, partition)
-	if err == nil && withGrace && l.hasGrace(partition) {
+	if err == nil && withGrace && len(orphans) > 0 && l.hasGrace(partition) {
+		l.resting[partition] = time.Now().Add(min(restIntervals*l.config.MarkInterval, l.config.Grace/restDivisor))
 		orphans, err = l.spare(ctx, partition, orphans)
 	}
 	if err != nil || len(orphans) == 0 {
@@ -103,7 +113,7 @@ func (l *leader) sweep(ctx context.Context, generation uint64, partition record.
 		}
 	}
 	for _, key := range orphans {
-		if err := l.checkAlone(generation); err != nil {
+		if err := l.owner.checkAlone(l.shard.ID(), generation); err != nil {
 			return err
 		}
 		if err := l.config.Store.Delete(ctx, key); err != nil {

@@ -114,7 +114,7 @@ func CheckParents(ctx context.Context, store blob.Store) error {
 	for parent, up := blob.Parent(store), "../"; parent != nil; parent, up = blob.Parent(parent), up+"../" {
 		names, _ := listObjects(listing, blob.Interruptible(parent), "")
 		if i := slices.IndexFunc(names, layout.IsChainDir); i >= 0 {
-			return fmt.Errorf("the location lies within that of the backup %q, and would be deleted with it; move that backup, or name another location", up+names[i])
+			return fmt.Errorf("the location lies within that of the backup %q, and would be deleted with it; name another location", up+names[i])
 		}
 	}
 	return CheckOutside(ctx, blob.Parent(store))
@@ -125,7 +125,7 @@ func CheckRemains(ctx context.Context, store blob.Store) error {
 	names, err := listObjects(ctx, store, "")
 	for _, name := range names {
 		if !strings.HasPrefix(name, "shard-") && !slices.Contains([]string{ownersDir, restoringDir, "marks/", "lost+found/"}, name) {
-			return fmt.Errorf("--tier already holds %q, which is no part of a tier; name the nodes' location, or move that away", name)
+			return fmt.Errorf("--tier already holds %q, which is no part of a tier; name the nodes' location, or an empty one", name)
 		}
 	}
 	return err

@@ -49,7 +49,8 @@ var errNoLocation = errors.New("this node has no tier; start it with the same --
 // Settings are a node's choices. Without a Store, the node has no tier.
 type Settings struct {
 	Store      blob.Store
-	CacheBytes int64 // default 128 MiB
+	Location   string // the name of Store
+	CacheBytes int64  // default 128 MiB
 	// SliceBytes is how much of a partition must be due for an upload, unless its segment.bytes is less.
 	// A slice has up to twice as much. The default is 8 MiB.
 	SliceBytes int64
@@ -108,15 +109,20 @@ type Tier struct {
 	uploaded, downloaded, failures atomic.Int64 // see Stats
 	// purgedDeletions is the View.DeletedPartitions at which no deleted event store had objects.
 	purgedDeletions atomic.Uint64
-	checkedCopy     atomic.Bool // markIfCopied has succeeded
-	foundLocation   atomic.Bool // checkLocation has succeeded
-	checkedParents  bool        // belongs to watchLocation
+
+	owner    *ownership
+	settling chan struct{} // used as a mutex, see settle
+	// The watcher sets these, and the other nodes ask for them; see nodeState.
+	handicap      atomic.Int64
+	vacant, moved atomic.Bool
+	foundLocation atomic.Bool // One of the watcher's checks has succeeded.
+	suspicious    atomic.Bool // A request has failed, so the watcher should check soon.
 
 	mu       sync.Mutex // guards the fields below, and additions to running
 	leaders  map[record.Shard]*leader
 	uploads  map[string]*upload // by key
 	problems map[string]string  // by the job that has failed
-	hazard   string             // see Stats
+	findings blob.Findings      // see Stats
 }
 
 // New returns a tier that only reads until Start. It must be called before replication starts.
@@ -125,19 +131,21 @@ func New(config Config) *Tier {
 	config.MarkInterval = cmp.Or(config.MarkInterval, 30*time.Second)
 	t := &Tier{config: config, leaders: map[record.Shard]*leader{}, uploads: map[string]*upload{}, problems: map[string]string{}}
 	t.cache.init(t)
-	t.turn = make(chan struct{}, 1)
+	t.turn, t.settling, t.owner = make(chan struct{}, 1), make(chan struct{}, 1), newOwnership(config.MarkInterval)
+	t.moved.Store(config.DataDir != "" && hasMoved(config.DataDir))
 	t.buffers.New = func() any { return new([]byte) }
 	t.ctx, t.cancel = context.WithCancel(context.Background())
 	rpc.Handle(config.Replication, kinds.CallTierProbe, t.handleProbe)
 	rpc.Handle(config.Replication, kinds.CallTierSnapshot, t.handleSnapshot)
 	rpc.Handle(config.Replication, kinds.CallTierEndGrace, t.handleEndGrace)
+	rpc.Handle(config.Replication, kinds.CallTierState, t.handleState)
 	return t
 }
 
 // Start begins to watch the location. It fails if the node needs one and has none.
 func (t *Tier) Start() error {
+	t.spawn(newWatcher(t).run)
 	if t.config.Store != nil {
-		t.spawn(t.watchLocation)
 		t.spawn(t.watchHazards)
 	} else if topic := tieredTopic(t.config.View()); topic != nil && t.config.View().TierID() != "" {
 		return fmt.Errorf("topic %q keeps records in a tier; start this node with the cluster's --tier LOCATION", topic.Name)
@@ -151,7 +159,7 @@ func (t *Tier) AddShard(s Shard) {
 		return
 	}
 	l := &leader{Tier: t, shard: s, backlogs: map[record.Partition]*backlog{}, dirty: map[record.Partition]time.Time{}}
-	l.expiries, l.erased = map[record.Partition]time.Time{}, map[erasedPartition]time.Time{}
+	l.expiries, l.resting, l.erased = map[record.Partition]time.Time{}, map[record.Partition]time.Time{}, map[erasedPartition]time.Time{}
 	t.mu.Lock()
 	t.leaders[s.ID()] = l
 	t.mu.Unlock()
@@ -201,13 +209,12 @@ type leader struct {
 	sweptIn  uint64 // the generation of the last complete listing
 	sweptAt  time.Time
 	expiries map[record.Partition]time.Time // when the next grace period ends
+	resting  map[record.Partition]time.Time // until when; see restIntervals
 
 	// Tier.mu guards the fields below.
-	dirty     map[record.Partition]time.Time // partitions that may have objects without a row, and until when more may appear
-	erased    map[erasedPartition]time.Time  // see markErased
-	foreignAt time.Time                      // when a foreign mark was last found
-	watch     watch
-	dueAt     time.Time // since when a slice is waiting for its upload; zero if none is
+	dirty  map[record.Partition]time.Time // partitions that may have objects without a row, and until when more may appear
+	erased map[erasedPartition]time.Time  // see markErased
+	dueAt  time.Time                      // since when a slice is waiting for its upload; zero if none is
 }
 
 func (l *leader) job(name string) string { return fmt.Sprintf("%s of shard %d", name, l.shard.ID()) }
@@ -222,9 +229,15 @@ func (l *leader) repeat(job string, interval time.Duration, round func(generatio
 		if pause = shortest; leading && l.shard.CanTier() && l.config.View().TierID() != "" {
 			err, pause = round(generation), interval
 		}
+		if errors.Is(err, errDoubted) { // The watcher reports the reason.
+			err, pause = nil, shortest
+		}
 		if l.report(job, err); err == nil {
 			backoff = 0
 			continue
+		}
+		if !isInterruption(err) && !errors.Is(err, errShared) {
+			l.suspicious.Store(true)
 		}
 		backoff = min(2*backoff+shortest, max(shortest, l.config.MarkInterval/3))
 		pause = backoff

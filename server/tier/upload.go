@@ -69,6 +69,9 @@ func (l *leader) uploadRound(generation uint64) error {
 
 // confirm brings the metadata up to date, and checks that this node has the cluster's location.
 func (l *leader) confirm() error {
+	if err := l.owner.checkTrusted(); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(l.ctx, requestTimeout)
 	defer cancel()
 	view, err := l.shard.ConfirmedView(ctx)
@@ -211,6 +214,9 @@ func (t *Tier) beginUpload(key string, partition record.Partition) (end func()) 
 }
 
 func (t *Tier) store(ctx context.Context, key string, b *builder) error {
+	if err := t.owner.checkTrusted(); err != nil {
+		return err
+	}
 	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
 	if err := t.config.Store.Put(ctx, key, b.object); err != nil {

@@ -45,7 +45,7 @@ type Request struct {
 	Progress io.Writer
 
 	found *backup.TopicPoint // takes the place of At
-	// Unerased is for a scratch directory; see server.RestoreConfig.
+	// Unerased is for a scratch directory; see server.RestoreConfig. The default prints a warning.
 	Unerased *func(topic string, e backup.Erasure) error
 }
 
@@ -121,6 +121,12 @@ func (r Request) RestoreScratch(ctx context.Context, parent string) (restored of
 		if err := os.RemoveAll(dir); err != nil {
 			fmt.Fprintf(r.Progress, "warning: delete %s by hand: %v\n", dir, err)
 		}
+	}
+	if r.Unerased == nil {
+		r.Unerased = new(func(topic string, e backup.Erasure) error {
+			fmt.Fprintf(r.Progress, "warning: at this point, stream %q of topic %s may have data that was erased later\n", e.Key, topic)
+			return nil
+		})
 	}
 	data, cold := filepath.Join(dir, "data"), blob.Directory(filepath.Join(dir, "tier"))
 	from, _, err := r.Restore(ctx, server.RestoreConfig{Data: data, Tier: server.Tier{Store: cold}, BorrowSlices: true, Unerased: r.Unerased})

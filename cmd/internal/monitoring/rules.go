@@ -25,7 +25,7 @@ func Alerts() []Alert {
 	const clusters = "group by (job) (max_over_time(stela_application_ready[1d]))"
 	// An operator causes these problems of the health on purpose. Two alerts divide all problems by
 	// this pattern, so that a new one needs no rule of its own.
-	const planned = `"joining|leaving|drained|older-release|retention-paused|crowded-rack"`
+	const planned = `"joining|leaving|drained|older-release|retention-paused|crowded-rack|tier-unchecked"`
 	const askHealth = "'stela cluster health' names the most serious problem and the next step."
 	return []Alert{
 		{
