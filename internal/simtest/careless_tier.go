@@ -1,10 +1,12 @@
 package simtest
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"strings"
 	"time"
 
@@ -23,9 +25,12 @@ func (d *drillRun) startWithWrongTier(ctx context.Context) error {
 		return err
 	}
 	for _, store := range []*objectStore{nil, empty, foreign} {
-		if err := d.leadWith(ctx, store, noticedWithin); err != nil {
+		if err := d.restartWith(ctx, store, store == empty); err != nil {
 			return err
 		}
+	}
+	if err := d.leadWith(ctx, empty, 0); err != nil {
+		return err
 	}
 	if len(empty.copy().objects) != 0 || len(foreign.copy().objects) != 1 {
 		return errors.New("a node has changed a location that is not its cluster's")
@@ -33,18 +38,18 @@ func (d *drillRun) startWithWrongTier(ctx context.Context) error {
 	return nil
 }
 
-// startWithCopiedTier gives a node a copy of the tier, for longer than a shard remembers its marks. Deletions
-// must work again afterwards.
-func (d *drillRun) startWithCopiedTier(ctx context.Context) error {
-	if err := d.leadWith(ctx, d.cluster.tier.copy(), time.Duration([]int{2, 2, 2, 35}[d.run.Seed%4])*markInterval); err != nil {
+// switchToCopiedTier gives a leader a copy of the tier, at times for longer than a shard remembers its marks.
+// Deletions must work again afterwards.
+func (d *drillRun) switchToCopiedTier(ctx context.Context) error {
+	if err := d.leadWith(ctx, d.cluster.tier.copy(), time.Duration([]int{0, 0, 0, 35}[d.run.Seed%4])*markInterval); err != nil {
 		return err
 	}
 	return inTurn(ctx, d.awaitCold, d.check, d.trim, d.awaitDeletion)
 }
 
-// leadWith runs the preferred leader of trimmedTopic with another tier for a while. The cluster must take
-// writes, and the node must exit unless the health reports the mistake.
-func (d *drillRun) leadWith(ctx context.Context, store *objectStore, lasts time.Duration) error {
+// restartWith starts a node with another tier. The cluster must take writes, and the node must exit unless it
+// may run. The health then has to report the mistake.
+func (d *drillRun) restartWith(ctx context.Context, store *objectStore, mayRun bool) error {
 	c := d.cluster
 	leader, err := d.electPreferred(ctx)
 	if err == nil {
@@ -56,18 +61,48 @@ func (d *drillRun) leadWith(ctx context.Context, store *objectStore, lasts time.
 	m := c.machine(leader)
 	m.flags = func(config *server.Config) { config.Tier = tierOf(storeClient{store: store}) }
 	d.tryBoot(m)
-	if time.Sleep(noticedWithin); d.isUp(m) {
-		_, err = d.electPreferred(ctx)
-	}
-	if err := errors.Join(err, d.add(ctx)); err != nil {
-		return err
-	}
-	if time.Sleep(lasts); d.isUp(m) {
+	time.Sleep(noticedWithin)
+	switch err = d.add(ctx); {
+	case err != nil || !d.isUp(m):
+	case mayRun:
 		err = d.awaitWarning(ctx, "--tier")
+	default:
+		err = errors.New("a node runs without a tier, or with that of another cluster")
 	}
 	m.flags = nil
 	c.Kill(leader)
 	return errors.Join(err, c.AwaitQuiescence())
+}
+
+// leadWith mounts another store under the running leader of trimmedTopic, and writes after an idle time.
+// Another node must take over the uploads and the cold reads, and the health must report the mistake.
+func (d *drillRun) leadWith(ctx context.Context, store *objectStore, idle time.Duration) error {
+	leader, err := d.electPreferred(ctx)
+	if err != nil {
+		return err
+	}
+	time.Sleep(coldWithin) // The leader's next mark is then some seconds away.
+	d.cluster.tier.mounts.Store(hostOf(leader), store)
+	defer d.cluster.tier.mounts.Clear()
+	time.Sleep(idle)
+	return inTurn(ctx, d.add, d.awaitCold, d.check, func(ctx context.Context) error { return d.awaitWarning(ctx, "--tier") })
+}
+
+// skipSecondCopy starts all nodes with an outdated copy of the tier, and then returns to the complete one.
+func (d *drillRun) skipSecondCopy(ctx context.Context) error {
+	c, outdated := d.cluster, d.cluster.tier.copy()
+	err := inTurn(ctx, d.add, d.awaitCold)
+	err = errors.Join(err, c.StopAll())
+	for _, m := range c.machines {
+		c.tier.mounts.Store(hostOf(m.id), outdated)
+	}
+	defer c.tier.mounts.Clear()
+	before := outdated.copy().objects
+	err = errors.Join(err, inTurn(ctx, d.settle, d.add), d.awaitWarning(ctx, "outdated copy"))
+	if time.Sleep(markInterval); !maps.EqualFunc(before, outdated.copy().objects, bytes.Equal) {
+		return errors.Join(err, errors.New("a node has changed an outdated copy of the tier"))
+	}
+	return err
 }
 
 func (d *drillRun) electPreferred(ctx context.Context) (leader int32, err error) {
@@ -118,16 +153,12 @@ func (d *drillRun) startCopyOfCluster(ctx context.Context) (err error) {
 	time.Sleep(sweptWithin)
 	err = inTurn(ctx, d.check, copied.checkTrimmed, func(ctx context.Context) error { return d.awaitWarning(ctx, "a copy") })
 	copied.killAll()
-	d.deleteMarks()
-	return err
+	return errors.Join(err, d.adopt(ctx))
 }
 
-// deleteMarks does what the warning about a copy says.
-func (d *drillRun) deleteMarks() {
-	store := d.cluster.tier
-	store.mu.Lock()
-	defer store.mu.Unlock()
-	maps.DeleteFunc(store.objects, func(key string, _ []byte) bool { return strings.HasPrefix(key, "marks/") })
+// adopt does what the warning about a copy says.
+func (d *drillRun) adopt(ctx context.Context) error {
+	return retry(ctx, func() error { return d.callRoute(ctx, http.MethodPut, hostOf(1), "/v1/tier/adoption", nil) })
 }
 
 // startImage trims and erases records in an exact image of the stopped cluster, which nothing tells from a restart.
@@ -147,8 +178,7 @@ func (d *drillRun) startImage(ctx context.Context) (err error) {
 	time.Sleep(3 * sweptWithin)
 	image.killAll()
 	c.tier.grace = 0
-	d.deleteMarks()
-	return errors.Join(err, d.settle(ctx), p.eraseNow(ctx, d.run, true), p.check(ctx, d.run))
+	return errors.Join(err, d.settle(ctx), d.adopt(ctx), p.eraseNow(ctx, d.run, true), p.check(ctx, d.run))
 }
 
 // restoreBeside restores a point whose slices the running original has deleted. The operator first names the

@@ -208,7 +208,11 @@ func (o *operator) request(ctx context.Context, method string, node int32, suffi
 }
 
 func (o *operator) call(ctx context.Context, method, host, path string, result any) error {
-	request, err := http.NewRequestWithContext(ctx, method, fmt.Sprintf("http://%s:%d/v1/cluster/nodes%s", host, httpPort, path), nil)
+	return o.callRoute(ctx, method, host, "/v1/cluster/nodes"+path, result)
+}
+
+func (o *operator) callRoute(ctx context.Context, method, host, path string, result any) error {
+	request, err := http.NewRequestWithContext(ctx, method, fmt.Sprintf("http://%s:%d%s", host, httpPort, path), nil)
 	if err != nil {
 		return err
 	}

@@ -42,7 +42,8 @@ var errStore = errors.New("the object store has failed")
 
 // An objectStore is a bucket in memory.
 type objectStore struct {
-	grace time.Duration // of the nodes that start with this tier
+	grace  time.Duration // of the nodes that start with this tier
+	mounts sync.Map      // the *objectStore that a host sees in place of this one
 
 	mu        sync.Mutex // guards the fields below
 	objects   map[string][]byte
@@ -194,6 +195,9 @@ func (c storeClient) drawFate() fate {
 
 // request calls do with the store's mutex held, unless the request is lost.
 func (c storeClient) request(ctx context.Context, do func(s *objectStore)) error {
+	if other, found := c.store.mounts.Load(c.host); found {
+		c.store = other.(*objectStore)
+	}
 	f, locked := c.drawFate(), func() {
 		c.store.mu.Lock()
 		defer c.store.mu.Unlock()

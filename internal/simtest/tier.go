@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/server/layout"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/tier"
@@ -50,7 +51,10 @@ func (c *Cluster) restoreConfig(id int32) server.RestoreConfig {
 	if c.tier != nil {
 		c.tier = newObjectStore(0)
 	}
-	return server.RestoreConfig{Data: dataFolder, Storage: c.Disk(id).StartProcess(), Logger: c.logger, Tier: tierOf(storeClient{store: c.tier})}
+	return server.RestoreConfig{
+		Data: dataFolder, Storage: c.Disk(id).StartProcess(), Logger: c.logger, Tier: tierOf(storeClient{store: c.tier}),
+		Unerased: new(func(string, backup.Erasure) error { return nil }), // Some points precede a conversion.
+	}
 }
 
 // another returns a cluster with empty disks and a network of its own, whose nodes have the same --tier.

@@ -117,10 +117,22 @@ var tierMutants = []mutant{
 		faults: "tier-copied", seeds: 3,
 	},
 	{
-		name: "tier: a copy of the cluster deletes", file: "server/tier/marks.go",
-		from:   "checkAlone(generation uint64) error {",
-		to:     "checkAlone(generation uint64) error { if true { return nil }",
+		name: "tier: a copy of the cluster deletes", file: "server/tier/ownership.go",
+		from:   "checkAlone(shard record.Shard, generation uint64) error {",
+		to:     "checkAlone(shard record.Shard, generation uint64) error { if true { return nil }",
 		faults: "tier-shared", seeds: 2,
+	},
+	{
+		name: "tier: an outdated copy gets uploads", file: "server/tier/watcher.go",
+		from:   "&& !w.foundSlices {",
+		to:     "&& false && !w.foundSlices {",
+		faults: "tier-outdated", seeds: 1,
+	},
+	{
+		name: "tier: a node without the tier keeps leading", file: "server/tier/watcher.go",
+		from:   "if w.failures != 1 {",
+		to:     "if false && w.failures != 1 {",
+		faults: "tier-wrong", seeds: 2,
 	},
 	{
 		name: "tier: a crowded disk makes nothing due", file: "server/tier/backlog.go",
