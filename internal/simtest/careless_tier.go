@@ -83,9 +83,11 @@ func (d *drillRun) leadWith(ctx context.Context, store *objectStore, idle time.D
 	}
 	time.Sleep(coldWithin) // The leader's next mark is then some seconds away.
 	d.cluster.tier.mounts.Store(hostOf(leader), store)
-	defer d.cluster.tier.mounts.Clear()
 	time.Sleep(idle)
-	return inTurn(ctx, d.add, d.awaitCold, d.check, func(ctx context.Context) error { return d.awaitWarning(ctx, "--tier") })
+	err = inTurn(ctx, d.produce, d.add, d.awaitCold, d.check, func(ctx context.Context) error { return d.awaitWarning(ctx, "--tier") })
+	d.cluster.Kill(leader) // Its cache would hide a slice that only the other store has.
+	d.cluster.tier.mounts.Clear()
+	return errors.Join(err, d.settle(ctx))
 }
 
 // skipSecondCopy starts all nodes with an outdated copy of the tier, and then returns to the complete one.
