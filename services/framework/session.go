@@ -291,7 +291,7 @@ func (s *session) poll(ctx context.Context, reader feed.Source, limit int, visit
 // stepAfterRemoval tells the operator how to go on after retention or a trim has overtaken the service.
 func (s *session) stepAfterRemoval() string {
 	if len(s.definition.Inputs) == 0 {
-		return "a folded topic must keep all its records, so create it again from a backup as docs/changes.md says, and delete " + s.place()
+		return "a folded topic must keep all its records, so create it again from a backup as docs/troubleshooting.md says, and delete " + s.place()
 	}
 	return "to go on without removed inputs, delete " + s.place()
 }

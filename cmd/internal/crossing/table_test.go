@@ -59,7 +59,7 @@ var (
 )
 
 // changes lists the outcomes that differ from those. A change checks by itself that the event store
-// refuses it, if it would lose events. docs/changes.md has the cells in which users must act.
+// refuses it, if it would lose events. docs/troubleshooting.md has the cases in which users must act.
 var changes = []struct {
 	name             string
 	apply            func(*story)
