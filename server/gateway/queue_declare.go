@@ -61,7 +61,12 @@ func (s *Server) declareQueue(r *httpserver.Request) error {
 	for _, warning := range d.Warnings { // The worker may have no logger.
 		s.logger.Warn("a new queue lacks a default", "queue", d.Name, "warning", warning)
 	}
-	return s.respondChanged(r, status, meta.ResourceGroup, groupOf(r), s.queueWarnings(r, d)...)
+	ignored := s.ignoredConfigs(r, meta.ResourceGroup, groupOf(r))
+	if d.Configs[meta.KeyDeadLetterCopy] == nil {
+		// The config remains when dead letters are turned off, and usually the node has set it, not the user.
+		delete(ignored, meta.KeyDeadLetterCopy)
+	}
+	return respondWithWarnings(r, status, d.Name, ignored, s.queueWarnings(r, d)...)
 }
 
 // parseDeclaration checks what the client has asked for, before any defaults are added.

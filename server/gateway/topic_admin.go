@@ -79,7 +79,7 @@ func (s *Server) createTopic(r *httpserver.Request) error {
 		return changeProblem(err)
 	}
 	r.SetHeader("Location", r.Prefix()+"/v1/topics/"+url.PathEscape(body.Name))
-	return s.respondChanged(r, fasthttp.StatusCreated, meta.ResourceTopic, topicNamed(body.Name))
+	return s.respondChanged(r, fasthttp.StatusCreated, topicNamed(body.Name))
 }
 
 // addTopic creates a topic with the permissions and the quota of the request's client.
@@ -158,7 +158,7 @@ func (s *Server) alterTopic(r *httpserver.Request) error {
 			return changeProblem(err)
 		}
 	}
-	return s.respondChanged(r, fasthttp.StatusOK, meta.ResourceTopic, topicOf(r))
+	return s.respondChanged(r, fasthttp.StatusOK, topicOf(r))
 }
 
 func (s *Server) alterConfigs(r *httpserver.Request, kind meta.ResourceType, of access.Resource, configs map[string]*string, sponsor *meta.Sponsorship, validateOnly bool) error {
@@ -242,18 +242,27 @@ func changeProblem(err error) error {
 	return p
 }
 
-// respondChanged responds with the configs that a topic or queue accepts and ignores, which Kafka's protocol
+// respondChanged responds with the configs that a topic accepts and ignores, which Kafka's protocol
 // has no place for.
-func (s *Server) respondChanged(r *httpserver.Request, status int, kind meta.ResourceType, changed access.Resource, warnings ...string) error {
+func (s *Server) respondChanged(r *httpserver.Request, status int, changed access.Resource) error {
+	return respondWithWarnings(r, status, changed.Name, s.ignoredConfigs(r, meta.ResourceTopic, changed))
+}
+
+// ignoredConfigs returns why configs have no effect, by their names, if the client may see them.
+func (s *Server) ignoredConfigs(r *httpserver.Request, kind meta.ResourceType, of access.Resource) map[string]string {
+	if !s.allows(r, access.DescribeConfigs, of) {
+		return nil
+	}
+	return s.config.Broker.View().ConfigsWithoutEffect(meta.Resource{Type: kind, Name: of.Name})
+}
+
+func respondWithWarnings(r *httpserver.Request, status int, name string, ignored map[string]string, warnings ...string) error {
 	body := struct {
 		Name     string   `json:"name"`
 		Warnings []string `json:"warnings"`
-	}{changed.Name, append([]string{}, warnings...)}
-	if s.allows(r, access.DescribeConfigs, changed) {
-		ignored := s.config.Broker.View().ConfigsWithoutEffect(meta.Resource{Type: kind, Name: changed.Name})
-		for _, config := range slices.Sorted(maps.Keys(ignored)) {
-			body.Warnings = append(body.Warnings, config+": "+ignored[config])
-		}
+	}{name, append([]string{}, warnings...)}
+	for _, config := range slices.Sorted(maps.Keys(ignored)) {
+		body.Warnings = append(body.Warnings, config+": "+ignored[config])
 	}
 	err := respondValue(r, body)
 	r.HTTP.SetStatusCode(status)
