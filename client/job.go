@@ -49,17 +49,16 @@ type Job struct {
 // Send stores a job as Produce does. It returns the job's id also with an error, for sending it again.
 func (p *Producer) Send(ctx context.Context, job Job) (id string, err error) {
 	r := &Record{Topic: job.Topic, Key: job.Key, Value: job.Value, Headers: slices.Clone(job.Headers)}
-	given, hasID := r.Header(jobIDHeader)
+	_, hasID := r.Header(jobIDHeader)
 	_, hasDue := r.Header(dueHeader)
 	switch {
 	case job.Delay < 0:
 		return job.ID, fmt.Errorf("send to %s: the delay is %v; use 0 for none", job.Topic, job.Delay)
-	case hasID && (job.ID != "" || len(given) == 0), hasDue && job.Delay > 0:
+	case hasID, hasDue && job.Delay > 0: // With the headers of a received message, a new job would look like a resend.
 		return job.ID, fmt.Errorf("send to %s: ID and Delay set the headers %s and %s; leave those out", job.Topic, jobIDHeader, dueHeader)
 	}
-	if id = cmp.Or(job.ID, string(given), rand.Text()); !hasID {
-		r.Headers = append(r.Headers, Header{jobIDHeader, []byte(id)})
-	}
+	id = cmp.Or(job.ID, rand.Text())
+	r.Headers = append(r.Headers, Header{jobIDHeader, []byte(id)})
 	if job.Delay > 0 {
 		r.Headers = append(r.Headers, DeliverAt(time.Now().Add(job.Delay)))
 	}

@@ -42,6 +42,7 @@ func TestJobHasItsDelayHeadersAndID(t *testing.T) {
 		for _, wrong := range []client.Job{
 			{Topic: "jobs", Delay: -1},
 			{Topic: "jobs", Delay: 1, Headers: []client.Header{client.DeliverAt(sent)}},
+			{Topic: "jobs", Headers: []client.Header{{Name: "ce_id", Value: []byte("parent")}}},
 			{Topic: "jobs", ID: "a", Headers: []client.Header{{Name: "ce_id", Value: []byte("b")}}},
 		} {
 			if _, err := w.producer.Send(ctx, wrong); err == nil {

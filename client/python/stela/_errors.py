@@ -15,6 +15,8 @@ class StelaError(Exception):
 class UnavailableError(StelaError):
     """No node has served the request in time. Nothing was stored."""
 
+    _client_id = 0  # It lets a worker tell the failures of its own client from those of another cluster.
+
 
 class OutcomeUnknownError(StelaError):
     """A write may have been stored.

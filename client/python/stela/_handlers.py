@@ -13,6 +13,8 @@ from typing import Any
 from ._jobs import Message, message
 from ._threads import Threads
 
+MAX_PAUSES = 400  # They add up to two seconds, so that a node that does not respond cannot stop the handlers.
+
 
 class Cancellation(threading.Event):
     """A handler that has seen this event may have returned early. One that has not seen it has done its whole job."""
@@ -80,7 +82,7 @@ class Handlers:
 
     def _pauses(self) -> Iterator[float]:
         """Lets the worker catch up before a handler starts, because native code can keep all other threads from running."""
-        for _ in range(400):
+        for _ in range(MAX_PAUSES):
             now = time.monotonic()
             if min(self.renewals.copy().values(), default=now) >= now:
                 return

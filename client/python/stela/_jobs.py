@@ -18,6 +18,7 @@ Key = str | bytes | int | UUID
 Headers = Mapping[str, str | bytes | None]
 
 ID, DUE = "ce_id", "deliver-at"
+TIMESTAMP_MS = 10**12  # Every time since 2001 is a larger number.
 
 
 class Reject(Exception):
@@ -80,14 +81,16 @@ def send(
     if given is not None and not (isinstance(given, Mapping) and all(isinstance(name, str) and name for name in given)):
         raise TypeError("headers must be a dictionary whose keys are names")
     headers, request = dict(given or {}), {"content-type": "application/jsonl"}
-    for option, setting, header in ("id", id, ID), ("delay", delay, DUE):
-        if setting is not None and header in headers:
-            raise ValueError(f"give either {option} or the header {header}")
-    chosen = headers.get(ID, uuid4()) if id is None else id
-    if not isinstance(chosen, (str, bytes, UUID)) or not chosen:
-        raise ValueError(f"{chosen!r} cannot be a job's id: use a string that is not empty")
-    id = headers[ID] = chosen.decode() if isinstance(chosen, bytes) else str(chosen)
+    if ID in headers:  # A handler that passes its message's headers on would make new jobs look like resends.
+        raise ValueError(f"the header {ID} identifies another job: remove it, and pass id only to send the same job again")
+    if delay is not None and DUE in headers:
+        raise ValueError(f"give either delay or the header {DUE}")
+    if id is not None and not (isinstance(id, (str, UUID)) and id):
+        raise ValueError(f"{id!r} cannot be a job's id: use a string that is not empty")
+    id = headers[ID] = id if isinstance(id, str) else str(id or uuid4())
     if delay is not None and (wait := milliseconds("delay", delay)):
+        if wait >= TIMESTAMP_MS:
+            raise ValueError("the delay is over 30 years: pass the seconds to wait, not a timestamp")
         headers[DUE], request["require-delay"] = str(int(time.time() * 1000) + wait), "true"
     key = str(key) if isinstance(key, UUID) else to_json(key) if isinstance(key, int) else key
     body = {

@@ -160,7 +160,9 @@ class Nodes:
         def failure(reason: str) -> Exception:
             if write and may_be_stored:
                 return OutcomeUnknownError(f"the write may have been stored: {reason}")
-            return UnavailableError(f"no node has served the request: {reason}")
+            unavailable = UnavailableError(f"no node has served the request: {reason}")
+            unavailable._client_id = id(self)
+            return unavailable
 
         while True:
             limit = max(0.05, min(deadline - time.monotonic(), timeout / min(3, len(self._urls))))

@@ -9,18 +9,36 @@ from typing import Any
 from ._values import T
 
 
+class Daemon(threading.Thread):
+    """Does not pass on that it is a daemon, or the program's exit would kill the threads that a handler has started."""
+
+    def __init__(self, target: Callable[[], None], starts_daemons: bool) -> None:
+        super().__init__(target=target, name="stela", daemon=True)
+        self._starts_daemons, self._has_begun = starts_daemons, False
+
+    @property
+    def daemon(self) -> bool:  # type: ignore[override]
+        # Python decides before `run` whether to wait for this thread. After that, only new threads read the flag.
+        return self._starts_daemons or not self._has_begun
+
+    def run(self) -> None:
+        self._has_begun = True
+        super().run()
+
+
 class Threads:
     """Starts threads as they are needed. One thread at a time may use it."""
 
     def __init__(self, limit: int) -> None:
         self._limit, self._count, self._idle = limit, 0, threading.Semaphore(0)
+        self._starts_daemons = threading.current_thread().daemon
         self._calls: SimpleQueue[tuple[Callable[[], object], Future[Any]] | None] = SimpleQueue()
 
     def submit(self, call: Callable[[], T]) -> Future[T]:
         """Makes a call that cannot be cancelled."""
         if self._count < self._limit and not self._idle.acquire(blocking=False):
             try:
-                threading.Thread(target=self._serve, name="stela", daemon=True).start()
+                Daemon(self._serve, self._starts_daemons).start()
                 self._count += 1
             except RuntimeError:  # The process gets no more threads, so the call waits for one of the others.
                 if not self._count:

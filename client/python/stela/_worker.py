@@ -171,6 +171,8 @@ class Worker:
             if is_blameless and not isinstance(error, Reject):
                 return await self._settle(job.receipt, "return")
             logger.warning("message %d/%d failed", job.message.partition, job.message.offset, exc_info=error)
+            if isinstance(error, UnavailableError) and error._client_id == id(self._nodes):  # An outage is not the job's fault.
+                return await self._settle(job.receipt, "return", retryAfter={job.receipt: 2})
             await self._settle(
                 job.receipt, "reject" if isinstance(error, Reject) else "release", errors={job.receipt: repr(error)[:1000]}
             )

@@ -9,7 +9,7 @@ from enum import Enum
 from typing import Any
 from uuid import UUID
 
-from pydantic import BaseModel, Field
+from pydantic import BaseModel, Field, SecretStr
 from support import Case, Proxy, both, done
 
 from stela import Condition, Event, Match
@@ -20,6 +20,11 @@ ID, NOON = UUID(int=7), datetime(2020, 1, 2, 12, tzinfo=timezone.utc)
 class Line(BaseModel):
     unit_price: Decimal = Field(alias="unitPrice")
     weight: float = 1
+
+
+class Login(BaseModel):
+    keys: dict[str, list[SecretStr]]
+    hint: str = "**********"
 
 
 @dataclass(slots=True)
@@ -57,6 +62,10 @@ class Arguments(Case):
             self.stored(), [[order, "2020-01-02T12:00:00+00:00", {"2020-01-02": "1.50", str(ID): "paid", "1": None}]] * 2
         )
 
+    def test_asterisks_are_no_secret(self) -> None:
+        self.topic.send(Login(keys={}), "a")
+        self.assertEqual(self.stored(), [{"keys": {}, "hint": "**********"}])
+
     @both
     def test_encoder(self) -> None:
         def encoder(value: object) -> object:
@@ -81,7 +90,10 @@ class Arguments(Case):
             "finite": lambda: topic.send(1, delay=math.inf),
             "not datetime": lambda: topic.send(1, delay=NOON),
             "header delay": lambda: topic.send(1, headers=options),
-            "either id": lambda: topic.send(1, id="a", headers={"ce_id": "b"}),
+            "another job": lambda: topic.send(1, headers={"ce_id": b"parent"}),
+            "not a timestamp": lambda: topic.send(1, delay=NOON.timestamp()),
+            "a secret in Login": lambda: topic.send(Login(keys={"a": [SecretStr("key")]})),
+            "header ce_id": lambda: topic.send(1, id="a", headers={"ce_id": "b"}),
             "job's id": lambda: topic.send(1, id=""),
             "an Event cannot": lambda: topic.send(Event("t")),
             "generator cannot": lambda: topic.send(n for n in (1, 2)),

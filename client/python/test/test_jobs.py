@@ -1,18 +1,43 @@
 """Jobs, and what a worker does with them."""
 
 import asyncio
-import ctypes
+import json
+import math
+import sys
 import threading
+import time
 from collections.abc import Callable
 from datetime import timedelta
 from typing import Any
+from unittest.mock import patch
 
 import httpx
-from support import Case, Proxy, api, both, done, eventually
+from support import PATIENCE, Case, Proxy, api, both, done, eventually
 
 from stela import AsyncClient, Message, Reject, RejectedError
 
-SHORT_LOCK = {"share.record.lock.duration.ms": "4000"}
+LOCK = 3600
+LONG_LOCK = {"share.record.lock.duration.ms": str(1000 * LOCK)}
+
+
+class Clock:
+    """Lets a test skip the worker's time. The locks are so long that the real time does not matter."""
+
+    sleep = staticmethod(time.sleep)
+
+    def __init__(self, test: Case) -> None:
+        self.skips: list[float] = []
+        for replacement in (
+            patch("stela._worker.time", self),
+            patch("stela._handlers.time", self),
+            patch("stela._handlers.MAX_PAUSES", sys.maxsize),
+            patch("asyncio.BaseEventLoop.time", self.monotonic),
+        ):
+            replacement.start()
+            test.addCleanup(replacement.stop)
+
+    def monotonic(self) -> float:
+        return time.monotonic() + sum(self.skips)
 
 
 def configs(path: str) -> dict[str, str]:
@@ -77,8 +102,11 @@ class Jobs(Case):
         )
         eventually(lambda: api.get("/v1/queues/" + self.name).json()["deadLetters"] == 1)
         self.assertEqual(configs("/topics/dlq.own." + self.name)["retention.ms"], "-1")
-        self.work(0, dead_letters=False)
+        with self.assertNoLogs("stela"):
+            self.work(0, dead_letters=False)
         self.assertEqual(configs("/queues/" + self.name)["errors.deadletterqueue.topic.name"], "")
+        with self.assertLogs("stela"):
+            self.work(0, configs={"errors.deadletterqueue.copy.record.enable": "true"})
 
     def test_dead_letters_on_an_earlier_release(self) -> None:
         proxy, copies = Proxy(self), "errors.deadletterqueue.copy.record.enable"
@@ -97,12 +125,13 @@ class Jobs(Case):
         def block(message: Any) -> None:
             eventually(lambda: message.cancelled.requested)
             proxy.responses.clear()
+            clock.skips.append(LOCK / 2)
             eventually(lambda: any(b"renew" in response.request.content for response in proxy.responses))
 
-        proxy = Proxy(self)
+        proxy, clock = Proxy(self), Clock(self)
         self.topic = self.connect(proxy.address).topic(self.name)
         done(self.topic.send(1))
-        self.work(1, block, drain_timeout=0, configs=SHORT_LOCK)
+        self.work(1, block, drain_timeout=0, configs=LONG_LOCK)
         self.assert_queue(accepted=1)
 
     def test_finished_job_is_accepted_while_the_next_blocks_the_loop(self) -> None:
@@ -116,15 +145,45 @@ class Jobs(Case):
         finished: list[Message] = []
         for n in range(16):
             done(self.topic.send(n))
-        self.work(16, block)
+        self.work(16, block, drain_timeout=math.inf, configs=LONG_LOCK)
         self.assert_queue(accepted=16)
 
     @both
-    def test_jobs_that_hold_the_interpreter_lock_run_once(self) -> None:
+    def test_jobs_that_hold_the_interpreter_lock_keep_their_locks(self) -> None:
+        """To all other threads, such a job is a jump of the clock. Together the jobs take longer than a lock."""
+
+        def measure(request: httpx.Request) -> httpx.Response:
+            body, now = json.loads(request.content), sum(clock.skips)
+            for receipt in body.get("renew", []) + body.get("accept", []):
+                if receipt not in accepted:
+                    ages.append(now - renewed.get(receipt, 0))
+                    renewed[receipt] = now
+            accepted.update(body.get("accept", []))
+            return api.send(request)
+
+        ages: list[float] = []
+        renewed: dict[str, float] = {}
+        accepted: set[str] = set()
         for n in range(16):
             done(self.topic.send(n))
-        self.work(16, lambda _: ctypes.PyDLL(None).usleep(400_000), configs=SHORT_LOCK)
+        proxy, clock = Proxy(self), Clock(self)
+        proxy.respond, self.topic = measure, self.connect(proxy.address).topic(self.name)
+        self.work(16, lambda _: clock.skips.append(LOCK / 10), drain_timeout=math.inf, configs=LONG_LOCK)
+        self.assertLess(max(ages), LOCK)
         self.assert_queue(accepted=16)
+
+    @both
+    def test_only_an_outage_of_the_own_cluster_costs_no_attempt(self) -> None:
+        proxy = Proxy(self)
+        proxy.respond = lambda request: httpx.Response(429) if request.url.path.endswith("/records") else api.send(request)
+        done(self.topic.send(1))
+        self.topic, other = (self.connect(proxy.address).topic(self.name) for _ in range(2))
+        targets = [other, self.topic]
+        # Each rejection takes the whole timeout.
+        with patch("stela._nodes.time") as clock, self.assertLogs("stela"):
+            clock.monotonic = lambda: PATIENCE * sum(response.status_code == 429 for response in proxy.responses)
+            seen = self.work(3, lambda _: targets and targets.pop().send(2), concurrency=1, backoff=0)
+        self.assertEqual([message.deliveries for message in seen], [1, 1, 2])
 
     @both
     def test_closed_client_costs_no_attempt(self) -> None:

@@ -65,16 +65,28 @@ class Processes(Case):
         self.assert_queue(accepted=3)
 
     def test_exit_drains_a_daemon_worker(self) -> None:
-        self.program("""
-            started = threading.Barrier(3)
-            def handle(message):
+        for job, drain, backlog in ("threading.main_thread().join()", 3600, 0), ("threading.Event().wait()", 0, 1):
+            self.program(f"""
+                started = threading.Event()
+                def handle(message):
+                    started.set()
+                    {job}
+                topic.send(1)
+                threading.Thread(target=lambda: topic.work(name, handle, drain_timeout={drain}), daemon=True).start()
                 started.wait()
-                threading.main_thread().join() if message.json() == "short" else threading.Event().wait()
-            topic.send("short"), topic.send("endless")
-            threading.Thread(target=lambda: topic.work(name, handle, concurrency=2, drain_timeout=0), daemon=True).start()
-            started.wait()
+            """)
+            self.assert_queue(accepted=1, backlog=backlog)
+
+    def test_exit_waits_for_a_thread_that_a_handler_has_started(self) -> None:
+        printed = self.program("""
+            stop = threading.Event()
+            def later():
+                threading.main_thread().join()
+                print(threading.current_thread().daemon)
+            topic.send(1)
+            topic.work(name, lambda _: threading.Thread(target=later).start() or stop.set(), stop=stop)
         """)
-        self.assert_queue(accepted=1, backlog=1)
+        self.assertEqual(printed, "False")
 
     def test_abandoned_event_loop_costs_no_attempt(self) -> None:
         self.topic.send(1)

@@ -59,6 +59,8 @@ export class Connection {
   readonly timeout: number;
   /** Each stops a worker, which needs the connections to hand its jobs back. */
   readonly beforeClose = new Set<() => Promise<void>>();
+  /** The UnavailableErrors of this client, which a worker must tell from those of another cluster. */
+  readonly outages = new WeakSet<UnavailableError>();
   readonly #nodes: string[];
   readonly #pools: Record<NonNullable<Request['pool']>, Pool>;
   readonly #clock = new RequestClock();
@@ -75,7 +77,7 @@ export class Connection {
     only(options, 'nodes', 'source', 'timeout', 'tls', 'user', 'password', 'token', 'warn', 'connections', 'cacheBytes');
     const { nodes = '127.0.0.1:9644', source = '/stela-client', timeout = 30_000, connections = 32, warn, tls, user, password, token } = options;
     if (!Number.isInteger(connections) || connections < 1) throw new TypeError('connections must be a whole number from 1');
-    if (warn !== undefined && typeof warn !== 'function') throw new TypeError('warn must be a function, such as (text) => logger.warn(text)');
+    if (warn != null && typeof warn !== 'function') throw new TypeError('warn must be a function, such as (text) => logger.warn(text)');
     if (!user !== !password || (user && token)) throw new TypeError('give either a user with a password, or a token');
     if (!(timeout > 0 && timeout < 2 ** 31)) throw new TypeError('the timeout must be a positive number of milliseconds');
     this.#nodes = String(nodes).split(',').map((node) => {
@@ -177,7 +179,9 @@ export class Connection {
         const reason = !headers ? (error as Error).message
           : `${this.#nodes[node]}: ${cause.message || cause.code}${this.#hasResponded ? '' : '; check the HTTP port, and whether it needs TLS'}`;
         if (write && mayBeStored) throw Object.assign(new OutcomeUnknownError(`the write may have been stored: ${reason}`, { cause }), request.resend);
-        throw new UnavailableError(`no node has served the request: ${reason}`, { cause });
+        const outage = new UnavailableError(`no node has served the request: ${reason}`, { cause });
+        this.outages.add(outage);
+        throw outage;
       }
     }
   }

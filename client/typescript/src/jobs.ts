@@ -17,6 +17,9 @@ export interface SendOptions {
   id?: string;
 }
 
+/** Every time since 2001 is a larger number of milliseconds. */
+const timestamp = 1e12;
+
 function base64(name: string, value: unknown): string {
   if (isUint8Array(value)) return Buffer.from(value).toString('base64');
   if (!['string', 'bigint', 'boolean'].includes(typeof value) && !Number.isFinite(value)) throw new TypeError(`${name} must be a string or a Uint8Array`);
@@ -29,11 +32,13 @@ export async function sendJob(connection: Connection, topicPath: string, value: 
   checkRecord('headers', headers);
   const all = { ...headers };
   if (id !== undefined && (typeof id !== 'string' || !id)) throw new TypeError("a job's id must be a string that is not empty");
-  if (id !== undefined && all.ce_id !== undefined) throw new TypeError('id sets the header ce_id: remove it from headers');
+  // A handler that passes its message's headers on would make new jobs look like resends.
+  if (all.ce_id !== undefined) throw new TypeError('the header ce_id identifies another job: remove it, and pass id only to send the same job again');
   if (delay !== undefined && all['deliver-at'] !== undefined) throw new TypeError('delay sets the header deliver-at: remove it from headers');
   if (delay !== undefined && milliseconds('delay', delay) > 0) all['deliver-at'] = String(Date.now() + Math.ceil(delay));
-  all.ce_id ??= id ?? randomUUID();
-  const sentId = String(isUint8Array(all.ce_id) ? Buffer.from(all.ce_id) : all.ce_id);
+  if (delay !== undefined && delay >= timestamp) throw new TypeError('the delay is over 30 years: pass the milliseconds to wait, not a timestamp');
+  const sentId = id ?? randomUUID();
+  all.ce_id = sentId;
   const body = {
     keyBase64: key == null ? undefined : base64('the key', key),
     valueBase64: base64('the job', isUint8Array(value) ? value : stringify(value)),

@@ -230,6 +230,9 @@ export class Worker<Data> {
     } catch (error) {
       if (job.abort.signal.reason === this.#shutdown) return await this.#settle(delivery.receipt, 'return');
       this.connection.warn(`stela: message ${delivery.partition}/${delivery.offset} failed: ${describe(error)}`);
+      if (error instanceof UnavailableError && this.connection.outages.has(error)) { // An outage is not the job's fault.
+        return await this.#settle(delivery.receipt, 'return', { retryAfter: { [delivery.receipt]: 2 } });
+      }
       await this.#settle(delivery.receipt, error instanceof Reject ? 'reject' : 'release', { errors: { [delivery.receipt]: describe(error).slice(0, 1000) } });
     } finally {
       settled.abort();

@@ -32,7 +32,7 @@ func TestTypeScript(t *testing.T) {
 	createTopic(t, c.Cluster, c.admin, client.EventStoreTopic("inbox", 1))
 	createTopic(t, c.Cluster, c.admin, client.EventStoreTopic("granted", 1))
 	queue := c.admin.Queue("granted")
-	_, err := queue.Declare(t.Context(), client.QueueConfig{Topics: []string{"granted"}, Configs: map[string]string{"share.record.lock.duration.ms": "4000"}})
+	_, err := queue.Declare(t.Context(), client.QueueConfig{Topics: []string{"granted"}, Configs: map[string]string{"share.record.lock.duration.ms": "3600000"}})
 	succeed(t, err)
 	t.Log(output(t, typescript, "env", "STELA_HTTP="+plain.HTTP(1), "SECURED_HTTP="+c.HTTP(1), "CERTS="+c.onlyCA, "PASSWORD=pä:ss word of ada",
 		jest, "--runInBand", "test/behaviour"))

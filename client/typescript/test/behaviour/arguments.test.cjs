@@ -39,6 +39,8 @@ test.each(Object.entries({
   'a negative delay': (topic) => topic.send(1, { delay: -1 }),
   'headers in a Map': (topic) => topic.send(1, { headers: map }),
   'an object as a header': (topic) => topic.send(1, { headers: { a: {} } }),
+  'a timestamp as the delay': (topic) => topic.send(1, { delay: Date.now() }),
+  'the headers of another job': (topic) => topic.send(1, { headers: { ce_id: Buffer.from('parent') } }),
   'two ids': (topic) => topic.send(1, { id: '1', headers: { ce_id: '2' } }),
   'bare partitions': (topic) => topic.create(3),
   'a retention in days': (topic) => topic.create({ retention: 7 }),
@@ -51,6 +53,10 @@ test.each(Object.entries({
   const token = jest.fn(() => 'token');
   await expect(async () => call(connect({ token }).topic('unused'))).rejects.toThrow(TypeError);
   expect(token).not.toHaveBeenCalled();
+});
+
+test('null stands for the default logger', () => {
+  expect(() => connect({ warn: null })).not.toThrow();
 });
 
 test('any iterable of events is stored', async () => {

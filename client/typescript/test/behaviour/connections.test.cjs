@@ -1,8 +1,8 @@
 const { once } = require('node:events');
 const net = require('node:net');
 const { pipeline, Readable } = require('node:stream');
-const { setTimeout: sleep } = require('node:timers/promises');
 const { api, block, eventually, listen, logIn, take, times, watched } = require('./setup.cjs');
+const { stopTime } = require('./time.cjs');
 
 test('a burst uses a bounded number of connections', async () => {
   const { topic, proxy } = await watched();
@@ -24,7 +24,11 @@ test('a job whose connection ends during the handshake is sent again', async () 
 
 test('only the jobs that have reached a frozen node have an unknown outcome', async () => {
   const { topic, proxy } = await watched({}, { connections: 1, timeout: 1000 });
-  proxy.before = (_, response) => once(response, 'close');
+  const time = stopTime();
+  proxy.before = (_, response) => {
+    time.resume();
+    return once(response, 'close');
+  };
   expect(await times(3, (i) => topic.send(i, { id: `job-${i}` }).catch((error) => [error.name, error.id]))).toEqual([
     ['OutcomeUnknownError', 'job-0'], ['UnavailableError', undefined], ['UnavailableError', undefined],
   ]);
@@ -33,8 +37,11 @@ test('only the jobs that have reached a frozen node have an unknown outcome', as
 
 test('neither a blocked event loop nor a moving line uses up the timeout', async () => {
   const { topic, proxy } = await watched({}, { connections: 1, timeout: 2000 });
-  proxy.before = async (_, response) => {
-    await (proxy.requests.length === 1 ? block(2100) : sleep(100));
+  const time = stopTime();
+  proxy.before = (_, response) => {
+    const isFirst = proxy.requests.length === 1;
+    if (isFirst) block(2100); // The request's timer is due after this.
+    time.skip(isFirst ? 2100 : 100);
     response.end();
   };
   await times(22, (i) => topic.send(i));

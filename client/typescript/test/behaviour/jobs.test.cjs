@@ -1,6 +1,7 @@
 const { setTimeout: sleep } = require('node:timers/promises');
 const { Reject } = require('stela-client');
-const { api, block, logIn, take, times, watched } = require('./setup.cjs');
+const { api, block, connect, eventually, logIn, take, times, watched } = require('./setup.cjs');
+const { stopTime, waitWithoutLimit, watchKeeper, watchPauses } = require('./time.cjs');
 
 const hour = 3_600_000;
 const configsOf = async (path) => Object.fromEntries((await api(path)).configs.map(({ name, value }) => [name, value]));
@@ -48,6 +49,7 @@ test('create needs a permission only for a missing topic', async () => {
 });
 
 test('a blocking job is acknowledged before the next one starts', async () => {
+  waitWithoutLimit();
   const { topic, proxy } = await watched();
   await times(3, (i) => topic.send(i));
   const accepted = [];
@@ -58,15 +60,25 @@ test('a blocking job is acknowledged before the next one starts', async () => {
   expect(accepted).toEqual([0, 1, 2]);
 });
 
-test('jobs that wait and then together block for longer than their lock run once', async () => {
+test('jobs run once although the event loop is blocked for longer than their lock', async () => {
   const warn = jest.fn();
   const topic = logIn({ warn }).topic('granted');
   await times(16, (i) => topic.send(i));
+  const [time, keeper, endPauses] = [stopTime(), watchKeeper(), watchPauses()];
   const waiting = [];
-  await take(topic, 16, async () => {
-    await new Promise((resolve) => waiting.push(resolve) === 16 && waiting.forEach((resume) => resume()));
-    block(350);
-  });
+  const taken = take(topic, 16, () => new Promise((resolve) => waiting.push(resolve)), { drainTimeout: Infinity });
+  try {
+    await eventually(() => waiting.length === 16 && keeper.reportedLocks() === 16);
+    for (let i = 0; i < 4; i++) { // The queue's locks last for an hour.
+      time.skip(0.6 * hour);
+      expect(keeper.blockFor(0.6 * hour)).toBe(16);
+    }
+    endPauses();
+    await eventually(() => keeper.reportedLocks() === 32);
+  } finally {
+    for (const finish of waiting) finish();
+  }
+  expect((await taken).filter(({ signal }) => signal.aborted)).toEqual([]);
   expect(warn).not.toHaveBeenCalled();
 });
 
@@ -80,10 +92,21 @@ test('a job that succeeds after the drain timeout is accepted', async () => {
 });
 
 test('closing the client costs a running job no attempt', async () => {
+  waitWithoutLimit();
   const { client, topic, name } = await watched();
   await topic.send(1);
   await topic.work(name, () => client.close().then(() => topic.send(2)));
   expect(await api(`/queues/${name}`)).toMatchObject({ backlog: 1, inFlight: 0, retried: 0 });
+});
+
+test("only an outage of the worker's own cluster costs no attempt", async () => {
+  stopTime(); // A call gives up at its first 429, because the wait for a retry would take the whole timeout.
+  const { topic, name, nodes, proxy } = await watched({}, { timeout: 1000 });
+  await topic.send(1);
+  proxy.before = ({ url }, response) => url.endsWith('/records') && response.writeHead(429).end();
+  const targets = [topic, connect({ nodes, timeout: 1000 }).topic(name)];
+  const messages = await take(topic, 3, () => targets.shift()?.send(2), { backoff: 0 });
+  expect(messages.map(({ deliveries }) => deliveries)).toEqual([1, 1, 2]);
 });
 
 test('a worker outlasts a broken logger and an unprintable error', async () => {

@@ -53,7 +53,7 @@ async function watched(topicOptions, clientOptions) {
   const client = connect({ nodes, warn: (warning) => warnings.push(warning), ...clientOptions });
   const name = randomUUID();
   await connect().topic(name).create({ partitions: 1, ...topicOptions });
-  return { client, topic: client.topic(name), name, proxy, warnings };
+  return { client, topic: client.topic(name), name, nodes, proxy, warnings };
 }
 
 /** Calls the plain node without the client. */
