@@ -10,7 +10,7 @@ from uuid import UUID
 import anyio
 
 from . import _operations as operations
-from ._connections import BROKEN, AsyncConnections, acquire
+from ._connections import BROKEN, AsyncConnections, Line, acquire
 from ._errors import ClosedError
 from ._events import Appended, Batch, Committed, Condition, Event, Expected, Match, StoredEvent
 from ._handlers import InTasks
@@ -181,7 +181,9 @@ class AsyncStream:
                 if result := await self._client._run(command.store(await events if isinstance(events, Awaitable) else events)):
                     return result
                 if command.conflicts == 1:
-                    turn = self._client._connections().turns.setdefault(self._path, anyio.Semaphore(1))
-                    if await acquire(turn, self._client._timeout):
-                        held.callback(turn.release)
-                        command.begin_turn()
+                    line = self._client._connections().lines.setdefault(self._path, Line(anyio.Semaphore(1)))
+                    for wait in command.waits(line):
+                        if await acquire(line.turn, wait):
+                            held.callback(line.turn.release)
+                            command.begin_turn()
+                            break

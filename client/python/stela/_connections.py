@@ -34,6 +34,13 @@ BUSY = "all connections are waiting for this node"
 BROKEN = (httpx.TransportError, ssl.SSLError)  # With asyncio, httpx lets some errors of TLS through.
 
 
+class Line(Generic[T]):
+    """The commands that have conflicted on a stream. `moved` is when one of them has last read the stream."""
+
+    def __init__(self, turn: T) -> None:
+        self.turn, self.moved = turn, -math.inf
+
+
 class Pool(Generic[Connection]):
     """Keeps track of connections, without doing any I/O. A connection that is not idle belongs to one request."""
 
@@ -96,7 +103,7 @@ class Connections:
 
     def __init__(self, nodes: Nodes, limit: int) -> None:
         self.pool = Pool(nodes, httpx.HTTPTransport)
-        self.turns: WeakValueDictionary[str, threading.Semaphore] = WeakValueDictionary()  # See Stream.handle.
+        self.lines: WeakValueDictionary[str, Line[threading.Semaphore]] = WeakValueDictionary()  # See Stream.handle.
         self._sockets: dict[httpx.HTTPTransport, socket] = {}
         self._slots = [threading.Semaphore(limit) for _ in nodes._urls]
 
@@ -158,7 +165,7 @@ class AsyncConnections:
 
     def __init__(self, nodes: Nodes) -> None:
         self.pool = Pool(nodes, httpx.AsyncHTTPTransport)
-        self.turns: WeakValueDictionary[str, anyio.Semaphore] = WeakValueDictionary()
+        self.lines: WeakValueDictionary[str, Line[anyio.Semaphore]] = WeakValueDictionary()
         self._slots = [anyio.Semaphore(nodes._connection_limit) for _ in nodes._urls]
         # An event loop has no hook for its end, except that it closes the generators that have started on it.
         self._closer = _close_finally(self.pool)

@@ -3,7 +3,7 @@
 import json
 import re
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 from urllib.parse import quote, urlencode
@@ -12,6 +12,7 @@ from uuid import uuid4
 import httpx
 
 from ._cache import History
+from ._connections import Line
 from ._errors import PROBLEM, ConflictError, OutcomeUnknownError, RejectedError, UnavailableError
 from ._events import (
     Appended,
@@ -193,12 +194,22 @@ class Command:
             raise ValueError("a command needs a string as its id, which stays the same when it is repeated")
         self.nodes, self.path, self.id, self.allow_truncated = nodes, path, id, allow_truncated
         self.deadline, self.version, self.conflicts = time.monotonic() + nodes._timeout, -1, 0
+        self._line: Line[Any] | None = None
+
+    def waits(self, line: Line[Any]) -> Iterator[float]:
+        """Yields how long to wait for a turn. A command keeps waiting while those ahead of it make progress."""
+        self._line = line
+        began = time.monotonic()
+        while (left := max(began, line.moved) + self.nodes._timeout - time.monotonic()) > 0:
+            yield left
 
     def begin_turn(self) -> None:
         """The time behind other commands of this process does not count towards the timeout."""
         self.deadline = time.monotonic() + self.nodes._timeout
 
     def find(self, history: list[StoredEvent]) -> Appended | None:
+        if self._line:
+            self._line.moved = time.monotonic()
         for event in reversed(history):
             if event.id.startswith(self.id) and re.fullmatch("/[0-9]+", event.id[len(self.id) :]):
                 return Appended(event.version, True)

@@ -6,7 +6,7 @@ from typing import Literal
 from uuid import UUID
 
 from . import _operations as operations
-from ._connections import BROKEN, Connections
+from ._connections import BROKEN, Connections, Line
 from ._errors import ClosedError
 from ._events import Appended, Batch, Committed, Condition, Event, Expected, Match, StoredEvent
 from ._handlers import InThreads
@@ -194,7 +194,9 @@ class Stream:
                 if result := command.find(history) or self._client._run(command.store(decide(history))):
                     return result
                 if command.conflicts == 1:  # Competing commands take turns, or each round would have only one winner.
-                    turn = self._client._connections().turns.setdefault(self._path, threading.Semaphore())
-                    if turn.acquire(timeout=self._client._timeout):
-                        held.callback(turn.release)
-                        command.begin_turn()
+                    line = self._client._connections().lines.setdefault(self._path, Line(threading.Semaphore()))
+                    for wait in command.waits(line):
+                        if line.turn.acquire(timeout=wait):
+                            held.callback(line.turn.release)
+                            command.begin_turn()
+                            break

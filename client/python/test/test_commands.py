@@ -1,10 +1,13 @@
 """A command reads only the events that its process has not seen."""
 
 from typing import Any
+from unittest.mock import patch
 
-from support import Case, Proxy, api, both, done
+from support import PATIENCE, Case, Proxy, api, both, done
 
 from stela import Client, Event, RejectedError, StoredEvent
+from stela._connections import Line
+from stela._operations import Command
 
 
 class Commands(Case):
@@ -73,3 +76,15 @@ class Commands(Case):
         for limit, reads in (25_000, [1, 1, 0, 1, 0, 1]), (0, [1] * 6):
             self.reader = self.connect(self.proxy.address, cache_bytes=limit)
             self.assertEqual([self.decide(key)[1] for key in "abacab"], reads)
+
+    def test_command_waits_for_its_turn_as_long_as_the_line_moves(self) -> None:
+        line, (first, second) = Line(None), (Command(self.client, "path", id, False) for id in "12")
+        with patch("stela._operations.time") as clock:
+            clock.monotonic.return_value = 0
+            next(first.waits(line))
+            waits = second.waits(line)
+            for _ in range(3):
+                first.find([])
+                self.assertEqual(next(waits), PATIENCE)
+                clock.monotonic.return_value += PATIENCE
+            self.assertIsNone(next(waits, None))

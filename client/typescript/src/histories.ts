@@ -1,5 +1,6 @@
 // Remembers the streams that commands have read, so that the next command reads only the new events.
 
+import { performance } from 'node:perf_hooks';
 import { atMost } from './clock.js';
 import type { Connection } from './connection.js';
 import { isKind, RejectedError } from './errors.js';
@@ -21,8 +22,8 @@ export class Histories {
   readonly #prefixes = new Map<string, Prefix>();
   /** The sum over all prefixes, which is at most maxBytes. */
   #bytes = 0;
-  /** For each contended stream, the end of the last command's turn. */
-  readonly #turns = new Map<string, Promise<void>>();
+  /** For each contended stream, the end of the last command's turn, and when a command last got as far as its decision. */
+  readonly #lines = new Map<string, { last: Promise<void>; moved: number }>();
 
   constructor(private connection: Connection, private maxBytes: number) {}
 
@@ -40,16 +41,28 @@ export class Histories {
     }
   }
 
-  /** Runs the commands that have conflicted on a stream one by one, or all but one would conflict again in each round. */
-  inTurn<Result>(path: string, command: () => Promise<Result>): Promise<Result> {
-    const previous = this.#turns.get(path) ?? Promise.resolve();
-    const result = previous.then(command);
-    // A turn ends after a second, so that a slow command does not stop the others.
-    const turn = previous.then(() => atMost(1000, result.catch(() => {}))).then(() => {
-      if (this.#turns.get(path) === turn) this.#turns.delete(path);
-    });
-    this.#turns.set(path, turn);
-    return result;
+  /**
+   * Runs the commands that have conflicted on a stream one by one, or all but one would conflict again in each round.
+   * A command waits as long as the line moves. It reports each decision, because a slow one must not stop the others.
+   */
+  async inTurn<Result>(path: string, command: (report: (decision: unknown) => void) => Promise<Result>): Promise<Result> {
+    const line = this.#lines.get(path) ?? { last: Promise.resolve(), moved: performance.now() };
+    let [isFirst, endTurn] = [false, () => {}];
+    const previous = line.last.then(() => (isFirst = true));
+    const turn = (line.last = new Promise<void>((resolve) => (endTurn = resolve)));
+    this.#lines.set(path, line);
+    try {
+      const patience = () => line.moved + this.connection.timeout - performance.now();
+      while (!isFirst && patience() > 0) await atMost(patience(), previous);
+      return await command((decision) => {
+        line.moved = performance.now();
+        let isMade = false;
+        void atMost(1000, Promise.allSettled([decision]).then(() => (isMade = true))).then(() => isMade || endTurn());
+      });
+    } finally {
+      endTurn();
+      if (line.last === turn) this.#lines.delete(path);
+    }
   }
 
   /** Returns undefined if the stream's origin has changed. */

@@ -99,10 +99,15 @@ export class Stream<Data = unknown> {
     if (typeof id !== 'string' || !id) throw new TypeError('a command needs an id, which stays the same when it is repeated');
     const first = await this.#attempt(id, decide, allowTruncated);
     if (!(first instanceof ConflictError)) return first;
-    return this.#histories.inTurn(this.#path, async () => {
+    return this.#histories.inTurn(this.#path, async (report) => {
+      const decideAndReport: Decide<Data> = (history) => {
+        const decision = (async () => decide(history))();
+        report(decision);
+        return decision;
+      };
       const deadline = performance.now() + this.#connection.timeout;
       for (let conflicts = 0; ; await pause(backoff(conflicts++))) {
-        const result = await this.#attempt(id, decide, allowTruncated);
+        const result = await this.#attempt(id, decideAndReport, allowTruncated);
         if (!(result instanceof ConflictError)) return result;
         if (performance.now() > deadline) throw result;
       }

@@ -1,4 +1,5 @@
-const { api, connect, times, watched } = require('./setup.cjs');
+const { api, connect, eventually, times, watched } = require('./setup.cjs');
+const { stopTime, watchPauses } = require('./time.cjs');
 
 const events = (...values) => values.map((n) => ({ type: 't', data: { n } }));
 
@@ -63,4 +64,32 @@ test('concurrent commands on one stream all succeed', async () => {
   const { topic } = await watched();
   await times(50, (i) => topic.stream('a').handle(String(i), (history) => events(history.length)));
   expect(await seen(topic, 'a')).toEqual([...Array(50).keys()]);
+});
+
+/** Starts commands that all make their first decision on the empty stream, and returns the number of decisions. */
+async function compete(topic, count, beforeLaterDecision) {
+  let decisions = 0;
+  await times(count, (i) => topic.stream('a').handle(String(i), async () => {
+    await (++decisions <= count ? eventually(() => decisions >= count) : beforeLaterDecision?.());
+    return events(i);
+  }));
+  return decisions;
+}
+
+test('competing commands keep their turns while requests are slow', async () => {
+  const { topic, proxy } = await watched();
+  const [time, endPauses] = [stopTime(), watchPauses()];
+  proxy.before = ({ method }) => {
+    if (method === 'GET') time.skip(10_000);
+    endPauses();
+  };
+  expect(await compete(topic, 8)).toBe(8 + 7);
+});
+
+test('a slow decision does not stop the other commands', async () => {
+  const { topic } = await watched();
+  stopTime();
+  let deciding = 0;
+  await compete(topic, 3, () => ++deciding === 1 && eventually(() => deciding > 1));
+  expect(await seen(topic, 'a')).toHaveLength(3);
 });

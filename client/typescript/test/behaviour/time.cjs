@@ -1,6 +1,7 @@
 // Gives the tests control of the client's clocks, so that a slow machine changes no result.
 
 const { performance } = require('node:perf_hooks');
+const timers = require('node:timers/promises');
 const threads = require('node:worker_threads');
 const clock = require('../../build/src/clock.js');
 
@@ -20,8 +21,8 @@ function waitWithoutLimit() {
 
 /** Returns a function that ends the pauses that are under way, as timers do after a blocked event loop. */
 function watchPauses() {
-  const [{ pause }, ends] = [clock, []];
-  jest.spyOn(clock, 'pause').mockImplementation((...args) => Promise.race([pause(...args), new Promise((end) => ends.push(end))]));
+  const [{ setTimeout: pause }, ends] = [timers, []];
+  jest.spyOn(timers, 'setTimeout').mockImplementation((...args) => Promise.race([pause(...args), new Promise((end) => ends.push(end))]));
   return () => ends.splice(0).forEach((end) => end());
 }
 
