@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/cmd/internal/localcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
 )
 
@@ -88,7 +89,7 @@ func TestLocalClusterThatCannotStart(t *testing.T) {
 	checkCommandFails(t, append(up, "--data", t.TempDir(), "--http-port", strconv.Itoa(first)), "stop the other cluster")
 
 	data := t.TempDir()
-	node := localCluster{Data: data}.directory(1)
+	node := localcluster.Cluster{Data: data}.Directory(1)
 	if err := errors.Join(os.Mkdir(node, 0o700), os.WriteFile(filepath.Join(node, "identity"), nil, 0o600)); err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/cmd/internal/localcluster"
 )
 
 type clusterStatus struct {
@@ -83,7 +84,7 @@ func (g *globalFlags) clusterStatus(ctx context.Context, adm *kadm.Client, askNo
 		if err != nil {
 			return err
 		}
-		if _, reason, waits := strings.Cut(fmt.Sprint(readiness(ctx, config.HTTP[0], config.Security)), notReady); waits {
+		if _, reason, waits := strings.Cut(fmt.Sprint(localcluster.Readiness(ctx, config.HTTP[0], config.Security)), localcluster.NotReady); waits {
 			status.Healthy, status.WaitsFor = false, reason
 		}
 	}

@@ -6,88 +6,28 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"path/filepath"
-	"strconv"
 	"sync"
 	"sync/atomic"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
-	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/cmd/internal/localcluster"
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/server"
 )
 
-const (
-	defaultKafkaPort = 9092
-	defaultHTTPPort  = 9644
-	defaultRaftPort  = 33145
+// defaultClusterData differs from a single node's directory, so that both commands can be tried in
+// one place.
+const defaultClusterData = "stela-cluster"
 
-	// defaultClusterData differs from a single node's directory, so that both commands can be tried in
-	// one place.
-	defaultClusterData = "stela-cluster"
-
-	// stopTimeout is how long a node may take to stop before it is killed.
-	stopTimeout = 20 * time.Second
-)
-
-// A localCluster has the addresses and directories of a cluster on this machine.
+// A localCluster has the flags of 'cluster up'.
 type localCluster struct {
-	Nodes     int
-	Data      string
-	Host      string
-	KafkaPort int // of node 1; the other nodes use the ports after it
-	HTTPPort  int
-	RaftPort  int
-	Security  client.Security // how to ask the nodes whether they are ready
-	Extra     []string        // additional flags of serve
+	localcluster.Cluster
 
 	secure, insecure bool
 	certs            string // the folder of certificates, with secure
-}
-
-func (l localCluster) address(port, node int) string {
-	return net.JoinHostPort(l.Host, strconv.Itoa(port+node-1))
-}
-
-func (l localCluster) kafka(node int) string { return l.address(l.KafkaPort, node) }
-func (l localCluster) http(node int) string  { return l.address(l.HTTPPort, node) }
-
-// brokers returns all Kafka addresses.
-func (l localCluster) brokers() []string {
-	var all []string
-	for node := 1; node <= l.Nodes; node++ {
-		all = append(all, l.kafka(node))
-	}
-	return all
-}
-
-// directory returns a node's data directory.
-func (l localCluster) directory(node int) string {
-	return filepath.Join(l.Data, "node-"+strconv.Itoa(node))
-}
-
-// arguments returns the command line of one node.
-func (l localCluster) arguments(node int) []string {
-	args := []string{
-		"serve", "--node", strconv.Itoa(node), "--data", l.directory(node),
-		"--kafka", l.kafka(node), "--http", l.http(node),
-	}
-	if l.Nodes > 1 {
-		peers := map[int32]string{}
-		for peer := 1; peer <= l.Nodes; peer++ {
-			peers[int32(peer)] = l.address(l.RaftPort, peer)
-		}
-		args = append(args, "--raft", l.address(l.RaftPort, node), "--peers", formatPeers(peers))
-	}
-	return append(args, l.Extra...)
-}
-
-func (l localCluster) start(node int, out io.Writer, prefix string) (*process.Process, error) {
-	return process.Start(process.Config{Args: l.arguments(node), Output: out, Prefix: prefix})
 }
 
 func (l *localCluster) validate() error {
@@ -106,10 +46,10 @@ func (l *localCluster) validate() error {
 // all other problems with their addresses.
 func (l *localCluster) checkHTTPPorts() error {
 	for node := 1; node <= l.Nodes; node++ {
-		if listener, err := net.Listen("tcp", l.http(node)); err == nil {
+		if listener, err := net.Listen("tcp", l.HTTP(node)); err == nil {
 			_ = listener.Close() // It has had no connection.
 		} else if errors.Is(err, syscall.EADDRINUSE) {
-			return command.WithHint(fmt.Errorf("%s is in use", l.http(node)),
+			return command.WithHint(fmt.Errorf("%s is in use", l.HTTP(node)),
 				"stop the other cluster, or choose other ports with --kafka-port, --http-port and --raft-port")
 		}
 	}
@@ -118,7 +58,7 @@ func (l *localCluster) checkHTTPPorts() error {
 
 // holdsLocalCluster reports whether 'cluster up' has started nodes below a directory.
 func holdsLocalCluster(data string) bool {
-	return !isNewDirectory(localCluster{Data: data}.directory(1))
+	return !isNewDirectory(localcluster.Cluster{Data: data}.Directory(1))
 }
 
 // chooseData keeps a new cluster out of the directory of a single node.
@@ -178,9 +118,9 @@ authentication, and creates the certificates under --data.`,
 	flags.StringVar(&l.Host, "host", "127.0.0.1", "the address to listen on")
 	flags.BoolVar(&l.secure, "secure", false, "require TLS and authentication, and create certificates if there are none")
 	flags.BoolVar(&l.insecure, "insecure", false, "let other machines connect without TLS or authentication")
-	flags.IntVar(&l.KafkaPort, "kafka-port", defaultKafkaPort, "Kafka port of the first node")
-	flags.IntVar(&l.HTTPPort, "http-port", defaultHTTPPort, "HTTP port of the first node")
-	flags.IntVar(&l.RaftPort, "raft-port", defaultRaftPort, "Raft port of the first node")
+	flags.IntVar(&l.KafkaPort, "kafka-port", localcluster.DefaultKafkaPort, "Kafka port of the first node")
+	flags.IntVar(&l.HTTPPort, "http-port", localcluster.DefaultHTTPPort, "HTTP port of the first node")
+	flags.IntVar(&l.RaftPort, "raft-port", localcluster.DefaultRaftPort, "Raft port of the first node")
 	return cmd
 }
 
@@ -189,14 +129,14 @@ func (l *localCluster) up(ctx context.Context, g *globalFlags) error {
 	out := &sharedWriter{w: g.Err}
 	nodes := make([]*process.Process, 0, l.Nodes)
 	ended := make(chan int, l.Nodes)
-	defer func() { stopAll(nodes) }()
+	defer func() { localcluster.StopAll(nodes) }()
 	for node := 1; node <= l.Nodes; node++ {
-		p, err := l.start(node, out, fmt.Sprintf("node %d | ", node))
+		p, err := l.Start(node, out, fmt.Sprintf("node %d | ", node))
 		if err != nil {
 			return err
 		}
 		nodes = append(nodes, p)
-		go func() { // ends with the process, which stopAll stops
+		go func() { // ends with the process, which localcluster.StopAll stops
 			<-p.Done()
 			ended <- node
 		}()
@@ -207,14 +147,14 @@ func (l *localCluster) up(ctx context.Context, g *globalFlags) error {
 	var formed atomic.Bool
 	go func() { // ends when watching is cancelled
 		defer close(ready)
-		if l.waitReady(watching) == nil {
+		if l.WaitReady(watching) == nil {
 			formed.Store(true)
-			fmt.Fprintf(out, "cluster is ready: kafka %s, http %s\n", joinAddresses(l.brokers()), l.http(1))
-			if url := l.consoleURL(watching); url != "" {
+			fmt.Fprintf(out, "cluster is ready: kafka %s, http %s\n", joinAddresses(l.Brokers()), l.HTTP(1))
+			if url := l.ConsoleURL(watching); url != "" {
 				fmt.Fprintf(out, "console: %s\n", url)
 			}
 			if l.secure {
-				printFirstCommands(g.Out, l.certs, l.kafka(1))
+				printFirstCommands(g.Out, l.certs, l.Kafka(1))
 			}
 		}
 	}()
@@ -228,28 +168,10 @@ func (l *localCluster) up(ctx context.Context, g *globalFlags) error {
 				return command.WithHint(fmt.Errorf("node %d exited before the cluster was ready", node),
 					"its output above says why; --kafka-port, --http-port and --raft-port choose other ports")
 			}
-			fmt.Fprintf(out, "node %d ended: %v; it is not restarted\n", node, describeExit(nodes[node-1].Err()))
+			fmt.Fprintf(out, "node %d ended: %v; it is not restarted\n", node, localcluster.DescribeExit(nodes[node-1].Err()))
 		}
 	}
 	return command.WithHint(errors.New("all nodes have ended"), "their output above says why")
-}
-
-func describeExit(err error) string {
-	if err == nil {
-		return "exit status 0"
-	}
-	return err.Error()
-}
-
-// stopAll stops all nodes at the same time and waits for them.
-func stopAll(nodes []*process.Process) {
-	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
-	defer cancel()
-	var all sync.WaitGroup
-	for _, node := range nodes {
-		all.Go(func() { _ = node.Stop(ctx) }) // the exit status does not matter
-	}
-	all.Wait()
 }
 
 // A sharedWriter serializes the writes of several goroutines.

@@ -3,7 +3,6 @@ package main
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"os"
 	"os/exec"
@@ -13,6 +12,7 @@ import (
 	"testing"
 	"unicode/utf8"
 
+	"github.com/stela-db/stela/cmd/internal/demo"
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/services"
@@ -47,7 +47,7 @@ func checkDemo(t *testing.T, path string) string {
 		}
 	}
 	for line := range strings.Lines(out) {
-		if n := utf8.RuneCountInString(strings.TrimRight(line, "\n")); n > stageColumns && !strings.Contains(line, data) {
+		if n := utf8.RuneCountInString(strings.TrimRight(line, "\n")); n > demo.Columns && !strings.Contains(line, data) {
 			t.Errorf("%d columns: %s", n, line)
 		}
 	}
@@ -59,10 +59,10 @@ func checkDemo(t *testing.T, path string) string {
 
 func runDemo(t *testing.T, path, data string) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 2*demoTimeout)
+	ctx, cancel := context.WithTimeout(t.Context(), 2*demo.Timeout)
 	defer cancel()
 	args := []string{"demo", "--exit", "--data", data}
-	for flag, count := range map[string]int{"--kafka-port": demoNodes, "--http-port": demoNodes, "--raft-port": demoNodes, "--gateway-port": len(services.Roles())} {
+	for flag, count := range map[string]int{"--kafka-port": demo.Nodes, "--http-port": demo.Nodes, "--raft-port": demo.Nodes, "--gateway-port": len(services.Roles())} {
 		args = append(args, flag, strconv.Itoa(testport.Reserve(t, count)))
 	}
 	cmd := exec.CommandContext(ctx, binary(), args...)
@@ -73,28 +73,4 @@ func runDemo(t *testing.T, path, data string) (string, error) {
 		return stdout.String(), fmt.Errorf("%w\n%s\n%s", err, stdout.String(), stderr.String())
 	}
 	return stdout.String(), nil
-}
-
-func TestWrap(t *testing.T) {
-	for text, want := range map[string][]string{
-		"":                     {""},
-		"one two three":        {"one two", "three"},
-		"averyverylongword ab": {"averyverylongword", "ab"},
-	} {
-		got := wrap(text, 8)
-		if strings.Join(got, "|") != strings.Join(want, "|") {
-			t.Errorf("%q wrapped to %q", text, got)
-		}
-	}
-}
-
-// Ctrl-C is an error with --exit only.
-func TestDemoInterrupted(t *testing.T) {
-	cause := errors.New("context cancelled")
-	if err := (&demo{}).exitError(true, cause); err != nil {
-		t.Errorf("a spectator who left: %v", err)
-	}
-	if err := (&demo{exit: true}).exitError(true, cause); err == nil {
-		t.Error("an interrupted demo with --exit reports success")
-	}
 }

@@ -3,7 +3,6 @@ package main
 import (
 	"fmt"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -83,16 +82,4 @@ func parsePeers(texts []string) (map[int32]string, error) {
 	return peers, nil
 }
 
-// formatPeers is the inverse of parsePeers. Nodes are in ascending order.
-func formatPeers(peers map[int32]string) string {
-	nodes := make([]int32, 0, len(peers))
-	for node := range peers {
-		nodes = append(nodes, node)
-	}
-	slices.Sort(nodes)
-	pairs := make([]string, len(nodes))
-	for i, node := range nodes {
-		pairs[i] = fmt.Sprintf("%d=%s", node, peers[node])
-	}
-	return strings.Join(pairs, ",")
-}
+func joinAddresses(addresses []string) string { return strings.Join(addresses, ",") }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/cmd/internal/localcluster"
 	"github.com/stela-db/stela/internal/network"
 )
 
@@ -67,7 +68,7 @@ func (a *nodeAPI) do(request *http.Request) (*http.Response, error) {
 	body, _ := io.ReadAll(io.LimitReader(response.Body, maxDocumentBytes)) // The status remains.
 	var problem struct{ Type, Title, Detail string }
 	if json.Unmarshal(body, &problem) != nil {
-		problem.Detail = string(body[:min(len(body), maxReasonBytes)])
+		problem.Detail = string(body[:min(len(body), localcluster.MaxReasonBytes)])
 	}
 	return nil, fmt.Errorf("ask %s for %s: %w", request.URL.Host, request.URL.RequestURI(), &client.StatusError{
 		Status: response.StatusCode, Kind: strings.TrimPrefix(problem.Type, "urn:stela:problem:"),

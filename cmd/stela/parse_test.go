@@ -12,6 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/stela-db/stela/cmd/internal/localcluster"
 )
 
 func TestParseListener(t *testing.T) {
@@ -39,7 +41,7 @@ func TestParsePeers(t *testing.T) {
 	if diff := cmp.Diff(map[int32]string{1: "a:1", 2: "b:2", 3: "[::1]:3"}, got); err != nil || diff != "" {
 		t.Errorf("%v %s", err, diff)
 	}
-	if text := formatPeers(got); text != "1=a:1,2=b:2,3=[::1]:3" {
+	if text := localcluster.FormatPeers(got); text != "1=a:1,2=b:2,3=[::1]:3" {
 		t.Errorf("formatted as %s", text)
 	}
 	for _, text := range []string{"a:1", "x=a:1", "1=a", "1=a:1,1=b:2", "-1=a:1", "5000000000=a:1"} {

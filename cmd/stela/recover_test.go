@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/stela-db/stela/cmd/internal/localcluster"
 	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
 )
@@ -75,7 +76,7 @@ func TestLostLogWhileOneIsDown(t *testing.T) {
 	c.Start(late)
 	want := fmt.Sprintf("node %d is needed and does not answer", leader)
 	testcluster.Eventually(t, "the node that is needed", func(ctx context.Context) error {
-		if err := readiness(ctx, c.HTTP(late), c.Security); err == nil || !strings.Contains(err.Error(), want) {
+		if err := localcluster.Readiness(ctx, c.HTTP(late), c.Security); err == nil || !strings.Contains(err.Error(), want) {
 			return fmt.Errorf("node %d says %w, not %q", late, err, want)
 		}
 		return nil

@@ -201,7 +201,7 @@ func (l *localCluster) protect(g *globalFlags) (err error) {
 		l.Extra = append([]string{"--certs", l.certs, "--auth", "required"}, l.Extra...)
 	} else if l.insecure {
 		l.Extra = append([]string{"--insecure"}, l.Extra...)
-	} else if len(l.Extra) == 0 && !network.IsLoopback(l.kafka(1)) && isNewDirectory(l.directory(1)) {
+	} else if len(l.Extra) == 0 && !network.IsLoopback(l.Kafka(1)) && isNewDirectory(l.Directory(1)) {
 		return command.WithHint(fmt.Errorf("other machines can reach %s, and TLS and a login are not required", l.Host),
 			"add --secure, which sets up both, or --insecure to let everybody do everything")
 	}

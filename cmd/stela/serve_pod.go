@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/cmd/internal/localcluster"
 	"github.com/stela-db/stela/cmd/internal/pod"
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/registry"
@@ -55,7 +56,7 @@ func (c *serve) newPod(config server.Config) (*pod.Pod, error) {
 	p.IsReady = func(ctx context.Context, host string) bool {
 		_, port, _ := net.SplitHostPort(config.HTTP) // It has been validated.
 		security, err := c.Login.Security(environment, c.Getenv)
-		return err == nil && readiness(ctx, net.JoinHostPort(host, port), security) == nil
+		return err == nil && localcluster.Readiness(ctx, net.JoinHostPort(host, port), security) == nil
 	}
 	p.API, err = pod.Connect(p.Set, c.Getenv)
 	return p, err

@@ -46,7 +46,7 @@ func kcat(t *testing.T) string {
 func kafkajs(t *testing.T) string {
 	t.Helper()
 	packages, dir := filepath.Join(installed(t, "kafkajs"), "node_modules"), t.TempDir()
-	article, err := os.ReadFile("../../cmd/stela/snippet/order.mjs")
+	article, err := os.ReadFile("../../cmd/internal/demo/snippet/order.mjs")
 	err = errors.Join(err,
 		os.CopyFS(dir, os.DirFS("kafkajs")),
 		os.WriteFile(filepath.Join(dir, "order.mjs"), article, 0o600),

@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"context"
@@ -76,7 +76,7 @@ func (d *demo) placeArticle(ctx context.Context) error {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "node", "order.mjs")
 	cmd.Dir = dir
-	cmd.Env = append(process.Environment(), "BROKERS="+joinAddresses(d.cluster.brokers()), "KAFKAJS_NO_PARTITIONER_WARNING=1")
+	cmd.Env = append(process.Environment(), "BROKERS="+strings.Join(d.cluster.Brokers(), ","), "KAFKAJS_NO_PARTITIONER_WARNING=1")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("run the snippet: %w: %s", err, command.OneLine(string(out)))
 	}

@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"context"
@@ -15,6 +15,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/cmd/internal/localcluster"
 	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/services"
 )
@@ -32,28 +34,35 @@ const (
 	rolePSP     = "psp"
 )
 
-// A demoShop has the demo's order services, one process each.
-type demoShop struct {
+// A shop has the demo's order services, one process each.
+type shop struct {
 	gateway string // address
 	data    string
 	roles   map[string]*process.Process
 	orders  []string // accepted by the gateway
 }
 
+// Opening returns the stock with which the demo's shop opens.
+func Opening() map[string]int64 {
+	opening := services.DefaultOpening()
+	opening[scarceArticle] = scarceStock
+	return opening
+}
+
 // articles returns the articles of which there is enough stock for all orders.
 func articles() []string { return []string{"A", "B", "C", "BOOK", "LAMP"} }
 
 // stop ends all services and waits for them.
-func (s *demoShop) stop() {
+func (s *shop) stop() {
 	all := make([]*process.Process, 0, len(s.roles))
 	for _, p := range s.roles {
 		all = append(all, p)
 	}
-	stopAll(all)
+	localcluster.StopAll(all)
 }
 
 // address returns where a role's HTTP listens.
-func (s *demoShop) address(role string) string {
+func (s *shop) address(role string) string {
 	address, err := services.AddressOf(s.gateway, role)
 	if err != nil {
 		panic("BUG: " + err.Error()) // both are constants or chosen by the demo
@@ -69,10 +78,10 @@ func (d *demo) startRole(role string) error {
 	}
 	var web []string
 	for node := 1; node <= d.cluster.Nodes; node++ {
-		web = append(web, d.cluster.http(node))
+		web = append(web, d.cluster.HTTP(node))
 	}
 	p, err := process.Start(process.Config{Output: log, Args: []string{
-		"demo-role", role, "--brokers", joinAddresses(d.cluster.brokers()), "--http", joinAddresses(web),
+		"demo-role", role, "--brokers", strings.Join(d.cluster.Brokers(), ","), "--http", strings.Join(web, ","),
 		"--data", d.shop.data, "--address", d.shop.gateway,
 	}})
 	if err != nil {
@@ -85,7 +94,7 @@ func (d *demo) startRole(role string) error {
 // roleReady waits until a service is ready. It fails if the service ends.
 func (d *demo) roleReady(ctx context.Context, role string) error {
 	p := d.shop.roles[role]
-	ticker := time.NewTicker(readyEvery)
+	ticker := time.NewTicker(localcluster.ReadyEvery)
 	defer ticker.Stop()
 	path := "/readyz"
 	if role == rolePSP {
@@ -98,7 +107,7 @@ func (d *demo) roleReady(ctx context.Context, role string) error {
 		}
 		select {
 		case <-p.Done():
-			return fmt.Errorf("service %s ended: %s", role, describeExit(p.Err()))
+			return fmt.Errorf("service %s ended: %s", role, localcluster.DescribeExit(p.Err()))
 		case <-ctx.Done():
 			return fmt.Errorf("service %s is not ready: %w", role, errors.Join(ctx.Err(), err))
 		case <-ticker.C:
@@ -108,7 +117,7 @@ func (d *demo) roleReady(ctx context.Context, role string) error {
 
 func (d *demo) showShop(ctx context.Context) error {
 	roles := services.Roles()
-	d.shop.gateway = net.JoinHostPort(d.cluster.Host, strconv.Itoa(d.gatewayPort))
+	d.shop.gateway = net.JoinHostPort(d.cluster.Host, strconv.Itoa(d.GatewayPort))
 	d.shop.data = filepath.Join(d.cluster.Data, "shop")
 	d.shop.roles = map[string]*process.Process{}
 	for _, role := range roles {
@@ -131,7 +140,7 @@ func (d *demo) showShop(ctx context.Context) error {
 
 // getJSON gets a URL and decodes the response. A status of 400 or more is an error.
 func getJSON(ctx context.Context, url string, into any) error {
-	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	ctx, cancel := context.WithTimeout(ctx, command.ResponseTimeout)
 	defer cancel()
 	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, http.NoBody)
 	if err != nil {
@@ -175,7 +184,7 @@ type stateDigest struct {
 }
 
 // awaitStableDigest waits until a service has processed all events in the log.
-func (s *demoShop) awaitStableDigest(ctx context.Context, role string) error {
+func (s *shop) awaitStableDigest(ctx context.Context, role string) error {
 	for {
 		var status struct {
 			State     string `json:"state"`
@@ -203,7 +212,7 @@ func (d *demo) showRebuild(ctx context.Context) error {
 	if err := getJSON(ctx, url, &live); err != nil {
 		return fmt.Errorf("ask payment for its digest: %w", err)
 	}
-	stopping, cancel := context.WithTimeout(ctx, stopTimeout)
+	stopping, cancel := context.WithTimeout(ctx, localcluster.StopTimeout)
 	defer cancel()
 	if err := d.shop.roles[rolePayment].Stop(stopping); err != nil {
 		return fmt.Errorf("stop payment: %w", err)
@@ -261,14 +270,14 @@ func (d *demo) printNextSteps() {
 	fmt.Fprintln(s.out)
 	s.printLine("Everything worked. The cluster and the services run until Ctrl-C. Try:")
 	for _, try := range []struct{ what, command string }{
-		{"open the console", fmt.Sprintf("http://%s/console", c.http(1))},
+		{"open the console", fmt.Sprintf("http://%s/console", c.HTTP(1))},
 		{"place an order in the shop, and watch it", fmt.Sprintf("http://%s/", d.shop.gateway)},
-		{"read the orders with a Kafka client", fmt.Sprintf("kcat -b %s -t %s -C -e -q", c.kafka(1), articleTopic)},
+		{"read the orders with a Kafka client", fmt.Sprintf("kcat -b %s -t %s -C -e -q", c.Kafka(1), articleTopic)},
 		{"read the events of an order", fmt.Sprintf("curl http://%s/v1/orders/%s/events", d.shop.gateway, articleOrder)},
 		{"place an order", fmt.Sprintf(`curl http://%s/v1/orders -H 'Idempotency-Key: 1' \`, d.shop.gateway)},
 		{"", `  -d '{"customerId":"me","lines":[{"sku":"BOOK","quantity":1}]}'`},
-		{"read the metrics", fmt.Sprintf("curl http://%s/metrics", c.http(1))},
-		{"show the cluster", fmt.Sprintf("%s cluster status -b %s", os.Args[0], c.kafka(1))},
+		{"read the metrics", fmt.Sprintf("curl http://%s/metrics", c.HTTP(1))},
+		{"show the cluster", fmt.Sprintf("%s cluster status -b %s", os.Args[0], c.Kafka(1))},
 		{"kill another node", fmt.Sprintf("kill -9 %d", c.nodes[0].ID())},
 	} {
 		if try.what != "" {

@@ -1,4 +1,4 @@
-package main
+package localcluster
 
 import (
 	"context"
@@ -9,20 +9,21 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/network"
 )
 
 const (
-	// readyEvery is the interval between readiness checks of a starting node.
-	readyEvery = 25 * time.Millisecond
-	// maxReasonBytes bounds how much of a response is read.
-	maxReasonBytes = 4 << 10
+	// ReadyEvery is the interval between readiness checks of a starting node.
+	ReadyEvery = 25 * time.Millisecond
+	// MaxReasonBytes bounds how much of a response is read.
+	MaxReasonBytes = 4 << 10
 )
 
-// waitReady waits until all nodes are ready.
-func (l *localCluster) waitReady(ctx context.Context) error {
+// WaitReady waits until all nodes are ready.
+func (l Cluster) WaitReady(ctx context.Context) error {
 	for node := 1; node <= l.Nodes; node++ {
-		if err := waitReady(ctx, l.http(node), l.Security); err != nil {
+		if err := waitReady(ctx, l.HTTP(node), l.Security); err != nil {
 			return fmt.Errorf("wait for node %d: %w", node, err)
 		}
 	}
@@ -31,10 +32,10 @@ func (l *localCluster) waitReady(ctx context.Context) error {
 
 // waitReady polls a node's /health/ready until the node is ready. If ctx ends before, the error has the last reason.
 func waitReady(ctx context.Context, address string, security client.Security) error {
-	ticker := time.NewTicker(readyEvery)
+	ticker := time.NewTicker(ReadyEvery)
 	defer ticker.Stop()
 	for {
-		reason := readiness(ctx, address, security)
+		reason := Readiness(ctx, address, security)
 		if reason == nil {
 			return nil
 		}
@@ -46,12 +47,12 @@ func waitReady(ctx context.Context, address string, security client.Security) er
 	}
 }
 
-// notReady separates a node's address and the reason why it is not ready.
-const notReady = " is not ready: "
+// NotReady separates a node's address and the reason why it is not ready.
+const NotReady = " is not ready: "
 
-// readiness returns nil if a node is ready, or an error that says why it is not.
-func readiness(ctx context.Context, address string, security client.Security) error {
-	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+// Readiness returns nil if a node is ready, or an error that says why it is not.
+func Readiness(ctx context.Context, address string, security client.Security) error {
+	ctx, cancel := context.WithTimeout(ctx, command.DialTimeout)
 	defer cancel()
 	web, scheme := client.Config{Security: security}.HTTPClient()
 	defer web.CloseIdleConnections()
@@ -64,22 +65,22 @@ func readiness(ctx context.Context, address string, security client.Security) er
 		return fmt.Errorf("ask %s: %w", address, err)
 	}
 	defer response.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxReasonBytes))
+	body, err := io.ReadAll(io.LimitReader(response.Body, MaxReasonBytes))
 	if err != nil {
 		return fmt.Errorf("read the response of %s: %w", address, err)
 	}
 	if response.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s%s%s", address, notReady, strings.TrimSpace(string(body)))
+		return fmt.Errorf("%s%s%s", address, NotReady, strings.TrimSpace(string(body)))
 	}
 	return nil
 }
 
-// consoleURL returns the address of the first node's console, or "" if it serves none. It asks the
+// ConsoleURL returns the address of the first node's console, or "" if it serves none. It asks the
 // node, since a flag, the environment or a file may have turned the console off.
-func (l *localCluster) consoleURL(ctx context.Context) string {
+func (l Cluster) ConsoleURL(ctx context.Context) string {
 	web, scheme := client.Config{Security: l.Security}.HTTPClient()
 	defer web.CloseIdleConnections()
-	url := scheme + "://" + l.http(1) + "/console"
+	url := scheme + "://" + l.HTTP(1) + "/console"
 	request, err := http.NewRequestWithContext(ctx, http.MethodHead, url, http.NoBody)
 	if err != nil {
 		return ""
@@ -94,5 +95,3 @@ func (l *localCluster) consoleURL(ctx context.Context) string {
 	}
 	return url
 }
-
-func joinAddresses(addresses []string) string { return strings.Join(addresses, ",") }

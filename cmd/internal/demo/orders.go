@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"bytes"
@@ -15,6 +15,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/stela-db/stela/cmd/internal/localcluster"
 )
 
 const (
@@ -23,7 +25,7 @@ const (
 	// orderRetry is the pause before an order without a response is sent again.
 	orderRetry = 100 * time.Millisecond
 	// killAfter is the number of accepted orders after which the leader is killed.
-	killAfter = demoOrders / 2
+	killAfter = orderCount / 2
 	// listPage is the number of orders in a page of the gateway's list.
 	listPage = 200
 	// maxResponseBytes bounds a response of the gateway.
@@ -32,8 +34,8 @@ const (
 	statusShipped = "SHIPPED"
 )
 
-// A demoOrder has the fields of the gateway's response that the demo needs.
-type demoOrder struct {
+// A shopOrder has the fields of the gateway's response that the demo needs.
+type shopOrder struct {
 	OrderID string `json:"orderId"`
 	Status  string `json:"status"`
 	Reason  string `json:"reason"`
@@ -48,7 +50,7 @@ func isFinal(status string) bool {
 }
 
 // post sends body to the shop's gateway. The idempotency key makes it safe to repeat the request.
-func (s *demoShop) post(ctx context.Context, path, key string, body, into any) error {
+func (s *shop) post(ctx context.Context, path, key string, body, into any) error {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return fmt.Errorf("encode a request: %w", err)
@@ -102,9 +104,9 @@ func retriable(err error) bool {
 }
 
 // await waits until an order has a final status and returns it.
-func (s *demoShop) await(ctx context.Context, order string) (string, error) {
+func (s *shop) await(ctx context.Context, order string) (string, error) {
 	for {
-		var found demoOrder
+		var found shopOrder
 		err := getJSON(ctx, "http://"+s.gateway+"/v1/orders/"+url.PathEscape(order)+"?until="+statusShipped+"&wait=10", &found)
 		var refused *gatewayError
 		if err != nil && errors.As(err, &refused) && refused.status != http.StatusNotFound && !retriable(err) {
@@ -140,19 +142,19 @@ func newOrder(i int) map[string]any {
 
 // showOrders sends orders at a steady rate and kills the leader meanwhile.
 func (d *demo) showOrders(ctx context.Context) error {
-	accepted := make(chan string, demoOrders)
+	accepted := make(chan string, orderCount)
 	failed := make(chan error, 1)
 	var senders sync.WaitGroup
 	// Ends with ctx or after the last order.
 	go d.sendOrders(ctx, &senders, accepted, failed)
-	for len(d.shop.orders) < demoOrders {
+	for len(d.shop.orders) < orderCount {
 		select {
 		case id := <-accepted:
 			d.shop.orders = append(d.shop.orders, id)
 		case err := <-failed:
 			return err
 		case <-ctx.Done():
-			return fmt.Errorf("%d of %d orders accepted: %w", len(d.shop.orders), demoOrders, ctx.Err())
+			return fmt.Errorf("%d of %d orders accepted: %w", len(d.shop.orders), orderCount, ctx.Err())
 		}
 		switch n := len(d.shop.orders); {
 		case n == killAfter:
@@ -160,7 +162,7 @@ func (d *demo) showOrders(ctx context.Context) error {
 				return err
 			}
 		case n%50 == 0:
-			d.stage.printLine("%3d of %d orders accepted", n, demoOrders)
+			d.stage.printLine("%3d of %d orders accepted", n, orderCount)
 		}
 	}
 	senders.Wait()
@@ -171,7 +173,7 @@ func (d *demo) showOrders(ctx context.Context) error {
 func (d *demo) sendOrders(ctx context.Context, senders *sync.WaitGroup, accepted chan<- string, failed chan<- error) {
 	ticker := time.NewTicker(orderInterval)
 	defer ticker.Stop()
-	for i := range demoOrders {
+	for i := range orderCount {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():
@@ -219,7 +221,7 @@ func (d *demo) killLeader(ctx context.Context) error {
 		return err
 	}
 	p := d.cluster.nodes[leader-1]
-	d.stage.printLine("%3d of %d orders accepted; node %d is the leader: kill -9 %d", len(d.shop.orders), demoOrders, leader, p.ID())
+	d.stage.printLine("%3d of %d orders accepted; node %d is the leader: kill -9 %d", len(d.shop.orders), orderCount, leader, p.ID())
 	start := time.Now()
 	p.Kill()
 	for {
@@ -234,7 +236,7 @@ func (d *demo) killLeader(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("wait for a new leader: %w", ctx.Err())
-		case <-time.After(readyEvery):
+		case <-time.After(localcluster.ReadyEvery):
 		}
 	}
 }
@@ -273,7 +275,7 @@ func (d *demo) showAccounts(ctx context.Context) error {
 }
 
 // describeOutcome returns the final status of an order and its reason.
-func describeOutcome(order demoOrder) string {
+func describeOutcome(order shopOrder) string {
 	switch {
 	case order.Status == "REFUNDED" && order.Stock != nil && order.Stock.State == "rejected":
 		return "REJECTED  out of stock, refunded"
@@ -284,12 +286,12 @@ func describeOutcome(order demoOrder) string {
 }
 
 // list returns all orders.
-func (s *demoShop) list(ctx context.Context) ([]demoOrder, error) {
-	var all []demoOrder
+func (s *shop) list(ctx context.Context) ([]shopOrder, error) {
+	var all []shopOrder
 	cursor := ""
 	for {
 		var page struct {
-			Orders []demoOrder `json:"orders"`
+			Orders []shopOrder `json:"orders"`
 			Next   string      `json:"next"`
 		}
 		path := fmt.Sprintf("/v1/orders?limit=%d&cursor=%s", listPage, url.QueryEscape(cursor))

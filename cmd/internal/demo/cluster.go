@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"context"
@@ -12,22 +12,24 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/cmd/internal/localcluster"
 	"github.com/stela-db/stela/internal/private"
 	"github.com/stela-db/stela/internal/process"
 )
 
-// A demoCluster has the demo's nodes.
-type demoCluster struct {
-	localCluster
+// A cluster has the demo's nodes.
+type cluster struct {
+	localcluster.Cluster
 	nodes []*process.Process // by node number minus one
 	files []*os.File         // log files
 }
 
 // logs returns the directory with the logs of all processes.
-func (c *demoCluster) logs() string { return filepath.Join(c.Data, "logs") }
+func (c *cluster) logs() string { return filepath.Join(c.Data, "logs") }
 
 // running returns the processes that were started.
-func (c *demoCluster) running() []*process.Process {
+func (c *cluster) running() []*process.Process {
 	var all []*process.Process
 	for _, node := range c.nodes {
 		if node != nil {
@@ -38,7 +40,7 @@ func (c *demoCluster) running() []*process.Process {
 }
 
 // logFile opens a process's log for appending.
-func (c *demoCluster) logFile(name string) (*os.File, error) {
+func (c *cluster) logFile(name string) (*os.File, error) {
 	if err := os.MkdirAll(c.logs(), private.DirMode); err != nil {
 		return nil, fmt.Errorf("create the directory for logs: %w", err)
 	}
@@ -51,12 +53,12 @@ func (c *demoCluster) logFile(name string) (*os.File, error) {
 }
 
 // startNode starts or restarts a node. Its output is appended to its log file.
-func (c *demoCluster) startNode(node int) error {
+func (c *cluster) startNode(node int) error {
 	log, err := c.logFile("node-" + strconv.Itoa(node))
 	if err != nil {
 		return err
 	}
-	p, err := c.start(node, log, "")
+	p, err := c.Start(node, log, "")
 	if err != nil {
 		return err
 	}
@@ -73,7 +75,7 @@ func (d *demo) showCluster(ctx context.Context) error {
 		if err := c.startNode(node); err != nil {
 			return err
 		}
-		d.stage.printLine("node %d: process %d, kafka %s, http %s", node, c.nodes[node-1].ID(), c.kafka(node), c.http(node))
+		d.stage.printLine("node %d: process %d, kafka %s, http %s", node, c.nodes[node-1].ID(), c.Kafka(node), c.HTTP(node))
 	}
 	if err := c.allReady(ctx); err != nil {
 		return err
@@ -83,28 +85,28 @@ func (d *demo) showCluster(ctx context.Context) error {
 }
 
 // allReady waits until all nodes are ready. It fails if one ends.
-func (c *demoCluster) allReady(ctx context.Context) error {
+func (c *cluster) allReady(ctx context.Context) error {
 	waiting, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	for i, p := range c.nodes {
 		go func() { // ends with the node, or when the context is cancelled
 			select {
 			case <-p.Done():
-				cancel(fmt.Errorf("node %d ended: %s", i+1, describeExit(p.Err())))
+				cancel(fmt.Errorf("node %d ended: %s", i+1, localcluster.DescribeExit(p.Err())))
 			case <-waiting.Done():
 			}
 		}()
 	}
-	if err := c.waitReady(waiting); err != nil {
+	if err := c.WaitReady(waiting); err != nil {
 		return errors.Join(context.Cause(waiting), err)
 	}
 	return nil
 }
 
 // client returns a Kafka client of the cluster.
-func (c *demoCluster) client(options ...kgo.Opt) (*kgo.Client, error) {
+func (c *cluster) client(options ...kgo.Opt) (*kgo.Client, error) {
 	cl, err := kgo.NewClient(append([]kgo.Opt{
-		kgo.SeedBrokers(c.brokers()...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.DialTimeout(dialTimeout),
+		kgo.SeedBrokers(c.Brokers()...), kgo.MetadataMinAge(50 * time.Millisecond), kgo.DialTimeout(command.DialTimeout),
 		kgo.AlwaysRetryEOF(), // a node that is killed during the handshake looks like one that refuses the connection
 		kgo.RetryBackoffFn(func(int) time.Duration { return 50 * time.Millisecond }),
 	}, options...)...)
@@ -115,13 +117,13 @@ func (c *demoCluster) client(options ...kgo.Opt) (*kgo.Client, error) {
 }
 
 // leader returns the node that leads partition 0 of a topic.
-func (c *demoCluster) leader(ctx context.Context, topic string) (int, error) {
+func (c *cluster) leader(ctx context.Context, topic string) (int, error) {
 	cl, err := c.client()
 	if err != nil {
 		return 0, err
 	}
 	defer cl.Close()
-	ticker := time.NewTicker(readyEvery)
+	ticker := time.NewTicker(localcluster.ReadyEvery)
 	defer ticker.Stop()
 	for {
 		metadata, err := kadm.NewClient(cl).Metadata(ctx, topic)

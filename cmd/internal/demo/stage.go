@@ -1,4 +1,4 @@
-package main
+package demo
 
 import (
 	"fmt"
@@ -8,40 +8,40 @@ import (
 	"unicode/utf8"
 )
 
-// stageColumns is the maximum width of the output.
-const stageColumns = 80
+// Columns is the maximum width of the output.
+const Columns = 80
 
-// A demoOutput prints the steps of the demo: title, progress and duration.
-type demoOutput struct {
+// A stage prints the steps of the demo: title, progress and duration.
+type stage struct {
 	out     io.Writer
 	parts   int
 	started time.Time
 	start   time.Time
 }
 
-func newStage(out io.Writer) *demoOutput { return &demoOutput{out: out, start: time.Now()} }
+func newStage(out io.Writer) *stage { return &stage{out: out, start: time.Now()} }
 
 // startPart prints the title of the next step.
-func (o *demoOutput) startPart(title string) {
+func (o *stage) startPart(title string) {
 	o.parts++
 	o.started = time.Now()
 	fmt.Fprintf(o.out, "\n%d  %s\n", o.parts, title)
 }
 
 // printLine prints an indented line and wraps long text.
-func (o *demoOutput) printLine(format string, args ...any) {
-	for _, line := range wrap(fmt.Sprintf(format, args...), stageColumns-3) {
+func (o *stage) printLine(format string, args ...any) {
+	for _, line := range wrap(fmt.Sprintf(format, args...), Columns-3) {
 		fmt.Fprintln(o.out, "   "+line)
 	}
 }
 
 // printCode prints a line of code.
-func (o *demoOutput) printCode(text string) { fmt.Fprintln(o.out, "     "+text) }
+func (o *stage) printCode(text string) { fmt.Fprintln(o.out, "     "+text) }
 
 // endPart prints the duration of the step.
-func (o *demoOutput) endPart() { o.printLine("done in %.1f s", time.Since(o.started).Seconds()) }
+func (o *stage) endPart() { o.printLine("done in %.1f s", time.Since(o.started).Seconds()) }
 
-func (o *demoOutput) failed() {
+func (o *stage) failed() {
 	fmt.Fprintf(o.out, "\n   This step failed, %.0f s after the start.\n", time.Since(o.start).Seconds())
 }
 
