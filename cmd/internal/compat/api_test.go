@@ -197,6 +197,11 @@ func (p program) useType(name string, t types.Type) {
 	use := func(format string, args ...any) {
 		p.uses[fmt.Sprintf("func _%s(x %s) { %s }", parameters, name, fmt.Sprintf(format, args...))] = true
 	}
+	if constraint, ok := t.Underlying().(*types.Interface); ok && !constraint.IsMethodSet() {
+		// A constraint has no values. It must still admit all types that it did.
+		p.uses[fmt.Sprintf("type admits_%[1]s[T %[2]s] struct{}; func _[T %[3]s](admits_%[1]s[T]) {}", strings.ReplaceAll(name, ".", "_"), name, p.text(constraint))] = true
+		return
+	}
 	if types.Comparable(t) {
 		use("_ = x == x")
 	}
