@@ -34,6 +34,7 @@ func TestDeletionsAskOnATerminal(t *testing.T) {
 	} {
 		s.expect(0, "1\n2\n3\n", line)
 	}
+	const chain = "20261122T100000.000Z-k3xq7m2a"
 	s.env["STELA_YES"] = "true"
 	for line, want := range map[string]string{
 		"topic delete ledger":                              "deletes event store ledger",
@@ -42,6 +43,8 @@ func TestDeletionsAskOnATerminal(t *testing.T) {
 		"topic alter jobs -c cleanup.policy=compact":       "all but the newest one of each key",
 		"topic alter jobs --delete-config retention.bytes": "all but the newest 1.0MiB",
 		"cluster config set log.retention.ms=0":            "topic jobs has up to 3 records older",
+		"tier discard shard-001/7/a.events":                "including the intact ones",
+		"backup forget --delete " + chain:                  "all its restore points",
 		"queue delete q":                                   "drops up to 3 unsettled messages",
 		"queue reset q --to end":                           "drops up to 3 unsettled messages",
 		"stream erase ledger ada --before end":             "erases all 3 events",

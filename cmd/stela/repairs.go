@@ -49,7 +49,7 @@ The nodes then delete the slices that this cluster does not know, once
 }
 
 func newTierDiscard(g *globalFlags) *cobra.Command {
-	return &cobra.Command{
+	return g.addYes(&cobra.Command{
 		Use:   "discard OBJECT",
 		Short: "Delete a damaged slice that no backup can repair",
 		Long: `Delete an object that 'stela tier verify' lists as damaged, including its intact
@@ -61,6 +61,11 @@ topic. The node rejects an intact slice. It needs Alter on the cluster.`,
 			if args[0] == "" {
 				return command.Usagef("the object's name is empty; copy it from 'stela tier verify'")
 			}
+			if g.asks() {
+				if err := g.confirmLosses(cmd.Context(), []string{"this deletes all records of " + args[0] + ", including the intact ones"}); err != nil {
+					return err
+				}
+			}
 			var done map[string]string
 			if err := g.repair(cmd.Context(), http.MethodDelete, "/v1/tier/slices/"+url.PathEscape(args[0]), &done); err != nil {
 				return err
@@ -69,7 +74,7 @@ topic. The node rejects an intact slice. It needs Alter on the cluster.`,
 			t.Add("discarded", args[0])
 			return g.print(done, t)
 		},
-	}
+	})
 }
 
 func newBackupAdopt(g *globalFlags) *cobra.Command {
@@ -119,12 +124,26 @@ the cluster. With a LOCATION, this command acts itself and needs no node.
 			if done.KeptErasures {
 				t.Add("kept", "its erasures, which older chains need")
 			}
+			if done.KeptSlices {
+				t.Add("kept", "the copies of tiered records; if no cluster backs up here any more, repeat the command with --with-slices")
+			}
 			return g.print(done, t)
 		},
 	}
 	cmd.Flags().BoolVar(&f.Delete, "delete", false, "delete the chain with its restore points, if it is still in the location")
 	cmd.Flags().BoolVar(&f.WithErased, withErasedFlag, false, "delete its erasures too, so that older chains may restore those events")
-	return cmd
+	cmd.Flags().BoolVar(&f.WithSlices, "with-slices", false, "delete the copies of tiered records that no chain needs, where no cluster backs up any more")
+	return g.addYes(cmd)
+}
+
+func lossesOfForgetting(f backup.Forgetting) (losses []string) {
+	if f.Delete {
+		losses = append(losses, "this deletes chain "+f.Chain+" with all its restore points")
+	}
+	if f.WithSlices {
+		losses = append(losses, "this deletes the copies of tiered records that no other chain needs")
+	}
+	return losses
 }
 
 func (g *globalFlags) forgetChain(ctx context.Context, name string, f backup.Forgetting) (done backup.Forgotten, err error) {
@@ -132,7 +151,14 @@ func (g *globalFlags) forgetChain(ctx context.Context, name string, f backup.For
 	switch f.Chain = chain; {
 	case chain == "":
 		return done, command.Usagef("%q does not end with the name of a chain; 'stela backup list' shows the names", name)
-	case location == ".":
+	case location == "." && f.WithSlices:
+		return done, command.Usagef("--with-slices needs LOCATION/CHAIN; in their own --backup, the nodes delete unneeded copies by themselves")
+	case g.asks():
+		if err := g.confirmLosses(ctx, lossesOfForgetting(f)); err != nil {
+			return done, err
+		}
+	}
+	if location == "." {
 		err := g.repair(ctx, http.MethodDelete, fmt.Sprintf("/v1/backup/chains/%s?delete=%t&withErased=%t", chain, f.Delete, f.WithErased), &done)
 		return done, err
 	}

@@ -12,6 +12,7 @@ func TestRepairsAreCommands(t *testing.T) {
 	c := newTestCluster(t, 1, "--tier", cold, "--backup", t.TempDir())
 	c.StartAll()
 	s := shellAt(t, c.Cluster)
+	s.env["STELA_DELETE"], s.env["STELA_ACCEPT_LOSS"] = "true", "true" // Only the command line may accept a loss.
 	s.expect(1, "", "tier adopt", "has not used a tier")
 	s.expect(0, "", "topic create orders --partitions 1 -c remote.storage.enable=true -c local.retention.ms=0 -c segment.ms=1")
 	s.expect(0, "first\n", "produce orders")
@@ -21,6 +22,7 @@ func TestRepairsAreCommands(t *testing.T) {
 	chains, _ := filepath.Glob(copies + "/*")
 	s.expect(2, "", "backup forget "+copies, "name of a chain")
 	s.expect(1, "", "backup forget "+filepath.Base(chains[0]), "knows no chain")
+	s.expect(2, "", "backup forget --with-slices "+filepath.Base(chains[0]), "needs LOCATION/CHAIN")
 	s.expect(1, "", "backup forget "+chains[0], "add --delete")
 	s.expect(0, "", "backup forget --delete "+chains[0], "deleted")
 	s.expect(1, "", "backup list "+copies, "no backup")

@@ -121,6 +121,8 @@ credentials of a cluster under a name.`,
 	command.KeepOnCommandLine(root, "topic trim --before", "topic trim --partition", "topic trim --yes", "context add --save-password", "context set --save-password")
 	command.KeepOnCommandLine(root, "topic delete --yes", "topic alter --yes", "queue delete --yes", "queue reset --yes",
 		"stream truncate --yes", "stream erase --yes", "cluster config set --yes", "cluster config unset --yes")
+	command.KeepOnCommandLine(root, "tier adopt --accept-loss", "tier discard --yes",
+		"backup forget --yes", "backup forget --delete", "backup forget --with-erased", "backup forget --with-slices")
 	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)

@@ -41,6 +41,9 @@ type Forgetting struct {
 	Delete bool
 	// WithErased also deletes the chain's erasures, so that restores of older chains bring those events back.
 	WithErased bool
+	// WithSlices also deletes the shared copies of slices that no chain names. It is for a location to which
+	// no cluster backs up any more.
+	WithSlices bool
 }
 
 // Forgotten is the result of a Forgetting.
@@ -48,6 +51,8 @@ type Forgotten struct {
 	Chain        string `json:"chain"`
 	Deleted      bool   `json:"deleted"`
 	KeptErasures bool   `json:"keptErasures"` // Older chains need them.
+	// KeptSlices says that no chain uses the shared copies of slices any more. A node never sets it.
+	KeptSlices bool `json:"keptSlices,omitempty"`
 }
 
 // Forget gives up a chain in this node's location. The next expiry deletes the slices that only it has needed.
@@ -58,18 +63,22 @@ func (a *Archiver) Forget(ctx context.Context, f Forgetting) (Forgotten, error) 
 	return f.run(ctx, blob.Interruptible(a.config.Store))
 }
 
-// Forget gives up a chain without a cluster. Since no expiry may follow, it deletes the shared copies of
-// slices together with the last chain that uses them.
+// Forget gives up a chain without a cluster. It cannot tell whether a cluster still has the shared slices, whose
+// tier may even have lost them, so their copies stay unless the request includes them.
 func Forget(ctx context.Context, store blob.Store, f Forgetting) (Forgotten, error) {
-	users, err := store.List(ctx, usersDir)
-	if err != nil {
-		return Forgotten{}, err
-	}
 	done, err := f.run(ctx, store)
-	if err != nil || len(users) == 0 || slices.ContainsFunc(users, func(e blob.Entry) bool { return !f.isUser(e) }) {
+	if err != nil {
 		return done, err
 	}
-	return done, expireCopies(ctx, store, func() ([]tier.Object, error) { return nil, nil })
+	if f.WithSlices {
+		return done, expireCopies(ctx, store, func() ([]tier.Object, error) { return nil, nil })
+	}
+	if users, err := store.List(ctx, usersDir); err != nil || len(users) > 0 {
+		return done, err
+	}
+	copies, err := listCopies(ctx, store, "")
+	done.KeptSlices = len(copies) > 0
+	return done, err
 }
 
 func (f Forgetting) isUser(e blob.Entry) bool { return strings.HasPrefix(e.Name, f.Chain+"_") }
@@ -94,7 +103,7 @@ func (f Forgetting) run(ctx context.Context, store blob.Store) (done Forgotten, 
 		done.KeptErasures, err = f.deleteObjects(ctx, store, objects)
 	case len(objects[pointsDir]) > 0, exists && len(users) == 0: // A running upload may leave a head in a moved chain's place.
 		err = tier.Reject("chain %s is still in the location; to delete it with its %d restore points, add --delete", f.Chain, len(objects[pointsDir]))
-	case len(users) == 0:
+	case len(users) == 0 && !f.WithSlices: // The slices may be all that an earlier request has left.
 		err = tier.Reject("the location knows no chain %s; 'stela backup list' shows its chains", f.Chain)
 	}
 	for i := 0; err == nil && i < len(users); i++ {

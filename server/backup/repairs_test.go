@@ -37,17 +37,21 @@ func TestForgottenChainKeepsNeededErasures(t *testing.T) {
 	})
 }
 
-func TestSharedCopiesGoWithTheLastChain(t *testing.T) {
+func TestSharedCopiesOutlastTheLastChain(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c, _ := startTiered(t, 1, shortRetention)
 		time.Sleep(6 * time.Minute)
 		c.StopAll()
 		chains := c.chains()
-		for _, chain := range chains {
+		for i, chain := range chains {
 			c.wantTiered("", time.Time{}, "secret kept", 3, 0)
-			_, err := backup.Forget(t.Context(), c.store, backup.Forgetting{Chain: chain.Name, Delete: true})
-			c.check(err)
+			done, err := backup.Forget(t.Context(), c.store, backup.Forgetting{Chain: chain.Name, Delete: true})
+			if c.check(err); done.KeptSlices != (i == len(chains)-1) || len(c.keys("slices/")) == 0 {
+				t.Fatalf("%+v has left %v", done, c.keys(""))
+			}
 		}
+		_, err := backup.Forget(t.Context(), c.store, backup.Forgetting{Chain: chains[0].Name, WithSlices: true})
+		c.check(err)
 		if left := c.keys(""); len(chains) < 2 || len(left) > 0 {
 			t.Errorf("%d chains have left %v", len(chains), left)
 		}
