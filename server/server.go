@@ -305,9 +305,9 @@ func (s *Server) openBroker(bound []kafka.BoundListener, web net.Addr) error {
 	s.admin = admin.New(admin.Config{
 		Broker: s.broker, Transport: s.replication, Setup: s.replication, Metrics: s.registry, Version: s.config.Version,
 		Unrepaired: func() int { return s.log.Stats().Unrepaired }, Nodes: s.membership.Status,
-		Backup: func() (time.Duration, string) {
+		Backup: func() (time.Duration, string, string) {
 			stats := s.backupStats()
-			return stats.Age, stats.Problem
+			return stats.Age, stats.Problem, stats.Doubt
 		},
 	})
 	s.queues = queue.New(queue.Config{Broker: s.broker, Transport: s.replication, Logger: s.logger, Metrics: s.registry})

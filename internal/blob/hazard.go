@@ -12,10 +12,12 @@ import (
 	"github.com/minio/minio-go/v7"
 )
 
-// Findings are the result of Inspect. Each is a clause, or "".
+// Findings are the result of Inspect. Each text is a clause, or "".
 type Findings struct {
 	// Hazard describes a setting with which the bucket loses objects, or keeps deleted ones forever.
 	Hazard string
+	// LosesObjects says that the hazard deletes or archives current objects.
+	LosesObjects bool
 	// Unchecked describes a setting that could not be read or interpreted.
 	Unchecked string
 }
@@ -55,8 +57,20 @@ func unlessUnset(err error) error {
 	return err
 }
 
+// IsBucket reports whether a store is an S3-compatible bucket.
+func IsBucket(s Store) bool {
+	_, ok := s.(*bucket)
+	return ok
+}
+
+// IsDenied reports whether a bucket has rejected a request because of its credentials.
+func IsDenied(err error) bool {
+	response, ok := errors.AsType[minio.ErrorResponse](err)
+	return ok && response.StatusCode == http.StatusForbidden
+}
+
 func whyUnread(err error, permission string) string {
-	if response, ok := errors.AsType[minio.ErrorResponse](err); ok && response.StatusCode == http.StatusForbidden {
+	if IsDenied(err) {
 		return "the credentials lack " + permission
 	}
 	return "Stela cannot interpret the store's response"
@@ -98,6 +112,7 @@ func (b *bucket) judge(rules []element, hasVersions bool) (found Findings) {
 	}
 	switch {
 	case found.Hazard != "":
+		found.LosesObjects = true
 	case keepsVersions:
 		found.Hazard = fmt.Sprintf("bucket %s has or had versioning, which keeps erased and deleted records; "+
 			"add a lifecycle rule that expires noncurrent versions and delete markers", b.name)

@@ -34,7 +34,7 @@ type Config struct {
 	Version    string
 	Unrepaired func() int // the number of damaged places in the log that are not repaired yet
 	Nodes      func() []membership.NodeStatus
-	Backup     func() (age time.Duration, problem string) // of the continuous backup; zeros without one
+	Backup     func() (age time.Duration, problem, doubt string) // of the continuous backup; zeros without one
 }
 
 // An Admin serves operators.

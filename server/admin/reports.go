@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -54,7 +55,7 @@ type Report struct {
 //
 //	response: problem, version, disk bytes, free bytes, unrepaired, clock ahead (ms), received bytes,
 //	          sent bytes, list of writes by latency, backup's age (ms), its problem,
-//	          tier's upload delay (ms), its problem, its hazard, its doubt; an older release omits these four
+//	          tier's upload delay (ms), its problem, its hazard, its or the backup's doubt; an older release omits these four
 //	          held feature level, the tier's unchecked setting; releases before 0.5 omit these
 func (a *Admin) reports(ctx context.Context, nodes []int32) []Report {
 	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
@@ -123,12 +124,12 @@ func (a *Admin) handleReport(_ context.Context, _ *rpc.Reader, w *rpc.Writer) er
 	for _, n := range append(numbers, traffic.Writes...) {
 		w.Int(n)
 	}
-	age, problem := a.config.Backup()
+	age, problem, doubt := a.config.Backup()
 	w.Int(age.Milliseconds())
 	writeTexts(w, problem)
 	tier := a.broker.Tier().Stats()
 	w.Int(tier.UploadDelay.Milliseconds())
-	writeTexts(w, tier.Problem, tier.Hazard, a.broker.Tier().Doubt())
+	writeTexts(w, tier.Problem, tier.Hazard, cmp.Or(a.broker.Tier().Doubt(), doubt))
 	w.Int(int64(a.broker.Settings().HeldLevel))
 	writeTexts(w, tier.Unchecked)
 	return nil

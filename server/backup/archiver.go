@@ -113,6 +113,10 @@ func (a *Archiver) Start() {
 	a.running.Go(func() { a.run(reporting) })     // ends at Close
 	a.running.Go(func() { a.watchLocation(ctx) }) // ends at Close
 	a.warn(&a.status.locationProblem, a.config.Warning)
+	if blob.IsBucket(a.config.Store) {
+		a.update(func(s *status) { s.doubt = "the backup has not accepted an upload from it yet" })
+		a.running.Go(func() { a.watchBucket(ctx) }) // ends at Close
+	}
 }
 
 func (a *Archiver) run(ctx context.Context) {

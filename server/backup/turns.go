@@ -17,6 +17,9 @@ import (
 
 const (
 	statusTimeout = time.Second
+	// mountTimeout keeps a file system that hangs from stopping a node before its turn, which the other
+	// nodes would leave to it forever.
+	mountTimeout = 5 * time.Second
 	// stalledAfter is how long an uploading node may store nothing before another one tries.
 	stalledAfter = pointInterval + 5*time.Second
 	// maxFailedRounds is how often a node may fail before another one starts its unfinished chain over.
@@ -46,6 +49,9 @@ type status struct {
 	renewalProblem string
 	mountProblem   string // see mountGuard
 	absentChain    string // see findAbsentUser
+
+	// watchBucket sets these. An unchecked setting is only logged.
+	doubt, denial, hazard, unchecked string
 
 	// Each of these is "", or a reason why a restore might fail although the uploads work.
 	chainProblem, checkProblem                                   string // only while the node uploads
@@ -126,6 +132,8 @@ func (a *Archiver) takeTurn(ctx context.Context) bool {
 
 // checkMount reports whether this node may write to its location.
 func (a *Archiver) checkMount(ctx context.Context, peers []peerStatus) bool {
+	ctx, cancel := context.WithTimeout(ctx, mountTimeout)
+	defer cancel()
 	_, _ = a.store.guard.check(ctx, peers) // The uploads and watchLocation report an unreadable directory.
 	problem := ""
 	if a.store.guard.isDoubted() {
@@ -240,13 +248,16 @@ type Stats struct {
 	Problem       string
 	UploadedBytes int64 // by this node, like Failures
 	Failures      int64
+	// Doubt says why this node may have been started with wrong credentials. A rolling restart must not go on meanwhile.
+	Doubt string
 }
 
 // Stats may be called from any goroutine.
 func (a *Archiver) Stats() Stats {
 	s := a.update(func(*status) {})
-	stats := Stats{Age: time.Since(s.started), UploadedBytes: a.store.bytes.Load(), Failures: a.store.failures.Load()}
-	stats.Problem = cmp.Or(s.mountProblem, s.otherCluster, s.locationProblem, s.renewalProblem, s.chainProblem, s.sharingProblem, s.accessProblem, s.checkProblem, s.absentChain)
+	stats := Stats{Age: time.Since(s.started), UploadedBytes: a.store.bytes.Load(), Failures: a.store.failures.Load(), Doubt: s.doubt}
+	stats.Problem = cmp.Or(s.mountProblem, s.otherCluster, s.locationProblem, s.renewalProblem, s.chainProblem, s.sharingProblem, s.accessProblem,
+		s.checkProblem, s.absentChain, s.denial, s.hazard)
 	if !s.covered.IsZero() {
 		stats.Age = a.config.Source.Now().Sub(s.covered)
 	}
