@@ -171,7 +171,7 @@ smoke: build ## run franz-go, sarama and kafka-go against three processes
 
 PYTHON ?= python3
 # These import packages that only `make soak` installs or generates.
-PYTHON_TESTS := internal/schemas/serializers/check.py internal/openapi/generated.py internal/clients/librdkafka/rack.py
+PYTHON_TESTS := internal/schemas/serializers/check.py internal/openapi/generated.py $(wildcard internal/clients/*/rack.py)
 
 client/typescript/node_modules: client/typescript/package-lock.json
 	npm --prefix $(@D) ci --ignore-scripts --no-audit --no-fund && touch $@
@@ -184,7 +184,7 @@ lint-clients: client/typescript/node_modules client/python/.venv/installed ## li
 	cd client/typescript && npx eslint . && npx tsc --strict
 	cd client/python && .venv/bin/ruff check && .venv/bin/ruff format --check --quiet && .venv/bin/mypy .
 	client/python/.venv/bin/ruff check $(PYTHON_TESTS)
-	client/python/.venv/bin/mypy --strict --python-version 3.11 --ignore-missing-imports $(PYTHON_TESTS)
+	client/python/.venv/bin/mypy --strict --python-version 3.11 --ignore-missing-imports --explicit-package-bases $(PYTHON_TESTS)
 
 .PHONY: polyglot
 polyglot: build lint-clients ## test the clients for Go, TypeScript and Python on three processes; FULL=1 for the long runs
