@@ -38,10 +38,32 @@ func (n *Node) ownAddress() string { return n.config.Peers[n.config.Node] }
 // the members from its directory, could take a stopped node's place.
 func (n *Node) greeting(to string, listening bool) joinRequest {
 	request := joinRequest{Process: n.process}
-	if listening && (len(n.config.Join) > 0 || slices.Contains(slices.Collect(maps.Values(n.config.Peers)), to)) {
+	if listening && (len(n.config.Join) > 0 || n.hasConfiguredPeerAt(to)) {
 		request.ListensAt = n.ownAddress()
 	}
 	return request
+}
+
+func (n *Node) hasConfiguredPeerAt(address string) bool {
+	for node, current := range n.Addresses() {
+		if current == address && n.IsConfigured(node) {
+			return true
+		}
+	}
+	return false
+}
+
+// movedPeers returns the connected nodes whose address this node has learned from a greeting.
+func (n *Node) movedPeers() (moved []location) {
+	peers := n.endpoint.Peers()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, p := range peers {
+		if p.Connected && n.moved[p.Node] == p.Address {
+			moved = append(moved, location{p.Peer, p.Address})
+		}
+	}
+	return moved
 }
 
 // announceAddress greets a peer that has just become reachable, until the peer reaches this node too.
@@ -51,6 +73,9 @@ func (n *Node) announceAddress(node int32) {
 		ctx, cancel := context.WithTimeout(n.ctx, greetingTimeout)
 		address := n.Addresses()[node]
 		response, err := n.requestAt(ctx, address, n.greeting(address, true))
+		for _, l := range response.Moved { // Two nodes that have both moved cannot greet each other.
+			n.learnLocation(l)
+		}
 		if cancel(); !n.isConnectedWith(node) || err == nil && !response.Unreached {
 			return
 		}

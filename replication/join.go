@@ -32,6 +32,7 @@ type joinResponse struct {
 	RunsAt    string             `json:"runsAt,omitempty"`    // where another process has the sender's incarnation
 	Location  location           `json:"location,omitzero"`   // of the node that responds to a greeting
 	Unreached bool               `json:"unreached,omitempty"` // That node has no connection to the sender.
+	Moved     []location         `json:"moved,omitempty"`     // the members that it has found at new addresses
 }
 
 // HandleJoin sets the function that admits a node to the cluster and returns a registry that lists it.
@@ -57,6 +58,9 @@ func (n *Node) handleJoin(ctx context.Context, from transport.Peer, message []by
 	case request.Address == "":
 		n.learnLocation(location{from, request.ListensAt})
 		response.Location, response.Unreached = location{n.self(), n.ownAddress()}, !n.isConnectedWith(from.Node)
+		if request.ListensAt != "" { // Otherwise the sender may be a copy, which must keep to its own flags.
+			response.Moved = n.movedPeers()
+		}
 	default:
 		response.Registry, err = n.admit(ctx, request.Applicant)
 	}

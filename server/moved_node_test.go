@@ -20,28 +20,47 @@ func TestPeersFindARenamedHost(t *testing.T) {
 	}, func(t *testing.T, rename func(*trio, *Config)) {
 		c := newTrio(t)
 		t.Cleanup(c.stop)
-		restart := func(node int32) {
-			t.Helper()
-			c.stopNode(node)
-			c.start(node)
-			time.Sleep(10 * time.Second)
-			for id, s := range c.nodes {
-				if h := s.admin.Health(t.Context()); h.Status != admin.Healthy {
-					t.Fatalf("after the restart of node %d, node %d reports %+v", node, id, h.Diagnosis)
-				}
-			}
-		}
 		time.Sleep(5 * time.Second)
 		c.change = func(config *Config) {
 			if config.Node == 3 {
 				rename(c, config)
 			}
 		}
-		restart(3)
-		restart(1)
+		restartAndCheckHealth(t, c, 3)
+		restartAndCheckHealth(t, c, 1)
 		c.change = nil
-		restart(3)
+		restartAndCheckHealth(t, c, 3)
 	})
+}
+
+// Each renamed node has the earlier address of the other one in its --peers.
+func TestRenamedHostsFindEachOther(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newTrio(t)
+		t.Cleanup(c.stop)
+		time.Sleep(5 * time.Second)
+		c.change = func(config *Config) {
+			if address := map[int32]string{2: "new2:1", 3: "new3:1"}[config.Node]; address != "" {
+				c.move(config, address)
+				config.Peers[config.Node] = address
+			}
+		}
+		for _, node := range []int32{3, 2, 1, 3} {
+			restartAndCheckHealth(t, c, node)
+		}
+	})
+}
+
+func restartAndCheckHealth(t *testing.T, c *trio, node int32) {
+	t.Helper()
+	c.stopNode(node)
+	c.start(node)
+	time.Sleep(10 * time.Second)
+	for id, s := range c.nodes {
+		if h := s.admin.Health(t.Context()); h.Status != admin.Healthy {
+			t.Fatalf("after the restart of node %d, node %d reports %+v", node, id, h.Diagnosis)
+		}
+	}
 }
 
 func TestPeersKeepAnAddressUnlessTheNewOneWorks(t *testing.T) {
