@@ -70,7 +70,9 @@ func TestFollowerReads(t *testing.T) {
 	c.awaitFollowerReads(follower, 1, 2, 3)
 }
 
-// TestRackConsumersReadOn has a time limit, because a stalled client recovers by itself after some minutes.
+// readOnLimit is needed because a stalled client recovers by itself after some minutes.
+const readOnLimit = 15 * time.Second
+
 func TestRackConsumersReadOn(t *testing.T) {
 	programs := rackConsumers(t)
 	c := newRackCluster(t)
@@ -81,7 +83,7 @@ func TestRackConsumersReadOn(t *testing.T) {
 		c.consumeWith(name, rackOf(follower), line)
 	}
 	c.awaitFollowerReads(follower, 1, 2, 3)
-	c.limit = 15 * time.Second
+	c.limit = readOnLimit
 	settle := func() {
 		c.AwaitReady()
 		c.electPreferred()
@@ -92,7 +94,7 @@ func TestRackConsumersReadOn(t *testing.T) {
 	c.awaitConsumers("after a trim")
 	settle()
 
-	// The node returns after the election, because kafkajs retries a dead group coordinator for half a minute.
+	// A supervisor restarts this node, which may also coordinate the group of kafkajs.
 	c.Kill(leader)
 	c.awaitLeader(func(p kadm.PartitionDetail) bool { return int(p.Leader) != leader })
 	c.start(leader)
@@ -115,6 +117,40 @@ func TestRackConsumersReadOn(t *testing.T) {
 	settle()
 }
 
+// TestRackConsumersReadOnWithoutTheLeader leaves the killed leader dead. Another node coordinates the group
+// of kafkajs, which retries a dead coordinator for about a minute, also without a rack and on Apache Kafka.
+func TestRackConsumersReadOnWithoutTheLeader(t *testing.T) {
+	programs := rackConsumers(t)
+	c := newRackCluster(t, "--data-shards", strconv.Itoa(nodes))
+	leader := c.electPreferred()
+	follower := (leader+1)%nodes + 1
+	programs["kafkajs"] = append(programs["kafkajs"], c.groupCoordinatedBy(follower))
+	for name, line := range programs {
+		c.consumeWith(name, rackOf(follower), line)
+	}
+	c.awaitFollowerReads(follower, 1, 2, 3)
+
+	c.limit = readOnLimit
+	c.Kill(leader)
+	c.awaitLeader(func(p kadm.PartitionDetail) bool { return int(p.Leader) != leader })
+	c.awaitConsumers("without the leader")
+}
+
+// groupCoordinatedBy returns the name of a group whose coordinator is a given node.
+func (c *rackCluster) groupCoordinatedBy(node int) (group string) {
+	tried := 0
+	c.Eventually("a group on the node", func(ctx context.Context) error {
+		tried++
+		group = fmt.Sprint("group-", tried)
+		found := c.admin.FindGroupCoordinators(ctx, group)[group]
+		if int(found.NodeID) != node {
+			return fmt.Errorf("got %+v, want node %d", found, node)
+		}
+		return found.Err
+	})
+	return group
+}
+
 // trimUnreadRecords pauses the consumers, and deletes the records at their positions.
 func (c *rackCluster) trimUnreadRecords() {
 	for _, p := range c.processes {
@@ -132,13 +168,13 @@ func (c *rackCluster) trimUnreadRecords() {
 
 func rackOf(node int) string { return fmt.Sprint("zone-", node) }
 
-func newRackCluster(t *testing.T) *rackCluster {
+func newRackCluster(t *testing.T, flags ...string) *rackCluster {
 	t.Helper()
 	if binary == "" {
 		missing(t, "a cluster of its own", errors.New("the test kills nodes, so unset STELA_BROKERS"))
 	}
 	c := &rackCluster{Cluster: testcluster.New(t, nodes, patient...), t: t, limit: testcluster.Timeout, consumers: map[string]*testcluster.Output{}}
-	c.Flags = append(c.Flags, "--spread-leaders")
+	c.Flags = slices.Concat(c.Flags, flags, []string{"--spread-leaders"})
 	for node := 1; node <= nodes; node++ {
 		c.start(node)
 	}
