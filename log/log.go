@@ -267,6 +267,8 @@ type Stats struct {
 	Unrepaired       int             // gauge: records known to be damaged
 	Checked          int64           // bytes read by CheckSegment
 	DiskReads        int64           // reads of single entries that were not in memory
+	PlannedReads     int64           // ranges that plans have asked the kernel to load
+	PlannedBytes     int64           // of those ranges
 	Extents          ExtentStats     // read-ahead
 	TailBytes        int64           // gauge: memory used by the newest entries
 	RecentBytes      int64           // gauge: memory used by the entries of the last minutes
@@ -293,7 +295,7 @@ func (l *Log) Stats() Stats {
 		SegmentsCreated: c.created.Load(), SegmentsRemoved: c.removed.Load(), DiskReads: c.reads.Load(),
 		Damaged: c.damaged.Load(), Repaired: c.repaired.Load(), Unrepaired: l.repairer.unrepaired(), Checked: c.checked.Load(),
 		TailBytes: l.tail.memory(), RecentBytes: l.recent.pool.Bytes(), SegmentsPurged: c.purged.Load(),
-		BytesZeroed: c.zeroed.Load(), Direct: l.direct.Load(),
+		BytesZeroed: c.zeroed.Load(), Direct: l.direct.Load(), PlannedReads: c.plannedReads.Load(), PlannedBytes: c.plannedBytes.Load(),
 		DurableEnd:       record.Position(w.durable.Load()),
 		NextSegmentError: w.preparer.err(),
 		Extents:          ExtentStats{Loaded: c.extents.Load(), Bytes: c.extentBytes.Load(), Hits: c.extentHits.Load(), Memory: l.readAhead.memory()},

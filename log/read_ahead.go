@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 )
@@ -142,6 +143,27 @@ func (a *readAheadCache) get(shard record.Shard, i record.Index, pos record.Posi
 		}
 	}
 	return nil, nil
+}
+
+// has reports whether a loaded extent contains a position.
+func (a *readAheadCache) has(pos record.Position) bool {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	e := a.find(pos)
+	return e != nil && e.frame != nil
+}
+
+// peek is get for a reader that neither loads extents nor keeps them in the cache.
+func (a *readAheadCache) peek(shard record.Shard, run *index.Run) (b []byte, f *frame.Frame) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if e := a.find(run.Position); e != nil && e.frame != nil {
+		b, f = e.slice(cachedCommand{position: run.Position, index: run.Index, shard: shard}, run.Start, run.Bytes)
+	}
+	if f != nil {
+		a.log.stats.extentHits.Add(1)
+	}
+	return b, f
 }
 
 // find returns the extent that contains a position or, if it is still being loaded, may contain it. The caller

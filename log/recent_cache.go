@@ -94,6 +94,14 @@ func (r *recentCache) get(shard record.Shard, position record.Position) ([]byte,
 	return payload, c.frame, true
 }
 
+// has reports whether the cache has an entry.
+func (r *recentCache) has(shard record.Shard, position record.Position) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, found := r.find(shard, position)
+	return found != nil
+}
+
 // find returns an entry and its chunk, or nil. The caller holds r.mu.
 func (r *recentCache) find(shard record.Shard, position record.Position) (*chunk, *recentEntry) {
 	chunks := r.chunksByShard[shard]

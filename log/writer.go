@@ -87,7 +87,7 @@ type writer struct {
 type counters struct {
 	syncs, writes, bytes, records, created, removed, reads, syncNanos, zeroed atomic.Int64
 
-	extents, extentBytes, extentHits atomic.Int64
+	extents, extentBytes, extentHits, plannedReads, plannedBytes atomic.Int64
 
 	damaged, repaired, checked, purged atomic.Int64
 }

@@ -112,6 +112,9 @@ func (s *Server) observeLog() {
 		repaired   = metrics.NewDesc(metrics.KindCounter, "stela_log_repaired_total", "Damaged locations repaired on disk.")
 		unrepaired = metrics.NewDesc(metrics.KindGauge, "stela_log_unrepaired", "Damaged locations in segments that are not repaired yet.")
 
+		planned      = metrics.NewDesc(metrics.KindCounter, "stela_log_planned_reads_total", "Ranges loaded for readers of a small part of the log, also from the page cache.")
+		plannedBytes = metrics.NewDesc(metrics.KindCounter, "stela_log_planned_read_bytes_total", "Bytes loaded for readers of a small part of the log, also from the page cache.")
+
 		extents       = metrics.NewDesc(metrics.KindCounter, "stela_log_extents_loaded_total", "Reads of about 1 MiB for consumers that are behind.")
 		extentBytes   = metrics.NewDesc(metrics.KindCounter, "stela_log_extent_read_bytes_total", "Bytes read for consumers that are behind.")
 		extentHits    = metrics.NewDesc(metrics.KindCounter, "stela_log_extent_hits_total", "Entry reads served from the read cache.")
@@ -140,6 +143,8 @@ func (s *Server) observeLog() {
 		tell(damaged, float64(stats.Damaged))
 		tell(repaired, float64(stats.Repaired))
 		tell(unrepaired, float64(stats.Unrepaired))
+		tell(planned, float64(stats.PlannedReads))
+		tell(plannedBytes, float64(stats.PlannedBytes))
 		tell(extents, float64(stats.Extents.Loaded))
 		tell(extentBytes, float64(stats.Extents.Bytes))
 		tell(extentHits, float64(stats.Extents.Hits))

@@ -50,6 +50,9 @@ const (
 // IsCold reports whether the run stands for a slice in the tier.
 func (r *Run) IsCold() bool { return r.Position < 0 }
 
+// Holds reports whether an offset lies in the run.
+func (r *Run) Holds(offset record.Offset) bool { return r.First <= offset && offset <= r.Last }
+
 // StreamVersion is one version of one stream.
 type StreamVersion struct {
 	Partition record.Partition

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"math"
 	"slices"
+	"sort"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -88,14 +89,30 @@ func seekRun(it *pebble.Iterator, partition record.Partition, offset record.Offs
 	return it.Next(), it.Error()
 }
 
-// appendFrom appends up to limit runs, from the one that contains offset.
-func appendFrom(dst, runs []Run, offset record.Offset, limit int) []Run {
-	at, _ := slices.BinarySearchFunc(runs, offset, func(run Run, offset record.Offset) int { return cmp.Compare(run.Last, offset) })
-	return append(dst, runs[at:min(len(runs), at+max(limit, 0))]...)
+// A RunLimit ends a lookup at Most runs, or earlier once it has both Least runs and Bytes of batches.
+type RunLimit struct{ Least, Most, Bytes int }
+
+func (l *RunLimit) isReached() bool { return l.Most <= 0 || l.Least <= 0 && l.Bytes <= 0 }
+
+// take appends the runs from the one that contains an offset to before the first one at a bound,
+// and subtracts them from the limit.
+func (l *RunLimit) take(dst, runs []Run, offset, bound record.Offset) []Run {
+	first := sort.Search(len(runs), func(i int) bool { return runs[i].Last >= offset })
+	end := first
+	for ; end < len(runs) && runs[end].First < bound && !l.isReached(); end++ {
+		l.Least, l.Most, l.Bytes = l.Least-1, l.Most-1, l.Bytes-int(runs[end].Bytes)
+	}
+	return append(dst, runs[first:end]...)
 }
 
 // Runs appends up to limit runs to dst, from the one that contains from or the next one.
 func (ix *Index) Runs(partition record.Partition, from record.Offset, limit int, dst []Run) ([]Run, error) {
+	return ix.RunsUpTo(partition, from, RunLimit{Least: limit, Most: limit}, dst)
+}
+
+// RunsUpTo is Runs for a caller that knows how many bytes it wants. A lookup costs as much as
+// dozens of further runs.
+func (ix *Index) RunsUpTo(partition record.Partition, from record.Offset, limit RunLimit, dst []Run) ([]Run, error) {
 	recent := ix.memtablesOf(partition).runs(partition) // read before Pebble: they may be flushed in the meantime
 	had, bound := len(dst), record.Offset(math.MaxInt64)
 	for _, runs := range recent {
@@ -114,23 +131,20 @@ func (ix *Index) Runs(partition record.Partition, from record.Offset, limit int,
 				if err != nil {
 					return err
 				}
-				dst = appendFrom(dst, runs, from, limit-(len(dst)-had))
-				ok = len(dst)-had < limit && it.Next() // the next row may lie behind thousands of deleted ones
+				dst = limit.take(dst, runs, from, bound)
+				ok = !limit.isReached() && runs[len(runs)-1].First < bound && it.Next() // the next row may lie behind thousands of deleted ones
 			}
 			return nil
 		})
 		if err != nil {
 			return dst[:had], err
 		}
-		for len(dst) > had && dst[len(dst)-1].First >= bound {
-			dst = dst[:len(dst)-1]
-		}
 	}
 	for _, runs := range recent {
 		if len(dst) > had { // a run that was replaced meanwhile may be in the memtables that were read
 			from = max(from, dst[len(dst)-1].Last+1)
 		}
-		dst = appendFrom(dst, runs, from, limit-(len(dst)-had))
+		dst = limit.take(dst, runs, from, math.MaxInt64)
 	}
 	return dst, nil
 }

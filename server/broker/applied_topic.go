@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"iter"
 	"slices"
+	"sort"
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -15,6 +16,12 @@ import (
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/subscription"
 	"github.com/stela-db/stela/server/tags"
+)
+
+// These bound how much a reader other than a fetch loads before it needs it.
+const (
+	minScanAheadBytes = 64 << 10
+	maxScanAheadBytes = 4 << 20
 )
 
 // AppliedTopic returns this node's replica of an event-store topic, for reads that need no leader.
@@ -150,9 +157,10 @@ func (t appliedTopic) scan(ctx context.Context, p *partitionState, partition int
 		}
 		return batch.LastOffset()+1 < to, nil
 	}
-	const runsPerLookup = 32
-	for from < to {
-		runs, err := t.broker.config.Index.Runs(p.id, from, int(min(to-from, runsPerLookup)), nil)
+	// Many scans end early, so the read-ahead starts small and doubles.
+	for most, bytes := 2*maxRunsPerLookup, minScanAheadBytes; from < to; most, bytes = min(2*most, maxSmallRunsPerLookup), min(2*bytes, maxScanAheadBytes) {
+		limit := index.RunLimit{Least: 1, Most: int(min(to-from, record.Offset(most))), Bytes: bytes}
+		runs, err := t.broker.config.Index.RunsUpTo(p.id, from, limit, nil)
 		if err != nil {
 			return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
 		}
@@ -163,6 +171,7 @@ func (t appliedTopic) scan(ctx context.Context, p *partitionState, partition int
 			// The topic is being deleted. Without an error, the reader would skip these offsets.
 			return fmt.Errorf("partition %d has no batch at offset %d: %w", p.id, from, apierr.ErrStorage)
 		}
+		p.shard.entries.Announce(runs[:sort.Search(len(runs), func(i int) bool { return runs[i].First >= to })], bytes)
 		for i := 0; i < len(runs) && from < to; i++ {
 			if more, err := p.visitRun(ctx, &runs[i], span{from: from, to: to}, visitBatch); err != nil || !more {
 				return err

@@ -74,6 +74,7 @@ type Broker struct {
 	changes       chan struct{} // see Changes
 
 	rewrittenBytes atomic.Int64        // of the rewrites that were applied since the start
+	fetchPlans     sync.Pool           // of *fetchPlan
 	ingest         cleaner.IngestMeter // for pacing fetches
 
 	rackFetchedAt atomic.Int64 // when a consumer in the rack of some node last fetched here, in Unix seconds

@@ -16,7 +16,7 @@ import (
 const (
 	// maxRunsPerLookup is how many runs are looked up in the index at once.
 	maxRunsPerLookup = 16
-	// maxSmallRunsPerLookup replaces it once a fetch has seen that the runs are small.
+	// maxSmallRunsPerLookup replaces it for a reader that wants many small runs.
 	maxSmallRunsPerLookup = 512
 	// maxFetchSpanBytes is how far a fetch of several partitions reads on in the log for each of them, once it has found
 	// minFetchBytesPerPartition bytes. All partitions lie in the same log, side by side. If the first were read until the answer
@@ -129,11 +129,16 @@ func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, memor
 	f.memoryOnly, f.awaitCold, result.diskBytes = memoryOnly, request.AwaitCold, 0
 	f.consumer = b.placeConsumer(request)
 	urgent := false
-	places := f.locatePartitions(request)
+	plan := f.plan(request)
+	defer b.releasePlan(plan)
+	behind := plan.partitions
 	for i := range request.Partitions {
 		requested, got := &request.Partitions[i], &result.Partitions[i]
 		got.reset(nil)
-		f.readPartition(ctx, requested, got, places != nil && f.isAhead(places[i]))
+		if f.planned = (plannedPartition{}); len(behind) > 0 && behind[0].at == i {
+			f.planned, behind = behind[0], behind[1:]
+		}
+		f.readPartition(ctx, requested, got, f.isAhead(plan))
 		// A follower waits for an offset that it lacks: the leader may just have sent the consumer here.
 		urgent = urgent || (got.Err != nil || got.ReadReplica != 0) && !errors.Is(got.Err, ErrOffsetNotAvailable)
 	}
@@ -154,10 +159,10 @@ type fetchPass struct {
 	leadership LeadershipChecks // nil until there is need
 	consumer   consumerPlace
 
-	multiplePartitions bool            // the request names several
-	furthestBehind     record.Position // of the next record of the partition that is furthest behind
-	tailStart          record.Position // of the log; 0 until there is need
-	hasGaps            bool            // The current partition may lack records between its offsets.
+	multiplePartitions bool             // the request names several
+	planned            plannedPartition // the current one
+	tailStart          record.Position  // of the log; 0 until there is need
+	hasGaps            bool             // The current partition may lack records between its offsets.
 	bytes              int
 	runs               []index.Run
 }
@@ -253,24 +258,29 @@ func (f *fetchPass) read(ctx context.Context, p *partitionState, requested *Fetc
 	room := min(requested.MaxBytes, f.bytesLeft)
 	offset = requested.Offset
 	first := record.Position(0) // of the runs
+	if len(f.planned.runs) > 0 && f.planned.restores == p.shard.Restores() {
+		f.runs = f.planned.runs
+	}
 	for at := 0; offset < next; at++ {
+		if room <= 0 && f.bytes > 0 || f.planned.endsBefore(offset) {
+			f.full = true
+			return offset, nil
+		}
 		if at == len(f.runs) {
-			if f.runs, err = f.broker.config.Index.Runs(p.id, offset, runsToFill(room, f.runs), f.runs[:0]); err != nil {
-				return offset, fmt.Errorf("%w: %w", apierr.ErrStorage, err)
+			if err := f.lookUp(p, offset, next, room); err != nil {
+				return offset, err
 			}
-			if at = 0; len(f.runs) == 0 {
-				return offset, fmt.Errorf("partition %d: the index has nothing at offset %d, the end is at %d: %w", p.id, offset, next, apierr.ErrStorage)
-			}
+			at = 0
 		}
 		run := &f.runs[at]
 		if first <= 0 {
 			first = run.Position
 		}
-		if room <= 0 && f.bytes > 0 || f.exceedsSpan(first, run.Position, got) || f.memoryOnly && f.isOnDisk(run.Position) {
+		if f.exceedsSpan(first, run.Position, got) || f.memoryOnly && f.isOnDisk(run.Position) {
 			f.full = true
 			return offset, nil
 		}
-		stored, held, err := f.readRun(ctx, p, run, offset, room)
+		stored, held, err := f.readRun(ctx, p, at, offset, room)
 		if run.IsCold() { // Only a part of it was read.
 			f.runs = f.runs[:at+1]
 		}
@@ -305,27 +315,32 @@ func (f *fetchPass) read(ctx context.Context, p *partitionState, requested *Fetc
 	return min(offset, next), nil
 }
 
-func (f *fetchPass) readRun(ctx context.Context, p *partitionState, run *index.Run, offset record.Offset, room int) ([]byte, *frame.Frame, error) {
+// lookUp replaces f.runs with those that fill room bytes from an offset on, which lies before the end.
+func (f *fetchPass) lookUp(p *partitionState, offset, end record.Offset, room int) (err error) {
+	f.planned.announced = 0
+	limit := index.RunLimit{Least: 1, Most: maxSmallRunsPerLookup, Bytes: room}
+	if f.runs, err = f.broker.config.Index.RunsUpTo(p.id, offset, limit, f.runs[:0]); err != nil {
+		return fmt.Errorf("%w: %w", apierr.ErrStorage, err)
+	}
+	if len(f.runs) == 0 {
+		return fmt.Errorf("partition %d: the index has nothing at offset %d, the end is at %d: %w", p.id, offset, end, apierr.ErrStorage)
+	}
+	return nil
+}
+
+// readRun reads one of f.runs.
+func (f *fetchPass) readRun(ctx context.Context, p *partitionState, at int, offset record.Offset, room int) ([]byte, *frame.Frame, error) {
+	run := &f.runs[at]
 	if run.IsCold() {
 		return f.readCold(ctx, p, run, offset, room)
 	}
 	if !f.reserveMemory(run) {
 		return nil, nil, errNoMemory
 	}
-	return p.shard.readForFetch(run)
-}
-
-// runsToFill returns how many runs to look up for room bytes, judging by the previous ones. Each
-// lookup costs as much as serving dozens of small runs.
-func runsToFill(room int, previous []index.Run) int {
-	bytes := 0
-	for i := range previous {
-		bytes += int(previous[i].Bytes)
+	if !f.planned.inExtents && at >= f.planned.announced && f.isOnDisk(run.Position) {
+		f.planned.announced = at + p.shard.entries.Announce(f.runs[at:], room)
 	}
-	if bytes == 0 {
-		return maxRunsPerLookup
-	}
-	return min(max(room, 0)/max(bytes/len(previous), 1)+maxRunsPerLookup, maxSmallRunsPerLookup)
+	return p.shard.readForFetch(run, f.planned.inExtents)
 }
 
 // add adds batches of a run to a partition's answer, and their frame to the result.
@@ -390,7 +405,7 @@ func nextOffset(batches []byte) (next record.Offset) {
 
 // exceedsSpan reports whether what lies at a position is left to the next fetch.
 func (f *fetchPass) exceedsSpan(first, at record.Position, got *FetchedPartition) bool {
-	return f.multiplePartitions && f.broker.config.Log.Distance(first, at) > maxFetchSpanBytes && got.Bytes() >= minFetchBytesPerPartition
+	return f.multiplePartitions && f.planned.inExtents && f.broker.config.Log.Distance(first, at) > maxFetchSpanBytes && got.Bytes() >= minFetchBytesPerPartition
 }
 
 // partitionError returns the error for a partition's answer: none when that holds batches already, since the next fetch will

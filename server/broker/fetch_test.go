@@ -243,7 +243,7 @@ func TestFetchFromDisk(t *testing.T) {
 }
 
 // TestFetchSpan: a fetch of several partitions does not read the whole log for the first of them, but one of a single
-// partition does, and so does one that finds next to nothing.
+// partition does, and so does one that finds next to nothing or needs no extents.
 func TestFetchSpan(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := newTestCluster(t, 1, nil)
@@ -260,11 +260,12 @@ func TestFetchSpan(t *testing.T) {
 			batches    []int
 		}{
 			{[]*Partition{large}, []int{2}},
-			{[]*Partition{large, small, beside}, []int{1, 2, 0}},
-			{[]*Partition{small, large}, []int{2, 1}},
+			{[]*Partition{large, small, beside, other}, []int{1, 2, 0}},
+			{[]*Partition{small, large, other}, []int{2, 1}},
+			{[]*Partition{small, large}, []int{2, 2}},
 		} {
 			request := &FetchRequest{MaxWait: time.Hour, MinBytes: 10 * minFetchBytesPerPartition, MaxBytes: 1 << 20}
-			if len(test.partitions) == 1 {
+			if !slices.Contains(test.partitions, other) {
 				request.MaxWait = 0
 			}
 			for _, p := range test.partitions {

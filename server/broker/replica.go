@@ -176,10 +176,6 @@ func (r replica) AwaitChange(ctx context.Context, highWatermark record.Offset) e
 	}
 }
 
-func (r replica) ReadBatch(ctx context.Context, offset record.Offset, visit func(record.Batch) error) error {
-	return r.state.visitBatchAt(ctx, span{from: offset}, visit)
-}
-
 func (r replica) AppendTimes(ctx context.Context, offset record.Offset) ([]layout.AppendTime, record.Offset, error) {
 	s := r.state.shard
 	runs, err := s.broker.config.Index.Runs(r.state.id, offset, 1, nil)

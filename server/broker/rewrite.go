@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/kinds"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -202,7 +203,13 @@ func (s *shard) lockEvents(ctx context.Context, p *partitionState, r *cleaner.Re
 
 // ReadRun implements cleaner.Shard.
 func (s *shard) ReadRun(run *index.Run) (batches []byte, release func(), err error) {
-	b, f, err := s.broker.config.Log.Shard(s.id).ReadUncached(run.Index, run.Position, run.Start, run.Bytes)
+	var b []byte
+	var f *frame.Frame
+	if run.Bytes < smallRunBytes {
+		b, f, err = s.entries.ReadRun(run)
+	} else {
+		b, f, err = s.entries.ReadUncached(run.Index, run.Position, run.Start, run.Bytes)
+	}
 	if b, f, err = s.logReadError(run, b, f, err); err != nil {
 		return nil, nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/apierr"
@@ -20,6 +21,7 @@ type shard struct {
 	id           record.Shard
 	broker       *Broker
 	group        *replication.Group
+	entries      *log.Shard
 	coordinator  *coordinator.Coordinator
 	machine      *shardStateMachine
 	transactions *transaction.Coordinator
@@ -113,7 +115,7 @@ func (it *sequencerItem) reject(err error) {
 
 func newShard(b *Broker, id record.Shard) *shard {
 	s := &shard{
-		id: id, broker: b, group: b.config.Replication.Group(id),
+		id: id, broker: b, group: b.config.Replication.Group(id), entries: b.config.Log.Shard(id),
 		delayedFetches: map[*delayedFetch]struct{}{}, eventRewrite: make(chan struct{}, 1),
 	}
 	s.proposals = make(chan *proposal, maxProposalsInFlight)

@@ -38,7 +38,11 @@ func (s *shard) ReadInOrder(run *index.Run) (batches []byte, release func(), err
 	if run.Bytes >= smallRunBytes {
 		return s.ReadRun(run)
 	}
-	batches, f, err := s.readForFetch(run)
+	_, rewritten, _, err := s.LastLogStart(run.Partition)
+	if err != nil {
+		return nil, nil, err
+	}
+	batches, f, err := s.readForFetch(run, !rewritten || !cleaner.MayBeJoined(run))
 	return batches, f.Release, err
 }
 

@@ -11,15 +11,19 @@ import (
 	"github.com/stela-db/stela/server/apierr"
 )
 
-// read returns a run's batches as they are stored. The caller releases the frame, which is nil with an error.
+// read returns a run's batches. The caller releases the frame, which is nil with an error.
 func (s *shard) read(run *index.Run) ([]byte, *frame.Frame, error) {
-	b, f, err := s.broker.config.Log.Shard(s.id).Read(run.Index, run.Position, run.Start, run.Bytes)
+	b, f, err := s.entries.ReadRun(run)
 	return s.logReadError(run, b, f, err)
 }
 
-// readForFetch is read for a consumer, which will ask for the runs that follow and needs the leader epoch of the run.
-func (s *shard) readForFetch(run *index.Run) ([]byte, *frame.Frame, error) {
-	b, f, err := s.broker.config.Log.Shard(s.id).ReadSequential(run.Index, run.Position, run.Start, run.Bytes)
+// readForFetch is read for a consumer, which needs the leader epoch of the run. With inExtents, it also loads the log after the run.
+func (s *shard) readForFetch(run *index.Run, inExtents bool) (b []byte, f *frame.Frame, err error) {
+	if inExtents {
+		b, f, err = s.entries.ReadSequential(run.Index, run.Position, run.Start, run.Bytes)
+	} else {
+		b, f, err = s.entries.ReadRun(run)
+	}
 	if err != nil {
 		return s.logReadError(run, b, f, err)
 	}
@@ -49,7 +53,7 @@ func (s *shard) copyWithEpoch(batches []byte, epoch int32) ([]byte, *frame.Frame
 
 // readTail returns the footer of a run's entry. The caller releases the frame, which is nil with an error.
 func (s *shard) readTail(run *index.Run) ([]byte, *frame.Frame, error) {
-	b, f, err := s.broker.config.Log.Shard(s.id).ReadTail(run.Index, run.Position)
+	b, f, err := s.entries.ReadTail(run.Index, run.Position)
 	return s.logReadError(run, b, f, err)
 }
 

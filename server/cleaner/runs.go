@@ -32,3 +32,9 @@ func isIn(db *index.Index, segment int64, partition record.Partition, offset rec
 	runs, err := db.Runs(partition, offset, 1, nil)
 	return len(runs) > 0 && log.SegmentOf(runs[0].Position) == segment, err
 }
+
+// MayBeJoined reports whether a run of a rewritten partition looks like a copy of several small ones.
+// The index does not record that, so the result can only guide how the run is read.
+func MayBeJoined(run *index.Run) bool {
+	return run.Start == 0 && run.Bytes <= movedBytes && run.Last > run.First
+}

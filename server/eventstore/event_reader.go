@@ -19,6 +19,7 @@ type eventReader struct {
 	ctx       context.Context
 	store     *Store
 	partition Partition
+	batches   BatchReader
 	key       []byte
 
 	events []streams.StoredEvent // the stream's events in the last batch, without their versions
@@ -29,7 +30,7 @@ type eventReader struct {
 
 // prefetch prepares for reading those of the versions that lie from first through last.
 func (r *eventReader) prefetch(versions []index.StreamVersion, first, last int64) {
-	r.partition.Prefetch(r.ctx, func(yield func(record.Offset) bool) {
+	r.batches.Prefetch(r.ctx, func(yield func(record.Offset) bool) {
 		for _, v := range versions {
 			if v.Version < first || v.Version > last || !yield(v.Offset) {
 				return
@@ -44,7 +45,7 @@ func (r *eventReader) event(version *index.StreamVersion) (streams.StoredEvent, 
 		return e, nil
 	}
 	r.events = r.events[:0]
-	if err := r.partition.ReadBatch(r.ctx, version.Offset, r.load); err != nil {
+	if err := r.batches.ReadBatch(r.ctx, version.Offset, r.load); err != nil {
 		return streams.StoredEvent{}, err
 	}
 	e, ok := r.find(version)

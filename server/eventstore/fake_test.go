@@ -245,6 +245,10 @@ func (p *fakePartition) find(offset record.Offset) (record.Batch, layout.AppendT
 	return p.batches[i], p.times[i]
 }
 
+func (p *fakePartition) OpenBatches() BatchReader { return p }
+
+func (*fakePartition) Close() {}
+
 func (p *fakePartition) ReadBatch(_ context.Context, offset record.Offset, visit func(record.Batch) error) error {
 	batch, _ := p.find(offset)
 	return visit(batch)

@@ -83,7 +83,8 @@ func (s *Store) readLocal(ctx context.Context, p Partition, request *ReadRequest
 	if err != nil {
 		return Slice{}, err
 	}
-	r := eventReader{ctx: ctx, store: s, partition: p, key: request.Key}
+	r := eventReader{ctx: ctx, store: s, partition: p, batches: p.OpenBatches(), key: request.Key}
+	defer r.batches.Close()
 	slice := Slice{LastVersion: head, Start: start.Start}
 	from, size := request.From, 0
 	last := int64(math.MaxInt64)

@@ -77,13 +77,20 @@ type Partition interface {
 	// It fails with apierr.ErrNotLeader if this node does not lead, and with apierr.ErrTimedOut when
 	// ctx ends.
 	AwaitChange(ctx context.Context, highWatermark record.Offset) error
-	// ReadBatch calls visit with the batch that holds an offset. The batch is valid during the call.
-	ReadBatch(ctx context.Context, offset record.Offset, visit func(record.Batch) error) error
-	// Prefetch loads the batches with these offsets in parallel, as far as they are cold.
-	Prefetch(ctx context.Context, offsets iter.Seq[record.Offset])
+	// OpenBatches returns a reader, which the caller closes.
+	OpenBatches() BatchReader
 	// AppendTimes returns when the events around an offset were appended, by ascending offset. The
 	// list is never empty, and its last element applies through the offset last.
 	AppendTimes(ctx context.Context, offset record.Offset) (times []layout.AppendTime, last record.Offset, err error)
+}
+
+// A BatchReader reads scattered batches of a partition for one request.
+type BatchReader interface {
+	// Prefetch loads the batches with these offsets in parallel. They should be read in the same order.
+	Prefetch(ctx context.Context, offsets iter.Seq[record.Offset])
+	// ReadBatch calls visit with the batch that holds an offset. The batch is valid during the call.
+	ReadBatch(ctx context.Context, offset record.Offset, visit func(record.Batch) error) error
+	Close()
 }
 
 // A Store serves the streams of all event-store topics.

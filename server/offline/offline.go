@@ -230,12 +230,16 @@ func (r *Reader) Read(ctx context.Context, offsets OffsetRange, visit func(recor
 		if len(runs) == 0 {
 			return fmt.Errorf("topic %s partition %d: nothing is stored at offset %d", topic, partition, from)
 		}
-		for _, run := range runs {
+		announced := 0
+		for i, run := range runs {
 			if err := ctx.Err(); err != nil {
 				return context.Cause(ctx)
 			}
 			if run.First >= to {
 				return nil
+			}
+			if i == announced {
+				announced += r.log.Shard(info.Shard).Announce(runs[i:], log.ReadAheadBytes)
 			}
 			if err := r.visitRun(ctx, tier.Request{Shard: info.Shard, Run: &run, From: from, To: to}, visit); err != nil {
 				return fmt.Errorf("topic %s partition %d offset %d: %w", topic, partition, run.First, err)
@@ -274,7 +278,7 @@ func (r *Reader) visitRun(ctx context.Context, request tier.Request, visit func(
 	if run.IsCold() {
 		return r.visitCold(ctx, request, visit)
 	}
-	b, pinned, err := r.log.Shard(shard).ReadSequential(run.Index, run.Position, run.Start, run.Bytes)
+	b, pinned, err := r.log.Shard(shard).ReadRun(run)
 	if err != nil {
 		return err
 	}
