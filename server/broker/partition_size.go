@@ -7,6 +7,7 @@ import (
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/cleaner"
 )
 
 // A partitionSize is the sum of a partition's runs up to an offset. It never changes.
@@ -40,11 +41,11 @@ func (p *Partition) Size(ctx context.Context) (int64, error) {
 	return sizes.Local, err
 }
 
-// Sizes reads only the runs that were added since the last call, unless others were removed or rewritten.
+// Sizes reads only the runs that were added since the last call, unless others were removed.
 func (p *Partition) Sizes(ctx context.Context) (Sizes, error) { return p.state.measure(ctx) }
 
-// A resizing carries a known size over a slice. Counting anew would never end in a large partition that
-// commits a slice every second. Its methods do nothing if it is nil.
+// A resizing carries a known size over a slice or a rewrite. Counting anew would never end in a large partition that
+// commits one every second. Its methods do nothing if it is nil.
 type resizing struct {
 	partition *partitionState
 	size      partitionSize
@@ -66,14 +67,26 @@ func (r *resizing) remove(replaced *index.Run) {
 	}
 }
 
+// removeAll removes the runs that another one is about to replace.
+func (r *resizing) removeAll(replacement *index.Run) error {
+	if r == nil {
+		return nil
+	}
+	db := r.partition.shard.broker.config.Index
+	return cleaner.EachRun(db, replacement.Partition, replacement.First, replacement.Last+1, func(replaced *index.Run) (bool, error) {
+		r.remove(replaced)
+		return true, nil
+	})
+}
+
 // finish must follow the change of the partition's row.
-func (r *resizing) finish(cold *index.Run) {
+func (r *resizing) finish(replacement *index.Run) {
 	if r == nil {
 		return
 	}
-	if r.size.changed = cold.Index; cold.First <= r.size.end {
-		r.size.bytes.add(cold, 1)
-		r.size.end = max(r.size.end, cold.Last+1)
+	if r.size.changed = replacement.Index; replacement.First <= r.size.end {
+		r.size.bytes.add(replacement, 1)
+		r.size.end = max(r.size.end, replacement.Last+1)
 	}
 	r.partition.mu.Lock()
 	defer r.partition.mu.Unlock()

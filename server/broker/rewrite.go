@@ -44,13 +44,17 @@ func (m *shardStateMachine) applyRewrite(e *replication.Committed, footer record
 		m.batch.Put(m.shard.id, layout.SkippedKey(e.Index), nil)
 		return replication.ErrSkipped
 	}
-	floor := p.row.TimestampFloor
+	floor, size := p.row.TimestampFloor, p.beginResizing()
+	if err := size.removeAll(&run); err != nil {
+		return err
+	}
 	m.putRow(p, e.Index, func(row *layout.PartitionRow) {
 		row.TimestampFloor, row.Rewritten = floor, true
 		if indexes {
 			row.NextToIndex = r.Last + 1
 		}
 	})
+	size.finish(&run)
 	m.addToSegmentSummary(p, run, r.MaxTimestamp)
 	m.rewrites = append(m.rewrites, appliedRun{p, run})
 	if indexes {

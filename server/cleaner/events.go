@@ -1,8 +1,20 @@
 package cleaner
 
-import "github.com/stela-db/stela/log/record"
+import (
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
+)
 
-// An EventSummary is what only the entries of a segment tell about a partition with streams.
+// maxSearchedOffsets is how far from its start a rewritten partition is searched for the runs in a segment.
+const maxSearchedOffsets = 1 << 16
+
+// needsSummary reports whether such a search, over that many offsets, should begin at EventSummary.First.
+// Otherwise the work for all segments of a long history would be quadratic. Compaction leaves few runs.
+func needsSummary(options *meta.TopicOptions, offsets record.Offset) bool {
+	return options.EventStore || !options.Compact && offsets > maxSearchedOffsets
+}
+
+// An EventSummary is what only the entries of a segment tell about a partition.
 type EventSummary struct {
 	First       record.Offset // no earlier one is in the segment. Events never expire, so a search from the start would take ever longer
 	FooterBytes int64         // that its events need beside their batches, mostly for versions

@@ -47,8 +47,7 @@ func (c *Cleaner) whileDead(segment int64, do func() error) error {
 func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 	clear(c.deadSince)
 	last, ok := c.liveReferences[segment]
-	if ok && c.checkLive(segment, &last) == isLive {
-		c.liveReferences[segment] = last
+	if ok && c.stays(segment, last) {
 		return false, nil
 	}
 	// Resume at the partition that kept the segment last time. As partitions leave one by one, restarting would be quadratic.
@@ -60,6 +59,10 @@ func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 	rows, err := c.config.Index.Segment(segment)
 	if err != nil {
 		return false, err
+	}
+	if reference, found := c.findStaying(segment, shards, rows, last.partition); found {
+		c.liveReferences[segment] = reference
+		return false, nil
 	}
 	awaiting := false
 	for _, s := range shards {
@@ -89,6 +92,37 @@ func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 		}
 	}
 	return true, nil
+}
+
+// stays reports whether the last record of a reference may still be read from a segment.
+func (c *Cleaner) stays(segment int64, reference liveReference) bool {
+	start, rewritten, _, err := reference.shard.LastLogStart(reference.partition)
+	if err != nil || start >= reference.end || !rewritten {
+		return err != nil || start < reference.end
+	}
+	stays, err := isIn(c.config.Index, segment, reference.partition, reference.end-1)
+	return stays || err != nil
+}
+
+// findStaying looks at the last record of each partition in a segment, beginning with one of them.
+// In most live segments, that saves the scan for hasMoved. It finds nothing if no scan can be needed.
+func (c *Cleaner) findStaying(segment int64, shards []Shard, rows map[record.Shard][]index.SegmentPartition, first record.Partition) (liveReference, bool) {
+	view := c.config.View()
+	mayScan := func(p index.SegmentPartition) bool {
+		topic, _ := view.Partition(p.Partition)
+		return topic != nil && needsSummary(&topic.Options, p.NextOffset)
+	}
+	if !slices.ContainsFunc(shards, func(s Shard) bool { return slices.ContainsFunc(rows[s.ID()], mayScan) }) {
+		return liveReference{}, false
+	}
+	for _, s := range shards {
+		for _, p := range startingAt(rows[s.ID()], func(p index.SegmentPartition) bool { return p.Partition == first }) {
+			if reference := (liveReference{s, p.Partition, p.NextOffset}); c.stays(segment, reference) {
+				return reference, true
+			}
+		}
+	}
+	return liveReference{}, false
 }
 
 // startingAt returns the items from the first one that matches, followed by those before it.
@@ -155,7 +189,7 @@ func (c *Cleaner) checkLive(segment int64, reference *liveReference) liveness {
 // hasMoved reports whether no records of a rewritten partition between start and the reference's end are read from a segment any more.
 // Otherwise it moves that end behind such a record, where the next check finds it at once.
 func (c *Cleaner) hasMoved(segment int64, reference *liveReference, start record.Offset) (bool, error) {
-	if topic, _ := c.config.View().Partition(reference.partition); topic != nil && topic.Options.EventStore {
+	if topic, _ := c.config.View().Partition(reference.partition); topic != nil && needsSummary(&topic.Options, reference.end-start) {
 		summary, err := c.events.get(reference.shard, segment, reference.partition)
 		if err != nil { // it only shortens the search
 			c.config.Logger.Warn("cannot find the first event in a segment", "segment", segment, "error", err)

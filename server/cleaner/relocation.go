@@ -200,7 +200,7 @@ func (r *relocation) findLive() (movable bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	movable = true
+	var unknown []livePartition // They come last, because the others may already have too much.
 	for _, s := range r.config.Shards() {
 		for _, row := range rows[s.ID()] {
 			start, rewritten, _, err := s.LastLogStart(row.Partition)
@@ -211,34 +211,50 @@ func (r *relocation) findLive() (movable bool, err error) {
 			if topic, _ := r.config.View().Partition(row.Partition); topic != nil {
 				p.options, p.hasStreams = &topic.Options, topic.Options.EventStore
 			}
-			if rewritten {
-				if p.Bytes, err = r.remainingBytes(&p); err != nil {
-					return false, err
-				}
-			}
-			if p.Bytes == 0 {
-				continue
-			}
-			movable = movable && p.options != nil && (!p.hasStreams || s.CanMoveEvents())
-			r.live = append(r.live, p)
-			if r.bytes += p.Bytes; r.bytes > r.most {
+			if rewritten && !r.seemsUnmoved(&p) {
+				unknown = append(unknown, p)
+			} else if !r.addLive(p) {
 				return false, nil
 			}
 		}
 	}
-	return movable, nil
+	for _, p := range unknown {
+		if p.Bytes, err = r.remainingBytes(&p); err != nil || !r.addLive(p) {
+			return false, err
+		}
+	}
+	return !slices.ContainsFunc(r.live, func(p livePartition) bool { return p.options == nil || p.hasStreams && !p.shard.CanMoveEvents() }), nil
 }
 
-// remainingBytes returns how many bytes of a rewritten partition are read from the segment. For events it is an estimate, unless
-// the last of them has left and this node is to move the others.
+// addLive counts a partition's bytes, and reports whether the sum is still small enough to move.
+func (r *relocation) addLive(p livePartition) bool {
+	if p.Bytes > 0 {
+		r.live, r.bytes = append(r.live, p), r.bytes+p.Bytes
+	}
+	return r.bytes <= r.most
+}
+
+func (p *livePartition) needsSummary() bool {
+	return p.options != nil && needsSummary(p.options, p.NextOffset-p.start)
+}
+
+// seemsUnmoved reports whether to count all bytes of a rewritten partition as live, because its last
+// record is still in the segment and an exact count would take a scan. That count meets any error again.
+func (r *relocation) seemsUnmoved(p *livePartition) bool {
+	if !p.needsSummary() {
+		return false
+	}
+	stays, _ := isIn(r.config.Index, r.segment, p.Partition, p.NextOffset-1)
+	return stays
+}
+
+// remainingBytes returns how many bytes of a rewritten partition are read from the segment. It leaves
+// out events that another node is moving.
 func (r *relocation) remainingBytes(p *livePartition) (bytes int64, err error) {
-	if p.hasStreams {
-		if stays, err := isIn(r.config.Index, r.segment, p.Partition, p.NextOffset-1); err != nil || stays {
-			return p.Bytes, err
-		}
-		if r.writers[p.shard.ID()] == nil {
-			return 0, nil
-		}
+	if p.hasStreams && r.writers[p.shard.ID()] == nil {
+		return 0, nil
+	}
+	if p.needsSummary() {
 		if _, err := r.summarize(p); err != nil {
 			return 0, err
 		}
