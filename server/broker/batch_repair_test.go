@@ -2,7 +2,9 @@ package broker
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"testing"
@@ -12,10 +14,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 	"github.com/stela-db/stela/replication"
 	"github.com/stela-db/stela/server/apierr"
+	"github.com/stela-db/stela/server/cleaner"
 )
 
 // flip changes a byte of the entry that holds a record, on the node's disk. at returns which one, counted from the entry's
@@ -329,4 +333,57 @@ func TestDamagedSegmentIsStillRemoved(t *testing.T) {
 			})
 		})
 	}
+}
+
+// joinRuns replaces the first runs of a partition of events with one copy, as the cleaner does.
+func (n *testNode) joinRuns(p *Partition, count int) {
+	t, s := n.cluster.t, p.state.shard
+	t.Helper()
+	var joined cleaner.Rewrite
+	joined.Generation, _ = s.Generation()
+	err := cleaner.EachRun(n.index, p.ID(), 0, math.MaxInt64, func(run *index.Run) (bool, error) {
+		batches, release, err := s.ReadRun(run)
+		if err != nil {
+			return false, err
+		}
+		defer release()
+		commands, _, err := s.ReadEventCommands(run)
+		joined.Extend(run)
+		joined.Batches, joined.Commands = append(joined.Batches, batches...), append(joined.Commands, commands...)
+		return joined.Count < count, err
+	})
+	if err := errors.Join(err, s.Rewrite(t.Context(), &joined)); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDamageInAJoinedRunHidesOnlyItsBatch(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := newTestCluster(t, 1, smallTail)
+		c.create("es", 1, "eventstore.enable", "true")
+		c.create("plain", 1)
+		for _, key := range []string{"ann", "bob", "eve"} {
+			c.appendEvents(key, key)
+		}
+		n := c.leader("es", 0)
+		p := n.partition("es", 0)
+		size, _ := p.Size(t.Context())
+		n.joinRuns(p, 3)
+		if got, err := p.Size(t.Context()); err != nil || got != size {
+			t.Errorf("%d bytes became %d: %v", size, got, err)
+		}
+		n.fill(n.partition("plain", 0), 256<<10)
+		n.flip(p, 1, func(header, _ int64) int64 { return header + size/2 })
+
+		for offset, want := range []int64{1, 0, 1} {
+			result := n.Fetch(t.Context(), &FetchRequest{MaxBytes: 1 << 20, Partitions: one(p, record.Offset(offset))})
+			if got := result.Partitions[0]; got.Records != want || errors.Is(got.Err, apierr.ErrStorage) != (want == 0) {
+				t.Errorf("offset %d: %d records, want %d: %v", offset, got.Records, want, got.Err)
+			}
+			result.Release()
+		}
+		if got := slices.Concat(n.history("ann"), n.history("eve")); !slices.Equal(got, []string{"v-ann", "v-eve"}) {
+			t.Errorf("the intact streams have %q", got)
+		}
+	})
 }

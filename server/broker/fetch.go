@@ -284,8 +284,8 @@ func (f *fetchPass) read(ctx context.Context, p *partitionState, requested *Fetc
 		if run.IsCold() { // Only a part of it was read.
 			f.runs = f.runs[:at+1]
 		}
-		if errors.Is(err, errMoved) { // look it up again
-			f.runs, at = f.runs[:0], -1
+		if parts := p.shard.splitDamaged(run, offset, err); parts != nil || errors.Is(err, errMoved) {
+			f.runs, at = parts, -1 // Without parts, the run is looked up again.
 			continue
 		}
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
@@ -75,6 +76,38 @@ func (s *shard) logReadError(run *index.Run, b []byte, f *frame.Frame, err error
 // A batchVisitor returns whether it wants the next batch.
 type batchVisitor func(*index.Run, record.Batch) (bool, error)
 
+// visitOnly skips the batches outside a part of a run, which may be replaced by the whole if that moves.
+func visitOnly(part index.Run, visit batchVisitor) batchVisitor {
+	return func(run *index.Run, batch record.Batch) (bool, error) {
+		if !part.Holds(batch.BaseOffset()) {
+			return true, nil
+		}
+		return visit(run, batch)
+	}
+}
+
+// splitDamaged returns a run for each batch from an offset on, if a read of several batches has failed
+// for damage that no node could repair. The intact ones then stay readable, as they were before the cleaner joined them.
+func (s *shard) splitDamaged(run *index.Run, from record.Offset, cause error) (parts []index.Run) {
+	if cause == nil || run.IsCold() || !log.IsDamage(cause) {
+		return nil
+	}
+	tail, f, err := s.entries.ReadTail(run.Index, run.Position)
+	if err != nil {
+		return nil
+	}
+	defer f.Release()
+	footer, _ := record.ParseFooter(tail) // After an error it has no batches.
+	for i := range footer.BatchCount() {
+		if row := footer.Batch(i); row.Partition == run.Partition && run.Holds(row.BaseOffset) && row.NextOffset() > from && row.Bytes < run.Bytes {
+			part := *run
+			part.First, part.Last, part.Start, part.Bytes = row.BaseOffset, row.NextOffset()-1, row.Position, row.Bytes
+			parts = append(parts, part)
+		}
+	}
+	return parts
+}
+
 // eachRun calls visit for the batches of all runs from the one that contains offset on, until it returns false.
 func (p *partitionState) eachRun(ctx context.Context, offset record.Offset, visit batchVisitor) error {
 	var runs []index.Run
@@ -108,6 +141,14 @@ func (p *partitionState) visitRun(ctx context.Context, run *index.Run, want span
 	if err == nil {
 		defer held.Release()
 		return visitBatches(run, stored, visit)
+	}
+	if parts := p.shard.splitDamaged(run, want.from, err); parts != nil {
+		for i := range parts {
+			if more, err := p.visitRun(ctx, &parts[i], want, visitOnly(parts[i], visit)); err != nil || !more {
+				return false, err
+			}
+		}
+		return true, nil
 	}
 	if !errors.Is(err, errMoved) {
 		return false, err
