@@ -35,3 +35,6 @@ func (l *Log) TailLimit() int64 { return l.config.TailBytes }
 
 // TailStart returns the position from which on the log is in memory.
 func (l *Log) TailStart() record.Position { return l.tail.startPosition() }
+
+// SegmentBytes returns the size of a full segment.
+func (l *Log) SegmentBytes() int64 { return l.config.SegmentBytes }

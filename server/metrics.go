@@ -63,11 +63,15 @@ func (s *Server) observeCompaction() {
 	var (
 		partitions = metrics.NewDesc(metrics.KindCounter, "stela_compaction_partitions_total", "Passes over a compacted partition, on its leader.")
 		removed    = metrics.NewDesc(metrics.KindCounter, "stela_compaction_removed_records_total", "Records that compaction removed.")
-		read       = metrics.NewDesc(metrics.KindCounter, "stela_compaction_read_bytes_total", "Bytes read to compact topics and to free segments.")
-		written    = metrics.NewDesc(metrics.KindCounter, "stela_compaction_written_bytes_total", "Bytes rewritten to compact topics and to free segments.")
+		read       = metrics.NewDesc(metrics.KindCounter, "stela_compaction_read_bytes_total", "Bytes read to compact topics, to free segments and to gather small batches.")
+		written    = metrics.NewDesc(metrics.KindCounter, "stela_compaction_written_bytes_total", "Bytes rewritten to compact topics, to free segments and to gather small batches.")
+		runs       = metrics.NewDesc(metrics.KindCounter, "stela_gathered_runs_total", "Small, scattered writes to a partition that its leader has copied next to each other.")
+		gathered   = metrics.NewDesc(metrics.KindCounter, "stela_gathered_bytes_total", "Bytes rewritten to gather small batches.")
 	)
 	s.registry.Observe(func(tell metrics.Emit) {
 		stats := s.broker.CompactionStats()
+		tell(runs, float64(stats.GatheredRuns))
+		tell(gathered, float64(stats.GatheredBytes))
 		tell(partitions, float64(stats.Partitions))
 		tell(removed, float64(stats.RemovedRecords))
 		tell(read, float64(stats.ReadBytes))

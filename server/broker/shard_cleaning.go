@@ -48,6 +48,8 @@ func (b *Broker) compactorConfig() cleaner.CompactorConfig {
 		RelocationDistance: b.config.Limits.RelocationDistance,
 		IngestedBytes:      b.ingestedBytes,
 		Pressure:           func(ctx context.Context) log.Pressure { return b.diskSpace.Pressure(ctx) }, // It is created later.
+		IsUploading:        func(p record.Partition) bool { return b.tier.IsUploading(p) },              // So is the tier.
+		PauseCleaner:       b.cleaner.Pause,
 	}
 }
 

@@ -4,7 +4,7 @@
 //     producers. The leader of a shard decides and replicates the result, so all replicas agree. On
 //     every node, the Cleaner also deletes the log segments that hold no live records.
 //   - The Compactor keeps only the newest record of each key in compacted topics, and moves live
-//     records out of segments that are mostly dead.
+//     records out of segments that are mostly dead. It also gathers small runs, which are slow to read.
 //   - The Scrubber reads the log to find and repair damage while other nodes have good copies.
 //
 // The package guarantees the following:
@@ -142,6 +142,7 @@ type Cleaner struct {
 	config         Config
 	deletionSignal chan struct{} // of capacity 1: topics were deleted, or this node leads more
 	dropSignal     chan struct{} // of capacity 1: partitions were dropped
+	working        chan struct{} // used as a mutex, see Pause
 	ctx            context.Context
 	cancel         context.CancelFunc
 	done           sync.WaitGroup
@@ -166,7 +167,7 @@ type Cleaner struct {
 // New returns a cleaner that does nothing before Start.
 func New(config Config) *Cleaner {
 	c := &Cleaner{
-		config: config, deletionSignal: make(chan struct{}, 1), dropSignal: make(chan struct{}, 1),
+		config: config, deletionSignal: make(chan struct{}, 1), dropSignal: make(chan struct{}, 1), working: make(chan struct{}, 1),
 		liveReferences: map[int64]liveReference{}, needsSnapshot: map[record.Shard]bool{}, deadSince: map[record.Shard]record.Index{},
 	}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
@@ -196,6 +197,24 @@ func (c *Cleaner) OnMetadataChange() {
 
 // OnDrop makes the cleaner remove the segments of a dropped partition soon: topics are deleted to make room.
 func (c *Cleaner) OnDrop() { signal(c.dropSignal) }
+
+// Pause keeps retention and the removal of segments from starting until resume. It fails while either
+// is under way. A rewrite voids the sums of the former and the snapshots of the latter, so a steady
+// flow of rewrites could keep them from ever finishing.
+func (c *Cleaner) Pause() (resume func(), ok bool) {
+	select {
+	case c.working <- struct{}{}:
+		return func() { <-c.working }, true
+	default:
+		return nil, false
+	}
+}
+
+// beginWork waits for the end of a pause, and prevents the next one.
+func (c *Cleaner) beginWork() (end func()) {
+	c.working <- struct{}{}
+	return func() { <-c.working }
+}
 
 func signal(c chan struct{}) {
 	select {

@@ -75,6 +75,9 @@ type CompactorConfig struct {
 	RelocationDistance int64                              // see DefaultRelocationDistance
 	Pressure           func(context.Context) log.Pressure // on the fullest disk of the cluster
 
+	PauseCleaner func() (resume func(), ok bool) // see Cleaner.Pause
+	IsUploading  func(record.Partition) bool     // to the tier
+
 	Logger *slog.Logger
 }
 
@@ -87,7 +90,7 @@ type Compactor struct {
 	cancel context.CancelFunc
 	done   sync.WaitGroup
 
-	partitions, removed, read, written atomic.Int64 // see CompactionStats
+	partitions, removed, read, written, gatheredRuns, gatheredBytes atomic.Int64 // see CompactionStats
 
 	compacting atomic.Pointer[record.Partition] // see IsCompacting
 
@@ -103,6 +106,7 @@ type Compactor struct {
 	unchecked      int64               // bytes that were moved since a move last updated pressure
 	deleted        int                 // View.DeletedPartitions in the last round of relocation
 	events         eventSummaries
+	gathering      gathering
 	ingest         IngestMeter
 	unconfirmed    bool      // the controller did not respond in this round
 	rate           float64   // bytes a second
@@ -114,12 +118,17 @@ type CompactionStats struct {
 	Partitions     int64 // passes over a partition
 	RemovedRecords int64
 	ReadBytes      int64
-	WrittenBytes   int64 // also of records that were moved out of a segment
+	WrittenBytes   int64 // also of records that were moved out of a segment or gathered
+	GatheredRuns   int64
+	GatheredBytes  int64
 }
 
 // Stats returns the counts. Any goroutine may call it.
 func (c *Compactor) Stats() CompactionStats {
-	return CompactionStats{Partitions: c.partitions.Load(), RemovedRecords: c.removed.Load(), ReadBytes: c.read.Load(), WrittenBytes: c.written.Load()}
+	return CompactionStats{
+		Partitions: c.partitions.Load(), RemovedRecords: c.removed.Load(), ReadBytes: c.read.Load(), WrittenBytes: c.written.Load(),
+		GatheredRuns: c.gatheredRuns.Load(), GatheredBytes: c.gatheredBytes.Load(),
+	}
 }
 
 // IsCompacting reports whether a pass over a partition is under way. Any goroutine may call it.
@@ -166,6 +175,7 @@ type round struct {
 // NewCompactor returns a compactor that does nothing before Start.
 func NewCompactor(config CompactorConfig) *Compactor {
 	c := &Compactor{config: config, examined: map[record.Partition]examined{}, rechecks: map[int64]recheck{}, lastCopy: map[int64]time.Time{}}
+	c.gathering = gathering{cursors: map[record.Partition]*gatherCursor{}, earnedAt: time.Now()}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	return c
 }
@@ -190,6 +200,7 @@ func (c *Compactor) run() {
 			c.relocateSegments()
 			c.nextRelocation = now.Add(relocationInterval)
 		}
+		c.gather()
 	}
 }
 
@@ -201,7 +212,7 @@ func (c *Compactor) awaitRound() error {
 		if err := c.wait(min(rest, time.Until(latest))); err != nil {
 			return err
 		}
-		hasWork := c.round.partial || c.config.Log.Active() != c.round.active || c.canFreeMore()
+		hasWork := c.round.partial || c.config.Log.Active() != c.round.active || c.canFreeMore() || c.gathering.hasBacklog()
 		if hasWork && !c.round.failed || !time.Now().Before(latest) {
 			return nil
 		}

@@ -144,7 +144,8 @@ func (n *testNode) makeCleaners() {
 		BytesPerSecond: func() float64 { return math.Float64frombits(n.limit.Load()) },
 		IngestedBytes:  func() int64 { return int64(n.ingest * time.Since(start).Seconds()) },
 		Interval:       15 * time.Second, MaxEntryBytes: segmentBytes / 8, RelocationDistance: 1, OnRewrite: n.cleaner.OnDrop,
-		Pressure: func(context.Context) log.Pressure { return n.log.Pressure() },
+		Pressure:     func(context.Context) log.Pressure { return n.log.Pressure() },
+		PauseCleaner: n.cleaner.Pause, IsUploading: func(record.Partition) bool { return false },
 	})
 }
 

@@ -64,6 +64,9 @@ func (c *Cleaner) isDead(shards []Shard, segment int64) (bool, error) {
 		c.liveReferences[segment] = reference
 		return false, nil
 	}
+	if c.keepsOriginals(segment, shards, rows) {
+		return false, nil
+	}
 	awaiting := false
 	for _, s := range shards {
 		if s.IsApplying(segment) {

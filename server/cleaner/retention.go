@@ -55,6 +55,7 @@ func (c *Cleaner) retryRetention() {
 
 // retain applies retention to the chosen partitions that this node leads, and returns their states.
 func (c *Cleaner) retain(isChosen func(record.Partition) bool) map[record.Partition]*retentionState {
+	defer c.beginWork()()
 	states := map[record.Partition]*retentionState{}
 	c.postponed = map[record.Partition]bool{}
 	led := map[record.Shard]Shard{}

@@ -18,6 +18,7 @@ const (
 
 // RemoveSegments removes the sealed segments in which nothing is live. It must not be called while the goroutine runs.
 func (c *Cleaner) RemoveSegments() {
+	defer c.beginWork()()
 	if err := c.removeSegments(); err != nil {
 		c.config.Logger.Error("cannot remove segments", "error", err)
 	}

@@ -61,6 +61,9 @@ const (
 	IndexedSources Feature = 6
 	// SelectiveCopies allows a queue to keep the records that can be erased out of its dead letters.
 	SelectiveCopies Feature = 7
+	// GatheredRuns lets leaders gather small runs. Earlier releases understand the entries, but their
+	// cleaning and their erasures would become slow.
+	GatheredRuns Feature = 7
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

@@ -1,0 +1,45 @@
+package broker
+
+import (
+	"bytes"
+	"testing"
+	"time"
+
+	"github.com/stela-db/stela/internal/testkit/bubble"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// A small topic may take twice its bytes, and 1,500 reads for 22 MB. Half of its history is from the
+// release before gathering, and from another term.
+func TestReplayOfASmallTopic(t *testing.T) {
+	for _, isEventStore := range []string{"false"} {
+		bubble.Test(t, func(t *testing.T) {
+			const rounds = 1200
+			h := newMixedHistory(t, uint32(meta.GatheredRuns)-1, 4, "eventstore.enable", isEventStore)
+			h.write(rounds / 2)
+			time.Sleep(time.Minute)
+			if stats := h.CompactionStats(); stats.WrittenBytes > 0 {
+				t.Errorf("the node may still return to the previous release, but has gathered: %+v", stats)
+			}
+			h.level = 0
+			h.restart()
+			h.write(rounds / 2)
+			want := h.fetchAll(h.partitionsOf("es"))
+			time.Sleep(time.Minute)
+			if stats := h.CompactionStats(); stats.GatheredRuns > rounds*smallPartitions {
+				t.Errorf("more than the small topic was gathered: %+v", stats)
+			}
+
+			most := diskCost{2 * len(want), 1500 * len(want) / 22e6}
+			fetch := func() {
+				if !bytes.Equal(h.fetchAll(h.partitionsOf("es")), want) {
+					t.Error("the batches have changed")
+				}
+			}
+			h.wantCost("a fetch", most, fetch)
+			h.wantCost("a scan", most, func() { h.scanAll(h.partitionsOf("es"), rounds) })
+			h.cluster.rebuild()
+			h.wantCost("a fetch after an index rebuild", most, fetch)
+		})
+	}
+}

@@ -1,0 +1,32 @@
+package cleaner
+
+import (
+	"github.com/stela-db/stela/log"
+	"github.com/stela-db/stela/log/index"
+	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/meta"
+)
+
+// keepsOriginals reports whether a segment stays as a spare copy of gathered records. A cluster that loses
+// data loses the end of its logs, which must not take old records with it. So a segment that is too full
+// for relocation stays while copies of its records are in the newest two segments, unless space is needed.
+func (c *Cleaner) keepsOriginals(segment int64, shards []Shard, rows map[record.Shard][]index.SegmentPartition) bool {
+	view, active := c.config.View(), c.config.Log.Active()
+	if !view.Supports(meta.GatheredRuns) || c.config.Log.Pressure() >= log.DiskCrowded {
+		return false
+	}
+	bytes, hasNewCopies := int64(0), false
+	for _, s := range shards {
+		for _, p := range rows[s.ID()] {
+			topic, _ := view.Partition(p.Partition)
+			start, _, _, err := s.LastLogStart(p.Partition)
+			if err != nil || start >= p.NextOffset || topic == nil || !isGathered(&topic.Options) {
+				continue
+			}
+			bytes += p.Bytes
+			runs, _ := c.config.Index.Runs(p.Partition, p.NextOffset-1, 1, nil) // The check for live records meets any error again.
+			hasNewCopies = hasNewCopies || len(runs) > 0 && MayBeJoined(&runs[0]) && log.SegmentOf(runs[0].Position) >= active-1
+		}
+	}
+	return hasNewCopies && bytes > c.config.Log.SegmentBytes()/minGain
+}
