@@ -117,3 +117,41 @@ func TestErasureRepairsAHeaderBeforeTheRaftLog(t *testing.T) {
 		c.awaitErased("eve", "v-third")
 	})
 }
+
+// The second erasure has to return to a segment in which the first one spared an original.
+func TestErasureSparesEqualCopies(t *testing.T) {
+	for name, between := range map[string]func(*testCluster){
+		"at once": func(*testCluster) {},
+		"after another move": func(c *testCluster) {
+			n := c.transferLeadership(c.leader("es", 0))
+			n.joinRuns(n.partition("es", 0), 2)
+		},
+		"after an index rebuild": (*testCluster).rebuild,
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble.Test(t, func(t *testing.T) {
+				c := newTestCluster(t, 3, func(c *testConfig) { c.segment = 64 << 10 })
+				c.create("es", 1, "eventstore.enable", "true")
+				c.create("plain", 1)
+				n := c.leader("es", 0)
+				for _, key := range []string{"ann", "bob", "eve", "joe"} {
+					c.appendEvents(key, key)
+					n.fill(n.partition("plain", 0), 64<<10)
+				}
+				n.joinRuns(n.partition("es", 0), 4)
+				c.erase("bob", 1)
+				c.awaitErased("bob", "v-bob")
+				for id, n := range c.nodes {
+					if purged := n.log.Stats().SegmentsPurged; purged != 2 {
+						t.Errorf("node %d has rewritten %d segments, but the event was in two", id, purged)
+					}
+				}
+				between(c)
+				c.erase("eve", 1)
+				c.awaitErased("eve", "v-eve")
+				c.rebuild()
+				c.wantValues("0=v-ann", "1=", "2=", "3=v-joe")
+			})
+		})
+	}
+}

@@ -5,7 +5,8 @@
 //     lose their data and keep their identity. All earlier copies of those runs are
 //     dead from then on.
 //  2. Each node purges the dead batches of event stores from its own segment files. It does not look
-//     for keys or offsets, so it also finds copies that were never committed.
+//     for keys or offsets, so it also finds copies that were never committed. It spares only
+//     the copies that equal their live batches.
 //  3. When all nodes have been free of those batches at the same moment, none can get them back from
 //     another, and the leader marks the erasure as done.
 //

@@ -64,11 +64,17 @@ type purger struct {
 // A searchHistory saves a round from searching the segments that have not changed since an earlier
 // one.
 type searchHistory struct {
-	clean   map[int64]record.Index    // by segment: the applied entry at which it had nothing to purge
+	clean   map[int64]cleanSegment    // by number
 	ignored map[record.Partition]bool // partitions that were no event stores, and were not looked at
 	// The history is void once either of these counts has changed.
 	restores uint64
 	repairs  int64
+}
+
+// A cleanSegment had nothing to purge when an entry was applied.
+type cleanSegment struct {
+	applied record.Index
+	spared  sparedOffsets
 }
 
 func (p *purger) noteChange(segment int64, entry record.Index) {
@@ -139,7 +145,7 @@ func (p *purger) purge(ctx context.Context) error {
 		valid = valid && !p.searched.ignored[o.Partition]
 	}
 	if !valid {
-		p.searched = searchHistory{map[int64]record.Index{}, map[record.Partition]bool{}, restores, imports.Repairs}
+		p.searched = searchHistory{map[int64]cleanSegment{}, map[record.Partition]bool{}, restores, imports.Repairs}
 	}
 	if err := p.purgeSegments(ctx, ordered, newest.Term); err != nil {
 		return err
@@ -194,27 +200,31 @@ func (p *purger) purgeSegments(ctx context.Context, ordered map[record.Partition
 	p.mu.Lock()
 	changed := maps.Clone(p.changed)
 	p.mu.Unlock()
-	clean := map[int64]record.Index{}
+	clean := map[int64]cleanSegment{}
 	segments := p.Log.Segments()
 	// The known copies go first, because the search for others may take long.
 	slices.SortStableFunc(segments, func(a, b log.SegmentInfo) int { return cmp.Compare(changed[b.Number], changed[a.Number]) })
 	for _, segment := range segments {
 		number := segment.Number
-		if at, ok := p.searched.clean[number]; ok && at >= max(changed[number], changed[anySegment]) {
-			clean[number] = at
+		last, ok := p.searched.clean[number]
+		if ok && last.applied >= max(changed[number], changed[anySegment]) && last.spared.areUnchanged(p.Index, last.applied) {
+			clean[number] = last
 			continue
 		}
 		if err := ctx.Err(); err != nil {
 			return err
 		}
-		s := search{purger: p, ordered: ordered, term: term, applied: p.Shard.Applied()}
+		s := search{purger: p, ordered: ordered, term: term, applied: p.Shard.Applied(), spared: sparedOffsets{}, live: map[record.Partition]liveRun{}}
 		if err := p.purgeSegment(ctx, number, &s); err != nil {
 			failure = cmp.Or(failure, err)
 		} else if segment.Sealed && !s.undecided {
-			clean[number] = s.applied
+			clean[number] = cleanSegment{s.applied, s.spared}
 		}
 	}
 	p.searched.clean = clean
+	if p.Shard.Restores() != p.searched.restores { // In a partial index, redacted runs may look unchanged.
+		return errCatchingUp
+	}
 	return failure
 }
 

@@ -19,6 +19,10 @@ type search struct {
 
 	deadSince record.Index // all that was found is dead from this entry on
 	undecided bool         // some batches can die without a call of OnRewrite for this segment
+
+	spared    sparedOffsets
+	live      map[record.Partition]liveRun // the last one that each partition's dead batches were compared with
+	liveBytes int                          // of live
 }
 
 // filter implements log.PurgeFilter.
@@ -33,7 +37,7 @@ func (s *search) filter(e log.EntryInfo, footer record.Footer) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if isDead {
+		if isDead && !s.spares(e, footer, i) {
 			dead = append(dead, row.Partition)
 		}
 	}
