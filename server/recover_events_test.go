@@ -119,3 +119,48 @@ func TestRecoverMovedEvents(t *testing.T) {
 		}
 	})
 }
+
+// The originals of gathered events take the place of their lost copies.
+func TestRecoverGatheredEvents(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		fs, pipes := vfs.NewMem(), network.NewPipes()
+		s := open(t, onDisk(fs, pipes))
+		_, err := s.broker.Metadata().CreateTopics(t.Context(), &meta.CreateTopics{Topics: []meta.CreateTopic{
+			{Name: "events", Partitions: 1, ReplicationFactor: -1, Configs: []meta.Setting{{Name: meta.KeyEventStore, Value: new("true")}}},
+			{Name: "kept", Partitions: 1, ReplicationFactor: -1},
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		const count = 20
+		for i := range count {
+			if _, err := appendEvent(t, s, "a", broker.ExpectAny, fmt.Sprint(i)); err != nil {
+				t.Fatal(err)
+			}
+			produceRecord(t, s, "kept", nil, make([]byte, 10<<10))
+		}
+		want := values(t, s, "events")
+		fillSegment(t, s, "kept")
+		time.Sleep(5 * time.Minute)
+		if err := s.replication.Group(1).Snapshot(); err != nil || s.broker.CompactionStats().GatheredRuns != count {
+			t.Fatalf("%+v, %v", s.broker.CompactionStats(), err)
+		}
+		newest := s.log.Active()
+		closeNode(t, s)
+		if err := fs.Remove(DefaultData + "/log/" + segment.Name(newest)); err != nil {
+			t.Fatal(err)
+		}
+		found, err := Recover(RecoverConfig{Data: DefaultData, Storage: fs, Accept: true})
+		if err != nil || slices.ContainsFunc(found.Records, func(r broker.LostRange) bool { return r.Topic == "events" }) {
+			t.Fatalf("recovery: %+v, %v", found, err)
+		}
+		s = open(t, onDisk(fs, pipes))
+		defer closeNode(t, s)
+		if got := values(t, s, "events"); len(got) != count || !slices.Equal(got, want) {
+			t.Errorf("the events are %q, want %q", got, want)
+		}
+		if _, err := appendEvent(t, s, "a", count-1, "next"); err != nil {
+			t.Error(err)
+		}
+	})
+}

@@ -12,7 +12,7 @@ import (
 // A small topic may take twice its bytes, and 1,500 reads for 22 MB. Half of its history is from the
 // release before gathering, and from another term.
 func TestReplayOfASmallTopic(t *testing.T) {
-	for _, isEventStore := range []string{"false"} {
+	for _, isEventStore := range []string{"false", "true"} {
 		bubble.Test(t, func(t *testing.T) {
 			const rounds = 1200
 			h := newMixedHistory(t, uint32(meta.GatheredRuns)-1, 4, "eventstore.enable", isEventStore)
@@ -40,6 +40,14 @@ func TestReplayOfASmallTopic(t *testing.T) {
 			h.wantCost("a scan", most, func() { h.scanAll(h.partitionsOf("es"), rounds) })
 			h.cluster.rebuild()
 			h.wantCost("a fetch after an index rebuild", most, fetch)
+			if isEventStore == "true" {
+				h.wantCost("the streams", most, func() { h.readStreams(rounds) })
+				h.cluster.erase(h.keys[0], 1)
+				h.cluster.awaitErasureStatus(h.keys[0], time.Minute, isDone)
+				if purged := h.log.Stats().SegmentsPurged; purged != 2 {
+					t.Errorf("erasing an event and its copy has rewritten %d segments", purged)
+				}
+			}
 		})
 	}
 }

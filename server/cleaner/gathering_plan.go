@@ -31,7 +31,7 @@ const (
 // isGathered reports whether a topic's runs are gathered. Compaction joins runs by itself.
 func isGathered(options *meta.TopicOptions) bool {
 	if options.EventStore {
-		return false // An erasure would purge the originals from every segment.
+		return true
 	}
 	return !options.Compact && (!options.Delete || options.RetentionBytes < 0 || options.RetentionBytes >= retentionDivisor*movedBytes)
 }
