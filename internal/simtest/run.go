@@ -38,7 +38,8 @@ type Result struct {
 	Appends    int            `json:"appends"`
 	Deliveries int            `json:"deliveries"` // by queues
 	Restores   int            `json:"restores"`
-	Tier       map[string]int `json:"tier"` // counts what has happened to slices
+	Gathered   int            `json:"gathered"` // runs, between the episodes
+	Tier       map[string]int `json:"tier"`     // counts what has happened to slices
 	Violations []string       `json:"violations"`
 	Events     []string       `json:"events"`
 }
@@ -204,7 +205,9 @@ func (r *run) runEpisodes(ctx context.Context, kinds []fault) error {
 				return err
 			}
 		}
+		before := r.work.gatheredRuns(ctx)
 		sleepRandom(r.random, faultFreeTime)
+		r.Gathered += max(0, r.work.gatheredRuns(ctx)-before)
 		if err := r.withStoreFaults(ctx, func() error { return r.episode(ctx, number, kinds) }); err != nil {
 			return err
 		}

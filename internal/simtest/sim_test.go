@@ -263,6 +263,7 @@ func (t *totals) add(r *Result) {
 	t.Appends += r.Appends
 	t.Deliveries += r.Deliveries
 	t.Restores += r.Restores
+	t.Gathered += r.Gathered
 	addCounts(t.Faults, r.Faults)
 	addCounts(t.Tier, r.Tier)
 	if len(r.Violations) > 0 {
@@ -272,8 +273,9 @@ func (t *totals) add(r *Result) {
 
 func (t *totals) text(elapsed time.Duration) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "simulation: %.1f cluster-hours in %.0f s, %d seeds, %d acks, %d reads, %d conditional appends, %d deliveries by queues, %d restores\nfaults:",
+	fmt.Fprintf(&b, "simulation: %.1f cluster-hours in %.0f s, %d seeds, %d acks, %d reads, %d conditional appends, %d deliveries by queues, %d restores\n",
 		t.Virtual.Hours(), elapsed.Seconds(), t.seeds, t.Acks, t.Reads, t.Appends, t.Deliveries, t.Restores)
+	fmt.Fprintf(&b, "runs gathered between the episodes: %d\nfaults:", t.Gathered)
 	for _, name := range slices.Sorted(maps.Keys(t.Faults)) {
 		fmt.Fprintf(&b, " %s %d,", name, t.Faults[name])
 	}

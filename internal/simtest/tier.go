@@ -102,6 +102,9 @@ func (r *run) useTier() *tiering {
 	maps.Copy(r.cluster.tierConfigs, map[string]string{
 		meta.KeyLocalMs: []string{"0", "3000", "60000"}[t.random.IntN(3)], "segment.bytes": "4096", "segment.ms": "300000",
 	})
+	if r.Seed%4 == 1 { // Records may stay local for long enough to be gathered, also while they are due.
+		r.cluster.tierConfigs["segment.ms"] = "1200000"
+	}
 	return t
 }
 

@@ -36,6 +36,7 @@ var drills = []drill{
 	{"backup-refused", (*drillRun).refuseEntries},
 	{"backup-cut-off", (*drillRun).cutOffUploaders},
 	{"queue-delay", (*drillRun).restartDuringDelay},
+	{"gathered-erasure", (*drillRun).eraseGathered},
 }
 
 // A drillRun has a cluster of its own. Before each drill, the newest records are cold and in no cache.

@@ -75,6 +75,18 @@ var tierMutants = []mutant{
 		faults: "tier-copied", seeds: 2,
 	},
 	{
+		name: "gathering: an erasure leaves an original that an earlier one has spared", file: "server/erasure/spared.go",
+		from:   "if run.Index > since || run.First > next {",
+		to:     "if run.First > next {",
+		faults: "gathered-erasure", seeds: 2,
+	},
+	{
+		name: "gathering: an erasure spares an original that differs", file: "server/erasure/spared.go",
+		from:   "return bytes.Equal(a, b)",
+		to:     "return a.BaseOffset() == b.BaseOffset()",
+		faults: "gathered-erasure", seeds: 2,
+	},
+	{
 		name: "tier: an erasure leaves the old slice", file: "server/tier/erasure.go",
 		from:   "if err == nil && tiered {",
 		to:     "if false && err == nil && tiered {",
