@@ -2,6 +2,7 @@ package log
 
 import (
 	"slices"
+	"sort"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -19,6 +20,8 @@ const (
 	prefetchExtents = 12
 	// readAheadIdleTimeout is the time without reads after which all extents are released.
 	readAheadIdleTimeout = 10 * time.Second
+	// idleCheckInterval is how exactly that time is measured. A look at the clock would cost as much as a read.
+	idleCheckInterval = time.Second
 	// maxReadAheadRetries limits how often a reader retries after waiting for another reader's load.
 	maxReadAheadRetries = 8
 
@@ -49,7 +52,7 @@ type readAheadCache struct {
 
 	mu        sync.Mutex  // guards the fields below and all extents
 	pool      *frame.Pool // a separate pool: its frame sizes differ from those of producers
-	extents   []*extent   // including those being loaded
+	extents   []*extent   // ascending, including those being loaded
 	bytes     int64       // memory of their frames
 	size      int64       // that bytes may reach now; at most limit
 	evicted   evictionHistory
@@ -57,7 +60,8 @@ type readAheadCache struct {
 	hitRatio  int64 // fraction of evicted data that had been served, of hitRatioScale; a moving average in which each eviction counts for an eighth
 	misses    int64 // while hitRatio is low
 	loading   int
-	last      time.Time // time of the last read
+	wasRead   bool      // since the last check for idleness
+	last      time.Time // of the last check that found wasRead set
 	idle      *time.Timer
 	idleArmed bool // the timer idle is running
 	closed    bool
@@ -109,7 +113,7 @@ func (a *readAheadCache) get(shard record.Shard, i record.Index, pos record.Posi
 			a.mu.Unlock()
 			return nil, nil
 		}
-		a.last = time.Now()
+		a.wasRead = true
 		e := a.find(pos)
 		switch {
 		case e == nil && (hasLoaded || !a.shouldLoad()):
@@ -169,12 +173,15 @@ func (a *readAheadCache) peek(shard record.Shard, run *index.Run) (b []byte, f *
 // find returns the extent that contains a position or, if it is still being loaded, may contain it. The caller
 // holds a.mu.
 func (a *readAheadCache) find(pos record.Position) *extent {
-	for _, e := range a.extents {
-		if e.start <= pos && pos < e.end {
-			return e
-		}
+	if at := a.after(pos); at > 0 && pos < a.extents[at-1].end {
+		return a.extents[at-1]
 	}
 	return nil
+}
+
+// after returns the index of the first extent that starts after a position. The caller holds a.mu.
+func (a *readAheadCache) after(pos record.Position) int {
+	return sort.Search(len(a.extents), func(i int) bool { return a.extents[i].start > pos })
 }
 
 // slice returns a part of a command's batches and the retained frame, or nil if the extent does not contain the
@@ -284,10 +291,8 @@ func (a *readAheadCache) addExtent(from, bound record.Position, prefetch int) (e
 		return nil, partialRecord{}
 	}
 	end := min(from+extentBytes, bound)
-	for _, other := range a.extents {
-		if other.start > from {
-			end = min(end, other.start)
-		}
+	if next := a.after(from); next < len(a.extents) {
+		end = min(end, a.extents[next].start)
 	}
 	memory := int64(frame.ClassSize(int(end - from)))
 	if size := a.evicted.sizeToKeep(from); size > a.size && size <= a.limit {
@@ -304,15 +309,15 @@ func (a *readAheadCache) addExtent(from, bound record.Position, prefetch int) (e
 		}
 	}
 	e = &extent{start: from, end: end, bound: bound, memory: memory, prefetch: prefetch, loaded: make(chan struct{})}
-	a.extents = append(a.extents, e)
+	a.extents = slices.Insert(a.extents, a.after(from), e)
 	a.bytes += memory
 	a.loading++
 	if !a.idleArmed {
 		a.idleArmed = true
 		if a.idle == nil {
-			a.idle = time.AfterFunc(readAheadIdleTimeout, a.releaseIdle)
+			a.idle = time.AfterFunc(idleCheckInterval, a.releaseIdle)
 		} else {
-			a.idle.Reset(readAheadIdleTimeout)
+			a.idle.Reset(idleCheckInterval)
 		}
 	}
 	return e, partial
@@ -350,9 +355,7 @@ func (a *readAheadCache) removeExtent(e *extent) {
 		e.frame.Release()
 	}
 	at := slices.Index(a.extents, e)
-	last := len(a.extents) - 1
-	a.extents[at], a.extents[last] = a.extents[last], nil
-	a.extents = a.extents[:last]
+	a.extents = slices.Delete(a.extents, at, at+1)
 }
 
 // removeExtents removes the matching extents. Those being loaded are removed when they are complete. The caller
@@ -386,15 +389,17 @@ func (a *readAheadCache) releaseIdle() {
 	if a.closed {
 		return
 	}
-	remaining := readAheadIdleTimeout - time.Since(a.last)
-	if remaining <= 0 {
+	if a.wasRead {
+		a.wasRead, a.last = false, time.Now()
+	}
+	if time.Since(a.last) >= readAheadIdleTimeout {
 		a.removeExtents(func(e *extent) bool { return e.frame != nil })
 		a.pool.Trim() // release the spare frames, too
 		a.size, a.evicted = min(a.limit, initialReadAheadBytes), evictionHistory{}
-		a.hitRatio, a.misses, remaining = hitRatioScale, 0, readAheadIdleTimeout
+		a.hitRatio, a.misses = hitRatioScale, 0
 	}
 	if a.idleArmed = len(a.extents) > 0 || a.pool.Bytes() > 0; a.idleArmed { // responses may still use frames
-		a.idle.Reset(remaining)
+		a.idle.Reset(idleCheckInterval)
 	}
 }
 
