@@ -24,7 +24,8 @@ func (c *Cleaner) stopAtUndated(s Shard, partition record.Partition, start, end 
 	switch {
 	case err != nil || !ok:
 		return start, err
-	case newest.First == last[0].First && newest.First > start: // It has raised the maximum, which saves a read.
+	case newest.First == last[0].First && newest.First > start && !MayBeJoined(&newest):
+		// It has raised the maximum, which saves a read. A joined run may go on with much later writes.
 		return end, nil
 	case !endsUndated(s, &last[0]):
 		return end, nil

@@ -37,3 +37,25 @@ func TestRetentionKeepsUndatedRecordsUnlessAnOldOneFollows(t *testing.T) {
 		})
 	}
 }
+
+func TestRetentionKeepsGatheredUndatedRecords(t *testing.T) {
+	withGathering(t, "behind a dated one", "retention.ms=86400000", func(_ *testing.T, n *testNode, p testPartition) {
+		p.scatter(1)
+		n.skip(2 * time.Hour)
+		p.scatter(1)
+		n.skip(23 * time.Hour)
+		for range mergedRuns {
+			b := record.NewBuilder()
+			b.Add(-1, nil, nil, nil)
+			batch, err := b.AppendBatch(nil, nil)
+			n.check(err)
+			p.store(batch)
+			n.filler.writeBatches(1, 4<<10)
+		}
+		p.wantRunsAfter(gatherTurn, 2+mergedRuns)
+		p.wantRunsAfter(gatherIdleTime, 2)
+		n.skip(2 * time.Hour)
+		n.cleaner.applyRetention()
+		p.wantStart(1)
+	})
+}

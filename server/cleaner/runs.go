@@ -34,7 +34,7 @@ func isIn(db *index.Index, segment int64, partition record.Partition, offset rec
 }
 
 // MayBeJoined reports whether a run of a rewritten partition looks like a copy of several small ones.
-// The index does not record that, so the result can only guide how the run is read.
+// The index does not record that, so it is true for every gathered run and for some others.
 func MayBeJoined(run *index.Run) bool {
 	return run.Start == 0 && run.Bytes <= movedBytes && run.Last > run.First
 }
