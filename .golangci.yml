@@ -1,5 +1,5 @@
 # golangci-lint 2.15, run by `make lint`. What may import what, and
-# wording, are internal/tidy's work; this is for what needs types.
+# wording, are tests/tidy's work; this is for what needs types.
 version: "2"
 run:
   timeout: 10m
@@ -93,9 +93,9 @@ linters:
       - { path: '^internal/testkit/bubble/', linters: [forbidigo], text: 'synctest\.Test' }
       # Programs print.
       - { path: '^cmd/|^examples/hello/', linters: [forbidigo], text: 'fmt\.Print' }
-      - { path: '^internal/clients/|example_test\.go$', linters: [forbidigo], text: 'fmt\.Print' }
-      # Sleeping in tests is internal/tidy's: in virtual time it is right.
-      - { path: '_test\.go$|^internal/simtest/', linters: [forbidigo], text: 'time\.Sleep' }
+      - { path: '^tests/clients/|example_test\.go$', linters: [forbidigo], text: 'fmt\.Print' }
+      # Sleeping in tests is tests/tidy's: in virtual time it is right.
+      - { path: '_test\.go$|^tests/simtest/', linters: [forbidigo], text: 'time\.Sleep' }
       - { path: '_test\.go$', linters: [revive, errcheck] }
 formatters:
   enable: [gci, gofumpt]

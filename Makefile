@@ -17,9 +17,9 @@ export GO          ?= go
 export GOFLAGS     += '-toolexec=env GOGC=400'
 
 PLATFORMS := linux/amd64 linux/arm64 darwin/arm64
-MODULES   := . examples internal/clients bench/peers
-SCRIPTS   := $(wildcard .ci/*) internal/clients/install internal/openapi/check packaging/dist packaging/check $(wildcard packaging/deb/p*)
-WEB       := internal/browser
+MODULES   := . examples tests/clients bench/peers
+SCRIPTS   := $(wildcard .ci/*) tests/clients/install tests/openapi/check packaging/dist packaging/check $(wildcard packaging/deb/p*)
+WEB       := tests/browser
 LINT      := $(GO) tool -modfile='$(CURDIR)/internal/tools/go.mod' golangci-lint
 CONFIG    := --config '$(CURDIR)/.golangci.yml'
 
@@ -49,7 +49,7 @@ FUZZTIME ?= 10s
 FUZZJOBS ?= 2
 
 # The simulation runs SEEDS ("7", "1-100"), or else new seeds for SIMTIME. FAULTS restricts the
-# types of faults, by their names in internal/simtest/faults.go.
+# types of faults, by their names in tests/simtest/faults.go.
 SIMTIME ?= 2m
 SEEDS   ?=
 FAULTS  ?=
@@ -84,7 +84,7 @@ test: build ## run the tests; ALL=1 adds the slowest ones
 .PHONY: test-product test-peers test-examples
 test-product:
 	@RAPID_SEED=$(SEED) RAPID_CHECKS=500 $(GOTEST) test $(TAGS) -short -p 4 -timeout 20m -skip '$(APART)$(if $(ALL),,|$(SLOW))' \
-		./cmd/stela ./services ./server/kafka ./...
+		./cmd/stela ./services ./server/kafka ./tests/compat ./tests/simtest ./...
 
 test-peers:
 	@cd bench/peers && $(GOTEST) peers -short -timeout 10m ./...
@@ -145,7 +145,7 @@ lint-web: $(WEB)/node_modules ## run ESLint and TypeScript's checker on the page
 
 .PHONY: tidy
 tidy: ## check the house rules: layers, wording and docs
-	$(GO) test -count=1 ./internal/tidy
+	$(GO) test -count=1 ./tests/tidy
 	$(GO) test $(TAGS) -count=1 -run TestPages ./cmd/stela
 
 # Go does not cache linking, so this compiles all packages and links only the programs that are shipped.
@@ -163,15 +163,15 @@ cross: ## compile for every platform
 long: build ## the simulation's saved seeds, upgrades (need git), full disks, the alerts, a disaster, crossed features and the start pages
 	@$(GOTEST) long $(TAGS) -p 3 -timeout 20m \
 		-run '^Test(Regressions|RollingUpgrade|ShopUpgrade|ShopOnTieredTopics|FullDisks|Prometheus|Disaster|Forget.*|StartPages|FirstExamples|Crossings)$$' \
-		./internal/simtest ./cmd/internal/compat ./cmd/stela ./cmd/shop ./cmd/internal/monitoring ./cmd/internal/crossing
+		./tests/simtest ./tests/compat ./cmd/stela ./cmd/shop ./cmd/internal/monitoring ./tests/crossing
 
 .PHONY: smoke
 smoke: build ## run franz-go, sarama and kafka-go against three processes
-	@cd internal/clients && $(GOTEST) smoke -short -timeout 10m .
+	@cd tests/clients && $(GOTEST) smoke -short -timeout 10m .
 
 PYTHON ?= python3
 # These import packages that only `make soak` installs or generates.
-PYTHON_TESTS := internal/schemas/serializers/check.py internal/openapi/generated.py $(wildcard internal/clients/*/rack.py)
+PYTHON_TESTS := tests/serializers/check.py tests/openapi/generated.py $(wildcard tests/clients/*/rack.py)
 
 client/typescript/node_modules: client/typescript/package-lock.json
 	npm --prefix $(@D) ci --ignore-scripts --no-audit --no-fund && touch $@
@@ -188,7 +188,7 @@ lint-clients: client/typescript/node_modules client/python/.venv/installed ## li
 
 .PHONY: polyglot
 polyglot: build lint-clients ## test the clients for Go, TypeScript and Python on three processes; FULL=1 for the long runs
-	@cd internal/clients && $(GOTEST) polyglot $(if $(FULL),,-short -skip TestSubscriberMemory) -parallel 4 -timeout 20m ./polyglot
+	@cd tests/clients && $(GOTEST) polyglot $(if $(FULL),,-short -skip TestSubscriberMemory) -parallel 4 -timeout 20m ./polyglot
 
 .PHONY: browser
 browser: build $(WEB)/node_modules ## test the console and the shop's page (needs Node.js and Chromium); PAGES=shop for one file
@@ -205,7 +205,7 @@ soak: ## search for new bugs: all tests with new seeds, the race detector, simul
 
 .PHONY: setup
 setup: ## install the Kafka clients of other languages, and SeaweedFS
-	internal/clients/install
+	tests/clients/install
 
 .PHONY: proxy
 proxy: build $(WEB)/node_modules ## run the browser tests through the manual's nginx, with TLS and a sub-path (installs nginx)
@@ -214,7 +214,7 @@ proxy: build $(WEB)/node_modules ## run the browser tests through the manual's n
 
 .PHONY: openapi
 openapi: build ## check openapi.yaml against a node with generated clients and schemathesis; EXAMPLES=500 for more
-	internal/openapi/check
+	tests/openapi/check
 
 .PHONY: full
 full: build ## run the tests at their full length, with new seeds
@@ -225,12 +225,12 @@ full: build ## run the tests at their full length, with new seeds
 # The simulation and the processes that the commands' tests start would not run under the detector.
 .PHONY: race
 race: build ## run the tests under the race detector (needs a C compiler)
-	@CGO_ENABLED=1 $(GOTEST) race -race -timeout 40m -skip '$(APART)' $$($(GO) list ./... | grep -v -e /internal/simtest -e /internal/tidy -e /cmd/)
+	@CGO_ENABLED=1 $(GOTEST) race -race -timeout 40m -skip '$(APART)' $$($(GO) list ./... | grep -v -e /tests/simtest -e /tests/tidy -e /cmd/ -e /tests/compat -e /tests/crossing -e /tests/endurance)
 	@cd bench/peers && CGO_ENABLED=1 $(GOTEST) race-peers -race -timeout 15m ./...
 
 .PHONY: sim
 sim: ## simulate clusters under faults: make sim SEEDS=1-500, or SIMTIME=30m, or FAULTS=power,lost-log
-	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(SIM) -run 'TestSim$$' ./internal/simtest | $(QUIET)
+	STELA_SIM_TIME=$(SIMTIME) STELA_SIM_SEEDS='$(SEEDS)' STELA_SIM_FAULTS='$(FAULTS)' $(SIM) -run 'TestSim$$' ./tests/simtest | $(QUIET)
 
 .PHONY: sim-tier
 sim-tier: ## simulate new seeds with tiered topics for SIMTIME, and ten times the size of the disks
@@ -242,8 +242,8 @@ sim-tier: ## simulate new seeds with tiered topics for SIMTIME, and ten times th
 schemas: ## decode records of Confluent's serializers with the running registry at SCHEMA_REGISTRY=URL; RECORD=1 renews the fixtures
 	$(if $(SCHEMA_REGISTRY),,$(error start a schema registry for tests, and add its address, as in SCHEMA_REGISTRY=http://localhost:8081))
 	@.ci/build stela
-	@internal/clients/install serializers
-	@"$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}/serializers/bin/python3" -B internal/schemas/serializers/check.py $(if $(RECORD),--record)
+	@tests/clients/install serializers
+	@"$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}/serializers/bin/python3" -B tests/serializers/check.py $(if $(RECORD),--record)
 
 .PHONY: cuts
 cuts: ## cut the power of every set of nodes before every disk operation
@@ -255,11 +255,11 @@ fuzz: ## fuzz every target: make fuzz FUZZTIME=10m
 
 .PHONY: clients
 clients: setup build ## run all clients, their own test suites, Kafka's tools, Streams and Connect, while nodes are killed
-	@cd internal/clients && $(GOTEST) clients -timeout 60m -skip TestBeyondTheDisks . -args -suites
+	@cd tests/clients && $(GOTEST) clients -timeout 60m -skip TestBeyondTheDisks . -args -suites
 
 .PHONY: small-disks
 small-disks: setup build ## tier ten times the size of three nodes' disks to SeaweedFS, under kills (needs Linux)
-	@cd internal/clients && $(GOTEST) small-disks -timeout 30m -exec 'unshare --map-root-user --mount' -run TestBeyondTheDisks .
+	@cd tests/clients && $(GOTEST) small-disks -timeout 30m -exec 'unshare --map-root-user --mount' -run TestBeyondTheDisks .
 
 LENGTH    ?= 1h
 ENDURANCE := $(CURDIR)/test-results/endurance
@@ -268,7 +268,7 @@ ENDURANCE := $(CURDIR)/test-results/endurance
 endurance: lint-clients ## run the built archive with services and workers for LENGTH under faults, from an upgrade to a restore (needs Linux and PostgreSQL)
 	@packaging/dist "$$($(GO) env GOOS)/$$($(GO) env GOARCH)"
 	rm -rf '$(ENDURANCE)' && mkdir -p '$(ENDURANCE)/package' && tar -xf dist/*.tar.gz --strip-components 1 -C '$(ENDURANCE)/package'
-	CI=true STELA_TEST_PROGRAMS='$(ENDURANCE)/package' $(SIM) ./cmd/internal/endurance -length $(LENGTH) -seed $(SEED) -dir '$(ENDURANCE)'
+	CI=true STELA_TEST_PROGRAMS='$(ENDURANCE)/package' $(SIM) ./tests/endurance -length $(LENGTH) -seed $(SEED) -dir '$(ENDURANCE)'
 
 .PHONY: packages
 packages: ## run the demo from the archive, the Debian package (installs it; needs root) and `go install`
@@ -277,13 +277,13 @@ packages: ## run the demo from the archive, the Debian package (installs it; nee
 .PHONY: chart
 chart: ## run the Helm chart's pods as processes under Kubernetes' control plane (needs root and micromamba)
 	@.ci/build stela
-	@internal/clients/install kubernetes
+	@tests/clients/install kubernetes
 	STELA_KUBERNETES="$${STELA_CLIENTS:-$$HOME/.cache/stela-clients}/kubernetes/env/bin" STELA_TEST_PROGRAMS='$(CURDIR)/bin' \
-		$(SIM) -vet=off ./internal/charttest
+		$(SIM) -vet=off ./tests/charttest
 
 .PHONY: mutants
 mutants: ## plant bugs one at a time and check that the simulation finds them; MUTANT='lost log' for one
-	STELA_SIM_MUTANTS='$(or $(MUTANT),all)' $(SIM) -run 'TestMutants$$' ./internal/simtest | $(QUIET)
+	STELA_SIM_MUTANTS='$(or $(MUTANT),all)' $(SIM) -run 'TestMutants$$' ./tests/simtest | $(QUIET)
 
 .PHONY: vulnerable
 vulnerable: ## look for known vulnerabilities in the code that the programs reach (needs the internet)
@@ -312,7 +312,7 @@ release: ## upload the packages of a tagged commit as a draft release on GitHub 
 .PHONY: docs
 docs: ## write the tables in docs/ and the README that are generated from the code and the results
 	$(GO) test $(TAGS) -count=1 -run TestPages ./cmd/stela -update
-	$(GO) test -count=1 -run 'TestFigures|TestVersion' ./internal/tidy -update
+	$(GO) test -count=1 -run 'TestFigures|TestVersion' ./tests/tidy -update
 
 .PHONY: screenshots
 screenshots: build $(WEB)/node_modules ## retake the pictures in docs/images; SHOTS=directory takes every page in every look
@@ -320,11 +320,11 @@ screenshots: build $(WEB)/node_modules ## retake the pictures in docs/images; SH
 
 .PHONY: bench
 bench: ## run the benchmarks of all packages six times, for benchstat
-	$(GO) test -run '^$$' -bench . -benchmem -count 6 $$($(GO) list ./... | grep -v -e /cmd/ -e /internal/simtest)
+	$(GO) test -run '^$$' -bench . -benchmem -count 6 $$($(GO) list ./... | grep -v -e /cmd/ -e /tests/compat -e /tests/crossing -e /tests/endurance -e /tests/simtest)
 
 .PHONY: bench-clients
 bench-clients: build lint-clients ## compare the appends of the clients for TypeScript and Python with their bare HTTP libraries
-	cd internal/clients && STELA_TEST_PROGRAMS='$(CURDIR)/bin' $(GO) test -run '^$$' -bench Appends -benchtime 15x ./polyglot
+	cd tests/clients && STELA_TEST_PROGRAMS='$(CURDIR)/bin' $(GO) test -run '^$$' -bench Appends -benchtime 15x ./polyglot
 
 .PHONY: bench-web
 bench-web: build $(WEB)/node_modules ## time the console's pages with 10,000 topics, 1,000 groups and 10 million records

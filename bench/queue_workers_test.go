@@ -12,7 +12,7 @@ import (
 
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func fetched(partition int32, offsets ...int64) kgo.Fetches {

@@ -18,10 +18,10 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func succeed(t *testing.T, err error) {

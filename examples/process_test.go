@@ -16,8 +16,8 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // An instance is one process of an example service.

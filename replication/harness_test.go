@@ -23,9 +23,9 @@ import (
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/internal/testkit/directdisk"
 	"github.com/stela-db/stela/log"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/tests/directdisk"
 )
 
 const commandText = 7 // the command kind that these tests use

@@ -8,7 +8,6 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/api"
@@ -17,6 +16,7 @@ import (
 	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
 	"github.com/stela-db/stela/services/web"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestEachProgramBuildsAlone(t *testing.T) {

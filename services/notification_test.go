@@ -17,7 +17,6 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/event"
@@ -25,6 +24,7 @@ import (
 	"github.com/stela-db/stela/services/mail"
 	"github.com/stela-db/stela/services/notification"
 	"github.com/stela-db/stela/services/web"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // A mailShop is a shop in virtual time whose notification service and mail server run apart from

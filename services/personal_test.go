@@ -17,9 +17,9 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/state"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // A producer outside the framework writes plaintext, which the service must not copy anywhere.

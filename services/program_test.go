@@ -16,12 +16,12 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/certs"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/web"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 type jar struct{ Beans int }

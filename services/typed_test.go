@@ -14,9 +14,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/state"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 type (

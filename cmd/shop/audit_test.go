@@ -8,9 +8,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kerr"
 
-	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 
 func TestProcessAudit(t *testing.T) {

@@ -12,13 +12,13 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
-	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/tests/testcluster"
+	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 
 func TestProcessBackup(t *testing.T) {

@@ -20,14 +20,14 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testbucket"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
-	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/server/backup"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/provider"
 	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/tests/testbucket"
+	"github.com/stela-db/stela/tests/testcluster"
+	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 
 const (

@@ -15,14 +15,14 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
-	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/web"
+	"github.com/stela-db/stela/tests/testcluster"
+	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 
 // testTimeout bounds every wait.

@@ -14,14 +14,14 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
-	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/gateway"
 	"github.com/stela-db/stela/services/psp"
+	"github.com/stela-db/stela/tests/testcluster"
+	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 
 var (

@@ -19,12 +19,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
-	"github.com/stela-db/stela/internal/testkit/testcluster/testshop"
 	"github.com/stela-db/stela/services/api"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/gateway"
+	"github.com/stela-db/stela/tests/testcluster"
+	"github.com/stela-db/stela/tests/testcluster/testshop"
 )
 
 // submitOrders submits orders of all kinds and returns the expected statuses of each.

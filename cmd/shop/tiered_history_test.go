@@ -15,10 +15,10 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/testtier"
 	"github.com/stela-db/stela/services"
 	"github.com/stela-db/stela/services/audit"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/tests/testtier"
 )
 
 func TestShopOnTieredTopics(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testkit/testbucket"
+	"github.com/stela-db/stela/tests/testbucket"
 )
 
 func TestHealthChecksTheBackupBucket(t *testing.T) {

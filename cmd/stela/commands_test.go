@@ -17,8 +17,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // A commandStep is one command of a test that runs several after each other.

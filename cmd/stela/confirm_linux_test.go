@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // onTerminal runs a command with an answer typed ahead, and returns what the terminal shows.

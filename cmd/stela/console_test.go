@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // stelaCommand returns a command that is not started yet, for tests that connect its input or output themselves.

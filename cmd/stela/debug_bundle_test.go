@@ -12,8 +12,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // readBundle returns the files of a bundle by their names below its directory.

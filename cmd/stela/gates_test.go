@@ -14,8 +14,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // Limits for the cost of a record, a partition and a connection. They are counts, not times, so that they do not depend on

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // Procedures from docs/operations.md and docs/backup.md that no other test covers.

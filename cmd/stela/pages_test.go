@@ -29,9 +29,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 var updatePages = flag.Bool("update", false, "write the generated parts of the pages in docs/ instead of comparing them")

@@ -19,8 +19,8 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // testTimeout bounds every wait.

@@ -15,8 +15,8 @@ import (
 
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // startSecure starts a command that prints how to connect, and returns the commands.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // TestFirstBrokerWithoutPeers gives a command three brokers: one that finds none of its peers, a dead one and a healthy one.

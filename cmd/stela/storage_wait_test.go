@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestReadersSayWhyTheyWait(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/certs"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestImportOfPrintedEvents(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/internal/testkit/testbucket"
+	"github.com/stela-db/stela/tests/testbucket"
 )
 
 // pageSize is the most entries that S3 lists in one response.

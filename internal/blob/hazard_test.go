@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/internal/testkit/testbucket"
+	"github.com/stela-db/stela/tests/testbucket"
 )
 
 func TestHazard(t *testing.T) {

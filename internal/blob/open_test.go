@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/internal/testkit/testbucket"
 	"github.com/stela-db/stela/internal/testkit/testport"
+	"github.com/stela-db/stela/tests/testbucket"
 )
 
 func TestOpenRejects(t *testing.T) {

@@ -38,7 +38,7 @@ const (
 var roles = [...]string{"s3", "master", "volume", "filer"}
 
 // ErrNotInstalled is the error of Start if the program is missing.
-var ErrNotInstalled = errors.New("SeaweedFS is not installed; run `internal/clients/install seaweedfs` or put weed into PATH")
+var ErrNotInstalled = errors.New("SeaweedFS is not installed; run `tests/clients/install seaweedfs` or put weed into PATH")
 
 // A Server has one bucket, and keeps its objects across restarts.
 type Server struct {
@@ -79,7 +79,7 @@ func (s *Server) Start(ctx context.Context) error {
 	return s.awaitBucket(ctx)
 }
 
-// find prefers the program that internal/clients/install provides to one in PATH.
+// find prefers the program that tests/clients/install provides to one in PATH.
 func find() (string, error) {
 	base := cmp.Or(os.Getenv("STELA_CLIENTS"), filepath.Join(os.Getenv("HOME"), ".cache", "stela-clients"))
 	for _, name := range []string{filepath.Join(base, "seaweedfs", "env", "bin", "weed"), "weed"} {

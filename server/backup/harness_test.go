@@ -15,9 +15,9 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/blob"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/backup"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // lossLimit is how much a disaster may lose.

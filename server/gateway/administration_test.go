@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestTopicAdministration(t *testing.T) {

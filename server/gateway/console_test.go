@@ -11,7 +11,7 @@ import (
 	"github.com/stela-db/stela/server/gateway"
 )
 
-// These tests need no browser. Those of the pages are in internal/browser.
+// These tests need no browser. Those of the pages are in tests/browser.
 
 func TestConsolePages(t *testing.T) {
 	withNode(t, func(n *node) {

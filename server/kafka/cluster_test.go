@@ -13,9 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
 	"github.com/stela-db/stela/server/meta"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // cluster starts three nodes in memory and returns the addresses of their Kafka listeners by node.

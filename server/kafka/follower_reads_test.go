@@ -16,8 +16,8 @@ import (
 	"github.com/stela-db/stela/internal/certs"
 	"github.com/stela-db/stela/internal/sleep"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // virtualSession connects to a node in virtual time, for the topic "t".

@@ -8,8 +8,8 @@ import (
 
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // wantOffsets checks what ListOffsets finds for special timestamps, in both isolation levels.

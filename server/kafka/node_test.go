@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // longest bounds how long anything may take, with the race detector and on a busy machine.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/testtier"
+	"github.com/stela-db/stela/tests/testtier"
 )
 
 // withOutages runs a test with three nodes for each kind of outage. Its client talks to a follower.

@@ -19,8 +19,8 @@ import (
 
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/server"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // settled is enough virtual time for the nodes to check their location, upload and delete.

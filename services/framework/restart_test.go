@@ -13,9 +13,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // runUntilIdle runs a service until it has processed everything, and returns its status and metrics.

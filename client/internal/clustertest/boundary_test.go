@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 const seatsPerCourse, coursesPerStudent = 3, 2

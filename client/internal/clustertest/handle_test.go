@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestHandleNoticesAnotherClientsErasure(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/testkit/bubble"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // A workshop is a queue with jobs, which have the values 0, 1 and so on.

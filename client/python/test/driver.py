@@ -1,4 +1,4 @@
-"""Runs the steps of internal/clients/polyglot, one for each line of standard input. The argument is sync or asyncio."""
+"""Runs the steps of tests/clients/polyglot, one for each line of standard input. The argument is sync or asyncio."""
 
 import asyncio
 import inspect

@@ -1,4 +1,4 @@
-"""What the tests share. TestPython in internal/clients/polyglot starts their nodes."""
+"""What the tests share. TestPython in tests/clients/polyglot starts their nodes."""
 
 import asyncio
 import inspect

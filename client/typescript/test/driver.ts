@@ -1,4 +1,4 @@
-// Runs the steps of internal/clients/polyglot, one for each line of standard input.
+// Runs the steps of tests/clients/polyglot, one for each line of standard input.
 
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';

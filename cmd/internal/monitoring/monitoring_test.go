@@ -17,9 +17,9 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/cmd/internal/monitoring"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestMain(m *testing.M) { os.Exit(testprogram.With(m.Run)) }

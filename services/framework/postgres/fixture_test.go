@@ -17,13 +17,13 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/process"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/internal/testkit/testpostgres"
 	"github.com/stela-db/stela/internal/testkit/testprogram"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/framework/postgres"
 	"github.com/stela-db/stela/services/web"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // TestMain lets the test's program act as a service, for the tests that need real processes.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testpostgres"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 func TestKills(t *testing.T) {

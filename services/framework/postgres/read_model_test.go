@@ -15,12 +15,12 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/internal/testkit/testpostgres"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/framework/postgres"
 	"github.com/stela-db/stela/services/web"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 // The cases share their servers and mostly wait, so they all run at once.

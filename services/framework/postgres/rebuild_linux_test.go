@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/testkit/testcluster"
 	"github.com/stela-db/stela/internal/testkit/testpostgres"
+	"github.com/stela-db/stela/tests/testcluster"
 )
 
 var benchEvents = flag.Int("events", 500_000, "number of events in BenchmarkRebuild")

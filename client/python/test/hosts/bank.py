@@ -1,4 +1,4 @@
-"""What the hosts of internal/clients/polyglot have in common."""
+"""What the hosts of tests/clients/polyglot have in common."""
 
 import os
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-// TestTypeScript in internal/clients/polyglot runs these tests, with a plain node and a secured cluster.
+// TestTypeScript in tests/clients/polyglot runs these tests, with a plain node and a secured cluster.
 
 const { randomUUID } = require('node:crypto');
 const { once } = require('node:events');

@@ -1,4 +1,4 @@
-// A bank in Express, with commands, subscriptions and a worker on one client. TestHosts in internal/clients/polyglot runs it.
+// A bank in Express, with commands, subscriptions and a worker on one client. TestHosts in tests/clients/polyglot runs it.
 
 const express = require('express');
 const { Client } = require('stela-client');

@@ -1,0 +1,256 @@
+package compat
+
+import (
+	"bytes"
+	"encoding/json"
+	"fmt"
+	"go/ast"
+	"go/parser"
+	"go/token"
+	"go/types"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/stela-db/stela/internal/testkit/testprogram"
+)
+
+const module = "github.com/stela-db/stela/"
+
+// apiReleases are the releases whose programs must still compile.
+var apiReleases = []string{"d7b586f", "30eb2e6", "272d959", oldRelease}
+
+// variadicSince30eb2e6 matches the uses of two functions as values with the type that they had in
+// d7b586f. No function can have the types of both releases, but the calls of both still compile.
+var variadicSince30eb2e6 = regexp.MustCompile(`dial services_web\.Dial\) \S+ = services_(web|framework)\.NewClient }$`)
+
+// TestAPI type-checks a program against this tree that uses every constant, variable, function,
+// type, field and method of the earlier releases with the type that it had. Unlike a list of names,
+// it also notices a changed signature, a renamed embedded type and a new method in an interface.
+func TestAPI(t *testing.T) {
+	const listed = "testdata/api.txt"
+	if *remake {
+		p := program{imports: map[string]bool{}, uses: map[string]bool{}}
+		for _, release := range apiReleases {
+			packages := loadPackages(t, testprogram.Tree(t, release))
+			for _, path := range userPackages(t) {
+				if pkg := packages[module+path]; pkg != nil { // Earlier releases lack some packages.
+					p.usePackage(pkg)
+				}
+			}
+		}
+		writeLines(t, listed, slices.Concat([]string{"package user"}, slices.Sorted(maps.Keys(p.imports)), slices.Sorted(maps.Keys(p.uses))))
+		return
+	}
+	lines, files := readLines(t, listed), token.NewFileSet()
+	file, err := parser.ParseFile(files, listed, nil, parser.SkipObjectResolution)
+	must(t, listed, err)
+	config := types.Config{Importer: loadPackages(t, "../.."), Error: func(err error) {
+		t.Errorf("a program of an earlier release no longer compiles: %v\n\t%s", err, lines[files.Position(err.(types.Error).Pos).Line-1]) //nolint:errorlint // documented to have this type
+	}}
+	_, _ = config.Check("user", files, []*ast.File{file}, nil) // config.Error has reported the errors
+}
+
+// packageSet has type-checked packages by import path.
+type packageSet map[string]*types.Package
+
+func (s packageSet) Import(path string) (*types.Package, error) {
+	for _, name := range []string{path, "vendor/" + path} { // the standard library vendors some packages
+		if p := s[name]; p != nil {
+			return p, nil
+		}
+	}
+	return nil, fmt.Errorf("the stable packages no longer import %s", path)
+}
+
+// loadPackages type-checks the declarations of a tree's stable packages and of all that they import.
+// That is much faster than compiling them.
+func loadPackages(t *testing.T, tree string) packageSet {
+	t.Helper()
+	list := exec.Command("go", "list", "-deps", "-json=ImportPath,Dir,GoFiles")
+	for _, path := range userPackages(t) {
+		if _, err := os.Stat(filepath.Join(tree, path)); err == nil {
+			list.Args = append(list.Args, "./"+path)
+		}
+	}
+	list.Dir, list.Env, list.Stderr = tree, append(os.Environ(), "CGO_ENABLED=0"), os.Stderr
+	out, err := list.Output()
+	must(t, "go list", err)
+	loaded, files := packageSet{"unsafe": types.Unsafe}, token.NewFileSet()
+	for decoder := json.NewDecoder(bytes.NewReader(out)); decoder.More(); {
+		var p struct {
+			ImportPath, Dir string
+			GoFiles         []string
+		}
+		must(t, "go list", decoder.Decode(&p))
+		if loaded[p.ImportPath] != nil {
+			continue
+		}
+		var parsed []*ast.File
+		for _, name := range p.GoFiles {
+			file, err := parser.ParseFile(files, filepath.Join(p.Dir, name), nil, parser.SkipObjectResolution)
+			must(t, name, err)
+			parsed = append(parsed, file)
+		}
+		config := types.Config{Importer: loaded, IgnoreFuncBodies: true}
+		loaded[p.ImportPath], err = config.Check(p.ImportPath, files, parsed, nil)
+		must(t, p.ImportPath, err)
+	}
+	return loaded
+}
+
+// A program is a set of import lines and of independent one-line functions.
+type program struct{ imports, uses map[string]bool }
+
+var notInName = regexp.MustCompile(`\W`)
+
+// qualify imports a package under a name that is unique across releases.
+func (p program) qualify(pkg *types.Package) string {
+	name := notInName.ReplaceAllString(strings.TrimPrefix(pkg.Path(), module), "_")
+	p.imports[fmt.Sprintf("import %s %q", name, pkg.Path())] = true
+	return name
+}
+
+func (p program) text(t types.Type) string { return types.TypeString(t, p.qualify) }
+
+// generic returns the declaration of type parameters and the matching list of arguments.
+func (p program) generic(list *types.TypeParamList) (parameters, arguments string) {
+	if list.Len() == 0 {
+		return "", ""
+	}
+	var declared, names []string
+	for parameter := range list.TypeParams() {
+		names = append(names, parameter.Obj().Name())
+		declared = append(declared, parameter.Obj().Name()+" "+p.text(parameter.Constraint()))
+	}
+	return "[" + strings.Join(declared, ", ") + "]", "[" + strings.Join(names, ", ") + "]"
+}
+
+func (p program) usePackage(pkg *types.Package) {
+	for _, name := range pkg.Scope().Names() {
+		if !token.IsExported(name) {
+			continue
+		}
+		qualified := p.qualify(pkg) + "." + name
+		switch object := pkg.Scope().Lookup(name).(type) {
+		case *types.Const:
+			kind := p.text(object.Type())
+			if strings.HasPrefix(kind, "untyped ") {
+				kind = ""
+			}
+			p.uses[fmt.Sprintf("const _ %s = %s", kind, qualified)] = true
+		case *types.Var:
+			p.uses[fmt.Sprintf("var _ *%s = &%s", p.text(object.Type()), qualified)] = true
+		case *types.Func:
+			s := object.Signature()
+			if isSealed(s.TypeParams()) {
+				p.useInstances(pkg, qualified, s)
+				continue
+			}
+			parameters, arguments := p.generic(s.TypeParams())
+			plain := types.NewSignatureType(nil, nil, nil, s.Params(), s.Results(), s.Variadic())
+			use := fmt.Sprintf("func _%s() { var _ %s = %s%s }", parameters, p.text(plain), qualified, arguments)
+			if variadicSince30eb2e6.MatchString(use) {
+				use = fmt.Sprintf(`var _ %s = %s("", nil)`, p.text(s.Results().At(0).Type()), qualified)
+			}
+			p.uses[use] = true
+		case *types.TypeName:
+			p.useType(qualified, object.Type())
+		}
+	}
+}
+
+// isSealed reports whether the only type parameter needs an unexported method, so that a program
+// cannot repeat its constraint.
+func isSealed(list *types.TypeParamList) bool {
+	if list.Len() != 1 {
+		return false
+	}
+	methods := list.At(0).Underlying().(*types.Interface).Methods()
+	return slices.ContainsFunc(slices.Collect(methods), func(m *types.Func) bool { return !m.Exported() })
+}
+
+// useInstances uses a generic function with each type of its package that satisfies the constraint.
+func (p program) useInstances(pkg *types.Package, function string, s *types.Signature) {
+	for _, name := range pkg.Scope().Names() {
+		argument, ok := pkg.Scope().Lookup(name).(*types.TypeName)
+		if !ok || !argument.Exported() {
+			continue
+		}
+		if instance, err := types.Instantiate(nil, s, []types.Type{argument.Type()}, true); err == nil {
+			p.uses[fmt.Sprintf("var _ %s = %s[%s]", p.text(instance), function, p.text(argument.Type()))] = true
+		}
+	}
+}
+
+func (p program) useType(name string, t types.Type) {
+	var parameters, arguments string
+	if named, ok := t.(*types.Named); ok {
+		parameters, arguments = p.generic(named.TypeParams())
+	}
+	name += arguments
+	use := func(format string, args ...any) {
+		p.uses[fmt.Sprintf("func _%s(x %s) { %s }", parameters, name, fmt.Sprintf(format, args...))] = true
+	}
+	if constraint, ok := t.Underlying().(*types.Interface); ok && !constraint.IsMethodSet() {
+		// A constraint has no values. It must still admit all types that it did.
+		p.uses[fmt.Sprintf("type admits_%[1]s[T %[2]s] struct{}; func _[T %[3]s](admits_%[1]s[T]) {}", strings.ReplaceAll(name, ".", "_"), name, p.text(constraint))] = true
+		return
+	}
+	if types.Comparable(t) {
+		use("_ = x == x")
+	}
+	switch u := t.Underlying().(type) {
+	case *types.Struct:
+		use("_ = %s{}", name)
+		for field := range u.Fields() {
+			if field.Exported() {
+				use("_ = %s{%s: x.%[2]s}", name, field.Name())
+			}
+		}
+		for _, field := range selectableFields(t, u) {
+			use("var _ *%s = &x.%s", p.text(field.Type()), field.Name())
+		}
+	case *types.Interface:
+		// A user's type that implemented the interface still does, and callers keep its methods.
+		use("var old %s = x; x = old", p.text(u))
+	default:
+		use("_ = (*%s)(&x)", p.text(u))
+	}
+	values := types.NewMethodSet(t)
+	for method := range types.NewMethodSet(types.NewPointer(t)).Methods() {
+		m, receiver := method.Obj(), "x"
+		if values.Lookup(m.Pkg(), m.Name()) != nil {
+			receiver = name + "(x)" // not addressable, so the method must stay one of the value
+		}
+		if m.Exported() {
+			use("var _ %s = %s.%s", p.text(method.Type()), receiver, m.Name())
+		}
+	}
+}
+
+// selectableFields returns the exported fields of s and of its embedded structs that a value of
+// type outer can select.
+func selectableFields(outer types.Type, s *types.Struct) (fields []*types.Var) {
+	for field := range s.Fields() {
+		if found, _, _ := types.LookupFieldOrMethod(outer, true, field.Pkg(), field.Name()); found != field {
+			continue
+		}
+		if field.Exported() {
+			fields = append(fields, field)
+		}
+		embedded := field.Type()
+		if pointer, ok := embedded.(*types.Pointer); ok {
+			embedded = pointer.Elem()
+		}
+		if inner, ok := embedded.Underlying().(*types.Struct); ok && field.Embedded() {
+			fields = append(fields, selectableFields(outer, inner)...)
+		}
+	}
+	return fields
+}

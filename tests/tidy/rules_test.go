@@ -1,0 +1,171 @@
+package tidy
+
+// layers says which packages of this module each package may import. A key applies to
+// the directory and everything below it; the longest key wins. All packages may import those below
+// internal, except testOnly.
+//
+// THINK HARD ABOUT THE LAYERING BEFORE CHANGING THIS TABLE.
+var layers = map[string][]string{
+	"log/record":       {},
+	"log/segment":      {"log/record"},
+	"log/index":        {"log/record"},
+	"log":              {"log/record", "log/segment", "log/index"},
+	"replication":      {"log", "log/record"},
+	"server/rows":      {"log/record"},
+	"server/access":    {"log/record", "server/rows"},
+	"server/audit":     {"log/record", "server/access"},
+	"server/meta":      {"log/record", "server/access", "server/rows"},
+	"server/group":     {"log/record", "server/rows"},
+	"server/apierr":    {},
+	"server/clock":     {"log/record", "replication"},
+	"server/diskspace": {"log", "replication"},
+	"server/producers": {"log/index", "log/record", "server/apierr"},
+	"server/replicas":  {"log/record", "replication"},
+	"server/tags":      {"log/index", "log/record", "server/apierr"},
+	"server/streams":   {"log/index", "log/record", "server/apierr", "server/tags"},
+	"server/coordinator": {
+		"log/index", "log/record", "replication", "server/apierr", "server/clock", "server/meta", "server/group",
+	},
+	"server/transaction": {"log/index", "log/record", "server/apierr", "server/rows"},
+	"server/cleaner": {
+		"log", "log/index", "log/record", "replication", "server/apierr", "server/clock", "server/delivery", "server/meta",
+	},
+	"server/layout":  {"log/index", "log/record", "replication", "server/cleaner"},
+	"server/restore": {"log", "log/index", "log/record", "replication", "server/layout", "server/streams"},
+	"server/rpc":     {"log/record", "replication", "server/apierr", "server/streams", "server/tags", "server/transaction"},
+	"server/recovery": {
+		"log/index", "log/record", "log/segment", "replication",
+		"server/cleaner", "server/delivery", "server/group", "server/layout", "server/meta", "server/producers", "server/restore",
+		"server/streams", "server/transaction",
+	},
+	"server/eventstore": {
+		"log/index", "log/record", "server/apierr", "server/layout", "server/meta", "server/rpc", "server/streams",
+		"server/tags", "replication/transport",
+	},
+	"server/subscription": {"log/index", "log/record", "server/apierr", "server/streams", "server/tags"},
+	"server/browse":       {"log/record", "server/apierr", "server/subscription"},
+	"server/admin":        {"log/record", "replication/transport", "server/apierr", "server/broker", "server/group", "server/membership", "server/meta", "server/rpc", "server/transaction"},
+	"server/backup":       {"log", "log/index", "log/record", "replication", "server/cleaner", "server/layout", "server/meta", "server/restore", "server/rpc", "server/streams", "server/tier"},
+	"server/membership":   {"log/record", "replication", "server/apierr", "server/controller", "server/meta"},
+	"server/offline":      {"log", "log/index", "log/record", "replication", "server/broker", "server/browse", "server/layout", "server/meta", "server/subscription", "server/tier"},
+	"server/console":      {},
+	"server/delivery":     {"log/record", "server/meta", "server/rows"},
+	"server/queue":        {"log/record", "server/access", "server/apierr", "server/broker", "server/delivery", "server/group", "server/meta", "server/rpc", "server/subscription"},
+	"server/erasure": {
+		"log", "log/index", "log/record", "replication",
+		"server/apierr", "server/cleaner", "server/layout", "server/meta", "server/producers", "server/rpc", "server/streams", "server/tags", "server/tier",
+	},
+	"server/tier": {
+		"log", "log/index", "log/record", "replication", "server/apierr", "server/cleaner", "server/layout", "server/meta", "server/rpc",
+	},
+	"server/conversion": {
+		"log/index", "log/record", "server/apierr", "server/cleaner", "server/layout", "server/meta", "server/rpc", "server/streams",
+	},
+	"server/controller": {
+		"log", "log/index", "log/record", "replication", "server/access", "server/apierr", "server/clock", "server/meta", "server/rpc",
+	},
+	"server/broker": {
+		"log", "log/index", "log/record", "replication",
+		"server/apierr", "server/clock", "server/controller", "server/coordinator", "server/cleaner",
+		"server/diskspace", "server/producers", "server/replicas", "server/streams", "server/transaction", "server/access", "server/meta", "server/group",
+		"server/conversion", "server/eventstore", "server/layout", "server/recovery", "server/restore", "server/rpc", "server/subscription",
+		"server/erasure", "server/tags", "server/browse", "server/delivery", "server/tier",
+	},
+	"server/kafka": {"log/record", "server/apierr", "server/broker", "server/access", "server/meta", "server/group", "server/transaction", "server/delivery", "server/queue"},
+	"server/gateway": {
+		"log/record", "server/apierr", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group",
+		"server/erasure", "server/streams", "server/subscription", "server/tags", "server/admin", "server/browse", "server/delivery", "server/queue",
+		"server/backup", "server/membership", "server/tier",
+	},
+	"server": {
+		"log", "log/index", "log/record", "replication",
+		"server/access", "server/apierr", "server/audit", "server/broker", "server/meta", "server/kafka", "server/gateway", "server/recovery",
+		"server/admin", "server/console", "server/queue", "server/backup", "server/membership", "server/browse", "server/subscription", "server/tier",
+	},
+	"client":              {},
+	"services":            {"client"},
+	"examples":            {"client", "services"},
+	"bench":               {"client"},
+	"bench/matrix":        {"bench", "services"},
+	"bench/peers":         {},
+	"cmd":                 {"server", "server/access", "client", "services", "bench", "bench/matrix", "log", "log/record", "log/segment", "log/index", "server/recovery", "server/backup", "server/offline", "server/apierr", "server/streams", "server/tier"},
+	"internal":            {},
+	"internal/recordline": {"log/record"},
+	"tests":               {},
+	"tests/directdisk":    {"log"},
+	"tests/simtest":       {"client", "log", "log/index", "log/record", "log/segment", "replication", "server", "server/broker", "server/meta", "server/recovery", "server/backup", "server/layout", "server/tier"},
+	"tests/charttest":     {"client"},
+	"tests/clients":       {"client", "server"},
+	"tests/testtier":      {"server"},
+	"tests/testcluster":   {"client", "server", "services"},
+}
+
+// testOnly are the packages that only tests and other such packages may import.
+var testOnly = []string{"tests", "internal/testkit"}
+
+// homes says which directories may import an external package; the longest key wins. Product code may not import
+// packages that are not in this table.
+var homes = map[string][]string{
+	"github.com/hashicorp/raft":               {"replication"},
+	"github.com/hashicorp/go-hclog":           {"replication"},
+	"github.com/cockroachdb/pebble/v2":        {"log/index", "services/state"},
+	"github.com/cockroachdb/pebble/v2/vfs":    {"log", "services/state", "services/framework/frameworktest", "internal/testkit/crashdisk", "tests/directdisk", "internal/fsync", "internal/testkit/fulldisk", "internal/privatefs", "tests/simtest", "tests/testcluster"},
+	"pgregory.net/rapid":                      {"services/framework/frameworktest"},
+	"github.com/goccy/go-json":                {"internal/fastjson"},
+	"github.com/valyala/fasthttp":             {"internal/httpserver", "server/gateway", "services/web"},
+	"github.com/cespare/xxhash/v2":            {"server/streams"},
+	"github.com/klauspost/compress":           {"log/record"},
+	"github.com/pierrec/lz4/v4":               {"log/record"},
+	"github.com/twmb/franz-go/pkg/kmsg":       {"server/kafka", "client", "cmd", "bench", "internal/fetchgap", "tests/simtest"},
+	"github.com/twmb/franz-go/pkg/kbin":       {"client"},
+	"github.com/twmb/franz-go/pkg/kerr":       {"server/kafka", "client", "cmd", "bench", "tests/simtest"},
+	"github.com/twmb/franz-go/pkg/kgo":        {"client", "cmd", "bench", "internal/fetchgap", "tests/simtest"},
+	"github.com/twmb/franz-go/pkg/kadm":       {"client", "cmd", "bench", "tests/simtest", "tests/testtier"},
+	"github.com/twmb/franz-go/pkg/sasl":       {"client"},
+	"github.com/prometheus":                   {"internal/metrics", "server/gateway"},
+	"go.opentelemetry.io/otel":                {"client", "services", "internal/spans"},
+	"go.opentelemetry.io/otel/sdk":            {"client/tracing"},
+	"go.opentelemetry.io/otel/exporters":      {"client/tracing"},
+	"github.com/spf13/cobra":                  {"cmd"},
+	"github.com/spf13/pflag":                  {"cmd"},
+	"go.yaml.in/yaml/v3":                      {"cmd", "internal/testkit/routetest"},
+	"github.com/xdg-go/scram":                 {"server/access"},
+	"github.com/coreos/go-oidc/v3":            {"server/access"},
+	"github.com/go-jose/go-jose/v4":           {"server/access", "internal/testkit/testtoken"},
+	"github.com/google/uuid":                  {"client", "services", "cmd", "server/meta", "server/group"},
+	"github.com/minio/minio-go/v7":            {"internal/blob", "internal/seaweed", "tests/testbucket"},
+	"gopkg.in/ini.v1":                         {"internal/blob"},
+	"github.com/johannesboyne/gofakes3":       {"tests/testbucket"},
+	"github.com/dustin/go-humanize":           {"cmd"},
+	"github.com/bojanz/currency":              {"services/event"},
+	"golang.org/x/sync":                       {"server", "bench"},
+	"golang.org/x/sys":                        {"log", "cmd", "bench", "internal/frame"},
+	"github.com/tidwall/gjson":                {"client", "internal/recordline", "server/browse"},
+	"github.com/twmb/avro":                    {"internal/schemas/formats"},
+	"github.com/bufbuild/protocompile":        {"internal/schemas/formats"},
+	"google.golang.org/protobuf":              {"internal/schemas/formats"},
+	"google.golang.org/genproto":              {"internal/schemas/formats"},
+	"golang.org/x/term":                       {"cmd"},
+	"golang.org/x/text":                       {"cmd", "internal/charset"},
+	"github.com/HdrHistogram/hdrhistogram-go": {"bench"},
+	"gonum.org/v1/plot":                       {"bench"},
+	"github.com/nats-io/nats.go":              {"bench/peers"},
+	"github.com/jackc/pgx/v5":                 {"bench/peers", "services/framework/postgres", "internal/testkit/testpostgres", "examples"},
+	"github.com/rabbitmq/amqp091-go":          {"bench/peers"},
+	// Of the standard library: log has the same name as our package, and slog replaces it.
+	"log":    {},
+	"unsafe": {},
+}
+
+// emptyNames are package names that do not say what the package is for.
+var emptyNames = []string{"util", "utils", "common", "helpers", "misc", "base", "types", "shared", "manager", "impl"}
+
+// shortFields are abbreviations that are not allowed as names of fields.
+var shortFields = []string{"cfg", "cnt", "hdr", "idx", "len", "mgr", "msg", "num", "nxt", "pos", "ptr", "req", "res", "resp", "srv", "svc", "tmp", "val"}
+
+// unfinished matches announcements of unfinished work in comments and scripts.
+const unfinished = `\b(TODO|FIXME|XXX|HACK)\b|(?i)\b(for now|simplified|placeholder|stub|stubs|stubbed)\b`
+
+// exceptions are places that may break a rule, with the reason. The key is what the failing test prints
+// before the colon, such as "package.Name rule".
+var exceptions = map[string]string{}
