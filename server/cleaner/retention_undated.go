@@ -24,8 +24,8 @@ func (c *Cleaner) stopAtUndated(s Shard, partition record.Partition, start, end 
 	switch {
 	case err != nil || !ok:
 		return start, err
-	case newest.First == last[0].First && newest.First > start && !MayBeJoined(&newest):
-		// It has raised the maximum, which saves a read. A joined run may go on with much later writes.
+	case newest.First == last[0].First && newest.First > start && !newest.IsCold() && !MayBeJoined(&newest):
+		// It has raised the maximum, which saves a read. A slice or a joined run may go on with much later writes.
 		return end, nil
 	case !endsUndated(s, &last[0]):
 		return end, nil

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 )
 
@@ -57,5 +58,25 @@ func TestRetentionKeepsGatheredUndatedRecords(t *testing.T) {
 		n.skip(2 * time.Hour)
 		n.cleaner.applyRetention()
 		p.wantStart(1)
+	})
+}
+
+func TestRetentionKeepsASliceThatEndsUndated(t *testing.T) {
+	withNode(t, "behind an older run", func(t *testing.T, n *testNode) {
+		p := n.create("t", "")
+		for range 2 {
+			n.skip(time.Second)
+			p.writeBatches(1, 200)
+		}
+		runs, err := n.cleaner.config.Index.Runs(p.id, 1, 1, nil)
+		n.check(err)
+		slice, rows := runs[0], n.cleaner.config.Index.NewBatch()
+		defer rows.Close()
+		slice.Position, slice.Bytes = index.ColdUndated, 8<<20
+		rows.ReplaceRuns(slice)
+		n.check(rows.Commit())
+		if end, err := n.cleaner.stopAtUndated(p.shard, p.id, 0, 2); end != 1 || err != nil {
+			t.Errorf("records expire up to offset %d, want 1: %v", end, err)
+		}
 	})
 }
