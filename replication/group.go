@@ -451,7 +451,9 @@ type Follower struct {
 // HasApplied reports whether the state machine has all commands up to an entry. Status.Applied may stay
 // below it, because the state machine does not get the entries that begin a term.
 func (g *Group) HasApplied(entry record.Index) bool {
-	for applied := g.Status().Applied; entry > applied; entry-- {
+	status := g.Status()
+	// A snapshot may end with such entries, and the log then no longer has them.
+	for ; entry > max(status.Applied, status.Snapshot); entry-- {
 		if info, err := g.log.Info(entry); err != nil || raft.LogType(info.Kind) == raft.LogCommand {
 			return false
 		}
