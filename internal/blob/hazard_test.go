@@ -78,7 +78,7 @@ func TestHazard(t *testing.T) {
 		}
 	})
 	if got, err := blob.Inspect(t.Context(), store); got.Hazard != "" || !strings.Contains(got.Unchecked, "s3:GetLifecycleConfiguration") || err != nil {
-		t.Errorf("without the permission: got %q, %v", got, err)
+		t.Errorf("without the permission: got %+v, %v", got, err)
 	}
 }
 
