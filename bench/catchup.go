@@ -57,12 +57,20 @@ func consume(ctx context.Context, c *Cluster, topic string, m *meter, progress f
 	if err != nil {
 		return fmt.Errorf("ask for the end of topic %s: %w", topic, err)
 	}
-	var total, done int64
+	var total int64
 	ends.Each(func(end kadm.ListedOffset) { total += end.Offset })
-	for done < total {
+	if err := poll(ctx, cl, total, m, progress); err != nil {
+		return fmt.Errorf("read topic %s: %w", topic, err)
+	}
+	return nil
+}
+
+// poll receives a number of records, and counts them in m.
+func poll(ctx context.Context, cl *kgo.Client, total int64, m *meter, progress func(share float64)) error {
+	for done := int64(0); done < total; {
 		fetches := cl.PollFetches(ctx)
 		if err := fetches.Err(); err != nil {
-			return fmt.Errorf("read topic %s: %w", topic, err)
+			return err
 		}
 		var records, bytes int64
 		fetches.EachRecord(func(record *kgo.Record) {

@@ -18,6 +18,8 @@ type clusterInstance struct {
 
 	warmBytes int64            // bytes of values that were produced to warm it up
 	warmPeers map[string]int64 // the same by peer, since peers differ in topic configs
+
+	writeRatio float64 // the FigureWriteRatio of its mixed history, if it has one
 }
 
 // prepare creates a cluster in a directory of its own. Its nodes are not started yet.

@@ -10,6 +10,8 @@ import (
 type processCounts struct {
 	calls    int64 // system calls that read or write; Linux counts no others without a tracer
 	switches int64
+
+	readBytes, writtenBytes int64 // from and to disks
 }
 
 // Counts returns the sums over all threads of the processes.
@@ -17,6 +19,8 @@ func (k kernel) Counts(pids []int) (counts processCounts) {
 	for _, number := range k.tree(pids) {
 		pid := strconv.Itoa(number)
 		counts.calls += k.count("syscr:", pid, "io") + k.count("syscw:", pid, "io")
+		counts.readBytes += k.count("read_bytes:", pid, "io")
+		counts.writtenBytes += k.count("write_bytes:", pid, "io")
 		threads, _ := os.ReadDir(filepath.Join(k.root, pid, "task")) // The process may have exited.
 		for _, thread := range threads {
 			for _, name := range []string{"voluntary_ctxt_switches:", "nonvoluntary_ctxt_switches:"} {

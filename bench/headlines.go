@@ -31,6 +31,7 @@ var headlines = []headline{
 	{what: "reading what was just written, MB/s", workload: "catch-up", part: partMemory, figure: FigureThroughput},
 	{what: "reading beside a producer, MB/s", workload: "catch-up", part: partProducing, figure: FigureThroughput},
 	{what: "reading from a cold disk, MB/s", workload: "catch-up", part: partCold, figure: FigureThroughput},
+	{what: "reading a small topic beside a busy one, cold, records/s", workload: "mixed-reads", part: partSmallCold, figure: FigureRate},
 	{what: "conditional appends, records/s", workload: "appends", figure: FigureRate},
 	{what: "first replay (Stela with franz-go), records/s", workload: "appends", part: partReplay, figure: FigureRate},
 	{what: "replay (Stela again, with its Go client), records/s", workload: "appends", part: partGoClient, peerPart: partReplay, figure: FigureRate},

@@ -3,8 +3,6 @@ package bench
 import (
 	"bytes"
 	"context"
-	"strconv"
-	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
@@ -23,15 +21,7 @@ func (e *Environment) DescribeMachine(dir string) { e.describe(kernel{root: "/pr
 // disks. Both are zero on systems other than Linux.
 func ProcessUsage(pids []int) (cpuSeconds float64, writtenBytes int64) {
 	k := kernel{root: "/proc"}
-	for _, pid := range pids {
-		for line := range strings.Lines(k.read(strconv.Itoa(pid), "io")) {
-			if value, ok := strings.CutPrefix(line, "write_bytes:"); ok {
-				written, _ := strconv.ParseInt(strings.TrimSpace(value), 10, 64) // The kernel writes numbers.
-				writtenBytes += written
-			}
-		}
-	}
-	return k.ProcessCPU(pids), writtenBytes
+	return k.ProcessCPU(pids), k.Counts(pids).writtenBytes
 }
 
 // LatencyFigures returns FigureP50, FigureP99, FigureP999 and FigureMax of some latencies.

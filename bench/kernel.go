@@ -134,6 +134,7 @@ func (k kernel) count(name string, path ...string) int64 {
 type diskCounts struct {
 	writtenBytes int64
 	flushes      int64
+	reads        int64
 }
 
 // Disk reads the counters of a disk from /proc/diskstats. For "" they are zero.
@@ -149,6 +150,7 @@ func (k kernel) Disk(name string) diskCounts {
 		}
 		sectors, _ := strconv.ParseInt(fields[9], 10, 64) // The kernel writes numbers.
 		counts.writtenBytes = sectors * sectorBytes
+		counts.reads, _ = strconv.ParseInt(fields[3], 10, 64)
 		if len(fields) >= 19 { // since Linux 5.5
 			counts.flushes, _ = strconv.ParseInt(fields[18], 10, 64)
 		}

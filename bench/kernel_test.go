@@ -47,7 +47,7 @@ func TestKernel(t *testing.T) {
 		"of the tree": {k.ProcessCPU([]int{7}), 2.03}, "of the process": {k.SelfCPU(7), 1.5},
 		"memory of a tree": {float64(k.Memory(7)), 111 << 10}, "memory of a process": {float64(k.Memory(9)), 3 << 10},
 		"largest": {float64(k.LargestMemory([]int{9, 7})), 111 << 10}, "unwritten": {float64(k.Unwritten()), 10 << 10},
-		"written": {float64(k.Disk("vda").writtenBytes), 512_000}, "flushes": {float64(k.Disk("vda").flushes), 77},
+		"written": {float64(k.Disk("vda").writtenBytes), 512_000}, "flushes": {float64(k.Disk("vda").flushes), 77}, "reads": {float64(k.Disk("vda").reads), 1},
 		"gone": {k.ProcessCPU([]int{12345}), 0}, "no disk": {float64(k.Disk("").flushes), 0},
 	} {
 		if math.Abs(pair[0]-pair[1]) > 1e-9 {

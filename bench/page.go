@@ -24,6 +24,10 @@ var columns = [][]column{
 		{head: "% of the disk's limit", figure: FigureDiskShare, scale: 100},
 		{head: "disk writes, MB/s", figure: FigureDiskWrite},
 		{head: "disk reads, MB/s", figure: FigureDiskRead},
+		{head: "read from disk, MB", figure: FigureReadBytes},
+		{head: "per byte fetched", figure: FigureReadRatio},
+		{head: "disk reads", figure: FigureReads},
+		{head: "written by a node, B/B", figure: FigureWriteRatio},
 		{head: "rate / version", figure: FigurePlainRatio},
 		{head: "rate / Kafka protocol", figure: FigureBatchedRatio},
 		{head: "rate / small backlog", figure: FigureDrainRatio},
@@ -122,6 +126,10 @@ func renderPage(environments []Environment, rows []*row, plotted map[string]stri
 	renderPeers(&page, environments)
 	renderTargets(&page, rows)
 	for _, config := range configsOf(rows) {
+		fmt.Fprintf(&page, "## %s (%s): %s\n\n", config.Name, config.ID, config.Title)
+		if len(environments) > 1 {
+			renderSource(&page, environments, config, rows)
+		}
 		renderWorkload(&page, config, rows)
 		if plot, ok := plotted[config.ID]; ok {
 			fmt.Fprintf(&page, "![%s: latency, throughput and memory](%s)\n\n", config.Name, plot)
@@ -146,13 +154,13 @@ func renderMachine(page *bytes.Buffer, e Environment) {
 func renderPeers(page *bytes.Buffer, environments []Environment) {
 	page.WriteString("## Peers\n\n")
 	var cells [][]string
-	seen := map[string]bool{}
+	seen := map[PeerInfo]bool{}
 	for _, e := range slices.Backward(environments) {
 		for _, peer := range e.Peers {
-			if seen[peer.Name] {
+			if seen[peer] {
 				continue
 			}
-			seen[peer.Name] = true
+			seen[peer] = true
 			version := peer.Version
 			if peer.Missing != "" {
 				version = "**not measured**: " + peer.Missing
@@ -193,9 +201,24 @@ func renderTargets(page *bytes.Buffer, rows []*row) {
 	writeTable(page, []string{"", "figure", "Stela", "target", "goal", "result"}, cells)
 }
 
+// renderSource says which of several benchmarks has measured a workload.
+func renderSource(page *bytes.Buffer, environments []Environment, config Config, rows []*row) {
+	at := slices.IndexFunc(rows, func(r *row) bool { return r.workload == config.ID && len(r.results) > 0 })
+	for _, e := range slices.Backward(environments) {
+		if at < 0 || e.StartedAt.After(rows[at].results[0].StartedAt) {
+			continue
+		}
+		fmt.Fprintf(page, "Measured by `%s` at commit %.12s.", e.Command, e.Commit)
+		if baseline := findRow(rows, config.ID, rows[at].part, peerBaseline); baseline != nil && len(baseline.results) > 0 {
+			fmt.Fprintf(page, " The baseline is %s.", baseline.results[0].Version)
+		}
+		page.WriteString("\n\n")
+		return
+	}
+}
+
 // renderWorkload writes the tables of one workload.
 func renderWorkload(page *bytes.Buffer, config Config, all []*row) {
-	fmt.Fprintf(page, "## %s (%s): %s\n\n", config.Name, config.ID, config.Title)
 	var rows []*row
 	for _, r := range all {
 		if r.workload == config.ID {
@@ -235,7 +258,9 @@ func renderWorkload(page *bytes.Buffer, config Config, all []*row) {
 					line = append(line, toKafka(r, all))
 				}
 			}
-			cells = append(cells, line)
+			if slices.Max(line[1:]) != "" {
+				cells = append(cells, line)
+			}
 		}
 		writeTable(page, head, cells)
 	}

@@ -21,6 +21,7 @@ var preset = []struct {
 	{"failover", []string{peerKafka}},
 	{"light-orders", []string{peerBaseline}},
 	{"continuous-backup", nil},
+	{"mixed-reads", []string{peerBaseline, peerKafka}},
 	{"appends", []string{peerOneShard, peerSpread, peerBaseline, peerNATSSync, peerPostgres}},
 	{"no-linger", []string{peerOneShard, peerSpread, peerBaseline, peerKafka, peerKafkaSync}},
 	{"one-in-flight", []string{peerBaseline, peerKafka, peerKafkaSync}},

@@ -87,6 +87,21 @@ func TestSummaryShowsLosses(t *testing.T) {
 	}
 }
 
+func TestPageNamesTheSourceOfEachWorkload(t *testing.T) {
+	environments, results := someResults()
+	later := Environment{StartedAt: environments[0].StartedAt.Add(time.Hour), Command: "stela bench run steady", Commit: "def"}
+	results = append(results, Result{Workload: "B5", Peer: peerBaseline, Version: "old", StartedAt: later.StartedAt, Config: Config{ID: "B5", Title: "paced"}})
+	page := string(renderPage(append(environments, later), rowsOf(results), nil))
+	for _, want := range []string{
+		"faults\n\nMeasured by `stela bench run B1 B10 --peers all` at commit abc.\n",
+		"paced\n\nMeasured by `stela bench run steady` at commit def. The baseline is old.\n",
+	} {
+		if !strings.Contains(page, want) {
+			t.Errorf("no %q in %s", want, page)
+		}
+	}
+}
+
 func TestQuickIsSaidLoudly(t *testing.T) {
 	environments, results := someResults()
 	environments[0].Quick = true

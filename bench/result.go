@@ -92,6 +92,14 @@ const (
 	FigureMajorityP99 = "sync_majority_p99_ms" // the same until a majority of them has
 )
 
+// The names of the Figures of a mixed history.
+const (
+	FigureReadBytes  = "read_mb"     // that all nodes have read from the disk
+	FigureReadRatio  = "read_ratio"  // those bytes, divided by the bytes that the clients have fetched
+	FigureReads      = "disk_reads"  // requests that the disk has completed
+	FigureWriteRatio = "write_ratio" // bytes that a node has written to the disk per byte of values
+)
+
 // The names of the Figures of a queue's backlog.
 const (
 	FigureDrainRatio = "drain_ratio"   // rate with the large backlog, divided by that with the small one

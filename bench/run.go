@@ -25,7 +25,7 @@ type run struct {
 // NeedsOwnCluster reports whether the workload starts and stops clusters of its own.
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
-	case KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage, KindBacklog,
+	case KindMixed, KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage, KindBacklog,
 		KindBackup, KindContinuous, KindTiering, KindColdStream, KindColdReplay:
 		return true
 	}
@@ -45,6 +45,8 @@ func (r *run) run(ctx context.Context) error {
 		return r.produce(ctx)
 	case KindCatchUp:
 		return r.catchUp(ctx)
+	case KindMixed:
+		return r.readMixed(ctx)
 	case KindAppend:
 		return r.appendEvents(ctx)
 	case KindSubscribe:

@@ -14,6 +14,7 @@ const (
 	KindFault       = "fault"       // a leader is killed or stopped
 	KindRecovery    = "recovery"    // restart after all nodes were killed, with data on disk
 	KindCatchUp     = "catch-up"    // an existing topic is read
+	KindMixed       = "mixed"       // parts of a log that several topics share are read
 	KindAppend      = "append"      // conditional appends to streams
 	KindTail        = "tail"        // one producer, and tailing consumers
 	KindTransaction = "transaction" // one producer that commits transactions
@@ -51,7 +52,7 @@ type Config struct {
 	Linger      time.Duration `json:"linger_ns,omitempty"`
 	Outstanding int           `json:"outstanding,omitempty"` // records in flight; 0: as many as the client's buffer holds
 	Rate        int           `json:"rate,omitempty"`        // records a second, on a fixed schedule; 0: as fast as possible
-	Limit       time.Duration `json:"limit_ns,omitempty"`    // no records are sent after this time; subscribers idle, or a fault is observed, for this long
+	Limit       time.Duration `json:"limit_ns,omitempty"`    // no records are sent after this time; subscribers or nodes idle, or a fault is observed, for this long
 	Delay       time.Duration `json:"delay_ns,omitempty"`    // of each response of the payment provider or the bucket
 	Clients     int           `json:"clients,omitempty"`     // concurrent clients that append, tailing consumers, workers, downloads or idle subscribers
 	Transaction int           `json:"transaction,omitempty"` // records of a transaction
@@ -140,7 +141,7 @@ func Workloads() []Config {
 		},
 		{
 			Name: "partitions-1000", ID: "B7", Title: "100 k keys over 1,000 partitions", Kind: KindProduce, Nodes: 3, Partitions: 1000,
-			Records: 1_000_000, RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Limit: limit / 3,
+			Records: 1_000_000, Warm: 600_000, RecordBytes: kilobyteRecord, Keys: 100_000, Linger: 5 * time.Millisecond, Limit: limit / 2,
 		},
 		{
 			Name: "partitions-5000", ID: "B7w", Title: "100 k keys over 5,000 partitions", Kind: KindProduce, Nodes: 3, Partitions: 5000,
@@ -153,6 +154,10 @@ func Workloads() []Config {
 		},
 		{Name: "start", ID: "B9", Title: "start to first acknowledgement, one node and three", Kind: KindStart, Nodes: 3, Partitions: 1, Trials: 1},
 		{Name: "failover", ID: "B10", Title: "kill -9 and SIGSTOP of a leader", Kind: KindFault, Nodes: 3, Partitions: 12, Trials: 4, PeerTrials: 1},
+		{
+			Name: "mixed-reads", ID: "B12m", Title: "reads of two small topics and a busy one that were written together", Kind: KindMixed, Nodes: 3, Partitions: 12,
+			RecordBytes: kilobyteRecord, DataBytes: 25_000 * clicksPerWrite * kilobyteRecord, Limit: limit / 3,
+		},
 		{
 			Name: "subscribers", ID: "B17", Title: "5,000 idle subscribers; delivery to a live one after the acknowledgement", Kind: KindSubscribe, Nodes: 3, Partitions: 1,
 			Records: 2_000, Warm: 20, RecordBytes: 300, Clients: 5_000, Limit: limit / 2,

@@ -87,7 +87,7 @@ Keep the machine otherwise idle. Each row of the output is one run.`,
 	flags.BoolVar(&c.profile, "profile", false, "skip the warm-up, and write CPU and blocking profiles and the results to <out>/profiles")
 	flags.StringVar(&c.out, "out", benchFolder, "the `directory` for results and logs")
 	flags.StringVar(&c.data, "data", "", "the `directory` for the peers' data, removed at the end (default data in --out)")
-	flags.Var(&c.size, "data-bytes", "how much data recovery, queue-backlog, backup and cold-replay write first; 0 for their defaults (20, 10, 2 and 4 GB, with --quick a tenth)")
+	flags.Var(&c.size, "data-bytes", "how much data recovery, queue-backlog, backup, cold-replay and mixed-reads write first; 0 for their defaults (20, 10, 2, 4 and 1.2 GB, with --quick a tenth)")
 	flags.IntVar(&c.port, "port", benchPort, "first port to try when looking for free ports")
 	return cmd
 }
@@ -150,7 +150,7 @@ func (c *benchRun) run(ctx context.Context, ids []string) error {
 		if config.Kind == bench.KindElsewhere {
 			fmt.Fprintf(c.Err, "%s: %s\n", config.Name, config.Title)
 		}
-		if c.size > 0 && slices.Contains([]string{bench.KindRecovery, bench.KindBacklog, bench.KindBackup, bench.KindColdReplay}, config.Kind) {
+		if c.size > 0 && slices.Contains([]string{bench.KindRecovery, bench.KindBacklog, bench.KindBackup, bench.KindColdReplay, bench.KindMixed}, config.Kind) {
 			workloads[i] = config.WithPrefill(int64(c.size))
 		}
 	}

@@ -245,3 +245,28 @@ func TestBenchRefusals(t *testing.T) {
 		t.Errorf("list: %s", out)
 	}
 }
+
+// Each way to read a tiny mixed history gets exactly its records.
+func TestBenchMixedReads(t *testing.T) {
+	workloads, err := bench.WorkloadsNamed([]string{"mixed-reads"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	w := &workloads[0]
+	w.Nodes, w.Limit, w.DataBytes = 1, 0, 10*48*1024
+	folder := t.TempDir()
+	var records []int
+	err = bench.Run(t.Context(), bench.Settings{
+		Workloads: workloads, Pairs: 1, Out: folder, Data: filepath.Join(folder, "data"), Port: testport.Reserve(t, 3),
+		Peers: []*bench.Peer{{Name: "stela", System: &bench.Stela{Path: binary(), Build: "test", Extra: []string{"--disk-hang", "1m"}}}},
+		Finished: func(r bench.Result) {
+			if t.Log(bench.Summary(r)); r.Part != "writes" {
+				records = append(records, int(math.Round(r.Figures[bench.FigureRate]*r.Figures[bench.FigureSeconds])))
+			}
+		},
+	})
+	// Creating a topic writes a record to each of its 12 partitions.
+	if want := []int{52, 52, 52, 41, 492, 4 * 492}; err != nil || !slices.Equal(records, want) {
+		t.Errorf("the parts counted %v records, want %v: %v", records, want, err)
+	}
+}
