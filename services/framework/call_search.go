@@ -22,12 +22,12 @@ func (s wakeup) raise() {
 
 // findCalls brings the backlog up to date with the state.
 func (w *worker) findCalls() error {
-	touched, now := w.backlog.takeTouched(), w.session.now()
+	touched, now := w.backlog.takeTouched(), w.now()
 	scan := w.rescan.Swap(false) || !time.Now().Before(w.nextScan)
 	if len(touched) == 0 && !scan {
 		return nil
 	}
-	tx := w.session.core.Database().Begin()
+	tx := w.core.Database().Begin()
 	defer tx.Discard()
 	if scan {
 		w.scan(tx, now)
@@ -42,8 +42,8 @@ func (w *worker) findCalls() error {
 
 // isToCall reports whether this instance has to make a stream's call, and notes if another has.
 func (w *worker) isToCall(stream string, pending bool) bool {
-	pending = pending && w.session.core.mayCall(stream)
-	if pending && !w.session.term.Load().owns(stream) {
+	pending = pending && w.core.mayCall(stream)
+	if pending && !w.term.Load().owns(stream) {
 		w.others[stream] = true
 		return false
 	}

@@ -1,10 +1,8 @@
 package framework
 
 import (
-	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -108,72 +106,6 @@ func (c *Core) completeCauses(tx *state.Tx, offsets client.Offsets) {
 			advanceCauses(tx, topic, int32(partition), 0, next)
 		}
 	}
-}
-
-// RecoverCauses reads the causes of the events that a release without causes has folded, before an
-// upgrade or during a rollback. It reads nothing if none are missing, and changes no domain row. A
-// Service calls it at every start.
-func (c *Core) RecoverCauses(ctx context.Context, source Source) error {
-	c.foldMu.Lock()
-	defer c.foldMu.Unlock()
-	tx := c.database.Begin()
-	defer func() { tx.Discard() }()
-	topic := c.definition.Topic
-	from, to := tx.CausesComplete(), client.Offsets{topic: tx.Folded()[topic]}
-	if tx.Err() != nil || from.Includes(to) {
-		return tx.Err()
-	}
-	read := 0
-	err := source.Replay(ctx, client.ReplayRequest{From: from, To: to, Visit: func(r client.Record) error {
-		e, _ := c.decode(&r) // the attributes are set even if the data cannot be decoded
-		c.rememberCause(tx, &r, &e)
-		tx.SetCausesComplete(topic, r.Partition, r.Offset+1)
-		if read++; read%maxFoldRecords != 0 {
-			return nil
-		}
-		err := tx.Commit()
-		tx = c.database.Begin()
-		return err
-	}})
-	if err == nil {
-		c.completeCauses(tx, to)
-		err = tx.Commit()
-	}
-	if err != nil {
-		return fmt.Errorf("%s: read the causes of folded events: %w", c.definition.Name, err)
-	}
-	return nil
-}
-
-// recoverCauses calls Core.RecoverCauses until it succeeds or the session ends.
-func (s *session) recoverCauses(ctx context.Context) error {
-	for {
-		err := s.core.RecoverCauses(ctx, s.client)
-		if err == nil || ctx.Err() != nil {
-			return context.Cause(ctx)
-		}
-		if errors.Is(err, client.ErrOutOfRange) {
-			s.logger.Warn("the log no longer has the oldest events, so their inputs are not recognized if they are repeated", "service", s.definition.Name, "error", err)
-			err = s.skipRemovedCauses(ctx)
-		}
-		if err != nil {
-			s.logger.Warn("log is not responding", "service", s.definition.Name, "error", err)
-		}
-		if err := sleep(ctx, 4*retryBackoff); err != nil {
-			return err
-		}
-	}
-}
-
-// skipRemovedCauses gives up the causes below the first offsets that the log still has.
-func (s *session) skipRemovedCauses(ctx context.Context) error {
-	start, err := s.client.StartOffsets(ctx, s.definition.Topic)
-	if err != nil {
-		return err
-	}
-	tx := s.core.database.Begin()
-	s.core.completeCauses(tx, start)
-	return tx.Commit()
 }
 
 // isOwnAppend reports whether the folded events of a draft are the draft's own. The log takes an

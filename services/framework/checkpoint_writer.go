@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -37,97 +39,85 @@ func (p *parkedPositions) of(c *Core) ([]state.RecordPosition, error) {
 	if err := tx.Err(); err != nil {
 		return nil, err
 	}
-	slices.SortFunc(list, byPosition)
+	slices.SortFunc(list, progress.Compare)
 	p.changes, p.list = changes, list
 	return list, nil
 }
 
 // logged returns a track's checkpoint in the log, and when it arrived.
-func (s *session) logged(t *term, of track) (checkpoint, time.Time) {
-	c, seen := s.shared.checkpoint(of)
-	return c.within(t.topicIDs, s.definition.Topic), seen
+func (l *sharedLog) logged(t *term, of checkpoints.Track) (checkpoints.Checkpoint, time.Time) {
+	c, seen := l.Checkpoint(of)
+	return c.Within(t.topicIDs, l.definition.Topic), seen
 }
 
 // saveProgress writes the checkpoints that have changed to the database and to the log. The one in
 // the database holds for all partitions, because earlier releases take it to mean that. Calls may
 // overlap: an older checkpoint that wins is still true, and the next call replaces it.
-func (s *session) saveProgress(ctx context.Context) error {
-	t := s.term.Load()
-	if t.topicIDs == nil || len(s.definition.Inputs) == 0 {
-		s.publishProgress(ctx, nil)
+func (o *ownership) saveProgress(ctx context.Context) error {
+	t := o.term.Load()
+	if t.topicIDs == nil || len(o.definition.Inputs) == 0 {
+		o.shared.publishProgress(ctx, nil)
 		return nil
 	}
 	// An input is parked before the tracker passes it, so this order misses none.
-	read := t.inputs.checkpoints()
-	parked, err := s.parkedInputs.of(s.core)
+	read := t.inputs.Checkpoints()
+	parked, err := o.parkedInputs.of(o.core)
 	if err != nil {
 		return err
 	}
 	local := read
 	for partition := range t.partitions {
 		if !t.owned[partition] {
-			logged, _ := s.logged(t, track{partition: partition})
-			local = combine(local, logged.resume(nil), lower)
+			logged, _ := o.shared.logged(t, checkpoints.Track{Partition: partition})
+			local = progress.Min(local, logged.Resume(nil))
 		}
 	}
-	var entries []logEntry
+	var entries []checkpoints.Entry
 	for track, start := range t.checkpoints {
-		logged, _ := s.logged(t, track)
-		c := start.advance(track.restrict(read), parked).bounded().within(t.topicIDs, s.definition.Topic)
+		logged, _ := o.shared.logged(t, track)
+		c := start.Advance(track.Restrict(read), parked).Bounded().Within(t.topicIDs, o.definition.Topic)
 		c.RoutesID, c.Moved = t.routesID, !read.Includes(t.moved.end)
 		if !logged.Offsets.Includes(c.Offsets) || c.Offsets.Includes(logged.Offsets) && (!slices.Equal(c.Parked, logged.Parked) || logged.RoutesID == "" && c.RoutesID != "") {
-			entries = append(entries, track.entry(c))
+			entries = append(entries, track.Entry(c))
 		}
 	}
-	if err := s.saveLocal(t, local); err != nil {
+	if err := o.saveLocal(t, local); err != nil {
 		return err
 	}
-	s.publishProgress(ctx, entries)
+	o.shared.publishProgress(ctx, entries)
 	return nil
 }
 
-func (s *session) publishProgress(ctx context.Context, entries []logEntry) {
-	if len(entries) == 0 {
-		entries = s.newLength()
-	}
-	if err := s.publish(ctx, entries); err != nil && ctx.Err() == nil { // The next period tries again.
-		s.logger.Warn("checkpoints cannot be written yet", "service", s.definition.Name, "error", err)
-	}
-}
-
-func (s *session) localCheckpoint() (client.Offsets, error) {
-	tx := s.core.Database().Begin()
+func (o *ownership) localCheckpoint() (client.Offsets, error) {
+	tx := o.core.Database().Begin()
 	defer tx.Discard()
 	return tx.Inputs(), tx.Err()
 }
 
-func (s *session) saveLocal(t *term, offsets client.Offsets) error {
-	s.localMu.Lock()
-	defer s.localMu.Unlock()
-	saved, err := s.localCheckpoint()
-	if err != nil || saved.Includes(offsets) || s.term.Load() != t {
+func (o *ownership) saveLocal(t *term, offsets client.Offsets) error {
+	o.localMu.Lock()
+	defer o.localMu.Unlock()
+	saved, err := o.localCheckpoint()
+	if err != nil || saved.Includes(offsets) || o.term.Load() != t {
 		return err
 	}
-	defer s.unsynced.Add(1)
-	return s.core.SaveCheckpoint(combine(offsets, saved, higher), nil)
+	defer o.folder.unsynced.Add(1)
+	return o.core.SaveCheckpoint(progress.Max(offsets, saved), nil)
 }
 
-// runCheckpoints saves the progress and applies the drops of other instances, until ctx ends.
-func (s *session) runCheckpoints(ctx context.Context) error {
-	var applied [2]int64
-	for {
-		if err := sleep(ctx, publishPeriod); err != nil {
-			return err
-		}
-		// An input that was queued when its drop arrived may have been parked since.
-		if current := [2]int64{s.shared.dropped.Load(), s.core.twice.changes.Load()}; current[0] > 0 && current != applied {
-			applied = current
-			if err := s.followDrops(ctx); err != nil {
-				return err
-			}
-		}
-		if err := s.saveProgress(ctx); err != nil {
-			return err
-		}
+// handOver leaves an input to the owner of its stream, because only the owner has seen the inputs
+// before it. The database's checkpoint goes back, so that this instance reads the input again if it
+// takes over before there is a decision.
+func (o *ownership) handOver(t *term, queue state.Stream, p state.RecordPosition) (done bool, err error) {
+	o.localMu.Lock()
+	defer o.localMu.Unlock()
+	local, err := o.localCheckpoint()
+	if err != nil || o.term.Load() != t { // The next term has a release of its own.
+		return false, err
 	}
+	local.Set(p.Topic, p.Partition, min(p.Offset, local.Offset(p.Topic, p.Partition)))
+	if err := o.core.SaveCheckpoint(local, nil); err != nil {
+		return false, err
+	}
+	return true, o.core.unparkInputs(queue, []state.RecordPosition{p})
 }

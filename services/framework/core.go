@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -32,7 +33,7 @@ type Core struct {
 	names     map[reaction]string // stand for the reactions in the topic of the routes
 	tags      map[reaction]string // stand for the reactions in watermarks
 	topicTags map[string]string   // all tags of each input topic
-	progress  progress
+	ledger    progress.Ledger
 
 	foldMu       sync.Mutex   // guards writes of the domain rows, checkpoints and parked events
 	parkedEvents atomic.Int64 // number of parked events; written while holding foldMu
@@ -51,10 +52,9 @@ func NewCore(definition Definition, database *state.Database) *Core {
 	for _, topic := range slices.Concat(definition.foldedTopics(), definition.Inputs) {
 		c.decoders[topic], _ = definition.decoder(topic)
 	}
-	c.tags, c.topicTags, c.progress.holes = map[reaction]string{}, map[string]string{}, map[holeKey][]int64{}
-	c.names = map[reaction]string{}
+	c.tags, c.topicTags, c.names = map[reaction]string{}, map[string]string{}, map[reaction]string{}
 	for _, r := range definition.reactions() {
-		c.names[r], c.tags[r] = r.String(), shortHash(r.String(), tagLength)
+		c.names[r], c.tags[r] = r.String(), shortHash(r.String(), progress.TagLength)
 		c.topicTags[r.Topic] += c.tags[r]
 	}
 	if c.openErr = database.SetVersion(definition.StateVersion); c.openErr == nil {
@@ -110,7 +110,7 @@ type Draft struct {
 	// Deprecated: use Rejected.
 	Asides []state.RejectedInput
 
-	watermarks watermarks // that hold once the draft stands; its last event has them
+	watermarks progress.Watermarks // that hold once the draft stands; its last event has them
 }
 
 // A Verdict is one input's part of a Draft.
@@ -146,7 +146,7 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 	}
 	version := c.version(tx, c.definition.Topic, stream)
 	draft := Draft{Stream: stream, Expected: client.Expected(version), Verdicts: make([]Verdict, len(inputs))}
-	draft.watermarks = c.progress.unwrittenFor(&draft)
+	draft.watermarks = c.ledger.Unwritten(stream, draft.Expected)
 	for i := range inputs {
 		in, seed := inputs[i].withRecorded().forStream(stream)
 		cause, remembered := c.causeOf(stream, in)

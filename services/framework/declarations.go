@@ -6,71 +6,64 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
+
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 )
 
 // The instances of a service record their declarations in the checkpoint topic, so that a release
 // notices what it has changed, even with an empty directory.
 
-// A declaredReaction is written by the first instance that has the reaction.
-type declaredReaction struct {
-	reaction
-	// Added says that instances without the reaction may exist. Their checkpoints pass over its inputs,
-	// so it has checkpoints of its own.
-	Added bool       `json:"added,omitempty"`
-	Start *time.Time `json:"start,omitempty"` // from StartAt
-}
-
-// A declaredEvent has the members of an event type in the release that started last.
-type declaredEvent struct {
-	Type    string   `json:"type"`
-	TopicID string   `json:"topicId"`
-	Version int      `json:"version"` // of the state
-	Fields  []string `json:"fields"`
-}
-
 // declare compares the declarations with the recorded ones, and records the changes. It must run
 // before the instance is ready, and before it follows the checkpoints.
-func (s *session) declare(ctx context.Context, partitions int32) error {
-	entries, err := s.declareEvents()
+func (l *sharedLog) declare(ctx context.Context, partitions int32) error {
+	entries, err := l.declareEvents()
 	if err != nil {
 		return err
 	}
-	d, log := s.definition, s.shared
+	d := l.definition
+	recorded, _ := l.Declarations()
 	if len(d.reactions()) > 0 {
-		entries = append(entries, log.beginRollout(partitions, s.now())...)
+		entries = append(entries, beginRollout(l.Log, partitions, l.now())...)
 	}
 	for _, r := range d.reactions() {
 		start, hasStart := d.starts[r]
-		declared, known := log.reactions[r]
+		declared, known := recorded[r]
 		if known && hasStart && declared.Added && (declared.Start == nil || start.Before(*declared.Start)) {
 			return fmt.Errorf("%s: the reaction to %s has already started at a later event, and its streams cannot go back: restore its previous StartAt, or remove the call", d.Name, r)
 		}
 		if !known {
-			declared = declaredReaction{reaction: r, Added: hasStart || len(log.reactions) > 0}
+			declared = checkpoints.DeclaredReaction{Reaction: r, Added: hasStart || len(recorded) > 0}
 			if hasStart {
 				declared.Start = &start
 			} else if declared.Added {
 				for partition := range partitions {
-					c, _ := log.checkpoint(track{partition: partition})
-					entries = append(entries, track{partition, r}.entry(c))
+					c, _ := l.Checkpoint(checkpoints.Track{Partition: partition})
+					entries = append(entries, checkpoints.Track{Partition: partition, Reaction: r}.Entry(c))
 				}
 			}
-			entries = append(entries, logEntry{Reaction: &declared})
+			entries = append(entries, checkpoints.Entry{Reaction: &declared})
 		}
 		if declared.Added {
-			s.added = append(s.added, r)
+			l.added = append(l.added, r)
 		}
 	}
-	return s.awaitPublished(ctx, entries)
+	return l.awaitPublished(ctx, entries)
+}
+
+// tracked returns the reactions that have tracks: the zero one, which stands for most, and the added ones.
+func (l *sharedLog) tracked() []reaction {
+	recorded, _ := l.Declarations()
+	added := slices.DeleteFunc(l.definition.reactions(), func(r reaction) bool { return !recorded[r].Added && !slices.Contains(l.added, r) })
+	return append([]reaction{{}}, added...)
 }
 
 // declareEvents rejects an event type in which one member has replaced another. The events in the
 // log would be folded with a zero in its place.
-func (s *session) declareEvents() (entries []logEntry, err error) {
-	d := s.definition
+func (l *sharedLog) declareEvents() (entries []checkpoints.Entry, err error) {
+	d := l.definition
+	_, recorded := l.Declarations()
 	for _, name := range slices.Sorted(maps.Keys(d.eventFields)) {
-		before, now := s.shared.events[name], declaredEvent{name, s.topicID(d.Topic), d.StateVersion, d.eventFields[name]}
+		before, now := recorded[name], checkpoints.DeclaredEvent{Type: name, TopicID: l.topics.id(d.Topic), Version: d.StateVersion, Fields: d.eventFields[name]}
 		if before.TopicID == now.TopicID && before.Version == now.Version {
 			gone, added := missingField(before.Fields, now.Fields), missingField(now.Fields, before.Fields)
 			if gone != "" && added != "" {
@@ -81,7 +74,7 @@ func (s *session) declareEvents() (entries []logEntry, err error) {
 				continue
 			}
 		}
-		entries = append(entries, logEntry{Event: &now})
+		entries = append(entries, checkpoints.Entry{Event: &now})
 	}
 	return entries, nil
 }

@@ -3,25 +3,16 @@ package framework
 import (
 	"context"
 	"errors"
-	"fmt"
 	"iter"
-	"slices"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
 )
 
 // errRefold ends a session whose state is outdated, or includes an event that another instance has dropped.
-var errRefold = fmt.Errorf("%w: its state is folded again", ErrNotReady)
-
-// A drop says that all instances skip a record.
-type drop struct {
-	state.RecordPosition
-	TopicID string `json:"topicId"`
-	// InputTime is set if the record is skipped only as an input. It is the record's time, since a
-	// parked input outlives its topic, and a new topic has another record at its position.
-	InputTime int64 `json:"inputTime,omitempty"`
-}
+const errRefold = restart("its state is folded again")
 
 func allParked(tx *state.Tx, queue state.Queue) iter.Seq[state.Parked] {
 	return func(yield func(state.Parked) bool) {
@@ -33,25 +24,6 @@ func allParked(tx *state.Tx, queue state.Queue) iter.Seq[state.Parked] {
 			}
 		}
 	}
-}
-
-func (l *checkpointLog) has(d drop) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.drops[d]
-}
-
-// droppedEvents returns the sorted positions of the dropped events in the topics with these ids.
-func (l *checkpointLog) droppedEvents(idOf func(topic string) string) (list []state.RecordPosition) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for d := range l.drops {
-		if d.InputTime == 0 && d.TopicID == idOf(d.Topic) {
-			list = append(list, d.RecordPosition)
-		}
-	}
-	slices.SortFunc(list, byPosition)
-	return list
 }
 
 // A TopicIDsSource knows the ids of topics. Rebuild needs them to find the drops in the log.
@@ -66,52 +38,49 @@ func loggedDrops(ctx context.Context, source Source, d *Definition) ([]state.Rec
 	if !ok {
 		return nil, nil
 	}
-	topic, log := d.checkpointTopic(), newCheckpointLog()
+	topic, log := d.checkpointTopic(), checkpoints.NewLog()
 	ids, err := described.TopicIDs(ctx, append([]string{topic}, d.foldedTopics()...)...)
 	if err == nil && ids[topic] != "" {
-		err = log.load(ctx, source, topic)
+		_, err = readCheckpoints(ctx, source, topic, log)
 	}
 	if client.IsDenied(err) { // The events are parked, until the service applies the drops at its start.
 		err = nil
 	}
-	return log.droppedEvents(func(topic string) string { return ids[topic] }), err
+	return log.DroppedEvents(func(topic string) string { return ids[topic] }), err
 }
 
-func (s *session) eventDrop(p state.RecordPosition) drop {
-	return drop{RecordPosition: p, TopicID: s.topicID(p.Topic)}
+func (l *sharedLog) eventDrop(p state.RecordPosition) checkpoints.Drop {
+	return checkpoints.Drop{RecordPosition: p, TopicID: l.topics.id(p.Topic)}
 }
 
-func (s *session) inputDrop(r *client.Record) drop {
-	return drop{RecordPosition: positionOf(r), TopicID: s.topicID(r.Topic), InputTime: max(1, r.Time.UnixMilli())}
+func (l *sharedLog) inputDrop(r *client.Record) checkpoints.Drop {
+	return checkpoints.Drop{RecordPosition: positionOf(r), TopicID: l.topics.id(r.Topic), InputTime: max(1, r.Time.UnixMilli())}
 }
 
-func (s *session) isDroppedInput(r *client.Record) bool {
-	return s.shared.dropped.Load() > 0 && (s.shared.has(s.inputDrop(r)) || s.shared.has(s.eventDrop(positionOf(r))))
+func (l *sharedLog) isDroppedInput(r *client.Record) bool {
+	return l.Drops() > 0 && (l.HasDrop(l.inputDrop(r)) || l.HasDrop(l.eventDrop(positionOf(r))))
 }
 
 // drop skips the parked records that match, first in the log and then here, and returns how many.
-func (s *session) drop(ctx context.Context, match func(*state.Parked) bool) (int, error) {
-	if s.definition.external != nil {
-		return s.dropExternal(ctx, match)
-	}
+func (s *localStore) drop(ctx context.Context, match func(*state.Parked) bool) (int, error) {
 	tx := s.core.database.Begin()
 	defer tx.Discard()
-	chosen := map[state.RecordPosition]drop{}
+	chosen := map[state.RecordPosition]checkpoints.Drop{}
 	for p := range allParked(tx, state.ParkedInputs) {
 		if match(&p) {
-			chosen[p.RecordPosition] = s.inputDrop(new(p.Record()))
+			chosen[p.RecordPosition] = s.shared.inputDrop(new(p.Record()))
 		}
 	}
 	for p := range allParked(tx, state.ParkedEvents) {
 		if _, asInput := chosen[p.RecordPosition]; asInput || match(&p) {
-			chosen[p.RecordPosition] = s.eventDrop(p.RecordPosition)
+			chosen[p.RecordPosition] = s.shared.eventDrop(p.RecordPosition)
 		}
 	}
-	var entries []logEntry
+	var entries []checkpoints.Entry
 	for _, d := range chosen {
-		entries = append(entries, logEntry{Drop: &d})
+		entries = append(entries, checkpoints.Entry{Drop: &d})
 	}
-	if err := errors.Join(tx.Err(), s.publish(ctx, entries)); err != nil {
+	if err := errors.Join(tx.Err(), s.shared.publish(ctx, entries)); err != nil {
 		return 0, err
 	}
 	_, err := s.core.Drop(func(p *state.Parked) bool { _, found := chosen[p.RecordPosition]; return found })
@@ -120,19 +89,19 @@ func (s *session) drop(ctx context.Context, match func(*state.Parked) bool) (int
 
 // exchangeDrops gives the log and the database each other's dropped events. It must run before the
 // session folds.
-func (s *session) exchangeDrops(ctx context.Context) error {
+func (s *localStore) exchangeDrops(ctx context.Context) error {
 	tx := s.core.database.Begin()
 	defer tx.Discard()
-	var entries []logEntry
+	var entries []checkpoints.Entry
 	for _, p := range tx.Dropped() {
-		if d := s.eventDrop(p); !s.shared.has(d) {
-			entries = append(entries, logEntry{Drop: &d})
+		if d := s.shared.eventDrop(p); !s.shared.HasDrop(d) {
+			entries = append(entries, checkpoints.Entry{Drop: &d})
 		}
 	}
-	if err := errors.Join(tx.Err(), s.publish(ctx, entries)); err != nil {
+	if err := errors.Join(tx.Err(), s.shared.publish(ctx, entries)); err != nil {
 		return err
 	}
-	err := s.core.dropEvents(s.shared.droppedEvents(s.topicID))
+	err := s.core.dropEvents(s.shared.DroppedEvents(s.topics.id))
 	if errors.Is(err, errRefold) {
 		s.logger.Warn("another instance has dropped an event that this one has folded; rebuilding the state", "service", s.definition.Name)
 		return errors.Join(err, s.core.database.Reset())
@@ -140,17 +109,25 @@ func (s *session) exchangeDrops(ctx context.Context) error {
 	return err
 }
 
+func (s *localStore) tend(context.Context) error {
+	// An input that was queued when its drop arrived may have been parked since.
+	if current := [2]int64{s.shared.Drops(), s.core.twice.changes.Load()}; current[0] > 0 && current != s.tended {
+		s.tended = current
+		return s.followDrops()
+	}
+	return nil
+}
+
 // followDrops applies the drops in the log, and releases what was queued behind them.
-func (s *session) followDrops(ctx context.Context) error {
+func (s *localStore) followDrops() error {
 	c := s.core
 	before := c.twice.changes.Load()
-	_, err := c.drop(&c.inputsMu, &c.parkedInputs, state.ParkedInputs, func(p *state.Parked) bool { return s.isDroppedInput(new(p.Record())) })
+	_, err := c.drop(&c.inputsMu, &c.parkedInputs, state.ParkedInputs, func(p *state.Parked) bool { return s.shared.isDroppedInput(new(p.Record())) })
 	if err == nil {
-		err = c.dropEvents(s.shared.droppedEvents(s.topicID))
+		err = c.dropEvents(s.shared.DroppedEvents(s.topics.id))
 	}
 	if err == nil && c.twice.changes.Load() != before {
-		s.touchAll()
-		s.background.start(func() { s.releaseParked(ctx) })
+		s.released()
 	}
 	return err
 }
@@ -161,7 +138,7 @@ func (c *Core) dropEvents(sorted []state.RecordPosition) error {
 	if passed, err := c.dropUnread(sorted); err != nil || !passed {
 		return err
 	}
-	if _, err := c.drop(&c.foldMu, &c.parkedEvents, state.ParkedEvents, func(p *state.Parked) bool { return hasPosition(sorted, p.RecordPosition) }); err != nil {
+	if _, err := c.drop(&c.foldMu, &c.parkedEvents, state.ParkedEvents, func(p *state.Parked) bool { return progress.Contains(sorted, p.RecordPosition) }); err != nil {
 		return err
 	}
 	if passed, err := c.dropUnread(sorted); err != nil {
@@ -183,7 +160,7 @@ func (c *Core) dropUnread(positions []state.RecordPosition) (passed bool, err er
 	for _, p := range positions {
 		switch {
 		case tx.IsDropped(p):
-		case isBelow(p, folded):
+		case progress.IsBelow(p, folded):
 			passed = true
 		default:
 			tx.Drop(p)

@@ -21,7 +21,10 @@ const (
 
 // A worker makes the pending calls of one effect.
 type worker struct {
-	session  *session
+	*env
+	term   *atomic.Pointer[term]
+	queues *streamQueues
+
 	effect   Effect
 	slots    chan struct{} // one per call in flight
 	wait     sync.WaitGroup
@@ -41,12 +44,12 @@ type worker struct {
 	othersCalls atomic.Bool     // others is not empty
 }
 
-func newWorker(s *session, effect Effect) *worker {
+func newWorker(e *env, current *atomic.Pointer[term], queues *streamQueues, effect Effect) *worker {
 	effect = effect.withDefaults()
 	return &worker{
-		session: s, effect: effect, slots: make(chan struct{}, effect.Concurrency),
+		env: e, term: current, queues: queues, effect: effect, slots: make(chan struct{}, effect.Concurrency),
 		breaker: circuitBreaker{failures: effect.Failures, cooldown: effect.Cooldown},
-		limiter: newRateLimiter(effect.Rate, effect.Concurrency, s.now), backlog: newBacklog(), others: map[string]bool{}, wake: make(wakeup, 1),
+		limiter: newRateLimiter(effect.Rate, effect.Concurrency, e.now), backlog: newBacklog(), others: map[string]bool{}, wake: make(wakeup, 1),
 	}
 }
 
@@ -61,7 +64,7 @@ func (w *worker) run(ctx context.Context) {
 	defer ticker.Stop()
 	for {
 		if err := w.findCalls(); err != nil {
-			w.session.fail(err)
+			w.fail(err)
 			return
 		}
 		w.startCalls(ctx)
@@ -84,7 +87,7 @@ func (w *worker) startCalls(ctx context.Context) {
 		stream, found := w.backlog.next(cap(w.slots) + maxOpenInputs)
 		if !found {
 			if w.retryDue.Swap(false) {
-				retries := w.backlog.due(w.session.now(), max(1, cap(w.slots)/2))
+				retries := w.backlog.due(w.now(), max(1, cap(w.slots)/2))
 				retries.trim()
 				w.repeat(ctx, retries)
 			}
@@ -102,11 +105,11 @@ func (w *worker) begin(ctx context.Context, stream string, failed bool) bool {
 	if ctx.Err() != nil || !w.limiter.wait(ctx) {
 		return false
 	}
-	tx := w.session.core.Database().Begin()
+	tx := w.core.Database().Begin()
 	defer tx.Discard()
 	intent, pending := w.effect.intentOf(tx, stream)
 	if err := tx.Err(); err != nil {
-		w.session.fail(err)
+		w.fail(err)
 		return false
 	}
 	if !w.isToCall(stream, pending) {
@@ -134,16 +137,16 @@ func (w *worker) call(ctx context.Context, intent Intent, isRetry, failed bool) 
 	}
 	outage := isOutage(err)
 	if !outage || failed {
-		w.breaker.report(!outage, w.session.now())
+		w.breaker.report(!outage, w.now())
 	}
 	<-w.slots
 	if err != nil {
-		w.session.counts.callsFailed.Add(1)
+		w.counts.callsFailed.Add(1)
 		level := slog.LevelDebug
-		if !errors.Is(err, ErrUndecided) && w.session.queues.ctx.Err() == nil && w.failures.allows(err.Error()) {
+		if !errors.Is(err, ErrUndecided) && w.ctx.Err() == nil && w.failures.allows(err.Error()) {
 			level = slog.LevelWarn
 		}
-		w.session.logger.Log(ctx, level, "call failed", "service", w.session.definition.Name, "effect", w.effect.Name, "stream", intent.Stream, "error", err)
+		w.logger.Log(ctx, level, "call failed", "service", w.definition.Name, "effect", w.effect.Name, "stream", intent.Stream, "error", err)
 		w.endCall(intent.Stream, true, outage)
 		return
 	}
@@ -151,7 +154,7 @@ func (w *worker) call(ctx context.Context, intent Intent, isRetry, failed bool) 
 		w.retryDue.Store(true)
 	}
 	w.wake.raise()
-	w.session.counts.calls.Add(1)
+	w.counts.calls.Add(1)
 	w.submitOutcome(intent, outcome)
 }
 
@@ -164,7 +167,7 @@ func isOutage(err error) bool {
 
 // submitOutcome queues the outcome for its stream, which stays busy until the outcome is folded.
 func (w *worker) submitOutcome(intent Intent, outcome event.Event) {
-	w.session.queues.enqueue(intent.Stream, task{
+	w.queues.enqueue(intent.Stream, task{
 		input: w.effect.Input(intent, outcome),
 		// An outcome without an event was overtaken by another event. If a call is pending now, it is
 		// made after a backoff.
@@ -173,7 +176,7 @@ func (w *worker) submitOutcome(intent Intent, outcome event.Event) {
 }
 
 func (w *worker) endCall(stream string, retry, outage bool) {
-	w.backlog.end(stream, retry, outage, w.session.now())
+	w.backlog.end(stream, retry, outage, w.now())
 	w.wake.raise()
 }
 

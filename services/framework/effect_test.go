@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -35,9 +36,10 @@ func callAll(t *testing.T, streams, good []string, arrive map[string]time.Durati
 		var mu sync.Mutex // guards pending, waited
 		pending := slices.Sorted(slices.Values(streams))
 		start := time.Now()
-		s := &session{definition: &Definition{}, core: NewCore(toy(), database), logger: slog.New(slog.DiscardHandler), now: time.Now, counts: &counts{}, folded: newPosition(nil)}
-		s.term.Store(&term{partitions: 1, owned: map[int32]bool{0: true}})
-		s.queues = newStreamQueues(ctx, func(_ context.Context, stream string, tasks []task) {
+		e := &env{definition: &Definition{}, core: NewCore(toy(), database), logger: slog.New(slog.DiscardHandler), now: time.Now, counts: &counts{}, ctx: ctx}
+		var current atomic.Pointer[term]
+		current.Store(&term{partitions: 1, owned: map[int32]bool{0: true}})
+		queues := newStreamQueues(ctx, func(_ context.Context, stream string, tasks []task) {
 			mu.Lock()
 			pending = slices.DeleteFunc(pending, func(p string) bool { return p == stream })
 			if slices.Contains(good, stream) {
@@ -51,7 +53,7 @@ func callAll(t *testing.T, streams, good []string, arrive map[string]time.Durati
 				task.callback(Result{Wrote: true}, nil)
 			}
 		})
-		w := newWorker(s, Effect{
+		w := newWorker(e, &current, queues, Effect{
 			Name: "toy",
 			Pending: func(_ *state.Tx, after string, limit int) (list []Intent) {
 				mu.Lock()
@@ -68,7 +70,7 @@ func callAll(t *testing.T, streams, good []string, arrive map[string]time.Durati
 			},
 		})
 		w.run(ctx)
-		s.queues.close()
+		queues.close()
 	})
 	for _, stream := range good {
 		if _, ended := waited[stream]; !ended {

@@ -102,8 +102,8 @@ func (m *External) NewCommand(name, _, _ string, _ []byte) (event.StoredEvent, e
 	return event.StoredEvent{}, fmt.Errorf("%s is a read model and has no command %q", m.name, name)
 }
 
-// externalEvent decodes a record for the store.
-func (s *session) externalEvent(r *client.Record) external.Event {
+// event decodes a record for the store.
+func (s *externalStore) event(r *client.Record) external.Event {
 	out := external.Event{Record: r}
 	if r.Marker {
 		return out
@@ -111,7 +111,7 @@ func (s *session) externalEvent(r *client.Record) external.Event {
 	e, err := s.core.decode(r)
 	removed, _ := e.Data.(removal)
 	out.Stream, out.Counts, out.Erases = streamOf(r), e.Stream != "", removed.erased && e.Stream != ""
-	out.Dropped = s.shared.dropped.Load() > 0 && s.shared.has(s.eventDrop(positionOf(r)))
+	out.Dropped = s.shared.Drops() > 0 && s.shared.HasDrop(s.shared.eventDrop(positionOf(r)))
 	erase, at := s.definition.external.erasers[r.Topic], envelopeOf(&e)
 	switch data, projected := e.Data.(routed); {
 	case out.Dropped:
@@ -132,10 +132,10 @@ func (s *session) externalEvent(r *client.Record) external.Event {
 	return out
 }
 
-func (s *session) externalEvents(records []client.Record) []external.Event {
+func (s *externalStore) events(records []client.Record) []external.Event {
 	events := make([]external.Event, len(records))
 	for i := range records {
-		events[i] = s.externalEvent(&records[i])
+		events[i] = s.event(&records[i])
 	}
 	return events
 }

@@ -5,27 +5,16 @@ import (
 	"errors"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/external"
 	"github.com/stela-db/stela/services/state"
 )
 
-// parkedReport lists the parked records, wherever the service keeps them.
-func (s *Service) parkedReport(ctx context.Context, limit int) (report ParkedReport, err error) {
-	if s.definition.external == nil {
-		err = s.Read(func(tx *state.Tx) (err error) {
-			report, err = ParkedOf(tx, limit)
-			return err
-		})
-		return report, err
-	}
-	current, err := s.externalSession()
-	if err != nil {
-		return report, err
-	}
-	at, err := current.refreshExternal(ctx)
-	report = ParkedReport{Count: at.Parked, Records: []ParkedRecord{}, Dropped: at.Dropped}
+func (s *externalStore) parked(ctx context.Context, limit int) (ParkedReport, error) {
+	at, err := s.refresh(ctx)
+	report := ParkedReport{Count: at.Parked, Records: []ParkedRecord{}, Dropped: at.Dropped}
 	if err == nil && limit > 0 {
-		err = current.external.store.Parked(ctx, func(p *state.Parked) bool {
+		err = s.database.Parked(ctx, func(p *state.Parked) bool {
 			report.Records = append(report.Records, recordOf(p))
 			return len(report.Records) < limit
 		})
@@ -33,69 +22,52 @@ func (s *Service) parkedReport(ctx context.Context, limit int) (report ParkedRep
 	return report, err
 }
 
-// dropExternal is drop for an External. The log has the drops, so they outlive the database.
-func (s *session) dropExternal(ctx context.Context, match func(*state.Parked) bool) (int, error) {
-	var entries []logEntry
-	err := s.external.store.Parked(ctx, func(p *state.Parked) bool {
+// drop records the drops in the log, so that they outlive the database.
+func (s *externalStore) drop(ctx context.Context, match func(*state.Parked) bool) (int, error) {
+	var entries []checkpoints.Entry
+	err := s.database.Parked(ctx, func(p *state.Parked) bool {
 		if match(p) {
-			entries = append(entries, logEntry{Drop: new(s.eventDrop(p.RecordPosition))})
+			entries = append(entries, checkpoints.Entry{Drop: new(s.shared.eventDrop(p.RecordPosition))})
 		}
 		return true
 	})
 	if err != nil || len(entries) == 0 {
 		return 0, err
 	}
-	if err := s.publish(ctx, entries); err != nil {
+	if err := s.shared.publish(ctx, entries); err != nil {
 		return 0, err
 	}
 	if s.shared.denied.Load() {
 		return 0, errors.New("a drop must be recorded in the log: allow the service's user Create, Read and Write on topic " + s.definition.checkpointTopic() + ", and restart")
 	}
-	if err := s.awaitCheckpoints(ctx); err != nil {
+	if err := s.shared.awaitEnd(ctx); err != nil {
 		return 0, err
 	}
-	return len(entries), s.replayExternal(ctx)
+	return len(entries), s.replay(ctx)
 }
 
-// digest returns the digest of the current rows, wherever the service keeps them.
-func (s *Service) digest(ctx context.Context) (digest state.Digest, err error) {
-	if s.definition.external == nil {
-		err = s.Read(func(tx *state.Tx) (err error) {
-			digest, err = tx.Digest()
-			return err
-		})
-		return digest, err
-	}
-	current, err := s.externalSession()
+func (s *externalStore) digest(ctx context.Context) (state.Digest, error) {
+	return s.database.Digest(ctx)
+}
+
+// verify folds the log into scratch tables, and compares them with the live ones.
+func (s *externalStore) verify(ctx context.Context, report *RebuildReport, observe func(client.Progress)) error {
+	live, err := s.digest(ctx)
 	if err != nil {
-		return digest, err
+		return err
 	}
-	return current.external.store.Digest(ctx)
+	rebuilt, err := s.scratchDigest(ctx, live.Cut, observe)
+	if err != nil {
+		return err
+	}
+	report.Built(&Rebuilt{Digest: rebuilt, Events: live.Cut.Events()})
+	if report.CompareDigest(live.String()); report.State == RebuildMismatch {
+		report.Error = "the rebuilt tables differ from the live ones; make the SQL depend only on the events, and raise the version"
+	}
+	return nil
 }
 
-// rebuildExternal folds the log into scratch tables, and compares them with the live ones.
-func (s *Service) rebuildExternal(ctx context.Context, current *session) {
-	started := s.config.Now()
-	var rebuilt state.Digest
-	live, err := current.external.store.Digest(ctx)
-	if err == nil {
-		rebuilt, err = current.scratchDigest(ctx, live.Cut, func(p client.Progress) {
-			s.rebuild.update(func(r *RebuildReport) { r.Update(p, s.config.Now().Sub(started)) })
-		})
-	}
-	s.rebuild.update(func(r *RebuildReport) {
-		if err != nil {
-			r.State, r.Error = RebuildFailed, err.Error()
-			return
-		}
-		r.Built(&Rebuilt{Digest: rebuilt, Events: live.Cut.Events()})
-		if r.CompareDigest(live.String()); r.State == RebuildMismatch {
-			r.Error = "the rebuilt tables differ from the live ones; make the SQL depend only on the events, and raise the version"
-		}
-	})
-}
-
-func (s *session) scratchDigest(ctx context.Context, to client.Offsets, progress func(client.Progress)) (state.Digest, error) {
+func (s *externalStore) scratchDigest(ctx context.Context, to client.Offsets, progress func(client.Progress)) (state.Digest, error) {
 	scratch, err := s.definition.external.open(ctx, external.Options{Park: s.core.newParked, Logger: s.logger, Scratch: true})
 	if err != nil {
 		return state.Digest{}, err
@@ -106,7 +78,7 @@ func (s *session) scratchDigest(ctx context.Context, to client.Offsets, progress
 	flush := func() error {
 		at, err := scratch.Checkpoint(ctx) // This keeps the tables from being removed as unused.
 		if err == nil {
-			_, err = scratch.Fold(ctx, at.Folded, s.externalEvents(records))
+			_, err = scratch.Fold(ctx, at.Folded, s.events(records))
 		}
 		records, size = records[:0], 0
 		return err

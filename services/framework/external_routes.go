@@ -42,7 +42,7 @@ func (a *routes) query(r *web.Request, q externalQuery) error {
 	return a.read(r, func(local *state.Tx) (value any, err error) {
 		ctx, cancel := context.WithTimeout(r.Context(), queryTimeout)
 		defer cancel()
-		err = current.external.store.Read(ctx, local.Folded(), func(tx any) (err error) {
+		err = current.store.(*externalStore).database.Read(ctx, local.Folded(), func(tx any) (err error) {
 			value, err = q.run(ctx, tx, r)
 			return err
 		})

@@ -3,13 +3,13 @@ package framework
 import (
 	"errors"
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 	"sync"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -41,7 +41,7 @@ func (c *Core) Fold(records []client.Record) error {
 // topics, and those of partitions with an error or an event to park, which foldSome deals with.
 func (c *Core) foldPartitioned(records []client.Record) (left []client.Record) {
 	topics := map[string]map[int32][]client.Record{}
-	for run := range partitionRuns(records) {
+	for run := range progress.PartitionRuns(records) {
 		topic, partition := run[0].Topic, run[0].Partition
 		switch {
 		case !slices.Contains(c.definition.Partitioned, topic):
@@ -70,21 +70,6 @@ func (c *Core) foldPartitioned(records []client.Record) (left []client.Record) {
 		left = append(left, slices.Concat(partitions...)...)
 	}
 	return left
-}
-
-// partitionRuns yields the longest runs of records that are in one partition.
-func partitionRuns(records []client.Record) iter.Seq[[]client.Record] {
-	return func(yield func([]client.Record) bool) {
-		var n int
-		for rest := records; len(rest) > 0; rest = rest[n:] {
-			for n = 1; n < len(rest) && rest[n].Partition == rest[0].Partition && rest[n].Topic == rest[0].Topic; {
-				n++
-			}
-			if !yield(rest[:n:n]) {
-				return
-			}
-		}
-	}
 }
 
 // foldSome folds records in one transaction and returns how many. If one fails, which may have
@@ -121,7 +106,7 @@ func (c *Core) foldSome(records []client.Record) (int, error) {
 // the number of parked events.
 func (c *Core) foldInto(tx *state.Tx, records []client.Record, lastErr error) (done int, parked int64, err error) {
 	tx.Reserve(4 * len(records)) // a version, a cause, a watermark and a row
-	for run := range partitionRuns(records) {
+	for run := range progress.PartitionRuns(records) {
 		topic, partition := run[0].Topic, run[0].Partition
 		before := tx.FoldedAt(topic, partition)
 		next := before

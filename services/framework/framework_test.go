@@ -7,7 +7,6 @@ import (
 	"slices"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -34,34 +33,6 @@ func (m leakCheckGrace) Run() int {
 		continue
 	}
 	return code
-}
-
-func TestTracker(t *testing.T) {
-	tr := newTracker(client.Offsets{"t": {5}})
-	at := func(offset int64) time.Time { return time.Unix(offset, 0) }
-	want := func(offsets string, oldest int64) {
-		t.Helper()
-		got := tr.checkpoints()
-		if got.String() != offsets {
-			t.Errorf("offsets %s, want %s", got, offsets)
-		}
-		if o := tr.oldest(); (oldest == 0 && !o.IsZero()) || (oldest != 0 && !o.Equal(at(oldest))) {
-			t.Errorf("oldest %v, want %d", o, oldest)
-		}
-	}
-	want("t:5", 0)
-	for _, offset := range []int64{5, 6, 9} { // 7 and 8 have no record
-		tr.start("t", 0, offset, at(offset))
-	}
-	want("t:5", 5)
-	tr.end("t", 0, 6)
-	want("t:5", 5)
-	tr.end("t", 0, 5)
-	want("t:9", 9)
-	tr.end("t", 0, 9)
-	want("t:10", 0)
-	tr.start("t", 2, 3, at(3))
-	want("t:10,0,3", 3)
 }
 
 func TestCircuit(t *testing.T) {
@@ -284,29 +255,4 @@ func TestDecide(t *testing.T) {
 	if v, _ := c.Version("s"); v != 0 {
 		t.Errorf("a draft changed the state: version %d", v)
 	}
-}
-
-func TestPosition(t *testing.T) {
-	bubble.Test(t, func(t *testing.T) {
-		p := newPosition(client.Offsets{"t": {3}})
-		done := make(chan error, 1)
-		go func() { done <- p.awaitOffsets(t.Context(), client.Offsets{"t": {3, 2}}) }()
-		synctest.Wait()
-		p.advance([]client.Record{{Topic: "t", Partition: 1, Offset: 0}})
-		synctest.Wait()
-		select {
-		case err := <-done:
-			t.Fatalf("returned early: %v", err)
-		default:
-		}
-		p.advance([]client.Record{{Topic: "t", Partition: 1, Offset: 1}})
-		if err := <-done; err != nil {
-			t.Fatal(err)
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		if err := p.awaitOffsets(ctx, client.Offsets{"t": {4}}); !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("got %v", err)
-		}
-	})
 }

@@ -4,36 +4,53 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 )
 
 // maxSilence is how long a partition with work may go without a checkpoint before the other
 // instances check that its owner is alive.
 const maxSilence = 2 * publishPeriod
 
-// runDecisions runs one term for each assignment of partitions, until ctx ends.
-func (s *session) runDecisions(ctx context.Context) error {
+// A groupMember gets partitions from the service's group, and runs their inputs, calls and timers.
+type groupMember struct {
+	*env
+	topics  *topicView
+	shared  *sharedLog
+	folder  *folder
+	store   *localStore // nil for an External, which has no terms
+	owner   *ownership
+	inputs  *inputLoop
+	timers  *timerLoop
+	workers []*worker
+
+	running atomic.Bool // the workers and timers have to hear of folds
+}
+
+// run runs one term for each assignment of partitions, until ctx ends.
+func (g *groupMember) run(ctx context.Context, identity, cohort string) error {
 	var wait sync.WaitGroup
 	defer wait.Wait()
-	wait.Go(func() { s.fail(s.runCheckpoints(ctx)) })
-	if s.definition.Topic == "" {
+	g.running.Store(true)
+	if g.definition.Topic == "" {
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
-	end, err := s.awaitEndOffsets(ctx, []string{s.definition.Topic}, nil)
+	end, err := g.topics.awaitEndOffsets(ctx, []string{g.definition.Topic}, nil)
 	if err != nil {
 		return err
 	}
-	for _, w := range s.workers {
+	for _, w := range g.workers {
 		wait.Go(func() { w.run(ctx) })
 	}
 	// The instance leaves the group after its last checkpoints, so that the next owner finds them.
 	member, leave := context.WithCancel(context.WithoutCancel(ctx))
 	defer leave()
-	partitions, assignments := int32(len(end[s.definition.Topic])), make(chan []int32, 1)
-	wait.Go(func() { s.runMember(member, partitions, assignments) })
+	partitions, assignments := int32(len(end[g.definition.Topic])), make(chan []int32, 1)
+	wait.Go(func() { g.join(member, identity, cohort, partitions, assignments) })
 	endTerm := func() {}
 	for {
 		select {
@@ -42,18 +59,18 @@ func (s *session) runDecisions(ctx context.Context) error {
 			return context.Cause(ctx)
 		case assigned := <-assignments:
 			endTerm()
-			endTerm = s.startTerm(ctx, assigned, partitions)
+			endTerm = g.startTerm(ctx, assigned, partitions)
 		}
 	}
 }
 
 // startTerm runs a term until the returned function is called, which also saves its checkpoints.
-func (s *session) startTerm(ctx context.Context, assigned []int32, partitions int32) (end func()) {
+func (g *groupMember) startTerm(ctx context.Context, assigned []int32, partitions int32) (end func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wait sync.WaitGroup
 	wait.Go(func() {
-		if err := s.runTerm(ctx, assigned, partitions); ctx.Err() == nil {
-			s.fail(err)
+		if err := g.runTerm(ctx, assigned, partitions); ctx.Err() == nil {
+			g.fail(err)
 		}
 	})
 	return func() {
@@ -61,15 +78,52 @@ func (s *session) startTerm(ctx context.Context, assigned []int32, partitions in
 		wait.Wait()
 		limited, stop := context.WithTimeout(context.WithoutCancel(ctx), publishPeriod)
 		defer stop()
-		if err := s.saveProgress(limited); err != nil {
-			s.fail(err)
+		if err := g.owner.saveProgress(limited); err != nil {
+			g.fail(err)
 		}
 	}
 }
 
-// runMember keeps the newest changed assignment in a channel, until ctx ends. An instance that
+// runTerm decides on inputs, and lets calls and timers run, for some partitions until ctx ends.
+func (g *groupMember) runTerm(ctx context.Context, assigned []int32, partitions int32) error {
+	// The state must have the former owner's events, or its calls would be made again.
+	if err := g.shared.awaitEnd(ctx); err != nil {
+		return err
+	}
+	if err := g.folder.catchUp(ctx); err != nil {
+		return err
+	}
+	// Calls need no inputs, so they start even if an input topic is missing.
+	former := g.owner.term.Load()
+	calling := &term{partitions: partitions, owned: map[int32]bool{}, inputs: former.inputs}
+	for _, partition := range assigned {
+		calling.owned[partition] = true
+	}
+	g.owner.term.Store(calling)
+	g.touchAll()
+	g.logger.Info("partitions assigned", "service", g.definition.Name, "partitions", assigned)
+	t, err := g.owner.withCheckpoints(ctx, calling)
+	if err == nil {
+		err = g.store.followDrops()
+	}
+	if err != nil {
+		return err
+	}
+	g.owner.term.Store(t)
+	g.background.start(func() { g.inputs.releaseParked(g.ctx) })
+	var wait sync.WaitGroup
+	defer wait.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if g.definition.hasTimers {
+		wait.Go(func() { g.timers.run(ctx) })
+	}
+	return g.inputs.run(ctx, t)
+}
+
+// join keeps the newest changed assignment in a channel, until ctx ends. An instance that
 // cannot take part in the group works on all partitions.
-func (s *session) runMember(ctx context.Context, partitions int32, assignments chan []int32) {
+func (g *groupMember) join(ctx context.Context, identity, cohort string, partitions int32, assignments chan []int32) {
 	last := []int32{-1}
 	assign := func(assigned []int32) {
 		if slices.Equal(assigned, last) {
@@ -82,19 +136,19 @@ func (s *session) runMember(ctx context.Context, partitions int32, assignments c
 		}
 		assignments <- assigned
 	}
-	if !s.shared.denied.Load() {
-		group := s.definition.Name + "." + s.definition.Topic
-		err := s.client.Share(ctx, client.Membership{
-			Group: group, Topic: s.definition.Topic, Partitions: partitions, Instance: s.identity, Cohort: s.cohort,
-			Assign: assign, RollCall: s.suspectsOwner,
+	if !g.shared.denied.Load() {
+		group := g.definition.Name + "." + g.definition.Topic
+		err := g.client.Share(ctx, client.Membership{
+			Group: group, Topic: g.definition.Topic, Partitions: partitions, Instance: identity, Cohort: cohort,
+			Assign: assign, RollCall: g.suspectsOwner,
 		})
 		switch {
 		case err == nil:
 			return
 		case client.IsDenied(err):
-			s.warn(err, "this instance works on all partitions: to divide them, allow the service's user Read on group %s, and restart", group)
+			g.notices.warn(err, "this instance works on all partitions: to divide them, allow the service's user Read on group %s, and restart", group)
 		default:
-			s.warn(err, "this instance works on all partitions: %v", err)
+			g.notices.warn(err, "this instance works on all partitions: %v", err)
 		}
 	}
 	all := make([]int32, partitions)
@@ -107,19 +161,50 @@ func (s *session) runMember(ctx context.Context, partitions int32, assignments c
 // suspectsOwner reports whether work waits for another instance that shows no sign of life. Brokers
 // allow no session timeout below six seconds, and a roll call is quicker. It also writes to the
 // group's log, so an idle service makes none.
-func (s *session) suspectsOwner() bool {
-	t := s.term.Load()
+func (g *groupMember) suspectsOwner() bool {
+	t := g.owner.term.Load()
 	if len(t.owned) == int(t.partitions) {
 		return false
 	}
-	waiting := s.othersTimers.Load() || slices.ContainsFunc(s.workers, func(w *worker) bool { return w.othersCalls.Load() })
-	read := t.inputs.checkpoints()
+	waiting := g.timers.othersTimers.Load() || slices.ContainsFunc(g.workers, func(w *worker) bool { return w.othersCalls.Load() })
+	read := t.inputs.Checkpoints()
 	for partition := range t.partitions {
 		if !t.owned[partition] {
-			if c, seen := s.logged(t, track{partition: partition}); time.Since(seen) > maxSilence && (waiting || !c.Offsets.Includes(read)) {
+			if c, seen := g.shared.logged(t, checkpoints.Track{Partition: partition}); time.Since(seen) > maxSilence && (waiting || !c.Offsets.Includes(read)) {
 				return true
 			}
 		}
 	}
 	return false
+}
+
+// touch tells the workers and the timers which streams a fold has changed.
+func (g *groupMember) touch(records []client.Record) {
+	if !g.running.Load() { // Both start with a full scan.
+		return
+	}
+	if g.definition.hasTimers {
+		g.timers.touch(records)
+	}
+	if len(g.workers) == 0 {
+		return
+	}
+	streams := make([]string, len(records))
+	for i := range records {
+		streams[i] = string(records[i].Key)
+	}
+	for _, w := range g.workers {
+		w.backlog.touch(streams...)
+		w.wake.raise()
+	}
+}
+
+// touchAll wakes everything that waits for the state, after a change that may concern any stream.
+func (g *groupMember) touchAll() {
+	g.folder.folded.Advance(nil)
+	g.timers.alarm.advance(time.Time{})
+	for _, w := range g.workers {
+		w.rescan.Store(true)
+		w.wake.raise()
+	}
 }

@@ -32,20 +32,20 @@ func (s *Service) CheckToken(ctx context.Context, token string, offsets client.O
 // checkHistory returns an error if the state may have events that the log has lost. A restored cluster
 // keeps the ids of its topics, and gives the offsets of the lost events to new ones. The state may be
 // the last trace of the lost events, so an operator has to remove it.
-func (s *session) checkHistory(ctx context.Context, tx *state.Tx) error {
+func (v *topicView) checkHistory(ctx context.Context, tx *state.Tx) error {
 	known := tx.ClusterID()
-	if known == "" || known == s.clusterID || tx.Folded().Events()+tx.Inputs().Events() == 0 {
+	if known == "" || known == v.clusterID || tx.Folded().Events()+tx.Inputs().Events() == 0 {
 		return nil
 	}
 	before, _ := history.Cut(known)
-	if now, _ := history.Cut(s.clusterID); now == before { // A single node keeps its cluster ID in a recovery.
+	if now, _ := history.Cut(v.clusterID); now == before { // A single node keeps its cluster ID in a recovery.
 		ctx, cancel := context.WithTimeout(ctx, commandTimeout)
 		defer cancel()
-		err := errors.Join(s.client.CheckHistory(ctx, known, tx.Folded()), s.client.CheckHistory(ctx, known, tx.Inputs()))
+		err := errors.Join(v.client.CheckHistory(ctx, known, tx.Folded()), v.client.CheckHistory(ctx, known, tx.Inputs()))
 		if !errors.Is(err, client.ErrLostHistory) {
 			return err
 		}
 	}
 	return fmt.Errorf("%s: %w: delete %s to rebuild it%s",
-		s.definition.Name, ErrRestored, s.place(), s.definition.lossHint("'stela recover'"))
+		v.definition.Name, ErrRestored, v.place, v.definition.lossHint("'stela recover'"))
 }

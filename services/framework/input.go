@@ -2,28 +2,19 @@ package framework
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/base64"
 	"errors"
 	"maps"
 	"slices"
 	"strconv"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/state"
 )
 
-// A reaction names the inputs that one handler gets.
-type reaction struct {
-	Topic   string `json:"topic"`
-	Type    string `json:"type,omitempty"`
-	Foreign bool   `json:"foreign,omitempty"`
-}
-
-func (r reaction) String() string {
-	if r.Foreign {
-		return r.Topic + " foreign"
-	}
-	return r.Topic + " " + strconv.Quote(r.Type)
-}
+type reaction = checkpoints.Reaction
 
 func (in *Input) reaction() reaction {
 	if in.Foreign {
@@ -129,4 +120,10 @@ func (c *Core) rejection(in *Input, reason string) state.RejectedInput {
 		rejected.Preview = string(text)
 	}
 	return rejected
+}
+
+// shortHash returns so many characters of a text's hash.
+func shortHash(text string, length int) string {
+	sum := sha256.Sum256([]byte(text))
+	return base64.RawURLEncoding.EncodeToString(sum[:length])[:length]
 }

@@ -5,69 +5,75 @@ import (
 	"errors"
 	"slices"
 	"sync/atomic"
-
-	"github.com/google/uuid"
+	"time"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/internal/routing"
 )
 
-// readInputs reads the inputs of a term until ctx ends. It reads all their partitions, because any
+// An inputLoop passes inputs to the queues of their streams, both new ones and parked ones.
+type inputLoop struct {
+	*env
+	topics *topicView
+	shared *sharedLog
+	routes *inputRouter
+	owner  *ownership
+	queues *streamQueues
+
+	slots     chan struct{} // one per open input
+	releasing chan struct{} // has an element while parked inputs are released
+}
+
+// run reads the inputs of a term until ctx ends. It reads all their partitions, because any
 // input may concern an owned stream.
-func (s *session) readInputs(ctx context.Context, t *term) error {
-	if len(s.definition.Inputs) == 0 {
+func (l *inputLoop) run(ctx context.Context, t *term) error {
+	if len(l.definition.Inputs) == 0 {
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
-	reader, err := s.reader(ctx, t.inputs.checkpoints())
-	if err != nil {
-		return err
-	}
-	defer reader.Close()
-	route, buffer := s.newRouter(), []routedInput(nil)
-	return s.poll(ctx, reader, inputPoll, func(records []client.Record) error {
+	route, buffer := l.routes.newRouter(), []routedInput(nil)
+	return l.topics.poll(ctx, t.inputs.Checkpoints(), inputPoll, func(records []client.Record) error {
 		buffer = slices.Grow(buffer, len(records))
 		inputs := buffer[:len(records)]
 		defer clear(inputs)
 		for i := range records {
-			if r := &records[i]; !r.Marker && !s.core.ignores(r) {
-				if inputs[i] = s.core.propose(r, t.topicIDs[r.Topic]); !t.needs("", &inputs[i].Input) {
+			if r := &records[i]; !r.Marker && !l.core.ignores(r) {
+				if inputs[i] = l.core.propose(r, t.topicIDs[r.Topic]); !t.needs("", &inputs[i].Input) {
 					inputs[i].route = routing.Input{}
 				}
 			}
 		}
 		err := route(ctx, inputs)
 		for i := 0; i < len(records) && err == nil; i++ {
-			err = s.enqueueInput(ctx, t, &records[i], &inputs[i])
+			err = l.enqueueInput(ctx, t, &records[i], &inputs[i])
 		}
 		return err
 	})
 }
 
 // enqueueInput queues one input record for its streams. It blocks while too many inputs are in progress.
-func (s *session) enqueueInput(ctx context.Context, t *term, r *client.Record, in *routedInput) error {
-	t.inputs.start(r.Topic, r.Partition, r.Offset, r.Time)
-	streams, err := s.admit(ctx, t, r, in)
+func (l *inputLoop) enqueueInput(ctx context.Context, t *term, r *client.Record, in *routedInput) error {
+	t.inputs.Start(r.Topic, r.Partition, r.Offset, r.Time)
+	streams, err := l.admit(ctx, t, r, in)
 	if len(streams) == 0 {
 		if err == nil {
-			t.inputs.end(r.Topic, r.Partition, r.Offset)
+			t.inputs.End(r.Topic, r.Partition, r.Offset)
 		}
 		return err
 	}
 	var decided atomic.Int64
 	for _, stream := range streams {
 		select {
-		case s.slots <- struct{}{}:
+		case l.slots <- struct{}{}:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		s.queues.enqueue(stream, task{input: in.Input, callback: func(_ Result, err error) {
-			<-s.slots
+		l.queues.enqueue(stream, task{input: in.Input, callback: func(_ Result, err error) {
+			<-l.slots
 			// An input without a decision is read again after a restart.
 			if (err == nil || errors.Is(err, errRejected)) && decided.Add(1) == int64(len(streams)) {
-				s.counts.decided.Add(1)
-				t.inputs.end(r.Topic, r.Partition, r.Offset)
+				l.counts.decided.Add(1)
+				t.inputs.End(r.Topic, r.Partition, r.Offset)
 			}
 		}})
 	}
@@ -75,24 +81,24 @@ func (s *session) enqueueInput(ctx context.Context, t *term, r *client.Record, i
 }
 
 // admit returns the streams that have to decide on a record now. It parks a record that has to wait.
-func (s *session) admit(ctx context.Context, t *term, r *client.Record, in *routedInput) ([]string, error) {
+func (l *inputLoop) admit(ctx context.Context, t *term, r *client.Record, in *routedInput) ([]string, error) {
 	if in.record == nil {
-		if r.Marker || s.core.ignores(r) {
+		if r.Marker || l.core.ignores(r) {
 			return nil, nil
 		}
-		*in = s.core.propose(r, t.topicIDs[r.Topic]) // It has no reaction, but may wait behind one that was just parked.
+		*in = l.core.propose(r, t.topicIDs[r.Topic]) // It has no reaction, but may wait behind one that was just parked.
 	}
-	if err := errors.Join(s.core.countForeignInput(r, in.StoredEvent), s.forgetErased(ctx, t, r)); err != nil {
+	if err := errors.Join(l.core.countForeignInput(r, in.StoredEvent), l.forgetErased(ctx, t, r)); err != nil {
 		return nil, err
 	}
 	isNeeded := len(in.route.Streams) == 0 && t.needs("", &in.Input)
 	streams := slices.DeleteFunc(slices.Clone(in.route.Streams), func(stream string) bool { return !t.needs(stream, &in.Input) })
-	if len(streams) == 0 && !isNeeded || s.isDroppedInput(r) || t.moved.has(s.core, &in.Input) {
+	if len(streams) == 0 && !isNeeded || l.shared.isDroppedInput(r) || t.moved.has(l.core, &in.Input) {
 		return nil, nil
 	}
-	parked, err := s.core.parkInput(s.definition.inputStream(r), r, in.reason, in.parkedStreams()...)
+	parked, err := l.core.parkInput(l.definition.inputStream(r), r, in.reason, in.parkedStreams()...)
 	if parked {
-		s.logger.Log(ctx, logLevel(in.reason), "input parked", "topic", r.Topic, "partition", r.Partition, "offset", r.Offset, "key", string(r.Key), "reason", in.reason)
+		l.logger.Log(ctx, logLevel(in.reason), "input parked", "topic", r.Topic, "partition", r.Partition, "offset", r.Offset, "key", string(r.Key), "reason", in.reason)
 	}
 	if parked || err != nil {
 		return nil, err
@@ -100,44 +106,19 @@ func (s *session) admit(ctx context.Context, t *term, r *client.Record, in *rout
 	return streams, nil
 }
 
-// submit queues an input for its stream and waits for the result.
-func (s *session) submit(ctx context.Context, stream string, in event.StoredEvent) (Result, error) {
-	type outcome struct {
-		result Result
-		err    error
+// awaitInputs waits until a term has decided on or parked every input that the log has now, and returns it.
+func (l *inputLoop) awaitInputs(ctx context.Context) (*term, error) {
+	if len(l.definition.Inputs) == 0 {
+		return l.owner.term.Load(), nil
 	}
-	if in.ID == "" {
-		// Otherwise the events of all such commands would have the same id, and the log could take
-		// one for a repetition of another.
-		in.ID = uuid.NewString()
-	}
-	finished := make(chan outcome, 1)
-	s.queues.enqueue(stream, task{
-		input:    Input{StoredEvent: in},
-		callback: func(result Result, err error) { finished <- outcome{result, err} },
-	})
-	select {
-	case o := <-finished:
-		return o.result, o.err
-	case <-ctx.Done():
-		return Result{}, context.Cause(ctx)
-	}
-}
-
-// submitInitial submits the commands of Config.First.
-func (s *session) submitInitial(ctx context.Context) error {
-	for _, in := range s.initialCommands {
-		result, err := s.submit(ctx, s.definition.Stream(in), in)
-		if result.Refusal != "" {
-			s.logger.Warn("start command rejected", "service", s.definition.Name, "type", in.Type, "reason", result.Refusal)
+	end, err := l.topics.awaitEndOffsets(ctx, l.definition.Inputs, nil)
+	for started := time.Now(); err == nil; err = sleep(ctx, inputsPoll) {
+		if t := l.owner.term.Load(); t.topicIDs != nil && t.inputs.Checkpoints().Includes(end) {
+			return t, nil
 		}
-		if errors.Is(err, ErrParked) || errors.Is(err, errUndecidable) || errors.Is(err, errRejected) { // the next start submits it again
-			s.logger.Warn("start command skipped", "service", s.definition.Name, "type", in.Type, "error", err)
-			continue
-		}
-		if err != nil {
-			return err
+		if time.Since(started) > 2*maxLag {
+			l.notices.reportStall("timers and parked inputs wait for the inputs up to " + end.String() + ", which a backlog or an open transaction holds up")
 		}
 	}
-	return nil
+	return nil, err
 }

@@ -5,11 +5,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/internal/routing"
+	"github.com/stela-db/stela/services/state"
 )
 
 func (d *Definition) routesTopic() string {
@@ -51,121 +54,125 @@ func (in *routedInput) parkedStreams() [][]byte {
 	return streams
 }
 
-// openRoutes runs once the state has caught up. Earlier releases could do without permissions for the
+// An inputRouter gives inputs the streams on which all instances agree.
+type inputRouter struct {
+	*env
+	topics *topicView
+	shared *sharedLog
+
+	// Both fields are final once open has returned.
+	log    *routing.Log // nil without reactions or permissions
+	cohort string       // the same for all instances that are known to choose the same streams
+}
+
+func (d *Definition) hasRoutes() bool { return d.Topic != "" && len(d.reactions()) > 0 }
+
+// open runs once the state has caught up. Earlier releases could do without permissions for the
 // topic, and mostly without HTTP, so a service that has never had routes goes on without them.
-func (s *session) openRoutes(ctx context.Context) (err error) {
-	d := s.definition
+func (ir *inputRouter) open(ctx context.Context, identity string) (err error) {
+	d := ir.definition
 	config := routing.Config{
-		Client: s.client, Logger: s.logger.With("service", d.Name), Topic: d.routesTopic(), ServiceID: s.topicID(d.Topic),
+		Client: ir.client, Logger: ir.logger.With("service", d.Name), Topic: d.routesTopic(), ServiceID: ir.topics.id(d.Topic),
 		Reactions: map[string]routing.Reaction{},
 	}
-	for r, name := range s.core.names {
+	for r, name := range ir.core.names {
 		config.Reactions[name] = routing.Reaction{Topic: r.Topic, Rule: d.rules[r]}
 	}
-	if len(config.Reactions) == 0 || d.Topic == "" {
+	if !d.hasRoutes() {
 		return nil
 	}
-	if err := s.checkChoices(ctx); err != nil {
-		return err
-	}
-	announced := s.shared.routes.Load()
+	ir.cohort = identity // Without stored routes, no other instance is known to agree.
+	announced := ir.shared.Routes()
 	config.MustExist = announced != nil && announced.TopicID == config.ServiceID
-	defer s.stall.Store(nil)
+	defer ir.notices.stall.Store(nil)
 	for lacksHTTP := false; ; {
-		switch s.routeLog, err = routing.Open(ctx, config); {
+		switch ir.log, err = routing.Open(ctx, config); {
 		case err == nil:
-			s.cohort = s.routeLog.ID()
-			return s.announceRoutes(ctx)
-		case s.shared.routes.Load() != nil:
+			ir.cohort = ir.log.ID()
+			return ir.announce(ctx)
+		case ir.shared.Routes() != nil:
 		case client.IsDenied(err):
-			s.runWithoutRoutes(err, d.routesAdvice())
+			ir.runWithoutRoutes(err, d.routesAdvice())
 			return nil
 		case errors.Is(err, routing.ErrUnreachable) && lacksHTTP:
-			s.runWithoutRoutes(err, "give --http the addresses of the nodes")
+			ir.runWithoutRoutes(err, "give --http the addresses of the nodes")
 			return nil
 		}
 		if lacksHTTP = errors.Is(err, routing.ErrUnreachable); lacksHTTP {
-			end, outage := s.routesEnd(ctx)
+			end, outage := ir.end(ctx)
 			lacksHTTP = outage == nil && end.Events() == 0 // The announcement goes when the checkpoints are deleted.
 		}
-		if err := s.pauseForRoutes(ctx, err); err != nil {
+		if err := ir.pause(ctx, err); err != nil {
 			return err
 		}
 	}
 }
 
-// announcedRoutes say that some instance relies on the topic of the routes, so all of them must use it.
-type announcedRoutes struct {
-	ID      string `json:"id"`
-	TopicID string `json:"topicId"` // of the service
-}
-
-func (s *session) announceRoutes(ctx context.Context) error {
-	now := announcedRoutes{s.routeLog.ID(), s.topicID(s.definition.Topic)}
-	if before := s.shared.routes.Load(); before != nil && *before == now {
+func (ir *inputRouter) announce(ctx context.Context) error {
+	now := checkpoints.Routes{ID: ir.log.ID(), TopicID: ir.topics.id(ir.definition.Topic)}
+	if before := ir.shared.Routes(); before != nil && *before == now {
 		return nil
 	}
-	return s.awaitPublished(ctx, []logEntry{{Routes: &now}})
+	return ir.shared.awaitPublished(ctx, []checkpoints.Entry{{Routes: &now}})
 }
 
-func (s *session) runWithoutRoutes(cause error, advice string) {
-	s.cohort = s.identity
+func (ir *inputRouter) runWithoutRoutes(cause error, advice string) {
 	detail := "instances cannot divide the inputs, nor change their streams: " + advice + ", and restart"
-	s.warning.CompareAndSwap(nil, &detail)
-	s.logger.Warn("the routes of inputs are not stored", "service", s.definition.Name, "detail", detail, "error", cause)
+	ir.notices.warning.CompareAndSwap(nil, &detail)
+	ir.logger.Warn("the routes of inputs are not stored", "service", ir.definition.Name, "detail", detail, "error", cause)
 }
 
-// retryRoutes repeats a request about the routes until it succeeds, or the session has to end. An instance
+// retry repeats a request about the routes until it succeeds, or the session has to end. An instance
 // that has lost only HTTP starts over, which leaves its partitions to the others.
-func (s *session) retryRoutes(ctx context.Context, request func() error) error {
+func (ir *inputRouter) retry(ctx context.Context, request func() error) error {
 	err := request()
 	if err != nil {
-		defer s.stall.Store(nil)
+		defer ir.notices.stall.Store(nil)
 	}
 	for lacksHTTP := false; err != nil; err = request() {
 		again := lacksHTTP
 		if lacksHTTP = errors.Is(err, routing.ErrUnreachable); lacksHTTP {
-			_, outage := s.routesEnd(ctx)
+			_, outage := ir.end(ctx)
 			lacksHTTP = outage == nil
 		}
 		if lacksHTTP && again {
-			return errTopicRecreated
+			return restart("the nodes do not respond over HTTP")
 		}
-		if err := s.pauseForRoutes(ctx, err); err != nil {
+		if err := ir.pause(ctx, err); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// routesEnd uses the Kafka API, so it tells an outage of the cluster from one of HTTP.
-func (s *session) routesEnd(ctx context.Context) (client.Offsets, error) {
+// end uses the Kafka API, so it tells an outage of the cluster from one of HTTP.
+func (ir *inputRouter) end(ctx context.Context) (client.Offsets, error) {
 	ctx, cancel := context.WithTimeout(ctx, monitorTimeout)
 	defer cancel()
-	return s.client.EndOffsets(ctx, s.definition.routesTopic())
+	return ir.client.EndOffsets(ctx, ir.definition.routesTopic())
 }
 
 func (d *Definition) routesAdvice() string {
 	return "allow the service's user Create, Read, Write and DescribeConfigs on topic " + d.routesTopic()
 }
 
-func (s *session) pauseForRoutes(ctx context.Context, err error) error {
+func (ir *inputRouter) pause(ctx context.Context, err error) error {
 	switch {
-	case errors.Is(err, routing.ErrDeleted), errors.Is(err, errTopicRecreated):
-		return errTopicRecreated
+	case errors.Is(err, routing.ErrDeleted):
+		return recreated(ir.definition.routesTopic())
 	case client.IsDenied(err):
-		s.reportStall(s.definition.routesAdvice())
+		ir.notices.reportStall(ir.definition.routesAdvice())
 	case ctx.Err() == nil && !client.IsUnknownTopic(err): // The topic has just been created or deleted.
-		reason := fmt.Sprintf("topic %s cannot be used: %v", s.definition.routesTopic(), err)
-		s.reportStall(reason)
-		s.stall.Store(&stall{reason, time.Now().Add(routing.RequestTimeout)}) // It must outlast the next attempt.
+		reason := fmt.Sprintf("topic %s cannot be used: %v", ir.definition.routesTopic(), err)
+		ir.notices.reportStall(reason)
+		ir.notices.stall.Store(&stall{reason, time.Now().Add(routing.RequestTimeout)}) // It must outlast the next attempt.
 	}
 	return sleep(ctx, retryBackoff)
 }
 
 // newRouter returns a function for one goroutine, which gives inputs the streams that count.
-func (s *session) newRouter() func(context.Context, []routedInput) error {
-	router := s.routeLog.Router()
+func (ir *inputRouter) newRouter() func(context.Context, []routedInput) error {
+	router := ir.log.Router()
 	return func(ctx context.Context, inputs []routedInput) (err error) {
 		var routes []*routing.Input
 		for i := range inputs {
@@ -175,10 +182,10 @@ func (s *session) newRouter() func(context.Context, []routedInput) error {
 		}
 		switch {
 		case routes == nil:
-		case s.routeLog != nil:
-			err = s.retryRoutes(ctx, func() error { return router.Route(ctx, routes) })
-		case s.shared.routes.Load() != nil: // The next session opens the topic too.
-			err = errTopicRecreated
+		case ir.log != nil:
+			err = ir.retry(ctx, func() error { return router.Route(ctx, routes) })
+		case ir.shared.Routes() != nil: // The next session opens the topic too.
+			err = restart("another instance has begun to store routes")
 		}
 		for i := range inputs {
 			if in := &inputs[i]; in.route.Failure != nil {
@@ -189,4 +196,28 @@ func (s *session) newRouter() func(context.Context, []routedInput) error {
 		}
 		return err
 	}
+}
+
+// bindParkedStreams makes the parked inputs get their streams anew if they got them in another cohort.
+// The other instances would not know those.
+func (c *Core) bindParkedStreams(cohort string) error {
+	c.inputsMu.Lock()
+	defer c.inputsMu.Unlock()
+	tx := c.database.Begin()
+	defer tx.Discard()
+	if tx.InputTopicID(c.definition.routesTopic()) == cohort {
+		return tx.Err()
+	}
+	for _, queue := range slices.Collect(tx.ParkedStreams(state.ParkedInputs)) {
+		for p := range tx.Parked(state.ParkedInputs, queue) {
+			if p.Streams != nil {
+				c.setHoles(queue, &p, false)
+				p.Streams = nil
+				c.setHoles(queue, &p, true)
+				tx.Park(state.ParkedInputs, queue, p)
+			}
+		}
+	}
+	tx.SetInputTopicID(c.definition.routesTopic(), cohort)
+	return tx.Commit()
 }

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"sync"
@@ -83,50 +84,38 @@ func (l *logMonitor) check(now time.Time, folded client.Offsets) error {
 }
 
 // watchLog requests the ends of the folded topics until ctx ends. folding has the partitions that are folded.
-func (s *session) watchLog(ctx context.Context, folding client.Offsets) {
-	ticker := time.NewTicker(monitorInterval)
-	defer ticker.Stop()
-	for tick := 1; ; tick++ {
-		select {
-		case <-ctx.Done():
-			return
-		case <-ticker.C:
-		}
-		callCtx, cancel := context.WithTimeout(ctx, monitorTimeout)
-		end, err := s.client.EndOffsets(callCtx, s.definition.foldedTopics()...)
-		cancel()
-		if err != nil {
-			if client.IsUnknownTopic(err) {
-				s.reportFailure(ctx, err, s.definition.foldedTopics()...)
-			}
-			continue // check reports it after a while
-		}
-		folded, _ := s.folded.current()
-		s.monitor.recordEnd(s.now(), end, folded)
-		if s.hasRecreatedTopic(ctx) || s.hasNewPartitions(end, folding) || tick%inputCheckTicks == 0 && s.hasNewInputPartitions(ctx) {
-			s.fail(errTopicRecreated)
-		}
+func (s *session) watchLog(ctx context.Context, folding client.Offsets) error {
+	tick := 0
+	endOf := func(topics []string) (client.Offsets, error) {
+		ctx, cancel := context.WithTimeout(ctx, monitorTimeout)
+		defer cancel()
+		return s.client.EndOffsets(ctx, topics...)
 	}
+	return every(ctx, monitorInterval, func() error {
+		end, err := endOf(s.definition.foldedTopics())
+		if client.IsUnknownTopic(err) {
+			s.topics.reportFailure(ctx, err, s.definition.foldedTopics()...)
+		}
+		if tick++; err != nil {
+			return nil //nolint:nilerr // The monitor reports it after a while.
+		}
+		folded, _ := s.folded.Current()
+		s.topics.monitor.recordEnd(s.now(), end, folded)
+		err = cmp.Or(s.topics.checkIDs(ctx), checkPartitions(end, folding))
+		if t := s.owner.term.Load(); err == nil && tick%inputCheckTicks == 0 && t.topicIDs != nil {
+			end, _ = endOf(s.definition.Inputs) // The reader reports a failure.
+			err = checkPartitions(end, t.inputs.Checkpoints())
+		}
+		return err
+	})
 }
 
-// hasNewPartitions reports whether a topic has more partitions than the session reads.
-func (s *session) hasNewPartitions(end, read client.Offsets) bool {
+// checkPartitions returns a restart if a topic has more partitions than the session reads.
+func checkPartitions(end, read client.Offsets) error {
 	for topic := range end {
 		if len(end[topic]) > len(read[topic]) {
-			s.logger.Info("a topic has new partitions", "service", s.definition.Name, "topic", topic, "partitions", len(end[topic]))
-			return true
+			return restart("topic " + topic + " has new partitions")
 		}
 	}
-	return false
-}
-
-func (s *session) hasNewInputPartitions(ctx context.Context) bool {
-	t := s.term.Load()
-	if t.topicIDs == nil { // The term does not read inputs yet.
-		return false
-	}
-	ctx, cancel := context.WithTimeout(ctx, monitorTimeout)
-	defer cancel()
-	end, _ := s.client.EndOffsets(ctx, s.definition.Inputs...) // The reader reports a failure.
-	return s.hasNewPartitions(end, t.inputs.checkpoints())
+	return nil
 }

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"testing"
@@ -54,10 +53,7 @@ func TestStreamWithLostEvents(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancelCause(limited)
 	defer cancel(nil)
-	s := &session{
-		definition: &definition, client: log, core: core, logger: slog.New(slog.DiscardHandler), now: time.Now, counts: &counts{},
-		folded: newPosition(client.Offsets{definition.Topic: {1}}), cancel: cancel,
-	}
+	s := newWriter(core, log, client.Offsets{definition.Topic: {1}}, cancel)
 	failed := 0
 	in := Input{StoredEvent: event.StoredEvent{Topic: event.OrderEvents, ID: "i"}}
 	command := task{input: in, callback: func(_ Result, err error) {

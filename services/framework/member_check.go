@@ -31,7 +31,7 @@ func (d *Definition) newMemberCheck() memberCheck {
 	return unseen
 }
 
-func (unseen memberCheck) run(s *session, records []client.Record) {
+func (unseen memberCheck) run(s *env, records []client.Record) {
 	for i := 0; i < len(records) && len(unseen) > 0; i++ {
 		eventType, _ := records[i].Header(event.HeaderType)
 		if records[i].Marker || !unseen[reaction{Topic: records[i].Topic, Type: string(eventType)}] {

@@ -3,7 +3,6 @@ package framework
 import (
 	"context"
 	"fmt"
-	"log/slog"
 	"slices"
 	"testing"
 	"time"
@@ -81,9 +80,9 @@ func succeed(t *testing.T, err error) {
 	}
 }
 
-// A hallInstance is a session that folds only while it decides, so that its state can be stale.
+// A hallInstance is a writer that folds only while it decides, so that its state can be stale.
 type hallInstance struct {
-	*session
+	*streamWriter
 	t *testing.T
 }
 
@@ -93,31 +92,27 @@ func newHallInstance(t *testing.T, log *client.Client) hallInstance {
 	succeed(t, err)
 	t.Cleanup(func() { _ = database.Close() })
 	definition := hall()
-	return hallInstance{t: t, session: &session{
-		definition: &definition, client: log, core: NewCore(definition, database), counts: &counts{},
-		logger: slog.New(slog.DiscardHandler), now: time.Now, folded: newPosition(client.Offsets{}),
-		catchUps: catchUps{turn: make(chan struct{}, 1)},
-		cancel:   func(err error) { t.Errorf("the session ended: %v", err) },
-	}}
+	fail := func(err error) { t.Errorf("the session ended: %v", err) }
+	return hallInstance{newWriter(NewCore(definition, database), log, client.Offsets{}, fail), t}
 }
 
 // batch decides on inputs together and describes their results. The instance starts to fold after
 // its first decision.
 func (h hallInstance) batch(inputs ...Input) (described []string) {
 	ctx, cancel := context.WithTimeout(h.t.Context(), time.Minute)
-	folded, _ := h.folded.current()
-	reader, err := h.client.Reader(client.ReaderConfig{From: client.Offsets{"hall": {folded.Offset("hall", 0)}}})
-	succeed(h.t, err)
+	folded, _ := h.folder.folded.Current()
 	decided, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
 		select {
 		case <-decided:
-			h.runFold(ctx, reader)
+			if err := h.folder.run(ctx, client.Offsets{"hall": {folded.Offset("hall", 0)}}); ctx.Err() == nil {
+				h.fail(err)
+			}
 		case <-ctx.Done():
 		}
 	}()
-	defer func() { cancel(); <-stopped; reader.Close() }()
+	defer func() { cancel(); <-stopped }()
 	started := false
 	h.core.definition.Decide = func(tx *state.Tx, in event.StoredEvent) Decision {
 		if !started {

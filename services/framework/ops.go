@@ -108,26 +108,26 @@ func (s *Service) Status(ctx context.Context) Status {
 	if status.Parked = current.core.countParked(); status.Parked > 0 && status.Detail == "" {
 		status.Detail = fmt.Sprintf("%d events are parked; the service's 'parked' command lists them", status.Parked)
 	}
-	for _, w := range current.workers {
+	for _, w := range current.member.workers {
 		w.backlog.addTo(&status, s.config.Now())
 		if w.breaker.isOpen() {
 			status.Detail = fmt.Sprintf("calls of %s fail and are retried; the service's log says why", w.effect.Name)
 		}
 	}
-	if warning := current.warning.Load(); warning != nil {
+	if warning := cmp.Or(current.notices.attention.Load(), current.notices.warning.Load()); warning != nil {
 		status.Detail = strings.TrimPrefix(status.Detail+"; "+*warning, "; ")
 	}
-	t := current.term.Load()
+	t := current.owner.term.Load()
 	status.Partitions, status.OwnedPartitions = t.describe(), len(t.owned)
-	folded, _ := current.folded.current()
-	status.LagSeconds = max(status.PendingSeconds, current.monitor.lag(s.config.Now(), folded).Seconds())
-	if oldest := t.inputs.oldest(); !oldest.IsZero() {
+	folded, _ := current.folded.Current()
+	status.LagSeconds = max(status.PendingSeconds, current.topics.monitor.lag(s.config.Now(), folded).Seconds())
+	if oldest := t.inputs.Oldest(); !oldest.IsZero() {
 		status.LagSeconds = max(status.LagSeconds, s.config.Now().Sub(oldest).Seconds())
 	}
-	status.Detail = cmp.Or(current.stallReason(), status.Detail)
+	status.Detail = cmp.Or(current.notices.stallReason(), status.Detail)
 	lag, err := current.lag(ctx)
 	if err != nil {
-		status.LagEvents, status.Detail = -1, cmp.Or(current.stallReason(), err.Error())
+		status.LagEvents, status.Detail = -1, cmp.Or(current.notices.stallReason(), err.Error())
 		return status
 	}
 	status.LagEvents = lag + status.PendingCalls
@@ -141,8 +141,8 @@ const lagTimeout = time.Second
 func (s *session) lag(ctx context.Context) (lag int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
-	folded, _ := s.folded.current()
-	processed := s.term.Load().inputs.checkpoints()
+	folded, _ := s.folded.Current()
+	processed := s.owner.term.Load().inputs.Checkpoints()
 	for _, side := range []struct {
 		topics []string
 		at     client.Offsets
@@ -211,7 +211,8 @@ func (s *Service) serveDigest(r *web.Request) error {
 	if err != nil {
 		return unavailableProblem(err)
 	}
-	digest, err := s.digest(r.Context())
+	var digest state.Digest
+	err = s.withStore(func(rows store) error { digest, err = rows.digest(r.Context()); return err })
 	if err != nil {
 		return unavailableProblem(err)
 	}
@@ -252,7 +253,7 @@ func (s *Service) startRebuild(r *web.Request) error {
 	if !s.rebuild.tryStart() {
 		return web.NewProblem(http.StatusConflict, "a rebuild is running")
 	}
-	if !current.background.start(func() { s.rebuildInBackground(current.queues.ctx, current, options.Switch == "when-equal") }) {
+	if !current.background.start(func() { s.rebuildInBackground(current.ctx, current, options.Switch == "when-equal") }) {
 		s.rebuild.end()
 		return web.NewProblem(http.StatusServiceUnavailable, "%v", ErrNotReady).WithRetryAfter(1)
 	}

@@ -10,8 +10,8 @@ import (
 
 // parkBehind parks the inputs of a stream whose events or earlier inputs are parked, and returns the tasks that can be
 // decided on.
-func (s *session) parkBehind(stream string, tasks []task) []task {
-	if s.core.parkedEvents.Load() == 0 && s.core.parkedInputs.Load() == 0 {
+func (w *streamWriter) parkBehind(stream string, tasks []task) []task {
+	if w.core.parkedEvents.Load() == 0 && w.core.parkedInputs.Load() == 0 {
 		return tasks
 	}
 	remaining := make([]task, 0, len(tasks))
@@ -21,15 +21,15 @@ func (s *session) parkBehind(stream string, tasks []task) []task {
 		if t.input.record == nil || t.wasParked {
 			// Commands and outcomes are submitted again by their callers, and a released input is still in the queue of
 			// parked ones.
-			if parked, err = s.core.isParked(stream); parked {
+			if parked, err = w.core.isParked(stream); parked {
 				t.callback(Result{}, ErrParked)
 			}
-		} else if parked, err = s.core.parkInput(state.Stream{Topic: s.definition.Topic, Key: stream}, t.input.record, "", []byte(stream)); parked {
+		} else if parked, err = w.core.parkInput(state.Stream{Topic: w.definition.Topic, Key: stream}, t.input.record, "", []byte(stream)); parked {
 			t.markParked()
 			t.callback(Result{}, nil)
 		}
 		if err != nil {
-			s.fail(err)
+			w.fail(err)
 			t.callback(Result{}, err)
 			continue
 		}
@@ -41,26 +41,26 @@ func (s *session) parkBehind(stream string, tasks []task) []task {
 }
 
 // parkUndecidable decides on the inputs one by one and parks the one that fails.
-func (s *session) parkUndecidable(ctx context.Context, stream string, tasks []task, cause error) {
+func (w *streamWriter) parkUndecidable(ctx context.Context, stream string, tasks []task, cause error) {
 	if len(tasks) > 1 {
 		for i := range tasks {
 			if errors.Is(cause, errLostEvents) { // no single input is to blame
-				s.parkUndecidable(ctx, stream, tasks[i:i+1], cause)
+				w.parkUndecidable(ctx, stream, tasks[i:i+1], cause)
 			} else {
-				s.decide(ctx, stream, tasks[i:i+1])
+				w.decide(ctx, stream, tasks[i:i+1])
 			}
 		}
 		return
 	}
 	t := tasks[0]
-	s.logger.Error("cannot decide on the input", "stream", stream, "type", t.input.Type, "error", cause)
+	w.logger.Error("cannot decide on the input", "stream", stream, "type", t.input.Type, "error", cause)
 	if t.input.record == nil || t.wasParked {
 		t.callback(Result{}, cause)
 		return
 	}
-	_, err := s.core.parkInput(state.Stream{Topic: s.definition.Topic, Key: stream}, t.input.record, cause.Error(), []byte(stream))
+	_, err := w.core.parkInput(state.Stream{Topic: w.definition.Topic, Key: stream}, t.input.record, cause.Error(), []byte(stream))
 	if err != nil {
-		s.fail(err)
+		w.fail(err)
 	}
 	t.markParked()
 	t.callback(Result{}, err)

@@ -157,7 +157,8 @@ func (s *Service) serveParked(r *web.Request) error {
 	if err != nil {
 		return err
 	}
-	report, err := s.parkedReport(r.Context(), limit)
+	var report ParkedReport
+	err = s.withStore(func(rows store) error { report, err = rows.parked(r.Context(), limit); return err })
 	if err != nil {
 		return unavailableProblem(err)
 	}
@@ -170,13 +171,7 @@ func (s *Service) serveParked(r *web.Request) error {
 }
 
 func (s *Service) replayParked(r *web.Request) error {
-	return s.changeParked(r, func(current *session) (int, error) {
-		if s.definition.external != nil {
-			return 0, current.replayExternal(current.queues.ctx)
-		}
-		_, err := current.core.Replay(nil)
-		return 0, err
-	})
+	return s.changeParked(r, func(current *session) (int, error) { return 0, current.store.replay(current.ctx) })
 }
 
 func (s *Service) dropParked(r *web.Request) error {
@@ -187,7 +182,7 @@ func (s *Service) dropParked(r *web.Request) error {
 	if choice.isEmpty() != choice.All {
 		return web.NewProblem(http.StatusBadRequest, "name a key, a topic or an offset, or set all")
 	}
-	return s.changeParked(r, func(current *session) (int, error) { return current.drop(current.queues.ctx, choice.Matches) })
+	return s.changeParked(r, func(current *session) (int, error) { return current.store.drop(current.ctx, choice.Matches) })
 }
 
 // changeParked changes the parked records and then decides on released inputs. It repeats this while change reports
@@ -205,10 +200,10 @@ func (s *Service) changeParked(r *web.Request, change func(*session) (int, error
 			changed, err := change(current)
 			dropped.Add(int64(changed))
 			if err == nil {
-				current.touchAll()
-				current.releaseParked(current.queues.ctx)
+				current.member.touchAll()
+				current.inputs.releaseParked(current.ctx)
 			}
-			if err != nil || changed == 0 || current.queues.ctx.Err() != nil {
+			if err != nil || changed == 0 || current.ctx.Err() != nil {
 				finished <- err
 				return
 			}

@@ -9,12 +9,13 @@ import (
 	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
 )
 
 // A release is one attempt to decide on the parked inputs.
 type release struct {
-	*session
+	*inputLoop
 
 	// caughtUp has read all inputs and erasures that came before the release.
 	caughtUp *term
@@ -35,23 +36,23 @@ func (r *release) route(ctx context.Context, inputs []routedInput) error {
 }
 
 // releaseParked decides on the parked inputs that can be decided on now, in the order of each stream. It ends with ctx.
-func (s *session) releaseParked(ctx context.Context) {
-	if s.core.parkedInputs.Load() == 0 {
+func (l *inputLoop) releaseParked(ctx context.Context) {
+	if l.core.parkedInputs.Load() == 0 {
 		return
 	}
 	select {
-	case s.releasing <- struct{}{}:
-		defer func() { <-s.releasing }()
+	case l.releasing <- struct{}{}:
+		defer func() { <-l.releasing }()
 	case <-ctx.Done():
 		return
 	}
-	r := release{session: s}
+	r := release{inputLoop: l}
 	var err error
-	if r.caughtUp, err = s.awaitInputs(ctx); err == nil {
-		r.retained, err = s.awaitStartOffsets(ctx, s.definition.Inputs)
+	if r.caughtUp, err = l.awaitInputs(ctx); err == nil {
+		r.retained, err = l.topics.awaitStartOffsets(ctx, l.definition.Inputs)
 	}
 	if err == nil {
-		r.router = s.newRouter() // The routes are open once there is a term.
+		r.router = l.routes.newRouter() // The routes are open once there is a term.
 		// The inputs first move from the queues of their keys to those of their streams, which sort them.
 		r.runQueues(ctx, false)
 		r.runQueues(ctx, true)
@@ -102,12 +103,12 @@ func (r *release) runQueue(ctx context.Context, queue state.Stream) error {
 
 // decideParked decides on one parked input, and reports whether it has left its queue.
 func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state.Parked) (done bool, err error) {
-	record, err := r.parkedRecord(ctx, p)
+	record, err := r.topics.parkedRecord(ctx, p)
 	if err != nil {
 		return false, errors.Join(ctx.Err(), r.core.setParkReason(queue, *p, err.Error()))
 	}
 	topicID := p.TopicID
-	if topicID != r.caughtUp.topicIDs[p.Topic] || isBelow(p.RecordPosition, r.retained) {
+	if topicID != r.caughtUp.topicIDs[p.Topic] || progress.IsBelow(p.RecordPosition, r.retained) {
 		topicID = "" // This may be the only copy, so no other instance can be left to decide on it.
 	}
 	in, reason := r.core.readInput(&record, topicID)
@@ -136,8 +137,8 @@ func (r *release) decideParked(ctx context.Context, queue state.Stream, p *state
 	case !slices.Contains(streams, queue.Key):
 		in.partition = "" // An input of the own topic waits under its key, out of the order of its stream.
 	case topicID != "" && !r.caughtUp.owns(queue.Key):
-		return r.handOver(queue, p.RecordPosition)
-	case topicID != "" && !r.caughtUp.inherited.need(client.PartitionOf(queue.Key, r.caughtUp.partitions), &in):
+		return r.owner.handOver(r.caughtUp, queue, p.RecordPosition)
+	case topicID != "" && !r.caughtUp.inherited.Need(client.PartitionOf(queue.Key, r.caughtUp.partitions), in.reaction(), p.RecordPosition):
 		streams = nil // Another owner has decided on its own copy.
 	}
 	if p.Topic != queue.Topic && len(streams) > 1 { // Each of the other streams has its own copy.
@@ -183,7 +184,7 @@ func (c *Core) moveParked(from state.Stream, p state.Parked, streams []string) e
 	record := p.Record()
 	for _, stream := range streams {
 		p.Streams = [][]byte{[]byte(stream)}
-		c.progress.setHole(&record, stream, true)
+		c.ledger.SetHole(&record, stream, true)
 		if to := (state.Stream{Topic: c.definition.Topic, Key: stream}); !tx.HasParked(state.ParkedInputs, to, p.RecordPosition) {
 			tx.Park(state.ParkedInputs, to, p)
 			change++
@@ -192,24 +193,7 @@ func (c *Core) moveParked(from state.Stream, p state.Parked, streams []string) e
 	if err := tx.Commit(); err != nil {
 		return err
 	}
-	c.progress.setHole(&record, "", false)
+	c.ledger.SetHole(&record, "", false)
 	c.count(&c.parkedInputs, change)
 	return nil
-}
-
-// handOver leaves an input to the owner of its stream, because only the owner has seen the inputs
-// before it. The database's checkpoint goes back, so that this instance reads the input again if it
-// takes over before there is a decision.
-func (r *release) handOver(queue state.Stream, p state.RecordPosition) (done bool, err error) {
-	r.localMu.Lock()
-	defer r.localMu.Unlock()
-	local, err := r.localCheckpoint()
-	if err != nil || r.term.Load() != r.caughtUp { // The next term has a release of its own.
-		return false, err
-	}
-	local.Set(p.Topic, p.Partition, min(p.Offset, local.Offset(p.Topic, p.Partition)))
-	if err := r.core.SaveCheckpoint(local, nil); err != nil {
-		return false, err
-	}
-	return true, r.core.unparkInputs(queue, []state.RecordPosition{p})
 }

@@ -81,20 +81,20 @@ const withheldReason = "its value is not kept, since it may have personal data i
 
 // parkedRecord returns the record of a parked input, from the log if its value was withheld.
 // An earlier release has ignored erasures, so its copies count only if the log has lost the record.
-func (s *session) parkedRecord(ctx context.Context, p *state.Parked) (client.Record, error) {
+func (v *topicView) parkedRecord(ctx context.Context, p *state.Parked) (client.Record, error) {
 	r := p.Record()
-	if !p.Withheld && p.TopicID != "" || s.definition.sources.skips(&r) && !isStructured(&r) {
+	if !p.Withheld && p.TopicID != "" || v.definition.sources.skips(&r) && !isStructured(&r) {
 		return r, nil
 	}
 	from, to, found := client.Offsets{}, client.Offsets{}, false
 	from.Set(p.Topic, p.Partition, p.Offset)
 	to.Set(p.Topic, p.Partition, p.Offset+1)
-	err := s.client.Replay(ctx, client.ReplayRequest{From: from, To: to, Visit: func(stored client.Record) error {
+	err := v.client.Replay(ctx, client.ReplayRequest{From: from, To: to, Visit: func(stored client.Record) error {
 		r, found = stored, stored.Time.Equal(p.Time) // A recreated topic has another record there.
 		return nil
 	}})
 	if found && p.TopicID == "" { // With it, the watermarks tell whether another instance has decided on its own copy.
-		p.TopicID = s.topicID(p.Topic)
+		p.TopicID = v.id(p.Topic)
 	}
 	if !found && !p.Withheld {
 		return p.Record(), nil

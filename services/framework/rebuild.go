@@ -295,34 +295,17 @@ func (r *rebuildStatus) get() RebuildReport {
 // install, the service switches to the new one if they are equal. It ends with ctx, which ends with the session.
 func (s *Service) rebuildInBackground(ctx context.Context, current *session, install bool) {
 	defer s.rebuild.end()
-	if s.definition.external != nil {
-		s.rebuildExternal(ctx, current)
-		return
-	}
-	live := current.core.Database().Begin()
-	defer live.Discard()
-	started := s.config.Now()
-	rebuilt, err := Rebuild(ctx, RebuildRequest{
-		Definition: s.definition, State: s.config.State, Source: s.config.Client, To: live.Folded(), Dropped: live.Dropped(),
-		Progress: func(p client.Progress) {
-			s.rebuild.update(func(r *RebuildReport) { r.Update(p, s.config.Now().Sub(started)) })
-		},
+	started, report := s.config.Now(), s.rebuild.get()
+	err := current.store.verify(ctx, &report, func(p client.Progress) {
+		s.rebuild.update(func(r *RebuildReport) { report.Update(p, s.config.Now().Sub(started)); *r = report })
 	})
-	var report RebuildReport
-	if err == nil {
-		report = s.rebuild.get()
-		err = errors.Join(report.Verify(live, rebuilt), rebuilt.Close())
-	}
 	switch {
 	case err != nil:
 		report.State, report.Error = RebuildFailed, err.Error()
 	case install && report.State == RebuildVerified:
 		// It is running until the session has ended and the new database is live.
 		report.State = RebuildRunning
-		s.rebuild.update(func(r *RebuildReport) { *r = report })
-		live.Discard()
-		current.fail(errStateReplaced)
-		return
+		defer current.fail(errStateReplaced)
 	}
 	s.rebuild.update(func(r *RebuildReport) { *r = report })
 }

@@ -67,7 +67,7 @@ func (w *worker) repeat(ctx context.Context, r repeats) {
 		}
 	}
 	for len(r.failed) > 0 && len(w.slots) < cap(w.slots) {
-		now, free := w.session.now(), r.limit-int(w.failing.Load())
+		now, free := w.now(), r.limit-int(w.failing.Load())
 		isLast := free == 1 && r.limit > 1
 		if free <= 0 || isLast && !w.hasJustFailed(r.failed[0], now) || !w.breaker.allow(now) {
 			return

@@ -136,7 +136,7 @@ func commandProblem(err error) error {
 		return web.NewProblem(http.StatusUnprocessableEntity, "%v", err)
 	case errors.Is(err, personal.ErrUnavailable) && errors.Is(err, context.DeadlineExceeded):
 		return keyProblem(fmt.Errorf("%w; the command may still take effect, so restore the topic and retry with the same Idempotency-Key", err))
-	case errors.Is(err, ErrNotReady), errors.Is(err, errTopicRecreated), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
+	case errors.Is(err, ErrNotReady), errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return web.NewProblem(http.StatusServiceUnavailable, "the command may or may not take effect (%v); retry with the same Idempotency-Key", err).WithRetryAfter(1)
 	}
 	return keyProblem(err)

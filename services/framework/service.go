@@ -124,7 +124,8 @@ func (s *Service) Run(ctx context.Context) error {
 func (s *Service) sessions(ctx context.Context) error {
 	for {
 		err := s.runSession(ctx)
-		if err != nil && otherErrors(otherErrors(err, errTopicRecreated), errRefold) == nil {
+		if reason, ok := errors.AsType[restart](err); ok && otherErrors(err, reason) == nil {
+			s.config.Logger.Info("restarting", "service", s.definition.Name, "reason", string(reason))
 			continue
 		}
 		if !errors.Is(err, errStateReplaced) {
@@ -159,13 +160,14 @@ func (s *Service) runSession(outer context.Context) error {
 	if err := core.Recover(); err != nil {
 		return errors.Join(err, database.Close())
 	}
-	current := s.newSession(core)
-	if current.identity, err = state.Identity(config); err != nil {
+	identity, err := state.Identity(config)
+	if err != nil {
 		return errors.Join(err, database.Close())
 	}
+	current := s.newSession(ctx, core)
 	s.replace(current)
 	if err = EnsureTopics(ctx, s.config.Client, s.config.Topics, s.config.Logger); err == nil {
-		err = current.run(ctx)
+		err = current.run(ctx, identity, s.config.First)
 	} else {
 		err = fmt.Errorf("%s: %w", s.definition.Name, err)
 	}
@@ -174,23 +176,6 @@ func (s *Service) runSession(outer context.Context) error {
 		return context.Cause(ctx) // Pebble has failed; closing it may block forever
 	}
 	return errors.Join(err, database.Close())
-}
-
-func (s *Service) newSession(core *Core) *session {
-	tx := core.Database().Begin()
-	defer tx.Discard()
-	current := &session{
-		definition: &s.definition, client: s.config.Client, core: core, tracer: spans.New(s.config.Client.TracerProvider()),
-		logger: s.config.Logger, now: s.config.Now, counts: &s.counts, alarm: alarm{wake: make(wakeup, 1)},
-		initialCommands: s.config.First, skipStreamCheck: s.config.SkipStreamCheck, monitor: logMonitor{lastResponse: s.config.Now()},
-		folded: newPosition(tx.Folded()), shared: newCheckpointLog(), slots: make(chan struct{}, maxOpenInputs),
-		catchUps: catchUps{turn: make(chan struct{}, 1)}, releasing: make(chan struct{}, 1),
-	}
-	current.term.Store(&term{inputs: newTracker(tx.Inputs())})
-	for _, effect := range s.definition.Effects {
-		current.workers = append(current.workers, newWorker(current, effect))
-	}
-	return current
 }
 
 // replace sets the current session after its readers have finished.
@@ -240,6 +225,18 @@ func (s *Service) Read(visit func(tx *state.Tx) error) error {
 	return tx.Err()
 }
 
+// withStore calls use with the current store. The rows of an External must have caught up.
+func (s *Service) withStore(use func(store) error) error {
+	if s.definition.external == nil {
+		return s.Read(func(*state.Tx) error { return use(s.session.store) })
+	}
+	current, err := s.externalSession()
+	if err != nil {
+		return err
+	}
+	return use(current.store)
+}
+
 // Command decides on an input that does not come from a topic, and returns when the resulting events are in the log and
 // in the state. A command takes effect once per in.ID and stream; without an ID it takes effect each
 // time. A rejection is not an error: see Result.Refusal.
@@ -253,8 +250,8 @@ func (s *Service) Command(ctx context.Context, in event.StoredEvent) (Result, er
 	if in.TraceParent == "" {
 		in.TraceParent = spans.TraceParent(ctx)
 	}
-	result, err := current.submit(ctx, s.definition.Stream(in), in)
-	if errors.Is(err, context.DeadlineExceeded) && current.keyFailure.Load() != nil {
+	result, err := current.writer.submit(ctx, s.definition.Stream(in), in)
+	if errors.Is(err, context.DeadlineExceeded) && current.writer.keyFailure.Load() != nil {
 		err = fmt.Errorf("%w: the key topic %s does not exist: %w", personal.ErrUnavailable, s.definition.keys.Topic().Name, err)
 	}
 	return result, err
@@ -287,7 +284,7 @@ func (s *Service) Await(ctx context.Context, isDone func(tx *state.Tx) (bool, er
 		if current == nil {
 			return ErrNotReady
 		}
-		_, changed := current.folded.current()
+		_, changed := current.folded.Current()
 		var done bool
 		err := s.Read(func(tx *state.Tx) (err error) {
 			done, err = isDone(tx)
@@ -311,19 +308,19 @@ func (s *Service) Ready() error {
 	if s.session == nil {
 		return ErrNotReady
 	}
-	if trouble := s.session.external.trouble.Load(); trouble != nil {
+	if trouble := s.session.notices.trouble.Load(); trouble != nil {
 		return *trouble
 	}
 	if !s.session.ready.Load() {
-		if reason := s.session.stallReason(); reason != "" {
+		if reason := s.session.notices.stallReason(); reason != "" {
 			return fmt.Errorf("%w: %s", ErrNotReady, reason)
 		}
-		offsets, _ := s.session.folded.current()
+		offsets, _ := s.session.folded.Current()
 		return fmt.Errorf("%w: folded %d of %d events", ErrNotReady, offsets.Events(), s.session.target.Load())
 	}
-	folded, _ := s.session.folded.current()
-	err := s.session.monitor.check(s.session.now(), folded)
-	if reason := s.session.stallReason(); err != nil && reason != "" {
+	folded, _ := s.session.folded.Current()
+	err := s.session.topics.monitor.check(s.session.now(), folded)
+	if reason := s.session.notices.stallReason(); err != nil && reason != "" {
 		return fmt.Errorf("%w: %s", err, reason)
 	}
 	return err

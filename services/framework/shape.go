@@ -77,12 +77,12 @@ func (c *Core) checkShape() error {
 func (c *Core) Outdated() bool { return c.outdated }
 
 // refoldOutdated resets an outdated state and ends the session, if the log can rebuild the state.
-func (s *session) refoldOutdated(ctx context.Context) error {
+func (s *localStore) refoldOutdated(ctx context.Context) error {
 	d, database := s.definition, s.core.database
 	if !s.core.outdated {
 		return nil
 	}
-	start, err := s.awaitStartOffsets(ctx, d.foldedTopics())
+	start, err := s.topics.awaitStartOffsets(ctx, d.foldedTopics())
 	if err != nil {
 		return err
 	}
@@ -108,12 +108,12 @@ func (s *session) refoldOutdated(ctx context.Context) error {
 
 // checkWriter returns an error if all decisions in the service's topic are those of another service.
 // They would be skipped as foreign, which hides every stream after a change of the name.
-func (s *session) checkWriter() error {
-	tx := s.core.database.Begin()
+func (c *Core) checkWriter() error {
+	tx := c.database.Begin()
 	defer tx.Discard()
 	if other := tx.OtherWriter(); other != "" && !tx.HasCauses() {
 		return fmt.Errorf("%s: topic %s has the events of service %q, which this one would skip: keep that name, or choose another topic",
-			s.definition.Name, s.definition.Topic, other)
+			c.definition.Name, c.definition.Topic, other)
 	}
 	return tx.Err()
 }

@@ -1,13 +1,12 @@
 package framework
 
 import (
-	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
-
-	"github.com/stela-db/stela/client"
 )
 
 const (
@@ -45,49 +44,35 @@ type stall struct {
 	reported time.Time
 }
 
+// notices are what the parts of a session have to tell the operator.
+type notices struct {
+	logger    *slog.Logger
+	stall     atomic.Pointer[stall]
+	stalls    throttle
+	warning   atomic.Pointer[string] // why the instances cannot share their work
+	attention atomic.Pointer[string] // what is wrong with a store that keeps folding
+	trouble   atomic.Pointer[error]  // why the store makes no progress
+}
+
+// warn logs a limitation and keeps it for the status.
+func (n *notices) warn(cause error, format string, args ...any) {
+	detail := fmt.Sprintf(format, args...)
+	n.warning.Store(&detail)
+	n.logger.Warn("instances cannot share their work", "detail", detail, "error", cause)
+}
+
 // reportStall puts a reason into the log and the status.
-func (s *session) reportStall(reason string) {
-	s.stall.Store(&stall{reason, time.Now()})
-	if s.stalls.allows(reason) {
-		s.logger.Warn("the service is waiting", "service", s.definition.Name, "reason", reason)
+func (n *notices) reportStall(reason string) {
+	n.stall.Store(&stall{reason, time.Now()})
+	if n.stalls.allows(reason) {
+		n.logger.Warn("the service is waiting", "reason", reason)
 	}
 }
 
 // stallReason returns why work waits, or "".
-func (s *session) stallReason() string {
-	if last := s.stall.Load(); last != nil && time.Since(last.reported) < stallLifetime {
+func (n *notices) stallReason() string {
+	if last := n.stall.Load(); last != nil && time.Since(last.reported) < stallLifetime {
 		return last.reason
 	}
 	return ""
-}
-
-// reportFailure says why a request about some topics has failed.
-func (s *session) reportFailure(ctx context.Context, err error, topics ...string) {
-	if client.IsDenied(err) {
-		s.reportStall(fmt.Sprintf("the service's user needs Read on the topics %v", topics))
-		return
-	}
-	limited, cancel := context.WithTimeout(ctx, monitorTimeout)
-	defer cancel()
-	if ids, err := s.client.TopicIDs(limited, topics...); err == nil {
-		for _, topic := range topics {
-			if ids[topic] == "" && topic == s.definition.Topic && s.topicID(topic) != "" {
-				s.reportStall(fmt.Sprintf("topic %s was deleted: stop all instances, and restore it", topic))
-				return
-			}
-			if ids[topic] == "" {
-				s.reportStall(fmt.Sprintf("topic %s does not exist: create it, or start the service that owns it", topic))
-				return
-			}
-		}
-	}
-	if ctx.Err() == nil && !client.IsUnknownTopic(err) { // A topic that was unknown has just been created.
-		s.logger.Warn("log is not responding", "service", s.definition.Name, "error", err)
-	}
-}
-
-// pauseAfter reports a failed request and waits before its retry. It returns an error if ctx has ended.
-func (s *session) pauseAfter(ctx context.Context, err error, topics ...string) error {
-	s.reportFailure(ctx, err, topics...)
-	return sleep(ctx, 4*retryBackoff)
 }

@@ -1,7 +1,6 @@
 package framework
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,10 +8,12 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/google/uuid"
 	"go.opentelemetry.io/otel/trace"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -142,17 +143,68 @@ func (q *streamQueues) nextBatch(stream string) []task {
 	return queue[:n:n]
 }
 
+// A streamWriter decides on the tasks of each stream, and appends the resulting events.
+type streamWriter struct {
+	*env
+	folder *folder
+
+	queues     *streamQueues
+	keyFailure atomic.Pointer[error] // set while a decision is retried for want of the key topic
+}
+
+// submit queues an input for its stream and waits for the result.
+func (w *streamWriter) submit(ctx context.Context, stream string, in event.StoredEvent) (Result, error) {
+	type outcome struct {
+		result Result
+		err    error
+	}
+	if in.ID == "" {
+		// Otherwise the events of all such commands would have the same id, and the log could take
+		// one for a repetition of another.
+		in.ID = uuid.NewString()
+	}
+	finished := make(chan outcome, 1)
+	w.queues.enqueue(stream, task{
+		input:    Input{StoredEvent: in},
+		callback: func(result Result, err error) { finished <- outcome{result, err} },
+	})
+	select {
+	case o := <-finished:
+		return o.result, o.err
+	case <-ctx.Done():
+		return Result{}, context.Cause(ctx)
+	}
+}
+
+// submitInitial submits the commands of Config.First.
+func (w *streamWriter) submitInitial(ctx context.Context, commands []event.StoredEvent) error {
+	for _, in := range commands {
+		result, err := w.submit(ctx, w.definition.Stream(in), in)
+		if result.Refusal != "" {
+			w.logger.Warn("start command rejected", "service", w.definition.Name, "type", in.Type, "reason", result.Refusal)
+		}
+		if errors.Is(err, ErrParked) || errors.Is(err, errUndecidable) || errors.Is(err, errRejected) { // the next start submits it again
+			w.logger.Warn("start command skipped", "service", w.definition.Name, "type", in.Type, "error", err)
+			continue
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // decide drafts a decision, appends its events and waits until they are folded. It retries until that succeeds or the
 // session ends.
-func (s *session) decide(ctx context.Context, stream string, tasks []task) {
-	if tasks = s.parkBehind(stream, tasks); len(tasks) == 0 {
+func (w *streamWriter) decide(ctx context.Context, stream string, tasks []task) {
+	if tasks = w.parkBehind(stream, tasks); len(tasks) == 0 {
 		return
 	}
 	var keyFailure *error
-	results, err := s.decideOnce(ctx, stream, tasks)
-	for ; ctx.Err() == nil; results, err = s.decideOnce(ctx, stream, tasks) {
+	results, err := w.decideOnce(ctx, stream, tasks)
+	for ; ctx.Err() == nil; results, err = w.decideOnce(ctx, stream, tasks) {
 		if errors.Is(err, errConflict) {
-			s.counts.conflicts.Add(1)
+			w.counts.conflicts.Add(1)
 			continue
 		}
 		if !isRetriable(err) {
@@ -160,39 +212,39 @@ func (s *session) decide(ctx context.Context, stream string, tasks []task) {
 		}
 		if errors.Is(err, personal.ErrUnavailable) {
 			keyFailure = new(err)
-			s.keyFailure.Store(keyFailure)
+			w.keyFailure.Store(keyFailure)
 		}
-		s.logger.Warn("append not accepted yet, retrying", "service", s.definition.Name, "error", err)
+		w.logger.Warn("append not accepted yet, retrying", "service", w.definition.Name, "error", err)
 		if sleep(ctx, retryBackoff) != nil {
 			break
 		}
 	}
-	s.keyFailure.CompareAndSwap(keyFailure, nil)
+	w.keyFailure.CompareAndSwap(keyFailure, nil)
 	if errors.Is(err, ErrParked) { // since decide started
-		s.decide(ctx, stream, tasks)
+		w.decide(ctx, stream, tasks)
 		return
 	}
 	if errors.Is(err, errUndecidable) {
-		s.parkUndecidable(ctx, stream, tasks, err)
+		w.parkUndecidable(ctx, stream, tasks, err)
 		return
 	}
 	var rejected *client.StatusError
 	if errors.As(err, &rejected) && isInputError(rejected.Kind) {
 		if len(tasks) > 1 {
 			for i := range tasks {
-				s.decide(ctx, stream, tasks[i:i+1])
+				w.decide(ctx, stream, tasks[i:i+1])
 			}
 			return
 		}
-		s.logger.Warn("input rejected: the log rejected the resulting events", "stream", stream, "type", tasks[0].input.Type, "error", err)
-		record := s.core.rejection(&tasks[0].input, err.Error())
-		if err = s.core.SaveCheckpoint(nil, []state.RejectedInput{record}); err == nil {
+		w.logger.Warn("input rejected: the log rejected the resulting events", "stream", stream, "type", tasks[0].input.Type, "error", err)
+		record := w.core.rejection(&tasks[0].input, err.Error())
+		if err = w.core.SaveCheckpoint(nil, []state.RejectedInput{record}); err == nil {
 			tasks[0].callback(Result{}, fmt.Errorf("%w: %w", errRejected, rejected))
 			return
 		}
 	}
 	if err != nil && ctx.Err() == nil {
-		s.fail(err)
+		w.fail(err)
 	}
 	for i, t := range tasks {
 		if err != nil {
@@ -230,7 +282,7 @@ func isInputError(kind string) bool {
 
 // decideOnce returns one result per task. It reports and records nothing that is based on a state
 // which the log has not confirmed.
-func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) ([]Result, error) {
+func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []task) ([]Result, error) {
 	if ctx.Err() != nil { // An earlier input may have no decision, and a watermark must not pass it.
 		return nil, context.Cause(ctx)
 	}
@@ -238,20 +290,20 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 	for i := range tasks {
 		inputs[i] = &tasks[i].input
 	}
-	draft, err := s.core.decide(ctx, stream, inputs, s.now())
+	draft, err := w.core.decide(ctx, stream, inputs, w.now())
 	if err == nil && draft.needsConfirmation() {
-		if err = s.catchUp(ctx); err == nil {
-			draft, err = s.core.decide(ctx, stream, inputs, s.now())
+		if err = w.folder.catchUp(ctx); err == nil {
+			draft, err = w.core.decide(ctx, stream, inputs, w.now())
 		}
 	}
 	var appended client.AppendResult
 	if err == nil && len(draft.Events) > 0 {
-		appended, err = s.appendDraft(appendContext(ctx, &draft, tasks), &draft, inputs)
+		appended, err = w.appendDraft(appendContext(ctx, &draft, tasks), &draft, inputs)
 	}
 	if err != nil {
 		return nil, err
 	}
-	s.core.Confirm(&draft)
+	w.core.Confirm(&draft)
 	results := make([]Result, len(tasks))
 	var rejected []state.RejectedInput
 	for i, verdict := range draft.Verdicts {
@@ -264,14 +316,14 @@ func (s *session) decideOnce(ctx context.Context, stream string, tasks []task) (
 		}
 		if in := inputs[i]; verdict.Refusal != "" && !tasks[i].isCommand() { // a command's caller gets the reason
 			if in.Time.IsZero() {
-				in.Time = s.now().UTC()
+				in.Time = w.now().UTC()
 			}
-			s.logger.Warn("input rejected", "service", s.definition.Name, "stream", stream, "type", in.Type, "topic", in.Topic, "partition", in.Partition, "offset", in.Offset, "reason", verdict.Refusal)
-			rejected = append(rejected, s.core.rejection(in, verdict.Refusal))
+			w.logger.Warn("input rejected", "service", w.definition.Name, "stream", stream, "type", in.Type, "topic", in.Topic, "partition", in.Partition, "offset", in.Offset, "reason", verdict.Refusal)
+			rejected = append(rejected, w.core.rejection(in, verdict.Refusal))
 		}
 	}
 	if len(rejected) > 0 {
-		err = s.core.SaveCheckpoint(nil, rejected)
+		err = w.core.SaveCheckpoint(nil, rejected)
 	}
 	return results, err
 }
@@ -282,84 +334,28 @@ func (d *Draft) needsConfirmation() bool {
 	return len(d.Events) == 0 && slices.ContainsFunc(d.Verdicts, func(v Verdict) bool { return !v.Duplicate })
 }
 
-// catchUps lets all streams that wait for catchUp share one request.
-type catchUps struct {
-	started  atomic.Int64  // numbers the requests
-	turn     chan struct{} // has an element while one runs, and guards finished
-	finished int64         // the number of the last one that has succeeded
-}
-
-// catchUp waits until the state has every event that the service's topic has now.
-func (s *session) catchUp(ctx context.Context) error {
-	c := &s.catchUps
-	before := c.started.Load()
-	select {
-	case c.turn <- struct{}{}:
-		defer func() { <-c.turn }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
-	if c.finished > before {
-		return nil
-	}
-	number := c.started.Add(1)
-	end, err := s.awaitEndOffsets(ctx, []string{s.definition.Topic}, nil)
-	if err == nil {
-		err = s.folded.awaitOffsets(ctx, end)
-	}
-	if err == nil {
-		c.finished = number
-	}
-	return err
-}
-
 // appendDraft appends the events of a draft and waits until they are folded.
-func (s *session) appendDraft(ctx context.Context, draft *Draft, inputs []*Input) (client.AppendResult, error) {
-	topic := s.definition.Topic
-	appended, err := s.client.Stream(topic, draft.Stream).Append(ctx, draft.Expected, draft.Events...)
+func (w *streamWriter) appendDraft(ctx context.Context, draft *Draft, inputs []*Input) (client.AppendResult, error) {
+	topic := w.definition.Topic
+	appended, err := w.client.Stream(topic, draft.Stream).Append(ctx, draft.Expected, draft.Events...)
 	var conflict *client.ConflictError
 	switch {
 	case errors.As(err, &conflict):
 		if conflict.Actual <= int64(draft.Expected) {
-			return appended, fmt.Errorf("%s: local state is ahead of the log: %w; delete its directory to rebuild it%s", s.definition.Name, err, s.definition.lossHint("a loss of events"))
+			return appended, fmt.Errorf("%s: local state is ahead of the log: %w; delete its directory to rebuild it%s", w.definition.Name, err, w.definition.lossHint("a loss of events"))
 		}
-		return appended, s.awaitVersion(ctx, draft.Stream, conflict.Actual)
+		return appended, w.folder.awaitVersion(ctx, draft.Stream, conflict.Actual)
 	case err != nil:
-		return appended, fmt.Errorf("%s: %w", s.definition.Name, err)
+		return appended, fmt.Errorf("%s: %w", w.definition.Name, err)
 	}
-	s.counts.appended.Add(int64(len(draft.Events)))
-	if err := s.folded.awaitOffset(ctx, topic, appended.Partition, appended.LastOffset()+1); err != nil || !appended.Duplicate {
+	w.counts.appended.Add(int64(len(draft.Events)))
+	if err := w.folder.folded.AwaitOffset(ctx, topic, appended.Partition, appended.LastOffset()+1); err != nil || !appended.Duplicate {
 		return appended, err
 	}
-	s.counts.duplicates.Add(1)
-	own, err := s.core.isOwnAppend(draft, inputs)
+	w.counts.duplicates.Add(1)
+	own, err := w.core.isOwnAppend(draft, inputs)
 	if err == nil && !own {
 		err = errConflict
 	}
 	return appended, err
-}
-
-// awaitVersion waits until the stream was folded up to a version that another writer appended, and returns errConflict.
-func (s *session) awaitVersion(ctx context.Context, stream string, version int64) error {
-	var end client.Offsets // of the topic after the conflict; asked for only if the wait is long
-	isFolded := func(offsets client.Offsets) (bool, error) {
-		folded, err := s.core.Version(stream)
-		if err == nil && folded < version && end != nil && offsets.Includes(end) {
-			err = fmt.Errorf("%s: %w: stream %q is at version %d and has %d events", s.definition.Name, errLostEvents, stream, version, folded+1)
-		}
-		return folded >= version, err
-	}
-	for {
-		limited, cancel := context.WithTimeout(ctx, monitorInterval)
-		err := s.folded.wait(limited, isFolded)
-		cancel()
-		if !errors.Is(err, context.DeadlineExceeded) || ctx.Err() != nil {
-			return cmp.Or(err, errConflict)
-		}
-		if end == nil {
-			limited, cancel := context.WithTimeout(ctx, monitorTimeout)
-			end, _ = s.client.EndOffsets(limited, s.definition.Topic) // the monitor reports a log that does not respond
-			cancel()
-		}
-	}
 }

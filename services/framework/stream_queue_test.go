@@ -16,6 +16,15 @@ import (
 	"github.com/stela-db/stela/services/event"
 )
 
+// newWriter returns a writer whose folder is at the given offsets and does not run.
+func newWriter(core *Core, log *client.Client, folded client.Offsets, fail func(error)) *streamWriter {
+	logger := slog.New(slog.DiscardHandler)
+	e := &env{definition: &core.definition, client: log, core: core, logger: logger, now: time.Now, counts: &counts{}, notices: &notices{logger: logger}, fail: fail}
+	folder := newFolder(e, &topicView{env: e}, folded)
+	folder.touch = func([]client.Record) {}
+	return &streamWriter{env: e, folder: folder}
+}
+
 // An input is rejected only if it is the cause: a wrong clock is temporary, and an error that affects every input ends
 // the service.
 func TestRefusals(t *testing.T) {
@@ -50,10 +59,7 @@ func TestRefusals(t *testing.T) {
 			defer log.Close()
 			core, definition := newCore(t), toy()
 			ctx, cancel := context.WithCancelCause(t.Context())
-			s := &session{
-				definition: &definition, client: log, core: core, logger: slog.New(slog.DiscardHandler), now: time.Now, counts: &counts{},
-				folded: newPosition(client.Offsets{definition.Topic: {9}}), cancel: cancel,
-			}
+			s := newWriter(core, log, client.Offsets{definition.Topic: {9}}, cancel)
 			got := ""
 			in := Input{StoredEvent: event.StoredEvent{Topic: event.OrderEvents, ID: "i"}}
 			s.decide(ctx, "s", []task{{input: in, callback: func(result Result, err error) {

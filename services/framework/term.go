@@ -7,8 +7,11 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/progress"
 )
 
 // A term is the time in which an instance owns one set of partitions of the service's topic.
@@ -16,10 +19,10 @@ import (
 type term struct {
 	partitions  int32 // of the topic; 0 before the first assignment
 	owned       map[int32]bool
-	checkpoints tracks            // of the owned partitions, as of the term's start
-	inherited   tracks            // the same as the log had them, with the parked inputs that the database has too
-	topicIDs    map[string]string // nil until the checkpoints are known
-	inputs      *tracker
+	checkpoints checkpoints.Tracks // of the owned partitions, as of the term's start
+	inherited   checkpoints.Tracks // the same as the log had them, with the parked inputs that the database has too
+	topicIDs    map[string]string  // nil until the checkpoints are known
+	inputs      *progress.Tracker
 	routesID    string // for its checkpoints
 	moved       movedInputs
 }
@@ -27,7 +30,9 @@ type term struct {
 // needs reports whether this instance has to look at an input for a stream. An input whose stream
 // is unknown, "", may concern any partition.
 func (t *term) needs(stream string, in *Input) bool {
-	needs := func(partition int32) bool { return t.owned[partition] && t.checkpoints.need(partition, in) }
+	needs := func(partition int32) bool {
+		return t.owned[partition] && t.checkpoints.Need(partition, in.reaction(), positionOf(in.record))
+	}
 	if stream != "" {
 		return needs(client.PartitionOf(stream, t.partitions))
 	}
@@ -58,109 +63,109 @@ func (t *term) describe() string {
 	return strings.Join(numbers, ",")
 }
 
-// runTerm decides on inputs, and lets calls and timers run, for some partitions until ctx ends.
-func (s *session) runTerm(ctx context.Context, assigned []int32, partitions int32) error {
-	// The state must have the former owner's events, or its calls would be made again.
-	if err := s.awaitCheckpoints(ctx); err != nil {
-		return err
+// ownership has the instance's current term, and loads and saves the checkpoints of its inputs.
+type ownership struct {
+	*env
+	topics    *topicView
+	shared    *sharedLog
+	folder    *folder
+	routes    *inputRouter
+	migration *migration
+
+	term         atomic.Pointer[term] // never nil
+	localMu      sync.Mutex           // guards the database's checkpoint of the inputs
+	parkedInputs parkedPositions
+}
+
+// loadTracks gives a term the checkpoints that the log has for its partitions.
+func (l *sharedLog) loadTracks(t *term) {
+	for _, r := range l.tracked() {
+		for partition := range t.owned {
+			of := checkpoints.Track{Partition: partition, Reaction: r}
+			t.checkpoints[of], _ = l.logged(t, of)
+		}
 	}
-	if err := s.catchUp(ctx); err != nil {
-		return err
-	}
-	// Calls need no inputs, so they start even if an input topic is missing.
-	former := s.term.Load()
-	calling := &term{partitions: partitions, owned: map[int32]bool{}, inputs: former.inputs}
-	for _, partition := range assigned {
-		calling.owned[partition] = true
-	}
-	s.term.Store(calling)
-	s.touchAll()
-	s.logger.Info("partitions assigned", "service", s.definition.Name, "partitions", assigned)
-	t, err := s.withCheckpoints(ctx, calling)
-	if err == nil {
-		err = s.followDrops(s.queues.ctx)
-	}
-	if err != nil {
-		return err
-	}
-	s.term.Store(t)
-	s.background.start(func() { s.releaseParked(s.queues.ctx) })
-	var wait sync.WaitGroup
-	defer wait.Wait()
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	if s.definition.hasTimers {
-		wait.Go(func() { s.runTimers(ctx) })
-	}
-	return s.readInputs(ctx, t)
 }
 
 // withCheckpoints returns a term that starts from the checkpoints in the log and in the database.
-func (s *session) withCheckpoints(ctx context.Context, assigned *term) (*term, error) {
-	d := s.definition
+func (o *ownership) withCheckpoints(ctx context.Context, assigned *term) (*term, error) {
+	d := o.definition
 	if len(d.Inputs) == 0 {
 		return assigned, nil
 	}
-	if err := s.bindInputs(ctx); err != nil {
+	if err := o.topics.bindInputs(ctx); err != nil {
 		return nil, err
 	}
-	s.localMu.Lock()
-	local, err := s.localCheckpoint()
-	s.localMu.Unlock()
+	o.localMu.Lock()
+	local, err := o.localCheckpoint()
+	o.localMu.Unlock()
 	if err != nil {
 		return nil, err
 	}
-	t := &term{partitions: assigned.partitions, owned: assigned.owned, checkpoints: tracks{}, inherited: tracks{}, topicIDs: map[string]string{}}
-	if s.routeLog != nil {
-		t.routesID = s.routeLog.ID()
+	t := &term{partitions: assigned.partitions, owned: assigned.owned, checkpoints: checkpoints.Tracks{}, inherited: checkpoints.Tracks{}, topicIDs: map[string]string{}}
+	if o.routes.log != nil {
+		t.routesID = o.routes.log.ID()
 	}
 	for _, topic := range slices.Concat(d.Inputs, []string{d.Topic}) {
-		t.topicIDs[topic] = s.topicID(topic)
+		t.topicIDs[topic] = o.topics.id(topic)
 	}
-	if err := s.endRollout(ctx, t); err != nil {
+	o.shared.loadTracks(t)
+	if err := o.migration.takeOver(ctx, t, local); err != nil {
 		return nil, err
 	}
-	for partition := range t.owned {
-		for _, r := range append([]reaction{{}}, s.added...) {
-			t.checkpoints[track{partition, r}], _ = s.logged(t, track{partition, r})
-		}
-	}
-	end, err := s.awaitEndOffsets(ctx, d.Inputs, local)
+	end, err := o.topics.awaitEndOffsets(ctx, d.Inputs, local)
 	if err != nil {
 		return nil, err
 	}
 	local = atCheckpoints(end, local)
 	from, reached := end.Clone(), end
 	if len(t.owned) == 0 { // A standby reads only to see whether the owners keep up.
-		logged, _ := s.logged(t, track{})
-		from = combine(end, combine(local, logged.Offsets, higher), lower)
-	} else if err := s.reconcile(ctx, t, local, end); err != nil {
-		return nil, err
+		logged, _ := o.shared.logged(t, checkpoints.Track{})
+		from = progress.Min(end, progress.Max(local, logged.Offsets))
 	}
-	var resets []logEntry
+	var resets []checkpoints.Entry
 	for track, c := range t.checkpoints {
 		// The log has lost inputs. Others will take their offsets, and the checkpoint would then look
 		// valid again.
 		if !end.Includes(c.Offsets) {
-			c, resets = checkpoint{TopicIDs: t.topicIDs}, append(resets, track.entry(checkpoint{}))
+			c, resets = checkpoints.Checkpoint{TopicIDs: t.topicIDs}, append(resets, track.Entry(checkpoints.Checkpoint{}))
 		}
 		t.inherited[track] = c
-		if !track.isAdded() {
+		if !track.IsAdded() {
 			// Parked inputs below the database's checkpoint are in the database.
-			c = c.advance(local, nil)
-			reached = combine(reached, c.Offsets, lower)
+			c = c.Advance(local, nil)
+			reached = progress.Min(reached, c.Offsets)
 		}
 		t.checkpoints[track] = c
-		maps.Copy(from, combine(track.restrict(from), c.resume(nil), lower))
+		maps.Copy(from, progress.Min(track.Restrict(from), c.Resume(nil)))
 	}
-	if err := s.awaitPublished(ctx, resets); err != nil {
+	if err := o.shared.awaitPublished(ctx, resets); err != nil {
 		return nil, err
 	}
-	start, err := s.awaitStartOffsets(ctx, d.Inputs)
-	s.skipExpired(start, from, reached, local)
-	if s.core.hasCopies() { // The instance must see each erasure, also one that other instances have passed.
-		from = combine(from, combine(local, start, higher), lower)
+	start, err := o.topics.awaitStartOffsets(ctx, d.Inputs)
+	o.skipExpired(start, from, reached, local)
+	if o.core.hasCopies() { // The instance must see each erasure, also one that other instances have passed.
+		from = progress.Min(from, progress.Max(local, start))
 	}
-	t.inputs = newTracker(from)
+	t.inputs = progress.NewTracker(from)
 	return t, err
+}
+
+// skipExpired moves the partitions of On's topics that this database has never read to their oldest
+// retained record. If retention has overtaken the database's checkpoint, that stays an error,
+// because inputs were missed. The checkpoints have reached past parked inputs, so the expiry of one
+// of those does not stop the instance that takes over.
+func (o *ownership) skipExpired(start, from, reached, local client.Offsets) {
+	for topic, offsets := range start {
+		for i, first := range offsets {
+			partition := int32(i)
+			isUnread := o.definition.sources[topic] != nil && local.Offset(topic, partition) == 0
+			if at := from.Offset(topic, partition); at < first && (isUnread || reached.Offset(topic, partition) >= first) {
+				if at > 0 {
+					o.logger.Warn("inputs expired before they were decided on", "service", o.definition.Name, "topic", topic, "partition", partition, "from", at, "to", first)
+				}
+				from.Set(topic, partition, first)
+			}
+		}
+	}
 }

@@ -3,6 +3,7 @@ package framework
 import (
 	"context"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -19,7 +20,13 @@ const (
 
 // A timerLoop fires the timers of a session.
 type timerLoop struct {
-	session *session
+	*env
+	owner  *ownership
+	inputs *inputLoop
+	queues *streamQueues
+
+	alarm        alarm
+	othersTimers atomic.Bool // a timer of another instance is due
 	// retries has the timers that were submitted and are still set, by id and type of their input.
 	retries map[string]retryTime
 }
@@ -56,33 +63,33 @@ func (a *alarm) remaining(now time.Time) time.Duration {
 	return wait
 }
 
-// touchTimers advances the alarm to the timers that folded records have set.
-func (s *session) touchTimers(records []client.Record) {
-	tx := s.core.Database().Begin()
+// touch advances the alarm to the timers that folded records have set.
+func (l *timerLoop) touch(records []client.Record) {
+	tx := l.core.Database().Begin()
 	defer tx.Discard() // The next fold of an unreadable row reports it.
-	horizon := s.now().Add(fullScanPeriod)
+	horizon := l.now().Add(fullScanPeriod)
 	for i := range records {
-		if r := &records[i]; s.definition.hasTimerWithin(max(fullScanPeriod, horizon.Sub(r.Time))) {
-			set := s.definition.timersOf(tx, string(r.Key))
-			for _, timer := range s.definition.timers {
+		if r := &records[i]; l.definition.hasTimerWithin(max(fullScanPeriod, horizon.Sub(r.Time))) {
+			set := l.definition.timersOf(tx, string(r.Key))
+			for _, timer := range l.definition.timers {
 				if t, found := set[timer.name]; found && !t.Fired {
-					s.alarm.advance(t.At.Add(timer.delay))
+					l.alarm.advance(t.At.Add(timer.delay))
 				}
 			}
 		}
 	}
 }
 
-// runTimers fires timers when they are due, until ctx ends. An error ends the session.
-func (s *session) runTimers(ctx context.Context) {
-	l := timerLoop{session: s}
-	s.alarm.advance(time.Time{})
+// run fires timers when they are due, until ctx ends. An error ends the session.
+func (l *timerLoop) run(ctx context.Context) {
+	l.retries = nil
+	l.alarm.advance(time.Time{})
 	for ctx.Err() == nil {
-		now := s.now()
-		if wait := s.alarm.remaining(now); wait > 0 {
+		now := l.now()
+		if wait := l.alarm.remaining(now); wait > 0 {
 			select {
 			case <-ctx.Done():
-			case <-s.alarm.wake:
+			case <-l.alarm.wake:
 			case <-time.After(min(wait, maxTimerSleep)):
 			}
 			continue
@@ -92,22 +99,22 @@ func (s *session) runTimers(ctx context.Context) {
 			wait, err = 0, l.fire(ctx, due)
 		}
 		if err != nil && ctx.Err() == nil {
-			s.fail(err)
+			l.fail(err)
 			return
 		}
-		s.alarm.advance(now.Add(wait))
+		l.alarm.advance(now.Add(wait))
 	}
 }
 
 // scan returns the timers to fire now, and the time until the next one.
 func (l *timerLoop) scan(now time.Time) (due []event.StoredEvent, wait time.Duration, err error) {
-	tx := l.session.core.Database().Begin()
+	tx := l.core.Database().Begin()
 	defer tx.Discard()
 	wait = fullScanPeriod
 	retries := map[string]retryTime{}
-	t, others := l.session.term.Load(), false
-	defer func() { l.session.othersTimers.Store(others) }()
-	for in := range l.session.core.Timers(tx) {
+	t, others := l.owner.term.Load(), false
+	defer func() { l.othersTimers.Store(others) }()
+	for in := range l.core.Timers(tx) {
 		if in.Time.After(now) {
 			wait = min(wait, in.Time.Sub(now))
 			break
@@ -137,18 +144,17 @@ func (l *timerLoop) scan(now time.Time) (due []event.StoredEvent, wait time.Dura
 // fire submits timers after all inputs that the log has now. Otherwise an order that was paid
 // during an outage would be cancelled as unpaid.
 func (l *timerLoop) fire(ctx context.Context, due []event.StoredEvent) error {
-	s := l.session
-	if _, err := s.awaitInputs(ctx); err != nil {
+	if _, err := l.inputs.awaitInputs(ctx); err != nil {
 		return err
 	}
 	var wait sync.WaitGroup
 	for _, in := range due {
-		if s.hasParkedInput(in.Stream) {
+		if l.hasParkedInput(in.Stream) {
 			continue
 		}
 		wait.Add(1)
 		// The queue logs a failure, and the row stays for a retry.
-		s.queues.enqueue(in.Stream, task{input: Input{StoredEvent: in}, callback: func(Result, error) { wait.Done() }})
+		l.queues.enqueue(in.Stream, task{input: Input{StoredEvent: in}, callback: func(Result, error) { wait.Done() }})
 	}
 	wait.Wait()
 	if l.retries == nil {
@@ -156,38 +162,21 @@ func (l *timerLoop) fire(ctx context.Context, due []event.StoredEvent) error {
 	}
 	for _, in := range due {
 		backoff := min(max(2*l.retries[in.ID+in.Type].backoff, minCallBackoff), maxCallBackoff)
-		l.retries[in.ID+in.Type] = retryTime{at: s.now().Add(backoff), backoff: backoff}
+		l.retries[in.ID+in.Type] = retryTime{at: l.now().Add(backoff), backoff: backoff}
 	}
 	return nil
 }
 
-// awaitInputs waits until a term has decided on or parked every input that the log has now, and returns it.
-func (s *session) awaitInputs(ctx context.Context) (*term, error) {
-	if len(s.definition.Inputs) == 0 {
-		return s.term.Load(), nil
-	}
-	end, err := s.awaitEndOffsets(ctx, s.definition.Inputs, nil)
-	for started := time.Now(); err == nil; err = sleep(ctx, inputsPoll) {
-		if t := s.term.Load(); t.topicIDs != nil && t.inputs.checkpoints().Includes(end) {
-			return t, nil
-		}
-		if time.Since(started) > 2*maxLag {
-			s.reportStall("timers and parked inputs wait for the inputs up to " + end.String() + ", which a backlog or an open transaction holds up")
-		}
-	}
-	return nil, err
-}
-
 // hasParkedInput reports whether an input waits for a stream. An input that cannot be decoded names
 // no stream, so its key stands for one.
-func (s *session) hasParkedInput(stream string) bool {
-	if s.core.parkedInputs.Load() == 0 {
+func (l *timerLoop) hasParkedInput(stream string) bool {
+	if l.core.parkedInputs.Load() == 0 {
 		return false
 	}
-	tx := s.core.Database().Begin()
+	tx := l.core.Database().Begin()
 	defer tx.Discard()
-	parked := tx.IsParked(state.ParkedInputs, state.Stream{Topic: s.definition.Topic, Key: stream})
-	for _, topic := range s.definition.Inputs {
+	parked := tx.IsParked(state.ParkedInputs, state.Stream{Topic: l.definition.Topic, Key: stream})
+	for _, topic := range l.definition.Inputs {
 		parked = parked || tx.IsParked(state.ParkedInputs, state.Stream{Topic: topic, Key: stream})
 	}
 	return parked || tx.Err() != nil

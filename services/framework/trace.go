@@ -15,15 +15,15 @@ import (
 // Only decisions and calls have spans. Folds have none, since every rebuild would repeat them.
 
 // decideTraced is decide with a span for each input, which the resulting events continue.
-func (s *session) decideTraced(ctx context.Context, stream string, tasks []task) {
-	if !s.tracer.On(context.Background()) {
-		s.decide(ctx, stream, tasks)
+func (w *streamWriter) decideTraced(ctx context.Context, stream string, tasks []task) {
+	if !w.tracer.On(context.Background()) {
+		w.decide(ctx, stream, tasks)
 		return
 	}
 	started := make([]trace.Span, len(tasks))
 	for i := range tasks {
 		t, callback := &tasks[i], tasks[i].callback
-		traced, span := s.startDecision(t)
+		traced, span := w.startDecision(t)
 		started[i], t.span, t.input.TraceParent = span, span, cmp.Or(spans.TraceParent(traced), t.input.TraceParent)
 		t.callback = func(result Result, err error) {
 			span.SetAttributes(attribute.Bool("stela.decision.duplicate", result.Duplicate), attribute.Bool("stela.decision.refused", result.Refusal != ""))
@@ -31,19 +31,19 @@ func (s *session) decideTraced(ctx context.Context, stream string, tasks []task)
 			callback(result, err)
 		}
 	}
-	s.decide(ctx, stream, tasks)
+	w.decide(ctx, stream, tasks)
 	for _, span := range started {
 		span.End()
 	}
 }
 
 // startDecision starts the span of a record that was read, or of a command, a timer or the outcome of a call.
-func (s *session) startDecision(t *task) (context.Context, trace.Span) {
+func (w *streamWriter) startDecision(t *task) (context.Context, trace.Span) {
 	in := &t.input
 	ctx := spans.Extract(context.Background(), in.TraceParent)
 	if in.record != nil {
-		ctx, span := s.tracer.StartMessaging(ctx, spans.Process, in.Topic, append(spans.Position(in.Partition, in.Offset),
-			attribute.String("messaging.consumer.group.name", s.definition.Name+"."+s.definition.Topic))...)
+		ctx, span := w.tracer.StartMessaging(ctx, spans.Process, in.Topic, append(spans.Position(in.Partition, in.Offset),
+			attribute.String("messaging.consumer.group.name", w.definition.Name+"."+w.definition.Topic))...)
 		if id, _ := in.record.Header(event.HeaderID); isText(string(id)) && len(id) > 0 {
 			span.SetAttributes(attribute.String("messaging.message.id", string(id)), attribute.String("cloudevents.event_type", in.Type))
 		}
@@ -51,10 +51,10 @@ func (s *session) startDecision(t *task) (context.Context, trace.Span) {
 	}
 	data, _ := in.Data.(named)
 	if _, isTimer := data.value.(dueTimer); !isTimer {
-		return s.tracer.Start(ctx, "decide "+in.Type, trace.SpanKindInternal)
+		return w.tracer.Start(ctx, "decide "+in.Type, trace.SpanKindInternal)
 	}
 	// A timer that sets itself again would otherwise extend one trace forever.
-	ctx, span := s.tracer.Start(context.Background(), "decide "+in.Type, trace.SpanKindInternal)
+	ctx, span := w.tracer.Start(context.Background(), "decide "+in.Type, trace.SpanKindInternal)
 	spans.Link(span, in.TraceParent)
 	return ctx, span
 }
@@ -80,7 +80,7 @@ func (t *task) markParked() {
 
 // attempt makes a call once, in the trace of its cause. The outcome continues from the call's span.
 func (w *worker) attempt(ctx context.Context, intent *Intent) (event.Event, error) {
-	tracer := w.session.tracer
+	tracer := w.tracer
 	if ctx = spans.Extract(ctx, intent.Cause.TraceParent); !tracer.On(context.Background()) {
 		return w.effect.Call(ctx, *intent)
 	}

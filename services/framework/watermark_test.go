@@ -6,6 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -22,13 +23,13 @@ func TestWatermarkCoversOnlyWhatItsWriterHasDecided(t *testing.T) {
 		in, _ := core.readInput(&client.Record{Topic: "in", Key: []byte("a"), Partition: partition, LeaderEpoch: epoch, Offset: offset}, topicID)
 		return &in
 	}
-	for n := range int64(maxHoles + 2) {
-		core.progress.setHole(input("id", 0, 0, 2*n).record, []string{"", "a"}[n%2], true)
+	for n := range int64(progress.MaxHoles + 2) {
+		core.ledger.SetHole(input("id", 0, 0, 2*n).record, []string{"", "a"}[n%2], true)
 	}
-	core.progress.setHole(input("id", 0, 0, 1).record, "another", true)
+	core.ledger.SetHole(input("id", 0, 0, 1).record, "another", true)
 	draft := &Draft{Stream: "a"}
 	core.pass(draft, input("id", 0, 7, 10_000))
-	draft.watermarks = parseWatermarks(draft.watermarks.String())
+	draft.watermarks = progress.ParseWatermarks(draft.watermarks.String())
 	tx := database.Begin()
 	defer tx.Discard()
 	if !core.hasPassed(tx, draft, input("id", 0, 7, 1)) {
@@ -37,7 +38,7 @@ func TestWatermarkCoversOnlyWhatItsWriterHasDecided(t *testing.T) {
 	for name, in := range map[string]*Input{
 		"a hole of any stream":    input("id", 0, 7, 0),
 		"a hole of this stream":   input("id", 0, 7, 2),
-		"a hole beyond the limit": input("id", 0, 7, 2*maxHoles+2),
+		"a hole beyond the limit": input("id", 0, 7, 2*progress.MaxHoles+2),
 		"another partition":       input("id", 1, 7, 1),
 		"a recreated topic":       input("other", 0, 7, 1),
 		"a record after a loss":   input("id", 0, 8, 1),
@@ -46,19 +47,4 @@ func TestWatermarkCoversOnlyWhatItsWriterHasDecided(t *testing.T) {
 			t.Errorf("%s is covered", name)
 		}
 	}
-}
-
-func FuzzWatermarks(f *testing.F) {
-	f.Add("p.0:1:9:aaaabbbb:3:4 p.0:1:12:aaaa p.0:x:1:aaaa p.0:1:1:abc", int64(5))
-	f.Fuzz(func(t *testing.T, text string, offset int64) {
-		list := parseWatermarks(text)
-		if again := parseWatermarks(list.String()); again.String() != list.String() {
-			t.Fatalf("%q became %q", list, again)
-		}
-		for i := 1; i < len(list); i++ {
-			if old := &list[i-1]; list[i].includes(old) && old.hasOffset(offset) && !list[i].hasOffset(offset) {
-				t.Fatalf("%v replaces %v without offset %d", list[i], old, offset)
-			}
-		}
-	})
 }

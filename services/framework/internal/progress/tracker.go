@@ -1,4 +1,4 @@
-package framework
+package progress
 
 import (
 	"cmp"
@@ -9,9 +9,9 @@ import (
 	"github.com/stela-db/stela/client"
 )
 
-// A tracker knows which inputs are in progress. They may finish in any order; a partition's checkpoint is the offset of
+// A Tracker knows which inputs are in progress. They may finish in any order; a partition's checkpoint is the offset of
 // its oldest unfinished input.
-type tracker struct {
+type Tracker struct {
 	mu         sync.Mutex // guards all below
 	partitions map[partitionKey]*openInputs
 }
@@ -33,8 +33,9 @@ type openInput struct {
 	done   bool
 }
 
-func newTracker(from client.Offsets) *tracker {
-	t := &tracker{partitions: map[partitionKey]*openInputs{}}
+// NewTracker returns a tracker for the inputs from the given offsets on.
+func NewTracker(from client.Offsets) *Tracker {
+	t := &Tracker{partitions: map[partitionKey]*openInputs{}}
 	for topic, offsets := range from {
 		for partition, next := range offsets {
 			t.partitions[partitionKey{topic, int32(partition)}] = &openInputs{next: next}
@@ -43,8 +44,8 @@ func newTracker(from client.Offsets) *tracker {
 	return t
 }
 
-// start registers an input. Inputs of a partition start in order.
-func (t *tracker) start(topic string, partition int32, offset int64, at time.Time) {
+// Start registers an input. Inputs of a partition start in order.
+func (t *Tracker) Start(topic string, partition int32, offset int64, at time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	key := partitionKey{topic, partition}
@@ -57,8 +58,8 @@ func (t *tracker) start(topic string, partition int32, offset int64, at time.Tim
 	p.next = offset + 1
 }
 
-// end marks an input as processed.
-func (t *tracker) end(topic string, partition int32, offset int64) {
+// End marks an input as processed.
+func (t *Tracker) End(topic string, partition int32, offset int64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	p := t.partitions[partitionKey{topic, partition}]
@@ -71,8 +72,8 @@ func (t *tracker) end(topic string, partition int32, offset int64) {
 	}
 }
 
-// checkpoints returns the offsets below which all inputs are processed.
-func (t *tracker) checkpoints() client.Offsets {
+// Checkpoints returns the offsets below which all inputs are processed.
+func (t *Tracker) Checkpoints() client.Offsets {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	offsets := client.Offsets{}
@@ -86,8 +87,8 @@ func (t *tracker) checkpoints() client.Offsets {
 	return offsets
 }
 
-// oldest returns the time of the oldest unfinished input, zero if there is none.
-func (t *tracker) oldest() time.Time {
+// Oldest returns the time of the oldest unfinished input, zero if there is none.
+func (t *Tracker) Oldest() time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var oldest time.Time

@@ -1,4 +1,4 @@
-package framework
+package progress
 
 import (
 	"context"
@@ -8,8 +8,8 @@ import (
 	"github.com/stela-db/stela/client"
 )
 
-// A foldPosition is the offsets up to which a session has folded. Goroutines can wait for it to advance.
-type foldPosition struct {
+// A Position is the offsets up to which a session has folded. Goroutines can wait for it to advance.
+type Position struct {
 	mu      sync.Mutex // guards all below
 	offsets client.Offsets
 	changed chan struct{} // closed and replaced when offsets advance
@@ -24,15 +24,16 @@ type offsetWaiter struct {
 	reached   chan struct{}
 }
 
-func newPosition(offsets client.Offsets) *foldPosition {
-	return &foldPosition{offsets: offsets.Clone(), changed: make(chan struct{})}
+// NewPosition returns a position at the given offsets.
+func NewPosition(offsets client.Offsets) *Position {
+	return &Position{offsets: offsets.Clone(), changed: make(chan struct{})}
 }
 
-// advance moves the offsets past records that were folded.
-func (p *foldPosition) advance(records []client.Record) {
+// Advance moves the offsets past records that were folded.
+func (p *Position) Advance(records []client.Record) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for run := range partitionRuns(records) {
+	for run := range PartitionRuns(records) {
 		r := &run[len(run)-1]
 		p.offsets.Set(r.Topic, r.Partition, max(r.Offset+1, p.offsets.Offset(r.Topic, r.Partition)))
 	}
@@ -47,16 +48,17 @@ func (p *foldPosition) advance(records []client.Record) {
 	p.changed = make(chan struct{})
 }
 
-func (p *foldPosition) current() (client.Offsets, <-chan struct{}) {
+// Current returns the offsets, and a channel that the next Advance closes.
+func (p *Position) Current() (client.Offsets, <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.offsets.Clone(), p.changed
 }
 
-// wait returns when done does. It calls done again whenever the offsets have advanced.
-func (p *foldPosition) wait(ctx context.Context, isDone func(client.Offsets) (bool, error)) error {
+// Wait returns when done does. It calls done again whenever the offsets have advanced.
+func (p *Position) Wait(ctx context.Context, isDone func(client.Offsets) (bool, error)) error {
 	for {
-		offsets, changed := p.current()
+		offsets, changed := p.Current()
 		if done, err := isDone(offsets); done || err != nil {
 			return err
 		}
@@ -68,13 +70,13 @@ func (p *foldPosition) wait(ctx context.Context, isDone func(client.Offsets) (bo
 	}
 }
 
-// awaitOffsets waits until everything below target is folded.
-func (p *foldPosition) awaitOffsets(ctx context.Context, target client.Offsets) error {
-	return p.wait(ctx, func(offsets client.Offsets) (bool, error) { return offsets.Includes(target), nil })
+// AwaitOffsets waits until everything below target is folded.
+func (p *Position) AwaitOffsets(ctx context.Context, target client.Offsets) error {
+	return p.Wait(ctx, func(offsets client.Offsets) (bool, error) { return offsets.Includes(target), nil })
 }
 
-// awaitOffset waits until everything below next is folded in one partition.
-func (p *foldPosition) awaitOffset(ctx context.Context, topic string, partition int32, next int64) error {
+// AwaitOffset waits until everything below next is folded in one partition.
+func (p *Position) AwaitOffset(ctx context.Context, topic string, partition int32, next int64) error {
 	p.mu.Lock()
 	if p.offsets.Offset(topic, partition) >= next {
 		p.mu.Unlock()

@@ -3,12 +3,13 @@ package framework
 import (
 	"cmp"
 	"context"
-	"errors"
 	"hash/maphash"
 	"maps"
 	"slices"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -16,7 +17,7 @@ import (
 const lookBack = 4096
 
 func lookBackFrom(offsets client.Offsets) client.Offsets {
-	return combine(offsets, nil, func(offset, _ int64) int64 { return max(0, offset-lookBack) })
+	return progress.Combine(offsets, nil, func(offset, _ int64) int64 { return max(0, offset-lookBack) })
 }
 
 // movedInputs have taken effect in other streams than they get now. That happens if an earlier release has
@@ -27,7 +28,7 @@ type movedInputs struct {
 }
 
 func (m *movedInputs) has(c *Core, in *Input) bool {
-	return len(m.streams) > 0 && in.record != nil && isBelow(positionOf(in.record), m.end) &&
+	return len(m.streams) > 0 && in.record != nil && progress.IsBelow(positionOf(in.record), m.end) &&
 		slices.ContainsFunc(c.possibleCauses(in), func(cause state.Cause) bool { return m.streams[cause] != nil })
 }
 
@@ -53,12 +54,12 @@ func (c *Core) effects(tx *state.Tx, in *routedInput) (count int) {
 }
 
 // reconcile prepares a term that takes over from instances that did not share its routes.
-func (s *session) reconcile(ctx context.Context, t *term, local, end client.Offsets) error {
-	foreign, lowest, from := tracks{}, map[reaction]checkpoint{}, end.Clone()
-	for _, r := range append([]reaction{{}}, s.added...) {
+func (m *migration) reconcile(ctx context.Context, t *term, local, end client.Offsets) error {
+	foreign, lowest, from := checkpoints.Tracks{}, map[reaction]checkpoints.Checkpoint{}, end.Clone()
+	for _, r := range m.shared.tracked() {
 		for partition := range t.partitions {
-			of := track{partition, r}
-			c, _ := s.logged(t, of)
+			of := checkpoints.Track{Partition: partition, Reaction: r}
+			c, _ := m.shared.logged(t, of)
 			if t.routesID != "" && c.RoutesID == t.routesID && !c.Moved {
 				continue
 			}
@@ -67,68 +68,58 @@ func (s *session) reconcile(ctx context.Context, t *term, local, end client.Offs
 			if !found {
 				low = c
 			}
-			lowest[r] = low.intersect(c)
-			if !of.isAdded() {
-				c = c.advance(local, nil)
+			lowest[r] = low.Intersect(c)
+			if !of.IsAdded() {
+				c = c.Advance(local, nil)
 			}
-			maps.Copy(from, combine(of.restrict(from), c.resume(nil), lower))
+			maps.Copy(from, progress.Min(of.Restrict(from), c.Resume(nil)))
 		}
 	}
-	maps.DeleteFunc(foreign, func(of track, c checkpoint) bool {
-		return lowest[of.reaction].Offsets.Includes(c.Offsets) && slices.Equal(lowest[of.reaction].Parked, c.Parked)
+	maps.DeleteFunc(foreign, func(of checkpoints.Track, c checkpoints.Checkpoint) bool {
+		return lowest[of.Reaction].Offsets.Includes(c.Offsets) && slices.Equal(lowest[of.Reaction].Parked, c.Parked)
 	})
 	if len(foreign) > 0 {
 		from = lookBackFrom(from)
 	}
-	if err := s.core.includeUnrouted(from); err != nil {
+	if err := m.core.includeUnrouted(from); err != nil {
 		return err
 	}
-	for {
-		moved, err := s.findMoved(ctx, t, from, end)
-		if err == nil && len(moved) == 0 {
-			return nil
-		}
-		if err == nil {
-			t.moved = movedInputs{moved, end}
-			break
-		}
-		if errors.Is(err, errTopicRecreated) {
-			return err
-		}
-		if err := s.pauseAfter(ctx, err, s.definition.Inputs...); err != nil {
-			return err
-		}
+	var moved map[state.Cause][]string
+	err := m.topics.retry(ctx, m.definition.Inputs, func() (err error) { moved, err = m.findMoved(ctx, t, from, end); return err })
+	if err != nil || len(moved) == 0 {
+		return err
 	}
-	s.logger.Warn("inputs have taken effect in other streams than this release chooses, and stay there", "service", s.definition.Name, "inputs", len(t.moved.streams))
+	t.moved = movedInputs{moved, end}
+	m.logger.Warn("inputs have taken effect in other streams than this release chooses, and stay there", "service", m.definition.Name, "inputs", len(t.moved.streams))
 	// An input that one partition still needs may now belong to a partition that has passed it. Going back
 	// can repeat an earlier release's refusals, so it is done only after a change.
-	var entries []logEntry
+	var entries []checkpoints.Entry
 	for of := range foreign {
-		if entries = append(entries, of.entry(lowest[of.reaction])); t.owned[of.partition] {
-			t.checkpoints[of] = lowest[of.reaction]
+		if entries = append(entries, of.Entry(lowest[of.Reaction])); t.owned[of.Partition] {
+			t.checkpoints[of] = lowest[of.Reaction]
 		}
 	}
-	return s.awaitPublished(ctx, entries)
+	return m.shared.awaitPublished(ctx, entries)
 }
 
 // findMoved searches a range of inputs. Causes are sorted by stream, so it has to scan all of them.
-func (s *session) findMoved(ctx context.Context, t *term, from, end client.Offsets) (map[state.Cause][]string, error) {
-	tx := s.core.database.Begin()
+func (m *migration) findMoved(ctx context.Context, t *term, from, end client.Offsets) (map[state.Cause][]string, error) {
+	tx := m.core.database.Begin()
 	defer tx.Discard()
 	if from.Includes(end) || !tx.HasCauses() {
 		return nil, tx.Err()
 	}
-	stable, err := s.client.StableOffsets(ctx, s.definition.Inputs...) // A replay would wait for open transactions.
+	stable, err := m.client.StableOffsets(ctx, m.definition.Inputs...) // A replay would wait for open transactions.
 	if err != nil {
 		return nil, err
 	}
-	end = combine(end, stable, lower)
-	from = combine(from, end, lower)
-	s.logger.Info("comparing the inputs with earlier decisions", "service", s.definition.Name, "inputs", end.Events()-from.Events())
+	end = progress.Min(end, stable)
+	from = progress.Min(from, end)
+	m.logger.Info("comparing the inputs with earlier decisions", "service", m.definition.Name, "inputs", end.Events()-from.Events())
 	seed, open := maphash.MakeSeed(), map[uint64]struct{}{} // Hashes keep a large backlog small.
-	err = s.replayRouted(ctx, t, from, end, func(in *routedInput) {
-		if in.reason != "" || s.core.effects(tx, in) < len(in.route.Streams) {
-			open[maphash.String(seed, in.ID)], open[maphash.String(seed, s.core.otherID(&in.Input))] = struct{}{}, struct{}{}
+	err = m.replayRouted(ctx, t, from, end, func(in *routedInput) {
+		if in.reason != "" || m.core.effects(tx, in) < len(in.route.Streams) {
+			open[maphash.String(seed, in.ID)], open[maphash.String(seed, m.core.otherID(&in.Input))] = struct{}{}, struct{}{}
 		}
 	})
 	if err != nil || len(open) == 0 {
@@ -144,7 +135,7 @@ func (s *session) findMoved(ctx context.Context, t *term, from, end client.Offse
 	// A writer may give one id to several records, such as a debit and its credit, so an effect does not
 	// count if any record explains it.
 	explain := func(in *routedInput) {
-		for _, cause := range s.core.possibleCauses(&in.Input) {
+		for _, cause := range m.core.possibleCauses(&in.Input) {
 			streams := slices.Concat(moved[cause], candidates[cause])
 			delete(candidates, cause)
 			moved[cause] = slices.DeleteFunc(streams, func(stream string) bool { return slices.Contains(in.route.Streams, stream) })
@@ -154,21 +145,21 @@ func (s *session) findMoved(ctx context.Context, t *term, from, end client.Offse
 		}
 	}
 	if len(candidates) > 0 {
-		err = s.replayRouted(ctx, t, from, end, explain)
+		err = m.replayRouted(ctx, t, from, end, explain)
 	}
 	if clear(candidates); err == nil && len(moved) > 0 {
-		err = s.replayRouted(ctx, t, nil, from, explain)
+		err = m.replayRouted(ctx, t, nil, from, explain)
 	}
 	return moved, cmp.Or(err, tx.Err())
 }
 
 // replayRouted visits the retained inputs of a range that have a reaction, with the streams that they get.
-func (s *session) replayRouted(ctx context.Context, t *term, from, to client.Offsets, visit func(*routedInput)) error {
-	start, err := s.client.StartOffsets(ctx, s.definition.Inputs...)
+func (m *migration) replayRouted(ctx context.Context, t *term, from, to client.Offsets, visit func(*routedInput)) error {
+	start, err := m.client.StartOffsets(ctx, m.definition.Inputs...)
 	if err != nil {
 		return err
 	}
-	route, inputs := s.newRouter(), []routedInput(nil)
+	route, inputs := m.routes.newRouter(), []routedInput(nil)
 	flush := func() (err error) {
 		if t.topicIDs != nil { // Before the first term, only this release's choices are of interest.
 			err = route(ctx, inputs)
@@ -179,12 +170,12 @@ func (s *session) replayRouted(ctx context.Context, t *term, from, to client.Off
 		inputs = inputs[:0]
 		return err
 	}
-	from = combine(to, combine(start, from, higher), lower)
-	err = s.client.Replay(ctx, client.ReplayRequest{From: from, To: to, Visit: func(r client.Record) error {
-		if r.Marker || s.core.ignores(&r) {
+	from = progress.Min(to, progress.Max(start, from))
+	err = m.client.Replay(ctx, client.ReplayRequest{From: from, To: to, Visit: func(r client.Record) error {
+		if r.Marker || m.core.ignores(&r) {
 			return nil
 		}
-		if in := s.core.propose(&r, t.topicIDs[r.Topic]); in.route.Record != nil {
+		if in := m.core.propose(&r, t.topicIDs[r.Topic]); in.route.Record != nil {
 			inputs = append(inputs, in)
 		}
 		if len(inputs) < maxOpenInputs {
@@ -196,4 +187,18 @@ func (s *session) replayRouted(ctx context.Context, t *term, from, to client.Off
 		return err
 	}
 	return flush()
+}
+
+// includeUnrouted lowers offsets to the parked inputs that wait for a stream without a route.
+func (c *Core) includeUnrouted(from client.Offsets) error {
+	tx := c.database.Begin()
+	defer tx.Discard()
+	for queue := range tx.ParkedStreams(state.ParkedInputs) {
+		for p := range tx.Parked(state.ParkedInputs, queue) {
+			if queue.Topic != p.Topic && p.Streams == nil && progress.IsBelow(p.RecordPosition, from) {
+				from.Set(p.Topic, p.Partition, p.Offset)
+			}
+		}
+	}
+	return tx.Err()
 }

@@ -1,0 +1,94 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/spans"
+)
+
+// An env is what all parts of a session run in. Its fields are set before any part starts.
+type env struct {
+	definition *Definition
+	client     *client.Client
+	core       *Core
+	logger     *slog.Logger
+	tracer     spans.Tracer
+	now        func() time.Time
+	counts     *counts
+	notices    *notices
+
+	ctx        context.Context // ends with the session
+	fail       func(error)     // ends the session; the first error counts
+	background background
+}
+
+// spawn runs a loop in the background. The session ends when the loop does.
+func (e *env) spawn(loop func(context.Context) error) {
+	e.background.start(func() { e.fail(loop(e.ctx)) })
+}
+
+// A restart is the reason for ending a session and starting the next one, which deals with the change.
+type restart string
+
+func (r restart) Error() string { return ErrNotReady.Error() + ": " + string(r) }
+func (r restart) Unwrap() error { return ErrNotReady }
+
+func isRestart(err error) bool { return errors.As(err, new(restart)) }
+
+// counts are the metrics of a service over all its sessions.
+type counts struct {
+	folded, appended, decided atomic.Int64 // events folded and appended, inputs decided
+	conflicts, duplicates     atomic.Int64
+	calls, callsFailed        atomic.Int64
+}
+
+// background has goroutines that start at any time during a session and end with it.
+type background struct {
+	wait sync.WaitGroup
+
+	mu     sync.Mutex // guards closed
+	closed bool
+}
+
+// start runs work in a goroutine unless the session is ending.
+func (b *background) start(work func()) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.closed {
+		b.wait.Go(work)
+	}
+	return !b.closed
+}
+
+// close prevents further starts and waits for the running goroutines.
+func (b *background) close() {
+	b.mu.Lock()
+	b.closed = true
+	b.mu.Unlock()
+	b.wait.Wait()
+}
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(d):
+		return nil
+	}
+}
+
+// every calls step after each period, until step fails or ctx ends.
+func every(ctx context.Context, period time.Duration, step func() error) (err error) {
+	for err == nil {
+		if err = sleep(ctx, period); err == nil {
+			err = step()
+		}
+	}
+	return err
+}

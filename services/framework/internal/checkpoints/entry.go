@@ -1,0 +1,106 @@
+package checkpoints
+
+import (
+	"encoding/json"
+	"fmt"
+	"time"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/state"
+)
+
+// An Entry is the value of a record in the checkpoint topic.
+type Entry struct {
+	Partition  int32             `json:"partition,omitempty"`
+	Checkpoint *Checkpoint       `json:"checkpoint,omitempty"`
+	Drop       *Drop             `json:"drop,omitempty"`
+	Added      *Added            `json:"added,omitempty"`
+	Reaction   *DeclaredReaction `json:"reaction,omitempty"`
+	Event      *DeclaredEvent    `json:"event,omitempty"`
+	Routes     *Routes           `json:"routes,omitempty"`
+	Rollout    *Rollout          `json:"rollout,omitempty"`
+	Length     *TopicLength      `json:"length,omitempty"`
+	// Events is the length of the service's topic at a Checkpoint. Earlier releases leave it out.
+	Events *int64 `json:"events,omitempty"`
+}
+
+// Added is the checkpoint of an added reaction.
+type Added struct {
+	Reaction
+	Checkpoint
+}
+
+// A Drop says that all instances skip a record.
+type Drop struct {
+	state.RecordPosition
+	TopicID string `json:"topicId"`
+	// InputTime is set if the record is skipped only as an input. It is the record's time, since a
+	// parked input outlives its topic, and a new topic has another record at its position.
+	InputTime int64 `json:"inputTime,omitempty"`
+}
+
+// A DeclaredReaction is written by the first instance that has the reaction.
+type DeclaredReaction struct {
+	Reaction
+	// Added says that instances without the reaction may exist. Their checkpoints pass over its inputs,
+	// so it has checkpoints of its own.
+	Added bool       `json:"added,omitempty"`
+	Start *time.Time `json:"start,omitempty"` // from StartAt
+}
+
+// A DeclaredEvent has the members of an event type in the release that started last.
+type DeclaredEvent struct {
+	Type    string   `json:"type"`
+	TopicID string   `json:"topicId"`
+	Version int      `json:"version"` // of the state
+	Fields  []string `json:"fields"`
+}
+
+// Routes say that some instance relies on the topic of the routes, so all of them must use it.
+type Routes struct {
+	ID      string `json:"id"`
+	TopicID string `json:"topicId"` // of the service
+}
+
+// A Rollout replaces instances that have not recorded their reactions. Until it ends, nothing says
+// whether they decide on a reaction's inputs or pass over them.
+type Rollout struct {
+	// Since is how far those instances were when the first new one started; nil once they are gone.
+	Since *Checkpoint `json:"since"`
+	// After is a time before all later decisions. The times of inputs come from other clocks.
+	After time.Time `json:"after,omitzero"`
+}
+
+// A TopicLength counts the events of the service's topic. It outlives the topic, and so shows that a
+// restored one is too short. It is only a lower bound, because it is published after the events.
+type TopicLength struct {
+	Topic  string `json:"topic"`
+	ID     string `json:"id"`
+	Events int64  `json:"events"`
+}
+
+// Record encodes an entry for a topic.
+func (e Entry) Record(topic string) (*client.Record, error) {
+	value, err := json.Marshal(e)
+	return &client.Record{Topic: topic, Key: e.key(), Value: value}, err
+}
+
+func (e Entry) key() []byte {
+	switch d := e.Drop; {
+	case d != nil:
+		return fmt.Appendf(nil, "drop/%s/%d/%d/%d", d.TopicID, d.Partition, d.Offset, d.InputTime)
+	case e.Added != nil:
+		return fmt.Appendf(nil, "checkpoint/%d/%s", e.Partition, e.Added.Reaction)
+	case e.Reaction != nil:
+		return fmt.Appendf(nil, "reaction/%s", e.Reaction.Reaction)
+	case e.Event != nil:
+		return fmt.Appendf(nil, "event/%s", e.Event.Type)
+	case e.Routes != nil:
+		return []byte("routes")
+	case e.Length != nil:
+		return []byte("length")
+	case e.Rollout != nil:
+		return []byte("rollout")
+	}
+	return fmt.Appendf(nil, "checkpoint/%d", e.Partition)
+}
