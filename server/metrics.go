@@ -13,6 +13,7 @@ func (s *Server) observe(kafka *metrics.Kafka) {
 	s.observeErasure()
 	s.observeBackup()
 	s.observeNodes()
+	s.observeClosedTopics()
 	var (
 		diskFree    = metrics.NewDesc(metrics.KindGauge, "stela_storage_disk_free_bytes", "Free bytes of the data directory's file system.")
 		diskTotal   = metrics.NewDesc(metrics.KindGauge, "stela_storage_disk_total_bytes", "Size of the data directory's file system, without reserved blocks.")
@@ -31,6 +32,26 @@ func (s *Server) observe(kafka *metrics.Kafka) {
 		tell(frameBytes, float64(s.pool.Bytes()))
 		view := s.broker.View()
 		kafka.DeleteMissingTopics(func(topic string) bool { return view.TopicByName(topic) != nil })
+	})
+}
+
+func (s *Server) observeClosedTopics() {
+	var (
+		closed = metrics.NewDesc(metrics.KindGauge, "stela_closed_topics", "Topics that a link, an import or a topic restore has not opened yet.")
+		placed = metrics.NewDesc(metrics.KindCounter, "stela_placed_records_total", "Records that this node has accepted for closed topics, at their original offsets.")
+		early  = metrics.NewDesc(metrics.KindCounter, "stela_closed_topic_rejections_total", "Batches of producers that this node has rejected because their topic was closed.")
+	)
+	s.registry.Observe(func(tell metrics.Emit) {
+		count := 0
+		for topic := range s.broker.View().Topics() {
+			if topic.Options.Closed {
+				count++
+			}
+		}
+		placedRecords, earlyBatches := s.broker.ClosedTopicCounts()
+		tell(closed, float64(count))
+		tell(placed, float64(placedRecords))
+		tell(early, float64(earlyBatches))
 	})
 }
 

@@ -65,4 +65,7 @@ const (
 	CommandSlice uint8 = 21
 	// CommandTierMarks holds the new value of RowTierMarks. An empty one changes nothing.
 	CommandTierMarks uint8 = 22
+	// CommandPlace says that a partition's batches in this entry are placed, and may have gaps before and
+	// between them: partition u32, first offset of their run u64.
+	CommandPlace uint8 = 23
 )

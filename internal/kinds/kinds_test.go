@@ -102,6 +102,7 @@ var released = map[string]int64{
 	"CommandTransaction":      18,
 	"CommandQueue":            20,
 	"CommandSlice":            21,
+	"CommandPlace":            23,
 	"CommandTierMarks":        22,
 	"CommandErasure":          19,
 

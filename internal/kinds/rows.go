@@ -52,7 +52,7 @@ const (
 	//
 	//	key:   partition u32
 	//	value: flags u8 (1 dropped, 2 has gaps, 4 has transactions, 8 converted, 16 being indexed,
-	//	       32 has truncated streams, 64 has had slices),
+	//	       32 has truncated streams, 64 has had slices, 128 its last run is placed),
 	//	       log start u64, high watermark u64, entry u64, term u64, timestamp floor u64;
 	//	       while it is being indexed: the next offset to index u64;
 	//	       after a slice: the offset after the last one u64;

@@ -73,7 +73,9 @@ type Broker struct {
 	itemPool      sync.Pool     // of *[]sequencerItem, for Produce
 	changes       chan struct{} // see Changes
 
-	rewrittenBytes atomic.Int64        // of the rewrites that were applied since the start
+	rewrittenBytes atomic.Int64 // of the rewrites that were applied since the start
+	placedRecords  atomic.Int64 // see ClosedTopicCounts
+	earlyBatches   atomic.Int64
 	fetchPlans     sync.Pool           // of *fetchPlan
 	ingest         cleaner.IngestMeter // for pacing fetches
 

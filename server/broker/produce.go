@@ -30,8 +30,9 @@ func (b *Broker) Produce(batches []ProduceBatch) {
 	}
 	queued := (*pooled)[:0]
 	var reader record.Reader
+	var opening openingCheck
 	for i := range batches {
-		it, rejected := batches[i].validate(now, &reader)
+		it, rejected := batches[i].validate(now, &reader, &opening)
 		if rejected != nil {
 			batches[i].Frame.Release()
 			batches[i].Receiver.Done(ProduceResult{
@@ -72,7 +73,10 @@ func enqueueByShard(items []sequencerItem) []sequencerItem {
 }
 
 // validate checks a batch and makes a sequencer's item of it.
-func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (sequencerItem, *apierr.Rejection) {
+func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader, opening *openingCheck) (sequencerItem, *apierr.Rejection) {
+	if err := batch.checkClosed(opening); err != nil {
+		return sequencerItem{}, &apierr.Rejection{Err: err}
+	}
 	p := batch.Partition
 	if p.state.dropped.Load() {
 		return sequencerItem{}, &apierr.Rejection{Err: apierr.ErrUnknownTopicOrPartition}
@@ -118,6 +122,9 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (seque
 			return sequencerItem{}, &apierr.Rejection{Err: err}
 		}
 	}
+	if err := batch.endGapWithMarker(now); err != nil {
+		return sequencerItem{}, &apierr.Rejection{Err: err}
+	}
 	held := len(batch.Batch)
 	if batchStreams != nil {
 		batchStreams.IndexSources = p.state.shard.supports(meta.IndexedSources)
@@ -130,7 +137,7 @@ func (batch *ProduceBatch) validate(now time.Time, reader *record.Reader) (seque
 	it := sequencerItem{
 		state: p.state, batch: batch.Batch, frame: batch.Frame, streams: batchStreams, commands: batch.commands, receiver: batch.Receiver,
 		bytes:  int64(max(held, frame.MinMemory)), // a small batch holds a frame, too
-		result: ProduceResult{LogAppendTime: -1}, replicas: required, ordinary: !p.topic.Options.EventStore,
+		result: ProduceResult{LogAppendTime: -1}, replicas: required, ordinary: !p.topic.Options.EventStore, placement: batch.Placement,
 	}
 	if p.topic.Options.LogAppendTime {
 		it.result.LogAppendTime = now.UnixMilli()

@@ -129,7 +129,7 @@ func (r replica) store(ctx context.Context, batch ProduceBatch) ProduceResult {
 	outcome := make(chan ProduceResult, 1)
 	batch.Partition, batch.Batch = r.Partition, batch.Frame.Bytes()
 	batch.Receiver = ReceiverFunc(func(result ProduceResult) { outcome <- result })
-	it, rejected := batch.validate(r.state.shard.broker.clock.Now(), new(record.Reader))
+	it, rejected := batch.validate(r.state.shard.broker.clock.Now(), new(record.Reader), new(openingCheck))
 	if rejected != nil {
 		batch.Frame.Release() // This is another frame if the batch was recompressed.
 		return ProduceResult{Err: rejected.Err}

@@ -34,6 +34,8 @@ type ProduceBatch struct {
 	JoinsTransaction bool
 	// NoAcks says that the producer will not learn the result, and so cannot retry.
 	NoAcks bool
+	// Placement, unless nil, makes it a placed batch for a closed topic.
+	Placement *record.Placement
 
 	atomic   *streams.Atomic // set for an append to several streams
 	commands []byte          // are replicated with the batch, if it is accepted

@@ -59,6 +59,8 @@ type sequencePartition struct {
 	generation uint64
 	endOffset  record.Offset
 	producer   producers.LastFound
+	placedEnd  record.Offset // equals endOffset until the partition gets an ordinary batch
+	placedIn   uint64        // the last proposal with a placed batch
 }
 
 // A proposal is one entry under way, or answers that must not overtake those before them.
@@ -219,7 +221,7 @@ func (sq *sequencer) fillEntry() int {
 	payload := 0
 	for ; sq.nextItem < len(sq.items); sq.nextItem++ {
 		it := &sq.items[sq.nextItem]
-		if it.rewrite {
+		if it.rewrite || sq.followsPlaced(it) {
 			break
 		}
 		more := len(it.batch) + record.RowBytes + len(it.commands)
@@ -263,6 +265,9 @@ func (sq *sequencer) check(it *sequencerItem) (bool, error) {
 	}
 	if it.marker != nil {
 		return sq.checkMarker(it)
+	}
+	if it.placement != nil {
+		return sq.checkPlaced(it)
 	}
 	if it.ordinary && p.converted.Load() {
 		return false, errConverting
@@ -385,6 +390,9 @@ func (sq *sequencer) loadPartition(p *partitionState) error {
 		return err
 	}
 	p.sequencing = sequencePartition{generation: sq.generation, endOffset: next}
+	if p.isPlacing() {
+		p.sequencing.placedEnd = next
+	}
 	return nil
 }
 
@@ -405,6 +413,10 @@ func (sq *sequencer) propose(payload int) (*replication.Proposal, error) {
 		stored := record.Batch(entry[at:])
 		stored.Stamp(it.result.BaseOffset, sq.term.Epoch())
 		sq.rows = append(sq.rows, batchInfo(accepted.partition(), stored, at))
+		if it.placement != nil && stored.IsControl() {
+			// This marker may be the partition's first batch, and retention never passes a first run without a time.
+			sq.rows[len(sq.rows)-1].MaxTimestamp = 0
+		}
 	}
 	entry = record.AppendFooter(entry, sq.rows, sq.commands, sq.term)
 	if len(entry) != len(f.Bytes()) {

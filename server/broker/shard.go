@@ -66,7 +66,8 @@ type sequencerItem struct {
 	receiver ProduceReceiver
 	result   ProduceResult
 
-	replicas int // that must have it before it is answered; 0: a majority
+	placement *record.Placement // nil unless the batch keeps its offsets
+	replicas  int               // that must have it before it is answered; 0: a majority
 
 	// of a marker, which ends a transaction
 	marker *producers.Boundary

@@ -291,11 +291,16 @@ func (m *shardStateMachine) findPartitions(footer record.Footer) []*partitionSta
 
 // applyRows adds one run for each partition of the entry.
 func (m *shardStateMachine) applyRows(e *replication.Committed, footer record.Footer, now int64) error {
+	placedRuns, err := layout.FindPlacedRuns(footer)
+	if err != nil {
+		return err
+	}
 	count, partitions := footer.BatchCount(), m.findPartitions(footer)
 	for i := 0; i < count; {
 		first := footer.Batch(i)
+		begin, placed := placedRuns.Begin(&first)
 		run := index.Run{
-			Partition: first.Partition, First: first.BaseOffset, Index: e.Index, Term: e.Term,
+			Partition: first.Partition, First: begin, Index: e.Index, Term: e.Term,
 			Position: e.Position, Start: first.Position,
 		}
 		p := partitions[i]
@@ -312,7 +317,7 @@ func (m *shardStateMachine) applyRows(e *replication.Committed, footer record.Fo
 			if p.row.Dropped {
 				continue
 			}
-			if row.BaseOffset != next || row.Position != run.Start+run.Bytes {
+			if begin != a.endOffset || row.BaseOffset < next || row.BaseOffset > next && !placed || row.Position != run.Start+run.Bytes {
 				return fmt.Errorf("partition %d: batch at offset %d byte %d, the replica is at offset %d byte %d",
 					row.Partition, row.BaseOffset, row.Position, next, run.Start+run.Bytes)
 			}
@@ -328,6 +333,9 @@ func (m *shardStateMachine) applyRows(e *replication.Committed, footer record.Fo
 		}
 		if p.row.Dropped {
 			continue
+		}
+		if placed != p.row.Placing {
+			m.setPlacing(p, e.Index, placed)
 		}
 		run.Last, run.MaxTimestamp = next-1, max(a.maxTimestamp, latest)
 		m.addRun(p, run)

@@ -49,7 +49,7 @@ func (m *shardStateMachine) applyRemoval(e *replication.Committed, command recor
 // applyCommand applies a command that adds something.
 func (m *shardStateMachine) applyCommand(e *replication.Committed, command record.Command, now int64) error {
 	switch command.Kind {
-	case kinds.CommandStamp:
+	case kinds.CommandStamp, kinds.CommandPlace:
 		return nil
 	case kinds.CommandGroup:
 		return m.shard.coordinator.Replay(m.batch, command.Body)

@@ -47,7 +47,7 @@ func (t *timestampValidator) check(i int, at int64) *apierr.Rejection {
 
 // fixMaxTimestamp writes the latest time into the header of a batch that says another.
 func (t *timestampValidator) fixMaxTimestamp(batch record.Batch) {
-	if !t.logAppendTime && batch.MaxTimestamp() != t.latest {
+	if !t.logAppendTime && !batch.IsLogAppendTime() && batch.MaxTimestamp() != t.latest {
 		batch.SetMaxTimestamp(t.latest)
 	}
 }

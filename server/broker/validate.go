@@ -13,6 +13,7 @@ import (
 
 // checkHeader checks what can be checked of a batch without reading its records.
 func (p *Partition) checkHeader(batch record.Batch) error {
+	placed := p.topic.Options.Closed
 	switch limit := p.MaxBatchBytes(); {
 	case len(batch) > limit:
 		return fmt.Errorf("batch of %d bytes, limit %d: %w", len(batch), limit, apierr.ErrMessageTooLarge)
@@ -24,11 +25,11 @@ func (p *Partition) checkHeader(batch record.Batch) error {
 		return fmt.Errorf("transactional batch without a producer: %w", apierr.ErrInvalidRecord)
 	case batch.Codec() > record.CodecZstd:
 		return fmt.Errorf("codec %d: %w", batch.Codec(), apierr.ErrUnsupportedCompression)
-	case batch.RecordCount() <= 0 || batch.LastOffsetDelta() != batch.RecordCount()-1:
+	case !placed && (batch.RecordCount() <= 0 || batch.LastOffsetDelta() != batch.RecordCount()-1):
 		return fmt.Errorf("%d records up to offset delta %d: %w", batch.RecordCount(), batch.LastOffsetDelta(), apierr.ErrInvalidRecord)
 	case batch.ProducerID() >= 0 && (batch.ProducerEpoch() < 0 || batch.BaseSequence() < 0):
 		return fmt.Errorf("producer epoch %d, sequence %d: %w", batch.ProducerEpoch(), batch.BaseSequence(), apierr.ErrInvalidRecord)
-	case batch.IsLogAppendTime() && !p.topic.Options.LogAppendTime:
+	case !placed && batch.IsLogAppendTime() && !p.topic.Options.LogAppendTime:
 		return fmt.Errorf("batch claims to have the broker's time: %w", apierr.ErrInvalidTimestamp)
 	}
 	return nil
@@ -67,21 +68,21 @@ func (p *Partition) validateRecords(batch record.Batch, now time.Time, reader *r
 				continue
 			}
 		}
-		if r.OffsetDelta != int32(i) {
+		if r.OffsetDelta != int32(i) && (i == 0 || !options.Closed) {
 			return nil, apierr.RejectRecord(i, fmt.Sprintf("offset delta %d", r.OffsetDelta), apierr.ErrInvalidRecord)
 		}
 		if wrong := times.check(i, base+r.TimestampDelta); wrong != nil {
 			rejected = rejected.Merge(wrong)
 			continue
 		}
-		if options.Delays {
+		if options.Delays && !options.Closed {
 			if err := p.checkDelay(r, base+r.TimestampDelta, now); err != nil {
 				rejected = rejected.Merge(apierr.RejectRecord(i, err.Error(), apierr.ErrInvalidRecord))
 				continue
 			}
 		}
 		if r.Key == nil {
-			if options.Compact {
+			if options.Compact && !options.Closed {
 				rejected = rejected.Merge(apierr.RejectRecord(i, "a compacted topic needs keys", apierr.ErrInvalidRecord))
 			}
 			continue
@@ -102,6 +103,9 @@ func (p *Partition) validateRecords(batch record.Batch, now time.Time, reader *r
 	}
 	if rejected != nil {
 		return nil, rejected.Summarize(batch.RecordCount())
+	}
+	if batch.RecordCount() > 0 && r.OffsetDelta != batch.LastOffsetDelta() { // Readers could wait in vain for the last offset.
+		return nil, &apierr.Rejection{Err: fmt.Errorf("no record at the last offset delta %d: %w", batch.LastOffsetDelta(), apierr.ErrInvalidRecord)}
 	}
 	if found != nil {
 		found.Complete(batch)

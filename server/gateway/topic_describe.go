@@ -25,6 +25,7 @@ type (
 		EventStore bool   `json:"eventStore,omitempty"`
 		Compacted  bool   `json:"compacted,omitempty"`
 		Internal   bool   `json:"internal,omitempty"`
+		Closed     bool   `json:"closed,omitempty"`
 	}
 	topicDetails struct {
 		topicBody
@@ -57,7 +58,7 @@ func (s *Server) summarizeTopics(r *httpserver.Request) error {
 // summarize leaves the size out if ctx ends before it is known.
 func (s *Server) summarize(ctx context.Context, topic *meta.Topic) topicSummary {
 	summary := topicSummary{
-		Name: topic.Name, Partitions: len(topic.Partitions), Tiered: topic.Options.Tiered,
+		Name: topic.Name, Partitions: len(topic.Partitions), Tiered: topic.Options.Tiered, Closed: topic.Options.Closed,
 		EventStore: topic.Options.EventStore, Compacted: topic.Options.Compact, Internal: meta.IsInternal(topic.Name),
 	}
 	for number := range int32(len(topic.Partitions)) {

@@ -4,6 +4,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/meta"
 )
 
@@ -48,7 +49,7 @@ func apiVersions(r *request, in *kmsg.ApiVersionsRequest) kmsg.Response {
 	return out
 }
 
-// kafkaFeatures are the features that Kafka's clients ask for by name, with the version that is served once the cluster has the feature.
+// kafkaFeatures are the features that clients ask for by name, with the version that is served once the cluster has the feature.
 var kafkaFeatures = []struct {
 	name    string
 	version int16
@@ -56,6 +57,7 @@ var kafkaFeatures = []struct {
 }{
 	{name: "group.version", version: 1, feature: meta.ConsumerProtocol},
 	{name: "share.version", version: 2, feature: meta.Queues},
+	{name: record.PlacementFeature, version: 1, feature: meta.PlacedBatches},
 	{name: "transaction.version", version: 2, feature: meta.Transactions},
 }
 

@@ -141,7 +141,7 @@ func guardAlterConfigs(r *request, in *kmsg.AlterConfigsRequest, next func() *km
 
 func guardIncrementalAlterConfigs(r *request, in *kmsg.IncrementalAlterConfigsRequest, next func() *kmsg.IncrementalAlterConfigsResponse) *kmsg.IncrementalAlterConfigsResponse {
 	denied := split(&in.Resources, func(resource *kmsg.IncrementalAlterConfigsRequestResource) bool {
-		return r.allowsConfigs(access.AlterConfigs, resource.ResourceType, resource.ResourceName)
+		return r.isAllowedOpening(resource) || r.allowsConfigs(access.AlterConfigs, resource.ResourceType, resource.ResourceName)
 	})
 	out := next()
 	for i := range denied {

@@ -28,6 +28,7 @@ import (
 // INVALID_RECORD, the current version of the stream, and an int8 that is 1 when the records had been appended
 // before. It allows Go clients to append to streams without HTTP. The expected version is not stored.
 // With the tagged field history.Tag, the batch is rejected unless that is the cluster's present history.
+// With record.PlacementTag, it is a placed batch for a closed topic.
 //
 // Versions: 8 adds errors for single records; 9 is flexible; 10 adds the current leader to NOT_LEADER
 // (KIP-951); since 12 a partition need not be added to the producer's transaction before (KIP-890). ApiVersions also reports versions 0 to 2, which are not served (see apiTable).
@@ -52,6 +53,8 @@ type produceState struct {
 	topicName       string // of the previous topic, to reuse the string
 	transactionalID string // of the previous request with one, likewise
 	timed           bool   // send counts its time for the client's quota
+
+	auditedCopies map[record.TopicID]bool // the closed topics for which the audit log has this connection
 }
 
 // newProducer returns the state of a connection that produces to b.
@@ -253,22 +256,36 @@ func (p *produceDecoder) partition(topic *producedTopic, remaining int) error {
 	if err != nil {
 		return err
 	}
-	expected, counted, err := p.conditionTags()
+	conditions, err := p.conditionTags()
 	if err != nil {
 		if accepted { // the connection ended before the condition
 			p.withdrawLastBatch(err)
 		}
 		return err
 	}
-	if counted.given && accepted && history.ID(counted.value) != p.connection.server.config.Broker.View().Lineage().Present() {
-		p.withdrawLastBatch(fmt.Errorf("%w: %w", history.ErrLost, apierr.ErrPolicyViolation))
-	} else if expected.given && accepted {
-		slot.conditional = true
-		batch := &p.batches[len(p.batches)-1]
-		batch.Conditional, batch.Expected = true, broker.Expected(expected.value)
+	if accepted {
+		if err := p.setConditions(slot, &conditions); err != nil {
+			p.withdrawLastBatch(err)
+		}
 	}
 	if p.reserved >= transactionalBatchBytes || p.reserved >= produceBatchBytes && !p.transactional {
 		p.submitBatches()
+	}
+	return nil
+}
+
+// setConditions gives the batch that was collected last its conditions, or returns why it is rejected.
+func (p *produceDecoder) setConditions(slot *producedPartition, c *batchConditions) error {
+	if c.counted.given && history.ID(c.counted.value) != p.connection.server.config.Broker.View().Lineage().Present() {
+		return fmt.Errorf("%w: %w", history.ErrLost, apierr.ErrPolicyViolation)
+	}
+	batch := &p.batches[len(p.batches)-1]
+	if c.expected.given {
+		slot.conditional = true
+		batch.Conditional, batch.Expected = true, broker.Expected(c.expected.value)
+	}
+	if batch.Placement = c.placement; c.placement != nil {
+		return p.authorizePlacement(batch.Partition.Topic())
 	}
 	return nil
 }
@@ -454,7 +471,7 @@ func (p *produceDecoder) length() (int, error) {
 
 // tags skips the tagged fields at the end of a structure, which only flexible versions have.
 func (p *produceDecoder) tags() error {
-	_, _, err := p.conditionTags()
+	_, err := p.conditionTags()
 	return err
 }
 
@@ -464,47 +481,69 @@ type taggedInt64 struct {
 	given bool
 }
 
-// conditionTags is tags, but returns an expected version and the history in which it was counted.
-func (p *produceDecoder) conditionTags() (expected, counted taggedInt64, err error) {
+// batchConditions are the tagged fields of a partition.
+type batchConditions struct {
+	expected  taggedInt64 // the version of the batch's stream
+	counted   taggedInt64 // the history in which that was counted
+	placement *record.Placement
+}
+
+// conditionTags is tags, but returns those that it knows.
+func (p *produceDecoder) conditionTags() (c batchConditions, err error) {
 	if !p.flexible {
-		return expected, counted, nil
+		return c, nil
 	}
 	count, err := p.uvarint()
 	if err != nil {
-		return expected, counted, err
+		return c, err
 	}
 	if count > maxTags {
-		return expected, counted, fmt.Errorf("%d tags, limit %d: %w", count, maxTags, errMalformed)
+		return c, fmt.Errorf("%d tags, limit %d: %w", count, maxTags, errMalformed)
 	}
 	for range count {
 		tag, err := p.uvarint()
 		if err != nil {
-			return expected, counted, err
+			return c, err
 		}
 		size, err := p.uvarint()
 		if err != nil {
-			return expected, counted, err
+			return c, err
 		}
-		field := &expected
+		field := &c.expected
 		if tag == history.Tag {
-			field = &counted
+			field = &c.counted
 		}
 		switch {
 		case size > maxTagBytes:
-			return expected, counted, fmt.Errorf("tag of %d bytes, limit %d: %w", size, maxTagBytes, errMalformed)
+			return c, fmt.Errorf("tag of %d bytes, limit %d: %w", size, maxTagBytes, errMalformed)
+		case tag == record.PlacementTag:
+			if c.placement, err = p.placement(size); err != nil {
+				return c, err
+			}
 		case tag != tagExpected && tag != history.Tag:
 			if err := p.source.skip(int(size)); err != nil {
-				return expected, counted, err
+				return c, err
 			}
 		case size != 8 || field.given:
-			return expected, counted, fmt.Errorf("tag %d of %d bytes, wanted one of 8: %w", tag, size, errMalformed)
+			return c, fmt.Errorf("tag %d of %d bytes, wanted one of 8: %w", tag, size, errMalformed)
 		default:
 			value, err := p.source.next(8)
 			if err != nil {
-				return expected, counted, err
+				return c, err
 			}
 			field.value, field.given = int64(binary.BigEndian.Uint64(value)), true
 		}
 	}
-	return expected, counted, nil
+	return c, nil
+}
+
+func (p *produceDecoder) placement(size uint32) (*record.Placement, error) {
+	if size != record.PlacementBytes {
+		return nil, fmt.Errorf("placement of %d bytes: %w", size, errMalformed)
+	}
+	value, err := p.source.next(record.PlacementBytes)
+	if err != nil {
+		return nil, err
+	}
+	return new(record.ParsePlacement([record.PlacementBytes]byte(value))), nil
 }

@@ -17,6 +17,7 @@ const NoTimestamp = int64(-1)
 type PartitionRow struct {
 	Exists        bool          // the row is in the index
 	Dropped       bool          // the topic was deleted, and the partition accepts nothing
+	Placing       bool          // all runs so far are placed, so another one may follow
 	LogStart      record.Offset // the first offset that is retained
 	HighWatermark record.Offset // when the row was written
 	LastIndex     record.Index  // the entry that wrote the row
@@ -26,7 +27,7 @@ type PartitionRow struct {
 	TimestampFloor int64
 
 	HasGaps   bool // records of a rewritten partition were lost, and a recovery accepted that
-	Rewritten bool // some runs were replaced, so the log does not hold them in the order of offsets
+	Rewritten bool // some runs were replaced or placed, so they may lack offsets, and be out of order in the log
 	Compacted cleaner.Compacted
 
 	Transactional bool // the partition has rows of transactions
@@ -58,6 +59,7 @@ const (
 	flagIndexing
 	flagTruncated
 	flagCold
+	flagPlacing
 )
 
 // Append appends the value of a kinds.RowPartition.
@@ -83,6 +85,9 @@ func (r *PartitionRow) Append(dst []byte) []byte {
 	}
 	if r.ColdEnd > 0 {
 		flags |= flagCold
+	}
+	if r.Placing {
+		flags |= flagPlacing
 	}
 	dst = append(dst, flags)
 	dst = binary.LittleEndian.AppendUint64(dst, uint64(r.LogStart))
@@ -110,6 +115,7 @@ func ParsePartitionRow(b []byte) (PartitionRow, error) {
 	r := PartitionRow{
 		Exists:         true,
 		Dropped:        b[0]&flagDropped != 0,
+		Placing:        b[0]&flagPlacing != 0,
 		HasGaps:        b[0]&flagHasGaps != 0,
 		Transactional:  b[0]&flagTransactional != 0,
 		Converted:      b[0]&flagConverted != 0,

@@ -76,6 +76,11 @@ func (m *StateMachine) replaceConfigs(r *AlterConfigs) ([][]byte, Response, erro
 				configs[name] = "true" // It is described as read-only, so tools leave it out.
 			}
 		}
+		for _, name := range []string{KeyCopySource, KeyCopyOrigin} {
+			if _, named := configs[name]; t.topic != nil && t.configs[name] != "" && !named {
+				configs[name] = t.configs[name] // These are read-only too, and a topic must not open by accident.
+			}
+		}
 		return configs, nil
 	})
 }
@@ -196,6 +201,9 @@ func (m *StateMachine) alterOne(r Resource, i int, check ConversionCheck, next a
 		return nil, err
 	}
 	if t.topic != nil {
+		if err := checkStaysCopy(t.topic, configs); err != nil {
+			return nil, err
+		}
 		if err := m.checkTiering(t.topic.Name, t.configs, withoutRetention(configs)); err != nil {
 			return nil, err
 		}
@@ -249,6 +257,8 @@ func RequiredFeature(name string, value *string) Feature {
 		}
 	case KeyHoldRetention, keyEventTypes:
 		return QueueOutcomes
+	case KeyCopySource, KeyCopyOrigin:
+		return PlacedBatches
 	case KeyCopyErasable:
 		return SelectiveCopies
 	case KeyRemoteStorage:

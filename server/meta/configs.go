@@ -23,6 +23,7 @@ type TopicOptions struct {
 	Delete            bool
 	EventStore        bool
 	Tags              bool // the types and tags of events are indexed
+	Closed            bool // only placed batches are accepted
 	TakesDeadLetters  bool
 	Delays            bool // a queue of the topic obeys the header deliver-at
 	DelaysExpire      bool // such a queue does not hold back retention
@@ -59,7 +60,7 @@ func (v *View) options(t *Topic) TopicOptions {
 	policies := parseList(value(KeyCleanupPolicy))
 	eventStore, _ := parseBool(value(KeyEventStore))
 	minInsync, enforced := v.minInsyncReplicas(t)
-	return TopicOptions{
+	options := TopicOptions{
 		RetentionMs:       long(KeyRetentionMs),
 		RetentionBytes:    long(KeyRetentionBytes),
 		MaxMessageBytes:   int32(long(KeyMaxMessageBytes)),
@@ -92,6 +93,10 @@ func (v *View) options(t *Topic) TopicOptions {
 		SegmentMs:          long(keySegmentMs),
 		SegmentBytes:       long(keySegmentBytes),
 	}
+	if isClosed(configs) {
+		options.close()
+	}
+	return options
 }
 
 // compressionOf returns the codec and the level that the value of compression.type names.
@@ -216,7 +221,7 @@ func (v *View) DescribeConfigs(configs map[string]string, names ...string) []Con
 		entries[i] = key.describe(&value, source)
 		// MirrorMaker copies every config that is not read-only, and Kafka rejects a topic with a
 		// config that it does not know.
-		entries[i].ReadOnly = key.Name == KeyEventStore || key.Name == KeyEventTags
+		entries[i].ReadOnly = key.Name == KeyEventStore || key.Name == KeyEventTags || key.Name == KeyCopySource || key.Name == KeyCopyOrigin
 		if source == SourceTopic {
 			entries[i].addNoEffect(v.overridden(key.Name, configs))
 		}

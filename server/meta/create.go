@@ -213,6 +213,9 @@ func (m *StateMachine) newTopicConfigs(r *CreateTopic) (map[string]string, error
 		}
 		configs[c.Name] = *c.Value
 	}
+	if isClosed(configs) && IsInternal(r.Name) {
+		return nil, fmt.Errorf("topic %q is internal, so it cannot have %s; copy to another name: %w", r.Name, KeyCopySource, ErrInvalidConfig)
+	}
 	if _, set := configs[KeyEventStore]; !set && (hasTags(configs) || m.isEventStoreName(r.Name) && !takesDeadLetters(configs) || m.keepsOlderDefault(r)) {
 		configs[KeyEventStore] = "true"
 	}

@@ -64,6 +64,8 @@ const (
 	// GatheredRuns lets leaders gather small runs. Earlier releases understand the entries, but their
 	// cleaning and their erasures would become slow.
 	GatheredRuns Feature = 7
+	// PlacedBatches allows closed topics, whose batches keep the offsets that they had in a source.
+	PlacedBatches Feature = 7
 )
 
 // NewestLevel is the highest feature level that this release knows. Releases that had no levels count as level 0. Comments

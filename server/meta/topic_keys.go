@@ -81,6 +81,14 @@ func topicKeys() []ConfigKey {
 			Documentation: "The level for compression.type=zstd.",
 		},
 		{
+			Name: KeyCopyOrigin, Type: TypeString, Default: "",
+			Documentation: "What a link, an import or a topic restore has copied into this topic. These commands set and read it.",
+		},
+		{
+			Name: KeyCopySource, Type: TypeString, Default: "", check: validateCopySource,
+			Documentation: "What the topic is being copied from. While it is set, the topic is closed: it rejects producers, and retention deletes nothing. It can be set only when the topic is created, and deleting it opens the topic for good.",
+		},
+		{
 			Name: keyDeleteRetention, Type: TypeLong, Default: "86400000", synonyms: same("log.cleaner.delete.retention.ms"), check: atLeast(0),
 			Documentation: "How long a compacted topic keeps a tombstone, so that consumers can see the deletion. The next compaction after that removes it; compaction runs only when there are new records.",
 		},

@@ -121,6 +121,10 @@ func (r *restorer) partition(id record.Partition) (*restoredPartition, error) {
 
 // rows rebuilds the runs of one entry.
 func (r *restorer) rows(e *replication.Committed, footer record.Footer) error {
+	placedRuns, err := layout.FindPlacedRuns(footer)
+	if err != nil {
+		return err
+	}
 	count := footer.BatchCount()
 	for i := 0; i < count; {
 		first := footer.Batch(i)
@@ -128,8 +132,9 @@ func (r *restorer) rows(e *replication.Committed, footer record.Footer) error {
 		if err != nil {
 			return err
 		}
+		begin, placed := placedRuns.Begin(&first)
 		run := index.Run{
-			Partition: first.Partition, First: first.BaseOffset, Last: first.BaseOffset - 1, Index: e.Index, Term: e.Term,
+			Partition: first.Partition, First: begin, Last: begin - 1, Index: e.Index, Term: e.Term,
 			Position: e.Position, Start: first.Position,
 		}
 		latest := layout.NoTimestamp
@@ -138,7 +143,7 @@ func (r *restorer) rows(e *replication.Committed, footer record.Footer) error {
 			if row.Partition != first.Partition {
 				break
 			}
-			if row.BaseOffset != run.Last+1 {
+			if row.BaseOffset <= run.Last || row.BaseOffset > run.Last+1 && !placed {
 				return fmt.Errorf("partition %d: batch at offset %d after %d: %w", row.Partition, row.BaseOffset, run.Last, record.ErrCorrupt)
 			}
 			run.Last = row.NextOffset() - 1

@@ -54,9 +54,14 @@ func (s Shard) RetainedOffsets(entries Entries) (map[record.Partition]Ranges, er
 			add(r.Partition, Range{r.First, r.Last})
 			return nil
 		}
+		placedRuns, err := layout.FindPlacedRuns(footer)
+		if err != nil {
+			return err
+		}
 		for i := range footer.BatchCount() {
 			row := footer.Batch(i)
-			add(row.Partition, Range{row.BaseOffset, row.NextOffset() - 1})
+			first, _ := placedRuns.Begin(&row)
+			add(row.Partition, Range{first, row.NextOffset() - 1})
 		}
 		return nil
 	})

@@ -33,7 +33,7 @@ export function topicView(page) {
       parent,
       badges: [topicBadges(summary), h('span', { class: 'muted' }, facts)],
       actions: !summary.internal && [
-        page.mayChange(topic, 'Write') && button('Produce', () => produce(topic), 'primary'),
+        !summary.closed && page.mayChange(topic, 'Write') && button('Produce', () => produce(topic), 'primary'),
         page.mayChange(topic, 'Delete') && button('Delete', () => deleteTopic(topic), 'danger'),
       ],
     });

@@ -43,6 +43,7 @@ export async function listTopics(page) {
 
 /** @param {TopicSummary} topic */
 export function topicBadges(topic) {
+  if (topic.closed) return badge('closed while copying', 'warn');
   return topic.internal ? badge('internal') : topic.eventStore ? badge('event store', 'info') : topic.compacted && badge('compacted');
 }
 

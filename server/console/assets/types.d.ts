@@ -45,6 +45,7 @@ export interface TopicSummary {
   bytes?: number;
   coldBytes?: number;
   tiered?: boolean;
+  closed?: boolean;
   eventStore?: boolean;
   compacted?: boolean;
   internal?: boolean;
