@@ -3,6 +3,7 @@ package frameworktest
 import (
 	"fmt"
 	"math"
+	"math/rand/v2"
 	"slices"
 	"time"
 
@@ -69,6 +70,11 @@ func (w *World) respond(s step) {
 		return
 	}
 	isWanted := slices.ContainsFunc(w.pending(r.caller, r.effect), func(i framework.Intent) bool { return i.Stream == r.stream && i.Cause.ID == r.input.ID })
+	if isWanted {
+		w.coverage.reach(r.caller.service, "Call", "", r.effect.Name)
+	} else if !slices.ContainsFunc(r.caller.service.decisions[r.decided], hasEvents) {
+		w.coverage.reach(r.caller.service, "OnLate", "", r.effect.Name)
+	}
 	if w.submit(r.caller, &r.task) && !isWanted && !r.effect.HandlesLate() {
 		w.fail("%s %s has handled the response to a call of %s that it no longer asked for", r.caller.service.name, r.stream, r.effect.Name)
 	}
@@ -118,8 +124,24 @@ func (w *World) fireTimer(step) {
 	w.drainOnly(s)
 	s.fired[w.firing(s, &in)] = true
 	if !slices.ContainsFunc(w.backlog(), func(c cursor) bool { return c.service == s }) {
+		if w.isSet(s, &in) {
+			w.coverage.reach(s, "Timer", "", in.Type)
+		}
 		w.submit(s.owner, &task{decided{in.Stream, "timer " + in.Type + in.ID}, in, "timer " + in.Type})
 	}
+}
+
+// isSet reports whether no event has cancelled or moved a timer.
+func (w *World) isSet(s *service, timer *framework.Input) (set bool) {
+	w.catchUp(s.owner)
+	w.read(s.owner.core, func(tx *state.Tx) {
+		for in := range s.owner.core.Timers(tx) {
+			if set = in.ID == timer.ID && in.Type == timer.Type; set {
+				return
+			}
+		}
+	})
+	return set
 }
 
 // passTime makes the next timer late, or lets some seconds pass if there is none.
@@ -129,6 +151,22 @@ func (w *World) passTime(s step) {
 		until = in.Time
 	}
 	w.waitUntil(until.Add(time.Duration(1+s.choice) * time.Second))
+}
+
+// pause lets a part of the time until the next timer pass. Rules such as "in the last five minutes"
+// have any scale, so the distance from either end is as likely to be seconds as minutes or hours.
+func (w *World) pause(s step) {
+	left := maxPause
+	if _, in, found := w.nextTimer(); found {
+		left = in.Time.Sub(w.now)
+	}
+	if left < time.Millisecond {
+		return
+	}
+	random := rand.New(rand.NewPCG(s.pause, uint64(s.choice)))
+	distance := time.Duration(math.Pow(float64(left.Milliseconds()), random.Float64())-1) * time.Millisecond
+	pauses := []time.Duration{distance, left - distance, time.Duration(random.Int64N(left.Milliseconds())) * time.Millisecond}
+	w.waitUntil(w.now.Add(pauses[random.IntN(len(pauses))]))
 }
 
 func (w *World) waitUntil(at time.Time) {

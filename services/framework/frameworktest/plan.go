@@ -23,14 +23,15 @@ func (p plan) digest() [sha256.Size]byte {
 	for _, s := range p.steps {
 		in := s.input
 		body, err := plainJSON(in.data)
-		text = fmt.Appendf(text, "%d %d %q %q %q %q %q %v\n", s.action, s.choice, in.component, in.topic, in.key, in.name, body, err)
+		text = fmt.Appendf(text, "%d %d %d %q %q %q %q %q %v\n", s.action, s.choice, s.pause, in.component, in.topic, in.key, in.name, body, err)
 	}
 	return sha256.Sum256(text)
 }
 
 type step struct {
-	action int // an index of actions
-	choice int // selects a service, an instance or whatever else the action needs
+	action int    // an index of actions
+	choice int    // selects a service, an instance or whatever else the action needs
+	pause  uint64 // if not 0, time passes before the step, and this seeds how much
 	input  Input
 }
 
@@ -61,6 +62,9 @@ var actions = []func(*World, step){
 func plans(generate func(*rapid.T) Input) *rapid.Generator[plan] {
 	steps := rapid.Custom(func(t *rapid.T) step {
 		s := step{choice: rapid.IntRange(0, 1<<10).Draw(t, "choice")}
+		if pause := rapid.Uint64().Draw(t, "pause"); pause%4 == 3 {
+			s.pause = pause
+		}
 		if rapid.Bool().Draw(t, "input") {
 			s.input = generate(t)
 			return s

@@ -86,10 +86,12 @@ func StandIn[Q, R any](component, call string, respond func(random *rand.Rand, k
 //
 // Besides the invariants, it checks that each input is decided on once and in order, that nothing is
 // parked, and that all instances end with the state of a rebuild. It shrinks a failure to a short story.
+// After a success, it logs the handlers and events that no run has reached.
 // The flags of package rapid apply: -rapid.checks sets the number of runs, and -rapid.seed repeats one.
 func Simulate(t rapid.TB, system func() System) {
 	t.Helper()
-	if s := system(); len(s.Components) == 0 || s.Generate == nil || s.Invariant == nil {
+	declared, reached := system(), coverage{}
+	if len(declared.Components) == 0 || declared.Generate == nil || declared.Invariant == nil {
 		t.Fatal("a System needs Components, Generate and Invariant")
 	}
 	type result struct {
@@ -102,7 +104,7 @@ func Simulate(t rapid.TB, system func() System) {
 		p := plans(s.Generate).Draw(t, "plan")
 		r, known := results[p.digest()]
 		if !known {
-			w := newWorld(t.Context(), s)
+			w := newWorld(t.Context(), s, reached)
 			if r.err = w.run(p); r.err != nil {
 				r.story = strings.Join(w.story, "\n  ")
 			}
@@ -113,4 +115,5 @@ func Simulate(t rapid.TB, system func() System) {
 			t.Fatal(r.err)
 		}
 	})
+	reached.report(t, declared)
 }

@@ -166,3 +166,57 @@ func TestSimulatedMistakes(t *testing.T) {
 		})
 	}
 }
+
+func TestSimulatedTimePassesPartway(t *testing.T) {
+	defer flag.Set("rapid.checks", flag.Lookup("rapid.checks").Value.String())
+	flag.Set("rapid.checks", "500") // With -short, this gives the default number of runs.
+	for name, window := range map[string][2]time.Duration{
+		"the last seconds": {24*time.Hour - 10*time.Second, 24 * time.Hour},
+		"the middle":       {10 * time.Hour, 14 * time.Hour},
+	} {
+		story := storyOf(t, func(s *frameworktest.System) {
+			lots := framework.NewEntity[bool]("lots")
+			framework.Event(lots, "switched", func(open *bool, e bool) { *open = e })
+			framework.Command(lots, "open", func(d *framework.Decider, _, _ bool) error { return d.Append(true) })
+			framework.Command(lots, "bid", func(d *framework.Decider, _, _ bool) error {
+				if age := d.Now().Sub(frameworktest.Start); age > window[0] && age < window[1] {
+					return errors.New(name)
+				}
+				return nil
+			})
+			framework.Timeout(lots, "close", 24*time.Hour, func(open bool) bool { return open }, func(d *framework.Decider, _ bool) error { return d.Append(false) })
+			*s = frameworktest.System{
+				Components: []framework.Component{lots},
+				Given:      []frameworktest.Input{frameworktest.Command("lots", "a", "open", true)},
+				Generate:   func(*rapid.T) frameworktest.Input { return frameworktest.Command("lots", "a", "bid", true) },
+				Invariant:  func(*frameworktest.World) error { return nil },
+			}
+		})
+		if !strings.Contains(story, name) {
+			t.Errorf("the story of %s is:\n%s", name, story)
+		}
+	}
+}
+
+// The misspelled projection fails the simulation, and the rest is only listed.
+func TestSimulationListsWhatNoRunReached(t *testing.T) {
+	story := storyOf(t, func(s *frameworktest.System) {
+		c, sums := purses[newPurse](0), framework.NewReadModel[int]("sums")
+		framework.Event(c, "lost", func(*newPurse, bool) {})
+		framework.Command(c, "lose", func(*framework.Decider, newPurse, bool) error { return nil })
+		framework.On(c, "bank", "theft", nil, func(*framework.Decider, newPurse, bool) error { return nil })
+		framework.Timeout(c, "debt", time.Hour, func(p newPurse) bool { return p.Cents < 0 }, nil)
+		framework.Project(sums, "purses", "changed", nil, func(*int, changed) {})
+		framework.Project(sums, "purses", "hold", nil, func(*int, held) {})
+		s.Components, s.Upgrades = []framework.Component{c, sums}, nil
+	})
+	if !strings.HasSuffix(story, `no run has reached:
+  purses: Command "lose"
+  purses: Event "lost"
+  purses: On "theft" of topic bank
+  purses: Timer "debt"
+  sums: Project "hold" of topic purses
+`) {
+		t.Errorf("the output is:\n%s", story)
+	}
+}

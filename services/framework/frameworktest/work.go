@@ -104,6 +104,7 @@ func (w *World) deliver(in sent, at step) {
 	i := pick(at, s.instances)
 	command, err := i.version.component.NewCommand(in.name, in.key, in.id, body)
 	if err == nil {
+		w.coverage.reach(s, "Command", "", in.name)
 		w.submit(i, &task{decided{in.key, "command " + in.id}, framework.Input{StoredEvent: command}, in.name + " " + string(body)})
 		return
 	}
@@ -175,6 +176,7 @@ func (w *World) draftNext(c cursor) (commits []func() bool, ok bool) {
 		if commit == nil {
 			return nil, false
 		}
+		w.coverage.reach(c.service, "On", in.Topic, in.Type)
 		commits = append(commits, commit)
 	}
 	return commits, true

@@ -24,6 +24,8 @@ const (
 	maxAttempts = 10
 	// maxFinalTimers ends a run whose timers keep setting each other.
 	maxFinalTimers = 1000
+	// maxPause bounds the time between two steps while no timer is set.
+	maxPause = 48 * time.Hour
 )
 
 // A World is one run of a simulation. Invariants read its log, and the states that the newest version
@@ -35,6 +37,8 @@ type World struct {
 	now    time.Time
 	story  []string
 	err    error
+
+	coverage coverage // shared by all runs
 
 	log      map[partition][]client.Record
 	records  []client.Record        // of all topics, in the order of their appends
@@ -63,9 +67,9 @@ func (w *World) check(err error) {
 
 func (w *World) fail(format string, args ...any) { w.check(fmt.Errorf(format, args...)) }
 
-func newWorld(ctx context.Context, system System) *World {
+func newWorld(ctx context.Context, system System, reached coverage) *World {
 	return &World{
-		ctx: ctx, system: system, keys: personal.NewTestKeys(), now: Start,
+		ctx: ctx, system: system, keys: personal.NewTestKeys(), now: Start, coverage: reached,
 		log: map[partition][]client.Record{}, lengths: map[state.Stream]int64{},
 	}
 }
@@ -101,6 +105,9 @@ func (w *World) follow(p plan) error {
 	}
 	for _, s := range p.steps {
 		w.now = w.now.Add(time.Millisecond)
+		if s.pause != 0 {
+			w.pause(s)
+		}
 		actions[s.action](w, s)
 	}
 	w.settle()
@@ -148,6 +155,7 @@ func (w *World) store(records ...client.Record) {
 		r.Offset = int64(len(w.log[p]))
 		w.log[p], w.records = append(w.log[p], r), append(w.records, r)
 		w.lengths[state.Stream{Topic: r.Topic, Key: string(r.Key)}]++
+		w.coverage.reachFolds(w.services, &r)
 	}
 	if len(w.records) > maxRecords {
 		w.story = w.story[:min(len(w.story), 100)]
