@@ -20,26 +20,26 @@ func (s *Service) serveMetrics(r *web.Request) error {
 func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 	status := s.Status(ctx)
 	m.AddReady(s.Ready())
-	m.Add("gauge", "shop_lag_events", "Events in the log not processed yet, and pending calls; -1 when the log is not responding.", status.LagEvents)
-	m.Add("gauge", "shop_lag_seconds", "Age of the oldest input or call in progress, or time since the state last matched the log.", status.LagSeconds)
-	m.Add("gauge", "shop_pending_calls", "External calls that have no outcome yet.", status.PendingCalls)
-	m.Add("gauge", "shop_pending_call_seconds", "Age of the oldest pending call.", status.PendingSeconds)
-	m.Add("gauge", "shop_queued_call_seconds", "Longest current wait of a call for its first attempt.", status.QueuedSeconds)
-	m.Add("gauge", "shop_owned_partitions", "Partitions of the own topic that this instance works on.", status.OwnedPartitions)
-	m.Add("gauge", "shop_aside_records", "Rejected records.", status.Aside)
-	m.Add("gauge", "shop_parked_events", "Parked events and the events queued behind them.", status.Parked)
-	m.Add("gauge", "shop_foreign_events", "Records skipped because their source is not the writer of their topic.", status.Foreign)
+	m.Add("gauge", "stela_service_lag_events", "Events in the log not processed yet, and pending calls; -1 when the log is not responding.", status.LagEvents)
+	m.Add("gauge", "stela_service_lag_seconds", "Age of the oldest input or call in progress, or time since the state last matched the log.", status.LagSeconds)
+	m.Add("gauge", "stela_service_pending_calls", "External calls that have no outcome yet.", status.PendingCalls)
+	m.Add("gauge", "stela_service_pending_call_seconds", "Age of the oldest pending call.", status.PendingSeconds)
+	m.Add("gauge", "stela_service_queued_call_seconds", "Longest current wait of a call for its first attempt.", status.QueuedSeconds)
+	m.Add("gauge", "stela_service_owned_partitions", "Partitions of the own topic that this instance works on.", status.OwnedPartitions)
+	m.Add("gauge", "stela_service_aside_records", "Rejected records.", status.Aside)
+	m.Add("gauge", "stela_service_parked_events", "Parked events and the events queued behind them.", status.Parked)
+	m.Add("gauge", "stela_service_foreign_events", "Records skipped because their source is not the writer of their topic.", status.Foreign)
 	for _, counter := range []struct {
 		name, help string
 		value      int64
 	}{
-		{"shop_folded_events_total", "Events folded into the state.", s.counts.folded.Load()},
-		{"shop_appended_events_total", "Events appended to the own topic.", s.counts.appended.Load()},
-		{"shop_decided_inputs_total", "Processed inputs.", s.counts.decided.Load()},
-		{"shop_conflicts_total", "Appends rejected because the stream had another version.", s.counts.conflicts.Load()},
-		{"shop_duplicates_total", "Appends whose events were already in the log.", s.counts.duplicates.Load()},
-		{"shop_calls_total", "External calls with an outcome.", s.counts.calls.Load()},
-		{"shop_calls_failed_total", "External calls without a result.", s.counts.callsFailed.Load()},
+		{"stela_service_folded_events_total", "Events folded into the state.", s.counts.folded.Load()},
+		{"stela_service_appended_events_total", "Events appended to the own topic.", s.counts.appended.Load()},
+		{"stela_service_decided_inputs_total", "Processed inputs.", s.counts.decided.Load()},
+		{"stela_service_conflicts_total", "Appends rejected because the stream had another version.", s.counts.conflicts.Load()},
+		{"stela_service_duplicates_total", "Appends whose events were already in the log.", s.counts.duplicates.Load()},
+		{"stela_service_calls_total", "External calls with an outcome.", s.counts.calls.Load()},
+		{"stela_service_calls_failed_total", "External calls without a result.", s.counts.callsFailed.Load()},
 	} {
 		m.Add("counter", counter.name, counter.help, counter.value)
 	}

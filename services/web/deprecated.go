@@ -26,3 +26,25 @@ func (m *Metrics) AddAnswers(s *Server) { m.AddResponses(s) }
 //
 // Deprecated: use Respond.
 func (m *Metrics) Answer(r *Request) error { return m.Respond(r) }
+
+// formerMetrics has the deprecated names under which metrics are exported too.
+var formerMetrics = map[string]string{
+	"stela_service_appended_events_total": "shop_appended_events_total",
+	"stela_service_aside_records":         "shop_aside_records",
+	"stela_service_calls_failed_total":    "shop_calls_failed_total",
+	"stela_service_calls_total":           "shop_calls_total",
+	"stela_service_conflicts_total":       "shop_conflicts_total",
+	"stela_service_decided_inputs_total":  "shop_decided_inputs_total",
+	"stela_service_duplicates_total":      "shop_duplicates_total",
+	"stela_service_folded_events_total":   "shop_folded_events_total",
+	"stela_service_foreign_events":        "shop_foreign_events",
+	"stela_service_http_answers_total":    "shop_http_answers_total",
+	"stela_service_lag_events":            "shop_lag_events",
+	"stela_service_lag_seconds":           "shop_lag_seconds",
+	"stela_service_owned_partitions":      "shop_owned_partitions",
+	"stela_service_parked_events":         "shop_parked_events",
+	"stela_service_pending_call_seconds":  "shop_pending_call_seconds",
+	"stela_service_pending_calls":         "shop_pending_calls",
+	"stela_service_queued_call_seconds":   "shop_queued_call_seconds",
+	"stela_service_ready":                 "shop_ready",
+}

@@ -38,7 +38,14 @@ func (m *Metrics) Merge(other *Metrics) {
 
 // Add adds a metric. kind is gauge or counter.
 func (m *Metrics) Add(kind, name, help string, value any) {
-	m.add(family{kind, name, help, fmt.Sprintf("%s{service=%q} %v\n", name, m.Service, value)})
+	m.addSample(kind, name, help, fmt.Sprintf("{service=%q} %v\n", m.Service, value))
+}
+
+func (m *Metrics) addSample(kind, name, help, sample string) {
+	m.add(family{kind, name, help, name + sample})
+	if former := formerMetrics[name]; former != "" {
+		m.add(family{kind, former, "Deprecated: use " + name + ".", former + sample})
+	}
 }
 
 // AddReady adds whether the service is ready, which it is when err is nil.
@@ -47,15 +54,15 @@ func (m *Metrics) AddReady(err error) {
 	if err == nil {
 		ready = 1
 	}
-	m.Add("gauge", "shop_ready", "1 while the service has caught up and its dependencies respond.", ready)
+	m.Add("gauge", "stela_service_ready", "1 while the service has caught up and its dependencies respond.", ready)
 }
 
 // AddResponses adds the number of responses of a server by class of status.
 func (m *Metrics) AddResponses(s *Server) {
-	const name = "shop_http_answers_total"
+	const name = "stela_service_http_answers_total"
 	for class := 1; class < len(s.responses); class++ {
-		sample := fmt.Sprintf("%s{service=%q,class=\"%dxx\"} %d\n", name, m.Service, class, s.responses[class].Load())
-		m.add(family{"counter", name, "Answers over HTTP, by the class of their status.", sample})
+		sample := fmt.Sprintf("{service=%q,class=\"%dxx\"} %d\n", m.Service, class, s.responses[class].Load())
+		m.addSample("counter", name, "HTTP responses, by the class of their status.", sample)
 	}
 }
 

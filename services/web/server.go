@@ -70,8 +70,8 @@ func NewServer(name string, logger *slog.Logger) *Server {
 			return NewProblem(http.StatusInternalServerError, "internal error; the server's log says more").toResponse()
 		},
 		Reject: func(status int, reason error) *httpserver.Problem {
-			if status == http.StatusRequestHeaderFieldsTooLarge || status == http.StatusRequestTimeout {
-				status = http.StatusBadRequest // the only other statuses that the services' clients have to handle
+			if status == http.StatusRequestHeaderFieldsTooLarge {
+				status = http.StatusBadRequest // The services' clients do not expect status 431.
 			}
 			return NewProblem(status, "%v", reason).toResponse()
 		},
@@ -166,6 +166,10 @@ func (r *Request) Context() context.Context {
 	}
 	return r.request.Context
 }
+
+// SetContext replaces the request's context by one that is derived from it, so that a middleware can
+// pass values to a handler.
+func (r *Request) SetContext(ctx context.Context) { r.traced = ctx }
 
 // Method returns the request's method.
 func (r *Request) Method() string { return string(r.request.HTTP.Method()) }

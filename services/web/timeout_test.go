@@ -1,6 +1,7 @@
 package web_test
 
 import (
+	"bufio"
 	"context"
 	"errors"
 	"net"
@@ -64,5 +65,36 @@ func TestResponsesHaveDeadline(t *testing.T) {
 	defer cancel()
 	if err := errors.Join(s.Close(ctx), <-served); err != nil {
 		t.Error(err)
+	}
+}
+
+// hasty lets every read time out at once.
+type hasty struct{ net.Listener }
+
+func (h hasty) Accept() (net.Conn, error) {
+	conn, err := h.Listener.Accept()
+	return hastyConn{conn}, err
+}
+
+type hastyConn struct{ net.Conn }
+
+func (c hastyConn) SetReadDeadline(time.Time) error { return c.Conn.SetReadDeadline(time.Now()) }
+
+// A client's pool takes status 408 for the end of an idle connection, but any other for a response.
+func TestUnusedConnectionTimesOut(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := web.NewServer("test", nil)
+	go s.Serve(hasty{listener})
+	defer s.Close(t.Context())
+	conn, err := net.Dial("tcp", listener.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if line, err := bufio.NewReader(conn).ReadString('\n'); line != "HTTP/1.1 408 Request Timeout\r\n" {
+		t.Errorf("got %q: %v", line, err)
 	}
 }
