@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -99,7 +100,7 @@ func sending[Q, R any](effect Effect, marking personal.Marking, send func(contex
 	attempt := func(ctx context.Context, keys *personal.Keys, intent Intent) (_ event.Event, err error) {
 		defer func() {
 			if cause := recover(); cause != nil {
-				err = fmt.Errorf("call %s panicked: %v", name, cause)
+				err = fmt.Errorf("call %s panicked: %s", name, panics.Describe(cause))
 			}
 		}()
 		q, err := unmarshal[Q](name, intent.Row.(json.RawMessage))

@@ -10,6 +10,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/progress"
+	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -174,7 +175,7 @@ func (c *Core) foldOne(tx *state.Tx, r *client.Record, reason string, anyParked 
 func (c *Core) apply(tx *state.Tx, e event.StoredEvent) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			err = fmt.Errorf("fold of %s panicked: %v", e.Type, cause)
+			err = fmt.Errorf("fold of %s panicked: %s", e.Type, panics.Describe(cause))
 		}
 	}()
 	switch {

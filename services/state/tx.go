@@ -13,6 +13,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/fastjson"
+	"github.com/stela-db/stela/services/internal/panics"
 )
 
 // A Tx sees the database as of Begin, plus its own writes. It ends with Commit or Discard. Reads return no errors: Err
@@ -127,7 +128,7 @@ func (t *Tx) encode(key string, w write) []byte {
 	}
 	defer func() { // The row's own MarshalJSON may panic, and Commit runs outside of any fold.
 		if cause := recover(); cause != nil {
-			t.fail(fmt.Errorf("write row %q: %w: panic: %v", formatKey([]byte(key)), ErrRow, cause))
+			t.fail(fmt.Errorf("write row %q: %w: panic: %s", formatKey([]byte(key)), ErrRow, panics.Describe(cause)))
 		}
 	}()
 	value, err := fastjson.Marshal(w.row)
