@@ -72,6 +72,19 @@ func (c *Client) CreateTopics(ctx context.Context, topics ...Topic) error {
 	return nil
 }
 
+// DeleteTopic deletes a topic with all its records, which cannot be undone.
+func (c *Client) DeleteTopic(ctx context.Context, name string) error {
+	admin, err := c.adminClient()
+	if err != nil {
+		return err
+	}
+	response, err := admin.DeleteTopic(ctx, name)
+	if err = cmp.Or(err, response.Err); err != nil {
+		return fmt.Errorf("delete topic %s: %w", name, err)
+	}
+	return nil
+}
+
 // hasTopic reports whether a topic is known to exist.
 func (c *Client) hasTopic(ctx context.Context, name string) bool {
 	ids, err := c.TopicIDs(ctx, name)

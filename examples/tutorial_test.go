@@ -78,11 +78,11 @@ func TestPersonalDataPage(t *testing.T) {
 // A blank line in a block may stand for code that the page leaves out.
 func TestBankPages(t *testing.T) {
 	var lines []string
-	for _, name := range []string{"accounts", "transfers", "fraud", "summaries", "statements", "main_test"} {
+	for _, name := range []string{"accounts", "transfers", "fraud", "summaries", "statements", "routes", "main", "main_test"} {
 		lines = append(lines, codeLines(read(t, "bank/"+name+".go"))...)
 	}
 	code := strings.Join(lines, "\n")
-	for page, count := range map[string]int{"services.md": 4, "simulation.md": 3, "read-models.md": 1, "postgres.md": 1} {
+	for page, count := range map[string]int{"services.md": 5, "simulation.md": 3, "read-models.md": 1, "postgres.md": 1} {
 		blocks := goBlock.FindAllStringSubmatch(read(t, "../docs/"+page), count)
 		if len(blocks) != count {
 			t.Errorf("%s has %d Go blocks, want at least %d", page, len(blocks), count)

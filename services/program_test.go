@@ -165,7 +165,7 @@ func TestProgramServes(t *testing.T) {
 	wantResponse(t, first, fillJar("a", "3", `{"Beans":-1}`), 500, "log says more")
 	wantResponse(t, first, readJar("a", "nonsense"), 400, "Consistency-Token")
 	wantResponse(t, first, readJar("a", "other:1"), 400, "Consistency-Token")
-	wantResponse(t, first, readJar("a", "jars:1000"), 503, "Consistency-Token")
+	wantResponse(t, first, readJar("a", "jars:1000"), 503, "beyond the end of its topic")
 
 	service := " --service " + address
 	wantRun(t, "jars", "status"+service, 0, "ready")
@@ -244,16 +244,24 @@ func TestProgramChecksCallers(t *testing.T) {
 
 	// Each component of a program keeps its own permissions.
 	shelved := pantry{components: append(newPantry().components, shelf("jars"), shelf("pots"))}
-	shared := web.NewClient(serveComponent(t, shelved, cluster, "--certs", folder), nil, client.Security{TLS: withoutCertificate, User: "ann", Password: "secret"})
+	shelved.components = append(shelved.components, pantryRoutes()...)
+	address = serveComponent(t, shelved, cluster, "--certs", folder)
+	shared := web.NewClient(address, nil, client.Security{TLS: withoutCertificate, User: "ann", Password: "secret"})
 	defer shared.Close()
 	for path, status := range map[string]int{
 		"/jars/a": 200, "/pots/a": 403, "/jars-shelf/by-beans/all": 200, "/pots-shelf/by-beans/all": 403,
 		"/jars/a?component=pots": 404, "/readyz?component=pots": 200,
+		"/count/jars/a": 200, "/count/pots/a": 403,
 		"/metrics": 403, "/ops/status": 403, "/ops/parked?component=jars": 403,
 	} {
 		wantResponse(t, shared, web.Call{Path: path}, status, "")
 	}
 	wantResponse(t, shared, fillJar("a", "2", `{}`), 403, "")
+	wantResponse(t, shared, commandCall("/seven/b", "1", ""), 403, "")
+	stranger := web.NewClient(address, nil, client.Security{TLS: withoutCertificate})
+	defer stranger.Close()
+	wantResponse(t, stranger, commandCall("/seven/b", "1", ""), 401, "")
+	wantResponse(t, stranger, commandCall("/hook/b", "1", ""), 201, "")
 
 	// With personal fields, a reader also needs the key topic.
 	labelled, ann := jars("jars"), client.Security{TLS: withoutCertificate, User: "ann", Password: "secret"}

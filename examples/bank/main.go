@@ -12,5 +12,6 @@ func main() {
 	if url := os.Getenv("DATABASE_URL"); url != "" {
 		components = append(components, statements(url))
 	}
+	components = append(components, framework.Route("GET /receipts/{id}", receipt), framework.Middleware(noStore))
 	framework.MainAll("bank", components...)
 }

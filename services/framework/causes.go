@@ -88,6 +88,9 @@ func (c *Core) rememberCause(tx *state.Tx, r *client.Record, e *event.StoredEven
 		}
 		return
 	}
+	if string(origin) == commandOrigin {
+		c.rememberResult(tx, r, e)
+	}
 	tx.PutCause(state.Cause{Stream: e.Stream, ID: e.Causation, Origin: string(origin)}, e.Time)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/progress"
+	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -122,6 +123,8 @@ type Verdict struct {
 	Duplicate bool
 	// Refusal is the reason why the input is rejected, or "".
 	Refusal string
+	// Returned is the JSON that the handler of a command has passed to Decider.Return, or "".
+	Returned string
 }
 
 // Decide decides on inputs of one stream, each on the state that results from the previous ones, so that all events can
@@ -152,6 +155,9 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 		cause, remembered := c.causeOf(stream, in)
 		if c.hasPassed(tx, &draft, in) || remembered && version >= 0 && c.hasTakenEffect(tx, cause, in) {
 			draft.Verdicts[i].Duplicate = true
+			if cause.Origin == commandOrigin {
+				draft.Verdicts[i].Returned, _ = commandResults.Get(tx, stream, in.ID)
+			}
 			continue
 		}
 		c.pass(&draft, in)
@@ -165,6 +171,9 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 			continue
 		}
 		draft.Verdicts[i].Events = len(decision.Events)
+		if cause.Origin == commandOrigin {
+			draft.Verdicts[i].Returned = decision.returned
+		}
 		if remembered && len(decision.Events) > 0 {
 			if tx.HasCauseID(stream, in.ID) { // The events' ids must differ from those of that input.
 				seed = cause.Origin + "\x00" + seed
@@ -181,6 +190,10 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 			}
 			if remembered {
 				wire.Extensions = append(wire.Extensions, client.Attribute{Name: originAttribute, Value: cause.Origin})
+			}
+			if result := draft.Verdicts[i].Returned; result != "" && ordinal == 0 {
+				wire.Extensions = append(wire.Extensions, client.Attribute{Name: resultAttribute, Value: result})
+				commandResults.Put(tx, result, stream, in.ID)
 			}
 			draft.Events = append(draft.Events, wire)
 			// The next input sees the result of this one. The transaction is discarded at the end.
@@ -208,7 +221,7 @@ var errUndecidable = errors.New("cannot decide on the input")
 func (c *Core) decideOne(ctx context.Context, tx *state.Tx, stream string, in *Input, now time.Time) (decision Decision, err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			err = fmt.Errorf("%s: decide on %s: %w: panic: %v", c.definition.Name, in.Type, errUndecidable, cause)
+			err = fmt.Errorf("%s: decide on %s: %w: panic: %s", c.definition.Name, in.Type, errUndecidable, panics.Describe(cause))
 		}
 	}()
 	switch d := &c.definition; {

@@ -14,16 +14,19 @@ import (
 // A Decider collects the decision of one handler. A handler may run several times for one input,
 // for example after a conflict with another instance, so it must have no other effect.
 type Decider struct {
-	ctx     context.Context // ends the wait for keys
-	keys    *personal.Keys
-	tx      *state.Tx
-	key     string
-	stream  string
-	exists  bool
-	now     time.Time
-	eventOf func(ctx context.Context, keys *personal.Keys, stream string, value any) (event.Event, error)
-	events  []event.Event
-	err     error // the first error of Append or Open, which counts even if the handler drops it
+	ctx       context.Context // ends the wait for keys
+	keys      *personal.Keys
+	tx        *state.Tx
+	key       string
+	stream    string
+	exists    bool
+	now       time.Time
+	inputID   string
+	inputTime time.Time // zero if the input has none
+	returned  string    // the JSON of Return
+	eventOf   func(ctx context.Context, keys *personal.Keys, stream string, value any) (event.Event, error)
+	events    []event.Event
+	err       error // the first error of Append or Open, which counts even if the handler drops it
 }
 
 // Stream returns the id of the stream that is decided on.
@@ -37,6 +40,35 @@ func (d *Decider) Exists() bool { return d.exists }
 
 // Now returns the time of the decision in UTC, which is also the time of its events.
 func (d *Decider) Now() time.Time { return d.now }
+
+// InputID returns the id that the writer gave the event to which the handler reacts, or one that is
+// derived from the record's position if it has none. For a command it is the Idempotency-Key. For a timer
+// it is the id of the event that set it, and for a response that of the call. It is the same in every run of the handler.
+func (d *Decider) InputID() string { return d.inputID }
+
+// InputTime returns the time of the event to which the handler reacts, in UTC. Unlike Now, it does not
+// depend on how late the service is. For a timer it is the due time, and for a command or a response it is Now.
+func (d *Decider) InputTime() time.Time {
+	if d.inputTime.IsZero() {
+		return d.now
+	}
+	return d.inputTime.UTC()
+}
+
+// inputID returns the id by which the sender knows an input. Its field ID may be a hash of it.
+func inputID(in *event.StoredEvent) string {
+	switch data := in.Data.(type) {
+	case routed:
+		return cmp.Or(data.id, in.ID)
+	case named:
+		switch data.value.(type) {
+		case dueTimer, callResponse:
+		default:
+			return in.Correlation
+		}
+	}
+	return in.ID
+}
 
 // Append adds events, whose types Event has declared, to the decision. They are appended together
 // if the handler returns nil. Append encrypts their personal fields. It fails for an event that would
@@ -73,7 +105,7 @@ func (d *Decider) decision(err error) (Decision, error) {
 		// Only the text is kept, or the session could take the error for one of the log and retry.
 		return Decision{}, errors.New(err.Error())
 	}
-	return Append(d.events...), nil
+	return Decision{Events: d.events, returned: d.returned}, nil
 }
 
 type refusalError string

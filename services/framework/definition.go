@@ -121,6 +121,8 @@ type Decision struct {
 	// Aside is the reason why the input is rejected, or "". A rejected input has no events. The name is that of the first
 	// release; use Reject.
 	Aside string
+
+	returned string // the JSON of Decider.Return, or ""
 }
 
 // NoEvents is the decision to append nothing.

@@ -232,6 +232,7 @@ func (c *Entity[S]) erase(tx *state.Tx, _, stream string) {
 	for _, name := range c.tables {
 		rowsTable[struct{}](name).DeleteAll(tx, stream)
 	}
+	commandResults.DeleteAll(tx, stream)
 	c.rows.Delete(tx, stream)
 }
 
@@ -243,6 +244,7 @@ func (c *Entity[S]) decide(ctx context.Context, keys *personal.Keys, tx *state.T
 	n, _ := data.(named)
 	row, exists := c.rows.Get(tx, stream)
 	d := &Decider{ctx: ctx, keys: keys, tx: tx, key: in.Stream, stream: stream, exists: exists, now: now.UTC(), eventOf: c.storedEvent}
+	d.inputID, d.inputTime = inputID(&in), in.Time
 	switch value := n.value.(type) {
 	case handler[S]:
 		return d.decision(value(d, row.State))

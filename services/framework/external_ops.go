@@ -92,6 +92,9 @@ func (s *externalStore) scratchDigest(ctx context.Context, to client.Offsets, pr
 	if err == nil {
 		err = flush()
 	}
+	if err == nil {
+		err = scratch.Retry(ctx, s.parkedDecoder(ctx))
+	}
 	if err != nil {
 		return state.Digest{}, err
 	}

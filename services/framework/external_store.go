@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -28,9 +29,10 @@ const (
 // only a copy of the database's checkpoint, for Service.Read and the checks of the log's history.
 type externalStore struct {
 	*env
-	topics *topicView
-	shared *sharedLog
-	folded *progress.Position
+	topics  *topicView
+	shared  *sharedLog
+	folded  *progress.Position
+	excused *atomic.Bool // see Service.excused
 
 	database external.Store // set by open; routes wait for session.ready
 	copyMu   sync.Mutex     // guards writes of the copy
@@ -58,6 +60,8 @@ func (s *externalStore) retry(ctx context.Context, call func() error) error {
 			return s.reopen(ctx, err)
 		case errors.As(err, new(external.Mistake)):
 			return fmt.Errorf("%s: %w", s.definition.Name, err)
+		case errors.As(err, new(external.Outage)):
+			s.excused.Store(true)
 		}
 		err = fmt.Errorf("%w: waiting for PostgreSQL: %s", ErrNotReady, strings.Join(strings.Fields(err.Error()), " "))
 		if before := s.notices.trouble.Swap(&err); before == nil || (*before).Error() != err.Error() {
@@ -200,7 +204,8 @@ func (s *externalStore) watch(ctx context.Context) error {
 
 // tend also publishes the version. Its errors do not stop the fold, so they only go into the status.
 func (s *externalStore) tend(ctx context.Context) error {
-	if err := cmp.Or(s.followDrops(ctx), s.database.Publish(ctx)); err == nil || ctx.Err() != nil {
+	defer s.excused.Store(true)
+	if err := cmp.Or(s.followDrops(ctx), s.retryParked(ctx), s.database.Publish(ctx)); err == nil || ctx.Err() != nil {
 		s.notices.attention.Store(nil)
 	} else if before := s.notices.attention.Swap(new(err.Error())); before == nil || *before != err.Error() {
 		s.logger.Warn("the read model needs attention", "service", s.definition.Name, "error", err)
@@ -233,18 +238,34 @@ func (s *externalStore) followDrops(ctx context.Context) error {
 	return err
 }
 
+// retryParked applies the events that have overtaken the rows that they need.
+func (s *externalStore) retryParked(ctx context.Context) error {
+	if s.core.parkedEvents.Load() == 0 {
+		return nil
+	}
+	err := s.database.Retry(ctx, s.parkedDecoder(ctx))
+	if err == nil {
+		_, err = s.refresh(ctx)
+	}
+	return err
+}
+
 // replay retries the parked events, and removes the dropped ones.
 func (s *externalStore) replay(ctx context.Context) error {
-	err := s.database.Replay(ctx, func(p *state.Parked) external.Event {
+	err := s.database.Replay(ctx, s.parkedDecoder(ctx))
+	if err == nil {
+		_, err = s.refresh(ctx)
+	}
+	return err
+}
+
+func (s *externalStore) parkedDecoder(ctx context.Context) func(*state.Parked) external.Event {
+	return func(p *state.Parked) external.Event {
 		r, err := s.topics.parkedRecord(ctx, p)
 		e := s.event(&r)
 		if err != nil && !e.Dropped {
 			e.Reason, e.Project = err.Error(), nil
 		}
 		return e
-	})
-	if err == nil {
-		_, err = s.refresh(ctx)
 	}
-	return err
 }

@@ -98,7 +98,7 @@ func (in *Input) forStream(stream string) (_ *Input, seed string) {
 		return in, in.ID
 	}
 	single := *in
-	single.Data = routed{named: r.named, target: stream}
+	single.Data = routed{named: r.named, id: r.id, target: stream}
 	if r.targets == nil {
 		return &single, in.ID
 	}

@@ -40,7 +40,7 @@ const (
 //	GET  /NAME/{id}          the state of a stream
 //	POST /NAME/{id}/COMMAND  a command, with its id in the header Idempotency-Key
 //
-// The subcommands status, parked and rebuild call a running instance, and confirm-restore calls the log.
+// The subcommands status, parked and rebuild call a running instance, and confirm-restore and reset call the log.
 // A component with personal fields also has forget. --help describes them.
 func Main(component Component) { runProcess(newCommandLine(component)) }
 
@@ -79,6 +79,7 @@ type commandLine struct {
 	app        App
 	components []Component // nil for an App
 	shared     bool        // the program runs MainAll
+	extensions extensions  // of MainAll
 	// definition is that of Main's component. Otherwise it has only the program's name, and says which
 	// folded topics may have personal data.
 	definition Definition
@@ -174,8 +175,7 @@ func (c *commandLine) serve(ctx context.Context) error {
 }
 
 func (c *commandLine) serveComponent(ctx context.Context, host Host) error {
-	r, _ := newRunner(c.components[0], host, personal.NewKeys(host.Client, c.keyTopic))
-	return r.Run(ctx)
+	return prepare(c.components[0], host, personal.NewKeys(host.Client, c.keyTopic)).service.Run(ctx)
 }
 
 // listen opens the service's listener, which speaks TLS if there are certificates.

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -12,7 +11,6 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/internal/feed"
 	"github.com/stela-db/stela/services/internal/gatekeeper"
-	"github.com/stela-db/stela/services/web"
 )
 
 // MainAll is Main for several components. They share one listener, one login and one data
@@ -21,6 +19,8 @@ import (
 //
 // /readyz, /metrics and /ops/status cover all components, and ?component=NAME selects one for any
 // route of the operations API. The subcommands have the flag --component for the same purpose.
+//
+// The arguments may also be the results of Route, PublicRoute and Middleware.
 func MainAll(name string, components ...Component) {
 	runProcess(newSharedCommandLine(name, components))
 }
@@ -34,10 +34,11 @@ func (p Program) RunAll(ctx context.Context, name string, components []Component
 
 func newSharedCommandLine(name string, components []Component) *commandLine {
 	checkName("program", name, false)
+	components, own := splitExtensions(components)
 	if len(components) == 0 {
 		mistake("program %s has no components", name)
 	}
-	c := &commandLine{components: components, shared: true, definition: Definition{Name: name}}
+	c := &commandLine{components: components, shared: true, extensions: own, definition: Definition{Name: name}}
 	c.app = App{Address: defaultAddress, Data: "./" + name + "-data", Serve: c.serveAll}
 	names, owners := map[string]bool{}, map[string]string{}
 	for _, component := range components {
@@ -56,39 +57,29 @@ func newSharedCommandLine(name string, components []Component) *commandLine {
 	return c
 }
 
-// A runner is a component that is ready to run, either alone or behind the listener of MainAll.
-type runner interface {
-	// Run serves the routes and does the work.
-	Run(ctx context.Context) error
-	// work is Run without the listener.
-	work(ctx context.Context) error
-	// server has the routes, including those of the operations API.
-	server() *web.Server
-	Ready() error
-	Status(ctx context.Context) Status
-	addMetrics(ctx context.Context, m *web.Metrics)
-}
-
-func (s *Service) server() *web.Server { return s.web }
-
+// work is Run without the listener.
 func (s *Service) work(ctx context.Context) error {
 	s.started = s.config.Now()
+	ctx, stop := context.WithCancel(ctx)
+	var logging sync.WaitGroup
+	defer logging.Wait()
+	defer stop()
+	logging.Go(func() { s.logParked(ctx) })
 	return s.sessions(ctx)
 }
 
-// newRunner prepares a component. It also returns the permissions of the component's own routes.
-func newRunner(component Component, host Host, keys *personal.Keys) (runner, map[string]gatekeeper.Permission) {
+// prepare creates the service of a component, and returns its routes.
+func prepare(component Component, host Host, keys *personal.Keys) *routes {
 	definition := component.Definition()
 	routes := newRoutes(component, definition.WithKeys(keys))
-	permissions := routes.permissions()
-	host.Topics, host.Guard = component.Topics(), gatekeeper.New(host.Cluster, permissions, host.Logger)
+	host.Topics, host.Guard = component.Topics(), gatekeeper.New(host.Cluster, routes.permissions(), host.Logger)
 	routes.addTo(New(routes.definition, host.Config))
-	return routes.service, permissions
+	return routes
 }
 
 // serveAll runs the components and their listener until ctx ends or one of them fails.
 func (c *commandLine) serveAll(ctx context.Context, host Host) error {
-	keys, permissions := personal.NewKeys(host.Client, c.keyTopic), map[string]gatekeeper.Permission{}
+	keys := personal.NewKeys(host.Client, c.keyTopic)
 	router := newRouter(c.definition.Name, host.Config)
 	tasks := []func(context.Context) error{
 		func(ctx context.Context) error { return router.web.Run(ctx, host.Address, host.Listen) },
@@ -96,12 +87,11 @@ func (c *commandLine) serveAll(ctx context.Context, host Host) error {
 	for _, component := range c.components {
 		name, own := component.Definition().Name, host
 		own.State.Dir = filepath.Join(host.State.Dir, name)
-		r, needed := newRunner(component, own, keys)
-		maps.Copy(permissions, needed)
-		router.add(name, r)
-		tasks = append(tasks, r.work)
+		routes := prepare(component, own, keys)
+		router.add(routes)
+		tasks = append(tasks, routes.service.work)
 	}
-	router.web.Protect(gatekeeper.New(host.Cluster, permissions, host.Logger))
+	router.mount(host, c.extensions)
 
 	ctx, stop := context.WithCancel(feed.Share(ctx))
 	defer stop()

@@ -32,23 +32,33 @@ func (c *commandLine) confirmRestore(ctx context.Context) error {
 		}
 		definition = c.components[owner].Definition()
 	}
-	security, err := c.security()
+	ctx, cancel := context.WithTimeout(ctx, logTimeout)
+	defer cancel()
+	log, err := c.dialBrokers(ctx)
 	if err != nil {
 		return err
 	}
-	log, err := client.New(client.Config{Brokers: splitList(c.brokers), ClientID: c.definition.Name, Security: security})
-	if err != nil {
-		return usageError{err}
-	}
 	defer log.Close()
-	ctx, cancel := context.WithTimeout(ctx, logTimeout)
-	defer cancel()
-	if err := log.Ping(ctx); err != nil {
-		return fmt.Errorf("%w; check --brokers and the login", err)
-	}
 	events, err := ConfirmRestore(ctx, log, definition)
 	if err == nil {
 		fmt.Fprintf(c.Out, "%s accepts topic %s with %d events; start its instances\n", definition.Name, definition.Topic, events)
 	}
 	return err
+}
+
+// dialBrokers returns a client for a subcommand that needs only --brokers.
+func (c *commandLine) dialBrokers(ctx context.Context) (*client.Client, error) {
+	security, err := c.security()
+	if err != nil {
+		return nil, err
+	}
+	log, err := client.New(client.Config{Brokers: splitList(c.brokers), ClientID: c.definition.Name, Security: security})
+	if err != nil {
+		return nil, usageError{err}
+	}
+	if err := log.Ping(ctx); err != nil {
+		log.Close()
+		return nil, fmt.Errorf("%w; check --brokers and the login", err)
+	}
+	return log, nil
 }

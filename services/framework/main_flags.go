@@ -33,6 +33,7 @@ type options struct {
 
 	keyTopic, person string
 	restoredTopic    string
+	confirmed        bool
 	waitOnly         bool
 	skipStreamCheck  bool
 
@@ -67,6 +68,9 @@ func (c *commandLine) subcommands() []subcommand {
 		all[0].example = "--brokers 127.0.0.1:9093 --http 127.0.0.1:9645"
 		return all[:1]
 	}
+	if c.components != nil { // An App names its topics only when it serves.
+		all = append(all, subcommand{"reset", "Delete the program's events and state, to start over on a developer's machine", "--yes", c.resetFlags, c.reset})
+	}
 	if c.definition.personal.used {
 		all = append(all, subcommand{"forget", "Erase a person's key, which makes their personal data unreadable for good", "--person 42", c.forgetFlags, c.forget})
 	}
@@ -98,7 +102,7 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet(chosen.name, flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	c.loginFlags(flags)
-	if c.address = c.app.Address; index > 0 && chosen.name != "forget" && chosen.name != "confirm-restore" {
+	if c.address = c.app.Address; index > 0 && !slices.Contains([]string{"forget", "confirm-restore", "reset"}, chosen.name) {
 		c.instanceFlags(flags)
 	}
 	if chosen.flags != nil {
@@ -234,6 +238,9 @@ func (c *commandLine) help(subcommands []subcommand, flags *flag.FlagSet) error 
 			for _, r := range newRoutes(component, component.Definition()).all() {
 				fmt.Fprintf(w, "  %s %s\n", r.method, r.path)
 			}
+		}
+		for _, e := range c.extensions.routes {
+			fmt.Fprintf(w, "  %s\n", e.route())
 		}
 	}
 	fmt.Fprintf(w, "\nExamples:\n")

@@ -73,6 +73,8 @@ type Status struct {
 	// "0,3". It is "none" for a standby and "" for a read model. OwnedPartitions is their number.
 	Partitions      string `json:"partitions,omitempty"`
 	OwnedPartitions int    `json:"ownedPartitions"`
+	// FailingTimers is the number of this instance's due timers whose handler failed in its last run.
+	FailingTimers int `json:"failingTimers"`
 }
 
 func (s *Service) serveStatus(r *web.Request) error {
@@ -113,6 +115,10 @@ func (s *Service) Status(ctx context.Context) Status {
 		if w.breaker.isOpen() {
 			status.Detail = fmt.Sprintf("calls of %s fail and are retried; the service's log says why", w.effect.Name)
 		}
+	}
+	if failing := current.member.timers.failing.Load(); failing != nil {
+		status.FailingTimers = failing.count
+		status.Detail = strings.TrimPrefix(fmt.Sprintf("%s; timer %s fails and is retried; the service's log says why", status.Detail, failing.name), "; ")
 	}
 	if warning := cmp.Or(current.notices.attention.Load(), current.notices.warning.Load()); warning != nil {
 		status.Detail = strings.TrimPrefix(status.Detail+"; "+*warning, "; ")

@@ -18,6 +18,9 @@ import (
 // MaxParkedShown bounds the parked records in one response.
 const MaxParkedShown = 1000
 
+// behindReason is shown for a record that is parked only because an earlier one is.
+const behindReason = "waits behind another of its key"
+
 // replayTimeout bounds how long a request waits for parked inputs.
 const replayTimeout = 10 * time.Second
 
@@ -147,7 +150,7 @@ func recordOf(p *state.Parked) ParkedRecord {
 	kind, _ := r.Header(event.HeaderType)
 	reason := p.Reason
 	if reason == "" {
-		reason = "waits behind another of its key"
+		reason = behindReason
 	}
 	return ParkedRecord{RecordPosition: p.RecordPosition, Key: p.Key, Type: string(kind), Reason: reason, Time: p.Time}
 }

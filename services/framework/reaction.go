@@ -13,6 +13,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/spans"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/internal/routing"
 )
 
@@ -101,6 +102,7 @@ func (s sources) skips(r *client.Record) bool {
 // A routed event is an event of another topic with the stream or row that it concerns, "" for none.
 type routed struct {
 	named
+	id       string // the record's own, if the input's is derived from it
 	target   string
 	targets  []string     // of OnEach, in place of target
 	declared reflect.Type // that the data was decoded into
@@ -154,7 +156,7 @@ func subscribe[E any](s sources, topic, eventType string, target func(string, E)
 
 func recoverRouting(err *error) {
 	if cause := recover(); cause != nil {
-		*err = fmt.Errorf("choosing the stream panicked: %v", cause)
+		*err = fmt.Errorf("choosing the stream panicked: %s", panics.Describe(cause))
 	}
 }
 
@@ -173,7 +175,8 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 	if !wanted {
 		return nil
 	}
-	if id := text(event.HeaderID); id == "" {
+	id := text(event.HeaderID)
+	if id == "" {
 		e.ID = event.ExternalID(r.Topic, r.Partition, r.Offset)
 	} else {
 		e.ID = untrustedID(e, id)
@@ -199,6 +202,7 @@ func (s sources) decode(e *event.StoredEvent, r *client.Record) error {
 	if err != nil {
 		return fmt.Errorf("%s partition %d offset %d: %w: %w", r.Topic, r.Partition, r.Offset, err, event.ErrUnreadable)
 	}
+	data.id = id
 	e.Data = data
 	return nil
 }

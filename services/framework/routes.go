@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -51,16 +53,24 @@ func newRoutes(component Component, definition Definition) *routes {
 	return &routes{component: component, definition: definition}
 }
 
-func (a *routes) all() []route {
-	path := "/" + a.definition.Name + "/{id}"
-	read := a.definition.foldedTopics()
+func (a *routes) readPermission() gatekeeper.Permission {
+	topics := a.definition.foldedTopics()
 	if keys := a.definition.keys; keys != nil { // The response has what only the keys reveal.
-		read = append(slices.Clip(read), keys.Topic().Name)
+		topics = append(slices.Clip(topics), keys.Topic().Name)
 	}
+	return gatekeeper.OnTopics("read", topics...)
+}
+
+func (a *routes) writePermission() gatekeeper.Permission {
+	return gatekeeper.OnTopics("write", a.definition.Topic)
+}
+
+func (a *routes) all() []route {
 	if a.definition.external != nil {
-		return a.queries(gatekeeper.OnTopics("read", read...))
+		return a.queries(a.readPermission())
 	}
-	all := []route{{http.MethodGet, path, gatekeeper.OnTopics("read", read...), a.get}}
+	path := "/" + a.definition.Name + "/{id}"
+	all := []route{{http.MethodGet, path, a.readPermission(), a.get}}
 	if model, ok := a.component.(lister); ok {
 		for _, index := range model.indexNames() {
 			all = append(all, route{
@@ -71,7 +81,7 @@ func (a *routes) all() []route {
 	}
 	for _, name := range a.component.Commands() {
 		all = append(all, route{
-			http.MethodPost, path + "/" + name, gatekeeper.OnTopics("write", a.definition.Topic),
+			http.MethodPost, path + "/" + name, a.writePermission(),
 			func(r *web.Request) error { return a.post(r, name) },
 		})
 	}
@@ -93,19 +103,30 @@ func (a *routes) addTo(service *Service) {
 	}
 }
 
-// post runs a command. The response's Consistency-Token covers the state that the command has
-// written, or on which it was refused.
 func (a *routes) post(r *web.Request, name string) error {
-	stream, key := r.Name("id"), r.Header("Idempotency-Key")
+	result, err := a.command(r, name, r.Name("id"), r.Header("Idempotency-Key"), r.Body())
+	if err != nil {
+		return err
+	}
+	return r.JSON(http.StatusOK, struct {
+		Duplicate bool            `json:"duplicate"`
+		Version   int64           `json:"version"`
+		Result    json.RawMessage `json:"result,omitempty"`
+	}{result.Duplicate, result.Version, json.RawMessage(result.Returned)})
+}
+
+// command runs a command. The response's Consistency-Token covers the state that the command has
+// written, or on which it was refused.
+func (a *routes) command(r *web.Request, name, stream, key string, body []byte) (Result, error) {
 	if key == "" {
-		return web.NewProblem(http.StatusBadRequest, "header Idempotency-Key is missing: send a unique one per command, and the same one in retries")
+		return Result{}, web.NewProblem(http.StatusBadRequest, "header Idempotency-Key is missing: send a unique one per command, and the same one in retries")
 	}
 	if len(stream) > maxStreamBytes {
-		return web.NewProblem(http.StatusBadRequest, "the id has %d bytes; use at most %d", len(stream), maxStreamBytes)
+		return Result{}, web.NewProblem(http.StatusBadRequest, "the id has %d bytes; use at most %d", len(stream), maxStreamBytes)
 	}
-	command, err := a.component.NewCommand(name, stream, key, r.Body())
+	command, err := a.component.NewCommand(name, stream, key, body)
 	if err != nil {
-		return web.NewProblem(http.StatusBadRequest, "%v", err)
+		return Result{}, web.NewProblem(http.StatusBadRequest, "%v", err)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 	defer cancel()
@@ -121,17 +142,17 @@ func (a *routes) post(r *web.Request, name string) error {
 	}
 	switch {
 	case err != nil:
-		return commandProblem(err)
+		return result, commandProblem(err)
 	case result.Refusal != "":
-		return &web.Problem{Type: refusedProblem, Status: http.StatusConflict, Title: "the command was refused", Detail: result.Refusal}
+		return result, &web.Problem{Type: refusedProblem, Status: http.StatusConflict, Title: "the command was refused", Detail: result.Refusal}
 	}
-	return r.JSON(http.StatusOK, map[string]bool{"duplicate": result.Duplicate})
+	return result, nil
 }
 
 func commandProblem(err error) error {
 	switch {
 	case errors.Is(err, ErrParked):
-		return &web.Problem{Type: parkedProblem, Status: http.StatusServiceUnavailable, Title: "the stream is parked", Detail: ErrParked.Error()}
+		return newParkedProblem("")
 	case errors.Is(err, errRejected), errors.Is(err, personal.ErrNoPerson):
 		return web.NewProblem(http.StatusUnprocessableEntity, "%v", err)
 	case errors.Is(err, personal.ErrUnavailable) && errors.Is(err, context.DeadlineExceeded):
@@ -155,77 +176,131 @@ func keyProblem(err error) error {
 
 // get responds with a stream's state, or with a row.
 func (a *routes) get(r *web.Request) error {
-	stream := r.Name("id")
-	return a.read(r, func(tx *state.Tx) (any, error) {
-		if value, found := a.component.State(tx, stream); found {
-			return value, nil
-		}
-		if slices.ContainsFunc(a.definition.foldedTopics(), func(topic string) bool { return IsErased(tx, topic, stream) }) {
-			return nil, web.NewProblem(http.StatusGone, "stream %q of %s was erased", stream, a.definition.Name)
-		}
-		return nil, web.NewProblem(http.StatusNotFound, "%s has no stream %q", a.definition.Name, stream)
-	})
+	return a.read(r, func(tx *state.Tx) (any, error) { return a.state(r, tx, r.Name("id")) })
+}
+
+func (a *routes) state(r *web.Request, tx *state.Tx, stream string) (any, error) {
+	topics := a.definition.foldedTopics()
+	isParked := func(topic string) bool {
+		return tx.IsParked(state.ParkedEvents, state.Stream{Topic: topic, Key: stream})
+	}
+	if r.Query("stale") != "true" && a.service.parkedEventsLocked() > 0 && slices.ContainsFunc(topics, isParked) {
+		return nil, newParkedProblem(", and ?stale=true returns the state before them")
+	}
+	if value, found := a.component.State(tx, stream); found {
+		return value, nil
+	}
+	if slices.ContainsFunc(topics, func(topic string) bool { return IsErased(tx, topic, stream) }) {
+		return nil, web.NewProblem(http.StatusGone, "stream %q of %s was erased", stream, a.definition.Name)
+	}
+	return nil, web.NewProblem(http.StatusNotFound, "%s has no stream %q", a.definition.Name, stream)
+}
+
+func newParkedProblem(advice string) error {
+	return &web.Problem{Type: parkedProblem, Status: http.StatusServiceUnavailable, Title: "the stream is parked", Detail: ErrParked.Error() + advice}
+}
+
+// parkedEventsLocked returns how many events the state lacks. Only a visitor of Read may call it.
+func (s *Service) parkedEventsLocked() int64 { return s.session.core.parkedEvents.Load() }
+
+func tokenOffsets(r *web.Request) (client.Offsets, error) {
+	offsets, _ := history.Cut(r.Header("Consistency-Token"))
+	target, err := client.ParseOffsets(offsets)
+	if err != nil {
+		return nil, web.NewProblem(http.StatusBadRequest, "header Consistency-Token is invalid: send the one from a command's response, unchanged")
+	}
+	return target, nil
 }
 
 // read responds with the result of a query on a state that is at least as new as the request's
 // Consistency-Token.
 func (a *routes) read(r *web.Request, query func(*state.Tx) (any, error)) error {
-	token := r.Header("Consistency-Token")
-	offsets, _ := history.Cut(token)
-	target, err := client.ParseOffsets(offsets)
-	for topic := range target {
-		if !slices.Contains(a.definition.foldedTopics(), topic) {
-			return web.NewProblem(http.StatusBadRequest, "header Consistency-Token is invalid here: it is for topic %q, which %s does not fold; read without it", topic, a.definition.Name)
-		}
-	}
+	target, err := tokenOffsets(r)
 	if err != nil {
-		return web.NewProblem(http.StatusBadRequest, "header Consistency-Token is invalid: send the one from a command's response, unchanged")
-	}
-	if !a.service.hasCaughtUp() {
-		return unavailableProblem(ErrNotReady) // A partial state would hide streams that exist.
-	}
-	if err := a.service.CheckToken(r.Context(), token, target); err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(r.Context(), tokenTimeout)
-	defer cancel()
-	var value any
-	var problem error
-	err = a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
-		reached := tx.Folded().Includes(target)
-		if reached {
-			value, problem = query(tx)
+	for topic := range target {
+		if folded := a.definition.foldedTopics(); !slices.Contains(folded, topic) {
+			return web.NewProblem(http.StatusBadRequest, "header Consistency-Token is for topic %q, but %s folds only %s, and a token does not cover the reactions to its command; "+
+				"read without it until the change appears", topic, a.definition.Name, strings.Join(folded, ", "))
 		}
-		return reached, nil
-	})
-	if missing, ok := errors.AsType[*web.Problem](problem); ok && missing.Status == http.StatusNotFound && err == nil {
-		err = a.service.Ready() // A state that has fallen behind must not deny that something exists.
 	}
+	var value any
+	err = a.readAt(r, target, func(tx *state.Tx) (err error) {
+		value, err = query(tx)
+		return err
+	})
 	switch {
-	case errors.Is(err, context.DeadlineExceeded):
-		return web.NewProblem(http.StatusServiceUnavailable, "this instance has not reached the Consistency-Token yet").WithRetryAfter(1)
 	case err != nil:
-		return unavailableProblem(err)
-	case problem != nil:
-		return problem
+		return err
 	case a.definition.keys != nil:
 		return a.reveal(r, value)
 	}
 	return r.JSON(http.StatusOK, fastjson.Addressable(value))
 }
 
-// reveal responds with a state whose personal values are decrypted.
-func (a *routes) reveal(r *web.Request, value any) error {
+// readAt calls visit once the state has reached the offsets of the request's Consistency-Token.
+func (a *routes) readAt(r *web.Request, target client.Offsets, visit func(*state.Tx) error) error {
+	if !a.service.hasCaughtUp() {
+		return unavailableProblem(ErrNotReady) // A partial state would hide streams that exist.
+	}
+	if err := a.service.CheckToken(r.Context(), r.Header("Consistency-Token"), target); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), tokenTimeout)
+	defer cancel()
+	var problem error
+	err := a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
+		if !tx.Folded().Includes(target) {
+			return false, nil
+		}
+		if parked := a.service.parkedEventsLocked(); parked > 0 { // Any row or list may lack them.
+			r.SetHeader("Parked-Events", strconv.FormatInt(parked, 10))
+		}
+		problem = visit(tx)
+		return true, nil
+	})
+	if missing, ok := errors.AsType[*web.Problem](problem); ok && missing.Status == http.StatusNotFound && err == nil {
+		err = a.service.Ready() // A state that has fallen behind must not deny that something exists.
+	}
+	switch {
+	case errors.Is(err, context.DeadlineExceeded):
+		return a.unreachedProblem(r.Context(), target)
+	case err != nil:
+		return unavailableProblem(err)
+	}
+	return problem
+}
+
+// unreachedProblem says why the state has not reached a token. The status is 503 even for a token beyond
+// the log's end, because a node that is cut off may report an earlier end.
+func (a *routes) unreachedProblem(ctx context.Context, target client.Offsets) error {
+	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
+	defer cancel()
+	reason := " yet"
+	if end, err := a.service.config.Client.EndOffsets(ctx, a.definition.foldedTopics()...); err == nil && !end.Includes(target) {
+		reason = ", which lies beyond the end of its topic; if it is from another cluster or from before a reset, read without it"
+	}
+	return web.NewProblem(http.StatusServiceUnavailable, "this instance has not reached the Consistency-Token%s", reason).WithRetryAfter(1)
+}
+
+// open decrypts the personal values for a response.
+func (a *routes) open(r *web.Request, pointer any) error {
 	ctx, cancel := context.WithTimeout(r.Context(), keyTimeout)
 	defer cancel()
-	if err := a.definition.keys.Open(ctx, &value); err != nil {
-		return keyProblem(err)
+	r.SetHeader("Cache-Control", "no-store")
+	return keyProblem(a.definition.keys.Open(ctx, pointer))
+}
+
+// reveal responds with a state whose personal values are decrypted.
+func (a *routes) reveal(r *web.Request, value any) error {
+	if err := a.open(r, &value); err != nil {
+		return err
 	}
 	body, err := personal.Reveal(fastjson.Addressable(value))
 	if err != nil {
 		return err
 	}
-	r.SetHeader("Cache-Control", "no-store")
 	return r.JSON(http.StatusOK, json.RawMessage(body))
 }
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/stela-db/stela/client"
@@ -77,6 +78,9 @@ type Service struct {
 	session *session
 
 	rebuild rebuildStatus
+	// excused says that a read model in PostgreSQL no longer holds up its program's readiness, because it
+	// has caught up once or has met an outage.
+	excused atomic.Bool
 }
 
 // New returns a service with the routes of the operations API.

@@ -71,7 +71,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 		member.workers = append(member.workers, newWorker(e, &owner.term, writer.queues, effect))
 	}
 	folder.touch = member.touch
-	var rows store = &externalStore{env: e, topics: topics, shared: shared, folded: folder.folded}
+	var rows store = &externalStore{env: e, excused: &s.excused, topics: topics, shared: shared, folded: folder.folded}
 	if s.definition.external == nil {
 		member.store = &localStore{env: e, topics: topics, shared: shared, folder: folder, config: s.config.State, released: func() {
 			member.touchAll()

@@ -2,6 +2,8 @@ package framework
 
 import (
 	"context"
+	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -28,7 +30,33 @@ type timerLoop struct {
 	alarm        alarm
 	othersTimers atomic.Bool // a timer of another instance is due
 	// retries has the timers that were submitted and are still set, by id and type of their input.
-	retries map[string]retryTime
+	retries map[string]timerRetry
+	failing atomic.Pointer[failingTimers] // sums up retries for the status; nil if none has failed
+}
+
+type timerRetry struct {
+	retryTime
+	name   string
+	failed bool
+}
+
+type failingTimers struct {
+	count int
+	name  string // of one of them
+}
+
+func (l *timerLoop) countFailing() {
+	var failing *failingTimers
+	for _, retry := range l.retries {
+		if !retry.failed {
+			continue
+		}
+		if failing == nil {
+			failing = &failingTimers{}
+		}
+		failing.count, failing.name = failing.count+1, max(failing.name, retry.name)
+	}
+	l.failing.Store(failing)
 }
 
 // An alarm holds the time at which the timers must be scanned next.
@@ -83,6 +111,7 @@ func (l *timerLoop) touch(records []client.Record) {
 // run fires timers when they are due, until ctx ends. An error ends the session.
 func (l *timerLoop) run(ctx context.Context) {
 	l.retries = nil
+	defer l.failing.Store(nil)
 	l.alarm.advance(time.Time{})
 	for ctx.Err() == nil {
 		now := l.now()
@@ -111,7 +140,7 @@ func (l *timerLoop) scan(now time.Time) (due []event.StoredEvent, wait time.Dura
 	tx := l.core.Database().Begin()
 	defer tx.Discard()
 	wait = fullScanPeriod
-	retries := map[string]retryTime{}
+	retries := map[string]timerRetry{}
 	t, others := l.owner.term.Load(), false
 	defer func() { l.othersTimers.Store(others) }()
 	for in := range l.core.Timers(tx) {
@@ -138,6 +167,7 @@ func (l *timerLoop) scan(now time.Time) (due []event.StoredEvent, wait time.Dura
 		}
 	}
 	l.retries = retries
+	l.countFailing()
 	return due, wait, tx.Err()
 }
 
@@ -148,21 +178,28 @@ func (l *timerLoop) fire(ctx context.Context, due []event.StoredEvent) error {
 		return err
 	}
 	var wait sync.WaitGroup
-	for _, in := range due {
+	failed := make([]bool, len(due))
+	for i, in := range due {
 		if l.hasParkedInput(in.Stream) {
 			continue
 		}
 		wait.Add(1)
 		// The queue logs a failure, and the row stays for a retry.
-		l.queues.enqueue(in.Stream, task{input: Input{StoredEvent: in}, callback: func(Result, error) { wait.Done() }})
+		l.queues.enqueue(in.Stream, task{input: Input{StoredEvent: in}, callback: func(_ Result, err error) {
+			failed[i] = errors.Is(err, errUndecidable) || errors.Is(err, errRejected)
+			wait.Done()
+		}})
 	}
 	wait.Wait()
 	if l.retries == nil {
-		l.retries = map[string]retryTime{}
+		l.retries = map[string]timerRetry{}
 	}
-	for _, in := range due {
+	for i, in := range due {
 		backoff := min(max(2*l.retries[in.ID+in.Type].backoff, minCallBackoff), maxCallBackoff)
-		l.retries[in.ID+in.Type] = retryTime{at: l.now().Add(backoff), backoff: backoff}
+		l.retries[in.ID+in.Type] = timerRetry{retryTime{at: l.now().Add(backoff), backoff: backoff}, in.Type, failed[i]}
+	}
+	if slices.Contains(failed, true) { // With many such timers, no scan may reach the end.
+		l.countFailing()
 	}
 	return nil
 }

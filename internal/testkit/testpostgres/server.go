@@ -37,7 +37,7 @@ type Server struct {
 func Start(t testing.TB, settings ...string) *Server {
 	t.Helper()
 	s := &Server{t: t, Programs: findPrograms(t), port: testport.Reserve(t, 1)}
-	s.URL = "postgres://test@" + testport.Loopback(s.port) + "/postgres?sslmode=disable"
+	s.URL = urlOf(s.port)
 	dir, err := os.MkdirTemp("", "testpostgres") //nolint:usetesting // The server's user cannot enter the parent of t.TempDir.
 	s.check(err)
 	t.Cleanup(func() { s.check(os.RemoveAll(dir)) })
@@ -63,6 +63,18 @@ func Start(t testing.TB, settings ...string) *Server {
 	return s
 }
 
+func urlOf(port int) string {
+	return "postgres://test@" + testport.Loopback(port) + "/postgres?sslmode=disable"
+}
+
+func missing(t testing.TB, advice string) {
+	t.Helper()
+	if os.Getenv("CI") == "true" {
+		t.Fatal(advice)
+	}
+	t.Skip(advice)
+}
+
 func findPrograms(t testing.TB) string {
 	t.Helper()
 	if found, _ := filepath.Glob("/usr/lib/postgresql/*/bin/initdb"); len(found) > 0 {
@@ -70,11 +82,7 @@ func findPrograms(t testing.TB) string {
 	}
 	path, err := exec.LookPath("initdb")
 	if err != nil {
-		const missing = "this test needs PostgreSQL's server: apt-get install postgresql, or put initdb on PATH"
-		if os.Getenv("CI") == "true" {
-			t.Fatal(missing)
-		}
-		t.Skip(missing)
+		missing(t, "this test needs PostgreSQL's server: apt-get install postgresql, or put initdb on PATH")
 	}
 	return filepath.Dir(path)
 }
@@ -104,13 +112,19 @@ func (s *Server) check(err error) {
 // Restart starts the server after Crash, and waits until it accepts connections.
 func (s *Server) Restart() {
 	s.t.Helper()
-	ctx, cancel := context.WithTimeout(s.t.Context(), 2*time.Minute)
-	defer cancel()
 	var err error
 	s.process, err = process.Start(s.config)
 	s.check(err)
+	s.await(s.process, s.URL)
+}
+
+// await waits until a process accepts connections.
+func (s *Server) await(p *process.Process, url string) {
+	s.t.Helper()
+	ctx, cancel := context.WithTimeout(s.t.Context(), 2*time.Minute)
+	defer cancel()
 	for {
-		conn, err := pgx.Connect(ctx, s.URL)
+		conn, err := pgx.Connect(ctx, url)
 		if err == nil {
 			s.check(conn.Close(ctx))
 			return
@@ -118,7 +132,7 @@ func (s *Server) Restart() {
 		select {
 		case <-ctx.Done():
 			s.check(err)
-		case <-s.process.Done():
+		case <-p.Done():
 			s.check(err)
 		case <-time.After(20 * time.Millisecond):
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/commandline"
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework"
 )
@@ -149,6 +150,19 @@ func (c *Case) Then(events ...any) *Case {
 	return c
 }
 
+// ThenReturned expects the result that the last command passed to Decider.Return, compared as JSON.
+func (c *Case) ThenReturned(result any) *Case {
+	c.t.Helper()
+	c.must(c.unchecked)
+	want := c.encode(result)
+	for _, r := range c.runs {
+		if r.returned != string(commandline.AppendEscapedJSON(nil, want)) {
+			c.t.Fatalf("%s: got the result %q with %s, want %s", r.mode, r.returned, r.outcome(), want)
+		}
+	}
+	return c
+}
+
 // ThenRefused expects that the last step was refused for this reason.
 func (c *Case) ThenRefused(reason string) *Case {
 	c.t.Helper()
@@ -199,7 +213,7 @@ func (c *Case) step(do func(*run) error) *Case {
 	c.must(c.unchecked)
 	c.steps++
 	for _, r := range c.runs {
-		r.appended, r.refusals = nil, nil
+		r.appended, r.refusals, r.returned = nil, nil, ""
 		if r.err = do(r); r.err != nil && c.unchecked == nil {
 			c.unchecked = fmt.Errorf("%s: %w", r.mode, r.err)
 		}

@@ -38,6 +38,7 @@ type run struct {
 
 	// The outcome of the last step.
 	appended, refusals []string
+	returned           string
 	err                error
 }
 
@@ -159,6 +160,7 @@ func (r *run) submitTo(stream string, in framework.Input, now time.Time) error {
 	if err != nil {
 		return err
 	}
+	r.returned = draft.Verdicts[len(inputs)-1].Returned
 	if len(draft.Rejected) > 0 {
 		r.refusals = append(r.refusals, draft.Rejected[0].Reason)
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/stela-db/stela/services/framework/internal/external"
+	"github.com/stela-db/stela/services/internal/panics"
 )
 
 const (
@@ -108,7 +109,7 @@ func (b *Batch) flush() {
 func (b *Batch) project(e *external.Event, version int64) {
 	defer func() {
 		if cause := recover(); cause != nil && b.err == nil {
-			b.err = rejection{fmt.Errorf("the projection panicked: %v", cause)}
+			b.err = rejection{fmt.Errorf("the projection panicked: %s", panics.Describe(cause))}
 		}
 	}()
 	if e.Project != nil && b.err == nil {

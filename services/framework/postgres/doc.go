@@ -9,5 +9,6 @@
 //	stela_version     one row with a hash of the declarations, and when an instance last ran
 //
 // A schema is therefore complete by itself, and any consistent copy of it can catch up from the log.
-// The schema NAME has views of the published version's tables, for other programs.
+// The schema NAME has views of the published version's tables, for other programs. Its table
+// stela_grants has the grants that each view had last.
 package postgres

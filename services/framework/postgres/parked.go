@@ -4,6 +4,9 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgtype"
@@ -57,11 +60,40 @@ func (s *store) Parked(ctx context.Context, visit func(*state.Parked) bool) erro
 	return s.eachParked(ctx, func(row *parkedRow) (bool, error) { return visit(&row.Record.Parked), nil })
 }
 
-// Replay implements external.Store. It repeats its pass until nothing changes, because a fold may
-// meanwhile queue an event behind one that the pass then releases.
-func (s *store) Replay(ctx context.Context, decode func(*state.Parked) external.Event) (err error) {
+// retryPause is how many times longer the pause after a retry is than the retry's last pass. It keeps
+// events whose rows never come from slowing down the fold.
+const retryPause = 10
+
+// Retry implements external.Store.
+func (s *store) Retry(ctx context.Context, decode func(*state.Parked) external.Event) error {
+	at, err := s.Checkpoint(ctx)
+	if err != nil || at.Parked == 0 || s.retriedAt.Includes(at.Folded) || time.Now().Before(s.nextRetry) {
+		return err
+	}
+	lastPass, err := s.replay(ctx, func(p *state.Parked) external.Event {
+		if p.Reason == "" || slices.ContainsFunc(missingRow, func(code string) bool { return strings.HasSuffix(p.Reason, "(SQLSTATE "+code+")") }) {
+			return decode(p)
+		}
+		return external.Event{Reason: p.Reason}
+	})
+	if err == nil {
+		s.retriedAt, s.nextRetry = at.Folded, time.Now().Add(retryPause*lastPass)
+	}
+	return err
+}
+
+// Replay implements external.Store.
+func (s *store) Replay(ctx context.Context, decode func(*state.Parked) external.Event) error {
+	_, err := s.replay(ctx, decode)
+	return err
+}
+
+// replay repeats its pass until nothing changes, because a released event may add a row that another
+// one needs, and a fold may meanwhile queue an event behind one that the pass then releases.
+func (s *store) replay(ctx context.Context, decode func(*state.Parked) external.Event) (lastPass time.Duration, err error) {
+	var started time.Time
 	for progress := true; progress && err == nil; {
-		progress = false
+		progress, started = false, time.Now()
 		var stuck pgtype.UUID
 		err = s.eachParked(ctx, func(row *parkedRow) (_ bool, err error) {
 			e := decode(&row.Record.Parked)
@@ -83,7 +115,7 @@ func (s *store) Replay(ctx context.Context, decode func(*state.Parked) external.
 			return true, err
 		})
 	}
-	return err
+	return time.Since(started), err
 }
 
 // release applies or drops a parked event, unless another instance has done that.

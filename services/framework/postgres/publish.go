@@ -1,11 +1,12 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
+	"math"
 	"slices"
 	"time"
 
@@ -38,11 +39,13 @@ func (s *store) Publish(ctx context.Context) error {
 		case err != nil:
 			return err
 		case published == own:
-			if !settled || time.Since(s.swept) < time.Minute {
-				return nil
+			// An administrator may change the grants or enable row security at any time.
+			err := cmp.Or(s.recordGrants(ctx, tx), s.applyRowSecurity(ctx, tx))
+			if err != nil || !settled || time.Since(s.swept) < time.Minute {
+				return err
 			}
 			s.swept = time.Now()
-			return s.sweep(ctx, tx)
+			return s.sweep(ctx, tx, removeAfter)
 		case published > own && (!settled || idle < rollbackAfter):
 			return fmt.Errorf("version %d has taken over, so this instance can be stopped", published)
 		case published >= 0:
@@ -106,6 +109,9 @@ func (s *store) replaceViews(ctx context.Context, tx pgx.Tx, published int) erro
 	if _, err := tx.Exec(ctx, limitLockWait+"; create schema if not exists "+quote(s.model.name)); err != nil {
 		return err
 	}
+	if err := cmp.Or(s.checkRowSecurity(ctx, tx, s.model.schemaOf(published)), s.recordGrants(ctx, tx)); err != nil {
+		return err
+	}
 	before, err := tables(ctx, tx, s.model.schemaOf(published))
 	if err != nil {
 		return err
@@ -122,41 +128,25 @@ func (s *store) replaceViews(ctx context.Context, tx pgx.Tx, published int) erro
 		}
 	}
 	for _, name := range append(names, "stela_version") {
-		if err := replaceView(ctx, tx, quote(s.model.name, name), quote(s.schema, name)); err != nil {
+		if err := s.replaceView(ctx, tx, name); err != nil {
 			return err
 		}
 	}
-	return nil
+	return s.applyRowSecurity(ctx, tx)
 }
 
-// replaceView keeps the view, and what depends on it, if the table has only gained columns. Otherwise
-// it creates a new view with the same readers.
-func replaceView(ctx context.Context, tx pgx.Tx, view, table string) error {
-	create := "create or replace view " + view + " as table " + table
-	err := pgx.BeginFunc(ctx, tx, func(tx pgx.Tx) error {
-		_, err := tx.Exec(ctx, create)
-		return err
-	})
-	if !hasCode(err, invalidSQL) {
-		return err
-	}
-	var grants string
-	if err := tx.QueryRow(ctx, `select coalesce(string_agg(format('grant select on %s to %s', $1::text,
-		case grantee when 0 then 'public' else grantee::regrole::text end), ';'), '')
-		from pg_class, aclexplode(relacl) where oid = to_regclass($1) and privilege_type = 'SELECT'`, view).Scan(&grants); err != nil {
-		return err
-	}
-	_, err = tx.Exec(ctx, "drop view if exists "+view+";"+create+";"+grants)
-	return err
+// RemoveVersions implements external.Store.
+func (s *store) RemoveVersions(ctx context.Context) error {
+	return s.changeSchemas(ctx, func(tx pgx.Tx) error { return s.sweep(ctx, tx, math.MinInt64) })
 }
 
 // sweep drops the schemas of unused versions and of interrupted rebuilds.
-func (s *store) sweep(ctx context.Context, tx pgx.Tx) error {
-	rows, _ := tx.Query(ctx, `select nspname::text from pg_namespace where nspname ~ $1 and nspname <> $2`, "^"+regexp.QuoteMeta(s.model.name)+versionSuffix, s.schema)
+func (s *store) sweep(ctx context.Context, tx pgx.Tx, maxIdle time.Duration) error {
+	rows, _ := tx.Query(ctx, `select nspname::text from pg_namespace where nspname ~ $1 and nspname <> $2`, s.model.schemaPattern(), s.schema)
 	schemas, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	for _, schema := range schemas {
-		_, idle, err := versionIn(ctx, tx, schema)
-		if err == nil && idle > removeAfter {
+		version, idle, err := versionIn(ctx, tx, schema)
+		if err == nil && version >= 0 && idle > maxIdle {
 			s.Logger.Info("dropping an unused version", "service", s.model.name, "schema", schema)
 			_, err = tx.Exec(ctx, limitLockWait+"; drop schema "+quote(schema)+" cascade")
 		}

@@ -3,7 +3,6 @@ package postgres_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -15,7 +14,6 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
-	"github.com/stela-db/stela/internal/testkit/testport"
 	"github.com/stela-db/stela/internal/testkit/testpostgres"
 	"github.com/stela-db/stela/services/framework"
 	"github.com/stela-db/stela/services/framework/postgres"
@@ -30,7 +28,8 @@ func TestReadModel(t *testing.T) {
 	for name, test := range map[string]func(*fixture){
 		"instances": twoInstances, "parking": parking, "erasure": erasure, "versions": versions, "rollbacks": rollback,
 		"restored": restored, "mistakes": mistakes, "plain": plainTopic, "secrets": personalValues, "drops": dropsReachVersions,
-		"frozen": frozenInstance, "chunks": longBatch, "careless": careless,
+		"frozen": frozenInstance, "chunks": longBatch, "careless": careless, "captured": publication, "extensions": extensions,
+		"pooled": pooled, "revoked": revokedGrants, "policies": rowSecurity, "children": foreignKeys, "resets": reset,
 	} {
 		cases.Go(func() { t.Run(name, func(t *testing.T) { test(newFixture(t, name, server, cluster)) }) })
 	}
@@ -66,7 +65,7 @@ func parking(f *fixture) {
 	f.add("check", 10)
 	i.await("parked", "9 parked")
 	f.awaitTotals("[check 5][good 6]")
-	for _, reason := range []string{"violates check constraint", "greater than maximum", "parse the value", "unlucky", "waits behind"} {
+	for _, reason := range []string{"violates check constraint", "greater than maximum", "parse the value", "unlucky (at postgres/fixture_test.go:", "waits behind"} {
 		f.contains(i.command("parked"), reason)
 	}
 	f.contains(i.command("status"), "9 events are parked")
@@ -200,10 +199,16 @@ func restored(f *fixture) {
 
 func outage(f *fixture) {
 	i := f.serve(f.model(1)).ready()
+	beside := f.serveBeside(f.model(1))
 	f.server.Crash()
 	f.add("a", 1)
 	f.contains(i.get("a", nil), "503 ")
 	i.await("status", "waiting for PostgreSQL: failed to connect")
+	if i.probe(f.Context()) == nil {
+		f.Error("a program with only this model is ready")
+	}
+	f.check(beside.probe(f.Context()))
+	f.contains(f.serveBeside(f.model(1)).get("a", nil), "503 ")
 	f.server.Restart()
 	f.awaitTotals("[a 1]")
 }
@@ -296,19 +301,7 @@ func personalValues(f *fixture) {
 		rows, _ := tx.Query(ctx, `table members`)
 		return pgx.CollectRows(rows, pgx.RowToStructByName[joined])
 	})
-	other := framework.NewReadModel[int]("other")
-	framework.Project(other, f.name, "added", nil, func(*int, added) {})
-	i := &instance{fixture: f, address: testport.Address(f)}
-	var running sync.WaitGroup
-	args := append(f.flags(i.address), "--data", f.TempDir())
-	f.Cleanup(running.Wait)
-	running.Go(func() {
-		framework.Program{Name: "test", Out: f.Output(), Err: f.Output(), Getenv: os.Getenv}.RunAll(ctx, "both", []framework.Component{m, other}, args)
-	})
-	testcluster.Eventually(f, "both are ready", func(ctx context.Context) error {
-		_, err := testcluster.Get(ctx, client.Security{}, i.address+"/readyz")
-		return err
-	})
+	i := f.serveBeside(m)
 	f.contains(i.get("all/members", nil), `200 [{"Mail":"ann@example.org"}]`)
 	if stored := f.exec("table NAME.members"); strings.Contains(stored, "example.org") {
 		f.Errorf("the table has plaintext: %s", stored)

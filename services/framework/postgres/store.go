@@ -1,13 +1,13 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"math"
 	"math/rand/v2"
+	"path/filepath"
 	"regexp"
 	"time"
 
@@ -15,6 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/services/framework/internal/external"
 )
 
@@ -52,11 +53,16 @@ type store struct {
 	pool, queries *pgxpool.Pool
 	origin        external.Origin // written only by Bind, before any concurrent use
 	opened, swept time.Time       // used only by Publish
+	retriedAt     client.Offsets  // the checkpoint before the last retry; used only by Retry
+	nextRetry     time.Time       // likewise
 }
 
 func quote(name ...string) string { return pgx.Identifier(name).Sanitize() }
 
 func (m *ReadModel) schemaOf(version int) string { return fmt.Sprintf("%s_v%d", m.name, version) }
+
+// schemaPattern matches the schemas of all versions and rebuilds.
+func (m *ReadModel) schemaPattern() string { return "^" + regexp.QuoteMeta(m.name) + versionSuffix }
 
 func (m *ReadModel) open(ctx context.Context, options external.Options) (external.Store, error) {
 	config, err := pgxpool.ParseConfig(m.config.URL)
@@ -67,6 +73,8 @@ func (m *ReadModel) open(ctx context.Context, options external.Options) (externa
 		return nil, mistakef("the URL of PostgreSQL is invalid, or names a file that cannot be read: write it as in postgres://user@host/database")
 	case config.ConnConfig.DefaultQueryExecMode != pgx.QueryExecModeCacheStatement:
 		return nil, mistakef("the read model needs prepared statements: remove default_query_exec_mode from the URL")
+	case options.Local && !httpserver.IsLocalHost(config.ConnConfig.Host) && !filepath.IsAbs(config.ConnConfig.Host):
+		return nil, mistakef("PostgreSQL is on %s and not on this machine: check the URL, or drop the schemas yourself", config.ConnConfig.Host)
 	case len(m.name) > maxName || reservedName.MatchString(m.name):
 		return nil, mistakef("the name cannot be that of a schema: choose another one, of up to %d characters and without a version", maxName)
 	case m.config.Version < 0 || m.config.Version > math.MaxInt32:
@@ -76,22 +84,8 @@ func (m *ReadModel) open(ctx context.Context, options external.Options) (externa
 	if options.Scratch {
 		s.schema = fmt.Sprintf("%s_rebuild%d", m.name, rand.Uint32())
 	}
-	config.ConnConfig.ConnectTimeout = cmp.Or(config.ConnConfig.ConnectTimeout, connectTimeout)
-	settings := config.ConnConfig.RuntimeParams
-	settings["search_path"] = quote(s.schema) + "," + cmp.Or(settings["search_path"], "public")
-	settings["application_name"] = cmp.Or(settings["application_name"], s.schema)
-	// An instance that freezes between two statements must not keep its locks.
-	settings["idle_in_transaction_session_timeout"] = cmp.Or(settings["idle_in_transaction_session_timeout"], "10s")
-	own := config.Copy()
-	own.MaxConns, own.MinConns, own.MinIdleConns = ownConnections, 0, 0
-	// A writer that has waited for the lock must see what the previous one has committed.
-	own.ConnConfig.RuntimeParams["default_transaction_isolation"] = "read committed"
-	if s.pool, err = pgxpool.NewWithConfig(ctx, own); err != nil {
-		return nil, err
-	}
-	if s.queries, err = pgxpool.NewWithConfig(ctx, config); err != nil {
-		s.pool.Close()
-		return nil, err
+	if err := s.connect(ctx, config); err != nil {
+		return nil, markOutage(err)
 	}
 	if err := s.changeSchemas(ctx, func(tx pgx.Tx) error { return s.create(ctx, tx) }); err != nil {
 		s.Close()
@@ -118,6 +112,9 @@ func (s *store) create(ctx context.Context, tx pgx.Tx) error {
 	}
 	version := s.model.config.Version
 	if exists {
+		if err := s.identifyRows(ctx, tx); err != nil {
+			return err
+		}
 		var fingerprint string
 		if err := tx.QueryRow(ctx, `update stela_version set seen = now() returning fingerprint`).Scan(&fingerprint); err != nil {
 			return fmt.Errorf("schema %s is not usable: %w; finish its restore, or drop it", s.schema, err)
@@ -130,10 +127,8 @@ func (s *store) create(ctx context.Context, tx pgx.Tx) error {
 	if _, err := tx.Exec(ctx, "create schema "+quote(s.schema)+";"+ownTables); err != nil {
 		return err
 	}
-	if _, err := tx.Exec(ctx, s.model.config.Tables); hasCode(err, invalidSQL) && !hasCode(err, noPrivilege) {
-		return mistakef("%w; correct Config.Tables", err)
-	} else if err != nil {
-		return fmt.Errorf("create the tables: %w", err)
+	if err := s.createTables(ctx, tx); err != nil {
+		return err
 	}
 	// A table elsewhere would be shared by all versions, and would count each event once per version.
 	// Unlogged tables lose their rows in a crash, but the checkpoint would stay.
@@ -145,6 +140,9 @@ func (s *store) create(ctx context.Context, tx pgx.Tx) error {
 	}
 	if unsafe != nil {
 		return mistakef("table %s would not stay in step with the checkpoint: create it without a schema, and neither unlogged nor temporary", *unsafe)
+	}
+	if err := s.identifyRows(ctx, tx); err != nil {
+		return err
 	}
 	_, err := tx.Exec(ctx, `insert into stela_version values ($1, $2)`, version, s.model.fingerprint())
 	return err

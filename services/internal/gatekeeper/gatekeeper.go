@@ -72,8 +72,17 @@ type answer struct {
 // route. A service that does not log in itself uses a log that is open to everybody, so it is open
 // too, and its guard is nil.
 func New(log client.Config, routes map[string]Permission, logger *slog.Logger) web.Guard {
+	guard, _ := NewWithCheck(log, routes, logger)
+	return guard
+}
+
+// A Check returns an error unless the caller has a permission.
+type Check func(r *web.Request, needed Permission) error
+
+// NewWithCheck is New for routes whose handlers check further permissions. An open service gets two nils.
+func NewWithCheck(log client.Config, routes map[string]Permission, logger *slog.Logger) (web.Guard, Check) {
 	if login := log.Security; login.TLS == nil && login.User == "" && login.Token == nil {
-		return nil
+		return nil, nil
 	}
 	g := &gatekeeper{permissions: maps.Clone(operations), nodes: log.HTTP, logger: logger, secret: rand.Text(), answers: map[question]answer{}}
 	maps.Copy(g.permissions, routes)
@@ -84,7 +93,7 @@ func New(log client.Config, routes map[string]Permission, logger *slog.Logger) w
 	withoutLogin := log
 	withoutLogin.Security.User, withoutLogin.Security.Token = "", nil
 	g.caller, _ = withoutLogin.HTTPClient()
-	return g.guard
+	return g.guard, g.check
 }
 
 // guard implements web.Guard.
@@ -116,6 +125,9 @@ func (g *gatekeeper) hideReason(r *web.Request, err error) error {
 
 // check returns an error unless the caller has a permission.
 func (g *gatekeeper) check(r *web.Request, needed Permission) error {
+	if needed.public {
+		return r.CheckHost()
+	}
 	if len(needed.resources) == 0 {
 		return g.checkOne(r, "", "")
 	}

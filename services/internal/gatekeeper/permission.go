@@ -3,11 +3,15 @@ package gatekeeper
 // A Permission is what a caller needs for a route. The zero value requires only a login.
 type Permission struct {
 	everybody bool     // may have it, without a login
+	public    bool     // likewise, and the details of errors are not hidden
 	operation string   // of Kafka's ACLs; "": a login is enough
 	resources []string // all that the operation must be allowed for
 }
 
 const theCluster = "cluster"
+
+// Public requires nothing, for a route that checks its callers itself.
+func Public() Permission { return Permission{public: true} }
 
 // OnCluster requires an operation on the cluster.
 func OnCluster(operation string) Permission {

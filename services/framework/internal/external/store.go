@@ -23,6 +23,12 @@ type Mistake struct{ Err error }
 // Error implements error.
 func (m Mistake) Error() string { return m.Err.Error() }
 
+// An Outage is the error of an Opener that cannot reach its database.
+type Outage struct{ Err error }
+
+// Error implements error.
+func (o Outage) Error() string { return o.Err.Error() }
+
 // An Origin identifies the log that offsets belong to.
 type Origin struct {
 	Cluster string            `json:"cluster"` // the id, marked with the cluster's history
@@ -60,7 +66,9 @@ type Options struct {
 	Park func(r *client.Record, version int64, reason string) state.Parked
 	// Scratch asks for empty tables of the caller's own, which Close removes.
 	Scratch bool
-	Logger  *slog.Logger
+	// Local rejects a database on another machine.
+	Local  bool
+	Logger *slog.Logger
 }
 
 // An Opener connects to a database, and creates the tables unless they exist.
@@ -81,6 +89,9 @@ type Store interface {
 	Fold(ctx context.Context, from client.Offsets, events []Event) (Checkpoint, error)
 	// Replay applies the parked events of each stream, up to the first one that still fails.
 	Replay(ctx context.Context, decode func(*state.Parked) Event) error
+	// Retry is Replay for the events that lack a row which another stream's event may have added since
+	// the last call. Only one goroutine may call it.
+	Retry(ctx context.Context, decode func(*state.Parked) Event) error
 	// Parked visits the parked events until visit returns false.
 	Parked(ctx context.Context, visit func(*state.Parked) bool) error
 	// Read calls visit with a transaction that sees at least the given offsets.
@@ -90,6 +101,8 @@ type Store interface {
 	// Publish makes this version the one that other programs read, if it is its turn, and removes
 	// versions that are no longer used. The version must have caught up.
 	Publish(ctx context.Context) error
+	// RemoveVersions removes all other versions, whether or not they are in use.
+	RemoveVersions(ctx context.Context) error
 	// Close waits for the running calls and disconnects.
 	Close()
 }

@@ -1,0 +1,85 @@
+package framework
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/stela-db/stela/client/personal"
+	"github.com/stela-db/stela/internal/fastjson"
+	"github.com/stela-db/stela/services/internal/gatekeeper"
+	"github.com/stela-db/stela/services/state"
+	"github.com/stela-db/stela/services/web"
+)
+
+// A Request is what the handler of a Route gets. Its methods fail with the same problems as the
+// components' own routes, so a handler can return their errors as they are.
+type Request struct {
+	*web.Request
+
+	components map[string]*routes
+	check      gatekeeper.Check // nil if the caller needs no permissions
+}
+
+// use returns a component's routes if the caller has the permission for them.
+func (r *Request) use(component string, needed func(*routes) gatekeeper.Permission) (*routes, error) {
+	switch a := r.components[component]; {
+	case a == nil:
+		return nil, fmt.Errorf("there is no component %q: use one of %s", component, strings.Join(slices.Sorted(maps.Keys(r.components)), ", "))
+	case a.definition.external != nil:
+		return nil, fmt.Errorf("%s has its rows in PostgreSQL: add the route with postgres.Query", component)
+	case r.check != nil:
+		return a, r.check(r.Request, needed(a))
+	default:
+		return a, nil
+	}
+}
+
+// Command sends a command to a stream of an entity. key is its Idempotency-Key, and body is encoded as
+// JSON unless it is a []byte. A refusal is both in the result and an error with status 409. Command sets the
+// response's Consistency-Token.
+func (r *Request) Command(entity, stream, command, key string, body any) (Result, error) {
+	a, err := r.use(entity, (*routes).writePermission)
+	data, isEncoded := body.([]byte)
+	if err == nil && !isEncoded && body != nil {
+		data, err = personal.Reveal(fastjson.Addressable(body))
+	}
+	if err != nil {
+		return Result{}, err
+	}
+	return a.command(r.Request, command, stream, key, data)
+}
+
+// Read calls visit with the state of a component, as for ReadModel.List. It first waits for the
+// request's Consistency-Token if the component folds the token's topic. visit must be quick, and must
+// not use the Request for another read or a command.
+func (r *Request) Read(component string, visit func(tx *state.Tx) error) error {
+	a, err := r.use(component, (*routes).readPermission)
+	if err != nil {
+		return err
+	}
+	target, err := tokenOffsets(r.Request)
+	if err != nil {
+		return err
+	}
+	maps.DeleteFunc(target, func(topic string, _ []int64) bool { return !slices.Contains(a.definition.foldedTopics(), topic) })
+	return a.readAt(r.Request, target, visit)
+}
+
+// Get is Request.Read for the state of one stream, or one row of a read model. It decrypts personal values.
+func Get[S any](r *Request, component, id string) (s S, err error) {
+	a := r.components[component]
+	err = r.Read(component, func(tx *state.Tx) error {
+		value, err := a.state(r.Request, tx, id)
+		var ok bool
+		if s, ok = value.(S); err == nil && !ok {
+			return fmt.Errorf("the state of %s is a %T, not a %T", component, value, s)
+		}
+		return err
+	})
+	if err == nil && a.definition.keys != nil {
+		err = a.open(r.Request, &s)
+	}
+	return s, err
+}
