@@ -12,6 +12,7 @@ import (
 // write writes the records, with one call per segment if possible, and syncs. Durable markers alone are
 // not synced unless sync is set: they only give later recoveries more evidence.
 func (w *writer) write(items []queuedRecord, sync bool) error {
+	var total int64
 	for i := range items {
 		it := &items[i]
 		if it.segmentHeader != nil {
@@ -22,12 +23,14 @@ func (w *writer) write(items []queuedRecord, sync bool) error {
 		if err := w.add(it.data, it.header.Size(), it.header.Position); err != nil {
 			return err
 		}
+		total += it.header.Size()
 		sync = sync || it.header.Kind != segment.KindDurableMarker
 	}
 	w.stats.records.Add(int64(len(items)))
 	if !sync {
 		return w.flush()
 	}
+	w.noteGroup(total)
 	end, bytes := w.groupCommit.end(), w.groupCommit.bytes
 	if err := w.finishZeroing(end); err != nil {
 		return err

@@ -77,6 +77,8 @@ type writer struct {
 	file        *segmentOutput // the active segment; used only by the goroutine, like groupCommit
 	groupCommit writeBuffer
 	zeros       []byte // for zeroings; only read
+	// meanGroupBytes is the moving average of the bytes for each sync.
+	meanGroupBytes int64
 	// diskFullLoggedAt is the time of the last log message about a full disk.
 	diskFullLoggedAt time.Time
 	closeErr         error // error from closing the last segment; read it after done is closed

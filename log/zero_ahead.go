@@ -11,8 +11,12 @@ import (
 // system's journal. Small groups therefore write zeros after their records now and then. The groups that follow overwrite
 // them: that changes no metadata, and one call writes and syncs. While that lasts, further zeros are written in the background.
 const (
-	// zeroAheadGroup is the largest group, in bytes, that is followed by zeros. For larger ones, the bytes that are written
-	// twice cost more than the metadata.
+	// zeroAheadMean is the largest mean size of the recent groups, in bytes, at which zeros are written. Zeros double the
+	// bytes of every group, and save each one a commit of the journal, which writes about three blocks.
+	zeroAheadMean = 3 * blockBytes
+	// meanGroups is about how many groups count as recent.
+	meanGroups = 64
+	// zeroAheadGroup is the largest group, in bytes, that is followed by zeros. It bounds the delay that they add.
 	zeroAheadGroup = 128 << 10
 	// zeroAheadBytes is how many zeros a group writes itself, and zeroAheadFactor how many for each byte of a larger group. More
 	// would delay it noticeably.
@@ -22,6 +26,9 @@ const (
 	// the others, so it must be rarer than one in a hundred to stay out of the 99th percentile.
 	zeroingBytes = 512 << 10
 )
+
+// noteGroup adds a group that is about to be synced to the moving average.
+func (w *writer) noteGroup(bytes int64) { w.meanGroupBytes += (bytes - w.meanGroupBytes) / meanGroups }
 
 // zeroAhead adds zeros to the buffered data if the group is small and goes beyond the space that was written before.
 func (w *writer) zeroAhead() {
@@ -39,7 +46,7 @@ func (w *writer) zeroAhead() {
 
 // zerosAfter returns how many zeros, at most step, to write at an offset after a group. They end with a block.
 func (w *writer) zerosAfter(offset, groupBytes, step int64) int64 {
-	if groupBytes > zeroAheadGroup {
+	if groupBytes > zeroAheadGroup || w.meanGroupBytes > zeroAheadMean {
 		return 0
 	}
 	return max(0, min(offset+step, w.log.config.SegmentBytes)&^(blockBytes-1)-offset)
