@@ -49,7 +49,7 @@ func (s *Server) openBackup(cold blob.Store) error {
 		s.archiver = backup.NewArchiver(backup.Config{
 			Node: s.config.Node, Location: config.Location, Store: store, Retention: cmp.Or(config.Retention, backup.DefaultRetention),
 			Source: s.backupSource, Ready: s.readyForBackup, Logger: s.logger, Warning: locationWarning(store, s.config.Data),
-			DataDir: s.config.realDataDir(),
+			DataDir: s.config.realDataDir(), CatchUpBytes: memoryDefault(96<<20, 32),
 		})
 	}
 	return err

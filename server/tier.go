@@ -25,6 +25,7 @@ type Tier struct {
 // settings opens the store without accessing it.
 func (t Tier) settings() (s tier.Settings, err error) {
 	s = tier.Settings{Store: t.Store, Location: t.Location, CacheBytes: memoryDefault(128<<20, 8), SliceBytes: t.SliceBytes, MarkInterval: t.MarkInterval}
+	s.CatchUpBytes = memoryDefault(128<<20, 16)
 	if s.Grace = t.Grace; t.Grace == 0 && t.MarkInterval == 0 {
 		s.Grace = tier.DefaultGrace
 	}

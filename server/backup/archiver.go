@@ -20,7 +20,7 @@ const (
 	// pointInterval is the time between two points. A disaster loses that much and the time of an upload,
 	// and a few seconds more if the uploading node has just failed.
 	pointInterval = 10 * time.Second
-	// pacedTime is how long the upload of a point gives way to the producers.
+	// pacedTime is how long the upload of a point gives way to the producers. After that, the point is late.
 	pacedTime = 4 * time.Second
 	// pollInterval is how often a node checks whether it has to take over, and the pause after a failure.
 	pollInterval = 2 * time.Second
@@ -47,6 +47,8 @@ type Config struct {
 	Logger    *slog.Logger
 	Warning   string // what the node knows to be wrong with the location, as in Stats.Problem
 	DataDir   string // the node's, if it is on the operating system's file system
+	// CatchUpBytes is the memory for further uploads of entries while a point is late. Slices take up to twice as much.
+	CatchUpBytes int64
 }
 
 // An Archiver backs the cluster up continuously, whenever no other node does.
@@ -159,6 +161,7 @@ func (a *Archiver) round(ctx context.Context) error {
 		s.unfinished = a.current.head.Newest == nil || a.renewal != nil
 		s.chainProblem = cmp.Or(a.current.problem(), s.chainProblem) // Only a new point ends a problem.
 	})
+	a.current.extraUploads = int(a.config.CatchUpBytes / objectBytes)
 	covered, err := a.current.advance(ctx)
 	if errors.Is(err, ErrDamaged) {
 		a.current = nil

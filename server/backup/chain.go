@@ -35,6 +35,9 @@ type chain struct {
 	bytes  int64 // of all objects in the shards' directories
 	slices sliceProgress
 
+	// extraUploads is how many uploads a late point may add. Only the chain that gets the regular points has any.
+	extraUploads int
+
 	staleHead bool // The store may have another head than this one.
 	// supersedes is the newest point of the cluster's chains when this one was opened. A restore takes the
 	// newest point, so this chain needs one from then on even if nothing changes.
@@ -90,7 +93,7 @@ func (c *chain) problem() string {
 // advance uploads what is new and adds a point, unless nothing has changed. It returns a time before
 // which the chain has all that was acknowledged. After an error it can be called again.
 func (c *chain) advance(ctx context.Context) (covered time.Time, err error) {
-	u := newUploads(ctx, c.store, c.dir)
+	u := newWideningUploads(ctx, c.store, c.dir, c.extraUploads)
 	defer func() { _ = u.wait() }() // Each step has reported the errors of its own uploads.
 	if c.head.Newest == nil || c.staleHead {
 		if err := c.putHead(u); err != nil { // An unfinished chain has to be found in order to expire.

@@ -105,7 +105,15 @@ func (r *copyRound) run() (err error) {
 
 func (r *copyRound) copyAll(list []*pendingSlice) error {
 	r.copied = nil
-	err := inParallel(r.uploads.ctx, len(list), func(ctx context.Context, i int) error { return r.copyOne(ctx, list[i]) })
+	group, ctx := errgroup.WithContext(r.uploads.ctx)
+	for i := 0; i < len(list) && ctx.Err() == nil; i++ {
+		buffer := r.uploads.begin() // The buffers limit how many copies run at once.
+		group.Go(func() error {
+			defer func() { r.uploads.discard(buffer) }()
+			return r.copyOne(ctx, list[i], &buffer)
+		})
+	}
+	err := cmp.Or(group.Wait(), r.uploads.ctx.Err())
 	if err != nil || len(r.copied) == 0 {
 		return err
 	}
@@ -123,7 +131,7 @@ func (r *copyRound) copyAll(list []*pendingSlice) error {
 	return nil
 }
 
-func (r *copyRound) copyOne(ctx context.Context, p *pendingSlice) (err error) {
+func (r *copyRound) copyOne(ctx context.Context, p *pendingSlice, buffer *[]byte) (err error) {
 	patience := copyPatience
 	if r.isInState(p) || !r.head.Continuous {
 		patience = neededPatience
@@ -132,7 +140,7 @@ func (r *copyRound) copyOne(ctx context.Context, p *pendingSlice) (err error) {
 	}
 	done := r.isShared(ctx, &p.Object)
 	if !done {
-		done, err = r.transfer(ctx, p, patience)
+		done, err = r.transfer(ctx, p, buffer, patience)
 	}
 	if done {
 		r.mu.Lock()
@@ -151,13 +159,12 @@ func (r *copyRound) isShared(ctx context.Context, o *tier.Object) bool {
 	return store.GetRange(ctx, copyKey(o.Key()), copyBytes(o)-1, make([]byte, 1)) == nil
 }
 
-func (r *copyRound) transfer(ctx context.Context, p *pendingSlice, patience time.Duration) (done bool, err error) {
+func (r *copyRound) transfer(ctx context.Context, p *pendingSlice, buffer *[]byte, patience time.Duration) (done bool, err error) {
 	if r.noteOutage(nil) {
 		return false, nil
 	}
 	// The tier's retries are no failures of the backup's store.
-	object, err := r.source.makeCopy(blob.WithRetryReport(ctx, func(error) {}), &p.Object, r.uploads.begin(), patience)
-	defer r.uploads.discard(object)
+	*buffer, err = r.source.makeCopy(blob.WithRetryReport(ctx, func(error) {}), &p.Object, *buffer, patience)
 	key := copyKey(p.Key())
 	switch {
 	case tier.IsLost(err):
@@ -169,7 +176,7 @@ func (r *copyRound) transfer(ctx context.Context, p *pendingSlice, patience time
 	case !r.head.Continuous:
 		key = r.dir + key
 	}
-	err = r.store.Put(ctx, key, object)
+	err = r.uploads.send(ctx, key, *buffer)
 	return err == nil, err
 }
 
@@ -191,14 +198,4 @@ func (r *copyRound) putList(list []*pendingSlice, suffix string) error {
 		return err
 	}
 	return r.register(r.uploads.ctx, name)
-}
-
-// inParallel calls work for the numbers below n, until it fails.
-func inParallel(ctx context.Context, n int, work func(ctx context.Context, i int) error) error {
-	group, running := errgroup.WithContext(ctx)
-	group.SetLimit(parallelism)
-	for i := 0; i < n && running.Err() == nil; i++ {
-		group.Go(func() error { return work(running, i) })
-	}
-	return cmp.Or(group.Wait(), ctx.Err())
 }

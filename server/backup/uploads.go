@@ -5,25 +5,37 @@ import (
 	"context"
 	"io"
 	"sync"
+	"time"
 
 	"github.com/stela-db/stela/internal/blob"
 )
+
+// minWideningRate is the speed of an upload, in bytes per second, below which the link counts as full. More
+// uploads would then only slow each other down until they time out.
+const minWideningRate = 4 << 20
 
 // uploads stores the objects of a chain in parallel, with a bounded number of buffers. It is used by one
 // goroutine, which must call wait in the end.
 type uploads struct {
 	ctx     context.Context
 	store   blob.Putter
-	chain   string      // the directory
+	chain   string // the directory
+	began   time.Time
 	buffers chan []byte // that are not in use
 	running sync.WaitGroup
 
-	mu  sync.Mutex // guards err
-	err error      // of the first upload that failed
+	mu    sync.Mutex // guards the fields below
+	err   error      // of the first upload that failed
+	extra int        // the buffers that may still be added; the channel has room for them
 }
 
 func newUploads(ctx context.Context, store blob.Putter, chain string) *uploads {
-	u := &uploads{ctx: ctx, store: store, chain: chain, buffers: make(chan []byte, parallelism)}
+	return newWideningUploads(ctx, store, chain, 0)
+}
+
+// newWideningUploads returns uploads that add up to extra buffers once they have taken pacedTime.
+func newWideningUploads(ctx context.Context, store blob.Putter, chain string, extra int) *uploads {
+	u := &uploads{ctx: ctx, store: store, chain: chain, began: time.Now(), buffers: make(chan []byte, parallelism+extra), extra: extra}
 	for range parallelism {
 		u.buffers <- nil
 	}
@@ -50,7 +62,7 @@ func (u *uploads) start(key string, object []byte) error {
 	}
 	u.running.Go(func() { // ends with the upload
 		defer u.discard(object)
-		if err := u.store.Put(u.ctx, key, object); err != nil {
+		if err := u.send(u.ctx, key, object); err != nil {
 			u.mu.Lock()
 			defer u.mu.Unlock()
 			if u.err == nil {
@@ -58,6 +70,22 @@ func (u *uploads) start(key string, object []byte) error {
 			}
 		}
 	})
+	return nil
+}
+
+// send stores an object, and adds a buffer if the uploads are late although this one was fast. Any goroutine may call it.
+func (u *uploads) send(ctx context.Context, key string, object []byte) error {
+	start := time.Now()
+	if err := u.store.Put(ctx, key, object); err != nil {
+		return err
+	}
+	isFast := float64(len(object)) >= minWideningRate*time.Since(start).Seconds()
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.extra > 0 && isFast && time.Since(u.began) >= pacedTime {
+		u.extra--
+		u.buffers <- nil
+	}
 	return nil
 }
 

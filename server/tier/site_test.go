@@ -35,10 +35,13 @@ type site struct {
 	location string // the name that the nodes have for the tier, or "" for none
 	onDisk   bool
 	grace    time.Duration
-	written  int
+
+	partitions int32 // of the topic t
+	written    int
 
 	denied   atomic.Value // the method that the store rejects
 	listings atomic.Int64 // of partitions
+	onSlice  func() error // is called before each upload of a slice, unless it is nil
 }
 
 func eachSite[T any](t *testing.T, cases map[string]T, test func(*site, T)) {
@@ -99,9 +102,12 @@ func (s *site) kafka(options ...kgo.Opt) *kgo.Client {
 }
 
 // create creates the topic t, of which each shard has two partitions or more.
-func (s *site) create() {
+func (s *site) create() { s.createWith(6) }
+
+func (s *site) createWith(partitions int32) {
+	s.partitions = partitions
 	configs := map[string]*string{"remote.storage.enable": new("true"), "local.retention.ms": new("0")}
-	_, err := kadm.NewClient(s.kafka()).CreateTopic(s.t.Context(), 6, -1, configs, "t")
+	_, err := kadm.NewClient(s.kafka()).CreateTopic(s.t.Context(), partitions, -1, configs, "t")
 	s.check(err)
 }
 
@@ -115,7 +121,7 @@ func (s *site) deleteTopic() {
 // write adds a record to each partition, and leaves time for its upload.
 func (s *site) write() {
 	c := s.kafka()
-	for partition := range int32(6) {
+	for partition := range s.partitions {
 		s.check(c.ProduceSync(s.t.Context(), &kgo.Record{Topic: "t", Partition: partition}).FirstErr())
 		s.written++
 	}
@@ -181,6 +187,11 @@ type siteStore struct {
 func (s siteStore) Put(ctx context.Context, key string, data []byte) error {
 	if s.site.denied.Load() == http.MethodPut {
 		return os.ErrPermission
+	}
+	if s.site.onSlice != nil && strings.HasSuffix(key, ".records") {
+		if err := s.site.onSlice(); err != nil {
+			return err
+		}
 	}
 	return s.Store.Put(ctx, key, data)
 }

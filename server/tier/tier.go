@@ -20,6 +20,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"golang.org/x/sync/semaphore"
+
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/kinds"
@@ -41,6 +43,8 @@ const (
 	requestTimeout  = 20 * time.Second
 	transferTimeout = 2 * time.Minute
 
+	defaultSliceBytes = 8 << 20
+
 	jobUploads = "uploads"
 )
 
@@ -54,6 +58,8 @@ type Settings struct {
 	// SliceBytes is how much of a partition must be due for an upload, unless its segment.bytes is less.
 	// A slice has up to twice as much. The default is 8 MiB.
 	SliceBytes int64
+	// CatchUpBytes is the memory for further uploads, beyond one for each shard, while the node is behind.
+	CatchUpBytes int64
 	// MarkInterval is how often a leader leaves its mark in the location. All nodes and all copies of
 	// the cluster need the same one. The default is 30 s.
 	MarkInterval time.Duration
@@ -106,6 +112,8 @@ type Tier struct {
 	cancel  context.CancelFunc
 	running sync.WaitGroup
 
+	extraUploads *semaphore.Weighted // counts the slices in CatchUpBytes, for all shards
+
 	uploaded, downloaded, failures atomic.Int64 // see Stats
 	// purgedDeletions is the View.DeletedPartitions at which no deleted event store had objects.
 	purgedDeletions atomic.Uint64
@@ -127,10 +135,11 @@ type Tier struct {
 
 // New returns a tier that only reads until Start. It must be called before replication starts.
 func New(config Config) *Tier {
-	config.CacheBytes, config.SliceBytes = cmp.Or(config.CacheBytes, 128<<20), cmp.Or(config.SliceBytes, 8<<20)
+	config.CacheBytes, config.SliceBytes = cmp.Or(config.CacheBytes, 128<<20), cmp.Or(config.SliceBytes, defaultSliceBytes)
 	config.MarkInterval = cmp.Or(config.MarkInterval, 30*time.Second)
 	t := &Tier{config: config, leaders: map[record.Shard]*leader{}, uploads: map[string]*upload{}, problems: map[string]string{}}
 	t.cache.init(t)
+	t.extraUploads = semaphore.NewWeighted(config.CatchUpBytes / (2 * max(config.SliceBytes, defaultSliceBytes)))
 	t.turn, t.settling, t.owner = make(chan struct{}, 1), make(chan struct{}, 1), newOwnership(config.MarkInterval)
 	t.moved.Store(config.DataDir != "" && hasMoved(config.DataDir))
 	t.buffers.New = func() any { return new([]byte) }

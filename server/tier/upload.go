@@ -8,7 +8,10 @@ import (
 	"math/rand/v2"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/stela-db/stela/internal/blob"
 	"github.com/stela-db/stela/log"
@@ -38,8 +41,14 @@ type candidate struct {
 	partition record.Partition
 }
 
+// isLate reports whether catching up matters more than the producers' latency.
+func (c candidate) isLate() bool {
+	return c.crowded || c.isBehind || time.Since(c.readySince) >= pacedFor
+}
+
 // uploadRound gives the partitions turns of one slice each, until none has enough that is due.
 func (l *leader) uploadRound(generation uint64) error {
+	var works atomic.Bool // The upload that ended last has succeeded.
 	for {
 		candidates, failure := l.findCandidates()
 		if len(candidates) == 0 {
@@ -48,23 +57,44 @@ func (l *leader) uploadRound(generation uint64) error {
 		if err := l.confirm(); err != nil {
 			return err
 		}
-		uploads := 0
-		for _, c := range candidates {
-			if now, leading := l.shard.Generation(); !leading || now != generation || l.ctx.Err() != nil {
-				return apierr.ErrNotLeader
-			}
-			// One damaged partition must not hold up the others, but a lost location would fail for all.
-			if err := l.uploadInTurn(generation, c); err == nil {
-				uploads++
-			} else if failure = err; l.confirm() != nil {
-				return failure
-			}
-		}
-		if failure != nil || uploads == 0 {
-			return failure
+		if err := cmp.Or(l.uploadEach(generation, candidates, &works), failure); err != nil {
+			return err
 		}
 		l.report(l.job(jobUploads), nil) // Under load, the round may never end.
 	}
+}
+
+// uploadEach uploads a slice of each candidate. Those that are late run beside the others while the node has
+// memory to spare. That needs a success first, because a slow store might let parallel uploads all time out.
+func (l *leader) uploadEach(generation uint64, candidates []candidate, works *atomic.Bool) (failure error) {
+	var extra errgroup.Group
+	defer func() { failure = cmp.Or(failure, extra.Wait()) }()
+	var lost atomic.Bool
+	for _, c := range candidates {
+		if now, leading := l.shard.Generation(); !leading || now != generation || l.ctx.Err() != nil {
+			return apierr.ErrNotLeader
+		}
+		if lost.Load() {
+			break
+		}
+		upload := func() error {
+			err := l.uploadInTurn(generation, c)
+			// One damaged partition must not hold up the others, but a lost location would fail for all.
+			if works.Store(err == nil); err != nil && l.confirm() != nil {
+				lost.Store(true)
+			}
+			return err
+		}
+		if works.Load() && c.isLate() && l.extraUploads.TryAcquire(1) {
+			extra.Go(func() error { // ends with the upload
+				defer l.extraUploads.Release(1)
+				return upload()
+			})
+		} else {
+			failure = cmp.Or(upload(), failure)
+		}
+	}
+	return failure
 }
 
 // confirm brings the metadata up to date, and checks that this node has the cluster's location.
@@ -109,10 +139,10 @@ func (l *leader) findCandidates() (candidates []candidate, failure error) {
 // uploadInTurn spreads a node's uploads out while they keep up. Partitions with even traffic become due
 // together, and a burst of their slices would delay the producers.
 func (l *leader) uploadInTurn(generation uint64, c candidate) error {
-	left := pacedFor - time.Since(c.readySince)
-	if left <= 0 || c.crowded || c.isBehind {
+	if c.isLate() {
 		return l.uploadDue(l.ctx, generation, c)
 	}
+	left := pacedFor - time.Since(c.readySince)
 	ctx := blob.WithPace(l.ctx, left)
 	select {
 	case l.turn <- struct{}{}:
