@@ -96,7 +96,7 @@ func TestWalletsCannotBeRenamed(t *testing.T) {
 			return c
 		}
 		b.expectFailure(b.up(purses("wallets")), `service "wallets"`)
-		b.expectFailure(b.run(purses("purses"), i.disk), "topic wallets")
+		b.expectFailure(b.run(purses("purses"), i.disk), `RenamedFrom("wallets")`)
 		b.expectFailure(b.run(purses("wallets"), i.disk), `service "wallets"`)
 		awaitComponentState(b.t, b.run(b.wallets(), i.disk).Service, b.wallets(), "a", wallet{100})
 	})

@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/internal/panics"
 	"github.com/stela-db/stela/services/state"
 )
@@ -146,9 +147,10 @@ func (e Effect) Input(intent Intent, outcome event.Event) Input {
 func (c *Entity[S]) foldCalls(tx *state.Tx, row *entityRow[S], e *event.StoredEvent) error {
 	for _, call := range c.calls {
 		name := call.effect.Name
+		first := c.firstNames.of(deploy.Call, name)
 		current, known := row.Calls[name]
 		request, wanted := call.request(row.State)
-		if known && !current.Done && (!wanted || call.effect.isOutcome(tx, current.Key, e)) {
+		if known && !current.Done && (!wanted || call.effect.isOutcome(tx, first, current.Key, e)) {
 			pendingCalls.Delete(tx, name, e.Stream)
 			current.Done = true
 			row.Calls[name] = current
@@ -170,7 +172,7 @@ func (c *Entity[S]) foldCalls(tx *state.Tx, row *entityRow[S], e *event.StoredEv
 		current = callState{Key: e.ID, Request: data}
 		if call.effect.ownIDs {
 			// The version alone would repeat a key after the topic is recreated.
-			current.Key = event.StepID(c.name, "call:"+name+" "+e.ID+" "+strconv.FormatInt(e.Version, 10), e.Stream)
+			current.Key = event.StepID(c.name, "call:"+first+" "+e.ID+" "+strconv.FormatInt(e.Version, 10), e.Stream)
 		}
 		if row.Calls == nil {
 			row.Calls = map[string]callState{}

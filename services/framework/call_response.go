@@ -8,6 +8,7 @@ import (
 
 	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -70,7 +71,7 @@ func (c *Entity[S]) callNamed(name string) *call[S] {
 func (c *Entity[S]) respond(d *Decider, row *entityRow[S], r callResponse, key string) error {
 	call, current := c.callNamed(r.name), row.Calls[r.name]
 	switch {
-	case current.Key == key && current.Done, hasResponded(d.tx, d.stream, r.name, key):
+	case current.Key == key && current.Done, hasResponded(d.tx, d.stream, c.firstNames.of(deploy.Call, r.name), key):
 		return nil
 	case current.Key == key:
 		return call.handle(d, row.State, r)
@@ -81,8 +82,8 @@ func (c *Entity[S]) respond(d *Decider, row *entityRow[S], r callResponse, key s
 }
 
 // isOutcome reports whether an event records the response to a call.
-func (e *Effect) isOutcome(tx *state.Tx, key string, stored *event.StoredEvent) bool {
-	return key == stored.Causation && (e.ownIDs || hasResponded(tx, stored.Stream, e.Name, key))
+func (e *Effect) isOutcome(tx *state.Tx, firstName, key string, stored *event.StoredEvent) bool {
+	return key == stored.Causation && (e.ownIDs || hasResponded(tx, stored.Stream, firstName, key))
 }
 
 // hasResponded reports whether a KeyedByStream call has its outcome. Earlier releases do not name the call.

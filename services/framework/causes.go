@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -20,7 +21,7 @@ const commandOrigin = "command"
 // the call's cause.
 func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
 	if r, ok := in.response(); ok && in.Outcome {
-		return keyedCause(stream, r.name, in.ID), true
+		return keyedCause(stream, c.definition.firstNames.of(deploy.Call, r.name), in.ID), true
 	}
 	if in.Outcome || in.ID == "" {
 		return state.Cause{}, false
@@ -28,7 +29,7 @@ func (c *Core) causeOf(stream string, in *Input) (state.Cause, bool) {
 	cause := state.Cause{Stream: stream, ID: in.ID, Origin: commandOrigin}
 	if n, ok := in.Data.(named); ok {
 		if t, ok := n.value.(dueTimer); ok {
-			return timerCause(stream, t.name, in.ID), true
+			return timerCause(stream, c.definition.firstNames.of(deploy.Timer, t.name), in.ID), true
 		}
 	}
 	if slices.Contains(c.definition.Inputs, in.Topic) {
@@ -70,18 +71,12 @@ func (c *Core) otherID(in *Input) string {
 // rememberCause stores the cause and the watermarks of a record of the service's topic. The cause has taken effect
 // even if the event is parked or dropped.
 func (c *Core) rememberCause(tx *state.Tx, r *client.Record, e *event.StoredEvent) {
-	if e.Topic != c.definition.Topic || e.Causation == "" {
+	if e.Topic != c.definition.Topic || e.Causation == "" || e.Foreign {
 		return
 	}
 	origin, found := r.Header("ce_" + originAttribute)
-	if e.Foreign {
-		if found {
-			noteOtherWriter(tx, e)
-		}
-		return
-	}
 	storeWatermarks(tx, r, e.Stream)
-	if !found && e.ID == event.StepID(c.definition.Name, e.Type, e.Stream) {
+	if !found && e.ID == event.StepID(c.definition.StoredName(), e.Type, e.Stream) {
 		// The event records the outcome of a plain Effect, or an earlier release has not named its call.
 		if c.definition.shape != "" {
 			tx.PutCause(keyedCause(e.Stream, "", e.Causation), e.Time)

@@ -15,7 +15,7 @@ import (
 var notInTopicName = regexp.MustCompile(`[^a-zA-Z0-9._-]`)
 
 func (d *Definition) checkpointTopic() string {
-	return cmp.Or(d.CheckpointTopic, notInTopicName.ReplaceAllString(d.Name, "-")+"-checkpoints")
+	return cmp.Or(d.CheckpointTopic, notInTopicName.ReplaceAllString(d.StoredName(), "-")+"-checkpoints")
 }
 
 // A sharedLog keeps a checkpoints.Log up to date with its topic, and writes to that topic.

@@ -182,7 +182,7 @@ func (c *Core) decide(ctx context.Context, stream string, inputs []*Input, now t
 		}
 		for ordinal, data := range decision.Events {
 			version++
-			e := c.draftEvent(in, stream, event.ID(c.definition.Name, seed, ordinal), data)
+			e := c.draftEvent(in, stream, event.ID(c.definition.StoredName(), seed, ordinal), data)
 			e.Version, e.Time = version, now.UTC()
 			wire, err := Encode(&e)
 			if err != nil {
@@ -253,11 +253,11 @@ func (c *Core) decideOne(ctx context.Context, tx *state.Tx, stream string, in *I
 func (c *Core) draftEvent(in *Input, stream, id string, data event.Event) event.StoredEvent {
 	e := event.StoredEvent{
 		Topic: c.definition.Topic, Partition: -1, Offset: -1, Stream: stream,
-		ID: id, Type: data.EventType(), Source: event.Source(c.definition.Name),
+		ID: id, Type: data.EventType(), Source: event.Source(c.definition.StoredName()),
 		Correlation: in.Correlation, Causation: in.ID, TraceParent: in.TraceParent, Data: data,
 	}
 	if in.Outcome {
-		e.ID = event.StepID(c.definition.Name, e.Type, stream)
+		e.ID = event.StepID(c.definition.StoredName(), e.Type, stream)
 	}
 	if e.Correlation == "" {
 		e.Correlation = in.ID

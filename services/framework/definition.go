@@ -9,6 +9,7 @@ import (
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )
@@ -66,11 +67,15 @@ type Definition struct {
 	external *External // nil unless the rows are in a database that the instances share
 
 	// shape describes the declarations that the rows depend on. A state with another one is folded again.
-	shape       string
-	hasIndexes  bool                      // which a release without shapes does not maintain
-	eventFields map[string][]string       // the jsonFields of each event type
-	starts      map[reaction]time.Time    // from StartAt
-	rules       map[reaction]routing.Rule // of the reactions without a function
+	shape      string
+	hasIndexes bool                      // which a release without shapes does not maintain
+	starts     map[reaction]time.Time    // from StartAt
+	rules      map[reaction]routing.Rule // of the reactions without a function
+
+	declared      deploy.Description                           // the part of the release's description that no other field has
+	eventDecoders map[string]func([]byte) (event.Event, error) // of an entity's own events
+	firstName     string                                       // from RenamedFrom
+	firstNames    firstNames
 
 	personal personalTypes
 	keys     *personal.Keys // nil unless personal.used

@@ -46,7 +46,7 @@
 // Most services need not write a Definition. [NewEntity] makes one from declarations on plain Go
 // types:
 //
-//   - [Event] says how an event changes the state of its stream, also under an old type name.
+//   - [Event] says how an event changes the state of its stream. [Upcast] converts one of an old type.
 //   - [Command] decides on a request, and appends events or returns [Refuse].
 //   - [On] decides on an event of another topic, from any writer. [Entity.Trust] admits only
 //     the topic's owner, and [OnForeign] decides on the other records. [OnEach] reaches several streams.
@@ -58,6 +58,10 @@
 // [NewReadModel] and [Project] fold other topics into rows. Package frameworktest tests both kinds
 // without a server. An entity's state is one row per stream, read and written with each event, so
 // keep it small and put what grows into [Rows]. [Main] and [App] make a service a program.
+//
+// Each start compares the declarations with those of earlier releases. It fails if the release would
+// repeat an effect or misread stored events, and names the line that declares the intent, such as
+// [Entity.RenamedFrom] or [Entity.RenameCall].
 //
 // Fields of type personal.Value are encrypted when their event is appended, and stay encrypted in
 // the state. [Decider.Open], calls and the routes of [Main] decrypt them.

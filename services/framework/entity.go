@@ -2,7 +2,6 @@ package framework
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"reflect"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"github.com/stela-db/stela/client/personal"
 	"github.com/stela-db/stela/internal/fastjson"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
 )
@@ -24,7 +24,8 @@ const entityPartitions = 6
 // Declare its parts with Event, Command, On, Timer and Call before it runs. These functions panic
 // on a wrong declaration.
 type Entity[S any] struct {
-	name       string
+	name       string // in the log
+	renamed    string // the name in URLs after RenamedFrom, or ""
 	topic      client.Topic
 	version    int
 	rows       state.Table[entityRow[S]]
@@ -42,8 +43,13 @@ type Entity[S any] struct {
 	starts     map[reaction]time.Time
 	rules      map[reaction]routing.Rule
 	topicRules map[string]routing.Rule
-	fields     map[string][]string // of each event type that JSON decodes by its fields
-	shape      []string            // describes each declaration that the rows depend on
+	shape      []string // describes each declaration that the rows depend on, starting with the state
+
+	hasOwnTopic bool // SetTopic has named it
+	events      map[string]deploy.Event
+	reads       []deploy.Read
+	firstNames  firstNames
+	retired     []deploy.Item
 }
 
 // An entityRow is everything that the fold keeps for one stream.
@@ -66,9 +72,9 @@ func NewEntity[S any](name string) *Entity[S] {
 		topic: client.EventStoreTopic(name, entityPartitions), trusted: map[string]*trustedTopic{},
 		decoders: map[string]func([]byte) (event.Event, error){}, folds: map[string]func(Folder, *S, any){},
 		names: map[reflect.Type]string{}, commands: map[string]func([]byte) (handler[S], error){}, sources: sources{},
-		starts: map[reaction]time.Time{}, fields: map[string][]string{},
+		starts: map[reaction]time.Time{}, events: map[string]deploy.Event{}, firstNames: firstNames{},
 		rules: map[reaction]routing.Rule{}, topicRules: map[string]routing.Rule{},
-		shape: []string{"entity " + name + " " + describeType(reflect.TypeFor[S]())},
+		shape: []string{stateShape[S]("entity", name)},
 	}
 	declare[S](&c.personal)
 	return c
@@ -81,42 +87,42 @@ func (c *Entity[S]) SetTopic(name string, partitions int32) {
 	if partitions < 1 || len(c.folds)+len(c.sources)+len(c.trusted) > 0 {
 		mistake("topic %s needs at least one partition, and must be set before other declarations", name)
 	}
-	c.topic = client.EventStoreTopic(name, partitions)
+	c.topic, c.hasOwnTopic = client.EventStoreTopic(name, partitions), true
 }
 
 // SetStateVersion sets Definition.StateVersion. Raise it after a change to the code of a fold, and
-// each instance folds its state again at its next start. A change to the type of the state or of Rows,
-// or a new timer or call, has that effect by itself.
+// each instance folds its state again at its next start. A change to the type of the state, of Rows
+// or of an event, or a new timer or call, has that effect by itself.
 func (c *Entity[S]) SetStateVersion(version int) { c.version = version }
 
 // Event declares an event type and how it changes the state. The fold must be pure: no clock, no
 // randomness, no I/O.
 //
-// To keep reading a type that is no longer written, declare its old name too, with its old Go type
-// and a fold that converts it. A Go type that has several names is appended under the first.
+// A Go type that has several names is appended under the first. To keep reading a type that is no
+// longer written, see Entity.RenameEvent and Upcast.
 func Event[S, E any](c *Entity[S], name string, fold func(s *S, e E)) {
 	EventWithRows(c, name, func(_ Folder, s *S, e E) { fold(s, e) })
 }
 
 // EventWithRows is Event for a fold that also changes the stream's Rows.
 func EventWithRows[S, E any](c *Entity[S], name string, fold func(f Folder, s *S, e E)) {
-	if name == "" || c.folds[name] != nil {
-		mistake("event %q of %s needs a name of its own", name, c.name)
-	}
 	if field := declareRecord[E](&c.personal, c.topic.Name, name).Unowned; field != "" {
 		mistake(`%s does not say whose data it is: add the tag personal:"F" if the field F has the person's id, or personal:"stream"`, field)
 	}
 	if t := reflect.TypeFor[E](); c.names[t] == "" {
 		c.names[t] = name
 	}
-	if _, custom := any(new(E)).(json.Unmarshaler); !custom {
-		c.fields[name] = jsonFields(reflect.TypeFor[E]())
-	}
-	c.folds[name] = func(f Folder, s *S, e any) { fold(f, s, e.(E)) }
-	c.decoders[name] = func(data []byte) (event.Event, error) {
+	c.addEvent(name, describeEvent[E](), func(f Folder, s *S, e any) { fold(f, s, e.(E)) }, func(data []byte) (event.Event, error) {
 		e, err := unmarshal[E](name, data)
 		return named{name, e}, err
+	})
+}
+
+func (c *Entity[S]) addEvent(name string, described deploy.Event, fold func(Folder, *S, any), decode func([]byte) (event.Event, error)) {
+	if name == "" || c.folds[name] != nil {
+		mistake("event %q of %s needs a name of its own", name, c.name)
 	}
+	c.events[name], c.folds[name], c.decoders[name] = described, fold, decode
 }
 
 // EventOf returns a value of a type that Event declared as an event with its type name.
@@ -161,11 +167,15 @@ func (c *Entity[S]) Definition() Definition {
 		StateVersion: c.version, Partitioned: []string{c.topic.Name},
 		Decoders: map[string]event.Decoder{c.topic.Name: {Writer: c.name, Types: c.decoders}},
 		Fold:     c.fold, Stream: targetOf, Erase: c.erase,
-		shape: strings.Join(slices.Sorted(slices.Values(c.shape)), "\n"), eventFields: c.fields, starts: c.starts, rules: c.rules,
+		shape: strings.Join(slices.Sorted(slices.Values(c.shape)), "\n"), starts: c.starts, rules: c.rules,
+		declared: c.describe(), eventDecoders: c.decoders, firstNames: c.firstNames,
 		DecideAt: func(tx *state.Tx, in event.StoredEvent, now time.Time) (Decision, error) {
 			return c.decide(context.Background(), nil, tx, in, now)
 		},
 		sources: c.sources, hasTimers: len(c.timers) > 0, personal: c.personal, decideWithKeys: c.decide,
+	}
+	if c.renamed != "" {
+		d.Name, d.firstName = c.renamed, c.name
 	}
 	d.timersOf = func(tx *state.Tx, stream string) map[string]timerState {
 		row, _ := c.rows.Get(tx, stream)

@@ -15,6 +15,7 @@ import (
 // An env is what all parts of a session run in. Its fields are set before any part starts.
 type env struct {
 	definition *Definition
+	release    *admission
 	client     *client.Client
 	core       *Core
 	logger     *slog.Logger

@@ -8,6 +8,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/external"
 	"github.com/stela-db/stela/services/internal/routing"
 	"github.com/stela-db/stela/services/state"
@@ -21,6 +22,7 @@ type External struct {
 	open     external.Opener
 	sources  sources
 	personal personalTypes
+	reads    []deploy.Read
 	erasers  map[string]func(batch any, key string) // by topic
 	queries  []externalQuery
 }
@@ -45,6 +47,7 @@ func ProjectExternal[B, E any](m *External, topic, eventType string, project fun
 		mistake("%s cannot project %s: declare OnErase", m.name, eventType)
 	}
 	declareRecord[E](&m.personal, topic, eventType)
+	m.reads = append(m.reads, describeRead[E](topic, eventType))
 	anyRow := func(string, E) string { return m.name } // The projection chooses its rows, so it needs no key.
 	subscribe(m.sources, topic, eventType, anyRow, routing.Rule{Key: true}, func(e E, data []byte) any {
 		used := false
@@ -81,7 +84,7 @@ func QueryExternal[T, R any](m *External, path string, query func(context.Contex
 // Definition implements Component. Its Fold fails, since only a Service reaches the database.
 func (m *External) Definition() Definition {
 	return Definition{
-		Name: m.name, Folds: m.sources.topics(), sources: m.sources, personal: m.personal, external: m,
+		Name: m.name, Folds: m.sources.topics(), sources: m.sources, personal: m.personal, external: m, declared: deploy.Description{Reads: m.reads},
 		Fold: func(*state.Tx, event.StoredEvent) error {
 			return fmt.Errorf("%s needs its database: run it as a service", m.name)
 		},

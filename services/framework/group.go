@@ -137,7 +137,7 @@ func (g *groupMember) join(ctx context.Context, identity, cohort string, partiti
 		assignments <- assigned
 	}
 	if !g.shared.denied.Load() {
-		group := g.definition.Name + "." + g.definition.Topic
+		group := g.definition.StoredName() + "." + g.definition.Topic
 		err := g.client.Share(ctx, client.Membership{
 			Group: group, Topic: g.definition.Topic, Partitions: partitions, Instance: identity, Cohort: cohort,
 			Assign: assign, RollCall: g.suspectsOwner,

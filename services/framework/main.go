@@ -40,7 +40,7 @@ const (
 //	GET  /NAME/{id}          the state of a stream
 //	POST /NAME/{id}/COMMAND  a command, with its id in the header Idempotency-Key
 //
-// The subcommands status, parked and rebuild call a running instance, and confirm-restore and reset call the log.
+// The subcommands status, parked and rebuild call a running instance, and plan, confirm-restore and reset call the log.
 // A component with personal fields also has forget. --help describes them.
 func Main(component Component) { runProcess(newCommandLine(component)) }
 
@@ -88,7 +88,7 @@ type commandLine struct {
 
 func newCommandLine(component Component) *commandLine {
 	c := &commandLine{components: []Component{component}, definition: component.Definition()}
-	c.app = App{Address: defaultAddress, Data: "./" + c.definition.Name + "-data", Serve: c.serveComponent}
+	c.app = App{Address: defaultAddress, Data: "./" + c.definition.StoredName() + "-data", Serve: c.serveComponent}
 	if c.definition.external != nil {
 		c.app.Data = ""
 	}

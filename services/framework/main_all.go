@@ -43,12 +43,13 @@ func newSharedCommandLine(name string, components []Component) *commandLine {
 	names, owners := map[string]bool{}, map[string]string{}
 	for _, component := range components {
 		d := component.Definition()
-		directory := strings.ToLower(d.Name) // Some file systems ignore case.
-		checkName("component", d.Name, names[directory])
+		name, directory := strings.ToLower(d.Name), strings.ToLower(d.StoredName()) // Some file systems ignore case.
+		checkName("component", d.Name, names[name])
+		checkName("component", d.StoredName(), names[directory])
 		if owner := owners[d.Topic]; owner != "" && d.Topic != "" {
 			mistake("%s and %s both append to topic %s: give each its own", owner, d.Name, d.Topic)
 		}
-		names[directory], owners[d.Topic] = true, d.Name
+		names[name], names[directory], owners[d.Topic] = true, true, d.Name
 		if d.personal.used {
 			c.definition.personal.used = true
 			c.definition.Folds = append(c.definition.Folds, d.foldedTopics()...)
@@ -80,12 +81,13 @@ func prepare(component Component, host Host, keys *personal.Keys) *routes {
 // serveAll runs the components and their listener until ctx ends or one of them fails.
 func (c *commandLine) serveAll(ctx context.Context, host Host) error {
 	keys := personal.NewKeys(host.Client, c.keyTopic)
+	host.deployment = newDeployment(host.Config, definitionsOf(c.components), true)
 	router := newRouter(c.definition.Name, host.Config)
 	tasks := []func(context.Context) error{
 		func(ctx context.Context) error { return router.web.Run(ctx, host.Address, host.Listen) },
 	}
 	for _, component := range c.components {
-		name, own := component.Definition().Name, host
+		name, own := new(component.Definition()).StoredName(), host
 		own.State.Dir = filepath.Join(host.State.Dir, name)
 		routes := prepare(component, own, keys)
 		router.add(routes)

@@ -23,6 +23,8 @@ type App struct {
 	Flags func(flags *flag.FlagSet) (check func() error)
 	// Serve runs the service until ctx ends. The listener is open and the log has responded.
 	Serve func(ctx context.Context, host Host) error
+	// Plan returns the definition that Serve runs. If it is set, the program has the subcommand plan.
+	Plan func() Definition
 }
 
 // A Host is what the common flags give an App.

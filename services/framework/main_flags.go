@@ -68,6 +68,9 @@ func (c *commandLine) subcommands() []subcommand {
 		all[0].example = "--brokers 127.0.0.1:9093 --http 127.0.0.1:9645"
 		return all[:1]
 	}
+	if c.components != nil || c.app.Plan != nil {
+		all = slices.Insert(all, 1, subcommand{"plan", "Say whether this release can be deployed and rolled back, without starting it", "--brokers 127.0.0.1:9092", c.planFlags, c.plan})
+	}
 	if c.components != nil { // An App names its topics only when it serves.
 		all = append(all, subcommand{"reset", "Delete the program's events and state, to start over on a developer's machine", "--yes", c.resetFlags, c.reset})
 	}
@@ -102,7 +105,7 @@ func (c *commandLine) run(ctx context.Context, args []string) error {
 	flags := flag.NewFlagSet(chosen.name, flag.ContinueOnError)
 	flags.SetOutput(io.Discard)
 	c.loginFlags(flags)
-	if c.address = c.app.Address; index > 0 && !slices.Contains([]string{"forget", "confirm-restore", "reset"}, chosen.name) {
+	if c.address = c.app.Address; index > 0 && !slices.Contains([]string{"plan", "forget", "confirm-restore", "reset"}, chosen.name) {
 		c.instanceFlags(flags)
 	}
 	if chosen.flags != nil {

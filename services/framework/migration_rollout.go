@@ -25,7 +25,7 @@ func beginRollout(l *checkpoints.Log, partitions int32, now time.Time) []checkpo
 			since = new(cmp.Or(since, &c).Intersect(c))
 		}
 	}
-	if reactions, _ := l.Declarations(); since == nil || len(reactions) > 0 || l.Rollout() != nil {
+	if since == nil || len(l.Reactions()) > 0 || l.Rollout() != nil {
 		return nil
 	}
 	since.Parked = nil // The later checkpoints have those that are still parked.

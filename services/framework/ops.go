@@ -96,7 +96,11 @@ func (s *Service) Status(ctx context.Context) Status {
 		status.State, status.Detail = "catching up", err.Error()
 	}
 	if current == nil {
-		status.State = "stopped"
+		if s.checking.Load() {
+			status.Detail, status.LagEvents = "the release is being checked against the log", -1
+		} else {
+			status.State = "stopped"
+		}
 		return status
 	}
 	if err := s.Read(func(tx *state.Tx) error {

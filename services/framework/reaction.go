@@ -33,6 +33,7 @@ func On[S, E any](c *Entity[S], topic, eventType string, stream func(key string,
 		mistake("%s cannot react to its own topic: append both events in one decision, or use a second entity", c.name)
 	}
 	declareRecord[E](&c.personal, topic, eventType)
+	c.reads = append(c.reads, describeRead[E](topic, eventType))
 	var rule routing.Rule
 	if stream == nil {
 		rule = c.ruleFor(reaction{Topic: topic, Type: eventType}, reflect.TypeFor[E]())

@@ -2,12 +2,12 @@ package framework
 
 import (
 	"fmt"
-	"reflect"
 	"slices"
 	"strings"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -17,11 +17,13 @@ import (
 // Once any event of a stream is erased, the rows become what they would be without that stream, and
 // its later events are skipped. A projection of client.TruncatedType replaces this rule for its topic.
 type ReadModel[S any] struct {
-	name     string
-	version  int
-	rows     state.Table[S]
-	sources  sources
-	personal personalTypes
+	name      string
+	version   int
+	rows      state.Table[S]
+	sources   sources
+	personal  personalTypes
+	reads     []deploy.Read
+	firstName string // from RenamedFrom
 
 	shape       []string                 // describes each declaration that the rows depend on
 	projections map[[2]string]projection // by topic and type
@@ -38,7 +40,7 @@ func NewReadModel[S any](name string) *ReadModel[S] {
 	m := &ReadModel[S]{
 		name: name, rows: state.NewTable[S]("row"), bases: state.NewLocalTable[S]("base"),
 		sources: sources{}, projections: map[[2]string]projection{},
-		shape: []string{"read model " + name + " " + describeType(reflect.TypeFor[S]())},
+		shape: []string{stateShape[S]("read model", name)},
 	}
 	declare[S](&m.personal)
 	return m
@@ -51,7 +53,7 @@ func (m *ReadModel[S]) SetStateVersion(version int) { m.version = version }
 func (m *ReadModel[S]) Definition() Definition {
 	return Definition{
 		Name: m.name, Folds: m.sources.topics(), Fold: m.fold, Erase: m.erase, StateVersion: m.version,
-		sources: m.sources, personal: m.personal,
+		sources: m.sources, personal: m.personal, firstName: m.firstName, declared: deploy.Description{Reads: m.reads},
 		shape: strings.Join(slices.Sorted(slices.Values(m.shape)), "\n"), hasIndexes: len(m.indexes) > 0,
 	}
 }

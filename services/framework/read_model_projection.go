@@ -49,6 +49,7 @@ func Project[S, E any](m *ReadModel[S], topic, eventType string, row func(key st
 // the id is the record's key. Readers see the changes of all the rows or of none.
 func ProjectEach[S, E any](m *ReadModel[S], topic, eventType string, rows func(at Envelope, e E) []string, fold func(row *Row[S], at Envelope, e E)) {
 	declareRecord[E](&m.personal, topic, eventType)
+	m.reads = append(m.reads, describeRead[E](topic, eventType))
 	m.shape = append(m.shape, fmt.Sprintf("projection %s %q %t %s", topic, eventType, rows == nil, describeType(reflect.TypeFor[E]())))
 	var target func(string, E) string
 	if rows == nil {

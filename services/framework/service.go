@@ -51,6 +51,8 @@ type Config struct {
 	Now func() time.Time
 	// Logger defaults to no logging.
 	Logger *slog.Logger
+
+	deployment *deployment // shared by the components of a program; nil for a service that runs alone
 }
 
 func (c Config) withDefaults() Config {
@@ -73,6 +75,8 @@ type Service struct {
 	web        *web.Server
 	counts     counts
 	started    time.Time
+	release    *admission  // set before the first session
+	checking   atomic.Bool // the release has not been admitted yet
 
 	mu      sync.RWMutex // guards session against being replaced while it is read from
 	session *session
@@ -126,6 +130,9 @@ func (s *Service) Run(ctx context.Context) error {
 }
 
 func (s *Service) sessions(ctx context.Context) error {
+	if err := s.admit(ctx); s.release == nil {
+		return err
+	}
 	for {
 		err := s.runSession(ctx)
 		if reason, ok := errors.AsType[restart](err); ok && otherErrors(err, reason) == nil {

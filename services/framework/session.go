@@ -48,7 +48,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	tx := core.database.Begin()
 	defer tx.Discard() // Opening the store reports the error again.
 	e := &env{
-		definition: &s.definition, client: s.config.Client, core: core, tracer: spans.New(s.config.Client.TracerProvider()),
+		definition: &s.definition, release: s.release, client: s.config.Client, core: core, tracer: spans.New(s.config.Client.TracerProvider()),
 		logger: s.config.Logger, now: s.config.Now, counts: &s.counts, notices: &notices{logger: s.config.Logger.With("service", s.definition.Name)},
 	}
 	e.ctx, e.fail = context.WithCancelCause(spans.Housekeeping(ctx))
@@ -121,10 +121,10 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 		func() error { return s.shared.open(ctx) },
 		func() error { return s.shared.checkOwnTopic(end) },
 		func() error { return s.shared.declare(ctx, int32(len(end[s.definition.Topic]))) },
+		func() error { return s.release.awaitSiblings(ctx) },
 		func() error { return s.store.prepare(ctx) },
 		func() error { return s.follow(ctx, atCheckpoints(end, folded), end) },
 		func() error { return s.migration.run(ctx) },
-		s.core.checkWriter,
 		func() error { return s.routes.open(ctx, identity) },
 		func() error { return s.core.bindParkedStreams(s.routes.cohort) },
 		func() error { s.shared.announceTopic(ctx); return nil },

@@ -11,12 +11,16 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/stela-db/stela/services/event"
-	"github.com/stela-db/stela/services/state"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 )
 
 // describeType returns a text that changes when the JSON of a type does.
 func describeType(t reflect.Type) string { return strings.Join(jsonFields(t), ",") }
+
+// stateShape returns the first line of a component's shape.
+func stateShape[S any](kind, name string) string {
+	return kind + " " + name + " " + describeType(reflect.TypeFor[S]())
+}
 
 // jsonFields returns the path and the kind of each value in a type's JSON, such as ".lines[].sku string".
 func jsonFields(t reflect.Type) (fields []string) {
@@ -64,10 +68,11 @@ func isMarshaler(t reflect.Type) bool {
 // knows no shapes leaves the causes incomplete, so its folds are noticed too.
 func (c *Core) checkShape() error {
 	tx := c.database.Begin()
-	if folded := tx.Folded(); len(folded) == 0 {
-		tx.SetShape(c.definition.shape)
-	} else {
-		c.outdated = tx.Shape() != c.definition.shape || c.definition.shape != "" && !tx.CausesComplete().Includes(folded)
+	release, stored, folded := c.definition.describe(), tx.Shape(), tx.Folded()
+	c.outdated = len(folded) > 0 && (!release.Fits(stored) || release.Rows != "" && !tx.CausesComplete().Includes(folded))
+	// A shape of version 0.4 stays while it fits, so that a rollback keeps the state too.
+	if len(folded) == 0 || !c.outdated && stored != release.Rows {
+		tx.SetShape(release.Shape())
 	}
 	return tx.Commit()
 }
@@ -79,18 +84,20 @@ func (c *Core) Outdated() bool { return c.outdated }
 // refoldOutdated resets an outdated state and ends the session, if the log can rebuild the state.
 func (s *localStore) refoldOutdated(ctx context.Context) error {
 	d, database := s.definition, s.core.database
-	if !s.core.outdated {
+	tx := database.Begin()
+	defer tx.Discard()
+	// A shape that fits but differs is one of version 0.4, which says nothing about the events.
+	shape := s.release.Release.Shape()
+	if !s.core.outdated && (tx.Shape() == shape || s.release.FoldsAsEver()) {
 		return nil
 	}
 	start, err := s.topics.awaitStartOffsets(ctx, d.foldedTopics())
 	if err != nil {
 		return err
 	}
-	tx := database.Begin()
-	defer tx.Discard()
 	for topic := range tx.Folded() {
 		if d.Topic != "" && !slices.Contains(d.foldedTopics(), topic) {
-			return fmt.Errorf("%s: %s has the state of topic %s, not of %s: keep the service's name and topic, or give a new service its own directory",
+			return fmt.Errorf("%s: %s has the state of topic %s, not of %s: give each service its own directory",
 				d.Name, database.Path(), topic, d.Topic)
 		}
 	}
@@ -99,28 +106,9 @@ func (s *localStore) refoldOutdated(ctx context.Context) error {
 		s.logger.Info("the declarations have changed, so the state is folded again from the log", "service", d.Name)
 		tx.Discard()
 		return errors.Join(errRefold, database.Discard())
-	case !d.hasIndexes && (tx.Shape() == "" || tx.Shape() == d.shape): // Nothing is known to have changed.
-		tx.SetShape(d.shape)
+	case !d.hasIndexes && (tx.Shape() == "" || deploy.ParseShape(tx.Shape()).Rows == d.shape): // The rows can still be read.
+		tx.SetShape(shape)
 		return errors.Join(tx.Commit(), s.core.recoverParked())
 	}
 	return fmt.Errorf("%s: the state's types have changed, but it cannot be folded again without the oldest events (the log starts at %s): keep the types of the previous version", d.Name, start)
-}
-
-// checkWriter returns an error if all decisions in the service's topic are those of another service.
-// They would be skipped as foreign, which hides every stream after a change of the name.
-func (c *Core) checkWriter() error {
-	tx := c.database.Begin()
-	defer tx.Discard()
-	if other := tx.OtherWriter(); other != "" && !tx.HasCauses() {
-		return fmt.Errorf("%s: topic %s has the events of service %q, which this one would skip: keep that name, or choose another topic",
-			c.definition.Name, c.definition.Topic, other)
-	}
-	return tx.Err()
-}
-
-// noteOtherWriter stores the name of the service that has written a foreign record, if one has.
-func noteOtherWriter(tx *state.Tx, e *event.StoredEvent) {
-	if name, ok := strings.CutPrefix(e.Source, event.Source("")); ok {
-		tx.SetOtherWriter(name)
-	}
 }

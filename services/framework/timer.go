@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/services/event"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/state"
 )
 
@@ -85,7 +86,7 @@ func (c *Entity[S]) foldTimers(tx *state.Tx, row *entityRow[S], e *event.StoredE
 		set = set && !at.IsZero()
 		if known && set && at.Equal(current.At) {
 			if !current.Fired && e.Causation == current.Cause {
-				if _, current.Fired = tx.Cause(timerCause(e.Stream, t.name, current.Cause)); current.Fired {
+				if _, current.Fired = tx.Cause(timerCause(e.Stream, c.firstNames.of(deploy.Timer, t.name), current.Cause)); current.Fired {
 					timerRows.Delete(tx, t.name, timeKey(at), e.Stream)
 					row.Timers[t.name] = current
 				}

@@ -67,7 +67,7 @@ func (c *Case) Given(stream string, events ...any) *Case {
 	c.t.Helper()
 	var drafts []client.Event
 	for i, value := range events {
-		data, name := c.eventOf(value), c.component.Definition().Name
+		data, name := c.eventOf(value), new(c.component.Definition()).StoredName()
 		draft, err := framework.Encode(&event.StoredEvent{
 			ID: fmt.Sprintf("given-%d-%d", c.steps, i), Type: data.EventType(), Source: event.Source(name),
 			Stream: stream, Time: c.now,

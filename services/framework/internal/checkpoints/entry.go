@@ -6,20 +6,22 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/state"
 )
 
 // An Entry is the value of a record in the checkpoint topic.
 type Entry struct {
-	Partition  int32             `json:"partition,omitempty"`
-	Checkpoint *Checkpoint       `json:"checkpoint,omitempty"`
-	Drop       *Drop             `json:"drop,omitempty"`
-	Added      *Added            `json:"added,omitempty"`
-	Reaction   *DeclaredReaction `json:"reaction,omitempty"`
-	Event      *DeclaredEvent    `json:"event,omitempty"`
-	Routes     *Routes           `json:"routes,omitempty"`
-	Rollout    *Rollout          `json:"rollout,omitempty"`
-	Length     *TopicLength      `json:"length,omitempty"`
+	Partition  int32               `json:"partition,omitempty"`
+	Checkpoint *Checkpoint         `json:"checkpoint,omitempty"`
+	Drop       *Drop               `json:"drop,omitempty"`
+	Added      *Added              `json:"added,omitempty"`
+	Reaction   *DeclaredReaction   `json:"reaction,omitempty"`
+	Event      *DeclaredEvent      `json:"event,omitempty"`
+	Release    *deploy.Description `json:"release,omitempty"`
+	Routes     *Routes             `json:"routes,omitempty"`
+	Rollout    *Rollout            `json:"rollout,omitempty"`
+	Length     *TopicLength        `json:"length,omitempty"`
 	// Events is the length of the service's topic at a Checkpoint. Earlier releases leave it out.
 	Events *int64 `json:"events,omitempty"`
 }
@@ -48,12 +50,10 @@ type DeclaredReaction struct {
 	Start *time.Time `json:"start,omitempty"` // from StartAt
 }
 
-// A DeclaredEvent has the members of an event type in the release that started last.
+// A DeclaredEvent has the members of an event type. Only version 0.4 writes it, in place of a release.
 type DeclaredEvent struct {
-	Type    string   `json:"type"`
-	TopicID string   `json:"topicId"`
-	Version int      `json:"version"` // of the state
-	Fields  []string `json:"fields"`
+	Type   string         `json:"type"`
+	Fields deploy.Members `json:"fields"`
 }
 
 // Routes say that some instance relies on the topic of the routes, so all of them must use it.
@@ -93,8 +93,8 @@ func (e Entry) key() []byte {
 		return fmt.Appendf(nil, "checkpoint/%d/%s", e.Partition, e.Added.Reaction)
 	case e.Reaction != nil:
 		return fmt.Appendf(nil, "reaction/%s", e.Reaction.Reaction)
-	case e.Event != nil:
-		return fmt.Appendf(nil, "event/%s", e.Event.Type)
+	case e.Release != nil:
+		return []byte("release/" + e.Release.ID())
 	case e.Routes != nil:
 		return []byte("routes")
 	case e.Length != nil:

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
 	"github.com/stela-db/stela/services/framework/internal/progress"
 	"github.com/stela-db/stela/services/state"
 )
@@ -26,7 +27,8 @@ type Log struct {
 	seen        map[int32]time.Time // when each checkpoint was read
 	drops       map[Drop]bool
 	reactions   map[Reaction]DeclaredReaction
-	events      map[string]DeclaredEvent
+	events      map[string]deploy.Members
+	releases    []deploy.Description
 	lengths     map[string]int64 // the highest Events, by the id of each topic that a checkpoint names
 	length      TopicLength      // the newest one
 }
@@ -35,7 +37,7 @@ type Log struct {
 func NewLog() *Log {
 	return &Log{
 		checkpoints: map[Track]Checkpoint{}, seen: map[int32]time.Time{}, drops: map[Drop]bool{},
-		reactions: map[Reaction]DeclaredReaction{}, events: map[string]DeclaredEvent{}, lengths: map[string]int64{},
+		reactions: map[Reaction]DeclaredReaction{}, events: map[string]deploy.Members{}, lengths: map[string]int64{},
 	}
 }
 
@@ -63,7 +65,11 @@ func (l *Log) Apply(r *client.Record) {
 		l.reactions[entry.Reaction.Reaction] = *entry.Reaction
 	}
 	if entry.Event != nil {
-		l.events[entry.Event.Type] = *entry.Event
+		l.events[entry.Event.Type] = entry.Event.Fields
+	}
+	if entry.Release != nil {
+		id := entry.Release.ID()
+		l.releases = append(slices.DeleteFunc(l.releases, func(d deploy.Description) bool { return d.ID() == id }), *entry.Release)
 	}
 	if entry.Routes != nil {
 		l.routes.Store(entry.Routes)
@@ -84,11 +90,25 @@ func (l *Log) Checkpoint(t Track) (Checkpoint, time.Time) {
 	return l.checkpoints[t], l.seen[t.Partition]
 }
 
-// Declarations returns copies of the recorded reactions, and of the events by type.
-func (l *Log) Declarations() (map[Reaction]DeclaredReaction, map[string]DeclaredEvent) {
+// Reactions returns the recorded reactions.
+func (l *Log) Reactions() map[Reaction]DeclaredReaction {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return maps.Clone(l.reactions), maps.Clone(l.events)
+	return maps.Clone(l.reactions)
+}
+
+// Releases returns the recorded releases in the order of their last starts.
+func (l *Log) Releases() []deploy.Description {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return slices.Clone(l.releases)
+}
+
+// EarlierEvents returns the members of each event type that version 0.4 has recorded.
+func (l *Log) EarlierEvents() map[string]deploy.Members {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return maps.Clone(l.events)
 }
 
 // Routes returns the newest announcement of routes, or nil.

@@ -1,0 +1,131 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"github.com/stela-db/stela/internal/spans"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
+)
+
+// A deployment checks a release once for all components of a program, before any of them creates a
+// topic or changes its directory.
+type deployment struct {
+	survey
+	claimed  atomic.Bool   // one component runs the check for all
+	admitted chan struct{} // closed once the check has passed
+	// releases has an entry for each component's name. It does not change once admitted is closed.
+	releases map[string]*admission
+}
+
+// An admission is the release of one component that has passed the check.
+type admission struct {
+	deploy.Component
+	recorded chan struct{} // closed once the log has its declarations
+	siblings []*admission  // whose reactions may be new
+}
+
+func newDeployment(config Config, definitions []Definition, shared bool) *deployment {
+	s := survey{log: config.Client, logger: config.Logger, definitions: definitions, data: config.State, shared: shared}
+	return &deployment{survey: s, admitted: make(chan struct{}), releases: map[string]*admission{}}
+}
+
+// admit sets s.release, unless the release is rejected or ctx ends.
+func (s *Service) admit(ctx context.Context) (err error) {
+	s.checking.Store(true)
+	defer s.checking.Store(false)
+	d := s.config.deployment
+	if d == nil {
+		d = newDeployment(s.config, []Definition{s.definition}, false)
+	}
+	s.release, err = d.admit(spans.Housekeeping(ctx), s.definition.Name)
+	return err
+}
+
+// admit returns a component's release once the program may start, and nil if ctx ends before. Only one
+// caller gets the error of a rejection, and must end the contexts of the others.
+func (d *deployment) admit(ctx context.Context, name string) (*admission, error) {
+	if !d.claimed.Swap(true) {
+		if err := d.check(ctx); err != nil && ctx.Err() == nil {
+			return nil, err
+		}
+	}
+	select {
+	case <-ctx.Done():
+		return nil, nil
+	case <-d.admitted:
+		return d.releases[name], nil
+	}
+}
+
+// check waits for the log, and closes admitted unless the release is rejected.
+func (d *deployment) check(ctx context.Context) error {
+	program, results, err := d.compare(ctx)
+	for ; err != nil; program, results, err = d.compare(ctx) {
+		if stopped := sleep(ctx, 4*retryBackoff); stopped != nil {
+			return stopped
+		}
+		d.logger.Warn("the release cannot be checked yet", "error", err)
+	}
+	for i, findings := range results {
+		for _, f := range findings {
+			if f.Verdict == deploy.Rejected {
+				err = errors.Join(err, fmt.Errorf("%s: %s", d.definitions[i].Name, f))
+			}
+		}
+	}
+	if err != nil {
+		return err
+	}
+	var changed []*admission
+	for i, c := range program.Components {
+		r, name := &admission{Component: c, recorded: make(chan struct{})}, d.definitions[i].Name
+		if d.releases[name] = r; !c.IsDeployed() && len(d.definitions[i].Inputs) > 0 {
+			changed = append(changed, r)
+		}
+		for _, f := range results[i] {
+			d.logger.Info("deployment", "service", name, "verdict", f.Verdict.String(), "change", f.Text)
+		}
+	}
+	for _, r := range d.releases {
+		r.siblings = changed
+	}
+	close(d.admitted)
+	return nil
+}
+
+func (r *admission) isRecorded() bool {
+	select {
+	case <-r.recorded:
+		return true
+	default:
+		return false
+	}
+}
+
+// isMissingFrom reports whether the release has to be added to the recorded ones. A session that only
+// restarts has not been checked again, so it must not make its release the last one to have started.
+func (r *admission) isMissingFrom(recorded []deploy.Description) bool {
+	id := r.Release.ID()
+	place := slices.IndexFunc(recorded, func(d deploy.Description) bool { return d.ID() == id })
+	return place < 0 || place < len(recorded)-1 && !r.isRecorded()
+}
+
+// awaitSiblings marks the release as recorded, and waits until the program's new reactions are too. Old
+// instances could otherwise pass over an event that this component appends for one of them.
+func (r *admission) awaitSiblings(ctx context.Context) error {
+	if !r.isRecorded() {
+		close(r.recorded)
+	}
+	for _, sibling := range r.siblings {
+		select {
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		case <-sibling.recorded:
+		}
+	}
+	return nil
+}

@@ -1,0 +1,195 @@
+package framework
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/stela-db/stela/client"
+	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/deploy"
+	"github.com/stela-db/stela/services/state"
+)
+
+// A survey gathers what package deploy needs to know about a program's past. It writes nothing.
+type survey struct {
+	log         *client.Client
+	logger      *slog.Logger
+	definitions []Definition
+	data        state.Config // has no FS if there is no directory to look at
+	shared      bool         // each component has a subdirectory of data
+	// strict makes a missing permission an error. An instance goes on instead, and names it in its status.
+	strict bool
+}
+
+func definitionsOf(components []Component) (definitions []Definition) {
+	for _, c := range components {
+		definitions = append(definitions, c.Definition())
+	}
+	return definitions
+}
+
+// compare returns the findings of each component, without those that the stored events refute.
+func (s *survey) compare(ctx context.Context) (program deploy.Program, results []deploy.Findings, err error) {
+	program.Components = make([]deploy.Component, len(s.definitions))
+	logs := make([]*checkpoints.Log, len(s.definitions))
+	for i := range s.definitions {
+		logs[i] = checkpoints.NewLog()
+		if program.Components[i], err = s.component(ctx, &s.definitions[i], logs[i]); err != nil {
+			return program, nil, err
+		}
+	}
+	if s.shared && slices.ContainsFunc(program.Components, func(c deploy.Component) bool { return len(c.Past) == 0 }) {
+		if program.Directories, err = s.entityDirectories(ctx); err != nil {
+			return program, nil, err
+		}
+	}
+	results = deploy.Compare(program)
+	for i := range results {
+		if results[i], err = s.confirm(ctx, &s.definitions[i], logs[i], results[i]); err != nil {
+			return program, nil, err
+		}
+	}
+	return program, results, nil
+}
+
+// component reads a component's checkpoint topic into shared, and returns its past.
+func (s *survey) component(ctx context.Context, d *Definition, shared *checkpoints.Log) (c deploy.Component, err error) {
+	c = deploy.Component{Release: d.describe(), Starts: map[deploy.Input]*time.Time{}}
+	for i := range s.definitions {
+		if other := &s.definitions[i]; other != d && other.Topic != "" {
+			c.Release.Siblings = append(c.Release.Siblings, other.StoredName())
+		}
+	}
+	slices.Sort(c.Release.Siblings)
+	end, err := s.readCheckpoints(ctx, d.checkpointTopic(), shared)
+	if s.excuse(err) != nil {
+		return c, err
+	}
+	topic, _ := shared.Length("")
+	if c.Past = shared.Releases(); len(c.Past) == 0 {
+		// An operator may have created the topic for a new entity, so there only its records count.
+		if shape := s.storedShape(d); shape != "" || end.Events() > 0 || end != nil && d.Topic == "" {
+			c.Past = append(c.Past, deploy.Earlier(c.Release, topic, shared.EarlierEvents(), shape))
+		}
+		if c.Writer, err = s.writerOf(ctx, d); err != nil {
+			return c, err
+		}
+	} else if events := shared.EarlierEvents(); len(events) > 0 {
+		c.Past = slices.Insert(c.Past, 0, deploy.Earlier(c.Release, topic, events, ""))
+	}
+	if c.IsDeployed() {
+		return c, nil
+	}
+	for r, declared := range shared.Reactions() {
+		if declared.Added && !r.Foreign {
+			c.Starts[deploy.Input{Topic: r.Topic, Type: r.Type}] = declared.Start
+		}
+	}
+	for _, topic := range d.foldedTopics() {
+		retained, err := s.retained(ctx, topic)
+		if err != nil {
+			return c, err
+		}
+		c.Trimmed = c.Trimmed || retained.start.Events() > 0
+	}
+	if len(c.Release.Calls) > 0 {
+		c.Records = s.countRecords(ctx, d.Inputs)
+	}
+	return c, nil
+}
+
+func (s *survey) excuse(err error) error {
+	if !s.strict && client.IsDenied(err) {
+		return nil
+	}
+	return err
+}
+
+// readCheckpoints returns the end of a checkpoint topic, or nil if it does not exist.
+func (s *survey) readCheckpoints(ctx context.Context, topic string, into *checkpoints.Log) (client.Offsets, error) {
+	if ids, err := s.log.TopicIDs(ctx, topic); err != nil || ids[topic] == "" {
+		return nil, err
+	}
+	end, err := readCheckpoints(ctx, s.log, topic, into)
+	if err != nil {
+		return nil, err
+	}
+	return end, nil
+}
+
+// A topicRange is the part of a topic that can be read. It is empty if the topic does not exist.
+type topicRange struct {
+	id         string
+	start, end client.Offsets
+}
+
+func (s *survey) retained(ctx context.Context, topic string) (r topicRange, err error) {
+	ids, err := s.log.TopicIDs(ctx, topic)
+	if r.id = ids[topic]; r.id != "" {
+		if r.start, err = s.log.StartOffsets(ctx, topic); err == nil {
+			r.end, err = s.log.StableOffsets(ctx, topic)
+		}
+	}
+	return r, s.excuse(err)
+}
+
+// countRecords leaves out the topics that do not respond, because commands do not wait for inputs.
+func (s *survey) countRecords(ctx context.Context, topics []string) map[string]int64 {
+	ctx, cancel := context.WithTimeout(ctx, startWait)
+	defer cancel()
+	counts := map[string]int64{}
+	for _, topic := range topics {
+		if r, err := s.retained(ctx, topic); err == nil {
+			counts[topic] = r.end.Events() - r.start.Events()
+		} else {
+			s.logger.Warn("past inputs cannot be counted", "topic", topic, "error", err)
+		}
+	}
+	return counts
+}
+
+// storedShape returns the shape in a component's directory, or "". The session reports a directory
+// that cannot be opened.
+func (s *survey) storedShape(d *Definition) (shape string) {
+	config := s.data
+	if s.shared {
+		config.Dir = filepath.Join(config.Dir, d.StoredName())
+	}
+	if d.shape == "" || config.FS == nil || !state.Exists(config.FS, config.Dir) {
+		return ""
+	}
+	database, err := state.Open(config)
+	if err != nil {
+		return ""
+	}
+	tx := database.Begin()
+	if len(tx.Folded()) > 0 {
+		shape = tx.Shape()
+	}
+	tx.Discard()
+	_ = database.Close() // Nothing was written.
+	return shape
+}
+
+// entityDirectories returns the names of the entities that have run in the data directory. One whose
+// checkpoints the program may no longer read counts too.
+func (s *survey) entityDirectories(ctx context.Context) (entities []string, err error) {
+	names, _ := s.data.FS.List(s.data.Dir) // A new instance has no directory yet.
+	for _, name := range names {
+		isKept := slices.ContainsFunc(s.definitions, func(d Definition) bool { return d.StoredName() == name })
+		if isKept || !state.Exists(s.data.FS, filepath.Join(s.data.Dir, name)) {
+			continue
+		}
+		shared := checkpoints.NewLog()
+		_, err := s.readCheckpoints(ctx, (&Definition{Name: name}).checkpointTopic(), shared)
+		if topic, _ := shared.Length(""); topic != "" || client.IsDenied(err) {
+			entities = append(entities, name)
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	return entities, nil
+}

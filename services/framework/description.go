@@ -1,0 +1,72 @@
+package framework
+
+import (
+	"cmp"
+	"encoding/json"
+	"maps"
+	"reflect"
+	"slices"
+
+	"github.com/stela-db/stela/services/framework/internal/deploy"
+)
+
+func describeEvent[E any]() deploy.Event {
+	_, custom := any(new(E)).(json.Unmarshaler)
+	return deploy.Event{Members: jsonFields(reflect.TypeFor[E]()), Custom: custom}
+}
+
+func describeRead[E any](topic, eventType string) deploy.Read {
+	return deploy.Read{Input: deploy.Input{Topic: topic, Type: eventType}, Event: describeEvent[E]()}
+}
+
+// describe returns the description of the release, without its siblings.
+func (d *Definition) describe() deploy.Description {
+	release := d.declared
+	release.Name, release.Topic, release.Version, release.Rows = d.StoredName(), d.Topic, d.StateVersion, d.shape
+	if d.Name != release.Name {
+		release.Renamed = d.Name
+	}
+	release.Reads = slices.SortedFunc(slices.Values(release.Reads), func(a, b deploy.Read) int {
+		return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Type, b.Type))
+	})
+	for i := range release.Reads {
+		r := &release.Reads[i]
+		if start, found := d.starts[reaction{Topic: r.Topic, Type: r.Type}]; found {
+			r.Start = new(start.UTC())
+		}
+		if trusted := d.trusted[r.Topic]; trusted != nil {
+			r.Writer = trusted.writer
+		}
+	}
+	return release
+}
+
+// describe returns the value of Definition.declared. It panics on a rename or a retirement that
+// contradicts the other declarations.
+func (c *Entity[S]) describe() deploy.Description {
+	effects := map[deploy.Kind]map[string]bool{deploy.Call: {}, deploy.Timer: {}}
+	unused := maps.Clone(c.firstNames)
+	add := func(kind deploy.Kind, name string, variant bool) {
+		first := c.firstNames.of(kind, name)
+		if _, taken := effects[kind][first]; taken {
+			mistake("the name %q still belongs to a renamed %s: choose another one", first, kind)
+		}
+		effects[kind][first] = variant
+		delete(unused, deploy.Item{Kind: kind, Name: name})
+	}
+	for _, call := range c.calls {
+		add(deploy.Call, call.effect.Name, !call.effect.ownIDs)
+	}
+	for _, t := range c.timers {
+		add(deploy.Timer, t.name, t.delay > 0)
+	}
+	for item := range unused {
+		mistake("Rename%s takes the first name and then the current one, but %q is not declared", item.Kind, item.Name)
+	}
+	for _, item := range c.retired {
+		if _, found := effects[item.Kind][item.Name]; found || c.events[item.Event].Members.Has(item.Name) {
+			mistake("%q is still declared: remove it, or remove Retire%s", item.Name, item.Kind)
+		}
+	}
+	return deploy.Description{Events: c.events, Calls: effects[deploy.Call], Timers: effects[deploy.Timer], Reads: c.reads, Retired: c.retired}
+}

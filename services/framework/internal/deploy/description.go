@@ -1,0 +1,119 @@
+package deploy
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+)
+
+// A Description is what one release of a component declares. Its JSON is stored in the log and in
+// the state's directory. All names are the stored ones, which a declared rename does not change.
+type Description struct {
+	Name string `json:"name"`
+	// Renamed is the name in URLs and logs, if that is not Name.
+	Renamed string `json:"renamed,omitempty"`
+	// Topic is "" for a read model.
+	Topic   string `json:"topic,omitempty"`
+	Version int    `json:"version,omitempty"`
+	// Rows is a text that changes with the layout of the state. It is "" if the framework does not
+	// know the layout, as for a plain Definition.
+	Rows   string           `json:"rows,omitempty"`
+	Events map[string]Event `json:"events,omitempty"`
+	// Calls says of each call whether its key is the stream's id.
+	Calls map[string]bool `json:"calls,omitempty"`
+	// Timers says of each timer whether it is a timeout.
+	Timers map[string]bool `json:"timers,omitempty"`
+	// Reads are an entity's reactions or a read model's projections.
+	Reads []Read `json:"reads,omitempty"`
+	// Siblings are the program's other entities.
+	Siblings []string `json:"siblings,omitempty"`
+	// Retired are the things of earlier releases that this one gives up on purpose.
+	Retired []Item `json:"retired,omitempty"`
+
+	// partial says that the release has recorded no description, so this one is pieced together.
+	partial bool
+}
+
+// An Event is a type in the component's own topic.
+type Event struct {
+	Members Members `json:"members,omitempty"`
+	// Custom says that the members do not tell which JSON the type can read.
+	Custom bool `json:"custom,omitempty"`
+	// Becomes is the type that has replaced this one, after a rename or an upcast.
+	Becomes string `json:"becomes,omitempty"`
+}
+
+// An Input is an event type in another component's topic.
+type Input struct {
+	Topic string `json:"topic"`
+	Type  string `json:"type"`
+}
+
+// A Read is a reaction or a projection.
+type Read struct {
+	Input
+	Event
+	Writer string     `json:"writer,omitempty"` // from Trust
+	Start  *time.Time `json:"start,omitempty"`  // from StartAt
+}
+
+// A Kind is a kind of declaration. It is spelled as in the methods that rename and retire it.
+type Kind string
+
+// These are the kinds that can be renamed or retired.
+const (
+	Entity Kind = "Entity"
+	Call   Kind = "Call"
+	Timer  Kind = "Timer"
+	Member Kind = "Member"
+)
+
+// An Item names one declaration.
+type Item struct {
+	Kind  Kind   `json:"kind"`
+	Name  string `json:"name"`
+	Event string `json:"event,omitempty"` // the type that has the member
+}
+
+// ID returns a text that is equal for equal descriptions.
+func (d Description) ID() string {
+	sum := sha256.Sum256([]byte(d.encode()))
+	return hex.EncodeToString(sum[:12])
+}
+
+func (d Description) encode() string {
+	data, _ := json.Marshal(d) // Only a time after the year 9999 has no JSON.
+	return string(data)
+}
+
+// Label returns the component's name in messages.
+func (d Description) Label() string { return cmp.Or(d.Renamed, d.Name) }
+
+func (d Description) read(in Input) (Read, bool) {
+	if i := slices.IndexFunc(d.Reads, func(r Read) bool { return r.Input == in }); i >= 0 {
+		return d.Reads[i], true
+	}
+	return Read{}, false
+}
+
+func (d Description) readsTopic(topic string) bool {
+	return slices.ContainsFunc(d.Reads, func(r Read) bool { return r.Topic == topic })
+}
+
+func (d Description) effects(kind Kind) map[string]bool {
+	if kind == Call {
+		return d.Calls
+	}
+	return d.Timers
+}
+
+func names[V any](m map[string]V) []string { return slices.Sorted(maps.Keys(m)) }
+
+func has[V any](m map[string]V, name string) bool {
+	_, found := m[name]
+	return found
+}

@@ -1,0 +1,10 @@
+// Package deploy decides whether a release of a program may start. It does no I/O.
+//
+// Each component keeps a [Description] of each of its releases in its checkpoint topic. [Compare]
+// holds a new release against all of them, because the log has the events of all of them. The rule
+// is that a stored name keeps its meaning: a release must read what earlier ones have written, and
+// must not do their work again under another name, unless it declares that intent.
+//
+// Descriptions cannot tell whether an event type was ever appended. A finding that depends on the
+// stored events therefore has a [Probe], and the caller keeps it only if the log has a match.
+package deploy

@@ -1,0 +1,91 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+)
+
+// compareEvents rejects a release that cannot read what a past one may have appended.
+func (c *comparison) compareEvents() {
+	now, latest := c.Release, c.latest()
+	if len(now.Events) == 0 || len(latest.Events) == 0 { // A plain Definition does not declare them.
+		return
+	}
+	added := slices.DeleteFunc(names(now.Events), func(name string) bool { return has(latest.Events, name) })
+	for i, old := range c.Past {
+		for _, name := range names(old.Events) {
+			if has(now.Events, name) {
+				c.compareMembers(name, old.Events[name], c.retiredAfter(i))
+				continue
+			}
+			remedy := fmt.Sprintf("declare it again, or add c.RetireEvent(%q) to skip them", name)
+			if len(added) > 0 {
+				remedy = fmt.Sprintf("add c.RenameEvent(%q, %q), or c.RetireEvent(%[1]q) to skip them", name, added[0])
+			}
+			c.rejectIf(&Probe{Input: Input{now.Topic, name}}, fmt.Sprintf("stored events have the type %s, which the release does not declare", name), remedy)
+		}
+	}
+	for _, name := range added {
+		c.note("event %s is new, so instances of the previous release park a stream that gets one", name)
+	}
+	for _, name := range names(now.Events) {
+		if next := now.Events[name].Becomes; next != "" && next != latest.Events[name].Becomes {
+			c.note("other programs that read event %s must also read %s before this release appends it", name, next)
+		}
+	}
+}
+
+func (c *comparison) compareMembers(name string, was Event, retired []Item) {
+	now := c.Release.Events[name]
+	if member, retyped := was.Members.retyped(now.Members); retyped || was.Custom != now.Custom && len(was.Members) > 0 && len(now.Members) > 0 {
+		c.rejectIf(&Probe{Input: Input{c.Release.Topic, name}, Unreadable: true},
+			fmt.Sprintf("stored events of type %s do not fit the release's Go type for %s", name, cmp.Or(member, "them")),
+			fmt.Sprintf("declare the new Go type under a new event name, and add framework.Upcast(c, %q, func(e Old) New {...})", name))
+	}
+	added := now.Members.without(was.Members)
+	hasRun := slices.ContainsFunc(c.Past, func(old Description) bool {
+		return has(old.Events, name) && slices.Equal(old.Events[name].Members, now.Members)
+	})
+	if now.Custom || hasRun && len(added) == 0 { // A rollback ignores the members that were added after it.
+		return
+	}
+	// No probe excuses a missing member, since a running instance may append it at any time.
+	for _, member := range was.Members.without(now.Members) {
+		if isRetired(retired, name, member) {
+			continue
+		}
+		gone := nameOf(member)
+		retire := fmt.Sprintf("add c.RetireMember(%q, %q) to ignore the stored values", name, gone)
+		if from, to, found := likelyRename(member, was.Members, now.Members); found {
+			c.reject(fmt.Sprintf("event %s seems to have renamed %s to %s, which the stored events lack", name, from, to),
+				fmt.Sprintf("give the field %s the tag `json:%q`, or %s", to, from, retire))
+		} else {
+			c.reject(fmt.Sprintf("event %s has lost its member %s", name, gone), "keep the field, or "+retire)
+		}
+	}
+}
+
+func isRetired(retired []Item, eventType, member string) bool {
+	return slices.ContainsFunc(retired, func(item Item) bool {
+		return item.Kind == Member && item.Event == eventType && isWithin(nameOf(member), item.Name)
+	})
+}
+
+// likelyRename returns the JSON names in which a lost member differs from the new one that has its place
+// among the changed members.
+func likelyRename(member string, was, now Members) (from, to string, found bool) {
+	added, place := now.without(was), slices.Index(was.without(now), member)
+	if place >= len(added) {
+		return "", "", false
+	}
+	before, after := strings.Split(pathOf(member), "."), strings.Split(pathOf(added[place]), ".")
+	for i := range before {
+		if len(before) == len(after) && !strings.EqualFold(before[i], after[i]) {
+			from, to = strings.TrimRight(before[i], "[]{}"), strings.TrimRight(after[i], "[]{}")
+			break
+		}
+	}
+	return from, to, from != to
+}

@@ -1,0 +1,127 @@
+package deploy
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+)
+
+func (in Input) String() string { return fmt.Sprintf("type %q of topic %s", in.Type, in.Topic) }
+
+// compareReads checks the reactions and projections against those of the previous release.
+func (c *comparison) compareReads() {
+	for _, r := range c.Release.Reads {
+		if began, added := c.Starts[r.Input]; added && r.Start != nil && (began == nil || r.Start.Before(*began)) {
+			c.reject(fmt.Sprintf("the reaction to %s has already started at a later event, and its streams cannot go back", r.Input),
+				"restore its previous StartAt, or remove the call")
+		}
+	}
+	for _, was := range c.latest().Reads {
+		if now, kept := c.Release.read(was.Input); kept {
+			c.compareRead(was, now)
+			continue
+		}
+		c.note("%s is no longer read", was.Input)
+		for _, r := range c.Release.Reads {
+			if c.Release.Topic != "" && r.Type == was.Type && r.Start == nil && !c.hasRead(r.Topic) {
+				c.reject(fmt.Sprintf("the reaction to %s has moved to topic %s, where copies of past inputs would take effect again", was.Input, r.Topic),
+					fmt.Sprintf("keep the topic, or say where to begin with c.StartAt(%q, %q, start)", r.Topic, r.Type))
+			}
+		}
+	}
+}
+
+// compareRead leaves the verdict to the stored events, because a reader may choose any of their members.
+func (c *comparison) compareRead(was, now Read) {
+	isReaction := c.Release.Topic != ""
+	if member, retyped := was.Members.retyped(now.Members); retyped {
+		c.rejectIf(&Probe{Input: now.Input, Newest: isReaction, Unreadable: true},
+			fmt.Sprintf("stored events of %s do not fit the release's Go type for %s", now.Input, cmp.Or(member, "them")),
+			"keep the previous type, or give the new one an UnmarshalJSON that reads both forms")
+	}
+	gone, added := was.Members.without(now.Members), now.Members.without(was.Members)
+	if len(gone) == 0 || len(added) == 0 || now.Custom {
+		return
+	}
+	remedy := "keep the old field beside the new one"
+	if from, to, found := likelyRename(gone[0], was.Members, now.Members); found {
+		remedy = fmt.Sprintf("give the field %s the tag `json:%q`, or %s", to, from, remedy)
+	}
+	c.rejectIf(&Probe{Input: now.Input, Newest: isReaction, gone: gone, added: added},
+		fmt.Sprintf("stored events of %s have %s where the release reads %s", now.Input, nameOf(gone[0]), nameOf(added[0])), remedy)
+}
+
+func (c *comparison) hasRead(topic string) bool {
+	return slices.ContainsFunc(c.Past, func(old Description) bool { return old.readsTopic(topic) })
+}
+
+// countPastInputs warns of what no comparison can rule out: another service, or this one under another
+// name, may already have made the calls for the inputs of a new reaction.
+func (c *comparison) countPastInputs() {
+	if c.isNew() {
+		c.note("the component is new")
+	} else if len(c.Past) == 0 || c.latest().partial {
+		return
+	}
+	for _, r := range c.Release.Reads {
+		_, hasStarted := c.Starts[r.Input]
+		if goesBack := !c.hasRead(r.Topic) || r.Start != nil && !hasStarted; goesBack && len(c.Release.Calls) > 0 && c.Records[r.Topic] > 0 {
+			c.note("up to %d past inputs in topic %s may cause calls", c.Records[r.Topic], r.Topic)
+		}
+	}
+}
+
+// compareWithWriter rejects a reader that has not followed a change that another component of its
+// program has declared. It would skip events or read zeros without any error.
+func (c *comparison) compareWithWriter(writer Description) {
+	for _, r := range c.Release.Reads {
+		if _, isWritten := writer.Events[r.Type]; isWritten && r.Topic == writer.Renamed && r.Topic != writer.Topic {
+			c.reject(fmt.Sprintf("it reads topic %s, but the renamed entity keeps its topic", r.Topic), fmt.Sprintf("read topic %q", writer.Topic))
+		}
+		if r.Topic != writer.Topic {
+			continue
+		}
+		if r.Writer != "" && r.Writer == writer.Renamed {
+			c.reject(fmt.Sprintf("it trusts the writer %s, but the renamed entity keeps its first name in the log", r.Writer),
+				fmt.Sprintf("use c.Trust(%q, %q, ...)", r.Topic, writer.Name))
+		}
+		if old, found := c.replacedBy(r.Input, writer); found && !has(writer.Events, r.Type) {
+			c.reject(fmt.Sprintf("it reads the type %s in place of %s, but %s does not declare it", r.Type, old, writer.Label()),
+				fmt.Sprintf("keep %s%q, %q, ...)", c.readFunction(), r.Topic, old))
+		}
+		for _, name := range names(writer.Events) {
+			isSameEvent := writer.Events[r.Type].Becomes == name || r.Type != "" && writer.Events[name].Becomes == r.Type
+			if _, isRead := c.Release.read(Input{r.Topic, name}); isSameEvent && !isRead {
+				c.reject(fmt.Sprintf("it reads %s, and would skip the events that are stored as %s", r.Input, name),
+					fmt.Sprintf("add %s%q, %q, ...)", c.readFunction(), r.Topic, name))
+			}
+		}
+		for _, member := range r.Members {
+			if isRetired(writer.Retired, r.Type, member) && !isOptional(member) {
+				c.reject(fmt.Sprintf("it reads the member %s of %s, which new events lack", nameOf(member), r.Input),
+					"remove the field, or give it the tag `json:\",omitempty\"` to accept a zero")
+			}
+		}
+	}
+}
+
+// replacedBy returns a type of the writer that the previous release has read in place of a new input.
+func (c *comparison) replacedBy(in Input, writer Description) (string, bool) {
+	if len(c.Past) == 0 {
+		return "", false
+	}
+	_, isOld := c.latest().read(in)
+	for _, was := range c.latest().Reads {
+		if _, kept := c.Release.read(was.Input); !isOld && !kept && was.Topic == in.Topic && has(writer.Events, was.Type) {
+			return was.Type, true
+		}
+	}
+	return "", false
+}
+
+func (c *comparison) readFunction() string {
+	if c.Release.Topic == "" {
+		return "Project(m, "
+	}
+	return "framework.On(c, "
+}
