@@ -10,7 +10,9 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs"
 
+	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/kinds"
+	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 )
@@ -72,11 +74,10 @@ func wantPurged(t *testing.T, s *Shard) {
 	if isOnDisk(t, s.log.config.FS, doomed) {
 		t.Fatal("the purged batch is on disk")
 	}
-	for _, sequential := range []bool{false, true} {
-		read := s.Read
-		if sequential {
-			read = s.ReadSequential
-		}
+	inEntry := func(i record.Index, pos record.Position, start, bytes uint32) ([]byte, *frame.Frame, error) {
+		return s.ReadInEntry(&index.Run{Index: i, Term: 1, Position: pos, Start: start, Bytes: bytes})
+	}
+	for _, read := range []func(record.Index, record.Position, uint32, uint32) ([]byte, *frame.Frame, error){s.Read, inEntry, s.ReadSequential} {
 		if _, _, err := read(1, firstPosition, 0, purgedBatchBytes); !errors.Is(err, ErrNotFound) {
 			t.Fatalf("reading the purged batch: %v", err)
 		}

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/stela-db/stela/internal/frame"
+	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/log/segment"
 )
@@ -207,7 +208,7 @@ func (s *Shard) ReadSequential(i record.Index, pos record.Position, start, bytes
 	if payload, f, ok := s.cached(pos); ok {
 		return slicePayload(payload, f, i, start, bytes)
 	}
-	if b, f := s.log.readAhead.get(s.number, i, pos, start, bytes); f != nil {
+	if b, f := s.log.readAhead.get(s.number, &index.Run{Index: i, Position: pos, Start: start, Bytes: bytes}, true); f != nil {
 		return b, f, nil
 	}
 	return s.Read(i, pos, start, bytes)

@@ -66,6 +66,8 @@ type readAheadCache struct {
 	idleArmed bool // the timer idle is running
 	closed    bool
 	done      chan struct{} // closed when the last load ends after close
+
+	entryLoaders int // goroutines in loadEntries
 }
 
 // An extent is a range of consecutive records of a segment, usually read with one call.
@@ -103,10 +105,11 @@ func newReadAheadCache(l *Log, limit int64) *readAheadCache {
 	}
 }
 
-// get returns bytes bytes from start of the batches of entry i at position pos, and the retained frame. It loads
-// them, or waits for another reader's load. It returns nil if they must be read without the cache.
-func (a *readAheadCache) get(shard record.Shard, i record.Index, pos record.Position, start, bytes uint32) ([]byte, *frame.Frame) {
-	hasLoaded := false
+// get returns the batches of a run and the retained frame. It loads their entry, or waits for another reader's
+// load. For a sequential reader it also loads the log after the entry. It returns nil if the batches must be read
+// without the cache.
+func (a *readAheadCache) get(shard record.Shard, run *index.Run, sequential bool) ([]byte, *frame.Frame) {
+	pos, hasLoaded := run.Position, false
 	for range maxReadAheadRetries {
 		a.mu.Lock()
 		if a.limit == 0 || a.closed {
@@ -120,13 +123,16 @@ func (a *readAheadCache) get(shard record.Shard, i record.Index, pos record.Posi
 			a.mu.Unlock()
 			return nil, nil
 		case e == nil:
-			prefetch := a.prefetchCount()
+			bytes, prefetch := segment.Align, 0
+			if sequential {
+				bytes, prefetch = extentBytes, a.prefetchCount()
+			}
 			a.mu.Unlock()
 			from, to := a.log.writer.nextReadable(pos)
 			if from != pos {
 				return nil, nil
 			}
-			if e, partial := a.addExtent(from, to, prefetch); e != nil {
+			if e, partial := a.addExtent(from, to, bytes, prefetch); e != nil {
 				hasLoaded = true
 				a.load(e, partial)
 			}
@@ -134,10 +140,10 @@ func (a *readAheadCache) get(shard record.Shard, i record.Index, pos record.Posi
 			a.mu.Unlock()
 			<-e.loaded
 		default:
-			b, f := e.slice(cachedCommand{position: pos, index: i, shard: shard}, start, bytes)
+			b, f := e.slice(cachedCommand{position: pos, index: run.Index, shard: shard}, run.Start, run.Bytes)
 			end, prefetch := e.end, a.markUsed(e)
 			a.mu.Unlock()
-			if prefetch > 0 {
+			if sequential && prefetch > 0 {
 				a.prefetch(end, prefetch, partialRecord{})
 			}
 			if f != nil {
@@ -252,7 +258,7 @@ func (a *readAheadCache) prefetch(at record.Position, n int, partial partialReco
 			at = end
 			continue
 		}
-		if e, overlap := a.addExtent(from, to, n-1); e != nil {
+		if e, overlap := a.addExtent(from, to, extentBytes, n-1); e != nil {
 			if overlap.frame == nil && partial.frame != nil && from == at {
 				partial.frame.Retain()
 				overlap = partial
@@ -281,16 +287,17 @@ func (a *readAheadCache) promote(from record.Position, n int) (end record.Positi
 	return e.end, true
 }
 
-// addExtent adds an extent from from to at most bound or the next extent. The caller must load it. partial is the
+// addExtent adds an extent of some bytes at from, which ends at bound or the next extent at the latest. The
+// caller must load it, which enlarges it if its first record does not fit. partial is the
 // data at from that the previous extent has read already. It returns nil if another goroutine has added the
 // extent, or if the cache has no space.
-func (a *readAheadCache) addExtent(from, bound record.Position, prefetch int) (e *extent, partial partialRecord) {
+func (a *readAheadCache) addExtent(from, bound record.Position, bytes, prefetch int) (e *extent, partial partialRecord) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.closed || a.find(from) != nil {
 		return nil, partialRecord{}
 	}
-	end := min(from+extentBytes, bound)
+	end := min(from+record.Position(bytes), bound)
 	if next := a.after(from); next < len(a.extents) {
 		end = min(end, a.extents[next].start)
 	}

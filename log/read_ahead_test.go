@@ -338,7 +338,7 @@ func TestOldestExtentIsEvicted(t *testing.T) {
 	a := l.readAhead
 	load := func(i int) {
 		pos := runs[i].info.Position
-		e, left := a.addExtent(pos, pos+record.Position(segment.AlignUp(segment.HeaderBytes+int64(runs[i].info.Bytes))), 0)
+		e, left := a.addExtent(pos, pos+record.Position(segment.AlignUp(segment.HeaderBytes+int64(runs[i].info.Bytes))), extentBytes, 0)
 		a.load(e, left)
 	}
 	checkCached := func(want ...int) {

@@ -33,18 +33,18 @@ func Footprint(run *index.Run) int64 {
 	return int64(run.Bytes) + record.RowBytes
 }
 
-// A ReadPlan collects the runs that a reader is about to pass to Shard.ReadRun. The zero value is an
-// empty plan. See "Planned reads" in DESIGN.md.
+// A ReadPlan collects the runs that a reader is about to pass to Shard.ReadRun or Shard.ReadInEntry.
+// The zero value is an empty plan. See "Planned reads" in DESIGN.md.
 type ReadPlan struct {
 	log    *Log
 	ranges []logRange
 }
 
-type logRange struct{ start, end record.Position }
+type logRange struct{ entry, start, end record.Position }
 
 func rangeOf(run *index.Run) logRange {
 	start := run.Position + segment.HeaderBytes + record.Position(run.Start)
-	return logRange{start, start + record.Position(run.Bytes)}
+	return logRange{run.Position, start, start + record.Position(run.Bytes)}
 }
 
 // isNear reports whether a read that has reached a position should go on through the range.

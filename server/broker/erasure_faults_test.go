@@ -155,7 +155,7 @@ func TestErasureAndRelocations(t *testing.T) {
 		if err := s.Rewrite(t.Context(), late); !errors.Is(err, errMoved) {
 			t.Errorf("a relocation that read the run before the erasure: %v", err)
 		}
-		if _, _, err := s.readForFetch(&late.First, true); !errors.Is(err, errMoved) {
+		if _, _, err := s.readForFetch(&late.First, readExtents); !errors.Is(err, errMoved) {
 			t.Errorf("a fetch that looked the run up before the erasure: %v", err)
 		}
 		c.wantOnDisks(secret, false)

@@ -138,7 +138,7 @@ func (b *Broker) readAvailable(ctx context.Context, request *FetchRequest, memor
 		if f.planned = (plannedPartition{}); len(behind) > 0 && behind[0].at == i {
 			f.planned, behind = behind[0], behind[1:]
 		}
-		f.readPartition(ctx, requested, got, f.isAhead(plan))
+		f.readPartition(ctx, requested, got, f.isAhead(plan, &f.planned))
 		// A follower waits for an offset that it lacks: the leader may just have sent the consumer here.
 		urgent = urgent || (got.Err != nil || got.ReadReplica != 0) && !errors.Is(got.Err, ErrOffsetNotAvailable)
 	}
@@ -337,15 +337,22 @@ func (f *fetchPass) readRun(ctx context.Context, p *partitionState, at int, offs
 	if !f.reserveMemory(run) {
 		return nil, nil, errNoMemory
 	}
-	if !f.planned.inExtents && at >= f.planned.announced && f.isOnDisk(run.Position) {
+	if f.planned.method == readRuns && at >= f.planned.announced && f.isOnDisk(run.Position) {
 		f.planned.announced = at + p.shard.entries.Announce(f.runs[at:], room)
 	}
-	return p.shard.readForFetch(run, f.planned.inExtents)
+	return p.shard.readForFetch(run, f.planned.method)
 }
 
 // add adds batches of a run to a partition's answer, and their frame to the result.
 func (f *fetchPass) add(got *FetchedPartition, run *index.Run, batches []byte, held *frame.Frame) {
-	f.result.frames = append(f.result.frames, held)
+	if n := len(f.result.frames); n > 0 && f.result.frames[n-1] == held { // Many small runs share an extent.
+		held.Release()
+	} else {
+		f.result.frames = append(f.result.frames, held)
+	}
+	if got.Batches == nil {
+		got.Batches = make([][]byte, 0, len(f.runs))
+	}
 	got.Batches = append(got.Batches, batches)
 	if len(batches) == int(run.Bytes) && !f.hasGaps && !run.IsCold() {
 		got.Records += int64(run.Last-run.First) + 1 // Reading the headers would miss the processor's cache for each batch.
@@ -405,7 +412,7 @@ func nextOffset(batches []byte) (next record.Offset) {
 
 // exceedsSpan reports whether what lies at a position is left to the next fetch.
 func (f *fetchPass) exceedsSpan(first, at record.Position, got *FetchedPartition) bool {
-	return f.multiplePartitions && f.planned.inExtents && f.broker.config.Log.Distance(first, at) > maxFetchSpanBytes && got.Bytes() >= minFetchBytesPerPartition
+	return f.multiplePartitions && f.planned.method != readRuns && f.broker.config.Log.Distance(first, at) > maxFetchSpanBytes && got.Bytes() >= minFetchBytesPerPartition
 }
 
 // partitionError returns the error for a partition's answer: none when that holds batches already, since the next fetch will

@@ -16,14 +16,27 @@ const (
 
 	// maxPlannedRuns is shared among the partitions of a plan, but each gets the two runs that show its density.
 	maxPlannedRuns = 8 << 10
+
+	// minLargeEntryBytes is the size from which on an entry is worth two reads of its own, one for its
+	// header and one for the rest.
+	minLargeEntryBytes = 128 << 10
+)
+
+// A readMethod says what a fetch loads from the disk along with a run.
+type readMethod uint8
+
+const (
+	readRuns    readMethod = iota // nothing else
+	readEntries                   // its entry, which has the runs of neighbouring partitions
+	readExtents                   // the log from its entry on
 )
 
 // A fetchPlan decides how a fetch reads the partitions that are behind. If they fill much of the log,
-// they share the log's extents. Otherwise the disk reads only their runs.
+// they share its entries or extents. Otherwise the disk reads only their runs.
 type fetchPlan struct {
 	partitions     []plannedPartition // in the order of the request
 	runs           []index.Run        // holds the runs of all partitions
-	furthestBehind record.Position    // of the next record, among the partitions that use extents
+	furthestBehind record.Position    // of the next record, among the partitions that share reads
 }
 
 // A plannedPartition is what a plan knows of a partition. The zero value stands for one that is not behind.
@@ -33,7 +46,7 @@ type plannedPartition struct {
 	restores  uint64      // of the shard before the lookup; the runs are void once that has changed
 	end       record.Offset
 	rewritten bool
-	inExtents bool
+	method    readMethod
 	announced int // how many of the runs the kernel is loading
 	// until is where the fetch leaves the partition, or 0. The next plan joins the reads of further
 	// small runs with those of their neighbours in other partitions.
@@ -71,7 +84,8 @@ func (f *fetchPass) plan(request *FetchRequest) *fetchPlan {
 		planned := &plan.partitions[i]
 		requested := &request.Partitions[planned.at]
 		planned.runs = plan.lookUp(f.broker.config.Index, requested, min(share, requested.MaxBytes))
-		if planned.inExtents = planned.isInLogOrder(); planned.inExtents {
+		if planned.isInLogOrder() {
+			planned.method = readExtents
 			density += f.density(planned)
 		}
 	}
@@ -79,12 +93,14 @@ func (f *fetchPass) plan(request *FetchRequest) *fetchPlan {
 	for i := range plan.partitions {
 		planned := &plan.partitions[i]
 		requested := &request.Partitions[planned.at]
-		planned.inExtents = planned.inExtents && density >= log.DenseShare
-		if planned.inExtents && (plan.furthestBehind == 0 || planned.runs[0].Position < plan.furthestBehind) {
+		if density < log.DenseShare {
+			planned.method = readRuns
+		}
+		if planned.method != readRuns && (plan.furthestBehind == 0 || planned.runs[0].Position < plan.furthestBehind) {
 			plan.furthestBehind = planned.runs[0].Position
 		}
 		// A run that exceeds the partition's share is loaded only if the response turns out to have room.
-		if !planned.inExtents && !f.memoryOnly && len(planned.runs) > 0 && int(planned.runs[0].Bytes) <= share {
+		if planned.method == readRuns && !f.memoryOnly && len(planned.runs) > 0 && int(planned.runs[0].Bytes) <= share {
 			planned.announced = reads.Add(requested.Partition.state.shard.entries, planned.runs, min(share, requested.MaxBytes))
 		}
 		if n := planned.announced; n >= max(plan.maxRuns(), maxRunsPerLookup) && f.isOnDisk(planned.runs[n-1].Position) {
@@ -92,7 +108,45 @@ func (f *fetchPass) plan(request *FetchRequest) *fetchPlan {
 		}
 	}
 	reads.Announce()
+	if !f.memoryOnly && plan.hasLargeEntries() {
+		f.loadEntries(plan, request, share)
+	}
 	return plan
+}
+
+// hasLargeEntries reports whether the runs of a dense fetch lie in large entries. The index does not have
+// the sizes of entries, but on average a run lies in the middle of its entry.
+func (p *fetchPlan) hasLargeEntries() bool {
+	var bytes, runs int64
+	for i := range p.partitions {
+		if planned := &p.partitions[i]; planned.method != readRuns {
+			for j := range planned.runs {
+				bytes += 2*int64(planned.runs[j].Start) + int64(planned.runs[j].Bytes)
+			}
+			runs += int64(len(planned.runs))
+		}
+	}
+	return bytes > runs*minLargeEntryBytes
+}
+
+// loadEntries makes a dense fetch read only its own entries: a node that leads one of three shards has
+// no use for two thirds of each extent. The entries of the next response are loaded too, while the
+// client is busy with this one. They only fill the cache, so the next fetch skips none of its checks.
+func (f *fetchPass) loadEntries(plan *fetchPlan, request *FetchRequest, share int) {
+	var entries log.ReadPlan
+	for i := range plan.partitions {
+		planned := &plan.partitions[i]
+		if planned.method == readRuns {
+			continue
+		}
+		if planned.method = readEntries; f.isAhead(plan, planned) {
+			continue
+		}
+		requested := &request.Partitions[planned.at]
+		bytes := 2 * min(share, requested.MaxBytes)
+		entries.Add(requested.Partition.state.shard.entries, plan.lookUp(f.broker.config.Index, requested, bytes), bytes)
+	}
+	entries.LoadEntries()
 }
 
 // checkBehind reports whether this node may have to read a partition's next record from its disk.
@@ -154,11 +208,11 @@ func (f *fetchPass) density(p *plannedPartition) float64 {
 	return min(float64(bytes)/float64(span), remaining/float64(loaded))
 }
 
-// isAhead reports whether the current partition has to wait for the one that is furthest behind.
-func (f *fetchPass) isAhead(plan *fetchPlan) bool {
-	if !f.planned.inExtents {
+// isAhead reports whether a partition has to wait for the one that is furthest behind.
+func (f *fetchPass) isAhead(plan *fetchPlan, p *plannedPartition) bool {
+	if p.method == readRuns {
 		return false
 	}
-	apart := f.broker.config.Log.Distance(plan.furthestBehind, f.planned.runs[0].Position)
+	apart := f.broker.config.Log.Distance(plan.furthestBehind, p.runs[0].Position)
 	return apart > minAheadBytes && apart <= maxAheadBytes
 }

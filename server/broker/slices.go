@@ -42,7 +42,11 @@ func (s *shard) ReadInOrder(run *index.Run) (batches []byte, release func(), err
 	if err != nil {
 		return nil, nil, err
 	}
-	batches, f, err := s.readForFetch(run, !rewritten || !cleaner.MayBeJoined(run))
+	method := readExtents
+	if rewritten && cleaner.MayBeJoined(run) {
+		method = readRuns
+	}
+	batches, f, err := s.readForFetch(run, method)
 	return batches, f.Release, err
 }
 

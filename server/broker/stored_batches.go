@@ -18,11 +18,14 @@ func (s *shard) read(run *index.Run) ([]byte, *frame.Frame, error) {
 	return s.logReadError(run, b, f, err)
 }
 
-// readForFetch is read for a consumer, which needs the leader epoch of the run. With inExtents, it also loads the log after the run.
-func (s *shard) readForFetch(run *index.Run, inExtents bool) (b []byte, f *frame.Frame, err error) {
-	if inExtents {
+// readForFetch is read for a consumer, which needs the leader epoch of the run.
+func (s *shard) readForFetch(run *index.Run, method readMethod) (b []byte, f *frame.Frame, err error) {
+	switch method {
+	case readEntries:
+		b, f, err = s.entries.ReadInEntry(run)
+	case readExtents:
 		b, f, err = s.entries.ReadSequential(run.Index, run.Position, run.Start, run.Bytes)
-	} else {
+	case readRuns:
 		b, f, err = s.entries.ReadRun(run)
 	}
 	if err != nil {

@@ -362,8 +362,9 @@ func (c *connection) writeBytes(out []byte) error {
 // write writes buffers of total bytes. One goroutine at a time may write: that of the request while busy is set; otherwise the
 // writer, or the reader if no request is pending.
 func (c *connection) write(parts net.Buffers, total int) error {
+	var reused net.Buffers
 	for len(parts) > 0 {
-		n, step := 0, net.Buffers(nil)
+		n, step := 0, reused[:0]
 		for len(parts) > 0 && n < writeStep {
 			part := parts[0]
 			if n+len(part) > writeStep {
@@ -375,6 +376,7 @@ func (c *connection) write(parts net.Buffers, total int) error {
 			n += len(part)
 			step = append(step, part)
 		}
+		reused = step // Writing consumes step.
 		err := c.writeInTime(func() error {
 			_, err := network.WriteBuffers(c.conn, &step)
 			return err
