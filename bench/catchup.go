@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"runtime"
 	"sync"
 	"time"
 
@@ -163,32 +164,21 @@ func (r *run) prefill(ctx context.Context, instance *clusterInstance, spec topic
 
 // readCold measures how fast the topic is read with empty caches, and how fast the disk reads the files themselves.
 func (r *run) readCold(ctx context.Context, instance *clusterInstance, topic string) error {
-	// Stela's nodes keep recent data in their own memory, which only a restart empties.
-	if stela, ok := r.peer.System.(*Stela); ok {
-		if stela.Profiles != "" {
-			return r.fail(partCold, "restarting the nodes would replace their profiles; run it without --profile")
-		}
-		instance.Stop()
-		if err := instance.Start(instance.log); err != nil {
-			return err
-		}
-		if err := nextAck(ctx, instance.Cluster, topic); err != nil {
-			return err
-		}
-		if _, err := instance.Leader(ctx, topic); err != nil {
-			return err
-		}
+	if runtime.GOOS != "linux" {
+		return r.fail(partCold, "files can be removed from the page cache only on Linux")
 	}
-	dropCaches := func() error { return errors.Join(r.waitForIdleDisk(ctx), r.kernel.DropCaches()) }
-	if err := dropCaches(); err != nil {
-		return r.fail(partCold, err.Error())
+	if stela, ok := r.peer.System.(*Stela); ok && stela.Profiles != "" {
+		return r.fail(partCold, "restarting the nodes would replace their profiles; run it without --profile")
+	}
+	if err := errors.Join(r.emptyCaches(ctx, instance, topic), r.waitForIdleDisk(ctx)); err != nil {
+		return err
 	}
 	r.reportProgress("read the files", 0)
 	disk, err := readFiles(instance.Nodes[0].Data)
 	if err != nil {
 		return err
 	}
-	if err := dropCaches(); err != nil {
+	if err := errors.Join(evictFiles(instance.dir), r.waitForIdleDisk(ctx)); err != nil {
 		return err
 	}
 	f, err := r.readFigures(ctx, instance.Cluster, topic, partCold)

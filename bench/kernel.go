@@ -1,9 +1,6 @@
 package bench
 
 import (
-	"errors"
-	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"strconv"
@@ -156,18 +153,6 @@ func (k kernel) Disk(name string) diskCounts {
 		}
 	}
 	return counts
-}
-
-// DropCaches drops the page cache. Only root may do so.
-func (k kernel) DropCaches() error {
-	err := os.WriteFile(filepath.Join(k.root, "sys", "vm", "drop_caches"), []byte("3\n"), 0)
-	if errors.Is(err, fs.ErrPermission) {
-		return errors.New("drop the page cache: only root may do so")
-	}
-	if err != nil {
-		return fmt.Errorf("drop the page cache: %w", err)
-	}
-	return nil
 }
 
 // read returns the text of a file, or "" if it cannot be read: the process may have exited, or the

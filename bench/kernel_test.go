@@ -27,19 +27,18 @@ func fakeProc(t *testing.T, files map[string]string) kernel {
 
 func TestKernel(t *testing.T) {
 	k := fakeProc(t, map[string]string{
-		"stat":               "cpu  100 200 300 4000 500 60 70 80 90 10\ncpu0 1 2 3\n",
-		"meminfo":            "MemTotal:       1000 kB\nDirty:             7 kB\nWriteback:         3 kB\n",
-		"diskstats":          " 254 0 vda 1 2 3 4 5 6 1000 8 0 9 10 11 12 13 14 77 15\n 254 1 vda1 1 2 3 4 5 6 9 8 0 9 10 11 12 13 14 0 15\n",
-		"7/stat":             "7 (a (b) c) S 1 7 7 0 -1 0 0 0 0 0 100 50 20 30 20 0\n",
-		"7/status":           "Name:\ta\nVmRSS:\t    2048 kB\n",
-		"7/smaps_rollup":     "Rss: 9 kB\nPss:        100 kB\n",
-		"7/task/7/children":  "8 ",
-		"8/stat":             "8 (d) S 7 7 7 0 -1 0 0 0 0 0 1 2 0 0 20 0\n",
-		"8/smaps_rollup":     "Pss:        11 kB\n",
-		"8/task/8/children":  "",
-		"9/status":           "VmRSS:\t    3 kB\n",
-		"9/task/9/children":  "",
-		"sys/vm/drop_caches": "",
+		"stat":              "cpu  100 200 300 4000 500 60 70 80 90 10\ncpu0 1 2 3\n",
+		"meminfo":           "MemTotal:       1000 kB\nDirty:             7 kB\nWriteback:         3 kB\n",
+		"diskstats":         " 254 0 vda 1 2 3 4 5 6 1000 8 0 9 10 11 12 13 14 77 15\n 254 1 vda1 1 2 3 4 5 6 9 8 0 9 10 11 12 13 14 0 15\n",
+		"7/stat":            "7 (a (b) c) S 1 7 7 0 -1 0 0 0 0 0 100 50 20 30 20 0\n",
+		"7/status":          "Name:\ta\nVmRSS:\t    2048 kB\n",
+		"7/smaps_rollup":    "Rss: 9 kB\nPss:        100 kB\n",
+		"7/task/7/children": "8 ",
+		"8/stat":            "8 (d) S 7 7 7 0 -1 0 0 0 0 0 1 2 0 0 20 0\n",
+		"8/smaps_rollup":    "Pss:        11 kB\n",
+		"8/task/8/children": "",
+		"9/status":          "VmRSS:\t    3 kB\n",
+		"9/task/9/children": "",
 	})
 	cpu := k.CPU()
 	for name, pair := range map[string][2]float64{
@@ -53,9 +52,6 @@ func TestKernel(t *testing.T) {
 		if math.Abs(pair[0]-pair[1]) > 1e-9 {
 			t.Errorf("%s: %v, want %v", name, pair[0], pair[1])
 		}
-	}
-	if err := k.DropCaches(); err != nil {
-		t.Error(err)
 	}
 }
 
