@@ -64,6 +64,7 @@ type partitionState struct {
 	highWatermark      record.Offset
 	recent             []index.Run    // the newest runs, oldest first
 	size               *partitionSize // nil until somebody asks for it
+	unchanged          record.Offset  // see shard.TakeUnchanged
 	waiters            waiterList
 	wakes              uint32                      // counts the calls of partitionTable.wake
 	transactions       *partitionTransactions      // nil: there was none

@@ -96,3 +96,30 @@ func TestSizesFollowSlicesWithoutCounting(t *testing.T) {
 		}
 	})
 }
+
+// Retention would delete too much if it kept the sizes of runs that were replaced.
+func TestReplacedRunsAreReported(t *testing.T) {
+	check := func(t *testing.T, p *Partition, replace func()) {
+		s := p.state.shard
+		s.TakeUnchanged(p.ID())
+		replace()
+		_, end := bounds(t, p)
+		if first, second := s.TakeUnchanged(p.ID()), s.TakeUnchanged(p.ID()); first != 0 || second < end {
+			t.Errorf("unchanged below %d and then %d, want 0 and at least %d", first, second, end)
+		}
+	}
+	bubble.Test(t, func(t *testing.T) {
+		c := newTieredCluster(t, t.TempDir(), sameTier)
+		check(t, c.leader("t", 0).partition("t", 0), func() {
+			c.write(40, time.Now().UnixMilli())
+			c.awaitCold()
+		})
+	})
+	bubble.Test(t, func(t *testing.T) {
+		h := newMixedHistory(t, 0, 4, "retention.ms", "-1")
+		check(t, h.partition("es", 0), func() {
+			h.write(40)
+			time.Sleep(time.Minute)
+		})
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 
 	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/internal/kinds"
@@ -50,6 +51,7 @@ func (m *shardStateMachine) applyRewrite(e *replication.Committed, footer record
 	}
 	m.putRow(p, e.Index, func(row *layout.PartitionRow) {
 		row.TimestampFloor, row.Rewritten = floor, true
+		p.unchanged = min(p.unchanged, run.First)
 		if indexes {
 			row.NextToIndex = r.Last + 1
 		}
@@ -109,6 +111,15 @@ func (m *shardStateMachine) applyCompacted(e *replication.Committed, body []byte
 	})
 	m.forgetAborted(p, compacted.Through) // their records are gone; the next pass removes their markers
 	return nil
+}
+
+// TakeUnchanged implements cleaner.Shard.
+func (s *shard) TakeUnchanged(partition record.Partition) (below record.Offset) {
+	p := s.broker.partitions.get(partition, s)
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	below, p.unchanged = p.unchanged, math.MaxInt64
+	return below
 }
 
 // Compacted implements cleaner.Shard.

@@ -96,6 +96,7 @@ func (m *shardStateMachine) applySlice(e *replication.Committed, body []byte) er
 	floor := p.row.TimestampFloor
 	m.putRow(p, e.Index, func(row *layout.PartitionRow) {
 		row.TimestampFloor, row.ColdEnd = floor, max(row.ColdEnd, slice.Last+1)
+		p.unchanged = min(p.unchanged, run.First)
 	})
 	size.finish(&run)
 	m.rewrites = append(m.rewrites, appliedRun{p, run})

@@ -74,6 +74,9 @@ type Shard interface {
 	TryLockState() (unlock func(), ok bool)
 	// LastLogStart returns where a partition's local records begin, dropped or not, whether it was rewritten, and the entry that said so last.
 	LastLogStart(partition record.Partition) (start record.Offset, rewritten bool, entry record.Index, err error)
+	// TakeUnchanged returns an offset below which no run of a partition was replaced since the previous call in this
+	// generation. Only retention may call it.
+	TakeUnchanged(partition record.Partition) record.Offset
 	// IsApplying reports whether the newest applied entry lies in a segment.
 	IsApplying(segment int64) bool
 	// Applied returns the newest entry that the index knows.
@@ -152,6 +155,7 @@ type Cleaner struct {
 	// The fields below belong to the goroutine.
 
 	retention          map[record.Partition]*retentionState
+	countedRuns        int                       // how many runs retention has added up, which tests bound
 	postponed          map[record.Partition]bool // partitions that were changing in the last pass
 	nextProducerExpiry time.Time                 // when idle producers are looked for next
 

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"io"
+	"math"
 	"slices"
 	"sync"
 
@@ -45,6 +46,7 @@ type fakeShard struct {
 type fakePartition struct {
 	start, end         record.Offset
 	open               record.Offset // the first offset of an open transaction, or 0
+	unchanged          record.Offset
 	aborted            []Aborted
 	maxTimestamp       int64
 	changedBy          record.Index
@@ -163,7 +165,7 @@ func (s *fakeShard) rewrite(r *Rewrite) error {
 		if !b.ReplaceRuns(run) {
 			return apierr.ErrNotLeader
 		}
-		p.rewritten, p.changedBy = true, e.Index
+		p.rewritten, p.changedBy, p.unchanged = true, e.Index, min(p.unchanged, run.First)
 		s.commands = append(s.commands, r.Commands...)
 		s.addToSums(b, &run)
 		return nil
@@ -235,6 +237,11 @@ func (s *fakeShard) LastLogStart(id record.Partition) (record.Offset, bool, reco
 	err := s.enter("LastLogStart")
 	p := s.state(id)
 	return p.start, p.rewritten, p.changedBy, cmp.Or(err, s.hook(s.after, "LastLogStart"))
+}
+
+func (s *fakeShard) TakeUnchanged(id record.Partition) (below record.Offset) {
+	s.update(id, func(p *fakePartition) { below, p.unchanged = p.unchanged, math.MaxInt64 })
+	return below
 }
 
 func (s *fakeShard) AdvanceLogStarts(_ context.Context, starts []LogStart) error {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"maps"
+	"slices"
 
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
@@ -12,6 +13,16 @@ import (
 
 // runsPerLookup is how many runs are read from the index at once.
 const runsPerLookup = 512
+
+// maxSubtotals bounds how far back a rewrite can reach without a new count of the whole partition.
+// Gathering stays near the end.
+const maxSubtotals = 64
+
+// A subtotal has the bytes from a partition's start up to the end of a run.
+type subtotal struct {
+	end   record.Offset
+	bytes int64
+}
 
 // A layout identifies the runs that a partition had at some time. While it stays the same, runs are
 // only appended, so their sizes can be added up piece by piece.
@@ -26,12 +37,31 @@ type layout struct {
 type retentionState struct {
 	layout
 	oldestTimestamp int64         // running maximum of timestamps at the first run, ms
-	end             record.Offset // after the last run in bytes
-	bytes           int64         // between start and end
+	subtotals       []subtotal    // ascending; the last one covers all runs that are counted
 	bySize          record.Offset // the start that the limit on bytes asked for in the last pass, or 0
 
 	proposed      record.Offset // the last start that was proposed because of the bytes
 	proposedBytes int64         // between start and proposed
+}
+
+// subtotalsIn returns the subtotals that hold in a later layout, whose runs are unchanged below an offset.
+func (s *retentionState) subtotalsIn(later layout, unchanged record.Offset) (kept []subtotal) {
+	var removed int64
+	switch {
+	case later.generation != s.generation:
+		return nil
+	case later.start == s.start:
+	case later.start == s.proposed:
+		removed = s.proposedBytes
+	default:
+		return nil
+	}
+	for _, sum := range s.subtotals {
+		if later.start < sum.end && sum.end <= unchanged {
+			kept = append(kept, subtotal{sum.end, sum.bytes - removed})
+		}
+	}
+	return kept
 }
 
 // An expiry is a new start of a partition, and the options that it follows from.
@@ -176,11 +206,8 @@ func (c *Cleaner) startIn(current layout, s Shard, partition record.Partition, s
 		if err != nil || len(runs) == 0 {
 			return -1, err
 		}
-		fresh := retentionState{layout: current, oldestTimestamp: runs[0].MaxTimestamp, end: start}
-		if current == (layout{state.generation, state.proposed, state.rewrittenBy}) {
-			fresh.end, fresh.bytes = state.end, state.bytes-state.proposedBytes
-		}
-		*state = fresh
+		kept := state.subtotalsIn(current, s.TakeUnchanged(partition))
+		*state = retentionState{layout: current, oldestTimestamp: runs[0].MaxTimestamp, subtotals: kept}
 	}
 	wanted := start
 	state.bySize = 0
@@ -211,20 +238,29 @@ func (c *Cleaner) startIn(current layout, s Shard, partition record.Partition, s
 // startForRetentionBytes returns where a partition should begin so that as few bytes as possible are left, but at least limit.
 func (c *Cleaner) startForRetentionBytes(partition record.Partition, state *retentionState, next record.Offset, limit int64) (record.Offset, error) {
 	var runs []index.Run
-	for state.end < next {
+	total := subtotal{end: state.start}
+	if n := len(state.subtotals); n > 0 {
+		total = state.subtotals[n-1]
+	}
+	for total.end < next {
 		var err error
-		if runs, err = c.config.Index.Runs(partition, state.end, runsPerLookup, runs[:0]); err != nil {
+		if runs, err = c.config.Index.Runs(partition, total.end, runsPerLookup, runs[:0]); err != nil {
 			return 0, err
 		}
 		if len(runs) == 0 {
 			break
 		}
-		for i := range runs {
-			state.bytes += int64(runs[i].Bytes)
+		c.countedRuns += len(runs)
+		// The next rewrite probably voids the last subtotal. The one halfway then saves a part of this count.
+		for half := range slices.Chunk(runs, (len(runs)+1)/2) {
+			for i := range half {
+				total = subtotal{half[i].Last + 1, total.bytes + int64(half[i].Bytes)}
+			}
+			state.subtotals = append(state.subtotals, total)
 		}
-		state.end = runs[len(runs)-1].Last + 1
+		state.subtotals = slices.Delete(state.subtotals, 0, max(0, len(state.subtotals)-maxSubtotals))
 	}
-	at, left := state.start, state.bytes
+	at, left := state.start, total.bytes
 	for left > limit {
 		var err error
 		if runs, err = c.config.Index.Runs(partition, at, runsPerLookup, runs[:0]); err != nil || len(runs) == 0 {
@@ -232,7 +268,7 @@ func (c *Cleaner) startForRetentionBytes(partition record.Partition, state *rete
 		}
 		for i := range runs {
 			if left-int64(runs[i].Bytes) < limit {
-				state.proposed, state.proposedBytes = at, state.bytes-left
+				state.proposed, state.proposedBytes = at, total.bytes-left
 				return at, nil
 			}
 			left -= int64(runs[i].Bytes)

@@ -93,6 +93,28 @@ func TestRetentionOverSeveralPasses(t *testing.T) {
 	}
 }
 
+// Each pass follows a removal at the start, and a rewrite that joins counted runs with new ones.
+func TestRetentionKeepsItsSumsOverRewrites(t *testing.T) {
+	withNode(t, "near the end", func(t *testing.T, n *testNode) {
+		p := n.create("t", "retention.bytes=100000")
+		for range 10 {
+			p.writeBatches(10, 1000)
+			n.cleaner.applyRetention()
+		}
+		for pass := range record.Offset(5) {
+			p.writeBatches(10, 1000)
+			runs := p.runs()
+			p.move(runs[len(runs)-12 : len(runs)-8]...)
+			before := n.cleaner.countedRuns
+			n.cleaner.applyRetention()
+			p.wantStart(10 * (pass + 1))
+			if counted := n.cleaner.countedRuns - before; counted > 30 {
+				t.Errorf("pass %d counted %d runs", pass, counted)
+			}
+		}
+	})
+}
+
 func TestPeriodicPass(t *testing.T) {
 	withNode(t, "records, producers and segments", func(t *testing.T, n *testNode) {
 		p := n.create("t", "retention.ms=90000")
