@@ -135,10 +135,29 @@ func (t appliedTopic) Prefetch(ctx context.Context, places iter.Seq2[int32, reco
 }
 
 func (t appliedTopic) Scan(ctx context.Context, partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
+	page := pageTopic{appliedTopic: t}
+	defer page.last.Close()
+	return page.Scan(ctx, partition, from, to, visit)
+}
+
+func (t appliedTopic) ForPage() (subscription.Topic, func()) {
+	page := &pageTopic{appliedTopic: t}
+	return page, page.last.Close
+}
+
+// A pageTopic keeps the last run from one scan to the next. Each scan still asks the index, so it never
+// gets a run that an erasure has replaced.
+type pageTopic struct {
+	appliedTopic
+
+	last heldRun
+}
+
+func (t *pageTopic) Scan(ctx context.Context, partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
 	return t.read(partition, func(p *partitionState) error { return t.scan(ctx, p, partition, from, to, visit) })
 }
 
-func (t appliedTopic) scan(ctx context.Context, p *partitionState, partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
+func (t *pageTopic) scan(ctx context.Context, p *partitionState, partition int32, from, to record.Offset, visit func(*subscription.Event) bool) error {
 	var e subscription.Event
 	visitBatch := func(_ *index.Run, batch record.Batch) (bool, error) {
 		if batch.LastOffset() < from || batch.IsControl() {
@@ -171,9 +190,13 @@ func (t appliedTopic) scan(ctx context.Context, p *partitionState, partition int
 			// The topic is being deleted. Without an error, the reader would skip these offsets.
 			return fmt.Errorf("partition %d has no batch at offset %d: %w", p.id, from, apierr.ErrStorage)
 		}
-		p.shard.entries.Announce(runs[:sort.Search(len(runs), func(i int) bool { return runs[i].First >= to })], bytes)
+		wanted := runs[:sort.Search(len(runs), func(i int) bool { return runs[i].First >= to })]
+		if len(wanted) > 0 && t.last.is(&wanted[0]) {
+			wanted = wanted[1:]
+		}
+		p.shard.entries.Announce(wanted, bytes)
 		for i := 0; i < len(runs) && from < to; i++ {
-			if more, err := p.visitRun(ctx, &runs[i], span{from: from, to: to}, visitBatch); err != nil || !more {
+			if more, err := t.last.visit(ctx, p, &runs[i], span{from: from, to: to}, visitBatch); err != nil || !more {
 				return err
 			}
 			from = max(from, runs[i].Last+1) // A run that has moved may cover the next ones.

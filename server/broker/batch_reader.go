@@ -6,7 +6,6 @@ import (
 	"iter"
 	"slices"
 
-	"github.com/stela-db/stela/internal/frame"
 	"github.com/stela-db/stela/log/index"
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
@@ -20,9 +19,7 @@ type batchReader struct {
 	restores  uint64      // of the shard when planned was looked up
 	planned   []index.Run // the local runs that are wanted next, in that order
 
-	run    index.Run
-	stored []byte       // the batches of run
-	held   *frame.Frame // of stored; nil if there is no run
+	heldRun
 }
 
 func (r replica) OpenBatches() eventstore.BatchReader { return &batchReader{partition: r.state} }
@@ -73,13 +70,6 @@ func (r *batchReader) load(offset record.Offset) {
 	if at < 0 || r.planned[at].IsCold() || r.restores != s.Restores() {
 		return
 	}
-	r.run, r.planned = r.planned[at], r.planned[at+1:]
-	r.stored, r.held, _ = s.entries.ReadRun(&r.run) // ReadBatch meets the error again.
-}
-
-func (r *batchReader) Close() {
-	if r.held != nil {
-		r.held.Release()
-	}
-	r.stored, r.held = nil, nil
+	r.read(s, &r.planned[at])
+	r.planned = r.planned[at+1:]
 }

@@ -38,6 +38,8 @@ func (f *fakeTopic) Offsets(p int32) (start, end record.Offset, err error) {
 	return f.start[p], f.end[p], nil
 }
 
+func (f *fakeTopic) ForPage() (subscription.Topic, func()) { return f, func() {} }
+
 func (*fakeTopic) Prefetch(context.Context, iter.Seq2[int32, record.Offset]) {}
 
 func (f *fakeTopic) Scan(_ context.Context, p int32, from, to record.Offset, visit func(*subscription.Event) bool) error {

@@ -34,6 +34,8 @@ func (f fixedTopic) Offsets(int32) (start, end record.Offset, err error) {
 	return 0, record.Offset(f.events), nil
 }
 
+func (f fixedTopic) ForPage() (subscription.Topic, func()) { return f, func() {} }
+
 func (fixedTopic) Prefetch(context.Context, iter.Seq2[int32, record.Offset]) {}
 
 func (f fixedTopic) Scan(_ context.Context, _ int32, from, to record.Offset, visit func(*subscription.Event) bool) error {

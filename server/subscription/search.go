@@ -26,12 +26,14 @@ func (r *TopicReader) UseIndex(query tags.Query) {
 // search adds events from one end of a range to the page, and returns the offset to continue at.
 // That offset is also valid with apierr.ErrLoading.
 func (r *TopicReader) search(ctx context.Context, page *Page, left *allowance, p int32, within tags.Range, backward bool) (record.Offset, error) {
+	topic, release := r.topic.ForPage()
+	defer release()
 	scan := r.scanForward
 	if backward {
 		scan = r.scanBackward
 	}
 	if r.matcher == nil || within.Empty() {
-		return scan(ctx, page, left, p, within.From, within.To)
+		return scan(ctx, topic, page, left, p, within.From, within.To)
 	}
 	var found []record.Offset
 	err := r.topic.SeekTags(p, func(seek tags.Seeker) (err error) {
@@ -49,7 +51,7 @@ func (r *TopicReader) search(ctx context.Context, page *Page, left *allowance, p
 		for n < len(found) && max(found[n]-found[n-1], found[n-1]-found[n]) <= nearby {
 			n++
 		}
-		next, err := scan(ctx, page, left, p, min(found[0], found[n-1]), max(found[0], found[n-1])+1)
+		next, err := scan(ctx, topic, page, left, p, min(found[0], found[n-1]), max(found[0], found[n-1])+1)
 		if err != nil || left.spent() {
 			return next, err
 		}

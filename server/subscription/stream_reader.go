@@ -76,11 +76,13 @@ func (r *StreamReader) Read(ctx context.Context, limits Limits) (Page, error) {
 
 // readVersions adds events to the page. It returns the version to continue at, also with an error.
 func (r *StreamReader) readVersions(ctx context.Context, page *Page, left *allowance, versions []index.StreamVersion) (int64, error) {
+	topic, release := r.topic.ForPage()
+	defer release()
 	next := r.next
 	for prefetched := 0; len(versions) > 0 && !left.spent(); {
 		if prefetched <= 0 {
 			prefetched = min(len(versions), left.Events, PrefetchWindow)
-			r.topic.Prefetch(ctx, func(yield func(int32, record.Offset) bool) {
+			topic.Prefetch(ctx, func(yield func(int32, record.Offset) bool) {
 				slices.Values(versions[:prefetched])(func(v index.StreamVersion) bool { return yield(r.partition, v.Offset) })
 			})
 		}
@@ -88,7 +90,7 @@ func (r *StreamReader) readVersions(ctx context.Context, page *Page, left *allow
 		for adjacent < len(versions) && versions[adjacent].Offset == from+record.Offset(adjacent) {
 			adjacent++
 		}
-		err := r.topic.Scan(ctx, r.partition, from, from+record.Offset(adjacent), func(e *Event) bool {
+		err := topic.Scan(ctx, r.partition, from, from+record.Offset(adjacent), func(e *Event) bool {
 			if e.Offset != versions[0].Offset {
 				return false
 			}

@@ -63,6 +63,8 @@ func (f *fakeTopic) Offsets(p int32) (start, end record.Offset, err error) {
 	return 0, record.Offset(len(f.log[p])), f.failure
 }
 
+func (f *fakeTopic) ForPage() (Topic, func()) { return f, func() {} }
+
 func (*fakeTopic) Prefetch(context.Context, iter.Seq2[int32, record.Offset]) {}
 
 func (f *fakeTopic) Scan(_ context.Context, p int32, from, to record.Offset, visit func(*Event) bool) error {

@@ -35,6 +35,9 @@ type Topic interface {
 	// The event has no version and is valid only during the call. Scan waits for cold records while
 	// ctx has patience, and then fails with apierr.ErrLoading.
 	Scan(ctx context.Context, partition int32, from, to record.Offset, visit func(*Event) bool) error
+	// ForPage returns the topic for one goroutine's series of scans, which share a read of the disk if
+	// their records are stored together. It holds memory until release.
+	ForPage() (topic Topic, release func())
 	// Prefetch loads the records at these partitions and offsets in parallel, as far as they are cold.
 	Prefetch(ctx context.Context, places iter.Seq2[int32, record.Offset])
 	// Versions is index.Index.Versions for a partition of the topic.

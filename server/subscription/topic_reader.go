@@ -126,12 +126,12 @@ func (r *TopicReader) read(ctx context.Context, limits Limits, backward bool) (P
 }
 
 // scanForward adds events from an offset on to the page, and returns the offset to continue at.
-func (r *TopicReader) scanForward(ctx context.Context, page *Page, left *allowance, p int32, from, end record.Offset) (record.Offset, error) {
+func (r *TopicReader) scanForward(ctx context.Context, topic Topic, page *Page, left *allowance, p int32, from, end record.Offset) (record.Offset, error) {
 	if from >= end || left.spent() {
 		return from, nil
 	}
 	next := from
-	err := r.topic.Scan(ctx, p, from, end, func(e *Event) bool {
+	err := topic.Scan(ctx, p, from, end, func(e *Event) bool {
 		if left.selects(r.filter, e) {
 			left.take(e)
 			page.Events = append(page.Events, e.Clone())
@@ -146,14 +146,14 @@ func (r *TopicReader) scanForward(ctx context.Context, page *Page, left *allowan
 }
 
 // scanBackward adds events before an offset to the page, and returns the offset to continue at.
-func (r *TopicReader) scanBackward(ctx context.Context, page *Page, left *allowance, p int32, start, to record.Offset) (record.Offset, error) {
+func (r *TopicReader) scanBackward(ctx context.Context, topic Topic, page *Page, left *allowance, p int32, start, to record.Offset) (record.Offset, error) {
 	// The first window is no wider than the page, because the records before it may be cold.
 	for width := record.Offset(min(left.Events, backwardWindow)); to > start && !left.spent(); width = backwardWindow {
 		from := max(start, to-width)
 		var window []Event // the newest events of the window that fit into the page
 		size := 0
 		left.scanRecords-- // A window may be empty if the topic was once compacted.
-		err := r.topic.Scan(ctx, p, from, to, func(e *Event) bool {
+		err := topic.Scan(ctx, p, from, to, func(e *Event) bool {
 			if !left.selects(r.filter, e) {
 				return true
 			}
