@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"os/exec"
@@ -12,6 +13,7 @@ import (
 	"time"
 
 	"github.com/stela-db/stela/internal/process"
+	"github.com/stela-db/stela/internal/testkit/testregistry"
 )
 
 // awaitedURLs has the URLs that a reader waits for after starting a program in the background.
@@ -23,6 +25,11 @@ var awaitedURLs = map[string]string{
 	"shop up --psp-delay 3s &": ":8088/readyz",
 	"./courses &":              ":8080/readyz",
 	"./courses --listen 127.0.0.1:8081 --data ./second &": ":8081/readyz",
+
+	"stela serve --data stela-data &":                                            ":9644/health/ready",
+	"stela serve --tier history &":                                               ":9644/health/ready",
+	"stela serve --schema-registry http://localhost:8081 &":                      ":9644/health/ready",
+	"stela serve --data restored --kafka 127.0.0.1:9093 --http 127.0.0.1:9645 &": ":9645/health/ready",
 }
 
 // isolate has the arguments with which unshare runs a script in its own network, and ends all its processes afterwards.
@@ -53,7 +60,7 @@ func TestStartPages(t *testing.T) {
 	}
 }
 
-// TestFirstExamples runs the commands with which the task pages begin.
+// TestFirstExamples runs the commands with which the task pages begin. tests/charttest runs those of docs/kubernetes.md.
 func TestFirstExamples(t *testing.T) {
 	if testing.Short() {
 		t.Skip("needs user namespaces; part of `make long`")
@@ -69,6 +76,11 @@ func TestFirstExamples(t *testing.T) {
 		{"queues.md", node, "## Deliveries", "to nobody"},
 		{"erasure.md", node, "## Forget a person", "stela.stream.truncated"},
 		{"troubleshooting.md", node, "## A client cannot connect", "IN-SYNC"},
+		{"kafka-clients.md", node, "## Choose the settings", ""}, // The page shows the output.
+		{"backup.md", node + "```sh\nstela topic create saved-topic >/dev/null 2>&1\n```\n", "## Back up continuously", "saved-topic"},
+		{"schemas.md", node + avroOrder(t), "## Connect to the registry", `\"customer\":{\"name\":\"Ada\"}`},
+		{"operations.md", "", "### Serve other machines", "IN-SYNC"},
+		{"tiering.md", "", "## Set it up", "an old click"},
 		{"security.md", "", "## Secure three nodes", "PARTITIONS"},
 		{"shop/README.md", "", "### Break it and rebuild it", "SHIPPED"},
 	} {
@@ -85,14 +97,34 @@ func TestFirstExamples(t *testing.T) {
 	}
 }
 
+// avroOrder returns a block that writes an order of Ada's and stops the node. It then serves a registry's
+// recorded responses inside the page's network, which a server in this process could not reach.
+func avroOrder(t *testing.T) string {
+	t.Helper()
+	registry, s := testregistry.New(t), newShell(t)
+	responses, err := json.Marshal(registry.Responses)
+	if err != nil {
+		t.Fatal(err)
+	}
+	order := s.write("order", strings.Replace(string(registry.Records[0].Value), "\x08Zoë", "\x06Ada", 1)) // Avro doubles the length.
+	server := s.write("registry.cjs", `const responses = `+string(responses)+`
+		require('http').createServer((request, response) => {
+			const body = responses[request.url.split('?')[0]]
+			response.writeHead(body ? 200 : 404).end(JSON.stringify(body))
+		}).listen(8081, '127.0.0.1')`)
+	return "```sh\n" + fmt.Sprintf(`kcat -b 127.0.0.1:9092 -P -t orders '%s'; kill $!; wait $!
+		node '%s' &
+		until curl -o /dev/null 127.0.0.1:8081/schemas/ids/2; do kill -0 $!; sleep 0.1; done`, order, server) + "\n```\n"
+}
+
 func requireNamespaces(t *testing.T) {
 	t.Helper()
-	if out, err := exec.CommandContext(t.Context(), "unshare", append(isolate, "ip link set lo up && which kcat curl")...).CombinedOutput(); err != nil {
+	if out, err := exec.CommandContext(t.Context(), "unshare", append(isolate, "ip link set lo up && which kcat curl node")...).CombinedOutput(); err != nil {
 		complain := t.Skipf
 		if os.Getenv("CI") == "true" {
 			complain = t.Fatalf
 		}
-		complain("NOT TESTED: this needs user namespaces, ip, kcat and curl: %v: %s", err, out)
+		complain("NOT TESTED: this needs user namespaces, ip, kcat, curl and Node.js: %v: %s", err, out)
 	}
 }
 
