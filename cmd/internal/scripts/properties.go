@@ -1,6 +1,7 @@
 package scripts
 
 import (
+	"fmt"
 	"strconv"
 	"strings"
 	"unicode/utf16"
@@ -26,7 +27,7 @@ func readProperties(file string, pairs []string) (properties, error) {
 		if err != nil {
 			return nil, command.Usage(err)
 		}
-		if err := p.parse(string(text)); err != nil {
+		if _, err := p.parse(string(text)); err != nil {
 			return nil, command.Usagef("%s: %w", file, err)
 		}
 	}
@@ -37,14 +38,15 @@ func readProperties(file string, pairs []string) (properties, error) {
 	return p, nil
 }
 
-// parse adds the settings of a file. A line that ends in a backslash goes on in the next one.
-func (p properties) parse(text string) error {
-	lines := strings.Split(text, "\n")
+// parse adds the settings of a file, and returns their line numbers. A line that ends in a backslash goes on in the next one.
+func (p properties) parse(text string) (map[string]int, error) {
+	lines, numbers := strings.Split(text, "\n"), map[string]int{}
 	for i := 0; i < len(lines); i++ {
 		line := strings.TrimLeft(lines[i], " \t\f")
 		if line == "" || line[0] == '#' || line[0] == '!' {
 			continue
 		}
+		number := i + 1
 		for continues(line) {
 			line = line[:len(line)-1]
 			if i++; i == len(lines) {
@@ -54,14 +56,15 @@ func (p properties) parse(text string) error {
 		}
 		name, value := splitProperty(line)
 		name, err := unescape(name)
+		if err == nil {
+			p[name], err = unescape(value)
+		}
 		if err != nil {
-			return err
+			return nil, fmt.Errorf("line %d: %w", number, err)
 		}
-		if p[name], err = unescape(value); err != nil {
-			return err
-		}
+		numbers[name] = number
 	}
-	return nil
+	return numbers, nil
 }
 
 // continues reports whether a line ends in a backslash that is not escaped.

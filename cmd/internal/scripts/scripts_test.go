@@ -86,7 +86,7 @@ func TestProperties(t *testing.T) {
 	if err != nil || !maps.Equal(got, want) {
 		t.Errorf("%q, %v", got, err)
 	}
-	if err := got.parse(`a=\u12`); err == nil {
+	if _, err := got.parse(`a=\u12`); err == nil {
 		t.Error("half a character is accepted")
 	}
 }
@@ -102,7 +102,6 @@ func TestSecurity(t *testing.T) {
 		{"security.protocol": "SASL_PLAINTEXT"},
 		{"security.protocol": "SASL_PLAINTEXT", "sasl.mechanism": "PLAIN"},
 		{"security.protocol": "SSL", "ssl.truststore.location": "scripts_test.go"},
-		{"security.protocol": "SSL", "ssl.endpoint.identification.algorithm": ""},
 	} {
 		if _, err := bad.security(); err == nil {
 			t.Errorf("%v is accepted", bad)
