@@ -76,7 +76,7 @@ func (m *StateMachine) replaceConfigs(r *AlterConfigs) ([][]byte, Response, erro
 				configs[name] = "true" // It is described as read-only, so tools leave it out.
 			}
 		}
-		for _, name := range []string{KeyCopySource, KeyCopyOrigin} {
+		for _, name := range []string{KeyCopySource, KeyCopyOrigin, keyCopyChecked} {
 			if _, named := configs[name]; t.topic != nil && t.configs[name] != "" && !named {
 				configs[name] = t.configs[name] // These are read-only too, and a topic must not open by accident.
 			}
@@ -257,7 +257,7 @@ func RequiredFeature(name string, value *string) Feature {
 		}
 	case KeyHoldRetention, keyEventTypes:
 		return QueueOutcomes
-	case KeyCopySource, KeyCopyOrigin:
+	case KeyCopySource, KeyCopyOrigin, keyCopyChecked:
 		return PlacedBatches
 	case KeyCopyErasable:
 		return SelectiveCopies

@@ -12,6 +12,8 @@ const (
 	KeyCopySource = "copy.source"
 	// KeyCopyOrigin is a note of the copying program that outlasts the opening.
 	KeyCopyOrigin = "copy.origin"
+
+	keyCopyChecked = "copy.checked"
 )
 
 // maxCopySourceBytes keeps the errors that quote a source readable.

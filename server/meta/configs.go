@@ -221,7 +221,7 @@ func (v *View) DescribeConfigs(configs map[string]string, names ...string) []Con
 		entries[i] = key.describe(&value, source)
 		// MirrorMaker copies every config that is not read-only, and Kafka rejects a topic with a
 		// config that it does not know.
-		entries[i].ReadOnly = key.Name == KeyEventStore || key.Name == KeyEventTags || key.Name == KeyCopySource || key.Name == KeyCopyOrigin
+		entries[i].ReadOnly = key.Name == KeyEventStore || key.Name == KeyEventTags || strings.HasPrefix(key.Name, "copy.")
 		if source == SourceTopic {
 			entries[i].addNoEffect(v.overridden(key.Name, configs))
 		}

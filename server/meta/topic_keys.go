@@ -81,6 +81,10 @@ func topicKeys() []ConfigKey {
 			Documentation: "The level for compression.type=zstd.",
 		},
 		{
+			Name: keyCopyChecked, Type: TypeString, Default: "",
+			Documentation: "When stela link last knew that this compacted copy had missed no tombstone of its source. The nodes do not interpret it.",
+		},
+		{
 			Name: KeyCopyOrigin, Type: TypeString, Default: "",
 			Documentation: "What a link, an import or a topic restore has copied into this topic. These commands set and read it.",
 		},

@@ -1,0 +1,164 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+const (
+	checkedConfig   = "copy.checked"
+	eventStore      = "eventstore.enable"
+	cleanupPolicy   = "cleanup.policy"
+	deleteRetention = "delete.retention.ms"
+)
+
+// configs are a topic's effective configs.
+type configs map[string]config
+
+type config struct {
+	value string
+	own   bool // The topic sets it, rather than the brokers.
+}
+
+// settings are values to set.
+type settings map[string]string
+
+// describeConfigs sets the configs or the error of each topic. Without names, it asks for all configs.
+func (c *cluster) describeConfigs(ctx context.Context, topics []*topic, names ...string) {
+	for some := range slices.Chunk(topics, topicsPerRequest) {
+		request := kmsg.NewPtrDescribeConfigsRequest()
+		for _, t := range some {
+			request.Resources = append(request.Resources, kmsg.DescribeConfigsRequestResource{
+				ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: t.name, ConfigNames: names,
+			})
+		}
+		limited, cancel := context.WithTimeout(ctx, requestTimeout)
+		response, requestErr := request.RequestWith(limited, c.kafka)
+		cancel()
+		for _, t := range some {
+			err := requestErr
+			if err == nil {
+				err = t.readConfigs(response)
+			}
+			if err != nil {
+				t.err = fmt.Errorf("describe the configs in %s: %w", c.name, err)
+			}
+		}
+	}
+}
+
+func (t *topic) readConfigs(response *kmsg.DescribeConfigsResponse) error {
+	for _, resource := range response.Resources {
+		if resource.ResourceName != t.name {
+			continue
+		}
+		if resource.ErrorCode != 0 {
+			return withMessage(kerr.ErrorForCode(resource.ErrorCode), resource.ErrorMessage)
+		}
+		t.configs = configs{}
+		for _, c := range resource.Configs {
+			if c.Value != nil {
+				t.configs[c.Name] = config{*c.Value, c.Source == kmsg.ConfigSourceDynamicTopicConfig}
+			}
+		}
+		return nil
+	}
+	return kerr.UnknownTopicOrPartition
+}
+
+func (c *cluster) setConfigs(ctx context.Context, topic string, set settings) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
+	request.Resources = []kmsg.IncrementalAlterConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}}
+	for name, value := range set {
+		request.Resources[0].Configs = append(request.Resources[0].Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Value: &value})
+	}
+	response, err := request.RequestWith(ctx, c.kafka)
+	if err == nil {
+		for _, resource := range response.Resources {
+			err = cmp.Or(err, withMessage(kerr.ErrorForCode(resource.ErrorCode), resource.ErrorMessage))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("alter the configs in %s: %w", c.name, err)
+	}
+	return nil
+}
+
+// omissions say why configs are not copied. Their keys have the form name=value.
+type omissions map[string]string
+
+// changes returns the settings that give a copy the effective configs of its source, on a cluster
+// with so many nodes. It skips the configs in omitted, and adds to them.
+func changes(source, copied configs, nodes int, omitted omissions) settings {
+	set := settings{}
+	for name, want := range source {
+		have, known := copied[name]
+		number, _ := strconv.Atoi(want.value)
+		reason := ""
+		switch {
+		case strings.HasPrefix(name, "copy.") || name == eventStore || omitted[name+"="+want.value] != "":
+		case known && want.value == have.value && (have.own || !want.own):
+		case !known:
+			reason = "Stela does not have this config"
+		case strings.HasSuffix(name, ".throttled.replicas") || name == "message.format.version" || name == "message.downconversion.enable":
+			reason = "it applies only to Kafka's brokers"
+		case name == "min.insync.replicas" && number > nodes/2+1:
+			reason = "it exceeds a majority of Stela's nodes, which every write reaches"
+		case !want.own && (strings.HasPrefix(name, "remote.") || strings.HasPrefix(name, "local.")):
+			// A copy may be tiered although its source is not.
+		default:
+			set[name] = want.value
+		}
+		if reason != "" && want.own {
+			omitted[name+"="+want.value] = reason
+		}
+	}
+	return set
+}
+
+// applyAccepted calls apply with as many of the settings as Stela accepts, and adds the others to omitted.
+func applyAccepted(set settings, omitted omissions, apply func(settings) error) error {
+	rejection := func(err error) string {
+		if code, ok := errors.AsType[*kerr.Error](err); ok && code.Code == kerr.InvalidConfig.Code {
+			return code.Description
+		}
+		return ""
+	}
+	if len(set) == 0 {
+		return nil
+	}
+	if err := apply(set); rejection(err) == "" {
+		return err
+	}
+	// A config may be valid only together with another, so the rejected ones get a second turn.
+	accepted, names := settings{}, slices.Sorted(maps.Keys(set))
+	for i, name := range slices.Repeat(names, 2) {
+		if _, done := accepted[name]; done {
+			continue
+		}
+		accepted[name] = set[name]
+		err := apply(accepted)
+		if err == nil {
+			continue
+		}
+		// With another retention, the copy would delete records that the source keeps.
+		if rejection(err) == "" || i >= len(names) && (name == cleanupPolicy || strings.HasPrefix(name, "retention.")) {
+			return err
+		}
+		if delete(accepted, name); i >= len(names) {
+			omitted[name+"="+set[name]] = rejection(err)
+		}
+	}
+	return nil
+}

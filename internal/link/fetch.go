@@ -1,0 +1,168 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"encoding/binary"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/stela-db/stela/log/record"
+)
+
+const (
+	// fetchBytes bounds a response, and with that the memory for each broker of the source.
+	fetchBytes = 4 << 20
+	// transferTimeout bounds a request with records.
+	transferTimeout = time.Minute
+)
+
+// A position is where a fetch begins.
+type position struct {
+	location
+	offset int64
+}
+
+// A chunk is a leader's response for one position.
+type chunk struct {
+	kmsg.FetchResponseTopicPartition
+	from int64
+	err  error
+}
+
+// fetch returns a chunk for each of the positions, which have one leader. The leader fills the
+// response in their order.
+func (c *cluster) fetch(ctx context.Context, positions []position, maxBytes, partitionBytes int32, wait time.Duration) []chunk {
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+	defer cancel()
+	request := kmsg.NewPtrFetchRequest()
+	request.MaxWaitMillis, request.MinBytes, request.MaxBytes, request.IsolationLevel = int32(wait.Milliseconds()), 1, maxBytes, readCommitted
+	indexes, names := make(map[partitionName]int, len(positions)), map[[16]byte]string{}
+	for i, p := range positions {
+		if i == 0 || positions[i-1].topic != p.topic {
+			request.Topics = append(request.Topics, kmsg.FetchRequestTopic{Topic: p.topic, TopicID: p.topicID})
+		}
+		wanted, last := kmsg.NewFetchRequestTopicPartition(), &request.Topics[len(request.Topics)-1]
+		wanted.Partition, wanted.CurrentLeaderEpoch, wanted.FetchOffset, wanted.PartitionMaxBytes = p.number, p.epoch, p.offset, partitionBytes
+		last.Partitions = append(last.Partitions, wanted)
+		indexes[p.partitionName], names[p.topicID] = i, p.topic
+	}
+	response, err := request.RequestWith(ctx, c.kafka.Broker(int(positions[0].leader)))
+	if err == nil {
+		err = kerr.ErrorForCode(response.ErrorCode)
+	}
+	chunks := make([]chunk, len(positions))
+	for i, p := range positions {
+		// A broker that throttles a client responds without any partition.
+		chunks[i] = chunk{kmsg.NewFetchResponseTopicPartition(), p.offset, err}
+	}
+	if err != nil {
+		return chunks
+	}
+	for _, t := range response.Topics {
+		for _, p := range t.Partitions {
+			if i, ok := indexes[partitionName{cmp.Or(t.Topic, names[t.TopicID]), p.Partition}]; ok {
+				chunks[i].FetchResponseTopicPartition, chunks[i].err = p, kerr.ErrorForCode(p.ErrorCode)
+			}
+		}
+	}
+	return chunks
+}
+
+// All of Kafka's formats have the size and the number of the format in the same place.
+const sizeAt, sizeEnd, magicAt = 8, 12, 16
+
+// isLegacy reports whether data begins with a message in a format from before Kafka 0.11.
+func isLegacy(data []byte) bool { return len(data) > magicAt && data[magicAt] < 2 }
+
+// batches returns the committed batches without decompressing them, and the offset at which to
+// continue. It stops at a legacy message, and at a batch that the response's size limit has cut.
+func (c *chunk) batches() (committed []record.Batch, next int64, err error) {
+	aborted := c.AbortedTransactions
+	slices.SortFunc(aborted, func(a, b kmsg.FetchResponseTopicPartitionAbortedTransaction) int {
+		return cmp.Compare(a.FirstOffset, b.FirstOffset)
+	})
+	aborting := map[int64]bool{} // the producers whose current transaction is aborted
+	next = c.from
+	for data := c.RecordBatches; len(data) > magicAt && !isLegacy(data); {
+		size := sizeEnd + int64(binary.BigEndian.Uint32(data[sizeAt:]))
+		if size > int64(len(data)) {
+			break
+		}
+		batch := record.Batch(data[:size])
+		if err := record.CheckBatch(batch); err != nil {
+			return nil, c.from, fmt.Errorf("at offset %d: %w", next, err)
+		}
+		for ; len(aborted) > 0 && aborted[0].FirstOffset <= int64(batch.LastOffset()); aborted = aborted[1:] {
+			aborting[aborted[0].ProducerID] = true
+		}
+		if batch.IsControl() {
+			delete(aborting, batch.ProducerID())
+		} else if !batch.IsTransactional() || !aborting[batch.ProducerID()] {
+			committed = append(committed, batch)
+		}
+		next, data = max(next, int64(batch.LastOffset())+1), data[size:]
+	}
+	return committed, next, nil
+}
+
+// records decodes the committed records of any format, and returns the offset at which to continue.
+func (c *chunk) records(decompressor kgo.Decompressor) (committed []*kgo.Record, next int64, err error) {
+	options := kgo.ProcessFetchPartitionOpts{Offset: c.from, IsolationLevel: kgo.ReadCommitted()}
+	decoded, next := kgo.ProcessFetchPartition(options, &c.FetchResponseTopicPartition, decompressor, nil)
+	return decoded.Records, next, decoded.Err
+}
+
+// A scan reads a range of a partition.
+type scan struct {
+	position // advances as the scan reads
+	end      int64
+	visit    func(*kgo.Record)
+	err      error
+}
+
+// scan reads all ranges with as few requests as it can. A scan ends early at the last stable offset.
+func (c *cluster) scan(ctx context.Context, scans ...*scan) {
+	const partitionBytes = 256 << 10
+	decompressor, byLeader := kgo.DefaultDecompressor(), map[int32][]*scan{}
+	for _, s := range scans {
+		if s.offset < s.end {
+			byLeader[s.leader] = append(byLeader[s.leader], s)
+		}
+	}
+	for _, left := range byLeader {
+		for len(left) > 0 {
+			positions := make([]position, len(left))
+			for i, s := range left {
+				positions[i] = s.position
+			}
+			var unfinished []*scan
+			for i, fetched := range c.fetch(ctx, positions, fetchBytes, partitionBytes, 0) {
+				if left[i].read(&fetched, decompressor) {
+					unfinished = append(unfinished, left[i])
+				}
+			}
+			left = unfinished
+		}
+	}
+}
+
+// read visits a chunk's records, and reports whether the scan needs more.
+func (s *scan) read(c *chunk, decompressor kgo.Decompressor) bool {
+	if s.err = c.err; s.err != nil {
+		return false
+	}
+	var records []*kgo.Record
+	records, s.offset, s.err = c.records(decompressor)
+	for _, r := range records {
+		if r.Offset < s.end {
+			s.visit(r)
+		}
+	}
+	return s.err == nil && s.offset < s.end && (c.LastStableOffset == unknown || s.offset < c.LastStableOffset)
+}

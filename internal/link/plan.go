@@ -1,0 +1,183 @@
+package link
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// A Plan says what Run would do.
+type Plan struct {
+	Topics []PlannedTopic `json:"topics"`
+	Groups []string       `json:"groups"`
+	// Bytes estimates what is still to be copied, all of which each node stores.
+	Bytes int64 `json:"bytes"`
+	// FreeBytes is the space on Stela's fullest node, or -1 if the user may not see it.
+	FreeBytes int64 `json:"freeBytes"`
+	// LeftBehind describes what does not carry over.
+	LeftBehind []string `json:"leftBehind"`
+	// Unmatched are the patterns that match no topic of the source.
+	Unmatched []string `json:"unmatched,omitempty"`
+}
+
+// Fits reports whether the copies leave a fifth of the free space for the index and the reserve.
+func (p *Plan) Fits() bool { return p.Bytes <= p.FreeBytes/5*4 }
+
+// A PlannedTopic is a topic with the estimated size of what is still to be copied.
+type PlannedTopic struct {
+	TopicStatus
+	Bytes int64 `json:"bytes"`
+}
+
+// Plan changes nothing in either cluster.
+func (l *Link) Plan(ctx context.Context) (*Plan, error) {
+	s, err := l.survey(ctx, l.config.Topics.selects)
+	if err != nil {
+		return nil, err
+	}
+	plan := &Plan{Topics: []PlannedTopic{}, Groups: []string{}, FreeBytes: l.freeBytes(ctx), LeftBehind: l.leftBehind(ctx, s)}
+	sizes, bytes := l.sourceSizes(ctx), map[string]int64{}
+	for _, p := range l.describeSources(ctx, slices.Concat(s.in(Unlinked), s.in(Copying))) {
+		omitted, err := l.planConfigs(ctx, s, p)
+		p.fail(err)
+		for _, config := range slices.Sorted(maps.Keys(omitted)) {
+			plan.LeftBehind = append(plan.LeftBehind, fmt.Sprintf("%s of topic %s: %s", config, p.name, omitted[config]))
+		}
+		bytes[p.name] = int64(l.bytesPerOffset(ctx, p, sizes) * float64(p.status().Behind))
+		plan.Bytes += bytes[p.name]
+	}
+	status := s.status(l.config.Topics)
+	plan.Unmatched = status.Unmatched
+	for _, t := range status.Topics {
+		plan.Topics = append(plan.Topics, PlannedTopic{t, bytes[t.Topic]})
+	}
+	groups := l.surveyGroups(ctx, l.config.Groups.selects)
+	for _, g := range groups.compare(s) {
+		if g.Problem == "" {
+			plan.Groups = append(plan.Groups, g.Group)
+		} else {
+			plan.LeftBehind = append(plan.LeftBehind, fmt.Sprintf("group %s: %s", g.Group, g.Problem))
+		}
+	}
+	return plan, groups.err
+}
+
+func (l *Link) planConfigs(ctx context.Context, s *survey, p *pair) (omissions, error) {
+	omitted := omissions{}
+	if p.copy != nil {
+		if l.target.describeConfigs(ctx, []*topic{p.copy}); p.copy.err == nil {
+			changes(p.source.configs, p.copy.configs, s.target.brokers, omitted)
+		}
+		return omitted, p.copy.err
+	}
+	defaults, err := l.createCopy(ctx, s, p, nil, true)
+	if err != nil {
+		return nil, err
+	}
+	return omitted, applyAccepted(changes(p.source.configs, defaults, s.target.brokers, omitted), omitted, func(set settings) error {
+		_, err := l.createCopy(ctx, s, p, set, true)
+		return err
+	})
+}
+
+// logDirs returns what the brokers tell this user about their disks, which may be nothing.
+func (c *cluster) logDirs(ctx context.Context) kadm.DescribedAllLogDirs {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
+	defer cancel()
+	dirs, _ := c.admin.DescribeAllLogDirs(ctx, nil)
+	return dirs
+}
+
+func (l *Link) freeBytes(ctx context.Context) int64 {
+	free := int64(unknown)
+	l.target.logDirs(ctx).Each(func(dir kadm.DescribedLogDir) {
+		if dir.Err == nil && dir.TotalBytes > 0 && (free == unknown || dir.UsableBytes < free) {
+			free = dir.UsableBytes
+		}
+	})
+	return free
+}
+
+// sourceSizes returns the size of each partition's largest replica.
+func (l *Link) sourceSizes(ctx context.Context) map[partitionName]int64 {
+	sizes := map[partitionName]int64{}
+	l.source.logDirs(ctx).Each(func(dir kadm.DescribedLogDir) {
+		dir.Topics.Each(func(p kadm.DescribedLogDirPartition) {
+			name := partitionName{p.Topic, p.Partition}
+			sizes[name] = max(sizes[name], p.Size)
+		})
+	})
+	return sizes
+}
+
+// bytesPerOffset estimates from the sizes on the source's disks. If these are hidden or omit tiered
+// records, it uses a sample. It always fetches that, to find out whether the user may read the topic.
+func (l *Link) bytesPerOffset(ctx context.Context, p *pair, sizes map[partitionName]int64) float64 {
+	const sampleBytes = 256 << 10
+	var (
+		bytes, offsets int64
+		longest        *partition
+	)
+	for _, source := range p.source.partitions {
+		if min(source.start, source.end) == unknown {
+			continue
+		}
+		bytes, offsets = bytes+sizes[source.partitionName], offsets+source.end-source.start
+		if longest == nil || source.end-source.start > longest.end-longest.start {
+			longest = source
+		}
+	}
+	if longest == nil {
+		return 0
+	}
+	sample := l.source.fetch(ctx, []position{{longest.location, longest.start}}, sampleBytes, sampleBytes, 0)[0]
+	batches, next, err := sample.batches()
+	if err = cmp.Or(sample.err, err); err != nil {
+		p.fail(fmt.Errorf("read the source: %w", err))
+	} else if bytes == 0 || p.source.configs["remote.storage.enable"].value == "true" {
+		bytes, offsets = 0, next-sample.from
+		for _, batch := range batches {
+			bytes += int64(len(batch))
+		}
+	}
+	return float64(bytes) / float64(max(offsets, 1))
+}
+
+// leftBehind describes what the source has besides topics and consumer groups.
+func (l *Link) leftBehind(ctx context.Context, s *survey) []string {
+	ctx, cancel := context.WithTimeout(ctx, 2*requestTimeout)
+	defer cancel()
+	notes, admin := []string{}, l.source.admin
+	note := func(what string, count int, err error, advice string) {
+		if err != nil && !errors.Is(err, kerr.SecurityDisabled) {
+			notes = append(notes, fmt.Sprintf("%s, which the source does not list for this user: %s", what, advice))
+		} else if count > 0 {
+			notes = append(notes, fmt.Sprintf("%s (%d): %s", what, count, advice))
+		}
+	}
+	filter := kadm.NewACLs().AnyResource().ResourcePatternType(kadm.ACLPatternAny).Operations().Allow().AllowHosts().Deny().DenyHosts()
+	results, err := admin.DescribeACLs(ctx, filter)
+	acls := 0
+	for _, result := range results {
+		acls, err = acls+len(result.Described), cmp.Or(err, result.Err)
+	}
+	note("ACLs", acls, err, "create them with 'stela acl'")
+	users, err := admin.DescribeUserSCRAMs(ctx)
+	note("SCRAM users", len(users), err, "create them with 'stela user set'")
+	quotas, err := admin.DescribeClientQuotas(ctx, false, nil)
+	note("quotas", len(quotas), err, "set them with 'stela quota'")
+	groups, err := admin.ListGroups(ctx)
+	maps.DeleteFunc(groups, func(_ string, g kadm.ListedGroup) bool { return g.ProtocolType != "share" })
+	note("share groups", len(groups), err, "let their workers finish before they move")
+	for _, t := range s.source.selected(func(name string) bool { return strings.HasPrefix(name, internalPrefix) && s.named[name] == nil }) {
+		notes = append(notes, fmt.Sprintf("topic %s: its name looks internal; to copy it, name it in --topics", t.name))
+	}
+	return notes
+}

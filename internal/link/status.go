@@ -1,0 +1,132 @@
+package link
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kadm"
+)
+
+// A State says how far a topic has moved.
+type State string
+
+// The states of a topic.
+const (
+	Unlinked    State = "unlinked"    // It has no copy yet.
+	Copying     State = "copying"     // Its copy is closed, and a running link fills it.
+	Stopped     State = "stopped"     // It cannot go on until its problem is solved.
+	Unavailable State = "unavailable" // A cluster did not describe it.
+	Promoted    State = "promoted"    // Its copy is open.
+)
+
+// A GroupState says whether a group's consumers can move.
+type GroupState string
+
+// The states of a group.
+const (
+	GroupActive GroupState = "active" // It has members or an open transaction in the source.
+	GroupBehind GroupState = "behind" // On Stela, it would repeat records.
+	GroupEqual  GroupState = "equal"  // It would continue on Stela where it stopped.
+	GroupMoved  GroupState = "moved"  // It has members in Stela.
+	GroupAhead  GroupState = "ahead"  // It has no members, and has come further in Stela.
+)
+
+// A Status describes a migration.
+type Status struct {
+	At     time.Time     `json:"at"`
+	Topics []TopicStatus `json:"topics"`
+	Groups []GroupStatus `json:"groups"`
+	// Unmatched are the patterns that match no topic of the source.
+	Unmatched []string `json:"unmatched,omitempty"`
+}
+
+// A TopicStatus describes a topic. It counts offsets, which include gaps and transaction markers.
+type TopicStatus struct {
+	Topic      string `json:"topic"`
+	State      State  `json:"state"`
+	Partitions int    `json:"partitions"`
+	Copied     int64  `json:"copied"`
+	Behind     int64  `json:"behind"`
+	Late       int64  `json:"late"` // written to the source after the promotion
+	Problem    string `json:"problem,omitempty"`
+}
+
+// A GroupStatus describes a consumer group.
+type GroupStatus struct {
+	Group   string     `json:"group"`
+	State   GroupState `json:"state"`
+	Behind  int64      `json:"behind"` // the sum over the partitions in which the source's offset is higher
+	Problem string     `json:"problem,omitempty"`
+}
+
+// Status compares the clusters, and changes nothing. It does not need a running link.
+func (l *Link) Status(ctx context.Context) (*Status, error) {
+	s, err := l.survey(ctx, l.config.Topics.selects)
+	if err != nil {
+		return nil, err
+	}
+	l.describeSources(ctx, s.in(Unlinked))
+	var tails []*tail
+	for _, p := range s.in(Copying) {
+		for source, copied := range p.partitions {
+			tails = append(tails, &tail{pair: p, source: source, copied: copied, end: copied.end})
+		}
+		if p.mayLackTombstones() {
+			p.fail(l.compareKeys(ctx, p))
+		}
+	}
+	l.compareTails(ctx, tails)
+	status, groups := s.status(l.config.Topics), l.surveyGroups(kadm.RequireStable(ctx), l.config.Groups.selects)
+	status.Groups = groups.compare(s)
+	return status, groups.err
+}
+
+// Progress returns the status as of Run's last round, or nil, and the bytes that the link has written.
+func (l *Link) Progress() (latest *Status, copiedBytes int64) {
+	return l.latest.Load(), l.copiedBytes.Load()
+}
+
+func (s *survey) status(filter Filter) *Status {
+	status := &Status{At: s.began, Topics: []TopicStatus{}, Unmatched: filter.unmatched(slices.Collect(maps.Keys(s.source.topics)))}
+	for _, p := range s.pairs {
+		status.Topics = append(status.Topics, p.status())
+	}
+	return status
+}
+
+func (p *pair) status() TopicStatus {
+	status := TopicStatus{Topic: p.name, State: p.state}
+	if p.problem != nil {
+		status.Problem = p.problem.Error()
+	}
+	if p.source == nil {
+		return status
+	}
+	status.Partitions = len(p.source.partitions)
+	if p.state == Promoted {
+		status.Late, status.Problem = p.promotion.lateWrites(p.source)
+		return status
+	}
+	for _, source := range p.source.partitions {
+		reached, copied, silent := source.start, p.copy.partition(source.number), ""
+		if copied != nil {
+			reached = max(reached, copied.end)
+		}
+		switch {
+		case min(source.start, source.end) == unknown:
+			silent = fmt.Sprintf("partition %d is unavailable in the source; check that its leader runs, and that this machine reaches its advertised address", source.number)
+		case copied != nil && copied.end == unknown:
+			silent = fmt.Sprintf("partition %d is unavailable in Stela; check 'stela cluster status'", source.number)
+		default:
+			status.Copied += reached - source.start
+			status.Behind += max(source.end-reached, 0)
+		}
+		if silent != "" && status.State != Stopped {
+			status.State, status.Problem = Unavailable, silent
+		}
+	}
+	return status
+}
