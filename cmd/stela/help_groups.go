@@ -17,7 +17,7 @@ func groupCommands(root *cobra.Command) {
 	}
 	for _, group := range []struct{ title, names string }{
 		{"Everyday Commands:", "demo serve topic produce consume group stream queue"},
-		{"Cluster Commands:", "cluster context backup restore tier"},
+		{"Cluster Commands:", "cluster context backup restore tier link"},
 		{"Security Commands:", "cert user acl quota"},
 		{"Troubleshooting Commands:", "debug dump recover"},
 		{other, ""},

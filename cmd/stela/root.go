@@ -107,7 +107,7 @@ credentials of a cluster under a name.`,
 		newStream(g), newReplay(g), newDump(g), newRecover(g), newBackup(g), newRestore(g), newTier(g),
 		newCert(g), newUser(g), newACL(g), newQuota(g), newGenerate(g), newKafkaScripts(g), newVersion(g),
 	)
-	root.AddCommand(newContext(g), newDebug(g))
+	root.AddCommand(newContext(g), newDebug(g), newLink(g))
 	// These names mean something else to 'serve' and 'cluster up'. A stray host would make a deny rule match nothing,
 	// and hide all rules from the list.
 	command.KeepOnCommandLine(root, "stream append --data", "cert --node", "bench run --peers", "acl deny --host", "acl list --host", "produce --key")
@@ -123,6 +123,7 @@ credentials of a cluster under a name.`,
 		"stream truncate --yes", "stream erase --yes", "cluster config set --yes", "cluster config unset --yes")
 	command.KeepOnCommandLine(root, "tier adopt --accept-loss", "tier discard --yes",
 		"backup forget --yes", "backup forget --delete", "backup forget --with-erased", "backup forget --with-slices")
+	command.KeepOnCommandLine(root, "link run --skip-lost", "link promote --all", "link promote --force", "link cancel --all", "link cancel --yes")
 	command.ReadValuesAsMeant(root, t.Getenv)
 	command.CheckArguments(root)
 	command.RejectLostValues(root)

@@ -1,0 +1,78 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/stela-db/stela/cmd/internal/backups"
+	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/link"
+)
+
+type linkPromote struct {
+	linkFlags
+	all, force    bool
+	idle, timeout time.Duration
+}
+
+func newLinkPromote(g *globalFlags) *cobra.Command {
+	c := &linkPromote{linkFlags: linkFlags{globalFlags: g}}
+	cmd := &cobra.Command{
+		Use:   "promote --from ADDRESSES {TOPIC... | --all}",
+		Short: "Copy the last records, and open topics to producers",
+		Long: `Stop the topics' producers first. The command waits until the source's topics
+stand still without an open transaction, copies the remaining records and the
+groups' offsets, and opens the copies. It opens none until all are ready.
+
+A promotion cannot be undone: an open topic gets nothing more from the source.`,
+		Example: `  stela link promote --from kafka-1:9092 orders ledger
+  stela link promote --from-config client.properties --all
+  stela link promote --force orders    if the source is gone`,
+		RunE: func(cmd *cobra.Command, args []string) error { return c.run(cmd.Context(), args) },
+	}
+	c.addFlags(cmd)
+	flags := cmd.Flags()
+	flags.BoolVar(&c.all, "all", false, "promote all topics, or all that --topics selects")
+	flags.BoolVar(&c.force, "force", false, "open the copies as they are, even if they lack records")
+	flags.DurationVar(&c.idle, "idle", 2*time.Second, "how long the source's topics must stand still")
+	flags.DurationVar(&c.timeout, "timeout", 2*time.Minute, "give up after this time")
+	return cmd
+}
+
+func (c *linkPromote) run(ctx context.Context, topics []string) error {
+	if err := checkTopicsOrAll(topics, c.all); err != nil {
+		return err
+	}
+	if c.force {
+		return c.changeCopies(ctx, topics, "promoted", func(l *link.Link, topics []string) error { return l.ForcePromote(ctx, topics) })
+	}
+	if c.idle < 0 || c.timeout <= c.idle {
+		return command.Usagef("--idle is %s; it must be at least 0, and less than the --timeout of %s", c.idle, c.timeout)
+	}
+	l, done, err := c.open(ctx, true)
+	if err != nil {
+		return err
+	}
+	defer done()
+	ctx, cancel := context.WithTimeout(ctx, c.timeout)
+	defer cancel()
+	progress := backups.StartProgress(c.Err, "comparing the clusters")
+	status, err := l.Promote(ctx, link.PromoteOptions{Topics: topics, Idle: c.idle, Waiting: func(reason string) {
+		progress.Set(command.Escape(reason), 0, 0)
+	}})
+	if progress.Stop(); err != nil {
+		return err
+	}
+	for _, g := range status.Groups {
+		if g.State == link.GroupActive {
+			fmt.Fprintln(c.Err, noteLine("group %q still runs in the source, where it gets no new records; stop it, and move it once it is equal", g.Group))
+		}
+	}
+	for _, problem := range c.problems(status) {
+		fmt.Fprintln(c.Err, noteLine("%v", problem))
+	}
+	return c.printStatus(status)
+}
