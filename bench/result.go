@@ -108,9 +108,12 @@ const (
 
 // The names of the Figures of backups.
 const (
-	FigureCopyCPU    = "copy_s_gb"      // CPU-seconds of the command and the node per 1e9 bytes of values
-	FigureCopyMemory = "rss_copy_mb"    // highest resident memory of both together
-	FigureUploaded   = "backup_written" // bytes added to a continuous backup per byte of values
+	FigureCopyCPU    = "copy_s_gb"   // CPU-seconds of the command and the node per 1e9 bytes of values
+	FigureCopyMemory = "rss_copy_mb" // highest resident memory of both together
+
+	FigureCopierCPU    = "copier_s_gb"    // CPU-seconds of the link or MirrorMaker per 1e9 bytes of values
+	FigureCopierMemory = "rss_copier_mb"  // its highest resident memory
+	FigureUploaded     = "backup_written" // bytes added to a continuous backup per byte of values
 )
 
 // The names of the Figures of a tier.

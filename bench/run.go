@@ -26,7 +26,7 @@ type run struct {
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
 	case KindMixed, KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage, KindBacklog,
-		KindBackup, KindContinuous, KindTiering, KindColdStream, KindColdReplay:
+		KindBackup, KindLink, KindContinuous, KindTiering, KindColdStream, KindColdReplay:
 		return true
 	}
 	return false
@@ -65,6 +65,8 @@ func (r *run) run(ctx context.Context) error {
 		return r.backlog(ctx)
 	case KindBackup:
 		return r.backUp(ctx)
+	case KindLink:
+		return r.migrate(ctx)
 	case KindContinuous:
 		return r.continuousBackup(ctx)
 	case KindTiering:

@@ -18,6 +18,8 @@ var summaryFigures = []struct{ name, format string }{
 	{FigureClientCPU, "client %.2f"},
 	{FigureServerRecordCPU, "CPU-µs/rec: nodes %.2f"},
 	{FigureClientRecordCPU, "client %.2f"},
+	{FigureCopierCPU, "copier %.2f CPU-s/GB"},
+	{FigureCopierMemory, "peak %.0f MB"},
 	{FigureCopyCPU, "%.2f CPU-s/GB"},
 	{FigureCopyMemory, "peak %.0f MB"},
 	{FigureP50, "p50 %.2f"},

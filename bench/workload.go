@@ -28,6 +28,7 @@ const (
 	KindQueue       = "queue"       // a producer and the workers of a share group at the same time
 	KindBacklog     = "backlog"     // workers drain a small and a large backlog
 	KindBackup      = "backup"      // a backup, cp of its files and a restore, at two sizes
+	KindLink        = "link"        // stela link and MirrorMaker 2 copy a backlog from Kafka
 	KindContinuous  = "continuous"  // one producer, without and with a continuous backup
 	KindColdReplay  = "cold-replay" // a consumer of a tiered topic and a download of its objects, at two sizes
 	KindColdStream  = "cold-stream" // reads of streams whose events are in the tier
@@ -193,6 +194,10 @@ func Workloads() []Config {
 		{
 			Name: "cold-replay", ID: "B28", Title: "replay of 0.4 and 4 GB from a bucket, beside a plain download", Kind: KindColdReplay, Nodes: 3, Partitions: 12,
 			RecordBytes: 1000, Linger: 5 * time.Millisecond, DataBytes: 4e9, Clients: 16, Delay: bucketDelay, Pairs: 3,
+		},
+		{
+			Name: "link", ID: "B29", Title: "stela link copies 0.15 and 1.5 GB from Kafka, beside MirrorMaker 2", Kind: KindLink, Nodes: 3, Partitions: 12,
+			RecordBytes: 1000, Linger: 5 * time.Millisecond, DataBytes: 15e8, Pairs: 3,
 		},
 		{
 			Name: "backup", ID: "B24", Title: "backup and restore of 0.5 and 2 GB, beside cp", Kind: KindBackup, Nodes: 1, Partitions: 12,
