@@ -125,6 +125,7 @@ func (h hallInstance) batch(inputs ...Input) (described []string) {
 	for _, in := range inputs {
 		tasks = append(tasks, task{input: in, callback: func(r Result, err error) {
 			text := "nothing"
+			r.version = 0 // as in Service.Command
 			switch {
 			case err != nil:
 				text = err.Error()

@@ -37,16 +37,16 @@ func (r *Request) use(component string, needed func(*routes) gatekeeper.Permissi
 }
 
 // Command sends a command to a stream of an entity. key is its Idempotency-Key, and body is encoded as
-// JSON unless it is a []byte. A refusal is both in the result and an error with status 409. Command sets the
+// JSON unless it is a []byte. A refusal is a *web.Problem with status 409. Command sets the
 // response's Consistency-Token.
-func (r *Request) Command(entity, stream, command, key string, body any) (Result, error) {
+func (r *Request) Command(entity, stream, command, key string, body any) (CommandResponse, error) {
 	a, err := r.use(entity, (*routes).writePermission)
 	data, isEncoded := body.([]byte)
 	if err == nil && !isEncoded && body != nil {
 		data, err = personal.Reveal(fastjson.Addressable(body))
 	}
 	if err != nil {
-		return Result{}, err
+		return CommandResponse{}, err
 	}
 	return a.command(r.Request, command, stream, key, data)
 }

@@ -103,34 +103,41 @@ func (a *routes) addTo(service *Service) {
 	}
 }
 
+// A CommandResponse is the body of the response to a command.
+type CommandResponse struct {
+	// Duplicate says that an earlier request with this key has appended the events.
+	Duplicate bool `json:"duplicate"`
+	// Version is that of the last event that this request has appended. If there is none, it is the
+	// stream's current version, which is -1 without events.
+	Version int64 `json:"version"`
+	// Result is what the handler has passed to Decider.Return, if anything.
+	Result json.RawMessage `json:"result,omitempty"`
+}
+
 func (a *routes) post(r *web.Request, name string) error {
-	result, err := a.command(r, name, r.Name("id"), r.Header("Idempotency-Key"), r.Body())
+	response, err := a.command(r, name, r.Name("id"), r.Header("Idempotency-Key"), r.Body())
 	if err != nil {
 		return err
 	}
-	return r.JSON(http.StatusOK, struct {
-		Duplicate bool            `json:"duplicate"`
-		Version   int64           `json:"version"`
-		Result    json.RawMessage `json:"result,omitempty"`
-	}{result.Duplicate, result.Version, json.RawMessage(result.Returned)})
+	return r.JSON(http.StatusOK, response)
 }
 
 // command runs a command. The response's Consistency-Token covers the state that the command has
 // written, or on which it was refused.
-func (a *routes) command(r *web.Request, name, stream, key string, body []byte) (Result, error) {
+func (a *routes) command(r *web.Request, name, stream, key string, body []byte) (response CommandResponse, err error) {
 	if key == "" {
-		return Result{}, web.NewProblem(http.StatusBadRequest, "header Idempotency-Key is missing: send a unique one per command, and the same one in retries")
+		return response, web.NewProblem(http.StatusBadRequest, "header Idempotency-Key is missing: send a unique one per command, and the same one in retries")
 	}
 	if len(stream) > maxStreamBytes {
-		return Result{}, web.NewProblem(http.StatusBadRequest, "the id has %d bytes; use at most %d", len(stream), maxStreamBytes)
+		return response, web.NewProblem(http.StatusBadRequest, "the id has %d bytes; use at most %d", len(stream), maxStreamBytes)
 	}
 	command, err := a.component.NewCommand(name, stream, key, body)
 	if err != nil {
-		return Result{}, web.NewProblem(http.StatusBadRequest, "%v", err)
+		return response, web.NewProblem(http.StatusBadRequest, "%v", err)
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), commandTimeout)
 	defer cancel()
-	result, err := a.service.Command(ctx, command)
+	result, err := a.service.command(ctx, command)
 	if err == nil {
 		err = a.service.Read(func(tx *state.Tx) error {
 			topic := a.definition.Topic
@@ -142,11 +149,11 @@ func (a *routes) command(r *web.Request, name, stream, key string, body []byte) 
 	}
 	switch {
 	case err != nil:
-		return result, commandProblem(err)
+		return response, commandProblem(err)
 	case result.Refusal != "":
-		return result, &web.Problem{Type: refusedProblem, Status: http.StatusConflict, Title: "the command was refused", Detail: result.Refusal}
+		return response, &web.Problem{Type: refusedProblem, Status: http.StatusConflict, Title: "the command was refused", Detail: result.Refusal}
 	}
-	return result, nil
+	return CommandResponse{result.Duplicate, result.version, json.RawMessage(result.Returned)}, nil
 }
 
 func commandProblem(err error) error {

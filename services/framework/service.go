@@ -254,6 +254,12 @@ func (s *Service) withStore(use func(store) error) error {
 //
 // A command waits up to three seconds for a service that is starting, and then fails with ErrNotReady.
 func (s *Service) Command(ctx context.Context, in event.StoredEvent) (Result, error) {
+	result, err := s.command(ctx, in)
+	result.version = 0 // Programs compare results with literals.
+	return result, err
+}
+
+func (s *Service) command(ctx context.Context, in event.StoredEvent) (Result, error) {
 	current, err := s.awaitSession(ctx)
 	if err != nil {
 		return Result{}, err

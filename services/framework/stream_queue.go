@@ -33,11 +33,10 @@ type Result struct {
 	// Refusal is the reason of a Decision to reject the input, or "". Like a decision to do nothing
 	// about a command, it is based on all events that the stream had when the input arrived.
 	Refusal string
-	// Version is that of the stream after this input, or -1 if the stream has no events. For a duplicate,
-	// it also counts the events since the first attempt.
-	Version int64
 	// Returned is the JSON that the handler of a command has passed to Decider.Return, or "".
 	Returned string
+
+	version int64 // of the stream after this input, for CommandResponse
 }
 
 // A task is an input and the callback for its result.
@@ -314,7 +313,7 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 	version := int64(draft.Expected)
 	for i, verdict := range draft.Verdicts {
 		version += int64(verdict.Events)
-		results[i] = Result{Wrote: verdict.Events > 0, Duplicate: verdict.Duplicate, Refusal: verdict.Refusal, Version: version, Returned: verdict.Returned}
+		results[i] = Result{Wrote: verdict.Events > 0, Duplicate: verdict.Duplicate, Refusal: verdict.Refusal, Returned: verdict.Returned, version: version}
 		if n := int64(verdict.Events); n > 0 {
 			appended.LastVersion = appended.FirstVersion + n - 1
 			results[i].Appended = appended
