@@ -170,6 +170,8 @@ type Client struct {
 	histories histories
 	streams   streamCache
 
+	sharedReplays sharedReplays
+
 	mu     sync.Mutex // guards admin, closed
 	admin  *kgo.Client
 	closed bool

@@ -205,6 +205,7 @@ var routeAccesses = map[string]routeAccess{
 	"POST /v1/topics/{topic}/streams/{stream}": {target: "/v1/topics/orders/streams/1", topic: "orders", operation: kadm.OpWrite},
 	"GET /v1/topics/{topic}/streams/{stream}":  {target: "/v1/topics/orders/streams/1", topic: "orders", operation: kadm.OpRead},
 	"GET /v1/topics/{topic}/events":            {target: "/v1/topics/orders/events", topic: "orders", operation: kadm.OpRead},
+	"GET /v1/topics/{topic}/replay":            {target: "/v1/topics/orders/replay?stream=0:1", topic: "orders", operation: kadm.OpRead},
 	"GET /v1/topics/{topic}/streams":           {target: "/v1/topics/orders/streams", topic: "orders", operation: kadm.OpRead},
 
 	"DELETE /v1/topics/{topic}/streams/{stream}":      {target: "/v1/topics/orders/streams/1?before=0", topic: "orders", operation: kadm.OpDelete},

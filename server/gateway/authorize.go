@@ -39,6 +39,7 @@ var permissions = map[string]permission{
 	"stream_erasure":  {operation: access.Describe, resource: topicOf},
 	"topic_read":      {operation: access.Read, resource: topicOf},
 	"stream_read":     {operation: access.Read, resource: topicOf},
+	"stream_replay":   {operation: access.Read, resource: topicOf},
 	"stream_list":     {operation: access.Read, resource: topicOf},
 
 	"records_read":  {operation: access.Read, resource: topicOf},

@@ -40,6 +40,7 @@ func (s *Server) addRoutes() {
 	serve("POST", "/v1/topics/{topic+}/append", "topic_append", s.throttle(access.ProducerByteRate, s.appendAtomic))
 	serve("DELETE", stream, "stream_truncate", s.throttle(access.ProducerByteRate, s.truncateStream))
 	serve("GET", stream+"/erasure", "stream_erasure", s.throttle(access.ConsumerByteRate, s.erasureStatus))
+	serve("GET", topic+"/replay", "stream_replay", s.throttle(access.ConsumerByteRate, s.replayStreams))
 	serve("GET", topic+"/records", "records_read", s.throttle(access.ConsumerByteRate, s.readRecords))
 	serve("POST", topic+"/records", "records_write", s.throttle(access.ProducerByteRate, s.writeRecords))
 	serve("GET", "/v1/story", "story", s.throttle(access.ConsumerByteRate, s.story))

@@ -24,6 +24,7 @@ type StreamReader struct {
 	key       []byte
 	filter    Filter
 	next      int64
+	truncated bool // It also returns the events that are truncated but not erased.
 }
 
 // NewStreamReader returns a reader whose first version is from. With -1 it starts after the newest
@@ -45,6 +46,15 @@ func NewStreamReader(topic Topic, key []byte, from int64, filter Filter) (*Strea
 	return r, nil
 }
 
+// ReplayStream returns a page of about so many bytes from a version on. It has truncated events too, as a read of the topic does.
+func ReplayStream(ctx context.Context, topic Topic, key []byte, from int64, bytes int) (Page, error) {
+	r := StreamReader{
+		topic: topic, partition: streams.PartitionFor(key, topic.Partitions()), key: key,
+		filter: func(*Event) bool { return true }, next: from, truncated: true,
+	}
+	return r.Read(ctx, Limits{Events: streamPageVersions, Bytes: bytes})
+}
+
 // Read returns the next events of the stream that are not truncated. It does not move the reader.
 func (r *StreamReader) Read(ctx context.Context, limits Limits) (Page, error) {
 	// The end comes first, so that an append after the lookup ends the wait that follows.
@@ -52,9 +62,12 @@ func (r *StreamReader) Read(ctx context.Context, limits Limits) (Page, error) {
 	if err != nil {
 		return Page{}, err
 	}
-	start, _, err := r.topic.StreamStart(r.partition, r.key)
+	start, erased, err := r.topic.StreamStart(r.partition, r.key)
 	if err != nil {
 		return Page{}, err
+	}
+	if r.truncated {
+		start = erased
 	}
 	versions, err := r.topic.Versions(r.partition, r.key, max(r.next, start), streamPageVersions, false)
 	if err != nil {
