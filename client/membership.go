@@ -1,13 +1,13 @@
 package client
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -50,7 +50,41 @@ type Membership struct {
 	// RollCall, if set, is called before each heartbeat. If it returns true, the member starts a
 	// rebalance, which removes dead members within 1.5 s. It starts at most one in that time.
 	RollCall func() bool
+	// Assignor, if set, divides the partitions whenever this member leads the group, and takes the place of Assign.
+	Assignor Assignor
 }
+
+// An Assignor divides partitions by what the members say about themselves. Members with and without one can share a group.
+type Assignor interface {
+	// Report returns what this member tells the leader in a rebalance.
+	Report() []byte
+	// Plan returns one assignment for each report. The report of a member without an Assignor is empty.
+	Plan(reports [][]byte) []Assignment
+	// Accept is called like Membership.Assign. The assignment has no Data unless it comes from Plan.
+	Accept(Assignment)
+}
+
+// An Assignment is one member's result of a rebalance.
+type Assignment struct {
+	Partitions []int32
+	Data       []byte
+}
+
+// roundRobin is the Assignor of a member without one.
+type roundRobin struct{ Membership }
+
+func (roundRobin) Report() []byte { return nil }
+
+func (r roundRobin) Plan(reports [][]byte) []Assignment {
+	plan := make([]Assignment, len(reports))
+	for partition := range r.Partitions {
+		to := &plan[int(partition)%len(plan)]
+		to.Partitions = append(to.Partitions, partition)
+	}
+	return plan
+}
+
+func (r roundRobin) Accept(a Assignment) { r.Assign(a.Partitions) }
 
 // PartitionOf returns the partition of a stream in a topic with the given number of partitions.
 func PartitionOf(key string, partitions int32) int32 {
@@ -91,9 +125,12 @@ func (c *Client) Share(ctx context.Context, membership Membership) error {
 	}
 	defer k.Close()
 	m := &member{Membership: membership, kafka: k, name: name, session: memberSession}
+	if m.Assignor == nil {
+		m.Assignor = roundRobin{membership}
+	}
 	defer m.leave(context.WithoutCancel(ctx))
 	if others, err := m.otherCohorts(ctx); len(others) == 0 && (err == nil || m.Cohort == "") {
-		m.Assign(m.share(0, 1)) // The first rebalance of a group takes seconds.
+		m.Assignor.Accept(m.Assignor.Plan([][]byte{m.Assignor.Report()})[0]) // The first rebalance of a group takes seconds.
 	}
 	for ctx.Err() == nil {
 		if err = m.join(ctx); err == nil {
@@ -104,7 +141,7 @@ func (c *Client) Share(ctx context.Context, membership Membership) error {
 		case errors.Is(err, errOtherCohort):
 			if !m.waits {
 				c.config.Logger.Info("standing by until the instances that cannot share their work have stopped", "group", m.Group)
-				m.Assign(nil)
+				m.Assignor.Accept(Assignment{})
 			}
 			m.leave(ctx)
 			m.id, m.waits = "", true
@@ -165,12 +202,19 @@ func (m *member) checkCohort(ctx context.Context) error {
 	return err
 }
 
-// share returns the partitions of the member with the given rank.
-func (m *member) share(rank, members int) (partitions []int32) {
-	for p := int32(rank); p < m.Partitions; p += int32(members) {
-		partitions = append(partitions, p)
+// plan returns the assignments of the members. Their user data is a counter, a space and the report.
+func (m *member) plan(members []kmsg.JoinGroupResponseMember) []Assignment {
+	if len(members) == 0 {
+		return nil
 	}
-	return partitions
+	reports := make([][]byte, len(members))
+	for i := range members {
+		var metadata kmsg.ConsumerMemberMetadata
+		if metadata.ReadFrom(members[i].ProtocolMetadata) == nil {
+			_, reports[i], _ = bytes.Cut(metadata.UserData, []byte(" "))
+		}
+	}
+	return m.Assignor.Plan(reports)
 }
 
 func (m *member) join(ctx context.Context) error {
@@ -180,7 +224,7 @@ func (m *member) join(ctx context.Context) error {
 		return err
 	}
 	m.joins++ // A join with unchanged metadata would not start a rebalance.
-	metadata := kmsg.ConsumerMemberMetadata{Topics: []string{m.Topic}, UserData: strconv.AppendInt(nil, m.joins, 10)}
+	metadata := kmsg.ConsumerMemberMetadata{Topics: []string{m.Topic}, UserData: fmt.Appendf(nil, "%d %s", m.joins, m.Assignor.Report())}
 	request := kmsg.NewPtrJoinGroupRequest()
 	request.Group, request.MemberID, request.ProtocolType = m.Group, m.id, "consumer"
 	request.SessionTimeoutMillis, request.RebalanceTimeoutMillis = int32(m.session.Milliseconds()), int32(memberRebalance.Milliseconds())
@@ -207,9 +251,9 @@ func (m *member) sync(ctx context.Context, members []kmsg.JoinGroupResponseMembe
 	request.ProtocolType, request.Protocol = new("consumer"), new(memberProtocol)
 	// A member's id starts with its client id, so a restart does not change the order.
 	slices.SortFunc(members, func(a, b kmsg.JoinGroupResponseMember) int { return cmp.Compare(a.MemberID, b.MemberID) })
-	for rank, other := range members {
-		share := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: m.Topic, Partitions: m.share(rank, len(members))}}}
-		request.GroupAssignment = append(request.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: other.MemberID, MemberAssignment: share.AppendTo(nil)})
+	for rank, planned := range m.plan(members) {
+		share := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{{Topic: m.Topic, Partitions: planned.Partitions}}, UserData: planned.Data}
+		request.GroupAssignment = append(request.GroupAssignment, kmsg.SyncGroupRequestGroupAssignment{MemberID: members[rank].MemberID, MemberAssignment: share.AppendTo(nil)})
 	}
 	synced, err := request.RequestWith(ctx, m.kafka)
 	if err != nil {
@@ -223,7 +267,7 @@ func (m *member) sync(ctx context.Context, members []kmsg.JoinGroupResponseMembe
 	for _, topic := range own.Topics {
 		partitions = append(partitions, topic.Partitions...)
 	}
-	m.Assign(slices.DeleteFunc(partitions, func(p int32) bool { return p < 0 || p >= m.Partitions }))
+	m.Assignor.Accept(Assignment{slices.DeleteFunc(partitions, func(p int32) bool { return p < 0 || p >= m.Partitions }), own.UserData})
 	return nil
 }
 

@@ -19,6 +19,8 @@ type ReaderConfig struct {
 	// Markers also returns the markers that end transactions, with Record.Marker set. A marker has
 	// an offset, so a reader needs it to see that it has reached the end of a partition.
 	Markers bool
+	// Except has partitions of From that are not read, by topic.
+	Except map[string][]int32
 }
 
 // A Reader reads the given partitions from the given offsets on, and waits for new records at the end. It has no
@@ -36,6 +38,11 @@ func (c *Client) Reader(config ReaderConfig) (*Reader, error) {
 		partitions[topic] = map[int32]kgo.Offset{}
 		for partition, offset := range offsets {
 			partitions[topic][int32(partition)] = kgo.NewOffset().At(offset)
+		}
+		for _, partition := range config.Except[topic] {
+			if delete(partitions[topic], partition); len(partitions[topic]) == 0 {
+				delete(partitions, topic)
+			}
 		}
 	}
 	if len(partitions) == 0 {
