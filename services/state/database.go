@@ -88,11 +88,11 @@ type Database struct {
 
 	// rebuilding says that there is no write-ahead log, so only a flush makes commits durable. Recent
 	// values are not kept either, because a rebuild rarely reads them.
-	rebuilding     bool
-	recent         recentValues
-	version        atomic.Int64 // see SetVersion
-	filter         *keyfilter.Filter
-	smallWriteSets sync.Pool // saves each decision the allocation of a map
+	rebuilding bool
+	recent     recentValues
+	version    atomic.Int64 // see SetVersion
+	filter     *keyfilter.Filter
+	scratch    *scratchRows // takes the place of Pebble; see NewScratch
 
 	mu     sync.Mutex // guards shared
 	shared *snapshot
@@ -165,7 +165,6 @@ func open(config Config, name string) (*Database, error) {
 	}
 	opened.Store(true)
 	d := &Database{config: config, pebble: db, path: path, lock: lock, rebuilding: options.DisableWAL}
-	d.smallWriteSets.New = func() any { return map[string]write{} }
 	d.recent.maxBytes = int(fitMemory(recentBytes))
 	d.loadKeyFilter()
 	if err := d.loadVersion(); err != nil {

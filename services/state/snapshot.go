@@ -16,6 +16,9 @@ type snapshot struct {
 
 // acquireSnapshot returns a snapshot with all commits that have returned.
 func (d *Database) acquireSnapshot() *snapshot {
+	if d.scratch != nil {
+		return nil
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.shared == nil {

@@ -8,6 +8,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -37,6 +38,9 @@ type write struct {
 
 // fewWrites is the number of keys that fit a map before it first grows.
 const fewWrites = 8
+
+// smallWriteSets saves each decision the allocation of a map.
+var smallWriteSets = sync.Pool{New: func() any { return map[string]write{} }}
 
 // Begin starts a transaction.
 func (d *Database) Begin() *Tx {
@@ -71,7 +75,7 @@ func (t *Tx) Discard() {
 	}
 	if t.writes != nil && len(t.writes) <= fewWrites {
 		clear(t.writes)
-		t.database.smallWriteSets.Put(t.writes)
+		smallWriteSets.Put(t.writes)
 	}
 	t.writes = nil
 }
@@ -88,6 +92,10 @@ func (t *Tx) Commit() error {
 	}
 	if t.err != nil || len(entries) == 0 {
 		return t.err
+	}
+	if t.database.scratch != nil {
+		t.database.scratch.commit(entries)
+		return nil
 	}
 	// Pebble inserts keys much faster when they come in order.
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.key, b.key) })
@@ -144,6 +152,10 @@ func (t *Tx) get(key []byte) ([]byte, bool) {
 		value := t.encode(string(key), w)
 		return value, value != nil
 	}
+	if t.database.scratch != nil {
+		value, found := t.database.scratch.values[string(key)]
+		return value, found
+	}
 	if t.database.filter.Excludes(key) {
 		return nil, false
 	}
@@ -184,7 +196,7 @@ func (t *Tx) delete(key []byte) { t.write(key, write{}) }
 
 func (t *Tx) write(key []byte, w write) {
 	if t.writes == nil {
-		t.writes = t.database.smallWriteSets.Get().(map[string]write)
+		t.writes = smallWriteSets.Get().(map[string]write)
 	}
 	t.writes[string(key)] = w
 }
@@ -192,13 +204,11 @@ func (t *Tx) write(key []byte, w write) {
 // scan yields the rows from start (inclusive) to end (exclusive) in key order. The bytes are valid until the next
 // iteration.
 func (t *Tx) scan(start, end []byte) iter.Seq2[[]byte, []byte] {
+	if t.database.scratch != nil {
+		return t.scanScratch(start, end)
+	}
 	return func(yield func(key, value []byte) bool) {
-		var written []string
-		for key := range t.writes {
-			if key >= string(start) && key < string(end) {
-				written = append(written, key)
-			}
-		}
+		written := keysBetween(t.writes, start, end)
 		slices.Sort(written)
 		stored, err := t.snapshot.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end})
 		if err != nil {

@@ -58,8 +58,13 @@ func (d *Database) Discard() error {
 	if err := d.Reset(); err != nil {
 		return err
 	}
+	return d.Compact(context.Background())
+}
+
+// Compact rewrites the files without the rows that were removed.
+func (d *Database) Compact(ctx context.Context) error {
 	d.filter.Wait() // Its snapshot would keep them.
-	if err := d.pebble.Compact(context.Background(), []byte{0}, []byte{0xff}, false); err != nil {
+	if err := d.pebble.Compact(ctx, []byte{0}, []byte{0xff}, false); err != nil {
 		return fmt.Errorf("compact state database %s: %w", d.path, err)
 	}
 	return nil
