@@ -142,6 +142,18 @@ const (
 	FigureBusy            = "busy_share"       // share of the CPU time that was in use, 0 to 1
 )
 
+// The names of the Figures of a divided entity. A ratio compares with one instance, or with the short history.
+const (
+	FigureInstanceCPU   = "instance_cpu_s" // of the busiest instance
+	FigureInstanceRatio = "instance_cpu_ratio"
+	FigureNodesCPU      = "nodes_cpu_s"
+	FigureNodesRatio    = "nodes_cpu_ratio"
+	FigureStateSize     = "state_mb" // the largest directory of an instance
+	FigureStateRatio    = "state_ratio"
+	FigureFirstCommand  = "first_command_s" // from the start of a process to its first response
+	FigureFirstRatio    = "first_command_ratio"
+)
+
 // A Quantile is one point of a latency distribution.
 type Quantile struct {
 	Q  float64 `json:"q"` // 0 to 1

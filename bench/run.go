@@ -25,7 +25,7 @@ type run struct {
 // NeedsOwnCluster reports whether the workload starts and stops clusters of its own.
 func (c Config) NeedsOwnCluster() bool {
 	switch c.Kind {
-	case KindMixed, KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindOutage, KindBacklog,
+	case KindMixed, KindMemory, KindStart, KindFault, KindRecovery, KindSubscribe, KindLargeStore, KindOrders, KindScaling, KindDivided, KindEmptyDisk, KindOutage, KindBacklog,
 		KindBackup, KindLink, KindContinuous, KindTiering, KindColdStream, KindColdReplay:
 		return true
 	}
@@ -55,6 +55,10 @@ func (r *run) run(ctx context.Context) error {
 		return r.largeStore(ctx)
 	case KindOrders:
 		return r.withShop(ctx, (*shop).orders)
+	case KindDivided:
+		return r.withShop(ctx, (*shop).dividedWork)
+	case KindEmptyDisk:
+		return r.withShop(ctx, (*shop).dividedHistory)
 	case KindScaling:
 		return r.withShop(ctx, (*shop).scaling)
 	case KindOutage:

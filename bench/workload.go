@@ -23,6 +23,8 @@ const (
 	KindSubscribe   = "subscribe"   // memory of idle subscribers, and delivery to a live one
 	KindLargeStore  = "large-store" // pages of streams and tag conditions, before and after a fill
 	KindOrders      = "orders"      // the order services at full load, and their rebuilds
+	KindDivided     = "divided"     // one instance of an entity against three and six
+	KindEmptyDisk   = "empty-disk"  // the first command of an instance without a state
 	KindScaling     = "scaling"     // one payment instance against three
 	KindOutage      = "outage"      // the payment service is down while orders arrive
 	KindQueue       = "queue"       // a producer and the workers of a share group at the same time
@@ -174,6 +176,14 @@ func Workloads() []Config {
 		{
 			Name: "scaling", ID: "B20", Title: "1 and 3 payment instances with a slow provider; join and kill -9", Kind: KindScaling, Nodes: 3,
 			Records: 10 * paymentCalls, Warm: 30, Keys: 1_000, Outstanding: 1_024, Delay: time.Second, Rate: 40, Limit: 2 * time.Second,
+		},
+		{
+			Name: "scaling-state", ID: "B20s", Title: "commands and inputs on 1, 3 and 6 instances of a divided entity", Kind: KindDivided, Nodes: 3,
+			Records: 20_000, Keys: 2_000, Outstanding: orderRequests,
+		},
+		{
+			Name: "scaling-history", ID: "B20h", Title: "a divided entity starts with an empty disk on 200,000 and 2 million events", Kind: KindEmptyDisk, Nodes: 1,
+			Records: 2_000_000, Trials: 3,
 		},
 		{
 			Name: "outage", ID: "B21", Title: "payment is down for 60 s at 100 orders/s", Kind: KindOutage, Nodes: 3,

@@ -61,6 +61,7 @@ type Definition struct {
 	sources   sources // the topics of On and Project, which need no Decoders
 	trusted   map[string]*trustedTopic
 	hasTimers bool
+	divided   bool // see Entity.Divide
 	timersOf  func(tx *state.Tx, stream string) map[string]timerState
 	timers    []schedule
 

@@ -28,6 +28,7 @@ type Entity[S any] struct {
 	renamed    string // the name in URLs after RenamedFrom, or ""
 	topic      client.Topic
 	version    int
+	divided    bool
 	rows       state.Table[entityRow[S]]
 	decoders   map[string]func([]byte) (event.Event, error)
 	folds      map[string]func(Folder, *S, any)
@@ -164,7 +165,7 @@ func (c *Entity[S]) storedEvent(ctx context.Context, keys *personal.Keys, stream
 func (c *Entity[S]) Definition() Definition {
 	d := Definition{
 		Name: c.name, Topic: c.topic.Name, Inputs: c.sources.topics(), Unordered: c.unordered,
-		StateVersion: c.version, Partitioned: []string{c.topic.Name},
+		StateVersion: c.version, Partitioned: []string{c.topic.Name}, divided: c.divided,
 		Decoders: map[string]event.Decoder{c.topic.Name: {Writer: c.name, Types: c.decoders}},
 		Fold:     c.fold, Stream: targetOf, Erase: c.erase,
 		shape: strings.Join(slices.Sorted(slices.Values(c.shape)), "\n"), starts: c.starts, rules: c.rules,
