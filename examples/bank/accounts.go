@@ -28,6 +28,7 @@ var bookings = map[string]int{"debited": -1, "credited": 1, "refunded": 1}
 
 func accounts() *framework.Entity[Account] {
 	c := framework.NewEntity[Account]("accounts")
+	c.Divide()
 	framework.Event(c, "opened", func(s *Account, e opened) { s.Owner, s.Balance = e.Owner, e.Balance })
 	framework.Event(c, "debited", func(s *Account, e debited) { s.Balance -= e.Amount })
 	framework.Event(c, "credited", func(s *Account, e credited) { s.Balance += e.Amount })

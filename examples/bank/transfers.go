@@ -34,6 +34,7 @@ type (
 
 func transfers(check checker) *framework.Entity[Transfer] {
 	c := framework.NewEntity[Transfer]("transfers")
+	c.Divide()
 	framework.Event(c, "requested", func(s *Transfer, e requested) { s.Move, s.Step = Move(e), "requested" })
 	framework.Event(c, "held", func(s *Transfer, _ held) { s.Step = "held" })
 	framework.Event(c, "approved", func(s *Transfer, _ approved) { s.Step = "approved" })

@@ -14,6 +14,7 @@ import (
 	"github.com/stela-db/stela/internal/httpserver"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/subscription"
 )
@@ -37,6 +38,9 @@ func (s *Server) replayStreams(r *httpserver.Request) error {
 	topic, err := s.broker.appliedTopic(r.Variable("topic"))
 	if err != nil {
 		return err
+	}
+	if !s.config.Broker.View().Supports(meta.StreamReplays) {
+		return fmt.Errorf("some nodes run an older release or have not joined yet; upgrade or start them first: %w", apierr.ErrUnsupported)
 	}
 	for _, stream := range wanted {
 		if err := s.checkVersion(r, s.historyOf(r), string(stream.key), stream.from-1); err != nil {

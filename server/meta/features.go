@@ -61,6 +61,8 @@ const (
 	IndexedSources Feature = 6
 	// SelectiveCopies allows a queue to keep the records that can be erased out of its dead letters.
 	SelectiveCopies Feature = 7
+	// StreamReplays says that every node replays streams, so a service may give up the partitions of other instances.
+	StreamReplays Feature = 7
 	// GatheredRuns lets leaders gather small runs. Earlier releases understand the entries, but their
 	// cleaning and their erasures would become slow.
 	GatheredRuns Feature = 7

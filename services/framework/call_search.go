@@ -42,7 +42,7 @@ func (w *worker) findCalls() error {
 
 // isToCall reports whether this instance has to make a stream's call, and notes if another has.
 func (w *worker) isToCall(stream string, pending bool) bool {
-	pending = pending && w.core.mayCall(stream)
+	pending = pending && w.isWarm(stream) && w.core.mayCall(stream)
 	if pending && !w.term.Load().owns(stream) {
 		w.others[stream] = true
 		return false

@@ -34,8 +34,9 @@ type Core struct {
 	names     map[reaction]string // stand for the reactions in the topic of the routes
 	tags      map[reaction]string // stand for the reactions in watermarks
 	topicTags map[string]string   // all tags of each input topic
-	ledger    progress.Ledger
+	ledger    *progress.Ledger    // shared with the cores of Scratch
 
+	removalMu    sync.Mutex   // keeps Replay from writing to partitions that are being removed; comes before foldMu
 	foldMu       sync.Mutex   // guards writes of the domain rows, checkpoints and parked events
 	parkedEvents atomic.Int64 // number of parked events; written while holding foldMu
 	dropped      atomic.Bool  // some events were dropped
@@ -49,7 +50,7 @@ type Core struct {
 
 // NewCore returns a core on a database, which it resets if it has another StateVersion.
 func NewCore(definition Definition, database *state.Database) *Core {
-	c := &Core{definition: definition, database: database, decoders: map[string]event.Decoder{}}
+	c := &Core{definition: definition, database: database, ledger: &progress.Ledger{}, decoders: map[string]event.Decoder{}}
 	for _, topic := range slices.Concat(definition.foldedTopics(), definition.Inputs) {
 		c.decoders[topic], _ = definition.decoder(topic)
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/internal/spans"
+	"github.com/stela-db/stela/services/framework/internal/placement"
 )
 
 // An env is what all parts of a session run in. Its fields are set before any part starts.
@@ -27,6 +28,9 @@ type env struct {
 	ctx        context.Context // ends with the session
 	fail       func(error)     // ends the session; the first error counts
 	background background
+
+	// holder says which partitions the database has. It is nil unless the entity is divided, and is set before the fold starts.
+	holder atomic.Pointer[placement.Holder]
 }
 
 // spawn runs a loop in the background. The session ends when the loop does.
@@ -46,6 +50,7 @@ func isRestart(err error) bool { return errors.As(err, new(restart)) }
 type counts struct {
 	folded, appended, decided atomic.Int64 // events folded and appended, inputs decided
 	conflicts, duplicates     atomic.Int64
+	replayed                  atomic.Int64 // events of streams that the instance does not hold
 	calls, callsFailed        atomic.Int64
 }
 

@@ -17,13 +17,19 @@ type folder struct {
 	topics *topicView
 	touch  func([]client.Record) // gets the folded records before the position passes them
 
-	folded   *progress.Position
+	folded *progress.Position
+	// seen is as far as the log is known to reach. Only for a divided entity does it differ from folded.
+	seen     *progress.Position
 	catchUps catchUps
 	unsynced atomic.Int64 // changes since the last sync
 }
 
 func newFolder(e *env, topics *topicView, at client.Offsets) *folder {
-	return &folder{env: e, topics: topics, folded: progress.NewPosition(at), catchUps: catchUps{turn: make(chan struct{}, 1)}}
+	f := &folder{env: e, topics: topics, folded: progress.NewPosition(at), catchUps: catchUps{turn: make(chan struct{}, 1)}}
+	if f.seen = f.folded; e.definition.divided {
+		f.seen = progress.NewPosition(at)
+	}
+	return f
 }
 
 // run folds new records until ctx ends.
@@ -31,6 +37,9 @@ func (f *folder) run(ctx context.Context, from client.Offsets) error {
 	return f.topics.poll(ctx, from, maxFoldRecords, func(records []client.Record) error {
 		if err := f.core.Fold(records); err != nil {
 			return err
+		}
+		if f.seen != f.folded {
+			f.seen.Advance(records)
 		}
 		f.touch(records)
 		f.folded.Advance(records)
@@ -80,7 +89,7 @@ func (f *folder) catchUp(ctx context.Context) error {
 	number := c.started.Add(1)
 	end, err := f.topics.awaitEndOffsets(ctx, []string{f.definition.Topic}, nil)
 	if err == nil {
-		err = f.folded.AwaitOffsets(ctx, end)
+		err = f.awaitOffsets(ctx, end)
 	}
 	if err == nil {
 		c.finished = number
@@ -88,12 +97,17 @@ func (f *folder) catchUp(ctx context.Context) error {
 	return err
 }
 
+// awaitOffsets waits until the partitions whose rows are in use have reached target.
+func (f *folder) awaitOffsets(ctx context.Context, target client.Offsets) error {
+	return f.folded.Wait(ctx, func(at client.Offsets) (bool, error) { return f.excuse(at).Includes(target), nil })
+}
+
 // awaitVersion waits until the stream was folded up to a version that another writer appended, and returns errConflict.
 func (f *folder) awaitVersion(ctx context.Context, stream string, version int64) error {
 	var end client.Offsets // of the topic after the conflict; asked for only if the wait is long
 	isFolded := func(offsets client.Offsets) (bool, error) {
 		folded, err := f.core.Version(stream)
-		if err == nil && folded < version && end != nil && offsets.Includes(end) {
+		if err == nil && folded < version && end != nil && f.excuse(offsets).Includes(end) {
 			err = fmt.Errorf("%s: %w: stream %q is at version %d and has %d events", f.definition.Name, errLostEvents, stream, version, folded+1)
 		}
 		return folded >= version, err

@@ -9,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
+	"github.com/stela-db/stela/services/framework/internal/placement"
 )
 
 // maxSilence is how long a partition with work may go without a checkpoint before the other
@@ -26,6 +27,8 @@ type groupMember struct {
 	inputs  *inputLoop
 	timers  *timerLoop
 	workers []*worker
+	// division is nil unless the entity is divided.
+	division *division
 
 	running atomic.Bool // the workers and timers have to hear of folds
 }
@@ -51,15 +54,30 @@ func (g *groupMember) run(ctx context.Context, identity, cohort string) error {
 	defer leave()
 	partitions, assignments := int32(len(end[g.definition.Topic])), make(chan []int32, 1)
 	wait.Go(func() { g.join(member, identity, cohort, partitions, assignments) })
-	endTerm := func() {}
+	var changed wakeup
+	if g.division != nil {
+		changed = g.division.holdings.changed
+	}
+	endTerm, last := func() {}, []int32{-1}
+	begin := func(assigned []int32) {
+		if !slices.Equal(assigned, last) {
+			endTerm()
+			endTerm, last = g.startTerm(ctx, assigned, partitions), assigned
+		}
+	}
 	for {
 		select {
 		case <-ctx.Done():
 			endTerm()
 			return context.Cause(ctx)
 		case assigned := <-assignments:
-			endTerm()
-			endTerm = g.startTerm(ctx, assigned, partitions)
+			begin(assigned)
+		case <-changed: // A divided instance works on a partition only once its copy is warm.
+			if copies, assigned := g.division.copies(); assigned {
+				begin(copies.Working)
+			}
+			_ = g.division.ready() // It notes that the instance has settled, even if no probe asks.
+			g.touchAll()
 		}
 	}
 }
@@ -88,6 +106,9 @@ func (g *groupMember) startTerm(ctx context.Context, assigned []int32, partition
 func (g *groupMember) runTerm(ctx context.Context, assigned []int32, partitions int32) error {
 	// The state must have the former owner's events, or its calls would be made again.
 	if err := g.shared.awaitEnd(ctx); err != nil {
+		return err
+	}
+	if err := g.division.check(); err != nil {
 		return err
 	}
 	if err := g.folder.catchUp(ctx); err != nil {
@@ -121,24 +142,23 @@ func (g *groupMember) runTerm(ctx context.Context, assigned []int32, partitions 
 	return g.inputs.run(ctx, t)
 }
 
-// join keeps the newest changed assignment in a channel, until ctx ends. An instance that
+// join keeps the newest assignment in a channel, until ctx ends. An instance that
 // cannot take part in the group works on all partitions.
 func (g *groupMember) join(ctx context.Context, identity, cohort string, partitions int32, assignments chan []int32) {
-	last := []int32{-1}
+	share := g.client.Share
 	assign := func(assigned []int32) {
-		if slices.Equal(assigned, last) {
-			return
-		}
-		last = assigned
 		select {
 		case <-assignments:
 		default:
 		}
 		assignments <- assigned
 	}
+	if g.division != nil {
+		share, assign = g.division.join, func(all []int32) { g.division.accept(placement.Share{Own: all, Hold: all}) }
+	}
 	if !g.shared.denied.Load() {
 		group := g.definition.StoredName() + "." + g.definition.Topic
-		err := g.client.Share(ctx, client.Membership{
+		err := share(ctx, client.Membership{
 			Group: group, Topic: g.definition.Topic, Partitions: partitions, Instance: identity, Cohort: cohort,
 			Assign: assign, RollCall: g.suspectsOwner,
 		})
@@ -151,11 +171,7 @@ func (g *groupMember) join(ctx context.Context, identity, cohort string, partiti
 			g.notices.warn(err, "this instance works on all partitions: %v", err)
 		}
 	}
-	all := make([]int32, partitions)
-	for i := range all {
-		all[i] = int32(i)
-	}
-	assign(all)
+	assign(placement.All(partitions))
 }
 
 // suspectsOwner reports whether work waits for another instance that shows no sign of life. Brokers
@@ -167,10 +183,9 @@ func (g *groupMember) suspectsOwner() bool {
 		return false
 	}
 	waiting := g.timers.othersTimers.Load() || slices.ContainsFunc(g.workers, func(w *worker) bool { return w.othersCalls.Load() })
-	read := t.inputs.Checkpoints()
 	for partition := range t.partitions {
 		if !t.owned[partition] {
-			if c, seen := g.shared.logged(t, checkpoints.Track{Partition: partition}); time.Since(seen) > maxSilence && (waiting || !c.Offsets.Includes(read)) {
+			if c, seen := g.shared.logged(t, checkpoints.Track{Partition: partition}); time.Since(seen) > maxSilence && (waiting || !c.Offsets.Includes(t.expectedOf(partition))) {
 				return true
 			}
 		}
@@ -182,6 +197,10 @@ func (g *groupMember) suspectsOwner() bool {
 func (g *groupMember) touch(records []client.Record) {
 	if !g.running.Load() { // Both start with a full scan.
 		return
+	}
+	holder := g.holder.Load()
+	if isCold := func(r client.Record) bool { return !holder.IsWarm(r.Partition) }; holder != nil && slices.ContainsFunc(records, isCold) {
+		records = slices.DeleteFunc(slices.Clone(records), isCold) // Both scan a partition once it is warm.
 	}
 	if g.definition.hasTimers {
 		g.timers.touch(records)

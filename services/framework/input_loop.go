@@ -22,28 +22,42 @@ type inputLoop struct {
 
 	slots     chan struct{} // one per open input
 	releasing chan struct{} // has an element while parked inputs are released
+
+	eventStores map[string]bool // what is known of the input topics; used by run's goroutine only
 }
 
-// run reads the inputs of a term until ctx ends. It reads all their partitions, because any
-// input may concern an owned stream.
+// run reads the inputs of a term until ctx ends. Any input may concern an owned stream, unless its topic is aligned.
 func (l *inputLoop) run(ctx context.Context, t *term) error {
 	if len(l.definition.Inputs) == 0 {
 		<-ctx.Done()
 		return context.Cause(ctx)
 	}
-	route, buffer := l.routes.newRouter(), []routedInput(nil)
-	return l.topics.poll(ctx, t.inputs.Checkpoints(), inputPoll, func(records []client.Record) error {
+	if l.isShared(t) {
+		return l.readShare(ctx, t)
+	}
+	return l.read(ctx, t, t.inputs.Checkpoints())
+}
+
+// read reads some partitions of a term's inputs until ctx ends.
+func (l *inputLoop) read(ctx context.Context, t *term, from client.Offsets) error {
+	route, buffer, choosers := l.routes.newRouter(), []routedInput(nil), map[routing.Rule]routing.Chooser{}
+	return l.topics.poll(ctx, from, inputPoll, func(records []client.Record) error {
+		rules, err := l.fixedRules(ctx, t)
+		if err != nil {
+			return err
+		}
 		buffer = slices.Grow(buffer, len(records))
 		inputs := buffer[:len(records)]
 		defer clear(inputs)
 		for i := range records {
-			if r := &records[i]; !r.Marker && !l.core.ignores(r) {
+			r := &records[i]
+			if inputs[i].isOthers = l.isOthers(t, r, rules, choosers); !inputs[i].isOthers && !r.Marker && !l.core.ignores(r) {
 				if inputs[i] = l.core.propose(r, t.topicIDs[r.Topic]); !t.needs("", &inputs[i].Input) {
 					inputs[i].route = routing.Input{}
 				}
 			}
 		}
-		err := route(ctx, inputs)
+		err = route(ctx, inputs)
 		for i := 0; i < len(records) && err == nil; i++ {
 			err = l.enqueueInput(ctx, t, &records[i], &inputs[i])
 		}
@@ -83,7 +97,7 @@ func (l *inputLoop) enqueueInput(ctx context.Context, t *term, r *client.Record,
 // admit returns the streams that have to decide on a record now. It parks a record that has to wait.
 func (l *inputLoop) admit(ctx context.Context, t *term, r *client.Record, in *routedInput) ([]string, error) {
 	if in.record == nil {
-		if r.Marker || l.core.ignores(r) {
+		if in.isOthers || r.Marker || l.core.ignores(r) {
 			return nil, nil
 		}
 		*in = l.core.propose(r, t.topicIDs[r.Topic]) // It has no reaction, but may wait behind one that was just parked.
@@ -113,7 +127,7 @@ func (l *inputLoop) awaitInputs(ctx context.Context) (*term, error) {
 	}
 	end, err := l.topics.awaitEndOffsets(ctx, l.definition.Inputs, nil)
 	for started := time.Now(); err == nil; err = sleep(ctx, inputsPoll) {
-		if t := l.owner.term.Load(); t.topicIDs != nil && t.inputs.Checkpoints().Includes(end) {
+		if t := l.owner.term.Load(); t.topicIDs != nil && t.processed().Includes(end) {
 			return t, nil
 		}
 		if time.Since(started) > 2*maxLag {

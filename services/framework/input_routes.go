@@ -23,8 +23,9 @@ func (d *Definition) routesTopic() string {
 type routedInput struct {
 	Input
 
-	reason string        // why it has to be parked
-	route  routing.Input // has no Record if no reaction has chosen streams
+	reason   string        // why it has to be parked
+	route    routing.Input // has no Record if no reaction has chosen streams
+	isOthers bool          // It was not decoded, because its stream belongs to another instance.
 }
 
 // propose decodes a record, and chooses its streams as this release would.

@@ -100,7 +100,10 @@ func (s *session) watchLog(ctx context.Context, folding client.Offsets) error {
 			return nil //nolint:nilerr // The monitor reports it after a while.
 		}
 		folded, _ := s.folded.Current()
-		s.topics.monitor.recordEnd(s.now(), end, folded)
+		s.topics.monitor.recordEnd(s.now(), end, s.excuse(folded))
+		if s.division != nil {
+			s.writer.folder.seen.AdvanceTo(end)
+		}
 		err = cmp.Or(s.topics.checkIDs(ctx), checkPartitions(end, folding))
 		if t := s.owner.term.Load(); err == nil && tick%inputCheckTicks == 0 && t.topicIDs != nil {
 			end, _ = endOf(s.definition.Inputs) // The reader reports a failure.

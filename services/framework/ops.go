@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"strings"
 	"time"
@@ -69,6 +70,11 @@ type Status struct {
 	// QueuedSeconds is how long the oldest call has waited for its first attempt. It measures
 	// overload, because a single call that keeps failing does not raise it.
 	QueuedSeconds float64 `json:"queuedSeconds"`
+	// Held lists the partitions that an instance of a divided entity has on its disk, and HeldPartitions is their
+	// number. Parked, Foreign and Cut cover only those. Replayed counts the events that it has read for other streams.
+	Held           string `json:"held,omitempty"`
+	HeldPartitions int    `json:"heldPartitions,omitempty"`
+	Replayed       int64  `json:"replayed,omitempty"`
 	// Partitions lists the partitions of the service's topic that this instance works on, as in
 	// "0,3". It is "none" for a standby and "" for a read model. OwnedPartitions is their number.
 	Partitions      string `json:"partitions,omitempty"`
@@ -129,8 +135,9 @@ func (s *Service) Status(ctx context.Context) Status {
 	}
 	t := current.owner.term.Load()
 	status.Partitions, status.OwnedPartitions = t.describe(), len(t.owned)
+	current.division.addTo(&status)
 	folded, _ := current.folded.Current()
-	status.LagSeconds = max(status.PendingSeconds, current.topics.monitor.lag(s.config.Now(), folded).Seconds())
+	status.LagSeconds = max(status.PendingSeconds, current.topics.monitor.lag(s.config.Now(), current.excuse(folded)).Seconds())
 	if oldest := t.inputs.Oldest(); !oldest.IsZero() {
 		status.LagSeconds = max(status.LagSeconds, s.config.Now().Sub(oldest).Seconds())
 	}
@@ -152,7 +159,10 @@ func (s *session) lag(ctx context.Context) (lag int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 	folded, _ := s.folded.Current()
-	processed := s.owner.term.Load().inputs.Checkpoints()
+	if holder := s.holder.Load(); holder != nil {
+		folded = s.except(folded, holder.Copies().Stored, math.MaxInt64)
+	}
+	processed := s.owner.term.Load().processed()
 	for _, side := range []struct {
 		topics []string
 		at     client.Offsets

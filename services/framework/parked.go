@@ -94,6 +94,8 @@ func RecoverState(definition Definition, config state.Config) error {
 // Replay folds the parked events of a stream, or of all streams, in order up to the first that still cannot be folded.
 // It returns how many were folded.
 func (c *Core) Replay(only *state.Stream) (int, error) {
+	c.removalMu.Lock()
+	defer c.removalMu.Unlock()
 	c.foldMu.Lock()
 	defer c.foldMu.Unlock()
 	if only != nil {

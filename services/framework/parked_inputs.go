@@ -40,6 +40,17 @@ func (w *streamWriter) parkBehind(stream string, tasks []task) []task {
 	return remaining
 }
 
+// parkUnheld is parkBehind for a stream whose parked events are not in the database. Its inputs are those of a term that has ended.
+func (w *streamWriter) parkUnheld(ctx context.Context, stream string, tasks []task) {
+	for i := range tasks {
+		if tasks[i].input.record == nil {
+			tasks[i].callback(Result{}, ErrParked)
+		} else {
+			w.parkUndecidable(ctx, stream, tasks[i:i+1], ErrParked)
+		}
+	}
+}
+
 // parkUndecidable decides on the inputs one by one and parks the one that fails.
 func (w *streamWriter) parkUndecidable(ctx context.Context, stream string, tasks []task, cause error) {
 	if len(tasks) > 1 {

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -336,7 +337,7 @@ func (s *Service) Ready() error {
 		return fmt.Errorf("%w: folded %d of %d events", ErrNotReady, offsets.Events(), s.session.target.Load())
 	}
 	folded, _ := s.session.folded.Current()
-	err := s.session.topics.monitor.check(s.session.now(), folded)
+	err := cmp.Or(s.session.topics.monitor.check(s.session.now(), s.session.excuse(folded)), s.session.division.ready())
 	if reason := s.session.notices.stallReason(); err != nil && reason != "" {
 		return fmt.Errorf("%w: %s", err, reason)
 	}

@@ -38,6 +38,7 @@ type session struct {
 	owner     *ownership
 	inputs    *inputLoop
 	member    *groupMember
+	division  *division // nil unless the entity is divided
 
 	ready  atomic.Bool  // the topics were folded up to their ends at the start
 	target atomic.Int64 // number of events below those ends
@@ -54,7 +55,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	e.ctx, e.fail = context.WithCancelCause(spans.Housekeeping(ctx))
 	topics := &topicView{env: e, monitor: logMonitor{lastResponse: e.now()}}
 	folder := newFolder(e, topics, tx.Folded())
-	shared := &sharedLog{env: e, Log: checkpoints.NewLog(), topics: topics, folded: folder.folded}
+	shared := &sharedLog{env: e, Log: checkpoints.NewLog(), topics: topics, folded: folder.seen}
 	routes := &inputRouter{env: e, topics: topics, shared: shared}
 	migration := &migration{env: e, topics: topics, shared: shared, routes: routes, skipStreamCheck: s.config.SkipStreamCheck}
 	writer := &streamWriter{env: e, folder: folder}
@@ -63,7 +64,7 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 	owner.term.Store(&term{inputs: progress.NewTracker(tx.Inputs())})
 	inputs := &inputLoop{
 		env: e, topics: topics, shared: shared, routes: routes, owner: owner, queues: writer.queues,
-		slots: make(chan struct{}, maxOpenInputs), releasing: make(chan struct{}, 1),
+		slots: make(chan struct{}, maxOpenInputs), releasing: make(chan struct{}, 1), eventStores: map[string]bool{},
 	}
 	timers := &timerLoop{env: e, owner: owner, inputs: inputs, queues: writer.queues, alarm: alarm{wake: make(wakeup, 1)}}
 	member := &groupMember{env: e, topics: topics, shared: shared, folder: folder, owner: owner, inputs: inputs, timers: timers}
@@ -79,9 +80,14 @@ func (s *Service) newSession(ctx context.Context, core *Core) *session {
 		}}
 		rows = member.store
 	}
+	if s.definition.divided {
+		member.store.holdings = &holdings{env: e, topics: topics, folder: folder, wake: make(wakeup, 1), changed: make(wakeup, 1)}
+		member.division = &division{env: e, shared: shared, holdings: member.store.holdings}
+		writer.replays = &streamReplays{env: e, shared: shared, folder: folder, byStream: map[string]*replayedStream{}}
+	}
 	return &session{
 		env: e, topics: topics, shared: shared, folded: folder.folded, store: rows, migration: migration,
-		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member,
+		routes: routes, writer: writer, owner: owner, inputs: inputs, member: member, division: member.division,
 	}
 }
 
@@ -140,14 +146,27 @@ func (s *session) start(ctx context.Context, identity string, first []event.Stor
 	return nil
 }
 
-// follow starts the loops that read the log, and waits until the store has reached end.
+// follow starts the loops that read the log, and waits until the store has reached end, if it has to.
 func (s *session) follow(ctx context.Context, from, end client.Offsets) error {
+	await := s.folded.AwaitOffsets
+	if s.division != nil {
+		s.division.open(ctx, from, end)
+		await = s.division.awaitStart
+	}
 	s.spawn(func(ctx context.Context) error { return s.store.fold(ctx, from) })
 	s.spawn(func(ctx context.Context) error { return s.watchLog(ctx, end) })
 	if s.shared.producer != nil {
 		s.spawn(s.shared.follow)
 	}
-	return s.folded.AwaitOffsets(ctx, end)
+	return await(ctx, end)
+}
+
+// checkWriter needs all streams. An instance holds only some of them after another one has passed the check.
+func (s *session) checkWriter() error {
+	if !s.division.isWhole() {
+		return nil
+	}
+	return s.core.checkWriter()
 }
 
 // maintain applies the drops of other instances and saves the progress, until ctx ends.

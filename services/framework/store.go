@@ -36,6 +36,7 @@ type localStore struct {
 	topics   *topicView
 	shared   *sharedLog
 	folder   *folder
+	holdings *holdings // nil unless the entity is divided
 	config   state.Config
 	released func() // is called when a drop has unblocked streams
 
@@ -55,6 +56,9 @@ func (s *localStore) prepare(ctx context.Context) error {
 
 func (s *localStore) fold(ctx context.Context, from client.Offsets) error {
 	s.spawn(s.folder.runSync)
+	if s.holdings != nil {
+		return s.holdings.run(ctx)
+	}
 	return s.folder.run(ctx, from)
 }
 

@@ -150,7 +150,8 @@ func (q *streamQueues) nextBatch(stream string) []task {
 // A streamWriter decides on the tasks of each stream, and appends the resulting events.
 type streamWriter struct {
 	*env
-	folder *folder
+	folder  *folder
+	replays *streamReplays // nil unless the entity is divided
 
 	queues     *streamQueues
 	keyFailure atomic.Pointer[error] // set while a decision is retried for want of the key topic
@@ -224,8 +225,12 @@ func (w *streamWriter) decide(ctx context.Context, stream string, tasks []task) 
 		}
 	}
 	w.keyFailure.CompareAndSwap(keyFailure, nil)
-	if errors.Is(err, ErrParked) { // since decide started
-		w.decide(ctx, stream, tasks)
+	if errors.Is(err, ErrParked) {
+		if w.isWarm(stream) { // That happened since decide started.
+			w.decide(ctx, stream, tasks)
+		} else {
+			w.parkUnheld(ctx, stream, tasks)
+		}
 		return
 	}
 	if errors.Is(err, errUndecidable) {
@@ -294,15 +299,20 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 	for i := range tasks {
 		inputs[i] = &tasks[i].input
 	}
-	draft, err := w.core.decide(ctx, stream, inputs, w.now())
+	view, err := w.open(ctx, stream, false)
+	if err != nil {
+		return nil, err
+	}
+	defer view.close()
+	draft, err := view.state().decide(ctx, stream, inputs, w.now())
 	if err == nil && draft.needsConfirmation() {
-		if err = w.folder.catchUp(ctx); err == nil {
-			draft, err = w.core.decide(ctx, stream, inputs, w.now())
+		if err = view.catchUp(ctx); err == nil {
+			draft, err = view.state().decide(ctx, stream, inputs, w.now())
 		}
 	}
 	var appended client.AppendResult
 	if err == nil && len(draft.Events) > 0 {
-		appended, err = w.appendDraft(appendContext(ctx, &draft, tasks), &draft, inputs)
+		appended, err = w.appendDraft(appendContext(ctx, &draft, tasks), view, &draft, inputs)
 	}
 	if err != nil {
 		return nil, err
@@ -326,6 +336,9 @@ func (w *streamWriter) decideOnce(ctx context.Context, stream string, tasks []ta
 			}
 			w.logger.Warn("input rejected", "service", w.definition.Name, "stream", stream, "type", in.Type, "topic", in.Topic, "partition", in.Partition, "offset", in.Offset, "reason", verdict.Refusal)
 			rejected = append(rejected, w.core.rejection(in, verdict.Refusal))
+			if in.record == nil && view.state() != w.core { // This instance would not see the stream's erasure.
+				rejected[len(rejected)-1].Preview = ""
+			}
 		}
 	}
 	if len(rejected) > 0 {
@@ -341,25 +354,24 @@ func (d *Draft) needsConfirmation() bool {
 }
 
 // appendDraft appends the events of a draft and waits until they are folded.
-func (w *streamWriter) appendDraft(ctx context.Context, draft *Draft, inputs []*Input) (client.AppendResult, error) {
-	topic := w.definition.Topic
-	appended, err := w.client.Stream(topic, draft.Stream).Append(ctx, draft.Expected, draft.Events...)
+func (w *streamWriter) appendDraft(ctx context.Context, view streamView, draft *Draft, inputs []*Input) (client.AppendResult, error) {
+	appended, err := w.client.Stream(w.definition.Topic, draft.Stream).Append(ctx, draft.Expected, draft.Events...)
 	var conflict *client.ConflictError
 	switch {
 	case errors.As(err, &conflict):
 		if conflict.Actual <= int64(draft.Expected) {
 			return appended, fmt.Errorf("%s: local state is ahead of the log: %w; delete its directory to rebuild it%s", w.definition.Name, err, w.definition.lossHint("a loss of events"))
 		}
-		return appended, w.folder.awaitVersion(ctx, draft.Stream, conflict.Actual)
+		return appended, view.awaitVersion(ctx, conflict.Actual)
 	case err != nil:
 		return appended, fmt.Errorf("%s: %w", w.definition.Name, err)
 	}
 	w.counts.appended.Add(int64(len(draft.Events)))
-	if err := w.folder.folded.AwaitOffset(ctx, topic, appended.Partition, appended.LastOffset()+1); err != nil || !appended.Duplicate {
+	if err := view.awaitAppend(ctx, appended); err != nil || !appended.Duplicate {
 		return appended, err
 	}
 	w.counts.duplicates.Add(1)
-	own, err := w.core.isOwnAppend(draft, inputs)
+	own, err := view.state().isOwnAppend(draft, inputs)
 	if err == nil && !own {
 		err = errConflict
 	}

@@ -25,6 +25,7 @@ type term struct {
 	inputs      *progress.Tracker
 	routesID    string // for its checkpoints
 	moved       movedInputs
+	aligned     atomic.Pointer[alignedInputs] // nil while the term fetches all input partitions
 }
 
 // needs reports whether this instance has to look at an input for a stream. An input whose stream
@@ -53,11 +54,18 @@ func (t *term) owns(stream string) bool {
 
 // describe returns the value of Status.Partitions.
 func (t *term) describe() string {
-	if t.partitions > 0 && len(t.owned) == 0 {
+	if t.partitions == 0 {
+		return ""
+	}
+	return describePartitions(slices.Sorted(maps.Keys(t.owned)))
+}
+
+func describePartitions(partitions []int32) string {
+	if len(partitions) == 0 {
 		return "none"
 	}
 	var numbers []string
-	for _, partition := range slices.Sorted(maps.Keys(t.owned)) {
+	for _, partition := range partitions {
 		numbers = append(numbers, strconv.Itoa(int(partition)))
 	}
 	return strings.Join(numbers, ",")

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"sync"
 
@@ -91,12 +92,23 @@ func atCheckpoints(end, reached client.Offsets) client.Offsets {
 	return progress.Combine(end, reached, func(_, at int64) int64 { return at })
 }
 
+// unfetched takes the place of an offset, for a partition that poll is to leave out.
+const unfetched = -1
+
 // reader opens a reader of folded topics or inputs. It shares its fetches with the other services of
 // the process, if there are any. As in a rebuild, transactions count only when committed. Their markers
 // are read so that the checkpoints reach the end; a converted event store may have them too.
 func (v *topicView) reader(ctx context.Context, from client.Offsets) (feed.Source, error) {
 	open := func(from client.Offsets) (feed.Source, error) {
-		return v.client.Reader(client.ReaderConfig{From: from, FetchBytes: prefetchBytes, ReadCommitted: true, Markers: true})
+		except := map[string][]int32{}
+		for topic, offsets := range from {
+			for partition, offset := range offsets {
+				if offset == unfetched {
+					except[topic] = append(except[topic], int32(partition))
+				}
+			}
+		}
+		return v.client.Reader(client.ReaderConfig{From: from, Except: except, FetchBytes: prefetchBytes, ReadCommitted: true, Markers: true})
 	}
 	feeds := feed.FromContext(ctx)
 	if feeds == nil {
@@ -114,6 +126,12 @@ func (v *topicView) reader(ctx context.Context, from client.Offsets) (feed.Sourc
 
 // poll calls visit with the records from the given offsets on, until ctx ends or visit fails.
 func (v *topicView) poll(ctx context.Context, from client.Offsets, limit int, visit func([]client.Record) error) error {
+	from = maps.Clone(from)
+	maps.DeleteFunc(from, func(_ string, offsets []int64) bool { return len(offsets) > 0 && slices.Max(offsets) == unfetched })
+	if len(from) == 0 {
+		<-ctx.Done()
+		return context.Cause(ctx)
+	}
 	reader, err := v.reader(ctx, from)
 	if err != nil {
 		return err

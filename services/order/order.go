@@ -51,6 +51,7 @@ type Order struct {
 func New(catalogue Catalogue, paymentTimeout time.Duration) *framework.Entity[Order] {
 	c := framework.NewEntity[Order](event.Order)
 	c.SetTopic(event.OrderEvents, 6)
+	c.Divide()
 	c.SetStateVersion(1)
 	c.Trust(event.OrderCommands, event.Gateway, event.Types()...)
 	c.Trust(event.PaymentEvents, event.Payment, event.Types()...)

@@ -41,6 +41,7 @@ const DefaultCalls = 64
 func New(provider Provider, calls int) *framework.Entity[Payment] {
 	c := framework.NewEntity[Payment](event.Payment)
 	c.SetTopic(event.PaymentEvents, 6)
+	c.Divide()
 	c.SetStateVersion(1)
 	c.Trust(event.OrderEvents, event.Order, event.Types()...)
 	c.Trust(event.InventoryEvents, event.Inventory, event.Types()...)

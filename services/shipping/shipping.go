@@ -30,6 +30,7 @@ type Shipment struct {
 func New() *framework.Entity[Shipment] {
 	c := framework.NewEntity[Shipment](event.Shipping)
 	c.SetTopic(event.ShippingEvents, 6)
+	c.Divide()
 	c.SetStateVersion(1)
 	c.Trust(event.OrderEvents, event.Order, event.Types()...)
 	c.Trust(event.PaymentEvents, event.Payment, event.Types()...)

@@ -19,6 +19,9 @@ type Table[V any] struct{ name string }
 // NewTable returns the table with this name, which must be unique within a service.
 func NewTable[V any](name string) Table[V] { return Table[V]{name: name} }
 
+// Name returns the name under which a Removal sees the table.
+func (table Table[V]) Name() string { return table.name }
+
 // localPrefix sorts the local tables after all others, since no name in UTF-8 has this byte.
 const localPrefix = 0xff
 

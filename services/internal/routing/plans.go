@@ -238,6 +238,22 @@ func (l *Log) leased(ctx context.Context) (*plans, error) {
 	return all, err
 }
 
+// FixedRules returns the rules of the reactions without stored routes, by name. They give the streams of all inputs
+// that the log had before the call, for all instances, now and later.
+func (l *Log) FixedRules(ctx context.Context) (map[string]Rule, error) {
+	all, err := l.leased(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rules := map[string]Rule{}
+	for name := range l.config.Reactions {
+		if p := all.Reactions[name]; !p.Recorded {
+			rules[name] = p.Rule
+		}
+	}
+	return rules, nil
+}
+
 func isConflict(err error) bool {
 	var conflict *client.ConflictError
 	return errors.As(err, &conflict)

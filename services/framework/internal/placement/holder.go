@@ -74,6 +74,16 @@ func (h *Holder) advance(p int32, from, to phase) {
 	}
 }
 
+// Partitions returns the number of the topic's partitions.
+func (h *Holder) Partitions() int32 { return int32(len(h.phases)) }
+
+// IsWarm reports whether a copy is warm at this moment.
+func (h *Holder) IsWarm(p int32) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.phases[p] == warm
+}
+
 // Acquire reports whether a copy is warm. If so, it stays complete and is folded until Release.
 func (h *Holder) Acquire(p int32) bool {
 	h.mu.Lock()

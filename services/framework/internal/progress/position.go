@@ -92,3 +92,21 @@ func (p *Position) AwaitOffset(ctx context.Context, topic string, partition int3
 		return nil
 	}
 }
+
+// Reset moves a partition back to its start. No call of AwaitOffset may wait for it.
+func (p *Position) Reset(topic string, partition int32) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.offsets.Set(topic, partition, 0)
+}
+
+// AdvanceTo is Advance for the records below some offsets.
+func (p *Position) AdvanceTo(offsets client.Offsets) {
+	var last []client.Record
+	for topic := range offsets {
+		for partition, next := range offsets[topic] {
+			last = append(last, client.Record{Topic: topic, Partition: int32(partition), Offset: next - 1})
+		}
+	}
+	p.Advance(last)
+}

@@ -99,3 +99,11 @@ func (t *Tracker) Oldest() time.Time {
 	}
 	return oldest
 }
+
+// Pass moves one of the tracker's partitions past inputs that need no processing.
+func (t *Tracker) Pass(topic string, partition int32, next int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.partitions[partitionKey{topic, partition}]
+	p.next = max(p.next, next)
+}
