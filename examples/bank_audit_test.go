@@ -46,11 +46,11 @@ func (b *bank) audit(moves []move) {
 		}
 	}
 	delete(want, fmt.Sprint("a", bankAccounts))
-	b.t.Logf("%d transfers, %d kills (%d of nodes), %d approvals after the timeout: %v", len(moves), *bankKills, *bankKills/3, b.late.Load(), outcomes)
+	b.t.Logf("%d transfers, %d approvals after the timeout: %v", len(moves), b.late.Load(), outcomes)
 	if outcomes["done"] == 0 || outcomes["reversed"] == 0 {
 		b.t.Error("the run needs both completed and reversed transfers to prove anything")
 	}
-	for i, instance := range b.instancesOf("accounts") {
+	for i, instance := range instancesOf("accounts", b.running()) {
 		total := 0
 		for id, wanted := range want {
 			var got balance
@@ -106,7 +106,7 @@ func (b *bank) awaitHistories(transfers int) map[string]string {
 
 func (b *bank) checkIdle(ctx context.Context) error {
 	b.checkRunning()
-	for _, p := range b.branches {
+	for _, p := range b.running() {
 		var status struct {
 			framework.Status
 			Components []framework.Status
@@ -148,7 +148,7 @@ func (b *bank) auditReadModels(instance *web.Client, want map[string]*balance) {
 }
 
 func (b *bank) auditRebuilds() {
-	for _, p := range b.branches {
+	for _, p := range b.running() {
 		rebuild := exec.CommandContext(b.t.Context(), p.config.Path, "rebuild", "--service", p.web.Address())
 		rebuild.Env = p.config.Env
 		if out, err := rebuild.CombinedOutput(); err != nil {

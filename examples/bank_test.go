@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -37,17 +38,18 @@ const (
 	killPeriod = 3 * time.Second
 )
 
-// A bank is a cluster with two instances of each component.
+// A bank is a cluster with instances of each component.
 type bank struct {
 	t        *testing.T
 	cluster  *testcluster.Cluster
 	branches []*branch
 
+	keys        sync.Map     // by transfer: the idempotency key of its fraud check
 	firstChecks sync.Map     // by transfer: when its fraud check was first asked for
 	late        atomic.Int64 // approvals sent to a waiting caller after the transfer's timeout
 }
 
-// A branch is one process of the bank. Only the test's goroutine uses process.
+// A branch is one process of the bank. Only the test's goroutine uses process, which is nil while it is not meant to run.
 type branch struct {
 	role    string // "" for all components
 	config  process.Config
@@ -75,13 +77,12 @@ func TestBankUnderKills(t *testing.T) {
 	if *bankKills < 1 || *bankTransfers < *bankKills {
 		t.Fatal("give at least one kill, and at least one transfer for each")
 	}
-	b, random := startBank(t), rand.New(rand.NewPCG(*bankSeed, 0))
-	for n := range bankAccounts {
-		b.command(n, "accounts", fmt.Sprintf("a%d/open", n), map[string]any{"owner": "ann", "balance": openingBalance})
-	}
+	b, random := newBank(t, 2), rand.New(rand.NewPCG(*bankSeed, 0))
+	b.start(b.branches...)
+	b.openAccounts()
 	moves := make([]move, *bankTransfers)
-	for n := range moves { // One of the payees has no account.
-		moves[n] = move{fmt.Sprint("a", random.IntN(bankAccounts)), fmt.Sprint("a", random.IntN(bankAccounts+1)), 1 + random.IntN(100)}
+	for n := range moves {
+		moves[n] = randomMove(random)
 	}
 	var customers sync.WaitGroup
 	t.Cleanup(customers.Wait)
@@ -97,7 +98,19 @@ func TestBankUnderKills(t *testing.T) {
 		b.kill(round, time.Duration(random.Int64N(int64(killPeriod*2/3))))
 		customers.Wait()
 	}
+	t.Logf("%d kills, %d of them of nodes", *bankKills, *bankKills/3)
 	b.audit(moves)
+}
+
+func (b *bank) openAccounts() {
+	for n := range bankAccounts {
+		b.command(n, "accounts", fmt.Sprintf("a%d/open", n), map[string]any{"owner": "ann", "balance": openingBalance})
+	}
+}
+
+// randomMove returns a transfer. One of the payees has no account.
+func randomMove(random *rand.Rand) move {
+	return move{fmt.Sprint("a", random.IntN(bankAccounts)), fmt.Sprint("a", random.IntN(bankAccounts+1)), 1 + random.IntN(100)}
 }
 
 // pause shapes the load and the faults. No assertion depends on its length.
@@ -108,7 +121,8 @@ func pause(ctx context.Context, d time.Duration) {
 	}
 }
 
-func startBank(t *testing.T) *bank {
+// newBank starts the nodes, and prepares so many instances of each component.
+func newBank(t *testing.T, instances int) *bank {
 	t.Helper()
 	b, program, database := &bank{t: t, cluster: testcluster.New(t, 3)}, *bankProgram, ""
 	if program == "" {
@@ -117,7 +131,7 @@ func startBank(t *testing.T) *bank {
 	b.cluster.StartAll()
 	fraud := httptest.NewUnstartedServer(http.HandlerFunc(b.checkFraud))
 	t.Cleanup(fraud.Close)
-	for range 2 {
+	for range instances {
 		for role := range strings.SplitSeq(*bankRoles, ",") {
 			address := testport.Address(t)
 			p := &branch{role: role, web: web.NewClient(address, nil), config: process.Config{
@@ -129,7 +143,6 @@ func startBank(t *testing.T) *bank {
 				},
 			}}
 			t.Cleanup(p.web.Close)
-			p.process, _ = testcluster.Run(t, p.config)
 			b.branches = append(b.branches, p)
 		}
 	}
@@ -150,23 +163,41 @@ func (b *bank) kill(round int, down time.Duration) {
 	p := b.branches[number%len(b.branches)]
 	p.process.Kill()
 	if number%5 == 3 { // The instance also loses its directory.
-		p.config.Args[len(p.config.Args)-1] = b.t.TempDir()
+		b.wipe(p)
 	}
 	pause(b.t.Context(), down)
-	p.process, _ = testcluster.Run(b.t, p.config)
+	b.start(p)
+}
+
+func (b *bank) start(branches ...*branch) {
+	for _, p := range branches {
+		p.process, _ = testcluster.Run(b.t, p.config)
+	}
+}
+
+func (b *bank) wipe(p *branch) { p.config.Args[len(p.config.Args)-1] = b.t.TempDir() }
+
+func (b *bank) running() []*branch {
+	return slices.DeleteFunc(slices.Clone(b.branches), func(p *branch) bool { return p.process == nil })
 }
 
 func (b *bank) checkRunning() {
 	b.cluster.CheckRunning()
-	for _, p := range b.branches {
+	for _, p := range b.running() {
 		if err := testcluster.Exited(p.process); err != nil {
 			b.t.Fatalf("an instance has exited by itself: %v", err)
 		}
 	}
 }
 
-func (b *bank) instancesOf(component string) (instances []*web.Client) {
-	for _, p := range b.branches {
+// inTurn returns one of a component's instances, which need not be running.
+func (b *bank) inTurn(component string, turn int) *web.Client {
+	instances := instancesOf(component, b.branches)
+	return instances[turn%len(instances)]
+}
+
+func instancesOf(component string, among []*branch) (instances []*web.Client) {
+	for _, p := range among {
 		if p.role == "" || p.role == component {
 			instances = append(instances, p.web)
 		}
@@ -179,7 +210,7 @@ func (b *bank) command(turn int, component, path string, body any) {
 	call := web.Call{Method: http.MethodPost, Path: "/" + component + "/" + path, Headers: map[string]string{"Idempotency-Key": "1"}, Body: body}
 	if err := testcluster.Poll(b.t.Context(), func(ctx context.Context) error {
 		turn++
-		response, err := b.instancesOf(component)[turn%2].Do(ctx, call)
+		response, err := b.inTurn(component, turn).Do(ctx, call)
 		if response.Status/100 == 4 {
 			b.t.Errorf("%s: %v", call.Path, err)
 			return nil
@@ -196,7 +227,13 @@ func (b *bank) checkFraud(w http.ResponseWriter, r *http.Request) {
 	if _, err := fmt.Sscanf(r.URL.Path, "/t%d/", &n); err != nil {
 		b.t.Errorf("fraud check %s: %v", r.URL.Path, err)
 	}
+	key := r.Header.Get("Idempotency-Key")
+	if first, _ := b.keys.LoadOrStore(n, key); first != key {
+		b.t.Errorf("the fraud check of t%d has the keys %s and %s", n, first, key)
+	}
 	switch {
+	case n%10 == 3: // Only its timer can end this transfer.
+		w.WriteHeader(http.StatusServiceUnavailable)
 	case n%25 == 0:
 		// A call is given up after five seconds too, so only a retry can outlast the transfer's timeout.
 		first, retried := b.firstChecks.LoadOrStore(n, time.Now())
@@ -219,7 +256,7 @@ func (b *bank) checkFraud(w http.ResponseWriter, r *http.Request) {
 func (b *bank) awaitReversal(caller context.Context, n int) {
 	for turn := 0; caller.Err() == nil; turn++ {
 		var transfer struct{ Step string }
-		_, _ = b.instancesOf("transfers")[turn%2].Do(caller, web.Call{Path: fmt.Sprint("/transfers/t", n), Into: &transfer}) // It may be down.
+		_, _ = b.inTurn("transfers", turn).Do(caller, web.Call{Path: fmt.Sprint("/transfers/t", n), Into: &transfer}) // It may be down.
 		if (transfer.Step == "reversed" || transfer.Step == "refunded") && caller.Err() == nil {
 			b.late.Add(1)
 			return
