@@ -39,7 +39,7 @@ func (a *routes) query(r *web.Request, q externalQuery) error {
 	if err != nil {
 		return unavailableProblem(err)
 	}
-	return a.read(r, func(local *state.Tx) (value any, err error) {
+	return a.read(r, "", func(local *state.Tx) (value any, err error) {
 		ctx, cancel := context.WithTimeout(r.Context(), queryTimeout)
 		defer cancel()
 		err = current.store.(*externalStore).database.Read(ctx, local.Folded(), func(tx any) (err error) {

@@ -35,11 +35,11 @@ func newFolder(e *env, topics *topicView, at client.Offsets) *folder {
 // run folds new records until ctx ends.
 func (f *folder) run(ctx context.Context, from client.Offsets) error {
 	return f.topics.poll(ctx, from, maxFoldRecords, func(records []client.Record) error {
-		if err := f.core.Fold(records); err != nil {
-			return err
-		}
 		if f.seen != f.folded {
 			f.seen.Advance(records)
+		}
+		if err := f.core.Fold(records); err != nil {
+			return err
 		}
 		f.touch(records)
 		f.folded.Advance(records)

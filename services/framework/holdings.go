@@ -150,6 +150,14 @@ func (e *env) excuse(folded client.Offsets) client.Offsets {
 	return folded
 }
 
+// excuseAbsent is like excuse, but a partition that is loading counts as behind.
+func (e *env) excuseAbsent(folded client.Offsets) client.Offsets {
+	if holder := e.holder.Load(); holder != nil {
+		return e.except(folded, holder.Copies().Stored, math.MaxInt64)
+	}
+	return folded
+}
+
 // isWarm reports whether the database has a recent state of a stream. While a partition loads, it has calls and timers of long ago.
 func (e *env) isWarm(stream string) bool {
 	holder := e.holder.Load()

@@ -27,6 +27,7 @@ func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 	m.Add("gauge", "stela_service_queued_call_seconds", "Longest current wait of a call for its first attempt.", status.QueuedSeconds)
 	m.Add("gauge", "stela_service_failing_timers", "Due timers whose handler failed in its last run.", status.FailingTimers)
 	m.Add("gauge", "stela_service_owned_partitions", "Partitions of the own topic that this instance works on.", status.OwnedPartitions)
+	m.Add("gauge", "stela_service_held_partitions", "Partitions of a divided entity on this instance's disk.", status.HeldPartitions)
 	m.Add("gauge", "stela_service_aside_records", "Rejected records.", status.Aside)
 	m.Add("gauge", "stela_service_parked_events", "Parked events and the events queued behind them.", status.Parked)
 	m.Add("gauge", "stela_service_foreign_events", "Records skipped because their source is not the writer of their topic.", status.Foreign)
@@ -35,6 +36,7 @@ func (s *Service) addMetrics(ctx context.Context, m *web.Metrics) {
 		value      int64
 	}{
 		{"stela_service_folded_events_total", "Events folded into the state.", s.counts.folded.Load()},
+		{"stela_service_replayed_events_total", "Events read for streams that this instance does not hold.", s.counts.replayed.Load()},
 		{"stela_service_appended_events_total", "Events appended to the own topic.", s.counts.appended.Load()},
 		{"stela_service_decided_inputs_total", "Processed inputs.", s.counts.decided.Load()},
 		{"stela_service_conflicts_total", "Appends rejected because the stream had another version.", s.counts.conflicts.Load()},

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"net/http"
 	"strings"
 	"time"
@@ -109,7 +108,7 @@ func (s *Service) Status(ctx context.Context) Status {
 		}
 		return status
 	}
-	if err := s.Read(func(tx *state.Tx) error {
+	if err := s.read(func(tx *state.Tx) error {
 		_, status.Aside = tx.Rejected(0)
 		status.Foreign, status.ForeignDetail = s.definition.describeForeign(tx)
 		status.Cut = tx.Folded().String()
@@ -159,9 +158,7 @@ func (s *session) lag(ctx context.Context) (lag int64, err error) {
 	ctx, cancel := context.WithTimeout(ctx, lagTimeout)
 	defer cancel()
 	folded, _ := s.folded.Current()
-	if holder := s.holder.Load(); holder != nil {
-		folded = s.except(folded, holder.Copies().Stored, math.MaxInt64)
-	}
+	folded = s.excuseAbsent(folded)
 	processed := s.owner.term.Load().processed()
 	for _, side := range []struct {
 		topics []string
@@ -186,7 +183,7 @@ func (s *session) lag(ctx context.Context) (lag int64, err error) {
 func (s *Service) serveRejected(r *web.Request) error {
 	var asides []state.RejectedInput
 	var count int
-	err := s.Read(func(tx *state.Tx) error {
+	err := s.read(func(tx *state.Tx) error {
 		asides, count = tx.Rejected(maxShownRejected)
 		return nil
 	})
@@ -227,7 +224,9 @@ func (s *Service) serveDigest(r *web.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), maxDigestWait)
 	defer cancel()
-	err = s.Await(ctx, func(tx *state.Tx) (bool, error) { return tx.Folded().Includes(target), tx.Err() })
+	err = s.await(ctx, func(tx *state.Tx) (bool, error) {
+		return s.session.excuseAbsent(tx.Folded()).Includes(target), tx.Err()
+	})
 	if err != nil {
 		return unavailableProblem(err)
 	}
@@ -235,6 +234,9 @@ func (s *Service) serveDigest(r *web.Request) error {
 	err = s.withStore(func(rows store) error { digest, err = rows.digest(r.Context()); return err })
 	if err != nil {
 		return unavailableProblem(err)
+	}
+	if s.definition.divided && !digest.Cut.Includes(target) {
+		return web.NewProblem(http.StatusConflict, "this instance holds other partitions, and is at %s; compare it with a rebuild instead", digest.Cut)
 	}
 	if len(target) > 0 && !target.Includes(digest.Cut) {
 		return web.NewProblem(http.StatusConflict, "the state has moved on to %s", digest.Cut)

@@ -137,7 +137,7 @@ func (a *routes) list(r *web.Request, model lister, index string) error {
 	if request.Limit, err = r.QueryInt("limit", defaultPageRows, 1, maxPageRows); err != nil {
 		return err
 	}
-	return a.read(r, func(tx *state.Tx) (any, error) {
+	return a.read(r, "", func(tx *state.Tx) (any, error) {
 		page, err := model.page(tx, request)
 		if err != nil {
 			return nil, web.NewProblem(http.StatusBadRequest, "%v", err)

@@ -55,6 +55,11 @@ func (r *Request) Command(entity, stream, command, key string, body any) (Comman
 // request's Consistency-Token if the component folds the token's topic. visit must be quick, and must
 // not use the Request for another read or a command.
 func (r *Request) Read(component string, visit func(tx *state.Tx) error) error {
+	return r.ReadStream(component, "", visit)
+}
+
+// ReadStream is Read for a visit that looks only at one stream, as for Rows.Read. A divided entity offers no other read.
+func (r *Request) ReadStream(component, stream string, visit func(tx *state.Tx) error) error {
 	a, err := r.use(component, (*routes).readPermission)
 	if err != nil {
 		return err
@@ -64,13 +69,13 @@ func (r *Request) Read(component string, visit func(tx *state.Tx) error) error {
 		return err
 	}
 	maps.DeleteFunc(target, func(topic string, _ []int64) bool { return !slices.Contains(a.definition.foldedTopics(), topic) })
-	return a.readAt(r.Request, target, visit)
+	return a.readAt(r.Request, stream, target, visit)
 }
 
 // Get is Request.Read for the state of one stream, or one row of a read model. It decrypts personal values.
 func Get[S any](r *Request, component, id string) (s S, err error) {
 	a := r.components[component]
-	err = r.Read(component, func(tx *state.Tx) error {
+	err = r.ReadStream(component, id, func(tx *state.Tx) error {
 		value, err := a.state(r.Request, tx, id)
 		var ok bool
 		if s, ok = value.(S); err == nil && !ok {

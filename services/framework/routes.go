@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -139,9 +140,10 @@ func (a *routes) command(r *web.Request, name, stream, key string, body []byte) 
 	defer cancel()
 	result, err := a.service.command(ctx, command)
 	if err == nil {
-		err = a.service.Read(func(tx *state.Tx) error {
+		err = a.service.read(func(tx *state.Tx) error {
+			reached := a.service.session.reached(tx)
 			topic := a.definition.Topic
-			if offsets := tx.Folded()[topic]; len(offsets) > 0 {
+			if offsets := reached[topic]; len(offsets) > 0 {
 				r.SetHeader("Consistency-Token", a.service.MarkToken(client.Offsets{topic: offsets}.String()))
 			}
 			return nil
@@ -183,7 +185,7 @@ func keyProblem(err error) error {
 
 // get responds with a stream's state, or with a row.
 func (a *routes) get(r *web.Request) error {
-	return a.read(r, func(tx *state.Tx) (any, error) { return a.state(r, tx, r.Name("id")) })
+	return a.read(r, r.Name("id"), func(tx *state.Tx) (any, error) { return a.state(r, tx, r.Name("id")) })
 }
 
 func (a *routes) state(r *web.Request, tx *state.Tx, stream string) (any, error) {
@@ -191,7 +193,7 @@ func (a *routes) state(r *web.Request, tx *state.Tx, stream string) (any, error)
 	isParked := func(topic string) bool {
 		return tx.IsParked(state.ParkedEvents, state.Stream{Topic: topic, Key: stream})
 	}
-	if r.Query("stale") != "true" && a.service.parkedEventsLocked() > 0 && slices.ContainsFunc(topics, isParked) {
+	if r.Query("stale") != "true" && (a.definition.divided || a.service.parkedEventsLocked() > 0) && slices.ContainsFunc(topics, isParked) {
 		return nil, newParkedProblem(", and ?stale=true returns the state before them")
 	}
 	if value, found := a.component.State(tx, stream); found {
@@ -221,7 +223,7 @@ func tokenOffsets(r *web.Request) (client.Offsets, error) {
 
 // read responds with the result of a query on a state that is at least as new as the request's
 // Consistency-Token.
-func (a *routes) read(r *web.Request, query func(*state.Tx) (any, error)) error {
+func (a *routes) read(r *web.Request, stream string, query func(*state.Tx) (any, error)) error {
 	target, err := tokenOffsets(r)
 	if err != nil {
 		return err
@@ -233,7 +235,7 @@ func (a *routes) read(r *web.Request, query func(*state.Tx) (any, error)) error 
 		}
 	}
 	var value any
-	err = a.readAt(r, target, func(tx *state.Tx) (err error) {
+	err = a.readAt(r, stream, target, func(tx *state.Tx) (err error) {
 		value, err = query(tx)
 		return err
 	})
@@ -246,8 +248,9 @@ func (a *routes) read(r *web.Request, query func(*state.Tx) (any, error)) error 
 	return r.JSON(http.StatusOK, fastjson.Addressable(value))
 }
 
-// readAt calls visit once the state has reached the offsets of the request's Consistency-Token.
-func (a *routes) readAt(r *web.Request, target client.Offsets, visit func(*state.Tx) error) error {
+// readAt calls visit once the state has reached the offsets of the request's Consistency-Token. stream is the only
+// one that visit looks at, or "".
+func (a *routes) readAt(r *web.Request, stream string, target client.Offsets, visit func(*state.Tx) error) error {
 	if !a.service.hasCaughtUp() {
 		return unavailableProblem(ErrNotReady) // A partial state would hide streams that exist.
 	}
@@ -256,6 +259,9 @@ func (a *routes) readAt(r *web.Request, target client.Offsets, visit func(*state
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), tokenTimeout)
 	defer cancel()
+	if a.definition.divided && stream != "" {
+		return a.readDivided(ctx, stream, target, visit)
+	}
 	var problem error
 	err := a.service.Await(ctx, func(tx *state.Tx) (bool, error) {
 		if !tx.Folded().Includes(target) {
@@ -277,6 +283,18 @@ func (a *routes) readAt(r *web.Request, target client.Offsets, visit func(*state
 		return unavailableProblem(err)
 	}
 	return problem
+}
+
+// readDivided is the part of readAt for a divided entity.
+func (a *routes) readDivided(ctx context.Context, stream string, target client.Offsets, visit func(*state.Tx) error) error {
+	err := a.service.readStream(ctx, stream, target, visit)
+	if missing, ok := errors.AsType[*web.Problem](err); ok && missing.Status == http.StatusNotFound {
+		err = cmp.Or(a.service.read(func(*state.Tx) error { return a.service.session.checkLag() }), err)
+	}
+	if errors.Is(err, context.DeadlineExceeded) && !errors.Is(err, ErrNotReady) {
+		return a.unreachedProblem(context.WithoutCancel(ctx), target)
+	}
+	return unavailableProblem(err)
 }
 
 // unreachedProblem says why the state has not reached a token. The status is 503 even for a token beyond

@@ -222,8 +222,16 @@ func EnsureTopics(ctx context.Context, log *client.Client, topics []client.Topic
 }
 
 // Read calls visit with read access to the current state. visit must be quick, because it blocks the switch to a
-// rebuilt database.
+// rebuilt database. A divided entity needs ReadStream instead.
 func (s *Service) Read(visit func(tx *state.Tx) error) error {
+	if s.definition.divided {
+		return errDivided
+	}
+	return s.read(visit)
+}
+
+// read is Read for whatever the database holds.
+func (s *Service) read(visit func(tx *state.Tx) error) error {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.session == nil {
@@ -240,7 +248,7 @@ func (s *Service) Read(visit func(tx *state.Tx) error) error {
 // withStore calls use with the current store. The rows of an External must have caught up.
 func (s *Service) withStore(use func(store) error) error {
 	if s.definition.external == nil {
-		return s.Read(func(*state.Tx) error { return use(s.session.store) })
+		return s.read(func(*state.Tx) error { return use(s.session.store) })
 	}
 	current, err := s.externalSession()
 	if err != nil {
@@ -295,6 +303,13 @@ func (s *Service) awaitSession(ctx context.Context) (*session, error) {
 
 // Await returns when isDone does. It calls isDone again whenever something was folded.
 func (s *Service) Await(ctx context.Context, isDone func(tx *state.Tx) (bool, error)) error {
+	if s.definition.divided {
+		return errDivided
+	}
+	return s.await(ctx, isDone)
+}
+
+func (s *Service) await(ctx context.Context, isDone func(tx *state.Tx) (bool, error)) error {
 	for {
 		s.mu.RLock()
 		current := s.session
@@ -304,7 +319,7 @@ func (s *Service) Await(ctx context.Context, isDone func(tx *state.Tx) (bool, er
 		}
 		_, changed := current.folded.Current()
 		var done bool
-		err := s.Read(func(tx *state.Tx) (err error) {
+		err := s.read(func(tx *state.Tx) (err error) {
 			done, err = isDone(tx)
 			return err
 		})
@@ -336,8 +351,7 @@ func (s *Service) Ready() error {
 		offsets, _ := s.session.folded.Current()
 		return fmt.Errorf("%w: folded %d of %d events", ErrNotReady, offsets.Events(), s.session.target.Load())
 	}
-	folded, _ := s.session.folded.Current()
-	err := cmp.Or(s.session.topics.monitor.check(s.session.now(), s.session.excuse(folded)), s.session.division.ready())
+	err := cmp.Or(s.session.checkLag(), s.session.division.ready())
 	if reason := s.session.notices.stallReason(); err != nil && reason != "" {
 		return fmt.Errorf("%w: %s", err, reason)
 	}

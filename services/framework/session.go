@@ -11,6 +11,7 @@ import (
 	"github.com/stela-db/stela/services/event"
 	"github.com/stela-db/stela/services/framework/internal/checkpoints"
 	"github.com/stela-db/stela/services/framework/internal/progress"
+	"github.com/stela-db/stela/services/state"
 )
 
 // Limits of a session.
@@ -177,4 +178,19 @@ func (s *session) maintain(ctx context.Context) error {
 		}
 		return s.owner.saveProgress(ctx)
 	})
+}
+
+// checkLag returns nil while the log responds and the state keeps up with it.
+func (s *session) checkLag() error {
+	folded, _ := s.folded.Current()
+	return s.topics.monitor.check(s.now(), s.excuse(folded))
+}
+
+// reached returns offsets after all events that this instance has decided on or appended, for a consistency token.
+func (s *session) reached(tx *state.Tx) client.Offsets {
+	if s.division == nil {
+		return tx.Folded()
+	}
+	seen, _ := s.writer.folder.seen.Current()
+	return seen
 }

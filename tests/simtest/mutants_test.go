@@ -27,6 +27,18 @@ var mutants = []mutant{
 		test: "./services/framework/frameworktest TestSimulatedPurses",
 	},
 	{
+		name: "services: a partition is handed over before it has caught up", file: "services/framework/internal/placement/holder.go",
+		from: "slices.DeleteFunc(in(warm),",
+		to:   "slices.DeleteFunc(in(loading, warm),",
+		test: "./services/framework/frameworktest TestSimulatedHandovers",
+	},
+	{
+		name: "services: a partition that was handed over keeps its checkpoint", file: "services/state/removal.go",
+		from: "return partition, err",
+		to:   "return min(partition, -1), err",
+		test: "./services/framework/frameworktest TestSimulatedHandovers",
+	},
+	{
 		name: "services: a late response is handled", file: "services/framework/call_response.go",
 		from: "return Refuse(RefusalLate)",
 		to:   "return call.handle(d, row.State, r)",

@@ -19,9 +19,9 @@ type response struct {
 	effect *framework.Effect
 }
 
-func (w *World) pending(i *instance, effect *framework.Effect) (intents []framework.Intent) {
+func (w *World) pending(i *instance, core *framework.Core, effect *framework.Effect) (intents []framework.Intent) {
 	w.catchUp(i)
-	w.read(i.core, func(tx *state.Tx) {
+	w.read(core, func(tx *state.Tx) {
 		intents = slices.DeleteFunc(effect.Pending(tx, "", math.MaxInt), func(intent framework.Intent) bool {
 			return tx.IsParked(state.ParkedEvents, state.Stream{Topic: i.version.Topic, Key: intent.Stream})
 		})
@@ -38,10 +38,13 @@ func (w *World) callOut(s step) {
 
 // makeCalls sends the pending calls of all owners, and reports whether there were any.
 func (w *World) makeCalls() (called bool) {
-	for _, s := range w.services {
+	for _, s := range w.active() {
 		for n := range s.owner.version.Effects {
 			effect := &s.owner.version.Effects[n]
-			for _, intent := range w.pending(s.owner, effect) {
+			for _, intent := range w.pending(s.owner, s.owner.core, effect) {
+				if s.dutyOf(intent.Stream) != s {
+					continue
+				}
 				if !slices.ContainsFunc(w.responses, func(r response) bool { return r.caller == s.owner && r.effect == effect && r.stream == intent.Stream }) {
 					w.call(s.owner, effect, intent)
 					called = true
@@ -61,6 +64,9 @@ func (w *World) call(i *instance, effect *framework.Effect, intent framework.Int
 	w.tell("%s %s: calls %s %s", i.name, intent.Stream, effect.Name, intent.Row)
 	text, _ := plainJSON(outcome) // A response need not have JSON.
 	t := task{decided{intent.Stream, "call " + effect.Name + intent.Cause.ID}, effect.Input(intent, outcome), effect.Name + " responds " + string(text)}
+	if i.holder != nil && slices.ContainsFunc(i.service.decisions[t.decided], hasEvents) {
+		w.fail("%s %s has called %s again after its outcome was stored", i.service.name, intent.Stream, effect.Name)
+	}
 	w.responses = append(w.responses, response{t, i, effect})
 }
 
@@ -69,7 +75,7 @@ func (w *World) respond(s step) {
 	if !found {
 		return
 	}
-	isWanted := slices.ContainsFunc(w.pending(r.caller, r.effect), func(i framework.Intent) bool { return i.Stream == r.stream && i.Cause.ID == r.input.ID })
+	isWanted := slices.ContainsFunc(w.pending(r.caller, w.coreFor(r.caller, r.stream), r.effect), func(i framework.Intent) bool { return i.Stream == r.stream && i.Cause.ID == r.input.ID })
 	if isWanted {
 		w.coverage.reach(r.caller.service, "Call", "", r.effect.Name)
 	} else if !slices.ContainsFunc(r.caller.service.decisions[r.decided], hasEvents) {
@@ -88,20 +94,20 @@ func (w *World) loseResponse(s step) {
 
 // firing names a timer together with the state of its stream. A handler that has done nothing is not
 // asked again until that changes.
-func (w *World) firing(s *service, in *framework.Input) string {
+func (w *World) firing(s *duty, in *framework.Input) string {
 	return fmt.Sprintln(s.owner.version == s.newest(), in.Type, in.Stream, w.lengths[state.Stream{Topic: s.owner.version.Topic, Key: in.Stream}])
 }
 
 // nextTimer returns the earliest timer of all services.
-func (w *World) nextTimer() (of *service, next framework.Input, found bool) {
-	for _, s := range w.services {
+func (w *World) nextTimer() (of *duty, next framework.Input, found bool) {
+	for _, s := range w.active() {
 		if s.owner.version.Topic == "" {
 			continue
 		}
 		w.catchUp(s.owner)
 		w.read(s.owner.core, func(tx *state.Tx) {
 			for in := range s.owner.core.Timers(tx) {
-				if !s.fired[w.firing(s, &in)] {
+				if s.dutyOf(in.Stream) == s && !s.fired[w.firing(s, &in)] {
 					if !found || in.Time.Before(next.Time) {
 						of, next, found = s, in, true
 					}
@@ -121,18 +127,18 @@ func (w *World) fireTimer(step) {
 		return
 	}
 	w.waitUntil(in.Time)
-	w.drainOnly(s)
+	w.drainOnly(s.service)
 	s.fired[w.firing(s, &in)] = true
-	if !slices.ContainsFunc(w.backlog(), func(c cursor) bool { return c.service == s }) {
+	if !slices.ContainsFunc(w.backlog(), func(c cursor) bool { return c.duty == s }) {
 		if w.isSet(s, &in) {
-			w.coverage.reach(s, "Timer", "", in.Type)
+			w.coverage.reach(s.service, "Timer", "", in.Type)
 		}
 		w.submit(s.owner, &task{decided{in.Stream, "timer " + in.Type + in.ID}, in, "timer " + in.Type})
 	}
 }
 
 // isSet reports whether no event has cancelled or moved a timer.
-func (w *World) isSet(s *service, timer *framework.Input) (set bool) {
+func (w *World) isSet(s *duty, timer *framework.Input) (set bool) {
 	w.catchUp(s.owner)
 	w.read(s.owner.core, func(tx *state.Tx) {
 		for in := range s.owner.core.Timers(tx) {

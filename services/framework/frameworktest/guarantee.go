@@ -71,7 +71,7 @@ func (w *World) checkGuarantee(s *service) {
 		former, _ := s.versions[0].streamsOf(r) // The first version may have parked it.
 		for _, stream := range s.route(r, streams) {
 			o := order{partition{r.Topic, r.Partition}, stream, len(former) == 0}
-			if o.added && r.Offset < s.newest().start.Offset(r.Topic, r.Partition) {
+			if o.added && r.Offset < s.dutyOf(stream).start.Offset(r.Topic, r.Partition) {
 				continue
 			}
 			all := s.decisions[decided{stream, identityOf(r)}]
@@ -105,6 +105,9 @@ func (w *World) checkParked(s *service) {
 // checkStates compares each instance with the observer.
 func (w *World) checkStates(s *service) {
 	for _, i := range s.instances {
+		if i.holder != nil { // Rows that a deletion has missed then count twice.
+			w.loadAll(i)
+		}
 		w.catchUp(i)
 		w.Read(s.name, func(rebuilt *state.Tx) {
 			w.read(i.core, func(live *state.Tx) {

@@ -8,17 +8,17 @@ import (
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework"
+	"github.com/stela-db/stela/services/framework/internal/placement"
 	"github.com/stela-db/stela/services/state"
 )
 
-// A service is a component with its instances. All of them take commands, and the owner also
-// decides on inputs, makes calls and fires timers.
+// A service is a component with its instances. All of them take commands, and the owners of its duties do the rest.
 type service struct {
 	name      string
 	versions  []*version // one or two
 	instances []*instance
-	owner     *instance
-	read      client.Offsets  // where the owner continues in the inputs
+	duties    []*duty
+	away      *instance       // is not in the group of a divided entity, but still takes commands
 	fired     map[string]bool // timers that have run, by the version of their stream
 	decisions map[decided][]decision
 	routes    map[state.RecordPosition][]string // the streams that each input got first
@@ -35,9 +35,6 @@ type version struct {
 	component framework.Component
 	folds     []string
 	decoder   *framework.Core // any of its cores, to see where it sends an input
-	// Each version has a checkpoint of its own, since the other one's passes over its new reactions.
-	// start is where its first instance began. Both are nil before that.
-	start, checkpoint client.Offsets
 }
 
 type instance struct {
@@ -46,6 +43,7 @@ type instance struct {
 	version *version
 	core    *framework.Core
 	folded  client.Offsets
+	holder  *placement.Holder // nil unless the service is divided
 
 	backwards bool // it folds the last partition first
 }
@@ -64,9 +62,8 @@ func (w *World) startServices(seed uint64) {
 	}
 	for _, c := range w.system.Components {
 		v := w.newVersion(c, senders)
-		v.start, v.checkpoint = client.Offsets{}, client.Offsets{}
 		w.services = append(w.services, &service{
-			name: v.Name, versions: []*version{v}, read: client.Offsets{}, fired: map[string]bool{},
+			name: v.Name, versions: []*version{v}, fired: map[string]bool{},
 			decisions: map[decided][]decision{}, routes: map[state.RecordPosition][]string{},
 		})
 	}
@@ -80,13 +77,22 @@ func (w *World) startServices(seed uint64) {
 			w.fail("%s may be in Components once, and in Upgrades once", s.name)
 		}
 		s.observer = framework.NewCore(s.newest().Definition, w.newDatabase())
-		for n := range 2 {
+		instances, duties := 2, int32(1)
+		if s.isDivided() { // With three, one is neither owner nor standby.
+			instances, duties = 3, partitions
+		}
+		for n := range instances {
 			i := &instance{name: fmt.Sprintf("%s#%d", s.name, n+1), service: s, version: s.versions[0], backwards: n == 1}
 			w.start(i, w.newDatabase())
 			s.instances, w.instances = append(s.instances, i), append(w.instances, i)
 		}
-		s.owner = s.instances[0]
+		for index := range duties {
+			d := &duty{service: s, index: index, checkpoints: map[*version]client.Offsets{s.versions[0]: {}}}
+			d.passTo(s.instances[0])
+			s.duties, w.duties = append(s.duties, d), append(w.duties, d)
+		}
 	}
+	w.finishMoves()
 }
 
 func (w *World) newVersion(c framework.Component, senders map[[2]string]any) *version {
@@ -128,10 +134,18 @@ func (w *World) start(i *instance, database *state.Database) {
 	}
 	i.folded, i.version.decoder = tx.Folded(), i.core
 	w.check(tx.Commit())
+	if i.service.isDivided() {
+		stored := slices.DeleteFunc(placement.All(partitions), func(p int32) bool { return i.folded.Offset(i.version.Topic, p) == 0 })
+		if i.holder = placement.NewHolder(partitions, stored); !i.version.IsDivided() {
+			w.loadAll(i)
+		}
+	}
 	w.catchUp(i)
 	w.responses = slices.DeleteFunc(w.responses, func(r response) bool { return r.caller == i })
-	if i.service.owner == i {
-		i.own()
+	for _, d := range i.service.duties {
+		if d.owner == i {
+			d.passTo(i)
+		}
 	}
 }
 
@@ -147,22 +161,15 @@ func (w *World) catchUp(i *instance) {
 		slices.Reverse(order)
 	}
 	for _, p := range order {
-		w.check(i.core.Fold(slices.Clone(w.log[p][i.folded.Offset(p.topic, p.number):])))
-		i.folded.Set(p.topic, p.number, int64(len(w.log[p])))
+		if i.holder == nil || i.holder.IsWarm(p.number) {
+			w.fold(i, p, int64(len(w.log[p])))
+		}
 	}
 }
 
-// own makes an instance the owner, which continues at the checkpoint.
-func (i *instance) own() {
-	s := i.service
-	s.owner, s.read = i, i.version.checkpoint.Clone()
-	for _, v := range s.versions { // Real versions share the checkpoint of their common reactions.
-		for topic, offsets := range v.checkpoint {
-			for number := range offsets {
-				offsets[number] = min(offsets[number], s.read.Offset(topic, int32(number)))
-			}
-		}
-	}
+func (w *World) fold(i *instance, p partition, end int64) {
+	w.check(i.core.Fold(slices.Clone(w.log[p][i.folded.Offset(p.topic, p.number):end])))
+	i.folded.Set(p.topic, p.number, end)
 }
 
 func (w *World) crash(s step) {
@@ -186,29 +193,24 @@ func (w *World) upgrade(s step) {
 	i := pick(s, old)
 	w.tell("%s is upgraded", i.name)
 	next := i.service.newest()
-	if next.start == nil {
-		next.start, next.checkpoint = i.version.checkpoint.Clone(), i.version.checkpoint.Clone()
+	for _, d := range i.service.duties {
+		if d.start == nil {
+			d.start, d.checkpoints[next] = d.checkpoints[i.version].Clone(), d.checkpoints[i.version].Clone()
+		}
 	}
 	i.version = next
 	w.start(i, i.core.Database())
 }
 
-func (w *World) takeOver(s step) { w.replaceOwner(pick(s, w.services)) }
-
-func (w *World) replaceOwner(s *service) {
-	s.instances[1-slices.Index(s.instances, s.owner)].own()
-	w.tell("%s takes over", s.owner.name)
-}
-
 func (w *World) saveCheckpoint(at step) {
-	s := pick(at, w.services)
-	w.tell("%s saves its checkpoint", s.owner.name)
-	s.owner.version.checkpoint = s.read.Clone()
+	d := pick(at, w.duties)
+	w.tell("%s saves its checkpoint", d.owner.name)
+	d.checkpoints[d.owner.version] = d.read.Clone()
 }
 
 func (w *World) loseCheckpoints(at step) {
-	s := pick(at, w.services)
-	w.tell("%s restarts without its checkpoints", s.owner.name)
-	clear(s.owner.version.checkpoint)
-	w.start(s.owner, s.owner.core.Database())
+	d := pick(at, w.duties)
+	w.tell("%s restarts without its checkpoints", d.owner.name)
+	clear(d.checkpoints[d.owner.version])
+	w.start(d.owner, d.owner.core.Database())
 }

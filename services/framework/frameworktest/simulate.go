@@ -15,7 +15,7 @@ import (
 
 // A System is what Simulate runs.
 type System struct {
-	// Components are entities and read models in Pebble. Each runs as two instances.
+	// Components are entities and read models in Pebble. Each runs as two instances, or as three if it is divided.
 	Components []framework.Component
 	// Upgrades are second versions of some of the components, with the same names. Their instances are
 	// upgraded one by one during a run.
@@ -81,7 +81,7 @@ func StandIn[Q, R any](component, call string, respond func(random *rand.Rand, k
 }
 
 // Simulate runs a system many times without a server, each time with other inputs and faults:
-// crashes, lost disks and checkpoints, takeovers, repeats, late appends, responses and timers, and
+// crashes, lost disks and checkpoints, takeovers, moving partitions, repeats, late appends, responses and timers, and
 // the upgrades. It calls system before each run, so stand-ins can keep state in its variables.
 //
 // Besides the invariants, it checks that each input is decided on once and in order, that nothing is

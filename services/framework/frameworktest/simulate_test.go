@@ -102,6 +102,19 @@ func TestSimulatedPurses(t *testing.T) {
 	frameworktest.Simulate(t, func() frameworktest.System { return purseSystem(0) })
 }
 
+// The purses are divided from the start, or become divided with their upgrade.
+func TestSimulatedHandovers(t *testing.T) {
+	for _, fromStart := range []bool{true, false} {
+		frameworktest.Simulate(t, func() frameworktest.System {
+			s := purseSystem(0)
+			if s.Upgrades[0].(*framework.Entity[newPurse]).Divide(); fromStart {
+				s.Components[0].(*framework.Entity[purse]).Divide()
+			}
+			return s
+		})
+	}
+}
+
 // A transcript keeps the output of a simulation that is meant to fail.
 type transcript struct {
 	rapid.TB

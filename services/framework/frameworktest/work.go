@@ -30,8 +30,7 @@ type task struct {
 // decide drafts a decision, and returns the function that appends it and reports whether it had
 // events. It returns nil if only the next version can decide.
 func (w *World) decide(i *instance, t *task) (commit func() bool) {
-	w.catchUp(i)
-	core, topic := i.core, i.version.Topic
+	core, topic := w.coreFor(i, t.stream), i.version.Topic
 	draft, err := core.Decide(t.stream, []framework.Input{t.input}, w.now)
 	if errors.Is(err, framework.ErrParked) {
 		return nil // The end of the run reports an event that stays parked.
@@ -131,19 +130,19 @@ func (w *World) writerOf(topic string) (writer string) {
 	return cmp.Or(writer, "outside")
 }
 
-// A cursor is a service's place in one input partition.
+// A cursor is a duty's place in one input partition.
 type cursor struct {
-	*service
+	*duty
 	partition
 }
 
 // backlog returns the cursors that have an unread input.
 func (w *World) backlog() (open []cursor) {
-	for _, s := range w.services {
-		for _, topic := range s.owner.version.Inputs {
+	for _, d := range w.active() {
+		for _, topic := range d.owner.version.Inputs {
 			for number := range int32(partitions) {
-				if p := (partition{topic, number}); s.read.Offset(topic, number) < int64(len(w.log[p])) {
-					open = append(open, cursor{s, p})
+				if p := (partition{topic, number}); d.read.Offset(topic, number) < int64(len(w.log[p])) {
+					open = append(open, cursor{d, p})
 				}
 			}
 		}
@@ -172,6 +171,9 @@ func (w *World) draftNext(c cursor) (commits []func() bool, ok bool) {
 		return nil, false // The end of the run reports an input that stays parked.
 	}
 	for _, stream := range c.route(r, c.owner.core.Streams(&in)) {
+		if c.dutyOf(stream) != c.duty {
+			continue
+		}
 		commit := w.decide(c.owner, &task{decided{stream, identityOf(r)}, in, describe(r)})
 		if commit == nil {
 			return nil, false
@@ -224,7 +226,7 @@ func (w *World) stall(s step) {
 	commits, _ := w.draftNext(c)
 	w.stalled = append(w.stalled, commits...)
 	w.tell("%s stalls during a decision", c.owner.name)
-	w.replaceOwner(c.service)
+	w.replaceOwner(c.duty)
 }
 
 // take removes the element that a step selects, if there is one.

@@ -46,6 +46,7 @@ type World struct {
 	services []*service
 
 	instances []*instance // that run, in a fixed order
+	duties    []*duty     // of all services
 	databases []*state.Database
 	sent      []sent
 	responses []response    // that are on their way
@@ -109,6 +110,7 @@ func (w *World) follow(p plan) error {
 			w.pause(s)
 		}
 		actions[s.action](w, s)
+		w.movePartitions(s)
 	}
 	w.settle()
 	for _, s := range w.services {
@@ -123,6 +125,7 @@ func (w *World) settle() {
 	for range w.instances {
 		w.upgrade(step{})
 	}
+	w.finishMoves()
 	for len(w.stalled) > 0 {
 		w.wake(step{})
 	}
