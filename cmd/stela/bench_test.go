@@ -170,10 +170,12 @@ func TestBenchShop(t *testing.T) {
 		"B19":  {bench.FigureOrderRate, bench.FigureRebuildRate},
 		"B19l": {bench.FigureOrderRate, bench.FigureSyncsEach},
 		"B20":  {bench.FigureSpeedup, bench.FigureCalls, bench.FigureTakeover},
+		"B20s": {bench.FigureSeconds},
+		"B20h": {bench.FigureFirstRatio, bench.FigureStateRatio},
 		"B21":  {bench.FigureAccepted, bench.FigureBacklog},
 	} {
 		t.Run(id, func(t *testing.T) {
-			if testing.Short() && id == "B20" {
+			if testing.Short() && strings.HasPrefix(id, "B20") {
 				t.Skip("takeovers take seconds")
 			}
 			workloads, err := bench.WorkloadsNamed([]string{id})

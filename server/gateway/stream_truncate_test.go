@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -61,6 +62,28 @@ func TestErase(t *testing.T) {
 		n.appendAtomic(409, "condition-failed", unique, tagged("2", "b", "t", "x"))
 		if _, body := n.expect(200, `"erased":"true"`, "GET", "events?tag=x", ""); strings.Contains(body, "secret") {
 			n.t.Error(body)
+		}
+	})
+}
+
+func TestReplayHasTruncatedEventsButNoErasedOnes(t *testing.T) {
+	withNode(t, func(n *node) {
+		n.createOrders(3)
+		for _, data := range []string{"erased", "hidden", "visible"} {
+			n.appendTyped("a", "t", `"data-`+data+`"`)
+		}
+		n.expect(202, "", "DELETE", "streams/a?before=1&erase=true", "")
+		n.expect(200, "", "DELETE", "streams/a?before=2", "")
+		for query, want := range map[string]string{
+			"stream=0:a": "data-hidden data-visible", "stream=0:b&stream=2:a&current=true": "data-visible", "stream=9:a": "", "": "",
+		} {
+			_, body := n.expect(200, "", "GET", "replay?"+query, "")
+			if got := strings.Join(regexp.MustCompile(`data-[a-z]+`).FindAllString(body, -1), " "); got != want {
+				n.t.Errorf("%s: got %q, want %q", query, got, want)
+			}
+		}
+		for _, query := range []string{"stream=a", "stream=-1:a", "current=maybe", "from=0", strings.Repeat("stream=0:a&", 257)} {
+			n.expect(400, "", "GET", "replay?"+query, "")
 		}
 	})
 }

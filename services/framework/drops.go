@@ -135,6 +135,9 @@ func (s *localStore) followDrops() error {
 // dropEvents skips events, whether they are parked or not read yet. It returns errRefold if one is
 // folded already, as by a release that understands it.
 func (c *Core) dropEvents(sorted []state.RecordPosition) error {
+	if len(sorted) == 0 { // A takeover need not wait for the fold of a partition that is loading.
+		return nil
+	}
 	if passed, err := c.dropUnread(sorted); err != nil || !passed {
 		return err
 	}

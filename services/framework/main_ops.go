@@ -148,6 +148,9 @@ func (c *commandLine) listParked(ctx context.Context, service *Client, _ Status)
 		fmt.Fprintf(w, "%s\t%d\t%d\t%q\t%q\t%q\n", r.Topic, r.Partition, r.Offset, r.Key, r.Type, r.Reason)
 	}
 	fmt.Fprintf(w, "%d parked\n", report.Count)
+	if report.Held != "" {
+		fmt.Fprintf(w, "this instance holds only some partitions (%s); ask the others with --service\n", report.Held)
+	}
 	return w.Flush()
 }
 

@@ -38,6 +38,8 @@ type ParkedReport struct {
 	Count   int64                  `json:"count"` // of all parked records, listed or not
 	Records []ParkedRecord         `json:"records"`
 	Dropped []state.RecordPosition `json:"dropped"` // skipped permanently
+	// Held lists the partitions that the report covers, if other instances of a divided entity have the rest.
+	Held string `json:"held,omitempty"`
 }
 
 // A ParkedChoice selects parked records by all fields that are set. Records that are only queued behind another one are

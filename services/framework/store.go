@@ -65,7 +65,11 @@ func (s *localStore) fold(ctx context.Context, from client.Offsets) error {
 func (s *localStore) parked(_ context.Context, limit int) (ParkedReport, error) {
 	tx := s.core.database.Begin()
 	defer tx.Discard()
-	return ParkedOf(tx, limit)
+	report, err := ParkedOf(tx, limit)
+	if holder := s.holder.Load(); holder != nil && len(holder.Copies().Stored) < int(holder.Partitions()) {
+		report.Held = describePartitions(holder.Copies().Stored)
+	}
+	return report, err
 }
 
 func (s *localStore) replay(context.Context) error {
