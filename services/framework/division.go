@@ -97,11 +97,11 @@ func (e *env) probeReplay(ctx context.Context, topic string) error {
 	return e.client.Stream(topic, "\x00").Replay(ctx, client.StreamReplay{Visit: func([]client.Record, int64) error { return nil }})
 }
 
-// needsHistory reports whether the checkpoints leave open what only the causes of all streams can tell: whether the
-// topic is this service's, and what a migration has to correct.
+// needsHistory reports whether the checkpoints leave open what a migration has to correct. Only the causes of all
+// streams can tell that.
 func (d *division) needsHistory() bool {
-	own, routes, rollout := d.definition.Topic, d.shared.Routes(), d.shared.Rollout()
-	if topic, _ := d.shared.Length(""); topic != own || d.shared.denied.Load() {
+	routes, rollout := d.shared.Routes(), d.shared.Rollout()
+	if d.shared.denied.Load() {
 		return true
 	}
 	if !d.definition.hasRoutes() {

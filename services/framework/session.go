@@ -162,14 +162,6 @@ func (s *session) follow(ctx context.Context, from, end client.Offsets) error {
 	return await(ctx, end)
 }
 
-// checkWriter needs all streams. An instance holds only some of them after another one has passed the check.
-func (s *session) checkWriter() error {
-	if !s.division.isWhole() {
-		return nil
-	}
-	return s.core.checkWriter()
-}
-
 // maintain applies the drops of other instances and saves the progress, until ctx ends.
 func (s *session) maintain(ctx context.Context) error {
 	return every(ctx, publishPeriod, func() error {
