@@ -159,7 +159,7 @@ func Workloads() []Config {
 		{Name: "failover", ID: "B10", Title: "kill -9 and SIGSTOP of a leader", Kind: KindFault, Nodes: 3, Partitions: 12, Trials: 4, PeerTrials: 1},
 		{
 			Name: "mixed-reads", ID: "B12m", Title: "reads of two small topics and a busy one that were written together", Kind: KindMixed, Nodes: 3, Partitions: 12,
-			RecordBytes: kilobyteRecord, DataBytes: 25_000 * clicksPerWrite * kilobyteRecord, Limit: limit / 3,
+			RecordBytes: kilobyteRecord, DataBytes: 25_000 * clicksPerWrite * kilobyteRecord, Limit: 50 * time.Second,
 		},
 		{
 			Name: "subscribers", ID: "B17", Title: "5,000 idle subscribers; delivery to a live one after the acknowledgement", Kind: KindSubscribe, Nodes: 3, Partitions: 1,
