@@ -50,9 +50,14 @@ func (r *run) mixedHistory(ctx context.Context) (*clusterInstance, error) {
 	}
 	before := r.kernel.Counts(instance.processes())
 	bytes, err := r.writeMixed(ctx, instance.Cluster)
+	if err != nil {
+		return nil, err
+	}
+	settled := time.Now().Add(r.config.Limit)
+	err = r.warmReads(ctx, instance.Cluster)
 	if err == nil && isStela(r.peer.System) {
 		r.reportProgress("idle", 0)
-		err = sleep.For(ctx, r.config.Limit) // The leaders gather the last small batches.
+		err = sleep.For(ctx, time.Until(settled)) // The leaders gather the last small batches.
 	}
 	written := r.kernel.Counts(instance.processes()).writtenBytes - before.writtenBytes
 	instance.writeRatio = float64(written) / float64(bytes) / float64(len(instance.Nodes))

@@ -74,8 +74,12 @@ func (r *run) readMixed(ctx context.Context) error {
 				return err
 			}
 		}
-		if err := r.measureRead(ctx, instance.Cluster, read); err != nil {
+		f, err := r.measureRead(ctx, instance.Cluster, read)
+		if err != nil {
 			return fmt.Errorf("%s: %w", read.part, err)
+		}
+		if err := r.report(f); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -100,10 +104,26 @@ func (r *run) emptyCaches(ctx context.Context, instance *clusterInstance, topic 
 	return evictFiles(instance.dir)
 }
 
-func (r *run) measureRead(ctx context.Context, c *Cluster, read mixedRead) error {
+// warmReads repeats the warm parts for a while. A JVM takes several passes to reach its speed.
+func (r *run) warmReads(ctx context.Context, c *Cluster) error {
+	r.reportProgress("warm up", 0)
+	for start := time.Now(); time.Since(start) < r.config.Limit/2; {
+		for _, read := range mixedReads {
+			if read.cold {
+				continue
+			}
+			if _, err := r.measureRead(ctx, c, read); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (r *run) measureRead(ctx context.Context, c *Cluster, read mixedRead) (f measurement, err error) {
 	ends, err := endOffsets(ctx, c, read.topic)
 	if err != nil {
-		return err
+		return f, err
 	}
 	if read.onePartition {
 		ends = map[int32]int64{0: ends[0]}
@@ -119,20 +139,20 @@ func (r *run) measureRead(ctx context.Context, c *Cluster, read mixedRead) error
 			reader.kafka, err = connect(c, options...)
 		}
 		if err != nil {
-			return err
+			return f, err
 		}
 		defer reader.kafka.Close()
 		readers[i] = reader
 	}
 	for read.group && slices.ContainsFunc(readers, func(m *mixedReader) bool { return m.assigned.Load() == 0 }) {
 		if err := sleep.For(ctx, pollInterval); err != nil {
-			return fmt.Errorf("wait for the group to form: %w", err)
+			return f, fmt.Errorf("wait for the group to form: %w", err)
 		}
 	}
 	counts, disk := r.kernel.Counts(c.processes()), r.kernel.Disk(r.disk)
-	f, err := r.measure(ctx, c, func(m *meter) error { return runReaders(ctx, readers, m) })
+	f, err = r.measure(ctx, c, func(m *meter) error { return runReaders(ctx, readers, m) })
 	if err != nil {
-		return err
+		return f, err
 	}
 	f.part, f.timeline = read.part, nil // Most parts are too short for a curve.
 	if disk.reads > 0 {
@@ -140,7 +160,7 @@ func (r *run) measureRead(ctx context.Context, c *Cluster, read mixedRead) error
 		f.figures[FigureReadBytes], f.figures[FigureReadRatio] = bytes/megabyte, bytes/float64(fetched.Load())
 		f.figures[FigureReads] = float64(r.kernel.Disk(r.disk).reads - disk.reads)
 	}
-	return r.report(f)
+	return f, nil
 }
 
 // endOffsets returns the end of each partition of a topic.

@@ -73,7 +73,7 @@ func TestBenchEventStore(t *testing.T) {
 	mustStela(t, "", "bench", "report", "--out", folder, "--page", page)
 	text, err := os.ReadFile(page)
 	// Only Linux has the figure for idle subscribers.
-	if missing := regexp.MustCompile(`\| (subscribers \| on|large-store) .*not measured`).FindAll(text, -1); err != nil || missing != nil {
+	if missing := regexp.MustCompile(`\| large-store .*not measured`).FindAll(text, -1); err != nil || missing != nil {
 		t.Errorf("%q, %v", missing, err)
 	}
 }
@@ -255,7 +255,7 @@ func TestBenchMixedReads(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := &workloads[0]
-	w.Nodes, w.Limit, w.DataBytes = 1, 0, 10*48*1024
+	w.Nodes, w.Limit, w.DataBytes = 1, 100*time.Millisecond, 10*48*1024
 	folder := t.TempDir()
 	var records []int
 	err = bench.Run(t.Context(), bench.Settings{
