@@ -80,7 +80,9 @@ func TestProgramWithSeveralComponents(t *testing.T) {
 	}
 
 	// The pans could run, but the directory of the jars is in use.
-	second := pantry{components: []framework.Component{jars("pans"), jars("jars")}}
+	pans := jars("pans")
+	pans.UnrelatedTo("pots")
+	second := pantry{components: []framework.Component{pans, jars("jars")}}
 	wantRunOf(t, second, "status --service "+address, 0, "\npots ") // The instance says which components there are.
 	wantResponse(t, caller, fillJar("a", "2", `{"Beans":1}`), 200, "")
 	wantRunOf(t, second, fmt.Sprintf("--brokers %s --http %s --data %s --listen 127.0.0.1:0 --log-level error", cluster.Kafka(1), cluster.HTTP(1), data), 1, "its own directory")

@@ -10,8 +10,7 @@ import (
 )
 
 func (c *commandLine) confirmRestoreFlags(flags *flag.FlagSet) {
-	flags.StringVar(&c.brokers, "brokers", client.DefaultBroker, "Kafka `addresses` of the log, comma separated")
-	flags.StringVar(&c.brokers, "b", c.brokers, "the same `addresses` as --brokers")
+	c.brokerFlags(flags)
 	flags.StringVar(&c.restoredTopic, "topic", "", "the `topic` that was restored")
 	if c.components == nil { // An App defines its service only when it serves.
 		flags.StringVar(&c.definition.CheckpointTopic, "checkpoint-topic", c.definition.checkpointTopic(), "`topic` with the service's checkpoints")

@@ -69,7 +69,7 @@ func (c *commandLine) subcommands() []subcommand {
 		return all[:1]
 	}
 	if c.components != nil || c.app.Plan != nil {
-		all = slices.Insert(all, 1, subcommand{"plan", "Say whether this release can be deployed and rolled back, without starting it", "--brokers 127.0.0.1:9092", c.planFlags, c.plan})
+		all = slices.Insert(all, 1, subcommand{"plan", "Say whether this release can be deployed and rolled back, without starting it", "--brokers 127.0.0.1:9092", c.brokerFlags, c.plan})
 	}
 	if c.components != nil { // An App names its topics only when it serves.
 		all = append(all, subcommand{"reset", "Delete the program's events and state, to start over on a developer's machine", "--yes", c.resetFlags, c.reset})
@@ -191,6 +191,11 @@ func spelling(f *flag.Flag) string {
 		return "-" + f.Name
 	}
 	return "--" + f.Name
+}
+
+func (c *commandLine) brokerFlags(flags *flag.FlagSet) {
+	flags.StringVar(&c.brokers, "brokers", client.DefaultBroker, "Kafka `addresses` of the log, comma separated")
+	flags.StringVar(&c.brokers, "b", c.brokers, "the same `addresses` as --brokers")
 }
 
 func (c *commandLine) logFlags(flags *flag.FlagSet) {

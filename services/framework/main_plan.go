@@ -3,7 +3,6 @@ package framework
 import (
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"log/slog"
 
@@ -11,27 +10,15 @@ import (
 	"github.com/stela-db/stela/services/framework/internal/deploy"
 )
 
-func (c *commandLine) planFlags(flags *flag.FlagSet) {
-	flags.StringVar(&c.brokers, "brokers", client.DefaultBroker, "Kafka `addresses` of the log, comma separated")
-	flags.StringVar(&c.brokers, "b", c.brokers, "the same `addresses` as --brokers")
-}
-
 // plan runs the check of a start, and writes nothing to the log.
 func (c *commandLine) plan(ctx context.Context) error {
-	security, err := c.security()
+	limited, cancel := context.WithTimeout(ctx, logTimeout)
+	defer cancel()
+	log, err := c.dialBrokers(limited)
 	if err != nil {
 		return err
 	}
-	log, err := client.New(client.Config{Brokers: splitList(c.brokers), ClientID: c.definition.Name, Security: security})
-	if err != nil {
-		return usageError{err}
-	}
 	defer log.Close()
-	limited, cancel := context.WithTimeout(ctx, logTimeout)
-	defer cancel()
-	if err := log.Ping(limited); err != nil {
-		return fmt.Errorf("%w; check --brokers and the login", err)
-	}
 	return c.printPlan(ctx, log)
 }
 
