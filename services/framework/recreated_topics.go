@@ -15,6 +15,9 @@ var ErrRestored = errors.New("the cluster was restored or recovered, and the loc
 
 // awaitIDs returns the ids of topics. It retries until all of them exist.
 func (v *topicView) awaitIDs(ctx context.Context, topics []string) (map[string]string, error) {
+	// The check of the release may have asked for a topic just before it was created. This request makes
+	// the client forget that it was missing, which would cost a pause. The loop reports any error.
+	_, _ = v.client.TopicIDs(ctx, topics...)
 	for {
 		// This call waits for the topics, and logs why.
 		if _, err := v.awaitEndOffsets(ctx, topics, nil); err != nil {
