@@ -2,9 +2,11 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -87,6 +89,9 @@ func (p *Producer) ProduceAsync(ctx context.Context, r *Record, done func(*Recor
 
 func (p *Producer) produce(ctx context.Context, wire *kgo.Record, r *Record, done func(*Record, error)) {
 	p.kafka.Produce(ctx, wire, func(k *kgo.Record, err error) {
+		if errors.Is(err, kerr.PolicyViolation) { // franz-go drops the node's message.
+			err = fmt.Errorf("the topic is closed while it is being copied, or the record breaks a rule of its event store: %w", err)
+		}
 		if err != nil {
 			err = fmt.Errorf("produce to %s: %w", r.Topic, err)
 		} else {

@@ -354,6 +354,9 @@ func (c *produce) acknowledged(number int, record *kgo.Record, err error) bool {
 		if errors.Is(err, kerr.MessageTooLarge) {
 			err = command.WithHint(err, "increase the topic's max.message.bytes or send smaller records")
 		}
+		if errors.Is(err, kerr.PolicyViolation) { // franz-go drops the node's message.
+			err = command.WithHint(err, "if 'stela topic describe %s' shows copy.source, the topic is closed until its link is promoted or its import ends", c.topic)
+		}
 		if errors.Is(err, kerr.InvalidRecord) && slices.ContainsFunc(record.Headers, isDueHeader) {
 			err = command.WithHint(err, "deliver-at must be a time of RFC 3339 or milliseconds since 1970, within the topic's retention.ms")
 		} else if errors.Is(err, kerr.InvalidRecord) && record.Key == nil {

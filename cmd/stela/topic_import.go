@@ -32,10 +32,14 @@ func newTopicImport(g *globalFlags) *cobra.Command {
 		Long: `Write the records of a file or of standard input to a topic, which is created
 like the exported one unless it exists. The input is an export, a download of
 the console, or the output of 'stela consume' or 'stela stream read' with
--o json, with or without gzip.
+-o json, or of 'kcat -J', with or without gzip.
+
+A new topic keeps the offsets of an export, and rejects producers until the
+import is complete.
 
 The whole input is checked first. Only the records that the topic lacks are
-written, so run the same command again to resume an interrupted import.`,
+written, so run the same command again to resume an interrupted import.
+With --append, a line that has neither an id nor an offset is always new.`,
 		Example: `  stela topic import orders-copy orders.jsonl
   stela topic import wider orders.jsonl -p 12 -c retention.ms=-1
   stela topic import orders lost.jsonl --append`,
@@ -66,11 +70,15 @@ func (c *topicImport) addFlags(cmd *cobra.Command) {
 	addTopicConfigs(cmd, &c.configs)
 	cmd.Flags().Int32VarP(&c.Partitions, "partitions", "p", 0, "number of partitions, if not that of the original")
 	cmd.Flags().BoolVar(&c.Append, "append", false, "add the missing records to a topic that has other records")
+	cmd.Flags().BoolVar(&c.SkipErased, "skip-erased", false, "with --append, leave out records that may be erased events")
 }
 
 func (c *topicImport) parseFlags() (err error) {
 	if c.Partitions < 0 {
 		return command.Usagef("--partitions is %d; use 1 or more", c.Partitions)
+	}
+	if c.SkipErased && !c.Append {
+		return command.Usagef("--skip-erased needs --append")
 	}
 	c.Configs, err = parseAssignments(c.configs)
 	return err
@@ -131,6 +139,9 @@ func importTable(r transfer.Result) *command.Table {
 	t.Add("already there", r.Present)
 	if r.Removed > 0 {
 		t.Add("compacted or deleted since", r.Removed)
+	}
+	if r.Skipped > 0 {
+		t.Add("left out as possibly erased", r.Skipped)
 	}
 	if r.Aborted > 0 {
 		t.Add("left out as aborted", r.Aborted)

@@ -84,25 +84,16 @@ func TestImportTakesNoNewEventForAnErasedOne(t *testing.T) {
 	s.expect(1, `{"key":"k","value":"new"}`, "topic import events --append", "nothing was imported")
 	s.expect(0, `{"key":"other","value":"new"}`, "topic import events --append", "imported 1")
 	s.expect(1, `{"key":"k","value":"old","timestamp":1}`, "topic import events --append", "may be an erased event")
-	s.expect(0, fmt.Sprintf(`{"key":"k","value":"later","timestamp":%d}`, time.Now().Add(time.Minute).UnixMilli()), "topic import events --append", "imported 1")
+	later := fmt.Sprintf(`{"key":"k","value":"old","timestamp":%d}`, time.Now().Add(time.Minute).UnixMilli())
+	s.expect(1, later, "topic import events --append", "--skip-erased")
+	s.expect(0, later+`{"key":"k","value":"new","headers":{"ce_id":"1"}}`, "topic import events --append --skip-erased", "imported 1", "possibly erased 1", `stream "k"`)
 
-	ofBob := func(value string, timestamp int) string {
-		return fmt.Sprintf(`{"key":"bob","value":%q,"timestamp":%d}`+"\n", value, timestamp)
-	}
-	s.expect(0, ofBob("secret", 5), "topic import events --append", "imported 1")
-	s.expect(0, "", "stream erase events bob --before 1")
-	s.expect(1, ofBob("secret", 6), "topic import events --append", "may be an erased event")
-	s.expect(1, ofBob("harmless", 5)+ofBob("secret", 5), "topic import events --append", "may be an erased event")
-	s.expect(0, ofBob("secret", 5)+ofBob("next", 6), "topic import events --append", "imported 1", "took 1 of the records for erased events")
-	s.expect(0, "", "stream erase events bob --before end")
-	s.expect(1, ofBob("secret", 5)+ofBob("next", 7), "topic import events --append", "may be an erased event")
-
-	const withID = `{"key":"cy","value":"secret","timestamp":1,"headers":[{"name":"ce_id","value":"1"}]}` + "\n"
-	const kept = `{"key":"cy","value":"kept","timestamp":2}` + "\n"
+	const withID = `{"offset":70,"key":"cy","value":"secret","timestamp":1,"headers":[{"name":"ce_id","value":"1"}]}` + "\n"
+	const kept = `{"offset":71,"key":"cy","value":"kept","timestamp":2}` + "\n"
 	s.expect(0, withID+kept, "topic import events --append", "imported 2")
 	s.expect(0, "", "stream erase events cy --before 1")
 	s.expect(1, `{"key":"cy","value":"secret","timestamp":1}`, "topic import events --append", "may be an erased event")
-	s.expect(0, withID+kept+`{"key":"cy","value":"new","timestamp":3}`, "topic import events --append", "imported 1")
+	s.expect(0, withID+kept+`{"offset":72,"key":"cy","value":"new","timestamp":1}`, "topic import events --append", "imported 1")
 
 	const secret = `{"key":"ann","value":"secret","timestamp":1}`
 	s.expect(0, "", "topic alter events -c message.timestamp.type=LogAppendTime")
@@ -117,8 +108,9 @@ func TestImportRepeatsErasures(t *testing.T) {
 	for topic, headers := range map[string]string{"without-ids": "", "equal-ids": " -H ce_id=1"} {
 		s.expect(0, "", "topic create -p 1 "+topic)
 		s.expect(0, "k:trimmed\nk:secret\nk:secret\nk:kept\n", "produce -k : "+topic+headers)
-		s.expect(0, "", "topic trim --before 1 -p 0 --yes "+topic) // The copies get other offsets.
+		s.expect(0, "", "topic trim --before 1 -p 0 --yes "+topic)
 		s.expect(0, "", "topic alter -c eventstore.enable=true "+topic)
+		s.expect(0, "", "topic create -p 1 -c eventstore.enable=true "+topic+"-appended") // It gets other offsets.
 		for _, suffix := range []string{"-old", "-appended"} {
 			s.expect(0, s.exported(topic), "topic import "+topic+suffix, "imported 3")
 		}

@@ -55,6 +55,10 @@ func TestTopicExportAndImport(t *testing.T) {
 		"retention":    testImportOfOldRecords,
 		"transactions": testExportOfTransactions,
 		"event store":  testImportOfAnEventStore,
+		"offsets":      testImportKeepsOffsets,
+		"closed":       testImportResumesAClosedTopic,
+		"grown source": testImportKeepsTheOrderOfKeys,
+		"identity":     testAppendGoesByIdentity,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, shellAt(t, c)) })
 	}

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 	"github.com/twmb/franz-go/pkg/kerr"
@@ -37,8 +38,12 @@ has created the topic again. Events that were erased since then stay erased.
 The command restores the whole point into a scratch directory, and imports the
 topic from there as 'topic import' does. Run it again to resume it.
 
+A new topic keeps its offsets. With --with-groups, its consumer groups and
+queues continue where they were at that point.
+
 ` + backups.LocationHelp,
 		Example: `  stela topic restore orders --from s3://backups/stela
+  stela topic restore orders --from backups --as orders --with-groups
   stela topic restore orders --from backups --at '2 hours ago' --as old-orders`,
 		Args: cobra.ExactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -61,6 +66,7 @@ topic from there as 'topic import' does. Run it again to resume it.
 	flags.StringVar(&c.from.Location, "from", "", "the backup's `location`")
 	flags.StringVar(&c.from.At, "at", "", "restore the topic as it last was at or before this `time`: "+command.TimeHelp)
 	flags.StringVar(&c.Topic, "as", "", "the `name` of the new topic; by default TOPIC-restored")
+	flags.BoolVar(&c.KeepOffsets, "with-groups", false, "also restore the positions of the topic's groups and queues")
 	flags.StringVar(&c.scratch, "scratch", "", "a `directory` with room for the whole backup; by default the temporary one")
 	return cmd
 }
@@ -83,16 +89,42 @@ func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error
 	c.Source = func(ctx context.Context, visit func(*recordline.Record) error) (*recordline.Topic, error) {
 		return restored.Export(ctx, name, visit)
 	}
+	at := backup.FormatTime(point.Time)
+	c.Label = "from the backup at " + at
 	result, err := c.run(ctx)
 	if err != nil {
 		return err
 	}
-	t, at := importTable(result), backup.FormatTime(point.Time)
-	t.Add("point", at)
+	groups, err := c.restoreGroups(ctx, restored, name, result)
+	if err != nil {
+		return err
+	}
+	t := importTable(result)
+	if t.Add("point", at); len(groups) > 0 {
+		t.Add("groups and queues", strings.Join(groups, ", "))
+	}
 	return c.print(struct {
 		transfer.Result
-		Point string `json:"point"`
-	}{result, at}, t)
+		Point  string   `json:"point"`
+		Groups []string `json:"groups,omitempty"`
+	}{result, at, groups}, t)
+}
+
+// restoreGroups acts only on request, because a queue that gets the topic hands its records to workers.
+func (c *topicRestore) restoreGroups(ctx context.Context, from *offline.Reader, name string, result transfer.Result) (names []string, _ error) {
+	groups, err := from.Groups(name)
+	if err != nil || len(groups) == 0 || !result.KeptOffsets {
+		return nil, err
+	}
+	if !c.KeepOffsets {
+		fmt.Fprintln(c.Err, noteLine("the backup also has the topic's groups and queues, such as %q; to restore their positions, repeat the command with --with-groups", groups[0].Name))
+		return nil, nil
+	}
+	err = c.withTransfer(ctx, func(cluster *transfer.Cluster) (err error) {
+		names, err = cluster.RestoreGroups(ctx, c.Topic, groups)
+		return err
+	})
+	return names, err
 }
 
 // choosePoint prefers a topic that is gone to the one that has its name now, and names the others.

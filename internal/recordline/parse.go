@@ -21,11 +21,15 @@ const example = `; a line is like {"key":"k","value":"v","headers":[{"name":"n",
 // headerOverhead is the size of a record.Header.
 const headerOverhead = 48
 
-// recordMembers ends with those that describe a delivery by a queue or a decoding, and mean nothing for a copy.
+// recordMembers ends with those that describe a delivery or a decoding, and mean nothing for a copy.
 var recordMembers = []string{
 	"partition", "offset", "time", "key", "value", "headers", "keyBase64", "valueBase64", "timestamp", "topic",
 	"transaction", "version", "effect", "clippedFrom", "receipt", "deliveries", "alone", "spare", "keyDecoded", "valueDecoded",
+	"tstype", "broker",
 }
+
+// kcatNames translates the members that 'kcat -J' names differently.
+var kcatNames = map[string]string{"payload": "value", "ts": "timestamp"}
 
 func (d *Reader) parseRecord(object gjson.Result) (*Record, error) {
 	values, err := members(object, recordMembers...)
@@ -107,6 +111,17 @@ func (d *Reader) parseHeaders(r *Record, p *bytesParser, headers gjson.Result) e
 			return each(value, func(_, one gjson.Result) error { return add(key, p.bytes(one)) })
 		})
 	}
+	if headers.Get("0").Type == gjson.String && r.IsCopy() { // In kcat's list, names and values alternate.
+		for pair := range slices.Chunk(headers.Array(), 2) {
+			if len(pair) < 2 {
+				return errors.New("the last header has no value")
+			}
+			if err := add(textOf(pair[0]), textOf(pair[1])); err != nil {
+				return err
+			}
+		}
+		return nil
+	}
 	return each(headers, func(_, header gjson.Result) error {
 		m, err := members(header, "name", "nameBase64", "value", "valueBase64")
 		if err != nil {
@@ -181,7 +196,11 @@ func members(object gjson.Result, names ...string) ([]gjson.Result, error) {
 	}
 	values := make([]gjson.Result, len(names))
 	return values, each(object, func(name, value gjson.Result) error {
-		switch i := slices.IndexFunc(names, func(known string) bool { return strings.EqualFold(known, name.Str) }); {
+		i := slices.IndexFunc(names, func(known string) bool { return strings.EqualFold(known, name.Str) })
+		if i < 0 && object.Get("offset").Exists() { // Elsewhere these names may mean anything.
+			i = slices.Index(names, kcatNames[name.Str])
+		}
+		switch {
 		case i < 0:
 			return fmt.Errorf("unknown field %.100q%s", name.Str, example)
 		case values[i].Exists():

@@ -28,6 +28,13 @@ type Topic struct {
 	Name       string            `json:"topic"`
 	Partitions int32             `json:"partitions"`
 	Configs    map[string]string `json:"configs"` // only those that are set for the topic itself
+	// Bounds has an element for each partition if the records come from a backup. It is not part of the line.
+	Bounds []Bounds `json:"-"`
+}
+
+// Bounds are the log start and the end of a partition.
+type Bounds struct {
+	Start, End int64
 }
 
 // Append appends the line without a line feed.

@@ -126,3 +126,10 @@ func (s *shard) checkRemoteCoordinator() error {
 	}
 	return nil
 }
+
+// EachCommittedOffset visits the offsets of all groups, as far as this node has applied them.
+func (b *Broker) EachCommittedOffset(visit group.OffsetVisitor) {
+	for _, s := range b.dataShards() {
+		s.coordinator.EachOffset(visit)
+	}
+}

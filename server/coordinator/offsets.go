@@ -76,3 +76,10 @@ func (c *Coordinator) fetchOffsets(ctx context.Context, r *group.OffsetFetch) (g
 	}
 	return result, nil
 }
+
+// EachOffset visits the offsets that this replica has applied. visit must not call the coordinator.
+func (c *Coordinator) EachOffset(visit group.OffsetVisitor) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.machine.EachOffset(visit)
+}

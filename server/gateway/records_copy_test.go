@@ -161,14 +161,20 @@ func TestUploadsRefuseErasedEventsWithoutIDs(t *testing.T) {
 				n.upload(400, topic, early)
 			}
 			time.Sleep(time.Minute)
-			if text := n.upload(400, topic, early); !strings.Contains(text, "erased event") || strings.Contains(n.download(topic), "secret") {
+			status := 400
+			if topic == "same-offset" { // Its origin identifies the event.
+				status = 201
+			}
+			if text := n.upload(status, topic, early); strings.Contains(text, "erased event") != (status == 400) || strings.Contains(n.download(topic), "secret") {
 				t.Errorf("%s, and %s has\n%s", text, topic, n.download(topic))
 			}
 			n.upload(201, topic, n.download(topic))
 			n.upload(400, topic, n.download(topic)+early)
-			n.upload(400, topic, early+n.download(topic))
+			if status == 400 {
+				n.upload(400, topic, early+n.download(topic))
+			}
 			n.call(200, "PATCH", "/v1/topics/"+topic, `{"configs":{"message.timestamp.type":"CreateTime"}}`)
-			n.upload(400, topic, early)
+			n.upload(status, topic, early)
 		}
 	})
 }
@@ -188,7 +194,8 @@ func TestUploadsRefuseErasedEventsWithOtherTimes(t *testing.T) {
 			n.upload(400, "a", copyAt(written.Add(time.Second)))
 			time.Sleep(time.Minute)
 		}
-		n.upload(201, "a", copyAt(time.Now()))
+		n.upload(400, "a", copyAt(time.Now()))
+		n.upload(201, "a", n.download("a")+strings.Replace(copyAt(written), "secret", "follows the marker", 1))
 	})
 }
 
@@ -202,7 +209,7 @@ func TestUploadsRefuseErasedEventsThatLackTheirIDs(t *testing.T) {
 			n.upload(400, "a", event+"5}")
 			time.Sleep(time.Minute)
 		}
-		n.upload(201, "a", event+"6}")
+		n.upload(400, "a", event+"6}")
 	})
 }
 

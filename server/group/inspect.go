@@ -84,3 +84,17 @@ func (g *InspectedGroup) size() int {
 	}
 	return n
 }
+
+// An OffsetVisitor gets a group's committed offset in one partition.
+type OffsetVisitor func(group string, partition record.Partition, offset record.Offset, metadata string)
+
+// EachOffset visits the committed offsets of all groups, in no particular order. It needs no leadership.
+func (m *StateMachine) EachOffset(visit OffsetVisitor) {
+	for name, g := range m.groups {
+		for _, partitions := range g.offsets {
+			for _, stored := range partitions {
+				visit(name, stored.number, stored.offset, stored.metadata)
+			}
+		}
+	}
+}

@@ -28,6 +28,7 @@ func (r *Reader) Export(ctx context.Context, name string, visit func(*recordline
 			}
 		}
 		line := recordline.Record{Partition: e.Partition, Offset: int64(e.Offset), Timestamp: e.Timestamp, Key: e.Key, Value: e.Value, Headers: e.Headers}
+		line.LogAppendTime = e.LogAppendTime
 		if topic.Options.EventStore && line.MayTruncate() {
 			p, err := r.broker.PartitionOf(topic, e.Partition)
 			if err != nil {
@@ -41,15 +42,17 @@ func (r *Reader) Export(ctx context.Context, name string, visit func(*recordline
 		}
 		return visit(&line)
 	}
+	described := &recordline.Topic{Name: name, Partitions: int32(len(start)), Configs: topic.EffectiveConfigs()}
 	for partition := range start {
+		described.Bounds = append(described.Bounds, recordline.Bounds{Start: int64(start[partition]), End: int64(end[partition])})
 		var stopped error
 		err := replica.Scan(ctx, int32(partition), start[partition], end[partition], func(e *subscription.Event) bool {
 			stopped = cmp.Or(ctx.Err(), export(e))
 			return stopped == nil
 		})
 		if err = cmp.Or(stopped, err); err != nil {
-			return nil, err
+			return described, err
 		}
 	}
-	return &recordline.Topic{Name: name, Partitions: int32(len(start)), Configs: topic.EffectiveConfigs()}, nil
+	return described, nil
 }

@@ -47,7 +47,8 @@ var layers = map[string][]string{
 	"server/admin":        {"log/record", "replication/transport", "server/apierr", "server/broker", "server/group", "server/membership", "server/meta", "server/rpc", "server/transaction"},
 	"server/backup":       {"log", "log/index", "log/record", "replication", "server/cleaner", "server/layout", "server/meta", "server/restore", "server/rpc", "server/streams", "server/tier"},
 	"server/membership":   {"log/record", "replication", "server/apierr", "server/controller", "server/meta"},
-	"server/offline":      {"log", "log/index", "log/record", "replication", "server/broker", "server/browse", "server/layout", "server/meta", "server/subscription", "server/tier"},
+	"server/offline":      {"log", "log/index", "log/record", "replication", "server/broker", "server/browse", "server/delivery", "server/layout", "server/meta", "server/subscription", "server/tier"},
+	"server/copies":       {"log/record", "server/streams"},
 	"server/console":      {},
 	"server/delivery":     {"log/record", "server/meta", "server/rows"},
 	"server/queue":        {"log/record", "server/access", "server/apierr", "server/broker", "server/delivery", "server/group", "server/meta", "server/rpc", "server/subscription"},
@@ -75,7 +76,7 @@ var layers = map[string][]string{
 	"server/gateway": {
 		"log/record", "server/apierr", "server/broker", "server/eventstore", "server/access", "server/meta", "server/group",
 		"server/erasure", "server/streams", "server/subscription", "server/tags", "server/admin", "server/browse", "server/delivery", "server/queue",
-		"server/backup", "server/membership", "server/tier",
+		"server/backup", "server/copies", "server/membership", "server/tier",
 	},
 	"server": {
 		"log", "log/index", "log/record", "replication",
@@ -88,7 +89,7 @@ var layers = map[string][]string{
 	"bench":               {"client"},
 	"bench/matrix":        {"bench", "services"},
 	"bench/peers":         {},
-	"cmd":                 {"server", "server/access", "client", "services", "bench", "bench/matrix", "log", "log/record", "log/segment", "log/index", "server/recovery", "server/backup", "server/offline", "server/apierr", "server/streams", "server/tier"},
+	"cmd":                 {"server", "server/access", "client", "services", "bench", "bench/matrix", "log", "log/record", "log/segment", "log/index", "server/recovery", "server/backup", "server/offline", "server/apierr", "server/copies", "server/streams", "server/tier"},
 	"internal":            {},
 	"internal/link":       {"log/record"},
 	"internal/placed":     {"log/record"},

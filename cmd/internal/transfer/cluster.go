@@ -49,6 +49,11 @@ func (c configs) number(name string) int64 {
 	return n
 }
 
+// describesCopy reports whether a config says how a topic was filled, which is not true of its own copies.
+func describesCopy(name string) bool {
+	return strings.HasPrefix(name, "copy.")
+}
+
 // A liveTopic is a topic of the cluster.
 type liveTopic struct {
 	recordline.Topic
@@ -70,7 +75,7 @@ func (c *Cluster) describe(ctx context.Context, name string) (*liveTopic, error)
 			if config.Value == nil {
 				continue
 			}
-			if t.effective[config.Name] = *config.Value; config.Source == kmsg.ConfigSourceDynamicTopicConfig {
+			if t.effective[config.Name] = *config.Value; config.Source == kmsg.ConfigSourceDynamicTopicConfig && !describesCopy(config.Name) {
 				t.Configs[config.Name] = *config.Value
 			}
 		}
@@ -109,7 +114,6 @@ func (c *Cluster) read(ctx context.Context, topic string, ends client.Offsets, v
 			stall.Stop() // The visit may wait for a pipe.
 			defer stall.Reset(command.ResponseTimeout)
 			line = recordline.Record{Partition: r.Partition, Offset: r.Offset, Timestamp: r.Time.UnixMilli(), Key: r.Key, Value: r.Value, Headers: line.Headers[:0]}
-			line.LogAppendTime = r.LogAppendTime
 			for _, h := range r.Headers {
 				line.Headers = append(line.Headers, record.Header{Key: []byte(h.Name), Value: h.Value})
 			}

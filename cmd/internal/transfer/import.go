@@ -3,10 +3,12 @@ package transfer
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/recordline"
+	"github.com/stela-db/stela/server/copies"
 	"github.com/stela-db/stela/server/streams"
 )
 
@@ -14,12 +16,17 @@ import (
 type Request struct {
 	Topic      string
 	Source     Source
+	Label      string            // tells a person which source an unfinished topic has
 	Partitions int32             // 0 for those of the source
 	Configs    map[string]string // replace those of the source
 	// Append allows the topic to have other records.
 	Append bool
 	// KeepVersions refuses to append an event behind others that its original did not follow.
 	KeepVersions bool
+	// KeepOffsets fails unless all records keep their offsets.
+	KeepOffsets bool
+	// SkipErased leaves out the lines that may be erased events of the topic, instead of failing.
+	SkipErased bool
 	// Upload posts JSON Lines to the topic's records in the HTTP API, which is how copied markers truncate
 	// their streams. Without lines, it only checks that the API responds and that the user may truncate.
 	Upload func(ctx context.Context, lines []byte) error
@@ -33,6 +40,9 @@ type Result struct {
 	Present  int64  `json:"present"` // The topic had them already.
 	Removed  int64  `json:"removed"` // The topic has compacted or expired them, or has newer values of their keys.
 	Aborted  int64  `json:"aborted"`
+	Skipped  int64  `json:"skipped"` // They may be events that the topic has erased.
+
+	KeptOffsets bool `json:"keptOffsets"`
 }
 
 // A job is the state of one import.
@@ -44,43 +54,45 @@ type job struct {
 	target *liveTopic
 
 	isEventStore bool
-	ignoresTimes bool // Some records get the time of their write, so times are not compared.
+	isClosed     bool // The topic is closed, or will be created so.
 
-	// These describe the topic's partitions before the first write.
+	// These describe an open topic before the first write.
 	ends    []int64
-	stored  [][]storedRecord         // ordered by offset, or with Append by digest
-	events  map[string][]storedEvent // by key: each stream that has a marker in the source
-	lengths map[string]int64         // of all streams, with KeepVersions and Append
+	counts  []int64 // of the records, by partition
+	stored  copies.Stored
+	lengths map[string]int64 // of the streams with a marker in the source; with KeepVersions and Append, of all
 	// newer has the latest timestamp of each key that is newer in a compacted topic than in the source. Until
 	// keepNewer has run, it has all keys of the topic. It is nil without Append.
 	newer map[string]int64
-
-	erased         recordline.ErasedTimes
-	erasedAt       recordline.ErasedInstants
-	erasedCounts   map[string]int // by key: the erased events without an id
-	takenForErased int64          // records that the last comparison has matched only by their key and time
 }
 
 // Import writes the records of a source that a topic lacks, and creates the topic if necessary. It reads
 // the whole source first, and changes nothing if that is invalid or does not fit the topic.
 func (c *Cluster) Import(ctx context.Context, request Request) (Result, error) {
-	j := &job{Cluster: c, Request: request, result: Result{Topic: request.Topic}, events: map[string][]storedEvent{}, lengths: map[string]int64{}}
-	for _, step := range []func(context.Context) error{j.surveySource, j.findTarget, j.checkSource, j.prepareTarget} {
+	j := &job{Cluster: c, Request: request, result: Result{Topic: request.Topic}, lengths: map[string]int64{}}
+	for _, step := range []func(context.Context) error{j.surveySource, j.findTarget, j.checkSource, j.orderKeys, j.chooseOffsets, j.prepareTarget} {
 		if err := step(ctx); err != nil {
 			return j.result, err
 		}
 	}
 	for _, step := range []func(context.Context) error{j.write, j.tightenConfigs} {
 		if err := step(ctx); err != nil {
-			return j.result, command.WithHint(fmt.Errorf("the import is unfinished: %w", err), "the same command resumes it")
+			hint := "the same command resumes it"
+			if j.Append && !j.isClosed && j.survey.unplaced {
+				hint += ", but adds the lines again that have neither an id nor an offset"
+			}
+			return j.result, command.WithHint(fmt.Errorf("the import is unfinished: %w", err), "%s", hint)
 		}
+	}
+	if j.survey.sparse && j.canKeepOffsets() && !j.result.KeptOffsets && !j.Append && j.result.Imported > 0 {
+		j.Note("the records may have other offsets than in the source; %s", offsetsNeed)
 	}
 	return j.result, nil
 }
 
 func (j *job) checkSource(ctx context.Context) error {
 	s, effective := &j.survey, j.target.effective
-	j.isEventStore, j.ignoresTimes = effective.isEventStore(), s.untimed || effective.setsTimes()
+	j.isEventStore = effective.isEventStore()
 	switch {
 	case s.highest >= j.target.Partitions:
 		return fmt.Errorf("a record is for partition %d, and topic %s has 0 to %d; give it more partitions", s.highest, j.Topic, j.target.Partitions-1)
@@ -95,16 +107,34 @@ func (j *job) checkSource(ctx context.Context) error {
 	return nil
 }
 
+const offsetsNeed = "they keep them only in a new topic with the same partitions, once all nodes are upgraded"
+
+func (j *job) canKeepOffsets() bool {
+	s := &j.survey
+	return j.keepsPartitions() && !s.unplaced && s.disorder == "" && (!j.isEventStore || !s.unhashed)
+}
+
+func (j *job) chooseOffsets(context.Context) error {
+	j.result.KeptOffsets = j.isClosed && j.canKeepOffsets() || j.target.origin().Digest == j.survey.digest
+	if j.KeepOffsets && !j.result.KeptOffsets {
+		return command.WithHint(fmt.Errorf("groups and queues need the offsets that the records would lose in topic %s, so nothing was imported", j.Topic), offsetsNeed)
+	}
+	return nil
+}
+
 // prepareTarget creates the topic, or compares it with the source.
 func (j *job) prepareTarget(ctx context.Context) error {
-	j.ends, j.stored = make([]int64, j.target.Partitions), make([][]storedRecord, j.target.Partitions)
-	if j.result.Created {
+	j.ends, j.counts = make([]int64, j.target.Partitions), make([]int64, j.target.Partitions)
+	switch {
+	case j.result.Created:
 		if len(j.survey.marked) > 0 {
-			if err := j.compare(ctx, "checking the truncations", func(*recordline.Record, int32, bool) error { return nil }); err != nil {
+			if _, err := j.compare(ctx, "checking the truncations", func(*recordline.Record, int32, bool) error { return nil }); err != nil {
 				return err
 			}
 		}
 		return j.createTarget(ctx)
+	case j.isClosed:
+		return nil
 	}
 	if err := j.loadTarget(ctx); err != nil {
 		return err
@@ -112,66 +142,58 @@ func (j *job) prepareTarget(ctx context.Context) error {
 	if err := j.keepNewer(ctx); err != nil {
 		return err
 	}
+	return j.checkTarget(ctx)
+}
+
+// checkTarget returns an error unless an open topic can take the records that it lacks.
+func (j *job) checkTarget(ctx context.Context) error {
 	var missing extent
-	err := j.compare(ctx, "comparing", func(r *recordline.Record, partition int32, isMissing bool) error {
+	unmatched := maps.Clone(j.lengths)
+	c, err := j.compare(ctx, "comparing", func(r *recordline.Record, partition int32, isMissing bool) error {
 		if isMissing {
 			missing.add(r, partition)
 		}
-		if unmatched := j.lengths[string(r.Key)]; unmatched > 0 && r.Key != nil {
+		if j.KeepVersions && j.Append && r.Key != nil && unmatched[string(r.Key)] > 0 {
 			if isMissing {
 				return command.WithHint(fmt.Errorf("stream %.100q of topic %s has other events, which the restored ones would follow, so nothing was imported", r.Key, j.Topic), "use a new name")
 			}
-			j.lengths[string(r.Key)]--
+			unmatched[string(r.Key)]--
 		}
 		return nil
 	})
 	switch {
 	case err != nil:
 		return err
-	case !j.Append && j.result.Present == 0 && j.survey.all.records > 0 && slices.Max(j.ends) > 0:
+	case !j.Append && c.present == 0 && j.survey.all.records > 0 && slices.Max(j.ends) > 0:
 		return otherRecords("topic %s is in use and has none of these records", j.Topic)
-	case j.result.Removed > 0 && !j.target.effective.isCompacted():
-		j.Note("topic %s has expired or trimmed %d of the records; to get them back, use a new name or --append", j.Topic, j.result.Removed)
+	case c.removed > 0 && !j.target.effective.isCompacted():
+		j.Note("topic %s has expired or trimmed %d of the records; to get them back, use a new name or --append", j.Topic, c.removed)
 	}
-	if j.takenForErased > 0 {
-		j.Note("took %d of the records for erased events with the same key and time; give those that are new the header ce_id", j.takenForErased)
+	for _, key := range slices.Sorted(maps.Keys(c.skipped)) {
+		j.result.Skipped += c.skipped[key]
+		j.Note("skipping %d records that may be erased events of stream %.100q", c.skipped[key], key)
 	}
+	j.result.Present, j.result.Removed = c.present, c.removed
 	return j.checkLimits(&missing)
 }
 
-// compare visits the committed records of the source, and counts those that need no write.
-func (j *job) compare(ctx context.Context, step string, visit func(r *recordline.Record, partition int32, isMissing bool) error) error {
-	c, done := j.newComparison(), int64(0)
-	inSource, added := map[string]int64{}, map[string]int{}
+// eachRecord visits the committed records of the source, with their partitions in the topic.
+func (j *job) eachRecord(ctx context.Context, step string, visit func(r *recordline.Record, partition int32) error) error {
+	done, versions := int64(0), map[string]int64{}
 	_, err := j.Source(ctx, func(r *recordline.Record) error {
 		if r.IsAborted() {
 			return nil
 		}
 		done += sizeOf(r)
-		j.Progress(step, done, j.survey.all.bytes)
-		partition := j.partitionOf(r)
-		isMissing, err := c.lacks(r, partition, inSource[string(r.Key)])
-		if err == nil && j.isMarked(r) {
-			key := string(r.Key)
-			r.AssumeEffect(inSource[key])
-			if inSource[key]++; isMissing {
-				err = r.CheckVersion(int64(len(j.events[key]) + added[key]))
-				added[key]++
-			}
+		if j.Progress(step, done, j.survey.all.bytes); j.isMarked(r) {
+			r.AssumeEffect(versions[string(r.Key)])
+			versions[string(r.Key)]++
 		}
-		if err != nil {
-			return err
-		}
-		return visit(r, partition, isMissing)
+		return visit(r, j.partitionOf(r))
 	})
 	if err == nil && done != j.survey.all.bytes {
 		err = fmt.Errorf("the source of topic %s changed while it was read", j.Topic)
 	}
-	if partition := slices.Index(c.unproven, true); err == nil && partition >= 0 {
-		err = otherRecords("partition %d of topic %s has deleted records, which may not have been these", partition, j.Topic)
-	}
-	j.result.Present, j.result.Removed, j.result.Aborted = c.present, c.removed, j.survey.aborted
-	j.takenForErased = c.guessed
 	return err
 }
 
@@ -194,12 +216,14 @@ func (j *job) partitionOf(r *recordline.Record) int32 {
 
 // write stores the missing records, and then truncates the streams as their markers say.
 func (j *job) write(ctx context.Context) error {
+	if j.isClosed {
+		return j.fill(ctx)
+	}
 	w := j.newWriter()
-	var markers [][]byte
-	err := j.compare(ctx, "importing", func(r *recordline.Record, partition int32, isMissing bool) error {
-		if j.isMarked(r) && r.Truncates() {
-			r.Partition = partition
-			markers = append(markers, append(r.Append(nil), '\n'))
+	var markers markerLines
+	_, err := j.compare(ctx, "importing", func(r *recordline.Record, partition int32, isMissing bool) error {
+		if j.isMarked(r) {
+			markers.add(r, partition)
 		}
 		if !isMissing {
 			return nil
@@ -210,6 +234,24 @@ func (j *job) write(ctx context.Context) error {
 	if err == nil {
 		err = w.finish(ctx)
 	}
+	if err != nil {
+		return err
+	}
+	return j.truncateStreams(ctx, markers)
+}
+
+// markerLines are the lines that truncate their streams.
+type markerLines [][]byte
+
+func (m *markerLines) add(r *recordline.Record, partition int32) {
+	if line := *r; line.Truncates() {
+		line.Partition = partition
+		*m = append(*m, append(line.Append(nil), '\n'))
+	}
+}
+
+// truncateStreams uploads markers that the topic has already, which gives them their effect.
+func (j *job) truncateStreams(ctx context.Context, markers markerLines) (err error) {
 	const markersPerUpload = 100 // Each is a write of its own, and a request has seconds.
 	j.Progress("truncating streams", 0, 0)
 	for some := range slices.Chunk(markers, markersPerUpload) {

@@ -1,8 +1,9 @@
 // Package transfer exports a topic, and imports one from a file or from a restored backup.
 //
-// An import keeps no state of its own. It compares its source with the topic and writes what is missing,
-// so running it again resumes it, from any machine. Each batch names the offset at which it expects its
-// partition, so two imports at once store nothing twice.
+// An import keeps no state of its own, so running it again resumes it, from any machine. It creates a new
+// topic closed, and fills it with placed batches (fill.go). An open topic is compared with the source, and
+// gets what is missing (compare.go, writer.go). Either way each batch names the offset at which it expects
+// its partition, so two imports at once store nothing twice.
 package transfer
 
 import (
@@ -20,7 +21,7 @@ import (
 )
 
 // A Source visits the same records at each call, and returns the description of their topic, or nil if
-// it has none. A record is valid during its visit.
+// it has none. It does so even if a visit fails. A record is valid during its visit.
 type Source func(ctx context.Context, visit func(*recordline.Record) error) (*recordline.Topic, error)
 
 // Progress is told how many bytes of a step are done. The total is 0 if it is unknown.
@@ -58,7 +59,7 @@ func File(file *io.SectionReader, partial bool) Source {
 		})
 		switch {
 		case stopped != nil || err != nil && !errors.Is(err, recordline.ErrCut):
-			return nil, cmp.Or(stopped, err)
+			return topic, cmp.Or(stopped, err)
 		case topic == nil && records == 0:
 			return nil, cmp.Or(err, errors.New("the input has no records; check the command that wrote it"))
 		case partial:

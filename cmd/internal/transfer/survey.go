@@ -2,6 +2,9 @@ package transfer
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -9,13 +12,13 @@ import (
 
 	"github.com/stela-db/stela/internal/recordline"
 	"github.com/stela-db/stela/log/record"
+	"github.com/stela-db/stela/server/streams"
 )
 
 // A survey is what the first pass over a source has found.
 type survey struct {
 	topic   *recordline.Topic // nil if the source is not an export
 	all     extent
-	aborted int64
 	untimed bool // Some record has no time.
 	// highest is the highest partition that a line without an offset asks for, or -1.
 	highest int32
@@ -23,37 +26,77 @@ type survey struct {
 	disorder string
 	// marked has the keys of the streams with the marker of a truncation.
 	marked map[string]bool
+	erased map[string]bool // the keys of erased events
+	// digest identifies the source, so that no other one continues its import.
+	digest string
+
+	// These compare the lines with the partitions of the source's topic.
+	unplaced bool // Some line lacks its offset or a valid partition.
+	unhashed bool // Some key is not in the partition that an event store would choose.
+	sparse   bool // Some offsets have no record.
+
+	next map[sourcePartition]int64 // the offset after the last copy
 }
 
-func (j *job) surveySource(ctx context.Context) (err error) {
-	type origin struct {
-		topic     string
-		partition int32
+type sourcePartition struct {
+	topic     string
+	partition int32
+}
+
+func (j *job) surveySource(ctx context.Context) error {
+	enough := errors.New("only the topic is needed")
+	topic, err := j.Source(ctx, func(*recordline.Record) error { return enough })
+	if err != nil && !errors.Is(err, enough) {
+		return err
 	}
-	s, next := &j.survey, map[origin]int64{}
-	s.highest, s.marked = -1, map[string]bool{}
+	j.survey = survey{topic: topic, highest: -1, marked: map[string]bool{}, erased: map[string]bool{}, next: map[sourcePartition]int64{}}
+	s, hash, scratch := &j.survey, sha256.New(), []byte(nil)
 	s.topic, err = j.Source(ctx, func(r *recordline.Record) error {
 		if r.IsAborted() {
-			s.aborted++
+			j.result.Aborted++
 			return nil
 		}
-		s.all.add(r, r.Partition)
+		s.add(r)
+		scratch = appendSummary(scratch[:0], *r)
+		hash.Write(scratch)
 		j.Progress("checking the records", s.all.bytes, 0)
-		if s.untimed = s.untimed || r.Untimed; !r.IsCopy() {
-			s.highest = max(s.highest, r.Partition)
-			return nil
-		}
-		from := origin{r.Topic, r.Partition}
-		if r.Offset < next[from] && s.disorder == "" {
-			s.disorder = fmt.Sprintf("offset %d follows offset %d", r.Offset, next[from]-1)
-		}
-		next[from] = r.Offset + 1
-		if _, ok := r.Marker(); ok && r.Effect == "" || r.Truncates() {
-			s.marked[string(r.Key)] = true
-		}
 		return nil
 	})
+	if s.topic != nil {
+		fmt.Fprint(hash, s.topic.Partitions)
+	}
+	s.digest = fmt.Sprintf("%.8x", hash.Sum(nil))
 	return err
+}
+
+func appendSummary(b []byte, r recordline.Record) []byte {
+	if !r.IsCopy() {
+		r.Timestamp = 0 // A time such as "2h ago" differs in each run.
+	}
+	digest := r.Digest()
+	return binary.AppendVarint(binary.AppendVarint(append(b, digest[:]...), int64(r.Partition)), r.Offset)
+}
+
+func (s *survey) add(r *recordline.Record) {
+	s.all.add(r, r.Partition)
+	s.untimed = s.untimed || r.Untimed
+	s.unplaced = s.unplaced || s.topic == nil || !r.IsCopy() || r.Topic != "" || r.Partition < 0 || r.Partition >= s.topic.Partitions
+	s.unhashed = s.unhashed || s.topic == nil || r.Key != nil && streams.PartitionFor(r.Key, int(s.topic.Partitions)) != r.Partition
+	if !r.IsCopy() {
+		s.highest = max(s.highest, r.Partition)
+		return
+	}
+	from := sourcePartition{r.Topic, r.Partition}
+	if r.Offset < s.next[from] && s.disorder == "" {
+		s.disorder = fmt.Sprintf("offset %d follows offset %d", r.Offset, s.next[from]-1)
+	}
+	s.sparse, s.next[from] = s.sparse || r.Offset > s.next[from], r.Offset+1
+	if _, ok := r.Marker(); ok && r.Effect == "" || r.Truncates() {
+		s.marked[string(r.Key)] = true
+	}
+	if r.IsErased() {
+		s.erased[string(r.Key)] = true
+	}
 }
 
 // An extent sums up records, to compare them with the limits of a topic.

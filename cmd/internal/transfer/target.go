@@ -14,11 +14,12 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/stela-db/stela/cmd/internal/command"
+	"github.com/stela-db/stela/internal/placed"
 )
 
-// A topic can have records that its own configs would reject or change now. An import then creates the
-// topic with relaxed configs, and sets the real ones at its end. Meanwhile this value, which no person
-// would choose, tells an import that resumes the work that the configs are its to change.
+// A topic can have records that its own configs would reject or change now. If the cluster has no closed
+// topics yet, an import creates the topic with relaxed configs, and sets the real ones at its end. Meanwhile
+// this value, which no person would choose, tells an import that resumes the work that the configs are its to change.
 const relaxedName, relaxedValue = "message.timestamp.after.max.ms", "9223372036854775806"
 
 // relaxable are all configs that an import may relax.
@@ -29,6 +30,7 @@ func (j *job) wantedConfigs() configs {
 	wanted := configs{}
 	if j.survey.topic != nil {
 		maps.Copy(wanted, j.survey.topic.Configs)
+		maps.DeleteFunc(wanted, func(name, _ string) bool { return describesCopy(name) })
 	}
 	maps.Copy(wanted, j.Configs)
 	return wanted
@@ -36,11 +38,23 @@ func (j *job) wantedConfigs() configs {
 
 // findTarget describes the topic as it is, or as it will be once createTarget has created it.
 func (j *job) findTarget(ctx context.Context) (err error) {
+	for name := range j.Configs {
+		if describesCopy(name) {
+			return command.Usagef("the import sets %s itself; leave it out", name)
+		}
+	}
 	if j.target, err = j.describe(ctx, j.Topic); errors.Is(err, kerr.UnknownTopicOrPartition) {
 		j.result.Created = true
+		if j.isClosed, err = placed.Supported(ctx, j.Kafka); err != nil {
+			return err
+		}
 		return j.designTarget(ctx)
 	} else if err != nil {
 		return err
+	}
+	source := j.target.effective[placed.SourceConfig]
+	if j.isClosed = source != ""; j.isClosed && !strings.HasPrefix(source, j.sourceName()) {
+		return command.WithHint(fmt.Errorf("topic %s is an unfinished copy of another source (%s)", j.Topic, source), "finish that copy, delete the topic, or use a new name")
 	}
 	if j.Partitions > 0 && j.Partitions != j.target.Partitions {
 		return fmt.Errorf("topic %s exists with %d partitions; leave out --partitions, or use a new name", j.Topic, j.target.Partitions)
@@ -105,6 +119,9 @@ func (j *job) createTarget(ctx context.Context) error {
 	const longestImport = 7 * 24 * time.Hour
 	if maps.Copy(relaxed, all.toAccept(t.effective, time.Now().Add(longestImport))); len(relaxed) > 0 {
 		relaxed[relaxedName] = relaxedValue
+	}
+	if j.isClosed { // It accepts all records anyway.
+		relaxed = configs{placed.SourceConfig: strings.TrimSpace(j.sourceName() + " " + j.Label)}
 	}
 	// The user needs some time to look at the oldest records.
 	grace := time.Duration(min(t.effective.number("retention.ms")/2, time.Hour.Milliseconds())) * time.Millisecond
