@@ -94,7 +94,9 @@ func (m *Matcher) find(r *recordline.Record, line *fingerprint, expected Positio
 			}
 		}
 	}
-	if i, found := s.indexOf(expected); found && r.IsCopy() && !m.taken[i] && s.judge(r, *line, &s.records[i].fingerprint) == Present {
+	// Events with equal ids match in their order, since shifted offsets would pair the wrong ones.
+	byPosition := r.IsCopy() && (!line.hasID || !s.Renumbered)
+	if i, found := s.indexOf(expected); found && byPosition && !m.taken[i] && s.judge(r, *line, &s.records[i].fingerprint) == Present {
 		return i, true
 	}
 	if !line.hasID && !mayHaveMoved {

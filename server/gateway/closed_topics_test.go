@@ -17,8 +17,8 @@ func TestClosedTopicsRejectWritesOverHTTP(t *testing.T) {
 		n.createTopic("plain", 1, map[string]*string{placed.SourceConfig: new("old")})
 		n.createTopic("events", 1, map[string]*string{placed.SourceConfig: new("old"), "eventstore.enable": new("true")})
 		for path, status := range map[string]int{"plain/records": 422, "plain/streams/k": 409, "events/streams/k": 422} {
-			if text := n.call(status, "POST", "/v1/topics/"+path, "["+event("1", "1")+"]", "Content-Type", batch); !strings.Contains(text, "stela link promote") {
-				t.Errorf("%s: %s", path, text)
+			if got, _, text := n.request("POST", "/v1/topics/"+path, "["+event("1", "1")+"]", "Content-Type", batch); got != status || !strings.Contains(text, "stela link promote") {
+				t.Errorf("%s: %d %s", path, got, text)
 			}
 		}
 		n.says(`"closed":true`, 200, "GET", "/v1/topics?view=summary", "")
