@@ -128,27 +128,39 @@ type scan struct {
 
 // scan reads all ranges with as few requests as it can. A scan ends early at the last stable offset.
 func (c *cluster) scan(ctx context.Context, scans ...*scan) {
-	const partitionBytes = 256 << 10
 	decompressor, byLeader := kgo.DefaultDecompressor(), map[int32][]*scan{}
 	for _, s := range scans {
 		if s.offset < s.end {
 			byLeader[s.leader] = append(byLeader[s.leader], s)
 		}
 	}
-	for _, left := range byLeader {
-		for len(left) > 0 {
-			positions := make([]position, len(left))
-			for i, s := range left {
-				positions[i] = s.position
-			}
-			var unfinished []*scan
-			for i, fetched := range c.fetch(ctx, positions, fetchBytes, partitionBytes, 0) {
-				if left[i].read(&fetched, decompressor) {
-					unfinished = append(unfinished, left[i])
-				}
-			}
-			left = unfinished
+	for _, led := range byLeader {
+		c.scanLeader(ctx, led, decompressor)
+	}
+}
+
+func (c *cluster) scanLeader(ctx context.Context, left []*scan, decompressor kgo.Decompressor) {
+	const partitionBytes = 256 << 10
+	for advancedAt, wait := time.Now(), time.Duration(0); len(left) > 0 && time.Since(advancedAt) < requestTimeout; {
+		positions := make([]position, len(left))
+		for i, s := range left {
+			positions[i] = s.position
 		}
+		var unfinished []*scan
+		chunks := c.fetch(ctx, positions, fetchBytes, partitionBytes, wait)
+		wait = fetchWait // A leader that returns nothing may need time to read from its tier.
+		for i, s := range left {
+			if s.read(&chunks[i], decompressor) {
+				unfinished = append(unfinished, s)
+			}
+			if s.offset > positions[i].offset {
+				advancedAt, wait = time.Now(), 0
+			}
+		}
+		left = unfinished
+	}
+	for _, s := range left {
+		s.err = fmt.Errorf("the leader returns no records at offset %d", s.offset)
 	}
 }
 

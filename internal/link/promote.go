@@ -117,12 +117,12 @@ func (p *promoter) finish(ctx context.Context, s *survey) ([]GroupStatus, error)
 		return nil, err
 	}
 	groups, err := p.copyGroups(ctx, s)
-	for i, g := range groups {
+	if err == nil && slices.ContainsFunc(groups, func(g GroupStatus) bool { return g.State == GroupBehind || g.Behind > 0 }) {
+		groups, err = p.copyGroups(ctx, s) // The states were from before the commits.
+	}
+	for _, g := range groups {
 		if g.Problem != "" && g.State != GroupMoved {
 			return nil, fmt.Errorf("group %q: %s", g.Group, g.Problem)
-		}
-		if g.State == GroupBehind {
-			groups[i] = GroupStatus{Group: g.Group, State: GroupEqual} // It has just been committed.
 		}
 	}
 	return groups, err
