@@ -68,7 +68,7 @@ func (c *linkPromote) run(ctx context.Context, topics []string) error {
 	}
 	for _, g := range status.Groups {
 		if g.State == link.GroupActive {
-			fmt.Fprintln(c.Err, noteLine("group %q still runs in the source, where it gets no new records; stop it, and move it once it is equal", g.Group))
+			fmt.Fprintln(c.Err, noteLine("group %q has members in the source, which get no new records; if they still run, stop them, and move them once the group is equal", g.Group))
 		}
 	}
 	for _, problem := range c.problems(status) {

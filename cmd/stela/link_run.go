@@ -108,8 +108,8 @@ func sampleLink(status *link.Status, bytes int64) linkSample {
 
 const linkCopying = "copying"
 
-// describe returns the line for the progress since an earlier sample.
-func (s linkSample) describe(earlier linkSample) (message string, attributes []any) {
+// describe returns the line for the progress since an earlier sample, which may be older than the last one.
+func (s linkSample) describe(earlier, last linkSample) (message string, attributes []any) {
 	for _, state := range []link.State{link.Copying, link.Unlinked, link.Unavailable, link.Stopped, link.Promoted} {
 		if s.topics[state] > 0 {
 			attributes = append(attributes, "topics_"+string(state), s.topics[state])
@@ -121,8 +121,11 @@ func (s linkSample) describe(earlier linkSample) (message string, attributes []a
 	}
 	seconds := s.at.Sub(earlier.at).Seconds()
 	attributes = append(attributes, "behind", s.behind, "rate", backups.Bytes(int64(float64(s.bytes-earlier.bytes)/seconds))+"/s")
-	// While producers write, the link is always a little behind. Less than a second's work is no backlog.
-	if waiting == 0 && (s.behind == 0 || earlier.topics != nil && float64(s.behind) <= float64(s.copied-earlier.copied)/seconds) {
+	if s.topics[link.Unavailable] > 0 {
+		return linkCopying, attributes // The sums are incomplete.
+	}
+	// While producers write, the link is always a little behind. It keeps up if it has all that was there last time.
+	if waiting == 0 && (s.behind == 0 || last.topics != nil && s.copied >= last.copied+last.behind) {
 		return "caught up", attributes
 	}
 	left := "unknown"
@@ -137,6 +140,7 @@ func logLinkProgress(ctx context.Context, logger *slog.Logger, l *link.Link) {
 	const window = 15 // samples
 	var (
 		samples  []linkSample
+		last     linkSample
 		previous *link.Status
 		logged   string
 		loggedAt time.Time
@@ -150,11 +154,11 @@ func logLinkProgress(ctx context.Context, logger *slog.Logger, l *link.Link) {
 			continue
 		}
 		sample := sampleLink(status, bytes)
-		if message, attributes := sample.describe(earlier); message == linkCopying || message != logged || time.Since(loggedAt) > time.Minute {
+		if message, attributes := sample.describe(earlier, last); message == linkCopying || message != logged || time.Since(loggedAt) > time.Minute {
 			logger.Info(message, attributes...)
 			logged, loggedAt = message, time.Now()
 		}
 		samples = append(samples[max(len(samples)-window, 0):], sample)
-		earlier, previous = samples[0], status
+		earlier, last, previous = samples[0], sample, status
 	}
 }

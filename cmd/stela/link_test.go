@@ -58,7 +58,7 @@ func TestLinkProgress(t *testing.T) {
 		"caught up [topics_copying 1 behind 20 rate 1.0 KiB/s]":                       {copied: 5000, behind: 20},
 	} {
 		sample.at, sample.bytes, sample.topics = earlier.at.Add(10*time.Second), 10240, topics
-		if got := fmt.Sprintln(sample.describe(earlier)); got != want+"\n" {
+		if got := fmt.Sprintln(sample.describe(earlier, earlier)); got != want+"\n" {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
