@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -195,10 +194,14 @@ func (m *migration) promote(ctx context.Context) error {
 		return err
 	}
 	return m.copy(ctx, partPromote, topic, m.link, func(target *clusterInstance, f measurement) error {
-		command, start := exec.CommandContext(ctx, target.Nodes[0].Command.Path, m.linkArguments("promote", target, topic)...), time.Now()
-		command.Env = process.Environment()
-		if out, err := command.CombinedOutput(); err != nil {
-			return fmt.Errorf("promote: %w: %s", err, out)
+		start := time.Now()
+		command, err := process.Start(process.Config{Path: target.Nodes[0].Command.Path, Args: m.linkArguments("promote", target, topic), Output: target.log})
+		if err != nil {
+			return err
+		}
+		defer context.AfterFunc(ctx, command.Kill)()
+		if <-command.Done(); command.Err() != nil {
+			return fmt.Errorf("promote: %w; see %s", command.Err(), target.log.Name())
 		}
 		f.figures = Figures{FigureReady: time.Since(start).Seconds()}
 		return m.report(f)
