@@ -18,8 +18,8 @@
 // message, or fails if CI=true. With -short, only the Go clients run.
 //
 // `make clients` sets -suites: it adds what takes long, such as franz-go's own tests, Kafka's scripts,
-// Streams and Connect, also while nodes are killed or restarted, and the move with MirrorMaker that
-// docs/migrating.md describes. It writes docs/reference/compatibility.md.
+// Streams and Connect, also while nodes are killed or restarted, and the moves from a real Kafka with
+// stela link and back with MirrorMaker. It writes docs/reference/compatibility.md.
 //
 // STELA_BROKERS=host:port,... runs the tests against an existing
 // cluster.

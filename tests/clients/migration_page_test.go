@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// migrationPage is the manual whose settings and commands TestMigration uses.
-const migrationPage = "../../docs/migrating.md"
+// The pages whose settings and commands TestMigration uses.
+const migrationPage, returnPage = "../../docs/migrating.md", "../../docs/moving-back.md"
 
 var codeBlock = regexp.MustCompile("(?ms)^ *```[a-z]*\n(.*?)^ *```$")
 
@@ -28,7 +28,7 @@ func readManual(t *testing.T, page string, replacements ...string) *manual {
 		t.Fatal(err)
 	}
 	m := &manual{text: strings.NewReplacer(replacements...).Replace(string(text))}
-	if left := regexp.MustCompile(`\S+:9092`).FindString(m.text); left != "" {
+	if left := regexp.MustCompile(`\S+:909\d\b`).FindString(m.text); left != "" {
 		t.Fatalf("%s has the address %s, which the test does not replace with its own", page, left)
 	}
 	return m

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/stela-db/stela/internal/process"
 	"github.com/stela-db/stela/tests/testcluster"
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -45,20 +46,19 @@ type migration struct {
 	stopConsumer func()
 }
 
-// TestMigration follows docs/migrating.md: it moves a running producer and consumer group from
-// Kafka to a secured Stela and back, with the page's settings and commands.
+// TestMigration moves a running producer and consumer group from a secured Kafka to a secured Stela
+// and back, with the settings and commands of the manual.
 func TestMigration(t *testing.T) {
 	longTest(t)
-	covers(t, "MirrorMaker "+mirrorMaker, "moving topics, their configs and a consumer group from Kafka "+newestKafka+" to Stela and back, with TLS and a login")
+	covers(t, "Kafka "+newestKafka+" as a link's source", "TLS with JKS and PKCS12 stores, client certificates, PLAIN, SCRAM and ACLs")
+	covers(t, "MirrorMaker "+mirrorMaker, "moving topics, their configs and a consumer group from Stela to Kafka "+newestKafka+", with TLS and a login")
 	m := &migration{application: newApplication(), libraries: javaLibraries(t, "mirror-"+mirrorMaker)}
-	address := kafkaBroker(t, "log.retention.hours=1000", "group.initial.rebalance.delay.ms=0",
-		"offsets.topic.num.partitions=1", "transaction.state.log.num.partitions=1")
-	c := startSecuredCluster(t)
-	kafka := newSite(t, "kafka", kgo.SeedBrokers(address))
-	stela := newSite(t, "stela", kgo.SeedBrokers(c.Brokers()...), kgo.DialTLSConfig(c.tls(t, "admin")))
-	m.page = readMigrationPage(t, address, c)
 	ctx, cancel := context.WithTimeout(t.Context(), 2*smokeTimeout)
 	t.Cleanup(cancel)
+	c := startSecuredCluster(t)
+	broker := startSecuredKafka(ctx, t, c, append(quickKafka, "log.retention.hours=1000")...)
+	kafka, stela := broker.site, newSite(t, "stela", kgo.SeedBrokers(c.Brokers()...), kgo.DialTLSConfig(c.tls(t, "admin")))
+	m.page = readMigrationPage(t, migrationPage, broker, c)
 
 	for topic, configs := range map[string]map[string]*string{
 		ordersTopic: {"retention.ms": new("2592000000"), "min.insync.replicas": new("1")},
@@ -71,16 +71,8 @@ func TestMigration(t *testing.T) {
 	m.stopConsumer = m.consume(ctx, t, kafka)
 
 	m.page.run(t, "stela user set")
-	settings := m.page.block(t, "clusters =") + m.page.block(t, "security.protocol")
-	m.move(ctx, t, kafka, stela, settings, "2000000", map[string]map[string]string{
-		ordersTopic: {"retention.ms": "2592000000", "max.message.bytes": "2000000"},
-		ledgerTopic: {"compression.type": "zstd"},
-	})
-	if out := m.page.run(t, "stela group describe"); !strings.Contains(out, ordersTopic) {
-		t.Errorf("the group has no offsets on Stela:\n%s", out)
-	}
-	m.checkPositions(t, m.page.run(t, "kafka-get-offsets.sh"))
-	m.page.run(t, "stela topic delete")
+	broker.checkLogins(t, m.page)
+	m.link(ctx, t, broker, stela, c.file("ca.pem"))
 	awaitTopics(ctx, t, stela, forbidden, ledgerTopic, ordersTopic)
 
 	events := 0
@@ -94,15 +86,20 @@ func TestMigration(t *testing.T) {
 		t.Errorf("the stream does not have %d events:\n%s", events, out)
 	}
 
+	m.page = readMigrationPage(t, returnPage, broker, c)
+	m.page.run(t, "stela user set")
 	m.page.run(t, "--delete --group")
 	awaitTopics(ctx, t, kafka)
-	// A later line overrides an earlier one. The test's Kafka has only one broker.
-	settings = strings.ReplaceAll(settings, "replication.factor = 3", "replication.factor = 1") + m.page.block(t, "stela->kafka.enabled = true")
+	// The test's Kafka has only one broker.
+	settings := strings.ReplaceAll(m.page.block(t, "clusters ="), "replication.factor = 3", "replication.factor = 1") + m.page.block(t, "security.protocol")
 	m.move(ctx, t, stela, kafka, settings, "3000000", map[string]map[string]string{
 		ordersTopic: {"retention.ms": "2592000000", "max.message.bytes": "3000000"},
 		ledgerTopic: {"compression.type": "zstd", "cleanup.policy": "delete", "retention.ms": "-1", "retention.bytes": "-1"},
 	})
-	m.checkPositions(t, m.page.run(t, "--describe --group"))
+	if out := m.page.run(t, "--describe --group"); !strings.Contains(out, ordersTopic) {
+		t.Errorf("the group has no offsets on Kafka:\n%s", out)
+	}
+	m.checkPositions(t, m.page.run(t, "stela topic describe"))
 	m.page.run(t, `stela\.checkpoints`)
 	awaitTopics(ctx, t, kafka, forbidden, ledgerTopic, ordersTopic)
 	awaitTopics(ctx, t, stela, forbidden, ledgerTopic, ordersTopic)
@@ -116,11 +113,11 @@ func TestMigration(t *testing.T) {
 
 // readMigrationPage returns the page with the two clusters' addresses. Its commands find stela and
 // the scripts on their path, and log in to Stela as its administrator.
-func readMigrationPage(t *testing.T, kafka string, c *securedCluster) *manual {
+func readMigrationPage(t *testing.T, file string, kafka *securedKafka, c *securedCluster) *manual {
 	t.Helper()
-	const password = "mirror's secret"
-	page := readManual(t, migrationPage, "kafka-1:9092", kafka, "a:9092,b:9092,c:9092", bootstrap(c.Cluster),
-		"/etc/stela/ca.pem", c.file("ca.pem"), `password="..."`, `password="`+password+`"`)
+	page := readManual(t, file, "kafka-1:9092", kafka.plain, "kafka-1:9093", kafka.passwords, "a:9092,b:9092,c:9092", bootstrap(c.Cluster),
+		"/etc/kafka", kafka.stores, "client.properties", filepath.Join(kafka.stores, "client.properties"),
+		"/etc/stela/ca.pem", c.file("ca.pem"), `password="..."`, `password="`+migrationPassword+`"`)
 	programs, certificates := t.TempDir(), t.TempDir()
 	command(t, nil, "", binary, "kafka-scripts", "install", programs)
 	if err := errors.Join(
@@ -130,12 +127,54 @@ func readMigrationPage(t *testing.T, kafka string, c *securedCluster) *manual {
 	); err != nil {
 		t.Fatal(err)
 	}
-	page.input = password + "\n"
+	page.input = migrationPassword + "\n"
 	page.env = []string{
 		"PATH=" + programs + string(os.PathListSeparator) + os.Getenv("PATH"),
 		"STELA_BROKERS=" + bootstrap(c.Cluster), "STELA_HTTP=" + c.HTTP(1), "STELA_CERTS=" + certificates,
 	}
 	return page
+}
+
+// link moves the application to Stela as the user link, after it has called off a first attempt.
+func (m *migration) link(ctx context.Context, t *testing.T, kafka *securedKafka, stela *site, authority string) {
+	t.Helper()
+	page, producer := *m.page, franz(t, kafka.options...)
+	defer producer.Close()
+	page.env = append(slices.Clone(page.env), "STELA_CERTS="+kafka.stores, "STELA_USER=link", "STELA_PASSWORD="+migrationPassword)
+	noError(t, os.Symlink(authority, filepath.Join(kafka.stores, "ca.pem")))
+	noError(t, os.WriteFile(filepath.Join(kafka.stores, "client.properties"), []byte(page.block(t, "bootstrap.servers")), 0o600))
+	m.transact(ctx, t, kafka.site)
+	m.write(ctx, t, producer, 3000, ordersTopic, ledgerTopic)
+	await(ctx, t, "the group keeps up", m.hasReadAll)
+	if out := page.run(t, "--dry-run"); !regexp.MustCompile(`(?s)orders +unlinked.*KiB.*fits +yes.*ACLs`).MatchString(out) {
+		t.Errorf("the dry run prints:\n%s", out)
+	}
+	start := func(status string) *process.Process {
+		running, _ := testcluster.Run(t, process.Config{Path: "bash", Args: []string{"-c", "exec " + page.block(t, "--rate")}, Env: page.env})
+		await(ctx, t, "the status matches "+status, func() error {
+			if out, err := try(t, page.env, "", "bash", "-c", page.block(t, "link status")); err != nil || !regexp.MustCompile(status).MatchString(out) {
+				return errors.Join(err, errors.New(out))
+			}
+			return nil
+		})
+		return running
+	}
+	testcluster.Stop(t, start(`billing +active +0`))
+	page.run(t, "link cancel")
+	awaitTopics(ctx, t, stela, forbidden)
+
+	m.stopConsumer()
+	m.checkReceived(t, kafka.site, 0)
+	var running *process.Process
+	m.writeDuring(ctx, t, producer, func() { running = start(`billing +equal`) })
+	m.stopConsumer = m.consume(ctx, t, stela)
+	m.write(ctx, t, producer, 300, ordersTopic, ledgerTopic)
+	page.run(t, "link promote")
+	await(ctx, t, "the group reads through the link", m.hasReadAll)
+	m.stopConsumer()
+	m.checkReceived(t, stela, 0)
+	m.stopConsumer = m.consume(ctx, t, stela)
+	testcluster.Stop(t, running)
 }
 
 // mostRepeats returns how many records of a partition the page allows a group to read again.
