@@ -51,7 +51,7 @@ func (c *Client) Replay(ctx context.Context, request ReplayRequest) error {
 			r.progress.Cut.Set(topic, int32(partition), start)
 			if start < end {
 				r.progress.Total += end - start
-				spans = append(spans, &span{topic: topic, partition: int32(partition), next: start, end: end})
+				spans = append(spans, &span{topic: topic, partition: int32(partition), next: start, end: end, length: end - start})
 			}
 		}
 	}

@@ -28,9 +28,13 @@ type span struct {
 	partition int32
 	epoch     int32 // of the leader, so that no fetch reaches a restored cluster unnoticed
 	next, end int64
+	length    int64 // the number of offsets at the start
 }
 
 func (s *span) isDone() bool { return s.next >= s.end }
+
+// left returns the fraction that is still to be fetched.
+func (s *span) left() float64 { return float64(s.end-s.next) / float64(s.length) }
 
 func (s *span) failed(err error) error {
 	if errors.Is(err, kerr.OffsetOutOfRange) {
@@ -97,8 +101,10 @@ func fetchSpans(ctx context.Context, leader *kgo.Broker, spans []*span, out chan
 		if err != nil {
 			return err
 		}
-		// Only the first partition with data may exceed its share, so each must get to be first.
-		spans = slices.DeleteFunc(append(spans[1:], spans[0]), (*span).isDone)
+		// The spans that lag go first, where they are sure of room and may exceed their share. Events that
+		// were written together then arrive together, so a fold of several topics still has their rows at hand.
+		spans = slices.DeleteFunc(spans, (*span).isDone)
+		slices.SortFunc(spans, func(a, b *span) int { return cmp.Compare(b.left(), a.left()) })
 	}
 	return nil
 }
@@ -112,12 +118,16 @@ func fetchOnce(ctx context.Context, leader *kgo.Broker, spans []*span, decompres
 	}
 	request, asked := kmsg.NewPtrFetchRequest(), map[key]*span{}
 	request.MinBytes, request.MaxBytes, request.MaxWaitMillis, request.IsolationLevel = 1, replayFetchBytes, replayWaitMillis, readCommitted
+	var remaining float64
+	for _, s := range spans {
+		remaining += float64(s.end - s.next)
+	}
 	for i, s := range spans {
 		if i == 0 || s.topic != spans[i-1].topic {
 			request.Topics = append(request.Topics, kmsg.FetchRequestTopic{Topic: s.topic, TopicID: s.topicID})
 		}
 		p := kmsg.NewFetchRequestTopicPartition()
-		p.Partition, p.FetchOffset, p.PartitionMaxBytes = s.partition, s.next, int32(max(replayFetchBytes/len(spans), minReplayPartitionBytes))
+		p.Partition, p.FetchOffset, p.PartitionMaxBytes = s.partition, s.next, int32(max(replayFetchBytes*float64(s.end-s.next)/remaining, minReplayPartitionBytes))
 		p.CurrentLeaderEpoch = s.epoch
 		topic := &request.Topics[len(request.Topics)-1]
 		topic.Partitions = append(topic.Partitions, p)

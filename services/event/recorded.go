@@ -8,6 +8,7 @@ import (
 	"time"
 )
 
+
 // Record headers of an event.
 const (
 	HeaderSpecVersion = "ce_specversion"
@@ -74,7 +75,7 @@ func (s *StoredEvent) DecodeBy(decoder Decoder, headers Headers, value []byte) e
 	s.ID, s.Type, s.Source = text(HeaderID), text(HeaderType), text(HeaderSource)
 	s.Correlation, s.Causation, s.TraceParent = text(HeaderCorrelation), text(HeaderCausation), text(HeaderTraceParent)
 	s.Value = value
-	if s.Source != Source(decoder.Writer) {
+	if writer, ok := strings.CutPrefix(s.Source, Source("")); !ok || writer != decoder.Writer {
 		s.Foreign = true
 		s.ID = ExternalID(s.Topic, s.Partition, s.Offset)
 		return nil

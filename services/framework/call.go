@@ -156,7 +156,7 @@ func (c *Entity[S]) foldCalls(tx *state.Tx, row *entityRow[S], e *event.StoredEv
 			row.Calls[name] = current
 		}
 		if !wanted {
-			delete(row.Calls, name)
+			row.Calls = deleteKey(row.Calls, name)
 			continue
 		}
 		if known && !current.Done && call.effect.ownIDs {

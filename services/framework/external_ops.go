@@ -84,7 +84,7 @@ func (s *externalStore) scratchDigest(ctx context.Context, to client.Offsets, pr
 		return err
 	}
 	err = s.client.Replay(ctx, client.ReplayRequest{To: to, Progress: progress, Visit: func(r client.Record) error {
-		if records, size = append(records, r), size+len(r.Value); len(records) < maxExternalRecords && size < rebuildChunkBytes {
+		if records, size = append(records, r), size+len(r.Value); len(records) < maxExternalRecords && size < chunkBytes {
 			return nil
 		}
 		return flush()

@@ -142,17 +142,15 @@ func (s *externalStore) copyCheckpoint(at external.Checkpoint) error {
 	}
 	s.core.parkedEvents.Store(at.Parked)
 	tx := s.core.database.Begin()
-	var last []client.Record
 	for topic, offsets := range at.Folded {
 		for partition, next := range offsets {
 			if next > seen.Offset(topic, int32(partition)) {
 				tx.SetFolded(topic, int32(partition), next)
-				last = append(last, client.Record{Topic: topic, Partition: int32(partition), Offset: next - 1})
 			}
 		}
 	}
 	err := tx.Commit()
-	s.folded.Advance(last)
+	s.folded.AdvanceTo(at.Folded)
 	return err
 }
 

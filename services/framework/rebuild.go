@@ -1,7 +1,6 @@
 package framework
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -118,50 +117,14 @@ func (r *Rebuilt) replay(ctx context.Context, request RebuildRequest, to client.
 	return err
 }
 
-// A rebuild folds chunks of this size. The larger a chunk, the more events of a row it has, and the
-// less often the row is read and written.
-const (
-	rebuildChunkRecords = 16 << 10
-	rebuildChunkBytes   = 16 << 20
-)
-
-// foldAll folds one chunk of the source while it reads the next.
-func (r *Rebuilt) foldAll(ctx context.Context, request RebuildRequest, to client.Offsets) error {
-	var filling, folding []client.Record
-	var size int
-	var wait sync.WaitGroup
-	var foldErr error
-	flush := func() error {
-		if wait.Wait(); foldErr != nil {
-			return foldErr
-		}
-		filling, folding, size = folding[:0], filling, 0
-		r.Events += int64(len(folding))
-		wait.Go(func() {
-			foldErr = errDatabaseFailed // stays if Pebble ends this goroutine
-			foldErr = r.Core.Fold(folding)
-			clear(folding)
-		})
-		return nil
+func (r *Rebuilt) foldAll(ctx context.Context, request RebuildRequest, to client.Offsets) (err error) {
+	all := client.ReplayRequest{To: to, Progress: request.Progress}
+	if r.Events, err = r.Core.foldInBulk(ctx, request.Source, all, func() {}); errors.Is(err, errNotInBulk) {
+		// A Source can start only at offset 0, but Fold skips what is committed.
+		r.Events, err = replayChunks(ctx, request.Source, all, func(records []client.Record, _ int, _ bool) error { return r.Core.Fold(records) })
 	}
-	err := request.Source.Replay(ctx, client.ReplayRequest{To: to, Progress: request.Progress, Visit: func(record client.Record) error {
-		if filling == nil {
-			filling = make([]client.Record, 0, min(to.Events(), rebuildChunkRecords))
-		}
-		filling, size = append(filling, record), size+len(record.Value)
-		if len(filling) < rebuildChunkRecords && size < rebuildChunkBytes {
-			return nil
-		}
-		return flush()
-	}})
-	if err == nil {
-		err = flush()
-	}
-	wait.Wait()
-	return cmp.Or(err, foldErr)
+	return err
 }
-
-var errDatabaseFailed = errors.New("the database cannot be written")
 
 // setCheckpoints sets the checkpoints to the target offsets, which may be after the last record.
 func (r *Rebuilt) setCheckpoints(to client.Offsets) error {

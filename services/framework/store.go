@@ -59,7 +59,7 @@ func (s *localStore) fold(ctx context.Context, from client.Offsets) error {
 	if s.holdings != nil {
 		return s.holdings.run(ctx)
 	}
-	return s.folder.run(ctx, from)
+	return s.folder.run(ctx, s.folder.foldBacklog(ctx, from))
 }
 
 func (s *localStore) parked(_ context.Context, limit int) (ParkedReport, error) {

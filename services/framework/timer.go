@@ -95,7 +95,7 @@ func (c *Entity[S]) foldTimers(tx *state.Tx, row *entityRow[S], e *event.StoredE
 		}
 		if known {
 			timerRows.Delete(tx, t.name, timeKey(current.At), e.Stream)
-			delete(row.Timers, t.name)
+			row.Timers = deleteKey(row.Timers, t.name)
 		}
 		if !set {
 			continue
@@ -108,6 +108,14 @@ func (c *Entity[S]) foldTimers(tx *state.Tx, row *entityRow[S], e *event.StoredE
 		current.Correlation, current.TraceParent = e.Correlation, e.TraceParent
 		timerRows.Put(tx, current, t.name, timeKey(at), e.Stream)
 	}
+}
+
+// deleteKey returns a map without a key, or nil in place of an empty one, which would be larger than most states.
+func deleteKey[V any](m map[string]V, key string) map[string]V {
+	if delete(m, key); len(m) == 0 {
+		return nil
+	}
+	return m
 }
 
 // fire runs a timer's handler, unless an event has cancelled or moved the timer since its row was

@@ -11,6 +11,8 @@
 package query
 
 import (
+	"encoding/binary"
+	"encoding/hex"
 	"fmt"
 	"math"
 	"time"
@@ -99,10 +101,17 @@ func relist(tx *state.Tx, id string, before, after listing) {
 }
 
 // descending formats a time so that later times sort first.
-func descending(t time.Time) string { return fmt.Sprintf("%016x", math.MaxInt64-t.UnixNano()) }
+func descending(t time.Time) string { return ascending(math.MaxInt64 - t.UnixNano()) }
 
 // ascending formats a number so that it sorts by value.
-func ascending(n int64) string { return fmt.Sprintf("%016x", n) }
+func ascending(n int64) string {
+	if n < 0 {
+		return fmt.Sprintf("%016x", n)
+	}
+	var digits [16]byte // This gives the same text several times as fast.
+	hex.Encode(digits[:], binary.BigEndian.AppendUint64(make([]byte, 0, 8), uint64(n)))
+	return string(digits[:])
+}
 
 // orderOf returns the order that an event of a warehouse concerns, "" for none.
 func orderOf(data event.Event) string {

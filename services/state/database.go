@@ -12,6 +12,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
+	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/stela-db/stela/internal/fsync"
@@ -40,10 +41,6 @@ const (
 	defaultCacheBytes = 8 << 20
 	memTableBytes     = 16 << 20
 	maxOpenFiles      = 256
-
-	// A rebuild has more memory, for as long as it runs.
-	rebuildCacheBytes    = 64 << 20
-	rebuildMemTableBytes = 32 << 20
 )
 
 // ErrInUse is wrapped when another process, or another service of this process, has the database open.
@@ -85,6 +82,8 @@ type Database struct {
 	pebble *pebble.DB
 	path   string
 	lock   *pebble.Lock
+
+	tableOptions sstable.WriterOptions // for a Bulk
 
 	// rebuilding says that there is no write-ahead log, so only a flush makes commits durable. Recent
 	// values are not kept either, because a rebuild rarely reads them.
@@ -155,10 +154,12 @@ func open(config Config, name string) (*Database, error) {
 	// filters, more tables in level 0 cost less than that.
 	options.L0CompactionThreshold, options.L0StopWritesThreshold = 12, 24
 	if name == nextName {
-		// A rebuild starts over after a crash, so it needs no write-ahead log.
-		options.DisableWAL, options.MemTableSize = true, uint64(fitMemory(rebuildMemTableBytes))
-		options.CacheSize = max(config.CacheBytes, fitMemory(rebuildCacheBytes)) + 2*fitMemory(rebuildMemTableBytes)
+		// A rebuild starts over after a crash, so it needs no write-ahead log. It also reads few of its tables.
+		options.DisableWAL, options.L0CompactionThreshold, options.L0StopWritesThreshold = true, 32, 64
+		options.CacheSize -= int64(options.MemTableSize) // A Bulk needs that memory.
+		options.MemTableSize /= 2
 	}
+	options.EnsureDefaults()
 	db, err := pebble.Open(path, options)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open state database %s: %w", path, err), lock.Close())
@@ -166,8 +167,10 @@ func open(config Config, name string) (*Database, error) {
 	opened.Store(true)
 	d := &Database{config: config, pebble: db, path: path, lock: lock, rebuilding: options.DisableWAL}
 	d.recent.maxBytes = int(fitMemory(recentBytes))
+	d.tableOptions = options.MakeWriterOptions(0, db.TableFormat())
 	d.loadKeyFilter()
-	if err := d.loadVersion(); err != nil {
+	// The table of an interrupted Bulk would keep rows that are erased later.
+	if err := errors.Join(d.loadVersion(), config.FS.RemoveAll(config.FS.PathJoin(path, bulkName))); err != nil {
 		return nil, errors.Join(err, d.Close())
 	}
 	return d, nil

@@ -25,6 +25,11 @@ type Tx struct {
 	writes   map[string]write
 	err      error
 
+	// lastRows is nil except in a lane of a Bulk. There it has the rows of Table.Update as the last
+	// commit has written them, since their streams are likely to go on.
+	lastRows map[string][]byte
+	weight   int64 // the bytes that were read and written, and the cost of scans
+
 	versioned   bool     // the database has a version other than 0
 	buffer      []byte   // of key
 	firstBuffer [96]byte // fits the usual keys
@@ -159,7 +164,11 @@ func (t *Tx) get(key []byte) ([]byte, bool) {
 	if t.database.filter.Excludes(key) {
 		return nil, false
 	}
-	if t.database.rebuilding {
+	if value, found := t.lastRows[string(key)]; found {
+		t.weight += int64(len(value))
+		return value, true
+	}
+	if t.lastRows != nil || t.database.rebuilding {
 		return t.getStored(key)
 	}
 	if value, known := t.database.recent.get(key, t.snapshot.after); known {
@@ -182,6 +191,7 @@ func (t *Tx) getStored(key []byte) ([]byte, bool) {
 		return nil, false
 	}
 	defer closer.Close()
+	t.weight += int64(len(value))
 	return append([]byte{}, value...), true
 }
 
@@ -192,13 +202,20 @@ func (t *Tx) set(key, value []byte) {
 	t.write(key, write{value: value})
 }
 
-func (t *Tx) delete(key []byte) { t.write(key, write{}) }
+func (t *Tx) delete(key []byte) {
+	if t.lastRows != nil && t.database.filter.Excludes(key) { // Pebble has never had the key, so it needs no tombstone.
+		delete(t.writes, string(key))
+		return
+	}
+	t.write(key, write{})
+}
 
 func (t *Tx) write(key []byte, w write) {
 	if t.writes == nil {
 		t.writes = smallWriteSets.Get().(map[string]write)
 	}
 	t.writes[string(key)] = w
+	t.weight += int64(len(key) + len(w.value))
 }
 
 // scan yields the rows from start (inclusive) to end (exclusive) in key order. The bytes are valid until the next
@@ -210,6 +227,7 @@ func (t *Tx) scan(start, end []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(key, value []byte) bool) {
 		written := keysBetween(t.writes, start, end)
 		slices.Sort(written)
+		t.weight += scanWeight * int64(len(t.writes))
 		stored, err := t.snapshot.NewIter(&pebble.IterOptions{LowerBound: start, UpperBound: end})
 		if err != nil {
 			t.fail(fmt.Errorf("scan state database %s: %w", t.database.path, err))
