@@ -160,11 +160,18 @@ func (s *side) contents(topic string) string {
 // settle gives a running link a few rounds.
 func settle() { time.Sleep(3 * roundInterval) }
 
+// process returns a link with its own clients, because a link that ends breaks their connections.
+func (m *move) process() *Link {
+	config := m.config
+	config.Source, config.Target = m.from.client(), m.to.client()
+	return New(config)
+}
+
 // run starts a link, and lets it settle.
 func (m *move) run() (stop func()) {
 	ctx, cancel := context.WithCancel(m.Context())
 	var running sync.WaitGroup
-	l := New(m.config)
+	l := m.process()
 	running.Go(func() { l.Run(ctx) })
 	stop = func() { cancel(); running.Wait() }
 	m.Cleanup(stop)
@@ -177,7 +184,7 @@ func (m *move) runBriefly() { m.run()() }
 func (m *move) promote(topics ...string) error {
 	ctx, cancel := context.WithTimeout(m.Context(), 5*time.Second)
 	defer cancel()
-	_, err := New(m.config).Promote(ctx, PromoteOptions{Topics: topics, Idle: time.Second})
+	_, err := m.process().Promote(ctx, PromoteOptions{Topics: topics, Idle: time.Second})
 	return err
 }
 

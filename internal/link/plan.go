@@ -11,6 +11,7 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // A Plan says what Run would do.
@@ -169,8 +170,8 @@ func (l *Link) leftBehind(ctx context.Context, s *survey) []string {
 		acls, err = acls+len(result.Described), cmp.Or(err, result.Err)
 	}
 	note("ACLs", acls, err, "create them with 'stela acl'")
-	users, err := admin.DescribeUserSCRAMs(ctx)
-	note("SCRAM users", len(users), err, "create them with 'stela user set'")
+	users, err := l.source.countUsers(ctx)
+	note("SCRAM users", users, err, "create them with 'stela user set'")
 	quotas, err := admin.DescribeClientQuotas(ctx, false, nil)
 	note("quotas", len(quotas), err, "set them with 'stela quota'")
 	groups, err := admin.ListGroups(ctx)
@@ -180,4 +181,15 @@ func (l *Link) leftBehind(ctx context.Context, s *survey) []string {
 		notes = append(notes, fmt.Sprintf("topic %s: its name looks internal; to copy it, name it in --topics", t.name))
 	}
 	return notes
+}
+
+// countUsers asks for all users with an empty list. If Kafka denies a request with a null list, it
+// logs an exception and never responds.
+func (c *cluster) countUsers(ctx context.Context) (int, error) {
+	request := &kmsg.DescribeUserSCRAMCredentialsRequest{Users: []kmsg.DescribeUserSCRAMCredentialsRequestUser{}}
+	response, err := request.RequestWith(ctx, c.kafka)
+	if err != nil {
+		return 0, err
+	}
+	return len(response.Results), kerr.ErrorForCode(response.ErrorCode)
 }

@@ -65,6 +65,7 @@ func (k *securedKafka) checkLogins(t *testing.T, page *manual) {
 		certificate + filepath.Join(k.stores, "keystore.p12"):                                            "unlinked",
 		"ssl.truststore.location=" + filepath.Join(k.stores, "truststore.p12"):                           "unlinked",
 		"bootstrap.servers=" + k.plain + "\nsecurity.protocol=PLAINTEXT":                                 "ACLs (3)",
+		"security.protocol=PLAINTEXT\nbootstrap.servers=" + k.plain:                                      "SCRAM users (1)",
 		"sasl.mechanism=PLAIN":     "check sasl.mechanism and sasl.jaas.config",
 		"ssl.truststore.location=": "the trust store",
 		certificate:                "key store",
