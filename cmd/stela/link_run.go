@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"net"
 	"net/http"
+	"runtime/debug"
 	"sync"
 	"time"
 
@@ -17,6 +18,10 @@ import (
 	"github.com/stela-db/stela/internal/metrics"
 	"github.com/stela-db/stela/internal/sleep"
 )
+
+// linkGC is the link's GOGC. Its live heap is so small that the default would collect after every few
+// fetches, and drop the clients' pooled buffers.
+const linkGC = 300
 
 type linkRun struct {
 	linkFlags
@@ -61,6 +66,9 @@ func (c *linkRun) run(ctx context.Context) (err error) {
 	defer done()
 	if c.dryRun {
 		return c.plan(ctx, l)
+	}
+	if _, isSet := c.Getenv("GOGC"); !isSet {
+		defer debug.SetGCPercent(debug.SetGCPercent(linkGC))
 	}
 	command.SurviveClosedOutput()
 	var running sync.WaitGroup

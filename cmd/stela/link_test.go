@@ -41,7 +41,7 @@ func TestLinkCommands(t *testing.T) {
 	s.env["XDG_CONFIG_HOME"] = t.TempDir()
 	s.expect(0, "", "context add old -b "+source.Kafka(1)+" --http "+source.HTTP(1))
 	s.expect(0, "", "link status --from old", "orders copying 1 0", "billing equal 0")
-	s.expect(1, "early\n", "produce orders", "stela link promote")
+	s.expect(1, "early\n", "produce orders", "POLICY_VIOLATION")
 	s.expect(0, "", "link promote orders --idle 0s"+from, "orders promoted")
 	s.expect(0, "d\n", "produce orders")
 	s.expect(0, "", "link cancel --all", "ledger deleted")
