@@ -64,7 +64,13 @@ func (d *Database) Discard() error {
 // Compact rewrites the files without the rows that were removed.
 func (d *Database) Compact(ctx context.Context) error {
 	d.filter.Wait() // Its snapshot would keep them.
-	if err := d.pebble.Compact(ctx, []byte{0}, []byte{0xff}, false); err != nil {
+	// Pebble goes only as deep as the tables were at the start, but its own first compaction may move them further.
+	levels := d.pebble.Metrics().Levels
+	err := d.pebble.Compact(ctx, []byte{0}, []byte{0xff}, false)
+	if err == nil && levels[len(levels)-1].TablesSize == 0 {
+		err = d.pebble.Compact(ctx, []byte{0}, []byte{0xff}, false)
+	}
+	if err != nil {
 		return fmt.Errorf("compact state database %s: %w", d.path, err)
 	}
 	return nil
