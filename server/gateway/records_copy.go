@@ -60,7 +60,8 @@ func (u *upload) findRepeats() map[int]int {
 		digest    recordline.Digest
 	}
 	firsts, repeats, events := map[line]int{}, map[int]int{}, map[string]int64{}
-	for i, r := range u.records {
+	for _, i := range u.order {
+		r := u.records[i]
 		if !r.IsCopy() || u.stored[i] != nil {
 			continue
 		}
@@ -86,8 +87,8 @@ func (s *Server) findCopies(ctx context.Context, u *upload) (map[int32]record.Of
 		return nil, fmt.Errorf("topic %q: %w", u.topic.Name, apierr.ErrUnknownTopicOrPartition)
 	}
 	members, seen := map[int32][]int{}, map[int32]record.Offset{}
-	for i, number := range u.partitions {
-		if u.stored[i] != leftOut {
+	for _, i := range u.order {
+		if number := u.partitions[i]; u.stored[i] != leftOut {
 			members[number] = append(members[number], i)
 		}
 	}

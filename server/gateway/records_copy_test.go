@@ -222,3 +222,21 @@ func TestUploadsRefuseEventsErasedInTheOriginal(t *testing.T) {
 		n.upload(400, "a", `{"key":"ann","value":"secret","partition":0,"offset":7,"timestamp":5}`)
 	})
 }
+
+func TestUploadsKeepTheOrderOfKeysThatHaveMoved(t *testing.T) {
+	line := func(partition, offset, second int) string {
+		return fmt.Sprintf(`{"partition":%d,"offset":%d,"time":"1999-12-31T23:59:%02d.000Z","key":"k","value":"%[3]d","headers":[]}`+"\n", partition, offset, second)
+	}
+	withNode(t, func(n *node) {
+		n.createEventStores("events")
+		n.createTopic("table", 1, map[string]*string{"cleanup.policy": new("compact")})
+		n.createTopic("plain", 1, nil)
+		for topic, ifUnclear := range map[string]int{"events": 400, "table": 400, "plain": 201} {
+			positions := n.upload(201, topic, line(0, 0, 2)+line(1, 0, 1)+line(1, 1, 3))
+			if got := n.download(topic); got != line(0, 0, 1)+line(0, 1, 2)+line(0, 2, 3) || !strings.Contains(positions, `[{"partition":0,"offset":1}`) {
+				t.Errorf("%s has\n%safter the response %s", topic, got, positions)
+			}
+			n.upload(ifUnclear, topic, line(0, 7, 9)+line(1, 7, 9))
+		}
+	})
+}

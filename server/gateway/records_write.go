@@ -23,6 +23,7 @@ import (
 	"github.com/stela-db/stela/log/record"
 	"github.com/stela-db/stela/server/apierr"
 	"github.com/stela-db/stela/server/broker"
+	"github.com/stela-db/stela/server/copies"
 	"github.com/stela-db/stela/server/meta"
 	"github.com/stela-db/stela/server/streams"
 	"github.com/stela-db/stela/server/subscription"
@@ -75,6 +76,7 @@ type upload struct {
 	topic      *meta.Topic
 	records    []*recordline.Record
 	partitions []int32
+	order      []int       // the indexes, in the order of writing
 	stored     []*storedAt // nil until the record is known to be stored
 	written    atomic.Bool // This request has stored some.
 }
@@ -91,6 +93,10 @@ func newUpload(topic *meta.Topic, records []*recordline.Record) (u *upload, err 
 		} else if u.partitions[i], err = partitionFor(topic, r, keyless); err != nil {
 			return nil, badRequest("record %d: %v", i+1, err)
 		}
+	}
+	var unclear []string
+	if u.order, unclear = copies.Order(records); len(unclear) > 0 && (topic.Options.EventStore || topic.Options.Compact) {
+		return nil, badRequest("key %q is in several partitions of the source, and its times give no clear order; sort its lines, and remove their partitions", truncate(slices.Min(unclear)))
 	}
 	return u, nil
 }
@@ -173,11 +179,11 @@ type partitionWrite struct {
 // planWrites divides records among partitions. It rejects all of them if one cannot be written.
 func (s *Server) planWrites(u *upload) (writes []*partitionWrite, err error) {
 	byNumber, now, alone := map[int32]*partitionWrite{}, s.config.Broker.Now(), record.NewBuilder()
-	for i, r := range u.records {
+	for _, i := range u.order {
 		if u.stored[i] != nil {
 			continue
 		}
-		number := u.partitions[i]
+		r, number := u.records[i], u.partitions[i]
 		w := byNumber[number]
 		if w == nil {
 			w = &partitionWrite{}

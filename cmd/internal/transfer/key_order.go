@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"hash/maphash"
@@ -10,6 +9,7 @@ import (
 
 	"github.com/stela-db/stela/cmd/internal/command"
 	"github.com/stela-db/stela/internal/recordline"
+	"github.com/stela-db/stela/server/copies"
 )
 
 // A key moves to another partition when its topic grows, and an export has one partition after the other.
@@ -18,16 +18,6 @@ import (
 
 // maxPasses is more than a topic needs that has grown a few times.
 const maxPasses = 16
-
-// A topicKey is a key in one of the topics that a source was read from.
-type topicKey struct{ topic, key string }
-
-// A sighting is a record of a key that is in several partitions.
-type sighting struct {
-	line      int64 // counts the records of the source
-	timestamp int64 // -1 if it has none
-	partition int32
-}
 
 // orderKeys makes the source yield each key's records in the order in which they were written.
 func (j *job) orderKeys(ctx context.Context) error {
@@ -41,8 +31,8 @@ func (j *job) orderKeys(ctx context.Context) error {
 	}
 	passOf := map[int64]int{}
 	for key, records := range moved {
-		if !assignPasses(records, passOf) {
-			return command.WithHint(fmt.Errorf("key %.100q is in several partitions of the source, and its times give no clear order, so nothing was imported", key.key),
+		if !copies.AssignPasses(records, passOf, maxPasses) {
+			return command.WithHint(fmt.Errorf("key %.100q is in several partitions of the source, and its times give no clear order, so nothing was imported", key.Key),
 				"keep the partitions in an ordinary topic, or sort the lines yourself and pass them through \"jq -c 'del(.partition, .offset)'\"")
 		}
 	}
@@ -54,71 +44,35 @@ func (j *job) orderKeys(ctx context.Context) error {
 }
 
 // findMovedKeys returns the records of the keys that are in several partitions.
-func findMovedKeys(ctx context.Context, source Source) (map[topicKey][]sighting, error) {
-	scan := func(visit func(topicKey, sighting)) error {
+func findMovedKeys(ctx context.Context, source Source) (map[copies.TopicKey][]copies.Sighting, error) {
+	scan := func(visit func(copies.TopicKey, copies.Sighting)) error {
 		line := int64(0)
 		_, err := source(ctx, func(r *recordline.Record) error {
-			if line++; r.Key != nil && r.IsCopy() && r.Partition >= 0 && !r.IsAborted() {
-				s := sighting{line, r.Timestamp, r.Partition}
-				if r.Untimed {
-					s.timestamp = -1
-				}
-				visit(topicKey{r.Topic, string(r.Key)}, s)
+			line++
+			if key, s, ok := copies.SightingOf(r, line); ok {
+				visit(key, s)
 			}
 			return nil
 		})
 		return err
 	}
-	seed, partitions, moved := maphash.MakeSeed(), map[uint64]int32{}, map[topicKey][]sighting{}
-	err := scan(func(key topicKey, s sighting) {
+	seed, partitions, moved := maphash.MakeSeed(), map[uint64]int32{}, map[copies.TopicKey][]copies.Sighting{}
+	err := scan(func(key copies.TopicKey, s copies.Sighting) {
 		hash := maphash.Comparable(seed, key)
 		if first, seen := partitions[hash]; !seen {
-			partitions[hash] = s.partition
-		} else if first != s.partition {
+			partitions[hash] = s.Partition
+		} else if first != s.Partition {
 			moved[key] = nil
 		}
 	})
 	if err != nil || len(moved) == 0 {
 		return nil, err
 	}
-	return moved, scan(func(key topicKey, s sighting) {
+	return moved, scan(func(key copies.TopicKey, s copies.Sighting) {
 		if records, ok := moved[key]; ok {
 			moved[key] = append(records, s)
 		}
 	})
-}
-
-// assignPasses notes the lines of one key that have to wait for a later pass than the first. It returns
-// false if the times are missing, are equal in two partitions, or contradict a partition's own order.
-func assignPasses(records []sighting, passOf map[int64]int) bool {
-	slices.SortFunc(records, func(a, b sighting) int {
-		return cmp.Or(cmp.Compare(a.timestamp, b.timestamp), cmp.Compare(a.line, b.line))
-	})
-	pass, previous, lastIn := 0, int64(0), map[int32]int64{}
-	for len(records) > 0 {
-		// While the key stays in one partition, the offsets decide, so the clocks of producers may differ.
-		n := 1
-		for n < len(records) && records[n].partition == records[0].partition {
-			n++
-		}
-		if records[0].timestamp < 0 || n < len(records) && records[n].timestamp == records[n-1].timestamp {
-			return false
-		}
-		slices.SortFunc(records[:n], func(a, b sighting) int { return cmp.Compare(a.line, b.line) })
-		for _, s := range records[:n] {
-			if s.line < lastIn[s.partition] {
-				return false
-			}
-			if s.line < previous {
-				pass++
-			}
-			if previous, lastIn[s.partition] = s.line, s.line; pass > 0 {
-				passOf[s.line] = pass
-			}
-		}
-		records = records[n:]
-	}
-	return pass < maxPasses
 }
 
 // inPasses returns a source that yields each line in its pass.
