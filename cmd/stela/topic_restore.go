@@ -36,7 +36,8 @@ For a deleted topic, that is the point before its deletion, even if a producer
 has created the topic again. Events that were erased since then stay erased.
 
 The command restores the whole point into a scratch directory, and imports the
-topic from there as 'topic import' does. Run it again to resume it.
+topic from there as 'topic import' does. Run it again to resume it, with --at
+if the backup has a newer point of the topic by then.
 
 A new topic keeps its offsets. With --with-groups, its consumer groups and
 queues continue where they were at that point.
@@ -90,12 +91,12 @@ func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error
 		return restored.Export(ctx, name, visit)
 	}
 	at := backup.FormatTime(point.Time)
-	c.Label = "from the backup at " + at
+	c.Label = "from a backup with --at " + at
 	result, err := c.run(ctx)
 	if err != nil {
 		return err
 	}
-	groups, err := c.restoreGroups(ctx, restored, name, result)
+	groups, err := c.restoreGroups(ctx, restored, name, at, result)
 	if err != nil {
 		return err
 	}
@@ -111,13 +112,13 @@ func (c *topicRestore) restoreTopic(ctx context.Context, name string) (err error
 }
 
 // restoreGroups acts only on request, because a queue that gets the topic hands its records to workers.
-func (c *topicRestore) restoreGroups(ctx context.Context, from *offline.Reader, name string, result transfer.Result) (names []string, _ error) {
+func (c *topicRestore) restoreGroups(ctx context.Context, from *offline.Reader, name, at string, result transfer.Result) (names []string, _ error) {
 	groups, err := from.Groups(name)
 	if err != nil || len(groups) == 0 || !result.KeptOffsets {
 		return nil, err
 	}
 	if !c.KeepOffsets {
-		fmt.Fprintln(c.Err, noteLine("the backup also has the topic's groups and queues, such as %q; to restore their positions, repeat the command with --with-groups", groups[0].Name))
+		fmt.Fprintln(c.Err, noteLine("the backup also has the topic's groups and queues, such as %q; to restore their positions, repeat the command with --with-groups --at %s", groups[0].Name, at))
 		return nil, nil
 	}
 	err = c.withTransfer(ctx, func(cluster *transfer.Cluster) (err error) {
