@@ -71,14 +71,15 @@ func (c *topicImport) addFlags(cmd *cobra.Command) {
 	cmd.Flags().Int32VarP(&c.Partitions, "partitions", "p", 0, "number of partitions, if not that of the original")
 	cmd.Flags().BoolVar(&c.Append, "append", false, "add the missing records to a topic that has other records")
 	cmd.Flags().BoolVar(&c.SkipErased, "skip-erased", false, "with --append, leave out records that may be erased events")
+	cmd.Flags().BoolVar(&c.SkipEqual, "skip-equal", false, "with --append and LogAppendTime, match records by their bytes")
 }
 
 func (c *topicImport) parseFlags() (err error) {
 	if c.Partitions < 0 {
 		return command.Usagef("--partitions is %d; use 1 or more", c.Partitions)
 	}
-	if c.SkipErased && !c.Append {
-		return command.Usagef("--skip-erased needs --append")
+	if (c.SkipErased || c.SkipEqual) && !c.Append {
+		return command.Usagef("--skip-erased and --skip-equal need --append")
 	}
 	c.Configs, err = parseAssignments(c.configs)
 	return err

@@ -67,6 +67,20 @@ func testAppendGoesByIdentity(_ *testing.T, s *shell) {
 	s.expect(0, "", "topic export growing", `00:01.000Z","key":null,"value":"v","headers":[{"name":"a","value":"1"},{"name":"b","value":null}]`)
 }
 
+func testAppendUnderLogAppendTime(_ *testing.T, s *shell) {
+	const monday = `{"offset":0,"timestamp":1,"value":"off"} {"offset":7,"timestamp":2,"value":"on"}`
+	const tuesday = `{"offset":8,"timestamp":3,"value":"off"}`
+	s.expect(0, "", "topic create lamp -p 1 -c message.timestamp.type=LogAppendTime -c retention.ms=-1")
+	s.expect(0, monday, "topic import lamp --append", "imported 2")
+	s.expect(0, monday, "topic import lamp --append --skip-equal", "imported 0")
+	s.expect(0, s.exported("lamp"), "topic import lamp --append", "imported 0")
+	s.expect(1, tuesday, "topic import lamp --append", "nothing was imported", "CreateTime")
+	s.expect(0, "", "topic alter lamp -c message.timestamp.type=CreateTime")
+	s.expect(0, tuesday, "topic import lamp --append", "imported 1")
+	s.expect(0, "", "topic alter lamp -c message.timestamp.type=LogAppendTime")
+	s.expect(0, tuesday, "topic import lamp --append", "imported 0")
+}
+
 func TestTopicRestoreKeepsGroupsAndQueues(t *testing.T) {
 	s, location := shellAt(t, testcluster.Embedded(t, 1)), t.TempDir()
 	export := exportAt(1, [3]int{0, 5, 1}, [3]int{0, 9, 2}, [3]int{0, 20, 3})
@@ -75,6 +89,7 @@ func TestTopicRestoreKeepsGroupsAndQueues(t *testing.T) {
 	s.expect(0, "", "queue create workers --topic jobs -c share.delivery.count.limit=7")
 	s.expect(0, "", "queue receive workers -n 1", "1")
 	s.expect(0, "", "backup create "+location)
+	advice := regexp.MustCompile(`--with-groups --at \S+`).FindString(s.expect(0, "", "topic restore jobs --from "+location))
 	s.expect(0, "", "queue delete workers --yes")
 	s.expect(0, "", "topic delete jobs --yes")
 
@@ -88,4 +103,5 @@ func TestTopicRestoreKeepsGroupsAndQueues(t *testing.T) {
 		}
 	}
 	s.expect(0, "", restore, "imported 0", `group "billing" already has`, `queue "workers" already has`)
+	s.expect(0, "", "topic restore jobs --from "+location+" "+advice, "imported 0", "billing, workers")
 }

@@ -58,6 +58,7 @@ func TestTopicExportAndImport(t *testing.T) {
 		"offsets":      testImportKeepsOffsets,
 		"closed":       testImportResumesAClosedTopic,
 		"grown source": testImportKeepsTheOrderOfKeys,
+		"append times": testAppendUnderLogAppendTime,
 		"identity":     testAppendGoesByIdentity,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, shellAt(t, c)) })

@@ -39,7 +39,7 @@ func (s *Stored) NewMatcher() *Matcher {
 			s.byIdentity[i] = int32(i)
 		}
 		slices.SortFunc(s.byIdentity, func(a, b int32) int {
-			return cmp.Or(s.compare(&s.records[a].fingerprint, &s.records[b].fingerprint), cmp.Compare(a, b))
+			return cmp.Or(compareRecords(&s.records[a].fingerprint, &s.records[b].fingerprint), cmp.Compare(a, b))
 		})
 	}
 	return &Matcher{
@@ -49,7 +49,7 @@ func (s *Stored) NewMatcher() *Matcher {
 }
 
 // Match judges the next line, which a copy that has kept its offset would have at the expected position.
-// For Present and ReusedID, it also returns where the topic has the record.
+// For Present, MaybePresent and ReusedID, it also returns where the topic has the record.
 func (m *Matcher) Match(r *recordline.Record, expected Position) (Verdict, Position) {
 	s := m.stored
 	line := s.fingerprintOf(r)
@@ -60,6 +60,12 @@ func (m *Matcher) Match(r *recordline.Record, expected Position) (Verdict, Posit
 			m.passErasure(r, &s.records[i])
 		}
 		return s.judge(r, line, &s.records[i].fingerprint), s.records[i].Position
+	}
+	if s.SetsTimes && s.Renumbered && r.IsCopy() {
+		if i, found := m.findFree(&line, compareIdentities); found {
+			m.taken[i] = true
+			return MaybePresent, s.records[i].Position
+		}
 	}
 	if hasErasure && !line.hasID && !line.erased {
 		if earlier, ok := m.cleared[string(r.Key)]; !ok || !originOf(r).follows(earlier) {
@@ -102,13 +108,25 @@ func (m *Matcher) find(r *recordline.Record, line *fingerprint, expected Positio
 	if !line.hasID && !mayHaveMoved {
 		return 0, false
 	}
-	compare := func(i int32, line *fingerprint) int { return s.compare(&s.records[i].fingerprint, line) }
+	return m.findFree(line, compareRecords)
+}
+
+// findFree returns the index of the first record that equals a line and has matched no other.
+func (m *Matcher) findFree(line *fingerprint, by func(a, b *fingerprint) int) (int, bool) {
+	s := m.stored
+	compare := func(i int32, line *fingerprint) int { return by(&s.records[i].fingerprint, line) }
 	first, found := slices.BinarySearchFunc(s.byIdentity, line, compare)
-	for ; found; m.passed[first]++ {
-		next := first + int(m.passed[first])
-		if found = next < len(s.byIdentity) && compare(s.byIdentity[next], line) == 0; found && !m.taken[s.byIdentity[next]] {
-			return int(s.byIdentity[next]), true
+	if !found {
+		return 0, false
+	}
+	for _, i := range s.byIdentity[first+int(m.passed[first]):] {
+		if compare(i, line) != 0 {
+			break
 		}
+		if !m.taken[i] {
+			return int(i), true
+		}
+		m.passed[first]++
 	}
 	return 0, false
 }

@@ -81,9 +81,11 @@ func (s *Stored) fingerprintOf(r *recordline.Record) fingerprint {
 	return f
 }
 
-// compare returns 0 for two fingerprints of the same record.
-func (s *Stored) compare(a, b *fingerprint) int {
-	if order := bytes.Compare(a.identity[:], b.identity[:]); order != 0 || a.hasID || s.SetsTimes {
+func compareIdentities(a, b *fingerprint) int { return bytes.Compare(a.identity[:], b.identity[:]) }
+
+// compareRecords returns 0 for two fingerprints of the same record.
+func compareRecords(a, b *fingerprint) int {
+	if order := compareIdentities(a, b); order != 0 || a.hasID {
 		return order
 	}
 	return cmp.Compare(a.timestamp, b.timestamp)
@@ -137,11 +139,12 @@ type Verdict int
 
 // The verdicts.
 const (
-	Missing     Verdict = iota // The topic lacks the line.
-	Present                    // The topic has the line, or has erased it.
-	ReusedID                   // The topic has an event with the line's id, and with another type or value.
-	MaybeErased                // Storing the line might undo an erasure.
-	Displaced                  // Another record is where the line should be. Only At returns it.
+	Missing      Verdict = iota // The topic lacks the line.
+	Present                     // The topic has the line, or has erased it.
+	ReusedID                    // The topic has an event with the line's id, and with another type or value.
+	MaybeErased                 // Storing the line might undo an erasure.
+	MaybePresent                // The topic has the same bytes elsewhere, and may have replaced their time. It needs Renumbered.
+	Displaced                   // Another record is where the line should be. Only At returns it.
 )
 
 // At compares a line with the record at one position.
@@ -155,7 +158,7 @@ func (s *Stored) At(r *recordline.Record, at Position) Verdict {
 
 func (s *Stored) judge(r *recordline.Record, line fingerprint, stored *fingerprint) Verdict {
 	anyErased := line.erased || stored.erased
-	if line.identity == stored.identity && (r.Untimed || s.compare(&line, stored) == 0) {
+	if line.identity == stored.identity && (r.Untimed || s.SetsTimes || compareRecords(&line, stored) == 0) {
 		if line.data != stored.data && !anyErased {
 			return ReusedID
 		}

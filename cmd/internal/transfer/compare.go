@@ -152,9 +152,12 @@ func (c *comparison) lacksAnywhere(r *recordline.Record, partition int32) (bool,
 		return true, nil
 	}
 	switch verdict, at := c.matcher.Match(r, copies.Position{Partition: partition, Offset: r.Offset}); {
-	case verdict == copies.Present:
+	case verdict == copies.Present, verdict == copies.MaybePresent && c.SkipEqual:
 		c.present++
 		return false, nil
+	case verdict == copies.MaybePresent:
+		return false, command.WithHint(fmt.Errorf("topic %s replaces times, and offset %d of partition %d may be a copy of a line or only look like it, so nothing was imported", c.Topic, at.Offset, at.Partition),
+			"add --skip-equal if you are repeating this import, or else give the topic message.timestamp.type=CreateTime during it")
 	case verdict == copies.ReusedID:
 		return false, c.reusedID(r, at)
 	case verdict == copies.MaybeErased && c.SkipErased:

@@ -27,6 +27,8 @@ type Request struct {
 	KeepOffsets bool
 	// SkipErased leaves out the lines that may be erased events of the topic, instead of failing.
 	SkipErased bool
+	// SkipEqual takes equal bytes for the same record in a topic that replaces times, instead of failing.
+	SkipEqual bool
 	// Upload posts JSON Lines to the topic's records in the HTTP API, which is how copied markers truncate
 	// their streams. Without lines, it only checks that the API responds and that the user may truncate.
 	Upload func(ctx context.Context, lines []byte) error
