@@ -16,14 +16,18 @@ func (c *linkRun) plan(ctx context.Context, l *link.Link) error {
 	if progress.Stop(); err != nil {
 		return err
 	}
-	status := &link.Status{Unmatched: plan.Unmatched}
+	status := &link.Status{Unmatched: plan.Unmatched, UnmatchedGroups: plan.UnmatchedGroups}
 	topics, summary := &command.Table{Header: []string{"TOPIC", "STATE", "PARTITIONS", "OFFSETS", "SIZE"}}, &command.Table{}
 	for _, t := range plan.Topics {
 		topics.Add(t.Topic, string(t.State), t.Partitions, t.Behind, backups.Bytes(t.Bytes))
 		status.Topics = append(status.Topics, t.TopicStatus)
 	}
-	failed := c.problems(status)
 	summary.Add("groups", len(plan.Groups))
+	for _, name := range plan.Groups {
+		summary.Add("group", name)
+		status.Groups = append(status.Groups, link.GroupStatus{Group: name})
+	}
+	failed := c.problems(status)
 	summary.Add("to copy", "about "+backups.Bytes(plan.Bytes)+" for each node")
 	switch free := "the fullest node has " + backups.Bytes(plan.FreeBytes) + " free"; {
 	case plan.FreeBytes < 0:

@@ -124,7 +124,7 @@ func (s linkSample) describe(earlier, last linkSample) (message string, attribut
 		}
 	}
 	waiting := s.topics[link.Unlinked] + s.topics[link.Unavailable]
-	if s.topics[link.Copying]+waiting == 0 {
+	if s.topics[link.Copying]+s.topics[link.Stopped]+waiting == 0 {
 		return "nothing to copy", attributes
 	}
 	seconds := s.at.Sub(earlier.at).Seconds()
@@ -134,6 +134,9 @@ func (s linkSample) describe(earlier, last linkSample) (message string, attribut
 	}
 	// While producers write, the link is always a little behind. It keeps up if it has all that was there last time.
 	if waiting == 0 && (s.behind == 0 || last.topics != nil && s.copied >= last.copied+last.behind) {
+		if s.topics[link.Stopped] > 0 {
+			return "waiting for stopped topics", attributes
+		}
 		return "caught up", attributes
 	}
 	left := "unknown"

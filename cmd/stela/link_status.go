@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -57,11 +58,30 @@ func (c *linkFlags) printStatus(status *link.Status) error {
 	return c.print(status, topics, groups)
 }
 
-// problems returns those of the topics and groups, and prints a note for each useless pattern.
-func (c *linkFlags) problems(status *link.Status) (failed command.Failures) {
+// noteOmissions points out what a pattern or a missing permission may have left out by mistake.
+func (c *linkFlags) noteOmissions(status *link.Status) {
 	for _, pattern := range status.Unmatched {
 		fmt.Fprintln(c.Err, noteLine("%q matches no topic that the source shows this user; only * is special in a pattern", pattern))
 	}
+	for _, pattern := range status.UnmatchedGroups {
+		fmt.Fprintln(c.Err, noteLine("%q matches no group that the source shows this user; only * is special in a pattern", pattern))
+	}
+	switch {
+	case len(status.Topics)+len(status.Unmatched) == 0:
+		fmt.Fprintln(c.Err, noteLine("found no topics; if the source has some, its user needs Read and DescribeConfigs on them"))
+	case len(status.Topics) > 0 && len(status.Groups)+len(c.groups)+len(c.excludedGroups) == 0:
+		fmt.Fprintln(c.Err, noteLine("found no groups that read these topics; if the source has some, its user needs Describe on them"))
+	}
+	for _, g := range status.Groups {
+		if len(g.LeftOut) > 0 {
+			fmt.Fprintln(c.Err, noteLine("Stela lacks the offsets of group %q in %s; link every topic that the group still reads before you move it", g.Group, strings.Join(g.LeftOut, ", ")))
+		}
+	}
+}
+
+// problems returns those of the topics and groups, and prints notes about what is left out.
+func (c *linkFlags) problems(status *link.Status) (failed command.Failures) {
+	c.noteOmissions(status)
 	for _, t := range status.Topics {
 		if t.Problem != "" {
 			failed = append(failed, fmt.Errorf("topic %s: %s", t.Topic, t.Problem))

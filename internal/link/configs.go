@@ -49,7 +49,9 @@ func (c *cluster) describeConfigs(ctx context.Context, topics []*topic, names ..
 			if err == nil {
 				err = t.readConfigs(response)
 			}
-			if err != nil {
+			if hasCode(err, kerr.TopicAuthorizationFailed) {
+				t.err = fmt.Errorf("the user needs the permission DescribeConfigs in %s: %w", c.name, err)
+			} else if err != nil {
 				t.err = fmt.Errorf("describe the configs in %s: %w", c.name, err)
 			}
 		}

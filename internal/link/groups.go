@@ -83,7 +83,7 @@ func (s *groupSurvey) needs(source, copied *partition) bool {
 	}
 	for _, groups := range sides {
 		for name, g := range groups {
-			if _, reads := g.offsets[source.partitionName]; !reads {
+			if _, reads := g.offsets[source.partitionName]; !reads || s.hasAbandoned(name, copied) {
 				continue
 			}
 			if readers++; s.source[name].offsets[source.partitionName].offset < source.start {
@@ -92,6 +92,13 @@ func (s *groupSurvey) needs(source, copied *partition) bool {
 		}
 	}
 	return readers == 0 && copied.end > 0
+}
+
+// hasAbandoned reports whether a group's offset was out of range in both clusters even before the
+// deletion. Most clusters have such groups, which nobody would move.
+func (s *groupSurvey) hasAbandoned(name string, copied *partition) bool {
+	source, target := s.source[name], s.target[name]
+	return !target.hasMembers && max(source.offsets[copied.partitionName].offset, target.offsets[copied.partitionName].offset) < copied.start
 }
 
 // limit returns the offset up to which a partition has its source's records, or unknown.
@@ -116,12 +123,14 @@ func (s *groupSurvey) compare(topics *survey) []GroupStatus {
 		pending := slices.ContainsFunc(source.pending, func(p partitionName) bool { return topics.named[p.topic] != nil })
 		status, reads, behind, ahead := GroupStatus{Group: name, State: GroupEqual}, pending, false, false
 		for p, want := range source.offsets {
-			if topics.named[p.topic] != nil {
-				have, ok := target.offsets[p]
+			if have, ok := target.offsets[p]; topics.named[p.topic] != nil {
 				status.Behind += max(want.offset-have.offset, 0)
 				reads, behind, ahead = true, behind || !ok || have != want && have.offset <= want.offset, ahead || have.offset > want.offset
+			} else if !ok && topics.source.topics[p.topic] != nil && !slices.Contains(status.LeftOut, p.topic) {
+				status.LeftOut = append(status.LeftOut, p.topic)
 			}
 		}
+		slices.Sort(status.LeftOut)
 		switch err := cmp.Or(source.err, target.err); {
 		case err != nil:
 			status.State, status.Problem = GroupBehind, err.Error()
@@ -135,6 +144,8 @@ func (s *groupSurvey) compare(topics *survey) []GroupStatus {
 			status.State = GroupActive
 		case behind:
 			status.State = GroupBehind
+		case len(status.LeftOut) > 0:
+			status.State = GroupPartial
 		case ahead:
 			status.State = GroupAhead
 		}

@@ -26,6 +26,8 @@ type Plan struct {
 	LeftBehind []string `json:"leftBehind"`
 	// Unmatched are the patterns that match no topic of the source.
 	Unmatched []string `json:"unmatched,omitempty"`
+	// UnmatchedGroups are the patterns that match no group.
+	UnmatchedGroups []string `json:"unmatchedGroups,omitempty"`
 }
 
 // Fits reports whether the copies leave a fifth of the free space for the index and the reserve.
@@ -54,20 +56,22 @@ func (l *Link) Plan(ctx context.Context) (*Plan, error) {
 		bytes[p.name] = int64(l.bytesPerOffset(ctx, p, sizes) * float64(p.status().Behind))
 		plan.Bytes += bytes[p.name]
 	}
-	status := s.status(l.config.Topics)
-	plan.Unmatched = status.Unmatched
+	status, err := l.statusWithGroups(ctx, s)
+	plan.Unmatched, plan.UnmatchedGroups = status.Unmatched, status.UnmatchedGroups
 	for _, t := range status.Topics {
 		plan.Topics = append(plan.Topics, PlannedTopic{t, bytes[t.Topic]})
 	}
-	groups := l.surveyGroups(ctx, l.config.Groups.selects)
-	for _, g := range groups.compare(s) {
+	for _, g := range status.Groups {
+		for _, topic := range g.LeftOut {
+			plan.LeftBehind = append(plan.LeftBehind, fmt.Sprintf("topic %s, which group %s reads too: select it before the group moves", topic, g.Group))
+		}
 		if g.Problem == "" {
 			plan.Groups = append(plan.Groups, g.Group)
 		} else {
 			plan.LeftBehind = append(plan.LeftBehind, fmt.Sprintf("group %s: %s", g.Group, g.Problem))
 		}
 	}
-	return plan, groups.err
+	return plan, err
 }
 
 func (l *Link) planConfigs(ctx context.Context, s *survey, p *pair) (omissions, error) {

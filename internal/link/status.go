@@ -27,11 +27,12 @@ type GroupState string
 
 // The states of a group.
 const (
-	GroupActive GroupState = "active" // It has members or an open transaction in the source.
-	GroupBehind GroupState = "behind" // On Stela, it would repeat records.
-	GroupEqual  GroupState = "equal"  // It would continue on Stela where it stopped.
-	GroupMoved  GroupState = "moved"  // It has members in Stela.
-	GroupAhead  GroupState = "ahead"  // It has no members, and has come further in Stela.
+	GroupActive  GroupState = "active"  // It has members or an open transaction in the source.
+	GroupBehind  GroupState = "behind"  // On Stela, it would repeat records.
+	GroupPartial GroupState = "partial" // It also has offsets in topics that are left out.
+	GroupEqual   GroupState = "equal"   // It would continue on Stela where it stopped.
+	GroupMoved   GroupState = "moved"   // It has members in Stela.
+	GroupAhead   GroupState = "ahead"   // It has no members, and has come further in Stela.
 )
 
 // A Status describes a migration.
@@ -41,6 +42,8 @@ type Status struct {
 	Groups []GroupStatus `json:"groups"`
 	// Unmatched are the patterns that match no topic of the source.
 	Unmatched []string `json:"unmatched,omitempty"`
+	// UnmatchedGroups are the patterns that match no group. Run and Promote do not look for them.
+	UnmatchedGroups []string `json:"unmatchedGroups,omitempty"`
 }
 
 // A TopicStatus describes a topic. It counts offsets, which include gaps and transaction markers.
@@ -60,6 +63,8 @@ type GroupStatus struct {
 	State   GroupState `json:"state"`
 	Behind  int64      `json:"behind"` // the sum over the partitions in which the source's offset is higher
 	Problem string     `json:"problem,omitempty"`
+	// LeftOut are the unselected topics in which only the source has offsets of the group.
+	LeftOut []string `json:"leftOut,omitempty"`
 }
 
 // Status compares the clusters, and changes nothing. It does not need a running link.
@@ -79,8 +84,20 @@ func (l *Link) Status(ctx context.Context) (*Status, error) {
 		}
 	}
 	l.compareTails(ctx, tails)
-	status, groups := s.status(l.config.Topics), l.surveyGroups(kadm.RequireStable(ctx), l.config.Groups.selects)
-	status.Groups = groups.compare(s)
+	return l.statusWithGroups(ctx, s)
+}
+
+// statusWithGroups returns a status even with an error, which says why groups may be missing.
+func (l *Link) statusWithGroups(ctx context.Context, s *survey) (*Status, error) {
+	var listed []string
+	groups := l.surveyGroups(kadm.RequireStable(ctx), func(name string) bool {
+		listed = append(listed, name)
+		return l.config.Groups.selects(name)
+	})
+	status := s.status(l.config.Topics)
+	if status.Groups = groups.compare(s); groups.err == nil {
+		status.UnmatchedGroups = l.config.Groups.unmatched(listed)
+	}
 	return status, groups.err
 }
 
