@@ -1,6 +1,7 @@
 package bench
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -188,14 +189,12 @@ func (c *counters) measureDisks(ctx context.Context) error {
 		if err := c.settle(ctx); err != nil {
 			return err
 		}
-		for _, n := range c.services.Nodes {
-			bytes, err := folderBytes(n.Data)
-			if err != nil {
-				return err
-			}
-			m.figures[FigureStateSize] = max(m.figures[FigureStateSize], float64(bytes)/1e6)
+		m.figures[FigureSeconds] = time.Since(m.started).Seconds()
+		bytes, err := c.largestState(ctx)
+		if err != nil {
+			return err
 		}
-		if m.figures[FigureSeconds] = time.Since(m.started).Seconds(); instances == 1 {
+		if m.figures[FigureStateSize] = float64(bytes) / 1e6; instances == 1 {
 			alone = m.figures[FigureStateSize]
 		} else {
 			m.figures[FigureStateRatio] = m.figures[FigureStateSize] / alone
@@ -205,4 +204,16 @@ func (c *counters) measureDisks(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// largestState returns the size of the largest directory once it is steady, since a compaction has its tables twice.
+func (c *counters) largestState(ctx context.Context) (largest int64, err error) {
+	for before := int64(-1); before != largest && err == nil; {
+		before, largest, err = largest, 0, sleep.For(ctx, 3*time.Second)
+		for _, n := range c.services.Nodes {
+			bytes, failed := folderBytes(n.Data)
+			largest, err = max(largest, bytes), cmp.Or(err, failed)
+		}
+	}
+	return largest, err
 }
