@@ -32,6 +32,19 @@ func account(t *testing.T, config, variables string) func(string) string {
 		name, value, _ := strings.Cut(variable, "=")
 		env[name] = value
 	}
+	// The SDK reads the process's own variables, which may name a real service.
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
+			t.Setenv(name, "")
+			succeed(t, os.Unsetenv(name))
+		}
+	}
+	if env["AWS_EC2_METADATA_SERVICE_ENDPOINT"] == "" {
+		env["AWS_EC2_METADATA_DISABLED"] = "true"
+	}
+	for name, value := range env {
+		t.Setenv(name, value)
+	}
 	return func(name string) string { return env[name] }
 }
 
@@ -57,10 +70,12 @@ func cloud(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusForbidden)
 	case action != "":
 		fmt.Fprintf(w, `<%sResponse xmlns="https://sts.amazonaws.com/doc/2011-06-15/"><%[1]sResult><Credentials><AccessKeyId>%s</AccessKeyId>`+
-			`<SecretAccessKey>s</SecretAccessKey></Credentials></%[1]sResult></%[1]sResponse>`, action, r.PostFormValue("RoleArn"))
+			`<SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration>`+
+			`</Credentials></%[1]sResult></%[1]sResponse>`, action, r.PostFormValue("RoleArn"))
 	case strings.HasSuffix(r.URL.Path, "/machine"):
 		fmt.Fprint(w, `{"Code":"Success","AccessKeyId":"machine","SecretAccessKey":"s"}`)
 	case strings.HasPrefix(r.URL.Path, "/latest/"):
+		w.Header().Set("X-Aws-Ec2-Metadata-Token-Ttl-Seconds", "60")
 		fmt.Fprint(w, "machine")
 	default:
 		serveObject(w, signedAs(r))
@@ -74,9 +89,6 @@ func listen(t *testing.T, handler http.HandlerFunc) string {
 }
 
 func TestAWSSettings(t *testing.T) {
-	for _, name := range []string{"AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI", "AWS_WEB_IDENTITY_TOKEN_FILE", "AWS_ROLE_ARN"} {
-		t.Setenv(name, "") // The library prefers the process's own variables, which may name a real service.
-	}
 	address := listen(t, cloud)
 	metadata := "AWS_EC2_METADATA_SERVICE_ENDPOINT=" + address + "/ "
 	for _, test := range []struct{ config, variables, want string }{
@@ -92,9 +104,10 @@ func TestAWSSettings(t *testing.T) {
 		{"[default]\nrole_arn = admin\nsource_profile = base\n", "", "admin us-east-1"},
 		{"[default]\nrole_arn = admin\nsource_profile = default\n" + keys, "", "admin us-east-1"},
 		{"[default]\nrole_arn = r\nsource_profile = a\n[profile a]\nrole_arn = r\nsource_profile = default\n", "", "circle"},
-		{"[default]\ncredential_process = echo {\"AccessKeyId\":\"run\",\"SecretAccessKey\":\"s\"}\n", "", "run us-east-1"},
+		{"[default]\ncredential_process = echo '{\"Version\":1,\"AccessKeyId\":\"run\",\"SecretAccessKey\":\"s\"}'\n", "", "run us-east-1"},
 		{"", "AWS_WEB_IDENTITY_TOKEN_FILE=~/keys AWS_ROLE_ARN=pod", "pod us-east-1"},
 		{"", "AWS_CONTAINER_CREDENTIALS_FULL_URI=" + address + "/machine", "machine us-east-1"},
+		{"\ufeff[profile base]\nrole_arn = admin\nsource_profile = base\n", "AWS_PROFILE=base", "byte order mark"},
 		{"", metadata, "machine us-east-1"},
 		{"", metadata + "AWS_EC2_METADATA_DISABLED=True", "unsigned"},
 		{"", envKeys + "AWS_CA_BUNDLE=~/keys", "has no certificate"},

@@ -7,20 +7,22 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/aws/aws-sdk-go-v2/aws"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
+	"github.com/aws/aws-sdk-go-v2/feature/ec2/imds"
+	"github.com/aws/aws-sdk-go-v2/service/sts"
+	"github.com/aws/smithy-go/logging"
 	"github.com/minio/minio-go/v7/pkg/credentials"
 	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
-const (
-	credentialsTimeout = 10 * time.Second
-	// maxRoleChain bounds how many roles are assumed one with the other.
-	maxRoleChain = 8
-)
+const credentialsTimeout = 10 * time.Second
 
 var errNoCredentials = errors.New("there are no credentials; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or AWS_PROFILE to a profile that has some")
 
@@ -48,8 +50,7 @@ func (k *keyring) get(ctx context.Context, transport http.RoundTripper, region s
 	if err != nil {
 		return credentials.Value{}, err
 	}
-	search := keySearch{a, &credentials.CredContext{Client: &http.Client{Transport: transport, Timeout: credentialsTimeout}, Context: ctx}, region, k.atAWS}
-	switch keys, err := search.ofProfile(a.name, 0); {
+	switch keys, err := k.search(ctx, a, transport, region); {
 	case errors.Is(err, errNoCredentials) && !k.atAWS && a.name == "default" && a.profile["role_arn"] == "":
 		return credentials.Value{}, nil // A private server may need none.
 	case err == nil:
@@ -72,112 +73,84 @@ func staticKeys(id, secret, token string) (credentials.Value, error) {
 	return credentials.Value{AccessKeyID: id, SecretAccessKey: secret, SessionToken: token}, nil
 }
 
-// A keySearch asks the first source of credentials that is configured. It never falls back to the next
-// one, which would hide the error and act as somebody else.
-type keySearch struct {
-	*account
-	requests     *credentials.CredContext
-	bucketRegion string
-	atAWS        bool
-}
-
-// ofProfile returns the credentials of a profile, which is the source of depth others.
-func (s keySearch) ofProfile(name string, depth int) (keys credentials.Value, err error) {
-	p := s.sections["profile "+name]
-	keys, err = staticKeys(p["aws_access_key_id"], p["aws_secret_access_key"], p["aws_session_token"])
-	switch {
-	case err != nil:
-		return keys, fmt.Errorf("AWS profile %s: %w", name, err)
-	case depth > maxRoleChain:
-		return keys, errors.New("the AWS profiles name each other in a circle; correct source_profile")
-	case p == nil && depth > 0:
-		return keys, fmt.Errorf("there is no AWS profile %q; correct source_profile", name)
-	case keys.AccessKeyID != "" && (p["role_arn"] == "" || depth > 0):
-		return keys, nil
-	case p["web_identity_token_file"] != "":
-		return s.ofWebIdentity(p["web_identity_token_file"], p["role_arn"])
-	case p["role_arn"] != "":
-		return s.ofRole(p, depth)
-	case p[fileSetting] != "":
-		return s.ask("AWS profile "+name, &credentials.FileAWSCredentials{Filename: p[fileSetting], Profile: name})
-	}
-	return s.ofMachine()
-}
-
-func (s keySearch) ofRole(p section, depth int) (source credentials.Value, err error) {
-	if name := p["source_profile"]; name != "" {
-		source, err = s.ofProfile(name, depth+1)
-	} else {
-		source, err = s.ofMachine()
-	}
+// search returns a profile's own keys, and leaves all other sources to AWS's SDK. The SDK takes the variables
+// of pods and containers from the process's environment.
+func (k *keyring) search(ctx context.Context, a *account, transport http.RoundTripper, region string) (credentials.Value, error) {
+	p := a.profile
+	keys, err := staticKeys(p["aws_access_key_id"], p["aws_secret_access_key"], p["aws_session_token"])
 	if err != nil {
-		return source, err
+		return keys, fmt.Errorf("AWS profile %s: %w", a.name, err)
 	}
-	seconds, _ := strconv.Atoi(p["duration_seconds"]) // Zero is the default of STS.
-	return s.ask("role "+p["role_arn"], &credentials.STSAssumeRole{STSEndpoint: s.stsEndpoint(), Options: credentials.STSAssumeRoleOptions{
-		AccessKey: source.AccessKeyID, SecretKey: source.SecretAccessKey, SessionToken: source.SessionToken, Location: s.bucketRegion,
-		RoleARN: p["role_arn"], RoleSessionName: cmp.Or(p["role_session_name"], "stela"), ExternalID: p["external_id"], DurationSeconds: seconds,
-	}})
-}
-
-func (s keySearch) ofWebIdentity(file, role string) (keys credentials.Value, err error) {
-	source := &credentials.IAM{Endpoint: s.stsEndpoint()}
-	source.EKSIdentity.RoleARN, source.EKSIdentity.RoleSessionName = role, s.setting("role_session_name")
-	if source.EKSIdentity.TokenFile, err = s.path(file); err != nil {
-		return keys, err
+	if keys.AccessKeyID != "" && p["role_arn"] == "" {
+		return keys, nil
 	}
-	return s.ask("role "+role, source)
-}
-
-// ofMachine returns the credentials of the pod, the container or the instance.
-func (s keySearch) ofMachine() (credentials.Value, error) {
-	if file := s.getenv("AWS_WEB_IDENTITY_TOKEN_FILE"); file != "" {
-		return s.ofWebIdentity(file, s.getenv("AWS_ROLE_ARN"))
+	metadata := strings.TrimRight(a.setting("ec2_metadata_service_endpoint"), "/")
+	options := []func(*config.LoadOptions) error{
+		config.WithRegion(region), config.WithEC2IMDSEndpoint(metadata), config.WithLogger(logging.Nop{}),
+		config.WithSharedConfigFiles([]string{a.configPath}), config.WithSharedCredentialsFiles([]string{a.keysPath}),
+		config.WithRetryer(func() aws.Retryer { return aws.NopRetryer{} }), // The bucket repeats the whole attempt.
+		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) { o.RoleSessionName = cmp.Or(o.RoleSessionName, "stela") }),
+		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) {
+			if path, err := a.path(fmt.Sprint(o.TokenRetriever)); err == nil {
+				o.TokenRetriever = stscreds.IdentityTokenFile(path)
+			}
+		}),
+		config.WithServiceOptions(keepSTSFromS3),
 	}
-	source := &credentials.IAM{}
-	container := &source.Container
-	container.CredentialsFullURI, container.CredentialsRelativeURI = s.getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"), s.getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")
-	if container.CredentialsFullURI != "" || container.CredentialsRelativeURI != "" {
-		return s.ask("the container", source)
+	if a.setting("ca_bundle") == "" {
+		options = append(options, config.WithHTTPClient(&http.Client{Transport: transport, Timeout: credentialsTimeout}))
+	} else { // The SDK insists on adding the bundle to a client of its own.
+		options = append(options, config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(credentialsTimeout)))
 	}
-	source.Endpoint = strings.TrimRight(s.setting("ec2_metadata_service_endpoint"), "/")
+	inProfile := p["role_arn"] != "" || p[fileSetting] != ""
+	if inProfile { // That puts the profile before the pod's role.
+		options = append(options, config.WithSharedConfigProfile(a.name))
+	}
 	// An instance's role means nothing to other vendors.
-	if strings.EqualFold(s.setting("ec2_metadata_disabled"), "true") || !s.atAWS && source.Endpoint == "" {
-		return credentials.Value{}, errNoCredentials
+	if strings.EqualFold(a.setting("ec2_metadata_disabled"), "true") || !k.atAWS && metadata == "" {
+		ofPod := cmp.Or(a.getenv("AWS_WEB_IDENTITY_TOKEN_FILE"), a.getenv("AWS_CONTAINER_CREDENTIALS_FULL_URI"), a.getenv("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI"))
+		if !inProfile && ofPod == "" {
+			return keys, errNoCredentials
+		}
+		options = append(options, config.WithEC2IMDSClientEnableState(imds.ClientDisabled))
 	}
-	if strings.EqualFold(s.setting("ec2_metadata_service_endpoint_mode"), "IPv6") {
-		source.Endpoint = cmp.Or(source.Endpoint, "http://[fd00:ec2::254]")
+	var found aws.Credentials
+	loaded, err := config.LoadDefaultConfig(ctx, options...)
+	if broken, ok := errors.AsType[config.SharedConfigAssumeRoleError](err); ok {
+		return keys, fmt.Errorf("AWS profile %q has no credentials, or the profiles name each other in a circle; correct source_profile", broken.Profile)
 	}
-	return s.ask("this machine's role", source)
-}
-
-func (s keySearch) ask(owner string, source credentials.Provider) (credentials.Value, error) {
-	keys, err := source.RetrieveWithCredContext(s.requests)
-	if err == nil && (keys.AccessKeyID == "" || keys.SecretAccessKey == "") {
+	if err == nil {
+		err = checkSameProfile(loaded, p)
+	}
+	if err == nil {
+		found, err = loaded.Credentials.Retrieve(ctx)
+	}
+	if err == nil && !found.HasKeys() {
 		err = errors.New("they are empty")
 	}
 	if err != nil { // Wrapped, the error would be taken for one of the bucket's endpoint.
-		return keys, fmt.Errorf("get the credentials of %s: %s; fix that, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", owner, err.Error())
+		return keys, fmt.Errorf("get the credentials: %s; fix that, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", err.Error())
 	}
-	return keys, nil
+	return credentials.Value{AccessKeyID: found.AccessKeyID, SecretAccessKey: found.SecretAccessKey, SessionToken: found.SessionToken, Expiration: found.Expires}, nil
 }
 
-func (s keySearch) stsEndpoint() string {
-	address := s.endpoint("sts")
-	if u, err := url.Parse(address); address != "" && (err != nil || !s3utils.IsAmazonEndpoint(*u)) { // AWS_ENDPOINT_URL may name S3 itself.
-		return address
+// keepSTSFromS3 sends requests for roles to the usual host if AWS_ENDPOINT_URL names S3 itself.
+func keepSTSFromS3(_ string, options any) {
+	if o, ok := options.(*sts.Options); ok {
+		if u, err := url.Parse(aws.ToString(o.BaseEndpoint)); err == nil && s3utils.IsAmazonEndpoint(*u) {
+			o.BaseEndpoint = nil
+		}
 	}
-	fips, dualStack, _ := s.endpointKind() // Opening the bucket has checked the values.
-	service, domain, inChina := "sts", "amazonaws.com", strings.HasPrefix(s.bucketRegion, "cn-")
-	isGovCloud := strings.HasPrefix(s.bucketRegion, "us-gov-") // Its ordinary host is the FIPS one.
-	switch {
-	case inChina:
-		domain += ".cn"
-	case dualStack == "true" && s.setting("use_dualstack_endpoint") != "" && !isGovCloud: // The setting below s3 is not for STS.
-		domain = "api.aws"
+}
+
+// checkSameProfile fails if the SDK has skipped lines that it cannot parse. It would go on to the next
+// source of credentials, and act as somebody else.
+func checkSameProfile(loaded aws.Config, p section) error {
+	for _, source := range loaded.ConfigSources {
+		read, ok := source.(config.SharedConfig)
+		if ok && (p["role_arn"] != "" && read.RoleARN == "" || p[fileSetting] != "" && read.CredentialProcess+read.SSORoleName+read.RoleARN == "") {
+			return errors.New("the profile is incomplete, or its file is not UTF-8 without a byte order mark")
+		}
 	}
-	if fips && !isGovCloud {
-		service += "-fips"
-	}
-	return "https://" + service + "." + s.bucketRegion + "." + domain
+	return nil
 }

@@ -25,6 +25,8 @@ type account struct {
 	sections map[string]section // by heading, such as "profile default" or "services local"
 	name     string             // of the selected profile
 	profile  section            // nil if the default profile is selected and does not exist
+
+	configPath, keysPath string
 }
 
 func readAccount(getenv func(string) string) (*account, error) {
@@ -33,6 +35,8 @@ func readAccount(getenv func(string) string) (*account, error) {
 	if err := cmp.Or(a.addFile(config, false), a.addFile(keys, true)); err != nil {
 		return nil, err
 	}
+	a.configPath, _ = a.path(config) // Without a home directory, there is no file.
+	a.keysPath, _ = a.path(keys)
 	if a.profile = a.sections["profile "+a.name]; a.profile == nil && a.name != "default" {
 		return nil, fmt.Errorf("there is no AWS profile %q in %s or %s; correct or unset AWS_PROFILE", a.name, config, keys)
 	}
