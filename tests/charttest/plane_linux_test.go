@@ -127,7 +127,7 @@ func (p plane) addHardware(t *testing.T) {
 	}
 	for i := range 20 {
 		check(t, p.call("POST", "/api/v1/persistentvolumes", fmt.Sprintf(`{"metadata":{"name":"v%d"},
-			"spec":{"capacity":{"storage":"20Gi"},"accessModes":["ReadWriteOnce","ReadWriteMany"],"hostPath":{"path":"/volumes/v%[1]d"}}}`, i), nil))
+			"spec":{"capacity":{"storage":"100Gi"},"accessModes":["ReadWriteOnce","ReadWriteMany"],"hostPath":{"path":"/volumes/v%[1]d"}}}`, i), nil))
 	}
 	check(t, p.call("POST", core+"/persistentvolumeclaims",
 		`{"metadata":{"name":"backups"},"spec":{"accessModes":["ReadWriteMany"],"resources":{"requests":{"storage":"1Gi"}}}}`, nil))
