@@ -91,6 +91,12 @@ func listen(t *testing.T, handler http.HandlerFunc) string {
 func TestAWSSettings(t *testing.T) {
 	address := listen(t, cloud)
 	metadata := "AWS_EC2_METADATA_SERVICE_ENDPOINT=" + address + "/ "
+	tokenless := listen(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPut {
+			<-r.Context().Done()
+		}
+		cloud(w, r)
+	})
 	for _, test := range []struct{ config, variables, want string }{
 		{"", "", "unsigned"},
 		{"[default]\nregion = eu-west-1\n", envKeys, "id eu-west-1"},
@@ -109,6 +115,7 @@ func TestAWSSettings(t *testing.T) {
 		{"", "AWS_CONTAINER_CREDENTIALS_FULL_URI=" + address + "/machine", "machine us-east-1"},
 		{"\ufeff[profile base]\nrole_arn = admin\nsource_profile = base\n", "AWS_PROFILE=base", "byte order mark"},
 		{"", metadata, "machine us-east-1"},
+		{"", "AWS_EC2_METADATA_SERVICE_ENDPOINT=" + tokenless, "machine us-east-1"},
 		{"", metadata + "AWS_EC2_METADATA_DISABLED=True", "unsigned"},
 		{"", envKeys + "AWS_CA_BUNDLE=~/keys", "has no certificate"},
 	} {

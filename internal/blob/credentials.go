@@ -89,7 +89,9 @@ func (k *keyring) search(ctx context.Context, a *account, transport http.RoundTr
 		config.WithRegion(region), config.WithEC2IMDSEndpoint(metadata), config.WithLogger(logging.Nop{}),
 		config.WithSharedConfigFiles([]string{a.configPath}), config.WithSharedCredentialsFiles([]string{a.keysPath}),
 		config.WithRetryer(func() aws.Retryer { return aws.NopRetryer{} }), // The bucket repeats the whole attempt.
-		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) { o.RoleSessionName = cmp.Or(o.RoleSessionName, "stela") }),
+		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) {
+			o.RoleSessionName, o.Duration = cmp.Or(o.RoleSessionName, "stela"), cmp.Or(o.Duration, time.Hour)
+		}),
 		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) {
 			if path, err := a.path(fmt.Sprint(o.TokenRetriever)); err == nil {
 				o.TokenRetriever = stscreds.IdentityTokenFile(path)
@@ -98,7 +100,7 @@ func (k *keyring) search(ctx context.Context, a *account, transport http.RoundTr
 		config.WithServiceOptions(keepSTSFromS3),
 	}
 	if a.setting("ca_bundle") == "" {
-		options = append(options, config.WithHTTPClient(&http.Client{Transport: transport, Timeout: credentialsTimeout}))
+		options = append(options, config.WithHTTPClient(credentialsClient{transport}))
 	} else { // The SDK insists on adding the bundle to a client of its own.
 		options = append(options, config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(credentialsTimeout)))
 	}
@@ -132,6 +134,19 @@ func (k *keyring) search(ctx context.Context, a *account, transport http.RoundTr
 		return keys, fmt.Errorf("get the credentials: %s; fix that, or set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", err.Error())
 	}
 	return credentials.Value{AccessKeyID: found.AccessKeyID, SecretAccessKey: found.SecretAccessKey, SessionToken: found.SessionToken, Expiration: found.Expires}, nil
+}
+
+// A credentialsClient sends the SDK's requests through the bucket's transport.
+type credentialsClient struct{ transport http.RoundTripper }
+
+// Do gives up early on the metadata service's token. That response never reaches a container if the
+// instance has a hop limit of one, and the SDK needs time to ask again without a token.
+func (c credentialsClient) Do(r *http.Request) (*http.Response, error) {
+	client := http.Client{Transport: c.transport, Timeout: credentialsTimeout}
+	if r.URL.Path == "/latest/api/token" {
+		client.Timeout = time.Second
+	}
+	return client.Do(r)
 }
 
 // keepSTSFromS3 sends requests for roles to the usual host if AWS_ENDPOINT_URL names S3 itself.
