@@ -36,7 +36,7 @@ type Core struct {
 	topicTags map[string]string   // all tags of each input topic
 	ledger    *progress.Ledger    // shared with the cores of Scratch
 
-	removalMu    sync.Mutex   // keeps Replay from writing to partitions that are being removed; comes before foldMu
+	removalMu    sync.Mutex   // guards the partitions that are being removed against Replay; comes before foldMu
 	foldMu       sync.Mutex   // guards writes of the domain rows, checkpoints and parked events
 	parkedEvents atomic.Int64 // number of parked events; written while holding foldMu
 	dropped      atomic.Bool  // some events were dropped

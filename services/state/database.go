@@ -84,6 +84,7 @@ type Database struct {
 	lock   *pebble.Lock
 
 	tableOptions sstable.WriterOptions // for a Bulk
+	writeSets    sync.Pool             // of small maps, which saves each decision an allocation
 
 	// rebuilding says that there is no write-ahead log, so only a flush makes commits durable. Recent
 	// values are not kept either, because a rebuild rarely reads them.

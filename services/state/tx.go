@@ -8,7 +8,6 @@ import (
 	"iter"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/cockroachdb/pebble/v2"
 
@@ -44,9 +43,6 @@ type write struct {
 // fewWrites is the number of keys that fit a map before it first grows.
 const fewWrites = 8
 
-// smallWriteSets saves each decision the allocation of a map.
-var smallWriteSets = sync.Pool{New: func() any { return map[string]write{} }}
-
 // Begin starts a transaction.
 func (d *Database) Begin() *Tx {
 	t := &Tx{database: d, snapshot: d.acquireSnapshot(), versioned: d.Version() != 0}
@@ -80,7 +76,7 @@ func (t *Tx) Discard() {
 	}
 	if t.writes != nil && len(t.writes) <= fewWrites {
 		clear(t.writes)
-		smallWriteSets.Put(t.writes)
+		t.database.writeSets.Put(t.writes)
 	}
 	t.writes = nil
 }
@@ -212,7 +208,9 @@ func (t *Tx) delete(key []byte) {
 
 func (t *Tx) write(key []byte, w write) {
 	if t.writes == nil {
-		t.writes = smallWriteSets.Get().(map[string]write)
+		if t.writes, _ = t.database.writeSets.Get().(map[string]write); t.writes == nil {
+			t.writes = map[string]write{}
+		}
 	}
 	t.writes[string(key)] = w
 	t.weight += int64(len(key) + len(w.value))

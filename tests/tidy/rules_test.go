@@ -137,6 +137,7 @@ var homes = map[string][]string{
 	"github.com/go-jose/go-jose/v4":           {"server/access", "internal/testkit/testtoken"},
 	"github.com/google/uuid":                  {"client", "services", "cmd", "server/meta", "server/group"},
 	"github.com/minio/minio-go/v7":            {"internal/blob", "internal/seaweed", "tests/testbucket"},
+	"github.com/aws":                          {"internal/blob"},
 	"gopkg.in/ini.v1":                         {"internal/blob"},
 	"github.com/johannesboyne/gofakes3":       {"tests/testbucket"},
 	"github.com/dustin/go-humanize":           {"cmd"},
