@@ -134,11 +134,11 @@ func (c *comparison) compareEffects(kind Kind, harm string) {
 	}
 }
 
-// Rollback returns what the previous release would find once the component's release has run, and
-// false if there is no previous one. A finding with a probe holds once a matching event is stored.
+// Rollback returns what the release that started last would find once the component's release has run,
+// and false if none has started. A finding with a probe holds once a matching event is stored.
 func Rollback(component Component) (Findings, bool) {
 	if component.IsDeployed() {
-		component.Past = component.Past[:len(component.Past)-1]
+		return nil, true
 	}
 	if len(component.Past) == 0 {
 		return nil, false

@@ -67,13 +67,44 @@ func TestChangesOverSeveralReleases(t *testing.T) {
 }
 
 func TestRollback(t *testing.T) {
-	for releases, want := range map[string]Verdict{"x, x y": Safe, "x y, x -y": Safe, "x, y -x": Rejected, "x, y -x, y -x": Rejected} {
+	for releases, want := range map[string]Verdict{"x, x y": Safe, "x y, x -y": Safe, "x, y -x": Rejected, "x, y -x, y -x": Safe} {
 		if findings, found := Rollback(history(releases)); !found || findings.Verdict() != want {
 			t.Errorf("%s: got %v, want %s", releases, findings, want)
 		}
 	}
-	if _, found := Rollback(history("x, x")); found {
+	if _, found := Rollback(history("x")); found {
 		t.Error("the first release has a rollback")
+	}
+}
+
+func TestOnlyTheReleaseWithAChangeReadsTheTopic(t *testing.T) {
+	for releases, want := range map[string]Verdict{"x, x call:a": Rejected, "x, x, x call:a": Refold} {
+		for _, name := range []string{"e", "removed"} {
+			c := history(releases)
+			c.Past[0].Events[name] = Event{Members: Members{".x int32"}}
+			if got := findingsOf(c); !strings.HasPrefix(got, want.String()) {
+				t.Errorf("%s, event %s: got %s, want %s", releases, name, got, want)
+			}
+			if findings, _ := Rollback(c); want != Rejected && len(findings) > 0 {
+				t.Errorf("%s, event %s: an earlier change limits the rollback: %v", releases, name, findings)
+			}
+		}
+	}
+}
+
+func TestReadersOfAnUpcastEvent(t *testing.T) {
+	writer := release("id cents")
+	writer.Events["old"] = Event{Members: Members{".id int", ".euros int"}, Becomes: "e"}
+	for readers, want := range map[string]Verdict{
+		"euros, cents": Safe, "id, id": Safe, "euros cents, euros cents": Safe, "id euros, id euros": Rejected, "cents, cents": Rejected,
+	} {
+		ofOld, ofNew, _ := strings.Cut(readers, ",")
+		reader := Description{Name: "b", Reads: []Read{
+			{Input: Input{"a", "old"}, Event: release(ofOld).Events["e"]}, {Input: Input{"a", "e"}, Event: release(ofNew).Events["e"]},
+		}}
+		if got := Compare(Program{Components: []Component{{Release: reader}, {Release: writer}}})[0]; got.Verdict() != want {
+			t.Errorf("%s: got %v, want %s", readers, got, want)
+		}
 	}
 }
 

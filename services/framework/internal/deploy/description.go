@@ -47,6 +47,10 @@ type Event struct {
 	Becomes string `json:"becomes,omitempty"`
 }
 
+func (e Event) equal(other Event) bool {
+	return e.Custom == other.Custom && e.Becomes == other.Becomes && slices.Equal(e.Members, other.Members)
+}
+
 // An Input is an event type in another component's topic.
 type Input struct {
 	Topic string `json:"topic"`

@@ -16,6 +16,9 @@ func (c *comparison) compareEvents() {
 	added := slices.DeleteFunc(names(now.Events), func(name string) bool { return has(latest.Events, name) })
 	for i, old := range c.Past {
 		for _, name := range names(old.Events) {
+			if c.isChecked(name) {
+				continue
+			}
 			if has(now.Events, name) {
 				c.compareMembers(name, old.Events[name], c.retiredAfter(i))
 				continue
@@ -35,6 +38,14 @@ func (c *comparison) compareEvents() {
 			c.note("other programs that read event %s must also read %s before this release appends it", name, next)
 		}
 	}
+}
+
+// isChecked reports whether the previous release has passed the check with the same declaration of an
+// event type, or also without one. One change would otherwise make all later releases read the whole topic.
+func (c *comparison) isChecked(name string) bool {
+	was, wasDeclared := c.latest().Events[name]
+	now, isDeclared := c.Release.Events[name]
+	return wasDeclared == isDeclared && was.equal(now)
 }
 
 func (c *comparison) compareMembers(name string, was Event, retired []Item) {

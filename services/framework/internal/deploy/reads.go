@@ -90,10 +90,8 @@ func (c *comparison) compareWithWriter(writer Description) {
 				fmt.Sprintf("keep %s%q, %q, ...)", c.readFunction(), r.Topic, old))
 		}
 		for _, name := range names(writer.Events) {
-			isSameEvent := writer.Events[r.Type].Becomes == name || r.Type != "" && writer.Events[name].Becomes == r.Type
-			if _, isRead := c.Release.read(Input{r.Topic, name}); isSameEvent && !isRead {
-				c.reject(fmt.Sprintf("it reads %s, and would skip the events that are stored as %s", r.Input, name),
-					fmt.Sprintf("add %s%q, %q, ...)", c.readFunction(), r.Topic, name))
+			if writer.Events[r.Type].Becomes == name || r.Type != "" && writer.Events[name].Becomes == r.Type {
+				c.compareForms(r, writer, name)
 			}
 		}
 		for _, member := range r.Members {
@@ -101,6 +99,26 @@ func (c *comparison) compareWithWriter(writer Description) {
 				c.reject(fmt.Sprintf("it reads the member %s of %s, which new events lack", nameOf(member), r.Input),
 					"remove the field, or give it the tag `json:\",omitempty\"` to accept a zero")
 			}
+		}
+	}
+}
+
+// compareForms checks the reader of an event that is also stored as another type, after a rename or an upcast.
+func (c *comparison) compareForms(r Read, writer Description, otherType string) {
+	if _, isRead := c.Release.read(Input{r.Topic, otherType}); !isRead {
+		c.reject(fmt.Sprintf("it reads %s, and would skip the events that are stored as %s", r.Input, otherType),
+			fmt.Sprintf("add %s%q, %q, ...)", c.readFunction(), r.Topic, otherType))
+	}
+	own, other := writer.Events[r.Type], writer.Events[otherType]
+	distinct := own.Members.without(other.Members)
+	// One Go type may serve both forms if it has members of each, or if one form only adds to the other.
+	if r.Custom || own.Custom || len(distinct) == 0 || len(distinct.without(r.Members)) < len(distinct) {
+		return
+	}
+	for _, member := range r.Members.without(own.Members) {
+		if other.Members.Has(nameOf(member)) && !isOptional(member) {
+			c.reject(fmt.Sprintf("it reads the member %s of %s, but only %s has it, and an upcast does not apply to readers", nameOf(member), r.Input, otherType),
+				fmt.Sprintf("read %s with its own Go type, or give the field the tag `json:\",omitempty\"` to accept a zero", r.Type))
 		}
 	}
 }

@@ -3,7 +3,6 @@ package deploy
 import (
 	"encoding/json"
 	"maps"
-	"slices"
 )
 
 // Shape returns the text that a state stores about the declarations for which it was folded.
@@ -44,8 +43,7 @@ func (d Description) refoldReason(old Description) string {
 		}
 	}
 	for _, name := range names(old.Events) {
-		was := old.Events[name]
-		if now, kept := d.Events[name]; !kept || was.Custom != now.Custom || was.Becomes != now.Becomes || !slices.Equal(was.Members, now.Members) {
+		if now, kept := d.Events[name]; !kept || !now.equal(old.Events[name]) {
 			return "event " + name + " has changed"
 		}
 	}
