@@ -78,6 +78,12 @@ func TestShopOfSeparatePrograms(t *testing.T) {
 	if ledger, err := provider.NewClient(s.address(psp.Name), nil).Ledger(t.Context(), ""); err != nil || ledger.ChargedMinor != 3*450 {
 		t.Errorf("ledger %+v, %v", ledger, err)
 	}
+	for _, role := range []string{event.Order, event.Payment, event.Inventory, event.Shipping, event.Query} {
+		out, err := exec.CommandContext(t.Context(), filepath.Join(dir, "shop-"+role), "plan", "--brokers", s.log.Brokers[0]).CombinedOutput()
+		if err != nil || string(out) != role+": safe\nrollback: works\n" {
+			t.Errorf("the plan of %s is %q: %v", role, out, err)
+		}
+	}
 	outbox := web.NewClient(s.address(event.Mail), nil)
 	defer outbox.Close()
 	s.until("three mails", func() bool {

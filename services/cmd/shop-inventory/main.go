@@ -19,7 +19,7 @@ type settings struct {
 
 func main() {
 	var s settings
-	roles.Main(event.Inventory, s.flags, s.serve)
+	roles.Main(event.Inventory, s.flags, s.serve, inventory.New(inventory.DefaultRules()).Definition)
 }
 
 func (s *settings) flags(flags *flag.FlagSet) (check func() error) {

@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/services/mail"
 )
 
-func main() { roles.Main(event.Mail, nil, serve) }
+func main() { roles.Main(event.Mail, nil, serve, nil) }
 
 func serve(ctx context.Context, host framework.Host) error {
 	return mail.New(mail.Config{

@@ -21,7 +21,7 @@ type settings struct {
 
 func main() {
 	var s settings
-	roles.Main(event.Notification, s.flags, s.serve)
+	roles.Main(event.Notification, s.flags, s.serve, nil)
 }
 
 func (s *settings) flags(flags *flag.FlagSet) (check func() error) {

@@ -20,7 +20,7 @@ type settings struct {
 
 func main() {
 	var s settings
-	roles.Main(event.Order, s.flags, s.serve)
+	roles.Main(event.Order, s.flags, s.serve, order.New(order.Catalogue{}, order.DefaultPaymentTimeout).Definition)
 }
 
 func (s *settings) flags(flags *flag.FlagSet) (check func() error) {

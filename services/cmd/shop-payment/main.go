@@ -19,7 +19,7 @@ type settings struct {
 
 func main() {
 	var s settings
-	roles.Main(event.Payment, s.flags, s.serve)
+	roles.Main(event.Payment, s.flags, s.serve, payment.New(payment.Provider{}, payment.DefaultCalls).Definition)
 }
 
 func (s *settings) flags(flags *flag.FlagSet) (check func() error) {

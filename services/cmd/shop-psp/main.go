@@ -20,7 +20,7 @@ type settings struct {
 
 func main() {
 	var s settings
-	roles.Main(event.PSP, s.flags, s.serve)
+	roles.Main(event.PSP, s.flags, s.serve, nil)
 }
 
 func (s *settings) flags(flags *flag.FlagSet) (check func() error) {

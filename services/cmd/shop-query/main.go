@@ -11,7 +11,7 @@ import (
 	"github.com/stela-db/stela/services/query"
 )
 
-func main() { roles.Main(event.Query, nil, serve) }
+func main() { roles.Main(event.Query, nil, serve, query.Definition) }
 
 func serve(ctx context.Context, host framework.Host) error {
 	service := framework.New(query.Definition(), host.Config)

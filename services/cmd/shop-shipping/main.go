@@ -10,7 +10,7 @@ import (
 	"github.com/stela-db/stela/services/shipping"
 )
 
-func main() { roles.Main(event.Shipping, nil, serve) }
+func main() { roles.Main(event.Shipping, nil, serve, shipping.New().Definition) }
 
 func serve(ctx context.Context, host framework.Host) error {
 	return framework.New(shipping.New().Definition(), host.Config).Run(ctx)
