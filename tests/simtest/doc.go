@@ -72,6 +72,14 @@
 // beside the original (careless_tier.go), a backup's store that fails in part (backup_drills.go), or a restart while
 // a job is delayed (queue_drills.go). tier_capacity.go writes ten times the size of the disks.
 //
+// The scenario "link" migrates topics from a second cluster with transactions, compaction, trims and power failures
+// (link.go). Links are killed and doubled, the target has the faults above, and promotions come at random times.
+//
+//   - Each committed record has its offset, content and time in the copy, and a reader reaches the end, also after tiering,
+//     a rebuild of the indexes and a restore. No placed batch follows an ordinary one (link_topic.go).
+//   - A group that moves when it is equal, or after the promotion, skips and repeats nothing (link_group.go).
+//   - No upload of an old export returns erased bytes to an imported event store (link_import.go).
+//
 // The seed determines the faults, their times and the surviving data, but not the scheduling of goroutines. A
 // failed seed may therefore need several runs to fail again. Each seed runs in its own process on one
 // processor, with as many processes in parallel as there are processors. `make sim` prints the simulated

@@ -20,12 +20,11 @@ func TestMutants(t *testing.T) {
 		t.Skip("run by make mutants")
 	}
 	needSynctests(t)
-	all := slices.Concat(mutants, tierMutants)
-	sources, binaries, passed := withSwitches(t, all), map[string]string{}, &sync.Map{}
-	for _, m := range all {
-		if name != "all" && !strings.Contains(m.name, name) {
-			continue
-		}
+	chosen := slices.DeleteFunc(slices.Concat(mutants, tierMutants, linkMutants), func(m mutant) bool {
+		return name != "all" && !strings.Contains(m.name, name)
+	})
+	sources, binaries, passed := withSwitches(t, chosen), map[string]string{}, &sync.Map{}
+	for _, m := range chosen {
 		pkg, test, _ := strings.Cut(cmp.Or(m.test, "./tests/simtest"), " ")
 		if binaries[pkg] == "" {
 			binaries[pkg] = buildTests(t, t.TempDir(), pkg, sources)

@@ -32,6 +32,7 @@ const (
 type Result struct {
 	Seed       uint64         `json:"seed"`
 	Virtual    time.Duration  `json:"virtual"`
+	Linked     time.Duration  `json:"linked"` // the part of Virtual in which the first link ran
 	Faults     map[string]int `json:"faults"` // number of faults by type
 	Acks       int            `json:"acks"`
 	Reads      int            `json:"reads"`
@@ -147,7 +148,8 @@ func (r *run) simulate(ctx context.Context, names []string) {
 
 // isScenario reports whether a name selects something that has a cluster of its own and needs no episodes.
 func isScenario(name string) bool {
-	return name == withCarelessNodes || name == withTierCapacity || slices.ContainsFunc(drills, func(d drill) bool { return d.name == name })
+	return slices.Contains([]string{withCarelessNodes, withTierCapacity, withLink, withShortLink}, name) ||
+		slices.ContainsFunc(drills, func(d drill) bool { return d.name == name })
 }
 
 // runScenarios runs those that are named. Without names, a tiered seed runs two of the drills.
@@ -166,6 +168,12 @@ func (r *run) runScenarios(ctx context.Context, names []string) {
 	}
 	if err == nil && slices.Contains(names, withTierCapacity) {
 		err = r.exceedDisks(ctx)
+	}
+	if err == nil && slices.Contains(names, withLink) {
+		err = r.runLink(ctx, 3, 6*time.Minute)
+	}
+	if err == nil && slices.Contains(names, withShortLink) {
+		err = r.runLink(ctx, 1, time.Minute)
 	}
 	if err != nil {
 		r.Violations = append(r.Violations, err.Error())

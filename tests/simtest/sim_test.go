@@ -42,7 +42,7 @@ const defaultSeeds = "1-2"
 //	STELA_SIM_SEEDS=1-500  the seeds, or a single seed; default defaultSeeds
 //	STELA_SIM_TIME=2m      without STELA_SIM_SEEDS: start new, random seeds for this long
 //	STELA_SIM_TIERED=1     take those from the seeds with tiered topics
-//	STELA_SIM_FAULTS=a,b   types of faults, drills, "tier-capacity", "careless-nodes", "careless-restore", "careless-store", "backups" and "node-changes"; default all
+//	STELA_SIM_FAULTS=a,b   types of faults, drills, "link", "link-short", "tier-capacity", "careless-nodes", "careless-restore", "careless-store", "backups" and "node-changes"; default all
 //	STELA_SIM_LOG=1        print the nodes' logs to stderr
 //
 // Each seed runs in its own process on one processor. That is more efficient, and makes the scheduling of
@@ -72,6 +72,14 @@ func TestTierDrills(t *testing.T) {
 		names = append(names, d.name)
 	}
 	if r := runSeed(t.Context(), mustExecutable(t), firstTieredSeed, strings.Join(names, ","), hangsAfter); len(r.Violations) > 0 {
+		t.Errorf("%s\nevents:\n  %s", strings.Join(r.Violations, "\n"), strings.Join(r.Events, "\n  "))
+	}
+}
+
+// TestLink is the short seed with a link.
+func TestLink(t *testing.T) {
+	needSynctests(t)
+	if r := runSeed(t.Context(), mustExecutable(t), 1, withShortLink, hangsAfter); len(r.Violations) > 0 {
 		t.Errorf("%s\nevents:\n  %s", strings.Join(r.Violations, "\n"), strings.Join(r.Events, "\n  "))
 	}
 }
@@ -258,6 +266,7 @@ func newTotals() *totals {
 func (t *totals) add(r *Result) {
 	t.seeds++
 	t.Virtual += r.Virtual
+	t.Linked += r.Linked
 	t.Acks += r.Acks
 	t.Reads += r.Reads
 	t.Appends += r.Appends
@@ -275,6 +284,9 @@ func (t *totals) text(elapsed time.Duration) string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "simulation: %.1f cluster-hours in %.0f s, %d seeds, %d acks, %d reads, %d conditional appends, %d deliveries by queues, %d restores\n",
 		t.Virtual.Hours(), elapsed.Seconds(), t.seeds, t.Acks, t.Reads, t.Appends, t.Deliveries, t.Restores)
+	if t.Linked > 0 {
+		fmt.Fprintf(&b, "cluster-hours with a running link: %.1f\n", t.Linked.Hours())
+	}
 	fmt.Fprintf(&b, "runs gathered between the episodes: %d\nfaults:", t.Gathered)
 	for _, name := range slices.Sorted(maps.Keys(t.Faults)) {
 		fmt.Fprintf(&b, " %s %d,", name, t.Faults[name])
