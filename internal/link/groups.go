@@ -33,9 +33,17 @@ func (c *cluster) groups(ctx context.Context, selects func(string) bool) (map[st
 	maps.DeleteFunc(listed, func(name string, g kadm.ListedGroup) bool {
 		return !selects(name) || !slices.Contains([]string{"", "consumer", "streams"}, g.ProtocolType)
 	})
-	ctx, cancel = context.WithTimeout(ctx, requestTimeout)
+	groups, fetchErr := c.fetchGroups(ctx, listed)
+	if err != nil {
+		return groups, fmt.Errorf("list the groups of %s: %w", c.name, err)
+	}
+	return groups, fetchErr
+}
+
+func (c *cluster) fetchGroups(ctx context.Context, listed kadm.ListedGroups) (groups map[string]group, err error) {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	groups := map[string]group{}
+	groups = map[string]group{}
 	for name, fetched := range c.admin.FetchManyOffsets(ctx, listed.Groups()...) {
 		if errors.Is(fetched.Err, kerr.GroupIDNotFound) {
 			continue
@@ -53,7 +61,7 @@ func (c *cluster) groups(ctx context.Context, selects func(string) bool) (map[st
 		}
 	}
 	if err != nil {
-		err = fmt.Errorf("list the groups of %s: %w", c.name, err)
+		err = fmt.Errorf("fetch the groups' offsets in %s: %w", c.name, err)
 	}
 	return groups, err
 }
@@ -66,10 +74,24 @@ type groupSurvey struct {
 
 func (l *Link) surveyGroups(ctx context.Context, selects func(string) bool) *groupSurvey {
 	s := &groupSurvey{}
-	// A group that is missing from Stela's list would look new, and could be rewound.
-	if s.target, s.err = l.target.groups(ctx, selects); s.err == nil {
-		s.source, s.err = l.source.groups(ctx, selects)
+	if s.target, s.err = l.target.groups(ctx, selects); s.err != nil {
+		return s
 	}
+	s.source, s.err = l.source.groups(ctx, selects)
+	// No node lists a group whose coordinator changes between their responses. It would look new and
+	// be rewound, so only its coordinator may say that it has no offsets.
+	unlisted := kadm.ListedGroups{}
+	for name := range s.source {
+		if _, listed := s.target[name]; !listed {
+			unlisted[name] = kadm.ListedGroup{Group: name}
+		}
+	}
+	found, err := l.target.fetchGroups(ctx, unlisted)
+	if err != nil {
+		return &groupSurvey{err: err}
+	}
+	maps.DeleteFunc(found, func(_ string, g group) bool { return g.err != nil }) // Stela would reject a commit too.
+	maps.Copy(s.target, found)
 	return s
 }
 
