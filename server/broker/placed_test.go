@@ -183,6 +183,24 @@ func TestRetentionPassesALeadingGap(t *testing.T) {
 	})
 }
 
+// A group may have its offset in the gap, and would be reset if the start passed it.
+func TestRetentionKeepsAGapBeforeNewRecords(t *testing.T) {
+	bubble.Test(t, func(t *testing.T) {
+		c := placer{testCluster: newTestCluster(t, 1, compacts), end: 5}
+		c.create("t", 1, meta.KeyCopySource, "s")
+		n := c.leader("t", 0)
+		if err := n.place(n.partition("t", 0), 0, record.EmptyBatch(5)); err != nil {
+			t.Fatal(err)
+		}
+		c.write(1)
+		c.open("t")
+		time.Sleep(time.Minute)
+		if start, _ := bounds(t, n.partition("t", 0)); start != 0 {
+			t.Errorf("the partition starts at %d", start)
+		}
+	})
+}
+
 func TestInvalidPlacements(t *testing.T) {
 	bubble.Test(t, func(t *testing.T) {
 		c := placer{testCluster: newTestCluster(t, 1, nil)}

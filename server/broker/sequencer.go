@@ -413,10 +413,6 @@ func (sq *sequencer) propose(payload int) (*replication.Proposal, error) {
 		stored := record.Batch(entry[at:])
 		stored.Stamp(it.result.BaseOffset, sq.term.Epoch())
 		sq.rows = append(sq.rows, batchInfo(accepted.partition(), stored, at))
-		if it.placement != nil && stored.IsControl() {
-			// This marker may be the partition's first batch, and retention never passes a first run without a time.
-			sq.rows[len(sq.rows)-1].MaxTimestamp = 0
-		}
 	}
 	entry = record.AppendFooter(entry, sq.rows, sq.commands, sq.term)
 	if len(entry) != len(f.Bytes()) {

@@ -36,7 +36,7 @@ type layout struct {
 // what is new.
 type retentionState struct {
 	layout
-	oldestTimestamp int64         // running maximum of timestamps at the first run, ms
+	oldestTimestamp int64         // running maximum of timestamps at the first run that has one, ms
 	subtotals       []subtotal    // ascending; the last one covers all runs that are counted
 	bySize          record.Offset // the start that the limit on bytes asked for in the last pass, or 0
 
@@ -208,6 +208,14 @@ func (c *Cleaner) startIn(current layout, s Shard, partition record.Partition, s
 		}
 		kept := state.subtotalsIn(current, s.TakeUnchanged(partition))
 		*state = retentionState{layout: current, oldestTimestamp: runs[0].MaxTimestamp, subtotals: kept}
+	}
+	if state.oldestTimestamp < 0 { // Markers and undated records expire with the first dated record behind them.
+		switch dated, ok, err := c.config.Index.RunAtTime(partition, 0); {
+		case err != nil:
+			return -1, err
+		case ok:
+			state.oldestTimestamp = dated.MaxTimestamp
+		}
 	}
 	wanted := start
 	state.bySize = 0

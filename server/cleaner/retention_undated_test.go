@@ -16,6 +16,10 @@ func TestRetentionKeepsUndatedRecordsUnlessAnOldOneFollows(t *testing.T) {
 		"old undated new":         1,
 		"old undated old undated": 3,
 		"old undated older":       3,
+		"undated undated":         0,
+		"undated new":             0,
+		"undated old new":         2,
+		"undated old undated":     2,
 		"old older new":           2,
 	} {
 		withNode(t, batches, func(_ *testing.T, n *testNode) {
