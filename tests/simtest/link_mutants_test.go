@@ -56,6 +56,12 @@ var linkMutants = []mutant{
 		faults: withShortLink, seeds: 2,
 	},
 	{
+		name: "placed: a leader with old metadata places after an ordinary batch", file: "server/broker/placed.go",
+		from: "state.endOffset != state.placedEnd || ",
+		to:   "",
+		test: "./server/broker TestNoPlacedBatchFollowsAnOrdinaryOne",
+	},
+	{
 		name: "link: a rebuild forgets the gaps", file: "server/restore/rebuild.go",
 		from:   "begin, placed := placedRuns.Begin(&first)",
 		to:     "begin, placed := placedRuns.Begin(&first); begin = first.BaseOffset",
