@@ -52,7 +52,7 @@ var mutants = []mutant{
 	},
 	{
 		name: "services: a state of another type is kept", file: "services/framework/shape.go",
-		from: "tx.Shape() != c.definition.shape || ",
+		from: "!release.Fits(stored) || ",
 		to:   "",
 		test: "./services/framework/frameworktest TestSimulatedPurses",
 	},
