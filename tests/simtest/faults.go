@@ -86,7 +86,7 @@ func powerOne(c *Cluster, random *rand.Rand) (string, error) {
 // powerAll cuts the power of all machines, often with slow syncs, so that there is unsynced data.
 func powerAll(c *Cluster, random *rand.Rand) (string, error) {
 	for _, m := range c.machines {
-		m.disk.Slow(time.Duration(random.IntN(3)) * 200 * time.Millisecond)
+		m.slowDown(time.Duration(random.IntN(3)) * 200 * time.Millisecond)
 	}
 	time.Sleep(5*time.Second + time.Duration(random.IntN(1000))*time.Millisecond)
 	c.CrashAll(random, func() int { return randomLossPercent(random) })
@@ -302,7 +302,7 @@ func slowOne(c *Cluster, random *rand.Rand) (string, error) {
 	if id == 0 {
 		return noFreeNode, nil
 	}
-	if c.machine(id).leaving.Load() { // Pebble syncs with its mutex held while it closes, which would stop virtual time.
+	if c.machine(id).leaving.Load() { // See slowDown.
 		return fmt.Sprintf("nothing: node %d is about to shut down", id), nil
 	}
 	by := randomDelay(random)
@@ -312,10 +312,18 @@ func slowOne(c *Cluster, random *rand.Rand) (string, error) {
 	return fmt.Sprintf("syncs of node %d took %v longer", id, by), nil
 }
 
+// slowDown delays the machine's syncs, unless its node is about to shut down. Pebble syncs with its mutex
+// held while it closes, which would stop virtual time.
+func (m *machine) slowDown(by time.Duration) {
+	if !m.leaving.Load() {
+		m.disk.Slow(by)
+	}
+}
+
 func slowAll(c *Cluster, random *rand.Rand) (string, error) {
 	by := randomDelay(random)
 	for _, m := range c.machines {
-		m.disk.Slow(by)
+		m.slowDown(by)
 	}
 	sleepRandom(random, time.Minute)
 	for _, m := range c.machines {
