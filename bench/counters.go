@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/rand"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -69,7 +70,7 @@ func (c *counters) stop() {
 // settle waits until all instances are idle, and each holds only its share.
 func (c *counters) settle(ctx context.Context) error {
 	share := counterPartitions / len(c.services.Nodes)
-	return c.await(ctx, func() error {
+	return c.await(ctx, func() (unsettled error) { // It names all instances, since only those that load show progress.
 		for i := range c.services.Nodes {
 			var status struct {
 				State, Detail                              string
@@ -79,10 +80,10 @@ func (c *counters) settle(ctx context.Context) error {
 				return err
 			}
 			if status.State != "ready" || status.Detail != "" || status.LagEvents != 0 || status.OwnedPartitions != share || status.HeldPartitions > 2*share {
-				return fmt.Errorf("instance %d has not settled: %+v", i, status)
+				unsettled = errors.Join(unsettled, fmt.Errorf("instance %d has not settled: %+v", i, status))
 			}
 		}
-		return nil
+		return unsettled
 	})
 }
 
