@@ -43,8 +43,10 @@ func TestUnlistedGroupIsNotRewound(t *testing.T) {
 			conn, err := m.to.nodes.Pipes.Host("client").Dial(ctx, address)
 			return &unlistingConn{Conn: conn}, err
 		}))
-		m.runBriefly()
-		m.to.wantOffset("billing", "orders", 7)
 		m.wantStatus("billing", GroupAhead, "")
+		ctx, cancel := context.WithTimeout(m.Context(), 3*roundInterval)
+		defer cancel()
+		New(m.config).Run(ctx)
+		m.to.wantOffset("billing", "orders", 7)
 	})
 }
