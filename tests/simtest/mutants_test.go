@@ -57,8 +57,8 @@ var mutants = []mutant{
 		test: "./services/framework/frameworktest TestSimulatedPurses",
 	},
 	{
-		name: "services: an old instance passes the inputs of a new reaction", file: "services/framework/progress.go",
-		from: " && w.hasReaction(c.tags[in.reaction()])",
+		name: "services: an old instance passes the inputs of a new reaction", file: "services/framework/internal/progress/watermark.go",
+		from: " && w.hasReaction(tag)",
 		to:   "",
 		test: "./services/framework/frameworktest TestSimulatedPurses",
 	},
@@ -75,7 +75,7 @@ var mutants = []mutant{
 		test: "./services TestWalletsChangeStreamsUnderFaults",
 	},
 	{
-		name: "services: inputs from before the routes are decided on again", file: "services/framework/input_history.go",
+		name: "services: inputs from before the routes are decided on again", file: "services/framework/migration_moved.go",
 		from: "t.moved = movedInputs{moved, end}",
 		to:   "",
 		test: "./services TestWalletsKeepTheStreamsOfInputsWithoutRoutes",
