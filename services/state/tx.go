@@ -22,6 +22,7 @@ type Tx struct {
 	database *Database
 	snapshot *snapshot
 	writes   map[string]write
+	pooled   bool // writes has never been large; a map does not shrink, and would slow each later user
 	err      error
 
 	// lastRows is nil except in a lane of a Bulk. There it has the rows of Table.Update as the last
@@ -74,11 +75,11 @@ func (t *Tx) Discard() {
 		}
 		t.snapshot = nil
 	}
-	if t.writes != nil && len(t.writes) <= fewWrites {
+	if t.pooled {
 		clear(t.writes)
 		t.database.writeSets.Put(t.writes)
 	}
-	t.writes = nil
+	t.writes, t.pooled = nil, false
 }
 
 // Commit applies all writes atomically and ends the transaction. It does not wait for the disk: see Database.Sync. The
@@ -208,11 +209,13 @@ func (t *Tx) delete(key []byte) {
 
 func (t *Tx) write(key []byte, w write) {
 	if t.writes == nil {
+		t.pooled = true
 		if t.writes, _ = t.database.writeSets.Get().(map[string]write); t.writes == nil {
 			t.writes = map[string]write{}
 		}
 	}
 	t.writes[string(key)] = w
+	t.pooled = t.pooled && len(t.writes) <= fewWrites
 	t.weight += int64(len(key) + len(w.value))
 }
 
