@@ -186,6 +186,7 @@ func TestDividedInstancesAgreeOnEveryStream(t *testing.T) {
 		const own, one = "/services/wallets", `{"N":1}`
 
 		for _, i := range all {
+			time.Sleep(time.Millisecond) // Only its time tells an append from that of another instance.
 			in, _ := c.NewCommand("move", "a&b=%/ü", "once", []byte(`{"N":5}`))
 			if result, err := i.Command(ctx, in); err != nil || result.Duplicate != (i != all[0]) {
 				b.t.Errorf("a repeated command: %+v, %v", result, err)
@@ -256,6 +257,9 @@ func TestDividedInstanceServesWhileItLoads(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		if owned := first.Status(t.Context()).OwnedPartitions; owned != 6 || second.Ready() == nil {
 			t.Errorf("during the load, the first instance owns %d partitions, and the second says %v", owned, second.Ready())
+		}
+		if report, err := second.ops.Parked(t.Context(), 0); report.Held != "none" {
+			t.Errorf("during the load, the parked events are said to cover the partitions %q: %v", report.Held, err)
 		}
 		close(release)
 		f.spread(c, 2, first, second)

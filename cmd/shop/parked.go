@@ -79,9 +79,6 @@ func (g *globalFlags) listParked(ctx context.Context, args []string, limit int) 
 			return fmt.Errorf("parked events of %s: %w", role, err)
 		}
 		list = append(list, parkedService{Service: role, ParkedReport: report})
-		if report.Held != "" {
-			fmt.Fprintf(g.Err, "this instance of %s holds only some partitions (%s); ask the others with --gateway\n", role, report.Held)
-		}
 		for _, r := range report.Records {
 			t.Add(role, r.Topic, r.Partition, r.Offset, r.Key, r.Type, command.OneLine(r.Reason))
 		}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -173,7 +174,10 @@ func (d *division) addTo(status *Status) {
 	}
 	copies, _ := d.copies()
 	status.Held, status.HeldPartitions, status.Replayed = describePartitions(copies.Stored), len(copies.Stored), d.counts.replayed.Load()
-	status.Detail = cmp.Or(status.Detail, d.holdings.describe(&copies), *cmp.Or(d.obstacle.Load(), new("")))
+	// An operator waits for this detail to go before removing the next instance, so no other may hide it.
+	if detail := cmp.Or(d.holdings.describe(&copies), *cmp.Or(d.obstacle.Load(), new(""))); !strings.Contains(status.Detail, detail) {
+		status.Detail = strings.TrimPrefix(status.Detail+"; "+detail, "; ")
+	}
 }
 
 // awaitLoaded waits until no copy is loading, for at most the given time if that is above 0.

@@ -30,6 +30,11 @@ func (c *commandLine) calling(run operation) func(context.Context) error {
 			if c.callsSeveral() {
 				fmt.Fprintf(c.Out, "%s:\n", status.Service)
 			}
+			if status.Held != "" { // The operation itself reports an instance that does not respond.
+				if report, _ := service.Parked(ctx, 0); report.Held != "" {
+					fmt.Fprintf(c.Out, "this instance holds only some partitions (%s); ask the others with --service\n", report.Held)
+				}
+			}
 			return run(ctx, service, status)
 		})
 	}
@@ -148,9 +153,6 @@ func (c *commandLine) listParked(ctx context.Context, service *Client, _ Status)
 		fmt.Fprintf(w, "%s\t%d\t%d\t%q\t%q\t%q\n", r.Topic, r.Partition, r.Offset, r.Key, r.Type, r.Reason)
 	}
 	fmt.Fprintf(w, "%d parked\n", report.Count)
-	if report.Held != "" {
-		fmt.Fprintf(w, "this instance holds only some partitions (%s); ask the others with --service\n", report.Held)
-	}
 	return w.Flush()
 }
 

@@ -134,13 +134,13 @@ func (s *Service) Status(ctx context.Context) Status {
 	}
 	t := current.owner.term.Load()
 	status.Partitions, status.OwnedPartitions = t.describe(), len(t.owned)
-	current.division.addTo(&status)
 	folded, _ := current.folded.Current()
 	status.LagSeconds = max(status.PendingSeconds, current.topics.monitor.lag(s.config.Now(), current.excuse(folded)).Seconds())
 	if oldest := t.inputs.Oldest(); !oldest.IsZero() {
 		status.LagSeconds = max(status.LagSeconds, s.config.Now().Sub(oldest).Seconds())
 	}
 	status.Detail = cmp.Or(current.notices.stallReason(), status.Detail)
+	current.division.addTo(&status)
 	lag, err := current.lag(ctx)
 	if err != nil {
 		status.LagEvents, status.Detail = -1, cmp.Or(current.notices.stallReason(), err.Error())

@@ -38,7 +38,7 @@ type ParkedReport struct {
 	Count   int64                  `json:"count"` // of all parked records, listed or not
 	Records []ParkedRecord         `json:"records"`
 	Dropped []state.RecordPosition `json:"dropped"` // skipped permanently
-	// Held lists the partitions that the report covers, if other instances of a divided entity have the rest.
+	// Held lists the partitions that the report covers, if the instance of a divided entity has not loaded all.
 	Held string `json:"held,omitempty"`
 }
 

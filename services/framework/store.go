@@ -66,8 +66,8 @@ func (s *localStore) parked(_ context.Context, limit int) (ParkedReport, error) 
 	tx := s.core.database.Begin()
 	defer tx.Discard()
 	report, err := ParkedOf(tx, limit)
-	if holder := s.holder.Load(); holder != nil && len(holder.Copies().Stored) < int(holder.Partitions()) {
-		report.Held = describePartitions(holder.Copies().Stored)
+	if holder := s.holder.Load(); holder != nil && len(holder.Copies().Current) < int(holder.Partitions()) {
+		report.Held = describePartitions(holder.Copies().Current)
 	}
 	return report, err
 }
