@@ -48,6 +48,7 @@ type fleet struct {
 
 	blocksHTTP       atomic.Bool
 	skipsStreamCheck bool
+	wrapHTTP         func(net.Conn) net.Conn // gets each connection to the node's HTTP address
 }
 
 type jobInstance struct {
@@ -91,7 +92,11 @@ func (f *fleet) dial(host string, dead *atomic.Bool) dialer {
 		if dead.Load() || address == "n:9644" && f.blocksHTTP.Load() {
 			return nil, net.ErrClosed
 		}
-		return f.pipes.Host(host).Dial(ctx, address)
+		conn, err := f.pipes.Host(host).Dial(ctx, address)
+		if err == nil && address == "n:9644" && f.wrapHTTP != nil {
+			conn = f.wrapHTTP(conn)
+		}
+		return conn, err
 	}
 }
 

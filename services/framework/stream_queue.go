@@ -46,6 +46,8 @@ type task struct {
 	wasParked bool
 	// callback is called once, with the result or the reason why no decision was taken.
 	callback func(Result, error)
+	// abandoned is closed once the sender of a command has given up. It is nil for other inputs.
+	abandoned <-chan struct{}
 	// span is that of the decision; nil without tracing.
 	span trace.Span
 }
@@ -133,6 +135,10 @@ func (q *streamQueues) run(stream string) {
 	}
 }
 
+// yield lets work give up its slot until it calls resume.
+func (q *streamQueues) yield()  { <-q.active }
+func (q *streamQueues) resume() { q.active <- struct{}{} }
+
 // nextBatch removes and returns the next tasks of a stream. If there are none, it removes the stream.
 func (q *streamQueues) nextBatch(stream string) []task {
 	q.mu.Lock()
@@ -170,8 +176,9 @@ func (w *streamWriter) submit(ctx context.Context, stream string, in event.Store
 	}
 	finished := make(chan outcome, 1)
 	w.queues.enqueue(stream, task{
-		input:    Input{StoredEvent: in},
-		callback: func(result Result, err error) { finished <- outcome{result, err} },
+		input:     Input{StoredEvent: in},
+		abandoned: ctx.Done(),
+		callback:  func(result Result, err error) { finished <- outcome{result, err} },
 	})
 	select {
 	case o := <-finished:
@@ -210,6 +217,14 @@ func (w *streamWriter) decide(ctx context.Context, stream string, tasks []task) 
 	for ; ctx.Err() == nil; results, err = w.decideOnce(ctx, stream, tasks) {
 		if errors.Is(err, errConflict) {
 			w.counts.conflicts.Add(1)
+			continue
+		}
+		if errors.Is(err, errReplay) {
+			w.notices.reportStall("streams of other instances cannot be replayed, so their commands wait; see 'stela cluster health'")
+			if tasks = withoutAbandoned(tasks); len(tasks) == 0 {
+				return
+			}
+			_ = sleep(ctx, retryBackoff) // The next attempt returns the error.
 			continue
 		}
 		if !isRetriable(err) {
@@ -262,6 +277,19 @@ func (w *streamWriter) decide(ctx context.Context, stream string, tasks []task) 
 		}
 		t.callback(results[i], nil)
 	}
+}
+
+// withoutAbandoned ends the commands whose senders have given up, so that they do not pile up during an outage.
+func withoutAbandoned(tasks []task) []task {
+	return slices.DeleteFunc(slices.Clone(tasks), func(t task) bool {
+		select {
+		case <-t.abandoned:
+			t.callback(Result{}, ErrNotReady)
+			return true
+		default:
+			return false
+		}
+	})
 }
 
 var (

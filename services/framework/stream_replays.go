@@ -4,9 +4,11 @@ import (
 	"cmp"
 	"container/list"
 	"context"
+	"errors"
 	"fmt"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/stela-db/stela/client"
 )
@@ -16,7 +18,12 @@ const (
 	maxReplayedBytes = 32 << 20
 	// replayedOverhead estimates the memory of such a stream without its rows.
 	replayedOverhead = 2 << 10
+	// maxReplayPause is how long a replay waits for its next records.
+	maxReplayPause = commandTimeout
 )
+
+// errReplay concerns only one stream, whose old events may be in a tier that is down. It does not end the session.
+var errReplay = errors.New("the stream cannot be replayed")
 
 // streamReplays fold the streams that a divided instance does not hold. They keep the states that were used last, so
 // that a long stream costs only its new events.
@@ -24,6 +31,8 @@ type streamReplays struct {
 	*env
 	shared *sharedLog
 	folder *folder
+
+	failures throttle
 
 	mu       sync.Mutex // guards all below, and element and bytes of each stream
 	byStream map[string]*replayedStream
@@ -100,7 +109,23 @@ func (s *replayedStream) close() {
 }
 
 func (s *replayedStream) replay(ctx context.Context, current bool) error {
-	return s.replays.client.Stream(s.core.definition.Topic, s.stream).Replay(ctx, client.StreamReplay{From: s.next, Current: current, Visit: s.fold})
+	r := s.replays
+	limited, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	timer := time.AfterFunc(maxReplayPause, func() { cancel(context.DeadlineExceeded) })
+	defer timer.Stop()
+	visit := func(records []client.Record, next int64) error {
+		timer.Reset(maxReplayPause)
+		return s.fold(records, next)
+	}
+	err := r.client.Stream(r.definition.Topic, s.stream).Replay(limited, client.StreamReplay{From: s.next, Current: current, Visit: visit})
+	if rejected, ok := errors.AsType[*client.StatusError](err); err == nil || ctx.Err() != nil || ok && isInputError(rejected.Kind) {
+		return err
+	}
+	if r.failures.allows(s.stream) {
+		r.logger.Warn("a stream cannot be replayed", "service", r.definition.Name, "error", err)
+	}
+	return fmt.Errorf("%w: %w", errReplay, err)
 }
 
 func (s *replayedStream) fold(records []client.Record, next int64) error {

@@ -26,6 +26,10 @@ func (w *streamWriter) open(ctx context.Context, stream string, forRead bool) (s
 	held := heldStream{folder: w.folder, stream: stream, from: w.holder.Load()}
 	if held.from != nil {
 		if held.partition = client.PartitionOf(stream, held.from.Partitions()); !held.from.Acquire(held.partition) {
+			if !forRead { // Streams that wait for the tier must not take all slots.
+				w.queues.yield()
+				defer w.queues.resume()
+			}
 			return w.replays.open(ctx, stream, forRead)
 		}
 	}
