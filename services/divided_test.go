@@ -89,6 +89,28 @@ func TestDividedJobsOutliveAnOwnerAndItsStandby(t *testing.T) {
 	})
 }
 
+func TestDividedDigestWaitsForAnEmptyDisk(t *testing.T) {
+	withBank(t, func(b *bank) {
+		c := divided(b.jobs())
+		first := b.spread(c, 1)[0]
+		b.ask(12)
+		b.awaitEvents(2*jobLifetime, 3)
+		time.Sleep(time.Second)
+		want, err := first.ops.Digest(b.t.Context(), "")
+		succeed(b.t, err)
+		first.kill()
+		second := b.run(c, vfs.NewMem())
+		var got framework.DigestReport
+		b.within(time.Minute, "it has a digest", func() bool {
+			got, err = second.ops.Digest(b.t.Context(), "")
+			return err == nil
+		})
+		if got.Digest != want.Digest {
+			b.t.Errorf("got %+v, want %+v", got, want)
+		}
+	})
+}
+
 // An instance does not fetch the inputs of others, so it has to notice in another way that they wait.
 func TestDividedTakeoverOfAlignedInputs(t *testing.T) {
 	withBank(t, func(b *bank) {

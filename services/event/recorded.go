@@ -8,7 +8,6 @@ import (
 	"time"
 )
 
-
 // Record headers of an event.
 const (
 	HeaderSpecVersion = "ce_specversion"

@@ -180,6 +180,20 @@ func (d *division) addTo(status *Status) {
 	}
 }
 
+// awaitShare waits until the instance knows its partitions and has loaded them. An instance with an empty disk is
+// ready before that, and a check of its rows would cover nothing. d may be nil.
+func (d *division) awaitShare(ctx context.Context) error {
+	for d != nil && d.holder.Load() != nil {
+		if copies, assigned := d.copies(); len(copies.Loading) == 0 && (assigned || len(copies.Stored) > 0) {
+			break
+		}
+		if err := sleep(ctx, holdingsPoll); err != nil {
+			return fmt.Errorf("this instance is still loading its partitions: %w", err)
+		}
+	}
+	return nil
+}
+
 // awaitLoaded waits until no copy is loading, for at most the given time if that is above 0.
 func (d *division) awaitLoaded(ctx context.Context, limit time.Duration) {
 	for start := time.Now(); limit == 0 || time.Since(start) < limit; {

@@ -224,9 +224,14 @@ func (s *Service) serveDigest(r *web.Request) error {
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), maxDigestWait)
 	defer cancel()
+	var current *session
 	err = s.await(ctx, func(tx *state.Tx) (bool, error) {
-		return s.session.excuseAbsent(tx.Folded()).Includes(target), tx.Err()
+		current = s.session
+		return current.excuseAbsent(tx.Folded()).Includes(target), tx.Err()
 	})
+	if err == nil {
+		err = current.division.awaitShare(ctx)
+	}
 	if err != nil {
 		return unavailableProblem(err)
 	}

@@ -259,9 +259,12 @@ func (r *rebuildStatus) get() RebuildReport {
 func (s *Service) rebuildInBackground(ctx context.Context, current *session, install bool) {
 	defer s.rebuild.end()
 	started, report := s.config.Now(), s.rebuild.get()
-	err := current.store.verify(ctx, &report, func(p client.Progress) {
-		s.rebuild.update(func(r *RebuildReport) { report.Update(p, s.config.Now().Sub(started)); *r = report })
-	})
+	err := current.division.awaitShare(ctx)
+	if err == nil {
+		err = current.store.verify(ctx, &report, func(p client.Progress) {
+			s.rebuild.update(func(r *RebuildReport) { report.Update(p, s.config.Now().Sub(started)); *r = report })
+		})
+	}
 	switch {
 	case err != nil:
 		report.State, report.Error = RebuildFailed, err.Error()
