@@ -211,7 +211,7 @@ func TestKafkaClusterScripts(t *testing.T) {
 		{line: quorum + "describe", fails: "exactly one of --status, --replication"},
 		{line: quorum + "add-controller", fails: "add-controller: every node is a controller"},
 
-		{line: "kafka-features.sh describe --node-id 1", out: `(?:Feature: \w+\.version +SupportedMinVersion: .*\n)+`},
+		{line: "kafka-features.sh describe --node-id 1", out: `(?:Feature: [\w.]+\.version +SupportedMinVersion: .*\n)+`},
 		{line: "kafka-features.sh describe --node-id 2", fails: "broker 2 is unknown or down"},
 		{line: "kafka-features.sh upgrade --release-version 4.4", fails: "as soon as all nodes have them"},
 	})
