@@ -141,6 +141,7 @@ func open(config Config, name string) (*Database, error) {
 		MemTableSize:       uint64(fitMemory(memTableBytes)),
 		MaxOpenFiles:       maxOpenFiles,
 		Lock:               lock,
+		Cleaner:            deletingCleaner{},
 		Logger:             &pebbleLogger{logger: config.Logger, path: path, fatal: config.Fatal},
 		CompactionConcurrencyRange: func() (lower, upper int) {
 			if !opened.Load() { // a compaction that runs when Pebble cannot be opened after all would panic
@@ -324,6 +325,16 @@ func removeSwitchMarker(fs FS, live string) error {
 	}
 	return nil
 }
+
+// A deletingCleaner makes Pebble delete old write-ahead logs. Pebble would keep three for reuse, however small the state
+// is, to make syncs a little faster. It has no option for that, but it reuses no files for an ArchiveCleaner.
+type deletingCleaner struct {
+	pebble.DeleteCleaner
+	archiveMarker
+}
+
+// archiveMarker embeds ArchiveCleaner one level deeper, so that DeleteCleaner's methods take precedence.
+type archiveMarker struct{ pebble.ArchiveCleaner }
 
 // pebbleLogger passes on Pebble's errors.
 type pebbleLogger struct {
