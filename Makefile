@@ -39,7 +39,7 @@ SEED ?= 1
 SLOW := ^Test(Sim|OldFolder|OldCopies|API|Demo|GrowAndShrink|KillNodesAndWorkers|GatesOfRecords|BenchEventStore|RecoverInterrupted)$$
 
 # These tests run in `make chart`, `make long` and `make endurance`, which have what they need.
-APART := ^Test(Chart|ChartValues|Crossings|Endurance)$$
+APART := ^Test(Chart|ChartExample|ChartValues|Crossings|Endurance)$$
 
 # The files of browser tests to run, without .test.js.
 PAGES ?= *

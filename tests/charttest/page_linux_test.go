@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// TestFirstExample runs the commands with which docs/kubernetes.md begins.
-func TestFirstExample(t *testing.T) {
+// TestChartExample runs the commands with which docs/kubernetes.md begins.
+func TestChartExample(t *testing.T) {
 	if !isolate(t) {
 		return
 	}
