@@ -169,8 +169,12 @@ func (c *counters) pastEvent(n int64) *client.Record {
 	id := rand.Text()
 	r := &client.Record{Topic: c.name, Key: fmt.Append(nil, "s", n/10), Value: []byte(`{"n":1}`)}
 	for _, attribute := range [...][2]string{
-		{"id", id}, {"type", "added"}, {"source", "/services/" + c.name}, {"time", time.Now().UTC().Format(time.RFC3339Nano)},
-		{"causationid", id}, {"causationorigin", "command"},
+		{"id", id},
+		{"type", "added"},
+		{"source", "/services/" + c.name},
+		{"time", time.Now().UTC().Format(time.RFC3339Nano)},
+		{"causationid", id},
+		{"causationorigin", "command"},
 	} {
 		r.Headers = append(r.Headers, client.Header{Name: "ce_" + attribute[0], Value: []byte(attribute[1])})
 	}

@@ -186,7 +186,7 @@ type groupCopy struct {
 
 func (g *groupCopy) update(ctx context.Context, stela *cluster, topics *survey, source, target group) error {
 	if source.err != nil || target.err != nil || len(target.pending) > 0 {
-		return nil //nolint:nilerr // compare reports these errors.
+		return nil // compare reports these errors.
 	}
 	var offsets kadm.Offsets
 	copied := maps.Clone(g.copied)

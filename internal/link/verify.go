@@ -139,7 +139,7 @@ type tombstoneWatch struct {
 func (l *Link) watchTombstones(ctx context.Context, w *tombstoneWatch, p *pair, surveyed time.Time) error {
 	if w.problem != nil {
 		p.stop("%w", w.problem)
-		return nil
+		return nil //nolint:nilerr // Only this topic stops.
 	}
 	if w.goal == nil {
 		w.goal, w.goalAt = p.source.partitions, surveyed

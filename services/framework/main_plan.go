@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"strings"
 
 	"github.com/stela-db/stela/client"
 	"github.com/stela-db/stela/services/framework/internal/deploy"
@@ -57,7 +58,7 @@ func (c *commandLine) printPlan(ctx context.Context, log *client.Client) error {
 
 func (c *commandLine) printRollback(program deploy.Program) {
 	var hasPast, isRejected bool
-	var reasons string
+	var reasons strings.Builder
 	for _, component := range program.Components {
 		findings, found := deploy.Rollback(component)
 		hasPast = hasPast || found
@@ -70,16 +71,16 @@ func (c *commandLine) printRollback(program deploy.Program) {
 			default:
 				f.Text = fmt.Sprintf("the previous release cannot start once a new event of type %s is stored", f.If.Type)
 			}
-			reasons += fmt.Sprintf("  %s: %s\n", component.Release.Label(), f.Text)
+			fmt.Fprintf(&reasons, "  %s: %s\n", component.Release.Label(), f.Text)
 		}
 	}
 	switch {
 	case !hasPast:
 		fmt.Fprintln(c.Out, "rollback: there is no previous release")
 	case isRejected:
-		fmt.Fprint(c.Out, "rollback: rejected\n", reasons)
-	case reasons != "":
-		fmt.Fprint(c.Out, "rollback: limited\n", reasons)
+		fmt.Fprint(c.Out, "rollback: rejected\n", &reasons)
+	case reasons.Len() > 0:
+		fmt.Fprint(c.Out, "rollback: limited\n", &reasons)
 	default:
 		fmt.Fprintln(c.Out, "rollback: works")
 	}

@@ -140,7 +140,7 @@ func (c *comparison) lacksInPlace(r *recordline.Record, partition int32) (bool, 
 		c.present, c.unproven[partition] = c.present+1, verdict == copies.MaybeErased
 	case copies.ReusedID:
 		return false, c.reusedID(r, at)
-	case copies.Displaced:
+	case copies.Displaced, copies.MaybePresent:
 		return false, otherRecords("topic %s has another record at offset %d of partition %d", c.Topic, at.Offset, partition)
 	}
 	return false, nil
