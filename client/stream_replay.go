@@ -97,7 +97,13 @@ func (s *sharedReplays) enqueue(c *Client, of replayTarget, page *streamPage) {
 func (s *sharedReplays) send(c *Client, of replayTarget) {
 	for pages := s.take(of); len(pages) > 0; pages = s.take(of) {
 		ctx, cancel := context.WithTimeout(context.Background(), sharedReplayTimeout)
-		_ = c.readPages(ctx, of, pages) // A page that stays as it was is read again by its caller, which gets the error.
+		// A page that stays as it was is read again by its caller, which gets the error. The waiting pages go
+		// the same way, or a healthy stream would sit out the timeouts of all requests ahead of it.
+		if c.readPages(ctx, of, pages) != nil {
+			s.mu.Lock()
+			pages, s.queues[of] = append(pages, s.queues[of]...), nil
+			s.mu.Unlock()
+		}
 		cancel()
 		for _, page := range pages {
 			close(page.done)
