@@ -92,9 +92,16 @@ Keep the machine otherwise idle. Each row of the output is one run.`,
 	return cmd
 }
 
-// applyPreset sets the preset's defaults if args name it, and otherwise returns the workloads' names.
+// applyPreset sets the defaults of --quick and of the preset. Without the preset, it returns the workloads' names.
 func (c *benchRun) applyPreset(args []string, changed func(flag string) bool) ([]string, error) {
 	c.preset = slices.Contains(args, bench.PresetName)
+	switch {
+	case changed("pairs"):
+	case c.quick:
+		c.pairs = 1
+	case c.preset:
+		c.pairs = bench.PresetPairs
+	}
 	switch {
 	case !c.preset && changed("time-limit"):
 		return nil, command.Usagef("--time-limit applies only to readme; use --pairs to shorten other runs")
@@ -105,9 +112,6 @@ func (c *benchRun) applyPreset(args []string, changed func(flag string) bool) ([
 		return nil, command.Usagef("readme has fixed workloads; run it without other workloads, --profile and --data-bytes")
 	case c.timeLimit < 0:
 		return nil, command.Usagef("--time-limit is %v; use a positive time, or 0 for no limit", c.timeLimit)
-	}
-	if !changed("pairs") {
-		c.pairs = bench.PresetPairs
 	}
 	if !changed("peers") || slices.Equal(c.peers, []string{"all"}) {
 		c.peers = bench.PresetPeers()
@@ -136,7 +140,6 @@ func (c *benchRun) run(ctx context.Context, ids []string) error {
 		return command.Usagef("--pairs is %d; use 1 or more", c.pairs)
 	}
 	if c.quick {
-		c.pairs = 1
 		fmt.Fprintln(c.Err, "--quick: small runs of cold peers; do not quote the results")
 	}
 	if c.data == "" {

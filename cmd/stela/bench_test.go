@@ -225,6 +225,7 @@ func TestBenchRefusals(t *testing.T) {
 		{"bench", "run"},
 		{"bench", "run", "B1", "--peers", "kafak"},
 		{"bench", "run", "B1", "--pairs", "0"},
+		{"bench", "run", "B1", "--quick", "--pairs", "0"},
 		{"bench", "run", "B1", "--peers", "kafka", "--profile"},
 		{"bench", "run", "B1", "--peers", "", "--profile"},
 		{"bench", "run", "bulk", "--time-limit", "1m"},
