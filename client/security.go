@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/netip"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl"
@@ -58,7 +57,7 @@ func (s *Security) validate(brokers []string) error {
 		return nil
 	}
 	for _, address := range brokers {
-		if host, _, _ := net.SplitHostPort(address); !isLocal(host) {
+		if !network.IsLoopback(address) {
 			return errClearPassword
 		}
 	}
@@ -152,7 +151,7 @@ var errClearPassword = errors.New("a password or token is sent only over TLS, or
 
 // RoundTrip implements http.RoundTripper.
 func (l *login) RoundTrip(request *http.Request) (*http.Response, error) {
-	if request.URL.Scheme != "https" && !isLocal(request.URL.Hostname()) {
+	if request.URL.Scheme != "https" && !network.IsLocalHost(request.URL.Hostname()) {
 		return nil, errClearPassword
 	}
 	request = request.Clone(request.Context())
@@ -166,9 +165,4 @@ func (l *login) RoundTrip(request *http.Request) (*http.Response, error) {
 	}
 	request.Header.Set("Authorization", "Bearer "+token)
 	return l.Transport.RoundTrip(request)
-}
-
-func isLocal(host string) bool {
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.IsLoopback()
 }

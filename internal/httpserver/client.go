@@ -39,12 +39,6 @@ func (r *Request) RemoteHost() string {
 	return remote
 }
 
-// IsLocalHost reports whether a host is this machine.
-func IsLocalHost(host string) bool {
-	ip, err := netip.ParseAddr(host)
-	return host == "localhost" || err == nil && ip.Unmap().IsLoopback()
-}
-
 // ErrClearCredentials says that a client has sent a password or token that others could read.
 var ErrClearCredentials = errors.New("passwords and tokens are taken only over TLS, or from this machine")
 
@@ -56,7 +50,7 @@ func (r *Request) Authorization() (string, error) {
 		return "", nil
 	case len(headers) > 1:
 		return "", errors.New("several Authorization headers")
-	case !r.IsTLS() && !IsLocalHost(r.RemoteHost()):
+	case !r.IsTLS() && !network.IsLocalHost(r.RemoteHost()):
 		return "", ErrClearCredentials
 	}
 	return string(headers[0]), nil

@@ -4,8 +4,9 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"slices"
+
+	"github.com/stela-db/stela/internal/network"
 )
 
 // MaxNodes is how many nodes a cluster may have at a time.
@@ -93,7 +94,7 @@ func (r *Registry) Admit(a Applicant, hasItsData bool) error {
 		case n.Node == a.Node || n.Address == "":
 		case n.Address == a.Address && !hasItsData: // Members that move together may swap their addresses.
 			return Refuse("node %d has the address %s; pass another --raft, or remove that node first", n.Node, a.Address)
-		case known.State == "" && isLoopback(n.Address) != isLoopback(a.Address):
+		case known.State == "" && network.IsLoopback(n.Address) != network.IsLoopback(a.Address):
 			return Refuse("node %d at %s and a node at %s could not reach each other; give each an address of its machine with --raft",
 				n.Node, n.Address, a.Address)
 		}
@@ -112,11 +113,6 @@ func (r *Registry) refuseGoing(n Node) error {
 
 // freeNumber returns a number that no node has had.
 func (r *Registry) freeNumber() int32 { return r.Nodes[len(r.Nodes)-1].Node + 1 }
-
-func isLoopback(address string) bool {
-	host, _, _ := net.SplitHostPort(address) // A malformed address has no host.
-	return host == "localhost" || net.ParseIP(host).IsLoopback()
-}
 
 // Alone returns the registry of a node that continues without the others. It has the data shards from
 // first through last, which the node must found itself if it lacks them.

@@ -5,13 +5,12 @@ import (
 	"flag"
 	"fmt"
 	"log/slog"
-	"net"
 	"os"
 	"path/filepath"
 	"slices"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/services/framework/internal/external"
 	"github.com/stela-db/stela/services/state"
 )
@@ -35,7 +34,7 @@ type deletion struct {
 // setting or a running instance deletes nothing.
 func (c *commandLine) reset(ctx context.Context) error {
 	for _, broker := range splitList(c.brokers) {
-		if host, _, err := net.SplitHostPort(broker); err != nil || !httpserver.IsLocalHost(host) {
+		if !network.IsLoopback(broker) {
 			return usagef("reset is for development, so --brokers must be localhost:PORT or a loopback address, and not %q", broker)
 		}
 	}

@@ -91,7 +91,7 @@ func (c *Client) logIn(ctx context.Context, request *fasthttp.Request, call *Cal
 	if call.OnBehalf == "" && c.security.User == "" && c.security.Token == nil {
 		return nil
 	}
-	if host, _, err := net.SplitHostPort(c.address); c.security.TLS == nil && (err != nil || !httpserver.IsLocalHost(host)) {
+	if c.security.TLS == nil && !network.IsLoopback(c.address) {
 		return fmt.Errorf("log in at %s: %w", c.address, httpserver.ErrClearCredentials)
 	}
 	if call.OnBehalf != "" {

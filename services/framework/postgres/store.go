@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgxpool"
 
 	"github.com/stela-db/stela/client"
-	"github.com/stela-db/stela/internal/httpserver"
+	"github.com/stela-db/stela/internal/network"
 	"github.com/stela-db/stela/services/framework/internal/external"
 )
 
@@ -73,7 +73,7 @@ func (m *ReadModel) open(ctx context.Context, options external.Options) (externa
 		return nil, mistakef("the URL of PostgreSQL is invalid, or names a file that cannot be read: write it as in postgres://user@host/database")
 	case config.ConnConfig.DefaultQueryExecMode != pgx.QueryExecModeCacheStatement:
 		return nil, mistakef("the read model needs prepared statements: remove default_query_exec_mode from the URL")
-	case options.Local && !httpserver.IsLocalHost(config.ConnConfig.Host) && !filepath.IsAbs(config.ConnConfig.Host):
+	case options.Local && !network.IsLocalHost(config.ConnConfig.Host) && !filepath.IsAbs(config.ConnConfig.Host):
 		return nil, mistakef("PostgreSQL is on %s and not on this machine: check the URL, or drop the schemas yourself", config.ConnConfig.Host)
 	case len(m.name) > maxName || reservedName.MatchString(m.name):
 		return nil, mistakef("the name cannot be that of a schema: choose another one, of up to %d characters and without a version", maxName)

@@ -224,7 +224,7 @@ func (g *gatekeeper) askNode(ctx context.Context, node, query, authorization, ce
 	}
 	from := g.own
 	if authorization != "" {
-		if request.URL.Scheme != "https" && !httpserver.IsLocalHost(request.URL.Hostname()) {
+		if request.URL.Scheme != "https" && !network.IsLocalHost(request.URL.Hostname()) {
 			return answer{}, httpserver.ErrClearCredentials
 		}
 		from = g.caller
