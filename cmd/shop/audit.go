@@ -125,7 +125,7 @@ func (a *auditCommand) audit(ctx context.Context) (*audit.Report, error) {
 		request.Ledger = func(context.Context) (audit.Ledger, error) { return ledger, err }
 		request.Restores[len(request.Restores)-1].At = time.Now().UTC()
 	}
-	line := &progressLine{w: a.Err, role: "audit", inPlace: isTerminal(a.Err), last: start}
+	line := &progressLine{w: a.Err, role: "audit", inPlace: command.IsScreen(a.Err), last: start}
 	defer line.clear()
 	request.Progress = func(p client.Progress) {
 		var progress framework.RebuildReport

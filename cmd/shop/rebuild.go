@@ -181,7 +181,7 @@ func (r *rebuild) rebuildService(ctx context.Context, role string, source framew
 	}
 	j := &rebuildJob{
 		role: role, config: r.config(), source: source,
-		line: &progressLine{w: r.Err, role: role, inPlace: isTerminal(r.Err), last: time.Now()},
+		line: &progressLine{w: r.Err, role: role, inPlace: command.IsScreen(r.Err), last: time.Now()},
 	}
 	defer j.line.clear()
 	switch {
@@ -344,13 +344,4 @@ func (l *progressLine) clear() {
 	if l.shown {
 		fmt.Fprint(l.w, "\r\x1b[K")
 	}
-}
-
-func isTerminal(w io.Writer) bool {
-	file, ok := w.(*os.File)
-	if !ok {
-		return false
-	}
-	info, err := file.Stat()
-	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }

@@ -4,8 +4,8 @@ import (
 	"bufio"
 	"context"
 	"fmt"
+	"io"
 	"maps"
-	"os"
 	"slices"
 	"strings"
 	"time"
@@ -162,8 +162,8 @@ func kafkaRecord(r client.Record) *kgo.Record {
 
 // A progressLine updates one line of a terminal. If the output is not a terminal, it prints only the result.
 type progressLine struct {
-	file    *os.File // nil unless it is a terminal
-	plain   func(text string)
+	out     io.Writer
+	inPlace bool // out is a terminal
 	started time.Time
 	printed time.Time
 	done    int64
@@ -172,24 +172,17 @@ type progressLine struct {
 // progressEvery is the interval between updates of the line.
 const progressEvery = 200 * time.Millisecond
 
-func newProgressLine(w any, quiet bool) *progressLine {
-	p := &progressLine{started: time.Now(), plain: func(string) {}}
+func newProgressLine(w io.Writer, quiet bool) *progressLine {
 	if quiet {
-		return p
+		w = io.Discard
 	}
-	if writer, ok := w.(interface{ Write([]byte) (int, error) }); ok {
-		p.plain = func(text string) { fmt.Fprintln(writer, text) }
-	}
-	if file, ok := w.(*os.File); ok && isTerminal(file) {
-		p.file = file
-	}
-	return p
+	return &progressLine{out: w, inPlace: command.IsScreen(w), started: time.Now()}
 }
 
 func (p *progressLine) update(done, total int64) {
 	p.done = done
 	now := time.Now()
-	if p.file == nil || now.Sub(p.printed) < progressEvery {
+	if !p.inPlace || now.Sub(p.printed) < progressEvery {
 		return
 	}
 	p.printed = now
@@ -199,13 +192,13 @@ func (p *progressLine) update(done, total int64) {
 	if rate > 0 {
 		left = (time.Duration(float64(total-done)/rate) * time.Second).String()
 	}
-	fmt.Fprintf(p.file, "\r\033[K%3d%%  %d of %d records  %.0f/s  %s left", 100*done/max(total, 1), done, total, rate, left)
+	fmt.Fprintf(p.out, "\r\033[K%3d%%  %d of %d records  %.0f/s  %s left", 100*done/max(total, 1), done, total, rate, left)
 }
 
 func (p *progressLine) end(cut client.Offsets) {
-	if p.file != nil {
-		fmt.Fprint(p.file, "\r\033[K")
+	if p.inPlace {
+		fmt.Fprint(p.out, "\r\033[K")
 	}
 	elapsed := time.Since(p.started)
-	p.plain(fmt.Sprintf("replayed %d offsets in %s; cut %s", p.done, elapsed.Round(time.Millisecond), cut))
+	fmt.Fprintf(p.out, "replayed %d offsets in %s; cut %s\n", p.done, elapsed.Round(time.Millisecond), cut)
 }

@@ -107,7 +107,7 @@ func (c *streamAppend) events(ctx context.Context) ([]client.Event, error) {
 		data = append(data, []byte(strings.TrimPrefix(text, charset.ByteOrderMark)))
 	}
 	if len(data) == 0 {
-		if file, ok := c.In.(*os.File); ok && isTerminal(file) {
+		if command.IsTerminal(c.In) {
 			fmt.Fprintln(c.Err, "enter one event per line; end with Ctrl-D")
 		}
 		text, err := io.ReadAll(io.LimitReader(c.In, maxLineBytes+1))

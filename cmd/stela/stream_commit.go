@@ -110,7 +110,7 @@ func (c *streamCommit) readDocument(files []string) ([]byte, error) {
 		}
 		defer file.Close()
 		name, in = files[0], file
-	} else if file, ok := in.(*os.File); ok && isTerminal(file) {
+	} else if command.IsTerminal(in) {
 		fmt.Fprintln(c.Err, "enter the JSON document; end with Ctrl-D")
 	}
 	text, err := io.ReadAll(io.LimitReader(in, maxLineBytes+1))
