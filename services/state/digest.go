@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"encoding/hex"
@@ -71,7 +72,7 @@ func compare(left, right *Tx, space byte) (*Difference, error) {
 		leftKey, leftValue, moreLeft := nextLeft()
 		rightKey, rightValue, moreRight := nextRight()
 		if left.err != nil || right.err != nil {
-			return nil, fmt.Errorf("compare states: %w", firstError(left.err, right.err))
+			return nil, fmt.Errorf("compare states: %w", cmp.Or(left.err, right.err))
 		}
 		switch {
 		case !moreLeft && !moreRight:
@@ -86,15 +87,6 @@ func compare(left, right *Tx, space byte) (*Difference, error) {
 			return &Difference{Key: formatKey(rightKey), Right: string(rightValue)}, nil
 		}
 	}
-}
-
-func firstError(errs ...error) error {
-	for _, err := range errs {
-		if err != nil {
-			return err
-		}
-	}
-	return nil
 }
 
 // formatKey formats a domain key as table/part/part.

@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"strconv"
 	"testing"
 
@@ -30,7 +31,7 @@ func TestKeyFilter(t *testing.T) {
 				t.Fatalf("run %d: row %d is excluded", run, i)
 			}
 		}
-		if err := firstError(err, d.Close()); err != nil || passed > (run+1)*perRun+10 {
+		if err := cmp.Or(err, d.Close()); err != nil || passed > (run+1)*perRun+10 {
 			t.Fatalf("run %d: %d keys pass: %v", run, passed, err)
 		}
 	}

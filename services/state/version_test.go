@@ -1,6 +1,7 @@
 package state
 
 import (
+	"cmp"
 	"testing"
 
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -34,7 +35,7 @@ func TestVersions(t *testing.T) {
 		tx.Park(ParkedEvents, Stream{Topic: "own", Key: "b"}, Parked{})
 		tx.SetFolded("own", 0, 7)
 		tx.SetInput("in", 0, int64(i+1))
-		if err := firstError(tx.Commit(), d.Close()); err != nil {
+		if err := cmp.Or(tx.Commit(), d.Close()); err != nil {
 			t.Fatal(err)
 		}
 	}
