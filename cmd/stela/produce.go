@@ -92,24 +92,8 @@ type stored struct {
 	Offset    int64  `json:"offset"`
 }
 
-func compressionCodec(name string) (kgo.CompressionCodec, error) {
-	switch name {
-	case "none":
-		return kgo.NoCompression(), nil
-	case "gzip":
-		return kgo.GzipCompression(), nil
-	case "snappy":
-		return kgo.SnappyCompression(), nil
-	case "lz4":
-		return kgo.Lz4Compression(), nil
-	case "zstd":
-		return kgo.ZstdCompression(), nil
-	}
-	return kgo.NoCompression(), command.Usagef("--compression is %q; use none, gzip, snappy, lz4 or zstd", name)
-}
-
 func (c *produce) options() ([]kgo.Opt, error) {
-	codec, err := compressionCodec(c.compression)
+	codec, err := command.Compression("--compression", c.compression)
 	if err != nil {
 		return nil, err
 	}

@@ -114,3 +114,14 @@ func ping(ctx context.Context, config client.Config, options []kgo.Opt) (*kgo.Cl
 	}
 	return cl, nil
 }
+
+// Compression returns the codec with a name. Its error begins with the setting that gave the name.
+func Compression(setting, name string) (kgo.CompressionCodec, error) {
+	codec, ok := map[string]kgo.CompressionCodec{
+		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
+	}[name]
+	if !ok {
+		return codec, Usagef("%s is %q; use none, gzip, snappy, lz4 or zstd", setting, name)
+	}
+	return codec, nil
+}

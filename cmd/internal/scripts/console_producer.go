@@ -143,12 +143,9 @@ func (c *call) sendLines(ctx context.Context, cl *kgo.Client, lines *lineReader)
 // producer returns the options for a producer's settings, as far as they matter here.
 func (p properties) producer() ([]kgo.Opt, error) {
 	options := []kgo.Opt{kgo.AllowAutoTopicCreation()}
-	codecs := map[string]kgo.CompressionCodec{
-		"none": kgo.NoCompression(), "gzip": kgo.GzipCompression(), "snappy": kgo.SnappyCompression(), "lz4": kgo.Lz4Compression(), "zstd": kgo.ZstdCompression(),
-	}
-	codec, ok := codecs[cmp.Or(p["compression.type"], "none")]
-	if !ok {
-		return nil, command.Usagef("the compression is %q; use none, gzip, snappy, lz4 or zstd", p["compression.type"])
+	codec, err := command.Compression("the compression", cmp.Or(p["compression.type"], "none"))
+	if err != nil {
+		return nil, err
 	}
 	options = append(options, kgo.ProducerBatchCompression(codec))
 	switch acks := cmp.Or(p["acks"], "all"); acks {
