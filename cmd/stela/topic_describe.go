@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -122,12 +123,7 @@ func (d describedTopic) tables() []*command.Table {
 	if d.ColdBytes != nil {
 		head.Add("size", formatSize(d.Bytes)+" local, "+formatSize(d.ColdBytes)+" cold")
 	}
-	names := make([]string, 0, len(d.Configs))
-	for name := range d.Configs {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	for _, name := range names {
+	for _, name := range slices.Sorted(maps.Keys(d.Configs)) {
 		value := d.Configs[name]
 		if reason := d.NoEffect[name]; reason != "" {
 			value += " (" + strings.TrimSuffix(reason, ".") + ")"

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"maps"
 	"net"
 	"net/http"
 	"os"
@@ -54,11 +55,7 @@ func articles() []string { return []string{"A", "B", "C", "BOOK", "LAMP"} }
 
 // stop ends all services and waits for them.
 func (s *shop) stop() {
-	all := make([]*process.Process, 0, len(s.roles))
-	for _, p := range s.roles {
-		all = append(all, p)
-	}
-	localcluster.StopAll(all)
+	localcluster.StopAll(slices.Collect(maps.Values(s.roles)))
 }
 
 // address returns where a role's HTTP listens.

@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"path/filepath"
 	"slices"
@@ -106,11 +107,7 @@ func StopAll(nodes []*process.Process) {
 
 // FormatPeers returns a value for --peers. Nodes are in ascending order.
 func FormatPeers(peers map[int32]string) string {
-	nodes := make([]int32, 0, len(peers))
-	for node := range peers {
-		nodes = append(nodes, node)
-	}
-	slices.Sort(nodes)
+	nodes := slices.Sorted(maps.Keys(peers))
 	pairs := make([]string, len(nodes))
 	for i, node := range nodes {
 		pairs[i] = fmt.Sprintf("%d=%s", node, peers[node])
