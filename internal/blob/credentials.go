@@ -104,7 +104,7 @@ func (k *keyring) search(ctx context.Context, a *account, transport http.RoundTr
 	} else { // The SDK insists on adding the bundle to a client of its own.
 		options = append(options, config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(credentialsTimeout)))
 	}
-	inProfile := p["role_arn"] != "" || p[fileSetting] != ""
+	inProfile := p["role_arn"] != "" || p[externalSetting] != ""
 	if inProfile { // That puts the profile before the pod's role.
 		options = append(options, config.WithSharedConfigProfile(a.name))
 	}
@@ -163,7 +163,7 @@ func keepSTSFromS3(_ string, options any) {
 func checkSameProfile(loaded aws.Config, p section) error {
 	for _, source := range loaded.ConfigSources {
 		read, ok := source.(config.SharedConfig)
-		if ok && (p["role_arn"] != "" && read.RoleARN == "" || p[fileSetting] != "" && read.CredentialProcess+read.SSORoleName+read.RoleARN == "") {
+		if ok && (p["role_arn"] != "" && read.RoleARN == "" || p[externalSetting] != "" && read.CredentialProcess+read.SSORoleName+read.RoleARN == "") {
 			return errors.New("the profile is incomplete, or its file is not UTF-8 without a byte order mark")
 		}
 	}

@@ -68,7 +68,7 @@ func (b *bucket) configure(query url.Values, getenv func(string) string) error {
 	if err != nil {
 		return err
 	}
-	endpoint, err := url.Parse(cmp.Or(query.Get("endpoint"), a.endpoint("s3"), awsEndpoint))
+	endpoint, err := url.Parse(cmp.Or(query.Get("endpoint"), a.endpoint(), awsEndpoint))
 	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || endpoint.Host == "" || strings.Trim(endpoint.Path, "/") != "" || endpoint.User != nil {
 		return fmt.Errorf("the S3 endpoint of bucket %s is not http://HOST:PORT or https://HOST", b.name)
 	}
@@ -85,7 +85,7 @@ func (b *bucket) configure(query url.Values, getenv func(string) string) error {
 	if b.fips, b.dualStack, err = a.endpointKind(); err != nil {
 		return err
 	}
-	b.fips = b.fips && cmp.Or(query.Get("endpoint"), a.endpoint("s3")) == "" // A named endpoint comes first.
+	b.fips = b.fips && cmp.Or(query.Get("endpoint"), a.endpoint()) == "" // A named endpoint comes first.
 	if err := b.configureRetries(a); err != nil {
 		return err
 	}

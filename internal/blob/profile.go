@@ -16,8 +16,8 @@ import (
 // "s3.addressing_style".
 type section map[string]string
 
-// fileSetting is the setting in which a section notes the file with its credential process or SSO login.
-const fileSetting = " file"
+// externalSetting marks a section with a credential process or an SSO login.
+const externalSetting = " external"
 
 // An account is what the environment and AWS's config and credentials files say.
 type account struct {
@@ -68,16 +68,16 @@ func (a *account) addFile(name string, isCredentials bool) error {
 		if a.sections[heading] == nil {
 			a.sections[heading] = section{}
 		}
-		a.sections[heading].add(found, path)
+		a.sections[heading].add(found)
 	}
 	return nil
 }
 
-func (s section) add(from *ini.Section, path string) {
+func (s section) add(from *ini.Section) {
 	for _, key := range from.Keys() {
 		s[key.Name()] = key.Value()
 		if key.Name() == "credential_process" || strings.HasPrefix(key.Name(), "sso_") {
-			s[fileSetting] = path
+			s[externalSetting] = "true"
 		}
 		for _, line := range key.NestedValues() {
 			name, value, _ := strings.Cut(line, "=")
@@ -110,11 +110,11 @@ func (a *account) region() string {
 	return cmp.Or(a.getenv("AWS_REGION"), a.getenv("AWS_DEFAULT_REGION"), a.profile["region"])
 }
 
-// endpoint returns the URL that is configured for "s3" or "sts", or "".
-func (a *account) endpoint(service string) string {
+// endpoint returns the URL that is configured for S3, or "".
+func (a *account) endpoint() string {
 	if strings.EqualFold(a.setting("ignore_configured_endpoint_urls"), "true") {
 		return ""
 	}
-	return cmp.Or(a.getenv("AWS_ENDPOINT_URL_"+strings.ToUpper(service)), a.getenv("AWS_ENDPOINT_URL"),
-		a.sections["services "+a.profile["services"]][service+".endpoint_url"], a.profile[service+".endpoint_url"], a.profile["endpoint_url"])
+	return cmp.Or(a.getenv("AWS_ENDPOINT_URL_S3"), a.getenv("AWS_ENDPOINT_URL"),
+		a.sections["services "+a.profile["services"]]["s3.endpoint_url"], a.profile["s3.endpoint_url"], a.profile["endpoint_url"])
 }
